@@ -49,6 +49,7 @@ import type { Clock, LocalService, Log, Network } from './ports/index.ts';
 import type { RunRecords } from './ports/queue.ts';
 import type { GuestAccess } from './roles/guests/guest-network.ts';
 import { inspectFile, inspectRemote } from './roles/inputs/inspect.ts';
+import { openModelSource } from './roles/lora/open-adapter.ts';
 import type { MeasureTools } from './roles/measure/prepare-measure.ts';
 import { RunQueue } from './roles/queue/run-queue.ts';
 import { choose } from './roles/runs/choose.ts';
@@ -110,20 +111,22 @@ export class Service implements LocalService {
     this.#log = log;
     this.#delay.enable();
     const hashFile: typeof kernels.sha256File = (...asked) => kernels.sha256File(...asked);
+    const open = (
+      source: string,
+      { hub: access = {}, keepSource: keep = false, signal, dryRun, notify }: SourceOptions,
+    ) => {
+      const { dataDirectory } = settings;
+      const hashing = { hashFile, digestCache: join(dataDirectory, 'source-digests.json') };
+      if (!isHubSource(source)) return openSource(source, hashing);
+      log.hide(access.token);
+      const directory = join(dataDirectory, 'hub');
+      return openHub(source, { ...hashing, directory, access, keep, signal, dryRun, notify });
+    };
     this.#ports = {
       ...tools,
       guestAccess: options.guestAccess,
-      openSource: (
-        source: string,
-        { hub: access = {}, keepSource: keep = false, signal, dryRun, notify }: SourceOptions = {},
-      ) => {
-        const { dataDirectory } = settings;
-        const hashing = { hashFile, digestCache: join(dataDirectory, 'source-digests.json') };
-        if (!isHubSource(source)) return openSource(source, hashing);
-        log.hide(access.token);
-        const directory = join(dataDirectory, 'hub');
-        return openHub(source, { ...hashing, directory, access, keep, signal, dryRun, notify });
-      },
+      openSource: (source: string, options: SourceOptions = {}) =>
+        openModelSource(source, options, { kernels, sha256, open: (name) => open(name, options) }),
       openFile: openSourceFile,
       openPublishTarget,
       openRelease: (path) => openReleaseFolder(path, kernels),

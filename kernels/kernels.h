@@ -46,6 +46,19 @@ struct DescentRequest {
   size_t row_bytes;
 };
 
+inline constexpr size_t kUpdateRows = 4;
+inline constexpr size_t kUpdateColumns = 32;
+
+// values += scale · left · right, for kUpdateRows rows of panels of kUpdateColumns (lora/merge.h).
+struct UpdateTile {
+  size_t panels;
+  size_t rank;
+  float scale;
+  const float* left;   // (rank, kUpdateRows)
+  const float* right;  // (panels, rank, kUpdateColumns)
+  float* values;       // (kUpdateRows, panels · kUpdateColumns)
+};
+
 // The quantizers of a format; often both are the same function. Null: there is no such kernel.
 // Formats that ignore importance have no weighted one, formats that require it no plain.
 struct Quantizer {
@@ -59,6 +72,7 @@ struct Kernels {
   DequantizeBlocks dequantize[kFormatCount];
   FindNonFinite find_non_finite[kPlainCount];
   void (*descend)(const DescentRequest& request);
+  void (*add_update)(const UpdateTile& tile);
 };
 
 // One namespace per instruction set: the same sources, compiled with other flags.

@@ -20,6 +20,7 @@ const kernelSources = [
   ...within('quantize', ['q1_0-q2_0-tq1_0-tq2_0', 'mxfp4-nvfp4', 'iq/iq1', 'iq/iq2', 'iq/iq3']),
   ...within('dequantize', ['dequantize', 'i-quants', 'k-quants']),
   'refine/coordinate-descent',
+  'lora/add-update',
 ];
 /** The forward pass: likewise, and for the sets that differ in it alone. */
 const forwardSources = within('forward', [
@@ -35,6 +36,7 @@ const forwardSources = within('forward', [
 const commonSources = [
   ...['dispatch', 'samples', 'self-test', 'job', 'hash/sha256', 'hash/crc32c'],
   ...['quantize/iq/codebooks', 'dequantize/stored-rows', 'refine/refine', 'refine/keep-grid'],
+  'lora/merge',
   ...within('forward', [
     'forward-dispatch',
     'forward-self-test',

@@ -21,7 +21,7 @@ import {
 } from '../format.ts';
 import { withShared } from '../options/shared-options.ts';
 import { contextTokens, memorySize } from '../options/size-options.ts';
-import { sourceFields, withHubOptions } from '../options/source-options.ts';
+import { sourceFields, withBaseOption, withHubOptions } from '../options/source-options.ts';
 import { renderGpu } from '../views/choice-view.ts';
 import { scoreChunksOf, withScoringOptions } from './score.ts';
 
@@ -44,7 +44,7 @@ export function addChooseCommand(program: Command): void {
       contextTokens,
     )
     .addHelpText('after', '\nIt downloads only headers, and exits with 3 if no type fits.');
-  withShared(withHubOptions(command)).action(async (source, options) => {
+  withShared(withBaseOption(withHubOptions(command))).action(async (source, options) => {
     const fitsBytes = options.fits ?? Math.floor(totalmem() * FREE_SHARE);
     const request = {
       ...sourceFields(source, options),
@@ -59,7 +59,7 @@ export function addChooseCommand(program: Command): void {
     const report = (await client.ask('POST', '/v1/recipes/choose', request)) as ChoiceReport;
     const args = commandsOf(report, options.fitsCtx !== undefined);
     const make = (words: readonly string[]): string =>
-      `quantd quantize ${shellWord(source)} ${words.join(' ')} --out .`;
+      `quantd quantize ${shellWord(source)}${options.base ? ` --base ${shellWord(options.base)}` : ''} ${words.join(' ')} --out .`;
     const best = report.best && { ...report.best, make: make(args.quick) };
     const mix = report.mix && args.best && { ...report.mix, make: make(args.best) };
     if (options.json) printJson({ type: 'choice', ...report, best, mix });

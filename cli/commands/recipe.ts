@@ -14,7 +14,7 @@ import { connect } from '../client/daemon.ts';
 import { print, printJson, writeLines } from '../format.ts';
 import { givenFile } from '../options/option-values.ts';
 import { withShared } from '../options/shared-options.ts';
-import { sourceFields, withHubOptions } from '../options/source-options.ts';
+import { sourceFields, withBaseOption, withHubOptions } from '../options/source-options.ts';
 import { renderFault } from '../views/fault-view.ts';
 import { renderRecipe, renderRecipes } from '../views/recipe-view.ts';
 
@@ -30,7 +30,7 @@ export function addRecipeCommands(program: Command): void {
       '--source <source>',
       'print the type of every tensor of this checkpoint, GGUF, or org/name[@revision] on a hub',
     );
-  withShared(withHubOptions(checking)).action(async (given, options) => {
+  withShared(withBaseOption(withHubOptions(checking))).action(async (given, options) => {
     const request = {
       recipe: givenFile(given),
       ...(options.source === undefined ? {} : sourceFields(options.source, options)),

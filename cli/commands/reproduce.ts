@@ -8,7 +8,13 @@ import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { list } from '../options/option-values.ts';
 import { withQueueOptions } from '../options/shared-options.ts';
-import { headFields, hubOf, sourceFields, withSourceOptions } from '../options/source-options.ts';
+import {
+  baseField,
+  headFields,
+  hubOf,
+  sourceFields,
+  withSourceOptions,
+} from '../options/source-options.ts';
 import { submit } from '../run/submit.ts';
 
 // Differs from the release's own file of attestations, because the command may run in the release folder.
@@ -43,7 +49,7 @@ export function addReproduceCommand(program: Command): void {
       keep,
       ...(source === undefined
         ? // The lockfile may name a repository.
-          { source, hub: hubOf(options), keepSource: options.keepSource }
+          { source, ...baseField(options), hub: hubOf(options), keepSource: options.keepSource }
         : sourceFields(source, options)),
       ...headFields(options),
       out: out === undefined ? undefined : resolve(out),

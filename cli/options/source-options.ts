@@ -6,7 +6,7 @@
 
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import { homedir } from 'node:os';
-import { join, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import { type Command, InvalidArgumentError, Option, type OptionValues } from 'commander';
 import { exitCodes } from '../../proto/fault.ts';
 import { HUB_PREFIX, nameOfAddress, parseHubName, splitTag } from '../../proto/hub-name.ts';
@@ -37,10 +37,19 @@ export function withHubOptions<A extends unknown[], O extends OptionValues>(
     );
 }
 
+export function withBaseOption<A extends unknown[], O extends OptionValues>(
+  command: Command<A, O>,
+) {
+  return command.option(
+    '--base <source>',
+    'base model of a LoRA adapter (default: the one in its adapter_config.json)',
+  );
+}
+
 export function withSourceOptions<A extends unknown[], O extends OptionValues>(
   command: Command<A, O>,
 ) {
-  return withHubOptions(command).option(
+  return withBaseOption(withHubOptions(command)).option(
     '--keep-source',
     'keep downloaded files until quantd clean --all',
   );
@@ -120,11 +129,19 @@ export function sourceFields(
   text: string,
   options: SourceOptions,
   files: readonly { readonly path: string }[] = [],
-): { source: string; hub: HubAccess | undefined; keepSource: boolean | undefined } {
+): { source: string; base?: string; hub: HubAccess | undefined; keepSource: boolean | undefined } {
   const source = sourceOf(text);
   const paths = [source, ...files.map(({ path }) => path)];
-  const hub = paths.some((path) => path.startsWith(HUB_PREFIX)) ? hubOf(options) : undefined;
-  return { source, hub, keepSource: options.keepSource };
+  // The base model of an adapter may be on the hub.
+  const folder = /\.(?:safetensors|bin)$/.test(source) ? dirname(source) : source;
+  const isAdapter = existsSync(join(folder, 'adapter_config.json'));
+  const usesHub = isAdapter || paths.some((path) => path.startsWith(HUB_PREFIX));
+  const hub = usesHub ? hubOf(options) : undefined;
+  return { source, ...baseField(options), hub, keepSource: options.keepSource };
+}
+
+export function baseField({ base }: Pick<SourceOptions, 'base'>): { base?: string } {
+  return base === undefined ? {} : { base: sourceOf(base) };
 }
 
 export function hubOf({ hubUrl, hubTokenFile }: HubOptions): HubAccess {

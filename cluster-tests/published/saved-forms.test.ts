@@ -208,14 +208,3 @@ test('JSON files saved with a byte order mark are read', async () => {
   }
   expect((await describe('json')).keys).toEqual((await describe('plain')).keys);
 });
-
-test('an adapter names the model that it belongs to', async () => {
-  await mkdir(at('adapter'));
-  const config = { base_model_name_or_path: 'org/Model-7B', peft_type: 'LORA' };
-  await writeFile(at('adapter', 'adapter_config.json'), JSON.stringify(config));
-  await writeFile(at('adapter', 'adapter_model.safetensors'), '');
-  await expect(describe('adapter')).rejects.toMatchObject({
-    kind: { code: 'QD-2227' },
-    detail: { hint: expect.stringContaining('org/Model-7B') },
-  });
-});

@@ -29,9 +29,10 @@ export type { Layer, Operation, Register, TensorName, Weight } from '../core/mod
 export type { LinkSpeed } from '../core/schedule/transfer-time.ts';
 export type { Calling, CallOptions, Method, Methods, Work } from './calls.ts';
 export type { ChatTemplate } from './chat-template.ts';
+export type { MergeFactor, MergeJob, MergeKernels } from './lora.ts';
 export type { OpenOptions, OutputDirectory, OutputFile, PieceDigests } from './outputs.ts';
 export type { PublishedFile, PublishedState, PublishTarget, SentFile } from './publish.ts';
-export type { RemoteFiles, Source, SourceEntry } from './source.ts';
+export type { AdapterChange, MergedParts, RemoteFiles, Source, SourceEntry } from './source.ts';
 export type { Table, TableRow } from './tables.ts';
 
 /**

@@ -1,5 +1,7 @@
 /** The port for reading the files of a model. Re-exported by index.ts. */
 
+import type { Checkpoint, SourceRange, SourceTensor } from '../core/checkpoint/checkpoint.ts';
+
 /** A directory, a repository, or the files of one GGUF, read-only. */
 export interface Source {
   /** The named file, relative to its directory; undefined if the source is a directory. */
@@ -27,7 +29,30 @@ export interface Source {
     readonly parent?: string;
     readonly repository?: string;
   };
+  /** Set for an adapter: its tensor files are those of the merged checkpoint, and are on no disk or hub. */
+  readonly merged?: MergedParts;
   close(): Promise<void>;
+}
+
+/** What a merged source is computed from. */
+export interface MergedParts {
+  readonly base: Source;
+  readonly adapter: Source;
+  /** As the files of the base have them. */
+  readonly baseTensors: Pick<Checkpoint, 'tensors' | 'unusable' | 'files'>;
+  /** The adapter's file with tensors. */
+  readonly weightsFile: string;
+  readonly changes: readonly AdapterChange[];
+  /** Where a range of a merged file can be mapped; undefined if it has to be computed. */
+  locate(range: SourceRange): { readonly path: string; readonly offset: number } | undefined;
+}
+
+/** A tensor of the merged checkpoint for which the adapter has values. */
+export interface AdapterChange {
+  readonly name: string;
+  readonly range: SourceRange;
+  /** One of the adapter's tensors for it; undefined if they leave it as it is. */
+  findTrained(signal: AbortSignal): Promise<SourceTensor | undefined>;
 }
 
 /** The files of a repository on a hub, at one commit. */

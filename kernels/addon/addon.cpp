@@ -18,6 +18,7 @@
 
 #include "addon/digests.h"
 #include "addon/forward-pass.h"
+#include "addon/merge-task.h"
 #include "addon/quantize-tasks.h"
 #include "dispatch.h"
 #include "self-test.h"
@@ -31,6 +32,7 @@ class Border : public Promising<Border> {
   static Napi::Function Define(Napi::Env env) {
     return DefineClass(env, "Kernels",
                        {InstanceMethod<&Border::Quantize>("quantize"),
+                        InstanceMethod<&Border::Merge>("merge"),
                         InstanceMethod<&Border::HashBytes>("sha256"),
                         InstanceMethod<&Border::HashFileAt>("sha256File"),
                         InstanceMethod<&Border::HashPiecesAt>("sha256Pieces"),
@@ -66,6 +68,10 @@ class Border : public Promising<Border> {
  private:
   Napi::Value Quantize(const Napi::CallbackInfo& call) {
     return Submit(std::make_unique<QuantizeTask>(call.Env(), *kernels_, Codes()), call[0]).promise;
+  }
+
+  Napi::Value Merge(const Napi::CallbackInfo& call) {
+    return Submit(std::make_unique<MergeTask>(call.Env(), *kernels_), call[0]).promise;
   }
 
   Napi::Value HashBytes(const Napi::CallbackInfo& call) {

@@ -22,6 +22,8 @@ using FindFunction = size_t(const uint8_t* source, size_t count);
 
 // coordinate-descent.cpp
 void Descend(const DescentRequest& request);
+// lora/add-update.cpp
+void AddUpdate(const UpdateTile& tile);
 
 }  // namespace quantd::QUANTD_ISA
 

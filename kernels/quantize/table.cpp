@@ -72,6 +72,7 @@ const Kernels kKernels = {
     },
     {FindNonFiniteF32, FindNonFiniteF16, FindNonFiniteBF16},
     Descend,
+    AddUpdate,
 };
 
 }  // namespace quantd::QUANTD_ISA

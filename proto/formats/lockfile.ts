@@ -48,6 +48,7 @@ export const wishes = quantizeRequest
   .omit({
     kind: true,
     source: true,
+    base: true,
     hub: true,
     keepSource: true,
     keepMoments: true,
@@ -141,6 +142,8 @@ const pureLock = z.strictObject({
     quantizers: sha256,
     /** For each block type that was read or made: the self-test digest of its kernels. */
     types: digests.optional(),
+    /** Version of the rules that merged an adapter; absent without one. */
+    merging: z.literal(1).optional(),
     /** Absent if no output is refined. */
     refining: z.strictObject({ method: text, version: count }).optional(),
     measuring: z.strictObject({
@@ -159,6 +162,8 @@ const pureLock = z.strictObject({
     elements: count,
   }),
   source: lockedSource,
+  /** The base model, if the source is an adapter. */
+  base: lockedSource.optional(),
   /** The source of the MTP head, if that is among the outputs. */
   mtp: lockedSource.optional(),
   /** SHA-256 over names and digests of the vocabulary's files. */

@@ -19,6 +19,7 @@ export const recipeCheckRequest = z.strictObject({
   recipe: namedFile,
   /** With a source, as a run names it, the report has the type of every tensor. */
   source: text.optional(),
+  base: text.optional(),
   hub: hubAccess.optional(),
 });
 export const recipeShowRequest = z.strictObject({
@@ -29,6 +30,7 @@ export const recipeShowRequest = z.strictObject({
 export const recipeFromRequest = z.strictObject({ source: text, hub: hubAccess.optional() });
 export const chooseRequest = z.strictObject({
   source: text,
+  base: text.optional(),
   hub: hubAccess.optional(),
   /** Free memory of the machine that will run the model, and the tokens of context that must fit too. */
   fitsBytes: z.number().int().min(1),

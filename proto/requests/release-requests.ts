@@ -17,6 +17,7 @@ const SEED_MAX = 2 ** 32 - 1;
 /** The source as a run names it, if there is one. */
 const source = {
   source: text.optional(),
+  base: text.optional(),
   hub: hubAccess.optional(),
   keepSource: z.boolean().optional(),
 };

@@ -52,6 +52,8 @@ const common = {
    * hub-name.ts writes it, prefixed with `hf:`.
    */
   source: text,
+  /** If `source` is an adapter: its base model, in place of the one that it names. */
+  base: text.optional(),
   hub: hubAccess.optional(),
   /** Whether downloaded files of a repository stay in the data directory after the run. */
   keepSource: z.boolean().optional(),
@@ -280,6 +282,7 @@ const scoreRequest = z.strictObject({
   kind: z.literal('score'),
   source: common.source,
   hub: common.hub,
+  base: common.base,
   keepSource: common.keepSource,
   /** `path` is written as `source` is. */
   files: z.array(namedFile).min(1).max(FILES_MAX),

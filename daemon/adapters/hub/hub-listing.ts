@@ -30,6 +30,12 @@ const USUAL_FILES = [
   ...['additional_chat_templates/tool_use.jinja', 'additional_chat_templates/rag.jinja'],
   ...['preprocessor_config.json', 'processor_config.json', 'tiktoken.model', 'tekken.json'],
   ...['modules.json', '1_Pooling/config.json', '1_LogitScore/config.json'],
+  ...[
+    'adapter_config.json',
+    'adapter_model.safetensors',
+    'adapter_model.bin',
+    'adapters.safetensors',
+  ],
   ...['README.md', 'LICENSE', 'LICENSE.txt', 'LICENSE.md', 'COPYING'],
 ];
 const PYTORCH_INDEX = 'pytorch_model.bin.index.json';

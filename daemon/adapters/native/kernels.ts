@@ -15,6 +15,7 @@ import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type {
   KernelInfo,
   Kernels,
+  MergeKernels,
   PieceDigests,
   QuantizeJob,
   QuantizeResult,
@@ -45,7 +46,7 @@ interface ThreadSeconds {
   readonly wait: number;
 }
 
-export interface Addon extends Kernels, FileHasher, PageMemory {
+export interface Addon extends Kernels, MergeKernels, FileHasher, PageMemory {
   readonly lockFile: LockDescriptor;
   readonly mapFile: MapFile;
   sha256Step: StepHasher['sha256Step'];
@@ -65,6 +66,7 @@ interface NativeKernels {
   readonly info: KernelInfo;
   readonly spent: ThreadSeconds;
   quantize(job: QuantizeJob): Promise<QuantizeResult>;
+  merge: MergeKernels['merge'];
   sha256(bytes: Uint8Array): Promise<Uint8Array>;
   sha256File(path: string): Ticketed<Uint8Array>;
   sha256Pieces(pieces: FilePieces): Ticketed<PieceDigests>;
@@ -98,6 +100,7 @@ export function loadKernels(options: KernelOptions): Addon {
   return {
     info: native.info,
     quantize: async (job) => native.quantize(job),
+    merge: async (job) => native.merge(job),
     sha256: (bytes) => hasher.sha256(bytes),
     sha256File: (path, signal, onDone) =>
       cancellable(native, signal, () => followed(native, native.sha256File(path), onDone)).catch(

@@ -246,7 +246,7 @@ export const checkpointFaults = {
   adapter: {
     code: 'QD-2227',
     exit,
-    what: 'SOURCE is an adapter (LoRA), not a whole model',
+    what: 'quantd cannot merge this adapter',
     hint: 'merge it into its base model first (merge_and_unload of peft), save the result, and pass that folder',
   },
   notPieces: {

@@ -143,7 +143,8 @@ function parseEntries(file: string, header: Uint8Array, dataStart: number): Unus
   const names = Object.keys(json).filter((name) => name !== METADATA_KEY);
   if (names.length > TENSORS_PER_FILE_MAX) throw new FaultError(faults.tooManyTensors, { file });
   const metadata = json[METADATA_KEY];
-  if (metadata !== undefined) checkMetadata(file, metadata);
+  // MLX writes null.
+  if (metadata !== undefined && metadata !== null) checkMetadata(file, metadata);
   const tensors = names.map((tensor) => parseTensor({ file, tensor }, json[tensor], dataStart));
   return tensors.sort((a, b) => a.offset - b.offset || a.bytes - b.bytes);
 }

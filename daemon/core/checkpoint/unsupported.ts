@@ -1,17 +1,18 @@
 /**
- * Rejects quantized checkpoints, adapters and other incomplete models.
+ * Rejects quantized checkpoints and incomplete models.
  *
- *   config.json, tensors, adapter_config.json ──▶ refuseQuantized, refuseAdapter ──▶ a fault
+ *   config.json, tensors ──▶ refuseQuantized, refuseUnfinished ──▶ a fault
  *
  * Otherwise the user would be told that tensors are missing, and download them again.
  */
 
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';
 import type { Checkpoint, UnusableTensor } from './checkpoint.ts';
-import { ConfigReader, isJsonObject } from './config.ts';
+import { isJsonObject } from './config.ts';
 import { checkpointFaults as faults } from './faults.ts';
 import type { JsonObject } from './json.ts';
 import { SCALES } from './normalize/large-mixtures.ts';
+import { isModelFile } from './shard-index.ts';
 
 /** By method: the names of tensors that only a checkpoint quantized with it has. */
 const packed: readonly (readonly [method: string, name: RegExp])[] = [
@@ -116,13 +117,8 @@ export function refuseUnfinished({ tensors, unusable }: Tensors): void {
 
 export const ADAPTER_FILE = 'adapter_config.json';
 
-/** @throws FaultError QD-2227 with the model that the adapter belongs to */
-export function refuseAdapter(adapter: JsonObject): never {
-  const config = new ConfigReader(ADAPTER_FILE, adapter);
-  const base = config.string('base_model_name_or_path', { default: 'its base model' });
-  const name = /^[\w./-]{1,200}$/.test(base) ? base : 'its base model';
-  throw new FaultError(faults.adapter, {
-    file: ADAPTER_FILE,
-    hint: `merge it into ${name} first (merge_and_unload of peft), save the result, and pass that folder`,
-  });
+/** A merged model may still have the adapter's config beside it. @param files all of a source */
+export function isAdapter(files: readonly string[]): boolean {
+  const hasModel = files.some((file) => !file.includes('/') && isModelFile(file));
+  return files.includes(ADAPTER_FILE) && !(hasModel && files.includes('config.json'));
 }

@@ -23,6 +23,7 @@ import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import { CONTRACT, digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
 import { METHOD_2 } from '../importance/channel-scales.ts';
 import { REFINED, REFINING } from '../importance/gram.ts';
+import { MERGE_VERSION } from '../lora/merged-files.ts';
 import { forwardOf } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
 import { headOptionsOf, measuredModel } from '../models/forward/measured-model.ts';
@@ -42,6 +43,7 @@ interface LockFacts {
   readonly checkpoint: Checkpoint | undefined;
   readonly wishes: ReleaseOptions;
   readonly source: PureLock['source'];
+  readonly base?: PureLock['base'];
   readonly calibration: LockedCalibration | undefined;
   readonly imatrix: PureLock['imatrix'];
   readonly moments?: PureLock['moments'];
@@ -56,8 +58,9 @@ const TOKENIZER_FILES =
   /^(tokenizer.*\.json|(added_tokens|vocab|tekken)\.json|merges\.txt|chat_template\.(jinja|json)|additional_chat_templates\/[^/]+\.jinja|special_tokens_map\.json|(tokenizer|tiktoken)\.model)$/;
 
 export function pureLockOf(facts: LockFacts): Omit<PureLock, 'files'> {
-  const { model, source, calibration, imatrix } = facts;
-  const tokenizer = source.files.filter(({ file }) => TOKENIZER_FILES.test(file));
+  const { model, source, base, calibration, imatrix } = facts;
+  const files = [...source.files, ...(base?.files ?? [])];
+  const tokenizer = files.filter(({ file }) => TOKENIZER_FILES.test(file));
   const fields = tokenizer.flatMap(({ file, sha256 }) => [file, sha256]);
   return {
     schema: LOCK_SCHEMA,
@@ -70,6 +73,7 @@ export function pureLockOf(facts: LockFacts): Omit<PureLock, 'files'> {
       elements: model.tensors.reduce((sum, { shape }) => sum + elementsOf(shape), 0),
     },
     source,
+    ...(base && { base }),
     ...(tokenizer.length === 0
       ? {}
       : { tokenizer: hex(digestFields(facts.sha256, ['tokenizer', ...fields])) }),
@@ -99,6 +103,7 @@ function contractsOf(facts: LockFacts): PureLock['contracts'] {
     header: HEADER_RULES,
     quantizers: over(types),
     types,
+    ...(facts.base && { merging: MERGE_VERSION }),
     refining: facts.moments && REFINING,
     measuring: { name: CONTRACT, selfTest: over(operations), operations },
   };
@@ -125,6 +130,7 @@ export function requestedOptionsOf(
   const {
     kind,
     source,
+    base,
     hub,
     keepSource,
     keepMoments,

@@ -11,7 +11,7 @@ import { releaseFaults } from './faults.ts';
 
 export interface RebuildPaths {
   /** With how it is reached, where it is a repository. */
-  readonly source: Pick<ReleaseRequest, 'source' | 'hub' | 'keepSource'>;
+  readonly source: Pick<ReleaseRequest, 'source' | 'base' | 'hub' | 'keepSource'>;
   /** The source of the MTP head, if the release has one. */
   readonly mtp?: string;
   /** Absolute path of the directory that gets the folder of the release. */

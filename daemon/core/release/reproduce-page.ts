@@ -65,6 +65,9 @@ function inputSection(lock: PureLock): string {
     '| file | bytes | SHA-256 |',
     '|---|---|---|',
     ...rows,
+    ...(lock.base?.files ?? []).map(({ file, bytes, sha256 }) =>
+      digestRow(`base model: ${file}`, bytes, sha256),
+    ),
     ...(lock.mtp?.files ?? []).map(({ file, bytes, sha256 }) =>
       digestRow(`MTP head: ${file}`, bytes, sha256),
     ),

@@ -3,11 +3,11 @@
 import { shellWord } from '../../../proto/encoding/escape.ts';
 import type { PureLock } from '../../../proto/formats/lockfile.ts';
 
-type Inputs = Pick<PureLock, 'source' | 'mtp' | 'calibration'>;
+type Inputs = Pick<PureLock, 'source' | 'base' | 'mtp' | 'calibration'>;
 
-/** A path that only the publisher knows becomes a shell variable. */
-export function sourceArg({ source }: Inputs): string {
-  return placeWord(source, 'SOURCE');
+/** The source, with the base of an adapter. A path that only the publisher knows becomes a shell variable. */
+export function sourceArg({ source, base }: Inputs): string {
+  return `${placeWord(source, 'SOURCE')}${base ? ` --base ${placeWord(base, 'BASE')}` : ''}`;
 }
 
 /** The option that names the MTP head, if there is one. */
@@ -22,12 +22,15 @@ function placeWord({ repository, commit }: Inputs['source'], variable: string): 
 }
 
 /** The variables of `reproduceLine`, and what they stand for. */
-export function variablesOf({ source, mtp, calibration }: Inputs): string[] {
+export function variablesOf({ source, base, mtp, calibration }: Inputs): string[] {
   const hidden = calibration?.privateTexts?.length ?? 0;
   const texts =
     hidden === 1 ? 'the private text' : `the ${hidden} private texts, with commas between them`;
   return [
-    ...(source.repository === undefined ? ['SOURCE is the path to the checkpoint'] : []),
+    ...(source.repository === undefined
+      ? [`SOURCE is the path to the ${base ? 'adapter' : 'checkpoint'}`]
+      : []),
+    ...(base && base.repository === undefined ? ['BASE is the path to its base model'] : []),
     ...(mtp && mtp.repository === undefined
       ? ['HEAD is the path to the checkpoint of the MTP head']
       : []),

@@ -100,7 +100,7 @@ export class Offloading {
    * @param ids of the measurement or the units that this run makes of it
    */
   async open(
-    source: { readonly remote?: SourceOrigin },
+    source: { readonly merged?: object; readonly remote?: SourceOrigin },
     files: readonly SourceFile[],
     ids: readonly string[],
   ): Promise<Guests> {
@@ -114,6 +114,11 @@ export class Offloading {
         // Another run of the same model may have ended meanwhile.
         if (text !== '') this.#kept.set(name, comparison.parse(JSON.parse(text)));
       }
+    }
+    if (source.merged !== undefined) {
+      return this.refuse(
+        'guests download the model themselves, so they cannot help with an adapter',
+      );
     }
     if (source.remote === undefined) {
       return this.refuse(

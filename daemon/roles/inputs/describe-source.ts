@@ -14,6 +14,8 @@ import { parseTextFile } from '../../core/checkpoint/config.ts';
 import { checkpointFaults } from '../../core/checkpoint/faults.ts';
 import type { StoredTensor } from '../../core/checkpoint/zero-run.ts';
 import type { KeyValue } from '../../core/gguf/metadata.ts';
+import { loraFaults } from '../../core/lora/faults.ts';
+import { inheritCard } from '../../core/lora/inherit-card.ts';
 import { describeModel, forwardOf } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
 import { modelFaults } from '../../core/models/faults.ts';
@@ -37,6 +39,7 @@ import { cardHead, isPublic, withoutPlaces } from '../../core/release/card/sourc
 import type { Source } from '../../ports/index.ts';
 import { runFaults } from '../shared/faults.ts';
 import type { Progress } from '../shared/progress.ts';
+import { checkTextApplied } from './check-adapter.ts';
 import { checkArrived, storedInCheckpoint, storedInGguf, zerosNotice } from './check-arrived.ts';
 import { openCheckpoint } from './open-checkpoint.ts';
 import { openGguf } from './open-gguf.ts';
@@ -100,6 +103,10 @@ export async function describeSource(
   ports: DescribePorts,
   signal: AbortSignal,
 ): Promise<DescribedSource> {
+  if (request.base !== undefined && source.merged === undefined) {
+    const hint = 'leave out --base, or pass the folder that has adapter_config.json';
+    throw new FaultError(loraFaults.base, { why: 'SOURCE is not an adapter', hint });
+  }
   const found =
     source.named === undefined
       ? await describeDirectory(source, request, ports, signal).catch((error: unknown) => {
@@ -113,11 +120,15 @@ export async function describeSource(
     ? { ...pruned, tensors: withAliases(pruned.tensors) }
     : pruned;
   // Files on a hub are compared with their digests instead.
-  const isChecked = source.remote === undefined && !ports.skipsWeights;
-  const zero = isChecked ? await checkArrived(source, found.stored, signal) : [];
+  const { merged } = source;
+  const weights = merged?.base ?? source;
+  const inFiles = merged ? storedInCheckpoint(merged.baseTensors) : found.stored;
+  const isChecked = weights.remote === undefined && !ports.skipsWeights;
+  const zero = isChecked ? await checkArrived(weights, inFiles, signal) : [];
   const notices = [
     ...(source.notices ?? []),
     ...found.notices,
+    ...(merged ? await checkTextApplied(merged, found.model, signal) : []),
     ...ofMtp,
     ...checkVocabulary(model, found.checkpoint === undefined ? 'gguf' : 'checkpoint'),
     ...(zero.length === 0 ? [] : [zerosNotice(zero)]),
@@ -166,7 +177,7 @@ async function describeDirectory(
     onBegin: (bytes) => progress?.begin('fetch', bytes),
     onBytes: (bytes) => progress?.add(bytes),
   });
-  const card = await readCard(source, ports, signal);
+  const card = await readSourceHead(source, ports, signal);
   const { id, from, stem, isGuess } = nameOf(source, request, checkpoint, card.head);
   const called = { id, from };
   const isKeptAsChat =
@@ -193,7 +204,10 @@ async function describeDirectory(
   return {
     model,
     checkpoint,
-    measured: () => checkpoint,
+    measured: () => {
+      if (source.merged === undefined) return checkpoint;
+      throw new FaultError(loraFaults.unsupported, { why: 'it cannot be calibrated or scored' });
+    },
     name: stem,
     called,
     card: card.head,
@@ -204,11 +218,17 @@ async function describeDirectory(
 }
 
 /** Gives the fault of an unsupported model the command that converts this source. */
-function withConversionHint(error: unknown, { remote }: Source, { source }: ModelRequest): unknown {
+function withConversionHint(
+  error: unknown,
+  { remote, merged }: Source,
+  { source }: ModelRequest,
+): unknown {
   if (!(error instanceof FaultError)) return error;
   const hasOneQueryMatrix =
     error.kind === modelFaults.unsupportedConfig && error.detail.key === 'q_lora_rank';
   if (error.kind !== modelFaults.unknownArchitecture && !hasOneQueryMatrix) return error;
+  if (merged)
+    return new FaultError(error.kind, { ...error.detail, hint: loraFaults.unsupported.hint });
   const model = remote?.repository ?? source.replace(/\/[^/]+\.(?:safetensors|bin)$/, '');
   const gguf = shellWord(`${fileStemOf(model.replace(/^.*\//, '')) ?? 'model'}-BF16.gguf`);
   const command = `python convert_hf_to_gguf.py ${remote ? '--remote ' : ''}${shellWord(model)} --outtype bf16 --outfile ${gguf}`;
@@ -296,11 +316,23 @@ function nameOf(
 ): ModelName {
   const { name, called } = request;
   if (called !== undefined) return { ...called, stem: stemOf(name ?? called.id) };
-  const repository = source.remote?.repository ?? source.place?.repository;
+  const repository = repositoryOf(source.merged?.adapter ?? source);
   const { folder, parent } = source.place ?? {};
-  const found = findName({ typed: name, repository, card, folder, parent, config });
+  const found = findName({
+    typed: name,
+    repository,
+    card,
+    folder,
+    parent,
+    config: source.merged ? {} : config,
+  });
   if (found !== undefined) return found;
   throw new FaultError(runFaults.modelName, { why: JSON.stringify(name) });
+}
+
+/** The repository on a hub, or in its cache on this machine. */
+export function repositoryOf({ remote, place }: Source): string | undefined {
+  return remote?.repository ?? place?.repository;
 }
 
 function stemOf(name: string): string {
@@ -312,6 +344,15 @@ function stemOf(name: string): string {
 const CARD = 'README.md';
 // Cards with embedded images reach a few hundred kilobytes.
 const CARD_BYTES_MAX = 4_000_000;
+
+/** An adapter inherits from the card of its base model. */
+async function readSourceHead(source: Source, ports: DescribePorts, signal: AbortSignal) {
+  if (source.merged === undefined) return await readCard(source, ports, signal);
+  const { base, adapter } = source.merged;
+  const own = await readCard(adapter, ports, signal);
+  const inherited = await readCard(base, ports, signal);
+  return { head: inheritCard(own.head, inherited.head), notices: own.notices };
+}
 
 /** The model card's front matter. If it is broken, the run continues without it. */
 async function readCard(

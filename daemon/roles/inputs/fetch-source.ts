@@ -31,7 +31,11 @@ export async function fetchSource(
 }
 
 /** Reports the commit that the run uses. */
-export function reportRepository({ remote }: Source, report: Report): void {
+export function reportRepository({ remote, merged }: Source, report: Report): void {
+  if (merged !== undefined) {
+    for (const part of [merged.adapter, merged.base]) reportRepository(part, report);
+    return;
+  }
   if (remote === undefined) return;
   const { repository, commit, hubUrl } = remote;
   report({ type: 'repository', repository, commit, hubUrl });

@@ -43,7 +43,6 @@ import {
   chooseTensorFiles,
   INDEX_BYTES_MAX,
   indexName,
-  isModelFile,
   mergeShards,
   mtpFiles,
   parseShardIndex,
@@ -52,12 +51,7 @@ import {
   type ShardIndex,
   withoutFiles,
 } from '../../core/checkpoint/shard-index.ts';
-import {
-  ADAPTER_FILE,
-  refuseAdapter,
-  refuseQuantized,
-  refuseUnfinished,
-} from '../../core/checkpoint/unsupported.ts';
+import { refuseQuantized, refuseUnfinished } from '../../core/checkpoint/unsupported.ts';
 import { correctClass } from '../../core/models/class-name.ts';
 import { correctionNotices } from '../../core/models/corrections.ts';
 import { familyOf, knownClasses } from '../../core/models/families.ts';
@@ -102,11 +96,6 @@ export async function openCheckpoint(
   refusePytorchFolder(entries.map(({ file }) => file));
   const files = new TopFiles(source, entries, signal);
   const stated = await files.json('config.json', CONFIG_BYTES_MAX);
-  const adapter = await files.json(ADAPTER_FILE, CONFIG_BYTES_MAX);
-  // A merged model may still have the adapter's config beside it.
-  if (adapter !== undefined && (stated === undefined || !files.names.some(isModelFile))) {
-    return refuseAdapter(adapter);
-  }
   const { index, notices: unreadable } = await readIndex(files);
   const chosen = chooseTensorFiles(files.names, index);
   if (stated === undefined) throw new FaultError(faults.configMissing);
@@ -156,6 +145,23 @@ export async function openCheckpoint(
     ...correctionNotices(checkpoint),
   ];
   return { checkpoint, stored: large.parts, notices };
+}
+
+/**
+ * Only config.json and the tensors as they are stored, for the base model of an adapter.
+ * @throws FaultError as `openCheckpoint`
+ */
+export async function openWeights(source: Source, signal: AbortSignal) {
+  const files = new TopFiles(source, await source.list(), signal);
+  const stated = await files.json('config.json', CONFIG_BYTES_MAX);
+  const { index, notices } = await readIndex(files);
+  const chosen = chooseTensorFiles(files.names, index);
+  if (stated === undefined) throw new FaultError(faults.configMissing);
+  const { config } = correctClass(stated, knownClasses);
+  const { parts, notices: ofTensors } = await readTensors(files, chosen.files, chosen.index);
+  refuseStrayFile(files.names, [...parts.tensors.values()]);
+  refuseQuantized(config, withoutMtp(normalize(parts, config)));
+  return { ...parts, config, notices: [...notices, ...chosen.notices, ...ofTensors] };
 }
 
 /** Whether the head is the embedding, where config.json says otherwise; undefined where it is right. */

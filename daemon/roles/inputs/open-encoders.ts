@@ -17,6 +17,7 @@ import { isOfEncoders } from '../../core/models/tensor-table.ts';
 import { mmprojFile, planMmproj } from '../../core/plan/mmproj.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
 import type { Source } from '../../ports/index.ts';
+import { checkEncodersApplied } from './check-adapter.ts';
 import type { DescribedSource } from './describe-source.ts';
 import { leftOutNotice } from './describe-source.ts';
 import { readSmall } from './read-file.ts';
@@ -26,6 +27,22 @@ import { readSmall } from './read-file.ts';
  * @throws FaultError if the request names encoders that cannot be converted; with `auto` that is a notice
  */
 export async function withEncoders(
+  described: DescribedSource,
+  request: Exclude<ModelRequest, { readonly kind: 'imatrix' }>,
+  source: Source,
+  signal: AbortSignal,
+): Promise<DescribedSource> {
+  const added = await addEncoders(described, request, source, signal);
+  const { mmproj } = request;
+  const isDeclined = Array.isArray(mmproj) && mmproj.length === 0;
+  if (source.merged !== undefined && !isDeclined) {
+    const encoders = mmproj === true ? added.model : added.encoders?.model;
+    await checkEncodersApplied(source.merged, encoders, signal);
+  }
+  return added;
+}
+
+async function addEncoders(
   described: DescribedSource,
   request: Exclude<ModelRequest, { readonly kind: 'imatrix' }>,
   source: Source,

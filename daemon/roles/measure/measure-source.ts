@@ -46,6 +46,7 @@ export function measureRequestOf(
   const purpose = JSON.stringify({
     ...request,
     source: '',
+    base: undefined,
     out: '',
     overwrite: false,
     calibration: '',

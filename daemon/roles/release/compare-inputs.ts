@@ -35,14 +35,16 @@ export async function compareInputs(
   if (lock.imatrix !== undefined && paths.imatrix !== undefined) {
     await compareFile(lock.imatrix, paths.imatrix, ports, drain);
   }
-  for (const [locked, place] of [
-    [lock.mtp, paths.mtp],
-    [lock.source, paths.source.source],
+  for (const [locked, base, place] of [
+    [lock.mtp, undefined, paths.mtp],
+    [lock.source, lock.base, paths.source.source],
   ] as const) {
     if (locked === undefined || place === undefined) continue;
     const source = await ports.openSource(place, paths.source);
     try {
-      await compareSource(locked, source, { progress, drain });
+      const { merged } = source;
+      await compareSource(locked, merged?.adapter ?? source, { progress, drain });
+      if (base && merged) await compareSource(base, merged.base, { progress, drain });
     } finally {
       await source.close();
     }

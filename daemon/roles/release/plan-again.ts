@@ -67,7 +67,7 @@ export async function planAgain(
   const outputs = [...own, ...mmprojOutputs(described)];
   // The head has a source of its own.
   const locked = lock.outputs.filter(({ file }) => file !== headFile(name));
-  const fileDigests = lockedDigests(lock, files);
+  const fileDigests = lockedDigests(lock, files, ports.sha256);
   const plan = await inTurns(
     planning({
       tensors: modelRead(described).tensors,
@@ -81,7 +81,10 @@ export async function planAgain(
     ports.clock,
   );
   const findings = [
-    ...compareSource(lock, await source.list()),
+    ...compareSource(lock, await (source.merged?.adapter ?? source).list()),
+    ...(lock.base
+      ? compareSource({ source: lock.base }, (await source.merged?.base.list()) ?? [])
+      : []),
     ...comparePlan(outputs, { ...lock, outputs: locked }, ports.sha256),
   ];
   return { plan, outputs, findings };

@@ -40,7 +40,7 @@ import {
 import { withCredits } from '../../core/release/guests.ts';
 import { makeFaults } from '../../core/release/make-faults.ts';
 import type { FolderFiles, Source } from '../../ports/index.ts';
-import type { DescribedSource } from '../inputs/describe-source.ts';
+import { type DescribedSource, repositoryOf } from '../inputs/describe-source.ts';
 import { readSmall } from '../inputs/read-file.ts';
 import { readGivenFile } from '../inputs/read-given-file.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
@@ -106,9 +106,10 @@ export async function readSourceCard(
     ? Object.fromEntries(model.general.map(({ key, value }) => [key, value.value]))
     : metadata;
   const head = statedHead(card, keys);
-  const repository = source.remote?.repository ?? source.place?.repository;
+  const own = source.merged?.adapter ?? source;
+  const repository = repositoryOf(own);
   const hasAdapter = !isGguf && repository === undefined;
-  const bytes = hasAdapter && (await readSmall(source, ADAPTER_FILE, CARD_BYTES_MAX, signal));
+  const bytes = hasAdapter && (await readSmall(own, ADAPTER_FILE, CARD_BYTES_MAX, signal));
   const adapter = bytes ? parseJsonFile(ADAPTER_FILE, bytes) : undefined;
   return { ...sourceCardOf(head), base: baseOf({ name, keys, repository, head, adapter }) };
 }

@@ -8,6 +8,7 @@ import type { CalibrationFile, EventOf, Report } from '../../../proto/events/eve
 import { FaultError } from '../../../proto/fault.ts';
 import type { LockedCalibration, PureLock } from '../../../proto/formats/lockfile.ts';
 import type { ReleaseRequest } from '../../../proto/requests/requests.ts';
+import { ADAPTER_FILE } from '../../core/checkpoint/unsupported.ts';
 import { CONTRACT, hex } from '../../core/ids/unit-id.ts';
 import { withoutNames } from '../../core/importance/hide-names.ts';
 import { datasetsOf, defaultDataset, matrixName } from '../../core/importance/text-names.ts';
@@ -15,7 +16,7 @@ import { TEKKEN, usesTekken } from '../../core/models/vocabulary/tekken.ts';
 import { calibrationOptions } from '../../core/release/lock.ts';
 import { makeFaults } from '../../core/release/make-faults.ts';
 import { PLAIN_NAME } from '../../core/release/rebuild.ts';
-import type { FolderFiles, Source } from '../../ports/index.ts';
+import type { FolderFiles, MergedParts, Source } from '../../ports/index.ts';
 import { readSmall } from '../inputs/read-file.ts';
 import { readGivenFile } from '../inputs/read-given-file.ts';
 import type { FinishedRun } from '../runs/run.ts';
@@ -75,7 +76,7 @@ export class ReleaseInputs {
   readonly #report: Report;
   readonly #signal: AbortSignal;
   #license: Uint8Array | undefined;
-  readonly #digests = new Map<string, string>();
+  readonly #digests = new Map<Source, ReadonlyMap<string, string>>();
 
   /** @param isNamed whether the release contains the texts, and the names of texts and matrix */
   constructor(
@@ -94,14 +95,18 @@ export class ReleaseInputs {
   /** Reads what the end of the run needs of a source, which may be out of reach by then. */
   async readFirst(source: Source): Promise<void> {
     if (source.named !== undefined) return;
-    const entries = await source.list();
-    const small = smallFilesOf(entries);
-    for (const { file } of entries) {
-      if (!LICENSE_FILES.includes(file) && !small.includes(file)) continue;
-      this.#digests.set(file, await source.digest(file, this.#signal));
-    }
-    for (const file of LICENSE_FILES) {
-      this.#license ??= await readSmall(source, file, TEXT_BYTES_MAX, this.#signal);
+    for (const part of source.merged ? [source.merged.adapter, source.merged.base] : [source]) {
+      const entries = await part.list();
+      const small = smallFilesOf(entries);
+      const digests = new Map<string, string>();
+      for (const { file } of entries) {
+        if (!LICENSE_FILES.includes(file) && !small.includes(file)) continue;
+        digests.set(file, await part.digest(file, this.#signal));
+      }
+      this.#digests.set(part, digests);
+      for (const file of LICENSE_FILES) {
+        this.#license ??= await readSmall(part, file, TEXT_BYTES_MAX, this.#signal);
+      }
     }
   }
 
@@ -214,26 +219,48 @@ export class ReleaseInputs {
     return readGivenFile(given, this.#ports.openFile);
   }
 
-  /** Every file of the source that determines a byte of the release. */
-  async sourceFiles(
+  /** Every file of the source that determines a byte of the release; of an adapter, without its base. */
+  sourceFiles(
     { source, plan }: FinishedRun,
     licenseFile: string | undefined,
-  ): Promise<PureLock['source']['files']> {
+  ): Promise<SourceFiles> {
+    const { merged } = source;
+    if (merged === undefined) return this.#listFiles(source, plan.fileDigests, licenseFile);
+    const own = [ADAPTER_FILE, merged.weightsFile].map((file) => [file, undefined] as const);
+    return this.#listFiles(merged.adapter, new Map(own), licenseFile);
+  }
+
+  baseFiles(
+    { base, baseTensors }: MergedParts,
+    licenseFile: string | undefined,
+  ): Promise<SourceFiles> {
+    const weights = new Map(baseTensors.files.map(({ file }) => [file, undefined]));
+    return this.#listFiles(base, weights, licenseFile);
+  }
+
+  /** @param weights the files that count besides the small ones, with their digests where they are known */
+  async #listFiles(
+    source: Source,
+    weights: ReadonlyMap<string, string | undefined>,
+    licenseFile: string | undefined,
+  ): Promise<SourceFiles> {
     const entries = await source.list();
     const small = smallFilesOf(entries);
     const isWanted = (file: string): boolean =>
-      plan.fileDigests.has(file) ||
+      weights.has(file) ||
       (source.named === undefined &&
         (small.includes(file) || (licenseFile !== undefined && LICENSE_FILES.includes(file))));
     const wanted = entries.filter(({ file }) => isWanted(file));
-    const files: PureLock['source']['files'] = [];
+    const files: SourceFiles = [];
     for (const { file, bytes } of wanted) {
-      const known = plan.fileDigests.get(file) ?? this.#digests.get(file);
+      const known = weights.get(file) ?? this.#digests.get(source)?.get(file);
       files.push({ file, bytes, sha256: known ?? (await source.digest(file, this.#signal)) });
     }
     return files;
   }
 }
+
+type SourceFiles = PureLock['source']['files'];
 
 function textFilesOf({ calibration, imatrix }: Partial<PureLock>): string[] {
   return [...(calibration?.texts ?? []), ...(imatrix ? [imatrix] : [])].map(({ file }) => file);

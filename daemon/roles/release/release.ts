@@ -35,7 +35,7 @@ import { reproducePageOf } from '../../core/release/reproduce-page.ts';
 import { RECIPE_FILE } from '../../core/release/shell.ts';
 import type { Verify } from '../../core/release/signature.ts';
 import { encodeSums } from '../../core/release/write-sums.ts';
-import type { FolderFiles, Identity, Source } from '../../ports/index.ts';
+import type { FolderFiles, Identity, MergedParts, Source } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import { madeEncoders } from '../inputs/open-encoders.ts';
@@ -97,6 +97,8 @@ type Origin = Pick<PureLock['source'], 'repository' | 'commit'>;
 export interface PreviousRelease {
   /** The origin of a source whose files all match the old lockfile. */
   readonly origin: Origin;
+  /** That of an adapter's base model. */
+  readonly base?: Origin | undefined;
   /** That of the MTP head. */
   readonly head: Origin | undefined;
   /** Whether it has files for Ollama, which earlier versions did not write. */
@@ -278,9 +280,10 @@ class ReleaseProducer {
       checkpoint: calibration === undefined ? undefined : described.measured?.(),
       wishes: options,
       source: {
-        ...(this.#making.previous?.origin ?? repositoryOf(source)),
+        ...(this.#making.previous?.origin ?? repositoryOf(source.merged?.adapter ?? source)),
         files: await this.#inputs.sourceFiles(made, licenseFile),
       },
+      base: source.merged && (await this.#lockBase(source.merged, licenseFile)),
     });
     if (head !== undefined) lock.mtp = head.source;
     const scored = {
@@ -320,6 +323,11 @@ class ReleaseProducer {
       const { repository, commit } = this.#making.previous?.head ?? repositoryOf(made.source);
       return { source: { repository, commit, files }, outputs: await this.#digestTensors(made) };
     });
+  }
+
+  async #lockBase(merged: MergedParts, licenseFile: string | undefined): Promise<PureLock['base']> {
+    const { repository, commit } = this.#making.previous?.base ?? repositoryOf(merged.base);
+    return { repository, commit, files: await this.#inputs.baseFiles(merged, licenseFile) };
   }
 
   async #putCard(
@@ -371,7 +379,10 @@ class ReleaseProducer {
       seconds: (clock.now() - this.#startMs) / 1000,
       isa: kernels.info.isa,
       threads: offer.bytesPerSecond > 0 ? kernels.info.threads : 0,
-      sourceBytes: lock.source.files.reduce((sum, { bytes }) => sum + bytes, 0),
+      sourceBytes: [...lock.source.files, ...(lock.base?.files ?? [])].reduce(
+        (sum, { bytes }) => sum + bytes,
+        0,
+      ),
       peers: made.peers.map(({ name, tasks, units, sourceBytes, resultBytes }) => ({
         name,
         tasks,

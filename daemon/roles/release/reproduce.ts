@@ -182,11 +182,20 @@ async function findPrivateTexts(
 
 function pathsOf(
   lock: PureLock,
-  { source: given, mtp: givenHead, hub, keepSource, calibration }: ReproduceRequest,
+  {
+    source: given,
+    base: givenBase,
+    mtp: givenHead,
+    hub,
+    keepSource,
+    calibration,
+  }: ReproduceRequest,
   folder: ReleaseFolder,
 ): RebuildPaths {
   const source = given ?? hubSource(lock.source);
   if (source === undefined) throw new FaultError(releaseFaults.noSource);
+  // Without either, the adapter names it.
+  const base = givenBase ?? (lock.base && hubSource(lock.base));
   const mtp = lock.mtp && (givenHead ?? hubSource(lock.mtp));
   if (lock.mtp !== undefined && mtp === undefined) {
     const hint = 'pass the checkpoint of its MTP head: --mtp HEAD';
@@ -205,7 +214,7 @@ function pathsOf(
   }
   const isGiven = lock.calibration === undefined && lock.imatrix !== undefined;
   return {
-    source: { source, hub, keepSource },
+    source: { source, base, hub, keepSource },
     mtp,
     out: '',
     texts: texts.map(({ file }, index) => calibration[index] ?? `${folder.path}/${file}`),
@@ -269,7 +278,14 @@ async function make(
   const own = { ...ports, splitPath, placements: noPlacements, finished: nothingFinished };
   const isNamed = lock.calibration?.privateTexts === undefined;
   const hasOllama = lock.files.some(({ file }) => file === OLLAMA_FILES[0]);
-  const previous = { origin, head: lock.mtp, rebuilt: lock.rebuilt ?? 0, isNamed, hasOllama };
+  const previous = {
+    origin,
+    base: lock.base,
+    head: lock.mtp,
+    rebuilt: lock.rebuilt ?? 0,
+    isNamed,
+    hasOllama,
+  };
   await release(requestFromLock(lock, paths), own, note, drain, previous);
   if (done === undefined) throw new Error('a finished release must report a done event');
   return done;

@@ -138,12 +138,14 @@ function reusableScore(
 
 /** Everything that determines the score of the output with these files. */
 function inputsOf(
-  { quantd, source, wishes: options, outputs }: Lock,
+  { quantd, source, base, wishes: options, outputs }: Lock,
   files: readonly string[],
 ): string {
   return canonicalJson([
     quantd,
-    source.files.filter(({ file }) => !/^(README|LICENSE|COPYING)/.test(file)),
+    [...source.files, ...(base?.files ?? [])].filter(
+      ({ file }) => !/^(README|LICENSE|COPYING)/.test(file),
+    ),
     options.scoreChunks ?? 0,
     hasMethod2(options),
     options.overrideKv,

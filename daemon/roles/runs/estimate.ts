@@ -154,8 +154,9 @@ export async function estimateRequest(run: EstimatedRun): Promise<EstimateReques
   const missing = (await source.remote?.missingBytes(neededFiles(plan))) ?? 0;
   const downloadBytes = missing + ((streaming?.summary.downloads ?? 1) - 1) * plan.sourceBytes;
   // As open-proof.ts decides.
+  const isWhole = run.request.keepSource || source.merged !== undefined;
   const isFetchedApart =
-    downloadBytes > 0 && !run.request.keepSource && !searching && !streaming && peers.length > 1;
+    downloadBytes > 0 && !isWhole && !searching && !streaming && peers.length > 1;
   const space = await ports.freeSpaceOf(place, filesOf(outputs));
   const beside = (await temporaryParts(run)).filter(({ disk }) => disk?.id === space?.disk);
   return {

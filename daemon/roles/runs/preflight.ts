@@ -193,6 +193,7 @@ export async function sourceParts(
   // As open-proof.ts decides: each machine downloads its own part, and none all of it.
   const isApart =
     request.keepSource !== true &&
+    source.merged === undefined &&
     !isSearched(request) &&
     (ports.network()?.peers().length ?? 0) > 0;
   if (source.remote === undefined || isApart) return [];

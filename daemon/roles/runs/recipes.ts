@@ -86,7 +86,7 @@ export async function recipeOfFile(
  * @throws FaultError if the source cannot be read
  */
 export async function checkRecipe(
-  { recipe: named, source, hub }: RecipeCheckRequest,
+  { recipe: named, source, base, hub }: RecipeCheckRequest,
   ports: RecipesPorts,
   signal: AbortSignal,
 ): Promise<RecipeReport> {
@@ -105,7 +105,12 @@ export async function checkRecipe(
   const outputs =
     source === undefined
       ? recipe.outputs.map((output) => outputReport(output))
-      : await planAll(recipe, await describe({ source, hub }, ports, signal), ports, findings);
+      : await planAll(
+          recipe,
+          await describe({ source, base, hub }, ports, signal),
+          ports,
+          findings,
+        );
   return { ...findings, outputs, digest: recipeDigest(recipe, ports.sha256), name, calibration };
 }
 
@@ -143,14 +148,18 @@ async function planAll(
 
 /** Reads only headers and small files. */
 async function describe(
-  { source: path, hub }: { readonly source: string; readonly hub?: HubAccess | undefined },
+  {
+    source: path,
+    base,
+    hub,
+  }: { readonly source: string; readonly base?: string; readonly hub?: HubAccess },
   ports: RecipesPorts,
   signal: AbortSignal,
 ): Promise<DescribedSource> {
-  const source = await ports.openSource(path, { hub, signal, dryRun: true });
+  const source = await ports.openSource(path, { base, hub, signal, dryRun: true });
   try {
     // There are no outputs, so their directory does not matter.
-    const requested = { kind: 'quantize', source: path, out: path, dryRun: true };
+    const requested = { kind: 'quantize', source: path, base, out: path, dryRun: true };
     return await describeSource(source, quantizeRequest.parse(requested), ports, signal);
   } finally {
     // Deletes what was downloaded.

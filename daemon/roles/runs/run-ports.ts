@@ -44,6 +44,8 @@ export interface RunContext {
 
 /** Options of a request about reaching its source. */
 export interface SourceOptions {
+  /** The base model, if the source is an adapter. */
+  readonly base?: string;
   readonly hub?: HubAccess;
   readonly keepSource?: boolean;
   /** Only headers and small files will be read, so another run may have the source open. */

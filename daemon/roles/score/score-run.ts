@@ -43,6 +43,7 @@ export async function scoreRun(
       const plain = quantizeRequest.parse({
         kind: 'quantize',
         source: request.source,
+        base: request.base,
         out: '-',
         name: 'model',
         called: { id: 'model', from: 'folder' },

@@ -50,7 +50,7 @@ export function sectionOf(facts: CardFacts): string {
   const author = source.author === undefined ? '' : `, by ${markdownText(source.author)},`;
   const options = memoryOptions(model, contextOf(model, FITS_CONTEXT));
   const sections = [
-    `${origin(lock)}${author} as GGUF files that anyone can rebuild to the byte.`,
+    `${origin(lock)}${author || (lock.base ? ',' : '')} as GGUF files that anyone can rebuild to the byte.`,
     choiceSection(rows, model),
     runSection(rows, facts.use, model),
     ...companionSections(lock, recommended(rows, model), rows, options),
@@ -66,8 +66,14 @@ export function sectionOf(facts: CardFacts): string {
   return sections.filter((section) => section !== '').join('\n\n');
 }
 
-function origin({ model, source: { repository, commit } }: CardFacts['lock']): string {
-  if (repository === undefined) return markdownText(model.name);
+function origin({ model, source, base }: CardFacts['lock']): string {
+  const own = repositoryLink(source) ?? markdownText(model.name);
+  if (base === undefined) return own;
+  return `${own}, a LoRA adapter merged into ${repositoryLink(base) ?? 'its base model'}`;
+}
+
+function repositoryLink({ repository, commit }: CardFacts['lock']['source']): string | undefined {
+  if (repository === undefined) return undefined;
   const name = markdownText(repository);
   // An untrusted lockfile may have any text there.
   const isName = wrongValue('base_model', repository) === undefined;

@@ -110,6 +110,7 @@ function compareMade(wanted: Made, made: Made): Finding[] {
   if (canonicalJson(wanted) === canonicalJson(made)) return [];
   const findings = [
     ...compareFiles(wanted.source.files, made.source.files, 'source'),
+    ...compareFiles(wanted.base?.files ?? [], made.base?.files ?? [], 'base'),
     ...PLAIN_FIELDS.flatMap((field) => compareValues(wanted[field], made[field], field)),
     ...compareValues(wanted.imatrix, made.imatrix, 'imatrix', made.imatrix?.file),
     ...compareOutputs(wanted.outputs, made.outputs),

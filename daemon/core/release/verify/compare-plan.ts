@@ -6,6 +6,7 @@
 
 import type { LockedOutput, PureLock } from '../../../../proto/formats/lockfile.ts';
 import { hex, type Sha256 } from '../../ids/unit-id.ts';
+import { mergedDigests } from '../../lora/merged-files.ts';
 import type { OutputPlan } from '../../plan/outputs.ts';
 import { releaseFaults } from '../faults.ts';
 import { type Finding, faulty } from '../findings.ts';
@@ -70,13 +71,19 @@ function differs(file: string, why: string, tensor?: string): Finding {
 
 /** The digests by which units are known, as the lockfile has them. */
 export function lockedDigests(
-  { source }: Pick<PureLock, 'source'>,
+  { source, base }: Pick<PureLock, 'source' | 'base'>,
   files: readonly { readonly file: string }[],
+  sha256: Sha256,
 ): Map<string, string> {
-  const known = new Map(source.files.map(({ file, sha256 }) => [file, sha256]));
+  const known = base
+    ? mergedDigests(sha256, digestsByFile(source), digestsByFile(base))
+    : digestsByFile(source);
   // For a file that it does not list, the units get ids that nobody has signed.
   return new Map(files.map(({ file }) => [file, known.get(file) ?? 'unknown']));
 }
+
+const digestsByFile = ({ files }: PureLock['source']): Map<string, string> =>
+  new Map(files.map(({ file, sha256 }) => [file, sha256]));
 
 /** What can be checked of a source without hashing it: whether its files are there with their sizes. */
 export function compareSource(

@@ -1,0 +1,46 @@
+/** Finds the places where the base model of an adapter may be. */
+
+import { HUB_PREFIX, parseHubName } from '../../../proto/hub-name.ts';
+import type { AdapterConfig } from './adapter-config.ts';
+
+const FOUR_BITS = /(?:-unsloth)?-bnb-4bit$/i;
+/** A path into the cache of Hugging Face's tools, on whichever machine. */
+const SNAPSHOT = /\/models--([^/]+?)--([^/]+)\/snapshots\/([0-9a-f]{40})\/?$/;
+
+export interface BaseCandidates {
+  /** Sources, the most likely first. */
+  readonly sources: readonly string[];
+  readonly notices: readonly string[];
+}
+
+/**
+ * @param folder the absolute path of the adapter; undefined on a hub, from where no local path is followed
+ */
+export function listBaseCandidates(config: AdapterConfig, folder?: string): BaseCandidates {
+  const stated = config.base;
+  const [, owner, model, commit] = SNAPSHOT.exec(stated) ?? [];
+  const [named, revision] = commit ? [`${owner}/${model}`, commit] : [stated, config.revision];
+  const original = named.replace(FOUR_BITS, '');
+  const isQuantized = original !== named;
+  const onHub = `${HUB_PREFIX}${original}${revision && !isQuantized ? `@${revision}` : ''}`;
+  const isName = parseHubName(onHub) !== undefined && parseHubName(onHub)?.file === undefined;
+  const notice = `the adapter was trained on the 4-bit ${named}: using the 16-bit original, so answers may differ slightly`;
+  const paths = folder === undefined || isQuantized ? [] : listPaths(stated, folder);
+  return { sources: [...paths, ...(isName ? [onHub] : [])], notices: isQuantized ? [notice] : [] };
+}
+
+/** A relative path starts where the trainer ran, which is usually one or two folders above its output. */
+function listPaths(stated: string, folder: string): string[] {
+  if (stated === '' || stated.includes('\0')) return [];
+  if (stated.startsWith('/')) return [stated];
+  return ['..', '../..'].map((up) => withoutDots(`${folder}/${up}/${stated}`));
+}
+
+function withoutDots(path: string): string {
+  const parts: string[] = [];
+  for (const part of path.split('/')) {
+    if (part === '..') parts.pop();
+    else if (part !== '' && part !== '.') parts.push(part);
+  }
+  return `/${parts.join('/')}`;
+}

@@ -1,0 +1,149 @@
+/**
+ * Finds the rows of a base model's files that belong to a module of an adapter.
+ *
+ * An adapter names modules as its trainer had them in memory, which is not always how a checkpoint stores them:
+ * prefixes differ, and experts may be stacked, fused or single.
+ */
+
+import type { Checkpoint, UnusableTensor } from '../checkpoint/checkpoint.ts';
+import type { JsonObject } from '../checkpoint/json.ts';
+import { normalize } from '../checkpoint/normalize/normalize.ts';
+import { classOf } from '../checkpoint/normalize/rewrite.ts';
+import { plainName } from '../models/tensor-sources.ts';
+import { countColumns, countElements } from './merged-tensor.ts';
+
+export interface BaseModel extends Pick<Checkpoint, 'tensors' | 'unusable' | 'files'> {
+  readonly config: JsonObject;
+}
+
+/** A stored tensor, or one of its matrices, or half of that. */
+export interface Target {
+  /** The name in the file. */
+  readonly name: string;
+  readonly firstRow: number;
+  readonly shape: readonly number[];
+  /** Why the adapter cannot change it. */
+  readonly obstacle?: string | undefined;
+}
+
+/** The targets whose rows, in turn, are one matrix of the trained model. */
+export type Matrix = readonly Target[];
+
+const ALIASES: Readonly<Record<string, string>> = {
+  gate_proj: 'w1',
+  down_proj: 'w2',
+  up_proj: 'w3',
+};
+const SINGLE_EXPERT = /^(.*\.experts)\.(\d+)\.((?:gate|up|down)_proj)\.weight$/;
+const QUANTIZED = 'the base model has it quantized';
+
+export const moduleKey = (name: string): string =>
+  plainName(name)
+    .replace(/^model\./, '')
+    .replace('.vision_model.', '.');
+
+export class BaseTensors {
+  readonly className: string;
+  readonly #config: JsonObject;
+  readonly #targets = new Map<string, Target>();
+  readonly #experts = new Map<string, readonly Matrix[]>();
+
+  constructor(base: BaseModel) {
+    this.#config = base.config;
+    this.className = classOf(base.config);
+    const { tensors, unusable } = normalize(base, base.config);
+    for (const tensor of [...tensors.values(), ...unusable.values()]) {
+      const name = tensor.saved?.name ?? tensor.name;
+      const stored = base.tensors.get(name);
+      this.add(tensor.name, stored ? locate(tensor, stored) : quantized(tensor));
+    }
+  }
+
+  /** gpt-oss stores each matrix as [in, out], with gate and up interleaved. */
+  get hasTransposedExperts(): boolean {
+    return this.className.startsWith('GptOss');
+  }
+
+  keys(): Iterable<string> {
+    return this.#targets.keys();
+  }
+
+  add(name: string, target: Target): void {
+    this.#targets.set(moduleKey(name), target);
+  }
+
+  find(name: string): Target | undefined {
+    const [, path = '', expert, part] = SINGLE_EXPERT.exec(name) ?? [];
+    if (part === undefined) return this.#lookUp(name);
+    return this.experts(path, part)[Number(expert)]?.[0];
+  }
+
+  /** One matrix for each expert; none if the model has no such parameter. */
+  experts(path: string, parameter: string): readonly Matrix[] {
+    const name = `${path}.${parameter}`;
+    const found = this.#experts.get(name) ?? this.#findExperts(path, parameter);
+    this.#experts.set(name, found);
+    return found;
+  }
+
+  #findExperts(path: string, parameter: string): readonly Matrix[] {
+    const own = this.#storedExperts(path, parameter);
+    if (own.length > 0 || this.hasTransposedExperts) return own.map((matrix) => [matrix]);
+    if (parameter === 'gate_up_proj') {
+      const ups = this.#storedExperts(path, 'up_proj');
+      const gates = this.#storedExperts(path, 'gate_proj');
+      return gates.map((gate, expert) => [gate, ...ups.slice(expert, expert + 1)]);
+    }
+    const half = ['gate_proj', 'up_proj'].indexOf(parameter);
+    if (half < 0) return [];
+    return this.#storedExperts(path, 'gate_up_proj').map((both) => {
+      const [all = 0, columns = 0] = both.shape;
+      return [{ ...both, firstRow: both.firstRow + (half * all) / 2, shape: [all / 2, columns] }];
+    });
+  }
+
+  #storedExperts(path: string, parameter: string): Target[] {
+    const name = `${path}.${parameter}`;
+    const packed = this.#lookUp(`${name}_blocks`);
+    if (packed !== undefined) return [packed];
+    const stack = this.#lookUp(name);
+    if (stack?.shape.length === 3) {
+      const [count = 0, rows = 0, columns = 0] = stack.shape;
+      return Array.from({ length: rows * columns && count }, (_, expert) => {
+        return { ...stack, firstRow: stack.firstRow + expert * rows, shape: [rows, columns] };
+      });
+    }
+    const singles: Target[] = [];
+    for (;;) {
+      const lookUp = (part = parameter) => this.#lookUp(`${path}.${singles.length}.${part}.weight`);
+      const single = lookUp() ?? lookUp(ALIASES[parameter]);
+      if (single === undefined) return singles;
+      singles.push(single);
+    }
+  }
+
+  /** The normalizers know the names that transformers has only in memory. */
+  #lookUp(name: string): Target | undefined {
+    const known = this.#targets.get(moduleKey(name));
+    if (known !== undefined) return known;
+    const blank = { name, file: '', offset: 0, bytes: 0, dtype: 'F32', shape: [] } as const;
+    const single = { tensors: new Map([[name, blank]]), unusable: new Map() };
+    const [renamed = name] = normalize(single, this.#config).tensors.keys();
+    return this.#targets.get(moduleKey(renamed));
+  }
+}
+
+function quantized({ name, shape }: UnusableTensor): Target {
+  return { name, firstRow: 0, shape, obstacle: QUANTIZED };
+}
+
+function locate({ saved, shape, offset }: UnusableTensor, stored: UnusableTensor): Target {
+  const rowBytes = (stored.bytes / countElements(stored.shape)) * countColumns(stored.shape);
+  const isRearranged = saved?.pieces !== undefined || saved?.isPlusOne === true;
+  return {
+    name: stored.name,
+    firstRow: (offset - stored.offset) / rowBytes,
+    shape,
+    obstacle: isRearranged ? 'another program has rearranged it in the base model' : undefined,
+  };
+}

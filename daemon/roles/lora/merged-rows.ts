@@ -1,0 +1,212 @@
+/**
+ * Computes bytes of a merged tensor, in the order of docs/internals/adapters.md.
+ *
+ *   rows of the base, or of a saved copy ──▶ replaced rows ──▶ updates (kernels/lora/merge.h)
+ *
+ * Each row depends on nothing but its position, so it makes no difference how reads are cut.
+ */
+
+import type { SourceTensor } from '../../core/checkpoint/checkpoint.ts';
+import {
+  countColumns,
+  countElements,
+  type Factor,
+  isChanged,
+  type MergedTensor,
+  type RowRange,
+  type Update,
+} from '../../core/lora/merged-tensor.ts';
+import type { Kernels, MergeFactor, MergeKernels, Source } from '../../ports/index.ts';
+import { type AdapterValues, convert, elementBytes, readConverted } from './adapter-values.ts';
+
+export type RowKernels = Pick<Kernels, 'quantize'> & MergeKernels;
+type Reader = Pick<Source, 'read'>;
+
+/** Rows of a tensor that are being merged. */
+interface Window extends RowRange {
+  readonly tensor: MergedTensor;
+  readonly base: Reader;
+  readonly dtype: string;
+  readonly bytes: Uint8Array;
+  readonly signal: AbortSignal | undefined;
+}
+
+const ONE: MergeFactor = { values: Float32Array.of(1), step: 0, rankStep: 0 };
+// Of a scan through a whole tensor.
+const SCAN_ELEMENTS = 2 ** 21;
+
+export class MergedRows {
+  readonly #adapter: Reader;
+  readonly #values: AdapterValues;
+  readonly #kernels: RowKernels;
+  readonly #columnFactors = new Map<Update, Promise<Float32Array>>();
+
+  constructor(adapter: Reader, values: AdapterValues, kernels: RowKernels) {
+    this.#adapter = adapter;
+    this.#values = values;
+    this.#kernels = kernels;
+  }
+
+  /** @param offset from the start of the tensor */
+  async read(
+    tensor: MergedTensor,
+    base: Reader,
+    offset: number,
+    into: Uint8Array,
+    signal: AbortSignal | undefined,
+  ): Promise<void> {
+    if (!isChanged(tensor)) {
+      return await base.read(tensor.base.file, tensor.base.offset + offset, into, signal);
+    }
+    const { dtype, shape } = tensor;
+    const rowBytes = countColumns(shape) * elementBytes(dtype);
+    const firstRow = Math.floor(offset / rowBytes);
+    const rows = Math.ceil((offset + into.length) / rowBytes) - firstRow;
+    const bytes = rows * rowBytes === into.length ? into : new Uint8Array(rows * rowBytes);
+    const window = { tensor, base, dtype, firstRow, rows, bytes, signal };
+    await this.#fill(window);
+    for (const update of tensor.updates) {
+      const part = intersect(window, update);
+      if (part !== undefined) await this.#update(part, update);
+    }
+    if (bytes !== into) into.set(bytes.subarray(offset % rowBytes).subarray(0, into.length));
+  }
+
+  /** A tensor of the adapter that makes a difference to this one; undefined if training never reached it. */
+  async findTrained(
+    tensor: MergedTensor,
+    base: Reader,
+    signal: AbortSignal,
+  ): Promise<SourceTensor | undefined> {
+    const { saved, replacements, updates } = tensor;
+    const isZero = async (factor: Factor | undefined): Promise<boolean> =>
+      factor !== undefined && (await this.#values.read(factor.tensor)).every((x) => x === 0);
+    for (const { left, right } of updates) {
+      if (!(await isZero(left)) && !(await isZero(right))) return (left ?? right).tensor;
+    }
+    // DoRA's magnitudes get no gradient where its factors get none.
+    if (saved === undefined) return replacements[0]?.from;
+    if (`${saved.shape}` !== `${tensor.base.shape}` || replacements.length > 0) return saved;
+    for (const window of scan(tensor, base, signal)) {
+      const before = { dtype: window.dtype, bytes: new Uint8Array(window.bytes.length) };
+      const origin = { tensor: tensor.base, firstRow: window.firstRow };
+      await readConverted(base, origin, before, this.#kernels, signal);
+      await this.#fill(window);
+      if (Buffer.compare(before.bytes, window.bytes) !== 0) return saved;
+    }
+    return undefined;
+  }
+
+  /** The values before any update. */
+  async #fill(window: Window): Promise<void> {
+    const { tensor, base, firstRow, signal } = window;
+    const { saved, base: stored } = tensor;
+    if (saved === undefined && stored.dtype === window.dtype) {
+      const offset = stored.offset + (firstRow * window.bytes.length) / window.rows;
+      await base.read(stored.file, offset, window.bytes, signal);
+    } else {
+      const origin = { tensor: saved ?? stored, firstRow };
+      await readConverted(saved ? this.#adapter : base, origin, window, this.#kernels, signal);
+    }
+    for (const replacement of tensor.replacements) {
+      const part = intersect(window, replacement);
+      if (part === undefined) continue;
+      const { from, fromRow } = replacement;
+      const origin = { tensor: from, firstRow: fromRow + part.firstRow - replacement.firstRow };
+      await readConverted(this.#adapter, origin, part, this.#kernels, signal);
+    }
+  }
+
+  async #update(window: Window, update: Update): Promise<void> {
+    if (update.magnitudes?.of !== 'columns') return await this.#add(window, update);
+    const { tensor, firstRow } = window;
+    const factors = await this.#findColumnFactors(window, update, update.magnitudes.tensor);
+    const values = await this.#widenAndAdd(window, update);
+    for (let at = 0; at < values.length; at++) {
+      values[at] = (factors[at % factors.length] ?? 0) * (values[at] ?? 0);
+    }
+    const scaled = { dtype: 'F32', bytes: new Uint8Array(values.buffer) };
+    await convert(scaled, { tensor: tensor.base, firstRow }, window, this.#kernels);
+  }
+
+  async #add(window: Window, update: Update): Promise<void> {
+    const { rank, scale, left, right, magnitudes } = update;
+    const skipped = window.firstRow - update.firstRow;
+    const lengths =
+      magnitudes?.of === 'rows' ? await this.#values.read(magnitudes.tensor) : undefined;
+    await this.#kernels.merge({
+      bytes: window.bytes,
+      element: window.dtype,
+      rows: window.rows,
+      columns: countColumns(window.tensor.shape),
+      rank,
+      scale,
+      left: left === undefined ? ONE : await this.#load(left, skipped),
+      right: await this.#load(right, 0),
+      magnitudes: lengths?.subarray(skipped),
+    });
+  }
+
+  async #load({ tensor, start, step, rankStep }: Factor, skipped: number): Promise<MergeFactor> {
+    const values = await this.#values.read(tensor);
+    return { values: values.subarray(start + skipped * step), step, rankStep };
+  }
+
+  /** The sums in binary32. */
+  async #widenAndAdd(window: Window, update: Update): Promise<Float32Array> {
+    const { tensor, firstRow, rows } = window;
+    const values = new Float32Array(rows * countColumns(tensor.shape));
+    const wide = { ...window, dtype: 'F32', bytes: new Uint8Array(values.buffer) };
+    await convert(window, { tensor: tensor.base, firstRow }, wide, this.#kernels);
+    await this.#add(wide, update);
+    return values;
+  }
+
+  /** PEFT's DoRA scales the columns of an embedding, whose lengths depend on all rows. */
+  #findColumnFactors({ tensor, base }: Window, update: Update, magnitudes: SourceTensor) {
+    const compute = async (): Promise<Float32Array> => {
+      const squares = new Float64Array(countColumns(tensor.shape));
+      for (const window of scan(tensor, base, undefined)) {
+        await this.#fill(window);
+        const values = await this.#widenAndAdd(window, update);
+        for (let at = 0; at < values.length; at++) {
+          const [column, value] = [at % squares.length, values[at] ?? 0];
+          squares[column] = (squares[column] ?? 0) + value * value;
+        }
+      }
+      const lengths = await this.#values.read(magnitudes);
+      return lengths.map((length, column) => length / Math.sqrt(squares[column] ?? 0));
+    };
+    const factors = this.#columnFactors.get(update) ?? compute();
+    this.#columnFactors.set(update, factors);
+    factors.catch(() => this.#columnFactors.delete(update));
+    return factors;
+  }
+}
+
+function intersect(window: Window, range: RowRange): Window | undefined {
+  const firstRow = Math.max(window.firstRow, range.firstRow);
+  const rows = Math.min(window.firstRow + window.rows, range.firstRow + range.rows) - firstRow;
+  if (rows <= 0) return undefined;
+  const rowBytes = window.bytes.length / window.rows;
+  const start = (firstRow - window.firstRow) * rowBytes;
+  return {
+    ...window,
+    firstRow,
+    rows,
+    bytes: window.bytes.subarray(start, start + rows * rowBytes),
+  };
+}
+
+/** Empty windows that cover a tensor. */
+function* scan(tensor: MergedTensor, base: Reader, signal: Window['signal']): Generator<Window> {
+  const { dtype, shape } = tensor;
+  const columns = countColumns(shape);
+  const all = countElements(shape) / columns;
+  const step = Math.ceil(SCAN_ELEMENTS / columns);
+  for (let firstRow = 0; firstRow < all; firstRow += step) {
+    const rows = Math.min(step, all - firstRow);
+    const bytes = new Uint8Array(rows * columns * elementBytes(dtype));
+    yield { tensor, base, dtype, firstRow, rows, bytes, signal };
+  }
+}
