@@ -24,6 +24,8 @@ namespace {
 struct Features {
   bool avx2;    // With FMA, F16C and BMI, and an operating system that saves the registers.
   bool avx512;  // The x86-64-v4 level: F, BW, CD, DQ, VL.
+  bool avxvnni;
+  bool avx512vnni;
   bool avx512bf16;
   bool amx;  // Its tiles and those of bfloat16, and a process that may use them.
   bool sha;
@@ -52,6 +54,7 @@ Features AskCpu() {
   const uint32_t leaf1 = c;
   if (!__get_cpuid_count(7, 0, &a, &b, &c, &d)) return {};
   const uint32_t leaf7 = b;
+  const uint32_t leaf7c = c;
   const uint32_t leaf7d = d;
   uint32_t saved = 0;
   if (Has(leaf1, bit_OSXSAVE)) {
@@ -65,12 +68,21 @@ Features AskCpu() {
       bit_AVX512F | bit_AVX512DQ | bit_AVX512CD | bit_AVX512BW | bit_AVX512VL;
   const bool avx512 = avx2 && Has(saved, 0xE6) && Has(leaf7, level4);
   const bool sha = Has(leaf7, bit_SHA) && Has(leaf1, bit_SSE4_1 | bit_SSSE3);
+  constexpr uint32_t kAvxVnni = 1 << 4;
   constexpr uint32_t kBf16 = 1 << 5;
-  const bool bf16 = __get_cpuid_count(7, 1, &a, &b, &c, &d) && Has(a, kBf16);
+  const uint32_t subleaf1 = __get_cpuid_count(7, 1, &a, &b, &c, &d) ? a : 0;
+  const bool bf16 = Has(subleaf1, kBf16);
   // XCR0: 17 the shapes of tiles, 18 the tiles.
   constexpr uint32_t kAmx = 1 << 22 | 1 << 24;
   const bool amx = avx512 && bf16 && Has(leaf7d, kAmx) && Has(saved, 0x60000) && AskForTiles();
-  return {avx2, avx512, avx512 && bf16, amx, sha, Has(leaf1, bit_SSE4_2)};
+  return {.avx2 = avx2,
+          .avx512 = avx512,
+          .avxvnni = avx2 && Has(subleaf1, kAvxVnni),
+          .avx512vnni = avx512 && Has(leaf7c, bit_AVX512VNNI),
+          .avx512bf16 = avx512 && bf16,
+          .amx = amx,
+          .sha = sha,
+          .crc = Has(leaf1, bit_SSE4_2)};
 }
 
 const Features& Cpu() {
@@ -86,6 +98,15 @@ bool HasShaInstructions() {
   return (getauxval(AT_HWCAP) & kHwcapSha2) != 0;
 #else
   return true;  // Every aarch64 machine of Apple has them.
+#endif
+}
+
+bool HasDotProduct() {
+#if defined(__linux__)
+  constexpr unsigned long kHwcapDotProduct = 1 << 20;
+  return (getauxval(AT_HWCAP) & kHwcapDotProduct) != 0;
+#else
+  return true;  // Likewise.
 #endif
 }
 
@@ -214,9 +235,10 @@ bool CpuRuns(const char* set) {
   if (IsFeignedLack(set)) return false;
 #if defined(__x86_64__)
   return (is("avx2") && Cpu().avx2) || (is("avx512") && Cpu().avx512) ||
+         (is("avxvnni") && Cpu().avxvnni) || (is("avx512vnni") && Cpu().avx512vnni) ||
          (is("avx512bf16") && Cpu().avx512bf16) || (is("amx") && Cpu().amx);
 #else
-  return is("neon");
+  return is("neon") || (is("neondot") && HasDotProduct());
 #endif
 }
 

@@ -7,6 +7,7 @@
 #include "simd/fp-environment.h"
 #include "forward/forward-dispatch.h"
 #include "forward/forward-self-test.h"
+#include "forward/integer-self-test.h"
 #include "job.h"
 #include "refine/keep-grid.h"
 #include "simd/rounding.h"
@@ -270,7 +271,8 @@ const char* RunSelfTest(const Kernels& kernels) {
   }
   const ForwardKernels* const forward = PickForward(kernels.isa);
   if (forward == nullptr) return nullptr;
-  const char* const wrong = RunForwardSelfTest(*forward);
+  const char* wrong = RunForwardSelfTest(*forward);
+  if (wrong == nullptr) wrong = RunIntegerSelfTest(*forward->integers);
   if (wrong != nullptr) return wrong;
   char refined[2 * kSha256Bytes + 1];
   HashRefined(kernels, refined);

@@ -29,6 +29,6 @@ export function readSelfTests(directory = fileURLToPath(new URL('.', import.meta
   const products = read('products').map(([type, hash]) => [`product ${type}`, hash]);
   return {
     types: digestsOf([...read('self-test'), ...read('self-test-float')]),
-    operations: digestsOf([...read('forward'), ...products]),
+    operations: digestsOf([...read('forward'), ...products, ...read('integer')]),
   };
 }

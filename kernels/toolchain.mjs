@@ -32,6 +32,8 @@ const forwardSources = within('forward', [
   'decode',
   'forward-table',
 ]);
+/** Likewise, and for the sets that differ in integer matmuls alone. */
+const integerSources = ['forward/integer-matmul'];
 /** Compiled once, for every CPU of the architecture. */
 const commonSources = [
   ...['dispatch', 'samples', 'self-test', 'job', 'hash/sha256', 'hash/crc32c'],
@@ -41,6 +43,7 @@ const commonSources = [
     'forward-dispatch',
     'forward-self-test',
     'matmul-self-test',
+    'integer-self-test',
     'fixed-point',
   ]),
 ];
@@ -72,33 +75,44 @@ const avx512Flags = [
   '-Wno-unknown-warning-option',
   '-Wno-maybe-uninitialized',
 ];
+const avx2Flags = ['-mavx2', '-mfma', '-mf16c', '-mbmi', '-mbmi2'];
+const avx2Macros = ['__AVX2__', '__FMA__', '__F16C__', '__BMI2__'];
 const avx512Macros = ['F', 'BW', 'CD', 'DQ', 'VL'].map((part) => `__AVX512${part}__`);
 
 /**
  * The instruction sets of each architecture with their flags, slowest first, and how a compiler
- * under -march=native says that this CPU has them. `forward`: the forward pass alone gains by it, and
- * takes all else from the set that it `needs`.
+ * under -march=native says that this CPU has them. A set that `needs` another has `only` some sources,
+ * and takes all else from that one.
  */
 const architectures = {
   x86_64: {
     sets: {
       scalar: { flags: [], macros: [] },
-      avx2: {
-        flags: ['-mavx2', '-mfma', '-mf16c', '-mbmi', '-mbmi2'],
-        macros: ['__AVX2__', '__FMA__', '__F16C__', '__BMI2__'],
+      avx2: { flags: avx2Flags, macros: avx2Macros },
+      avxvnni: {
+        only: integerSources,
+        needs: 'avx2',
+        flags: [...avx2Flags, '-mavxvnni'],
+        macros: [...avx2Macros, '__AVXVNNI__'],
       },
       avx512: {
         flags: avx512Flags,
         macros: avx512Macros,
       },
+      avx512vnni: {
+        only: integerSources,
+        needs: 'avx512',
+        flags: [...avx512Flags, '-mavx512vnni'],
+        macros: [...avx512Macros, '__AVX512VNNI__'],
+      },
       avx512bf16: {
-        forward: true,
+        only: forwardSources,
         needs: 'avx512',
         flags: [...avx512Flags, '-mavx512bf16'],
         macros: [...avx512Macros, '__AVX512BF16__'],
       },
       amx: {
-        forward: true,
+        only: forwardSources,
         needs: 'avx512',
         flags: [...avx512Flags, '-mavx512bf16', '-mamx-tile', '-mamx-bf16'],
         macros: [...avx512Macros, '__AVX512BF16__', '__AMX_TILE__', '__AMX_BF16__'],
@@ -108,7 +122,16 @@ const architectures = {
     fused: /\bvfn?m(add|sub)/,
   },
   aarch64: {
-    sets: { scalar: { flags: [], macros: [] }, neon: { flags: [], macros: [] } },
+    sets: {
+      scalar: { flags: [], macros: [] },
+      neon: { flags: [], macros: [] },
+      neondot: {
+        only: integerSources,
+        needs: 'neon',
+        flags: ['-march=armv8.2-a+dotprod'],
+        macros: ['__ARM_FEATURE_DOTPROD'],
+      },
+    },
     extra: {
       'hash/sha256-arm': ['-march=armv8-a+crypto'],
       'hash/crc32c-arm': ['-march=armv8-a+crc'],
@@ -226,7 +249,7 @@ export function chooseSets(wanted, architecture, compiler) {
 
 /** Those of `sets` that quantize. */
 export function quantizingSets(sets, architecture) {
-  return sets.filter((set) => !architectures[architecture].sets[set].forward);
+  return sets.filter((set) => !architectures[architecture].sets[set].only);
 }
 
 /** The pattern of an instruction that multiplies and adds with one rounding. */
@@ -275,17 +298,15 @@ export function planObjects({ architecture, sets, parts, sanitize, fuzz }) {
   const compiledFor = (set) => (source) => ({
     name: `${path.basename(source)}-${set}`,
     source,
-    fuses: forwardSources.includes(source),
+    fuses: !kernelSources.includes(source),
     flags: [
       ...[...base, level, `-DQUANTD_ISA=${set}`, ...known[set].flags],
       ...unchecked(source, set),
       ...((!sanitize && tunings[`${path.basename(source)}-${set}`]) || []),
     ],
   });
-  const kernels = [
-    ...quantizingSets(sets, architecture).flatMap((set) => kernelSources.map(compiledFor(set))),
-    ...sets.flatMap((set) => forwardSources.map(compiledFor(set))),
-  ];
+  const everything = [...kernelSources, ...forwardSources, ...integerSources];
+  const kernels = sets.flatMap((set) => (known[set].only ?? everything).map(compiledFor(set)));
   const have = sets.map((set) => `-DQUANTD_HAVE_${set.toUpperCase()}`);
   const plain = [...commonSources, ...parts].map((source) => ({
     name: path.basename(source),

@@ -7,6 +7,7 @@
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
 import { scratchBytesMost } from '../../daemon/core/estimate/layer-memory.ts';
+import { withGram } from '../../daemon/core/models/forward/with-gram.ts';
 import { layerScratch, openKernels, openNative } from './native-model.ts';
 
 const fixture = (name: string): string =>
@@ -37,7 +38,10 @@ test.each(isas)('the estimate covers what a layer takes on %s, and little more',
     ]) {
       const model = await openNative(kernels, fixture(name));
       const { layers, head } = model.forward;
-      for (const layer of [...layers, head]) {
+      const inIntegers = layers.slice(-1).flatMap((layer) => {
+        return (['I8', 'I12'] as const).map((precision) => ({ ...withGram(layer), precision }));
+      });
+      for (const layer of [...layers, head, ...inIntegers]) {
         const asked = await layerScratch(model, layer, ubatches);
         ubatches.forEach((ubatch, at) => {
           const bytes = scratchBytesMost(layer, { ...ubatch, threads: THREADS });

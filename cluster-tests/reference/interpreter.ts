@@ -10,6 +10,7 @@
 import type { Layer, Operation, Register, TensorName } from '../../daemon/core/models/forward.ts';
 import { assert } from '../../daemon/util/assert.ts';
 import { add, fma, multiply, round } from './binary32.ts';
+import { dotWith } from './matmul.ts';
 import * as det1 from './operations.ts';
 
 export interface InterpretedUbatch {
@@ -464,18 +465,15 @@ class LayerInterpreter implements LayerRun {
 
   #matmul(tensor: TensorName, matrix: number, x: Float32Array, some?: number): Float32Array {
     const { type, isKeptF32, shape, inputBlock } = this.#weight(tensor);
+    const { precision } = this.#model.layer;
     const [columns = 0, all = 1] = shape;
     const rows = some ?? all;
     const numbers = this.#numbers(tensor).subarray(matrix * rows * columns);
-    const isModeB = type === 'BF16' && !isKeptF32;
     const given = inputBlock === undefined ? x : det1.inEightBits(x, inputBlock);
-    const input = isModeB ? det1.inputB(given) : given;
-    const chain = isModeB ? det1.chainB : det1.dotA;
-    const made = new Float32Array(rows);
-    for (let row = 0; row < rows; row++) {
-      made[row] = chain(numbers.subarray(row * columns, (row + 1) * columns), input);
-    }
-    return made;
+    const dot = dotWith(given, isKeptF32 ? 'F32' : type, isKeptF32 ? undefined : precision);
+    return new Float32Array(rows).map((_, n) =>
+      dot(numbers.subarray(n * columns).subarray(0, columns)),
+    );
   }
 
   #row(register: Register, token: number): Float32Array {

@@ -13,10 +13,11 @@ import {
   viewStatistics,
 } from '../../daemon/core/importance/statistics.ts';
 import { planRegisters } from '../../daemon/core/models/forward/registers.ts';
-import { spansOf, withGram } from '../../daemon/core/models/forward/with-gram.ts';
+import { spansOf, triangle, withGram } from '../../daemon/core/models/forward/with-gram.ts';
 import type { Layer } from '../../daemon/core/models/forward.ts';
 import { openLayers } from '../forward/large-layers.ts';
 import { Random } from '../oracle/sample-rows.ts';
+import { gramInIntegers } from '../reference/matmul.ts';
 import { addonPath, root } from '../support/built.ts';
 
 const [CHUNKS, POSITIONS] = [3, 37];
@@ -106,6 +107,33 @@ test.each([96, 1056, 8192 + 96])('%i columns', async (columns) => {
   }
   expect(at).toBe(found.length);
 });
+
+test.each(['I8', 'I12'] as const)(
+  'in %s they have the bits of the reference',
+  async (precision) => {
+    // More columns than one work item has lines.
+    const columns = 864;
+    const x = bells(TOKENS * columns);
+    const operations = [{ kind: 'moments', from: 'x', statistic: 0 } as const];
+    const layer = { ...layerOf(columns), operations, precision };
+    const state = { x, hidden: bells(TOKENS * 2) };
+    const sums = await sumsOf(layer, state, {});
+    expect(sums.equals(await sumsOf(layer, state, { isa: 'scalar', threads: 3, ubatch: 1 }))).toBe(
+      true,
+    );
+    const picked = [0, 23, 24, 127, 128, 143, 500, 767, 768, 863];
+    const tokens = Array.from({ length: TOKENS }, (_, token) => {
+      return Float32Array.from(picked, (column) => x[token * columns + column] ?? 0);
+    });
+    const wanted = Array.from({ length: CHUNKS }, (_, chunk) => {
+      return gramInIntegers(tokens.slice(chunk * POSITIONS, (chunk + 1) * POSITIONS), precision);
+    }).reduce((sum, own) => sum.map((number, at) => Math.fround(number + (own[at] ?? 0))));
+    const found = picked.flatMap((row, at) =>
+      picked.slice(0, at + 1).map((column) => gramIn(layer, sums)[1 + triangle(row) + column]),
+    );
+    expect(found).toEqual(wanted);
+  },
+);
 
 test('a layer with experts: the same bits everywhere, and all else as without Gram matrices', async () => {
   const model = await openLayers(`${root}/fixtures/published/qwen35-moe`, POSITIONS);

@@ -14,6 +14,7 @@
 #include "executor/executor.h"
 #include "forward/forward-dispatch.h"
 #include "forward/forward-self-test.h"
+#include "forward/integer-self-test.h"
 #include "forward/matmul-self-test.h"
 #include "stopwatch.h"
 
@@ -346,6 +347,7 @@ class ForwardBorder : public Promising<ForwardBorder> {
   Napi::Value SelfTest(const Napi::CallbackInfo& call) {
     const char* wrong = RunForwardSelfTest(*tools_.forward);
     if (wrong == nullptr) wrong = RunMatmulSelfTest(*tools_.forward);
+    if (wrong == nullptr) wrong = RunIntegerSelfTest(*tools_.forward->integers);
     if (wrong == nullptr) return call.Env().Undefined();
     return Napi::String::New(call.Env(), wrong);
   }
@@ -358,6 +360,7 @@ class ForwardBorder : public Promising<ForwardBorder> {
       isas.Set(isas.Length(), (*row)->isa);
     }
     info.Set("isa", tools_.forward->isa);
+    info.Set("integerIsa", tools_.forward->integers->isa);
     info.Set("isas", isas);
     info.Set("threads", team_ == nullptr ? 0 : team_->size());
     return info;

@@ -70,6 +70,7 @@ class Fields {
   Function Applied(const char* name) {
     return OneOf<Function>(name, {"sigmoid", "sqrtsoftplus", "signed root"});
   }
+  Precision IntegerPrecision(const char* name) { return OneOf<Precision>(name, {"", "I8", "I12"}); }
   Activation Gate() {
     return OneOf<Activation>("activation", {"gelu", "silu", "sigmoid", "clamped"});
   }
@@ -335,6 +336,8 @@ std::string ReadLayer(const Napi::Value& value, LayerSpec& layer) {
   if (!fields.fits) return "layer is no object";
   layer.scratch_width = fields.Integer("scratchWidth");
   if (!fields.fits) return "scratchWidth is no whole number";
+  layer.precision = fields.IntegerPrecision("precision");
+  if (!fields.fits) return "precision is unknown";
   if (!ReadItems(fields.Get("registers"), ReadRegister, layer.registers)) {
     return "registers do not fit";
   }

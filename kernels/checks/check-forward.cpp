@@ -22,6 +22,7 @@
 #include "simd/fp-environment.h"
 #include "forward/forward-dispatch.h"
 #include "simd/rounding.h"
+#include "forward/integer-self-test.h"
 #include "forward/matmul-self-test.h"
 
 namespace quantd {
@@ -227,6 +228,50 @@ void CheckMatmuls(size_t step) {
   }
 }
 
+// A matmul in integers; the bytes of its weights start at an odd address.
+std::vector<float> MultiplyIntegers(const IntegerKernels& kernels, Precision precision,
+                                    const Sample& sample) {
+  ForwardKernels forward = scalar::kForward;
+  for (uint32_t type = 0; type < kWeightTypes; ++type) {
+    forward.matmuls[type] = &kernels.In(precision).matmuls[type];
+  }
+  const Shape& shape = sample.shape;
+  std::vector<float> made((shape.tokens + 1) * (shape.rows + 1), kUntouched);
+  MultiplyPart(forward, sample, 0, shape.tokens, 0, shape.rows, made.data(), shape.rows + 1);
+  // Which NaN it is does not matter.
+  for (float& number : made) number = number == number ? number : __builtin_nanf("");
+  return made;
+}
+
+// Against the scalar kernels, whose sums have 32 bits, on samples that overflow and vanish too.
+void CheckIntegers(const IntegerKernels& kernels, size_t step) {
+  if (const char* const wrong = RunIntegerSelfTest(kernels)) {
+    fprintf(stderr, "check-forward: the stored hash of %s is another: %s\n", wrong, kernels.isa);
+    abort();
+  }
+  const size_t columns[] = {1, 2, 31, 64, 65, 128, 129, 255, 256, 257, 576, 704, 1025, 2305};
+  const size_t rows[] = {1, 7, 16, 17, 63, 65, 127, 128, 129};
+  for (size_t i = 0; i < 63 && &kernels != &scalar::kIntegers; i += step) {
+    const Shape shape = {columns[i % 14], rows[i % 9], 1 + i * 5 % 53};
+    const Sample sample = MakeSample(kTypes[i / 4 % 3], shape, i % 5 == 3 ? 5 : 0);
+    for (const Precision precision : {Precision::kI8, Precision::kI12}) {
+      const std::vector<float> made = MultiplyIntegers(kernels, precision, sample);
+      const std::vector<float> expected = MultiplyIntegers(scalar::kIntegers, precision, sample);
+      if (memcmp(made.data(), expected.data(), made.size() * sizeof(float)) != 0) {
+        Fail("a product in integers differs", kernels.isa, sample.type);
+      }
+    }
+  }
+  printf("%s: integers hold\n", kernels.isa);
+}
+
+void CheckAllIntegers(size_t step) {
+  for (const ForwardKernels* const* set = RunnableForward(); *set != nullptr; ++set) {
+    if (strcmp((*set)->integers->isa, (*set)->isa) == 0) CheckIntegers(*(*set)->integers, step);
+    if (const IntegerKernels* better = FindIntegerUpgrade((*set)->isa)) CheckIntegers(*better, step);
+  }
+}
+
 void CheckSelfTests() {
   for (const ForwardKernels* const* set = RunnableForward(); *set != nullptr; ++set) {
     const char* const wrong = RunMatmulSelfTest(**set);
@@ -247,10 +292,11 @@ void CheckChoice() {
     const ForwardKernels* const found = FindForward((*set)->isa);
     const ForwardKernels* const picked = PickForward((*set)->isa);
     const bool other = strcmp((*set)->isa, "avx512") == 0;
-    if (found != *set || picked == nullptr || (picked != *set && !other)) {
+    const bool is_same = picked != nullptr && strcmp(picked->isa, (*set)->isa) == 0;
+    if (found != *set || picked == nullptr || (!is_same && !other)) {
       Fail("another table is chosen", (*set)->isa, WeightType::kBF16);
     }
-    if (picked != *set) printf("%s: %s is faster\n", (*set)->isa, picked->isa);
+    if (!is_same) printf("%s: %s is faster\n", (*set)->isa, picked->isa);
   }
   if (FindForward("sse9") != nullptr || PickForward("sse9") != nullptr) {
     Fail("a table that there is not", "sse9", WeightType::kBF16);
@@ -279,6 +325,7 @@ int main(int argc, char** argv) {
   if (strcmp(option, "--self-test") != 0) {
     quantd::CheckMatmuls(strcmp(option, "--quick") == 0 ? 4 : 1);
   }
+  quantd::CheckAllIntegers(*option == '\0' ? 1 : 4);
   quantd::CheckSelfTests();
   quantd::CheckChoice();
   return 0;

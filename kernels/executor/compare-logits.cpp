@@ -7,9 +7,17 @@
 namespace quantd {
 namespace {
 
-// Tokens per round; each round goes through the whole vocabulary.
-constexpr size_t kWorkItemTokens = 128;
+// Tokens per round, at most; each round reads and decodes the whole vocabulary.
+constexpr size_t kWorkItemTokens = 256;
+constexpr size_t kWorkItemTokensMin = 32;
 constexpr size_t kLogitBlock = 256;
+
+// Equal rounds, as many for each thread. They take their tokens from several chunks if those are short.
+size_t RoundTokens(const Ubatch& ubatch) {
+  const size_t tokens = ubatch.chunks * (ubatch.positions - ubatch.positions / 2);
+  const size_t rounds = ubatch.members * CeilDivide(tokens, ubatch.members * kWorkItemTokens);
+  return std::max(CeilDivide(tokens, rounds), std::min(tokens, kWorkItemTokensMin));
+}
 
 // One model's running softmax state for one token.
 struct Softmax {
@@ -26,13 +34,12 @@ class Side {
       : of_(of),
         weight_(ubatch.Weight(of.weight)),
         matmuls_(ubatch.MatmulFor(weight_)),
-        packed_(arena.Take<uint8_t>(matmuls_.packed_bytes(kWorkItemTokens, weight_.columns))),
-        logits_(arena.Take<float>(kWorkItemTokens * kLogitBlock)) {}
+        packed_(arena.Take<uint8_t>(matmuls_.packed_bytes(RoundTokens(ubatch), weight_.columns))),
+        logits_(arena.Take<float>(RoundTokens(ubatch) * kLogitBlock)) {}
 
-  void Pack(const RunningUbatch& ubatch, size_t first, size_t tokens) {
+  void Pack(const RunningUbatch& ubatch, const size_t* places, size_t tokens) {
     const float* rows[kWorkItemTokens];
-    for (size_t t = 0; t < tokens; ++t)
-      rows[t] = ubatch.Rows(of_.from) + (first + t) * weight_.columns;
+    for (size_t t = 0; t < tokens; ++t) rows[t] = ubatch.Rows(of_.from) + places[t] * weight_.columns;
     PackInput(matmuls_, weight_, rows, tokens, packed_);
   }
 
@@ -69,16 +76,17 @@ class Side {
   const LoadedWeight& weight_;
   const MatmulKernel& matmuls_;
   uint8_t* const packed_;
-  float* const logits_;  // (kWorkItemTokens, kLogitBlock)
+  float* const logits_;  // (tokens of a round, kLogitBlock)
 };
 
-void CompareTokens(const RunningUbatch& ubatch, const CompareStep& step, size_t first,
+// `places` are the indexes of the tokens in the micro-batch.
+void CompareTokens(const RunningUbatch& ubatch, const CompareStep& step, const size_t* places,
                    size_t tokens, Arena arena) {
   Side source(arena, ubatch, step.source);
   Side file(arena, ubatch, step.file);
-  source.Pack(ubatch, first, tokens);
-  file.Pack(ubatch, first, tokens);
-  const float* const targets = ubatch.Rows(step.targets) + first;
+  source.Pack(ubatch, places, tokens);
+  file.Pack(ubatch, places, tokens);
+  const float* const targets = ubatch.Rows(step.targets);
   const size_t rows = ubatch.layer.spec.weights[step.file.weight].rows;
   double differences[kWorkItemTokens] = {};
   for (size_t row = 0; row < rows && !ubatch.stop.load(); row += kLogitBlock) {
@@ -86,14 +94,14 @@ void CompareTokens(const RunningUbatch& ubatch, const CompareStep& step, size_t 
     source.Multiply(row, count, tokens);
     file.Multiply(row, count, tokens);
     for (size_t t = 0; t < tokens; ++t) {
-      file.Add(ubatch.forward, t, row, count, targets[t]);
-      double sum = differences[t] * source.Add(ubatch.forward, t, row, count, targets[t]);
+      const float target = targets[places[t]];
+      file.Add(ubatch.forward, t, row, count, target);
+      double sum = differences[t] * source.Add(ubatch.forward, t, row, count, target);
       const float* const z = source.Block(t);
       const float* const other = file.Block(t);
-      for (size_t i = 0; i < count; ++i) {
-        sum +=
-            double{ubatch.forward.exp(z[i] - source.so_far[t].largest)} * double{z[i] - other[i]};
-      }
+      float shares[kLogitBlock];
+      ubatch.forward.exp_block(z, count, source.so_far[t].largest, shares);
+      for (size_t i = 0; i < count; ++i) sum += double{shares[i]} * double{z[i] - other[i]};
       differences[t] = sum;
     }
   }
@@ -101,7 +109,7 @@ void CompareTokens(const RunningUbatch& ubatch, const CompareStep& step, size_t 
     const Softmax& p = source.so_far[t];
     const Softmax& q = file.so_far[t];
     const double shift = double{q.largest} - double{p.largest};
-    float* const into = ubatch.Rows(step.into) + (first + t) * kCompareNumbers;
+    float* const into = ubatch.Rows(step.into) + places[t] * kCompareNumbers;
     into[0] = static_cast<float>(q.sum / p.sum);
     into[1] = static_cast<float>(differences[t] / p.sum + shift);
     into[2] = static_cast<float>(double{p.target} - double{q.target} + shift);
@@ -126,12 +134,15 @@ CompareSteps::CompareSteps(Arena& arena, const Ubatch& ubatch) {
 void CompareSteps::Run(RunningUbatch& ubatch, const CompareStep& step) const {
   std::fill_n(ubatch.Rows(step.into), ubatch.tokens * kCompareNumbers, 0.0f);
   const size_t half = ubatch.positions / 2;
-  const size_t work_items = CeilDivide(ubatch.positions - half, kWorkItemTokens);
-  ubatch.ForEach(ubatch.chunks * work_items, [&](size_t index, size_t member) {
-    const size_t position = half + index % work_items * kWorkItemTokens;
-    CompareTokens(ubatch, step, index / work_items * ubatch.positions + position,
-                  std::min(kWorkItemTokens, ubatch.positions - position),
-                  Arena(memory_ + member * member_bytes_));
+  const size_t compared = ubatch.positions - half;  // Of each chunk.
+  const size_t round = RoundTokens(ubatch);
+  ubatch.ForEach(CeilDivide(ubatch.chunks * compared, round), [&](size_t index, size_t member) {
+    const size_t tokens = std::min(round, ubatch.chunks * compared - index * round);
+    size_t places[kWorkItemTokens];
+    for (size_t t = 0, at = index * round; t < tokens; ++t, ++at) {
+      places[t] = at / compared * ubatch.positions + half + at % compared;
+    }
+    CompareTokens(ubatch, step, places, tokens, Arena(memory_ + member * member_bytes_));
   });
 }
 

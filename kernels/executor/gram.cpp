@@ -22,9 +22,14 @@ GramSteps::GramSteps(Arena& arena, const Ubatch& ubatch) {
     if (spec.gram > 0) widest = std::max(widest, GramSpan(spec.columns));
   }
   if (widest == 0) return;
+  weights_ = arena.Take<float>(ubatch.positions);
+  if (ubatch.layer.spec.precision != Precision::kFloat) {
+    integers_ = &ubatch.forward.integers->In(ubatch.layer.spec.precision).gram;
+    packed_ = arena.Take<uint8_t>(integers_->packed_bytes(ubatch.positions, widest));
+    return;
+  }
   strip_bytes_ = ubatch.forward.MatmulFor(WeightType::kBF16).packed_bytes(kStrip, ubatch.positions);
   numbers_ = kStrip * std::max(kWorkItemColumns, ubatch.positions);
-  weights_ = arena.Take<float>(ubatch.positions);
   own_ = arena.Take<float>(ubatch.members * numbers_);
   packed_ = arena.Take<uint8_t>(widest / kStrip * strip_bytes_);
   rounded_ = arena.Take<uint8_t>(2 * widest * ubatch.positions);
@@ -69,9 +74,23 @@ void GramSteps::AddWeighted(RunningUbatch& ubatch, Index statistic, size_t matri
   const size_t span = GramSpan(spec.columns);
   for (size_t first = 0; first < spec.columns; first += span) {
     const size_t width = std::min(span, spec.columns - first);
-    AddSpan(ubatch, rows + first, spec.columns, count, width, into);
+    if (integers_ == nullptr) {
+      AddSpan(ubatch, rows + first, spec.columns, count, width, into);
+    } else {
+      AddInIntegers(ubatch, {rows + first, spec.columns, weights_, count, width, packed_}, into);
+    }
     into += Triangle(width);
   }
+}
+
+void GramSteps::AddInIntegers(RunningUbatch& ubatch, const GramChunk& chunk, float* triangle) const {
+  const size_t strips = CeilDivide(chunk.columns, kIntegerRows);
+  ubatch.ForEach(strips, [&](size_t strip, size_t) { integers_->pack(chunk, strip); });
+  // Neighbours in time share their lines. Work items above the diagonal are empty.
+  ubatch.ForEach(CeilDivide(chunk.columns, kGramLines) * strips, [&](size_t index, size_t) {
+    const size_t top = index / strips * kGramLines;
+    integers_->add(chunk, index % strips, top, std::min(top + kGramLines, chunk.columns), triangle);
+  });
 }
 
 void GramSteps::AddSpan(RunningUbatch& ubatch, const float* rows, size_t stride, size_t count,

@@ -41,12 +41,14 @@ class GramSteps {
                    size_t count);
   void AddSpan(RunningUbatch& ubatch, const float* rows, size_t stride, size_t count, size_t width,
                float* triangle);
+  void AddInIntegers(RunningUbatch& ubatch, const GramChunk& chunk, float* triangle) const;
 
   size_t strip_bytes_ = 0;  // Packed.
   size_t numbers_ = 0;      // A member.
   float* weights_ = nullptr;    // (positions)
-  float* own_ = nullptr;        // (members, numbers)
   uint8_t* packed_ = nullptr;   // By strip.
+  const GramKernel* integers_ = nullptr;  // If set, the following are not needed.
+  float* own_ = nullptr;        // (members, numbers)
   uint8_t* rounded_ = nullptr;  // (columns, rows) of bfloat16.
 };
 

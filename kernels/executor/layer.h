@@ -338,6 +338,8 @@ struct LayerSpec {
   std::vector<StatisticSpec> statistics;
   std::vector<TableSpec> tables;
   std::vector<Step> steps;
+  // Of its Gram matrices, and of its matmuls with weights that are not kept in F32.
+  Precision precision = Precision::kFloat;
 };
 
 // An empty string, or what is wrong with the layer: whatever a caller passes, no step that passed

@@ -44,15 +44,20 @@ size_t SpanTokens(const MatmulKernel& matmuls) {
   return matmuls.panel_tokens * (panels > 0 ? panels : 1);
 }
 
-size_t RowsOfWorkItem(const MatmulKernel& matmuls, size_t columns, size_t rows, size_t span,
-                      size_t spans, size_t members) {
+WorkItemSize SizeWorkItems(const MatmulKernel& matmuls, size_t columns, size_t rows, size_t span,
+                           size_t spans, size_t members) {
   size_t work_item = matmuls.rows_at_a_time;
+  if (matmuls.spans_at_a_time > 1) {
+    const size_t parts = std::max(CeilDivide(spans, matmuls.spans_at_a_time),
+                                  CeilDivide(kWorkItemsWanted * members, CeilDivide(rows, work_item)));
+    return {work_item, span % matmuls.panel_tokens == 0 ? CeilDivide(spans, parts) : 1};
+  }
   while (work_item >= 2 * kWorkItemRowsMin &&
          (work_item * columns * span > kWorkItemMultiplications ||
           CeilDivide(rows, work_item) * spans < kWorkItemsWanted * members)) {
     work_item /= 2;
   }
-  return work_item;
+  return {work_item, 1};
 }
 
 void PackInput(const MatmulKernel& matmuls, const LoadedWeight& weight, const float** rows,
@@ -107,10 +112,10 @@ void MatmulSteps::Reserve(const Ubatch& ubatch, const LoadedWeight& weight) {
 void MatmulSteps::Pack(RunningUbatch& ubatch, Index from, const LoadedWeight& weight, size_t run) {
   const size_t stride = ubatch.Width(from);
   const bool is_whole = stride == weight.columns;
-  const bool is_alike = packed_for_ == weight.type && packed_block_ == weight.input_block;
+  const MatmulKernel& matmuls = ubatch.MatmulFor(weight);
+  const bool is_alike = packed_for_ == &matmuls && packed_block_ == weight.input_block;
   if (is_whole && packed_of_ == from && is_alike) return;
   const Shape shape = ShapeOf(ubatch, weight);
-  const MatmulKernel& matmuls = ubatch.MatmulFor(weight);
   const float* const numbers = ubatch.Rows(from) + run * weight.columns;
   ubatch.ForEach(shape.spans, [&](size_t span, size_t member) {
     const float** const rows = rows_ + member * span_max_;
@@ -120,7 +125,7 @@ void MatmulSteps::Pack(RunningUbatch& ubatch, Index from, const LoadedWeight& we
     PackInput(matmuls, weight, rows, tokens, packed_ + span * shape.span_bytes);
   });
   packed_of_ = is_whole ? from : kNone;
-  packed_for_ = weight.type;
+  packed_for_ = &matmuls;
   packed_block_ = weight.input_block;
 }
 
@@ -140,17 +145,18 @@ void MatmulSteps::MultiplyRun(RunningUbatch& ubatch, const MatmulStep& step, siz
   const size_t stride = ubatch.Width(step.into);
   const size_t width = stride / step.runs;
   float* const into = ubatch.Rows(step.into) + run * width;
-  const size_t work_item =
-      RowsOfWorkItem(matmuls, weight.columns, width, shape.span, shape.spans, ubatch.members);
-  const size_t blocks = CeilDivide(width, work_item);
+  const WorkItemSize size =
+      SizeWorkItems(matmuls, weight.columns, width, shape.span, shape.spans, ubatch.members);
+  const size_t parts = CeilDivide(shape.spans, size.spans);
   // One block after the other, each with all spans: neighbours in time share the rows.
-  ubatch.ForEach(blocks * shape.spans, [&](size_t index, size_t) {
-    const size_t row = index / shape.spans * work_item;
-    const size_t span = index % shape.spans;
+  ubatch.ForEach(CeilDivide(width, size.rows) * parts, [&](size_t index, size_t) {
+    const size_t row = index / parts * size.rows;
+    const size_t span = index % parts * size.spans;
     const size_t first = span * shape.span;
-    MultiplyRows(matmuls, weight, run * width + row, Least(work_item, width - row),
-                 packed_ + span * shape.span_bytes, Least(shape.span, ubatch.tokens - first),
-                 into + first * stride + row, stride);
+    MultiplyRows(matmuls, weight, run * width + row, Least(size.rows, width - row),
+                 packed_ + span * shape.span_bytes,
+                 Least(size.spans * shape.span, ubatch.tokens - first), into + first * stride + row,
+                 stride);
   });
 }
 

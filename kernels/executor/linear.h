@@ -2,7 +2,7 @@
 //
 //   register ──Pack──▶ panels, kept while the register stays as it is ──Multiply──▶ register
 //
-// A work item is some rows of the weight times a span of tokens: the rows stay in the L2 cache of
+// A work item is some rows of the weight times some spans of tokens: the rows stay in the L2 cache of
 // the thread, the panels in a cache that threads share.
 #ifndef QUANTD_EXECUTOR_LINEAR_H_
 #define QUANTD_EXECUTOR_LINEAR_H_
@@ -15,11 +15,15 @@ namespace quantd {
 // it multiplies by it is amortized.
 size_t SpanTokens(const MatmulKernel& matmuls);
 
-// Rows of a work item, where `spans` spans of this many tokens wait for all `rows` of a weight: at
-// most those that the matmul kernels ask for, fewer if work items would be too long or too few for
-// the team.
-size_t RowsOfWorkItem(const MatmulKernel& matmuls, size_t columns, size_t rows, size_t span,
-                      size_t spans, size_t members);
+struct WorkItemSize {
+  size_t rows;
+  size_t spans;
+};
+
+// Where `spans` spans of this many tokens wait for all `rows` of a weight: at most what the matmul
+// kernels ask for, less if work items would be too long or too few for the team.
+WorkItemSize SizeWorkItems(const MatmulKernel& matmuls, size_t columns, size_t rows, size_t span,
+                           size_t spans, size_t members);
 
 // Packs the inputs of `tokens` tokens as the weight takes them. It may change the pointers in `rows`.
 void PackInput(const MatmulKernel& matmuls, const LoadedWeight& weight, const float** rows,
@@ -62,7 +66,7 @@ class MatmulSteps {
   float* logits_at_ = nullptr;  // (members, logits)
   // What is currently packed, and for which weights.
   Index packed_of_ = kNone;
-  WeightType packed_for_ = WeightType::kF32;
+  const MatmulKernel* packed_for_ = nullptr;
   size_t packed_block_ = 0;
 };
 

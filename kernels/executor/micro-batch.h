@@ -44,7 +44,7 @@ struct Ubatch {
 
   const LoadedWeight& Weight(Index index) const { return layer.loaded.weights[index]; }
   const MatmulKernel& MatmulFor(const LoadedWeight& weight) const {
-    return forward.MatmulFor(weight.type);
+    return forward.MatmulFor(weight.type, weight.precision);
   }
   void Gate(Activation activation, float limit, const float* gate, const float* up, size_t count,
             float* into) const {

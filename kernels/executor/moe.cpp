@@ -214,11 +214,11 @@ void ExpertSteps::RunBatch(RunningUbatch& ubatch, const ExpertsStep& step, const
   const float* const from = ubatch.Rows(step.from);
   Collect(ubatch, step.statistics[0], shape.hidden,
           [&](size_t row) { return from + token_of_[first_row_ + row] * shape.hidden; });
-  Multiply(ubatch, ubatch.Weight(step.gate_up), 2 * shape.inner, &Span::up, both_);
+  Multiply(ubatch, shape, ubatch.Weight(step.gate_up), 2 * shape.inner, &Span::up, both_);
   GateAndPack(ubatch, step, shape);
   Collect(ubatch, step.statistics[1], shape.inner,
           [&](size_t row) { return gated_ + row * shape.inner; });
-  Multiply(ubatch, ubatch.Weight(step.down), shape.hidden, &Span::down, out_);
+  Multiply(ubatch, shape, ubatch.Weight(step.down), shape.hidden, &Span::down, out_);
   ubatch.ForEach(step.down_bias == kNone ? 0 : span_count_, [&](size_t index, size_t) {
     const Span& span = spans_[index];
     for (size_t row = span.first; row < span.first + span.count; ++row) {
@@ -259,19 +259,23 @@ void ExpertSteps::GateAndPack(RunningUbatch& ubatch, const ExpertsStep& step, co
 }
 
 // Work items in the order of the weight's rows, so that those of one expert follow each other.
-void ExpertSteps::Multiply(RunningUbatch& ubatch, const LoadedWeight& weight, size_t rows,
-                           uint8_t* Span::* packed, float* into) {
+void ExpertSteps::Multiply(RunningUbatch& ubatch, const Shape& shape, const LoadedWeight& weight,
+                           size_t rows, uint8_t* Span::* packed, float* into) {
   const MatmulKernel& matmuls = ubatch.MatmulFor(weight);
-  const size_t work_item =
-      RowsOfWorkItem(matmuls, weight.columns, rows, spans_[0].count, span_count_, ubatch.members);
-  const size_t blocks = CeilDivide(rows, work_item);
+  const size_t span_tokens = matmuls.spans_at_a_time > 1 ? shape.span : spans_[0].count;
+  const WorkItemSize size =
+      SizeWorkItems(matmuls, weight.columns, rows, span_tokens, span_count_, ubatch.members);
+  const size_t blocks = CeilDivide(rows, size.rows);
   ubatch.ForEach(blocks * span_count_, [&](size_t index, size_t) {
     const Segment& segment = *spans_[index / blocks].segment;
     const size_t within = index - segment.span * blocks;
-    const size_t row = within / segment.spans * work_item;
+    // The first of the spans that go together takes the others.
+    if (within % segment.spans % size.spans != 0) return;
+    const size_t row = within / segment.spans * size.rows;
     const Span& span = spans_[segment.span + within % segment.spans];
-    MultiplyRows(matmuls, weight, segment.expert * rows + row, Least(work_item, rows - row),
-                 span.*packed, span.count, into + span.first * rows + row, rows);
+    const size_t tokens = Least(size.spans * shape.span, segment.first + segment.count - span.first);
+    MultiplyRows(matmuls, weight, segment.expert * rows + row, Least(size.rows, rows - row),
+                 span.*packed, tokens, into + span.first * rows + row, rows);
   });
 }
 

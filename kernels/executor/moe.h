@@ -85,7 +85,7 @@ class ExpertSteps {
   void PackInputs(RunningUbatch& ubatch, const ExpertsStep& step, const Shape& shape);
   void GateAndPack(RunningUbatch& ubatch, const ExpertsStep& step, const Shape& shape);
   // `packed` is up or down.
-  void Multiply(RunningUbatch& ubatch, const LoadedWeight& weight, size_t rows,
+  void Multiply(RunningUbatch& ubatch, const Shape& shape, const LoadedWeight& weight, size_t rows,
                 uint8_t* Span::* packed, float* into);
   // of(row of the batch): where its numbers lie.
   template <typename RowOf>

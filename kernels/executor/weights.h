@@ -27,6 +27,7 @@ class LoadedWeight {
  public:
   // How VisitRows gives its rows, and so which matmul kernels are used.
   WeightType type = WeightType::kF32;
+  Precision precision = Precision::kFloat;
   size_t columns = 0;
   size_t row_bytes = 0;
   size_t input_block = 0;  // As that of a WeightSpec.
@@ -40,12 +41,13 @@ class LoadedWeight {
   template <typename Visit>
   void VisitRows(size_t first, size_t count, const Visit& visit) const {
     const bool decodes = runs_.empty() || is_rounded;
+    const size_t decoded_rows = precision == Precision::kFloat ? kDecodedRows : kIntegerRows;
     const std::vector<Run>& runs = decodes ? pieces_ : runs_;
     for (const size_t end = first + count; first < end;) {
       const size_t run = FindRun(runs, first);
       const size_t left = std::min(end, run + 1 < runs.size() ? runs[run + 1].first : end) - first;
       const size_t row = first - runs[run].first;
-      const size_t some = decodes ? std::min(left, kDecodedRows) : left;
+      const size_t some = decodes ? std::min(left, decoded_rows) : left;
       visit(decodes ? Decode(stored_[run], row, some) : runs[run].rows + row * row_bytes, first,
             some);
       first += some;

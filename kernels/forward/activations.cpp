@@ -244,6 +244,12 @@ void LogSumBlock(float* logits, size_t count, float softcap, float* largest, flo
   });
 }
 
+void ExpBlock(const float* logits, size_t count, float largest, float* into) {
+  ForColumns(count, [=]<int W>(Width<W>, size_t i) {
+    Exp(Float<W>::Load(logits + i) - Float<W>::Set(largest)).Store(into + i);
+  });
+}
+
 float ExpOne(float x) { return Exp(Float<1>{x}).v; }
 
 }  // namespace quantd::QUANTD_ISA

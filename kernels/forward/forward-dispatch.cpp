@@ -9,6 +9,7 @@
 
 #include "dispatch.h"
 #include "simd/fp-environment.h"
+#include "forward/integer-self-test.h"
 #include "forward/matmul-self-test.h"
 #include "stopwatch.h"
 
@@ -32,6 +33,24 @@ const ForwardKernels* const kFastestFirst[] = {
     &neon::kForward,
 #endif
     &scalar::kForward,
+};
+
+// Integer kernels that replace those of another set.
+struct Upgrade {
+  const char* of;
+  const IntegerKernels* integers;
+};
+const Upgrade kUpgrades[] = {
+#if defined(QUANTD_HAVE_AVX512VNNI)
+    {"avx512", &avx512vnni::kIntegers},
+#endif
+#if defined(QUANTD_HAVE_AVXVNNI)
+    {"avx2", &avxvnni::kIntegers},
+#endif
+#if defined(QUANTD_HAVE_NEONDOT)
+    {"neon", &neondot::kIntegers},
+#endif
+    {"", nullptr},  // An array cannot be empty.
 };
 
 constexpr size_t kRows = sizeof kFastestFirst / sizeof kFastestFirst[0];
@@ -108,7 +127,27 @@ const ForwardKernels* ChooseMatmuls(const ForwardKernels* plain, const ForwardKe
   return race.second < race.first ? better : plain;
 }
 
+// The table of the fastest set of this CPU, with all that the CPU has beyond it.
+ForwardKernels ChooseBest(const char* isa) {
+  const ForwardKernels* plain = FindForward(isa);
+  if (strcmp(isa, "avx512") == 0) {
+    plain = ChooseMatmuls(ChooseMatmuls(plain, FindForward("avx512bf16")), FindForward("amx"));
+  }
+  ForwardKernels best = *plain;
+  const IntegerKernels* const better = FindIntegerUpgrade(isa);
+  if (better != nullptr && RunIntegerSelfTest(*better) == nullptr) best.integers = better;
+  return best;
+}
+
 }  // namespace
+
+const IntegerKernels* FindIntegerUpgrade(const char* isa) {
+  for (const Upgrade& row : kUpgrades) {
+    if (row.integers == nullptr || strcmp(isa, row.of) != 0) continue;
+    if (CpuRuns(row.integers->isa)) return row.integers;
+  }
+  return nullptr;
+}
 
 const ForwardKernels* const* RunnableForward() { return ForwardSets().runnable; }
 
@@ -122,13 +161,10 @@ const ForwardKernels* FindForward(const char* name) {
 }
 
 const ForwardKernels* PickForward(const char* isa) {
-  if (strcmp(isa, "avx512") == 0) {
-    static const ForwardKernels* const chosen =
-        ChooseMatmuls(ChooseMatmuls(FindForward("avx512"), FindForward("avx512bf16")),
-                       FindForward("amx"));
-    return chosen;
-  }
-  return FindForward(isa);
+  const ForwardKernels* const plain = FindForward(isa);
+  if (plain == nullptr || strcmp(isa, PickKernels(nullptr)->isa) != 0) return plain;
+  static const ForwardKernels best = ChooseBest(isa);
+  return &best;
 }
 
 }  // namespace quantd

@@ -12,6 +12,7 @@ constinit const ForwardKernels kForward = {
     .isa = QUANTD_TEXT(QUANTD_ISA),
     .matmuls = {&QUANTD_MODE_A_ISA::kF32Matmuls, &QUANTD_MODE_A_ISA::kF16Matmuls,
                  &kBf16Matmuls},
+    .integers = &QUANTD_MODE_A_ISA::kIntegers,
     .needs_flush = NeedsFlush,
     .flush = Flush,
     .largest_half = LargestHalf,
@@ -40,6 +41,7 @@ constinit const ForwardKernels kForward = {
     .squares = Squares,
     .log_sum_block = LogSumBlock,
     .exp = ExpOne,
+    .exp_block = ExpBlock,
 };
 
 }  // namespace quantd::QUANTD_ISA

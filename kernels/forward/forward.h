@@ -17,7 +17,10 @@ namespace quantd {
 enum class WeightType : uint32_t { kF32, kF16, kBF16 };
 constexpr uint32_t kWeightTypes = 3;
 
-// The matmul of one mode, §6: tokens in lanes, weights broadcast in place.
+// What a matmul computes in: the mode of §6 that goes with its weights, or integers, §18.
+enum class Precision : uint32_t { kFloat, kI8, kI12 };
+
+// The matmul of one precision and one type of weights.
 struct MatmulKernel {
   // Tokens of a full panel: a caller that splits tokens at multiples of this wastes no lane.
   size_t panel_tokens;
@@ -31,6 +34,46 @@ struct MatmulKernel {
   // B assumes that no weight is below 2^-55 except 0: see FlushRows.
   void (*multiply)(const uint8_t* packed, size_t tokens, size_t columns, const uint8_t* weights,
                    size_t row_bytes, size_t count, float* into, size_t stride);
+  // Above 1 where each call converts its weights: a caller should then pass this many times a few
+  // hundred tokens. Whole panels that were packed back to back count as packed together.
+  size_t spans_at_a_time = 1;
+};
+
+// Rows that an integer matmul takes at a time, and the columns of a strip of a Gram matrix.
+inline constexpr size_t kIntegerRows = 128;
+// A strip of a Gram matrix can be cut at multiples of this many lines.
+inline constexpr size_t kGramLines = 768;
+
+// The tokens of one chunk, whose x xᵀ are added to a Gram matrix.
+struct GramChunk {
+  const float* rows;
+  size_t stride;
+  const float* factors;  // One for each token.
+  size_t tokens;
+  size_t columns;
+  uint8_t* packed;  // Of GramKernel::packed_bytes, aligned to 64.
+};
+
+struct GramKernel {
+  size_t (*packed_bytes)(size_t tokens, size_t columns);
+  void (*pack)(const GramChunk& chunk, size_t strip);
+  // Once all strips are packed: adds to what the lower triangle has of a strip in the lines [top, bottom).
+  void (*add)(const GramChunk& chunk, size_t strip, size_t top, size_t bottom, float* triangle);
+};
+
+struct IntegerMatmuls {
+  MatmulKernel matmuls[kWeightTypes];  // Indexed by WeightType.
+  GramKernel gram;
+};
+
+// §18. It is a table of its own because CPUs have the instructions for it or not, whatever else they have.
+struct IntegerKernels {
+  const char* isa;
+  IntegerMatmuls i8;
+  IntegerMatmuls i12;
+  const IntegerMatmuls& In(Precision precision) const {
+    return precision == Precision::kI8 ? i8 : i12;
+  }
 };
 
 // What four bits stand for: −8 to 7, or twice a number of E2M1.
@@ -108,8 +151,10 @@ struct ForwardKernels {
   // Indexed by WeightType; mode B for kBF16, mode A for the others. Pointers, so that the table is
   // a constant: code that fills it would run on CPUs without the instruction set.
   const MatmulKernel* matmuls[kWeightTypes];
-  const MatmulKernel& MatmulFor(WeightType type) const {
-    return *matmuls[static_cast<uint32_t>(type)];
+  const IntegerKernels* integers;
+  const MatmulKernel& MatmulFor(WeightType type, Precision precision = Precision::kFloat) const {
+    const auto index = static_cast<uint32_t>(type);
+    return precision == Precision::kFloat ? *matmuls[index] : integers->In(precision).matmuls[index];
   }
 
   // Whether some bfloat16 weight is below 2^-55 and not 0, §6; and the rows with those as +0.
@@ -174,18 +219,29 @@ struct ForwardKernels {
   void (*log_sum_block)(float* logits, size_t count, float softcap, float* largest, float* sum);
   // exp of §2, for callers that need one.
   float (*exp)(float x);
+  // into[i] = exp(logits[i] - largest).
+  void (*exp_block)(const float* logits, size_t count, float largest, float* into);
 };
 
 // One namespace per instruction set. avx512bf16 and amx differ from avx512 only in the mode B
-// matmul.
+// matmul; avxvnni, avx512vnni and neondot have only integer kernels.
 namespace scalar {
 extern const ForwardKernels kForward;
+extern const IntegerKernels kIntegers;
 }
 namespace avx2 {
 extern const ForwardKernels kForward;
+extern const IntegerKernels kIntegers;
+}
+namespace avxvnni {
+extern const IntegerKernels kIntegers;
 }
 namespace avx512 {
 extern const ForwardKernels kForward;
+extern const IntegerKernels kIntegers;
+}
+namespace avx512vnni {
+extern const IntegerKernels kIntegers;
 }
 namespace avx512bf16 {
 extern const ForwardKernels kForward;
@@ -195,6 +251,10 @@ extern const ForwardKernels kForward;
 }
 namespace neon {
 extern const ForwardKernels kForward;
+extern const IntegerKernels kIntegers;
+}
+namespace neondot {
+extern const IntegerKernels kIntegers;
 }
 
 }  // namespace quantd

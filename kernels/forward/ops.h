@@ -24,6 +24,7 @@ void Route(float* logits, size_t experts, size_t used, const float* scales, uint
            float* weights);
 void LogSumBlock(float* logits, size_t count, float softcap, float* largest, float* sum);
 float ExpOne(float x);
+void ExpBlock(const float* logits, size_t count, float largest, float* into);
 void LimitedGate(float limit, const float* gate, const float* up, size_t count, float* into);
 void Apply(Function function, size_t count, float* values);
 void Choose(const Router& router, const float* scores, uint32_t* chosen);

@@ -23,7 +23,7 @@ struct alignas(64) Line {
 void RefineRows(const Kernels& kernels, const ForwardKernels& forward, const RefinedRows& given,
                 const std::function<bool()>& goes_on) {
   const Format& format = kFormats[given.format];
-  const MatmulKernel& matmuls = forward.MatmulFor(WeightType::kBF16);
+  const MatmulKernel& matmuls = forward.MatmulFor(WeightType::kBF16, given.precision);
   const auto bytes_of = [&](size_t count) {
     return count / format.block_elements * format.block_bytes;
   };

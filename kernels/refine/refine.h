@@ -54,6 +54,7 @@ struct RefinedRows {
   uint8_t* blocks;         // Of the same rows, none of them bad.
   // (columns), or null: what the columns of `values` were multiplied by since `gram` was measured.
   const float* factors = nullptr;
+  Precision precision = Precision::kFloat;  // Of the slopes.
 };
 
 // `goes_on` is called every few milliseconds; once it returns false, the blocks are invalid.

@@ -128,10 +128,13 @@ namespace {
 // The scalar table is the plain reading of the sources, also where the baseline has vectors.
 #define QUANTD_WIDTH_OF_scalar 1
 #define QUANTD_WIDTH_OF_avx2 8
+#define QUANTD_WIDTH_OF_avxvnni 8
 #define QUANTD_WIDTH_OF_avx512 16
+#define QUANTD_WIDTH_OF_avx512vnni 16
 #define QUANTD_WIDTH_OF_avx512bf16 16
 #define QUANTD_WIDTH_OF_amx 16
 #define QUANTD_WIDTH_OF_neon 4
+#define QUANTD_WIDTH_OF_neondot 4
 #define QUANTD_WIDTH_JOIN(isa) QUANTD_WIDTH_OF_##isa
 #define QUANTD_WIDTH(isa) QUANTD_WIDTH_JOIN(isa)
 #ifdef QUANTD_ISA

@@ -69,15 +69,20 @@ const bitsOf = ({ state, sums }: InterpretedUbatch): unknown => [
   Buffer.from(sums ?? []).toString('hex'),
 ];
 
+const precisions = ([undefined, 'I8', 'I12'] as const).map((precision) => {
+  return { name: precision ?? 'floats', model: { ...model, layer: { ...model.layer, precision } } };
+});
+
 // Goal: the bits of det-1, whatever carries it out. Method: a layer with every operation, against
 // the same list done number by number; every instruction set, teams of 1 to 3 threads.
-test('every set and every team gives the bits of the page', async () => {
+test.each(precisions)('every set and team gives the bits of the page in $name', async (given) => {
+  const { model } = given;
   const slow = ubatchOf(2, POSITIONS_MAX);
   expect(interpretLayer(model, slow).bad).toEqual([]);
   for (const isa of forward.isas) {
     for (const threads of [1, 2, 3]) {
       const kernels = loadForward({ addonPath, threads, isa, planRegisters });
-      const prepared = await prepare(kernels);
+      const prepared = await prepare(kernels, model);
       const ubatch = ubatchOf(2, POSITIONS_MAX);
       expect(await prepared.run(jobOf(prepared, ubatch))).toEqual({ bad: [] });
       expect(bitsOf(ubatch), `${isa}, ${threads} threads`).toEqual(bitsOf(slow));
@@ -116,8 +121,8 @@ test('micro-batches of any size give the same state and the same sums', async ()
   prepared.close();
 });
 
-test('an expert with more rows than a batch holds gives the same sums as its chunks alone', async () => {
-  const prepared = await prepare(forward);
+test.each(precisions)('splitting an expert into batches changes no sum in $name', async (given) => {
+  const prepared = await prepare(forward, given.model);
   const of = async (cut: readonly number[]): Promise<string> => {
     const sums = new Uint8Array(sumsBytes(smallLayer.statistics));
     let first = 0;

@@ -174,6 +174,7 @@ function specOf(
   return {
     registers: named.widths,
     scratchWidth: named.scratchWidth,
+    precision: layer.precision,
     leaves: layer.leaves.map(({ register }) => named.register(register)),
     weights: weights.map(weightSpec),
     statistics: layer.statistics.map(({ matrices, columns, moments, isSigned }) => {

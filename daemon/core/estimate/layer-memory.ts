@@ -23,6 +23,10 @@ const POINTER_BYTES = 8;
 // Tokens that are packed together, and those of the widest panel.
 const SPAN_TOKENS = 256;
 const PANEL_TOKENS_MAX = 32;
+// In integers: the tokens of a span and of a panel, and the bytes of a block of 256 columns.
+const INTEGER_SPAN_TOKENS = 240;
+const INTEGER_PANEL_TOKENS = 24;
+const INTEGER_BLOCK_BYTES = { I8: 320, I12: 576 };
 // Queries of a block of attention, the tiles beside them, and the numbers after each of its rows.
 const QUERIES = 64;
 const SCORE_STRIDE = 80;
@@ -43,8 +47,7 @@ export const SCRATCH_EXCESS_MAX = 1.5;
 export function scratchBytesMost(layer: Layer, size: UbatchSize): number {
   const { chunks, positions, threads } = size;
   const tokens = chunks * positions;
-  const weights = new Map(layer.weights.map((weight) => [weight.tensor, weight]));
-  const of = layer.operations.map((operation) => operationBytes(operation, weights, size));
+  const of = layer.operations.map((operation) => operationBytes(operation, layer, size));
   const most = (part: keyof Parts): number => Math.max(0, ...of.map((parts) => parts[part]));
   return (
     FLOAT_BYTES * planRegisters(layer).width * tokens +
@@ -58,9 +61,13 @@ export function scratchBytesMost(layer: Layer, size: UbatchSize): number {
 }
 
 /** A chunk of the widest span, packed and rounded; and the strips of 128 columns that threads work on. */
-function gramScratch({ statistics }: Layer, { positions, threads }: UbatchSize): number {
+function gramScratch({ statistics, precision }: Layer, { positions, threads }: UbatchSize): number {
   const spans = statistics.flatMap(({ moments, columns }) => (moments ? spansOf(columns) : []));
   if (spans.length === 0) return 0;
+  if (precision !== undefined) {
+    const blocks = Math.max(...spans) * Math.ceil(positions / 256);
+    return 2 * blocks * INTEGER_BLOCK_BYTES[precision] + FLOAT_BYTES * positions;
+  }
   const strips = FLOAT_BYTES * threads * 128 * Math.max(1024, positions);
   return 6 * (Math.max(...spans) + SPAN_TOKENS) * (positions + 32) + strips;
 }
@@ -74,22 +81,21 @@ interface Parts {
 
 const nothing: Parts = { packed: 0, logits: 0, attention: 0, experts: 0 };
 
-function operationBytes(
-  operation: Operation,
-  weights: ReadonlyMap<string, Weight>,
-  size: UbatchSize,
-): Parts {
+function operationBytes(operation: Operation, layer: Layer, size: UbatchSize): Parts {
   const tokens = size.chunks * size.positions;
   switch (operation.kind) {
     case 'product':
-      return { ...nothing, packed: packedBytes(tokens, columnsOf(weights, operation.weight)) };
+      return { ...nothing, packed: packedBytes(tokens, packingOf(layer, operation.weight)) };
     case 'loss': {
       const logits = FLOAT_BYTES * Math.min(SPAN_TOKENS, tokens) * LOGIT_BLOCK;
-      return {
-        ...nothing,
-        packed: packedBytes(tokens, columnsOf(weights, operation.weight)),
-        logits,
-      };
+      const packed = packedBytes(tokens, packingOf(layer, operation.weight));
+      return { ...nothing, packed, logits };
+    }
+    case 'compare': {
+      const round = Math.min(SPAN_TOKENS, Math.ceil(tokens / 2) + size.chunks);
+      const side = (tensor: string): number =>
+        packingOf(layer, tensor).bytes(round) + FLOAT_BYTES * round * LOGIT_BLOCK;
+      return { ...nothing, logits: side(operation.weight) + side(operation.sourceWeight) };
     }
     case 'attention': {
       const scores = (size.positions + SPARE_KEYS) * SCORE_STRIDE;
@@ -97,42 +103,57 @@ function operationBytes(
       return { ...nothing, attention };
     }
     case 'experts':
-      return { ...nothing, experts: expertsBytes(operation, weights, size) };
+      return { ...nothing, experts: expertsBytes(operation, layer, size) };
     default:
       return nothing;
   }
 }
 
-/** Whole spans; a number takes four bytes where it is multiplied in binary32. */
-function packedBytes(tokens: number, columns: number): number {
-  const span = Math.min(SPAN_TOKENS, tokens);
-  return Math.ceil(tokens / span) * panelBytes(span, columns);
+/** How the input of a weight is packed. */
+interface Packing {
+  readonly spanTokens: number;
+  readonly panelTokens: number;
+  readonly bytes: (tokens: number) => number;
 }
 
-function panelBytes(tokens: number, columns: number): number {
-  const panels = Math.ceil(tokens / PANEL_TOKENS_MAX);
-  return FLOAT_BYTES * panels * PANEL_TOKENS_MAX * (columns + 2);
+function packingOf(layer: Layer, tensor: string): Packing {
+  const { shape: [columns = 0] = [], isKeptF32 } = weightOf(layer, tensor) ?? {};
+  if (layer.precision !== undefined && !isKeptF32) {
+    const tokenBytes = Math.ceil(columns / 256) * INTEGER_BLOCK_BYTES[layer.precision];
+    const bytes = (tokens: number): number => tokens * tokenBytes;
+    return { spanTokens: INTEGER_SPAN_TOKENS, panelTokens: INTEGER_PANEL_TOKENS, bytes };
+  }
+  // A number takes four bytes where it is multiplied in binary32.
+  const bytes = (tokens: number): number =>
+    FLOAT_BYTES * Math.ceil(tokens / PANEL_TOKENS_MAX) * PANEL_TOKENS_MAX * (columns + 2);
+  return { spanTokens: SPAN_TOKENS, panelTokens: PANEL_TOKENS_MAX, bytes };
+}
+
+/** Whole spans. */
+function packedBytes(tokens: number, { spanTokens, bytes }: Packing): number {
+  const span = Math.min(spanTokens, tokens);
+  return Math.ceil(tokens / span) * bytes(span);
 }
 
 function expertsBytes(
   { gateUp, down, used }: Extract<Operation, { kind: 'experts' }>,
-  weights: ReadonlyMap<string, Weight>,
+  layer: Layer,
   { chunks, positions }: UbatchSize,
 ): number {
-  const hidden = columnsOf(weights, gateUp);
-  const inner = columnsOf(weights, down);
-  const experts = weights.get(down)?.shape[2] ?? 1;
+  const [inner = 0, hidden = 0, experts = 1] = weightOf(layer, down)?.shape ?? [];
   const assignments = chunks * positions * used;
   const rows = Math.min(Math.max(BATCH_ROWS, positions), assignments);
   const short = Math.min(SHORT_PANELS, experts);
-  const packed = (columns: number): number =>
-    packedBytes(rows, columns) + short * panelBytes(1, columns);
+  const packed = (tensor: string): number => {
+    const packing = packingOf(layer, tensor);
+    return packedBytes(rows, packing) + short * packing.bytes(packing.panelTokens);
+  };
   const numbers = rows * (3 * inner + hidden);
   // Token and row of each, cells of experts and chunks, pairs and segments of a batch.
   const places = 8 * assignments + 64 * (experts * chunks + rows);
-  return FLOAT_BYTES * numbers + packed(hidden) + packed(inner) + places;
+  return FLOAT_BYTES * numbers + packed(gateUp) + packed(down) + places;
 }
 
-function columnsOf(weights: ReadonlyMap<string, Weight>, tensor: string): number {
-  return weights.get(tensor)?.shape[0] ?? 0;
+function weightOf({ weights }: Layer, tensor: string): Weight | undefined {
+  return weights.find((weight) => weight.tensor === tensor);
 }

@@ -32,7 +32,7 @@ export type Operation =
   | { readonly kind: 'multiply'; readonly into: Register; readonly weight: TensorName }
   /** In place, a weight of as many numbers is added. §11 */
   | { readonly kind: 'bias'; readonly into: Register; readonly weight: TensorName }
-  /** §6; the mode follows the type of the weight. */
+  /** §6; the mode follows the type of the weight, unless the layer has a precision. */
   | {
       readonly kind: 'product';
       readonly into: Register;
@@ -287,6 +287,9 @@ export interface RopeTable {
 /** How the numbers of a tensor are stored, and so how they are multiplied. */
 export type WeightType = 'BF16' | 'F16' | 'F32';
 
+/** Matmuls and Gram matrices in integers of 8 or of 12 bits, after a Hadamard transform. §18 */
+export type IntegerPrecision = 'I8' | 'I12';
+
 /**
  * How FP8 (F8_E4M3) is widened to BF16: each block of this many rows and columns has a scale factor.
  */
@@ -366,6 +369,8 @@ export interface Layer {
   readonly multiplications: number;
   /** Set if the layer is exact only for chunks of up to this many tokens. */
   readonly positionsMax?: number;
+  /** Set if its Gram matrices, and its matmuls with weights that are not kept in F32, are computed in integers. */
+  readonly precision?: IntegerPrecision;
 }
 
 /** How a token and those before it select one row of a table for each head. §17 */

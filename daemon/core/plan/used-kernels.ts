@@ -73,18 +73,22 @@ export function programDigest(sha256: Sha256, { types, operations }: SelfTests):
  * @param layers that are run, with the head if it is measured: MeasuredModel.layers
  */
 export function usedOperations({ front }: Forward, layers: readonly Layer[]): Set<string> {
-  const names = [front.layer, ...layers].flatMap(({ operations, weights }) => {
+  const names = [front.layer, ...layers].flatMap(({ operations, weights, precision }) => {
     const byName = new Map(weights.map((weight) => [weight.tensor, weight]));
-    return operations.flatMap((operation) => testsOf(operation, byName));
+    return operations.flatMap((operation) => testsOf(operation, byName, precision));
   });
   // Looking rows up also scales them.
   return new Set(['elements', ...names]);
 }
 
-function testsOf(operation: Operation, weights: ReadonlyMap<TensorName, Weight>): string[] {
+function testsOf(
+  operation: Operation,
+  weights: ReadonlyMap<TensorName, Weight>,
+  precision: Layer['precision'],
+): string[] {
   const matmul = (tensor: TensorName): string => {
     const weight = weights.get(tensor);
-    return `product ${weight === undefined || weight.isKeptF32 ? 'F32' : weight.type}`;
+    return `product ${weight === undefined || weight.isKeptF32 ? 'F32' : (precision ?? weight.type)}`;
   };
   switch (operation.kind) {
     case 'norm':
@@ -117,7 +121,7 @@ function testsOf(operation: Operation, weights: ReadonlyMap<TensorName, Weight>)
     case 'collect':
       return ['squares'];
     case 'moments':
-      return ['product BF16', 'elements'];
+      return precision ? [`gram ${precision}`] : ['product BF16', 'elements'];
     case 'gate':
       return [operation.limit ? 'limited' : operation.activation];
     case 'experts': {

@@ -1,0 +1,252 @@
+// Turns a block of columns into integers and a scale, DET-1.md §18.
+//
+//   rows ──LoadBlock──▶ a row in each lane ──Transform──▶ ──Round──▶ words, scale
+//
+// Lanes never interact, so their number changes no bit. Part of integer-matmul.cpp, split out for
+// length.
+#ifndef QUANTD_FORWARD_INTEGER_BLOCKS_H_
+#define QUANTD_FORWARD_INTEGER_BLOCKS_H_
+
+#include "forward/forward-lanes.h"
+#include "forward/forward.h"
+#include "forward/integer-steps.h"
+#include "forward/matmul-tile.h"
+
+namespace quantd {
+namespace {
+
+using Floats = Float<kWidth>;
+
+constexpr size_t kBlockColumns = 256;
+// The shortest block, and the columns that narrow sums take at a time.
+constexpr size_t kRunColumns = 64;
+
+// The length of the block that has `left` columns of a row before it ends.
+constexpr size_t BlockLength(size_t left) {
+  return left > 2 * kRunColumns ? kBlockColumns : left > kRunColumns ? 2 * kRunColumns : kRunColumns;
+}
+
+// ---- reading rows ----
+
+// Each reads one vector of bytes, and says where in a lane of it the columns are.
+struct F32Rows {
+  static constexpr size_t kBytes = 4;
+  static constexpr size_t kColumns = 1;
+  QUANTD_LANE static Floats Read(const uint8_t* from) {
+    Floats lanes;
+    memcpy(&lanes, from, sizeof lanes);
+    return lanes;
+  }
+  QUANTD_LANE static void Widen(Floats lanes, Floats* into) { *into = lanes; }
+};
+
+struct Bf16Rows : F32Rows {
+  static constexpr size_t kBytes = 2;
+  static constexpr size_t kColumns = 2;
+  QUANTD_LANE static void Widen(Floats lanes, Floats* into) {
+    into[0] = FromBits(ShiftLeft<16>(Bits(lanes)));
+    into[1] = FromBits(Bits(lanes) & Words::Set(-0x10000));
+  }
+};
+
+struct F16Rows : F32Rows {
+  static constexpr size_t kBytes = 2;
+  QUANTD_LANE static Floats Read(const uint8_t* from) {
+#if QUANTD_WIDTH(QUANTD_ISA) == 16
+    return {_mm512_cvtph_ps(_mm256_loadu_si256(reinterpret_cast<const __m256i*>(from)))};
+#elif QUANTD_WIDTH(QUANTD_ISA) == 8
+    return {_mm256_cvtph_ps(_mm_loadu_si128(reinterpret_cast<const __m128i*>(from)))};
+#elif QUANTD_WIDTH(QUANTD_ISA) == 4
+    return {vcvt_f32_f16(vreinterpret_f16_u8(vld1_u8(from)))};
+#else
+    return {FloatFromHalf(LoadU16(from))};
+#endif
+  }
+};
+
+// The columns [first, first + count) of a row for each lane, then zeros up to the block's length.
+// Nothing after them is read.
+template <typename Rows>
+void LoadBlock(const uint8_t* const* rows, size_t first, size_t count, Floats* block) {
+  constexpr size_t kStep = kWidth * Rows::kColumns;
+  const auto load = [&](size_t at, auto read) {
+    Floats square[kWidth];
+#pragma GCC unroll 16
+    for (int l = 0; l < kWidth; ++l) square[l] = read(rows[l] + (first + at) * Rows::kBytes);
+    Transpose(square);
+#pragma GCC unroll 16
+    for (size_t i = 0; i < kWidth; ++i) Rows::Widen(square[i], block + at + i * Rows::kColumns);
+  };
+  size_t at = 0;
+  for (; at + kStep <= count; at += kStep) {
+    load(at, [](const uint8_t* from) {
+      // The same place in the next block: the processor does not follow so many rows by itself.
+      Fetch(reinterpret_cast<uintptr_t>(from) + kBlockColumns * Rows::kBytes, 1);
+      return Rows::Read(from);
+    });
+  }
+  if (at < count) {
+    load(at, [&](const uint8_t* from) {
+      uint8_t rest[kStep * Rows::kBytes] = {};
+      memcpy(rest, from, (count - at) * Rows::kBytes);
+      return Rows::Read(rest);
+    });
+  }
+  for (at = count; at < BlockLength(count); ++at) block[at] = Floats::Set(0.0f);
+}
+
+// ---- the Hadamard transform ----
+
+// The Rudin-Shapiro sequence. Without it a constant row would become one large number.
+constexpr bool IsNegated(size_t column) { return __builtin_parityll(column & column >> 1) != 0; }
+
+template <size_t N>
+QUANTD_LANE void Butterflies(Floats (&y)[N]) {
+#pragma GCC unroll 3
+  for (size_t half = 1; half < N; half *= 2) {
+#pragma GCC unroll 8
+    for (size_t i = 0; i < N; ++i) {
+      if ((i & half) != 0) continue;
+      const Floats sum = y[i] + y[i + half];
+      y[i + half] = y[i] - y[i + half];
+      y[i] = sum;
+    }
+  }
+}
+
+// The stages that combine N numbers which are kApart from each other, in registers.
+template <size_t N, size_t kApart>
+QUANTD_LANE void TransformStages(Floats* block, size_t length) {
+  struct Signs {
+    int32_t bits[kBlockColumns] = {};
+    constexpr Signs() {
+      for (size_t i = 0; i < kBlockColumns; ++i) bits[i] = IsNegated(i) ? INT32_MIN : 0;
+    }
+  };
+  static constexpr Signs kSigns;
+  for (size_t first = 0; first < length; first += N * kApart) {
+    for (size_t at = first; at < first + kApart; ++at) {
+      Floats y[N];
+#pragma GCC unroll 8
+      for (size_t i = 0; i < N; ++i) {
+        y[i] = block[at + i * kApart];
+        if constexpr (kApart == 1) y[i] = FromBits(Bits(y[i]) ^ Words::Set(kSigns.bits[at + i]));
+      }
+      Butterflies(y);
+#pragma GCC unroll 8
+      for (size_t i = 0; i < N; ++i) block[at + i * kApart] = y[i];
+    }
+  }
+}
+
+void Transform(Floats* block, size_t length) {
+  TransformStages<8, 1>(block, length);
+  TransformStages<8, 8>(block, length);
+  if (length == 2 * kRunColumns) TransformStages<2, kRunColumns>(block, length);
+  if (length == 4 * kRunColumns) TransformStages<4, kRunColumns>(block, length);
+}
+
+// ---- the two precisions ----
+
+// By their bits, so that a NaN wins wherever it stands.
+QUANTD_LANE Floats Larger(Floats a, Floats b) { return FromBits(Max(Bits(a), Bits(b))); }
+
+struct I8 {
+  using Step = ByteStep;
+  static constexpr size_t kWordColumns = 4;
+
+  static Floats Scale(const Floats* y, size_t length) {
+    Floats pairs = Floats::Set(0.0f);
+    Floats squares = Floats::Set(0.0f);
+    for (const Floats* run = y; run < y + length; run += kRunColumns) {
+      Floats s[4] = {};
+      for (const Floats* word = run; word < run + kRunColumns; word += 4) {
+#pragma GCC unroll 4
+        for (int i = 0; i < 4; ++i) s[i] = Fma(word[i], word[i], s[i]);
+        pairs = Larger(pairs, Larger(Magnitude(word[0]) + Magnitude(word[1]),
+                                     Magnitude(word[2]) + Magnitude(word[3])));
+      }
+      squares = Larger(squares, Larger(Magnitude(s[0] + s[1]), Magnitude(s[2] + s[3])));
+    }
+    return Larger(pairs / Floats::Set(127.0f), Sqrt(squares) / Floats::Set(178.0f));
+  }
+};
+
+struct I12 {
+  using Step = ShortStep;
+  static constexpr size_t kWordColumns = 2;
+
+  static Floats Scale(const Floats* y, size_t length) {
+    Floats most = Floats::Set(0.0f);
+    for (size_t i = 0; i < length; i += 2) {
+      most = Larger(most, Larger(Magnitude(y[i]), Magnitude(y[i + 1])));
+    }
+    return most / Floats::Set(2047.0f);
+  }
+};
+
+// Words before those of a token's columns: its scale, then what the sums of each run start at.
+constexpr size_t kHeaderWords = 16;
+
+// A block of one row in each lane, in integers.
+template <typename Precision>
+struct RoundedBlock {
+  using Step = typename Precision::Step;
+  static constexpr size_t kRunWords = kRunColumns / Precision::kWordColumns;
+  static constexpr size_t kWordsMax = kBlockColumns / Precision::kWordColumns;
+
+  size_t length;  // Columns.
+  Words header[kHeaderWords];
+  Words words[kWordsMax];
+
+  size_t WordCount() const { return length / Precision::kWordColumns; }
+  Floats Scale() const { return FromBits(header[0]); }
+
+  // Overwrites the block, which has `count` columns and its padding.
+  RoundedBlock(Floats* block, size_t count) : length(BlockLength(count)), header{} {
+    Transform(block, length);
+    const Floats scale = Precision::Scale(block, length);
+    const Floats zero = Floats::Set(0.0f);
+    const Floats inverse =
+        Select(scale < Floats::Set(0x1p-60f), zero, Floats::Set(1.0f) / scale);
+    // An infinite scale becomes NaN, which makes the integers irrelevant.
+    header[0] = Bits(scale + (scale - scale));
+    for (size_t run = 0; run < length / kRunColumns; ++run) {
+      const Words start = RoundRun(block + run * kRunColumns, inverse, words + run * kRunWords);
+      Words& into = header[1 + (Step::kIsNarrow ? run : 0)];
+      into = into + start;
+    }
+  }
+
+ private:
+  // Returns what the sums of a token with these numbers start at.
+  QUANTD_LANE static Words RoundRun(const Floats* y, Floats inverse, Words* into) {
+    // The lowest 22 bits of these are the integers in two's complement.
+    const auto round = [&](size_t i) { return Bits(Fma(y[i], inverse, Floats::Set(12582912.0f))); };
+    Words low = Words::Set(0);
+    Words high = Words::Set(0);
+    for (size_t word = 0; word < kRunWords; ++word, y += Precision::kWordColumns) {
+      if constexpr (Precision::kWordColumns == 2) {
+        into[word] = (round(0) & Words::Set(0xFFFF)) | ShiftLeft<16>(round(1));
+      } else {
+        const Words q[] = {round(0), round(1), round(2), round(3)};
+        const Words even = (q[0] & Words::Set(0xFFFF)) | ShiftLeft<16>(q[2]);
+        const Words odd = (q[1] & Words::Set(0xFFFF)) | ShiftLeft<16>(q[3]);
+        const Words bytes = Words::Set(0x00FF00FF);
+        into[word] = (even & bytes) | ShiftLeft<8>(odd & bytes);
+        low = low + (q[0] + q[1]);
+        high = high + (q[2] + q[3]);
+      }
+    }
+    if constexpr (!Step::kIsUnsigned) return Words::Set(0);
+    // The upper bits of 32 numbers, times 128, add up to a multiple of 2^32.
+    low = Words::Set(0) - ShiftLeft<7>(low);
+    high = Words::Set(0) - ShiftLeft<7>(high);
+    return Step::kIsNarrow ? (low & Words::Set(0xFFFF)) | ShiftLeft<16>(high) : low + high;
+  }
+};
+
+}  // namespace
+}  // namespace quantd
+
+#endif

@@ -1,0 +1,154 @@
+// The instructions with which each instruction set multiplies integers, DET-1.md §18.
+//
+//   Start(word) ──▶ Add(sum, weights, token), word after word ──▶ Finish ──▶ 32 bits a lane
+//
+// A word is 32 bits: four columns in I8, two in I12. A lane is a row of the weight, and a token's
+// word is broadcast. Every step gives the exact sum, so the choice changes no bit.
+#ifndef QUANTD_FORWARD_INTEGER_STEPS_H_
+#define QUANTD_FORWARD_INTEGER_STEPS_H_
+
+#include "simd/lanes.h"
+
+namespace quantd {
+namespace {
+
+using Words = Int<kWidth>;
+
+// A tile is as many tokens by vectors of rows as leave registers for the operands.
+constexpr int kTileTokens = 6;
+constexpr int kTileVectors = kWidth == 16 ? 4 : 2;
+
+// What a step has unless it says otherwise.
+struct WideStep {
+  using Sum = Words;
+  // Whether sums have 16 bits, and so must be finished after every 64 columns.
+  static constexpr bool kIsNarrow = false;
+  // Whether weights are stored plus 128, for an instruction with one unsigned operand. Sums then
+  // start at -128 times the sum of the token's numbers.
+  static constexpr bool kIsUnsigned = false;
+  QUANTD_LANE static Sum Start(Words start) { return start; }
+  QUANTD_LANE static Words Finish(Sum sum) { return sum; }
+};
+
+#if QUANTD_WIDTH(QUANTD_ISA) == 1
+
+// The plain reading of §18, which relies on none of its bounds.
+template <typename Number>
+struct ScalarStep : WideStep {
+  QUANTD_LANE static Sum Add(Sum sum, Words weights, Words token) {
+    for (size_t shift = 0; shift < 32; shift += 8 * sizeof(Number)) {
+      const int32_t w = static_cast<Number>(weights.v >> shift);
+      sum = sum + Words{w * static_cast<Number>(token.v >> shift)};
+    }
+    return sum;
+  }
+};
+using ByteStep = ScalarStep<int8_t>;
+using ShortStep = ScalarStep<int16_t>;
+
+#elif defined(__AVX2__)
+
+#if defined(__AVX512F__)
+#define QUANTD_X86(name) _mm512_##name
+#else
+#define QUANTD_X86(name) _mm256_##name
+#endif
+
+// Keeps the compiler from regrouping integer additions, for which it would run out of registers.
+QUANTD_LANE Words Pinned(Words sum) {
+  __asm__ volatile("" : "+v"(sum.v));
+  return sum;
+}
+
+#if defined(__AVX512VNNI__) || defined(__AVXVNNI__)
+
+#if defined(__AVX512VNNI__)
+#define QUANTD_VNNI(name) _mm512_##name##_epi32
+#else
+#define QUANTD_VNNI(name) _mm256_##name##_avx_epi32
+#endif
+
+struct ByteStep : WideStep {
+  static constexpr bool kIsUnsigned = true;
+  QUANTD_LANE static Sum Add(Sum sum, Words weights, Words token) {
+    return Pinned({QUANTD_VNNI(dpbusd)(sum.v, weights.v, token.v)});
+  }
+};
+
+struct ShortStep : WideStep {
+  QUANTD_LANE static Sum Add(Sum sum, Words weights, Words token) {
+    return Pinned({QUANTD_VNNI(dpwssd)(sum.v, weights.v, token.v)});
+  }
+};
+
+#else
+
+// §18 bounds each pair of a token, so vpmaddubsw never saturates. The sums may wrap on the way,
+// but §18 also bounds the norms of their 32 columns, so the finished ones fit.
+struct ByteStep : WideStep {
+  static constexpr bool kIsNarrow = true;
+  static constexpr bool kIsUnsigned = true;
+  QUANTD_LANE static Sum Add(Sum sum, Words weights, Words token) {
+    return Pinned({QUANTD_X86(add_epi16)(sum.v, QUANTD_X86(maddubs_epi16)(weights.v, token.v))});
+  }
+  QUANTD_LANE static Words Finish(Sum sum) {
+    return {QUANTD_X86(madd_epi16)(sum.v, QUANTD_X86(set1_epi16)(1))};
+  }
+};
+
+struct ShortStep : WideStep {
+  QUANTD_LANE static Sum Add(Sum sum, Words weights, Words token) {
+    return Pinned(sum + Words{QUANTD_X86(madd_epi16)(weights.v, token.v)});
+  }
+};
+
+#endif
+
+#else
+
+#if defined(__ARM_FEATURE_DOTPROD)
+struct ByteStep : WideStep {
+  QUANTD_LANE static Sum Add(Sum sum, Words weights, Words token) {
+    return {vdotq_s32(sum.v, vreinterpretq_s8_s32(weights.v), vreinterpretq_s8_s32(token.v))};
+  }
+};
+#else
+// Each column of a word has a sum of 16 bits, which the bound on norms in §18 keeps from overflowing.
+struct ByteStep : WideStep {
+  struct Sum {
+    int16x8_t low;
+    int16x8_t high;
+  };
+  static constexpr bool kIsNarrow = true;
+  QUANTD_LANE static Sum Start(Words) { return {vdupq_n_s16(0), vdupq_n_s16(0)}; }
+  QUANTD_LANE static Sum Add(Sum sum, Words weights, Words token) {
+    const int8x16_t w = vreinterpretq_s8_s32(weights.v);
+    const int8x16_t x = vreinterpretq_s8_s32(token.v);
+    return {vmlal_s8(sum.low, vget_low_s8(w), vget_low_s8(x)), vmlal_high_s8(sum.high, w, x)};
+  }
+  QUANTD_LANE static Words Finish(Sum sum) {
+    return {vpaddq_s32(vpaddlq_s16(sum.low), vpaddlq_s16(sum.high))};
+  }
+};
+#endif
+
+struct ShortStep : WideStep {
+  struct Sum {
+    int32x4_t low;
+    int32x4_t high;
+  };
+  QUANTD_LANE static Sum Start(Words) { return {vdupq_n_s32(0), vdupq_n_s32(0)}; }
+  QUANTD_LANE static Sum Add(Sum sum, Words weights, Words token) {
+    const int16x8_t w = vreinterpretq_s16_s32(weights.v);
+    const int16x8_t x = vreinterpretq_s16_s32(token.v);
+    return {vmlal_s16(sum.low, vget_low_s16(w), vget_low_s16(x)), vmlal_high_s16(sum.high, w, x)};
+  }
+  QUANTD_LANE static Words Finish(Sum sum) { return {vpaddq_s32(sum.low, sum.high)}; }
+};
+
+#endif
+
+}  // namespace
+}  // namespace quantd
+
+#endif
