@@ -1,5 +1,34 @@
-/** The adapters that PEFT and MLX-LM have written for the models of fixtures/published/. */
+/** The adapters that PEFT and MLX-LM have written for the models of fixtures/published/, and edited copies of them. */
 
+import { cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import {
+  rewriteSafetensors,
+  type StoredTensor,
+} from '../support/checkpoints/rewrite-safetensors.ts';
 
-export const adapters: string = fileURLToPath(new URL('../../fixtures/adapters', import.meta.url));
+const fixtures = fileURLToPath(new URL('../../fixtures', import.meta.url));
+export const adapters: string = join(fixtures, 'adapters');
+export const published: string = join(fixtures, 'published');
+
+export interface Edit {
+  /** Replaces keys of adapter_config.json. */
+  readonly config?: object;
+  readonly tensors?: (tensors: readonly StoredTensor[]) => readonly StoredTensor[];
+}
+
+/** The copy names its base model by an absolute path. @returns the folder */
+export function copyAdapter(name: string, folder: string, { config, tensors }: Edit = {}): string {
+  cpSync(join(adapters, name), folder, { recursive: true });
+  const path = join(folder, 'adapter_config.json');
+  const values = JSON.parse(readFileSync(path, 'utf8'));
+  const key = 'model' in values ? 'model' : 'base_model_name_or_path';
+  writeFileSync(path, JSON.stringify({ ...values, [key]: join(fixtures, values[key]), ...config }));
+  const weights = join(
+    folder,
+    readdirSync(folder).find((file) => /^adapter.*\.safetensors$/.test(file)) ?? '',
+  );
+  if (tensors) writeFileSync(weights, rewriteSafetensors(readFileSync(weights), tensors));
+  return folder;
+}

@@ -21,6 +21,7 @@ import type { Layer, Scaling, StoredForm, Weight } from '../core/models/forward.
 import type { LinkSpeed } from '../core/schedule/transfer-time.ts';
 import type { Calling } from './calls.ts';
 import type { OutputDirectory } from './outputs.ts';
+import type { WeightPiece } from './weight-piece.ts';
 
 // Exported here for adapters, which never import the core.
 export type { TextRule } from '../core/calibration/text-rules.ts';
@@ -34,6 +35,7 @@ export type { OpenOptions, OutputDirectory, OutputFile, PieceDigests } from './o
 export type { PublishedFile, PublishedState, PublishTarget, SentFile } from './publish.ts';
 export type { AdapterChange, MergedParts, RemoteFiles, Source, SourceEntry } from './source.ts';
 export type { Table, TableRow } from './tables.ts';
+export type { ComputedPiece, MappedPiece, WeightPiece } from './weight-piece.ts';
 
 /**
  * How a source stores its elements: the name of a GGUF block type. The kernels know
@@ -129,15 +131,6 @@ export interface Kernels {
   /** Zeroed, page-aligned memory, for direct writes; without it any memory will do. */
   memory?(bytes: number): ArrayBuffer;
   close(): void;
-}
-
-/** Rows of a weight that are contiguous in a file. */
-export interface WeightPiece {
-  readonly path: string;
-  /** Bytes. */
-  readonly offset: number;
-  /** 0 where it has the factors of the rows before it, back to the last such piece. */
-  readonly rows: number;
 }
 
 /** The location of a weight: its rows in order, those of the first matrix first. */

@@ -1,6 +1,7 @@
 /** The port for reading the files of a model. Re-exported by index.ts. */
 
 import type { Checkpoint, SourceRange, SourceTensor } from '../core/checkpoint/checkpoint.ts';
+import type { WeightPiece } from './weight-piece.ts';
 
 /** A directory, a repository, or the files of one GGUF, read-only. */
 export interface Source {
@@ -43,8 +44,10 @@ export interface MergedParts {
   /** The adapter's file with tensors. */
   readonly weightsFile: string;
   readonly changes: readonly AdapterChange[];
-  /** Where a range of a merged file can be mapped; undefined if it has to be computed. */
-  locate(range: SourceRange): { readonly path: string; readonly offset: number } | undefined;
+  /** The share of the adapter's updates that survives rounding to the dtype of the base, from a sample. */
+  estimateKept(signal: AbortSignal): Promise<number>;
+  /** A piece of a merged file for a pass: mapped where a file has its bytes, else computed. */
+  locate(piece: SourceRange & { readonly rows: number }): WeightPiece;
 }
 
 /** A tensor of the merged checkpoint for which the adapter has values. */

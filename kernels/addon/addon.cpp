@@ -11,6 +11,8 @@
 #include <napi.h>
 #include <sys/file.h>
 #include <sys/mman.h>
+#include <sys/syscall.h>
+#include <unistd.h>
 
 #include <cerrno>
 #include <memory>
@@ -224,11 +226,23 @@ Napi::Value MapFile(const Napi::CallbackInfo& call) {
                                 [size](Napi::Env, void* data) { munmap(data, size); });
 }
 
+// The descriptor of a new file without a name that is kept in memory; undefined where there are none.
+Napi::Value OpenMemoryFile(const Napi::CallbackInfo& call) {
+#ifdef SYS_memfd_create
+  // Older C libraries have neither the function nor its MFD_CLOEXEC.
+  constexpr unsigned kCloseOnExec = 1;
+  const long descriptor = syscall(SYS_memfd_create, "quantd", kCloseOnExec);
+  if (descriptor >= 0) return Napi::Number::New(call.Env(), static_cast<double>(descriptor));
+#endif
+  return call.Env().Undefined();
+}
+
 Napi::Object Initialize(Napi::Env env, Napi::Object exports) {
   exports.Set("Kernels", Border::Define(env));
   exports.Set("ForwardKernels", ForwardBorder::Define(env));
   exports.Set("lockFile", Napi::Function::New(env, LockFile, "lockFile"));
   exports.Set("mapFile", Napi::Function::New(env, MapFile, "mapFile"));
+  exports.Set("openMemoryFile", Napi::Function::New(env, OpenMemoryFile, "openMemoryFile"));
   return exports;
 }
 

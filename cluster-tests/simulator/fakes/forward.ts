@@ -80,9 +80,11 @@ export function fakeForward({
 
 function pieceBytes(
   { type, blocks, shape }: Weight,
-  { path, offset, rows }: WeightPiece,
+  piece: WeightPiece,
   fileOf: (path: string) => Uint8Array | undefined,
 ): Uint8Array {
+  assert('path' in piece, 'the simulator has no adapters');
+  const { path, offset, rows } = piece;
   const file = fileOf(path);
   const [columns = 0] = shape;
   const end = offset + rows * rowBytes(blocks ?? type, columns);

@@ -356,7 +356,7 @@ test('weights that are not finite, missing or cut off are faults with their plac
   const spoiled = mkdtempSync(join(directory, 'spoiled-'));
   const copy = writeSmallLayer(spoiled);
   const at = copy.placed.findIndex(({ weight }) => weight.tensor === 'down_exps');
-  const piece = copy.placed[at]?.pieces[1];
+  const piece = copy.placed[at]?.pieces.filter((each) => 'path' in each)[1];
   const bytes = Buffer.alloc(1 << 20);
   const infinite = Buffer.from([0x80, 0x7f]);
   const tooLarge = Buffer.from([0x80, 0x6f]);

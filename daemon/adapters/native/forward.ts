@@ -20,10 +20,18 @@ import type {
   RopeAngles,
   WeightPiece,
 } from '../../ports/index.ts';
+import {
+  type MappedWeight,
+  type MappedWeights,
+  type OpenMemoryFile,
+  selectRows,
+  storeComputed,
+} from './computed-weights.ts';
 import { kernelFaults } from './kernel-faults.ts';
 import {
   cancellable,
   construct,
+  fromAddon,
   type KernelOptions,
   systemError,
   type Ticketed,
@@ -66,25 +74,34 @@ export function loadForward({ planRegisters, ...options }: ForwardOptions): Forw
     native.close();
     throw new FaultError(kernelFaults.selfTestFailed, { why: `${isa} ${wrong}` });
   }
+  const openMemoryFile = fromAddon(options.addonPath, 'openMemoryFile') as OpenMemoryFile;
+  const loading = { openMemoryFile, threads };
   return {
     isa,
     isas,
     threads,
     prepareLayer: async (layer, weights, tables, signal) => {
       const named = nameNumbers(layer, weights, planRegisters);
-      const spec = specOf(layer, weights, tables, named);
+      const stored = await storeComputed(weights, { ...loading, signal });
       try {
+        const spec = specOf(layer, stored.weights, tables, named);
         const number = await cancellable(native, signal, () => native.prepare(spec));
-        return preparedLayer(native, number, layer, named);
+        return preparedLayer(native, number, layer, named, stored);
       } catch (error) {
+        stored.close();
         throw loadFault(error, weights);
       }
     },
     embed: async (table, tokens, factor, into, isRounded) => {
+      const { selected, rows } = selectRows(table, tokens);
+      const stored = await storeComputed([selected], loading);
       try {
-        await native.embed({ table: weightSpec(table), tokens, factor, into, isRounded });
+        const [spec] = stored.weights.map(weightSpec);
+        await native.embed({ table: spec, tokens: rows, factor, into, isRounded });
       } catch (error) {
         throw loadFault(error, [table]);
+      } finally {
+        stored.close();
       }
     },
     close: () => native.close(),
@@ -96,6 +113,7 @@ function preparedLayer(
   number: number,
   layer: Layer,
   { states, weight }: Numbers,
+  stored: MappedWeights,
 ): PreparedLayer {
   return {
     scratchBytes: (chunks, positions) => native.scratchBytes(number, chunks, positions),
@@ -114,7 +132,10 @@ function preparedLayer(
         throw new FaultError(kernelFaults.weightUnreadable, { tensor: file, why: error.message });
       }
     },
-    close: () => native.release(number),
+    close: () => {
+      stored.close();
+      native.release(number);
+    },
   };
 }
 
@@ -167,7 +188,7 @@ function indexOf(numbers: ReadonlyMap<string, number>, name: string, what: strin
 
 function specOf(
   layer: Layer,
-  weights: readonly PlacedWeight[],
+  weights: readonly MappedWeight[],
   tables: readonly RopeAngles[],
   named: Numbers,
 ): object {
@@ -220,7 +241,7 @@ function numberOperation(operation: Operation, named: Numbers): object {
   return Object.fromEntries(numbered);
 }
 
-function weightSpec({ weight, pieces }: PlacedWeight): object {
+function weightSpec({ weight, pieces }: MappedWeight): object {
   const [columns, rows = 1, matrices = 1, ...more] = weight.shape;
   if (more.length > 0) throw new TypeError(`${weight.tensor} has more than three dimensions`);
   const { type, isKeptF32, scaling, blocks, joinedBlocks, form, inputBlock } = weight;
@@ -243,7 +264,7 @@ function weightSpec({ weight, pieces }: PlacedWeight): object {
 const hasRows = ({ rows }: WeightPiece): boolean => rows > 0;
 
 /** The locations of scale factors, with the rows that they belong to. */
-function factorsOf(pieces: readonly WeightPiece[]): object[] {
+function factorsOf(pieces: MappedWeight['pieces']): object[] {
   const factors: object[] = [];
   let [first, end] = [0, 0];
   for (const { rows, ...place } of pieces) {
@@ -269,8 +290,8 @@ function loadFault(error: unknown, weights: readonly PlacedWeight[]): unknown {
     const why = `column ${element % columns}${expert}`;
     return new FaultError(kernelFaults.weightNotFinite, { tensor, row, why }, { cause: error });
   }
-  const file =
-    placed.pieces.filter(hasRows)['piece' in error ? Number(error.piece) : 0]?.path ?? '';
+  const piece = placed.pieces.filter(hasRows)['piece' in error ? Number(error.piece) : 0];
+  const file = piece !== undefined && 'path' in piece ? piece.path : '';
   const cause = systemError(error, file);
   if (cause === undefined) return error;
   return new FaultError(

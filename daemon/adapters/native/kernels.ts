@@ -162,7 +162,7 @@ export function construct<Native>(
   }
 }
 
-function fromAddon(addonPath: string, name: string): unknown {
+export function fromAddon(addonPath: string, name: string): unknown {
   const file = resolve(addonPath);
   let loaded: unknown;
   try {

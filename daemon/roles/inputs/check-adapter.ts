@@ -7,6 +7,8 @@ import type { Model } from '../../core/models/family.ts';
 import { otherEncoders, tiedHead } from '../../core/models/tensor-table.ts';
 import type { AdapterChange, MergedParts } from '../../ports/index.ts';
 
+const KEPT_MIN = 0.9;
+
 const isInEncoder = ({ name }: AdapterChange): boolean => otherEncoders.pattern.test(name);
 
 /**
@@ -14,7 +16,7 @@ const isInEncoder = ({ name }: AdapterChange): boolean => otherEncoders.pattern.
  * @throws FaultError QD-2236
  */
 export async function checkTextApplied(
-  { changes }: MergedParts,
+  { changes, estimateKept }: MergedParts,
   model: Model,
   signal: AbortSignal,
 ): Promise<string[]> {
@@ -24,6 +26,13 @@ export async function checkTextApplied(
     (change) => !isInEncoder(change) && !(isTied && tiedHead.pattern.test(change.name)),
   );
   await refuseUnused(own, model, signal);
+  const kept = await estimateKept(signal);
+  if (kept < KEPT_MIN) {
+    const lost = `about ${Math.round(100 * (1 - kept))} % of them`;
+    return [
+      `the adapter's changes are so small that rounding to the precision of its base model loses ${lost}: train it longer or with a higher learning rate`,
+    ];
+  }
   for (const { findTrained } of changes) if (await findTrained(signal)) return [];
   return ['the adapter changes nothing: it was saved before training, or without its weights'];
 }

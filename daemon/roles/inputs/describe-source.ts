@@ -204,10 +204,7 @@ async function describeDirectory(
   return {
     model,
     checkpoint,
-    measured: () => {
-      if (source.merged === undefined) return checkpoint;
-      throw new FaultError(loraFaults.unsupported, { why: 'it cannot be calibrated or scored' });
-    },
+    measured: () => checkpoint,
     name: stem,
     called,
     card: card.head,

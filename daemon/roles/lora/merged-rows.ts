@@ -34,6 +34,9 @@ interface Window extends RowRange {
 const ONE: MergeFactor = { values: Float32Array.of(1), step: 0, rankStep: 0 };
 // Of a scan through a whole tensor.
 const SCAN_ELEMENTS = 2 ** 21;
+// Each tensor may cost a few requests to a hub.
+const SAMPLED_TENSORS = 4;
+const SAMPLED_ROWS = 8;
 
 export class MergedRows {
   readonly #adapter: Reader;
@@ -97,6 +100,36 @@ export class MergedRows {
     return undefined;
   }
 
+  /**
+   * The share of the updates that is left after rounding, from the first rows of a few tensors. Rounding erases a
+   * change of less than half a step, which in BF16 is up to 1/256 of the weight.
+   */
+  async estimateKept(tensors: readonly MergedTensor[], base: Reader, signal: AbortSignal) {
+    const updated = tensors.flatMap((tensor) => {
+      const [update] = tensor.updates;
+      return update && update.magnitudes?.of !== 'columns' ? { tensor, update } : [];
+    });
+    const step = Math.ceil(updated.length / SAMPLED_TENSORS);
+    let [kept, whole] = [0, 0];
+    for (const { tensor, update } of updated.filter((_, at) => at % step === step >> 1)) {
+      const { dtype, shape } = tensor;
+      const rows = Math.min(SAMPLED_ROWS, update.rows);
+      const bytes = new Uint8Array(rows * countColumns(shape) * elementBytes(dtype));
+      const window = { tensor, base, dtype, firstRow: update.firstRow, rows, bytes, signal };
+      await this.#fill(window);
+      const before = await this.#widen(window);
+      const exact = await this.#widenAndAdd(window, update);
+      await this.#add(window, update);
+      const rounded = await this.#widen(window);
+      for (const [at, value] of before.entries()) {
+        const change = (exact[at] ?? 0) - value;
+        kept += change * ((rounded[at] ?? 0) - value);
+        whole += change * change;
+      }
+    }
+    return whole === 0 ? 1 : kept / whole;
+  }
+
   /** The values before any update. */
   async #fill(window: Window): Promise<void> {
     const { tensor, base, firstRow, signal } = window;
@@ -152,13 +185,18 @@ export class MergedRows {
     return { values: values.subarray(start + skipped * step), step, rankStep };
   }
 
-  /** The sums in binary32. */
-  async #widenAndAdd(window: Window, update: Update): Promise<Float32Array> {
+  async #widen(window: Window): Promise<Float32Array> {
     const { tensor, firstRow, rows } = window;
     const values = new Float32Array(rows * countColumns(tensor.shape));
-    const wide = { ...window, dtype: 'F32', bytes: new Uint8Array(values.buffer) };
+    const wide = { dtype: 'F32', bytes: new Uint8Array(values.buffer) };
     await convert(window, { tensor: tensor.base, firstRow }, wide, this.#kernels);
-    await this.#add(wide, update);
+    return values;
+  }
+
+  /** The sums in binary32. */
+  async #widenAndAdd(window: Window, update: Update): Promise<Float32Array> {
+    const values = await this.#widen(window);
+    await this.#add({ ...window, dtype: 'F32', bytes: new Uint8Array(values.buffer) }, update);
     return values;
   }
 

@@ -7,7 +7,6 @@
  * this one; they cannot download them.
  */
 
-import type { SourceRange } from '../../core/checkpoint/checkpoint.ts';
 import { ADAPTER_FILE } from '../../core/checkpoint/unsupported.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import {
@@ -18,7 +17,13 @@ import {
   type PlacedTensor,
 } from '../../core/lora/merged-files.ts';
 import { isChanged } from '../../core/lora/merged-tensor.ts';
-import type { MergedParts, RemoteFiles, Source, SourceEntry } from '../../ports/index.ts';
+import type {
+  MergedParts,
+  RemoteFiles,
+  Source,
+  SourceEntry,
+  WeightPiece,
+} from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { AdapterValues } from './adapter-values.ts';
 import { MergedRows, type RowKernels } from './merged-rows.ts';
@@ -65,8 +70,10 @@ export class MergedSource implements Source {
         findTrained: (signal: AbortSignal) => this.#rows.findTrained(tensor, base, signal),
       })),
     );
-    const locate = (range: SourceRange) => this.#locate(range);
-    this.merged = { base, adapter, baseTensors, weightsFile, changes, locate };
+    const locate = this.#locate.bind(this);
+    const all = files.flatMap(({ tensors }) => tensors);
+    const estimateKept = (signal: AbortSignal) => this.#rows.estimateKept(all, base, signal);
+    this.merged = { base, adapter, baseTensors, weightsFile, changes, locate, estimateKept };
     this.remote = this.#joinRemotes();
   }
 
@@ -150,17 +157,17 @@ export class MergedSource implements Source {
     }
   }
 
-  #locate({ file, offset, bytes }: SourceRange): { path: string; offset: number } | undefined {
-    const tensors = this.#files.get(file)?.tensors ?? [];
-    const [tensor, other] = overlapping(tensors, offset, offset + bytes);
-    if (tensor === undefined || other !== undefined) return undefined;
+  #locate({ file, offset, bytes, rows }: Parameters<MergedParts['locate']>[0]): WeightPiece {
+    const [tensor] = overlapping(this.#files.get(file)?.tensors ?? [], offset, offset + bytes);
+    assert(tensor !== undefined, `a piece of ${file} is in a tensor`);
     const { base, saved, dtype, replacements, updates } = tensor;
     const stored = saved ?? base;
-    if (stored.dtype !== dtype || replacements.length > 0 || updates.length > 0) return undefined;
-    const path = this.#inputs[saved ? 'adapter' : 'base'].path?.(stored.file);
-    return path === undefined
-      ? undefined
-      : { path, offset: stored.offset + offset - tensor.offset };
+    const isStored = stored.dtype === dtype && replacements.length + updates.length === 0;
+    const path = isStored
+      ? this.#inputs[saved ? 'adapter' : 'base'].path?.(stored.file)
+      : undefined;
+    if (path !== undefined) return { path, offset: stored.offset + offset - tensor.offset, rows };
+    return { rows, bytes, read: (at, into) => this.read(file, offset + at, into) };
   }
 
   /** A merged file is here when its file of the base model and the adapter are. */

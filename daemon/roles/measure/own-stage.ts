@@ -114,8 +114,8 @@ async function placesOf(
     const placed: WeightPiece[] = [];
     for (const piece of pieces) {
       const path = source.path?.(piece.file);
-      const own = path === undefined ? undefined : [{ ...piece, path }];
-      const found = place === undefined ? own : await place(piece);
+      const own = path === undefined ? source.merged?.locate(piece) : { ...piece, path };
+      const found = place === undefined ? own && [own] : await place(piece);
       assert(found !== undefined, 'a checkpoint lies in files');
       placed.push(...found);
     }

@@ -142,7 +142,7 @@ export interface Fetching {
 
 /** A model that a pass runs, and where its weights are. */
 export interface PassedModel extends Prepared {
-  readonly source: Pick<Source, 'read' | 'path'>;
+  readonly source: Pick<Source, 'read' | 'path' | 'merged'>;
   /** The location of a piece on this machine, if the source has no paths. */
   readonly place?: (piece: LayerPiece) => Promise<WeightPiece[]>;
   /** Frees what `place` has stored; a streamed pass calls it after each step. */
@@ -182,7 +182,7 @@ export async function prepare(
   report: MeasureContext['report'],
 ): Promise<Prepared> {
   const { source, checkpoint, described, fileDigests, purpose } = request;
-  if (source.path === undefined) throw new FaultError(measureFaults.gguf);
+  if (source.path === undefined && !source.merged) throw new FaultError(measureFaults.gguf);
   const { chunkTokens } = calibration;
   const forward = forwardOf(checkpoint);
   // A reranker is measured with its whole head, of which the outputs have two rows.

@@ -6,18 +6,17 @@ import { measuredModel } from '../../core/models/forward/measured-model.ts';
 import type { ForwardKernels, LayerJob } from '../../ports/index.ts';
 import { StageWeights, type Variant } from './stage.ts';
 
-test('layers beyond the limit are mapped only while they run', async () => {
+/** @returns how many layers were prepared during each run, and at the end */
+async function countPrepared(locate: Variant['weights']['locate'], order: readonly number[]) {
   const { forward, tensors, fileDigests } = await openLayers('fixtures/tiny-gemma4', 16);
   const model = measuredModel(forward, 16, { perplexity: false, output: false });
-  const locate: Variant['weights']['locate'] = async (layer) => [
-    ['a', 'b'].map((file) => ({ path: `${layer}/${file}`, offset: 0, rows: 1 })),
-  ];
-  let mapped = 0;
+  let [mapped, loads] = [0, 0];
   const seen: number[] = [];
   const kernels = {
     threads: 1,
     prepareLayer: async () => {
       mapped++;
+      loads++;
       const run = async () => ({ bad: [seen.push(mapped)] });
       return { scratchBytes: () => 1, run, close: () => mapped-- };
     },
@@ -26,6 +25,22 @@ test('layers beyond the limit are mapped only while they run', async () => {
   const weights = new StageWeights(variant, kernels, 4);
   const layers = [];
   for (const index of [0, 1, 2, 3]) layers.push(await weights.layer(index));
-  for (const layer of layers) await layer.run({} as LayerJob);
-  expect([seen, mapped]).toEqual([[2, 2, 3, 3], 2]);
+  for (const index of order) await layers[index]?.run({} as LayerJob);
+  return { seen, mapped, loads };
+}
+
+test('layers beyond the limit are mapped only while they run', async () => {
+  const locate = async (layer: number) => [
+    ['a', 'b'].map((file) => ({ path: `${layer}/${file}`, offset: 0, rows: 1 })),
+  ];
+  expect(await countPrepared(locate, [0, 1, 2, 3])).toMatchObject({
+    seen: [2, 2, 3, 3],
+    mapped: 2,
+  });
+});
+
+test('only one layer with computed weights is held, for all of its slices', async () => {
+  const locate = async () => [[{ rows: 1, bytes: 1, read: async () => undefined }]];
+  const counts = await countPrepared(locate, [0, 0, 1, 1, 0]);
+  expect(counts).toEqual({ seen: [1, 1, 1, 1, 1], mapped: 1, loads: 3 });
 });

@@ -315,6 +315,8 @@ export class StageWeights {
   readonly #prepared = new Map<number, Promise<PreparedLayer>>();
   /** How many more files may stay mapped. */
   #mappings: number;
+  /** The OS cannot evict computed weights, so only one layer with such weights is held. */
+  #computed: { readonly index: number; readonly layer: PreparedLayer } | undefined;
 
   constructor(variant: Variant, kernels: ForwardKernels, mappings = MAPPINGS_MAX) {
     const { forward, model } = variant;
@@ -343,6 +345,7 @@ export class StageWeights {
       preparing.then((layer) => layer.close()).catch(() => undefined);
     }
     this.#prepared.clear();
+    this.#computed?.layer.close();
     this.variant.weights.close?.();
   }
 
@@ -354,16 +357,30 @@ export class StageWeights {
     const pieces = await weights.locate(index, sources, signal);
     const placed = layer.weights.map((weight, at) => ({ weight, pieces: pieces[at] ?? [] }));
     const map = () => this.#kernels.prepareLayer(layer, placed, this.#angles, signal);
-    this.#mappings -= new Set(pieces.flat().map(({ path }) => path)).size;
-    if (this.#mappings >= 0) return await map();
+    const paths = pieces.flat().flatMap((piece) => ('path' in piece ? piece.path : []));
+    const isComputed = paths.length < pieces.flat().length;
+    if (!isComputed) this.#mappings -= new Set(paths).size;
+    if (!isComputed && this.#mappings >= 0) return await map();
     const { threads } = this.#kernels;
     return {
       scratchBytes: (chunks, positions) => scratchBytesMost(layer, { chunks, positions, threads }),
       run: async (...job) => {
+        if (isComputed) return await (await this.#load(index, map)).run(...job);
         const mapped = await map();
         return await mapped.run(...job).finally(() => mapped.close());
       },
       close: () => undefined,
     };
+  }
+
+  /** The slices of a micro-batch pass a layer one after the other, so they share its computed weights. */
+  async #load(index: number, prepare: () => Promise<PreparedLayer>): Promise<PreparedLayer> {
+    if (this.#computed?.index === index) return this.#computed.layer;
+    this.#computed?.layer.close();
+    this.#computed = undefined;
+    const layer = await prepare();
+    if (this.#closing.signal.aborted) layer.close();
+    this.#computed = { index, layer };
+    return layer;
   }
 }

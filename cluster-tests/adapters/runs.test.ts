@@ -1,0 +1,137 @@
+/**
+ * Goal: every kind of run makes the same files from an adapter as from its merged checkpoint.
+ * Method: real daemons and the loopback hub; plain-merge.ts writes the merged checkpoint.
+ */
+
+import { cpSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { lockFile } from '../../proto/formats/lockfile.ts';
+import { resultsOf, streamedPast } from '../download/streamed.ts';
+import { readSafetensors } from '../support/checkpoints/rewrite-safetensors.ts';
+import { connectedNames, endDaemons, startDaemon, untilCluster } from '../support/cluster.ts';
+import { startRun } from '../support/cluster-run.ts';
+import { type LoopbackHub, startHub } from '../support/hub/loopback-hub.ts';
+import { directoryRepository } from '../support/hub/repository.ts';
+import { reshardedRepository } from '../support/hub/resharded.ts';
+import { makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
+import { adapters, copyAdapter, published } from './fixtures.ts';
+import { writeMerged } from './plain-merge.ts';
+
+const CALIBRATED = ['--calibration', 'default', '--chunks', '18', '--ctx', '16'];
+const REFINED = ['--type', 'Q4_K_M,BF16', '--refine', '--process-output', ...CALIBRATED];
+const BEST = ['--type', 'Q4_K_M', '--best', '--score-chunks', '1', ...CALIBRATED];
+const BASE = join(published, 'qwen35-moe');
+const long = { tags: 'long' };
+
+let scratch: Awaited<ReturnType<typeof makeScratch>>;
+let hub: LoopbackHub;
+let outputs = 0;
+const at = (name: string): string => join(scratch.path, name);
+
+beforeAll(async () => {
+  scratch = await makeScratch('adapter-runs');
+  const ends = readFileSync(join(adapters, 'qwen35-embedding/adapter_model.safetensors'));
+  copyAdapter('qwen35-lora', at('tuned'), {
+    config: { base_model_name_or_path: 'test-org/base-bnb-4bit' },
+    tensors: (all) => [...all, ...readSafetensors(ends).tensors],
+  });
+  writeMerged(at('tuned'), BASE, at('merged'));
+  hub = await startHub(
+    reshardedRepository(BASE, { name: 'test-org/base', shards: 5 }),
+    await directoryRepository(at('tuned'), { name: 'test-org/tuned' }),
+  );
+  await startDaemon(['up'], { data: at('alone') });
+});
+afterAll(async () => {
+  await endDaemons();
+  await hub.close();
+  await scratch.remove();
+});
+
+async function quantize(source: string, options: readonly string[], data = at('alone')) {
+  const out = ['--out', at(`out${outputs++}`), '--name', 'tuned', '--hub-url', hub.url, '--json'];
+  const run = startRun(['quantize', source, ...options, ...out], data);
+  const done = await run.done;
+  return { done, events: run.events, results: resultsOf(run.events) };
+}
+
+test('a calibrated run with a local base', async () => {
+  const options = ['--type', 'Q4_K_M', ...CALIBRATED];
+  const { results } = await quantize(at('tuned'), [...options, '--base', BASE]);
+  expect(Object.keys(results)).toContain('imatrix');
+  expect(results).toEqual((await quantize(at('merged'), options)).results);
+});
+
+test('--best, with the adapter and its base on a hub; also streamed', long, async () => {
+  const { results } = await quantize(at('merged'), BEST);
+  expect(Object.keys(results).join()).toContain('score of');
+  const streamed = await quantize('test-org/tuned', [...BEST, '--stream']);
+  expect(streamed.events.some(streamedPast(1))).toBe(true);
+  expect(streamed.results).toEqual(results);
+  expect((await quantize('test-org/tuned', BEST)).results).toEqual(results);
+});
+
+test('a cluster, with only the base on a hub', long, async () => {
+  const limits = ['--threads', '1', '--listen', '127.0.0.1:0'];
+  const nas = await startDaemon(['up', '--name', 'nas', '--threads', '0', ...limits.slice(2)], {
+    data: at('nas'),
+  });
+  await startDaemon(['join', nas.token, '--name', 'tower', '--threads', '1'], {
+    data: at('tower'),
+    environment: { HF_ENDPOINT: hub.url },
+  });
+  await untilCluster(nas, (view) => connectedNames(view).length === 1, 'whole');
+  const { done, results } = await quantize(at('tuned'), REFINED, nas.data);
+  expect(done.peers?.find(({ name }) => name === 'tower')?.units).toBeGreaterThan(0);
+  expect(results).toEqual((await quantize(at('merged'), REFINED)).results);
+});
+
+test('a release names both, and is verified and reproduced', long, async () => {
+  const run = (...args: string[]) =>
+    mustRunQuantd([...args, '--hub-url', hub.url], { data: at('alone') });
+  await run(
+    'release',
+    'test-org/tuned',
+    '--type',
+    'Q4_K_M',
+    '--score-chunks',
+    '1',
+    ...CALIBRATED,
+    '--out',
+    at('release'),
+  );
+  const folder = at('release/tuned-GGUF');
+  const read = (file: string): string => readFileSync(join(folder, file), 'utf8');
+  const { lock } = lockFile.parse(JSON.parse(read('quantd.lock.json')));
+  expect([lock.source.repository, lock.base?.repository]).toEqual([
+    'test-org/tuned',
+    'test-org/base',
+  ]);
+  expect(lock.source.files.map(({ file }) => file)).toEqual([
+    'adapter_config.json',
+    'adapter_model.safetensors',
+  ]);
+  expect(read('README.md')).toMatch(/test-org\/tuned.*a LoRA adapter merged into \[test-org\/base/);
+  expect(read('REPRODUCE.md')).toContain('--base test-org/base@');
+  await run('verify', folder, '--source', at('tuned'));
+  await run('reproduce', folder);
+
+  cpSync(at('tuned'), at('other'), { recursive: true });
+  const weights = readFileSync(at('other/adapter_model.safetensors'));
+  writeFileSync(at('other/adapter_model.safetensors'), weights.fill(0, weights.length - 4));
+  const other = ['reproduce', folder, '--source', at('other'), '--hub-url', hub.url];
+  expect((await runQuantd(other, { data: at('alone') })).stderr).toContain(
+    'adapter_model.safetensors',
+  );
+});
+
+test('the commands that only read headers take --base', long, async () => {
+  const source = [at('tuned'), '--base', BASE];
+  const options = { data: at('alone') };
+  await mustRunQuantd(
+    ['plan', ...source, '--type', 'Q4_K_M', '--best', '--out', at('plan')],
+    options,
+  );
+  expect((await mustRunQuantd(['choose', ...source], options)).stdout).toContain('--base');
+});
