@@ -441,6 +441,11 @@ test('takes its name, tokenizer and template from the adapter, and the licence f
   expect(await read()).toMatchObject({ 'tokenizer.chat_template': 'inherited' });
 });
 
+test('the file of an adapter stands for its folder', async () => {
+  const { model } = await describe(join(adapters, 'llama-added/adapter_model.safetensors'));
+  expect(model.tensors.find(({ name }) => name === 'token_embd.weight')?.shape).toEqual([128, 642]);
+});
+
 test('reads a base in the files of PyTorch', async () => {
   const folder = newFolder();
   mkdirSync(folder, { recursive: true });
@@ -467,11 +472,11 @@ test('reads a base in the files of PyTorch', async () => {
 const SHA = 'a'.repeat(40);
 
 test.each([
-  ['unsloth/Qwen3-8B-unsloth-bnb-4bit', '/work/run', ['hf:unsloth/Qwen3-8B']],
+  ['unsloth/Qwen3-8B-unsloth-bnb-4bit', '/srv/run', ['hf:unsloth/Qwen3-8B']],
   ['unsloth/llama-3-8b-BNB-4bit', undefined, ['hf:unsloth/llama-3-8b']],
-  ['org/name', '/work/out/run', ['/work/out/org/name', '/work/org/name', 'hf:org/name']],
+  ['org/name', '/srv/out/run', ['/srv/out/org/name', '/srv/org/name', 'hf:org/name']],
   [`/c/models--org--name/snapshots/${SHA}`, undefined, [`hf:org/name@${SHA}`]],
-  ['/models/base', '/work/run', ['/models/base']],
+  ['/models/base', '/srv/run', ['/models/base']],
   // An adapter on a hub cannot make quantd read a local folder.
   ['/models/base', undefined, []],
 ])('looks for %s from %s', (base, folder, sources) => {

@@ -126,6 +126,27 @@ test('a release names both, and is verified and reproduced', long, async () => {
   );
 });
 
+test('the release of a local adapter is listed under its real base', long, async () => {
+  const args = ['release', at('tuned'), '--type', 'Q8_0', '--no-score', '--out', at('local')];
+  await mustRunQuantd([...args, '--hub-url', hub.url], { data: at('alone') });
+  const card = readFileSync(at('local/tuned-GGUF/README.md'), 'utf8');
+  expect(card).toContain('base_model: test-org/base\nbase_model_relation: finetune');
+});
+
+test('score takes an adapter', long, async () => {
+  const run = (...args: string[]) => mustRunQuantd(args, { data: at('alone') });
+  await run('convert', at('merged'), '--type', 'BF16', '--out', at('merged.gguf'));
+  const score = async (...source: string[]) => {
+    const args = ['score', ...source, at('merged.gguf'), '--chunks', '2', '--ctx', '32', '--json'];
+    const scoring = startRun(args, at('alone'));
+    await scoring.done;
+    return resultsOf(scoring.events);
+  };
+  const scores = await score(at('tuned'), '--base', BASE);
+  expect(scores).toEqual(await score(at('merged')));
+  expect(scores).not.toEqual(await score(BASE));
+});
+
 test('the commands that only read headers take --base', long, async () => {
   const source = [at('tuned'), '--base', BASE];
   const options = { data: at('alone') };

@@ -1,6 +1,7 @@
 /** Makes sure that no training is lost: whatever an adapter changes must be in an output. */
 
 import { FaultError } from '../../../proto/fault.ts';
+import type { ModelRequest } from '../../../proto/requests/requests.ts';
 import type { SourceRange } from '../../core/checkpoint/checkpoint.ts';
 import { loraFaults } from '../../core/lora/faults.ts';
 import type { Model } from '../../core/models/family.ts';
@@ -41,10 +42,12 @@ export async function checkTextApplied(
 export async function checkEncodersApplied(
   { changes }: MergedParts,
   encoders: Model | undefined,
+  kind: ModelRequest['kind'],
   signal: AbortSignal,
 ): Promise<void> {
   const why = 'it belongs to a vision or audio encoder';
-  const hint = 'add --mmproj F16 for a file with the encoders, or --mmproj none to go without';
+  const verb = kind === 'convert' ? 'use quantd quantize with' : 'add';
+  const hint = `${verb} --mmproj F16 for a file with the encoders, or --mmproj none to go without`;
   const detail = encoders === undefined ? { why, hint } : {};
   await refuseUnused(changes.filter(isInEncoder), encoders, signal, detail);
 }

@@ -37,7 +37,7 @@ export async function withEncoders(
   const isDeclined = Array.isArray(mmproj) && mmproj.length === 0;
   if (source.merged !== undefined && !isDeclined) {
     const encoders = mmproj === true ? added.model : added.encoders?.model;
-    await checkEncodersApplied(source.merged, encoders, signal);
+    await checkEncodersApplied(source.merged, encoders, request.kind, signal);
   }
   return added;
 }

@@ -109,7 +109,9 @@ async function openBase(
   { base: given }: AdapterOptions,
   { open }: AdapterPorts,
 ): Promise<{ base: Source; name: string; notices: readonly string[] }> {
-  const folder = adapter.startsWith(HUB_PREFIX) ? undefined : adapter;
+  // The file with its tensors may stand for its folder.
+  const path = adapter.replace(/\/[^/]+\.safetensors$/, '');
+  const folder = adapter.startsWith(HUB_PREFIX) ? undefined : path;
   const { sources, notices } =
     given === undefined ? listBaseCandidates(config, folder) : { sources: [given], notices: [] };
   for (const name of sources) {

@@ -99,13 +99,16 @@ export async function readSourceCard(
   source: Source,
   { card, model, name, checkpoint }: DescribedSource,
   { metadata = {} }: ReleaseRequest,
+  { base }: Pick<PureLock, 'base'>,
   signal: AbortSignal,
 ): Promise<SourceCard> {
   const isGguf = checkpoint === undefined;
   const keys = isGguf
     ? Object.fromEntries(model.general.map(({ key, value }) => [key, value.value]))
     : metadata;
-  const head = statedHead(card, keys);
+  // An adapter may name a 4-bit copy or a path in place of the model that it was merged into.
+  const merged = base?.repository && { base_model: base.repository };
+  const head = { ...statedHead(card, keys), ...merged };
   const own = source.merged?.adapter ?? source;
   const repository = repositoryOf(own);
   const hasAdapter = !isGguf && repository === undefined;

@@ -342,7 +342,7 @@ class ReleaseProducer {
       lock,
       licenseFile,
       model: described.model,
-      source: await readSourceCard(source, described, this.#request, drain),
+      source: await readSourceCard(source, described, this.#request, lock, drain),
       coverage: factOf(made, 'coverage'),
       perplexity: factOf(made, 'perplexity'),
     };
