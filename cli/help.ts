@@ -7,13 +7,13 @@ type Groups = Readonly<Record<string, string>>;
 const commandGroups: Groups = {
   'Model commands:': 'choose quantize release plan score imatrix convert mmproj recipe',
   'Release commands:': 'publish verify reproduce',
-  'GGUF commands:': 'inspect split merge retouch',
+  'GGUF commands:': 'import inspect split merge retouch',
   'Queue commands:': 'runs attach cancel status dashboard',
   'Cluster commands:': 'up join invite invites approve revoke peers agree leave service',
 };
 
 const optionGroups: Groups = {
-  'Common options:': 'out type best fits size calibration imatrix dry-run detach',
+  'Common options:': 'out type best fits size calibration imatrix ollama lm-studio dry-run detach',
   'Quality options:': 'fits-ctx refine method keep-moments score no-score score-chunks',
   'Calibration options:': `chunks ctx from-chunk chunk chat no-chat parse-special process-output ppl
     no-ppl old-imatrix share-calibration include-weights exclude-weights tied-output
@@ -35,7 +35,9 @@ const examples: Readonly<Record<string, readonly string[]>> = {
   quantize: [
     'quantize org/name --fits 16GB --best --out models',
     'quantize ./checkpoint --type Q4_K_M,Q8_0 --out models',
+    'quantize ./adapter --fits 8GB --best --out models --ollama my-model',
   ],
+  import: ['import model-Q4_K_M.gguf --ollama my-model', 'import model-Q4_K_M.gguf --lm-studio'],
   release: [
     'release org/name --best --out releases',
     'release org/one org/two --type Q4_K_M,Q8_0 --out releases --detach',

@@ -17,6 +17,7 @@ import { addDashboardCommand } from './commands/dashboard.ts';
 import { addDoctorCommand } from './commands/doctor.ts';
 import { addGgufCommands } from './commands/gguf.ts';
 import { addImatrixCommand } from './commands/imatrix.ts';
+import { addImportCommand } from './commands/import.ts';
 import { addLogsCommand } from './commands/logs.ts';
 import { addPublishCommand } from './commands/publish.ts';
 import { addConvertCommand, addPlanCommand, addQuantizeCommand } from './commands/quantize.ts';
@@ -84,6 +85,7 @@ addReproduceCommand(program);
 addVerifyCommand(program);
 addPublishCommand(program);
 addGgufCommands(program);
+addImportCommand(program);
 
 const inspect = program
   .command('inspect')

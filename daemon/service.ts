@@ -18,6 +18,7 @@ import {
   RUNS_FOLDER,
   type RunRecord,
 } from '../proto/formats/run-record.ts';
+import type { GgufModelReport } from '../proto/reports/gguf-model.ts';
 import type { CleanReport, CleanRequest } from '../proto/reports/held-data.ts';
 import type { InspectReport } from '../proto/reports/inspect.ts';
 import type { HubAccess, RunRequest } from '../proto/requests/requests.ts';
@@ -48,6 +49,7 @@ import { Watches } from './overview/watches.ts';
 import type { Clock, LocalService, Log, Network } from './ports/index.ts';
 import type { RunRecords } from './ports/queue.ts';
 import type { GuestAccess } from './roles/guests/guest-network.ts';
+import { describeModel } from './roles/import/describe-model.ts';
 import { inspectFile, inspectRemote } from './roles/inputs/inspect.ts';
 import { openModelSource } from './roles/lora/open-adapter.ts';
 import type { MeasureTools } from './roles/measure/prepare-measure.ts';
@@ -268,6 +270,10 @@ export class Service implements LocalService {
     } finally {
       await file.close();
     }
+  }
+
+  describeModel(path: string): Promise<GgufModelReport | undefined> {
+    return describeModel(path, this.#ports);
   }
 
   clean(request: CleanRequest): Promise<CleanReport> {

@@ -12,6 +12,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { RunEvent, Status } from '../../proto/events/events.ts';
 import { exitCodes, FaultError, type FaultMessage } from '../../proto/fault.ts';
 import { isTrial } from '../../proto/formats/run-record.ts';
+import type { GgufModelReport } from '../../proto/reports/gguf-model.ts';
 import type { CleanReport, CleanRequest } from '../../proto/reports/held-data.ts';
 import type { InspectReport } from '../../proto/reports/inspect.ts';
 import type { HubAccess, RunRequest, RunSubmission } from '../../proto/requests/requests.ts';
@@ -85,6 +86,11 @@ export class Client {
 
   async inspect(file: string, hub?: HubAccess): Promise<InspectReport> {
     return (await this.ask('POST', '/v1/inspect', { file, hub })) as InspectReport;
+  }
+
+  /** Undefined if the path is a checkpoint. */
+  async describeModel(file: string): Promise<GgufModelReport | undefined> {
+    return (await this.ask('POST', '/v1/gguf-model', { file })) as GgufModelReport | undefined;
   }
 
   /** Stops a run; the same request resumes it. */

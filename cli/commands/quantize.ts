@@ -9,6 +9,7 @@ import { basename, dirname, resolve } from 'node:path';
 import { type Command, Option } from 'commander';
 import { MMPROJ_TYPES } from '../../proto/requests/mmproj-types.ts';
 import type { QuantizeRequest } from '../../proto/requests/requests.ts';
+import { runAndImport } from '../import/import-outputs.ts';
 import { calibrationOf, withCalibrationOptions } from '../options/calibration-options.ts';
 import { noMtpOption } from '../options/mtp-option.ts';
 import {
@@ -40,6 +41,7 @@ import {
 } from '../options/source-options.ts';
 import { showPlan } from '../run/confirm-run.ts';
 import { submit } from '../run/submit.ts';
+import { openTarget, withTargetOptions } from './import.ts';
 import { scoreChunksOf, withScoringOptions } from './score.ts';
 
 type QuantizeOptions = OptionsOf<typeof withRecipeOptions> & { out: string; overwrite?: true };
@@ -48,16 +50,19 @@ export function addQuantizeCommand(program: Command): void {
   const command = program
     .command('quantize')
     .description('quantize a checkpoint or a GGUF to one or more types');
-  const quantize = withScoringOptions(withRecipeOptions(command))
+  const quantize = withGroup(withScoringOptions(withRecipeOptions(command)), withTargetOptions)
     .requiredOption(
       '-o, --out <dir>',
       'output directory, or FILE.gguf for one type; unfinished outputs are resumed',
     )
-    .option('--overwrite', 'overwrite the outputs of another run')
+    .option(
+      '--overwrite',
+      'overwrite the outputs of another run, and an imported model of the same name',
+    )
     .option('--yes', 'do not ask before a run of more than ten minutes')
     .option('--dry-run', 'print the plan and its estimate, as quantd plan does; write nothing')
     .option('--plan', 'same as --dry-run');
-  withMoreSources(withQueueOptions(quantize)).action((first, more, options) => {
+  withMoreSources(withQueueOptions(quantize)).action(async (first, more, options) => {
     const requests = sourcesOf(first, more, options, command).map((source) => {
       const dryRun = options.dryRun ?? options.plan ?? false;
       const request = quantizeRequest(source, options, command);
@@ -67,7 +72,15 @@ export function addQuantizeCommand(program: Command): void {
       }
       return { ...request, scoreChunks: best && scoreChunksOf(options), dryRun };
     });
-    return submit(options, requests);
+    if (requests.length > 1 && (options.ollama !== undefined || options.lmStudio)) {
+      command.error('error: --ollama and --lm-studio take one source');
+    }
+    const target = await openTarget(options);
+    const [request] = requests;
+    if (target === undefined || request === undefined) return await submit(options, requests);
+    return await submit(options, request, (client, submission, screen) =>
+      runAndImport(client, { ...submission, request }, target, screen),
+    );
   });
 }
 

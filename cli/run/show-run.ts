@@ -31,6 +31,7 @@ import {
   renderCopied,
   renderCopy,
   renderDone,
+  renderImportLine,
   renderLayers,
   renderMismatch,
   renderOutputs,
@@ -52,7 +53,7 @@ import { JsonEvents } from './json-events.ts';
 import { withOwnName } from './local-name.ts';
 
 // A log file needs a sign of life from time to time, not every step.
-const PLAIN_INTERVAL_MS = 10_000;
+export const PLAIN_INTERVAL_MS = 10_000;
 // The width for files and pipes, which may have long lines.
 const WIDTH_DEFAULT = 200;
 
@@ -66,6 +67,8 @@ export interface Screen {
   readonly explain?: (fault: FaultMessage) => Promise<void>;
   /** Events that are not shown as text. */
   readonly hidden?: readonly RunEvent['type'][];
+  /** Set if the command imports the outputs itself, and so need not say how. */
+  readonly importsOutputs?: true;
 }
 
 /**
@@ -188,7 +191,7 @@ interface View {
   end(): void;
 }
 
-function jsonView({ out }: Screen): View {
+export function jsonView({ out }: Pick<Screen, 'out'>): View {
   const events = new JsonEvents();
   return {
     show: (told) => {
@@ -218,6 +221,7 @@ class TextView implements View {
   /** Hints that were printed already: a hundred damaged tensors need the same one. */
   readonly #hints = new Set<string>();
   #release: EventOf<'release'> | undefined;
+  #recommended: string | undefined;
   #isCopy = false;
 
   constructor(screen: Screen, bar: Bar | undefined) {
@@ -258,7 +262,7 @@ class TextView implements View {
         this.#advice = ['', ...renderAdvice(event, this.#outputs.length > 0)];
         break;
       case 'recommendation':
-        this.#advice = renderRecommendation(event, this.#screen.out.columns);
+        this.#recommend(event);
         break;
       case 'finding':
         this.#lines(renderFinding(event, this.#hints));
@@ -304,6 +308,11 @@ class TextView implements View {
     this.#bar?.done();
   }
 
+  #recommend(event: EventOf<'recommendation'>): void {
+    this.#recommended = event.path;
+    this.#advice = renderRecommendation(event, this.#screen.out.columns);
+  }
+
   #ending(event: EventOf<'done'>): string[] {
     if (this.#hasVerdict) return [renderSeconds(event)];
     if (this.#isCopy && event.outputs === 0) return ['nothing was written'];
@@ -323,6 +332,7 @@ class TextView implements View {
       ...release,
       '',
       ...ending,
+      ...(this.#screen.importsOutputs ? [] : renderImportLine(this.#inOrder(), this.#recommended)),
     ];
   }
 

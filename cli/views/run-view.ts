@@ -9,6 +9,7 @@ import { shellWord } from '../../proto/encoding/escape.ts';
 import type { EventOf } from '../../proto/events/events.ts';
 import { layersText, stageLabels } from '../../proto/events/stage-labels.ts';
 import { bytesText, countedText, countText, secondsText, tableText } from '../format.ts';
+import { modelFiles, suggestName } from '../gguf-names.ts';
 
 /** The commit of the repository that a run uses. */
 export function renderRepository({ repository, commit }: EventOf<'repository'>): string {
@@ -194,6 +195,18 @@ export function renderDone(done: EventOf<'done'>, hasTakenOver: boolean): string
     `done in ${secondsText(done.seconds)}`,
     `${bytesText(done.sourceBytesRead)} read for quantizing (${bytesText(rate)}/s)`,
   ].join(' · ');
+}
+
+/** The command that imports the recommended output, or else the first; nothing if no model is on this machine. */
+export function renderImportLine(
+  outputs: readonly EventOf<'output'>[],
+  recommended: string | undefined,
+): string[] {
+  const local = outputs.filter(({ machine }) => machine === undefined);
+  const models = modelFiles(local.map(({ path }) => path));
+  const path = models.find((model) => model === recommended) ?? models[0];
+  if (path === undefined) return [];
+  return [`import   quantd import ${shellWord(path)} --ollama ${suggestName(path)}`];
 }
 
 /** The folder of the release, and the command that checks it. */

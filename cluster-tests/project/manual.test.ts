@@ -27,8 +27,9 @@ import { makeScratch } from '../support/quantd.ts';
 const MODEL = join(root, 'fixtures/published/gemma4-moe-vision');
 const read = (file: string): string => readFileSync(join(root, file), 'utf8');
 
-// These need other machines, a network or systemd, or never end. They have tests of their own.
-const ELSEWHERE = /^quantd (up|join|invite|revoke|leave|dashboard|service|logs -f)\b/;
+// These need other machines, a network, systemd, Ollama or LM Studio, or never end. They have tests of their own.
+const ELSEWHERE =
+  /^quantd (up|join|invite|revoke|leave|dashboard|service|logs -f)\b|--ollama|--lm-studio/;
 
 /** The indented commands of a page, and those in a column of a table. */
 function commandsOf(page: string): string[] {
@@ -72,6 +73,7 @@ beforeAll(async () => {
   scratch = await makeScratch('manual');
   hub = await startHub();
   cpSync(MODEL, at('work/SOURCE'), { recursive: true });
+  cpSync(join(root, 'fixtures/adapters/gemma4-lora'), at('work/my-adapter'), { recursive: true });
   await startDaemon(['up'], { data: at('data') });
   const text = read('fixtures/evaluation.txt');
   for (const file of ['a.txt', 'b.txt']) writeFileSync(at(`work/${file}`), text + file);

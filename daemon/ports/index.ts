@@ -12,6 +12,7 @@ import type {
   PeerMessage,
   SumsHeld,
 } from '../../proto/peer/peer-messages.ts';
+import type { GgufModelReport } from '../../proto/reports/gguf-model.ts';
 import type { CleanReport, CleanRequest, HeldItem } from '../../proto/reports/held-data.ts';
 import type { InspectReport } from '../../proto/reports/inspect.ts';
 import type { HubAccess } from '../../proto/requests/requests.ts';
@@ -479,6 +480,8 @@ export interface LocalService {
   status(): Status;
   /** @param file a path, or a file of a repository prefixed with `hf:` */
   inspect(file: string, hub?: HubAccess): Promise<InspectReport>;
+  /** Undefined if the path is a checkpoint. */
+  describeModel(path: string): Promise<GgufModelReport | undefined>;
   /** Deletes what runs have left in the data directory, or only lists it. */
   clean(request: CleanRequest): Promise<CleanReport>;
 }

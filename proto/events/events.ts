@@ -6,6 +6,7 @@
  *   DELETE /v1/runs/N      stop, within seconds; the run's events end with a fault
  *   POST /v1/runs/N/pause  the same, but the next daemon continues the run
  *   POST /v1/inspect       InspectRequest ──▶ InspectReport (reports/inspect.ts)
+ *   POST /v1/gguf-model    InspectRequest ──▶ GgufModelReport (reports/gguf-model.ts)
  *   GET /v1/status         Status
  *   POST /v1/end           end this daemon; another one continues its runs
  *

@@ -83,6 +83,11 @@ export async function serveLocalApi(
     const { file, hub } = await parseBody(inspectRequest, context);
     return context.json(await service.inspect(file, hub));
   });
+  app.post('/v1/gguf-model', async (context) => {
+    const { file } = await parseBody(inspectRequest, context);
+    const model = await service.describeModel(file);
+    return model === undefined ? context.body(null, 204) : context.json(model);
+  });
   app.post('/v1/clean', async (context) => {
     return context.json(await service.clean(await parseBody(cleanRequest, context)));
   });

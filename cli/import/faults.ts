@@ -1,0 +1,48 @@
+/** Faults of importing a file into another program. */
+
+import { exitCodes, type FaultKind } from '../../proto/fault.ts';
+
+export const importFaults = {
+  noOllama: {
+    code: 'QD-1401',
+    exit: exitCodes.environment,
+    what: 'Ollama does not answer',
+    hint: 'start the Ollama app or ollama serve, or set OLLAMA_HOST to its address',
+  },
+  noLmStudio: {
+    code: 'QD-1402',
+    exit: exitCodes.environment,
+    what: "LM Studio's models folder was not found",
+    hint: 'install LM Studio and start it once',
+  },
+  nameTaken: {
+    code: 'QD-1403',
+    exit: exitCodes.usage,
+    what: 'another model of this name is already there',
+    hint: 'choose another name, or replace it with --overwrite',
+  },
+  notAModel: {
+    code: 'QD-1404',
+    exit: exitCodes.input,
+    what: 'this file cannot be imported',
+    hint: 'name the GGUF of a model, as quantd quantize writes it',
+  },
+  unsupported: {
+    code: 'QD-1405',
+    exit: exitCodes.environment,
+    what: 'this Ollama cannot run the model',
+    hint: 'upgrade Ollama',
+  },
+  noChatFormat: {
+    code: 'QD-1406',
+    exit: exitCodes.environment,
+    what: "this Ollama cannot follow the model's chat template",
+    hint: "upgrade to Ollama 0.30 or newer, which uses the file's own template",
+  },
+  failed: {
+    code: 'QD-1407',
+    exit: exitCodes.environment,
+    what: 'the import failed',
+    hint: 'check that there is disk space for a copy of the model, and run the same command again',
+  },
+} as const satisfies Record<string, FaultKind>;

@@ -1,0 +1,162 @@
+/**
+ * Hands a finished file to a target, and shows how that goes.
+ *
+ *   path ──▶ the daemon describes it ──▶ Target.add ──▶ text or JSON
+ */
+
+import { basename } from 'node:path';
+import { shellWord } from '../../proto/encoding/escape.ts';
+import { exitCodes, FaultError } from '../../proto/fault.ts';
+import type { GgufModelReport } from '../../proto/reports/gguf-model.ts';
+import { type Client, ReportedFault } from '../client/client.ts';
+import { printJson, wrapped, writeLines } from '../format.ts';
+import { chooseMmproj, listMmprojs, modelName } from '../gguf-names.ts';
+import { type Bar, jsonView, makeBar, PLAIN_INTERVAL_MS, type Screen } from '../run/show-run.ts';
+import { renderProgress } from '../views/run-view.ts';
+import { importFaults } from './faults.ts';
+import type { Imported, ImportSource, ImportView, Target } from './target.ts';
+
+type ImportScreen = Pick<Screen, 'out' | 'err' | 'json'>;
+
+export interface ImportRequest {
+  /** Absolute, like the other paths. */
+  readonly path: string;
+  /** Undefined to look beside the model; false for none. */
+  readonly mmproj?: ImportSource['mmproj'] | false;
+}
+
+/** @returns the exit code; Ctrl-C leaves the target as it was */
+export async function importModel(
+  client: Client,
+  target: Target,
+  request: ImportRequest,
+  screen: ImportScreen,
+): Promise<number> {
+  const bar = screen.json ? undefined : await makeBar(screen);
+  const view = screen.json ? eventView(screen) : textView(screen, bar);
+  const stopping = new AbortController();
+  const { signal } = stopping;
+  const stop = (): void => stopping.abort();
+  process.once('SIGINT', stop).once('SIGTERM', stop);
+  try {
+    const source = await describeSource(client, request, view);
+    const merge = (part: string, out: string) => mergeParts(client, part, out, view, signal);
+    const imported = await target.add(source, { view, merge, signal });
+    bar?.clear();
+    if (screen.json) printJson({ type: 'imported', ...imported });
+    else writeLines(screen.out, renderImported(imported, source.model));
+    return 0;
+  } catch (error) {
+    if (signal.aborted) return exitCodes.interrupted;
+    if (!(error instanceof Error && 'syscall' in error)) throw error;
+    throw new FaultError(importFaults.failed, { why: error.message });
+  } finally {
+    bar?.clear();
+    bar?.done();
+    process.off('SIGINT', stop).off('SIGTERM', stop);
+  }
+}
+
+const otherFiles: Partial<Record<GgufModelReport['use'], string>> = {
+  mmproj: 'it holds only encoders; name the model, and this file with --mmproj',
+  adapter: 'it is an adapter, not a whole model',
+  imatrix: 'it is an importance matrix',
+};
+
+async function describeSource(
+  client: Client,
+  { path, mmproj }: ImportRequest,
+  view: ImportView,
+): Promise<ImportSource> {
+  const model = await client.describeModel(path);
+  if (model === undefined) {
+    const hint = `make a GGUF first: quantd quantize ${shellWord(path)} --type Q4_K_M --out DIR`;
+    throw new FaultError(importFaults.notAModel, { file: path, why: 'it is not a GGUF', hint });
+  }
+  const why = otherFiles[model.use];
+  if (why !== undefined) throw new FaultError(importFaults.notAModel, { file: path, why });
+  if (model.use === 'completion') {
+    view.note(
+      'the file has no chat template, so the model will only continue text. To add one: quantd retouch FILE --chat-template TEMPLATE --in-place',
+    );
+  }
+  const encoders = mmproj ?? findMmproj(path, view);
+  if (encoders === undefined || encoders === false) return { model };
+  if ((await client.describeModel(encoders.path))?.use !== 'mmproj') {
+    const hint = 'name a file that quantd mmproj has written, or pass --no-mmproj';
+    const detail = { file: encoders.path, why: 'it is not an mmproj', hint };
+    throw new FaultError(importFaults.notAModel, detail);
+  }
+  return { model, mmproj: encoders };
+}
+
+function findMmproj(modelPath: string, view: ImportView): ImportSource['mmproj'] {
+  const candidates = listMmprojs(modelPath);
+  const path = chooseMmproj(modelName(modelPath), candidates);
+  if (path !== undefined) return { path, isRequired: false };
+  if (candidates[0] !== undefined) {
+    view.note(`${basename(candidates[0])} is not named after this model; --mmproj would add it`);
+  }
+  return undefined;
+}
+
+async function mergeParts(
+  client: Client,
+  source: string,
+  out: string,
+  view: ImportView,
+  signal: AbortSignal,
+): Promise<void> {
+  const request = { kind: 'merge', source, out, overwrite: false } as const;
+  let run: number | undefined;
+  for await (const event of client.run(request, { isBeside: true })) {
+    if (event.type === 'accepted') run = event.run;
+    if (event.type === 'progress') view.progress(event);
+    if (event.type === 'fault') throw new ReportedFault(event);
+    if (signal.aborted && run !== undefined) await client.stop(run);
+  }
+}
+
+function eventView(screen: ImportScreen): ImportView {
+  const { show } = jsonView(screen);
+  return {
+    note: (text) => show({ type: 'notice', text }),
+    progress: show,
+    step: () => undefined,
+  };
+}
+
+function textView({ out, err }: ImportScreen, bar: Bar | undefined): ImportView {
+  let shownMs = Date.now();
+  return {
+    note: (text) => {
+      bar?.clear();
+      writeLines(out, wrapped(`note     ${text}`, out.columns, ' '.repeat(9)));
+    },
+    progress: (event) => {
+      bar?.(renderProgress(event, err.columns || 80));
+      if (bar !== undefined || Date.now() - shownMs < PLAIN_INTERVAL_MS) return;
+      shownMs = Date.now();
+      writeLines(err, [renderProgress(event, 200)]);
+    },
+    step: (text) => bar?.(text),
+  };
+}
+
+const formatTexts = {
+  jinja: "the file's own template",
+  renderer: "Ollama's own, which matches the file's template",
+  template: "translated from the file's template, without tools; those need Ollama 0.30",
+  none: 'none',
+} as const;
+
+function renderImported(imported: Imported, { use }: GgufModelReport): string[] {
+  const { program, name, file, mmproj, changed, version, chatFormat, folder } = imported;
+  const files = [file, mmproj ?? []].flat().map((path) => basename(path));
+  const place = program === 'ollama' ? `Ollama ${version} as ${name}` : folder;
+  return [
+    `imported ${files.join(' and ')} into ${place}${changed ? '' : ' · already up to date'}`,
+    ...(chatFormat && use === 'chat' ? [`format   ${formatTexts[chatFormat]}`] : []),
+    program === 'ollama' ? `run      ollama run ${name}` : `run      choose ${name} in LM Studio`,
+  ];
+}

@@ -1,0 +1,62 @@
+/**
+ * `quantize --ollama` and `--lm-studio`.
+ *
+ *   the run's plan ──▶ Target.checkPlan ──▶ the run ──▶ its outputs ──▶ importModel
+ */
+
+import { join } from 'node:path';
+import type { EventOf } from '../../proto/events/events.ts';
+import type { QuantizeRequest, RunSubmission } from '../../proto/requests/requests.ts';
+import type { Client } from '../client/client.ts';
+import { writeLines } from '../format.ts';
+import { isMmproj, modelFiles } from '../gguf-names.ts';
+import { type Screen, showRun } from '../run/show-run.ts';
+import { importModel } from './import-model.ts';
+import type { Target } from './target.ts';
+
+/** @returns the exit code */
+export async function runAndImport(
+  client: Client,
+  submission: RunSubmission & { readonly request: QuantizeRequest },
+  target: Target,
+  screen: Screen,
+): Promise<number> {
+  const { request } = submission;
+  await checkPlan(client, request, target);
+  const outputs = new Set<string>();
+  const code = await showRun(client, submission, { ...screen, importsOutputs: true }, (event) => {
+    if (event.type === 'output') outputs.add(event.path);
+  });
+  if (code !== 0 || request.dryRun) return code;
+  const paths = [...outputs].sort();
+  const encoders = paths.find(isMmproj);
+  const mmproj = encoders !== undefined && { path: encoders, isRequired: false };
+  for (const path of modelFiles(paths)) {
+    if (!screen.json) writeLines(screen.out, ['']);
+    const exit = await importModel(client, target, { path, mmproj }, screen);
+    if (exit !== 0) return exit;
+  }
+  return 0;
+}
+
+async function checkPlan(client: Client, request: QuantizeRequest, target: Target): Promise<void> {
+  const plan = await readPlan(client, request);
+  // The run itself reports what is wrong with the request.
+  if (plan === undefined) return;
+  const withoutMtp = request.noMtp ? plan : await readPlan(client, { ...request, noMtp: true });
+  await target.checkPlan({
+    architecture: plan.architecture,
+    hasMtp: (withoutMtp ?? plan).tensors < plan.tensors,
+    paths: modelFiles(plan.outputs.map(({ file }) => join(request.out, file))),
+  });
+}
+
+async function readPlan(
+  client: Client,
+  request: QuantizeRequest,
+): Promise<EventOf<'plan'> | undefined> {
+  for await (const event of client.run({ ...request, dryRun: true })) {
+    if (event.type === 'plan') return event;
+  }
+  return undefined;
+}

@@ -1,0 +1,112 @@
+/** Copies a model into LM Studio's models folder, which lists files as PUBLISHER/MODEL/FILE.gguf. */
+
+import { constants, createWriteStream, existsSync, readFileSync, statSync } from 'node:fs';
+import { copyFile, mkdir, open, rename, rm } from 'node:fs/promises';
+import { homedir } from 'node:os';
+import { basename, isAbsolute, join } from 'node:path';
+import { pipeline } from 'node:stream/promises';
+import { FaultError } from '../../proto/fault.ts';
+import { modelName } from '../gguf-names.ts';
+import { importFaults } from './faults.ts';
+import { hashFile, readChunks } from './read-chunks.ts';
+import type { ImportContext, Imported, ImportSource, Target } from './target.ts';
+
+const PUBLISHER = 'quantd';
+
+/** @throws FaultError if LM Studio has never run for this user */
+export function openLmStudio(overwrite: boolean): Target {
+  const models = findModelsFolder(homedir());
+  return {
+    checkPlan: async ({ paths }) => {
+      // A finished output may be the very file that is there.
+      for (const path of overwrite ? [] : paths.filter((each) => !existsSync(each))) {
+        const file = join(models, libraryName(path), basename(path));
+        if (existsSync(file)) throw new FaultError(importFaults.nameTaken, { file });
+      }
+    },
+    add: (source, context) => add(models, overwrite, source, context),
+  };
+}
+
+function findModelsFolder(userHome: string): string {
+  const pointer = readIfThere(join(userHome, '.lmstudio-home-pointer')).trim();
+  const homes = pointer
+    ? [pointer]
+    : ['.lmstudio', '.cache/lm-studio'].map((at) => join(userHome, at));
+  const home = homes.find((folder) => existsSync(folder));
+  if (home === undefined) throw new FaultError(importFaults.noLmStudio, { file: homes[0] });
+  const chosen = readDownloadsFolder(join(home, 'settings.json'));
+  if (chosen === undefined) return join(home, 'models');
+  if (isAbsolute(chosen) && existsSync(chosen)) return chosen;
+  const hint = 'connect that drive, or choose another models folder in LM Studio';
+  throw new FaultError(importFaults.noLmStudio, { file: chosen, hint });
+}
+
+function readDownloadsFolder(file: string): string | undefined {
+  try {
+    const { downloadsFolder } = JSON.parse(readIfThere(file) || '{}');
+    return typeof downloadsFolder === 'string' && downloadsFolder ? downloadsFolder : undefined;
+  } catch {
+    throw new FaultError(importFaults.noLmStudio, { file, why: 'its settings are unreadable' });
+  }
+}
+
+function readIfThere(file: string): string {
+  return existsSync(file) ? readFileSync(file, 'utf8') : '';
+}
+
+/** A folder whose name starts with a dot would be hidden, or be another folder. */
+function libraryName(path: string): string {
+  return `${PUBLISHER}/${modelName(path).replace(/^\.+/, '') || 'model'}`;
+}
+
+async function add(
+  models: string,
+  overwrite: boolean,
+  { model, mmproj }: ImportSource,
+  context: ImportContext,
+): Promise<Imported> {
+  const [file = ''] = model.paths;
+  const name = libraryName(file);
+  const folder = join(models, name);
+  const copies = model.paths.map((from) => ({ from, to: join(folder, ggufName(from)) }));
+  if (mmproj !== undefined) {
+    // LM Studio finds it by this prefix.
+    const to = join(folder, ggufName(mmproj.path).replace(/^(mmproj-)?/, 'mmproj-'));
+    copies.push({ from: mmproj.path, to });
+  }
+  const pending = [];
+  for (const { from, to } of copies) {
+    if (await isSameFile(from, to, context)) continue;
+    if (existsSync(to) && !overwrite) throw new FaultError(importFaults.nameTaken, { file: to });
+    pending.push({ from, to, part: `${to}.part` });
+  }
+  await mkdir(folder, { recursive: true });
+  try {
+    for (const { from, part } of pending) await copy(from, part, context);
+    for (const { part, to } of pending) await rename(part, to);
+  } finally {
+    for (const { part } of pending) await rm(part, { force: true });
+  }
+  const changed = pending.length > 0;
+  return { program: 'lm-studio', name, file, mmproj: mmproj?.path, folder, changed };
+}
+
+function ggufName(path: string): string {
+  return `${basename(path, '.gguf')}.gguf`;
+}
+
+async function isSameFile(from: string, to: string, context: ImportContext): Promise<boolean> {
+  if (statSync(to, { throwIfNoEntry: false })?.size !== statSync(from).size) return false;
+  return (await hashFile(from, context)) === (await hashFile(to, context));
+}
+
+/** Shares the blocks where the file system can. A hard link would let later changes to one file reach the other. */
+async function copy(from: string, to: string, context: ImportContext): Promise<void> {
+  await rm(to, { force: true });
+  await copyFile(from, to, constants.COPYFILE_FICLONE_FORCE).catch(() =>
+    pipeline(readChunks(from, 'copy', context), createWriteStream(to)),
+  );
+  const handle = await open(to, 'r');
+  await handle.sync().finally(() => handle.close());
+}

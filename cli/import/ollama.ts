@@ -1,0 +1,246 @@
+/**
+ * Imports a model into Ollama.
+ *
+ *   files ──▶ blobs ──▶ a model with a temporary name ──▶ one token, and its prompts compared ──▶ NAME
+ *
+ * Ollama accepts any GGUF, and fails only when it first runs it. So a model gets its name once it has worked.
+ */
+
+import { randomBytes } from 'node:crypto';
+import { existsSync } from 'node:fs';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { basename, dirname, join } from 'node:path';
+import { FaultError } from '../../proto/fault.ts';
+import type { GgufModelReport } from '../../proto/reports/gguf-model.ts';
+import { commandFaults } from '../faults.ts';
+import { importFaults } from './faults.ts';
+import { type ModelSettings, OllamaApi, OllamaError, parseOllamaHost } from './ollama-api.ts';
+import { chooseFormat, comparePrompts } from './ollama-format.ts';
+import { hashFile, readChunks } from './read-chunks.ts';
+import type { ImportContext, Imported, ImportSource, PlannedModels, Target } from './target.ts';
+
+// The oldest that was tried; much older ones have another API for creating models.
+const OLDEST = '0.5.12';
+// From here on Ollama runs files as llama.cpp does, with their Jinja templates.
+const WITH_JINJA = '0.30.0';
+// Before that, it takes the MTP layers of these architectures for ordinary ones.
+const FAILS_WITH_MTP = ['qwen35', 'qwen35moe', 'deepseek2'];
+const MTP_HINT = 'make the file with --no-mtp, or upgrade to Ollama 0.30 or newer';
+
+interface Ollama {
+  readonly url: URL;
+  readonly version: string;
+  readonly name: string;
+  readonly overwrite: boolean;
+}
+
+/** @throws FaultError if no usable Ollama answers at OLLAMA_HOST */
+export async function openOllama(name: string, overwrite: boolean): Promise<Target> {
+  const url = parseOllamaHost(process.env['OLLAMA_HOST']);
+  const version = await OllamaApi.readVersion(url);
+  if (isOlder(version, OLDEST)) {
+    const why = `quantd needs Ollama ${OLDEST} or newer, and this is ${version}`;
+    throw new FaultError(importFaults.unsupported, { why });
+  }
+  const ollama = { url, version, name, overwrite };
+  return {
+    checkPlan: (planned) => checkPlan(ollama, planned).catch(rethrow),
+    add: (source, context) => add(ollama, source, context).catch(rethrow),
+  };
+}
+
+/** A build from source calls itself 0.0.0, and counts as new. */
+function isOlder(version: string, other: string): boolean {
+  const [release = ''] = /^\d+\.\d+\.\d+/.exec(version) ?? [];
+  return release !== '0.0.0' && release.localeCompare(other, 'en', { numeric: true }) < 0;
+}
+
+function rethrow(error: unknown): never {
+  if (!(error instanceof OllamaError)) throw error;
+  throw new FaultError(importFaults.failed, { why: `Ollama says: ${error.message}` });
+}
+
+async function checkPlan(ollama: Ollama, planned: PlannedModels): Promise<void> {
+  const { url, version, name, overwrite } = ollama;
+  const { architecture, hasMtp, paths } = planned;
+  if (paths.length !== 1) {
+    throw new FaultError(commandFaults.badUsage, {
+      why: `--ollama names one model, but this run writes ${paths.map((path) => basename(path)).join(', ')}`,
+      hint: 'ask for one type, or leave out --ollama and use quantd import afterwards',
+    });
+  }
+  if (hasMtp && isOlder(version, WITH_JINJA) && FAILS_WITH_MTP.includes(architecture)) {
+    const why = `Ollama ${version} does not load ${architecture} with MTP layers`;
+    throw new FaultError(importFaults.unsupported, { why, hint: MTP_HINT });
+  }
+  // A finished output may be the very model that has the name.
+  if (overwrite || paths.every((path) => existsSync(path))) return;
+  if ((await new OllamaApi(url).listFiles(name)) !== undefined) throw nameTaken(name);
+}
+
+function nameTaken(name: string): FaultError {
+  return new FaultError(importFaults.nameTaken, { why: `Ollama has ${name}, from other files` });
+}
+
+async function add(
+  ollama: Ollama,
+  source: ImportSource,
+  context: ImportContext,
+): Promise<Imported> {
+  const [first = '', ...others] = source.model.paths;
+  if (others.length === 0) return await addFile(ollama, first, source, context);
+  // Older versions take the first part for the whole model. The temporary folder may be in memory.
+  const folder = await mkdtemp(join(dirname(first), '.quantd-import-'));
+  try {
+    const merged = join(folder, 'merged.gguf');
+    await context.merge(first, merged);
+    return await addFile(ollama, merged, source, context);
+  } finally {
+    await rm(folder, { recursive: true, force: true });
+  }
+}
+
+/** @param path the whole model in one file */
+async function addFile(
+  { url, version, name, overwrite }: Ollama,
+  path: string,
+  source: ImportSource,
+  context: ImportContext,
+): Promise<Imported> {
+  const { model, mmproj } = source;
+  const api = new OllamaApi(url, context.signal);
+  const files = [];
+  for (const file of mmproj === undefined ? [path] : [path, mmproj.path]) {
+    files.push({ file, sha256: await hashFile(file, context) });
+  }
+  const digests = files.map(({ sha256 }) => sha256);
+  const describe = (kept: readonly string[]) => ({
+    program: 'ollama' as const,
+    name,
+    file: model.paths[0] ?? path,
+    mmproj: kept.length > 1 ? mmproj?.path : undefined,
+    version,
+  });
+  const existing = overwrite ? undefined : await api.listFiles(name);
+  if (existing !== undefined) {
+    await checkExisting({ api, version, name }, existing, digests, source, context);
+    return { ...describe(existing), changed: false };
+  }
+  for (const { file, sha256 } of files) {
+    if (!(await api.hasBlob(sha256))) await api.putBlob(sha256, readChunks(file, 'copy', context));
+  }
+  const trial = { api, version, name: `quantd-import-${randomBytes(4).toString('hex')}` };
+  try {
+    context.view.step(`loading the model in Ollama ${version}`);
+    const loaded = await load(trial, digests, source, context);
+    const chatFormat = await setChatFormat(trial, loaded, model, context);
+    await api.copy(trial.name, name);
+    return { ...describe(loaded), chatFormat, changed: true };
+  } finally {
+    // Also after Ctrl-C. If Ollama is gone, the error that says so is already on its way.
+    await new OllamaApi(url).delete(trial.name).catch(() => undefined);
+  }
+}
+
+/** @throws FaultError unless the model that has the name was made from these files */
+async function checkExisting(
+  { api, name }: OllamaModel,
+  existing: readonly string[],
+  digests: readonly string[],
+  { model: { chat }, mmproj }: ImportSource,
+  { view }: ImportContext,
+): Promise<void> {
+  const expected = existing.length === 1 && !mmproj?.isRequired ? digests.slice(0, 1) : digests;
+  if (existing.toSorted().join() !== expected.toSorted().join()) throw nameTaken(name);
+  if (expected.length < digests.length) view.note(`${name} was imported without the mmproj`);
+  if (chat === undefined) return;
+  // The user may have created it from the same file, without a chat format.
+  view.step(`checking the chat format of ${name}`);
+  const comparison = await comparePrompts(api, name, chat);
+  if (comparison !== 'bare' && comparison !== 'different') return;
+  view.note(`${name} does not follow the file's chat template; --overwrite imports it again`);
+}
+
+interface OllamaModel {
+  readonly api: OllamaApi;
+  readonly version: string;
+  readonly name: string;
+}
+
+/** @returns the digests of the files with which the model runs */
+async function load(
+  { api, version, name }: OllamaModel,
+  digests: readonly string[],
+  { model, mmproj }: ImportSource,
+  { view }: ImportContext,
+): Promise<readonly string[]> {
+  const task = model.use === 'embedding' || model.use === 'reranker' ? 'embed' : 'generate';
+  const findError = async (files: readonly string[]): Promise<string | undefined> => {
+    await api.create(name, files, {});
+    try {
+      await api.tryOut(name, task);
+      return undefined;
+    } catch (error) {
+      if (error instanceof OllamaError) return error.message;
+      throw error;
+    }
+  };
+  const error = await findError(digests);
+  if (error === undefined) return digests;
+  const weights = digests.slice(0, 1);
+  const errorAlone = mmproj === undefined ? error : await findError(weights);
+  if (errorAlone !== undefined) {
+    const why = `Ollama ${version} says: ${errorAlone}`;
+    const hint = suggestFix(errorAlone, version, model);
+    throw new FaultError(importFaults.unsupported, { file: model.paths[0], why, hint });
+  }
+  const why = `Ollama ${version} runs this model only without its mmproj`;
+  if (mmproj?.isRequired) {
+    const hint = 'check that it belongs to this model, upgrade Ollama, or pass --no-mmproj';
+    throw new FaultError(importFaults.unsupported, { file: mmproj.path, why, hint });
+  }
+  view.note(`${why}, so it takes text only. For images, upgrade Ollama and use --overwrite`);
+  return weights;
+}
+
+function suggestFix(error: string, version: string, model: GgufModelReport): string {
+  if (/requires more .*memory|out of memory/.test(error)) {
+    return 'free some memory, or make a smaller file with --fits';
+  }
+  if (model.mtpLayers > 0 && isOlder(version, WITH_JINJA)) return MTP_HINT;
+  return `upgrade Ollama, which may be too old for ${model.architecture}; its server log has the details`;
+}
+
+async function setChatFormat(
+  { api, version, name }: OllamaModel,
+  digests: readonly string[],
+  { architecture, use, chat, templateError }: GgufModelReport,
+  { view }: ImportContext,
+): Promise<Imported['chatFormat']> {
+  if (use !== 'chat') return 'none';
+  const tryFormat = async (settings: ModelSettings) => {
+    await api.create(name, digests, settings);
+    return chat === undefined ? 'unknown' : await comparePrompts(api, name, chat);
+  };
+  if (!isOlder(version, WITH_JINJA)) {
+    // A template or a parser would turn Jinja off.
+    const comparison = await tryFormat(chat ? { parameters: { stop: chat.stops } } : {});
+    if (comparison === 'bare') {
+      const why = `Ollama ${version} passes on the bare messages`;
+      const hint = "upgrade Ollama, or replace the file's template: quantd retouch --chat-template";
+      throw new FaultError(importFaults.noChatFormat, { why, hint });
+    }
+    if (comparison === 'different') view.note("Ollama's prompts differ from the file's template");
+    if (chat === undefined) view.note(`the chat template was not checked: ${templateError}`);
+    return 'jinja';
+  }
+  if (chat === undefined) {
+    const why = `quantd cannot run the template to translate it: ${templateError}`;
+    throw new FaultError(importFaults.noChatFormat, { why });
+  }
+  const format = await chooseFormat(architecture, chat, tryFormat);
+  if (format === 'renderer' && (await comparePrompts(api, name, chat)) === 'same') {
+    view.note('Ollama turns thinking on, unlike the chat template; --think=false turns it off');
+  }
+  return format;
+}

@@ -1,0 +1,68 @@
+/**
+ * Describes a finished GGUF from its headers.
+ *
+ *   path ──▶ describeModel ──▶ GgufModelReport  (read next: cli/import/)
+ */
+
+import { FaultError } from '../../../proto/fault.ts';
+import type { GgufModelReport } from '../../../proto/reports/gguf-model.ts';
+import { useOf } from '../../core/advice/model-use.ts';
+import { templateOf } from '../../core/calibration/vocabulary.ts';
+import { inferChatFormat, type RenderChat } from '../../core/chat/chat-format.ts';
+import { readChatTokens } from '../../core/chat/chat-tokens.ts';
+import type { KeyValue } from '../../core/gguf/metadata.ts';
+import { byKey, checkParts } from '../../core/gguf/split.ts';
+import { openGguf } from '../inputs/open-gguf.ts';
+import type { RunPorts } from '../runs/run-ports.ts';
+
+type Ports = Pick<RunPorts, 'openSource' | 'openTemplate'>;
+
+/**
+ * @param path absolute: a GGUF, or any part of a split one
+ * @returns undefined for a checkpoint
+ * @throws FaultError if the file is damaged, or a part is missing
+ */
+export async function describeModel(
+  path: string,
+  ports: Ports,
+): Promise<GgufModelReport | undefined> {
+  const source = await ports.openSource(path);
+  try {
+    if (source.named === undefined) return undefined;
+    const parts = (await openGguf(source, source.named)).toSorted(
+      (a, b) => (a.gguf.split?.part ?? 0) - (b.gguf.split?.part ?? 0),
+    );
+    const files = parts.map(({ file, gguf: { split, tensors } }) => ({ file, split, tensors }));
+    if (files[0]?.split !== undefined) checkParts(files);
+    const folder = path.slice(0, path.lastIndexOf('/') + 1);
+    const paths = parts.length === 1 ? [path] : parts.map(({ file }) => folder + file);
+    return { paths, ...describeMetadata(parts[0]?.gguf.metadata ?? [], ports) };
+  } finally {
+    await source.close();
+  }
+}
+
+function describeMetadata(
+  metadata: readonly KeyValue[],
+  { openTemplate }: Ports,
+): Omit<GgufModelReport, 'paths'> {
+  const values = byKey(metadata);
+  const keys = { general: metadata, parameters: [], vocabulary: [] };
+  const architecture = String(values.get('general.architecture')?.value ?? '');
+  const mtpLayers = Number(values.get(`${architecture}.nextn_predict_layers`)?.value ?? 0);
+  const type = architecture === 'clip' ? 'mmproj' : String(values.get('general.type')?.value);
+  const use = type === 'mmproj' || type === 'adapter' || type === 'imatrix' ? type : useOf(keys);
+  const model = { architecture, use, mtpLayers } as const;
+  if (use !== 'chat') return model;
+  try {
+    const { chatTemplate, namedTexts } = templateOf(keys);
+    const render: RenderChat = (messages, addGenerationPrompt) => {
+      const template = `{% set add_generation_prompt = ${addGenerationPrompt} %}${chatTemplate}`;
+      return openTemplate(template, { namedTexts }).render(messages);
+    };
+    return { ...model, chat: inferChatFormat(render, readChatTokens(values)) };
+  } catch (error) {
+    if (!(error instanceof FaultError)) throw error;
+    return { ...model, templateError: error.detail.why ?? error.kind.what };
+  }
+}
