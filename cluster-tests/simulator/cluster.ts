@@ -317,7 +317,7 @@ export class Cluster {
     if (this.#model.outputs.length === 0) return;
     const { plan } = found ?? this.#model;
     const isOlder = build.salt !== 0;
-    // As in make-outputs.ts: a second matrix replaces what was made with withdrawn sums.
+    // As in runs/quantize.ts: a second matrix replaces what was made with withdrawn sums.
     if (found) offloading?.matrices.add(plan.outputs.map(({ id }) => id).join());
     await coordinate(life, {
       overwrite: (offloading?.matrices.size ?? 0) > 1,

@@ -36,6 +36,7 @@ import type { RecheckOptions } from '../../daemon/roles/quantize/rechecks.ts';
 import { TaskRunner } from '../../daemon/roles/quantize/task-runner.ts';
 import type { Offer } from '../../daemon/roles/shared/offers.ts';
 import { Progress } from '../../daemon/roles/shared/progress.ts';
+import { Provenance } from '../../daemon/roles/shared/provenance.ts';
 import { Worker, type WorkerParts } from '../../daemon/roles/worker/worker.ts';
 import type { WorldBuild } from './builds.ts';
 import type { FakeDisk } from './fakes/disk.ts';
@@ -142,6 +143,8 @@ export async function coordinate(
       ...(measured && { holds: measured.homes.holds }),
       proof: measured?.chains && new SourceProof(plan, measured.chains),
       guests: ports.guests,
+      // A damaged machine of this world miscomputes only blocks.
+      provenance: new Provenance(),
       offer: offerOf(offer),
       runner: new TaskRunner(kernels),
       checkSource: () => source.checkUnchanged(),

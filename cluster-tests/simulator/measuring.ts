@@ -8,12 +8,13 @@ import type { MatrixEntry } from '../../daemon/core/importance/importance-matrix
 import { measuredModel } from '../../daemon/core/models/forward/measured-model.ts';
 import { LAYER_SHARE } from '../../daemon/core/schedule/homes.ts';
 import type { GuestPorts } from '../../daemon/roles/guests/offloading.ts';
+import { openCalibration } from '../../daemon/roles/inputs/open-calibration.ts';
 import { Homes } from '../../daemon/roles/measure/homes.ts';
 import { measure } from '../../daemon/roles/measure/measure.ts';
 import type { MeasurePorts } from '../../daemon/roles/measure/prepare-measure.ts';
 import { Progress } from '../../daemon/roles/shared/progress.ts';
+import { singleWindow } from '../../daemon/roles/windows/windows.ts';
 import { assert } from '../../daemon/util/assert.ts';
-import { ALL_CORRECTIONS } from '../../proto/corrections.ts';
 import type { RunEvent } from '../../proto/events/events.ts';
 import type { CalibrationRequest } from '../../proto/requests/requests.ts';
 import { type CoordinatorPorts, type Life, offerOf, type StageTools } from './daemons.ts';
@@ -160,11 +161,11 @@ export class Measuring {
     const described = { model, files: checkpoint.files };
     const request = { source, checkpoint, described, fileDigests, keepSource: false };
     const homes = new Homes(ports, report);
-    const context = { report, progress, drain, homes };
+    const context = { report, progress, drain, homes, windows: singleWindow };
     const wanted = {
       calibration: this.#calibration(),
       purpose: 'simulated',
-      corrections: ALL_CORRECTIONS,
+      text: await openCalibration(this.#calibration(), model, ports),
       isNamed: !!own.offloading,
     };
     const allocate = (bytes: number): Uint8Array => {

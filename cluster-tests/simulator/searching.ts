@@ -10,6 +10,7 @@ import { planOutputs } from '../../daemon/core/plan/outputs.ts';
 import { planRun } from '../../daemon/core/plan/plan.ts';
 import { parseFtype } from '../../daemon/core/recipe/ftypes.ts';
 import { defaultOptions } from '../../daemon/core/recipe/type-rules.ts';
+import { ALL_LAYERS } from '../../daemon/core/run/windows.ts';
 import type { Source } from '../../daemon/ports/index.ts';
 import type { MeasurePorts } from '../../daemon/roles/measure/prepare-measure.ts';
 import { FinalistBlocks, scratchBytes } from '../../daemon/roles/quantize/finalist-blocks.ts';
@@ -74,7 +75,14 @@ export async function search({
     onDone: () => undefined,
     onNotice: () => undefined,
   };
-  await blocks.build({ ...ports, ...context, ...quiet, forward, run: 'f'.repeat(32) });
+  await blocks.build({
+    ...ports,
+    ...context,
+    ...quiet,
+    forward,
+    window: ALL_LAYERS,
+    run: 'f'.repeat(32),
+  });
   const files = plan.outputs.map((output): Scored => {
     const { source: file, ...found } = blocks.open(output);
     return { ...found, name: output.file, use: (work) => work(file) };

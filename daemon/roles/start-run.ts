@@ -11,7 +11,7 @@ import { type ReproducePorts, reproduce } from './release/reproduce.ts';
 import { type VerifyPorts, verifyRelease } from './release/verify-release.ts';
 import { keepPlainText } from './runs/previous-calibration.ts';
 import { isGgufRequest, rewriteGguf } from './runs/rewrite-gguf.ts';
-import { run } from './runs/run.ts';
+import { runCommand } from './runs/run.ts';
 import { scoreRun } from './score/score-run.ts';
 import { runFaults } from './shared/faults.ts';
 import { Progress } from './shared/progress.ts';
@@ -62,5 +62,5 @@ async function carryOut(
   else if (request.kind === 'score')
     await scoreRun(request, { ...ports, network: ports.network() }, report, drain);
   else if (isGgufRequest(request)) await rewriteGguf(request, ports, report, drain);
-  else await run(request, ports, report, drain);
+  else await runCommand(request, ports, report, drain);
 }

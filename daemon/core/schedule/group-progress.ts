@@ -4,8 +4,8 @@
  *   leases, stored sums ──▶ GroupProgress ──▶ ranges of layers to lease, activations to keep
  *                                                                  (read next: measurement.ts)
  *
- * Boundary b is before layer b. The activations at boundary 0 are the tokens, which every machine can have. The
- * activations at the end of a lease are identified by the lease's number: a replay leaves a new copy with the
+ * Boundary b is before layer b. The coordinator has the activations before the first layer, for every machine. Those
+ * at the end of a lease are identified by the lease's number: a replay leaves a new copy with the
  * same bytes.
  */
 
@@ -57,6 +57,7 @@ export class GroupProgress {
   readonly #chunks: number;
   readonly #stored: Uint8Array;
   readonly #results: readonly number[];
+  readonly #firstLayer: number;
   #missing: number;
 
   /** @param results the layers that have sums */
@@ -64,7 +65,9 @@ export class GroupProgress {
     chunks: number,
     layers: number,
     results = [...Array(layers).keys()] as readonly number[],
+    firstLayer = 0,
   ) {
+    this.#firstLayer = firstLayer;
     this.#chunks = chunks;
     this.#results = results;
     this.#stored = new Uint8Array(layers).fill(1);
@@ -127,7 +130,9 @@ export class GroupProgress {
 
   /** Whether activations at the boundary exist, or will be computed from existing ones. */
   isLive(boundary: number): boolean {
-    return boundary === 0 || this.sources(boundary).some((lease) => this.#isFed(lease));
+    return (
+      boundary === this.#firstLayer || this.sources(boundary).some((lease) => this.#isFed(lease))
+    );
   }
 
   /** Whether a lease waits for activations that no lease computes. */
@@ -151,7 +156,7 @@ export class GroupProgress {
   /** Leases whose input now comes from other leases than their peer was told. */
   rerouted(): Lease[] {
     return this.leases.filter((lease) => {
-      if (lease.phase !== 'running' || lease.from === 0) return false;
+      if (lease.phase !== 'running' || lease.from === this.#firstLayer) return false;
       const previous = lease.inputs;
       lease.inputs = this.sources(lease.from);
       const isSame = lease.inputs.every((input) => previous.includes(input));
@@ -235,7 +240,7 @@ export class GroupProgress {
     for (const { phase, from } of leases) if (phase === 'running') isRead[from] = 1;
     const isThere = (boundary: number): boolean =>
       this.sources(boundary).some(({ peer }) => peer !== lost);
-    for (let layer = layers - 1; layer >= 0; layer--) {
+    for (let layer = layers - 1; layer >= this.#firstLayer; layer--) {
       const isMissing = !this.hasStored(layer) && !this.#isCollected(layer, lost);
       if (!isMissing && (isRead[layer + 1] !== 1 || isThere(layer + 1))) continue;
       isRun[layer] = 1;

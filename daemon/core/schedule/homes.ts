@@ -35,6 +35,8 @@ const NOTHING_AHEAD: WorkAhead = { tokens: 0, quantizing: 0, returned: 0 };
 export interface HomesRequest extends StageRequest {
   readonly left: NonNullable<StageRequest['left']>;
   readonly ahead?: WorkAhead;
+  /** The layers before this one belong to earlier windows, and are not placed. Default: 0. */
+  readonly firstLayer?: number;
   /** Whether each machine downloads its weights from a hub, so that the coordinator sends none. */
   readonly isFetchedApart?: boolean;
   /** The time that sending or receiving a byte takes from computing. Default: none. */
@@ -64,7 +66,28 @@ export function whyLinkBound(link: LinkSpeed): string {
   return `at ${speed}, sending the weights and activations would take longer than it saves`;
 }
 
-export function placeHomes(asked: HomesRequest): HomesPlacement {
+export function placeHomes(request: HomesRequest): HomesPlacement {
+  const { firstLayer: first = 0, layers, peers, homes, mayCut } = request;
+  const placement = placeLayers({
+    ...request,
+    layers: layers.slice(first),
+    peers: peers.map((peer) => ({ ...peer, holds: (layer) => peer.holds(first + layer) })),
+    homes: homes?.map((stage) => shift(stage, -first)),
+    mayCut: (boundary) => mayCut(first + boundary),
+  });
+  const { stages, unplaced } = placement;
+  return {
+    ...placement,
+    stages: stages.map((stage) => shift(stage, first)),
+    ...(unplaced && { unplaced: shift(unplaced, first) }),
+  };
+}
+
+function shift<Range extends Pick<Stage, 'from' | 'to'>>(range: Range, layers: number): Range {
+  return { ...range, from: range.from + layers, to: range.to + layers };
+}
+
+function placeLayers(asked: HomesRequest): HomesPlacement {
   const request = { ...asked, peers: levelled(asked.peers) };
   const balanced = placeStages(asked);
   if (request.homes !== undefined || balanced.unplaced !== undefined) return balanced;
@@ -247,6 +270,21 @@ export function withWorkAhead(pass: HomesRequest, work: RunWork, stage: HomeStag
     return { ...layer, multiplications: tokens > 0 ? mean : layer.multiplications };
   });
   return { ...pass, layers, mayCut: work.mayCut, ahead: { ...work, tokens } };
+}
+
+/** The work of one sweep on a window. Its `layers` are all up to the window's last. */
+export interface WindowWork extends Pick<StageRequest, 'layers' | 'mayCut'> {
+  readonly firstLayer: number;
+  /** Of all its passes. */
+  readonly tokens: number;
+}
+
+/** The request for a pass, widened to the other passes through its window. */
+export function withWindowAhead(pass: HomesRequest, window: WindowWork): HomesRequest {
+  const { firstLayer, layers, mayCut } = window;
+  const scoreTokens = Math.max(0, window.tokens - pass.left.tokens);
+  const work = { ...NOTHING_AHEAD, layers, mayCut, searchTokens: 0, scoreTokens };
+  return { ...withWorkAhead(pass, work, 'quantize'), firstLayer };
 }
 
 // Each micro-batch reads the weights again, which takes about as long as multiplying them by this many tokens.

@@ -11,6 +11,8 @@ import type { LinkSpeed } from './transfer-time.ts';
 export type PeerId = string;
 
 export interface MeasurementPlan extends Omit<HomesRequest, 'peers' | 'left' | 'isOrdered'> {
+  /** Set if the pass continues in a later window, so the activations after the last layer must be stored. */
+  readonly storesOutput?: boolean;
   /** Tokens of a chunk. Default: 1. */
   readonly positions?: number;
   /** Chunks of each group. */
@@ -58,6 +60,8 @@ export type MeasurementEvent =
       readonly group: number;
       readonly excluded: readonly number[];
     }
+  /** The group's activations after the last layer are stored; `excluded` as above. */
+  | { readonly kind: 'output-stored'; readonly group: number; readonly excluded: readonly number[] }
   /** Sums that a peer had kept are gone. */
   | { readonly kind: 'sums-lost'; readonly layer: number; readonly group: number }
   /** The lease is finished: the peer has its activations, and its sums are stored there or on their way. */
@@ -112,7 +116,9 @@ export type MeasurementEffect =
       readonly collect: readonly number[];
       /** Whether the activations at `to` are kept until they are released. */
       readonly leavesState: boolean;
-      /** Each of these has, or will have, the activations at `from`. Empty: the lease starts with the tokens. */
+      /** Whether they are the window's output, which is to be stored. They get no `release`. */
+      readonly storesOutput: boolean;
+      /** Each of these has, or will have, the activations at `from`. Empty: the coordinator has them. */
       readonly inputs: readonly ActivationInput[];
     }
   /** The chunks that the lease still lacks now come from these; if there are none, from no peer yet. */
@@ -134,3 +140,5 @@ export type MeasurementEffect =
     }
   /** All sums are stored, until chunks are excluded or groups added. */
   | { readonly kind: 'finished' };
+
+export type LeaseEffect = Extract<MeasurementEffect, { readonly kind: 'lease' }>;

@@ -21,6 +21,7 @@ import type {
   PeerId,
 } from './measurement-events.ts';
 import { freest, isUsable, type Peer } from './measuring-peer.ts';
+import { withOutputLayer, withoutOutputLayer } from './output-layer.ts';
 import { Placing } from './placing.ts';
 import { isSamePlacement, type Stage } from './stages.ts';
 import { Throughputs } from './throughput.ts';
@@ -37,6 +38,8 @@ const GROUPS_WORTH_MOVING = 2;
 
 export class Measurement {
   readonly #plan: MeasurementPlan;
+  /** Where the layers end that really run: see output-layer.ts. */
+  readonly #endLayer: number;
   readonly #groups: GroupProgress[] = [];
   /** By layer: how many groups lack its sums. */
   readonly #lacking: number[];
@@ -58,8 +61,10 @@ export class Measurement {
   #hasBegun = false;
   #isFinished = false;
 
-  constructor(plan: MeasurementPlan) {
+  constructor(window: MeasurementPlan) {
+    const plan = window.storesOutput ? withOutputLayer(window) : window;
     this.#plan = plan;
+    this.#endLayer = window.layers.length;
     this.#paces = new Throughputs(plan.layers);
     this.#placing = new Placing(plan);
     this.#lacking = plan.layers.map(() => 0);
@@ -73,9 +78,8 @@ export class Measurement {
     this.#effects = [];
     const before = this.stages;
     this.#take(event);
-    if (!isSamePlacement(before, this.stages)) {
+    if (!isSamePlacement(before, this.stages))
       this.#effects.push({ kind: 'placed', stages: this.stages });
-    }
     for (const group of this.#touched) this.#tidy(this.#group(group));
     this.#assign();
     for (const group of this.#touched) {
@@ -88,9 +92,8 @@ export class Measurement {
     return this.#effects;
   }
 
-  /** The current stages. */
   get stages(): readonly Stage[] {
-    return this.#placing.all;
+    return this.#placing.all.map((stage) => ({ ...stage, to: Math.min(stage.to, this.#endLayer) }));
   }
 
   /** The layers that each peer has the weights of, also of peers that have left. */
@@ -142,6 +145,9 @@ export class Measurement {
       case 'sums-stored':
         this.#store(event.layer, event.group, event.excluded);
         break;
+      case 'output-stored':
+        this.#store(this.#endLayer, event.group, event.excluded);
+        break;
       case 'sums-lost':
         if (this.#group(event.group).lose(event.layer)) this.#reopen(event.layer);
         this.#touched.add(event.group);
@@ -174,7 +180,9 @@ export class Measurement {
   #addGroups(groups: readonly number[]): void {
     for (const chunks of groups) {
       assert(chunks > 0, 'a group has no chunks');
-      this.#groups.push(new GroupProgress(chunks, this.#lacking.length, this.#results));
+      this.#groups.push(
+        new GroupProgress(chunks, this.#lacking.length, this.#results, this.#plan.firstLayer),
+      );
       for (const layer of this.#results) this.#reopen(layer);
     }
   }
@@ -421,9 +429,8 @@ export class Measurement {
 
   /** If the stages only wait for a whole group on a machine across the internet, they run it themselves. */
   #takeBack(): void {
-    const open = this.#open;
-    const last = open.at(-1);
-    const isWaiting = open.every(({ peer }) => this.#placing.isWhole(peer));
+    const last = this.#open.at(-1);
+    const isWaiting = this.#open.every(({ peer }) => this.#placing.isWhole(peer));
     if (last === undefined || !isWaiting || !this.#placing.isServedBy(this.#peers)) return;
     this.#cancel(last);
     const group = this.#group(last.group);
@@ -432,7 +439,7 @@ export class Measurement {
 
   #give(index: number, group: GroupProgress, range: LayerRange): void {
     if (!group.isLive(range.from)) return;
-    const inputs = range.from === 0 ? [] : group.sources(range.from);
+    const inputs = group.sources(range.from);
     const peer = this.#choose(index, range, inputs);
     if (peer === undefined) return;
     const { from, to } = range;
@@ -451,15 +458,10 @@ export class Measurement {
     group.leases.push(lease);
     peer.running.add(lease);
     this.#touched.add(index);
-    const held = this.#held.get(peer.peer);
-    for (let layer = from; layer < to; layer++) held?.add(layer);
-    const { excluded: leftOut } = group;
-    this.#effects.push({
-      kind: 'lease',
-      ...work,
-      excluded: leftOut,
-      inputs: activationInputs(inputs),
-    });
+    const given = { ...work, excluded: group.excluded, inputs: activationInputs(inputs) };
+    const effect = withoutOutputLayer(given, this.#endLayer);
+    for (let layer = from; layer < effect.to; layer++) this.#held.get(peer.peer)?.add(layer);
+    this.#effects.push(effect);
   }
 
   /** Among the stage's peers the one with the fewest leases, then one that has the input itself. */

@@ -38,7 +38,7 @@ export class Placing {
   }
 
   #wholeStage(peers: readonly PeerId[]): Stage {
-    return { from: 0, to: this.#plan.layers.length, peers };
+    return { from: this.#plan.firstLayer ?? 0, to: this.#plan.layers.length, peers };
   }
 
   /** Whether every layer has at least one of these peers. */

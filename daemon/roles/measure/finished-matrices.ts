@@ -52,17 +52,18 @@ export async function findFinished(name: string, ports: FinishedPorts): Promise<
   return file && { ...decodeFinished(file.bytes), measuredAt: file.writtenAt };
 }
 
+/** @returns whether the cache has taken it */
 export async function keepFinished(
   name: string,
   matrix: FinishedMatrix,
   ports: FinishedPorts,
-): Promise<void> {
+): Promise<boolean> {
   const { entries } = matrix.matrix;
   const bytes = entries.reduce(
     (sum, { sums, signed }) => sum + (signed ? 2 : 1) * sums.byteLength,
     0,
   );
-  if (bytes <= MATRIX_BYTES_MAX) await keepChecked(name, encodeFinished(matrix), ports);
+  return bytes <= MATRIX_BYTES_MAX && (await keepChecked(name, encodeFinished(matrix), ports));
 }
 
 /** What `keepChecked` has stored, unless the disk has damaged it. */
@@ -77,14 +78,22 @@ export async function findChecked(
   return isWhole ? { ...file, bytes: body } : undefined;
 }
 
-/** Does nothing if the disk is full: the next run measures again. */
+/** @returns false if the disk is full: the next run measures again */
 export async function keepChecked(
   name: string,
   body: Uint8Array,
   { finished, kernels }: FinishedPorts,
-): Promise<void> {
+): Promise<boolean> {
   const digest = await kernels.sha256(body);
-  await finished.keep(name, joinBytes([digest, body])).catch(() => undefined);
+  return await finished.keep(name, joinBytes([digest, body])).then(
+    () => true,
+    () => false,
+  );
+}
+
+/** A file without a digest counts as missing. */
+export function dropChecked(name: string, { finished }: FinishedPorts): Promise<void> {
+  return finished.keep(name, new Uint8Array(0));
 }
 
 export function isMatrixEvent(event: RunEvent): event is MatrixEvent {

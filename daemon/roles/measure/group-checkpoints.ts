@@ -10,8 +10,9 @@ import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import { DIGEST_BYTES, type RunId } from '../../../proto/peer/peer-messages.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
+import { stateBytes } from '../../core/schedule/layer-costs.ts';
 import type { FragmentStore, Kernels } from '../../ports/index.ts';
-import { gather, scatter, stateBytes } from './stage-io.ts';
+import { gather, scatter } from './stage-io.ts';
 import type { StageIo, StageResult, StageRunner, StageTask } from './stage-runner.ts';
 
 export interface BegunPorts {

@@ -4,7 +4,8 @@
  *   first stage ──▶ place ──▶ the same stages for every pass, and for quantizing ──▶ close
  *
  * Workers store the weights, Gram matrices and blocks of their layers in one folder, which stays until `close`.
- * Layers move only if machines come, go or turn out slow. Read next: core/schedule/homes.ts; worker/home.ts is
+ * A run with several windows has new homes in each. Layers move only if machines come, go or turn out slow.
+ * Read next: core/schedule/homes.ts; worker/home.ts is
  * the other end.
  */
 
@@ -16,7 +17,9 @@ import {
   placeHomes,
   type RunWork,
   stagesUpTo,
+  type WindowWork,
   whyLinkBound,
+  withWindowAhead,
   withWorkAhead,
 } from '../../core/schedule/homes.ts';
 import type { MeasuringPeer } from '../../core/schedule/measurement-events.ts';
@@ -26,6 +29,7 @@ import type { ConnectedPeer, Kernels, Network, Source } from '../../ports/index.
 import type { FileChains } from '../proof/file-chains.ts';
 import { FragmentDigests } from '../proof/fragment-digests.ts';
 import { isWorking, LOCAL_PEER, type Offer } from '../shared/offers.ts';
+import { Provenance } from '../shared/provenance.ts';
 
 interface HomesPorts {
   /** Undefined if this machine works alone. */
@@ -52,10 +56,14 @@ export class Homes {
   #keptShare = 0;
   /** Set once the run has an estimate. Without it, layers are placed for the first pass. */
   work: RunWork | undefined;
+  /** Takes the place of `work` while one of several windows runs. */
+  #window: WindowWork | undefined;
+  readonly provenance: Provenance;
   /** Set after a stage in which the homes have downloaded their weights themselves. */
   downloads: FileChains | undefined;
 
-  constructor(ports: HomesPorts, report: Report) {
+  constructor(ports: HomesPorts, report: Report, provenance = new Provenance()) {
+    this.provenance = provenance;
     this.#ports = ports;
     this.#report = report;
   }
@@ -98,6 +106,20 @@ export class Homes {
     this.#keptShare = 0;
   }
 
+  /** Gives the layers of a window homes of their own, for as long as `use` runs. */
+  async inWindow(window: WindowWork, use: () => Promise<void>): Promise<void> {
+    this.close(true);
+    this.#window = window;
+    this.#placed = undefined;
+    try {
+      await use();
+      this.close(true);
+    } finally {
+      this.#window = undefined;
+      this.#placed = undefined;
+    }
+  }
+
   /** Closes the homes when the run is over, and ends their downloads. */
   async end(isSealed: boolean): Promise<void> {
     this.close(isSealed);
@@ -134,7 +156,7 @@ export class Homes {
     const among = String(peers.map(({ peer, speed }) => `${peer} ${speed}`).sort());
     if (this.#placed?.among !== among) {
       const own = { ...pass, peers, byteSeconds: byteSeconds(this.#ports.offer.bytesPerSecond) };
-      const request = this.work ? withWorkAhead(own, this.work, stage) : own;
+      const request = this.#withWorkAhead(own, stage);
       const { stages, unplaced, linkBound = [] } = placeHomes(request);
       this.#placed = unplaced === undefined ? { stages, among } : undefined;
       this.#layerBytes = request.layers.map(({ sourceBytes }) => sourceBytes);
@@ -145,8 +167,9 @@ export class Homes {
 
   /** Gives every layer a home before its weights are quantized, if passes follow. */
   settle(stage: 'search' | 'quantize', isFetchedApart: boolean): void {
-    const { work } = this;
-    if (work === undefined || (stage === 'quantize' && work.scoreTokens === 0)) return;
+    const work = this.#window ?? this.work;
+    const laterTokens = this.#window?.tokens ?? this.work?.scoreTokens;
+    if (work === undefined || (stage === 'quantize' && laterTokens === 0)) return;
     const pass = { ...work, left: { groups: 1, tokens: 0 }, isFetchedApart };
     for (const { from, to, peers } of this.place(stage, pass) ?? []) {
       const layers = Array.from({ length: to - from }, (_, at) => from + at);
@@ -194,8 +217,14 @@ export class Homes {
     if (this.#workers.some(({ peer }) => !fitting.has(peer))) this.close(true);
   }
 
+  #withWorkAhead(pass: HomesRequest, stage: HomeStage): HomesRequest {
+    if (this.#window !== undefined) return withWindowAhead(pass, this.#window);
+    return this.work ? withWorkAhead(pass, this.work, stage) : pass;
+  }
+
   get #workers(): ConnectedPeer[] {
-    return this.#ports.network?.peers().filter(isWorking) ?? [];
+    const working = this.#ports.network?.peers().filter(isWorking) ?? [];
+    return working.filter(({ peer }) => !this.provenance.expelled.has(peer));
   }
 
   #notice(linkBound: readonly PeerId[]): void {

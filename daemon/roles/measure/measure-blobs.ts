@@ -5,6 +5,7 @@
  */
 
 import type { BlobName, PeerId, StateBlob } from '../../../proto/peer/peer-messages.ts';
+import { stateBytes } from '../../core/schedule/layer-costs.ts';
 import type { BlobProvider, Network } from '../../ports/index.ts';
 import { partOf } from '../shared/machines.ts';
 import type { Homes } from './homes.ts';
@@ -12,9 +13,9 @@ import { LayerFragments } from './layer-fragments.ts';
 import type { OwnStage } from './own-stage.ts';
 import type { PassLeases } from './pass-leases.ts';
 import { chunkOf, type Measuring } from './prepare-measure.ts';
-import { gather, stateBytes } from './stage-io.ts';
+import { gather } from './stage-io.ts';
 
-interface MeasureBlobsParts extends Pick<OwnStage, 'front' | 'kept'> {
+interface MeasureBlobsParts extends Pick<OwnStage, 'front' | 'input' | 'kept'> {
   readonly of: Measuring;
   readonly network: Network;
   readonly homes: Pick<Homes, 'fragmentsOf'>;
@@ -25,13 +26,24 @@ interface MeasureBlobsParts extends Pick<OwnStage, 'front' | 'kept'> {
   readonly sourcesFor: (peer: PeerId, state: StateBlob) => readonly PeerId[];
 }
 
+const INPUTS_CACHED = 8;
+
 export function measureBlobs(
   parts: MeasureBlobsParts,
 ): BlobProvider & Pick<LayerFragments, 'allow'> {
-  const { of, network, front, kept, sourcesFor } = parts;
+  const { of, network, front, input, kept, sourcesFor } = parts;
   const { model, calibration, variants } = of;
   const fragments = new LayerFragments({ ...of, ...parts });
   const relay = new ActivationRelay(network, parts.stop.signal);
+  // A blob is pulled block by block, and a few at a time.
+  const inputs = new Map<number, Promise<Uint8Array>>();
+  const readInput = (chunk: number): Promise<Uint8Array> => {
+    const state = inputs.get(chunk) ?? input.read(chunk);
+    inputs.set(chunk, state);
+    for (const oldest of [...inputs.keys()].slice(0, -INPUTS_CACHED)) inputs.delete(oldest);
+    state.catch((error: unknown) => parts.stop.abort(error));
+    return state;
+  };
   const whole = async (peer: PeerId, blob: BlobName): Promise<Uint8Array | undefined> => {
     if (blob.kind === 'description') return parts.leases.descriptionOf(blob.digest);
     if (blob.kind === 'layer-fragments') return await fragments.of(peer, blob.layer, blob.variant);
@@ -39,7 +51,7 @@ export function measureBlobs(
     if (blob.kind !== 'state') return undefined;
     if (stateBytes(model.boundaries[blob.boundary] ?? [], model.positions) !== blob.bytes)
       return undefined;
-    if (blob.boundary === 0) return gather(await front.state(blob.chunk));
+    if (blob.boundary === input.boundary) return await readInput(blob.chunk);
     const sources = sourcesFor(peer, blob);
     return sources.length === 0 ? undefined : await relay.read(blob, sources);
   };

@@ -16,9 +16,11 @@ import type {
 } from '../../../proto/peer/peer-messages.ts';
 import { GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
+import { stateBytes } from '../../core/schedule/layer-costs.ts';
 import type { Measurement } from '../../core/schedule/measurement.ts';
 import type {
   ActivationInput,
+  LeaseEffect,
   MeasurementEffect,
   MeasurementEvent,
 } from '../../core/schedule/measurement-events.ts';
@@ -40,35 +42,20 @@ import { FarLinks, noticeOf, SendOrder } from './measure-links.ts';
 import { endsWithHead, measureSnapshot } from './measure-snapshot.ts';
 import { OffloadedGroups } from './offloaded-groups.ts';
 import { type OwnStage, openOwnStage } from './own-stage.ts';
-import { PassLeases } from './pass-leases.ts';
+import { type Given, PassLeases } from './pass-leases.ts';
 import {
-  chunkOf,
+  layerRange,
   type MeasureContext,
   type MeasurePorts,
   type Measuring,
 } from './prepare-measure.ts';
-import { stateBytes } from './stage-io.ts';
 import { SumsIntake, type SumsOf } from './sums-intake.ts';
+import { storeOutput } from './window-output.ts';
 
 const TICK_MS = 1000;
 // Chunks × layers that a machine has run, and the bytes of the sums that it has sent.
 const COUNTS = { steps: 0, sumsBytes: 0 };
 export type MeasureShare = Share & typeof COUNTS;
-
-/** A call that is open. */
-interface Given {
-  readonly machine: Machine<StageLease>;
-  readonly request: { -readonly [Key in keyof StageLease]: StageLease[Key] };
-  readonly signal: AbortSignal;
-  /** The schedule no longer needs the lease: cancels it, or releases it if it has already answered. */
-  release: () => void;
-  /** Lets the next machine pull its weights. */
-  endTurn?: () => void;
-  passed: number;
-  kept: number;
-  /** The sums that were reported so far: each resolves when it and those before it are stored. */
-  readonly sums: Promise<void>[];
-}
 
 export class MeasureCoordinator {
   readonly #of: Measuring;
@@ -136,13 +123,16 @@ export class MeasureCoordinator {
           })
         : undefined;
     this.own = openOwnStage(of, ports);
-    const { stage, front, kept } = this.own;
-    const served = { of, homes, leases, front, kept, stop: this.stop };
+    const { stage, front, input, kept } = this.own;
+    const served = { of, homes, leases, front, input, kept, stop: this.stop };
     this.#blobs =
       network && measureBlobs({ ...served, network, sourcesFor: this.#sourcesFor.bind(this) });
+    const keepSums = this.#keepOwnSums.bind(this);
+    const atHand = { front, input, keepSums, pagedSums: of.paged?.allocate };
     this.machines = new Machines<StageLease, typeof COUNTS>({
       cluster: network && { network, run },
-      own: (work) => stage.run(work, { front, keepSums: (...made) => this.#intake.store(...made) }),
+      expelled: homes.provenance.expelled,
+      own: (work) => stage.run(work, atHand),
       blobs: this.#blobs,
       counts: COUNTS,
       onJoined: (all) => this.#busy.add(this.#join(all)),
@@ -164,13 +154,19 @@ export class MeasureCoordinator {
 
   /** Resolves when the sums of every layer and group are stored. */
   async run(): Promise<void> {
-    const { store, model } = this.#of;
+    const { store, model, window, leftOut = [] } = this.#of;
+    const { from, to } = layerRange(this.#of);
+    for (const chunk of leftOut) this.#exclude(Math.floor(chunk / GROUP_CHUNKS), [chunk]);
     // Chunks that an earlier process found bad stay out: sums that contain them do not count.
-    for (const { group, leftOut } of store.list()) await this.#void(group, leftOut);
-    for (const sums of store.list()) {
+    for (const sums of store.list()) await this.#void(sums.group, sums.leftOut);
+    for (const sums of store.list().filter(({ layer }) => from <= layer && layer < to)) {
       this.#stored(sums);
       const layers = hasLayerResults(model) ? 1 : model.layers.length;
       this.#context.progress.addEarlier(layers * (this.#groups[sums.group] ?? 0));
+    }
+    for (const group of to < model.layers.length ? this.#groups.keys() : []) {
+      const chunks = this.#leases.whole(group).chunks.filter((chunk) => !this.leftOut.has(chunk));
+      if (chunks.every((chunk) => window?.hasOutput(chunk))) this.#outputStored(group);
     }
     this.machines.start();
     this.#offloaded?.start();
@@ -187,12 +183,13 @@ export class MeasureCoordinator {
   }
 
   /** The sums of a complete layer. */
-  sumsOf(layer: number): Promise<Uint8Array> {
+  async sumsOf(layer: number): Promise<Uint8Array> {
+    if (this.#of.paged) return this.#of.paged.total(layer);
     // A group with no chunks left has no sums.
     const measured = this.#groups.flatMap((chunks, group) =>
       this.#leases.leftOutOf(group).length < chunks ? [group] : [],
     );
-    return this.#of.store.sums(layer, groupSet(measured));
+    return await this.#of.store.sums(layer, groupSet(measured));
   }
 
   /** Stops running leases; group-checkpoints.ts has their progress. @param isSealed as Machines.stop */
@@ -243,13 +240,17 @@ export class MeasureCoordinator {
     if (held !== undefined) await Promise.all(workers.map((each) => this.#findKept(each, held)));
     const here = all.filter(({ gone }) => !gone.aborted);
     for (const { connected } of here) if (connected) this.#links.joined(connected);
-    const peers = here.map(({ connected }) => this.#context.homes.offerOf(connected));
+    // Paged sums are added up as they come, so one group runs after the other.
+    const limit = this.#of.paged && { leasesMax: 1 };
+    const { homes } = this.#context;
+    const peers = here.map(({ connected }) => ({ ...homes.offerOf(connected), ...limit }));
     this.#feed({ kind: 'peers-joined', peers });
   }
 
   async #findKept(machine: Machine<StageLease>, held: HeldSums): Promise<void> {
-    const layers = this.#of.model.layers.length;
-    const found = (await held.find(machine)).filter(({ layer }) => layer < layers);
+    const { from, to } = layerRange(this.#of);
+    const found = (await held.find(machine)).filter(({ layer }) => from <= layer && layer < to);
+    if (found.length > 0) this.#context.homes.provenance.notePass(machine.peer);
     for (const { group, leftOut } of found) await this.#void(group, leftOut);
     for (const sums of machine.gone.aborted ? [] : found) {
       if (this.#measurement.progressOf(sums.group).hasStored(sums.layer)) continue;
@@ -308,7 +309,7 @@ export class MeasureCoordinator {
     }
   }
 
-  async #lease(effect: Extract<MeasurementEffect, { kind: 'lease' }>): Promise<void> {
+  async #lease(effect: LeaseEffect): Promise<void> {
     const { lease, peer } = effect;
     const machine = this.machines.here.get(peer);
     assert(machine !== undefined, 'the schedule knows who is here');
@@ -319,6 +320,7 @@ export class MeasureCoordinator {
     this.#given.set(lease, given);
     this.#blobs?.allow(request);
     this.machines.share(peer).leases++;
+    this.#context.homes.provenance.notePass(peer);
     try {
       const { connected } = machine;
       const isThere = this.#context.homes.holds.get(peer)?.has(request.from) || this.#of.chains;
@@ -327,7 +329,7 @@ export class MeasureCoordinator {
       await machine.call(request, {
         signal,
         onPart: (report) => this.#reported(given, report),
-        use: (report) => this.#answered(lease, given, report),
+        use: (report) => this.#answered(effect, given, report),
       });
     } catch (error) {
       if (signal.aborted) return;
@@ -340,7 +342,7 @@ export class MeasureCoordinator {
     }
   }
 
-  #requestOf(effect: Extract<MeasurementEffect, { kind: 'lease' }>): StageLease {
+  #requestOf(effect: LeaseEffect): StageLease {
     const { peer, from, inputs } = effect;
     const { boundaries, positions } = this.#of.model;
     const lease = this.#leases.of(effect);
@@ -394,7 +396,8 @@ export class MeasureCoordinator {
   }
 
   /** Resolves when the lease's sums are stored, and nobody needs its activations. */
-  async #answered(lease: number, given: Given, report: StageReport): Promise<void> {
+  async #answered(effect: LeaseEffect, given: Given, report: StageReport): Promise<void> {
+    const { lease, storesOutput } = effect;
     const {
       machine: { peer, connected },
       request,
@@ -411,9 +414,27 @@ export class MeasureCoordinator {
     }
     const released = new Deferred<void>(signal);
     given.release = released.resolve;
-    if (!request.leavesState) released.resolve();
+    if (storesOutput || !request.leavesState) released.resolve();
     this.#feed({ kind: 'stage-done', peer, lease, computeMs: report.computeMs });
-    await Promise.all([...given.sums, released.promise]);
+    await Promise.all([...given.sums, released.promise, storesOutput && this.#storeOutput(given)]);
+  }
+
+  async #storeOutput({ machine, request, signal }: Given): Promise<void> {
+    const parts = { ...this.#ports, of: this.#of, kept: this.own.kept };
+    if (await storeOutput(machine.peer, request, parts, signal)) this.#outputStored(request.group);
+    // The schedule counts on these activations until their machine leaves.
+    else if (machine.connected && !signal.aborted) this.machines.join(machine.connected);
+  }
+
+  #outputStored(group: number): void {
+    this.#feed({ kind: 'output-stored', group, excluded: this.#measurement.excluded(group) });
+  }
+
+  async #keepOwnSums(sums: SumsOf, bytes: Uint8Array): Promise<void> {
+    const { paged } = this.#of;
+    if (paged === undefined) return await this.#intake.store(sums, bytes);
+    await paged.add(sums.layer, bytes);
+    this.#stored(sums);
   }
 
   #kept(machine: Machine<StageLease>, sums: SumsOf): void {
@@ -437,21 +458,24 @@ export class MeasureCoordinator {
     if (!this.stop.signal.aborted) this.#context.report({ type: 'notice', text });
   }
 
+  #exclude(group: number, chunks: readonly number[]): void {
+    for (const chunk of chunks) this.leftOut.add(chunk);
+    this.#feed({ kind: 'bad-chunks', group, chunks: chunks.map((chunk) => chunk % GROUP_CHUNKS) });
+  }
+
   /** Leaves chunks out of every layer: their group is recomputed without them. */
   async #void(group: number, bad: readonly number[]): Promise<void> {
     const news = bad.filter(
       (at) => Math.floor(at / GROUP_CHUNKS) === group && !this.leftOut.has(at),
     );
     if (news.length === 0) return;
-    const { badChunk } = this.#of;
-    if (badChunk !== undefined) throw badChunk(chunkOf(this.#of, group * GROUP_CHUNKS).variant);
-    for (const chunk of news) this.leftOut.add(chunk);
+    if (this.#of.badChunks !== undefined) throw this.#of.badChunks(news);
     this.#notice(`chunk ${news.join(', ')} produces NaN or infinity and is left out`);
-    if (this.leftOut.size >= this.#groups.reduce((sum, size) => sum + size, 0)) {
+    if (this.leftOut.size + news.length >= this.#groups.reduce((sum, size) => sum + size, 0)) {
       throw new FaultError(measureFaults.nothingLeft);
     }
     this.#voiding++;
-    this.#feed({ kind: 'bad-chunks', group, chunks: news.map((chunk) => chunk % GROUP_CHUNKS) });
+    this.#exclude(group, news);
     const dropped = await this.#of.store.drop(group, this.#leases.leftOutOf(group));
     for (const { layer, groups } of dropped) {
       for (const other of groups.filter((each) => each !== group))

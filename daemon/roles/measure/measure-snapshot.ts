@@ -50,7 +50,7 @@ export function measureSnapshot(of: Measuring, leases: PassLeases, machines: See
       }),
     share: (_, { stage }) => {
       // The steps of a score are many passes, and say enough.
-      if (stage !== 'measure') return undefined;
+      if (stage !== 'measure' || of.window !== undefined) return undefined;
       const layers = passedLayers(of, groups, measurement, machines);
       const chunks = groups.reduce((sum, size) => sum + size, 0);
       const starts = [...new Set([0, ...measurement.stages.map(({ from }) => from)])].sort(

@@ -5,11 +5,9 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { LockedGram } from '../../../proto/formats/lockfile.ts';
 import type { CalibrationRequest, QuantizeRequest } from '../../../proto/requests/requests.ts';
 import type { Calibration } from '../../core/calibration/chunks.ts';
 import type { Checkpoint } from '../../core/checkpoint/checkpoint.ts';
-import { unmeasuredGram } from '../../core/importance/gram.ts';
 import {
   type ImportanceMatrix,
   type MatrixEntry,
@@ -22,6 +20,7 @@ import { whyNotMeasured } from '../../core/models/from-gguf/gguf-checkpoint.ts';
 import { whyNotScored } from '../../core/score/comparable.ts';
 import type { Source } from '../../ports/index.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
+import type { OpenedCalibration } from '../inputs/open-calibration.ts';
 import { measureFaults } from './measure-faults.ts';
 import type { MeasureRequest } from './prepare-measure.ts';
 
@@ -38,6 +37,7 @@ interface MeasuredRun {
  */
 export function measureRequestOf(
   request: MeasuredRun,
+  text: OpenedCalibration,
   described: DescribedSource,
   fileDigests: ReadonlyMap<string, string>,
   source: Source,
@@ -58,10 +58,10 @@ export function measureRequestOf(
   });
   return {
     calibration: request.calibration,
+    text,
     source,
     checkpoint: measuredOf(described),
     described: { ...described, model: described.whole },
-    corrections: described.corrections,
     fileDigests,
     purpose,
     keepSource: request.keepSource === true,
@@ -113,13 +113,6 @@ export function unmeasuredMatrix(
     chunkCount: calibration.chunks.length,
     chunkSize: calibration.chunkTokens,
   };
-}
-
-/** The same for its Gram matrices. */
-export function plannedGram(described: DescribedSource, request: CalibrationRequest): LockedGram[] {
-  const forward = forwardOf(measuredOf(described));
-  const { statistics } = measuredModel(forward, request.ctx, headOptionsOf(request, forward));
-  return unmeasuredGram(statistics.flat());
 }
 
 function emptyEntries({ names, columns, matrices }: Statistic, zeros: Float32Array): MatrixEntry[] {

@@ -9,7 +9,7 @@
 
 import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
+import { type Calibration, GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
 import { sizeText } from '../../core/estimate/size-text.ts';
 import {
   coverageOf,
@@ -25,20 +25,27 @@ import {
   sortedByName,
 } from '../../core/importance/importance-matrix.ts';
 import { layerEntries, type MeasuredLayer } from '../../core/importance/measured.ts';
-import { gramOffset, readCounts, viewStatistics } from '../../core/importance/statistics.ts';
+import { readCounts, viewStatistics } from '../../core/importance/statistics.ts';
 import { datasetsOf } from '../../core/importance/text-names.ts';
 import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
 import { lossStatistic } from '../../core/models/forward/measured-model.ts';
 import { resultLayers } from '../../core/score/passes.ts';
+import { once } from '../../util/once.ts';
 import type { GuestPorts, Guests } from '../guests/offloading.ts';
-import { openCalibration, reportCalibration } from '../inputs/open-calibration.ts';
+import { reportCalibration } from '../inputs/open-calibration.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import { runFaults } from '../shared/faults.ts';
-import { findFinished, finishedId, isMatrixEvent, keepFinished } from './finished-matrices.ts';
+import { addShares } from '../shared/machines.ts';
+import {
+  dropChecked,
+  findFinished,
+  finishedId,
+  isMatrixEvent,
+  keepFinished,
+} from './finished-matrices.ts';
 import { findGram, type GramStore, GramWriter, gramId } from './gram-store.ts';
 import { MeasureCoordinator, type MeasureShare } from './measure-coordinator.ts';
 import {
-  type BeginningMeasurement,
   type MeasureContext,
   type MeasurePorts,
   type MeasureRequest,
@@ -46,8 +53,6 @@ import {
   openFetching,
   prepare,
 } from './prepare-measure.ts';
-import { stateBytes } from './stage-io.ts';
-import { FILES_MAX } from './sums-store.ts';
 
 /** A matrix that an earlier run has measured with the same inputs. */
 export interface Reused {
@@ -56,27 +61,28 @@ export interface Reused {
   /** Those that describe the calibration and the matrix. */
   readonly events: readonly RunEvent[];
   readonly moments?: GramStore;
+  /** Set if outputs were written as drafts meanwhile: it covers all inputs of the measurement. */
+  readonly draftId?: string;
 }
 
-export interface Measured {
-  readonly matrix: ImportanceMatrix;
+export interface Measured extends Omit<Reused, 'measuredAt'> {
   readonly measuredAt?: undefined;
-  readonly events: Reused['events'];
-  readonly moments?: GramStore;
   readonly shares: readonly MeasureShare[];
   /** The closed chains, if machines have downloaded the weights themselves and outputs follow. */
   readonly chains: FileChains | undefined;
-  /** Stores the matrix, and deletes everything that would resume the measurement. */
+  /** Frees the disk early: deletes the sums if the cache takes the matrix. */
+  readonly cache: () => Promise<void>;
+  /** Caches the matrix, and deletes everything that would resume the measurement. */
   readonly forget: () => Promise<void>;
 }
 
 /** What a pass has left. */
-interface Ran extends Pick<Measured, 'shares' | 'chains'> {
+export interface PassResult extends Pick<Measured, 'shares' | 'chains'> {
   /** Without those that were left out. */
   readonly chunks: number;
   readonly sumsOf: (layer: number) => Promise<Uint8Array>;
-  /** The work of other machines. */
-  readonly events: readonly RunEvent[];
+  /** Bytes of activations that have passed between machines. */
+  readonly stateBytes: number;
 }
 
 // Writing more takes tens of seconds with no visible progress.
@@ -85,26 +91,28 @@ const GRAM_NOTICE_BYTES = 2 ** 30;
 // Without --min-expert-tokens, experts with fewer tokens than this are named.
 const FLOOR_TOKENS = 32;
 
-/** Cuts the texts into chunks, reports them, and names the measurement. */
+/** The chunks, with the names that the matrix gives their texts. */
+export function nameTexts({
+  text,
+  calibration,
+  isNamed,
+}: Pick<MeasureRequest, 'text' | 'calibration' | 'isNamed'>): Calibration {
+  return { ...text.calibration, datasets: datasetsOf(text.files, isNamed || calibration.default) };
+}
+
+/** Reports the texts, and names the measurement. */
 export async function openMeasurement(
   request: MeasureRequest,
   ports: MeasurePorts,
-  { report, drain }: Pick<MeasureContext, 'report' | 'drain'>,
+  { report }: Pick<MeasureContext, 'report'>,
 ) {
-  const { model } = request.described;
-  const { corrections } = request;
-  const opened = await openCalibration(request.calibration, model, ports, {
-    signal: drain,
-    corrections,
-  });
-  const datasets = datasetsOf(opened.files, request.isNamed || request.calibration.default);
-  const calibration = { ...opened.calibration, datasets };
+  const calibration = nameTexts(request);
   const events: RunEvent[] = [];
   const noting = (event: RunEvent): void => {
     events.push(event);
     report(event);
   };
-  reportCalibration(opened, noting);
+  reportCalibration(request.text, noting);
   const prepared = await prepare(request, calibration, ports, report);
   const name = finishedId(ports.sha256, prepared.id, request.calibration);
   return { calibration, prepared, name, events, noting };
@@ -138,8 +146,11 @@ export async function measure(
     return { matrix: { ...finished.matrix, datasets }, measuredAt, moments, events };
   }
   const others = ports.network?.peers().length ?? 0;
-  const space = measuringSpace(prepared.model, calibration.chunks.length, others);
-  await request.onBegin?.({ calibration, ...space });
+  await request.onBegin?.();
+  context.homes.provenance.noteResult(async () => {
+    await dropChecked(name, ports);
+    if (folder !== undefined) await (await ports.measurements.open(folder)).drop();
+  });
   const fetching = await openFetching(request, prepared, ports, context);
   await offloading?.dropSums(prepared.id, (group) => fetching.store.drop(group));
   const { source, calibration: options } = request;
@@ -167,19 +178,21 @@ export async function measure(
       throw error;
     },
   );
-  for (const event of ran.events) report(event);
+  for (const event of sharesEvents([ran])) report(event);
   await source.checkUnchanged();
-  const forget = async (): Promise<void> => {
+  const keep = once(() => {
     const offloaded = offloading?.comparisons.filter(({ sums }) => sums?.id === prepared.id);
-    await keepFinished(name, { matrix, events: events.filter(isMatrixEvent), offloaded }, ports);
-    await prepared.files.drop();
-  };
+    return keepFinished(name, { matrix, events: events.filter(isMatrixEvent), offloaded }, ports);
+  });
   return {
     matrix,
     events,
     shares: ran.shares,
     chains: ran.chains,
-    forget,
+    cache: async () => {
+      if (await keep()) await prepared.files.drop();
+    },
+    forget: () => keep().then(() => prepared.files.drop()),
     moments: await writer?.end(),
   };
 }
@@ -205,8 +218,9 @@ export async function runPass(
   ports: MeasurePorts,
   context: MeasureContext,
   guests?: Guests,
-): Promise<Ran> {
-  const { drain, resumes } = context;
+): Promise<PassResult> {
+  const { drain, resumes, homes } = context;
+  homes.provenance.noteResult(() => of.files.drop());
   const coordinator = new MeasureCoordinator(of, ports, context, guests);
   let isSealed: boolean | undefined = false;
   try {
@@ -219,17 +233,7 @@ export async function runPass(
     const { leftOut, stateBytes, machines } = coordinator;
     await coordinator.own.stage.begun.drop();
     const sumsOf = (layer: number): Promise<Uint8Array> => coordinator.sumsOf(layer);
-    const shares = machines.shares();
-    const peers = shares.map(({ peer: _, ...share }) => share);
-    const sumsBytes = peers.reduce((sum, share) => sum + share.sumsBytes, 0);
-    const event = { type: 'measured', peers, stateBytes, sumsBytes } as const;
-    return {
-      chunks: chunks - leftOut.size,
-      sumsOf,
-      shares,
-      chains,
-      events: peers.length > 0 ? [event] : [],
-    };
+    return { chunks: chunks - leftOut.size, sumsOf, shares: machines.shares(), chains, stateBytes };
   } finally {
     // If the bytes are invalid, every machine deletes them.
     await coordinator.close(of.chains?.isWorthless || isSealed);
@@ -237,8 +241,19 @@ export async function runPass(
   }
 }
 
+/** Reports the work of other machines in the windows of a pass, if there were any. */
+export function sharesEvents(
+  results: readonly Pick<PassResult, 'shares' | 'stateBytes'>[],
+): RunEvent[] {
+  const shares = addShares(results.flatMap((result) => result.shares));
+  const peers = shares.map(({ peer: _, ...share }) => share);
+  const sumsBytes = peers.reduce((sum, share) => sum + share.sumsBytes, 0);
+  const stateBytes = results.reduce((sum, result) => sum + result.stateBytes, 0);
+  return peers.length > 0 ? [{ type: 'measured', peers, stateBytes, sumsBytes }] : [];
+}
+
 export async function matrixOf(
-  { chunks, sumsOf }: Pick<Ran, 'chunks' | 'sumsOf'>,
+  { chunks, sumsOf }: Pick<PassResult, 'chunks' | 'sumsOf'>,
   { model, calibration, options }: Pick<Measuring, 'model' | 'calibration' | 'options'>,
   keeping: Keeping,
   report: MeasureContext['report'],
@@ -357,7 +372,7 @@ async function pagedOut(
 
 /** Rounds the sums, from 16 bytes each to 4. */
 async function finish(
-  sumsOf: Ran['sumsOf'],
+  sumsOf: PassResult['sumsOf'],
   { statistics, loss }: MeasuredModel,
   { writer, pageOut }: Keeping = {},
 ): Promise<{
@@ -378,31 +393,6 @@ async function finish(
     if (loss?.layer === layer) losses = measured;
   }
   return { entries, experts, losses };
-}
-
-// The most disk space that a measurement takes on the coordinator's machine.
-
-/** @param others machines that also measure, and get activations from here */
-export function measuringSpace(
-  { statistics, boundaries, positions }: MeasuredModel,
-  chunks: number,
-  others: number,
-): Pick<BeginningMeasurement, 'sumsBytes' | 'matrixBytes'> {
-  const layers = statistics.reduce((sum, layer) => sum + gramOffset(layer), 0);
-  // The groups of a layer, and the file that joins them.
-  const files = 1 + Math.min(FILES_MAX, Math.ceil(chunks / GROUP_CHUNKS));
-  // The groups so far, those on their way through the machines, and the finished Gram matrices.
-  const copies = 1 + Math.min(2 + others, Math.ceil(chunks / GROUP_CHUNKS));
-  const moments = copies * gramBytes(statistics.flat());
-  // A group on its way to each machine, and the one before it.
-  const states = others === 0 ? 0 : Math.min(chunks, GROUP_CHUNKS * (others + 1));
-  const numbers = statistics.flat().reduce((sum, { names, matrices, columns, isSigned }) => {
-    return sum + names.length * matrices * ((isSigned ? 2 : 1) * columns + 1);
-  }, 0);
-  return {
-    sumsBytes: layers * files + moments + states * stateBytes(boundaries[0] ?? [], positions),
-    matrixBytes: numbers * Float32Array.BYTES_PER_ELEMENT,
-  };
 }
 
 // Computes the perplexity and its standard error from the losses. It is exp of the mean loss; its error follows

@@ -21,6 +21,7 @@ import { sumsDigest } from '../../core/importance/partial-sums.ts';
 import { checkSums, sumsBytes } from '../../core/importance/statistics.ts';
 import { signedSums } from '../../core/plan/attestation.ts';
 import { fragmentsOf, sourceBytesOf } from '../../core/plan/layer-source.ts';
+import { stateBytes } from '../../core/schedule/layer-costs.ts';
 import type { Measurement } from '../../core/schedule/measurement.ts';
 import type { BlobProvider } from '../../ports/index.ts';
 import { CrossCheck, type Job, type Pull, type Session } from '../guests/cross-check.ts';
@@ -29,7 +30,6 @@ import { partOf } from '../shared/machines.ts';
 import { retry } from '../shared/retry.ts';
 import type { PassLeases } from './pass-leases.ts';
 import type { MeasureContext, MeasurePorts, Measuring } from './prepare-measure.ts';
-import { stateBytes } from './stage-io.ts';
 import type { SumsOf } from './sums-intake.ts';
 
 interface OffloadedGroupsParts extends Guests {

@@ -11,10 +11,12 @@ import type { FileChains } from '../proof/file-chains.ts';
 import { BlobStore } from './blob-store.ts';
 import { InputEmbeddings } from './input-embeddings.ts';
 import { chunkOf, type MeasurePorts, type Measuring, type PassedModel } from './prepare-measure.ts';
-import { Stage, type Variant } from './stage.ts';
+import { type PassInput, Stage, type Variant } from './stage.ts';
+import { gather } from './stage-io.ts';
 
 export interface OwnStage {
   readonly front: InputEmbeddings;
+  readonly input: PassInput;
   readonly stage: Stage;
   readonly kept: BlobStore;
   readonly close: () => void;
@@ -22,13 +24,6 @@ export interface OwnStage {
 
 // Embeddings are a small part of the work.
 const EMBEDDING_THREADS = 1;
-
-/** What the weights and inputs of a pass follow from. */
-export type OwnPass = Pick<
-  Measuring,
-  'forward' | 'model' | 'variants' | 'calibration' | 'reference'
-> &
-  Partial<Pick<Measuring, 'chains'>>;
 
 export function openOwnStage(of: Measuring, ports: MeasurePorts): OwnStage {
   const { front, variantOf, close: closeWeights } = openOwnWeights(of, ports);
@@ -41,10 +36,16 @@ export function openOwnStage(of: Measuring, ports: MeasurePorts): OwnStage {
     stage.close();
     closeWeights();
   };
-  return { front, stage, kept, close };
+  return { front, input: inputOf(of, front), stage, kept, close };
 }
 
-export function openOwnWeights(of: OwnPass, ports: MeasurePorts) {
+function inputOf({ window }: Measuring, front: InputEmbeddings): PassInput {
+  if (window !== undefined && window.from > 0)
+    return { boundary: window.from, read: (chunk) => window.readInput(chunk) };
+  return { boundary: 0, read: async (chunk) => gather(await front.state(chunk)) };
+}
+
+function openOwnWeights(of: Measuring, ports: MeasurePorts) {
   const { reference, forward, model, chains, calibration } = of;
   const embeddingKernels = ports.openForward(EMBEDDING_THREADS);
   const locate = (

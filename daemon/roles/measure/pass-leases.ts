@@ -10,13 +10,29 @@ import { hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
 import { GRAM_COPIES, gramBytes } from '../../core/importance/gram.ts';
 import { sourceBytesOf } from '../../core/plan/layer-source.ts';
 import { ubatchHint } from '../../core/schedule/homes.ts';
+import { layerCosts } from '../../core/schedule/layer-costs.ts';
 import { Measurement } from '../../core/schedule/measurement.ts';
-import type { MeasurementEffect } from '../../core/schedule/measurement-events.ts';
+import type { LeaseEffect } from '../../core/schedule/measurement-events.ts';
 import { resultLayers } from '../../core/score/passes.ts';
 import { assert } from '../../util/assert.ts';
+import type { Machine } from '../shared/machines.ts';
 import type { Homes } from './homes.ts';
-import { layerCosts } from './layer-costs.ts';
-import { chunkOf, type Measuring } from './prepare-measure.ts';
+import { chunkOf, layerRange, type Measuring } from './prepare-measure.ts';
+
+/** A call that is open. */
+export interface Given {
+  readonly machine: Machine<StageLease>;
+  readonly request: { -readonly [Key in keyof StageLease]: StageLease[Key] };
+  readonly signal: AbortSignal;
+  /** The schedule no longer needs the lease: cancels it, or releases it if it has already answered. */
+  release: () => void;
+  /** Lets the next machine pull its weights. */
+  endTurn?: () => void;
+  passed: number;
+  kept: number;
+  /** The sums that were reported so far: each resolves when it and those before it are stored. */
+  readonly sums: Promise<void>[];
+}
 
 export class PassLeases {
   readonly measurement: Measurement;
@@ -35,10 +51,16 @@ export class PassLeases {
     this.#of = of;
     this.#digests = variants.map(({ description }) => sha256(description));
     this.groups = variants.flatMap(() => groupSizes(calibration.chunks.length));
+    const { from, to } = layerRange(of);
     const plan = {
-      ...{ groups: this.groups, positions: model.positions, results: resultLayers(model) },
-      ...{ replicas: options.replicas, isFetchedApart: chains !== undefined },
-      layers: layerCosts(model, weights.map(sourceBytesOf)),
+      groups: this.groups,
+      positions: model.positions,
+      results: resultLayers(model).filter((layer) => from <= layer && layer < to),
+      replicas: options.replicas,
+      isFetchedApart: chains !== undefined,
+      firstLayer: from,
+      layers: layerCosts(model, weights.map(sourceBytesOf)).slice(0, to),
+      storesOutput: to < model.layers.length,
       mayCut: (boundary: number) => model.boundaries[boundary] !== undefined,
     };
     const left = { groups: this.groups.length, tokens: model.positions * this.#chunks };
@@ -47,7 +69,8 @@ export class PassLeases {
       homes: homes.place(of.stage, { ...plan, left }),
     });
     this.#home = chains?.run ?? homes.open(runId(sha256, ['home', run]));
-    const gram = gramBytes(model.statistics.flat()) / sourceBytesOf(weights.flat());
+    const statistics = model.statistics.slice(from, to).flat();
+    const gram = gramBytes(statistics) / sourceBytesOf(weights.slice(from, to).flat());
     this.hasGram = gram > 0;
     this.keepers = this.hasGram ? homes.withSpaceFor(GRAM_COPIES * gram) : new Set();
     homes.reserve(gram);
@@ -87,13 +110,14 @@ export class PassLeases {
   }
 
   /** Without its inputs. */
-  of(effect: Extract<MeasurementEffect, { kind: 'lease' }>): StageLease {
-    const { peer, group, from, to, collect, leavesState } = effect;
+  of(effect: LeaseEffect): StageLease {
+    const { peer, group, from, to, collect, leavesState, storesOutput } = effect;
     const [whole, leftOut] = [this.whole(group), this.leftOutOf(group)];
     const isAlone = this.measurement.stages.some(({ peers }) => peers.join() === peer);
     // No stage waits for the very last lease. As one micro-batch it completes layer after layer, so that their
     // Gram matrices travel while it computes.
-    const isLast = this.hasGram && !leavesState && group === this.groups.length - 1;
+    const isLast =
+      this.hasGram && (storesOutput || !leavesState) && group === this.groups.length - 1;
     const hint = isLast ? undefined : this.ubatchHint;
     return {
       ...{ ...whole, from, to, collect, leavesState, leftOut, ubatchHint: hint },

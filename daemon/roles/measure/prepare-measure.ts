@@ -6,7 +6,6 @@
  * Read next: measure.ts, measure-origin.ts.
  */
 
-import type { Corrections } from '../../../proto/corrections.ts';
 import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { CalibrationRequest } from '../../../proto/requests/requests.ts';
@@ -38,7 +37,7 @@ import type {
 import { assert } from '../../util/assert.ts';
 import { type DescribedSource, modelRead } from '../inputs/describe-source.ts';
 import { fetchSource } from '../inputs/fetch-source.ts';
-import type { CalibrationPorts } from '../inputs/open-calibration.ts';
+import type { CalibrationPorts, OpenedCalibration } from '../inputs/open-calibration.ts';
 import { readHeaders } from '../inputs/read-headers.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import type { PieceHasher } from '../proof/origin-pieces.ts';
@@ -49,6 +48,7 @@ import { findChecked, finishedId } from './finished-matrices.ts';
 import type { Homes } from './homes.ts';
 import { measureFaults } from './measure-faults.ts';
 import { isRunOn, openMeasuredChains, settleSums } from './measure-origin.ts';
+import type { PagedSums } from './paged-sums.ts';
 import { SumsStore } from './sums-store.ts';
 
 /** What a daemon needs to measure, for its own runs and those of others. */
@@ -83,10 +83,11 @@ export interface MeasurePorts extends CalibrationPorts, MeasureTools {
 
 export interface MeasureRequest {
   readonly calibration: CalibrationRequest;
+  /** Its texts, cut into chunks. */
+  readonly text: OpenedCalibration;
   readonly source: Source;
   readonly checkpoint: Checkpoint;
   readonly described: Pick<DescribedSource, 'model' | 'encoders' | 'files'>;
-  readonly corrections: Corrections;
   readonly fileDigests: ReadonlyMap<string, string>;
   /** Whether downloaded files stay on this machine. */
   readonly keepSource: boolean;
@@ -95,15 +96,7 @@ export interface MeasureRequest {
   /** Whether the matrix contains the names of the user's texts. */
   readonly isNamed: boolean;
   /** Called before anything is downloaded or measured; an error aborts the measurement. */
-  readonly onBegin?: ((measurement: BeginningMeasurement) => Promise<void>) | undefined;
-}
-
-export interface BeginningMeasurement {
-  readonly calibration: Calibration;
-  /** The most disk space that it takes in the data directory. */
-  readonly sumsBytes: number;
-  /** The size of the matrix's file. */
-  readonly matrixBytes: number;
+  readonly onBegin?: (() => Promise<void>) | undefined;
 }
 
 export interface MeasureContext {
@@ -145,7 +138,7 @@ export interface PassedModel extends Prepared {
   readonly source: Pick<Source, 'read' | 'path' | 'merged'>;
   /** The location of a piece on this machine, if the source has no paths. */
   readonly place?: (piece: LayerPiece) => Promise<WeightPiece[]>;
-  /** Frees what `place` has stored; a streamed pass calls it after each step. */
+  /** Frees what `place` has stored; it is called after each window. */
   readonly release?: (() => Promise<void>) | undefined;
   /** As in StageLease. */
   readonly outputs?: readonly string[] | undefined;
@@ -160,8 +153,30 @@ export interface Measuring extends Prepared, Fetching {
   readonly options: Pick<CalibrationRequest, 'replicas' | 'waveChunks' | 'minExpertTokens'>;
   /** Same as in InputEmbeddings. */
   readonly reference?: (chunk: number) => Promise<Float32Array>;
-  /** Thrown for a chunk whose numbers are not finite, which is otherwise left out. */
-  readonly badChunk?: (variant: number) => FaultError;
+  /** Thrown for chunks whose numbers are not finite, which are otherwise left out. */
+  readonly badChunks?: (chunks: readonly number[]) => Error;
+  /** Chunks that an earlier attempt has found bad. */
+  readonly leftOut?: readonly number[];
+  /** Undefined if the pass runs all layers at once. */
+  readonly window?: PassWindow | undefined;
+  /** Set if sums are too large for `store`. Then this machine runs the pass alone. */
+  readonly paged?: PagedSums | undefined;
+}
+
+/** The layers [from, to) of a pass, which start and end at activations on the coordinator's disk. */
+export interface PassWindow {
+  readonly from: number;
+  readonly to: number;
+  /** The activations before `from`, unless that is the first layer. */
+  readInput(chunk: number): Promise<Uint8Array>;
+  /** The activations before `to`, unless that is the end. */
+  writeOutput(chunk: number, state: Uint8Array): Promise<void>;
+  hasOutput(chunk: number): boolean;
+}
+
+/** The layers that a pass runs now. */
+export function layerRange({ window, model }: Pick<Measuring, 'window' | 'model'>) {
+  return { from: window?.from ?? 0, to: window?.to ?? model.layers.length };
 }
 
 /** The variant that a chunk of a pass runs through, and its number in the calibration. */
@@ -289,6 +304,15 @@ export function openSums(
   { kernels }: Pick<MeasurePorts, 'kernels'>,
 ): Promise<SumsStore> {
   return SumsStore.open(files, model.statistics, (bytes) => kernels.sha256(bytes));
+}
+
+/** For weights that are on this machine's disk, and proven. */
+export async function localFetching(
+  prepared: Pick<Prepared, 'files' | 'model' | 'fields'>,
+  ports: MeasurePorts,
+): Promise<Fetching> {
+  const [run, store] = [runId(ports.sha256, prepared.fields), await openSums(prepared, ports)];
+  return { run, chains: undefined, store, isRunOn: () => false };
 }
 
 /** Downloads the whole source, or prepares the download of each machine's own part. */

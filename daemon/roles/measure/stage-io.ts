@@ -6,14 +6,6 @@
  * binary32, little endian, register after register as the boundary lists them.
  */
 
-import type { ActivationRegister } from '../../core/models/forward.ts';
-
-/** The size of a boundary's blob for one chunk. */
-export function stateBytes(registers: readonly ActivationRegister[], positions: number): number {
-  const numbers = registers.reduce((sum, { width }) => sum + width * positions, 0);
-  return numbers * Float32Array.BYTES_PER_ELEMENT;
-}
-
 /** The same memory as bytes. */
 export function bytesOfNumbers(numbers: Float32Array): Uint8Array {
   return new Uint8Array(numbers.buffer, numbers.byteOffset, numbers.byteLength);

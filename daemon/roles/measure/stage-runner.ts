@@ -11,13 +11,13 @@
 import { sumsBytes } from '../../core/importance/statistics.ts';
 import { countedOf, type MeasuredModel } from '../../core/models/forward/measured-model.ts';
 import type { ActivationRegister, Layer, Register, Statistic } from '../../core/models/forward.ts';
+import { LossSums } from '../../core/score/loss-sums.ts';
 import { hasLayerResults, listOf, roundedOf } from '../../core/score/passes.ts';
 import { encodePeaks } from '../../core/score/peaks.ts';
 import type { Clock, LayerJob, PreparedLayer } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { Deferred } from '../../util/deferred.ts';
 import { Semaphore } from '../../util/semaphore.ts';
-import { LossSums } from './loss-sums.ts';
 import {
   LEASES_AT_A_TIME,
   planUbatches,

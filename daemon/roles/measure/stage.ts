@@ -22,6 +22,7 @@ import { sumsDigest } from '../../core/importance/partial-sums.ts';
 import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
 import { ropeAnglesOf } from '../../core/models/forward/rope-angles.ts';
 import { sourceBytesOf, type WeightSource, weightSources } from '../../core/plan/layer-source.ts';
+import { stateBytes } from '../../core/schedule/layer-costs.ts';
 import type { Pass } from '../../core/score/passes.ts';
 import type {
   Clock,
@@ -37,7 +38,7 @@ import { LOCAL_PEER } from '../shared/offers.ts';
 import type { BlobStore, KeptBlob } from './blob-store.ts';
 import { BegunGroups, type BegunPorts } from './group-checkpoints.ts';
 import type { InputEmbeddings } from './input-embeddings.ts';
-import { bytesOfNumbers, gather, scatter, stateBytes } from './stage-io.ts';
+import { bytesOfNumbers, gather, scatter } from './stage-io.ts';
 import { type StageIo, StageRunner } from './stage-runner.ts';
 
 export interface StagePorts extends BegunPorts {
@@ -77,9 +78,17 @@ interface StageModel {
   readonly onPassed?: (steps: number) => void;
 }
 
+export interface PassInput {
+  readonly boundary: number;
+  read(chunk: number): Promise<Uint8Array>;
+}
+
 /** What a lease need not exchange with the coordinator. */
 interface AtHand {
-  readonly front?: InputEmbeddings;
+  readonly front?: Pick<InputEmbeddings, 'inputs'>;
+  /** The activations before the first layer that runs. */
+  readonly input?: PassInput;
+  readonly pagedSums?: StageIo['pagedSums'];
   readonly keepSums?: (
     of: Pick<SumsHeld, 'layer' | 'group' | 'leftOut'>,
     bytes: Uint8Array,
@@ -176,7 +185,8 @@ export class Stage {
         void kept.release(blob);
     };
     const io: Omit<StageIo, 'reached'> = {
-      ...this.#reading(work, atHand.front),
+      ...this.#reading(work, atHand),
+      pagedSums: atHand.pagedSums,
       prepared: () => {
         report.hasWeights = true;
         work.part(report);
@@ -224,13 +234,13 @@ export class Stage {
 
   #reading(
     work: Work<StageLease>,
-    front?: InputEmbeddings,
+    { front, input }: AtHand,
   ): Pick<StageIo, 'readState' | 'readInputs'> {
     const { run } = this.#of;
     const { boundaries, layers, positions } = this.model;
     return {
       readState: async (boundary, chunk, into, signal) => {
-        if (boundary === 0 && front) return scatter(gather(await front.state(chunk)), into);
+        if (boundary === input?.boundary) return scatter(await input.read(chunk), into);
         const bytes = stateBytes(boundaries[boundary] ?? [], positions);
         await this.#fill(work, { kind: 'state', run, boundary, chunk, bytes }, into, signal);
       },

@@ -16,6 +16,7 @@ import { type GroupSet, groupCount, groupSet, groupsOf } from '../../core/import
 import { type LayerSums, mergeSums } from '../../core/importance/partial-sums.ts';
 import { checkSums, sumsBytes } from '../../core/importance/statistics.ts';
 import type { Statistic } from '../../core/models/forward.ts';
+import { SUMS_FILES_MAX } from '../../core/run/disk-use.ts';
 import type { DurableFiles } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { Mutex } from '../../util/mutex.ts';
@@ -36,8 +37,6 @@ interface Header {
   readonly leftOut: readonly number[];
 }
 
-// Joining reads and writes all of it: rarely enough to cost little, often enough to save space.
-export const FILES_MAX = 8;
 const LENGTH_BYTES = 4;
 // Enough to list a million groups.
 const HEADER_BYTES_MAX = 8 * 1024 * 1024;
@@ -178,7 +177,7 @@ export class SumsStore {
       const joinable = all.filter(({ groups: [first = 0] }) => {
         return !hasGram || groupsSoFar[first] === first;
       });
-      if (joinable.length < (hasGram ? 2 : FILES_MAX)) return;
+      if (joinable.length < (hasGram ? 2 : SUMS_FILES_MAX)) return;
       if (statistics.some(({ isList }) => isList)) return;
       const { bytes, groups } = await this.#sum(layer, joinable);
       const leftOut = joinable.flatMap((stored) => stored.leftOut).sort((a, b) => a - b);

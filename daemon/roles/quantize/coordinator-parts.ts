@@ -12,6 +12,7 @@ import type { FragmentDigests } from '../proof/fragment-digests.ts';
 import type { SourceProof } from '../proof/source-proof.ts';
 import type { Offer, PlannedShare } from '../shared/offers.ts';
 import type { Progress } from '../shared/progress.ts';
+import type { Provenance } from '../shared/provenance.ts';
 import type { Watched } from '../shared/watch.ts';
 import type { RecheckOptions } from './rechecks.ts';
 import type { TaskRunner } from './task-runner.ts';
@@ -31,6 +32,7 @@ export interface CoordinatorParts extends Watched {
   readonly kernels: Pick<Kernels, 'sha256'>;
   /** One for each output of the plan, in its order; replaced when the output moves. */
   readonly assemblers: readonly OutputAssembler[];
+  readonly provenance: Provenance;
   readonly progress: Progress;
   readonly clock: Clock;
   /** Layers whose weights each peer stores, because it has measured them. */
@@ -63,3 +65,16 @@ export interface CoordinatorParts extends Watched {
   /** Called after the first leases, with the planned tasks of each peer by name. */
   readonly onPlaced?: (shares: readonly PlannedShare[]) => void;
 }
+
+/** The parts that all coordinators of a run share: it has one for each window. */
+export type RunCoordination = Pick<
+  CoordinatorParts,
+  | 'offer'
+  | 'clock'
+  | 'provenance'
+  | 'cluster'
+  | 'repeats'
+  | 'onAttested'
+  | 'checkSource'
+  | 'onNotice'
+> & { readonly kernels: Kernels };

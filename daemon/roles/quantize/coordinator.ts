@@ -22,8 +22,9 @@ import { COMMIT_BYTES } from '../outputs/assembler.ts';
 import { isWhole, type OutputAssembler } from '../outputs/output-assembler.ts';
 import { outputFaults, runFaults } from '../shared/faults.ts';
 import { every } from '../shared/interval.ts';
-import { Machines, type Share } from '../shared/machines.ts';
+import { Machines } from '../shared/machines.ts';
 import { LOCAL_PEER, localOffer, offerOf, plannedShares } from '../shared/offers.ts';
+import type { BlocksShare } from '../shared/provenance.ts';
 import type { CoordinatorParts } from './coordinator-parts.ts';
 import { OffloadedTasks } from './offloaded-tasks.ts';
 import { QuantizeSnapshot } from './quantize-snapshot.ts';
@@ -31,7 +32,7 @@ import { Rechecks } from './rechecks.ts';
 import { type Made, Results } from './results.ts';
 import { TaskLeases } from './task-leases.ts';
 
-export type { CoordinatorParts, OwnWork } from './coordinator-parts.ts';
+export type { CoordinatorParts, OwnWork, RunCoordination } from './coordinator-parts.ts';
 
 // After this many losses of an extent, the disk or memory is failing.
 const VERIFY_ATTEMPTS_MAX = 3;
@@ -40,7 +41,6 @@ const TICK_MS = 1000;
 const WAITING_NOTICE_MS = 5000;
 
 const COUNTS = { tasks: 0, units: 0, resultBytes: 0 };
-export type PeerShare = Share & typeof COUNTS;
 
 export class Coordinator {
   readonly #parts: CoordinatorParts;
@@ -66,8 +66,7 @@ export class Coordinator {
   #verifiedBytes = 0;
   #isLimitNoticed = false;
   #waitingSinceMs: number | undefined;
-  /** Units made in this run, even if an earlier run had made them too. */
-  unitsMade = 0;
+  #unitsMade = 0;
 
   constructor(parts: CoordinatorParts) {
     const { cluster, repeats, outputBytes, onNotice } = parts;
@@ -77,6 +76,7 @@ export class Coordinator {
     this.#results = new Results(parts);
     this.#machines = new Machines<Lease, typeof COUNTS>({
       cluster,
+      expelled: parts.provenance.expelled,
       own: (work) => this.#makeHere(work),
       blobs: this.#leases,
       counts: COUNTS,
@@ -156,12 +156,13 @@ export class Coordinator {
       // Scores may still need the downloads.
       if (!isSealed()) await proof?.chains.end(false);
     }
+    this.#parts.provenance.noteWork(this.#shares(), this.#unitsMade);
     if (isSealed()) return;
     throw new FaultError(runFaults.interrupted, { why: `${plan.outputs.length} outputs wanted` });
   }
 
   /** The share of each machine; this one first, if it did anything. */
-  shares(): PeerShare[] {
+  #shares(): BlocksShare[] {
     const others = this.#machines.shares();
     const local = {
       ...this.#machines.share(LOCAL_PEER),
@@ -335,7 +336,7 @@ export class Coordinator {
       share.tasks++;
       share.units += extents.length;
       for (const extent of extents) share.resultBytes += all[extent]?.bytes ?? 0;
-      this.unitsMade += extents.length;
+      this.#unitsMade += extents.length;
       this.#parts.progress.add(group.sourceBytes);
     }
     this.#feed({ kind: 'task-answered', peer, task, extents });

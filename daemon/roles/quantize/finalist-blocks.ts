@@ -33,8 +33,15 @@ interface FinalistParts {
   readonly scratch: Pick<OutputFile, 'read' | 'write'> & { readonly path: string };
 }
 
+interface LayerRange {
+  readonly from: number;
+  readonly to: number;
+}
+
 interface Building {
   readonly forward: Forward;
+  /** The layers whose blocks are made. */
+  readonly window: LayerRange;
   readonly homes: Homes;
   readonly network: Network | undefined;
   /** Names the workers' folder, if no earlier stage has. */
@@ -79,6 +86,7 @@ export class FinalistBlocks {
   /** @throws FaultError if the source has a number that cannot be quantized, or the run is interrupted */
   async build({
     forward,
+    window,
     homes,
     network,
     run,
@@ -87,21 +95,31 @@ export class FinalistBlocks {
     onNotice,
   }: Building): Promise<void> {
     const { plan, source, offer, drain } = this.#parts;
+    homes.settle('search', false);
     const keepers = homes.reserve(scratchBytes(plan) / plan.sourceBytes);
     const cluster = network && { network, run: homes.open(run) };
     const fragments = homes.fragmentsOf(source);
     const leases = new TaskLeases({ ...this.#parts, cluster, fragments, keepers, assemblers: [] });
     const machines = new Machines<Lease, object>({
       ...{ cluster, blobs: leases, counts: {}, onNotice },
+      expelled: homes.provenance.expelled,
       own: async ({ request }) => void (await this.#make(request.task)),
       onJoined: () => undefined,
       onLeft: () => undefined,
     });
-    const queues = tasksByHome(plan, forward, (layer) => {
+    const queues = tasksByHome(plan, forward, window, (layer) => {
       return homes.peersOf(layer).find((peer) => keepers.has(peer)) ?? LOCAL_PEER;
     });
     const failed = new AbortController();
-    const faulty = new Set<PeerId>();
+    const expel = (peer: PeerId): void => {
+      if (homes.provenance.expelled.has(peer)) return;
+      homes.provenance.expel(peer);
+      machines.drop(peer);
+      onNotice(
+        `${machines.share(peer).name} computed wrong blocks and gets no more work in this run: check its memory`,
+      );
+    };
+    const expelledBefore = homes.provenance.expelled.size;
     let done = 0;
     const lane = async (machine: Machine<Lease>, queue: number[]): Promise<void> => {
       const signal = AbortSignal.any([drain, failed.signal, machine.gone]);
@@ -110,7 +128,7 @@ export class FinalistBlocks {
         const lease = await leases.leaseFor(machine.peer, at, [...(task?.extents.keys() ?? [])]);
         const use = async ({ made }: LeaseAnswer): Promise<void> => {
           if (repeats === undefined || repeats.draw() >= repeats.share) return;
-          if (digestsOf(made) !== (await this.#make(lease.task))) faulty.add(machine.peer);
+          if (digestsOf(made) !== (await this.#make(lease.task))) expel(machine.peer);
         };
         await machine.call(lease, { signal, use }).catch((error: unknown) => {
           if (!signal.aborted) machines.refused(machine.peer, 'makes no finalists', error);
@@ -137,12 +155,9 @@ export class FinalistBlocks {
     if (drain.aborted)
       throw new FaultError(runFaults.interrupted, { why: 'no mix has been found yet' });
     failed.signal.throwIfAborted();
-    for (const peer of faulty) {
-      onNotice(
-        `${machines.share(peer).name} computed wrong blocks, so this machine makes the finalists: check its memory`,
-      );
-    }
-    if (faulty.size > 0) homes.close(true);
+    homes.provenance.checkPasses();
+    // No pass may use the blocks that it has kept.
+    if (homes.provenance.expelled.size > expelledBefore) homes.close(true);
   }
 
   /** A finalist as if it were a file. Its id stands for its digest. */
@@ -170,6 +185,7 @@ export class FinalistBlocks {
       return await this.#partsOf(output, piece);
     };
     const release = async (): Promise<void> => {
+      await this.settled();
       this.#made.clear();
       this.#end = 0;
     };
@@ -241,6 +257,7 @@ function digestsOf(made: readonly { readonly digest: Uint8Array }[]): string {
 function tasksByHome(
   { tasks }: Plan,
   { front, layers, head }: Forward,
+  { from, to }: LayerRange,
   homeOf: (layer: number) => PeerId,
 ): Map<PeerId, number[]> {
   const needed = new Map<PeerId, Set<string>>();
@@ -248,8 +265,10 @@ function tasksByHome(
     const names = weights.flatMap(({ tensor, joined }) => (joined ? [tensor, joined] : tensor));
     needed.set(peer, new Set([...(needed.get(peer) ?? []), ...names]));
   };
-  add(LOCAL_PEER, [...front.lookups.map(({ table }) => table), ...front.layer.weights]);
-  for (const [at, { weights }] of [...layers, head].entries()) add(homeOf(at), weights);
+  if (from === 0)
+    add(LOCAL_PEER, [...front.lookups.map(({ table }) => table), ...front.layer.weights]);
+  for (const [at, { weights }] of [...layers, head].slice(from, to).entries())
+    add(homeOf(from + at), weights);
   return new Map(
     [...needed].map(([peer, names]) => [
       peer,

@@ -4,8 +4,8 @@
  *   made and written ──▶ drawn? ──▶ a second worker ──▶ the same digests, or the blocks are made here
  *
  * The second machine is chosen after the first has signed. It gets an ordinary lease; its blocks are not read.
- * If the two disagree, this machine decides. The wrong one leaves the run, and all that it made for unfinished
- * outputs is recomputed.
+ * If the two disagree, this machine decides. The wrong one leaves the run, and all that it made is
+ * recomputed (shared/provenance.ts).
  */
 
 import type { RunEvent } from '../../../proto/events/events.ts';
@@ -22,6 +22,7 @@ import type { OutputAssembler } from '../outputs/output-assembler.ts';
 import { runFaults } from '../shared/faults.ts';
 import type { Machines } from '../shared/machines.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
+import type { Provenance } from '../shared/provenance.ts';
 
 /** How much is repeated, and who is notified about mismatches. */
 export interface RecheckOptions {
@@ -29,7 +30,7 @@ export interface RecheckOptions {
   readonly share: number;
   /** Random, in [0, 1), so that no machine can predict which tasks are repeated. */
   readonly draw: () => number;
-  readonly onMismatch: (mismatch: Mismatch) => void;
+  readonly onMismatch: (mismatch: Mismatch) => void | Promise<void>;
 }
 
 /** A machine has signed different blocks than this machine computes. */
@@ -51,6 +52,7 @@ interface RepeatPorts extends RecheckOptions {
   readonly clock: Clock;
   readonly assemblers: readonly OutputAssembler[];
   readonly machines: Machines<Lease, unknown>;
+  readonly provenance: Provenance;
   readonly make: (
     peer: PeerId,
     task: number,
@@ -70,17 +72,12 @@ const ANSWER_MS_MAX = 30_000;
 
 export class Rechecks {
   readonly #ports: RepeatPorts;
-  /** By output and worker: extents that may be in the output. Other machines recompute lost ones. */
-  readonly #made: readonly Map<PeerId, Set<OutputExtentIndex>>[];
-  /** By output: extents in #made that the journal no longer counts as stored. */
+  /** By output: bad extents that the journal no longer counts as stored. */
   readonly #invalidated: readonly Set<OutputExtentIndex>[];
   readonly #checks = new TaskGroup((error) => this.#ports.stop.abort(error));
-  readonly #out: Set<PeerId>;
 
   constructor(ports: RepeatPorts) {
     this.#ports = ports;
-    this.#out = ports.machines.expelled;
-    this.#made = ports.plan.outputs.map(() => new Map());
     this.#invalidated = ports.plan.outputs.map(() => new Set());
   }
 
@@ -88,10 +85,10 @@ export class Rechecks {
     const units = new Set(signed.made.map(({ unit }) => unit));
     const extents = this.#task(task).extents.filter(({ unit }) => units.has(unit));
     for (const { output, extent } of extents.flatMap(({ placements }) => placements)) {
+      const assembler = this.#ports.assemblers[output];
       // A finished output was not written again.
-      if (this.#ports.assemblers[output]?.isSealed === true) continue;
-      const own = this.#made[output]?.get(signed.peer) ?? new Set();
-      this.#made[output]?.set(signed.peer, own.add(extent));
+      if (assembler?.isSealed !== false) continue;
+      this.#ports.provenance.noteBlocks(signed.peer, assembler.output, extent);
     }
     // Only this machine can make tasks that read no source.
     if (this.#task(task).group.ranges.length === 0) return;
@@ -105,11 +102,13 @@ export class Rechecks {
   async taints(output: number): Promise<boolean> {
     await this.#checks.ended();
     this.#ports.stop.signal.throwIfAborted();
-    const lost = this.#wrongOf(output);
-    if (lost.length === 0) return false;
-    for (const peer of this.#out) this.#made[output]?.delete(peer);
+    const { assemblers, provenance } = this.#ports;
+    const assembler = assemblers[output];
+    const lost = assembler ? provenance.badExtents(assembler.output) : [];
+    if (assembler === undefined || lost.length === 0) return false;
+    provenance.clearExtents(assembler.output, lost);
     for (const extent of lost) this.#invalidated[output]?.delete(extent);
-    this.#ports.assemblers[output]?.forget(lost);
+    assembler.forget(lost);
     this.#ports.onLost(output, lost);
     return true;
   }
@@ -119,14 +118,10 @@ export class Rechecks {
     const assembler = this.#ports.assemblers[output];
     if (assembler?.invalidate === undefined || assembler.isSealed) return;
     const invalidated = this.#invalidated[output];
-    const extents = this.#wrongOf(output).filter((extent) => invalidated?.has(extent) === false);
+    const bad = this.#ports.provenance.badExtents(assembler.output);
+    const extents = bad.filter((extent) => invalidated?.has(extent) === false);
     for (const extent of extents) invalidated?.add(extent);
     if (extents.length > 0) await assembler.invalidate(extents);
-  }
-
-  #wrongOf(output: number): OutputExtentIndex[] {
-    const wrong = [...this.#out].flatMap((peer) => [...(this.#made[output]?.get(peer) ?? [])]);
-    return [...new Set(wrong)];
   }
 
   async #check(task: number, first: Signed): Promise<void> {
@@ -170,18 +165,18 @@ export class Rechecks {
   }
 
   async #accuse(task: number, { peer, made, signature }: Signed, wrong: Difference): Promise<void> {
-    const { onMismatch, machines, assemblers, onNotice } = this.#ports;
-    if (this.#out.has(peer)) return;
-    this.#out.add(peer);
+    const { onMismatch, machines, assemblers, provenance, onNotice } = this.#ports;
+    if (provenance.expelled.has(peer)) return;
+    provenance.expel(peer);
     const { name } = machines.share(peer);
     const { name: tensor } = this.#task(task).tensor;
     machines.drop(peer);
     // The journal is written first, so that a crash after the message loses nothing.
-    for (const output of this.#made.keys()) await this.invalidate(output);
-    onMismatch({ ...wrong, peer, name, tensor, made, signature });
-    for (const [output, made] of this.#made.entries()) {
-      const assembler = assemblers[output];
-      if (assembler?.isSealed !== true || !made.has(peer)) continue;
+    for (const output of assemblers.keys()) await this.invalidate(output);
+    await onMismatch({ ...wrong, peer, name, tensor, made, signature });
+    provenance.checkPasses();
+    for (const assembler of assemblers) {
+      if (!assembler.isSealed || !provenance.hasBlocksFrom(peer, assembler.output)) continue;
       onNotice(
         `${assembler.output.file} was finished earlier with blocks from ${name}: rebuild it with --overwrite`,
       );

@@ -21,26 +21,20 @@ import { type OutputPlan, planOutputs } from '../../core/plan/outputs.ts';
 import { makeFaults } from '../../core/release/make-faults.ts';
 import type { Source } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
-import { describeSource } from '../inputs/describe-source.ts';
+import { type DescribedSource, describeSource } from '../inputs/describe-source.ts';
 import { wantedFiles } from '../inputs/fingerprint.ts';
 import { openGguf } from '../inputs/open-gguf.ts';
 import { openRecipe } from '../inputs/open-recipe.ts';
 import { optionsOf } from '../inputs/output-options.ts';
-import { Homes } from '../measure/homes.ts';
-import { placesOf } from '../runs/output-paths.ts';
-import { filesOf, preflight } from '../runs/preflight.ts';
-import {
-  checkRequest,
-  describeRun,
-  endRun,
-  type FinishedRun,
-  makeStage,
-  openRun,
-  planStages,
-  withSource,
-} from '../runs/run.ts';
-import type { LaterOutput, Run, RunContext, RunPorts } from '../runs/run-ports.ts';
-import { Progress } from '../shared/progress.ts';
+import { filesOf, findDisk, requireSpace } from '../runs/disk-space.ts';
+import { openRun, type Run } from '../runs/open-run.ts';
+import { findDestination } from '../runs/output-paths.ts';
+import { claimOutputs } from '../runs/preflight.ts';
+import type { RunResult } from '../runs/quantize.ts';
+import { finishRun, makeOutputs } from '../runs/run.ts';
+import type { LaterOutput, RunContext, RunPorts } from '../runs/run-ports.ts';
+import { selectCommand } from '../runs/select-outputs.ts';
+import { readHeaders, withSession } from '../runs/session.ts';
 import type { ExistingPorts } from './existing-release.ts';
 import { evenPieces, hashPieces } from './hash-pieces.ts';
 import { withFile } from './release-documents.ts';
@@ -48,6 +42,11 @@ import { type InputPorts, ReleaseInputs } from './release-inputs.ts';
 
 export interface PlannedHead extends LaterOutput {
   readonly request: QuantizeRequest;
+}
+
+interface ReleaseFolder {
+  readonly described: DescribedSource;
+  readonly place: string;
 }
 
 export interface LockedHead {
@@ -61,9 +60,9 @@ export interface LockedHead {
  */
 export async function planHead(
   { mtp, hub, keepSource, overwrite, dryRun }: ReleaseRequest,
-  { described, place }: Pick<FinishedRun, 'described' | 'place'>,
+  { described, place }: ReleaseFolder,
   ports: RunPorts,
-  { report, drain }: Pick<RunContext, 'report' | 'drain'>,
+  { drain }: Pick<RunContext, 'drain'>,
 ): Promise<PlannedHead | undefined> {
   if (mtp === undefined) return undefined;
   const request = quantizeRequest.parse({
@@ -82,21 +81,22 @@ export async function planHead(
     const outputs = planOutputs(head.model, head.name, recipe.outputs, options);
     const [plan] = outputs;
     assert(plan !== undefined, 'a type has its output');
-    const progress = new Progress(ports.clock, report);
-    const opened = { request, ports, source, described: head, place, report, progress, drain };
-    const unread = { previous: [], digests: async () => new Map(), outputsWith: () => outputs };
-    const homes = new Homes({ ...ports, network: undefined }, report);
-    const run: Run = { ...opened, ...unread, homes, isRelease: false, withMixes: () => run };
-    if (!dryRun) await preflight(run, undefined);
+    const needs = await needsOf({ source, described: head, place, ports }, plan);
+    if (!dryRun) {
+      const disk = await findDisk(place, ports);
+      requireSpace([{ name: 'outputs', bytes: needs.bytesOn(), disk }]);
+      const expected = { named: outputs, files: [{ file: plan.file }] };
+      await claimOutputs({ request, source: head, outDir: place, expected }, overwrite, ports);
+    }
     const { file, ftype, layout, bitsPerWeight } = plan;
     const sizes = { bytes: layout.fileBytes, bitsPerWeight, bytesDone: 0, fallbacks: 0 };
     const output = { file, ftype: ftype.name, ...sizes };
-    return { request, output, ...(await needsOf(opened, plan)) };
+    return { request, output, ...needs };
   });
 }
 
 async function needsOf(
-  { source, described, place, ports }: Pick<Run, 'source' | 'described' | 'place' | 'ports'>,
+  { source, described, place, ports }: ReleaseFolder & Pick<Run, 'source' | 'ports'>,
   output: OutputPlan,
 ): Promise<Omit<PlannedHead, 'request' | 'output'>> {
   const files = wantedFiles(described.model, described.files);
@@ -147,7 +147,7 @@ export async function makeHead(
   { request }: PlannedHead,
   ports: RunPorts & InputPorts,
   context: { readonly report: Report; readonly drain: AbortSignal },
-  lockOf: (made: FinishedRun, files: PureLock['source']['files']) => Promise<LockedHead>,
+  lockOf: (run: Run, result: RunResult, files: PureLock['source']['files']) => Promise<LockedHead>,
 ): Promise<LockedHead> {
   const { report, drain } = context;
   const inputs = new ReleaseInputs({ ...request, kind: 'release' }, false, ports, context);
@@ -155,14 +155,17 @@ export async function makeHead(
   const tell: Report = (event) => {
     if (['output', 'progress', 'notice', 'mismatch'].includes(event.type)) report(event);
   };
-  const { requested } = await checkRequest(request, ports);
-  return await withSource({ request, ports, report: tell, drain }, async (begun) => {
-    const found = await describeRun(begun);
-    const places = placesOf(request, found, begun.source, ports);
-    const opened = await openRun(begun, found, { ...places, requested, asked: requested?.recipe });
-    const made = await makeStage(await planStages(opened));
-    const lines = await lockOf(made, await inputs.sourceFiles(made, undefined));
-    await endRun(made, made);
+  return await withSession(request, { ports, report: tell, drain }, async (session) => {
+    const described = await readHeaders(session);
+    const destination = findDestination(request, described, session.source, ports);
+    const run = await openRun(
+      session,
+      await selectCommand(session, request, described, destination),
+    );
+    const result = await makeOutputs(run);
+    const files = await inputs.sourceFiles(run.source, result.blocks.plan, undefined);
+    const lines = await lockOf(run, result, files);
+    await finishRun(run, result);
     return lines;
   });
 }
@@ -174,7 +177,7 @@ export async function makeHead(
  */
 export async function keptHead(
   lock: PureLock,
-  { described, place }: Pick<FinishedRun, 'described' | 'place'>,
+  { described, place }: ReleaseFolder,
   ports: RunPorts & ExistingPorts,
   signal: AbortSignal,
 ): Promise<LockedHead | undefined> {

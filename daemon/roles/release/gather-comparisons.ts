@@ -2,12 +2,14 @@
 
 import type { PureLock } from '../../../proto/formats/lockfile.ts';
 import { type Comparison, comparison, GUESTS_FILE } from '../../../proto/reports/guests.ts';
+import type { Plan } from '../../core/plan/plan.ts';
 import type { FolderFiles } from '../../ports/index.ts';
-import type { FinishedRun } from '../runs/run.ts';
+import type { GuestPorts } from '../guests/offloading.ts';
 
 /** @param before the release that the folder had */
 export async function gatherComparisons(
-  { plan, ports }: FinishedRun,
+  plan: Plan,
+  ports: GuestPorts,
   [before, now]: readonly [PureLock | undefined, Pick<PureLock, 'imatrix'>],
   folder: FolderFiles,
 ): Promise<Comparison[]> {

@@ -15,8 +15,12 @@ export type PrivateTextPorts = Pick<RunPorts, 'finished' | 'kernels' | 'sha256'>
 const idOf = (digest: string, { sha256 }: PrivateTextPorts): string =>
   runId(sha256, ['path of a private text', digest]);
 
-export function rememberText(digest: string, path: string, ports: PrivateTextPorts): Promise<void> {
-  return keepChecked(idOf(digest, ports), new TextEncoder().encode(path), ports);
+export async function rememberText(
+  digest: string,
+  path: string,
+  ports: PrivateTextPorts,
+): Promise<void> {
+  await keepChecked(idOf(digest, ports), new TextEncoder().encode(path), ports);
 }
 
 /** The path of the text, unless the file has gone or changed. */

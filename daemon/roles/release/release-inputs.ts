@@ -13,13 +13,13 @@ import { CONTRACT, hex } from '../../core/ids/unit-id.ts';
 import { withoutNames } from '../../core/importance/hide-names.ts';
 import { datasetsOf, defaultDataset, matrixName } from '../../core/importance/text-names.ts';
 import { TEKKEN, usesTekken } from '../../core/models/vocabulary/tekken.ts';
+import type { Plan } from '../../core/plan/plan.ts';
 import { calibrationOptions } from '../../core/release/lock.ts';
 import { makeFaults } from '../../core/release/make-faults.ts';
 import { PLAIN_NAME } from '../../core/release/rebuild.ts';
 import type { FolderFiles, MergedParts, Source } from '../../ports/index.ts';
 import { readSmall } from '../inputs/read-file.ts';
 import { readGivenFile } from '../inputs/read-given-file.ts';
-import type { FinishedRun } from '../runs/run.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
 import type { DigestedFolder } from './digested-folder.ts';
 import { type PrivateTextPorts, rememberText } from './private-texts.ts';
@@ -220,10 +220,7 @@ export class ReleaseInputs {
   }
 
   /** Every file of the source that determines a byte of the release; of an adapter, without its base. */
-  sourceFiles(
-    { source, plan }: FinishedRun,
-    licenseFile: string | undefined,
-  ): Promise<SourceFiles> {
+  sourceFiles(source: Source, plan: Plan, licenseFile: string | undefined): Promise<SourceFiles> {
     const { merged } = source;
     if (merged === undefined) return this.#listFiles(source, plan.fileDigests, licenseFile);
     const own = [ADAPTER_FILE, merged.weightsFile].map((file) => [file, undefined] as const);

@@ -19,6 +19,7 @@ import { type Comparison, GUESTS_FILE } from '../../../proto/reports/guests.ts';
 import type { QuantizeRequest, ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { peerIdOf } from '../../core/membership/peer-id.ts';
 import { headFile } from '../../core/plan/mmproj.ts';
+import type { Plan } from '../../core/plan/plan.ts';
 import type { Recipe } from '../../core/recipe/recipe.ts';
 import { renderRecipe } from '../../core/recipe/render-recipe.ts';
 import { ATTESTATIONS_FILE } from '../../core/release/attestations.ts';
@@ -40,22 +41,16 @@ import { assert } from '../../util/assert.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import { madeEncoders } from '../inputs/open-encoders.ts';
 import { inlineRecipe } from '../inputs/open-recipe.ts';
-import { placesOf, releasePlaces } from '../runs/output-paths.ts';
+import { keepEarlierResults } from '../runs/compat-version.ts';
+import { reportPlan } from '../runs/estimate.ts';
+import { openRun, type Run } from '../runs/open-run.ts';
+import { findDestination, releaseDestination } from '../runs/output-paths.ts';
+import type { RunResult, SealedOutputs } from '../runs/quantize.ts';
 import { recommend } from '../runs/recommend.ts';
-import {
-  type BegunRun,
-  checkRequest,
-  describeRun,
-  endRun,
-  type FinishedRun,
-  keepEarlierResults,
-  makeStage,
-  openRun,
-  planStages,
-  withBest,
-  withSource,
-} from '../runs/run.ts';
+import { finishRun, makeOutputs } from '../runs/run.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
+import { checkRequest, selectOutputs, withBest } from '../runs/select-outputs.ts';
+import { readHeaders, type Session, withSession } from '../runs/session.ts';
 import { Progress } from '../shared/progress.ts';
 import { AttestationLog } from './attestation-log.ts';
 import { digestTensors } from './digest-tensors.ts';
@@ -88,6 +83,8 @@ export interface ReleasePorts extends RunPorts, InputPorts, ExistingPorts {
 const RUN_FILES = 7;
 // The Hub refuses files above 50 GB, and recommends parts of at most 20.
 const HUB_PARTS = { splitMaxBytes: 20_000_000_000, splitAboveBytes: 45_000_000_000 } as const;
+const PRIVATE_TEXT_NOTICE =
+  'the release includes neither your calibration text nor its name: --share-calibration adds both';
 const GIT_ATTRIBUTES = '*.gguf filter=lfs diff=lfs merge=lfs -text\n';
 
 /** The repository and commit of a source. */
@@ -132,10 +129,10 @@ export async function release(
     given,
     own,
   });
-  const { request: quantize, requested } = await checkRequest(producer.quantize, ports, false);
+  const { request: quantize, quantization } = await checkRequest(producer.quantize, ports, false);
   assert(quantize.kind === 'quantize', 'a release quantizes');
-  await withSource({ request: quantize, ports, report, drain }, (begun) =>
-    producer.make(begun, requested?.recipe),
+  await withSession(quantize, { ports, report, drain }, (session) =>
+    producer.make(session, quantization?.recipe),
   );
 }
 
@@ -188,36 +185,41 @@ class ReleaseProducer {
     };
   }
 
-  /** @param asked the recipe of the command */
-  async make(begun: BegunRun, asked: Recipe | undefined): Promise<void> {
-    const { source, request } = begun;
+  async make(session: Session, commandRecipe: Recipe | undefined): Promise<void> {
+    const { source, request } = session;
     const ports = this.#ports;
     await this.#inputs.readFirst(source);
-    const latest = await describeRun(begun);
-    const { previousNames } = placesOf(request, latest, source, ports);
-    const { place, previous } = releasePlaces(this.#request.out, latest.name, previousNames);
-    const locked = await existingCompatVersion(place, ports);
-    const places = { place, previous, previousNames };
-    const found = await keepEarlierResults(begun, this.quantize, latest, places, locked);
-    const { requested } = await checkRequest(await this.#complete(place, found), ports);
-    const { openFolder } = ports;
-    const log = new AttestationLog(openFolder(place), this.#making.key, previous.map(openFolder));
-    const destination = { ...places, requested, asked, head: this.#head };
-    const ofRelease = { isRelease: true, onAttested: log.attest.bind(log) };
-    const ready = await planStages(await openRun(begun, found, { ...destination, ...ofRelease }));
-    if (this.quantize.dryRun) return await endRun(ready, undefined);
-    // Once it has a plan, a resumed run overwrites nothing. The head is built much later.
-    if (this.#head !== undefined) await clearHead(this.#head, ports);
-    const made = await makeStage(ready);
-    const outputs = await this.#finish(made, log);
-    await recommend(
-      made,
-      this.quantize.sizes,
-      new Map(
-        outputs.map(({ file, score, overflows }) => [file, score && { ...score, overflows }]),
-      ),
+    const headers = await readHeaders(session);
+    const { previousNames } = findDestination(request, headers, source, ports);
+    const destination = releaseDestination(this.#request.out, headers.name, previousNames);
+    const { outDir, previousDirs } = destination;
+    const locked = await existingCompatVersion(outDir, ports);
+    const described = await keepEarlierResults(
+      session,
+      this.quantize,
+      headers,
+      destination,
+      locked,
     );
-    await endRun(made, made);
+    const checked = await checkRequest(await this.#complete(outDir, described), ports);
+    const selection = await selectOutputs(session, described, destination, checked, commandRecipe);
+    const { openFolder } = ports;
+    const log = new AttestationLog(
+      openFolder(outDir),
+      this.#making.key,
+      previousDirs.map(openFolder),
+    );
+    const head = this.#head;
+    const run = await openRun(session, selection, { head, onAttested: log.attest.bind(log) });
+    if (this.quantize.dryRun) return await reportPlan(run);
+    // Once it has a plan, a resumed run overwrites nothing. The head is built much later.
+    const result = await makeOutputs(run, async () => head && (await clearHead(head, ports)));
+    const outputs = await this.#finish(run, result, log);
+    const scores = new Map(
+      outputs.map(({ file, score, overflows }) => [file, score && { ...score, overflows }]),
+    );
+    if (this.quantize.best) recommend(run, result, scores, this.quantize.sizes);
+    await finishRun(run, result);
   }
 
   /** Adds what the folder has already. A release that is reproduced has all it needs in its lockfile. */
@@ -237,32 +239,36 @@ class ReleaseProducer {
     return { ...request, mmproj: request.mmproj ?? 'auto' };
   }
 
-  async #finish(made: FinishedRun, log: AttestationLog): Promise<readonly LockedOutput[]> {
-    const { request, described, place, source } = made;
+  async #finish(
+    run: Run,
+    result: RunResult,
+    log: AttestationLog,
+  ): Promise<readonly LockedOutput[]> {
+    const { spec, described, source, report } = run;
+    const place = spec.outDir;
+    const { request, plan } = result.blocks;
     assert(request.kind === 'quantize', 'a release quantizes');
     const { openFolder, kernels, build, selfTests, sha256 } = this.#ports;
     const folder = new DigestedFolder(openFolder(place), kernels);
     const calibration = await this.#inputs.putTexts(
       request.calibration,
-      factOf(made, 'calibration'),
+      findEvent(result, 'calibration'),
       folder,
     );
-    if (calibration?.privateTexts !== undefined && this.#making.previous === undefined) {
-      const text =
-        'the release includes neither your calibration text nor its name: --share-calibration adds both';
-      this.#making.report({ type: 'notice', text });
-    }
-    const imatrix = await this.#inputs.putMatrix(factOf(made, 'imatrix'), described.name, folder);
+    if (calibration?.privateTexts !== undefined && this.#making.previous === undefined)
+      report({ type: 'notice', text: PRIVATE_TEXT_NOTICE });
+    const written = findEvent(result, 'imatrix');
+    const imatrix = await this.#inputs.putMatrix(written, described.name, folder);
     const previous = this.#inputs.previous(place, this.#existing);
     const licenseFile = await this.#inputs.putLicense(folder);
     const head = await this.#makeHead();
-    const outputs = [...(await this.#digestTensors(made)), ...(head?.outputs ?? [])];
+    const outputs = [...(await this.#digestTensors(run, result)), ...(head?.outputs ?? [])];
     const rebuilt = await this.#gatherClaims(outputs, folder.raw);
     // What the user has asked for, which is absent where an earlier version did not ask.
     const { shareCalibration } = this.#request;
     const compatVersion = compatVersionOf(described.corrections);
     const options = requestedOptionsOf(
-      { ...request, shareCalibration, compatVersion, mmproj: madeEncoders(made) },
+      { ...request, shareCalibration, compatVersion, mmproj: madeEncoders({ request, described }) },
       described,
     );
     if (options.recipe !== undefined)
@@ -273,7 +279,7 @@ class ReleaseProducer {
       sha256,
       calibration,
       imatrix,
-      moments: made.moments && [...made.moments.entries],
+      moments: result.imatrix.moments && [...result.imatrix.moments.entries],
       outputs,
       rebuilt: rebuilt.keys,
       model: described.model,
@@ -281,35 +287,32 @@ class ReleaseProducer {
       wishes: options,
       source: {
         ...(this.#making.previous?.origin ?? repositoryOf(source.merged?.adapter ?? source)),
-        files: await this.#inputs.sourceFiles(made, licenseFile),
+        files: await this.#inputs.sourceFiles(source, plan, licenseFile),
       },
       base: source.merged && (await this.#lockBase(source.merged, licenseFile)),
     });
     if (head !== undefined) lock.mtp = head.source;
-    const scored = {
-      ...made,
-      existing: this.#existing,
-      keepSource: this.#request.keepSource === true,
-    };
-    lock.outputs = await scoreOutputs(lock, scored, this.#ports, this.#making);
-    for (const text of sharedLabelWarnings(rowsOf(lock).map(({ name }) => name))) {
-      this.#making.report({ type: 'notice', text });
-    }
-    this.#offloaded = await gatherComparisons(made, [this.#existing, lock], folder.raw);
-    const card = await this.#putCard(lock, licenseFile, made, folder);
+    lock.outputs = await scoreOutputs(run, result, lock, this.#existing);
+    for (const text of sharedLabelWarnings(rowsOf(lock).map(({ name }) => name)))
+      report({ type: 'notice', text });
+    this.#offloaded = await gatherComparisons(plan, run.ports, [this.#existing, lock], folder.raw);
+    const card = await this.#putCard(lock, licenseFile, run, result, folder);
     if (this.#making.previous?.hasOllama !== false) {
       const where = { folder, place, existing: this.#existing, report: this.#making.report };
       await putOllama(described.model, where, this.#ports);
     }
     await folder.put('.gitattributes', GIT_ATTRIBUTES);
     const whole = { ...lock, card, files: folder.files };
-    await this.#writeRemoteOutputs(made, folder.raw);
-    const attestations = await this.#attestations(made, log);
-    await this.#writeLock(whole, made, folder.raw, { rebuilt: rebuilt.text, attestations });
+    await this.#writeRemoteOutputs(result.files, folder.raw);
+    const attestations = await this.#attestations(plan, log);
+    await this.#writeLock(whole, described, result.files, folder.raw, {
+      rebuilt: rebuilt.text,
+      attestations,
+    });
     await this.#inputs.setAside(previous, whole, place);
     const others =
       RUN_FILES + (rebuilt.text === '' ? 0 : 1) + (this.#offloaded.length === 0 ? 0 : 1);
-    const count = pureFiles(whole).length + others - made.left.outputs.length;
+    const count = pureFiles(whole).length + others - result.files.left.outputs.length;
     this.#making.report({ type: 'release', path: place, files: count, peer: this.#self });
     // The release is complete, without that line.
     if (rebuilt.refused !== undefined) throw rebuilt.refused;
@@ -319,9 +322,12 @@ class ReleaseProducer {
   /** The head that was asked for, else the one that the folder has already. */
   async #makeHead(): Promise<LockedHead | undefined> {
     if (this.#head === undefined) return this.#kept;
-    return await makeHead(this.#head, this.#ports, this.#making, async (made, files) => {
-      const { repository, commit } = this.#making.previous?.head ?? repositoryOf(made.source);
-      return { source: { repository, commit, files }, outputs: await this.#digestTensors(made) };
+    return await makeHead(this.#head, this.#ports, this.#making, async (run, result, files) => {
+      const { repository, commit } = this.#making.previous?.head ?? repositoryOf(run.source);
+      return {
+        source: { repository, commit, files },
+        outputs: await this.#digestTensors(run, result),
+      };
     });
   }
 
@@ -333,25 +339,25 @@ class ReleaseProducer {
   async #putCard(
     lock: Omit<PureLock, 'files'>,
     licenseFile: string | undefined,
-    made: FinishedRun,
+    { described, source, spec: { outDir: place } }: Run,
+    result: RunResult,
     folder: DigestedFolder,
   ): Promise<string> {
-    const { described, source, place } = made;
     const { own, report, drain } = this.#making;
     const facts = {
       lock,
       licenseFile,
       model: described.model,
       source: await readSourceCard(source, described, this.#request, lock, drain),
-      coverage: factOf(made, 'coverage'),
-      perplexity: factOf(made, 'perplexity'),
+      coverage: findEvent(result, 'coverage'),
+      perplexity: findEvent(result, 'perplexity'),
     };
     const where = { folder, place, existing: this.#existing, own, report, guests: this.#offloaded };
     return await putCard(facts, where, this.#ports);
   }
 
   /** If all outputs are here now, the record of an earlier run is deleted. */
-  async #writeRemoteOutputs({ left }: FinishedRun, folder: FolderFiles): Promise<void> {
+  async #writeRemoteOutputs({ left }: SealedOutputs, folder: FolderFiles): Promise<void> {
     const count = left.outputs.length;
     if (count === 0) {
       await folder.remove(REMOTE_OUTPUTS_FILE);
@@ -367,7 +373,8 @@ class ReleaseProducer {
   /** Writes the files that differ between clusters, and the checksums and signature of everything. */
   async #writeLock(
     lock: PureLock,
-    made: FinishedRun,
+    { model }: DescribedSource,
+    { peers }: SealedOutputs,
     folder: FolderFiles,
     { rebuilt, attestations }: Record<'rebuilt' | 'attestations', string>,
   ): Promise<void> {
@@ -383,7 +390,7 @@ class ReleaseProducer {
         (sum, { bytes }) => sum + bytes,
         0,
       ),
-      peers: made.peers.map(({ name, tasks, units, sourceBytes, resultBytes }) => ({
+      peers: peers.map(({ name, tasks, units, sourceBytes, resultBytes }) => ({
         name,
         tasks,
         units,
@@ -393,7 +400,7 @@ class ReleaseProducer {
       diskBytes: await folder.allocatedBytes(),
     };
     const ofRun = new DigestedFolder(folder, kernels);
-    const { general } = made.described.model;
+    const { general } = model;
     const title = general.find(({ key }) => key === 'general.name')?.value.value;
     const names = { title: title?.toString(), isNamed: this.#making.isNamed };
     await ofRun.put(
@@ -439,7 +446,7 @@ class ReleaseProducer {
     return found;
   }
 
-  async #attestations({ plan }: FinishedRun, log: AttestationLog): Promise<string> {
+  async #attestations(plan: Plan, log: AttestationLog): Promise<string> {
     const { text, missing } = await log.text(plan);
     if (missing > 0) {
       const reported = `${missing} units were computed earlier, and their signatures are no longer available`;
@@ -448,14 +455,11 @@ class ReleaseProducer {
     return text;
   }
 
-  async #digestTensors({
-    outputs,
-    place,
-    sealed,
-    left: record,
-  }: FinishedRun): Promise<LockedOutput[]> {
+  async #digestTensors({ spec }: Run, result: RunResult): Promise<LockedOutput[]> {
+    const { outputs } = result.blocks;
+    const { sealed, left: record } = result.files;
     const { openOutputs, network: networkOf, clock, startDigest } = this.#ports;
-    const directory = await openOutputs(place);
+    const directory = await openOutputs(spec.outDir);
     const ports = { network: networkOf(), clock };
     const left = record.outputs.map((output) => {
       return { output, reader: new RemoteOutputReader(output, record.release, ports) };
@@ -471,11 +475,11 @@ class ReleaseProducer {
   }
 }
 
-function factOf<Type extends RunEvent['type']>(
-  { facts = [] }: FinishedRun,
+function findEvent<Type extends RunEvent['type']>(
+  { imatrix }: RunResult,
   type: Type,
 ): EventOf<Type> | undefined {
-  return facts.find((event): event is EventOf<Type> => event.type === type);
+  return imatrix.events.find((event): event is EventOf<Type> => event.type === type);
 }
 
 /** The repository and commit of the source; none for local files. */

@@ -16,58 +16,54 @@ import { hasMethod2 } from '../../core/release/lock.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
 import type { Source } from '../../ports/index.ts';
 import { Mutex } from '../../util/mutex.ts';
-import type { FinishedRun } from '../runs/run.ts';
-import type { RunContext, RunPorts } from '../runs/run-ports.ts';
-import { knownOf, type Scored, scoreFiles, sealedSource } from '../score/score-files.ts';
-import { Progress } from '../shared/progress.ts';
+import type { Run } from '../runs/open-run.ts';
+import type { RunResult } from '../runs/quantize.ts';
+import { scoreRunFiles } from '../runs/score-stage.ts';
+import { type Scored, sealedSource } from '../score/score-files.ts';
 import { RemoteOutputReader } from './remote-output-reader.ts';
 
 type Lock = Omit<PureLock, 'files'>;
 
-interface Made extends FinishedRun {
-  readonly keepSource: boolean;
-  /** The release that the folder had before. */
-  readonly existing: Lock | undefined;
-}
-
-/** The outputs with their scores, and with the overflows that those or the imatrix show. */
+/**
+ * The outputs with their scores, and with the overflows that those or the imatrix show.
+ * @param existing the release that the folder had before
+ */
 export async function scoreOutputs(
+  run: Run,
+  result: RunResult,
   lock: Lock,
-  made: Made,
-  ports: RunPorts,
-  context: Omit<RunContext, 'progress'>,
+  existing: Lock | undefined,
 ): Promise<LockedOutput[]> {
-  const scores = await findScores(lock, made, ports, context);
+  const scores = await findScores(run, result, lock, existing);
   return lock.outputs.map((output) => {
-    const name = made.outputs.find(({ file }) => file === output.file)?.name;
-    const parts = made.outputs.filter((part) => part.name === name);
+    const name = result.blocks.outputs.find(({ file }) => file === output.file)?.name;
+    const parts = result.blocks.outputs.filter((part) => part.name === name);
     if (parts[0]?.file !== output.file) return output;
     const score = scores.get(output.file);
     const types = parts.flatMap((part) => [...part.types]);
     return {
       ...output,
       score: score && { all: score.all, kinds: score.kinds },
-      overflows: mergeOverflows(findOverflows(types, made.importance), score?.overflows),
+      overflows: mergeOverflows(findOverflows(types, result.imatrix.importance), score?.overflows),
     };
   });
 }
 
 /** By the first file of each output; none, and a notice, if the model cannot be scored. */
 async function findScores(
+  run: Run,
+  result: RunResult,
   lock: Lock,
-  made: Made,
-  ports: RunPorts,
-  { report, drain }: Omit<RunContext, 'progress'>,
+  existing: Lock | undefined,
 ): Promise<ReadonlyMap<string, CheckedScore | undefined>> {
   const { outputs } = lock;
-  const { keepSource, existing } = made;
-  const chunks = lock.wishes.scoreChunks;
-  if (chunks === undefined) return new Map();
+  const { report, drain } = run;
+  if (run.spec.scoreChunks === undefined) return new Map();
   const byFile = new Map<string, CheckedScore | undefined>();
   const files: Scored[] = [];
-  const models = made.outputs.filter(({ file }) => !isCompanion(file, lock.model.name));
+  const models = result.blocks.outputs.filter(({ file }) => !isCompanion(file, lock.model.name));
   for (const type of new Set(models.map(({ name }) => name))) {
-    const own = made.outputs.filter(({ name }) => name === type).map(({ file }) => file);
+    const own = result.blocks.outputs.filter(({ name }) => name === type).map(({ file }) => file);
     const [name = ''] = own;
     const parts = outputs.filter(({ file }) => own.includes(file));
     const score = existing && reusableScore(existing, lock, own);
@@ -80,25 +76,13 @@ async function findScores(
         ...score,
       });
     } else {
-      const use: Scored['use'] = (work) => work(sourceOf(parts, made, ports, drain));
-      files.push({ name, use, outputIds: idsOf(own, made) });
+      const use: Scored['use'] = (work) => work(sourceOf(parts, run, result));
+      files.push({ name, use, outputIds: idsOf(own, result) });
     }
   }
   if (files.length === 0) return byFile;
-  const progress = new Progress(ports.clock, report);
-  const context = { report, drain, homes: made.homes, progress, stream: made.streaming?.stream };
-  const model: Scored = { name: made.described.name, use: (work) => work(made.source) };
   try {
-    const known = await knownOf(model.name, made.source, made.described, context);
-    const options = {
-      source: { ...model, ...known, keepSource },
-      files,
-      text: { chunks, isHuman: hasMethod2(lock.wishes) },
-      stage: 'score',
-      needsCheck: true,
-      corrections: made.described.corrections,
-    } as const;
-    const scores = await scoreFiles(options, { ...ports, network: ports.network() }, context);
+    const scores = await scoreRunFiles(run, result.blocks.outputs, files);
     for (const [at, { name }] of files.entries()) byFile.set(name, scores[at]);
     return byFile;
   } catch (error) {
@@ -120,7 +104,10 @@ async function findScores(
 }
 
 /** Undefined if a part is on another machine: this one would have to store its layers of all files at once. */
-function idsOf(files: readonly string[], { plan, left }: FinishedRun): Scored['outputIds'] {
+function idsOf(
+  files: readonly string[],
+  { blocks: { plan }, files: { left } }: RunResult,
+): Scored['outputIds'] {
   if (left.outputs.some(({ file }) => files.includes(file))) return undefined;
   return shortIds(plan, files);
 }
@@ -162,15 +149,14 @@ const OF_THE_MODEL = [
 /** The parts of one output, whose digests are known. */
 function sourceOf(
   parts: readonly LockedOutput[],
-  { place, left }: FinishedRun,
-  ports: RunPorts,
-  drain: AbortSignal,
+  { spec, ports, drain }: Run,
+  { files: { left } }: RunResult,
 ): Source {
   const far = { network: ports.network(), clock: ports.clock };
   const readers = new Map(
     left.outputs.map((output) => [output.file, new RemoteOutputReader(output, left.release, far)]),
   );
-  const here = sealedSource(parts, place, ports);
+  const here = sealedSource(parts, spec.outDir, ports);
   const turn = new Mutex();
   return {
     ...here,

@@ -8,40 +8,67 @@
 
 import { type CompatVersion, correctionsOf } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { DescribedSource } from '../inputs/describe-source.ts';
+import { expectOutputs, type OutputFileName, type OutputsRequest } from '../../core/run/outputs.ts';
+import { type DescribedSource, describeSource } from '../inputs/describe-source.ts';
+import { expectImportance } from './imatrix/run-imatrix.ts';
+import type { NamedDestination } from './output-paths.ts';
 import {
   type ExistingFile,
   findExisting,
   hasOtherSize,
   recordedVersion,
-  type WantedFile,
 } from './output-records.ts';
-import { wantedOutputs } from './preflight.ts';
-import { blankImportance } from './run-importance.ts';
-import type { Run, RunPorts } from './run-ports.ts';
+import type { RunPorts } from './run-ports.ts';
+import { type Selection, selectCommand } from './select-outputs.ts';
+import type { Session } from './session.ts';
 
 const NEWEST_FIRST = [undefined, '0.4.0', '0.3.0'] as const;
 // A mix of a tiny model may end this far below its size, since each tensor is a large step.
 const MIX_SHARE_MIN = 0.95;
 
 interface Command {
-  readonly request: Pick<Run['request'], 'overwrite' | 'compatVersion'>;
+  readonly request: Pick<OutputsRequest, 'overwrite' | 'compatVersion'>;
   readonly outDir: string;
   readonly ports: RunPorts;
   /** The version that the lockfile of a release in `outDir` names. */
   readonly locked?: CompatVersion | undefined;
 }
 
-/** @param openRun opens the run silently; the outputs' names and sizes depend on the source's corrections */
-export async function findCompatVersion(
+/**
+ * The source as the version that began the command's outputs read it.
+ * @param locked that version, if a lockfile names it
+ */
+export async function keepEarlierResults(
+  session: Session,
+  command: OutputsRequest,
+  latest: DescribedSource,
+  destination: NamedDestination,
+  locked?: CompatVersion,
+): Promise<DescribedSource> {
+  const { request, source, ports, drain } = session;
+  const silent = { ...session, report: () => undefined };
+  const compatVersion = await findCompatVersion(
+    { request, outDir: destination.outDir, ports, locked },
+    latest,
+    (described) => selectCommand(silent, command, described, destination),
+  );
+  if (compatVersion === request.compatVersion) return latest;
+  return await describeSource(source, { ...request, compatVersion }, ports, drain);
+}
+
+/** @param select the outputs' names and sizes depend on the source's corrections */
+async function findCompatVersion(
   { request, outDir, ports, locked }: Command,
   source: DescribedSource,
-  openRun: (source: DescribedSource) => Promise<Run>,
+  select: (source: DescribedSource) => Promise<Selection>,
 ): Promise<CompatVersion | undefined> {
   if (request.compatVersion !== undefined || request.overwrite) return request.compatVersion;
   if (!(await hasJournals(outDir, ports))) return locked;
   for (const version of NEWEST_FIRST) {
-    const wanted = await filesOf(openRun({ ...source, corrections: correctionsOf(version) }));
+    const wanted = await listFiles(
+      select({ ...source, corrections: correctionsOf(version) }),
+      ports,
+    );
     const existing = await findExisting(outDir, wanted, ports);
     const isBegun = wanted.some((file) => {
       const found = existing.get(file.file);
@@ -65,7 +92,7 @@ export async function compatVersionOfFile(
 
 function isMadeBy(
   version: CompatVersion | undefined,
-  { mixBytes, parts = 1 }: WantedFile,
+  { mixBytes, parts = 1 }: OutputFileName,
   { record, bytes }: ExistingFile,
 ): boolean {
   if (record !== undefined)
@@ -84,10 +111,14 @@ async function hasJournals(outDir: string, { openFolder }: RunPorts): Promise<bo
 }
 
 /** None if that version would have refused the command; the run itself reports today's refusal. */
-async function filesOf(opening: Promise<Run>): Promise<readonly WantedFile[]> {
+async function listFiles(
+  selecting: Promise<Selection>,
+  ports: RunPorts,
+): Promise<readonly OutputFileName[]> {
   try {
-    const run = await opening;
-    return wantedOutputs(run, await blankImportance(run));
+    const { described, model, outputs } = await selecting;
+    const importance = await expectImportance(outputs.request, undefined, described, ports);
+    return expectOutputs(outputs, model, importance).files;
   } catch (error) {
     if (error instanceof FaultError) return [];
     throw error;

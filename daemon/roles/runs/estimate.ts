@@ -9,10 +9,8 @@
 
 import type { EstimatedPeer, RunEstimate } from '../../../proto/events/estimate.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { type CalibrationRequest, calibrationRequest } from '../../../proto/requests/requests.ts';
-import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
+import type { LockedGram } from '../../../proto/formats/lockfile.ts';
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
-import type { WrittenPart } from '../../core/estimate/disk-space.ts';
 import { estimating, wholeSeconds } from '../../core/estimate/estimate-run.ts';
 import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
 import { underLoad } from '../../core/estimate/load.ts';
@@ -23,49 +21,64 @@ import type {
   QuantizeCosts,
 } from '../../core/estimate/request.ts';
 import { spreadOutputs } from '../../core/estimate/spread-outputs.ts';
-import { GRAM_COPIES, gramBytes } from '../../core/importance/gram.ts';
-import { FINALIST_TOKENS, FINALISTS_MAX, probesOf, searchTokens } from '../../core/mix/probes.ts';
-import { mayBeQuantized } from '../../core/models/categories.ts';
-import { forwardOf } from '../../core/models/families.ts';
-import type { Precision } from '../../core/models/forward/description.ts';
-import { headOptionsOf, measuredModel } from '../../core/models/forward/measured-model.ts';
+import { GRAM_COPIES, gramBytes, unmeasuredGram } from '../../core/importance/gram.ts';
+import { FINALISTS_MAX } from '../../core/mix/probes.ts';
 import type { Forward, Weight } from '../../core/models/forward.ts';
-import { weightBytes, weightSources } from '../../core/plan/layer-source.ts';
+import { weightSources } from '../../core/plan/layer-source.ts';
 import { isCompanion } from '../../core/plan/mmproj.ts';
-import type { OutputPlan } from '../../core/plan/outputs.ts';
-import type { Plan } from '../../core/plan/plan.ts';
+import { type Plan, planning } from '../../core/plan/plan.ts';
+import type { Passes, PassSpec } from '../../core/run/passes.ts';
+import type { RunSpec } from '../../core/run/run-spec.ts';
 import { LAYER_SHARE } from '../../core/schedule/homes.ts';
-import { whyNotScored } from '../../core/score/comparable.ts';
-import { inPrecision } from '../../core/score/passes.ts';
 import type { PlacedWeight } from '../../ports/index.ts';
 import { inTurns } from '../../util/in-turns.ts';
-import { layerCosts } from '../measure/layer-costs.ts';
+import { reportCalibration } from '../inputs/open-calibration.ts';
 import { benchmarkMatmul } from '../shared/benchmark-matmul.ts';
 import { type BusyClock, benchmarkHashing, benchmarkTypes } from '../shared/benchmark-types.ts';
 import { isWorking, localOffer, offerOf } from '../shared/offers.ts';
-import { workParts } from './disk-use.ts';
-import { residentPart, stageMemory } from './memory-use.ts';
-import { filesOf, isLeft, sourceParts } from './preflight.ts';
-import type { LaterOutput, PlannedRun, RunPorts } from './run-ports.ts';
+import { doneEvent } from '../shared/progress.ts';
+import { adviseMatrix } from './advice/matrix-advice.ts';
+import { filesOf, workersDownload } from './disk-space.ts';
+import { residentPart, stageMemory } from './imatrix/memory-use.ts';
+import type { Run } from './open-run.ts';
+import { layOut, type OutputsPlan, planEvent, planRequest } from './plan-blocks.ts';
+import type { LaterOutput, RunPorts } from './run-ports.ts';
+import { guessTypes } from './search-mixes.ts';
 
-export interface EstimatedRun extends PlannedRun {
-  /** The calibration, if the run measures first. */
-  readonly calibration?: { readonly request: CalibrationRequest; readonly chunks: number };
-  /** Those of the outputs that a search finds. */
-  readonly mixes?: readonly OutputPlan[];
+/** Reports what the run would write and how long it would take, in place of running it. */
+export async function reportPlan(run: Run): Promise<void> {
+  const { spec, source, text, ports, report, startMs } = run;
+  if (text !== undefined) reportCalibration(text, report);
+  const outputs = layOut(run, guessTypes(run), spec.importance);
+  const request = planRequest(run, outputs, spec.importance, expectedGram(spec));
+  const plan = await inTurns(planning(request), ports.clock);
+  report(planEvent(run, { outputs, plan }));
+  report({ type: 'estimate', ...(await estimate(run, { outputs, plan }, startMs)) });
+  await adviseMatrix(run, outputs);
+  await source.remote?.forget(true);
+  report({ ...doneEvent(ports.clock, startMs), sourceBytes: plan.sourceBytes });
 }
 
-/** @param begunMs when the dry run began */
-export async function estimate(run: EstimatedRun, begunMs: number): Promise<RunEstimate> {
+/** The Gram matrices that the run will measure. */
+export function expectedGram({ passes }: RunSpec): LockedGram[] {
+  return unmeasuredGram(passes.calibration?.model.statistics.flat() ?? []);
+}
+
+/** @param begunMs when planning began */
+export async function estimate(
+  run: Run,
+  planned: OutputsPlan,
+  begunMs: number,
+): Promise<RunEstimate> {
   const { clock, spentSeconds } = run.ports;
   const [startMs, spent] = [clock.now(), spentSeconds().process];
-  const request = await estimateRequest(run);
+  const request = await estimateRequest(run, planned, run.spec.passes);
   const crowding = (clock.now() - startMs) / 1000 / (spentSeconds().process - spent);
   // A CPU quota slows the benchmarks too, but the speed that this machine offers already includes it.
   const offered = request.peers.find(({ isLocal }) => isLocal)?.speed || request.costs.speed;
   const quota = Math.min(1, offered / request.costs.speed);
   const loaded = underLoad(await inTurns(estimating(request), clock), crowding * quota);
-  const found = await withDisks(withPlanning(loaded, (clock.now() - begunMs) / 1000), request, run);
+  const found = withDisks(withPlanning(loaded, (clock.now() - begunMs) / 1000), request, run);
   return run.head ? withHead(found, run.head) : found;
 }
 
@@ -80,27 +93,13 @@ function withPlanning(estimate: RunEstimate, planning: number): RunEstimate {
   return { ...estimate, stages, seconds: estimate.seconds === null ? null : wholeSeconds(stages) };
 }
 
-/** What this machine stores besides the outputs and the pieces that it downloads as one of several. */
-async function temporaryParts(run: EstimatedRun): Promise<readonly WrittenPart[]> {
-  const { streaming, mixes = [], calibration, ports } = run;
-  if (streaming !== undefined) return streaming.parts;
-  return [
-    ...(await sourceParts(run, ports)),
-    ...(await workParts(run, mixes, calibration?.chunks)),
-  ];
-}
-
-async function withDisks(
-  estimate: RunEstimate,
-  request: EstimateRequest,
-  run: EstimatedRun,
-): Promise<RunEstimate> {
-  const bytes = (await temporaryParts(run)).reduce((sum, part) => sum + part.bytes, 0);
+function withDisks(estimate: RunEstimate, request: EstimateRequest, { disk }: Run): RunEstimate {
+  const bytes = disk.temporary.reduce((sum, part) => sum + part.bytes, 0);
   const peers = estimate.peers.map((peer) => ({
     ...peer,
     diskBytes: peer.diskBytes + (peer.isLocal ? bytes : keptBytes(peer, estimate, request)),
   }));
-  if (run.streaming === undefined) return { ...estimate, peers };
+  if (disk.stream === undefined) return { ...estimate, peers };
   const spread = request.isSpread
     ? spreadOutputs(request, { peers: [] }, RESERVE_BYTES)
     : undefined;
@@ -111,7 +110,7 @@ async function withDisks(
       ? []
       : { name, isLocal, diskBytes: spread?.bytes.get(peer) ?? 0, ...offered, ...idle };
   });
-  return { ...estimate, peers: [...peers, ...others], stream: run.streaming.summary };
+  return { ...estimate, peers: [...peers, ...others], stream: disk.stream };
 }
 
 /** The Gram matrices and blocks that a worker keeps beside the weights of its layers, as far as it has the space. */
@@ -139,26 +138,32 @@ function withHead(estimate: RunEstimate, head: LaterOutput): RunEstimate {
   };
 }
 
-export async function estimateRequest(run: EstimatedRun): Promise<EstimateRequest> {
-  const { plan, outputs, described, place, source, streaming, ports } = run;
+/** @param passes those that are still to run */
+export async function estimateRequest(
+  run: Run,
+  { plan, outputs }: OutputsPlan,
+  { calibration, search, score }: Passes,
+): Promise<EstimateRequest> {
+  const { spec, described, source, disk, ports } = run;
   const { kernels } = ports;
   const clock = busyClock(ports, 'kernels');
   const costs = await benchmarkTypes(plan, kernels, clock);
-  const measuring = await measuringOf(run, ports);
-  const scoring = await scoringOf(run, ports);
-  const searching = await searchingOf(run);
-  // In a stream the others may help with the tasks of a step, but nothing counts on that.
+  const measuring = calibration && (await timePass(run, plan, calibration));
+  const scoring = score && (await timePass(run, plan, score));
+  const searching = search && {
+    pass: await timePass(run, plan, search),
+    passes: search.tokens / (search.chunks * search.model.positions),
+    sizes: search.sizes,
+  };
+  // The times are those of one machine if there are several windows: their homes are not known yet.
   const peers = offersOf(ports, costs, measuring ?? scoring ?? searching?.pass).map((offer) =>
-    streaming && !offer.isLocal ? { ...offer, speed: 0, multiplicationsPerSecond: 0 } : offer,
+    disk.stream && !offer.isLocal ? { ...offer, speed: 0, multiplicationsPerSecond: 0 } : offer,
   );
   const missing = (await source.remote?.missingBytes(neededFiles(plan))) ?? 0;
-  const downloadBytes = missing + ((streaming?.summary.downloads ?? 1) - 1) * plan.sourceBytes;
-  // As open-proof.ts decides.
-  const isWhole = run.request.keepSource || source.merged !== undefined;
-  const isFetchedApart =
-    downloadBytes > 0 && !isWhole && !searching && !streaming && peers.length > 1;
-  const space = await ports.freeSpaceOf(place, filesOf(outputs));
-  const beside = (await temporaryParts(run)).filter(({ disk }) => disk?.id === space?.disk);
+  const downloadBytes = missing + ((disk.stream?.downloads ?? 1) - 1) * plan.sourceBytes;
+  const isShared = !disk.stream && peers.length > 1 && workersDownload(spec.request, source, ports);
+  const space = await ports.freeSpaceOf(spec.outDir, filesOf(outputs));
+  const beside = disk.temporary.filter((part) => part.disk?.id === space?.disk);
   return {
     plan,
     names: outputs.map(({ name }) => name),
@@ -177,10 +182,10 @@ export async function estimateRequest(run: EstimatedRun): Promise<EstimateReques
     scoring,
     searching,
     // `--best` scores its files as a release does.
-    isRelease: run.isRelease || (run.request.kind === 'quantize' && run.request.best === true),
+    isRelease: spec.isRelease || (spec.request.kind === 'quantize' && spec.request.best === true),
     downloadBytes,
-    isFetchedApart,
-    isSpread: isLeft(run),
+    isFetchedApart: isShared && downloadBytes > 0,
+    isSpread: spec.keepsOutputsRemote,
     space: space && {
       ...space,
       hasSource: beside.some(({ name, bytes }) => name === 'SOURCE' && bytes > 0),
@@ -231,52 +236,15 @@ function hashedFiles(files: readonly SourceFile[], { fileDigests }: Plan): numbe
   return files.flatMap(({ file, bytes }) => (fileDigests.has(file) ? [bytes] : []));
 }
 
-/** A pass of a score is as much work as a measurement with perplexity. */
-async function scoringOf(run: EstimatedRun, ports: RunPorts): Promise<MeasuringWork | undefined> {
-  const chunks = run.request.kind === 'quantize' ? run.request.scoreChunks : undefined;
-  if (chunks === undefined || whyNotScored(run.described.whole) !== undefined) return undefined;
-  const calibration = { request: calibrationRequest.parse({ ppl: true }), chunks };
-  try {
-    return await measuringOf({ ...run, calibration }, ports, 'F32');
-  } catch (error) {
-    // The release goes without scores then.
-    if (error instanceof FaultError) return undefined;
-    throw error;
-  }
-}
-
-async function searchingOf(run: EstimatedRun): Promise<EstimateRequest['searching']> {
-  const sizes = run.request.kind === 'quantize' ? run.request.sizes?.length : undefined;
-  if (sizes === undefined) return undefined;
-  const request = calibrationRequest.parse({ ppl: true, ctx: FINALIST_TOKENS });
-  const pass = await measuringOf(
-    { ...run, calibration: { request, chunks: GROUP_CHUNKS } },
-    run.ports,
-    'BF16',
-  );
-  const { tensors, shape } = run.described.model;
-  const matrices = tensors.filter((one) => mayBeQuantized(one.name, one.shape, shape.architecture));
-  const { probes, finalists } = searchTokens(probesOf(matrices.map(({ name }) => name)).length);
-  const passes = (probes + sizes * finalists) / (GROUP_CHUNKS * FINALIST_TOKENS);
-  return pass && { pass, passes, sizes };
-}
-
-async function measuringOf(
-  { calibration, described, plan, source, streaming }: EstimatedRun,
-  ports: RunPorts,
-  precision?: Precision,
-): Promise<MeasuringWork | undefined> {
-  const { measured: checkpointOf, whole } = described;
-  if (calibration === undefined || checkpointOf === undefined) return undefined;
-  const { ctx: positions, replicas } = calibration.request;
-  const plain = forwardOf(checkpointOf());
-  const forward = precision === undefined ? plain : inPrecision(precision, plain);
-  const measured = measuredModel(forward, positions, headOptionsOf(calibration.request, forward));
-  const tensors = new Map(whole.tensors.map((tensor) => [tensor.name, tensor]));
+/** Benchmarks one matmul of the pass. */
+async function timePass(
+  { described, source, disk, ports }: Run,
+  { fileDigests }: Plan,
+  { forward, model, layers, chunks, replicas }: PassSpec,
+): Promise<MeasuringWork> {
+  const tensors = new Map(described.whole.tensors.map((tensor) => [tensor.name, tensor]));
   const place = (weight: Weight): PlacedWeight => {
-    const pieces = weightSources([weight], tensors, plan.fileDigests).flatMap(
-      (found) => found.pieces,
-    );
+    const pieces = weightSources([weight], tensors, fileDigests).flatMap((found) => found.pieces);
     return {
       weight,
       pieces: pieces.map(({ file, offset, rows }) => {
@@ -285,21 +253,17 @@ async function measuringOf(
     };
   };
   const speed = await ports.multiplicationsPerSecond();
-  const inMemory = streaming ? residentPart(measured, ports) : measured;
-  const { chunks } = calibration;
+  const inMemory = residentPart(model, disk.pagesSums);
   return {
-    layers: layerCosts(
-      measured,
-      measured.layers.map(({ weights }) => weightBytes(weights, tensors)),
-    ),
-    mayCut: (boundary) => measured.boundaries[boundary] !== undefined,
+    layers,
+    mayCut: (boundary) => model.boundaries[boundary] !== undefined,
     stageRam: (from, to, threads) => stageMemory(inMemory, { from, to, chunks, threads }),
     // Where the weights are not here yet, synthetic ones give nearly the same result.
     multiplicationsPerSecond: (await matmulSpeed(forward, place, ports)) ?? LAYER_SHARE * speed,
     speed,
-    gramBytes: gramBytes(measured.statistics.flat()),
+    gramBytes: gramBytes(model.statistics.flat()),
     replicas,
-    positions,
+    positions: model.positions,
     chunks,
   };
 }

@@ -6,28 +6,34 @@
 
 import type { Report } from '../../../proto/events/events.ts';
 import type { CalibrationRequest, MakeImatrixRequest } from '../../../proto/requests/requests.ts';
+import { checkRunRequest } from '../../core/calibration/check-request.ts';
 import { withoutSigned } from '../../core/importance/importance-matrix.ts';
 import { mergeMatrices } from '../../core/importance/merge-files.ts';
 import { statisticsOf } from '../../core/importance/show-statistics.ts';
 import { hideNames } from '../../core/importance/text-names.ts';
+import { forwardOf } from '../../core/models/families.ts';
+import { calibrationBytes, matrixBytes } from '../../core/run/disk-use.ts';
+import { planPass } from '../../core/run/passes.ts';
+import { ALL_LAYERS } from '../../core/run/windows.ts';
 import type { Source } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { describeSource } from '../inputs/describe-source.ts';
 import { reportRepository } from '../inputs/fetch-source.ts';
 import { fingerprint } from '../inputs/fingerprint.ts';
+import { openCalibration } from '../inputs/open-calibration.ts';
 import { readMatrix } from '../inputs/read-imatrix.ts';
 import { Homes } from '../measure/homes.ts';
-import { type Measured, measure, type Reused } from '../measure/measure.ts';
-import { measureRequestOf } from '../measure/measure-source.ts';
-import type { BeginningMeasurement, MeasureContext } from '../measure/prepare-measure.ts';
+import { type Measured, measure, nameTexts, type Reused } from '../measure/measure.ts';
+import { measuredOf, measureRequestOf } from '../measure/measure-source.ts';
+import type { MeasureContext } from '../measure/prepare-measure.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
 import { compatVersionOfFile } from './compat-version.ts';
-import { requireMemory } from './memory-use.ts';
+import { findDisk, requireSpace, undownloadedBytes, workersDownload } from './disk-space.ts';
+import { requireMemory } from './imatrix/memory-use.ts';
+import { checkImatrixPlace, writeImatrix } from './imatrix/write-imatrix.ts';
 import { recordOutputs } from './output-records.ts';
-import { measuringParts, requireSpace, sourceParts } from './preflight.ts';
 import { keepDefaultText } from './previous-calibration.ts';
 import type { RunPorts } from './run-ports.ts';
-import { checkImatrixPlace, writeImatrix } from './write-imatrix.ts';
 
 /** @throws FaultError if the run cannot finish; the same request resumes the measurement */
 export async function makeImatrix(
@@ -36,6 +42,7 @@ export async function makeImatrix(
   report: Report,
   drain: AbortSignal,
 ): Promise<void> {
+  checkRunRequest(request);
   const startMs = ports.clock.now();
   const { out, showStatistics } = request;
   // Fails now, not after measuring, if this directory cannot be written or another run has it.
@@ -91,18 +98,38 @@ async function measureAlone(
   reportRepository(source, report);
   for (const text of described.notices) report({ type: 'notice', text });
   const { model, files } = described;
-  requireMemory(described, request.calibration, false, ports);
+  const { calibration } = request;
+  const forward = forwardOf(measuredOf(described));
+  const options = { signal: drain, corrections: described.corrections };
+  const text = await openCalibration(calibration, described.whole, ports, options);
+  const pass = planPass(forward, described.whole, calibration, text.calibration.chunks.length);
+  requireMemory(pass, false, ports);
   const digests = await fingerprint(source, model, files, progress, drain);
-  const onBegin = async (measurement: BeginningMeasurement): Promise<void> => {
+  const job = measureRequestOf(request, text, described, digests, source);
+  const onBegin = async (): Promise<void> => {
     const into = { directory, file, onConflict: onConflict(request) };
-    if (request.inFiles.length === 0) {
-      await checkImatrixPlace(into, measurement.calibration, ports);
-    }
-    const parts = await sourceParts({ request, described, source }, ports);
-    requireSpace([...parts, ...(await measuringParts(directory, measurement, ports))]);
+    if (request.inFiles.length === 0) await checkImatrixPlace(into, nameTexts(job), ports);
+    const [data, out] = [
+      await findDisk(ports.dataDirectory, ports),
+      await findDisk(directory, ports),
+    ];
+    const isShared = workersDownload(request, source, ports);
+    const workers = ports.network()?.peers().length ?? 0;
+    requireSpace([
+      {
+        name: 'SOURCE',
+        bytes: isShared ? 0 : await undownloadedBytes(source, described),
+        disk: data,
+      },
+      { name: 'sums', bytes: calibrationBytes(pass, workers, ALL_LAYERS), disk: data },
+      { name: 'matrix', bytes: matrixBytes(pass), disk: out },
+    ]);
   };
-  const wanted = { ...measureRequestOf(request, described, digests, source), onBegin };
-  const measured = await measure(wanted, { ...ports, network: ports.network() }, context);
+  const measured = await measure(
+    { ...job, onBegin },
+    { ...ports, network: ports.network() },
+    context,
+  );
   const outputs = await ports.openOutputs(directory);
   await recordOutputs(directory, [{ file }], { ...request, compatVersion }, ports).finally(() =>
     outputs.close(),

@@ -3,27 +3,33 @@
 import { expect, test } from 'vitest';
 import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
-import { placesInUse, placesOf, releasePlaces } from './output-paths.ts';
+import { findDestination, findDirsInUse, releaseDestination } from './output-paths.ts';
 
 const described = {
   name: 'Marlowe-9B-it',
   checkpoint: { config: { model_type: 'gemma4' } },
 } as unknown as DescribedSource;
-const local = {} as Parameters<typeof placesOf>[2];
+const local = {} as Parameters<typeof findDestination>[2];
 const ports = { splitPath: () => ({ directory: '/out', file: '' }) };
 const request = { kind: 'quantize', out: '/out' } as QuantizeRequest;
 
 test('the names of before are those that nobody chose', () => {
-  expect(placesOf(request, described, local, ports)).toEqual({
-    ...{ place: '/out', previous: [], previousNames: ['gemma4'] },
+  expect(findDestination(request, described, local, ports)).toEqual({
+    outDir: '/out',
+    previousDirs: [],
+    previousNames: ['gemma4'],
+    isRelease: false,
   });
   const named = { ...request, name: 'Marlowe-9B-it' };
-  expect(placesOf(named, described, local, ports).previousNames).toEqual(['Marlowe-9B-it']);
+  expect(findDestination(named, described, local, ports).previousNames).toEqual(['Marlowe-9B-it']);
 });
 
 test('a release has a folder of its own name, and had one of its former', async () => {
-  const places = releasePlaces('/out', 'Marlowe-9B-it', ['gemma4', 'Marlowe-9B-it']);
-  expect(places).toEqual({ place: '/out/Marlowe-9B-it-GGUF', previous: ['/out/gemma4-GGUF'] });
+  const places = releaseDestination('/out', 'Marlowe-9B-it', ['gemma4', 'Marlowe-9B-it']);
+  expect(places).toMatchObject({
+    outDir: '/out/Marlowe-9B-it-GGUF',
+    previousDirs: ['/out/gemma4-GGUF'],
+  });
   const asked: [string, readonly string[]][] = [];
   const freeSpaceOf =
     (allocatedBytes: number) => async (directory: string, files: readonly string[]) => {
@@ -31,9 +37,9 @@ test('a release has a folder of its own name, and had one of its former', async 
       return { disk: '', freeBytes: 0, allocatedBytes };
     };
   const outputs = [{ previousFiles: ['gemma4-Q8_0.gguf'] }, {}];
-  expect(await placesInUse(places, outputs, { freeSpaceOf: freeSpaceOf(0) })).toEqual([]);
-  expect(await placesInUse(places, outputs, { freeSpaceOf: freeSpaceOf(4096) })).toEqual(
-    places.previous,
+  expect(await findDirsInUse(places, outputs, { freeSpaceOf: freeSpaceOf(0) })).toEqual([]);
+  expect(await findDirsInUse(places, outputs, { freeSpaceOf: freeSpaceOf(4096) })).toEqual(
+    places.previousDirs,
   );
   expect(asked[0]).toEqual(['/out/gemma4-GGUF', ['gemma4-Q8_0.gguf']]);
 });

@@ -17,17 +17,10 @@ import {
   type OutputRecord,
   outputRecords,
 } from '../../../proto/formats/output-records.ts';
+import type { OutputFileName } from '../../core/run/outputs.ts';
 import type { RunPorts } from './run-ports.ts';
 
 type RecordPorts = Pick<RunPorts, 'openFolder' | 'openFile'>;
-
-/** A file that a run will write. */
-export interface WantedFile {
-  readonly file: string;
-  /** Set for the first file of a mix: the size that it aims at, and its number of files. */
-  readonly mixBytes?: number | undefined;
-  readonly parts?: number;
-}
 
 /** A file that some run has begun or finished. */
 export interface ExistingFile {
@@ -53,7 +46,7 @@ async function readRecords(
 /** Those of the files that exist, finished or not. */
 export async function findExisting(
   outDir: string,
-  files: readonly WantedFile[],
+  files: readonly OutputFileName[],
   ports: RecordPorts,
 ): Promise<Map<string, ExistingFile>> {
   const records = await readRecords(outDir, ports);
@@ -80,7 +73,7 @@ async function fileSize(path: string, { openFile }: RecordPorts): Promise<number
 /** Records the files that the run will begin or replace. The caller holds the directory's lock. */
 export async function recordOutputs(
   outDir: string,
-  files: readonly WantedFile[],
+  files: readonly OutputFileName[],
   request: { readonly overwrite: boolean; readonly compatVersion?: CompatVersion | undefined },
   ports: RecordPorts,
 ): Promise<void> {
@@ -97,7 +90,7 @@ export async function recordOutputs(
 /** Whether a recorded mix was searched for at another size than the wanted one. */
 export function hasOtherSize(
   record: OutputRecord,
-  { mixBytes }: Pick<WantedFile, 'mixBytes'>,
+  { mixBytes }: Pick<OutputFileName, 'mixBytes'>,
 ): boolean {
   return record.mixBytes !== undefined && mixBytes !== undefined && record.mixBytes !== mixBytes;
 }

@@ -1,14 +1,13 @@
-/** Defines the ports that a run needs, and what its steps pass to each other. */
+/** Defines the ports that a run needs, and what it plans for its disks. */
 
+import type { RunEstimate } from '../../../proto/events/estimate.ts';
 import type { EventOf, Report } from '../../../proto/events/events.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
-import type { HubAccess, ModelRequest } from '../../../proto/requests/requests.ts';
+import type { HubAccess } from '../../../proto/requests/requests.ts';
 import type { SelfTests } from '../../../proto/self-tests.ts';
+import type { WrittenPart } from '../../core/estimate/disk-space.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
-import type { Importance } from '../../core/importance/importance.ts';
-import type { OutputPlan } from '../../core/plan/outputs.ts';
-import type { Plan } from '../../core/plan/plan.ts';
-import type { RecipeOutput } from '../../core/recipe/recipe.ts';
+import type { RunSpec } from '../../core/run/run-spec.ts';
 import type {
   Clock,
   DurableFolders,
@@ -24,16 +23,13 @@ import type { DescribedSource, DescribePorts } from '../inputs/describe-source.t
 import type { CalibrationPorts } from '../inputs/open-calibration.ts';
 import type { ImportancePorts } from '../inputs/open-imatrix.ts';
 import type { RecipePorts } from '../inputs/open-recipe.ts';
-import type { GramStore } from '../measure/gram-store.ts';
 import type { Homes } from '../measure/homes.ts';
 import type { MeasureTools } from '../measure/prepare-measure.ts';
 import type { PieceHasher } from '../proof/origin-pieces.ts';
-import type { CoordinatorParts } from '../quantize/coordinator.ts';
 import type { RecheckOptions } from '../quantize/rechecks.ts';
 import type { Offer } from '../shared/offers.ts';
 import type { Progress } from '../shared/progress.ts';
 import type { Watched } from '../shared/watch.ts';
-import type { Streaming } from '../stream/streaming.ts';
 
 /** Receives the events of a run, and can end it. */
 export interface RunContext {
@@ -114,38 +110,30 @@ export interface LaterOutput {
   readonly bytesOn: (disk?: string) => number;
 }
 
-/** A quantization or conversion whose source is open. */
-export interface Run extends RunContext {
-  readonly request: Exclude<ModelRequest, { readonly kind: 'imatrix' }>;
-  readonly ports: RunPorts;
-  readonly source: Source;
-  readonly homes: Homes;
-  readonly isRelease: boolean;
-  /** The MTP head of a release. */
-  readonly head?: LaterOutput | undefined;
-  readonly described: DescribedSource;
-  /** Set once it is decided that the source is streamed. */
-  readonly streaming?: Streaming | undefined;
-  /** Records which machine has made each block of a release. */
-  readonly onAttested?: CoordinatorParts['onAttested'];
-  /** The directory of the outputs. */
-  readonly place: string;
-  /** Directories that earlier versions would have chosen. */
-  readonly previous: readonly string[];
-  /** Hashes the files of the source, when it is first called. */
-  readonly digests: () => Promise<ReadonlyMap<string, string>>;
-  /** Types and headers depend on the importance. @param trial an output in place of the recipe's; nothing refuses it for lack of importance */
-  readonly outputsWith: (
-    importance: Importance | undefined,
-    trial?: RecipeOutput,
-  ) => readonly OutputPlan[];
-  /** The run once its search has found these outputs. */
-  readonly withMixes: (mixes: readonly RecipeOutput[]) => Run;
+/** What a run writes, and to which disks. */
+export interface DiskPlan {
+  /** All that it stores on this machine besides its outputs. */
+  readonly temporary: readonly WrittenPart[];
+  /** What must fit before it starts, outputs included. */
+  readonly required: readonly WrittenPart[];
+  /** What must fit besides, unless the imatrix is cached. */
+  readonly calibration: readonly WrittenPart[];
+  /** Whether a layer's sums are kept in mapped files instead of memory. */
+  readonly pagesSums: boolean;
+  /** Whether there is space for the finalists of all sizes in one sweep. */
+  readonly batchesFinalists: boolean;
+  /** How often the source is downloaded, if it does not stay. */
+  readonly stream?: RunEstimate['stream'];
+  /** The space on the disk of the outputs that they must leave for later windows. */
+  readonly reservedBytes?: number;
 }
 
-export interface PlannedRun extends Run {
-  readonly outputs: readonly OutputPlan[];
-  readonly plan: Plan;
-  /** Set if outputs are refined, unless the run is dry. */
-  readonly moments?: GramStore;
+/** What a DiskPlan follows from. */
+export interface DiskRun extends Pick<RunContext, 'report' | 'drain'> {
+  readonly spec: RunSpec;
+  readonly source: Source;
+  readonly described: DescribedSource;
+  readonly head: LaterOutput | undefined;
+  readonly homes: Homes;
+  readonly ports: RunPorts;
 }

@@ -40,74 +40,93 @@ import { plainRecipe } from '../../core/recipe/canonical.ts';
 import { type RecipeOutput, recipeCalibration } from '../../core/recipe/recipe.ts';
 import { withRefined } from '../../core/recipe/refined.ts';
 import { renderRecipe } from '../../core/recipe/render-recipe.ts';
+import { findTargets, type MixTargets, type Outputs } from '../../core/run/outputs.ts';
+import type { LayerWindow } from '../../core/run/windows.ts';
 import type { OutputFile } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { channelsOf } from '../inputs/describe-source.ts';
-import { fetchSource } from '../inputs/fetch-source.ts';
 import { openCalibration } from '../inputs/open-calibration.ts';
 import { optionsOf } from '../inputs/output-options.ts';
-import { findChecked, keepChecked } from '../measure/finished-matrices.ts';
+import { dropChecked, findChecked, keepChecked } from '../measure/finished-matrices.ts';
 import { FinalistBlocks, scratchBytes } from '../quantize/finalist-blocks.ts';
 import { sampleErrors } from '../quantize/sample-errors.ts';
 import type { Scoring } from '../score/pass.ts';
-import { probeSource, streamProbes } from '../score/probe.ts';
-import { referenceJobs } from '../score/reference-jobs.ts';
+import { probeSource, probeTasks } from '../score/probe.ts';
+import { referenceAhead } from '../score/reference-ahead.ts';
 import { knownOf, type Scored, scoreFiles } from '../score/score-files.ts';
 import { runFaults } from '../shared/faults.ts';
 import { Progress } from '../shared/progress.ts';
-import type { StreamJob } from '../stream/source-stream.ts';
-import type { Streaming } from '../stream/streaming.ts';
-import { finalistFiles, mixingOf } from './preflight.ts';
-import type { Run } from './run-ports.ts';
+import type { WindowTask } from '../windows/windows.ts';
+import { finalistFiles } from './disk-plan.ts';
+import type { Run } from './open-run.ts';
 
 // With a given matrix: two rounds of the default text's kinds.
 const DEFAULT_CHUNKS = 20;
 
 /**
- * An output for each size; in a dry run with types that only have that size.
+ * The second stage: the run's outputs, with a mix for each of its sizes.
  * @throws FaultError if the search cannot end
  */
-export async function searchMixes(
-  run: Run,
-  importance: Importance | undefined,
-): Promise<RecipeOutput[]> {
-  const { request, source, described, streaming, report, progress, drain } = run;
-  if (request.kind !== 'quantize' || request.sizes === undefined) return [];
-  assert(importance !== undefined, 'a request with sizes has a matrix');
-  const { mixing, targets: asked } = mixingOf(run, importance);
-  const isCorrected = described.corrections.has('f16-overflow');
-  const targets = isCorrected ? asked.map((target) => avoidOverflow(target, importance)) : asked;
-  for (const text of targets.flatMap(({ notices }) => notices)) report({ type: 'notice', text });
-  if (request.dryRun) return targets.map((target) => unmeasuredMix(target, mixing));
-  if (streaming === undefined) await fetchSource(source, described, progress, drain);
-  const search = await openSearch(run, request, mixing);
-  await streaming?.stream.run(await search.jobs(targets, streaming));
+export async function chooseTypes(run: Run, importance: Importance | undefined): Promise<Outputs> {
+  const { spec, source, described, windows, report, progress, drain } = run;
+  const found = reportTargets(run, importance);
+  if (found === undefined) return spec.outputs;
+  const { mixing, targets } = found;
+  await windows.download(source, described, progress, drain);
+  const search = await openSearch(run, mixing);
+  await windows.sweepAhead(() => search.tasks(targets));
   const mixes = await search.find(targets);
+  const isCorrected = described.corrections.has('f16-overflow');
   const types = isCorrected ? [] : mixes.flatMap(mixing.plan).flatMap((file) => [...file.types]);
   if (findOverflows(types, importance).length > 0)
     report({ type: 'notice', text: uncorrectedNotice('f16-overflow') });
-  return mixes;
+  return spec.outputs.withMixes(mixes);
 }
 
-/** What a search needs of a streamed source before it has finalists; the values of the importance do not matter. */
-export async function searchJobs(run: Run, importance: Importance): Promise<StreamJob[]> {
-  const { request, streaming } = run;
-  if (request.kind !== 'quantize' || request.sizes === undefined || !streaming) return [];
-  const { mixing, targets } = mixingOf(run, importance);
-  return await (await openSearch(run, request, mixing)).jobs(targets, streaming);
+/** As `chooseTypes` without a search: the mixes have the right sizes, but not the best types. */
+export function guessTypes(run: Run): Outputs {
+  const { outputs, importance } = run.spec;
+  const found = reportTargets(run, importance);
+  if (found === undefined) return outputs;
+  return outputs.withMixes(found.targets.map((target) => unmeasuredMix(target, found.mixing)));
 }
 
-async function openSearch(run: Run, request: QuantizeRequest, mixing: Mixing): Promise<Search> {
-  const { source, described, ports, drain } = run;
-  const text =
-    request.calibration ??
-    calibrationRequest.parse({ default: true, mixed: true, chunks: DEFAULT_CHUNKS });
-  const { calibration } = await openCalibration(text, described.model, ports, {
-    signal: drain,
-    corrections: described.corrections,
+/** What a search needs of the source before it has finalists; the values of the importance do not matter. */
+export async function searchTasks(run: Run): Promise<WindowTask[]> {
+  const { search } = run.spec.expected;
+  return search ? await (await openSearch(run, search.mixing)).tasks(search.targets) : [];
+}
+
+function reportTargets(
+  { spec, report }: Run,
+  importance: Importance | undefined,
+): MixTargets | undefined {
+  const { outputs, source, expected } = spec;
+  const found =
+    importance === spec.importance ? expected.search : findTargets(outputs, source, importance);
+  if (found === undefined) return undefined;
+  const { mixing } = found;
+  const targets = source.corrections.has('f16-overflow')
+    ? found.targets.map((target) => avoidOverflow(target, mixing.importance))
+    : found.targets;
+  for (const text of targets.flatMap(({ notices }) => notices)) report({ type: 'notice', text });
+  return { mixing, targets };
+}
+
+async function openSearch(run: Run, mixing: Mixing): Promise<Search> {
+  const { spec, source, described, ports, drain } = run;
+  assert(spec.request.kind === 'quantize', 'only a quantization has sizes');
+  const defaultText = calibrationRequest.parse({
+    default: true,
+    mixed: true,
+    chunks: DEFAULT_CHUNKS,
   });
+  const options = { signal: drain, corrections: described.corrections };
+  const { calibration } =
+    run.text ?? (await openCalibration(defaultText, described.model, ports, options));
   const known = await knownOf(described.name, source, described, run);
-  return new Search(run, request, mixing, { ...known, name: described.name, source }, calibration);
+  const probed = { ...known, name: described.name, source };
+  return new Search(run, spec.request, mixing, probed, calibration);
 }
 
 function probesFor(targets: readonly Target[]): Probe[] {
@@ -139,18 +158,17 @@ class Search {
   }
 
   /** The probes, the source's pass for the finalists, and the sampled rows. */
-  async jobs(targets: readonly Target[], streaming: Streaming): Promise<StreamJob[]> {
-    const { stream } = streaming;
-    const context = { ...this.#run, stream };
-    const scoring = this.#probing(context);
+  async tasks(targets: readonly Target[]): Promise<WindowTask[]> {
+    const { source, windows } = this.#run;
+    const scoring = this.#probing(this.#run);
     const probes = probesFor(targets).map(({ tensors }) => tensors);
-    const probing = await streamProbes(this.#source, probes, scoring);
+    const probing = await probeTasks(this.#source, probes, scoring);
     if (probing.length === 0) return [];
     const options = { text: this.#finalistText, stage: 'search' } as const;
-    const reference = await referenceJobs(this.#run, options, scoring.ports, context);
+    const reference = await referenceAhead(this.#run, options, scoring.ports, this.#run);
     const sampled = new Set(targets.flatMap(({ free }) => free.map(({ tensor }) => tensor)));
     const ranges = [...sampled].flatMap(sampleOf).flatMap((group) => group.ranges);
-    return [...probing, ...reference, streaming.excerptJob(ranges)];
+    return [...probing, ...reference, ...windows.keepRanges(ranges, source)];
   }
 
   #probing(context: Scoring['context']): Scoring {
@@ -168,7 +186,7 @@ class Search {
   }
 
   async find(targets: readonly Target[]): Promise<RecipeOutput[]> {
-    const { report, progress, isRelease, streaming } = this.#run;
+    const { spec, disk, report, progress } = this.#run;
     const probes = probesFor(targets);
     const tokens = searchTokens(probes.length);
     progress.begin('search', tokens.probes + targets.length * (tokens.building + tokens.finalists));
@@ -189,9 +207,9 @@ class Search {
       const errors = byMethod.get(target.method) ?? new Map();
       return { target, finalists: finalistsOf(target, { ...measured, errors }, this.#mixing) };
     });
-    // A streamed source is downloaded once for the finalists of all sizes.
+    // One sweep for the finalists of all sizes saves downloads.
     const rivals = rounds.flatMap(({ finalists }) => (finalists.length > 1 ? finalists : []));
-    const together = streaming && (await this.#score(rivals, tokens));
+    const together = disk.batchesFinalists && (await this.#score(rivals, tokens));
     for (const { target, finalists } of rounds) {
       const figures = together
         ? finalists.flatMap((each) => together[rivals.indexOf(each)] ?? [])
@@ -209,7 +227,7 @@ class Search {
       const { output, way } = best;
       const bytes = bytesOf(this.#mixing.plan(output));
       // A release has one recipe for all its outputs.
-      const recipe = isRelease ? undefined : await this.#keep(output);
+      const recipe = spec.isRelease ? undefined : await this.#keep(output);
       const sensitivities = measured.probes.map(({ label, divergence }) => ({
         label,
         kld: divergence,
@@ -245,7 +263,7 @@ class Search {
     steps: number,
     work: (context: Scoring['context']) => Promise<Result>,
   ): Promise<Result> {
-    const { ports, report, progress, drain, homes, streaming } = this.#run;
+    const { ports, report, progress, drain, homes, windows } = this.#run;
     let done = 0;
     const own: Report = (event) => {
       if (event.type === 'notice') report(event);
@@ -262,7 +280,7 @@ class Search {
       progress: new Progress(ports.clock, own),
       drain,
       homes,
-      stream: streaming?.stream,
+      windows,
     });
     progress.addEarlier(steps - done);
     return result;
@@ -286,8 +304,8 @@ class Search {
     free: Target['free'],
     method: Target['method'],
   ): Promise<Map<string, TensorErrors>> {
-    const { described, streaming, ports, drain } = this.#run;
-    const source = streaming?.excerpts ?? this.#run.source;
+    const { described, windows, ports, drain } = this.#run;
+    const source = windows.keptRanges(this.#run.source);
     const scales = new ChannelScales({
       channels: method ? channelsOf(described) : [],
       tensors: described.model.tensors,
@@ -362,6 +380,7 @@ class Search {
       return this.#scoreBlocks(blocks, { plan, id }, tokens).finally(() => blocks.settled());
     });
     const figures = scores.map(({ all }) => all.kld);
+    this.#run.homes.provenance.noteResult(() => dropChecked(id, ports));
     await keepChecked(id, new TextEncoder().encode(JSON.stringify(figures)), ports);
     return figures;
   }
@@ -371,7 +390,7 @@ class Search {
     { plan, id }: { plan: Plan; id: string },
     tokens: ReturnType<typeof searchTokens>,
   ): Promise<FileScore[]> {
-    const { ports, homes, streaming, progress, report } = this.#run;
+    const { ports, homes, progress, report } = this.#run;
     const network = ports.network();
     let done = 0;
     const onDone = (share: number): void => {
@@ -379,28 +398,27 @@ class Search {
       done += more;
       progress.add(more);
     };
-    homes.settle('search', false);
     const onNotice = (text: string): void => report({ type: 'notice', text });
     const { forward } = this.#mixing;
     const building = { forward, homes, network, run: id, repeats: ports.repeats, onDone, onNotice };
-    // The blocks of a streamed source are made when their layer is scored.
-    if (streaming === undefined) await blocks.build(building);
-    onDone(1);
+    const build = (window: LayerWindow) => blocks.build({ ...building, window });
     const files = plan.outputs.map((output): Scored => {
       const { source, ...found } = blocks.open(output);
-      return { ...found, name: output.file, use: (work) => work(source) };
+      return { ...found, build, name: output.file, use: (work) => work(source) };
     });
     const use: Scored['use'] = (work) => work(this.#run.source);
     const source = { ...this.#source, use, keepSource: true };
     const text = this.#finalistText;
     const { corrections } = this.#run.described;
-    return await this.#part(tokens.finalists, (context) =>
+    const scores = await this.#part(tokens.finalists, (context) =>
       scoreFiles(
         { source, files, text, stage: 'search', corrections },
         { ...ports, network },
         context,
       ),
     );
+    onDone(1);
+    return scores;
   }
 
   /** An unfinished file beside the outputs, whose disk has the space. What a search has left there is deleted. */
@@ -408,9 +426,13 @@ class Search {
     bytes: number,
     use: (scratch: Pick<OutputFile, 'read' | 'write'> & { path: string }) => Promise<Result>,
   ): Promise<Result> {
-    const { ports, place } = this.#run;
-    const files = finalistFiles(this.#run).map(({ file }) => file);
-    const directory = await ports.openOutputs(place);
+    const {
+      ports,
+      described,
+      spec: { outDir },
+    } = this.#run;
+    const files = finalistFiles(described.name).map(({ file }) => file);
+    const directory = await ports.openOutputs(outDir);
     const remove = async (file: string): Promise<void> => {
       const there = await directory.open(file, 0, { overwrite: false });
       await there.close();
@@ -425,7 +447,7 @@ class Search {
       file = await directory.open(name, bytes, { overwrite: true });
       if (bytes > 0) await file.restart(new Uint8Array(0), new Uint8Array(0));
       const [read, write] = [file.read.bind(file), file.write.bind(file)];
-      return await use({ read, write, path: `${place}/${name}.part` });
+      return await use({ read, write, path: `${outDir}/${name}.part` });
     } finally {
       await file?.close();
       await remove(name).finally(() => directory.close());
@@ -434,8 +456,15 @@ class Search {
 
   /** @returns the path of the recipe; undefined if another one, which its user may have edited, is in the way */
   async #keep(output: RecipeOutput): Promise<string | undefined> {
-    const { described, place, ports, report } = this.#run;
-    const { calibration, overwrite } = this.#request;
+    const {
+      spec: { outDir },
+      described,
+      homes,
+      ports,
+      report,
+    } = this.#run;
+    const { calibration } = this.#request;
+    const overwrite = this.#request.overwrite || homes.provenance.hasRestarted;
     const recipe = {
       // A file that the user has named is the refined twin alone.
       outputs: this.#request.file === undefined ? [output] : withRefined([output], this.#request),
@@ -443,7 +472,7 @@ class Search {
     };
     const text = renderRecipe(plainRecipe(recipe));
     const file = `${described.name}-${output.name}.toml`;
-    const folder = ports.openFolder(place);
+    const folder = ports.openFolder(outDir);
     const there = overwrite ? undefined : await folder.read(file);
     if (there !== undefined && new TextDecoder().decode(there) !== text) {
       report({
@@ -453,6 +482,6 @@ class Search {
       return undefined;
     }
     await folder.write(file, new TextEncoder().encode(text));
-    return `${place}/${file}`;
+    return `${outDir}/${file}`;
   }
 }

@@ -16,8 +16,8 @@ import { fetchSource } from '../inputs/fetch-source.ts';
 import { openSums, type PassedModel, type Prepared } from '../measure/prepare-measure.ts';
 import type { SumsStore } from '../measure/sums-store.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
-import type { SourceStream, StreamJob } from '../stream/source-stream.ts';
-import { type Known, listsOf, runScoring, type Scored, type Scoring, scoringJob } from './pass.ts';
+import { singleWindow } from '../windows/windows.ts';
+import { createScoringTask, type Known, listsOf, type Scored, type Scoring } from './pass.ts';
 import type { Reference } from './reference.ts';
 
 export interface ComparedFile {
@@ -68,12 +68,15 @@ export async function compare<File extends ComparedFile>(
   const withAll = async (variants: readonly PassedModel[]): Promise<void> => {
     const file = files[variants.length];
     if (file === undefined) {
-      const pass = { ...sums, run, store, variants, reference: reference.stateOf };
       const names = files.map(({ scored }) => scored.name);
-      const { stream } = context;
-      if (stream && variants.some(({ release }) => release))
-        return await runInSteps(files, await scoringJob(names, pass, scoring), stream, scoring);
-      return await runScoring(names, { ...pass, chains: undefined, isRunOn: () => false }, scoring);
+      const fetching = { run, store, chains: undefined, isRunOn: () => false };
+      const pass = { ...sums, ...fetching, names, variants, reference: reference.stateOf };
+      // Finalists and outputs on other machines take space here, so only one window of them is stored.
+      const windows = variants.some(({ release }) => release) ? context.windows : singleWindow;
+      const task = await createScoringTask(pass, { ...scoring, context: { ...context, windows } });
+      const builds = new Set(files.flatMap(({ scored }) => scored.build ?? []));
+      const building = [...builds].map((build) => ({ ...task, tokens: 0, run: build }));
+      return await windows.sweep([...building, { ...task, readsSource: false }]);
     }
     await file.scored.use(async (own) => {
       await fetchSource(own, file.described, context.progress, context.drain);
@@ -110,20 +113,6 @@ async function readPeaks(
     }
   }
   return { tensors };
-}
-
-/** For files that this machine has no space for: finalists of a streamed source, or outputs on other machines. */
-async function runInSteps(
-  files: readonly ComparedFile[],
-  job: StreamJob,
-  stream: SourceStream,
-  { calibration, steps }: Scoring,
-): Promise<void> {
-  if (files.some(({ scored }) => scored.place)) return await stream.run([job]);
-  for (const step of stream.steps) {
-    if (job.needs(step)) await job.run(step);
-    steps.add(files.length * calibration.chunks.length * (step.to - step.from));
-  }
 }
 
 function variantOf(

@@ -1,18 +1,19 @@
 /**
  * Runs the chunks through the source or through files. The head of such a pass lists numbers for each token.
  *
- *   Scored ──▶ prepareScored ──▶ runScoring ──▶ the sums store ──▶ listsOf ──▶ numbers of each chunk
+ *   Scored ──▶ prepareScored ──▶ createScoringTask ──▶ the sums store ──▶ listsOf ──▶ numbers of each chunk
  */
 
 import { FaultError } from '../../../proto/fault.ts';
 import { type Calibration, GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
 import type { Checkpoint } from '../../core/checkpoint/checkpoint.ts';
 import type { PassKind, Precision } from '../../core/models/forward/description.ts';
+import type { LayerWindow } from '../../core/run/windows.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
-import { listOf, passOf } from '../../core/score/passes.ts';
+import { listOf, passOf, resultLayers } from '../../core/score/passes.ts';
 import type { Source } from '../../ports/index.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
-import { runPass } from '../measure/measure.ts';
+import { sharesEvents } from '../measure/measure.ts';
 import {
   chunkOf,
   describePass,
@@ -23,8 +24,8 @@ import {
   type Prepared,
   preparePass,
 } from '../measure/prepare-measure.ts';
-import { PassJob } from '../stream/pass-job.ts';
-import type { SourceStream, StreamJob } from '../stream/source-stream.ts';
+import { WindowedPass } from '../windows/windowed-pass.ts';
+import type { Windows, WindowTask } from '../windows/windows.ts';
 
 /** The source or a file. */
 export interface Scored {
@@ -40,6 +41,8 @@ export interface Scored {
   /** Set if it is not a file. */
   readonly place?: PassedModel['place'];
   readonly release?: PassedModel['release'];
+  /** Set for a finalist: makes the blocks of a window from the source. Files that share it are built once. */
+  readonly build?: (window: LayerWindow) => Promise<void>;
 }
 
 /** What the headers of a source or file say. */
@@ -54,10 +57,7 @@ export interface Scoring {
   readonly stage: 'search' | 'score';
   readonly calibration: Calibration;
   readonly ports: MeasurePorts;
-  readonly context: Omit<MeasureContext, 'resumes'> & {
-    /** Set if the source is not on the disk. */
-    readonly stream?: SourceStream | undefined;
-  };
+  readonly context: Omit<MeasureContext, 'resumes'> & { readonly windows: Windows };
   /** Counts the steps of all passes; downloads are reported separately. */
   readonly steps: MeasureContext['progress'];
 }
@@ -81,53 +81,48 @@ export async function prepareScored(
   return await preparePass(described, calibration, ports, context.report);
 }
 
-/**
- * @param files the name of each variant
- * @throws FaultError QD-5313: without some chunks, files could not be compared with each other
- */
-export async function runScoring(
-  files: readonly string[],
-  of: Omit<Measuring, 'calibration' | 'options' | 'stage'>,
+/** A pass with its weights, and the name of each variant. */
+type ScoringPass = Omit<Measuring, 'calibration' | 'options' | 'stage'> & {
+  readonly names: readonly string[];
+};
+
+/** The task throws QD-5313 for a bad chunk: without some chunks, files could not be compared with each other. */
+export async function createScoringTask(
+  { names, ...pass }: ScoringPass,
   { stage, calibration, ports, context, steps }: Scoring,
-): Promise<void> {
-  const badChunk = (at: number) => new FaultError(scoreFaults.notFinite, { file: files[at] });
-  const measuring = { ...of, stage, calibration, badChunk, options: { replicas: 1 } };
+): Promise<WindowTask> {
+  const badChunks = ([chunk = 0]: readonly number[]): FaultError =>
+    new FaultError(scoreFaults.notFinite, { file: names[chunkOf(measuring, chunk).variant] });
+  const measuring: Measuring = { ...pass, stage, calibration, badChunks, options: { replicas: 1 } };
   // The same table of machines for each pass would hide the scores.
   const report: MeasureContext['report'] = (event) =>
     event.type === 'layers' || context.report(event);
-  const ran = await runPass(measuring, ports, {
-    ...context,
-    report,
-    progress: steps,
-    resumes: false,
-  });
-  for (const event of ran.events) report(event);
-  await ports.store.drop(of.run);
-}
-
-/** The same pass as a job, for a streamed source. @param files as in `runScoring` */
-export async function scoringJob(
-  files: readonly string[],
-  of: Prepared & Pick<Measuring, 'store' | 'variants' | 'reference'>,
-  { calibration, ports, context }: Scoring,
-): Promise<StreamJob> {
-  const { store, model, variants } = of;
-  const pass = { ...of, calibration };
-  const keepSums = (layer: number, group: number, sums: Uint8Array): Promise<void> =>
-    store.put(layer, [group], [], sums);
-  const badChunks = ([chunk = 0]: readonly number[]): FaultError =>
-    new FaultError(scoreFaults.notFinite, { file: files[chunkOf(pass, chunk).variant] });
-  const job = await PassJob.open({ ...pass, keepSums, badChunks }, ports, context.drain);
-  const groups = variants.flatMap(() => groupSizes(calibration.chunks.length));
-  const isListed = (): boolean => groups.every((_, at) => store.has(model.layers.length - 1, at));
-  if (isListed() || job.boundary === model.layers.length) await job.drop();
+  const own = { ...context, report, progress: steps, resumes: false };
+  const windowed = await WindowedPass.open(measuring, context.windows.all, ports, own);
+  // The last window stores the results, which may have been deleted since.
+  if (windowed.isFinished) await windowed.drop();
   return {
-    needs: (step) => !isListed() && job.needs(step),
-    run: async (step) => {
-      await job.run(step);
-      if (isListed()) await job.drop();
+    tokens: windowed.tokens,
+    readsSource: true,
+    needs: (window) => windowed.needs(window) && !isListed(measuring),
+    run: async (window) => {
+      const result = await windowed.run(window);
+      for (const event of sharesEvents([result])) report(event);
+      if (window.to < pass.model.layers.length) await windowed.advance(window);
+      else await windowed.drop();
     },
   };
+}
+
+/** Whether its results are stored for all chunks. */
+export function isListed({
+  store,
+  model,
+  variants,
+  calibration,
+}: Pick<Measuring, 'store' | 'model' | 'variants' | 'calibration'>): boolean {
+  const groups = variants.flatMap(() => groupSizes(calibration.chunks.length));
+  return resultLayers(model).every((layer) => groups.every((_, group) => store.has(layer, group)));
 }
 
 /** The numbers that the head has listed for a chunk. One group at a time is in memory. */

@@ -8,17 +8,10 @@ import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import { scoreOf } from '../../core/score/figures.ts';
 import type { Source } from '../../ports/index.ts';
-import { findChecked, keepChecked } from '../measure/finished-matrices.ts';
-import { openFetching, openSums, type Prepared } from '../measure/prepare-measure.ts';
-import type { StreamJob } from '../stream/source-stream.ts';
-import {
-  type Known,
-  listsOf,
-  prepareScored,
-  runScoring,
-  type Scoring,
-  scoringJob,
-} from './pass.ts';
+import { dropChecked, findChecked, keepChecked } from '../measure/finished-matrices.ts';
+import { localFetching, type Prepared } from '../measure/prepare-measure.ts';
+import type { WindowTask } from '../windows/windows.ts';
+import { createScoringTask, type Known, listsOf, prepareScored, type Scoring } from './pass.ts';
 
 type Probed = Known & { readonly name: string; readonly source: Source };
 /** The names of the tensors that each probe rounds. */
@@ -34,30 +27,37 @@ async function prepareProbes(source: Probed, probes: Probes, scoring: Scoring) {
   return { plain, probed, repeated, id, found: await findChecked(id, ports) };
 }
 
-/** Both passes as jobs, after which `probeSource` needs no weights; none if it has its results already. */
-export async function streamProbes(
+async function createTasks(
+  { source, name }: Probed,
+  { plain, probed, repeated }: Awaited<ReturnType<typeof prepareProbes>>,
+  scoring: Scoring,
+) {
+  const openPass = async (prepared: Prepared) => {
+    const fetching = await localFetching(prepared, scoring.ports);
+    return { ...prepared, ...fetching, names: [name], variants: [{ ...prepared, source }] };
+  };
+  const [first, second] = [await openPass(plain), await openPass(probed)];
+  const stateOf = listsOf(first);
+  const reference = (chunk: number) => stateOf(chunk % GROUP_CHUNKS);
+  const tasks = [
+    await createScoringTask(first, scoring),
+    await createScoringTask({ ...second, reference }, repeated),
+  ];
+  return { tasks, listOf: listsOf(second) };
+}
+
+/** Both passes, after which `probeSource` needs no weights; none if it has its results already. */
+export async function probeTasks(
   source: Probed,
   probes: Probes,
   scoring: Scoring,
-): Promise<StreamJob[]> {
-  const { plain, probed, repeated, found } = await prepareProbes(source, probes, scoring);
-  if (found !== undefined) return [];
-  const passOf = async (prepared: Prepared) => {
-    const variants = [{ ...prepared, source: source.source }];
-    return { ...prepared, variants, store: await openSums(prepared, scoring.ports) };
-  };
-  const [first, second] = [await passOf(plain), await passOf(probed)];
-  const stateOf = listsOf(first);
-  const reference = (chunk: number) => stateOf(chunk % GROUP_CHUNKS);
-  return [
-    await scoringJob([source.name], first, scoring),
-    await scoringJob([source.name], { ...second, reference }, repeated),
-  ];
+): Promise<WindowTask[]> {
+  const prepared = await prepareProbes(source, probes, scoring);
+  return prepared.found ? [] : (await createTasks(source, prepared, scoring)).tasks;
 }
 
 /**
  * The KL divergence of each probe, which later runs find stored.
- * @param source with all its files on this machine, or after `streamProbes`
  * @param scoring with one group of chunks
  */
 export async function probeSource(
@@ -66,19 +66,13 @@ export async function probeSource(
   scoring: Scoring,
 ): Promise<number[]> {
   const { calibration, ports, context, steps } = scoring;
-  const { plain, probed, repeated, id, found } = await prepareProbes(source, probes, scoring);
-  const run = async (prepared: Prepared, on: Scoring, reference?: ReturnType<typeof listsOf>) => {
-    if (context.stream) return listsOf({ ...prepared, store: await openSums(prepared, ports) });
-    const fetching = await openFetching({ ...source, keepSource: true }, prepared, ports, context);
-    const variants = [{ ...prepared, source: source.source }];
-    await runScoring([source.name], { ...prepared, ...fetching, variants, reference }, on);
-    return listsOf({ store: fetching.store, model: prepared.model });
-  };
+  const prepared = await prepareProbes(source, probes, scoring);
+  const { plain, probed, id, found } = prepared;
   const divergences: number[] = found ? JSON.parse(new TextDecoder().decode(found.bytes)) : [];
   if (found === undefined) {
     steps.begin('score', (1 + probes.length) * GROUP_CHUNKS * plain.model.layers.length);
-    const stateOf = await run(plain, scoring);
-    const listOf = await run(probed, repeated, (chunk) => stateOf(chunk % GROUP_CHUNKS));
+    const { tasks, listOf } = await createTasks(source, prepared, scoring);
+    await context.windows.sweep(tasks);
     for (const group of probes.keys()) {
       const compared = [];
       for (const chunk of calibration.chunks.keys()) {
@@ -87,6 +81,7 @@ export async function probeSource(
       divergences.push(scoreOf(compared).all.kld.value);
     }
     await source.source.checkUnchanged();
+    context.homes.provenance.noteResult(() => dropChecked(id, ports));
     await keepChecked(id, new TextEncoder().encode(JSON.stringify(divergences)), ports);
   }
   for (const { files } of [plain, probed]) await files.drop();

@@ -6,22 +6,30 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
-import { groupSizes } from '../../core/calibration/chunks.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import { type LayerPiece, weightSources } from '../../core/plan/layer-source.ts';
+import { ALL_LAYERS } from '../../core/run/windows.ts';
 import { OF_SOURCE } from '../../core/score/passes.ts';
 import type { Source } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import {
   type Fetching,
+  localFetching,
   openFetching,
   openSums,
   type Prepared,
 } from '../measure/prepare-measure.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
-import { copyJob } from '../stream/copy-job.ts';
-import type { SourceStream, StreamJob } from '../stream/source-stream.ts';
-import { type Known, listsOf, runScoring, type Scored, type Scoring, scoringJob } from './pass.ts';
+import { copyRanges } from '../windows/copy-ranges.ts';
+import type { WindowTask } from '../windows/windows.ts';
+import {
+  createScoringTask,
+  isListed,
+  type Known,
+  listsOf,
+  type Scored,
+  type Scoring,
+} from './pass.ts';
 
 export interface ScoredSource extends Scored, Known {
   /** Whether all of a repository comes to this machine, and stays. */
@@ -49,70 +57,76 @@ async function openCopy({ forward, tensors, fileDigests, id }: Prepared, { ports
   return { pieces, missing, nameOf, folder, copy };
 }
 
-/** The jobs that store a reference while the source is streamed. @param store of `prepared` */
-export async function streamReference(
+/** The tasks that store a reference while the source is swept for something else. */
+export async function referenceTasks(
   { name, source }: { readonly name: string; readonly source: Source },
-  prepared: Prepared & Pick<Fetching, 'store'>,
-  { steps }: SourceStream,
+  prepared: Prepared,
   scoring: Scoring,
-): Promise<StreamJob[]> {
+): Promise<WindowTask[]> {
   const { missing, nameOf, copy } = await openCopy(prepared, scoring);
+  const fetching = await localFetching(prepared, scoring.ports);
+  const pass = { ...prepared, ...fetching, names: [name], variants: [{ ...prepared, source }] };
+  const keep = (piece: LayerPiece, bytes: Uint8Array) => copy.write(nameOf(piece), bytes);
   return [
-    await scoringJob([name], { ...prepared, variants: [{ ...prepared, source }] }, scoring),
-    copyJob(missing, steps, source, (piece, bytes) => copy.write(nameOf(piece), bytes)),
+    await createScoringTask(pass, scoring),
+    copyRanges(missing, scoring.context.windows.all, source, keep),
   ];
 }
 
-/** Computes whatever an earlier run has not stored. */
+/** Runs the source's pass and copies its output matrix. Workers may download their own layers for it. */
+async function storeReference(
+  of: ScoredSource,
+  source: Source,
+  prepared: Prepared,
+  scoring: Scoring,
+): Promise<void> {
+  const { calibration, ports, context, steps } = scoring;
+  const { pieces, missing, nameOf, copy } = await openCopy(prepared, scoring);
+  const local = await localFetching(prepared, ports);
+  const pass = { ...prepared, names: [of.name], variants: [{ ...prepared, source }] };
+  if (missing.length === 0 && isListed({ ...pass, ...local, calibration }))
+    return steps.addEarlier(calibration.chunks.length * prepared.model.layers.length);
+  const copyFrom = async (read: Source['read']): Promise<void> => {
+    for (const piece of pieces) {
+      const bytes = new Uint8Array(piece.bytes);
+      await read(piece.file, piece.offset, bytes, context.drain);
+      await source.checkUnchanged();
+      await copy.write(nameOf(piece), bytes);
+    }
+  };
+  // Even with all results stored, the pass has to prove or delete the downloads.
+  const run = async (fetching: Fetching): Promise<void> =>
+    await (await createScoringTask({ ...pass, ...fetching }, scoring)).run(ALL_LAYERS);
+  const chains = scoring.stage === 'score' ? context.homes.downloads : undefined;
+  const needed = [...prepared.weights.flat(), ...prepared.front].flatMap((each) => each.pieces);
+  if (chains?.isClosed && needed.every((piece) => chains.has(piece))) {
+    // The pass deletes the downloads when it ends.
+    for (const piece of pieces) await chains.keep(piece);
+    await copyFrom(chains.relay.bind(chains));
+    return await run({ ...local, chains });
+  }
+  const fetching = await openFetching({ ...of, source }, prepared, ports, context);
+  await run(fetching);
+  // The copy comes last, when downloaded weights are proven.
+  const reader = (fetching.chains && source.remote) ?? source;
+  await copyFrom(reader.read.bind(reader));
+}
+
+/** Computes whatever an earlier run or sweep has not stored. */
 export async function openReference(
   of: ScoredSource,
   prepared: Prepared,
   scoring: Scoring,
 ): Promise<Reference> {
-  const { calibration, ports, context, steps } = scoring;
-  const { model } = prepared;
-  const { pieces, missing, nameOf, folder, copy } = await openCopy(prepared, scoring);
-  let store = await openSums(prepared, ports);
-  const isListed = groupSizes(calibration.chunks.length).every((_, group) =>
-    store.has(model.layers.length - 1, group),
-  );
+  const { ports, context } = scoring;
   await of.use(async (source) => {
-    const { stream } = context;
-    await stream?.run(
-      await streamReference({ ...of, source }, { ...prepared, store }, stream, scoring),
-    );
-    if (stream || (isListed && missing.length === 0))
-      return steps.addEarlier(calibration.chunks.length * model.layers.length);
-    const copyFrom = async (read: Source['read']): Promise<void> => {
-      for (const piece of pieces) {
-        const bytes = new Uint8Array(piece.bytes);
-        await read(piece.file, piece.offset, bytes, context.drain);
-        await source.checkUnchanged();
-        await copy.write(nameOf(piece), bytes);
-      }
-    };
-    const run = (fetching: Fetching): Promise<void> => {
-      const variants = [{ ...prepared, source }];
-      store = fetching.store;
-      return runScoring([of.name], { ...prepared, ...fetching, variants }, scoring);
-    };
-    const chains = scoring.stage === 'score' ? context.homes.downloads : undefined;
-    const needed = [...prepared.weights.flat(), ...prepared.front].flatMap((each) => each.pieces);
-    if (chains?.isClosed && needed.every((piece) => chains.has(piece))) {
-      // The pass deletes the downloads when it ends.
-      for (const piece of pieces) await chains.keep(piece);
-      await copyFrom(chains.relay.bind(chains));
-      const id = runId(ports.sha256, prepared.fields);
-      return await run({ run: id, chains, store, isRunOn: () => false });
-    }
-    const fetching = await openFetching({ ...of, source }, prepared, ports, context);
-    await run(fetching);
-    // The copy comes last, when downloaded weights are proven.
-    const reader = (fetching.chains && source.remote) ?? source;
-    await copyFrom(reader.read.bind(reader));
+    await context.windows.sweepAhead(() => referenceTasks({ ...of, source }, prepared, scoring));
+    await storeReference(of, source, prepared, scoring);
   }, true);
+  const { pieces, nameOf, folder, copy } = await openCopy(prepared, scoring);
+  const store = await openSums(prepared, ports);
   return {
-    stateOf: listsOf({ store, model }),
+    stateOf: listsOf({ store, model: prepared.model }),
     pathOf: (piece) => ports.measurements.path(folder, nameOf(piece)),
     read: async (file, at, into) => {
       const piece = pieces.find(({ file: own, offset, bytes }) => {

@@ -11,6 +11,7 @@ import { reportRepository } from '../inputs/fetch-source.ts';
 import { Homes } from '../measure/homes.ts';
 import type { MeasurePorts } from '../measure/prepare-measure.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
+import { singleWindow } from '../windows/windows.ts';
 import { knownOf, type Scored, scoreFiles } from './score-files.ts';
 
 interface ScorePorts extends MeasurePorts, DescribePorts {
@@ -29,7 +30,8 @@ export async function scoreRun(
 ): Promise<void> {
   const startMs = ports.clock.now();
   const homes = new Homes(ports, report);
-  const context = { report, drain, homes, progress: new Progress(ports.clock, report) };
+  const progress = new Progress(ports.clock, report);
+  const context = { report, drain, homes, progress, windows: singleWindow };
   const opened = (path: string, name: string): Opened =>
     new Opened(name, () => ports.openSource(path, { ...request, signal: drain }));
   const model = opened(request.source, request.source);

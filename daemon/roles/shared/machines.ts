@@ -49,6 +49,8 @@ export interface Share {
 interface MachinesParts<Asked extends Request, Counts> {
   /** Undefined if this machine works alone. */
   readonly cluster: { readonly network: Network; readonly run: RunId } | undefined;
+  /** Machines that get no more work in this run. */
+  readonly expelled: ReadonlySet<PeerId>;
   /** The method of this machine. */
   readonly own: (work: Work<Asked>) => Promise<void>;
   readonly blobs: BlobProvider | undefined;
@@ -68,8 +70,6 @@ export class Machines<Asked extends Request, Counts> {
   /** Why a machine has refused, until it answers a call. */
   readonly #refusals = new Map<PeerId, string>();
   #stops: (() => void)[] = [];
-  /** Machines that get no more work in this run. */
-  readonly expelled = new Set<PeerId>();
 
   constructor(parts: MachinesParts<Asked, Counts>) {
     this.#parts = parts;
@@ -127,9 +127,9 @@ export class Machines<Asked extends Request, Counts> {
 
   /** If the machine is here already, it loses all its work first. */
   join(connected: ConnectedPeer): void {
-    const { cluster, onJoined } = this.#parts;
+    const { cluster, expelled, onJoined } = this.#parts;
     const { peer, hello } = connected;
-    if (cluster === undefined || !isWorking(connected) || this.expelled.has(peer)) return;
+    if (cluster === undefined || !isWorking(connected) || expelled.has(peer)) return;
     this.drop(peer);
     const { network, run } = cluster;
     const machine = this.#add(hello.name, {
@@ -166,7 +166,7 @@ export class Machines<Asked extends Request, Counts> {
         refusal === undefined ? ofStage(peer, [...calls]) : { waitsFor: refusal },
       );
     }
-    for (const peer of this.expelled)
+    for (const peer of this.#parts.expelled)
       activities.set(peer, {
         waitsFor: 'computed wrong blocks and gets no more work in this run',
       });
@@ -230,6 +230,19 @@ export class Machines<Asked extends Request, Counts> {
     this.#here.set(peer, machine);
     return machine;
   }
+}
+
+/** One share for each machine, with the sums of its counts. */
+export function addShares<Counted extends Share>(shares: readonly Counted[]): Counted[] {
+  const totals = new Map<PeerId, Counted>();
+  for (const share of shares) {
+    const before = new Map(Object.entries(totals.get(share.peer) ?? {}));
+    const counts = Object.entries(share).flatMap(([key, count]) =>
+      typeof count === 'number' ? [[key, count + Number(before.get(key) ?? 0)]] : [],
+    );
+    totals.set(share.peer, { ...share, ...Object.fromEntries(counts) });
+  }
+  return [...totals.values()];
 }
 
 /** The bytes of a pull from a blob in memory; undefined if the blob has another length. */

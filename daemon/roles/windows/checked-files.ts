@@ -1,4 +1,4 @@
-/** Stores the intermediate results of a streamed run, each with its digest: they cannot cheaply be made again. */
+/** Stores the intermediate results of a run in several windows, each with its digest: they cannot cheaply be made again. */
 
 import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
@@ -58,6 +58,11 @@ export class CheckedFiles {
 
   writeJson(key: string, value: unknown): Promise<void> {
     return this.write(key, new TextEncoder().encode(JSON.stringify(value)));
+  }
+
+  async remove(key: string): Promise<void> {
+    await this.#files.remove(this.#nameOf(key));
+    this.#names.delete(this.#nameOf(key));
   }
 
   /** Deletes all other files. */

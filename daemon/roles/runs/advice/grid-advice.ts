@@ -1,18 +1,19 @@
 /** Tells a user whose model was trained for a 4-bit grid how to keep it, which ordinary types do not. */
 
-import { FaultError } from '../../../proto/fault.ts';
-import { blockTypes } from '../../core/gguf/block-types.ts';
-import { GRID_TYPE } from '../../core/importance/channel-scales.ts';
-import { isOnGrid } from '../../core/mix/finalists.ts';
-import { elementsOf } from '../../core/models/metadata/size-label.ts';
-import { sourceType } from '../../core/models/row-groups.ts';
-import { sampleErrors } from '../quantize/sample-errors.ts';
-import type { PlannedRun } from './run-ports.ts';
+import { FaultError } from '../../../../proto/fault.ts';
+import { blockTypes } from '../../../core/gguf/block-types.ts';
+import { GRID_TYPE } from '../../../core/importance/channel-scales.ts';
+import { isOnGrid } from '../../../core/mix/finalists.ts';
+import { elementsOf } from '../../../core/models/metadata/size-label.ts';
+import { sourceType } from '../../../core/models/row-groups.ts';
+import type { OutputPlan } from '../../../core/plan/outputs.ts';
+import { sampleErrors } from '../../quantize/sample-errors.ts';
+import type { Run } from '../open-run.ts';
 
 /** Looks at a few rows of the largest matrix of any layer: where only experts are on a grid, that is theirs. */
-export async function adviseGrid(run: PlannedRun): Promise<void> {
-  const { request, outputs, source, described, ports, report, drain } = run;
-  if (request.kind !== 'quantize' || request.dryRun || source.remote !== undefined) return;
+export async function adviseGrid(run: Run, outputs: readonly OutputPlan[]): Promise<void> {
+  const { spec, source, described, ports, report, drain } = run;
+  if (spec.request.kind !== 'quantize' || source.remote !== undefined) return;
   if (described.measured === undefined || outputs.some(({ method }) => method)) return;
   const isRounded = (name: string): boolean =>
     outputs.some(({ types }) => blockTypes[types.get(name) ?? 'F32'].quantized);

@@ -1,9 +1,9 @@
 /**
- * Presents the extents of one step as an output of their own, so that a coordinator can make them.
+ * Presents the extents of one window as an output of their own, so that a coordinator can make them.
  *
- *   extents of the step ──▶ the same extents, by offset, of the whole output ──▶ its assembler
+ *   extents of the window ──▶ the same extents, by offset, of the whole output ──▶ its assembler
  *
- * It counts as sealed once they are durable. The whole output is verified and sealed after the last step.
+ * It counts as sealed once they are durable. The whole output is verified and sealed after the last window.
  */
 
 import type { MappedOutput } from '../../core/plan/assembly-map.ts';
@@ -14,7 +14,7 @@ import type { AssemblyEvents, MadeBlocks, OutputAssembler } from '../outputs/out
 type Extents = readonly OutputExtentIndex[];
 
 export class OutputPart implements OutputAssembler {
-  // The machine of an output pulls only from this one: it does not know the workers' ids for the step.
+  // The machine of an output pulls only from this one: it does not know the workers' ids for the window.
   readonly isLocal = true;
   readonly peer = undefined;
   readonly output: MappedOutput;
@@ -32,7 +32,7 @@ export class OutputPart implements OutputAssembler {
     const byOffset = new Map([...whole.extents.entries()].map((each) => [each[1].offset, each]));
     this.#inWhole = [...part.extents].map(({ offset, bytes }) => {
       const [index, extent] = byOffset.get(offset) ?? [];
-      assert(index !== undefined && extent?.bytes === bytes, 'a step has extents of its output');
+      assert(index !== undefined && extent?.bytes === bytes, 'a window has extents of its output');
       return { index, unit: extent.unit };
     });
     this.#inPart = new Map([...part.extents.keys()].map((own) => [this.#find(own).index, own]));
@@ -40,6 +40,11 @@ export class OutputPart implements OutputAssembler {
 
   get bytesPending(): number {
     return this.#whole().bytesPending;
+  }
+
+  /** Whether this extent of the whole output belongs to the window. */
+  covers(extent: OutputExtentIndex): boolean {
+    return this.#inPart.has(extent);
   }
 
   hasExtent(extent: OutputExtentIndex): boolean {
@@ -99,7 +104,7 @@ export class OutputPart implements OutputAssembler {
 
   #find(extent: OutputExtentIndex) {
     const found = this.#inWhole[extent];
-    assert(found !== undefined, `the step has an extent ${extent}`);
+    assert(found !== undefined, `the window has an extent ${extent}`);
     return found;
   }
 

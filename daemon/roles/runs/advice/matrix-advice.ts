@@ -1,14 +1,14 @@
 /** Advice about a run's importance matrix: how long a missing one would take, and the effects of scaling by it. */
 
-import { FaultError } from '../../../proto/fault.ts';
-import { adapterNotices, givenMatrixNotices } from '../../core/advice/scaling-notices.ts';
-import { blockTypes } from '../../core/gguf/block-types.ts';
-import { forwardOf } from '../../core/models/families.ts';
-import type { OutputPlan } from '../../core/plan/outputs.ts';
-import { LAYER_SHARE } from '../../core/schedule/homes.ts';
-import { channelsOf } from '../inputs/describe-source.ts';
-import { isWorking } from '../shared/offers.ts';
-import type { PlannedRun, Run } from './run-ports.ts';
+import { FaultError } from '../../../../proto/fault.ts';
+import { adapterNotices, givenMatrixNotices } from '../../../core/advice/scaling-notices.ts';
+import { blockTypes } from '../../../core/gguf/block-types.ts';
+import { forwardOf } from '../../../core/models/families.ts';
+import type { OutputPlan } from '../../../core/plan/outputs.ts';
+import { LAYER_SHARE } from '../../../core/schedule/homes.ts';
+import { channelsOf } from '../../inputs/describe-source.ts';
+import { isWorking } from '../../shared/offers.ts';
+import type { Run } from '../open-run.ts';
 
 // From this bit width up, there is little error left to remove.
 const BITS_ENOUGH = 6;
@@ -16,7 +16,7 @@ const BITS_ENOUGH = 6;
 const TOKENS = 70 * 512;
 
 export function scalingNotices(
-  { request, described }: Run,
+  { spec: { request }, described }: Run,
   outputs: readonly OutputPlan[],
 ): string[] {
   const names = outputs.filter(({ method }) => method === 2).map(({ name }) => name);
@@ -29,8 +29,9 @@ export function scalingNotices(
 }
 
 /** Tells a user who quantizes to few bits without a matrix how long computing one would take. */
-export async function adviseMatrix(run: PlannedRun): Promise<void> {
-  const { request, outputs, ports, report } = run;
+export async function adviseMatrix(run: Run, outputs: readonly OutputPlan[]): Promise<void> {
+  const { ports, report } = run;
+  const { request } = run.spec;
   const { measured } = run.described;
   if (request.kind !== 'quantize' || request.imatrix || request.calibration) return;
   const gaining = outputs.filter(({ ftype }) => {

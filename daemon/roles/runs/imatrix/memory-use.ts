@@ -1,23 +1,15 @@
 /** Computes the memory that calibration needs, and refuses a run if no machine has it. */
 
-import type { CalibrationRequest } from '../../../proto/requests/requests.ts';
-import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
-import { SCRATCH_EXCESS_MAX, scratchBytesMost } from '../../core/estimate/layer-memory.ts';
-import { sumsBytes } from '../../core/importance/statistics.ts';
-import { forwardOf } from '../../core/models/families.ts';
-import {
-  headOptionsOf,
-  type MeasuredModel,
-  measuredModel,
-} from '../../core/models/forward/measured-model.ts';
-import type { DescribedSource } from '../inputs/describe-source.ts';
-import { notEnoughMemory } from '../measure/measure-faults.ts';
-import { measuredOf } from '../measure/measure-source.ts';
-import { stageRegisters } from '../measure/stage-runner.ts';
-import { leastUbatchBytes } from '../measure/ubatch-plan.ts';
-import { isWorking } from '../shared/offers.ts';
-import { pagedSumsBytes } from '../stream/paged-sums.ts';
-import type { RunPorts } from './run-ports.ts';
+import { GROUP_CHUNKS } from '../../../core/calibration/chunks.ts';
+import { SCRATCH_EXCESS_MAX, scratchBytesMost } from '../../../core/estimate/layer-memory.ts';
+import { sumsBytes } from '../../../core/importance/statistics.ts';
+import type { MeasuredModel } from '../../../core/models/forward/measured-model.ts';
+import type { PassSpec } from '../../../core/run/passes.ts';
+import { notEnoughMemory } from '../../measure/measure-faults.ts';
+import { stageRegisters } from '../../measure/stage-runner.ts';
+import { leastUbatchBytes } from '../../measure/ubatch-plan.ts';
+import { isWorking } from '../../shared/offers.ts';
+import type { RunPorts } from '../run-ports.ts';
 
 interface StageSize {
   /** The layers [from, to). */
@@ -54,22 +46,16 @@ export function stageMemory(
   });
 }
 
-/** The model without the sums that a streamed run pages out. */
-export function residentPart(model: MeasuredModel, { offer }: RunPorts): MeasuredModel {
-  return pagedSumsBytes(model, offer.memoryBytes) > 0 ? { ...model, statistics: [] } : model;
+/** The part of a model that is in memory: without its sums, if those are paged. */
+export function residentPart(model: MeasuredModel, pagesSums: boolean): MeasuredModel {
+  return pagesSums ? { ...model, statistics: [] } : model;
 }
 
 /** @throws FaultError notEnoughMemory if some layer certainly fits on no machine */
-export function requireMemory(
-  described: DescribedSource,
-  calibration: CalibrationRequest,
-  isStreamed: boolean,
-  ports: RunPorts,
-): void {
-  const forward = forwardOf(measuredOf(described));
-  const whole = measuredModel(forward, calibration.ctx, headOptionsOf(calibration, forward));
-  const model = isStreamed ? residentPart(whole, ports) : whole;
-  const workers = isStreamed ? [] : (ports.network()?.peers().filter(isWorking) ?? []);
+export function requireMemory(pass: PassSpec, pagesSums: boolean, ports: RunPorts): void {
+  const model = residentPart(pass.model, pagesSums);
+  // Only this machine pages its sums.
+  const workers = pagesSums ? [] : (ports.network()?.peers().filter(isWorking) ?? []);
   const limit = Math.max(
     ports.memoryBytesMax ?? ports.offer.memoryBytes,
     ...workers.map(({ hello }) => hello.ramBytesMax ?? hello.ramBytes),
@@ -81,7 +67,6 @@ export function requireMemory(
   });
   if (!fitsNowhere) return;
   const { threads } = ports.kernels.info;
-  const chunks = calibration.chunks ?? GROUP_CHUNKS;
-  const needed = stageMemory(model, { from: 0, to: model.layers.length, chunks, threads });
-  throw notEnoughMemory({ positions: model.positions, needed, limit });
+  const all = { from: 0, to: model.layers.length, chunks: pass.chunks, threads };
+  throw notEnoughMemory({ positions: model.positions, needed: stageMemory(model, all), limit });
 }

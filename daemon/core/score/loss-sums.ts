@@ -7,17 +7,12 @@
  * Numbers: kernels/DET-1.md, "Perplexity".
  */
 
-import { addFixed, writeFixed } from '../../core/importance/fixed-point.ts';
-import {
-  COUNT_BYTES,
-  countsOffset,
-  gramOffset,
-  SUM_BYTES,
-} from '../../core/importance/statistics.ts';
-import { lossStatistic } from '../../core/models/forward/measured-model.ts';
-import { ln } from '../../core/models/forward/rope-angles.ts';
-import type { Statistic } from '../../core/models/forward.ts';
 import { assert } from '../../util/assert.ts';
+import { addFixed, writeFixed } from '../importance/fixed-point.ts';
+import { COUNT_BYTES, countsOffset, gramOffset, SUM_BYTES } from '../importance/statistics.ts';
+import { lossStatistic } from '../models/forward/measured-model.ts';
+import { ln } from '../models/forward/rope-angles.ts';
+import type { Statistic } from '../models/forward.ts';
 
 const NUMBERS_A_TOKEN = 3;
 

@@ -4,29 +4,29 @@
  *   ImportanceMatrix ──▶ bytes ──▶ <file>.part ──▶ <file>
  */
 
-import type { EventOf } from '../../../proto/events/events.ts';
-import { FaultError } from '../../../proto/fault.ts';
-import type { Calibration } from '../../core/calibration/chunks.ts';
-import { hex } from '../../core/ids/unit-id.ts';
-import { imatrixPieces } from '../../core/importance/encode-imatrix.ts';
-import type { ImportanceIndex } from '../../core/importance/entries.ts';
-import { imatrixOfOutput } from '../../core/importance/importance-keys.ts';
+import type { EventOf } from '../../../../proto/events/events.ts';
+import { FaultError } from '../../../../proto/fault.ts';
+import type { Calibration } from '../../../core/calibration/chunks.ts';
+import { hex } from '../../../core/ids/unit-id.ts';
+import { imatrixPieces } from '../../../core/importance/encode-imatrix.ts';
+import type { ImportanceIndex } from '../../../core/importance/entries.ts';
+import { imatrixOfOutput } from '../../../core/importance/importance-keys.ts';
 import {
   hasSigned,
   type ImportanceMatrix,
   type MatrixEntry,
   withoutSigned,
-} from '../../core/importance/importance-matrix.ts';
-import { mergeMatrices } from '../../core/importance/merge-files.ts';
-import { hideNames, isHidden } from '../../core/importance/text-names.ts';
-import { outputTensor } from '../../core/models/categories.ts';
-import type { OutputDirectory, RunningDigest } from '../../ports/index.ts';
-import type { ImportancePorts } from '../inputs/open-imatrix.ts';
-import { readMatrix, withMatrix } from '../inputs/read-imatrix.ts';
-import { readHeader } from '../outputs/find-previous.ts';
-import { outputFaults } from '../shared/faults.ts';
+} from '../../../core/importance/importance-matrix.ts';
+import { mergeMatrices } from '../../../core/importance/merge-files.ts';
+import { hideNames, isHidden } from '../../../core/importance/text-names.ts';
+import { outputTensor } from '../../../core/models/categories.ts';
+import type { OutputDirectory, RunningDigest } from '../../../ports/index.ts';
+import type { ImportancePorts } from '../../inputs/open-imatrix.ts';
+import { readMatrix, withMatrix } from '../../inputs/read-imatrix.ts';
+import { readHeader } from '../../outputs/find-previous.ts';
+import { outputFaults } from '../../shared/faults.ts';
 
-interface ImatrixPlace {
+export interface ImatrixPlace {
   readonly directory: string;
   readonly file: string;
   readonly format: 'gguf' | 'dat';

@@ -1,0 +1,88 @@
+/**
+ * Goal: a cluster shares the windows of a streamed run, and a machine that miscomputes leaves nothing behind in any of them.
+ * Method: a fixture in small shards on the loopback hub, made by three daemons and by one.
+ *
+ * @module-tag long
+ */
+
+import { join } from 'node:path';
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import { root } from '../support/built.ts';
+import { writeRepeatedCheckpoint } from '../support/checkpoints/generate.ts';
+import { endDaemons, startDaemon } from '../support/cluster.ts';
+import { digestsOf } from '../support/cluster-run.ts';
+import { type LoopbackHub, startHub } from '../support/hub/loopback-hub.ts';
+import { directoryRepository } from '../support/hub/repository.ts';
+import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
+
+const MODEL = 'test-org/deep';
+const TEXT = ['--chunks', '18', '--ctx', '16'];
+const BEST = ['--type', 'Q4_K_M', '--best', '--score-chunks', '1', ...TEXT];
+const BROKEN = {
+  NODE_OPTIONS: `--require=${JSON.stringify(join(root, 'cluster-tests/support/broken-memory.cjs'))}`,
+  BROKEN_COLUMNS: '256',
+};
+
+let scratch: Awaited<ReturnType<typeof makeScratch>>;
+let hub: LoopbackHub;
+let runs = 0;
+const at = (name: string): string => join(scratch.path, name);
+
+beforeAll(async () => {
+  scratch = await makeScratch('stream-cluster');
+  // Three machines take at most 12 layers at a time, so this makes two windows.
+  await writeRepeatedCheckpoint(at('deep'), {
+    ...{ name: 'deep', seed: 3, dtype: 'BF16', shards: 7, vocabulary: 512, hidden: 256 },
+    ...{ layers: 'SF'.repeat(7), heads: 2, kvHeads: 1, globalKvHeads: 1, headDim: 32 },
+    ...{ globalHeadDim: 64, keysAreValues: true, dense: 256 },
+  });
+  hub = await startHub();
+  hub.serve(await directoryRepository(at('deep'), { name: MODEL }));
+});
+afterEach(endDaemons);
+afterAll(async () => {
+  await hub.close();
+  await scratch.remove();
+});
+
+/** Streams on three machines, and checks the files against those of an ordinary run on one. */
+async function streamOnCluster(options: readonly string[], environment: Record<string, string>) {
+  const own = (name: string): string => at(`${runs}-${name}`);
+  runs++;
+  const args = ['quantize', MODEL, '--hub-url', hub.url, '--yes', '--json', ...options];
+  await mustRunQuantd([...args, '--out', own('alone')]);
+  const up = ['up', '--listen', '127.0.0.1:0', '--repeat', '100', '--threads', '1'];
+  const { token, data } = await startDaemon([...up, '--name', 'nas'], { data: own('nas') });
+  const joining = (name: string) => ['join', token, '--name', name, '--threads', '1'];
+  await startDaemon(joining('tower'), { data: own('tower') });
+  await startDaemon(joining('laptop'), { data: own('laptop'), environment });
+  const run = await mustRunQuantd([...args, '--stream', '--out', own('together')], { data });
+  expect(digestsOf(own('alone')).size).toBeGreaterThan(0);
+  expect(digestsOf(own('together'))).toEqual(digestsOf(own('alone')));
+  return parseEvents(run);
+}
+
+test('workers calibrate a streamed source', async () => {
+  const events = await streamOnCluster(['--type', 'Q4_K_M_R', ...TEXT], {});
+  const { peers } = events.find(({ type }) => type === 'measured') as {
+    peers?: { steps: number }[];
+  };
+  expect(peers?.map(({ steps }) => steps > 0)).toEqual([true, true]);
+});
+
+test('a miscomputing machine is caught once, and is out for all later windows', async () => {
+  // Without a pass, each file is a window.
+  const events = await streamOnCluster(['--type', 'Q4_K_M'], BROKEN);
+  const mismatches = events.filter(({ type }) => type === 'mismatch');
+  expect(mismatches).toEqual([expect.objectContaining({ name: 'laptop' })]);
+});
+
+test('a machine that is caught during the search has its passes redone, and quantizes nothing', async () => {
+  const events = await streamOnCluster(BEST, BROKEN);
+  const notices = events.flatMap(({ type, text }) => (type === 'notice' ? String(text) : []));
+  expect(notices).toContainEqual(expect.stringContaining('laptop computed wrong blocks'));
+  expect(notices).toContainEqual(expect.stringContaining('starts again without it'));
+  const { peers } = events.at(-1) as { peers?: { name: string }[] };
+  expect(peers?.map(({ name }) => name)).toContain('tower');
+  expect(peers?.map(({ name }) => name)).not.toContain('laptop');
+});

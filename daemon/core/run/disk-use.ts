@@ -1,0 +1,122 @@
+/**
+ * Counts what the passes and the search of a run store, besides its source and its outputs.
+ *
+ *   RunSpec + windows ──▶ workBytes ──▶ roles/runs/disk-plan.ts, which finds the disks
+ */
+
+import { GROUP_CHUNKS } from '../calibration/chunks.ts';
+import { gramBytes } from '../importance/gram.ts';
+import { gramOffset, sumsBytes } from '../importance/statistics.ts';
+import { FINALISTS_MAX } from '../mix/probes.ts';
+import { bytesOf } from '../mix/targets.ts';
+import type { MeasuredModel } from '../models/forward/measured-model.ts';
+import type { Statistic } from '../models/forward.ts';
+import type { OutputPlan } from '../plan/outputs.ts';
+import { stateBytes } from '../schedule/layer-costs.ts';
+import type { PassSpec } from './passes.ts';
+import { longestPass, type RunSpec } from './run-spec.ts';
+import type { LayerWindow } from './windows.ts';
+
+// Joining the sums of a layer reads and writes all of them: rarely enough to cost little, often enough to save space.
+export const SUMS_FILES_MAX = 8;
+// The share of the offered memory that a layer's sums may take before they are paged.
+const MEMORY_SHARE = 1 / 4;
+
+const sum = (numbers: readonly number[]): number => numbers.reduce((all, one) => all + one, 0);
+
+export interface Machines {
+  /** The number of other machines, which also measure, and get activations from here. */
+  readonly workers: number;
+  readonly memoryBytes: number;
+}
+
+/** The size of the imatrix file. */
+export function matrixBytes(pass: PassSpec | undefined): number {
+  const numbers = ({ names, matrices, columns, isSigned }: Statistic): number =>
+    names.length * matrices * ((isSigned ? 2 : 1) * columns + 1);
+  return sum(pass?.model.statistics.flat().map(numbers) ?? []) * Float32Array.BYTES_PER_ELEMENT;
+}
+
+/** The most that the calibration of some layers stores while it runs. */
+export function calibrationBytes(
+  { model, chunks }: PassSpec,
+  workers: number,
+  { from, to }: Pick<LayerWindow, 'from' | 'to'>,
+): number {
+  const statistics = model.statistics.slice(from, to);
+  const groups = Math.ceil(chunks / GROUP_CHUNKS);
+  // The groups of a layer, and the file that joins them.
+  const files = 1 + Math.min(SUMS_FILES_MAX, groups);
+  // The groups so far, those on their way through the machines, and the finished Gram matrices.
+  const copies = 1 + Math.min(2 + workers, groups);
+  // A group on its way to each machine, and the one before it.
+  const states = workers === 0 ? 0 : Math.min(chunks, GROUP_CHUNKS * (workers + 1));
+  return (
+    files * sum(statistics.map(gramOffset)) +
+    copies * gramBytes(statistics.flat()) +
+    states * stateBytes(model.boundaries[0] ?? [], model.positions)
+  );
+}
+
+/** The size of each of the two mapped copies of a layer's sums; 0 if they stay in memory. */
+export function pagedSumsBytes({ statistics }: MeasuredModel, memoryBytes: number): number {
+  const largest = Math.max(...statistics.map(sumsBytes));
+  return largest > MEMORY_SHARE * memoryBytes ? largest : 0;
+}
+
+/** What files are compared with: the source's output matrix, and its input for the tokens that count. */
+export function referenceBytes({ passes, scoreChunks }: RunSpec): number {
+  const score = scoreChunks === undefined ? undefined : passes.score;
+  const pass = score ?? passes.search;
+  if (pass === undefined) return 0;
+  const head = pass.layers.at(-1)?.sourceBytes ?? 0;
+  return head + stateBytes(pass.forward.head.reads, (score?.tokens ?? 0) / 2);
+}
+
+/** What a run in several windows stores in the data directory. */
+export function windowedBytes(
+  spec: RunSpec,
+  windows: readonly LayerWindow[],
+  machines: Machines,
+): number {
+  const { calibration, search, score } = spec.passes;
+  // The most that are on their way through the layers in one sweep.
+  const scored = spec.scoreChunks === undefined ? 0 : (score?.tokens ?? 0);
+  const tokens = (calibration?.tokens ?? 0) + Math.max(scored, search?.tokens ?? 0);
+  const boundaries = longestPass(spec)?.forward.boundaries ?? [];
+  // Those before a window, and those after it.
+  const activations = 2 * Math.max(0, ...boundaries.map((cut) => stateBytes(cut ?? [], tokens)));
+  const sums = calibration ? windowedSumsBytes(calibration, windows, machines) : 0;
+  return sums + referenceBytes(spec) + activations;
+}
+
+function windowedSumsBytes(
+  pass: PassSpec,
+  windows: readonly LayerWindow[],
+  { workers, memoryBytes }: Machines,
+): number {
+  const { statistics } = pass.model;
+  const paged = pagedSumsBytes(pass.model, memoryBytes);
+  const current = windows.map((window) =>
+    paged > 0
+      ? 2 * paged + gramBytes(statistics.slice(window.from, window.to).flat())
+      : calibrationBytes(pass, workers, window),
+  );
+  // The matrix is paged out beside the sums of the finished layers.
+  return sum(statistics.map(gramOffset)) + matrixBytes(pass) + Math.max(...current);
+}
+
+/** The size of each mix, with all its parts; a refined twin has the same. */
+function mixSizes(mixes: readonly (readonly OutputPlan[])[]): number[] {
+  return mixes.map((files) => bytesOf(files.filter(({ name }) => name === files[0]?.name)));
+}
+
+/** The finalists of one size at a time. */
+export function finalistsBytes({ expected }: RunSpec): number {
+  return FINALISTS_MAX * Math.max(0, ...mixSizes(expected.mixes));
+}
+
+/** The finalists of all sizes. @param share of the source that is on the disk at a time */
+export function windowedFinalistsBytes({ expected }: RunSpec, share: number): number {
+  return Math.ceil(FINALISTS_MAX * sum(mixSizes(expected.mixes)) * share);
+}

@@ -1,0 +1,174 @@
+/**
+ * Decides which files a run writes, and lays them out for a given importance.
+ *
+ *   complete request + model ──▶ describeOutputs ──▶ Outputs ──▶ plan, or withMixes once a search has found types
+ */
+
+import type { Corrections } from '../../../proto/corrections.ts';
+import { FaultError } from '../../../proto/fault.ts';
+import type { ModelRequest } from '../../../proto/requests/requests.ts';
+import { assert } from '../../util/assert.ts';
+import type { Importance } from '../importance/importance.ts';
+import { mixFaults } from '../mix/faults.ts';
+import { unmeasuredMix } from '../mix/finalists.ts';
+import { type Mixing, type Target, targetsOf } from '../mix/targets.ts';
+import type { Model } from '../models/family.ts';
+import type { Forward } from '../models/forward.ts';
+import { planMmproj } from '../plan/mmproj.ts';
+import {
+  type OutputOptions,
+  type OutputPlan,
+  planConversion,
+  planOutputs,
+} from '../plan/outputs.ts';
+import { type CompleteRequest, withMixes } from '../recipe/complete-request.ts';
+import { parseFtype } from '../recipe/ftypes.ts';
+import type { RecipeOutput } from '../recipe/recipe.ts';
+import { checkRefinable } from '../recipe/refined.ts';
+import { whyNotScored } from '../score/comparable.ts';
+
+export type OutputsRequest = Exclude<ModelRequest, { readonly kind: 'imatrix' }>;
+
+/** What a source's headers say. */
+export interface SourceModel {
+  /** The model that the outputs contain, and the same with its pruned layers. */
+  readonly model: Model;
+  readonly whole: Model;
+  /** The prefix of the outputs' names. */
+  readonly name: string;
+  readonly corrections: Corrections;
+  /** @throws FaultError if the model cannot be run */
+  readonly loadForward: () => Forward;
+}
+
+/** A quantization, with what follows from its request and recipe for any source. */
+export interface Quantization extends CompleteRequest {
+  readonly options: Omit<OutputOptions, 'importance'>;
+}
+
+export interface Outputs {
+  /** Once its mixes are found, it has them in its recipe, and no sizes. */
+  readonly request: OutputsRequest;
+  /** Types and headers depend on the importance. */
+  plan(importance: Importance | undefined): readonly OutputPlan[];
+  /** The files of one output that is not in the recipe; nothing refuses it for lack of importance. */
+  planTrial(importance: Importance, trial: RecipeOutput): readonly OutputPlan[];
+  withMixes(mixes: readonly RecipeOutput[]): Outputs;
+}
+
+/** @param companions outputs that do not depend on the recipe, such as an mmproj */
+export function quantizedOutputs(
+  quantization: Quantization,
+  source: Pick<SourceModel, 'model' | 'name'>,
+  companions: readonly OutputPlan[],
+): Outputs {
+  const { request, recipe, options } = quantization;
+  const { model, name } = source;
+  const outputs: Outputs = {
+    request,
+    plan: (importance) => [
+      ...planOutputs(model, name, recipe.outputs, { ...options, importance }),
+      ...companions,
+    ],
+    planTrial: (importance, trial) => {
+      // The header of a refined twin is longer, and must fit too.
+      const output = { ...trial, refine: request.refine ?? trial.refine };
+      return planOutputs(model, name, [output], { ...options, importance, dryRun: true });
+    },
+    withMixes: (mixes) =>
+      mixes.length === 0
+        ? outputs
+        : quantizedOutputs({ ...withMixes(quantization, mixes), options }, source, companions),
+  };
+  return outputs;
+}
+
+export function convertedOutputs(
+  request: Extract<OutputsRequest, { readonly kind: 'convert' }>,
+  model: Model,
+  file: string,
+): Outputs {
+  const plan = (): OutputPlan[] => [
+    request.mmproj
+      ? planMmproj(model, file, request.type)
+      : planConversion(model, file, parseFtype(request.type)),
+  ];
+  const outputs: Outputs = { request, plan, planTrial: plan, withMixes: () => outputs };
+  return outputs;
+}
+
+export interface MixTargets {
+  readonly mixing: Mixing;
+  /** One for each size of the request. */
+  readonly targets: readonly Target[];
+}
+
+/**
+ * Undefined if the request has no sizes.
+ * @throws FaultError if no mix can be searched for, none has a size of the request, or nothing can be refined
+ */
+export function findTargets(
+  outputs: Outputs,
+  { model, whole, corrections, loadForward }: SourceModel,
+  importance: Importance | undefined,
+): MixTargets | undefined {
+  const { request } = outputs;
+  if (request.kind !== 'quantize' || request.sizes === undefined) return undefined;
+  assert(importance !== undefined, 'a request with sizes has a matrix');
+  const isPruned = model.tensors.length < whole.tensors.length;
+  const why = isPruned ? 'with --prune-layers it is a different model' : whyNotScored(whole);
+  if (why !== undefined) throw new FaultError(mixFaults.unmixable, { why });
+  const plan: Mixing['plan'] = (output) => outputs.planTrial(importance, output);
+  const mixing = { model, forward: loadForward(), importance, corrections, plan };
+  const sizes = request.sizes.map((size) => ({ method: request.method, ...size }));
+  const targets = targetsOf(sizes, mixing);
+  if (request.refine && !outputs.plan(importance).some(({ isRefined }) => isRefined))
+    checkRefinable(targets.map((target) => unmeasuredMix(target, mixing)));
+  return { mixing, targets };
+}
+
+/** A file that a run will write. */
+export interface OutputFileName {
+  readonly file: string;
+  /** Set for the first file of a mix: the size that it aims at, and its number of files. */
+  readonly mixBytes?: number | undefined;
+  readonly parts?: number;
+}
+
+/** The outputs as far as they are known before anything is measured. */
+export interface ExpectedOutputs {
+  /** Those of the recipe. */
+  readonly named: readonly OutputPlan[];
+  /** For each size, with types that only have that size. */
+  readonly mixes: readonly (readonly OutputPlan[])[];
+  readonly files: readonly OutputFileName[];
+  readonly search?: MixTargets;
+}
+
+/** @param importance may be blank. @throws FaultError as findTargets, or if an output cannot be made */
+export function expectOutputs(
+  outputs: Outputs,
+  source: SourceModel,
+  importance: Importance | undefined,
+): ExpectedOutputs {
+  const { request } = outputs;
+  const search = findTargets(outputs, source, importance);
+  const named = outputs.plan(importance);
+  const files: OutputFileName[] = named.map(({ file }) => ({ file }));
+  if (search === undefined || request.kind !== 'quantize') return { named, mixes: [], files };
+  const { mixing, targets } = search;
+  const mixes = targets.map((target, index) => {
+    const mix = unmeasuredMix(target, mixing);
+    // The size of a type follows from the header, which a later run may change.
+    const mixBytes = 'type' in (request.sizes?.[index] ?? {}) ? undefined : target.bytes;
+    // A mix and its refined twin are each an output of their own.
+    const all = outputs.withMixes([mix]).plan(importance);
+    const own = all.filter(({ file }) => !named.some((other) => other.file === file));
+    for (const { name, file } of own) {
+      const parts = own.filter((other) => other.name === name);
+      if (parts[0]?.file === file) files.push({ file, mixBytes, parts: parts.length });
+    }
+    return own;
+  });
+  return { named, mixes, files, search };
+}

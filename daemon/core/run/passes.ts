@@ -1,0 +1,96 @@
+/**
+ * Lists the passes of a run, with their tokens and the cost of each layer.
+ *
+ *   request + model + number of calibration chunks ──▶ planPasses ──▶ disk-use.ts, estimates, homes
+ */
+
+import { FaultError } from '../../../proto/fault.ts';
+import {
+  type CalibrationRequest,
+  calibrationRequest,
+  type QuantizeRequest,
+} from '../../../proto/requests/requests.ts';
+import { GROUP_CHUNKS } from '../calibration/chunks.ts';
+import { FINALIST_TOKENS, probesOf, searchTokens } from '../mix/probes.ts';
+import { mayBeQuantized } from '../models/categories.ts';
+import type { Model } from '../models/family.ts';
+import {
+  headOptionsOf,
+  type MeasuredModel,
+  measuredModel,
+} from '../models/forward/measured-model.ts';
+import type { Forward } from '../models/forward.ts';
+import { weightBytes } from '../plan/layer-source.ts';
+import { layerCosts } from '../schedule/layer-costs.ts';
+import type { LayerCost } from '../schedule/stages.ts';
+import { whyNotScored } from '../score/comparable.ts';
+import { inPrecision } from '../score/passes.ts';
+import type { SourceModel } from './outputs.ts';
+
+export interface PassSpec {
+  readonly forward: Forward;
+  readonly model: MeasuredModel;
+  /** With the head, if the pass runs it. */
+  readonly layers: readonly LayerCost[];
+  readonly chunks: number;
+  readonly tokens: number;
+  readonly replicas: number;
+}
+
+export interface Passes {
+  readonly calibration?: PassSpec | undefined;
+  /** The pass of one finalist; `tokens` counts the probes and the finalists of all sizes. */
+  readonly search?: (PassSpec & { readonly sizes: number }) | undefined;
+  /** The pass of the source, or of one file. A plan has it even if the run does not score. */
+  readonly score?: PassSpec | undefined;
+}
+
+/** @throws FaultError if the model cannot be calibrated or searched */
+export function planPasses(
+  request: QuantizeRequest,
+  source: SourceModel,
+  calibrationChunks: number,
+): Passes {
+  const { calibration, sizes, scoreChunks } = request;
+  return {
+    calibration:
+      calibration && planPass(source.loadForward(), source.whole, calibration, calibrationChunks),
+    search: sizes && planSearch(source, sizes.length),
+    score: scoreChunks === undefined ? undefined : planScore(source, scoreChunks),
+  };
+}
+
+export function planPass(
+  forward: Forward,
+  whole: Model,
+  text: CalibrationRequest,
+  chunks: number,
+): PassSpec {
+  const model = measuredModel(forward, text.ctx, headOptionsOf(text, forward));
+  const tensors = new Map(whole.tensors.map((tensor) => [tensor.name, tensor]));
+  const bytes = model.layers.map(({ weights }) => weightBytes(weights, tensors));
+  const layers = layerCosts(model, bytes);
+  return { forward, model, layers, chunks, tokens: chunks * text.ctx, replicas: text.replicas };
+}
+
+function planSearch({ model, whole, loadForward }: SourceModel, sizes: number): Passes['search'] {
+  const text = calibrationRequest.parse({ ppl: true, ctx: FINALIST_TOKENS });
+  const pass = planPass(inPrecision('BF16', loadForward()), whole, text, GROUP_CHUNKS);
+  const { architecture } = model.shape;
+  const matrices = model.tensors.filter((one) => mayBeQuantized(one.name, one.shape, architecture));
+  const { probes, finalists } = searchTokens(probesOf(matrices.map(({ name }) => name)).length);
+  return { ...pass, sizes, tokens: probes + sizes * finalists };
+}
+
+/** It is as much work as a measurement with perplexity. */
+function planScore({ whole, loadForward }: SourceModel, chunks: number): PassSpec | undefined {
+  if (whyNotScored(whole) !== undefined) return undefined;
+  try {
+    const text = calibrationRequest.parse({ ppl: true });
+    return planPass(inPrecision('F32', loadForward()), whole, text, chunks);
+  } catch (error) {
+    // The run goes without scores then, and says why.
+    if (error instanceof FaultError) return undefined;
+    throw error;
+  }
+}

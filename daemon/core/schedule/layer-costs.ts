@@ -1,0 +1,31 @@
+/**
+ * Computes the size and work of each layer, which decide how layers are assigned to machines.
+ *
+ *   MeasuredModel + bytes of its weights ──▶ layerCosts ──▶ stages.ts
+ */
+
+import { GROUP_CHUNKS } from '../calibration/chunks.ts';
+import { sumsBytes } from '../importance/statistics.ts';
+import type { MeasuredModel } from '../models/forward/measured-model.ts';
+import type { ActivationRegister } from '../models/forward.ts';
+import type { LayerCost } from './stages.ts';
+
+/** The size of one chunk's activations at a boundary. */
+export function stateBytes(registers: readonly ActivationRegister[], positions: number): number {
+  const numbers = registers.reduce((sum, { width }) => sum + width * positions, 0);
+  return numbers * Float32Array.BYTES_PER_ELEMENT;
+}
+
+/** @param sourceBytes of the weights of each layer */
+export function layerCosts(model: MeasuredModel, sourceBytes: readonly number[]): LayerCost[] {
+  const { layers, boundaries, statistics, positions } = model;
+  return layers.map(({ multiplications, inputs }, layer) => ({
+    multiplications,
+    sourceBytes: sourceBytes[layer] ?? 0,
+    travel: {
+      state: stateBytes(boundaries[layer] ?? [], 1),
+      inputs: stateBytes(inputs, 1),
+      sums: sumsBytes(statistics[layer] ?? []) / (GROUP_CHUNKS * positions),
+    },
+  }));
+}

@@ -1,0 +1,61 @@
+/**
+ * Adds up the sums of layers whose Gram matrices are too large for the offered memory.
+ *
+ *   a mapped file for the current group, and one for all groups so far ──▶ the system keeps in memory only what fits
+ *
+ * They are not durable, so a crash costs the window in progress.
+ */
+
+import { addSums } from '../../core/importance/partial-sums.ts';
+import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
+import type { PageOut } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
+
+export class PagedSums {
+  readonly #statistics: MeasuredModel['statistics'];
+  readonly #bytes: number;
+  readonly #pageOut: PageOut;
+  /** Reused in every window, since only the garbage collector deletes such a file. */
+  readonly #files = new Map<string, Promise<Float32Array>>();
+  readonly #totals = new Map<number, Uint8Array>();
+  #firstLayer = 0;
+
+  /** @param bytes of the largest layer's sums */
+  constructor({ statistics }: MeasuredModel, bytes: number, pageOut: PageOut) {
+    this.#statistics = statistics;
+    this.#bytes = bytes;
+    this.#pageOut = pageOut;
+  }
+
+  /** Starts a window; the sums of the previous one become invalid. */
+  start(firstLayer: number): void {
+    this.#firstLayer = firstLayer;
+    this.#totals.clear();
+  }
+
+  /** Zeros for the sums of one group. */
+  readonly allocate = (layer: number, bytes: number): Promise<Uint8Array> =>
+    this.#zeros('group', layer, bytes);
+
+  /** In the order of the groups. */
+  async add(layer: number, sums: Uint8Array): Promise<void> {
+    const total = this.#totals.get(layer) ?? (await this.#zeros('total', layer, sums.length));
+    addSums(this.#statistics[layer] ?? [], total, sums);
+    this.#totals.set(layer, total);
+  }
+
+  total(layer: number): Uint8Array {
+    const total = this.#totals.get(layer);
+    assert(total !== undefined, `layer ${layer} has been measured`);
+    return total;
+  }
+
+  async #zeros(copy: string, layer: number, bytes: number): Promise<Uint8Array> {
+    const name = `${copy} ${layer - this.#firstLayer}`;
+    const file =
+      this.#files.get(name) ??
+      this.#pageOut(new Float32Array(this.#bytes / Float32Array.BYTES_PER_ELEMENT));
+    this.#files.set(name, file);
+    return new Uint8Array((await file).buffer, 0, bytes).fill(0);
+  }
+}

@@ -1,0 +1,293 @@
+/**
+ * Decides how much of the source is on the disk at a time, and lists all that the run writes.
+ *
+ *   outputs + the whole source + all sums ──▶ do they fit? ──yes──▶ one window
+ *                                                  └─no──▶ windows of as many layers as fit
+ */
+
+import { type RunEstimate, streamText } from '../../../proto/events/estimate.ts';
+import { missingSpace, type WrittenPart } from '../../core/estimate/disk-space.ts';
+import { sizeText } from '../../core/estimate/size-text.ts';
+import { FINALIST_NAMES } from '../../core/mix/probes.ts';
+import { bytesOf } from '../../core/mix/targets.ts';
+import { tensorsOf } from '../../core/models/families.ts';
+import {
+  calibrationBytes,
+  finalistsBytes,
+  matrixBytes,
+  pagedSumsBytes,
+  referenceBytes,
+  windowedBytes,
+  windowedFinalistsBytes,
+} from '../../core/run/disk-use.ts';
+import { longestPass } from '../../core/run/run-spec.ts';
+import {
+  ALL_LAYERS,
+  joinWindows,
+  type LayerWindow,
+  peakBytes,
+  smallestWindows,
+} from '../../core/run/windows.ts';
+import type { RemoteFiles } from '../../ports/index.ts';
+import { once } from '../../util/once.ts';
+import { modelRead } from '../inputs/describe-source.ts';
+import { wantedFiles } from '../inputs/fingerprint.ts';
+import { measuredOf } from '../measure/measure-source.ts';
+import { isWorking } from '../shared/offers.ts';
+import { CheckedFiles } from '../windows/checked-files.ts';
+import { StreamedSource } from '../windows/streamed-source.ts';
+import { singleWindow, type Windows } from '../windows/windows.ts';
+import {
+  allocatedBytes,
+  findDisk,
+  requireSpace,
+  undownloadedBytes,
+  unwrittenBytes,
+  workersDownload,
+} from './disk-space.ts';
+import type { DiskPlan, DiskRun } from './run-ports.ts';
+
+interface Disks {
+  /** Those of the data directory and of the outputs. */
+  readonly data: WrittenPart['disk'];
+  readonly out: WrittenPart['disk'];
+  /** What is still to be written of the outputs, mixes included. */
+  readonly outputs: WrittenPart;
+  /** The bytes of the source that are still to be downloaded. */
+  readonly missing: number;
+  /** The machines that work for this one, and the space that they offer together. */
+  readonly workers: number;
+  readonly workersBytes: number;
+}
+
+interface WindowSize {
+  /** The number of smallest windows that are joined. */
+  readonly layers: number;
+  readonly prefetches: boolean;
+}
+
+// The files of a stream's state. Version 0.4.0 wrote only the first, and took one layer at a time.
+const PREFETCHES = 'prefetches';
+const WINDOW_LAYERS = 'window layers';
+// More would hardly shorten a pipeline's waits, and delay the first computing by a longer download.
+const LAYERS_PER_MACHINE = 4;
+
+const total = (parts: readonly { readonly bytes: number }[]): number =>
+  parts.reduce((sum, { bytes }) => sum + bytes, 0);
+
+/** Streams a source if that was asked for, if this run has begun that way, or if it needs less of a disk that is too small. */
+export async function planDisk(run: DiskRun): Promise<{ disk: DiskPlan; windows: Windows }> {
+  const { spec, source, ports, report } = run;
+  const { remote } = source;
+  const disks = await measureDisks(run);
+  const whole = { disk: await planOneWindow(run, disks), windows: singleWindow };
+  const isAsked = spec.request.kind === 'quantize' && spec.request.stream === true;
+  const why = whyNotStreamed(run);
+  if (why && isAsked) report({ type: 'notice', text: `the source is not streamed: ${why}` });
+  if (why || remote === undefined) return whole;
+  const state = await CheckedFiles.open([remote.repository, remote.commit, spec.outDir], ports);
+  const isForced = isAsked || state.has(PREFETCHES);
+  if (!isForced && (disks.missing === 0 || (await fitsWhole(run, disks, whole.disk)))) return whole;
+  const smallest = cutLayers(run);
+  const least = total(streamedParts(run, disks, smallest, false));
+  const shared = workersDownload(spec.request, source, ports) ? disks.missing : 0;
+  if (!isForced && least >= total(whole.disk.temporary) + shared) return whole;
+  return await planStream(run, disks, { remote, smallest, state });
+}
+
+async function measureDisks({ spec, source, described, ports }: DiskRun): Promise<Disks> {
+  const { outDir, expected, keepsOutputsRemote } = spec;
+  const [data, out] = [await findDisk(ports.dataDirectory, ports), await findDisk(outDir, ports)];
+  const mixes = expected.mixes.flat();
+  // With a file of a mix there, the search has ended, and its real size may differ.
+  const unbegun = (await allocatedBytes(outDir, mixes, ports)) > 0 ? [] : mixes;
+  const bytes = (await unwrittenBytes(outDir, expected.named, ports)) + bytesOf(unbegun);
+  const workers = ports.network()?.peers().filter(isWorking) ?? [];
+  return {
+    data,
+    out,
+    outputs: { name: 'outputs', bytes: keepsOutputsRemote ? 0 : bytes, disk: out },
+    missing: await undownloadedBytes(source, described),
+    workers: workers.length,
+    workersBytes: workers.reduce((sum, { hello }) => sum + hello.diskBytes, 0),
+  };
+}
+
+async function planOneWindow(run: DiskRun, disks: Disks): Promise<DiskPlan> {
+  const { spec, source, ports } = run;
+  const { data, out, outputs, missing, workers } = disks;
+  const { calibration: pass } = spec.passes;
+  const downloaded = workersDownload(spec.request, source, ports) ? 0 : missing;
+  const download = { name: 'SOURCE', bytes: downloaded, disk: data };
+  const finalists = { name: 'finalists', bytes: await extraFinalistsBytes(run), disk: out };
+  const sums = pass ? calibrationBytes(pass, workers, ALL_LAYERS) : 0;
+  const matrix = { name: 'matrix', bytes: matrixBytes(pass), disk: out };
+  // The matrix is paged out beside the sums.
+  const stored = sums + matrix.bytes + referenceBytes(spec);
+  return {
+    temporary: [download, { name: 'sums', bytes: stored, disk: data }, matrix, finalists],
+    required: [outputs, download, ...headParts(run, disks), finalists],
+    calibration: [{ name: 'sums', bytes: sums, disk: data }, matrix],
+    pagesSums: false,
+    batchesFinalists: false,
+  };
+}
+
+/** Finalists are deleted before the mixes are written, so only what they take beyond those counts. */
+async function extraFinalistsBytes({ spec, ports }: DiskRun): Promise<number> {
+  const { outDir, source, expected, keepsOutputsRemote } = spec;
+  const mixes = expected.mixes.flat();
+  if (mixes.length === 0 || (await allocatedBytes(outDir, mixes, ports)) > 0) return 0;
+  const begun = await allocatedBytes(outDir, finalistFiles(source.name), ports);
+  return Math.max(0, finalistsBytes(spec) - (keepsOutputsRemote ? 0 : bytesOf(mixes)) - begun);
+}
+
+export function finalistFiles(model: string): { readonly file: string }[] {
+  return FINALIST_NAMES.map((name) => ({ file: `${model}-${name}.gguf` }));
+}
+
+/** On the disk of the outputs, and on that of downloads. */
+function headParts({ head }: DiskRun, { data, out }: Disks): WrittenPart[] {
+  if (head === undefined) return [];
+  const disks = out?.id === data?.id ? [out] : [out, data];
+  return disks.map((disk) => ({ name: 'MTP head', bytes: head.bytesOn(disk?.id), disk }));
+}
+
+/** Why a run has to have its whole source; undefined if it can be streamed. */
+function whyNotStreamed({ spec: { request }, source, ports }: DiskRun): string | undefined {
+  if (source.remote === undefined) return 'it is not on a hub';
+  if (ports.offer.bytesPerSecond === 0) return 'this machine has no worker threads';
+  if (request.keepSource) return '--keep-source keeps all of it';
+  if (request.kind !== 'quantize') return undefined;
+  if (request.keepMoments) return '--keep-moments keeps the Gram matrices of all layers';
+  const isAdaptive = request.calibration?.minExpertTokens !== undefined;
+  return isAdaptive ? '--min-expert-tokens would download it again for every 16 chunks' : undefined;
+}
+
+/** Whether the disks have space for one window, once the cache of other sources is emptied. */
+async function fitsWhole(run: DiskRun, disks: Disks, plan: DiskPlan): Promise<boolean> {
+  const { spec, source, ports } = run;
+  const { data, workers, workersBytes } = disks;
+  const shared = workersDownload(spec.request, source, ports) ? disks.missing : 0;
+  // This machine gets an even share of the source, and whatever the others have no space for.
+  const rest = Math.max(shared / (1 + workers), shared + remoteOutputBytes(run) - workersBytes);
+  const cached = (await source.remote?.cachedBytes()) ?? 0;
+  const emptied = data && { ...data, freeBytes: data.freeBytes + cached };
+  const parts = [disks.outputs, ...plan.temporary, { name: 'SOURCE', bytes: rest, disk: data }];
+  const onEmptied = parts.map((part) =>
+    part.disk?.id === data?.id ? { ...part, disk: emptied } : part,
+  );
+  return missingSpace(onEmptied) === undefined;
+}
+
+function remoteOutputBytes({ spec: { keepsOutputsRemote, expected } }: DiskRun): number {
+  return keepsOutputsRemote ? bytesOf([...expected.named, ...expected.mixes.flat()]) : 0;
+}
+
+function cutLayers({ spec, described }: DiskRun): LayerWindow[] {
+  const runnable = longestPass(spec) && {
+    forward: spec.source.loadForward(),
+    tensors: [...tensorsOf(measuredOf(described)), ...described.whole.tensors],
+  };
+  return smallestWindows(modelRead(described).tensors, runnable);
+}
+
+/** What a stream stores besides its outputs, its files of the source first. */
+function streamedParts(
+  { spec, described, ports }: DiskRun,
+  { data, out, missing, workers }: Disks,
+  windows: readonly LayerWindow[],
+  prefetches: boolean,
+): WrittenPart[] {
+  const sourceWith = (ahead: number): number => peakBytes(windows, described.files, ahead);
+  const sums = windowedBytes(spec, windows, { workers, memoryBytes: ports.offer.memoryBytes });
+  const finalists = windowedFinalistsBytes(spec, sourceWith(0) / total(described.files));
+  return [
+    { name: 'SOURCE', bytes: Math.min(missing, sourceWith(Number(prefetches))), disk: data },
+    { name: 'sums', bytes: sums, disk: data },
+    { name: 'matrix', bytes: matrixBytes(spec.passes.calibration), disk: out },
+    { name: 'finalists', bytes: finalists, disk: out },
+  ];
+}
+
+/** A layer for each machine counts for more than downloading ahead. One machine gains nothing from more than one. */
+function chooseWindowSize(
+  run: DiskRun,
+  disks: Disks,
+  smallest: readonly LayerWindow[],
+  machines: number,
+): WindowSize {
+  const spare = (disks.out?.freeBytes ?? 0) + disks.workersBytes - remoteOutputBytes(run);
+  const fits = (layers: number, prefetches: boolean): boolean => {
+    const parts = streamedParts(run, disks, joinWindows(smallest, layers), prefetches);
+    // Outputs that stay on their machines need the space of all disks, and so do the workers' layers.
+    if (run.spec.keepsOutputsRemote && 2 * total(parts) > spare) return false;
+    return missingSpace([disks.outputs, ...parts]) === undefined;
+  };
+  const largest = (prefetches: boolean): number => {
+    let layers = machines === 1 ? 1 : LAYERS_PER_MACHINE * machines;
+    while (layers > 0 && !fits(layers, prefetches)) layers--;
+    return layers;
+  };
+  const [ahead, plain] = [largest(true), Math.max(1, largest(false))];
+  const prefetches = ahead >= Math.min(machines, plain);
+  return { layers: prefetches ? ahead : plain, prefetches };
+}
+
+interface Stream {
+  readonly remote: RemoteFiles;
+  readonly smallest: readonly LayerWindow[];
+  readonly state: CheckedFiles;
+}
+
+async function planStream(run: DiskRun, disks: Disks, { remote, smallest, state }: Stream) {
+  const { spec, described, homes, ports, report, drain } = run;
+  const { calibration } = spec.passes;
+  const pagesSums = !!calibration && pagedSumsBytes(calibration.model, ports.offer.memoryBytes) > 0;
+  const isResumed = state.has(PREFETCHES);
+  const { layers, prefetches } = isResumed
+    ? {
+        layers: await state.readJson(WINDOW_LAYERS, 1),
+        prefetches: await state.readJson(PREFETCHES, false),
+      }
+    : chooseWindowSize(run, disks, smallest, pagesSums ? 1 : 1 + disks.workers);
+  const windows = joinWindows(smallest, layers);
+  const temporary = streamedParts(run, disks, windows, prefetches);
+  // A search needs its probes, then its finalists, before any block of a mix can be made.
+  const downloads = spec.sizes.length > 0 ? 3 : 1;
+  const stream: RunEstimate['stream'] = { downloads, sourceBytes: temporary[0]?.bytes ?? 0 };
+  // Only a run that turns out to have work needs the space.
+  const start = once(async () => {
+    // What a resumed stream has stored is no longer free, and must not count twice.
+    if (!isResumed) requireSpace([disks.outputs, ...temporary]);
+    report({ type: 'notice', text: streamText(stream, sizeText) });
+    await state.writeJson(WINDOW_LAYERS, layers);
+    await state.writeJson(PREFETCHES, prefetches);
+  });
+  const pass = longestPass(spec);
+  const mayCut = (boundary: number): boolean => pass?.model.boundaries[boundary] !== undefined;
+  const disk: DiskPlan = {
+    temporary,
+    required: [disks.outputs, ...headParts(run, disks)],
+    calibration: [],
+    pagesSums,
+    batchesFinalists: true,
+    stream,
+    reservedBytes: total(temporary.filter((part) => part.disk?.id === disks.out?.id)),
+  };
+  const source = new StreamedSource({
+    remote,
+    files: wantedFiles(modelRead(described), described.files),
+    windows,
+    prefetches,
+    layers: { layers: pass?.layers ?? [], mayCut },
+    state,
+    homes,
+    clock: ports.clock,
+    sha256: ports.sha256,
+    report,
+    drain,
+    start,
+  });
+  return { disk, windows: source };
+}

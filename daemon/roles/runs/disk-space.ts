@@ -1,0 +1,70 @@
+/** Finds the disks that a run writes to, and what is still missing on them of its outputs and its source. */
+
+import { FaultError } from '../../../proto/fault.ts';
+import { missingSpace, type WrittenPart } from '../../core/estimate/disk-space.ts';
+import { bytesOf } from '../../core/mix/targets.ts';
+import type { OutputPlan } from '../../core/plan/outputs.ts';
+import type { Source } from '../../ports/index.ts';
+import { type DescribedSource, modelRead } from '../inputs/describe-source.ts';
+import { wantedFiles } from '../inputs/fingerprint.ts';
+import { outputFaults } from '../shared/faults.ts';
+import type { RunPorts } from './run-ports.ts';
+
+/** @throws FaultError notEnoughDisk */
+export function requireSpace(parts: readonly WrittenPart[]): void {
+  const why = missingSpace(parts);
+  if (why !== undefined) throw new FaultError(outputFaults.notEnoughDisk, { why });
+}
+
+export async function findDisk(
+  directory: string,
+  { freeSpaceOf }: RunPorts,
+): Promise<WrittenPart['disk']> {
+  const space = await freeSpaceOf(directory, []);
+  return space && { id: space.disk, freeBytes: space.freeBytes };
+}
+
+/** The names of all files that may have blocks of these outputs, earlier names included. */
+export function filesOf(outputs: readonly Pick<OutputPlan, 'file' | 'previousFiles'>[]): string[] {
+  return outputs.flatMap(({ file, previousFiles = [] }) => [
+    ...[file, `${file}.next`],
+    ...previousFiles.map((previous) => `${previous}.part`),
+  ]);
+}
+
+/** The space that these files take already, finished or not. */
+export async function allocatedBytes(
+  outDir: string,
+  outputs: Parameters<typeof filesOf>[0],
+  ports: RunPorts,
+): Promise<number> {
+  if (outputs.length === 0) return 0;
+  return (await ports.freeSpaceOf(outDir, filesOf(outputs)))?.allocatedBytes ?? 0;
+}
+
+export async function unwrittenBytes(
+  outDir: string,
+  outputs: readonly OutputPlan[],
+  ports: RunPorts,
+): Promise<number> {
+  return Math.max(0, bytesOf(outputs) - (await allocatedBytes(outDir, outputs, ports)));
+}
+
+/** The part of a source that is still to be downloaded. */
+export async function undownloadedBytes(
+  { remote }: Source,
+  described: DescribedSource,
+): Promise<number> {
+  const files = wantedFiles(modelRead(described), described.files).map(({ file }) => file);
+  return (await remote?.missingBytes(files)) ?? 0;
+}
+
+/** As open-proof.ts decides: whether each machine downloads its own part, and none all of the source. */
+export function workersDownload(
+  { keepSource, sizes }: { readonly keepSource?: boolean; readonly sizes?: readonly unknown[] },
+  source: Source,
+  ports: RunPorts,
+): boolean {
+  const needsAll = keepSource === true || sizes !== undefined || source.merged !== undefined;
+  return !needsAll && (ports.network()?.peers().length ?? 0) > 0;
+}

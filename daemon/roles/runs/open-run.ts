@@ -1,0 +1,77 @@
+/**
+ * Reads what a run's description depends on, resolves it, and decides how the source reaches the disk.
+ *
+ *   Selection + calibration text or imatrix file ──▶ resolveRun ──▶ planDisk ──▶ Run, which no stage changes
+ */
+
+import { type RunSpec, resolveRun } from '../../core/run/run-spec.ts';
+import type { Source } from '../../ports/index.ts';
+import { once } from '../../util/once.ts';
+import { type DescribedSource, modelRead } from '../inputs/describe-source.ts';
+import { fingerprint } from '../inputs/fingerprint.ts';
+import { type OpenedCalibration, openCalibration } from '../inputs/open-calibration.ts';
+import type { Homes } from '../measure/homes.ts';
+import { checkRunnable } from '../measure/measure-source.ts';
+import type { CoordinatorParts } from '../quantize/coordinator.ts';
+import { Progress } from '../shared/progress.ts';
+import type { Windows } from '../windows/windows.ts';
+import { planDisk } from './disk-plan.ts';
+import { expectImportance } from './imatrix/run-imatrix.ts';
+import type { DiskPlan, LaterOutput, RunContext, RunPorts } from './run-ports.ts';
+import type { Selection } from './select-outputs.ts';
+import type { Session } from './session.ts';
+
+/** A quantization or conversion that is ready to start. */
+export interface Run extends RunContext, ReleaseParts {
+  readonly spec: RunSpec;
+  readonly source: Source;
+  readonly described: DescribedSource;
+  /** The calibration, cut into chunks. */
+  readonly text: OpenedCalibration | undefined;
+  /** Hashes the files of the source, when it is first called. */
+  readonly digests: () => Promise<ReadonlyMap<string, string>>;
+  readonly disk: DiskPlan;
+  readonly windows: Windows;
+  readonly homes: Homes;
+  readonly ports: RunPorts;
+  readonly startMs: number;
+}
+
+interface ReleaseParts {
+  /** The MTP head of a release. */
+  readonly head?: LaterOutput | undefined;
+  /** Records which machine has made each block of a release. */
+  readonly onAttested?: CoordinatorParts['onAttested'];
+}
+
+interface RunOptions extends ReleaseParts {
+  /** The calibration, if it has been read already. */
+  readonly text?: OpenedCalibration | undefined;
+}
+
+/** Reads no weight and writes nothing. @throws FaultError if the model or a given file does not allow the request */
+export async function openRun(
+  session: Session,
+  { described, model, outputs, destination }: Selection,
+  { text: knownText, ...release }: RunOptions = {},
+): Promise<Run> {
+  const { source, homes, ports, drain, startMs } = session;
+  const { request } = outputs;
+  if (request.kind === 'quantize') checkRunnable(request, described);
+  const calibration = request.kind === 'quantize' ? request.calibration : undefined;
+  const options = { signal: drain, corrections: described.corrections };
+  // A measurement includes the layers that the outputs leave out.
+  const text =
+    calibration &&
+    (knownText ?? (await openCalibration(calibration, described.whole, ports, options)));
+  const importance = await expectImportance(request, text, described, ports);
+  const calibrationChunks = text?.calibration.chunks.length ?? 0;
+  const spec = resolveRun({ source: model, outputs, importance, destination, calibrationChunks });
+  const { disk, windows } = await planDisk({ ...session, spec, described, head: release.head });
+  const report = windows.filter(session.report);
+  const progress = new Progress(ports.clock, report);
+  const read = modelRead({ ...described, model: calibration ? described.whole : described.model });
+  const digests = once(() => fingerprint(source, read, described.files, progress, drain));
+  const context = { report, progress, drain, homes, ports, startMs };
+  return { ...context, ...release, spec, source, described, text, digests, disk, windows };
+}

@@ -1,0 +1,128 @@
+/**
+ * Decides which files a command makes of its source, and where.
+ *
+ *   request ──▶ checkRequest (its recipe) ──▶ withBest (the model's sizes) ──▶ selectOutputs ──▶ open-run.ts
+ */
+
+import type { Report } from '../../../proto/events/events.ts';
+import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
+import { modelSizes } from '../../core/advice/choose-type.ts';
+import { checkRunRequest } from '../../core/calibration/check-request.ts';
+import { matrixName } from '../../core/importance/text-names.ts';
+import { forwardOf } from '../../core/models/families.ts';
+import type { Forward } from '../../core/models/forward.ts';
+import { idleOptions } from '../../core/plan/unused-options.ts';
+import { expandBest } from '../../core/recipe/best.ts';
+import type { Recipe } from '../../core/recipe/recipe.ts';
+import { checkRefined } from '../../core/recipe/refined.ts';
+import {
+  convertedOutputs,
+  type Outputs,
+  type OutputsRequest,
+  type Quantization,
+  quantizedOutputs,
+  type SourceModel,
+} from '../../core/run/outputs.ts';
+import { assert } from '../../util/assert.ts';
+import type { DescribedSource } from '../inputs/describe-source.ts';
+import { mmprojOutputs, withEncoders } from '../inputs/open-encoders.ts';
+import { openRecipe } from '../inputs/open-recipe.ts';
+import { optionsOf } from '../inputs/output-options.ts';
+import { measuredOf } from '../measure/measure-source.ts';
+import type { NamedDestination } from './output-paths.ts';
+import { keepDefaultText } from './previous-calibration.ts';
+import type { RunPorts } from './run-ports.ts';
+import type { Session } from './session.ts';
+
+export interface CheckedRequest {
+  readonly request: OutputsRequest;
+  /** Undefined for a conversion. */
+  readonly quantization?: Quantization | undefined;
+}
+
+export interface Selection {
+  /** With the encoders that the outputs include. */
+  readonly described: DescribedSource;
+  readonly model: SourceModel;
+  readonly outputs: Outputs;
+  readonly destination: NamedDestination;
+}
+
+/**
+ * Completes the request with the recipe that it names, and refuses what is wrong with any source.
+ * @param isWhole false if a release will add the outputs that its folder has already
+ */
+export async function checkRequest(
+  request: OutputsRequest,
+  ports: RunPorts,
+  isWhole = true,
+): Promise<CheckedRequest> {
+  const complete = request.kind === 'quantize' ? await openRecipe(request, ports) : undefined;
+  checkRunRequest(complete?.request ?? request);
+  if (complete === undefined) return { request };
+  checkRefined(complete, isWhole);
+  const quantization = { ...complete, options: optionsOf(complete.request) };
+  return { request: complete.request, quantization };
+}
+
+/** The request with the types and sizes that `--best` stands for with this model. */
+export function withBest(
+  command: QuantizeRequest,
+  { model, name, measured, corrections }: DescribedSource,
+  report: Report,
+): QuantizeRequest {
+  // `--refine` has its own error for such a source.
+  if (measured === undefined && !command.best) return command;
+  const { request, notices } = expandBest(command, modelSizes(model, name, corrections));
+  for (const text of notices) report({ type: 'notice', text });
+  return request;
+}
+
+export async function selectCommand(
+  session: Session,
+  command: OutputsRequest,
+  described: DescribedSource,
+  destination: NamedDestination,
+): Promise<Selection> {
+  const request =
+    command.kind === 'quantize' ? withBest(command, described, session.report) : command;
+  const checked = await checkRequest(request, session.ports);
+  return await selectOutputs(session, described, destination, checked);
+}
+
+/** @param commandRecipe without what a release's folder adds to it */
+export async function selectOutputs(
+  session: Session,
+  headers: DescribedSource,
+  destination: NamedDestination,
+  { request, quantization }: CheckedRequest,
+  commandRecipe: Recipe | undefined = quantization?.recipe,
+): Promise<Selection> {
+  const { source, ports, report, drain } = session;
+  const matrixPath = `${destination.outDir}/${matrixName(headers.name)}`;
+  const calibrated =
+    quantization && (await keepDefaultText(quantization.request, matrixPath, ports, report));
+  const described = await withEncoders(headers, request, source, drain);
+  const isBest = request.kind === 'quantize' && request.best;
+  const unused = idleOptions(described.model, isBest ? request : session.request, commandRecipe);
+  for (const text of [...described.notices, ...unused]) report({ type: 'notice', text });
+  const selection = { described, model: toSourceModel(described), destination };
+  if (request.kind === 'convert') {
+    const { file } = ports.splitPath(request.out);
+    return { ...selection, outputs: convertedOutputs(request, described.model, file) };
+  }
+  assert(quantization !== undefined && calibrated !== undefined, 'a quantization has its options');
+  const options = { ...quantization.options, previousNames: destination.previousNames };
+  const complete = { ...quantization, request: calibrated, options };
+  return { ...selection, outputs: quantizedOutputs(complete, described, mmprojOutputs(described)) };
+}
+
+function toSourceModel(described: DescribedSource): SourceModel {
+  const { model, whole, name, corrections } = described;
+  let forward: Forward | undefined;
+  const loadForward = (): Forward => {
+    forward ??= forwardOf(measuredOf(described));
+    return forward;
+  };
+  return { model, whole, name, corrections, loadForward };
+}

@@ -1,0 +1,53 @@
+/** Keeps the source and the machines of a run open, and restarts the run if a machine has miscomputed its layers. */
+
+import type { OutputsRequest } from '../../core/run/outputs.ts';
+import type { Source } from '../../ports/index.ts';
+import { type DescribedSource, describeSource } from '../inputs/describe-source.ts';
+import { reportRepository } from '../inputs/fetch-source.ts';
+import { Homes } from '../measure/homes.ts';
+import { Progress } from '../shared/progress.ts';
+import { Provenance, TaintedPasses } from '../shared/provenance.ts';
+import type { RunContext, RunPorts } from './run-ports.ts';
+
+export interface Session extends RunContext {
+  /** Completed with its recipe, but not yet with what depends on the model. */
+  readonly request: OutputsRequest;
+  readonly ports: RunPorts;
+  readonly source: Source;
+  readonly homes: Homes;
+  readonly startMs: number;
+}
+
+/** If `use` does not finish the run, the machines keep what the same request needs. */
+export async function withSession<Result>(
+  request: OutputsRequest,
+  { ports, report, drain }: Pick<Session, 'ports' | 'report' | 'drain'>,
+  use: (session: Session) => Promise<Result>,
+): Promise<Result> {
+  const [startMs, progress] = [ports.clock.now(), new Progress(ports.clock, report)];
+  const source = await ports.openSource(request.source, { ...request, signal: drain });
+  const provenance = new Provenance();
+  try {
+    for (;;) {
+      const homes = new Homes({ ...ports, network: ports.network() }, report, provenance);
+      try {
+        return await use({ request, ports, report, drain, source, progress, homes, startMs });
+      } catch (error) {
+        if (!(error instanceof TaintedPasses)) throw error;
+        report({ type: 'notice', text: error.message });
+      } finally {
+        await homes.end(provenance.hasTaintedPasses);
+        await provenance.discardTaintedPasses();
+      }
+    }
+  } finally {
+    await source.close();
+  }
+}
+
+export async function readHeaders(session: Session): Promise<DescribedSource> {
+  const { request, source, ports, report, progress, drain } = session;
+  const described = await describeSource(source, request, { ...ports, progress }, drain);
+  reportRepository(source, report);
+  return described;
+}

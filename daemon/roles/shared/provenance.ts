@@ -1,0 +1,120 @@
+/**
+ * Records which machine has made what, for a whole run, so that a miscomputing machine leaves nothing behind.
+ *
+ *   blocks ──▶ its blocks are made again      layers of a pass ──▶ all results of passes are deleted, and the run restarts
+ *
+ * Every result of a pass depends on every machine before it in the pipeline, so none of them can be saved.
+ */
+
+import type { PeerId } from '../../../proto/peer/peer-messages.ts';
+import type { MappedOutput } from '../../core/plan/assembly-map.ts';
+import type { OutputExtentIndex, OutputExtents } from '../../core/plan/extent-list.ts';
+import { addShares, type Share } from './machines.ts';
+
+/** A whole output, its draft, or the part of either that one window makes. */
+interface Output extends Pick<MappedOutput, 'file' | 'layout'> {
+  readonly extents: OutputExtents<{ readonly offset: number }>;
+}
+
+export type BlocksShare = Share & Record<'tasks' | 'units' | 'resultBytes', number>;
+
+/** An expelled machine has run layers in this run, which must therefore restart. */
+export class TaintedPasses extends Error {
+  override readonly name = 'TaintedPasses';
+  override readonly message =
+    'that machine has also run layers, so the run starts again without it';
+}
+
+export class Provenance {
+  readonly #expelled = new Set<PeerId>();
+  readonly #ranLayers = new Set<PeerId>();
+  /** By file and machine: the positions of extents. */
+  readonly #blocks = new Map<string, Map<PeerId, Set<number>>>();
+  readonly #discards: (() => Promise<unknown>)[] = [];
+  #shares: BlocksShare[] = [];
+  /** Also those that guests made, or that an earlier run had made too. */
+  unitsMade = 0;
+  /** Whether the run has restarted, so that what it wrote before is in its way. */
+  hasRestarted = false;
+
+  /** Machines that get no more work in this run. */
+  get expelled(): ReadonlySet<PeerId> {
+    return this.#expelled;
+  }
+
+  /** What each machine has quantized. */
+  get shares(): readonly BlocksShare[] {
+    return this.#shares;
+  }
+
+  get hasTaintedPasses(): boolean {
+    return [...this.#expelled].some((peer) => this.#ranLayers.has(peer));
+  }
+
+  expel(peer: PeerId): void {
+    this.#expelled.add(peer);
+  }
+
+  notePass(peer: PeerId): void {
+    this.#ranLayers.add(peer);
+  }
+
+  /** @param discard deletes a stored result of this run's passes */
+  noteResult(discard: () => Promise<unknown>): void {
+    this.#discards.push(discard);
+  }
+
+  /** @throws TaintedPasses */
+  checkPasses(): void {
+    if (this.hasTaintedPasses) throw new TaintedPasses();
+  }
+
+  /** Deletes all that the run's passes have stored, if it is tainted. The machines stay expelled. */
+  async discardTaintedPasses(): Promise<void> {
+    if (!this.hasTaintedPasses) return;
+    for (const discard of this.#discards.splice(0)) await discard();
+    this.#ranLayers.clear();
+    this.#blocks.clear();
+    this.hasRestarted = true;
+  }
+
+  noteWork(shares: readonly BlocksShare[], units: number): void {
+    this.#shares = addShares([...this.#shares, ...shares]);
+    this.unitsMade += units;
+  }
+
+  noteBlocks(peer: PeerId, output: Output, extent: OutputExtentIndex): void {
+    const byPeer = this.#blocks.get(output.file) ?? new Map<PeerId, Set<number>>();
+    const positions = byPeer.get(peer) ?? new Set();
+    this.#blocks.set(output.file, byPeer.set(peer, positions.add(positionOf(output, extent))));
+  }
+
+  hasBlocksFrom(peer: PeerId, { file }: Output): boolean {
+    return this.#blocks.get(file)?.has(peer) === true;
+  }
+
+  /** The extents that an expelled machine may have written. */
+  badExtents(output: Output): OutputExtentIndex[] {
+    const bad = this.#badPositions(output);
+    if (bad.length === 0) return [];
+    return [...output.extents.keys()].filter((extent) =>
+      bad.some((positions) => positions.has(positionOf(output, extent))),
+    );
+  }
+
+  /** Called when the output no longer counts these extents as stored. */
+  clearExtents(output: Output, extents: readonly OutputExtentIndex[]): void {
+    for (const positions of this.#badPositions(output)) {
+      for (const extent of extents) positions.delete(positionOf(output, extent));
+    }
+  }
+
+  #badPositions({ file }: Output): Set<number>[] {
+    return [...this.#expelled].flatMap((peer) => this.#blocks.get(file)?.get(peer) ?? []);
+  }
+}
+
+/** Counts from the end of the file, because the header of a draft may have another length. */
+function positionOf({ layout, extents }: Output, extent: OutputExtentIndex): number {
+  return layout.fileBytes - (extents[extent]?.offset ?? 0);
+}

@@ -1,0 +1,35 @@
+/** Copies small ranges of the source while their files are on the disk, for work that can only start later. */
+
+import type { SourceRange } from '../../core/checkpoint/checkpoint.ts';
+import type { LayerWindow } from '../../core/run/windows.ts';
+import type { Source } from '../../ports/index.ts';
+import type { WindowTask } from './window-task.ts';
+
+/** @param ranges those that have no copy yet; each is copied in the last window that reads its file */
+export function copyRanges<Range extends SourceRange>(
+  ranges: readonly Range[],
+  windows: readonly LayerWindow[],
+  source: Pick<Source, 'read'>,
+  keep: (range: Range, bytes: Uint8Array) => Promise<void>,
+): WindowTask {
+  const byWindow = new Map<LayerWindow | undefined, Range[]>();
+  for (const range of ranges) {
+    const window = windows.findLast(({ files }) => files.has(range.file));
+    const own = byWindow.get(window) ?? [];
+    own.push(range);
+    byWindow.set(window, own);
+  }
+  return {
+    tokens: 0,
+    readsSource: true,
+    needs: (window) => byWindow.has(window),
+    run: async (window) => {
+      for (const range of byWindow.get(window) ?? []) {
+        const bytes = new Uint8Array(range.bytes);
+        await source.read(range.file, range.offset, bytes);
+        await keep(range, bytes);
+      }
+      byWindow.delete(window);
+    },
+  };
+}

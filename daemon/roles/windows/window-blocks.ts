@@ -1,0 +1,205 @@
+/**
+ * Makes the blocks of all outputs window by window.
+ *
+ *   tensors of a window + their importance ──▶ a plan of its own ──▶ Coordinator, on all machines ──▶ output-part.ts
+ *
+ * The journals of the outputs say which windows are done. Only the tasks of one window are in memory.
+ */
+
+import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
+import { runId } from '../../core/ids/unit-id.ts';
+import { gramOf } from '../../core/importance/gram.ts';
+import type { Importance } from '../../core/importance/importance.ts';
+import type { MappedOutput } from '../../core/plan/assembly-map.ts';
+import { type OutputRequest, type Plan, type PlanRequest, planning } from '../../core/plan/plan.ts';
+import type { LayerWindow } from '../../core/run/windows.ts';
+import type { Clock, Source } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
+import { inTurns } from '../../util/in-turns.ts';
+import type { GramStore } from '../measure/gram-store.ts';
+import type { Homes } from '../measure/homes.ts';
+import { isWhole, type OutputAssembler } from '../outputs/output-assembler.ts';
+import { Coordinator, type RunCoordination } from '../quantize/coordinator.ts';
+import { TaskRunner } from '../quantize/task-runner.ts';
+import { Progress } from '../shared/progress.ts';
+import { OutputPart } from './output-part.ts';
+import type { WindowTask } from './window-task.ts';
+
+/** What blocks depend on, besides the source. */
+export interface WindowImatrix {
+  readonly importance: Pick<Importance, 'tensors' | 'tied'> | undefined;
+  readonly moments?: GramStore | undefined;
+}
+
+export interface BlocksRequest {
+  readonly source: Pick<Source, 'read'>;
+  readonly tensors: Pick<PlanRequest, 'tensors' | 'fileDigests' | 'channels' | 'sha256'>;
+  readonly imatrix: WindowImatrix;
+  readonly outputs: readonly OutputRequest[];
+  /** These two have the order of `outputs`. An assembler is replaced when its output moves. */
+  readonly mapped: readonly MappedOutput[];
+  readonly assemblers: readonly OutputAssembler[];
+  readonly coordination: RunCoordination;
+  readonly homes: Homes;
+  readonly drain: AbortSignal;
+}
+
+export const blocksLost = {
+  code: 'QD-6007',
+  areas: ['disk', 'cluster'],
+  exit: exitCodes.environment,
+  what: 'some blocks were damaged or lost after their part of the source had been deleted',
+  hint: 'check the disks of the outputs; the same command downloads that part again',
+} as const satisfies FaultKind;
+
+const POLL_MS = 100;
+
+export class WindowBlocks implements WindowTask {
+  readonly tokens = 0;
+  readonly readsSource = true;
+  readonly #request: Omit<BlocksRequest, 'imatrix'>;
+  readonly #readImatrix: (window: LayerWindow) => Promise<WindowImatrix>;
+  /** Of the window in progress, by output. */
+  readonly #current = new Map<number, OutputPart>();
+  readonly #notices = new Set<string>();
+  #failure: { readonly error: unknown } | undefined;
+
+  constructor(
+    request: Omit<BlocksRequest, 'imatrix'>,
+    readImatrix: (window: LayerWindow) => Promise<WindowImatrix>,
+  ) {
+    this.#request = request;
+    this.#readImatrix = readImatrix;
+    for (const output of request.outputs.keys()) this.#follow(output);
+  }
+
+  needs(window: LayerWindow): boolean {
+    return this.#lacking(window).length > 0;
+  }
+
+  needsGram(window: LayerWindow): boolean {
+    return this.#lacking(window).some((output) => this.#request.outputs[output]?.isRefined);
+  }
+
+  async run(window: LayerWindow): Promise<void> {
+    const { source, coordination, homes, drain } = this.#request;
+    const { kernels, clock, cluster, repeats, onNotice } = coordination;
+    const imatrix = await this.#readImatrix(window);
+    const plan = await this.#plan(window, imatrix);
+    if (this.#failure !== undefined) throw this.#failure.error;
+    const ids = plan.outputs.map(({ id }) => id);
+    const run = homes.open(runId(this.#request.tensors.sha256, ['step', ...ids]));
+    homes.settle('quantize', false);
+    const coordinator = new Coordinator({
+      ...coordination,
+      plan,
+      source,
+      moments: imatrix.moments,
+      assemblers: [...this.#current.values()],
+      runner: new TaskRunner(kernels),
+      cluster: cluster && { ...cluster, run },
+      holds: homes.isShared ? homes.holds : undefined,
+      fragments: homes.fragmentsOf(source),
+      progress: new Progress(clock, () => undefined),
+      repeats: repeats && {
+        ...repeats,
+        onMismatch: async (mismatch) => {
+          await this.#forgetBadBlocks();
+          await repeats.onMismatch(mismatch);
+        },
+      },
+      onSealed: () => undefined,
+      onNotice: (text, kind) => {
+        if (!this.#notices.has(text)) onNotice(text, kind);
+        this.#notices.add(text);
+      },
+    });
+    await coordinator.run(drain).finally(() => this.#current.clear());
+  }
+
+  async #plan(window: LayerWindow, { importance, moments }: WindowImatrix): Promise<Plan> {
+    const { tensors, outputs, mapped, assemblers, coordination } = this.#request;
+    const lacking = this.#lacking(window);
+    const own = lacking.flatMap((index) => outputs[index] ?? []);
+    const planned = planning({
+      ...tensors,
+      part: window.tensors.filter(({ name }) => own.some(({ types }) => types.has(name))),
+      outputs: own.map((output) => (output.tied ? { ...output, tied: importance?.tied } : output)),
+      importance: importance?.tensors,
+      gramOf: gramOf(moments?.entries ?? []),
+    });
+    const plan = await inTurns(planned, coordination.clock);
+    for (const [at, index] of lacking.entries()) {
+      const [part, whole] = [plan.outputs[at], mapped[index]];
+      assert(part !== undefined && whole !== undefined, 'each output is planned');
+      const assembler = () => assemblers[index] as OutputAssembler;
+      this.#current.set(index, new OutputPart(part, whole, assembler));
+    }
+    return plan;
+  }
+
+  /** Those of earlier windows, which the next sweep makes again. The coordinator sees to this window's. */
+  async #forgetBadBlocks(): Promise<void> {
+    const { assemblers, coordination } = this.#request;
+    for (const [index, assembler] of assemblers.entries()) {
+      const bad = coordination.provenance.badExtents(assembler.output);
+      const earlier = bad.filter((extent) => !this.#current.get(index)?.covers(extent));
+      if (assembler.isSealed || earlier.length === 0) continue;
+      await assembler.invalidate?.(earlier);
+      assembler.forget(earlier);
+      coordination.provenance.clearExtents(assembler.output, earlier);
+    }
+  }
+
+  /** The outputs in which an extent of the window is not durable. */
+  #lacking({ tensors }: LayerWindow): number[] {
+    const { outputs, assemblers } = this.#request;
+    const names = new Set(tensors.map(({ name }) => name));
+    return [...outputs.keys()].filter((index) => {
+      const spans = outputs[index]?.layout.tensors.filter(({ name }) => names.has(name)) ?? [];
+      const assembler = assemblers[index];
+      if (assembler === undefined || spans.length === 0) return false;
+      for (const [extent, { offset }] of assembler.output.extents.entries()) {
+        if (assembler.hasExtent(extent)) continue;
+        if (spans.some((span) => span.offset <= offset && offset < span.offset + span.bytes))
+          return true;
+      }
+      return false;
+    });
+  }
+
+  #follow(output: number): void {
+    const events = () => this.#current.get(output)?.events;
+    this.#request.assemblers[output]?.follow?.({
+      stored: (extents) => events()?.stored(extents),
+      lost: (extents) => events()?.lost(extents),
+      moved: () => {
+        this.#follow(output);
+        events()?.moved();
+      },
+      failed: (error) => {
+        this.#failure = { error };
+        events()?.failed(error);
+      },
+    });
+  }
+}
+
+/** Stands in for the source while the outputs are verified: blocks that turn out damaged are left to the next run. */
+export function deletedSource(
+  assemblers: readonly OutputAssembler[],
+  clock: Clock,
+): Pick<Source, 'read'> {
+  const read: Source['read'] = async (_file, _offset, _into, signal) => {
+    // The others may turn out damaged too, and one more download should repair them all.
+    while (assemblers.some((each) => !each.isSealed && isWhole(each))) {
+      signal?.throwIfAborted();
+      await new Promise<void>((resolve) => clock.after(POLL_MS, resolve));
+    }
+    for (const each of assemblers) {
+      await each.invalidate?.([...each.output.extents.keys()].filter((at) => !each.holds(at)));
+    }
+    throw new FaultError(blocksLost);
+  };
+  return { read };
+}

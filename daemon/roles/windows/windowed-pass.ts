@@ -1,0 +1,121 @@
+/**
+ * Runs a pass window by window, and keeps the activations between two windows on the disk.
+ *
+ *   stored activations ──▶ the layers of a window, pipelined over the machines ──▶ stored activations
+ *
+ * Each group meets the same kernels however the layers are cut, so the results have the same bytes.
+ */
+
+import { GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
+import { runId } from '../../core/ids/unit-id.ts';
+import type { LayerWindow } from '../../core/run/windows.ts';
+import { type PassResult, runPass } from '../measure/measure.ts';
+import type {
+  MeasureContext,
+  MeasurePorts,
+  Measuring,
+  PassWindow,
+} from '../measure/prepare-measure.ts';
+import { CheckedFiles } from './checked-files.ts';
+
+const BOUNDARY = 'boundary';
+
+export class WindowedPass {
+  readonly #pass: Measuring;
+  readonly #activations: CheckedFiles;
+  readonly #ports: MeasurePorts;
+  readonly #context: MeasureContext;
+  /** All chunks have passed the layers before it. */
+  boundary = 0;
+
+  private constructor(
+    pass: Measuring,
+    activations: CheckedFiles,
+    ports: MeasurePorts,
+    context: MeasureContext,
+  ) {
+    this.#pass = pass;
+    this.#activations = activations;
+    this.#ports = ports;
+    this.#context = context;
+  }
+
+  /** Resumes where an earlier process has stopped, if one of these windows starts there. */
+  static async open(
+    pass: Measuring,
+    windows: readonly LayerWindow[],
+    ports: MeasurePorts,
+    context: MeasureContext,
+  ): Promise<WindowedPass> {
+    const folder = ['activations', pass.id, ...(pass.leftOut ?? [])];
+    const opened = new WindowedPass(pass, await CheckedFiles.open(folder, ports), ports, context);
+    opened.boundary = await opened.#activations.readJson(BOUNDARY, 0);
+    const canResume = opened.isFinished || windows.some(({ from }) => from === opened.boundary);
+    if (!canResume) await opened.drop();
+    return opened;
+  }
+
+  get isFinished(): boolean {
+    return this.boundary === this.#pass.model.layers.length;
+  }
+
+  get tokens(): number {
+    const { variants, calibration } = this.#pass;
+    return variants.length * calibration.chunks.length * calibration.chunkTokens;
+  }
+
+  needs({ from, to }: LayerWindow): boolean {
+    return from < to && from >= this.boundary && from < this.#pass.model.layers.length;
+  }
+
+  /** Its results are in the pass's store. They count once `advance` has been called. */
+  async run(layers: LayerWindow): Promise<PassResult> {
+    const window = this.#passWindow(layers);
+    const { run: whole, variants } = this.#pass;
+    const run = window ? runId(this.#ports.sha256, [whole, window.from, window.to]) : whole;
+    this.#context.homes.provenance.noteResult(() => this.drop());
+    const result = await runPass({ ...this.#pass, run, window }, this.#ports, this.#context);
+    await this.#ports.store.drop(run);
+    for (const variant of variants) await variant.release?.();
+    return result;
+  }
+
+  /** Records that the window is done, and deletes the activations before it. */
+  async advance(window: LayerWindow): Promise<void> {
+    const to = this.#endOf(window);
+    await this.#activations.writeJson(BOUNDARY, to);
+    this.boundary = to;
+    const states = chunkNumbers(this.#pass).map((chunk) => `${to}/${chunk}`);
+    await this.#activations.keepOnly([BOUNDARY, ...states]);
+  }
+
+  /** Deletes the activations; the pass would start again. */
+  async drop(): Promise<void> {
+    this.boundary = 0;
+    await this.#activations.drop();
+  }
+
+  #endOf({ to }: LayerWindow): number {
+    return Math.min(to, this.#pass.model.layers.length);
+  }
+
+  #passWindow(window: LayerWindow): PassWindow | undefined {
+    const [from, to] = [window.from, this.#endOf(window)];
+    if (from === 0 && to === this.#pass.model.layers.length) return undefined;
+    const activations = this.#activations;
+    return {
+      from,
+      to,
+      readInput: (chunk) => activations.read(`${from}/${chunk}`),
+      writeOutput: (chunk, state) => activations.write(`${to}/${chunk}`, state),
+      hasOutput: (chunk) => activations.has(`${to}/${chunk}`),
+    };
+  }
+}
+
+/** Each variant starts a new group. */
+function chunkNumbers({ variants, calibration }: Measuring): number[] {
+  return variants
+    .flatMap(() => groupSizes(calibration.chunks.length))
+    .flatMap((length, group) => Array.from({ length }, (_, at) => group * GROUP_CHUNKS + at));
+}
