@@ -172,3 +172,19 @@ export function expectOutputs(
   });
   return { named, mixes, files, search };
 }
+
+/**
+ * The files with the sizes that a later run compares, which it must know before it has read any text.
+ * The header has the text's name, so the size that `--fits` aims at depends on it by a few bytes.
+ */
+export function listOutputFiles(
+  outputs: Outputs,
+  source: SourceModel,
+  importance: Importance | undefined,
+): readonly OutputFileName[] {
+  const { request } = outputs;
+  const isBlank = request.kind === 'quantize' && request.calibration !== undefined;
+  const unnamed =
+    importance && isBlank ? { ...importance, dataset: undefined, chunks: 0 } : importance;
+  return expectOutputs(outputs, source, unnamed).files;
+}

@@ -8,7 +8,11 @@
 
 import { type CompatVersion, correctionsOf } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { expectOutputs, type OutputFileName, type OutputsRequest } from '../../core/run/outputs.ts';
+import {
+  listOutputFiles,
+  type OutputFileName,
+  type OutputsRequest,
+} from '../../core/run/outputs.ts';
 import { type DescribedSource, describeSource } from '../inputs/describe-source.ts';
 import { expectImportance } from './imatrix/run-imatrix.ts';
 import type { NamedDestination } from './output-paths.ts';
@@ -118,7 +122,7 @@ async function listFiles(
   try {
     const { described, model, outputs } = await selecting;
     const importance = await expectImportance(outputs.request, undefined, described, ports);
-    return expectOutputs(outputs, model, importance).files;
+    return listOutputFiles(outputs, model, importance);
   } catch (error) {
     if (error instanceof FaultError) return [];
     throw error;

@@ -9,7 +9,7 @@
 
 import { compatVersionOf } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { OutputFileName } from '../../core/run/outputs.ts';
+import { listOutputFiles, type OutputFileName } from '../../core/run/outputs.ts';
 import type { RunSpec } from '../../core/run/run-spec.ts';
 import { hasOtherTensors } from '../outputs/find-previous.ts';
 import { outputFaults } from '../shared/faults.ts';
@@ -22,7 +22,10 @@ import type { RunPorts } from './run-ports.ts';
 /** @throws FaultError notEnoughDisk, notEnoughMemory, foreignFile, otherPlan, or a fault of the disk */
 export async function preflight({ spec, disk, homes, ports }: Run): Promise<void> {
   requireSpace(disk.required);
-  await claimOutputs(spec, spec.request.overwrite || homes.provenance.hasRestarted, ports);
+  const { outputs, source, importance, expected, sizes } = spec;
+  const files = sizes.length > 0 ? listOutputFiles(outputs, source, importance) : expected.files;
+  const claim = { ...spec, expected: { ...expected, files } };
+  await claimOutputs(claim, spec.request.overwrite || homes.provenance.hasRestarted, ports);
   const { calibration } = spec.passes;
   if (calibration !== undefined) requireMemory(calibration, disk.pagesSums, ports);
 }
