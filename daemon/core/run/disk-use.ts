@@ -64,6 +64,20 @@ export function pagedSumsBytes({ statistics }: MeasuredModel, memoryBytes: numbe
   return largest > MEMORY_SHARE * memoryBytes ? largest : 0;
 }
 
+/**
+ * Whether this machine calibrates alone and adds up each group at once, which stores no copy of the sums. It does
+ * if they are paged, or if no window could be cut in two.
+ */
+export function addsInPlace(
+  model: MeasuredModel,
+  windows: readonly LayerWindow[],
+  memoryBytes: number,
+): boolean {
+  const hasCut = ({ from, to }: LayerWindow): boolean =>
+    model.boundaries.slice(from + 1, Math.min(to, model.layers.length)).some(Boolean);
+  return pagedSumsBytes(model, memoryBytes) > 0 || !windows.some(hasCut);
+}
+
 /** What files are compared with: the source's output matrix, and its input for the tokens that count. */
 export function referenceBytes({ passes, scoreChunks }: RunSpec): number {
   const score = scoreChunks === undefined ? undefined : passes.score;
@@ -97,8 +111,9 @@ function windowedSumsBytes(
 ): number {
   const { statistics } = pass.model;
   const paged = pagedSumsBytes(pass.model, memoryBytes);
+  const isInPlace = addsInPlace(pass.model, windows, memoryBytes);
   const current = windows.map((window) =>
-    paged > 0
+    isInPlace
       ? 2 * paged + gramBytes(statistics.slice(window.from, window.to).flat())
       : calibrationBytes(pass, workers, window),
   );

@@ -1,5 +1,5 @@
 /**
- * Adds up the sums of layers whose Gram matrices are too large for the offered memory.
+ * Adds up the sums of a window as its groups finish, in mapped files if they are too large for the offered memory.
  *
  *   a mapped file for the current group, and one for all groups so far ──▶ the system keeps in memory only what fits
  *
@@ -14,17 +14,17 @@ import { assert } from '../../util/assert.ts';
 export class PagedSums {
   readonly #statistics: MeasuredModel['statistics'];
   readonly #bytes: number;
-  readonly #pageOut: PageOut;
+  readonly #pageOut: PageOut | undefined;
   /** Reused in every window, since only the garbage collector deletes such a file. */
   readonly #files = new Map<string, Promise<Float32Array>>();
   readonly #totals = new Map<number, Uint8Array>();
   #firstLayer = 0;
 
-  /** @param bytes of the largest layer's sums */
-  constructor({ statistics }: MeasuredModel, bytes: number, pageOut: PageOut) {
+  /** @param bytes of the largest layer's sums; 0 to keep them in memory */
+  constructor({ statistics }: MeasuredModel, bytes: number, pageOut: PageOut | undefined) {
     this.#statistics = statistics;
     this.#bytes = bytes;
-    this.#pageOut = pageOut;
+    this.#pageOut = bytes > 0 ? pageOut : undefined;
   }
 
   /** Starts a window; the sums of the previous one become invalid. */
@@ -33,9 +33,10 @@ export class PagedSums {
     this.#totals.clear();
   }
 
-  /** Zeros for the sums of one group. */
-  readonly allocate = (layer: number, bytes: number): Promise<Uint8Array> =>
-    this.#zeros('group', layer, bytes);
+  /** Gives zeros for the sums of one group; undefined if those count against the offered memory. */
+  get allocate(): ((layer: number, bytes: number) => Promise<Uint8Array>) | undefined {
+    return this.#pageOut && ((layer, bytes) => this.#zeros('group', layer, bytes));
+  }
 
   /** In the order of the groups. */
   async add(layer: number, sums: Uint8Array): Promise<void> {
@@ -51,6 +52,7 @@ export class PagedSums {
   }
 
   async #zeros(copy: string, layer: number, bytes: number): Promise<Uint8Array> {
+    if (this.#pageOut === undefined) return new Uint8Array(bytes);
     const name = `${copy} ${layer - this.#firstLayer}`;
     const file =
       this.#files.get(name) ??

@@ -159,7 +159,7 @@ export interface Measuring extends Prepared, Fetching {
   readonly leftOut?: readonly number[];
   /** Undefined if the pass runs all layers at once. */
   readonly window?: PassWindow | undefined;
-  /** Set if sums are too large for `store`. Then this machine runs the pass alone. */
+  /** Set if sums are added up at once, in place of `store`. Then this machine runs the pass alone. */
   readonly paged?: PagedSums | undefined;
 }
 

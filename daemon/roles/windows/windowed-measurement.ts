@@ -11,7 +11,7 @@ import type { MatrixEntry } from '../../core/importance/importance-matrix.ts';
 import { layerEntries } from '../../core/importance/measured.ts';
 import { gramOffset } from '../../core/importance/statistics.ts';
 import type { Statistic } from '../../core/models/forward.ts';
-import { pagedSumsBytes } from '../../core/run/disk-use.ts';
+import { addsInPlace, pagedSumsBytes } from '../../core/run/disk-use.ts';
 import type { LayerWindow } from '../../core/run/windows.ts';
 import {
   dropChecked,
@@ -83,7 +83,8 @@ export class WindowedMeasurement {
     this.#layers = layers;
     this.#gramFolder = runId(sha256, ['streamed moments', measurement.name]);
     const bytes = pagedSumsBytes(model, offer.memoryBytes);
-    this.#paged = bytes > 0 && pageOut ? new PagedSums(model, bytes, pageOut) : undefined;
+    const isInPlace = addsInPlace(model, parts.windows, offer.memoryBytes);
+    this.#paged = isInPlace ? new PagedSums(model, bytes, pageOut) : undefined;
   }
 
   static async open(parts: MeasurementParts): Promise<WindowedMeasurement> {
