@@ -9,14 +9,12 @@ import { shellWord } from '../../proto/encoding/escape.ts';
 import { exitCodes, FaultError } from '../../proto/fault.ts';
 import type { GgufModelReport } from '../../proto/reports/gguf-model.ts';
 import { type Client, ReportedFault } from '../client/client.ts';
-import { printJson, wrapped, writeLines } from '../format.ts';
+import { printJson, writeLines } from '../format.ts';
 import { chooseMmproj, listMmprojs, modelName } from '../gguf-names.ts';
-import { type Bar, jsonView, makeBar, PLAIN_INTERVAL_MS, type Screen } from '../run/show-run.ts';
-import { renderProgress } from '../views/run-view.ts';
+import { makeBar } from '../run/show-run.ts';
 import { importFaults } from './faults.ts';
-import type { Imported, ImportSource, ImportView, Target } from './target.ts';
-
-type ImportScreen = Pick<Screen, 'out' | 'err' | 'json'>;
+import { eventView, type ImportScreen, renderImported, textView } from './import-view.ts';
+import type { ImportSource, ImportView, Target } from './target.ts';
 
 export interface ImportRequest {
   /** Absolute, like the other paths. */
@@ -115,48 +113,4 @@ async function mergeParts(
     if (event.type === 'fault') throw new ReportedFault(event);
     if (signal.aborted && run !== undefined) await client.stop(run);
   }
-}
-
-function eventView(screen: ImportScreen): ImportView {
-  const { show } = jsonView(screen);
-  return {
-    note: (text) => show({ type: 'notice', text }),
-    progress: show,
-    step: () => undefined,
-  };
-}
-
-function textView({ out, err }: ImportScreen, bar: Bar | undefined): ImportView {
-  let shownMs = Date.now();
-  return {
-    note: (text) => {
-      bar?.clear();
-      writeLines(out, wrapped(`note     ${text}`, out.columns, ' '.repeat(9)));
-    },
-    progress: (event) => {
-      bar?.(renderProgress(event, err.columns || 80));
-      if (bar !== undefined || Date.now() - shownMs < PLAIN_INTERVAL_MS) return;
-      shownMs = Date.now();
-      writeLines(err, [renderProgress(event, 200)]);
-    },
-    step: (text) => bar?.(text),
-  };
-}
-
-const formatTexts = {
-  jinja: "the file's own template",
-  renderer: "Ollama's own, which matches the file's template",
-  template: "translated from the file's template, without tools; those need Ollama 0.30",
-  none: 'none',
-} as const;
-
-function renderImported(imported: Imported, { use }: GgufModelReport): string[] {
-  const { program, name, file, mmproj, changed, version, chatFormat, folder } = imported;
-  const files = [file, mmproj ?? []].flat().map((path) => basename(path));
-  const place = program === 'ollama' ? `Ollama ${version} as ${name}` : folder;
-  return [
-    `imported ${files.join(' and ')} into ${place}${changed ? '' : ' · already up to date'}`,
-    ...(chatFormat && use === 'chat' ? [`format   ${formatTexts[chatFormat]}`] : []),
-    program === 'ollama' ? `run      ollama run ${name}` : `run      choose ${name} in LM Studio`,
-  ];
 }
