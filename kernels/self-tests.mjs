@@ -1,7 +1,7 @@
 // Self-tests: a digest for each block type and each operation of the forward pass.
 //   *-hashes.inc, which hash belongs to whom ──▶ readSelfTests ──▶ SelfTests (proto/self-tests.ts)
 import { createHash } from 'node:crypto';
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 
 // An entry names what it tests first and ends with its hash.
@@ -27,8 +27,10 @@ export function readSelfTests(directory = fileURLToPath(new URL('.', import.meta
     return entries;
   };
   const products = read('products').map(([type, hash]) => [`product ${type}`, hash]);
+  // The kernels of earlier releases have no integer matmul.
+  const integer = existsSync(`${directory}/integer-hashes.inc`) ? read('integer') : [];
   return {
     types: digestsOf([...read('self-test'), ...read('self-test-float')]),
-    operations: digestsOf([...read('forward'), ...products, ...read('integer')]),
+    operations: digestsOf([...read('forward'), ...products, ...integer]),
   };
 }
