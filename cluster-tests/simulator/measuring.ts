@@ -13,6 +13,7 @@ import { Homes } from '../../daemon/roles/measure/homes.ts';
 import { measure } from '../../daemon/roles/measure/measure.ts';
 import type { MeasurePorts } from '../../daemon/roles/measure/prepare-measure.ts';
 import { Progress } from '../../daemon/roles/shared/progress.ts';
+import { Provenance, TaintedPasses } from '../../daemon/roles/shared/provenance.ts';
 import { singleWindow } from '../../daemon/roles/windows/windows.ts';
 import { assert } from '../../daemon/util/assert.ts';
 import type { RunEvent } from '../../proto/events/events.ts';
@@ -46,6 +47,25 @@ const MEMORY_BYTES = 1 << 26;
 const SOURCE = 'source/';
 const KERNEL_SPEED = { leastMs: 1, bytesPerMs: 10_000 };
 const NO_HEAD = { perplexity: false, output: false };
+
+/** As in runs/session.ts: a machine that has run layers may be caught in the search. */
+async function withRestarts<Result>(
+  ports: MeasurePorts,
+  report: (event: RunEvent) => void,
+  stages: (homes: Homes) => Promise<Result>,
+): Promise<{ measured: Result; homes: Homes }> {
+  const provenance = new Provenance();
+  for (;;) {
+    const homes = new Homes(ports, report, provenance);
+    try {
+      return { measured: await stages(homes), homes };
+    } catch (error) {
+      homes.close(error instanceof TaintedPasses);
+      if (!(error instanceof TaintedPasses)) throw error;
+      await provenance.discardTaintedPasses();
+    }
+  }
+}
 
 export class Measuring {
   readonly #world: World;
@@ -160,8 +180,6 @@ export class Measuring {
     };
     const described = { model, files: checkpoint.files };
     const request = { source, checkpoint, described, fileDigests, keepSource: false };
-    const homes = new Homes(ports, report);
-    const context = { report, progress, drain, homes, windows: singleWindow };
     const wanted = {
       calibration: this.#calibration(),
       purpose: 'simulated',
@@ -172,7 +190,8 @@ export class Measuring {
       this.#scratch = new Uint8Array(bytes);
       return this.#scratch;
     };
-    const stages = async () => {
+    const stages = async (homes: Homes) => {
+      const context = { report, progress, drain, homes, windows: singleWindow };
       const measured = await measure({ ...request, ...wanted }, ports, {
         ...context,
         resumes: quantizes,
@@ -190,10 +209,7 @@ export class Measuring {
         });
       return measured;
     };
-    const measured = await stages().catch((error: unknown) => {
-      homes.close(false);
-      throw error;
-    });
+    const { measured, homes } = await withRestarts(ports, report, stages);
     assert(measured.measuredAt === undefined, 'nothing was finished before');
     const { entries, chunkCount } = measured.matrix;
     const gram = String(measured.moments?.entries.flatMap(({ digests }) => digests) ?? '');
