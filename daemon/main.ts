@@ -22,6 +22,7 @@ import { LOG_FOLDER } from '../proto/formats/log-entry.ts';
 import { RUNS_FOLDER } from '../proto/formats/run-record.ts';
 import type { Hello } from '../proto/peer/peer-messages.ts';
 import type { SelfTests } from '../proto/self-tests.ts';
+import { apiFaults } from './adapters/api/api-faults.ts';
 import { serveLocalApi } from './adapters/api/local-api.ts';
 import { type PageFiles, PageServer } from './adapters/api/page-server.ts';
 import { loadIdentity } from './adapters/disk/cluster-store.ts';
@@ -383,10 +384,9 @@ function endOn(isChild: boolean, end: () => void, lifetime: Lifetime): void {
 }
 
 main().catch((error: unknown) => {
-  const fault =
-    error instanceof FaultError
-      ? error.toMessage()
-      : { code: 'QD-7002', exit: 1, what: 'the daemon cannot start', hint: '', why: String(error) };
+  const why = `it cannot start: ${String(error)}`;
+  const known = error instanceof FaultError ? error : new FaultError(apiFaults.unexpected, { why });
+  const fault = known.toMessage();
   // Otherwise waiting for the end of standard input would keep the process alive.
   process.stdout.write(`${JSON.stringify({ fault })}\n`, () => process.exit(fault.exit));
 });

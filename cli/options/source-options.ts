@@ -8,7 +8,7 @@ import { existsSync, readFileSync, statSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { type Command, InvalidArgumentError, Option, type OptionValues } from 'commander';
-import { exitCodes } from '../../proto/fault.ts';
+import { handledFaults } from '../../proto/handled-faults.ts';
 import { HUB_PREFIX, nameOfAddress, parseHubName, splitTag } from '../../proto/hub-name.ts';
 import { accessOfEnvironment } from '../../proto/requests/hub-access.ts';
 import type { HubAccess } from '../../proto/requests/requests.ts';
@@ -66,8 +66,7 @@ export function sourceOf(given: string): string {
   if (mounted !== undefined && !existsSync(path)) {
     const what = 'SOURCE is a Windows path, which does not work in WSL';
     throw new ReportedFault({
-      code: 'QD-6201',
-      exit: exitCodes.input,
+      ...handledFaults.sourceMissing,
       file: text,
       what,
       hint: `in WSL it is ${mounted}`,

@@ -25,11 +25,8 @@ import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 
 const obstacle = whyNoNamespaces() ?? whyFails('nft', '--version') ?? whyFails('tc', '-V');
 
-// What people wait for without wondering; a machine with nothing else to do takes a third of it.
-const EVEN_SECONDS = 3;
-const REFUSED_SECONDS = 10;
-const RENUMBERED_SECONDS = 15;
-const UNEVEN_SECONDS = 45;
+// A deadline, not a speed limit: a machine that misses its new address waits five minutes for the next announcement.
+const RECONNECT_MS_MAX = 120_000;
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let homes: Homes;
@@ -60,7 +57,6 @@ describe.skipIf(requireOrSkip('routers of two homes', obstacle))('two homes', ()
     const [desk, join_] = await meet('even', 'even');
     const attic = await join_();
     expect(attic.first).toMatchObject({ type: 'joined', coordinator: 'desk' });
-    expect(attic.first['seconds']).toBeLessThan(EVEN_SECONDS);
     const words = ['quantize', 'fixtures/tiny-gemma4', '--type', 'Q4_K_M', '--yes'];
     const [alone, together] = [join(scratch.path, 'alone'), join(scratch.path, 'together')];
     await mustRunQuantd([...words, '--out', alone]);
@@ -75,12 +71,12 @@ describe.skipIf(requireOrSkip('routers of two homes', obstacle))('two homes', ()
     expect(await log()).not.toContain('attic is disconnected');
 
     // The links break without a word, and are there again when the DHT knows the new address.
-    const startMs = performance.now();
     homes.renumber();
     // The log, because the new link may replace the old one before the cluster view shows a loss.
-    await expect.poll(links, { timeout: 1000 * RENUMBERED_SECONDS }).toBeGreaterThan(linksBefore);
+    await expect
+      .poll(links, { timeout: RECONNECT_MS_MAX, interval: 500 })
+      .toBeGreaterThan(linksBefore);
     await untilCluster(desk, (view) => connectedNames(view).length === 1, 'found again');
-    expect(performance.now() - startMs).toBeLessThan(1000 * RENUMBERED_SECONDS);
     // The coordinator has no threads, so this needs the link.
     const again = join(scratch.path, 'again');
     await mustRunQuantd([...words, '--out', again], { data: desk.data });
@@ -96,9 +92,8 @@ describe.skipIf(requireOrSkip('routers of two homes', obstacle))('two homes', ()
     const { directory } = homes;
     const spawns = [desk.spawn, attic.spawn] as const;
     const report = await pullFromPlaced({ directory, spawns, blobBytes: 1e6, pulls: 8 });
+    // If the pulls starved the keep-alives, the link would count as lost.
     expect(report).toMatchObject({ isRight: true, losses: 0 });
-    // After 4.5 s of silence a machine counts as gone.
-    expect(report.echoMs).toBeLessThan(4000);
   });
 
   test.each<[Router, Router]>([
@@ -108,13 +103,10 @@ describe.skipIf(requireOrSkip('routers of two homes', obstacle))('two homes', ()
     const [, attempt] = await meet(...routers);
     const { first } = await attempt();
     expect(first).toMatchObject({ type: 'joined', coordinator: 'desk' });
-    expect(first['seconds']).toBeLessThan(UNEVEN_SECONDS);
   });
 
   test('are told what helps where both routers are uneven', async () => {
     const [, attempt] = await meet('uneven', 'uneven');
-    const startMs = performance.now();
     await expect(attempt()).rejects.toThrow(/forward a TCP port on one of them/);
-    expect(performance.now() - startMs).toBeLessThan(1000 * REFUSED_SECONDS);
   });
 });

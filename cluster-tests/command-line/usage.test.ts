@@ -1,9 +1,18 @@
 /** Goal: what a user types wrong, or has in the way, ends in a code, a reason and a hint. */
 
 import { execFileSync, spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { requireOrSkip, whyNoRoot } from '../support/privileges.ts';
 import {
   connectQuantd,
   makeScratch,
@@ -18,6 +27,7 @@ beforeAll(async () => {
 });
 afterAll(() => scratch.remove());
 
+const STRANGER = 54_321;
 const SOURCE = 'fixtures/tiny-gemma4-k';
 const at = (...parts: string[]): string => join(scratch.path, ...parts);
 
@@ -250,7 +260,7 @@ test('the daemon opens no network port', async () => {
   }
 });
 
-test('a request that is no request is refused, and so is one of a stranger on the socket', async () => {
+test('rejects a malformed request', async () => {
   const data = at('data-request');
   const daemon = await connectQuantd(data);
   try {
@@ -259,6 +269,30 @@ test('a request that is no request is refused, and so is one of a stranger on th
     await expect(events.next()).rejects.toMatchObject({ fault: { code: 'QD-7001' } });
   } finally {
     await daemon.close();
+  }
+});
+
+test('another user cannot connect to the socket', async (context) => {
+  context.skip(requireOrSkip('connecting as another user', whyNoRoot()));
+  const folder = await makeScratch('stranger');
+  const data = join(folder.path, 'data');
+  const daemon = await connectQuantd(data);
+  const connectAs = (uid: number): string => {
+    const script = `process.setgid(${uid}); process.setuid(${uid});
+      net.connect(process.argv[1], () => process.exit()).on('error', ({ code }) => console.log(code))`;
+    const args = ['-e', script, join(data, 'api.sock')];
+    return execFileSync(process.execPath, args, { encoding: 'utf8' }).trim() || 'connected';
+  };
+  try {
+    // The socket must refuse by itself, even if its folder is open.
+    for (const path of [folder.path, data]) chmodSync(path, 0o755);
+    expect([connectAs(0), connectAs(STRANGER)]).toEqual(['connected', 'EACCES']);
+    // Nothing but its mode kept the stranger out.
+    chmodSync(join(data, 'api.sock'), 0o666);
+    expect(connectAs(STRANGER)).toBe('connected');
+  } finally {
+    await daemon.close();
+    await folder.remove();
   }
 });
 

@@ -8,11 +8,13 @@
  * @module-tag long
  */
 
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { Client } from '../../cli/client/client.ts';
 import { GROUP_CHUNKS } from '../../daemon/core/calibration/chunks.ts';
 import type { RunEvent } from '../../proto/events/events.ts';
+import { root } from '../support/built.ts';
 import { type Daemon, endDaemons, startDaemon } from '../support/cluster.ts';
 import { type RunningCommand, startRun } from '../support/cluster-run.ts';
 import {
@@ -144,13 +146,19 @@ test('the machine with the source dies, and what is stored is not measured again
 });
 
 test('after a stop, what was measured before does not count for the time that is left', async () => {
-  // With the fastest kernels the run can be over before the stop arrives.
+  // Without the barrier the run could be over before the stop arrives.
+  const barrier = join(root, 'cluster-tests/support/forward-barrier.cjs');
+  const reached = join(scratch.path, 'barrier-reached');
   const machine = await startDaemon(['up', '--threads', '1'], {
     data: join(scratch.path, 'data-stopped'),
-    environment: { QUANTD_ISA: SLOW.isa },
+    environment: {
+      NODE_OPTIONS: `--require=${JSON.stringify(barrier)}`,
+      BARRIER_FILE: reached,
+      BARRIER_STEPS: String(0.7 * measuring.chunks * LAYERS),
+    },
   });
   const first = begin(machine, 'stopped');
-  await first.until(measuredPast(0.4));
+  await expect.poll(() => existsSync(reached), { timeout: 120_000 }).toBe(true);
   await new Client(join(machine.data, 'api.sock')).stop(1);
   await expect(first.done).rejects.toThrow();
   const second = begin(machine, 'stopped');

@@ -5,23 +5,24 @@
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import process from 'node:process';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { launcher } from '../support/built.ts';
 import { connectedNames, endDaemons, startDaemon, untilCluster } from '../support/cluster.ts';
-import { makeScratch, runQuantd } from '../support/quantd.ts';
+import { startHub, TOKEN } from '../support/hub/loopback-hub.ts';
+import { makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const shown = readFileSync(join(root, 'README.md'), 'utf8')
   .split('\n')
   .flatMap((line) => /^ {4}(?:cli\/)?quantd (.*?)(?:\s+#.*)?$/.exec(line)?.[1] ?? [])
   .map((argv) => argv.split(/\s+/));
-const isOfCluster = ([command]: readonly string[]): boolean =>
-  command === 'up' || command === 'join';
+const hasOwnTest = ([command = '']: readonly string[]): boolean =>
+  ['up', 'join', 'publish'].includes(command);
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 beforeAll(async () => {
@@ -34,8 +35,6 @@ const places: Readonly<Record<string, string>> = {
   'HuggingFaceTB/SmolLM2-1.7B-Instruct': join(root, 'fixtures/published/smollm'),
   SOURCE: join(root, 'fixtures/published/smollm'),
   'DIR/MODEL-GGUF': 'DIR/smollm-GGUF',
-  // Nothing is sent to a hub here.
-  '--yes': '--dry-run',
 };
 
 test('its first screen has the command for the best file, and those of a fresh clone', () => {
@@ -53,13 +52,29 @@ test('there are commands', () => {
   );
 });
 
-test.each(shown.filter((argv) => !isOfCluster(argv)))('quantd %s %s …', async (...argv) => {
+test.each(shown.filter((argv) => !hasOwnTest(argv)))('quantd %s %s …', async (...argv) => {
   const brief = argv.includes('--best') ? ['--chunks', '2', '--ctx', '64'] : [];
   const given = [...argv.map((word) => places[word] ?? word), ...brief];
-  // Publishing asks the hub what it has, which only its own test may do.
-  const local = given[0] === 'publish' ? ['verify', given[1] ?? ''] : given;
-  const { code, stderr } = await runQuantd(local, { directory: scratch.path });
+  const { code, stderr } = await runQuantd(given, { directory: scratch.path });
   expect(code, stderr).toBe(0);
+});
+
+test('quantd publish uploads that release to a hub on loopback', async () => {
+  const hub = await startHub();
+  onTestFinished(() => hub.close());
+  const environment = { HF_ENDPOINT: hub.url, HF_TOKEN: TOKEN, HF_HOME: join(scratch.path, 'hf') };
+  const options = { directory: scratch.path, environment };
+  const publish = shown.find(([command]) => command === 'publish') ?? [];
+  await mustRunQuantd(
+    publish.map((word) => places[word] ?? word),
+    options,
+  );
+  const release = join(scratch.path, places['DIR/MODEL-GGUF'] ?? '');
+  const uploaded = hub.uploads.repositories.get('org/name')?.files;
+  expect([...(uploaded?.keys() ?? [])]).toEqual(
+    expect.arrayContaining(readdirSync(release).filter((file) => /\.(gguf|md|json)$/.test(file))),
+  );
+  expect(uploaded?.has('quantd.lock.json')).toBe(true);
 });
 
 test('machines join by the line that up prints', async () => {

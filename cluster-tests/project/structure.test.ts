@@ -275,18 +275,19 @@ test('the program knows a fault by its kind, never by its number', () => {
   expect(linesWith(program, /(?<!code: )'QD-\d|\/\^?QD-/)).toEqual([]);
 });
 
-test('every fault kind has its own code and a hint', async () => {
-  const files = typescript.filter(
-    (file) => /faults\.ts$/.test(file) || /Faults = (inArea\(.*)?\{$/m.test(read(file)),
+test('every fault kind has its own code and a hint', () => {
+  const program = typescript.filter((file) => !/^cluster-tests\/|\.test\.ts$/.test(file));
+  // A kind's fields are the rest of its line, or the lines that are indented at least as far as its code.
+  const KIND = /^( +)code: '(QD-\d{4})',\n((?:\1.*\n)*)|\{ code: '(QD-\d{4})',(.*)/gm;
+  const kinds = program.flatMap((file) =>
+    [...read(file).matchAll(KIND)].map((match) => ({
+      file,
+      code: match[2] ?? match[4],
+      fields: match[3] ?? match[5] ?? '',
+    })),
   );
-  const codes = files.flatMap((file) =>
-    [...read(file).matchAll(/code: '(QD-\d{4})'/g)].map((m) => m[1]),
-  );
-  expect(codes.length).toBeGreaterThan(40);
-  expect(new Set(codes).size).toBe(codes.length);
-  const withoutHint = files.filter((file) => {
-    const text = read(file);
-    return (text.match(/code: 'QD-/g) ?? []).length > (text.match(/\bhint:/g) ?? []).length;
-  });
-  expect(withoutHint).toEqual([]);
+  expect(kinds).toHaveLength(linesWith(program, /['"`]QD-\d{4}['"`]/).length);
+  const codes = kinds.map(({ code }) => code);
+  expect(codes.filter((code, index) => codes.indexOf(code) < index)).toEqual([]);
+  expect(kinds.filter(({ fields }) => !/\bhint(,|:\s+(?!''|""|``)\S)/.test(fields))).toEqual([]);
 });
