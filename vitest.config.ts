@@ -21,6 +21,8 @@ if (process.env['QUANTD_SOAK'] === undefined) {
   soakTests.push('cluster-tests/published/real-experts.test.ts');
   // Minutes of restarts, and of planning; the simulator crashes machines in every run.
   soakTests.push('cluster-tests/cluster/{random-kills,busy-coordinator}.test.ts');
+  // More of the same seeds; seeds-1 has 450.
+  soakTests.push('cluster-tests/simulator/seeds-{2,3,4}.test.ts');
 }
 
 // These mock modules, timers or the environment, or watch their process, so each needs its own. The
@@ -39,13 +41,7 @@ const exclude = [...configDefaults.exclude, ...soakTests];
 const config: ViteUserConfig = defineConfig({
   test: {
     // On a test, or for all of a file in its first comment: `@module-tag long`. See CONTRIBUTING.md.
-    tags: [
-      { name: 'long', description: 'run by npm run test:long', timeout: 600_000 },
-      {
-        name: 'packaging',
-        description: 'long tests that run when scripts/packaging-tests.mjs says so',
-      },
-    ],
+    tags: [{ name: 'long', description: 'run by npm run test:long', timeout: 600_000 }],
     // No test asks the public DHT: those of the internet make one of their own.
     // Releases are scored only where a test asks for it.
     env: { QUANTD_DHT: 'none', QUANTD_SCORE_CHUNKS: '0' },

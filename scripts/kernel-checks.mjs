@@ -1,16 +1,17 @@
 // Kernel checks: what the kernels promise, where vitest cannot look.
-//   node scripts/kernel-checks.mjs           as `npm run test:long` does, unless the kernels are unchanged
-//   node scripts/kernel-checks.mjs --force   even if this code has passed before
-//   node scripts/kernel-checks.mjs --soak    the same at length
-// Arm in an emulator, address and undefined-behaviour sanitizers, a fuzzer, and a smoke test of the
-// benchmark. Compilers of Debian that are missing are installed on CI; elsewhere what needs them is left out, but not of a soak.
+//   node scripts/kernel-checks.mjs           the quick form, as in `npm run test:long`, unless build/ says that it has passed
+//   node scripts/kernel-checks.mjs --force   even then
+//   node scripts/kernel-checks.mjs --soak    all rows, every instruction set under sanitizers, and a fuzzer
+// Both compare each instruction set with the scalar one, run Arm in an emulator, and smoke-test the benchmark.
+// Missing compilers are installed on CI. Elsewhere the quick form leaves out what needs them, and the soak fails.
 import { execFile, spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { findCompiler } from '../kernels/toolchain.mjs';
 import { provide } from './debian-packages.mjs';
 import { runOrExit, timed } from './setup.mjs';
 
@@ -18,22 +19,28 @@ const root = fileURLToPath(new URL('..', import.meta.url));
 const programs = join(root, 'build', 'kernels');
 const oracle = join(root, 'node_modules/@node-llama-cpp/linux-x64/bins/linux-x64/libggml-base.so');
 const soak = process.argv.includes('--soak');
-// Enough for a few thousand cases, and for a few million.
-const fuzzSeconds = soak ? 1200 : 15;
-
-// Committed, so that a fresh clone knows too.
-const passedFile = join(root, 'kernels', 'checks', 'passed.sha256');
+// Enough for a few million cases.
+const FUZZ_SECONDS = 1200;
+const CHECKS = ['check', 'check-forward', 'check-executor', 'check-forward-ops'];
+const ARM = 'aarch64-linux-gnu-';
+const clang = process.env.CXX ?? 'clang++-14';
+const cacheFile = join(programs, 'passed-checks');
 let isComplete = true;
 
-/** A digest of all code that the checks cover or consist of, without its line comments. */
-function digestOfCode() {
-  const files = readdirSync(join(root, 'kernels'), { recursive: true })
+/** A digest of all that decides the outcome: the code, the compilers and the emulator, and what this CPU can run. */
+function cacheKey() {
+  const hash = createHash('sha256');
+  const sources = readdirSync(join(root, 'kernels'), { recursive: true })
     .filter((name) => /\.(cpp|h|inc|mjs)$/.test(name))
     .map((name) => `kernels/${name}`);
-  const hash = createHash('sha256');
-  for (const file of [...files.sort(), 'scripts/kernel-checks.mjs']) {
-    const code = readFileSync(join(root, file), 'utf8').replace(/(^\s*| +)\/\/.*/gm, '');
-    hash.update(`${file}\n${code.replace(/\n+/g, '\n')}`);
+  for (const file of [...sources.sort(), 'scripts/kernel-checks.mjs']) {
+    hash.update(`${file}\n`).update(readFileSync(join(root, file)));
+  }
+  const compiler = findCompiler(process.env)?.command ?? 'g++';
+  const tools = [compiler, clang, `${ARM}g++`, 'qemu-aarch64'].map((tool) => [tool, '--version']);
+  const features = [compiler, '-march=native', '-dM', '-E', '-x', 'c++', '-'];
+  for (const [command, ...args] of [...tools, features]) {
+    hash.update(`${command}\n${spawnSync(command, args, { input: '' }).stdout}`);
   }
   return `${hash.digest('hex')}\n`;
 }
@@ -46,8 +53,8 @@ function provideCompilers(commands, packages) {
   return provided;
 }
 
-const build = (args, env = {}) =>
-  runOrExit(process.execPath, ['kernels/build.mjs', '--isa=all', ...args], {
+const build = (args, env = {}, isas = 'all') =>
+  runOrExit(process.execPath, ['kernels/build.mjs', `--isa=${isas}`, ...args], {
     env: { ...process.env, ...env },
   });
 
@@ -76,35 +83,37 @@ async function runAll(programsAndArgs, atOnce = availableParallelism()) {
 
 /** The bytes of the stored hashes on the other architecture, by plain loops and by lanes. */
 async function checkArm() {
-  const prefix = 'aarch64-linux-gnu-';
   if (process.arch === 'arm64') return;
-  if (!provideCompilers([`${prefix}g++`, 'qemu-aarch64'], ['g++-aarch64-linux-gnu', 'qemu-user']))
+  if (!provideCompilers([`${ARM}g++`, 'qemu-aarch64'], ['g++-aarch64-linux-gnu', 'qemu-user']))
     return;
-  const tools = { CXX: `${prefix}g++`, OBJDUMP: `${prefix}objdump` };
+  const tools = { CXX: `${ARM}g++`, OBJDUMP: `${ARM}objdump` };
   build(['--check', '--target=aarch64'], tools);
   const program = (name, ...args) => ['qemu-aarch64', [join(programs, `${name}-aarch64`), ...args]];
   await runAll([
     program('check', soak ? '--quick' : '--self-test'),
-    program('check-forward', '--quick'),
+    program('check-forward', soak ? '--quick' : '--self-test'),
     program('check-executor'),
     program('check-forward-ops'),
   ]);
 }
 
+const provideClang = () => provideCompilers([clang], ['clang-14', 'libclang-rt-14-dev']);
+const sanitized = (args) => CHECKS.map((name) => [join(programs, `${name}-sanitize`), args]);
+
+/** The executor and the scalar kernels under sanitizers. Each further set takes minutes to compile. */
+async function checkScalarSanitized() {
+  if (!provideClang()) return;
+  build(['--sanitize'], { CXX: clang }, 'scalar');
+  await runAll(sanitized(['--self-test']));
+}
+
 /** Every set against the scalar one, under sanitizers, made by a second compiler. */
-async function checkSanitized() {
-  const clang = process.env.CXX ?? 'clang++-14';
-  if (!provideCompilers([clang], ['clang-14', 'libclang-rt-14-dev'])) return;
+async function checkAllSanitized() {
+  if (!provideClang()) return;
   build(['--fuzz'], { CXX: clang });
-  const program = (name, ...args) => [join(programs, `${name}-sanitize`), args];
-  const quick = soak ? [] : ['--quick'];
-  const others = [
-    program('check-forward', ...quick),
-    program('check-executor'),
-    program('check-forward-ops'),
-  ];
+  const [first, ...others] = sanitized([]);
   // The first takes as long as all the others.
-  await Promise.all([runAll([program('check', ...quick)]), fuzz().then(() => runAll(others, 1))]);
+  await Promise.all([runAll([first]), fuzz().then(() => runAll(others, 1))]);
 }
 
 /** Random floats for some time; the case of a failure stays in build/kernels/fuzz-artifacts. */
@@ -112,7 +121,7 @@ async function fuzz() {
   const artifacts = join(programs, 'fuzz-artifacts');
   mkdirSync(artifacts, { recursive: true });
   const args = [
-    ...[`-max_total_time=${fuzzSeconds}`, `-artifact_prefix=${artifacts}/`],
+    ...[`-max_total_time=${FUZZ_SECONDS}`, `-artifact_prefix=${artifacts}/`],
     // Long inputs from the start: short ones repeat themselves in every block.
     ...['-max_len=2048', '-len_control=0'],
     ...['-print_final_stats=1', '-print_funcs=0'],
@@ -125,7 +134,7 @@ async function fuzz() {
     },
   );
   const [, cases] = /number_of_executed_units: (\d+)/.exec(stderr) ?? [];
-  console.log(`fuzz: ${cases} cases in ${fuzzSeconds} s`);
+  console.log(`fuzz: ${cases} cases in ${FUZZ_SECONDS} s`);
 }
 
 /** Sees that the bench still runs; its numbers say nothing. */
@@ -139,8 +148,7 @@ function smokeBench() {
 /** The check program itself, each set against the scalar one. */
 async function checkNative() {
   build(['--check']);
-  const names = ['check', 'check-forward', 'check-executor', 'check-forward-ops'];
-  await runAll(names.map((name) => [join(programs, name), []]));
+  await runAll(CHECKS.map((name) => [join(programs, name), soak ? [] : ['--quick']]));
 }
 
 /** What the CPU lacks is named, not passed over: every set in turn, as if the CPU had not this. */
@@ -165,16 +173,15 @@ function checkLeftOut() {
   }
 }
 
-const digest = digestOfCode();
-const hasPassed = existsSync(passedFile) && readFileSync(passedFile, 'utf8') === digest;
+const hasPassed = existsSync(cacheFile) && readFileSync(cacheFile, 'utf8') === cacheKey();
 if (hasPassed && !soak && !process.argv.includes('--force')) {
-  console.log('kernel checks: skipped, because this code has passed them; --force runs them');
+  console.log('kernel checks: skipped, because this code has passed them here; --force runs them');
   process.exit(0);
 }
-for (const work of [checkNative, smokeBench, checkLeftOut, checkArm, checkSanitized]) {
+rmSync(cacheFile, { force: true });
+const sanitize = soak ? checkAllSanitized : checkScalarSanitized;
+for (const work of [checkNative, smokeBench, checkLeftOut, checkArm, sanitize]) {
   console.log(`${work.name} took ${await timed(work)} s`);
 }
-if (isComplete && !hasPassed) {
-  writeFileSync(passedFile, digest);
-  console.log('kernel checks: passed; commit kernels/checks/passed.sha256');
-}
+// With the compilers that were installed on the way.
+if (isComplete) writeFileSync(cacheFile, cacheKey());

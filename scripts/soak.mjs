@@ -3,10 +3,12 @@
 //   npm run soak                  all of it, in an hour or more
 //   npm run soak -- 3 7           some parts, by their numbers in that page
 import { spawnSync } from 'node:child_process';
+import { randomInt } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { cpus } from 'node:os';
 import { fileURLToPath } from 'node:url';
 import { setup, timed } from './setup.mjs';
+import { testFiles } from './test-files.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const parts = [
@@ -100,6 +102,24 @@ const parts = [
     'run',
     'cluster-tests/download/outage.test.ts',
   ],
+  [
+    'all cases of the long tests that CI samples',
+    'node_modules/vitest/vitest.mjs',
+    'run',
+    'cluster-tests/mix/families.test.ts',
+    'cluster-tests/published/families.test.ts',
+    'cluster-tests/published/real-model.test.ts',
+    'cluster-tests/install/package.test.ts',
+    'cluster-tests/import/real-ollama.test.ts',
+    'cluster-tests/simulator/seeds-',
+  ],
+  [
+    'property tests with a new seed',
+    'node_modules/vitest/vitest.mjs',
+    'run',
+    '--tags-filter=!long',
+    ...testFiles().filter((file) => readFileSync(`${root}/${file}`, 'utf8').includes('fast-check')),
+  ],
 ];
 
 const page = `${root}/docs/internals/soak.md`;
@@ -113,16 +133,18 @@ await setup({ dev: true, isas: 'all' });
 const git = spawnSync('git', ['rev-parse', '--short', 'HEAD'], { cwd: root, encoding: 'utf8' });
 const commit = git.stdout.trim();
 const machine = `${cpus()[0]?.model ?? 'unknown CPU'}, ${cpus().length} cores`;
+const seed = process.env.QUANTD_TEST_SEED ?? String(randomInt(2, 2 ** 31));
+console.log(`soak: property tests use QUANTD_TEST_SEED=${seed}`);
 let failed = 0;
 for (const [index, [name, ...command]] of parts.entries()) {
   if (chosen.length > 0 && !chosen.includes(index + 1)) continue;
   let status;
   const seconds = await timed(() => {
-    const env = { ...process.env, QUANTD_SOAK: '1' };
+    const env = { ...process.env, QUANTD_SOAK: '1', QUANTD_TEST_SEED: seed };
     status = spawnSync(process.execPath, command, { cwd: root, stdio: 'inherit', env }).status;
   });
   if (status !== 0) failed++;
-  const result = status === 0 ? 'passed' : 'FAILED';
+  const result = status === 0 ? 'passed' : `FAILED with seed ${seed}`;
   // At once: the next part may take half an hour, and end the machine.
   writePage(name, `${result} | ${seconds} s | ${commit} | ${machine} |`);
 }

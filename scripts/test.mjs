@@ -3,7 +3,6 @@
 //   npm run test:long     those with it, and the kernels' checks
 //   npm run test:all      both, one after the other
 import { provide } from './debian-packages.mjs';
-import { hasPackagingPassed, recordPackagingPassed } from './packaging-tests.mjs';
 import { runOrExit, setup, timed } from './setup.mjs';
 import { hasLong, isLong, runVitest, testFiles } from './test-files.mjs';
 
@@ -20,24 +19,18 @@ await part('packages', () => {
   // A drive that knows no sockets.
   if (long) provide(['mount.exfat-fuse', 'mkfs.exfat'], ['exfat-fuse', 'exfatprogs']);
   if (long) provide(['debootstrap', 'nft'], ['debootstrap', 'nftables']);
+  // The package has kernels for Arm, which run emulated.
+  if (long && process.arch !== 'arm64')
+    provide(['aarch64-linux-gnu-g++', 'qemu-aarch64'], ['g++-aarch64-linux-gnu', 'qemu-user']);
 });
 if (long) {
   await part('kernel checks', () => runOrExit(process.execPath, ['scripts/kernel-checks.mjs']));
 }
-const isPackagingDue = long && !hasPackagingPassed();
-if (long && !isPackagingDue)
-  console.log('packaging tests: skipped, because this code has passed them');
-// The packaged Arm kernels run emulated, even if the kernels' own checks are not due.
-if (isPackagingDue && process.arch !== 'arm64')
-  provide(['aarch64-linux-gnu-g++', 'qemu-aarch64'], ['g++-aarch64-linux-gnu', 'qemu-user']);
-const longTags = isPackagingDue ? 'long' : 'long && !packaging';
 let status = 1;
 await part('vitest', () => {
   const files = testFiles().filter((file) => (long ? hasLong(file) : !isLong(file)));
   // Many long tests wait for timeouts, which leaves a core free.
-  status = long ? runVitest(files, longTags, ['--maxWorkers=3']) : runVitest(files, '!long');
+  status = long ? runVitest(files, 'long', ['--maxWorkers=3']) : runVitest(files, '!long');
 });
-// Outside CI, tests that lack root or a package skip themselves.
-if (isPackagingDue && status === 0 && process.env.CI !== undefined) recordPackagingPassed();
 for (const [name, seconds] of times) console.log(`time  ${name.padEnd(14)} ${seconds} s`);
 process.exit(status);

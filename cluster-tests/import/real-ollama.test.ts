@@ -12,6 +12,7 @@ import { findDaemon } from '../../cli/client/daemon.ts';
 import { root } from '../support/built.ts';
 import { makeScratch, parseEvents, type Run, runQuantd } from '../support/quantd.ts';
 import { isWithoutRealModel } from '../support/real-model.ts';
+import { isSoak } from '../support/soak.ts';
 import { isWithoutOllama, type OllamaServer, startOllama } from './ollama-server.ts';
 
 const NEWEST = '0.24.0';
@@ -167,7 +168,7 @@ describe.skipIf(isWithoutOllama(NEWEST))(`Ollama ${NEWEST}`, () => {
   });
 });
 
-describe.runIf(process.env['QUANTD_SOAK'] && !isWithoutOllama(OLDEST))(`Ollama ${OLDEST}`, () => {
+describe.runIf(isSoak && !isWithoutOllama(OLDEST))(`Ollama ${OLDEST}`, () => {
   useOllama(OLDEST);
 
   test.skipIf(isWithoutModel)('a trained adapter gives its answer and stops', expectTrainedAnswer);

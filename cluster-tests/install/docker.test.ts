@@ -4,7 +4,6 @@
  * run; compose.yaml, which needs one, is held against the schema of its specification.
  *
  * @module-tag long
- * @module-tag packaging
  */
 
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';

@@ -22,6 +22,7 @@ import { makeDirectory } from '../support/network/local-dht.ts';
 import { makeNetwork, whyNoNamespaces } from '../support/network/namespaces.ts';
 import { requireOrSkip, whyFails } from '../support/privileges.ts';
 import { makeScratch, mustRunQuantd, type Run } from '../support/quantd.ts';
+import { isSoak } from '../support/soak.ts';
 
 const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as {
   version: string;
@@ -169,9 +170,11 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
       }
     };
     test("installs from this machine's tarball", () => installs(pack('here', '--here')));
-    test('installs from the whole tarball', { tags: 'packaging' }, () => installs(pack('whole')));
+    // Outside the soak, the slow ways run with the newest Node and npm alone.
+    const slowTest = test.runIf(isSoak || nodeVersion === supportedNodes.at(-1));
+    slowTest('installs from the whole tarball', () => installs(pack('whole')));
 
-    test('installs from a git URL', { tags: 'packaging' }, async () => {
+    slowTest('installs from a git URL', async () => {
       // Like people who build programs: with git, a compiler, and a cache of npm's.
       const home = join(scratch.path, `Zoë Müller ${nodeVersion}`);
       const tools = join(home, 'tools');
@@ -196,9 +199,7 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
     });
   });
 
-  test('the kernels run on any system that Node 22 runs on, and those for Arm pass their self-test', {
-    tags: 'packaging',
-  }, () => {
+  test('the kernels run on any system that Node 22 runs on, and those for Arm pass their self-test', () => {
     pack('whole');
     for (const platform of ['linux-x64', 'linux-arm64']) {
       const args = ['--version-info', packagedAddon(platform)];

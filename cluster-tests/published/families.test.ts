@@ -20,6 +20,7 @@ import {
   startWorkers,
 } from '../support/imatrix-run.ts';
 import { connectQuantd, makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { sampleCases } from '../support/soak.ts';
 import { addBiases } from './add-biases.ts';
 import { eightBitNames, models, promptsOf, published } from './families.ts';
 import { writeEightBits } from './fp8.ts';
@@ -169,7 +170,9 @@ describe('the matrix of a GGUF is that of its checkpoint', () => {
     if (ours === undefined || theirs === undefined) throw new Error('two files');
     expect(compareGguf({ ours, theirs })).toEqual([]);
   });
-  test.each(others)('%s', isAlike);
+  // Those whose tensors change most on the way. released/model-digests.test.ts reads back every family's config.
+  const usual = ['phi3', 'gemma3', 'qwen35-moe', 'gpt-oss', 'deepseek3', 'qwen3-fp8', ...gemmas];
+  test.each(sampleCases(others, usual))('%s', isAlike);
 });
 
 // Goal: experts in FP8 are those of a BF16 copy. Method: the same file and the same matrix of either.

@@ -1,4 +1,4 @@
-/** Seeds all property tests, so that a commit passes or fails every time. QUANTD_TEST_SEED tries other cases. */
+/** Seeds all property tests, so that a commit passes or fails every time. The soak sets a new QUANTD_TEST_SEED. */
 
 import fc from 'fast-check';
 

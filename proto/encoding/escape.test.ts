@@ -32,7 +32,7 @@ const random = fc.oneof(
   }),
 );
 const texts = fc.oneof(fc.constantFrom(...HOSTILE), random);
-const options = { numRuns: 200, seed: 1, examples: HOSTILE.map((text): [string] => [text]) };
+const options = { numRuns: 200, examples: HOSTILE.map((text): [string] => [text]) };
 /** Without NUL and halves of pairs, which no argument can have. */
 const argument = (text: string): string => text.replaceAll('\0', '').replace(/\p{Cs}/gu, '\ufffd');
 
@@ -72,7 +72,7 @@ test('YAML has the text in one line', () => {
 const shells = ['/bin/sh', '/bin/bash', '/bin/zsh'].filter((shell) => existsSync(shell));
 
 test.each(shells)('%s reads each word as the text', (shell) => {
-  const words = [...HOSTILE, ...fc.sample(random, { numRuns: 300, seed: 1 })].map(argument);
+  const words = [...HOSTILE, ...fc.sample(random, { numRuns: 300 })].map(argument);
   const line = `printf '%s\\0' ${words.map(shellWord).join(' ')}`;
   const { stdout, stderr } = spawnSync(shell, ['-c', line], { encoding: 'utf8' });
   expect(stderr).toBe('');

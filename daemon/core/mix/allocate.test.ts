@@ -36,7 +36,7 @@ test('it keeps the budget, and is no worse than the best of a budget one step sm
       );
     },
   );
-  fc.assert(property, { seed: 1, numRuns: 200 });
+  fc.assert(property, { numRuns: 200 });
 });
 
 test('more bits that are worse are passed over', () => {
