@@ -106,7 +106,6 @@ const parts = [
     'all cases of the long tests that CI samples',
     'node_modules/vitest/vitest.mjs',
     'run',
-    'cluster-tests/mix/families.test.ts',
     'cluster-tests/published/families.test.ts',
     'cluster-tests/published/real-model.test.ts',
     'cluster-tests/install/package.test.ts',

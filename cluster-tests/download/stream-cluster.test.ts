@@ -5,6 +5,7 @@
  * @module-tag long
  */
 
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { root } from '../support/built.ts';
@@ -18,6 +19,7 @@ import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
 const MODEL = 'test-org/deep';
 const TEXT = ['--chunks', '18', '--ctx', '16'];
 const BEST = ['--type', 'Q4_K_M', '--best', '--score-chunks', '1', ...TEXT];
+const EDITED = '# edited\n';
 const BROKEN = {
   NODE_OPTIONS: `--require=${JSON.stringify(join(root, 'cluster-tests/support/broken-memory.cjs'))}`,
   BROKEN_COLUMNS: '256',
@@ -47,10 +49,14 @@ afterAll(async () => {
 
 /** Streams on three machines, and checks the files against those of an ordinary run on one. */
 async function streamOnCluster(options: readonly string[], environment: Record<string, string>) {
-  const own = (name: string): string => at(`${runs}-${name}`);
-  runs++;
+  const number = runs++;
+  const own = (name: string): string => at(`${number}-${name}`);
   const args = ['quantize', MODEL, '--hub-url', hub.url, '--yes', '--json', ...options];
   await mustRunQuantd([...args, '--out', own('alone')]);
+  // A restart must not replace what the user has edited.
+  const recipes = readdirSync(own('alone')).filter((file) => file.endsWith('.toml'));
+  mkdirSync(own('together'));
+  for (const file of recipes) writeFileSync(join(own('together'), file), EDITED);
   const up = ['up', '--listen', '127.0.0.1:0', '--repeat', '100', '--threads', '1'];
   const { token, data } = await startDaemon([...up, '--name', 'nas'], { data: own('nas') });
   const joining = (name: string) => ['join', token, '--name', name, '--threads', '1'];
@@ -59,6 +65,9 @@ async function streamOnCluster(options: readonly string[], environment: Record<s
   const run = await mustRunQuantd([...args, '--stream', '--out', own('together')], { data });
   expect(digestsOf(own('alone')).size).toBeGreaterThan(0);
   expect(digestsOf(own('together'))).toEqual(digestsOf(own('alone')));
+  expect(recipes).toHaveLength(options.includes('--best') ? 1 : 0);
+  for (const file of recipes)
+    expect(readFileSync(join(own('together'), file), 'utf8')).toBe(EDITED);
   return parseEvents(run);
 }
 
@@ -85,4 +94,10 @@ test('a machine that is caught during the search has its passes redone, and quan
   const { peers } = events.at(-1) as { peers?: { name: string }[] };
   expect(peers?.map(({ name }) => name)).toContain('tower');
   expect(peers?.map(({ name }) => name)).not.toContain('laptop');
+});
+
+test('a machine that is caught while refining has the calibration redone', async () => {
+  const events = await streamOnCluster(['--type', 'Q4_K_M_R', ...TEXT], BROKEN);
+  expect(events.filter(({ type }) => type === 'mismatch')).toHaveLength(1);
+  expect(JSON.stringify(events)).toContain('starts again without it');
 });

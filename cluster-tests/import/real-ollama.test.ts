@@ -12,7 +12,7 @@ import { findDaemon } from '../../cli/client/daemon.ts';
 import { root } from '../support/built.ts';
 import { makeScratch, parseEvents, type Run, runQuantd } from '../support/quantd.ts';
 import { isWithoutRealModel } from '../support/real-model.ts';
-import { isSoak } from '../support/soak.ts';
+import { isLeftToSoak } from '../support/soak.ts';
 import { isWithoutOllama, type OllamaServer, startOllama } from './ollama-server.ts';
 
 const NEWEST = '0.24.0';
@@ -168,13 +168,19 @@ describe.skipIf(isWithoutOllama(NEWEST))(`Ollama ${NEWEST}`, () => {
   });
 });
 
-describe.runIf(isSoak && !isWithoutOllama(OLDEST))(`Ollama ${OLDEST}`, () => {
-  useOllama(OLDEST);
+describe.skipIf(isLeftToSoak(`Ollama ${OLDEST}`) || isWithoutOllama(OLDEST))(
+  `Ollama ${OLDEST}`,
+  () => {
+    useOllama(OLDEST);
 
-  test.skipIf(isWithoutModel)('a trained adapter gives its answer and stops', expectTrainedAnswer);
+    test.skipIf(isWithoutModel)(
+      'a trained adapter gives its answer and stops',
+      expectTrainedAnswer,
+    );
 
-  test('a newer architecture is told to upgrade', async () => {
-    const run = await quantize('qwen3', '--out', 'new', '--ollama', 'new');
-    expect(run.stderr).toMatch(/QD-1405.*upgrade Ollama/s);
-  });
-});
+    test('a newer architecture is told to upgrade', async () => {
+      const run = await quantize('qwen3', '--out', 'new', '--ollama', 'new');
+      expect(run.stderr).toMatch(/QD-1405.*upgrade Ollama/s);
+    });
+  },
+);

@@ -22,7 +22,7 @@ import { makeDirectory } from '../support/network/local-dht.ts';
 import { makeNetwork, whyNoNamespaces } from '../support/network/namespaces.ts';
 import { requireOrSkip, whyFails } from '../support/privileges.ts';
 import { makeScratch, mustRunQuantd, type Run } from '../support/quantd.ts';
-import { isSoak } from '../support/soak.ts';
+import { isLeftToSoak } from '../support/soak.ts';
 
 const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as {
   version: string;
@@ -171,7 +171,9 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
     };
     test("installs from this machine's tarball", () => installs(pack('here', '--here')));
     // Outside the soak, the slow ways run with the newest Node and npm alone.
-    const slowTest = test.runIf(isSoak || nodeVersion === supportedNodes.at(-1));
+    const slowTest = test.skipIf(
+      nodeVersion !== supportedNodes.at(-1) && isLeftToSoak(`slow installs on Node ${nodeVersion}`),
+    );
     slowTest('installs from the whole tarball', () => installs(pack('whole')));
 
     slowTest('installs from a git URL', async () => {

@@ -11,17 +11,14 @@ import { openOracle, whyNoOracle } from '../oracle/llama.ts';
 import { models, published } from '../published/families.ts';
 import { besideLlama, isFar, scoresOf } from '../score/llama-score.ts';
 import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
-import { sampleCases } from '../support/soak.ts';
 
 const TEXT = { chunks: 2, ctx: 32 };
 const SHORT = [`--chunks=${TEXT.chunks}`, `--ctx=${TEXT.ctx}`];
 // Another fixture has the same layers.
 const REPEATED = ['smollm', 'mistral', 'phi4', 'deepseek3-fp8', 'glm4-moe-lite', 'kimi-k2'];
-const names = models.map(({ name }) => name).filter((name) => !REPEATED.includes(name));
-// One of each kind of layer. refine/scaling.test.ts and published/families.test.ts run every family.
-const KINDS = ['llama3', 'phi3', 'qwen35-moe', 'gpt-oss', 'deepseek3', 'deepseek4'];
-const sources = sampleCases(names, KINDS)
-  .map((name) => join(published, name))
+const sources = models
+  .filter(({ name }) => !REPEATED.includes(name))
+  .map(({ name }) => join(published, name))
   .concat('fixtures/tiny-gemma4-e');
 // Below this, the rounding of logits in binary32 is all that differs.
 const NOISE = 1e-6;

@@ -10,3 +10,9 @@ export function sampleCases<Case>(all: readonly Case[], usual: readonly Case[]):
   if (unknown.length > 0) throw new Error(`not among the cases: ${unknown.join(', ')}`);
   return isSoak ? all : usual;
 }
+
+/** For `skipIf`: true outside the soak, and then says what is left out. */
+export function isLeftToSoak(what: string): boolean {
+  if (!isSoak) console.warn(`${what}: skipped, npm run soak -- 16 runs it.`);
+  return !isSoak;
+}

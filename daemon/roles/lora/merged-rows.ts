@@ -23,7 +23,7 @@ export type RowKernels = Pick<Kernels, 'quantize'> & MergeKernels;
 type Reader = Pick<Source, 'read'>;
 
 /** Rows of a tensor that are being merged. */
-interface Window extends RowRange {
+interface RowSpan extends RowRange {
   readonly tensor: MergedTensor;
   readonly base: Reader;
   readonly dtype: string;
@@ -66,10 +66,10 @@ export class MergedRows {
     const firstRow = Math.floor(offset / rowBytes);
     const rows = Math.ceil((offset + into.length) / rowBytes) - firstRow;
     const bytes = rows * rowBytes === into.length ? into : new Uint8Array(rows * rowBytes);
-    const window = { tensor, base, dtype, firstRow, rows, bytes, signal };
-    await this.#fill(window);
+    const span = { tensor, base, dtype, firstRow, rows, bytes, signal };
+    await this.#fill(span);
     for (const update of tensor.updates) {
-      const part = intersect(window, update);
+      const part = intersect(span, update);
       if (part !== undefined) await this.#update(part, update);
     }
     if (bytes !== into) into.set(bytes.subarray(offset % rowBytes).subarray(0, into.length));
@@ -90,12 +90,12 @@ export class MergedRows {
     // DoRA's magnitudes get no gradient where its factors get none.
     if (saved === undefined) return replacements[0]?.from;
     if (`${saved.shape}` !== `${tensor.base.shape}` || replacements.length > 0) return saved;
-    for (const window of scan(tensor, base, signal)) {
-      const before = { dtype: window.dtype, bytes: new Uint8Array(window.bytes.length) };
-      const origin = { tensor: tensor.base, firstRow: window.firstRow };
+    for (const span of scan(tensor, base, signal)) {
+      const before = { dtype: span.dtype, bytes: new Uint8Array(span.bytes.length) };
+      const origin = { tensor: tensor.base, firstRow: span.firstRow };
       await readConverted(base, origin, before, this.#kernels, signal);
-      await this.#fill(window);
-      if (Buffer.compare(before.bytes, window.bytes) !== 0) return saved;
+      await this.#fill(span);
+      if (Buffer.compare(before.bytes, span.bytes) !== 0) return saved;
     }
     return undefined;
   }
@@ -115,12 +115,12 @@ export class MergedRows {
       const { dtype, shape } = tensor;
       const rows = Math.min(SAMPLED_ROWS, update.rows);
       const bytes = new Uint8Array(rows * countColumns(shape) * elementBytes(dtype));
-      const window = { tensor, base, dtype, firstRow: update.firstRow, rows, bytes, signal };
-      await this.#fill(window);
-      const before = await this.#widen(window);
-      const exact = await this.#widenAndAdd(window, update);
-      await this.#add(window, update);
-      const rounded = await this.#widen(window);
+      const span = { tensor, base, dtype, firstRow: update.firstRow, rows, bytes, signal };
+      await this.#fill(span);
+      const before = await this.#widen(span);
+      const exact = await this.#widenAndAdd(span, update);
+      await this.#add(span, update);
+      const rounded = await this.#widen(span);
       for (const [at, value] of before.entries()) {
         const change = (exact[at] ?? 0) - value;
         kept += change * ((rounded[at] ?? 0) - value);
@@ -131,18 +131,18 @@ export class MergedRows {
   }
 
   /** The values before any update. */
-  async #fill(window: Window): Promise<void> {
-    const { tensor, base, firstRow, signal } = window;
+  async #fill(span: RowSpan): Promise<void> {
+    const { tensor, base, firstRow, signal } = span;
     const { saved, base: stored } = tensor;
-    if (saved === undefined && stored.dtype === window.dtype) {
-      const offset = stored.offset + (firstRow * window.bytes.length) / window.rows;
-      await base.read(stored.file, offset, window.bytes, signal);
+    if (saved === undefined && stored.dtype === span.dtype) {
+      const offset = stored.offset + (firstRow * span.bytes.length) / span.rows;
+      await base.read(stored.file, offset, span.bytes, signal);
     } else {
       const origin = { tensor: saved ?? stored, firstRow };
-      await readConverted(saved ? this.#adapter : base, origin, window, this.#kernels, signal);
+      await readConverted(saved ? this.#adapter : base, origin, span, this.#kernels, signal);
     }
     for (const replacement of tensor.replacements) {
-      const part = intersect(window, replacement);
+      const part = intersect(span, replacement);
       if (part === undefined) continue;
       const { from, fromRow } = replacement;
       const origin = { tensor: from, firstRow: fromRow + part.firstRow - replacement.firstRow };
@@ -150,28 +150,28 @@ export class MergedRows {
     }
   }
 
-  async #update(window: Window, update: Update): Promise<void> {
-    if (update.magnitudes?.of !== 'columns') return await this.#add(window, update);
-    const { tensor, firstRow } = window;
-    const factors = await this.#findColumnFactors(window, update, update.magnitudes.tensor);
-    const values = await this.#widenAndAdd(window, update);
+  async #update(span: RowSpan, update: Update): Promise<void> {
+    if (update.magnitudes?.of !== 'columns') return await this.#add(span, update);
+    const { tensor, firstRow } = span;
+    const factors = await this.#findColumnFactors(span, update, update.magnitudes.tensor);
+    const values = await this.#widenAndAdd(span, update);
     for (let at = 0; at < values.length; at++) {
       values[at] = (factors[at % factors.length] ?? 0) * (values[at] ?? 0);
     }
     const scaled = { dtype: 'F32', bytes: new Uint8Array(values.buffer) };
-    await convert(scaled, { tensor: tensor.base, firstRow }, window, this.#kernels);
+    await convert(scaled, { tensor: tensor.base, firstRow }, span, this.#kernels);
   }
 
-  async #add(window: Window, update: Update): Promise<void> {
+  async #add(span: RowSpan, update: Update): Promise<void> {
     const { rank, scale, left, right, magnitudes } = update;
-    const skipped = window.firstRow - update.firstRow;
+    const skipped = span.firstRow - update.firstRow;
     const lengths =
       magnitudes?.of === 'rows' ? await this.#values.read(magnitudes.tensor) : undefined;
     await this.#kernels.merge({
-      bytes: window.bytes,
-      element: window.dtype,
-      rows: window.rows,
-      columns: countColumns(window.tensor.shape),
+      bytes: span.bytes,
+      element: span.dtype,
+      rows: span.rows,
+      columns: countColumns(span.tensor.shape),
       rank,
       scale,
       left: left === undefined ? ONE : await this.#load(left, skipped),
@@ -185,28 +185,28 @@ export class MergedRows {
     return { values: values.subarray(start + skipped * step), step, rankStep };
   }
 
-  async #widen(window: Window): Promise<Float32Array> {
-    const { tensor, firstRow, rows } = window;
+  async #widen(span: RowSpan): Promise<Float32Array> {
+    const { tensor, firstRow, rows } = span;
     const values = new Float32Array(rows * countColumns(tensor.shape));
     const wide = { dtype: 'F32', bytes: new Uint8Array(values.buffer) };
-    await convert(window, { tensor: tensor.base, firstRow }, wide, this.#kernels);
+    await convert(span, { tensor: tensor.base, firstRow }, wide, this.#kernels);
     return values;
   }
 
   /** The sums in binary32. */
-  async #widenAndAdd(window: Window, update: Update): Promise<Float32Array> {
-    const values = await this.#widen(window);
-    await this.#add({ ...window, dtype: 'F32', bytes: new Uint8Array(values.buffer) }, update);
+  async #widenAndAdd(span: RowSpan, update: Update): Promise<Float32Array> {
+    const values = await this.#widen(span);
+    await this.#add({ ...span, dtype: 'F32', bytes: new Uint8Array(values.buffer) }, update);
     return values;
   }
 
   /** PEFT's DoRA scales the columns of an embedding, whose lengths depend on all rows. */
-  #findColumnFactors({ tensor, base }: Window, update: Update, magnitudes: SourceTensor) {
+  #findColumnFactors({ tensor, base }: RowSpan, update: Update, magnitudes: SourceTensor) {
     const compute = async (): Promise<Float32Array> => {
       const squares = new Float64Array(countColumns(tensor.shape));
-      for (const window of scan(tensor, base, undefined)) {
-        await this.#fill(window);
-        const values = await this.#widenAndAdd(window, update);
+      for (const span of scan(tensor, base, undefined)) {
+        await this.#fill(span);
+        const values = await this.#widenAndAdd(span, update);
         for (let at = 0; at < values.length; at++) {
           const [column, value] = [at % squares.length, values[at] ?? 0];
           squares[column] = (squares[column] ?? 0) + value * value;
@@ -222,22 +222,22 @@ export class MergedRows {
   }
 }
 
-function intersect(window: Window, range: RowRange): Window | undefined {
-  const firstRow = Math.max(window.firstRow, range.firstRow);
-  const rows = Math.min(window.firstRow + window.rows, range.firstRow + range.rows) - firstRow;
+function intersect(span: RowSpan, range: RowRange): RowSpan | undefined {
+  const firstRow = Math.max(span.firstRow, range.firstRow);
+  const rows = Math.min(span.firstRow + span.rows, range.firstRow + range.rows) - firstRow;
   if (rows <= 0) return undefined;
-  const rowBytes = window.bytes.length / window.rows;
-  const start = (firstRow - window.firstRow) * rowBytes;
+  const rowBytes = span.bytes.length / span.rows;
+  const start = (firstRow - span.firstRow) * rowBytes;
   return {
-    ...window,
+    ...span,
     firstRow,
     rows,
-    bytes: window.bytes.subarray(start, start + rows * rowBytes),
+    bytes: span.bytes.subarray(start, start + rows * rowBytes),
   };
 }
 
-/** Empty windows that cover a tensor. */
-function* scan(tensor: MergedTensor, base: Reader, signal: Window['signal']): Generator<Window> {
+/** Empty spans that cover a tensor. */
+function* scan(tensor: MergedTensor, base: Reader, signal: RowSpan['signal']): Generator<RowSpan> {
   const { dtype, shape } = tensor;
   const columns = countColumns(shape);
   const all = countElements(shape) / columns;

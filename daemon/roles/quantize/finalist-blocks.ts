@@ -13,6 +13,7 @@ import type { Forward } from '../../core/models/forward.ts';
 import { partsOf, shortId } from '../../core/plan/kept-blocks.ts';
 import type { LayerPiece } from '../../core/plan/layer-source.ts';
 import type { Plan, PlannedOutput, Task } from '../../core/plan/plan.ts';
+import type { LayerWindow } from '../../core/run/windows.ts';
 import type { Kernels, Network, OutputFile, Source, WeightPiece } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import type { Homes } from '../measure/homes.ts';
@@ -33,15 +34,10 @@ interface FinalistParts {
   readonly scratch: Pick<OutputFile, 'read' | 'write'> & { readonly path: string };
 }
 
-interface LayerRange {
-  readonly from: number;
-  readonly to: number;
-}
-
 interface Building {
   readonly forward: Forward;
   /** The layers whose blocks are made. */
-  readonly window: LayerRange;
+  readonly window: LayerWindow;
   readonly homes: Homes;
   readonly network: Network | undefined;
   /** Names the workers' folder, if no earlier stage has. */
@@ -257,7 +253,7 @@ function digestsOf(made: readonly { readonly digest: Uint8Array }[]): string {
 function tasksByHome(
   { tasks }: Plan,
   { front, layers, head }: Forward,
-  { from, to }: LayerRange,
+  { from, to }: LayerWindow,
   homeOf: (layer: number) => PeerId,
 ): Map<PeerId, number[]> {
   const needed = new Map<PeerId, Set<string>>();

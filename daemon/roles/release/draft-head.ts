@@ -86,7 +86,7 @@ export async function planHead(
       const disk = await findDisk(place, ports);
       requireSpace([{ name: 'outputs', bytes: needs.bytesOn(), disk }]);
       const expected = { named: outputs, files: [{ file: plan.file }] };
-      await claimOutputs({ request, source: head, outDir: place, expected }, overwrite, ports);
+      await claimOutputs({ request, source: head, outDir: place, expected }, ports);
     }
     const { file, ftype, layout, bitsPerWeight } = plan;
     const sizes = { bytes: layout.fileBytes, bitsPerWeight, bytesDone: 0, fallbacks: 0 };

@@ -51,20 +51,24 @@ export async function calibrate(run: Run): Promise<Imatrix> {
   const written = await writeImatrix(matrix, file, ports, measuredAt);
   ports.offloading?.matrices.add(written.sha256);
   report(written);
+  if (measured !== undefined) {
+    const { file: name } = ports.splitPath(written.path);
+    homes.provenance.noteResult(() => ports.openFolder(spec.outDir).remove(name));
+  }
   // The finalists need the space.
   if (isSearched) await measured?.cache();
   const importance = await toImportance(matrix, request, described, ports);
   return { importance, moments, measured, draftId, events: [...result.events, written] };
 }
 
-function imatrixFile({ spec, described, homes, ports }: Run): ImatrixPlace {
+function imatrixFile({ spec, described, ports }: Run): ImatrixPlace {
   const file = {
     directory: spec.outDir,
     file: matrixName(described.name),
     format: 'gguf',
   } as const;
-  // A run that starts again finds its own file, which may have withdrawn or miscomputed sums.
-  const hasOwnFile = homes.provenance.hasRestarted || (ports.offloading?.matrices.size ?? 0) > 0;
+  // A run that starts again finds its own file, which may have withdrawn sums.
+  const hasOwnFile = (ports.offloading?.matrices.size ?? 0) > 0;
   if (spec.request.overwrite || hasOwnFile) return { ...file, onConflict: 'replace' };
   // A release has a single matrix, and so had the folders of earlier versions.
   const hasOne = spec.isRelease || compatVersionOf(described.corrections) !== undefined;

@@ -37,7 +37,7 @@ export async function withDraftTasks(
   const { spec, windows, homes, ports } = run;
   assert(spec.importance !== undefined, 'a run that calibrates has a blank importance');
   const blank = { ...spec.importance, chunks: imatrix.chunks };
-  const overwrite = spec.request.overwrite || homes.provenance.hasRestarted;
+  const overwrite = spec.request.overwrite || homes.provenance.hasStaleOutputs;
   const directory = await ports.openOutputs(spec.outDir);
   let opened: OpenedAssemblers | undefined;
   try {
@@ -49,7 +49,8 @@ export async function withDraftTasks(
     const scoring = drafts.outputs.length > 0 ? await referenceTasks(run, drafts) : [];
     await sweep([blocks, ...scoring]);
   } catch (error) {
-    if (error instanceof ChunksLeftOut && opened !== undefined) await erase(opened, directory);
+    const hasWrongSums = error instanceof ChunksLeftOut || homes.provenance.hasTaintedPasses;
+    if (hasWrongSums && opened !== undefined) await erase(opened, directory);
     throw error;
   } finally {
     await opened?.close();

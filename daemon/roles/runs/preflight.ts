@@ -20,12 +20,12 @@ import { findExisting, hasOtherSize, recordOutputs } from './output-records.ts';
 import type { RunPorts } from './run-ports.ts';
 
 /** @throws FaultError notEnoughDisk, notEnoughMemory, foreignFile, otherPlan, or a fault of the disk */
-export async function preflight({ spec, disk, homes, ports }: Run): Promise<void> {
+export async function preflight({ spec, disk, ports }: Run): Promise<void> {
   requireSpace(disk.required);
   const { outputs, source, importance, expected, sizes } = spec;
   const files = sizes.length > 0 ? listOutputFiles(outputs, source, importance) : expected.files;
   const claim = { ...spec, expected: { ...expected, files } };
-  await claimOutputs(claim, spec.request.overwrite || homes.provenance.hasRestarted, ports);
+  await claimOutputs(claim, ports);
   const { calibration } = spec.passes;
   if (calibration !== undefined) requireMemory(calibration, disk.pagesSums, ports);
 }
@@ -38,9 +38,9 @@ interface Claim extends Pick<RunSpec, 'request' | 'outDir'> {
 /** Checks the files that exist already, and records what the run begins. */
 export async function claimOutputs(
   { request, source, outDir, expected }: Claim,
-  overwrite: boolean,
   ports: RunPorts,
 ): Promise<void> {
+  const { overwrite } = request;
   const directory = await ports.openOutputs(outDir);
   try {
     for (const { file, layout } of overwrite ? [] : expected.named) {

@@ -63,6 +63,7 @@ export async function quantize(
   let opened: OpenedAssemblers | undefined;
   try {
     opened = await openOutputs(run, withDrafts(run, blocks, imatrix), directory, overwrites(run));
+    homes.provenance.noteOutputs();
     report(planEvent(run, blocks, opened.assemblers.map(storedBytes)));
     await makeBlocks(run, blocks, imatrix, opened, onOutput);
     await collectOutputs(run, blocks.plan, { opened, directory }, onOutput);
@@ -166,7 +167,7 @@ async function openGuests(
 /** Also after a restart: what this run has made with wrong sums is in the way. */
 function overwrites({ spec, homes, ports }: Run): boolean {
   const hasNewMatrix = spec.calibration !== undefined && (ports.offloading?.matrices.size ?? 0) > 1;
-  return spec.request.overwrite || homes.provenance.hasRestarted || hasNewMatrix;
+  return spec.request.overwrite || homes.provenance.hasStaleOutputs || hasNewMatrix;
 }
 
 function peerWork({ homes }: Run, measured: Measured | undefined): PeerWork[] {

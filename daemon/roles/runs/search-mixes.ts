@@ -463,8 +463,7 @@ class Search {
       ports,
       report,
     } = this.#run;
-    const { calibration } = this.#request;
-    const overwrite = this.#request.overwrite || homes.provenance.hasRestarted;
+    const { calibration, overwrite } = this.#request;
     const recipe = {
       // A file that the user has named is the refined twin alone.
       outputs: this.#request.file === undefined ? [output] : withRefined([output], this.#request),
@@ -482,6 +481,7 @@ class Search {
       return undefined;
     }
     await folder.write(file, new TextEncoder().encode(text));
+    homes.provenance.noteResult(() => folder.remove(file));
     return `${outDir}/${file}`;
   }
 }

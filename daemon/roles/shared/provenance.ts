@@ -34,8 +34,8 @@ export class Provenance {
   #shares: BlocksShare[] = [];
   /** Also those that guests made, or that an earlier run had made too. */
   unitsMade = 0;
-  /** Whether the run has restarted, so that what it wrote before is in its way. */
-  hasRestarted = false;
+  /** Whether outputs that the run opened before a restart are in its way. */
+  hasStaleOutputs = false;
 
   /** Machines that get no more work in this run. */
   get expelled(): ReadonlySet<PeerId> {
@@ -64,6 +64,13 @@ export class Provenance {
     this.#discards.push(discard);
   }
 
+  /** Called once the run knows that the files under its outputs' names are its own. */
+  noteOutputs(): void {
+    this.noteResult(async () => {
+      this.hasStaleOutputs = true;
+    });
+  }
+
   /** @throws TaintedPasses */
   checkPasses(): void {
     if (this.hasTaintedPasses) throw new TaintedPasses();
@@ -75,7 +82,6 @@ export class Provenance {
     for (const discard of this.#discards.splice(0)) await discard();
     this.#ranLayers.clear();
     this.#blocks.clear();
-    this.hasRestarted = true;
   }
 
   noteWork(shares: readonly BlocksShare[], units: number): void {
