@@ -136,12 +136,13 @@ test('no command asks a DHT, or has what it takes in memory, unless it is told t
     used.add(words[0] ?? '');
     await mustRunQuantd(words, { data: nas.data, environment });
   }
-  // Some of these are refused, as there is no such run, machine or hub.
+  // Some of these are refused, as there is no such run, machine, hub or file.
   for (const words of [
     ['cancel', '99'],
     ['approve', 'nobody'],
     ['agree', 'some/body'],
     ['doctor', ...NO_HUB],
+    ['import', at('missing.gguf'), '--lm-studio'],
     ['leave'],
   ]) {
     used.add(words[0] ?? '');

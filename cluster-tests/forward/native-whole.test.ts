@@ -70,7 +70,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the whole model against llama.cpp'
     const want = { statistics: true, routing: true, logits: true };
     const theirs = await llamaForward({ gguf, chunks, want });
     const ours = await observeNative(model, chunks);
-    const limit = logitLimits[mode][kind];
+    const limit = logitLimits[mode];
     const found = compareEndToEnd(model.forward, ours, theirs, limit);
     const all = chunks.length * tokens;
     console.log(`${name}, ${mode}: ${inWords(found, all)}`);

@@ -78,8 +78,7 @@ describe.skipIf(whyNoOracle() !== undefined)('against llama.cpp', () => {
     for (const tie of ties(figures)) console.log(`${name}, ${mode}, ${tie}`);
     expect(excesses(figures, mode)).toEqual([]);
 
-    const hasExperts = theirs.routing[0]?.[0] !== undefined;
-    const limit = logitLimits[mode][hasExperts ? 'experts' : 'dense'];
+    const limit = logitLimits[mode];
     const whole = compareEndToEnd(model.forward, runChunk(model, ids), theirs, limit);
     expect(whole.tokens).toBeGreaterThan(4);
     expect(whole.logits).toBeLessThan(limit);

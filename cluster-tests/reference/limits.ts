@@ -61,11 +61,11 @@ export function worstOf(figures: readonly LayerFigures[]): string {
   return limitedFigures.map((key) => `${key} ${largest(key)}`).join(', ');
 }
 
-/** Of logits, before any token got other experts. */
-export const logitLimits = {
-  A: { dense: 0.02, experts: 0.02 },
-  B: { dense: 0.2, experts: 0.15 },
-} as const satisfies Record<Mode, object>;
+/**
+ * Of logits, before any token got other experts. llama.cpp's BF16 sums depend on the processor: on
+ * AVX2 the largest difference in mode B is 0.15.
+ */
+export const logitLimits = { A: 0.02, B: 0.2 } as const satisfies Record<Mode, number>;
 
 /** Of the whole matrix. */
 export type MatrixLimits = Pick<EndToEndFigures, 'experts' | 'others' | 'counts'>;
