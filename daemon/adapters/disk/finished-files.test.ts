@@ -40,7 +40,7 @@ test('files unused for three months are deleted, and files that are too large ar
   await files.keep(idOf('a'), new Uint8Array(1));
   usedDaysAgo('a', 91);
   await files.keep(idOf('b'), new Uint8Array(1));
-  await files.keep(idOf('c'), new Uint8Array(301));
+  await expect(files.keep(idOf('c'), new Uint8Array(301))).rejects.toThrow('too small');
   expect(readdirSync(directory)).toEqual([idOf('b')]);
   expect(await files.find(idOf('c'))).toBeUndefined();
 });

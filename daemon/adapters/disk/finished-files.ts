@@ -36,7 +36,8 @@ export function openFinishedFiles(directory: string, bytesMax: number = BYTES_MA
       }
     },
     keep: async (id, bytes) => {
-      if (bytes.length > bytesMax) return;
+      // Its caller may delete what the result was made from, unless it learns of this.
+      if (bytes.length > bytesMax) throw new RangeError('the cache is too small for this result');
       await mkdir(directory, { recursive: true, mode: 0o700 });
       await makeSpace(directory, bytesMax - bytes.length);
       await replaceFile(path(id), bytes, { mode: 0o600 });

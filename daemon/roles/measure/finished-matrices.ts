@@ -7,9 +7,8 @@
  * The sums are kept until the run ends, since other machines identify what they store by them.
  */
 
-import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import type { RunEvent } from '../../../proto/events/events.ts';
-import { hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
+import { runId, type Sha256 } from '../../core/ids/unit-id.ts';
 import {
   decodeFinished,
   encodeFinished,
@@ -17,6 +16,7 @@ import {
   type MatrixEvent,
 } from '../../core/importance/finished-matrix.ts';
 import type { FinishedFiles, Kernels } from '../../ports/index.ts';
+import { addChecksum, checkedBody } from '../shared/checksummed.ts';
 
 interface FinishedPorts {
   readonly finished: FinishedFiles;
@@ -30,7 +30,6 @@ interface Found extends FinishedMatrix {
 
 // Bump it when the file format changes.
 const FORMAT = 1;
-const DIGEST_BYTES = 32;
 // As much as the cache holds: a larger matrix would be encoded in memory for nothing.
 const MATRIX_BYTES_MAX = 1024 ** 3;
 
@@ -72,10 +71,8 @@ export async function findChecked(
   { finished, kernels }: FinishedPorts,
 ): ReturnType<FinishedFiles['find']> {
   const file = await finished.find(name);
-  if (file === undefined || file.bytes.length < DIGEST_BYTES) return undefined;
-  const body = file.bytes.subarray(DIGEST_BYTES);
-  const isWhole = hex(await kernels.sha256(body)) === hex(file.bytes.subarray(0, DIGEST_BYTES));
-  return isWhole ? { ...file, bytes: body } : undefined;
+  const body = await checkedBody(file?.bytes, (bytes) => kernels.sha256(bytes));
+  return file && body && { ...file, bytes: body };
 }
 
 /** @returns false if the disk is full: the next run measures again */
@@ -84,8 +81,8 @@ export async function keepChecked(
   body: Uint8Array,
   { finished, kernels }: FinishedPorts,
 ): Promise<boolean> {
-  const digest = await kernels.sha256(body);
-  return await finished.keep(name, joinBytes([digest, body])).then(
+  const file = await addChecksum([body], (bytes) => kernels.sha256(bytes));
+  return await finished.keep(name, file).then(
     () => true,
     () => false,
   );

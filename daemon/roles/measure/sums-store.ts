@@ -8,10 +8,8 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import { DIGEST_BYTES } from '../../../proto/peer/peer-messages.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
 import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
-import { hex } from '../../core/ids/unit-id.ts';
 import { type GroupSet, groupCount, groupSet, groupsOf } from '../../core/importance/group-set.ts';
 import { type LayerSums, mergeSums } from '../../core/importance/partial-sums.ts';
 import { checkSums, sumsBytes } from '../../core/importance/statistics.ts';
@@ -20,6 +18,7 @@ import { SUMS_FILES_MAX } from '../../core/run/disk-use.ts';
 import type { DurableFiles } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { Mutex } from '../../util/mutex.ts';
+import { addChecksum, checkedBody, statedChecksum } from '../shared/checksummed.ts';
 
 /** Gram matrices take seconds to hash, so not on the event loop. */
 type Sha256 = (bytes: Uint8Array) => Uint8Array | Promise<Uint8Array>;
@@ -112,7 +111,7 @@ export class SumsStore {
     isValid: (group: number, leftOut: readonly number[]) => boolean,
   ): Promise<boolean> {
     return this.#turn.run(async () => {
-      const stored = await this.#checked(hex(file.subarray(0, DIGEST_BYTES)), file);
+      const stored = await this.#checked(statedChecksum(file), file);
       if (!stored?.groups.every((group) => isValid(group, leftOutOf(group, stored)))) return false;
       const { layer, groups, name } = stored;
       if (groups.every((group) => this.has(layer, group))) return true;
@@ -226,14 +225,10 @@ export class SumsStore {
 
   async #write(parts: Header, bytes: Uint8Array): Promise<void> {
     const header = new TextEncoder().encode(JSON.stringify(parts));
-    const file = new Uint8Array(DIGEST_BYTES + LENGTH_BYTES + header.length + bytes.length);
-    const body = file.subarray(DIGEST_BYTES);
-    new DataView(file.buffer).setUint32(DIGEST_BYTES, header.length, true);
-    body.set(header, LENGTH_BYTES);
-    body.set(bytes, LENGTH_BYTES + header.length);
-    const digest = await this.#sha256(body);
-    file.set(digest);
-    const name = hex(digest);
+    const length = new Uint8Array(LENGTH_BYTES);
+    new DataView(length.buffer).setUint32(0, header.length, true);
+    const file = await addChecksum([length, header, bytes], this.#sha256);
+    const name = statedChecksum(file);
     await this.#files.write(name, file);
     this.#stored.push({ ...parts, name, bytes: file.length });
   }
@@ -270,9 +265,9 @@ export class SumsStore {
     name: string,
     file: Uint8Array | undefined,
   ): Promise<{ header: Header; bytes: Uint8Array } | undefined> {
-    if (file === undefined || file.length < DIGEST_BYTES + LENGTH_BYTES) return undefined;
-    const body = file.subarray(DIGEST_BYTES);
-    if (hex(await this.#sha256(body)) !== name) return undefined;
+    if (file === undefined || statedChecksum(file) !== name) return undefined;
+    const body = await checkedBody(file, this.#sha256);
+    if (body === undefined || body.length < LENGTH_BYTES) return undefined;
     const length = new DataView(body.buffer, body.byteOffset).getUint32(0, true);
     const end = LENGTH_BYTES + length;
     // The digest matches, so this class has written it.

@@ -1,11 +1,10 @@
 /** Stores the intermediate results of a run in several windows, each with its digest: they cannot cheaply be made again. */
 
-import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { DIGEST_BYTES } from '../../../proto/peer/peer-messages.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
-import { type Field, hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
+import { type Field, runId, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { DurableFiles, DurableFolders, Kernels } from '../../ports/index.ts';
+import { addChecksum, checkedBody } from '../shared/checksummed.ts';
 
 export interface CheckedPorts {
   readonly measurements: DurableFolders;
@@ -36,18 +35,17 @@ export class CheckedFiles {
 
   /** @throws FaultError if the file is missing or damaged; then the folder is emptied, so that its work is redone */
   async read(key: string): Promise<Uint8Array> {
-    const file = (await this.#files.read(this.#nameOf(key))) ?? new Uint8Array(0);
-    const body = file.subarray(DIGEST_BYTES);
-    const digest = await this.#ports.kernels.sha256(body);
-    if (hex(digest) === hex(file.subarray(0, DIGEST_BYTES))) return body;
+    const file = await this.#files.read(this.#nameOf(key));
+    const body = await checkedBody(file, (bytes) => this.#ports.kernels.sha256(bytes));
+    if (body !== undefined) return body;
     await this.drop();
     const why = 'stored results of earlier layers are missing or damaged';
     throw new FaultError(systemFaults.gone, { why });
   }
 
   async write(key: string, body: Uint8Array): Promise<void> {
-    const digest = await this.#ports.kernels.sha256(body);
-    await this.#files.write(this.#nameOf(key), joinBytes([digest, body]));
+    const file = await addChecksum([body], (bytes) => this.#ports.kernels.sha256(bytes));
+    await this.#files.write(this.#nameOf(key), file);
     this.#names.add(this.#nameOf(key));
   }
 

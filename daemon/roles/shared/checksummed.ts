@@ -1,0 +1,28 @@
+/** The format of every stored intermediate result: the SHA-256 of a body, then the body. */
+
+import { hex, joinBytes } from '../../../proto/encoding/bytes.ts';
+import { DIGEST_BYTES } from '../../../proto/peer/peer-messages.ts';
+
+type Hash = (bytes: Uint8Array) => Promise<Uint8Array> | Uint8Array;
+
+/** @param parts of the body, which is copied only once */
+export async function addChecksum(parts: readonly Uint8Array[], sha256: Hash): Promise<Uint8Array> {
+  const file = joinBytes([new Uint8Array(DIGEST_BYTES), ...parts]);
+  file.set(await sha256(file.subarray(DIGEST_BYTES)));
+  return file;
+}
+
+/** In hex, as the file states it. */
+export function statedChecksum(file: Uint8Array): string {
+  return hex(file.subarray(0, DIGEST_BYTES));
+}
+
+/** Undefined if the file is missing or damaged. */
+export async function checkedBody(
+  file: Uint8Array | undefined,
+  sha256: Hash,
+): Promise<Uint8Array | undefined> {
+  if (file === undefined) return undefined;
+  const body = file.subarray(DIGEST_BYTES);
+  return hex(await sha256(body)) === statedChecksum(file) ? body : undefined;
+}
