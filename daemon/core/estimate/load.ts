@@ -1,13 +1,21 @@
-/** Corrects an estimate for other programs on this machine: its benchmarks count CPU time only. */
+/** Corrects an estimate for other programs on this machine, or a CPU limit that it cannot read: benchmarks count CPU time only. */
 
 import type { RunEstimate } from '../../../proto/events/estimate.ts';
 
 // Below this, the benchmarks' own waits for the disk explain the difference.
 const CROWDING_MIN = 2;
 
-/** @param crowding wall time of the benchmarks, divided by their CPU time */
+/**
+ * How many times slower this machine computes than it offers. Homes are placed as if all machines did, since at its
+ * offered speed a slow coordinator would keep layers that are well worth sending.
+ * @param crowding wall time of the benchmarks, divided by their CPU time
+ */
+export function slowdownOf(crowding: number): number {
+  return Number.isFinite(crowding) && crowding >= CROWDING_MIN ? crowding : 1;
+}
+
 export function underLoad(estimate: RunEstimate, crowding: number): RunEstimate {
-  if (!Number.isFinite(crowding) || crowding < CROWDING_MIN) return estimate;
+  if (slowdownOf(crowding) === 1) return estimate;
   const { peers, stages, seconds, scoreSeconds, basis } = estimate;
   const load = `other programs make this machine ${crowding.toFixed(1)} times slower now`;
   // The load of the other machines is unknown.

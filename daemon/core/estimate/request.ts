@@ -91,6 +91,8 @@ export interface EstimateRequest {
   readonly downloadBytes: number;
   /** Whether each machine downloads its own part, so that nothing is forwarded. */
   readonly isFetchedApart?: boolean;
+  /** As in load.ts. Default: 1. */
+  readonly slowdown?: number;
   /** Whether the outputs go to the disks of all machines, and stay there. */
   readonly isSpread?: boolean;
   /** The disk of the outputs; undefined if unknown. */
@@ -163,6 +165,8 @@ export function runWorkOf(request: EstimateRequest): RunWork | undefined {
   }
   return {
     ...{ layers: pass.layers, mayCut: pass.mayCut },
+    slowdown: request.slowdown,
+    measureTokens: tokensOf(measuring),
     searchTokens: (searching?.passes ?? 0) * tokensOf(searching?.pass),
     scoreTokens: scorePasses(request) * tokensOf(scoring),
     quantizing: (seconds * pass.speed) / plan.sourceBytes,

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { type HomesRequest, placeHomes, stagesUpTo, ubatchHint } from './homes.ts';
+import { type HomesRequest, placeHomes, stagesUpTo, ubatchHint, withWorkAhead } from './homes.ts';
 import type { StagePeer } from './stages.ts';
 import { byteSeconds } from './task-costs.ts';
 
@@ -38,6 +38,25 @@ test('with much work ahead, the shares are equal', () => {
   expect(sharesOf({ ...requestOf([GIGABIT, GIGABIT, GIGABIT], 8000), ahead })).toEqual([
     6, 6, 6, 6,
   ]);
+});
+
+test('a short first pass is placed for the stages after it, whichever comes first', () => {
+  const pass = requestOf([GIGABIT, GIGABIT, GIGABIT], 500);
+  const work = { ...pass, searchTokens: 0, scoreTokens: 0, quantizing: 0, returned: 0 };
+  const later = 200_000;
+  expect(sharesOf(pass)[0]).toBeGreaterThan(12);
+  expect(sharesOf(withWorkAhead(pass, { ...work, searchTokens: later }, 'measure'))).toEqual([
+    6, 6, 6, 6,
+  ]);
+  expect(sharesOf(withWorkAhead(pass, { ...work, measureTokens: later }, 'search'))).toEqual([
+    6, 6, 6, 6,
+  ]);
+});
+
+test('a coordinator that computes more slowly than it offers gives layers away', () => {
+  const request = requestOf([2e6, 2e6, 2e6], 8000);
+  expect(sharesOf(request)).toEqual([24]);
+  expect(sharesOf({ ...request, slowdown: 20 }).length).toBeGreaterThan(1);
 });
 
 test('noise in the speed that a machine has measured does not change the shares', () => {

@@ -41,6 +41,8 @@ export interface HomesRequest extends StageRequest {
   readonly isFetchedApart?: boolean;
   /** The time that sending or receiving a byte takes from computing. Default: none. */
   readonly byteSeconds?: number;
+  /** How many times slower than they offer the machines are taken to compute. Default: 1. */
+  readonly slowdown?: number | undefined;
 }
 
 // A whole layer, with attention, norms, experts of few tokens and sums, does this share of the multiplications
@@ -67,11 +69,16 @@ export function whyLinkBound(link: LinkSpeed): string {
 }
 
 export function placeHomes(request: HomesRequest): HomesPlacement {
-  const { firstLayer: first = 0, layers, peers, homes, mayCut } = request;
+  const { firstLayer: first = 0, layers, peers, homes, mayCut, slowdown = 1 } = request;
   const placement = placeLayers({
     ...request,
+    byteSeconds: slowdown * (request.byteSeconds ?? 0),
     layers: layers.slice(first),
-    peers: peers.map((peer) => ({ ...peer, holds: (layer) => peer.holds(first + layer) })),
+    peers: peers.map((peer) => ({
+      ...peer,
+      speed: peer.speed / slowdown,
+      holds: (layer) => peer.holds(first + layer),
+    })),
     homes: homes?.map((stage) => shift(stage, -first)),
     mayCut: (boundary) => mayCut(first + boundary),
   });
@@ -249,19 +256,23 @@ export type HomeStage = 'measure' | 'search' | 'quantize' | 'score';
 /** The work of a whole run on its layers. */
 export interface RunWork
   extends Omit<WorkAhead, 'tokens'>,
-    Pick<StageRequest, 'layers' | 'mayCut'> {
+    Pick<HomesRequest, 'layers' | 'mayCut' | 'slowdown'> {
+  /** Those of a calibration that is still to come when another stage places the layers. Default: none. */
+  readonly measureTokens?: number;
   readonly searchTokens: number;
   readonly scoreTokens: number;
 }
 
 /** The request for a pass, widened to the rest of the run. */
 export function withWorkAhead(pass: HomesRequest, work: RunWork, stage: HomeStage): HomesRequest {
+  const { mayCut, slowdown, measureTokens = 0 } = work;
   if (stage === 'score') {
     const tokens = Math.max(0, work.scoreTokens - pass.left.tokens);
-    return { ...pass, ahead: { ...NOTHING_AHEAD, tokens } };
+    return { ...pass, slowdown, ahead: { ...NOTHING_AHEAD, tokens } };
   }
   const searching = stage === 'quantize' ? 0 : work.searchTokens;
-  const tokens = searching + work.scoreTokens;
+  const measuring = stage === 'search' ? measureTokens : 0;
+  const tokens = measuring + searching + work.scoreTokens;
   const own = pass.left.tokens;
   // A calibration seldom multiplies by the output matrix, which all later passes do.
   const layers = work.layers.map((layer, at) => {
@@ -269,7 +280,7 @@ export function withWorkAhead(pass: HomesRequest, work: RunWork, stage: HomeStag
     const mean = (own * now + tokens * layer.multiplications) / (own + tokens);
     return { ...layer, multiplications: tokens > 0 ? mean : layer.multiplications };
   });
-  return { ...pass, layers, mayCut: work.mayCut, ahead: { ...work, tokens } };
+  return { ...pass, layers, mayCut, slowdown, ahead: { ...work, tokens } };
 }
 
 /** The work of one sweep on a window. Its `layers` are all up to the window's last. */

@@ -54,7 +54,7 @@ export class Homes {
   #layerBytes: readonly number[] = [];
   /** What workers keep besides the weights, for each byte of them. */
   #keptShare = 0;
-  /** Set once the run has an estimate. Without it, layers are placed for the first pass. */
+  /** Set before the first pass of a run. Without it, layers are placed for that pass alone. */
   work: RunWork | undefined;
   /** Takes the place of `work` while one of several windows runs. */
   #window: WindowWork | undefined;
@@ -153,6 +153,7 @@ export class Homes {
       const holds = (layer: number): boolean => this.#holds.get(peer)?.has(layer) === true;
       return { ...offer, peer, speed: speed * (this.#paces.get(peer) ?? 1), holds };
     });
+    if (stage === 'measure' && this.work) this.work = { ...this.work, measureTokens: 0 };
     const among = String(peers.map(({ peer, speed }) => `${peer} ${speed}`).sort());
     if (this.#placed?.among !== among) {
       const own = { ...pass, peers, byteSeconds: byteSeconds(this.#ports.offer.bytesPerSecond) };

@@ -13,7 +13,7 @@ import type { LockedGram } from '../../../proto/formats/lockfile.ts';
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import { estimating, wholeSeconds } from '../../core/estimate/estimate-run.ts';
 import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
-import { underLoad } from '../../core/estimate/load.ts';
+import { slowdownOf, underLoad } from '../../core/estimate/load.ts';
 import type {
   EstimateOffer,
   EstimateRequest,
@@ -70,14 +70,9 @@ export async function estimate(
   planned: OutputsPlan,
   begunMs: number,
 ): Promise<RunEstimate> {
-  const { clock, spentSeconds } = run.ports;
-  const [startMs, spent] = [clock.now(), spentSeconds().process];
-  const request = await estimateRequest(run, planned, run.spec.passes);
-  const crowding = (clock.now() - startMs) / 1000 / (spentSeconds().process - spent);
-  // A CPU quota slows the benchmarks too, but the speed that this machine offers already includes it.
-  const offered = request.peers.find(({ isLocal }) => isLocal)?.speed || request.costs.speed;
-  const quota = Math.min(1, offered / request.costs.speed);
-  const loaded = underLoad(await inTurns(estimating(request), clock), crowding * quota);
+  const { clock } = run.ports;
+  const { request } = await benchmarkRun(run, planned, run.spec.passes);
+  const loaded = underLoad(await inTurns(estimating(request), clock), request.slowdown ?? 1);
   const found = withDisks(withPlanning(loaded, (clock.now() - begunMs) / 1000), request, run);
   return run.head ? withHead(found, run.head) : found;
 }
@@ -138,8 +133,26 @@ function withHead(estimate: RunEstimate, head: LaterOutput): RunEstimate {
   };
 }
 
-/** @param passes those that are still to run */
-export async function estimateRequest(
+/**
+ * @param passes those that are still to run
+ * @returns with the wall time of the benchmarks, divided by their CPU time
+ */
+export async function benchmarkRun(
+  run: Run,
+  planned: OutputsPlan,
+  passes: Passes,
+): Promise<{ request: EstimateRequest; crowding: number }> {
+  const { clock, spentSeconds } = run.ports;
+  const [startMs, spent] = [clock.now(), spentSeconds().process];
+  const request = await estimateRequest(run, planned, passes);
+  const crowding = (clock.now() - startMs) / 1000 / (spentSeconds().process - spent);
+  // A CPU quota slows the benchmarks too, but the speed that this machine offers already includes it.
+  const offered = request.peers.find(({ isLocal }) => isLocal)?.speed || request.costs.speed;
+  const quota = Math.min(1, offered / request.costs.speed);
+  return { request: { ...request, slowdown: slowdownOf(crowding * quota) }, crowding };
+}
+
+async function estimateRequest(
   run: Run,
   { plan, outputs }: OutputsPlan,
   { calibration, search, score }: Passes,

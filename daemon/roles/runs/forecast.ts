@@ -5,8 +5,9 @@ import { runWorkOf, taskSeconds } from '../../core/estimate/request.ts';
 import { stagesOfRun } from '../../core/estimate/time-left.ts';
 import { planning } from '../../core/plan/plan.ts';
 import type { Passes } from '../../core/run/passes.ts';
+import { describedWork } from '../../core/run/run-work.ts';
 import { inTurns } from '../../util/in-turns.ts';
-import { estimateRequest, expectedGram } from './estimate.ts';
+import { benchmarkRun, expectedGram } from './estimate.ts';
 import type { Run } from './open-run.ts';
 import { planRequest } from './plan-blocks.ts';
 
@@ -18,10 +19,11 @@ const TOKENS_MIN = 8192;
 /** Only the first call of a run counts. @param passes those that are still to run */
 export async function forecast(run: Run, passes: Passes): Promise<void> {
   const { spec, described, disk, homes, ports } = run;
-  const { watch, clock, spentSeconds } = ports;
+  const { watch, clock } = ports;
   const sourceBytes = described.files.reduce((sum, { bytes }) => sum + bytes, 0);
   // A download has its own time remaining, and each of its windows its own homes.
   if (disk.stream !== undefined) return;
+  homes.work ??= describedWork(spec, passes);
   if (watch === undefined || watch.forecast !== undefined) return;
   if (sourceBytes < SOURCE_BYTES_MIN && (passes.calibration?.tokens ?? 0) < TOKENS_MIN) return;
   const outputs = [...spec.expected.named, ...spec.expected.mixes.flat()];
@@ -31,11 +33,10 @@ export async function forecast(run: Run, passes: Passes): Promise<void> {
     planning({ ...unhashed, order: 'source', channels: undefined }),
     clock,
   );
-  const [startMs, spent] = [clock.now(), spentSeconds().process];
   // Benchmarking needs a file. A full disk only loses the time remaining; the run continues.
-  const request = await estimateRequest(run, { outputs, plan }, passes).catch(() => undefined);
-  if (request === undefined) return;
-  const crowding = (clock.now() - startMs) / 1000 / (spentSeconds().process - spent);
+  const timed = await benchmarkRun(run, { outputs, plan }, passes).catch(() => undefined);
+  if (timed === undefined) return;
+  const { request, crowding } = timed;
   homes.work = runWorkOf(request);
   const estimate = await inTurns(estimating(request), clock);
   watch.expect({
