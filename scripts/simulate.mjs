@@ -3,6 +3,7 @@
 //   npm run simulate -- --from N --count N   many; only those that fail are told
 //   npm run simulate -- --measure …          the same of measurements
 //   npm run simulate -- --pooled …           the same with outputs on the disks of workers
+//   npm run simulate -- --stream …           in several windows, also with --measure
 import { load } from './load.mjs';
 
 process.setSourceMapsEnabled(true);

@@ -119,6 +119,25 @@ const parts = [
     '--tags-filter=!long',
     ...testFiles().filter((file) => readFileSync(`${root}/${file}`, 'utf8').includes('fast-check')),
   ],
+  [
+    '2 000 simulated runs in several windows',
+    'scripts/simulate.mjs',
+    '--stream',
+    '--from',
+    '1000000',
+    '--count',
+    '2000',
+  ],
+  [
+    '400 simulated measurements in several windows',
+    'scripts/simulate.mjs',
+    '--stream',
+    '--measure',
+    '--from',
+    '1000000',
+    '--count',
+    '400',
+  ],
 ];
 
 const page = `${root}/docs/internals/soak.md`;

@@ -7,8 +7,6 @@
  * same command again. The others hold leases. Where the run measures first, measuring.ts has the rest.
  */
 
-import { withCalls } from '../../daemon/adapters/network/calls.ts';
-import type { Plan } from '../../daemon/core/plan/plan.ts';
 import type { Guests, Offloading } from '../../daemon/roles/guests/offloading.ts';
 import { partOfLinks } from '../../daemon/roles/membership/split-links.ts';
 import { PlacementRecord } from '../../daemon/roles/outputs/placement-record.ts';
@@ -17,13 +15,13 @@ import { FaultError } from '../../proto/fault.ts';
 import type { PeerId } from '../../proto/peer/peer-messages.ts';
 import { Account } from './account.ts';
 import { buildsOf, type WorldBuild } from './builds.ts';
-import { coordinate, hold, kernelsOf, type Life, type Plant, type Pool } from './daemons.ts';
+import { runCommand } from './command.ts';
+import { hold, type Life, type Plant, type Pool } from './daemons.ts';
 import { type DiskWitness, FakeDisk } from './fakes/disk.ts';
 import { keptFiles, stepOf } from './fakes/durable-files.ts';
 import { FragmentDisk } from './fakes/fragment-store.ts';
 import type { KernelSpeed } from './fakes/kernels.ts';
 import { FakeNetwork, peerIdOf, peerOf } from './fakes/network.ts';
-import { fakeSource } from './fakes/source.ts';
 import type { SimulatedGuests } from './guests.ts';
 import { LeaseAccount } from './lease-account.ts';
 import { Machine } from './machine.ts';
@@ -32,6 +30,7 @@ import type { GeneratedModel } from './model.ts';
 import type { Rng } from './rng.ts';
 import type { PlannedFailure, Scenario } from './scenario.ts';
 import { hardwareOf, linkOf, timedMachine } from './speeds.ts';
+import type { Streaming } from './streaming.ts';
 import { Violation } from './violation.ts';
 import { Died, type Process, type World } from './world.ts';
 
@@ -56,6 +55,7 @@ interface ClusterParts {
   readonly scenario: Scenario;
   readonly plant: Plant;
   readonly measuring?: Measuring;
+  readonly streaming?: Streaming | undefined;
   readonly simulatedGuests?: SimulatedGuests;
 }
 
@@ -66,6 +66,7 @@ export class Cluster {
   readonly #scenario: Scenario;
   readonly #plant: Plant;
   readonly #measuring: Measuring | undefined;
+  readonly #streaming: Streaming | undefined;
   readonly #simulatedGuests: SimulatedGuests | undefined;
   readonly account: Account;
   readonly #leases: LeaseAccount;
@@ -86,7 +87,15 @@ export class Cluster {
   /** The codes of what ended runs before the good one. */
   readonly faults: string[] = [];
 
-  constructor({ world, model, scenario, plant, measuring, simulatedGuests }: ClusterParts) {
+  constructor({
+    world,
+    model,
+    scenario,
+    plant,
+    measuring,
+    streaming,
+    simulatedGuests,
+  }: ClusterParts) {
     this.#simulatedGuests = simulatedGuests;
     this.#world = world;
     this.#rng = world.rng;
@@ -103,6 +112,7 @@ export class Cluster {
     };
     this.#plant = plant;
     this.#measuring = measuring;
+    this.#streaming = streaming;
     this.#builds = buildsOf(scenario.older);
     this.account = new Account(model, this.#builds.older.salt || undefined);
     this.#leases = new LeaseAccount(model.plan);
@@ -305,41 +315,25 @@ export class Cluster {
     life: Life,
     drain: AbortSignal,
     offloading?: Offloading,
-    forTasks?: () => Promise<Guests>,
+    openGuests?: () => Promise<Guests>,
   ): Promise<void> {
-    const { process, network, build } = life;
-    if (this.#scenario.speeds) await process.later(CONNECTED_MS, 'connected', () => undefined);
-    // It may begin again, and measure after it has quantized.
-    this.#leases.clear();
-    const planted = this.#plant.coordinator({ network, kernels: kernelsOf(life) });
-    const ports = { ...planted, network: withCalls(planted.network, process.clock) };
-    const found = await this.#measuring?.measure(life, { ...ports, offloading }, drain);
-    if (this.#model.outputs.length === 0) return;
-    const { plan } = found ?? this.#model;
-    const isOlder = build.salt !== 0;
-    // As in runs/quantize.ts: a second matrix replaces what was made with withdrawn sums.
-    if (found) offloading?.matrices.add(plan.outputs.map(({ id }) => id).join());
-    await coordinate(life, {
-      overwrite: (offloading?.matrices.size ?? 0) > 1,
-      ...{ ...ports, drain, plant: this.#plant, pool: this.#poolOf(process) },
-      ...(forTasks && { guests: await forTasks() }),
-      plan: isOlder ? olderPlan(plan) : plan,
-      ...(found && { measured: found.measured }),
-      source: fakeSource(process, this.#rng, this.#model.files),
-      onSealed: (output, digest) => this.account.seeDigest(output, digest, isOlder),
-      onNotice: (text) => this.#world.tell(() => `${process.name} says: ${text}`),
-      repeats: {
-        share: this.#scenario.repeats,
-        draw: () => this.#rng.between(0, 999) / 1000,
-        onMismatch: ({ peer }) => this.#seeMismatch(peer),
-      },
+    const { process } = life;
+    const { speeds, damaged = -1 } = this.#scenario;
+    if (speeds) await process.later(CONNECTED_MS, 'connected', () => undefined);
+    await runCommand(life, {
+      model: this.#model,
+      scenario: this.#scenario,
+      plant: this.#plant,
+      account: this.account,
+      leases: this.#leases,
+      measuring: this.#measuring,
+      streaming: this.#streaming,
+      damaged: this.#machines[damaged]?.name,
+      drain,
+      openPool: () => this.#poolOf(process),
+      offloading,
+      openGuests,
     });
-  }
-
-  #seeMismatch(peer: PeerId): void {
-    this.#world.tell(() => `${peer} has damaged memory`);
-    if (peer === this.#machines[this.#scenario.damaged ?? -1]?.name) return;
-    throw new Violation(`${peer} is said to have damaged memory`);
   }
 
   #checkFault(error: FaultError): void {
@@ -466,10 +460,4 @@ export class Cluster {
 function inventSpeed(rng: Rng, isEven: boolean): KernelSpeed {
   if (isEven) return { leastMs: rng.between(5, 50), bytesPerMs: 10_000 };
   return { leastMs: rng.skewed(1, 3_000), bytesPerMs: rng.skewed(100, 100_000) };
-}
-
-/** The same ids, and blocks that other kernels make. */
-function olderPlan(plan: Plan): Plan {
-  const arithmetic = 'ab'.repeat(32);
-  return { ...plan, outputs: plan.outputs.map((output) => ({ ...output, arithmetic })) };
 }

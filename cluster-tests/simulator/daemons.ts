@@ -31,12 +31,12 @@ import {
   type PieceHasher,
 } from '../../daemon/roles/proof/origin-pieces.ts';
 import { SourceProof } from '../../daemon/roles/proof/source-proof.ts';
-import { Coordinator } from '../../daemon/roles/quantize/coordinator.ts';
+import { Coordinator, type RunCoordination } from '../../daemon/roles/quantize/coordinator.ts';
 import type { RecheckOptions } from '../../daemon/roles/quantize/rechecks.ts';
 import { TaskRunner } from '../../daemon/roles/quantize/task-runner.ts';
 import type { Offer } from '../../daemon/roles/shared/offers.ts';
 import { Progress } from '../../daemon/roles/shared/progress.ts';
-import { Provenance } from '../../daemon/roles/shared/provenance.ts';
+import type { Windows } from '../../daemon/roles/windows/windows.ts';
 import { Worker, type WorkerParts } from '../../daemon/roles/worker/worker.ts';
 import type { WorldBuild } from './builds.ts';
 import type { FakeDisk } from './fakes/disk.ts';
@@ -45,6 +45,7 @@ import { fakeHeldOutputs } from './fakes/held-outputs.ts';
 import { fakeHasher } from './fakes/hub.ts';
 import { fakeKernels, type KernelSpeed } from './fakes/kernels.ts';
 import { type MachineOffer, speedsOf } from './fakes/network.ts';
+import type { GeneratedModel } from './model.ts';
 import { sha256, sha256Hex } from './sha256.ts';
 import type { Process } from './world.ts';
 
@@ -93,18 +94,21 @@ export interface Pool {
 }
 
 interface QuantizeParts extends CoordinatorPorts {
-  readonly plan: Plan;
+  readonly model: GeneratedModel;
+  readonly homes: Homes;
+  readonly windows: Windows;
   readonly source: Source;
   readonly drain: AbortSignal;
   readonly repeats: RecheckOptions;
   readonly onSealed: (output: number, sha256: string) => void;
   readonly onNotice: (text: string) => void;
+  readonly onAttested: RunCoordination['onAttested'];
   /** Where outputs grow on other machines too. */
   readonly pool: Pool | undefined;
   /** For it, just now. */
-  readonly measured?: Measured & { readonly homes: Homes };
-  readonly guests?: Guests;
-  readonly overwrite?: boolean;
+  readonly measured: Measured | undefined;
+  readonly guests: Guests | undefined;
+  readonly overwrite: boolean;
   readonly plant: Plant;
 }
 
@@ -115,11 +119,23 @@ export function kernelsOf({ process, speed, fragments }: Life): OwnKernels {
 /** A run that quantizes, from the opening of its outputs until they are sealed. */
 export async function coordinate(
   { process, disk, offer }: Life,
-  { plan, pool, measured, plant, onSealed, drain, repeats, ...ports }: QuantizeParts,
+  {
+    model,
+    homes,
+    windows,
+    pool,
+    measured,
+    plant,
+    onSealed,
+    drain,
+    repeats,
+    ...ports
+  }: QuantizeParts,
 ): Promise<void> {
-  const { network, source, kernels, onNotice } = ports;
+  const { network, source, kernels, overwrite, onNotice, onAttested } = ports;
+  const { plan, tensors, importance } = model;
   const { clock } = process;
-  const run = measured?.homes.open(runIdOf(plan)) ?? runIdOf(plan);
+  const run = measured ? homes.open(runIdOf(plan)) : runIdOf(plan);
   const progress = new Progress(clock, () => undefined);
   const directory = disk.openFor(process);
   const record = pool && new PlacementRecord(pool.record);
@@ -133,26 +149,50 @@ export async function coordinate(
     };
   let opened: OpenedAssemblers | undefined;
   try {
-    const outputs = { plan, directory, sha256, overwrite: ports.overwrite ?? false, onNotice };
+    const outputs = { plan, directory, sha256, overwrite, onNotice };
     opened = await openAssemblers({ ...outputs, ...(spread && { spread }) });
     const { assemblers, outputBytes } = opened;
     for (const each of assemblers) if (each instanceof Assembler) plant.assembler(each);
+    homes.provenance.noteOutputs();
+    const coordination: RunCoordination = {
+      offer: offerOf(offer),
+      kernels,
+      clock,
+      provenance: homes.provenance,
+      cluster: { network, run, isSigned },
+      repeats: repeats.share > 0 ? repeats : undefined,
+      onAttested,
+      checkSource: () => source.checkUnchanged(),
+      onNotice,
+    };
+    const request = {
+      source,
+      tensors: { tensors, fileDigests: plan.fileDigests, sha256 },
+      imatrix: { importance: { tensors: importance } },
+      outputs: model.outputs,
+      mapped: plan.outputs,
+      assemblers,
+      coordination,
+      homes,
+      drain,
+    };
+    const inputs = await windows.makeBlocks(request, async () => []);
     const coordinator = new Coordinator({
-      ...{ plan, source, kernels, assemblers, outputBytes, progress, clock, onSealed, onNotice },
-      ...(repeats.share > 0 && { repeats }),
-      ...(measured && { holds: measured.homes.holds }),
+      ...coordination,
+      plan,
+      source: inputs.source,
+      assemblers,
+      outputBytes,
+      progress,
+      onSealed,
+      holds: measured && homes.holds,
       proof: measured?.chains && new SourceProof(plan, measured.chains),
       guests: ports.guests,
-      // A damaged machine of this world miscomputes only blocks.
-      provenance: new Provenance(),
-      offer: offerOf(offer),
       runner: new TaskRunner(kernels),
-      checkSource: () => source.checkUnchanged(),
-      cluster: { network, run, isSigned },
     });
     await coordinator.run(drain);
     await measured?.chains?.end(true);
-    measured?.homes.close(true);
+    homes.close(true);
     if (pool === undefined || record === undefined) return;
     await finishOutputs(
       opened,
@@ -161,7 +201,6 @@ export async function coordinate(
       { onOutput: onSealed, onNotice },
     );
   } finally {
-    measured?.homes.close(false);
     await opened?.close();
     await directory.close();
   }

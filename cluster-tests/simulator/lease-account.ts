@@ -11,6 +11,8 @@ import { Violation } from './violation.ts';
 
 export class LeaseAccount {
   readonly #plan: Plan;
+  /** By unit. */
+  readonly #tasks: ReadonlyMap<string, number>;
   /** By the id of an open call: its worker, and its task or none if it is for layers. */
   readonly #calls = new Map<number, { to: PeerId; task?: number }>();
   /** Whether a task was given, which ends the measuring. */
@@ -23,6 +25,9 @@ export class LeaseAccount {
 
   constructor(plan: Plan) {
     this.#plan = plan;
+    this.#tasks = new Map(
+      plan.tasks.flatMap(({ extents }, task) => extents.map(({ unit }) => [unit, task] as const)),
+    );
   }
 
   /** @param ramBytes what the worker offers */
@@ -42,8 +47,10 @@ export class LeaseAccount {
     }
     // The blocks of finalists belong to another plan.
     if (request.kind !== 'lease' || request.keep !== undefined) return;
-    this.#calls.set(id, { to, task: request.task });
-    this.#seeLease(to, request.task, this.openOf(to));
+    // Each window numbers its own tasks.
+    const task = this.#tasks.get(request.extents[0]?.unit ?? '') ?? request.task;
+    this.#calls.set(id, { to, task });
+    this.#seeLease(to, task, this.openOf(to));
     if ([...this.#calls.values()].some((call) => call.to === to && call.task === undefined)) {
       throw new Violation(`${to} is given tasks while it measures`);
     }

@@ -1,7 +1,7 @@
 /**
  * Main: runs seeds from the command line.
  *
- *   npm run simulate -- [--measure | --pooled] [--guests] [--seed N] [--count N] [--from N]
+ *   npm run simulate -- [--measure | --pooled] [--guests | --stream] [--seed N] [--count N] [--from N]
  *   npm run simulate -- --chances
  *
  * One seed is told event by event; of many only those that fail.
@@ -15,12 +15,15 @@ import {
   simulateGuests,
   simulateMeasure,
   simulatePooled,
+  simulateStream,
+  simulateStreamedMeasure,
 } from './simulate.ts';
 
 const { values } = parseArgs({
   options: {
     measure: { type: 'boolean', default: false },
     pooled: { type: 'boolean', default: false },
+    stream: { type: 'boolean', default: false },
     guests: { type: 'boolean', default: false },
     chances: { type: 'boolean', default: false },
     seed: { type: 'string' },
@@ -28,11 +31,12 @@ const { values } = parseArgs({
     count: { type: 'string', default: '1000' },
   },
 });
-const quantize = values.pooled ? simulatePooled : simulate;
+const quantize = values.stream ? simulateStream : values.pooled ? simulatePooled : simulate;
+const measure = values.stream ? simulateStreamedMeasure : simulateMeasure;
 const guests = [{ owner: 'a' }, { owner: 'b' }, { owner: 'x', lies: 0.2 }, { owner: 'y', lies: 1 }];
 const withGuests = (seed: number, options = {}): Promise<Outcome> =>
   simulateGuests(seed, { ...options, guests, measures: values.measure });
-const play = values.guests ? withGuests : values.measure ? simulateMeasure : quantize;
+const play = values.guests ? withGuests : values.measure ? measure : quantize;
 
 if (values.chances) {
   await printChances();

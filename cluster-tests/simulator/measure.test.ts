@@ -12,7 +12,7 @@ import { measuredModel } from '../../daemon/core/models/forward/measured-model.t
 import type { OlderBuild } from './builds.ts';
 import { calmNetwork } from './fakes/network.ts';
 import { CHUNK_TOKENS, worldModel } from './measured-model.ts';
-import { type MeasureScenario, SEARCH_CHUNKS } from './scenario.ts';
+import { calmScenario, type MeasureScenario, SEARCH_CHUNKS } from './scenario.ts';
 import { simulateMeasure } from './simulate.ts';
 import { testSeeds } from './test-seeds.ts';
 
@@ -70,6 +70,24 @@ test.each([0, 1])(
     expect(outcome.passed).toBeLessThanOrEqual(32 * LAYERS + 2 * 3 * 16);
   },
 );
+
+test('an interrupted search does not calibrate again if the cache cannot take the imatrix', async () => {
+  const chunks = 64;
+  const scenario: Partial<MeasureScenario> = {
+    ...{ ...calmScenario(0), kind: 'troubled', calmFromMs: 60_000, chunks, chunkMs: 10 },
+    ...{ badAt: new Map(), slow: undefined, hub: undefined },
+    ...{ refines: false, searches: true, quantizes: false },
+  };
+  const whole = await simulateMeasure(1, { scenario });
+  const interrupt = {
+    atMs: whole.measuredMs + 500,
+    machine: 0,
+    what: { kind: 'interrupt' },
+  } as const;
+  const resumed = await simulateMeasure(1, { scenario: { ...scenario, misfortunes: [interrupt] } });
+  expect(resumed).toMatchObject({ violation: undefined, faults: ['QD-1301'] });
+  expect(resumed.passed - whole.passed).toBeLessThan((chunks * LAYERS) / 2);
+});
 
 test('a layer stays on one machine for the matrix, probes and scores, and so do its Gram matrices and blocks', async () => {
   const scenario: Partial<MeasureScenario> = {

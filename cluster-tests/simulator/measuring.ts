@@ -9,12 +9,10 @@ import { measuredModel } from '../../daemon/core/models/forward/measured-model.t
 import { LAYER_SHARE } from '../../daemon/core/schedule/homes.ts';
 import type { GuestPorts } from '../../daemon/roles/guests/offloading.ts';
 import { openCalibration } from '../../daemon/roles/inputs/open-calibration.ts';
-import { Homes } from '../../daemon/roles/measure/homes.ts';
-import { measure } from '../../daemon/roles/measure/measure.ts';
+import type { Homes } from '../../daemon/roles/measure/homes.ts';
 import type { MeasurePorts } from '../../daemon/roles/measure/prepare-measure.ts';
 import { Progress } from '../../daemon/roles/shared/progress.ts';
-import { Provenance, TaintedPasses } from '../../daemon/roles/shared/provenance.ts';
-import { singleWindow } from '../../daemon/roles/windows/windows.ts';
+import type { Windows } from '../../daemon/roles/windows/windows.ts';
 import { assert } from '../../daemon/util/assert.ts';
 import type { RunEvent } from '../../proto/events/events.ts';
 import type { CalibrationRequest } from '../../proto/requests/requests.ts';
@@ -37,6 +35,7 @@ import type { GeneratedModel } from './model.ts';
 import type { MeasureScenario } from './scenario.ts';
 import { SCRATCH, search } from './searching.ts';
 import { sha256 } from './sha256.ts';
+import type { Streaming } from './streaming.ts';
 import { Violation } from './violation.ts';
 import type { World } from './world.ts';
 
@@ -48,29 +47,19 @@ const SOURCE = 'source/';
 const KERNEL_SPEED = { leastMs: 1, bytesPerMs: 10_000 };
 const NO_HEAD = { perplexity: false, output: false };
 
-/** As in runs/session.ts: a machine that has run layers may be caught in the search. */
-async function withRestarts<Result>(
-  ports: MeasurePorts,
-  report: (event: RunEvent) => void,
-  stages: (homes: Homes) => Promise<Result>,
-): Promise<{ measured: Result; homes: Homes }> {
-  const provenance = new Provenance();
-  for (;;) {
-    const homes = new Homes(ports, report, provenance);
-    try {
-      return { measured: await stages(homes), homes };
-    } catch (error) {
-      homes.close(error instanceof TaintedPasses);
-      if (!(error instanceof TaintedPasses)) throw error;
-      await provenance.discardTaintedPasses();
-    }
-  }
-}
+/** As for the imatrix of the largest models. An empty file stands for a deleted one. */
+const fullCache: MeasurePorts['finished'] = {
+  find: async () => undefined,
+  keep: async (_, { length }) => {
+    if (length > 0) throw new RangeError('the cache is too small');
+  },
+};
 
 export class Measuring {
   readonly #world: World;
   readonly #model: WorldModel;
   readonly #scenario: MeasureScenario;
+  readonly #streaming: Streaming | undefined;
   readonly #hub: FakeHub;
   readonly #kept: KeptMeasurements;
   readonly #notices: string[] = [];
@@ -84,7 +73,8 @@ export class Measuring {
   /** When all was measured. */
   measuredMs = 0;
 
-  constructor(world: World, model: WorldModel, scenario: MeasureScenario) {
+  constructor(world: World, model: WorldModel, scenario: MeasureScenario, streaming?: Streaming) {
+    this.#streaming = streaming;
     this.#world = world;
     this.#model = model;
     this.#scenario = scenario;
@@ -132,8 +122,8 @@ export class Measuring {
   }
 
   /** What the machine measures with; the coordinator as well. */
-  toolsOf({ process, fragments, machine, build }: Life): StageTools {
-    const { badAt, chunkMs, slow, isStreamed, hub } = this.#scenario;
+  toolsOf({ process, fragments, machine, build, speed }: Life): StageTools {
+    const { badAt, chunkMs, slow, isStreamed, hub, damagesLayers } = this.#scenario;
     return {
       cacheBytes: isStreamed ? 0 : MEMORY_BYTES,
       openOrigin: async () => {
@@ -143,10 +133,10 @@ export class Measuring {
       openForward: () =>
         fakeForward({
           process,
-          salt: build.salt,
+          salt: damagesLayers ? (speed.salt ?? 0) : build.salt,
           chunkMs: slow?.machine === machine ? slow.times * chunkMs : chunkMs,
           fileOf: (path) => {
-            if (path.startsWith(SOURCE)) return this.#model.files.get(path.slice(SOURCE.length));
+            if (path.startsWith(SOURCE)) return this.#mapSource(path.slice(SOURCE.length));
             if (path === SCRATCH) return this.#scratch;
             const [run = '', key = ''] = path.split('/');
             return fragments.runs.get(run)?.get(key) ?? this.#kept.fileAt(path);
@@ -160,8 +150,18 @@ export class Measuring {
     };
   }
 
+  #mapSource(file: string): Uint8Array | undefined {
+    const bytes = this.#model.files.get(file);
+    this.#streaming?.seeRead(file, bytes?.length ?? 0);
+    return bytes;
+  }
+
   /** The first half of a run; the other, if there is one, quantizes with what it returns. */
-  async measure(life: Life, own: CoordinatorPorts & GuestPorts, drain: AbortSignal) {
+  async measure(
+    life: Life,
+    own: CoordinatorPorts & GuestPorts,
+    { homes, windows, drain }: { homes: Homes; windows: Windows; drain: AbortSignal },
+  ) {
     const { process, build } = life;
     const { checkpoint, model, fileDigests, files } = this.#model;
     const { hub, quantizes, searches, repeats } = this.#scenario;
@@ -173,8 +173,9 @@ export class Measuring {
     const progress = new Progress(process.clock, report);
     const ports = { ...this.#ports(life, own), offloading: own.offloading };
     await this.#untilShared(life);
+    const whole = fakeSource(process, this.#world.rng, files);
     const source = {
-      ...fakeSource(process, this.#world.rng, files),
+      ...(this.#streaming?.watch(whole) ?? whole),
       ...(hub && { remote: this.#hub.remote(process) }),
       path: (file: string) => `${SOURCE}${file}`,
     };
@@ -190,35 +191,26 @@ export class Measuring {
       this.#scratch = new Uint8Array(bytes);
       return this.#scratch;
     };
-    const stages = async (homes: Homes) => {
-      const context = { report, progress, drain, homes, windows: singleWindow };
-      const measured = await measure({ ...request, ...wanted }, ports, {
-        ...context,
-        resumes: quantizes,
-      });
-      this.#world.tell(() => `${process.name} has measured all`);
-      this.measuredMs = this.#world.nowMs;
-      if (searches)
-        this.figures = await search({
-          world: this.#model,
-          source,
-          ports,
-          context,
-          repeats,
-          allocate,
-        });
-      return measured;
-    };
-    const { measured, homes } = await withRestarts(ports, report, stages);
+    const context = { report, progress, drain, homes, windows };
+    const measured = await windows.measure(
+      { ...request, ...wanted },
+      ports,
+      { ...context, resumes: quantizes },
+      (_, sweep) => sweep([]),
+    );
+    this.#world.tell(() => `${process.name} has measured all`);
+    this.measuredMs = this.#world.nowMs;
     assert(measured.measuredAt === undefined, 'nothing was finished before');
+    if (searches) {
+      await measured.cache();
+      const parts = { world: this.#model, source, ports, context, repeats, allocate };
+      this.figures = await search(parts);
+    }
     const { entries, chunkCount } = measured.matrix;
     const gram = String(measured.moments?.entries.flatMap(({ digests }) => digests) ?? '');
     this.#matrix = { spelled: spell([...entries], chunkCount), gram, salt: build.salt };
-    if (!quantizes) return void homes.close(true);
-    return {
-      measured: { ...measured, homes },
-      plan: (await modelWith(this.#model, entries, chunkCount)).plan,
-    };
+    if (!quantizes) return undefined;
+    return { measured, model: await modelWith(this.#model, entries, chunkCount) };
   }
 
   /** @throws Violation unless the matrix is that of the chunks, and each bad one was named */
@@ -240,13 +232,14 @@ export class Measuring {
 
   /** A user asks for it when the others are there, as a rule: alone it is fetched as a whole. */
   async #untilShared({ process, network }: Life): Promise<void> {
-    const { hub, searches, workers } = this.#scenario;
-    if (hub === undefined && !searches) return;
-    const waitMs = searches
+    const { hub, searches, damagesLayers, workers } = this.#scenario;
+    const needsAll = searches || damagesLayers;
+    if (hub === undefined && !needsAll) return;
+    const waitMs = needsAll
       ? SHARED_MS_MAX
       : this.#world.rng.pick([0, SHARED_MS_MAX, SHARED_MS_MAX]);
     const endMs = process.clock.now() + waitMs;
-    while (process.clock.now() < endMs && network.peers().length < (searches ? workers : 1)) {
+    while (process.clock.now() < endMs && network.peers().length < (needsAll ? workers : 1)) {
       await process.later(LOOK_MS, 'look for others', () => undefined);
     }
   }
@@ -288,7 +281,7 @@ export class Measuring {
       ...this.toolsOf(life),
       multiplicationsPerSecond: async () => offerOf(offer).multiplicationsPerSecond,
       measurements: this.#kept.openFor(process, build),
-      finished: { find: async () => undefined, keep: async () => undefined },
+      finished: fullCache,
       store: fragments.openFor(process),
       drawNumber: () => this.#world.rng.between(0, 2 ** 31 - 1),
     };

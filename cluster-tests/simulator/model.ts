@@ -29,8 +29,8 @@ export interface GeneratedModel {
 const EVEN_LAYERS = 48;
 
 /** Tensors of a megabyte and more take several leaves and are much slower to simulate. */
-export function inventModel(rng: Rng, isLarge: boolean): GeneratedModel {
-  const files = new SourceWriter(rng, isLarge);
+export function inventModel(rng: Rng, isLarge: boolean, filesMax = 3): GeneratedModel {
+  const files = new SourceWriter(rng, isLarge ? 1 : rng.between(1, filesMax));
   const tensors = isLarge ? largeTensors(files) : smallTensors(rng, files);
   const importance = rng.chance(0.5) ? inventImportance(rng, tensors) : new Map();
   const outputs = Array.from({ length: rng.between(1, 3) }, (_, index) =>
@@ -44,7 +44,7 @@ export function inventModel(rng: Rng, isLarge: boolean): GeneratedModel {
 
 /** Equal layers of one row group each, and one output. */
 export function evenModel(rng: Rng, type: BlockTypeName): GeneratedModel {
-  const writer = new SourceWriter(rng, true);
+  const writer = new SourceWriter(rng, 1);
   const tensors = Array.from({ length: EVEN_LAYERS }, (_, layer) =>
     writer.checkpoint(`blk.${layer}.ffn_up.weight`, [1024, 256], 1),
   );
@@ -64,9 +64,9 @@ class SourceWriter {
   readonly #ends = new Map<string, number>();
   readonly #files: number;
 
-  constructor(rng: Rng, isLarge: boolean) {
+  constructor(rng: Rng, files: number) {
     this.#rng = rng;
-    this.#files = isLarge ? 1 : rng.between(1, 3);
+    this.#files = files;
   }
 
   add(bytes: Uint8Array): { file: string; offset: number; bytes: number } {

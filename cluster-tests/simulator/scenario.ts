@@ -39,6 +39,14 @@ interface DeathAtDisk {
   readonly how: 'kill' | 'power cut';
 }
 
+export interface StreamScenario {
+  /** The most in a window, if the run has passes. */
+  readonly layers: number;
+  readonly prefetches: boolean;
+  /** No task is repeated until a window with blocks of the damaged machine has ended. */
+  readonly isCaughtLate: boolean;
+}
+
 export interface Scenario {
   /** `calm`: nothing goes wrong. `one death`: one worker dies and stays away. */
   readonly kind: 'calm' | 'one death' | 'troubled';
@@ -70,6 +78,8 @@ export interface Scenario {
   readonly fullAtWrite: number | undefined;
   /** All machines begin with this program, and continue with the newest once they have been down. */
   readonly older: OlderBuild | undefined;
+  /** Set for a run in several windows. */
+  readonly stream?: StreamScenario;
   /** When each worker starts. */
   readonly startsMs: readonly number[];
   /** From then on nothing goes wrong any more, and everybody is back. */
@@ -91,6 +101,8 @@ export interface MeasureScenario extends Scenario {
   readonly chunkMs: number;
   /** A machine that takes so many times as long as it has offered. */
   readonly slow: { readonly machine: number; readonly times: number } | undefined;
+  /** The damaged machine miscomputes its layers too, which only wrong blocks give away. */
+  readonly damagesLayers?: boolean;
   /** Weights do not fit into memory. */
   readonly isStreamed: boolean;
   /** Gram matrices are measured too. */

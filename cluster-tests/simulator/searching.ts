@@ -10,7 +10,7 @@ import { planOutputs } from '../../daemon/core/plan/outputs.ts';
 import { planRun } from '../../daemon/core/plan/plan.ts';
 import { parseFtype } from '../../daemon/core/recipe/ftypes.ts';
 import { defaultOptions } from '../../daemon/core/recipe/type-rules.ts';
-import { ALL_LAYERS } from '../../daemon/core/run/windows.ts';
+import type { LayerWindow } from '../../daemon/core/run/windows.ts';
 import type { Source } from '../../daemon/ports/index.ts';
 import type { MeasurePorts } from '../../daemon/roles/measure/prepare-measure.ts';
 import { FinalistBlocks, scratchBytes } from '../../daemon/roles/quantize/finalist-blocks.ts';
@@ -75,17 +75,11 @@ export async function search({
     onDone: () => undefined,
     onNotice: () => undefined,
   };
-  await blocks.build({
-    ...ports,
-    ...context,
-    ...quiet,
-    forward,
-    window: ALL_LAYERS,
-    run: 'f'.repeat(32),
-  });
+  const building = { ...ports, ...context, ...quiet, forward, run: 'f'.repeat(32) };
+  const build = (window: LayerWindow) => blocks.build({ ...building, window });
   const files = plan.outputs.map((output): Scored => {
     const { source: file, ...found } = blocks.open(output);
-    return { ...found, name: output.file, use: (work) => work(file) };
+    return { ...found, build, name: output.file, use: (work) => work(file) };
   });
   // The second group of each file is short.
   const calibration = textOf(world, 19);
@@ -98,7 +92,8 @@ export async function search({
     stage: 'search',
     corrections: ALL_CORRECTIONS,
   } as const;
-  return JSON.stringify([divergences, await scoreFiles(options, ports, context)]);
+  const scores = await scoreFiles(options, ports, context).finally(() => blocks.settled());
+  return JSON.stringify([divergences, scores]);
 }
 
 function planOf({ model, fileDigests }: WorldModel) {

@@ -26,8 +26,14 @@ import {
   type Scenario,
 } from './scenario.ts';
 import type { Speeds } from './speeds.ts';
+import { Streaming } from './streaming.ts';
 import { Violation } from './violation.ts';
 import { World } from './world.ts';
+
+// Without passes, each file is a window.
+const STREAMED_FILES_MAX = 8;
+// Every bad chunk starts a stream again, which must still end before the deadline.
+const STREAMED_CHUNKS_MAX = 40;
 
 export interface Outcome {
   readonly seed: number;
@@ -60,8 +66,11 @@ export function simulate(
 ): Promise<Outcome> {
   const rng = rngOf(seed);
   const scenario = { ...inventScenario(rng), ...options.scenario };
-  const model = inventModel(rng, scenario.isLarge);
-  return play(seed, { ...options, scenario, model, world: new World(rng, options.traced) });
+  const { isLarge, stream } = scenario;
+  const model = inventModel(rng, isLarge, stream && STREAMED_FILES_MAX);
+  const world = new World(rng, options.traced);
+  const streaming = stream && new Streaming(world, model, stream);
+  return play(seed, { ...options, scenario, model, world, streaming });
 }
 
 /** Quantizes one type without any trouble, on machines and links of these speeds. */
@@ -98,15 +107,47 @@ export async function simulateMeasure(
   const rng = rngOf(seed);
   const scenario = { ...inventMeasureScenario(rng), ...options.scenario };
   const world = new World(rng, options.traced);
-  const measuring = new Measuring(world, await worldModel(), scenario);
+  const streaming = scenario.stream && new Streaming(world, await worldModel(), scenario.stream);
+  const measuring = new Measuring(world, await worldModel(), scenario, streaming);
   const model = await measuring.expectedModel();
-  const outcome = await play(seed, { ...options, scenario, model, world, measuring });
+  const outcome = await play(seed, { ...options, scenario, model, world, measuring, streaming });
   const { passed, measuredMs, figures } = measuring;
   const isOther =
     figures !== undefined && scenario.workers > 0 && figures !== (await figuresAlone());
   const violation =
     outcome.violation ?? (isOther ? 'the scores are not those of one machine' : undefined);
   return { ...outcome, violation, passed, measuredMs, figures };
+}
+
+/** Quantizes in several windows; a third of the seeds have outputs on workers' disks. */
+export function simulateStream(
+  seed: number,
+  options: SimulateOptions<QuantizeScenario> = {},
+): Promise<Outcome> {
+  const own = { ...(seed % 3 === 0 && pooled(seed)), ...streamed(seed), isLarge: false };
+  return simulate(seed, { ...options, scenario: { ...own, ...options.scenario } });
+}
+
+/** As `simulateMeasure`, in several windows. */
+export function simulateStreamedMeasure(
+  seed: number,
+  options: SimulateOptions<MeasureScenario> = {},
+): ReturnType<typeof simulateMeasure> {
+  const invented = inventMeasureScenario(rngOf(seed));
+  const chunks = 2 + (invented.chunks % STREAMED_CHUNKS_MAX);
+  const badAt = new Map([...invented.badAt].filter(([chunk]) => chunk < chunks - 1));
+  const own = { ...streamed(seed), chunks, badAt, hub: undefined };
+  return simulateMeasure(seed, { ...options, scenario: { ...own, ...options.scenario } });
+}
+
+/** Only a coordinator that computes can stream. Every fourth seed has a damaged machine, if it is troubled. */
+function streamed(seed: number): Partial<Scenario> {
+  return {
+    stream: { layers: 1 + (seed % 5), prefetches: seed % 2 === 0, isCaughtLate: false },
+    coordinatorWorks: true,
+    older: undefined,
+    ...(seed % 4 === 1 && { repeats: 1, damaged: 1 }),
+  };
 }
 
 const figuresAlone = once(async () => {

@@ -1,0 +1,82 @@
+/**
+ * Goal: a run in several windows gives the right files, imatrix and scores whatever happens, and a machine that is
+ * caught miscomputing leaves nothing behind in earlier windows.
+ * Method: the simulator with the real windows and provenance record. More seeds:
+ * `npm run simulate -- --stream [--measure] --from N --count N`.
+ */
+
+import { expect, test } from 'vitest';
+import { calmNetwork } from './fakes/network.ts';
+import type { MeasureScenario, Scenario } from './scenario.ts';
+import { type Outcome, simulateStream, simulateStreamedMeasure } from './simulate.ts';
+import { testSeeds } from './test-seeds.ts';
+
+const AGAIN = 'npm run simulate -- --stream';
+const CAUGHT = 'worker1 has damaged memory';
+
+testSeeds('streamed files are right', { from: 1, to: 15 }, simulateStream, `${AGAIN} --seed`);
+testSeeds(
+  'a streamed imatrix is right',
+  { from: 1, to: 6, tags: 'long' },
+  simulateStreamedMeasure,
+  `${AGAIN} --measure --seed`,
+);
+
+const caughtLate: Partial<Scenario> = {
+  ...{ kind: 'troubled', workers: 2, startsMs: [0, 0], damaged: 1, repeats: 1 },
+  ...{ network: calmNetwork, misfortunes: [], badWrites: 0, deathAtDisk: undefined },
+  ...{ frail: undefined, far: undefined },
+  stream: { layers: 3, prefetches: true, isCaughtLate: true },
+};
+
+const lineOf = ({ trace }: Outcome, text: string): number =>
+  trace.findIndex((line) => line.includes(text));
+
+// Only a machine that gets more work can be caught later; the files of the other seeds stay wrong.
+test('blocks of earlier windows are made again, in one more download', async () => {
+  let caught = 0;
+  for (let seed = 1; seed <= 12; seed++) {
+    const outcome = await simulateStream(seed, { scenario: caughtLate, traced: true });
+    const [caughtAt, wrongAt] = [lineOf(outcome, CAUGHT), lineOf(outcome, '(sealed) is wrong')];
+    if (caughtAt < 0 || (wrongAt >= 0 && wrongAt < caughtAt)) continue;
+    caught++;
+    expect(outcome, `seed ${seed}`).toMatchObject({ violation: undefined, faults: [] });
+    expect(outcome.trace.filter((line) => line.includes('begins a download'))).toHaveLength(2);
+  }
+  expect(caught).toBeGreaterThan(2);
+});
+
+test('they are made again after a crash', { tags: 'long' }, async () => {
+  let crashes = 0;
+  for (let step = 10; step < 130; step += 6) {
+    const deathAtDisk = { step, when: 'after', how: 'power cut' } as const;
+    const scenario = { ...caughtLate, deathAtDisk };
+    const outcome = await simulateStream(1, { scenario, traced: true });
+    const caught = lineOf(outcome, CAUGHT);
+    if (caught < 0 || caught > lineOf(outcome, 'coordinator loses power')) continue;
+    crashes++;
+    expect(outcome.violation, `step ${step}`).toBeUndefined();
+  }
+  expect(crashes).toBeGreaterThan(0);
+});
+
+test.each([
+  ['one window', undefined],
+  ['several windows', caughtLate.stream],
+])('wrong activations are discarded in %s', { tags: 'long' }, async (_, stream) => {
+  const scenario: Partial<MeasureScenario> = {
+    ...{
+      ...caughtLate,
+      stream,
+      damaged: 2,
+      damagesLayers: true,
+      chunks: 20,
+      chunkMs: 20,
+      badAt: new Map(),
+    },
+    ...{ quantizes: true, refines: true, searches: false, slow: undefined, outputs: undefined },
+  };
+  const outcome = await simulateStreamedMeasure(1, { scenario, traced: true });
+  expect(outcome.violation).toBeUndefined();
+  expect(lineOf(outcome, 'starts again without it')).toBeGreaterThan(0);
+});
