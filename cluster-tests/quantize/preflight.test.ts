@@ -123,6 +123,24 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot()))('small disks', () => 
     });
   });
 
+  test('a stream counts the activations of all chunks of a text, also without --chunks', async () => {
+    const hub = await startHub(await directoryRepository(SOURCE, { name: 'test-org/tiny' }));
+    writeFileSync(at('long.txt'), 'The quick brown fox jumps over the lazy dog.\n'.repeat(10_000));
+    // Enough for 128 chunks.
+    await withSmallDisk(at('activations'), '100m', async (disk) => {
+      const text = ['--calibration', at('long.txt'), '--ctx', '32', '--hub-url', hub.url];
+      const args = ['quantize', 'test-org/tiny', '--stream', '--yes', '--json', ...text];
+      const data = join(disk.path, 'data');
+      const events = parseEvents(await runQuantd([...args, ...quantized('all-chunks')], { data }));
+      expect(events.filter(({ stage }) => stage === 'stream')).toEqual([]);
+      expect(events.at(-1)).toMatchObject({
+        code: 'QD-6003',
+        why: expect.stringContaining('of sums'),
+      });
+      await mustRunQuantd([...args, ...quantized('128-chunks'), '--chunks', '128'], { data });
+    }).finally(() => hub.close());
+  });
+
   test('one disk for the source and the outputs, with space for either', async () => {
     const hub = await startHub(await directoryRepository(SOURCE, { name: 'test-org/tiny' }));
     // 64 MiB stay free; the source has 9.3 MiB and the output 3.4.

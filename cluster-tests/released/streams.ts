@@ -1,0 +1,29 @@
+/** The streamed runs that scripts/record-streams.mjs interrupts, and streams.test.ts resumes. */
+
+import { join } from 'node:path';
+import type { Repository } from '../support/hub/repository.ts';
+import { reshardedRepository } from '../support/hub/resharded.ts';
+
+export const STREAMED_MODEL = 'test-org/streamed';
+/** Where the runs were recorded: a stream's state is named after the folder of its outputs. */
+export const RECORDED_IN = '/srv';
+
+const TEXT = ['--calibration', 'default', '--chunks', '4', '--ctx', '16'];
+
+/** Each has a data directory of its name, and its outputs in NAME-out. It is killed in that download. */
+export const STREAMS = [
+  { name: 'plain', download: 1, options: ['--type', 'Q2_K'] },
+  { name: 'refined', download: 1, options: ['--type', 'Q2_K_R', ...TEXT] },
+  {
+    name: 'best',
+    download: 2,
+    options: ['--type', 'Q2_K', '--best', '--score-chunks', '1', ...TEXT],
+  },
+];
+
+export function streamedRepository(fixtures: string): Repository {
+  return reshardedRepository(join(fixtures, 'published/qwen3'), {
+    name: STREAMED_MODEL,
+    shards: 6,
+  });
+}
