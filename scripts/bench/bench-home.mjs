@@ -1,6 +1,7 @@
 // Bench of a home: what several machines gain beside one, with the ratio of compute to bandwidth that 8 cores
 // have on 1 Gbit/s. Needs root, cgroups, ip and tc. docs/speed.md has the results.
-//   node scripts/bench/bench-home.mjs [--smoke] [--cases=release,imatrix,quantize] [--clusters=1,4,8,wifi,slow]
+//   node scripts/bench/bench-home.mjs [--smoke] [--cases=release,imatrix,quantize,short,streamed,best]
+//     [--clusters=1,4,8,wifi,slow]
 //     --program=DIR  another checkout, set up      --core=0.2   each machine's share of a core
 //     --keep=DIR     saves events and logs         --quota=1.6  cores for all clusters that run at a time
 // QUANTD_ISA=avx2 holds all machines to that instruction set, with which they compute longer for the same bytes.
@@ -28,6 +29,9 @@ const { values: given } = parseArgs({
 const { smoke, keep } = given;
 const core = Number(given.core ?? (smoke ? 0.4 : 0.2));
 const SAMPLE_MS = 1000;
+// What a search stores between two windows. Beside a real model that is negligible, but these are no larger.
+const ACTIVATIONS_BYTES = 64 * 2 ** 20;
+const REPOSITORY = 'bench/bench';
 
 // The speeds of the machines beside the first, and the Mbit/s of the real home.
 const clusters = {
@@ -54,14 +58,28 @@ const tiny = {
 };
 // Plain quantizing is so fast that it needs a larger source to be timed.
 const large = { ...mixture, hidden: 1024, experts: { ...mixture.experts, count: 30, used: 2 } };
+// A token meets few of its experts, so a short calibration takes less time than sending the weights.
+const sparse = {
+  ...{ ...mixture, layers: 'SSSF'.repeat(2), hidden: 512 },
+  experts: { ...mixture.experts, count: 16, used: 2 },
+};
+const sharded = { ...mixture, shards: 12, layers: 'SSSF'.repeat(3) };
+const dense = { ...mixture, layers: 'SSSF'.repeat(2), dense: 512, experts: undefined };
 
 const chunks = (count, tokens) => ['--chunks', `${smoke ? 2 : count}`, '--ctx', `${tokens}`];
 const measured = (...shape) => ['--calibration', 'default', ...chunks(...shape)];
-const best = ['--size', 'Q4_K_M', '--type', 'Q4_K_M', '--refine', ...measured(64, 128)];
-const release = (source, out) => [
-  ...['release', source, ...best, '--out', out, '--yes'],
-  ...(smoke ? ['--score-chunks', '1'] : []),
-];
+const scored = (count) => ['--score-chunks', `${smoke ? 1 : count}`];
+const mixed = ['--size', 'Q4_K_M', '--type', 'Q4_K_M', '--refine'];
+const best = ['--type', 'Q4_K_M', '--best'];
+
+function withPasses(verb, spec, options) {
+  const command = (source, out) => [verb, source, ...options, '--out', out, '--yes'];
+  return {
+    source: () => generated(smoke ? { ...tiny, shards: spec.shards } : spec),
+    command,
+    plan: (source, out) => [...command(source, out), '--dry-run'],
+  };
+}
 
 const imatrix = (tokens) => ({
   source: () => (smoke ? generated(tiny) : realModel()),
@@ -77,6 +95,7 @@ const imatrix = (tokens) => ({
 });
 
 // `plan` is the command that predicts the run; of its stages those in `without` are not part of it.
+// With `diskShare` the source is on a hub, and each data directory can take that share of it; the outputs are elsewhere.
 const cases = {
   quantize: {
     source: () => generated(smoke ? tiny : large),
@@ -85,11 +104,16 @@ const cases = {
   },
   imatrix: imatrix(96),
   'imatrix-long': imatrix(320),
-  release: {
-    source: () => generated(smoke ? tiny : mixture),
-    command: release,
-    plan: (source, out) => [...release(source, out), '--dry-run'],
+  release: withPasses('release', mixture, [...mixed, ...measured(64, 128), ...scored(16)]),
+  short: withPasses('release', sparse, [...mixed, ...measured(32, 64), ...scored(2)]),
+  streamed: {
+    ...withPasses('release', sharded, [...best, '--stream', ...measured(32, 64), ...scored(2)]),
+    diskShare: 0.5,
   },
+  best: withPasses('quantize', dense, [
+    ...best,
+    ...(smoke ? [...chunks(2, 64), ...scored(1)] : []),
+  ]),
 };
 
 async function generated(spec) {
@@ -118,6 +142,8 @@ async function realModel() {
 
 const sum = (numbers) => numbers.reduce((total, one) => total + one, 0);
 const filesIn = (folder) => fs.readdirSync(folder, { recursive: true }).sort();
+const bytesIn = (folder) =>
+  sum(filesIn(folder).map((file) => fs.statSync(join(folder, file)).size));
 
 async function digestOf(folder) {
   const digest = createHash('sha256');
@@ -144,7 +170,7 @@ function rowOf(stage, spans, home, sourceBytes) {
 }
 
 function printRun(title, { marks, events }, home, source) {
-  const sourceBytes = sum(filesIn(source).map((file) => fs.statSync(join(source, file)).size));
+  const sourceBytes = bytesIn(source);
   const spans = marks.slice(0, -1).map((mark, at) => [mark, marks[at + 1]]);
   console.log(`\n${title}; traffic in sizes of the source, ${(sourceBytes / 1e6).toFixed(0)} MB`);
   console.log('  stage         seconds  CPU 1st  CPU all  1st out   1st in all sent   busy %');
@@ -160,13 +186,15 @@ function printRun(title, { marks, events }, home, source) {
 }
 
 async function runCase(name, cluster, home, source) {
-  const { command, plan, without = [] } = cases[name];
+  const { command, plan, without = [], diskShare } = cases[name];
   const out = fs.mkdtempSync(join(scratch, 'out-'));
-  const estimate = (await home.command(plan(source, out))).find(({ type }) => type === 'estimate');
+  const hub = diskShare === undefined ? [] : ['--hub-url', await home.startHub(source, REPOSITORY)];
+  const args = (words) => [...words(diskShare === undefined ? source : REPOSITORY, out), ...hub];
+  const estimate = (await home.command(args(plan))).find(({ type }) => type === 'estimate');
   const stages = estimate?.stages.filter(({ stage }) => !without.includes(stage));
   const [marks, samples] = [[], []];
   const sampling = setInterval(() => samples.push(home.sample()), SAMPLE_MS).unref();
-  const events = await home.command(command(source, out), ({ type, stage }) => {
+  const events = await home.command(args(command), ({ type, stage }) => {
     const begun = marks.length === 0 ? 'prepare' : type === 'progress' && stage;
     if (begun && begun !== marks.at(-1)?.stage) marks.push({ stage: begun, ...home.sample() });
   });
@@ -182,23 +210,30 @@ async function runCase(name, cluster, home, source) {
   return { name, cluster, seconds: marks.at(-1).seconds - marks[0].seconds, predicted, digest };
 }
 
+/** Each case has new machines, with the disks that it needs. */
 async function runCluster(cluster, sources) {
+  for (const [name, source] of sources) await runOnMachines(name, cluster, source);
+}
+
+async function runOnMachines(name, cluster, source) {
   const { speeds, megabits } = clusters[cluster];
+  const { diskShare } = cases[name];
   const home = new Home(`quantd${process.pid}-${cluster}`, {
     program: join(resolve(given.program ?? root), 'cli/quantd'),
-    scratch: join(scratch, cluster),
+    scratch: join(scratch, `${name}-${cluster}`),
     shares: speeds.map((speed) => core * speed),
     megabits,
+    diskBytes: diskShare && Math.round(diskShare * bytesIn(source)) + ACTIVATIONS_BYTES,
   });
   homes.add(home);
   try {
     await home.start();
-    for (const [name, source] of sources) results.push(await runCase(name, cluster, home, source));
+    results.push(await runCase(name, cluster, home, source));
   } finally {
-    for (const { name, data } of keep ? home.machines : []) {
-      const log = join(data, 'log');
+    for (const machine of keep ? home.machines : []) {
+      const log = join(machine.data, 'log');
       if (fs.existsSync(log))
-        fs.cpSync(log, join(keep, `log-${cluster}-${name}`), { recursive: true });
+        fs.cpSync(log, join(keep, `log-${name}-${cluster}-${machine.name}`), { recursive: true });
     }
     await home.stop();
   }

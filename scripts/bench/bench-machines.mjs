@@ -6,6 +6,7 @@ import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'n
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { fileURLToPath } from 'node:url';
 
 // A machine's share of a core stands for this many cores.
 const REAL_CORES = 8;
@@ -13,6 +14,9 @@ const PERIOD_US = 50_000;
 // A network card hands over many packets at once. At a slow rate each small one would wake the daemon.
 const MTU = 32_000;
 const START_MS_MAX = 180_000;
+const HUB_ADDRESS = '10.77.0.254';
+// quantd leaves this much of a disk free.
+const RESERVE_BYTES = 64 * 2 ** 20;
 const CGROUPS = '/sys/fs/cgroup';
 const isUnified = !existsSync(join(CGROUPS, 'cpu', 'cpu.cfs_quota_us'));
 const hierarchies = isUnified ? [''] : ['cpu', 'cpuacct'];
@@ -44,7 +48,10 @@ export class Home {
   #groups = [];
   #undo = [];
 
-  /** @param options `program`, `scratch`, `shares` of a core for each machine, and the real `megabits` of a link */
+  /**
+   * @param options `program`, `scratch`, `shares` of a core for each machine, the real `megabits` of a link, and
+   * optionally the `diskBytes` that each data directory can take
+   */
   constructor(name, options) {
     this.#name = name;
     this.#options = options;
@@ -80,6 +87,19 @@ export class Home {
       onEvent(events.at(-1));
     }
     return events;
+  }
+
+  /** Serves a folder as a repository from the switch, so that only the machines' links limit a download. @returns the hub's URL */
+  async startHub(folder, repository) {
+    run(`ip -n ${this.#name}-switch addr add ${HUB_ADDRESS}/24 dev br0`);
+    const script = fileURLToPath(new URL('bench-hub.mjs', import.meta.url));
+    const { lines } = this.#spawnNode(
+      'switch',
+      [script, HUB_ADDRESS, folder, repository],
+      'commands',
+    );
+    const [url] = await once(lines, 'line', { signal: AbortSignal.timeout(START_MS_MAX) });
+    return url;
   }
 
   /** CPU seconds and bytes of each machine so far. */
@@ -146,7 +166,7 @@ export class Home {
   }
 
   #addMachine(share, at) {
-    const { shares, megabits, scratch } = this.#options;
+    const { shares, megabits, scratch, diskBytes } = this.#options;
     const [name, address] = [`m${at}`, `10.77.0.${at + 1}`];
     const [hub, own] = [`${this.#name}-switch`, `${this.#name}-${name}`];
     this.addNamespace(name);
@@ -161,15 +181,25 @@ export class Home {
     const limit = `root tbf rate ${kilobits}kbit burst 64k latency 400ms`;
     run(`tc -n ${hub} qdisc add dev ${name} ${limit}`);
     run(`tc -n ${own} qdisc add dev eth0 ${limit}`);
-    return { name, address, share, data: join(scratch, name) };
+    const disk = join(scratch, name);
+    mkdirSync(disk, { recursive: true });
+    if (diskBytes !== undefined) {
+      execFileSync('mount', ['-t', 'tmpfs', '-o', `size=${diskBytes + RESERVE_BYTES}`, name, disk]);
+      this.#undo.push(() => execFileSync('umount', [disk]));
+    }
+    return { name, address, share, data: join(disk, 'data') };
   }
 
-  #spawn(machine, args, group) {
+  #spawn({ name, data }, args, group) {
+    return this.#spawnNode(name, [this.#options.program, ...args, '--data', data, '--json'], group);
+  }
+
+  #spawnNode(namespace, args, group) {
     const enter = hierarchies.map((each) => `echo $$ >${this.#group(each, group)}/cgroup.procs`);
     const command = [
       // `ip netns exec` would hide the cgroup from which a daemon learns its CPU quota.
-      ...['nsenter', `--net=/run/netns/${this.#name}-${machine.name}`],
-      ...[process.execPath, this.#options.program, ...args, '--data', machine.data, '--json'],
+      ...['nsenter', `--net=/run/netns/${this.#name}-${namespace}`],
+      ...[process.execPath, ...args],
     ];
     const child = spawn('sh', ['-c', `${enter.join('; ')}; exec "$@"`, 'sh', ...command], {
       env: { ...process.env, QUANTD_DHT: 'none' },
@@ -180,7 +210,8 @@ export class Home {
 
   async #startDaemon(machine, args) {
     const own = ['--name', machine.name, '--listen', `${machine.address}:7421`];
-    const offer = ['--threads=1', '--ram=1GiB', '--disk=4GiB'];
+    const { diskBytes = 4 * 2 ** 30 } = this.#options;
+    const offer = ['--threads=1', '--ram=1GiB', `--disk=${Math.floor(diskBytes / 2 ** 20)}MiB`];
     const { child, lines } = this.#spawn(machine, [...args, ...own, ...offer], machine.name);
     const [line] = await once(lines, 'line', { signal: AbortSignal.timeout(START_MS_MAX) });
     if (JSON.parse(line).type === 'fault') throw new Error(`${machine.name}: ${line}`);

@@ -66,8 +66,16 @@ interface ActiveRule extends Rule {
   pass: number;
 }
 
-export async function startHub(...repositories: Repository[]): Promise<LoopbackHub> {
-  const hub = new Hub(repositories);
+export function startHub(...repositories: Repository[]): Promise<LoopbackHub> {
+  return startHubAt('127.0.0.1', repositories);
+}
+
+/** @param address of this process in a network namespace of the test */
+export async function startHubAt(
+  address: string,
+  repositories: readonly Repository[],
+): Promise<LoopbackHub> {
+  const hub = new Hub(address, repositories);
   await hub.start();
   return hub;
 }
@@ -85,18 +93,20 @@ class Hub implements LoopbackHub, UploadHub {
   readonly #rules: ActiveRule[] = [];
   readonly #hub = this.#server('hub');
   readonly #storages = [this.#server('storage'), this.#server('storage')] as const;
+  readonly #address: string;
   #led = 0;
 
-  constructor(repositories: readonly Repository[]) {
+  constructor(address: string, repositories: readonly Repository[]) {
+    this.#address = address;
     for (const repository of repositories) this.serve(repository);
   }
 
   get url(): string {
-    return `http://127.0.0.1:${portOf(this.#hub)}`;
+    return `http://${this.#address}:${portOf(this.#hub)}`;
   }
 
   get storageUrl(): string {
-    return `http://127.0.0.1:${portOf(this.#storages[0])}`;
+    return `http://${this.#address}:${portOf(this.#storages[0])}`;
   }
 
   rule(rule: Rule): void {
@@ -113,7 +123,7 @@ class Hub implements LoopbackHub, UploadHub {
 
   async start(): Promise<void> {
     for (const server of [this.#hub, ...this.#storages]) {
-      await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+      await new Promise<void>((resolve) => server.listen(0, this.#address, resolve));
     }
   }
 
@@ -244,7 +254,7 @@ class Hub implements LoopbackHub, UploadHub {
     if (range !== undefined) signed.set('range', range);
     const storage = this.#storages[this.#led++ % 2] ?? this.#storages[0];
     send(response, 302, '', {
-      location: `http://127.0.0.1:${portOf(storage)}/${place}?${signed}`,
+      location: `http://${this.#address}:${portOf(storage)}/${place}?${signed}`,
     });
   }
 
