@@ -465,3 +465,28 @@ test('a machine over the internet measures whole groups, or nothing and is named
   expect(slow.weak).toEqual([{ name: 'box 1', why: expect.stringContaining('internet') }]);
   expect(measuring(with_(1e3))).toBeCloseTo(measuring(alone), 6);
 });
+
+test('a stream is faster on a cluster only if a window has a layer for several machines', () => {
+  const offer = {
+    name: '',
+    leasesMax: 4,
+    memoryBytes: 4096 * MIB,
+    speed: 1e8,
+    diskBytes: 4096 * MIB,
+  };
+  const { peers, ...request } = requestOf({
+    ...{ layerRows: Array(8).fill(2000), embeddingRows: 1, types: ['Q4_K'], chunks: 200 },
+    ...{ offers: Array(4).fill(offer), freeBytes: 4096 * MIB },
+  });
+  const alone = { ...request, peers: peers.slice(0, 1) };
+  const measuring = (to: number): number => {
+    const tensors = request.plan.tasks.map((task) => task.tensor);
+    const first = { to, tensors: tensors.filter(({ name }) => Number(name.split('.')[1]) < to) };
+    const { stages } = estimateRun({ ...alone, streamed: { first, downloads: 1, peers } });
+    return stages.find(({ stage }) => stage === 'measure')?.seconds ?? 0;
+  };
+  const one = estimateRun(alone).stages.find(({ stage }) => stage === 'measure')?.seconds ?? 0;
+  expect(measuring(1)).toBeCloseTo(one);
+  expect(measuring(4)).toBeLessThan(one / 3);
+  expect(measuring(4)).toBeGreaterThanOrEqual(one / 4);
+});

@@ -27,13 +27,14 @@ import { type EstimateOffer, type EstimateRequest, outputBytes } from './request
 import { sizeText } from './size-text.ts';
 import { spreadOutputs } from './spread-outputs.ts';
 import { peerSeconds, type StageTimes, scoreSeconds, stageTimes, sum } from './times.ts';
+import { sharedWindowTimes } from './window-times.ts';
 
 /** Yields between its steps, each of which goes through all tasks. */
 export function* estimating(request: EstimateRequest): Generator<void, RunEstimate> {
   const placed = placeWork(request);
   const faults = yield* faultsOf(request, placed);
   yield;
-  const stages = stageTimes(request, placed);
+  const stages = sharedWindowTimes(request, stageTimes(request, placed));
   yield;
   const { plan } = request;
   const allBytes = outputBytes(request);

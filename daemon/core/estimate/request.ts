@@ -9,6 +9,7 @@ import { squareBytes } from '../importance/gram.ts';
 import { sourceType } from '../models/row-groups.ts';
 import { taskExtents } from '../plan/extent-list.ts';
 import { isMadeWithImportance, type Plan, type Task } from '../plan/plan.ts';
+import type { LayerWindow } from '../run/windows.ts';
 import { LAYER_SHARE, type RunWork } from '../schedule/homes.ts';
 import type { PeerOffer } from '../schedule/schedule.ts';
 import type { LayerCost } from '../schedule/stages.ts';
@@ -59,6 +60,14 @@ export interface MeasuringWork {
   readonly speed: number;
 }
 
+/** A run in several windows. Its request has the coordinator compute alone, which decides disks and memory. */
+export interface StreamedWork {
+  readonly first: Pick<LayerWindow, 'to' | 'tensors'>;
+  readonly downloads: number;
+  /** With their real speeds. */
+  readonly peers: readonly EstimateOffer[];
+}
+
 export interface EstimateRequest {
   readonly plan: Plan;
   /** The user's name for each output of the plan; parts of one output have the same. */
@@ -91,6 +100,7 @@ export interface EstimateRequest {
   readonly downloadBytes: number;
   /** Whether each machine downloads its own part, so that nothing is forwarded. */
   readonly isFetchedApart?: boolean;
+  readonly streamed?: StreamedWork | undefined;
   /** As in load.ts. Default: 1. */
   readonly slowdown?: number;
   /** Whether the outputs go to the disks of all machines, and stay there. */

@@ -168,8 +168,10 @@ async function estimateRequest(
     passes: search.tokens / (search.chunks * search.model.positions),
     sizes: search.sizes,
   };
-  // The times are those of one machine if there are several windows: their homes are not known yet.
-  const peers = offersOf(ports, costs, measuring ?? scoring ?? searching?.pass).map((offer) =>
+  const offers = offersOf(ports, costs, measuring ?? scoring ?? searching?.pass);
+  const [first] = run.windows.all;
+  // Each window has homes of its own, so no worker has a part of the whole run.
+  const peers = offers.map((offer) =>
     disk.stream && !offer.isLocal ? { ...offer, speed: 0, multiplicationsPerSecond: 0 } : offer,
   );
   const missing = (await source.remote?.missingBytes(neededFiles(plan))) ?? 0;
@@ -198,6 +200,7 @@ async function estimateRequest(
     isRelease: spec.isRelease || (spec.request.kind === 'quantize' && spec.request.best === true),
     downloadBytes,
     isFetchedApart: isShared && downloadBytes > 0,
+    streamed: disk.stream && first && { first, downloads: disk.stream.downloads, peers: offers },
     isSpread: spec.keepsOutputsRemote,
     space: space && {
       ...space,
