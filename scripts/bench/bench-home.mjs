@@ -29,8 +29,8 @@ const { values: given } = parseArgs({
 const { smoke, keep } = given;
 const core = Number(given.core ?? (smoke ? 0.4 : 0.2));
 const SAMPLE_MS = 1000;
-// What a search stores between two windows. Beside a real model that is negligible, but these are no larger.
-const ACTIVATIONS_BYTES = 64 * 2 ** 20;
+// For activations and Gram matrices, which are small beside a real source but larger than these.
+const WORK_BYTES = 112 * 2 ** 20;
 const REPOSITORY = 'bench/bench';
 
 // The speeds of the machines beside the first, and the Mbit/s of the real home.
@@ -63,7 +63,7 @@ const sparse = {
   ...{ ...mixture, layers: 'SSSF'.repeat(2), hidden: 512 },
   experts: { ...mixture.experts, count: 16, used: 2 },
 };
-const sharded = { ...mixture, shards: 12, layers: 'SSSF'.repeat(3) };
+const sharded = { ...mixture, shards: 16 };
 const dense = { ...mixture, layers: 'SSSF'.repeat(2), dense: 512, experts: undefined };
 
 const chunks = (count, tokens) => ['--chunks', `${smoke ? 2 : count}`, '--ctx', `${tokens}`];
@@ -223,7 +223,7 @@ async function runOnMachines(name, cluster, source) {
     scratch: join(scratch, `${name}-${cluster}`),
     shares: speeds.map((speed) => core * speed),
     megabits,
-    diskBytes: diskShare && Math.round(diskShare * bytesIn(source)) + ACTIVATIONS_BYTES,
+    diskBytes: diskShare && Math.round(diskShare * bytesIn(source)) + WORK_BYTES,
   });
   homes.add(home);
   try {
