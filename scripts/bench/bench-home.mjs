@@ -193,7 +193,7 @@ async function runCase(name, cluster, home, source) {
   const estimate = (await home.command(args(plan))).find(({ type }) => type === 'estimate');
   const stages = estimate?.stages.filter(({ stage }) => !without.includes(stage));
   const [marks, samples] = [[], []];
-  const sampling = setInterval(() => samples.push(home.sample()), SAMPLE_MS).unref();
+  const sampling = setInterval(() => isStopping || samples.push(home.sample()), SAMPLE_MS).unref();
   const events = await home.command(args(command), ({ type, stage }) => {
     const begun = marks.length === 0 ? 'prepare' : type === 'progress' && stage;
     if (begun && begun !== marks.at(-1)?.stage) marks.push({ stage: begun, ...home.sample() });
@@ -303,8 +303,11 @@ await setup({ dev: true });
 const scratch = scratchIn(tmpdir());
 const homes = new Set();
 const results = [];
+// Sampling a killed machine throws, which would end this script before it has cleaned up.
+let isStopping = false;
 for (const signal of ['SIGINT', 'SIGTERM']) {
   process.once(signal, async () => {
+    isStopping = true;
     await Promise.all([...homes].map((home) => home.stop()));
     process.exit(1);
   });
