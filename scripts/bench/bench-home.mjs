@@ -64,7 +64,7 @@ const sparse = {
   experts: { ...mixture.experts, count: 16, used: 2 },
 };
 const sharded = { ...mixture, shards: 16 };
-const dense = { ...mixture, layers: 'SSSF'.repeat(2), dense: 512, experts: undefined };
+const dense = { ...mixture, layers: 'SSSF', dense: 512, experts: undefined };
 
 const chunks = (count, tokens) => ['--chunks', `${smoke ? 2 : count}`, '--ctx', `${tokens}`];
 const measured = (...shape) => ['--calibration', 'default', ...chunks(...shape)];
