@@ -17,9 +17,10 @@ import { fileURLToPath } from 'node:url';
 import { inspect } from 'node:util';
 import type { Build } from '../proto/build.ts';
 import { printable, printableLines } from '../proto/encoding/escape.ts';
+import type { HelpView } from '../proto/events/events.ts';
 import { FaultError } from '../proto/fault.ts';
 import { LOG_FOLDER } from '../proto/formats/log-entry.ts';
-import { RUNS_FOLDER } from '../proto/formats/run-record.ts';
+import { RUNS_FOLDER, takesTurns } from '../proto/formats/run-record.ts';
 import type { Hello } from '../proto/peer/peer-messages.ts';
 import type { SelfTests } from '../proto/self-tests.ts';
 import { apiFaults } from './adapters/api/api-faults.ts';
@@ -43,6 +44,7 @@ import { type Addon, loadFileLock, loadKernels } from './adapters/native/kernels
 import { CallHandlers } from './adapters/network/call-handlers.ts';
 import { withCalls } from './adapters/network/calls.ts';
 import { isLateStreamError } from './adapters/network/late-stream-errors.ts';
+import { assignedAccess } from './cluster/assigned-access.ts';
 import type { StartNode } from './cluster/cluster-node.ts';
 import {
   type OpenClusterOptions,
@@ -150,9 +152,8 @@ async function openWork(settings: Settings, log: LogFile) {
   const ports = { settings, kernels, clock, sha256, tools };
   const network = opened && withCalls(opened.cluster.network, clock);
   const leaving = new Leaving();
-  const working = opened && (await workForOthers(opened, leaving, ports));
-  const helps = () => working?.worker.helps ?? [];
-  const service = new Service({
+  const helps = (): readonly HelpView[] => working?.helps() ?? [];
+  const service: Service = new Service({
     ...ports,
     log,
     helps,
@@ -165,6 +166,7 @@ async function openWork(settings: Settings, log: LogFile) {
       multiplicationsPerSecond: opened.hello.multiplicationsPerSecond,
     },
   });
+  const working = opened && (await workForOthers(opened, leaving, service, ports));
   const overviews = new Overviews({
     ...{ settings, clock, service, usage, leaving, cluster: opened?.cluster },
     diskBytes: () => tools.store.takenBytes,
@@ -325,10 +327,11 @@ interface WorkerPorts {
 
 /** Starts to work for runs of other machines. */
 async function workForOthers(
-  { cluster, guests }: OpenedCluster,
+  { cluster, guests, hello }: OpenedCluster,
   leaving: Leaving,
+  service: Service,
   { settings, tools, ...ports }: WorkerPorts,
-): Promise<{ worker: Worker; works: CallHandlers; stop: () => Promise<void> }> {
+): Promise<{ helps: () => HelpView[]; works: CallHandlers; stop: () => Promise<void> }> {
   const { store } = tools;
   const { sign } = await loadIdentity(settings.dataDirectory);
   const openOrigin = guests.worker.origin(
@@ -341,13 +344,21 @@ async function workForOthers(
   const outputs = openHeldOutputs(join(settings.dataDirectory, 'outputs'), ports.kernels);
   const own = { network, sign, origins, outputs, disk: store, memoryBytes: settings.ramBytes };
   const worker = new Worker({ ...ports, ...tools, ...own });
+  const { builder } = service;
+  const accessTo = assignedAccess({
+    ...{ settings, hello, guest: guests.worker, open: service.open.bind(service) },
+    isBusy: () => service.runs.records.some(takesTurns),
+  });
+  const methods = { ...worker.methods, ...builder.methods({ links: network, accessTo }) };
   const works = new CallHandlers(
     network,
     ports.clock,
-    guests.worker.methods(leaving.guard(worker.methods)),
+    guests.worker.methods(leaving.guard(methods)),
   );
   const stopWorker = await worker.start();
-  return { worker, works, stop: () => works.stop().then(stopWorker) };
+  const stopServing = network.serve(builder.provider);
+  const helps = (): HelpView[] => [...worker.helps, ...builder.helps(network.peers())];
+  return { helps, works, stop: () => works.stop().then(stopServing).then(stopWorker) };
 }
 
 // Time for the last messages, in case a reader has stopped reading.

@@ -7,6 +7,7 @@
 import { spawn } from 'node:child_process';
 import { join, parse } from 'node:path';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
+import { ASSIGNMENTS_FOLDER } from '../proto/assignment.ts';
 import { buildOf } from '../proto/build.ts';
 import { withoutTextNames } from '../proto/encoding/redact.ts';
 import type { HelpView, Report, RunEvent, Status } from '../proto/events/events.ts';
@@ -28,6 +29,7 @@ import { loadIdentity } from './adapters/disk/cluster-store.ts';
 import { cryptography, startDigest } from './adapters/disk/cryptography.ts';
 import { openDurableFolders } from './adapters/disk/durable-files.ts';
 import { openFolderFiles } from './adapters/disk/folder-files.ts';
+import { releaseFolder, takeFolder } from './adapters/disk/folders-in-use.ts';
 import { openHeldData } from './adapters/disk/held-data.ts';
 import { errorText, type LogFile } from './adapters/disk/log-file.ts';
 import { openOutputDirectory, outputFreeSpace } from './adapters/disk/output-files.ts';
@@ -36,6 +38,7 @@ import { openReleaseFolder } from './adapters/disk/release-folder.ts';
 import { readHistory } from './adapters/disk/run-records.ts';
 import { openSource, openSourceFile } from './adapters/disk/source-directory.ts';
 import { openPublishTarget } from './adapters/hub/hub-publish.ts';
+import type { Pace } from './adapters/hub/open-hub.ts';
 import { isHubSource, openHub, transportOf } from './adapters/hub/open-hub.ts';
 import { isDownloadFull, trimSourceCache } from './adapters/hub/source-cache.ts';
 import type { Addon } from './adapters/native/kernels.ts';
@@ -46,7 +49,7 @@ import { parseToml } from './adapters/text/toml.ts';
 import type { Sha256 } from './core/ids/unit-id.ts';
 import { publicKeyOf } from './core/membership/peer-id.ts';
 import { Watches } from './overview/watches.ts';
-import type { Clock, LocalService, Log, Network } from './ports/index.ts';
+import type { Clock, LocalService, Log, Network, Source } from './ports/index.ts';
 import type { RunRecords } from './ports/queue.ts';
 import type { GuestAccess } from './roles/guests/guest-network.ts';
 import { describeModel } from './roles/import/describe-model.ts';
@@ -60,6 +63,9 @@ import { Costs } from './roles/runs/costs.ts';
 import { checkRecipe, listRecipes, recipeOfFile, showRecipe } from './roles/runs/recipes.ts';
 import type { SourceOptions } from './roles/runs/run-ports.ts';
 import { outputFaults } from './roles/shared/faults.ts';
+import { Builder, type BuilderPorts } from './roles/spread/builder.ts';
+import { Dispatcher } from './roles/spread/dispatcher.ts';
+import { spreadRun } from './roles/spread/spread-run.ts';
 import { type StartPorts, startRun } from './roles/start-run.ts';
 import type { Settings } from './settings.ts';
 
@@ -67,6 +73,9 @@ import type { Settings } from './settings.ts';
 const LEASES_BEYOND_THREADS = 2;
 // Each sample wakes the daemon; at 10 ms that was most of what an idle one cost.
 const DELAY_RESOLUTION_MS = 250;
+
+const SPREAD_PLAN_NOTICE =
+  'with --spread, one machine makes this release alone; the estimate is for this one';
 
 interface ServiceOptions {
   readonly settings: Settings;
@@ -96,6 +105,8 @@ export class Service implements LocalService {
   readonly recipes: LocalRecipes;
   readonly runs: RunQueue;
   readonly watches: Watches;
+  readonly builder: Builder;
+  readonly dispatcher: Dispatcher;
   readonly #settings: Settings;
   readonly #kernels: Addon;
   readonly #log: LogFile;
@@ -112,23 +123,15 @@ export class Service implements LocalService {
     this.#kernels = kernels;
     this.#log = log;
     this.#delay.enable();
-    const hashFile: typeof kernels.sha256File = (...asked) => kernels.sha256File(...asked);
-    const open = (
-      source: string,
-      { hub: access = {}, keepSource: keep = false, signal, dryRun, notify }: SourceOptions,
-    ) => {
-      const { dataDirectory } = settings;
-      const hashing = { hashFile, digestCache: join(dataDirectory, 'source-digests.json') };
-      if (!isHubSource(source)) return openSource(source, hashing);
-      log.hide(access.token);
-      const directory = join(dataDirectory, 'hub');
-      return openHub(source, { ...hashing, directory, access, keep, signal, dryRun, notify });
-    };
     this.#ports = {
       ...tools,
       guestAccess: options.guestAccess,
       openSource: (source: string, options: SourceOptions = {}) =>
-        openModelSource(source, options, { kernels, sha256, open: (name) => open(name, options) }),
+        openModelSource(source, options, {
+          kernels,
+          sha256,
+          open: (name) => this.open(name, options),
+        }),
       openFile: openSourceFile,
       openPublishTarget,
       openRelease: (path) => openReleaseFolder(path, kernels),
@@ -182,6 +185,20 @@ export class Service implements LocalService {
     this.recipes = recipesOf(this.#ports);
     this.watches = this.#openWatches();
     this.runs = this.#openQueue(options);
+    this.builder = new Builder({ ...this.#ports, assignments: assignmentsIn(settings) });
+    this.dispatcher = new Dispatcher(this.#ports, this.builder);
+  }
+
+  /** Opens a folder, a file or a repository as it is, without the base model of an adapter. */
+  open(source: string, options: SourceOptions & { readonly pace?: Pace }): Promise<Source> {
+    const { hub: access = {}, keepSource: keep = false, signal, dryRun, notify, pace } = options;
+    const { dataDirectory } = this.#settings;
+    const hashFile: Addon['sha256File'] = (...asked) => this.#kernels.sha256File(...asked);
+    const hashing = { hashFile, digestCache: join(dataDirectory, 'source-digests.json') };
+    if (!isHubSource(source)) return openSource(source, hashing);
+    this.#log.hide(access.token);
+    const directory = join(dataDirectory, 'hub');
+    return openHub(source, { ...hashing, directory, access, keep, signal, dryRun, notify, pace });
   }
 
   get runsDirectory(): string {
@@ -220,6 +237,7 @@ export class Service implements LocalService {
     request: RunRequest,
     report: Report,
     drain: AbortSignal,
+    isSpread: boolean,
   ): Promise<void> {
     const costs = new Costs(this.#ports, () => this.#kernels.spent());
     const watch = this.watches.begin(run, request, () => costs.now(), report);
@@ -237,18 +255,17 @@ export class Service implements LocalService {
     }
     try {
       await this.#peers?.probed();
-      const start = (): Promise<void> =>
-        startRun(request, { ...this.#ports, ...costs.ports, watch }, note, drain);
-      await start().catch(async (error: unknown) => {
-        const isFull =
-          error instanceof FaultError &&
-          (error.kind === outputFaults.notEnoughDisk || isDownloadFull(error));
-        const downloads = join(this.#settings.dataDirectory, 'hub');
-        if (!isFull || isTrial(request) || !(await trimSourceCache(downloads, 0, placeOf(request))))
-          throw error;
-        note({ type: 'notice', text: 'deleted cached sources to make room' });
-        await start();
-      });
+      const ports = { ...this.#ports, ...costs.ports, watch };
+      const runOrdinary = (): Promise<void> => this.#start(request, ports, note, drain);
+      if (isSpread && request.kind === 'release' && isTrial(request)) {
+        note({ type: 'notice', text: SPREAD_PLAN_NOTICE });
+        await this.#start(request, { ...ports, network: () => undefined }, note, drain);
+      } else if (isSpread && request.kind === 'release') {
+        // The watch would take the time left of a stage for that of the run.
+        const tell: Report = (event) => (event.type === 'progress' ? report(event) : note(event));
+        const { dispatcher } = this;
+        await spreadRun(request, { run, ports, dispatcher, report: tell, drain, runOrdinary });
+      } else await runOrdinary();
       const seconds = ((performance.now() - startMs) / 1000).toFixed(1);
       this.#log.write('info', `${request.kind} is done after ${seconds} s`, { run });
     } catch (error) {
@@ -259,6 +276,20 @@ export class Service implements LocalService {
     } finally {
       this.watches.end(run, !isTrial(request));
     }
+  }
+
+  /** Tries again without the cached sources if the disk is full. */
+  async #start(...[request, ports, report, drain]: Parameters<typeof startRun>): Promise<void> {
+    await startRun(request, ports, report, drain).catch(async (error: unknown) => {
+      const isFull =
+        error instanceof FaultError &&
+        (error.kind === outputFaults.notEnoughDisk || isDownloadFull(error));
+      const downloads = join(this.#settings.dataDirectory, 'hub');
+      if (!isFull || isTrial(request) || !(await trimSourceCache(downloads, 0, placeOf(request))))
+        throw error;
+      report({ type: 'notice', text: 'deleted cached sources to make room' });
+      await startRun(request, ports, report, drain);
+    });
   }
 
   async inspect(path: string, hub?: HubAccess): Promise<InspectReport> {
@@ -310,8 +341,9 @@ export class Service implements LocalService {
 
   liveRuns(): Status['runs'] {
     const shown = this.runs.records.filter(({ request }) => !isCheck(request));
-    return shown.map(({ run, request, state, progress }) => ({
+    return shown.map(({ run, request, state, progress, machines }) => ({
       run,
+      machines,
       kind: request.kind,
       source: placeOf(request),
       stage: state === 'waits' ? 'waits' : 'plan',
@@ -341,9 +373,19 @@ function joinHelps(helps: readonly HelpView[]): HelpView[] {
       steps: steps + help.steps,
       sourceBytes: sourceBytes + help.sourceBytes,
       outputs: outputs + help.outputs,
+      repository: help.repository ?? joined.get(help.machine)?.repository,
     });
   }
   return [...joined.values()];
+}
+
+function assignmentsIn({ dataDirectory }: Settings): BuilderPorts['assignments'] {
+  const directory = join(dataDirectory, ASSIGNMENTS_FOLDER);
+  const pin = (id: string) => {
+    takeFolder(join(directory, id));
+    return () => releaseFolder(join(directory, id));
+  };
+  return { ...openDurableFolders(directory), pin };
 }
 
 function recipesOf(ports: StartPorts): LocalRecipes {

@@ -110,6 +110,7 @@ const parts = [
     'cluster-tests/published/real-model.test.ts',
     'cluster-tests/install/package.test.ts',
     'cluster-tests/import/real-ollama.test.ts',
+    'cluster-tests/spread/best.test.ts',
     'cluster-tests/simulator/seeds-',
   ],
   [

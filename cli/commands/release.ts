@@ -5,7 +5,7 @@
  */
 
 import { resolve } from 'node:path';
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 import type { ReleaseRequest } from '../../proto/requests/requests.ts';
 import { givenFile, list } from '../options/option-values.ts';
 import { withQueueOptions } from '../options/shared-options.ts';
@@ -39,6 +39,21 @@ export function addReleaseCommand(program: Command): void {
       'add attestations from others who have reproduced it (quantd reproduce --attest)',
       list,
       [],
+    )
+    .addOption(
+      new Option(
+        '--spread',
+        'give each model to an idle machine, which makes it alone (docs/cluster.md)',
+      ).conflicts([
+        'solo',
+        'now',
+        'leave',
+        'poolOutputs',
+        'stream',
+        'keepSource',
+        'keepMoments',
+        'imatrix',
+      ]),
     )
     .option('--yes', 'do not ask before a run of more than ten minutes')
     .option('--dry-run', 'print the plan and its estimate; write nothing')

@@ -17,7 +17,7 @@ import { eventsOfRun, isOpen, readHistory, readRuns } from '../client/run-files.
 import { print, printJson, secondsText, tableText, wrapped } from '../format.ts';
 import { type Shared, withShared } from '../options/shared-options.ts';
 import { followRun, showEvents } from '../run/show-run.ts';
-import { stateLabel } from '../views/overview-view.ts';
+import { machinesText, stateLabel } from '../views/overview-view.ts';
 
 // This many finished runs fit on a screen.
 const ENDED_SHOWN = 10;
@@ -138,15 +138,18 @@ function whyText({ why, state, fault }: RunLine): string[] {
   );
 }
 
-type What = Pick<RunLine, 'kind' | 'source' | 'types' | 'out' | 'stage' | 'secondsLeft'>;
+type What = Pick<
+  RunLine,
+  'kind' | 'source' | 'types' | 'out' | 'stage' | 'secondsLeft' | 'machines'
+>;
 
-function whatText({ kind, source, types, out, stage, secondsLeft }: What): string {
+function whatText({ kind, source, types, out, stage, secondsLeft, machines }: What): string {
   const named = types.length > TYPES_SHOWN ? `${types.length} types` : types.join(',');
   const made = named === '' ? '' : ` as ${named}`;
   const place = out === null ? '' : ` in ${pathText(out)}`;
   const left = secondsLeft === null ? '' : `, ${secondsText(secondsLeft)} left`;
   const part = stage === null || stage === 'stopping' ? '' : ` (${stageLabels(stage)}${left})`;
-  return `${kind} ${pathText(source)}${made}${place}${part}`;
+  return `${kind} ${pathText(source)}${made}${place}${machinesText(machines)}${part}`;
 }
 
 /** The path as the user would type it here, if that is shorter. */

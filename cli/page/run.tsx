@@ -2,7 +2,14 @@
 
 import type { Overview, RunView } from '../../proto/reports/overview.ts';
 import { secondsText } from '../format.ts';
-import { headline, leftText, limitText, sinceText, stateLabel } from '../views/overview-view.ts';
+import {
+  headline,
+  leftText,
+  limitText,
+  machinesText,
+  sinceText,
+  stateLabel,
+} from '../views/overview-view.ts';
 import { Action, Fault } from './action.tsx';
 import { Speed } from './speed.tsx';
 
@@ -106,7 +113,7 @@ export function PastRuns({ runs }: { runs: readonly Line[] }) {
 }
 
 function PastRun({ line }: { line: Line }) {
-  const { run, state, kind, source, types, since, seconds, why, fault } = line;
+  const { run, state, kind, source, types, since, seconds, why, fault, machines } = line;
   return (
     <li>
       <div class="head">
@@ -115,7 +122,7 @@ function PastRun({ line }: { line: Line }) {
       </div>
       <p class="quiet">
         <span class={`state ${state === 'cut off' ? 'failed' : state}`}>{stateLabel(state)}</span>
-        {` run ${run}, ${sinceText(since)}${seconds > 0 ? `, took ${secondsText(seconds)}` : ''}`}
+        {` run ${run}${machinesText(machines)}, ${sinceText(since)}${seconds > 0 ? `, took ${secondsText(seconds)}` : ''}`}
       </p>
       {why !== null && <p>{why}</p>}
       {state === 'failed' && fault && (

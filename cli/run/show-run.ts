@@ -366,6 +366,8 @@ function statelessLines(event: RunEvent, columns: number | undefined): readonly 
       return event.since === undefined ? [] : [`run      resuming run ${event.run}`];
     case 'waits':
       return [`waiting  behind run ${event.behind.join(', ')} (quantd runs)`];
+    case 'assigned':
+      return [`machine  ${event.machines.join(', ') || 'none: waiting for an idle one'}`];
     case 'repository':
       return [renderRepository(event)];
     case 'mix':

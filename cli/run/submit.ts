@@ -16,7 +16,7 @@ import { confirmRun, type Terminal } from './confirm-run.ts';
 import { explainFault } from './run-doctor.ts';
 import { detachRun, followRun, showRun } from './show-run.ts';
 
-type RunOptions = OptionsOf<typeof withQueueOptions<[], { yes?: true }>>;
+type RunOptions = OptionsOf<typeof withQueueOptions<[], { yes?: true; spread?: true }>>;
 type Show = (client: Client, submission: RunSubmission, terminal: Terminal) => Promise<number>;
 
 /** Queues the requests in their order, if all are valid. Sets the exit code of the process. */
@@ -70,12 +70,12 @@ function noteFolder([request]: readonly RunRequest[]): void {
 async function startRuns(
   { client, status }: Connection,
   requests: readonly RunRequest[],
-  { notify: command, solo, now, detach }: RunOptions,
+  { notify: command, solo, now, detach, spread }: RunOptions,
   show: Show,
   terminalOf: (request: RunRequest) => Terminal,
 ): Promise<number> {
   const notify = command === undefined ? undefined : { command, directory: process.cwd() };
-  const how = { isSolo: solo, isBeside: now, notify };
+  const how = { isSolo: solo, isBeside: now, isSpread: spread, notify };
   const present = detach === true ? detachRun : show;
   // Several runs are all queued before the first is shown, so that they outlive this terminal.
   const isQueued = requests.length > 1 && !detach && !solo && !requests.some(isTrial);

@@ -164,6 +164,7 @@ const invited = {
 const GUEST_LINES = [
   'Guests of one invite never cross-check each other and are banned together: give each person their own invite.',
   'They download the model themselves, without a token: they cannot help with a gated, private or local one.',
+  'They save little of a single --best run. With release --spread, two guests take a whole model of a queue.',
 ];
 
 /** The commands to type on another machine, and how long the invite is valid. */

@@ -28,6 +28,11 @@ export function stateLabel(state: string): string {
   return stateLabels.get(state) ?? state;
 }
 
+/** `, on nas and tower`; empty unless machines have a spread run. */
+export function machinesText(machines: readonly string[] = []): string {
+  return machines.length === 0 ? '' : `, on ${machines.join(' and ')}`;
+}
+
 /** A short summary of a run's state. */
 export function headline({ state, stage, seconds, secondsLeft, limit }: RunView): string {
   if (state === 'done') return `done in ${secondsText(seconds)}`;

@@ -7,7 +7,7 @@ import { DRY_RUNS_FROM } from '../../proto/formats/run-record.ts';
 import type { CleanReport } from '../../proto/reports/held-data.ts';
 import { bytesText, countedText, secondsText } from '../format.ts';
 import { renderDisk } from './disk-usage-view.ts';
-import { stateLabel } from './overview-view.ts';
+import { machinesText, stateLabel } from './overview-view.ts';
 
 /** `working for nas: 480 calibration steps, 1.20 GiB of quantization` */
 export function workingText(help: HelpView): string {
@@ -19,8 +19,9 @@ export function finishedText(help: HelpView): string {
   return `finished ${workText(help) || 'working'} for ${help.machine}`;
 }
 
-function workText({ steps, sourceBytes, outputs }: HelpView): string {
+function workText({ steps, sourceBytes, outputs, repository }: HelpView): string {
   return [
+    ...(repository === undefined ? [] : [`the release of ${repository}`]),
     ...(steps > 0 ? [countedText(steps, 'calibration step')] : []),
     ...(sourceBytes > 0 ? [`${bytesText(sourceBytes)} of quantization`] : []),
     ...(outputs > 0 ? [`${countedText(outputs, 'output')} on this disk`] : []),
@@ -40,7 +41,7 @@ export function renderStatus(
     const share = run.bytesTotal > 0 ? (100 * run.bytesDone) / run.bytesTotal : 0;
     const stage = run.stage === 'plan' ? 'planning' : stateLabel(stageLabels(run.stage));
     const name = run.run > DRY_RUNS_FROM ? 'dry run' : `run ${run.run}`;
-    return `  ${name}  ${run.kind} ${run.source}  ${stage} ${share.toFixed(0)} %`;
+    return `  ${name}  ${run.kind} ${run.source}${machinesText(run.machines)}  ${stage} ${share.toFixed(0)} %`;
   });
   return [
     `quantd ${buildText(status)} · ${status.name} · pid ${status.pid} · up ${secondsText(status.uptimeSeconds)}`,

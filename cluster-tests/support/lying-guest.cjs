@@ -1,7 +1,7 @@
 // Lying guest: the kernels of the process that loads this change one bit, once, or are slow.
-//   KERNELS=unit|sum|slow node --require ./lying-guest.cjs …
+//   KERNELS=unit|sum|slow|held node --require ./lying-guest.cjs …
 // They do so while the file that ARMED names exists, so that self-tests and benchmarks pass before.
-// Slow ones measure nothing while the file HELD exists.
+// Slow and held ones measure nothing while the file HELD exists.
 const { createHash } = require('node:crypto');
 const { existsSync } = require('node:fs');
 const { setTimeout: delay } = require('node:timers/promises');
@@ -45,7 +45,7 @@ process.dlopen = (target, file, ...rest) => {
     run(job) {
       const { ticket, promise } = super.run(job);
       const changed = promise.then(async (bad) => {
-        while (KERNELS === 'slow' && existsSync(HELD)) await delay(50);
+        while (['slow', 'held'].includes(KERNELS) && existsSync(HELD)) await delay(50);
         if (job.sums !== undefined && liesIn('sum')) job.sums[0] ^= 1;
         return bad;
       });

@@ -98,6 +98,7 @@ export class Guests {
       };
       const all = [...new Map([...idle, ...Object.entries(machines)])].map(([peer, counts]) => ({
         ...counts,
+        peer,
         fingerprint: fingerprintOf(peer, membership.ports.cryptography.sha256),
         state: stateOf(peer),
         activity: stateOf(peer) === 'connected' ? ledger.activityOf(peer) : undefined,

@@ -11,9 +11,14 @@ export class Leaving {
     return this.#leavers > 0;
   }
 
-  /** The same methods, which refuse tasks and layers while the machine is leaving. */
-  guard({ lease, stage, ...others }: Methods): Methods {
-    return { ...others, lease: lease && this.#guard(lease), stage: stage && this.#guard(stage) };
+  /** The same methods, which refuse tasks, layers and runs while the machine is leaving. */
+  guard({ lease, stage, assign, ...others }: Methods): Methods {
+    return {
+      ...others,
+      lease: lease && this.#guard(lease),
+      stage: stage && this.#guard(stage),
+      assign: assign && this.#guard(assign),
+    };
   }
 
   /** Calls `leave` when the coordinators have all results of the current tasks. */

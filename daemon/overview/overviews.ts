@@ -28,6 +28,7 @@ import { queueFaults } from '../roles/queue/queue-faults.ts';
 import type { RunQueue } from '../roles/queue/run-queue.ts';
 import { every } from '../roles/shared/interval.ts';
 import { LOCAL_PEER } from '../roles/shared/offers.ts';
+import type { Dispatcher } from '../roles/spread/dispatcher.ts';
 import type { Settings } from '../settings.ts';
 import { Exchange } from './exchange.ts';
 import type { Leaving } from './leaving.ts';
@@ -42,6 +43,7 @@ interface OverviewParts {
   readonly service: {
     readonly runs: RunQueue;
     readonly watches: Watches;
+    readonly dispatcher: Pick<Dispatcher, 'machineRuns'>;
     readonly runsDirectory: string;
     liveRuns(): Status['runs'];
   };
@@ -112,12 +114,12 @@ export class Overviews implements LocalOverviews {
     const record = (await this.#runs()).find(({ line }) => line.run === run)?.record;
     if (record === undefined || !mayContinue(record))
       throw new FaultError(queueFaults.noSuchRun, { why: `run ${run}` });
-    const { request, isBeside, notify, state, hasReplaced } = record;
+    const { request, isBeside, isSpread, notify, state, hasReplaced } = record;
     if (!runRequest.safeParse(request).success) throw new FaultError(queueFaults.otherVersion);
     // A failed run starts again, and must not overwrite what it has written.
     const isKept = state === 'failed' && hasReplaced === true && 'overwrite' in request;
     const wanted = isKept ? { ...request, overwrite: false } : request;
-    await this.#parts.service.runs.submit(wanted, { isBeside, notify });
+    await this.#parts.service.runs.submit(wanted, { isBeside, isSpread, notify });
   }
 
   afterTasks(leave: () => Promise<Left>): Promise<Left> {
@@ -180,7 +182,8 @@ export class Overviews implements LocalOverviews {
     const stage = stageOf(record, watched);
     if (stage === undefined) return { machines, run: { ...run, stage: null, left: 0, total: 0 } };
     const { speeds } = watched.watch;
-    const limit = this.#limit(stage, watched);
+    // Only this machine's load is known, and a spread run may be on another.
+    const limit = record.isSpread ? undefined : this.#limit(stage, watched);
     // The time left is up to a tick older than the limit.
     const secondsLeft = limit?.kind === 'stuck' ? null : run.secondsLeft;
     return { machines, run: { ...run, speeds, limit, secondsLeft } };
@@ -213,7 +216,8 @@ export class Overviews implements LocalOverviews {
     const own = watch?.history.outputs(stage).filter(({ machine }) => machine === undefined) ?? [];
     const outputBytes = own.reduce((sum, { bytesDone }) => sum + bytesDone, 0);
     const usageOf = (member: MemberView) => this.#usageOf(member, outputBytes);
-    return this.#timed(machineLines({ cluster, usageOf, run }));
+    const { machineRuns } = this.#parts.service.dispatcher;
+    return this.#timed(machineLines({ cluster, usageOf, run, machineRuns }));
   }
 
   #timed(lines: readonly UntimedLine[]): MachineLine[] {

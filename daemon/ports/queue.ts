@@ -33,6 +33,7 @@ export interface QueuePorts {
     request: RunRequest,
     report: Report,
     drain: AbortSignal,
+    isSpread: boolean,
   ) => Promise<void>;
   readonly messageOf: (error: unknown) => FaultMessage;
   /** Runs the command that the record of an ended run names. */
@@ -46,6 +47,8 @@ export interface ReleaseOptions {
   readonly isSolo?: boolean;
   /** Whether it runs in parallel with others, without waiting. */
   readonly isBeside?: boolean;
+  /** Whether an idle machine may take the whole run. */
+  readonly isSpread?: boolean | undefined;
   /** The command to call when it ends. */
   readonly notify?: NotifyCommand;
 }

@@ -150,6 +150,8 @@ export type RunEvent =
     }
   /** The run starts when these have ended. */
   | { readonly type: 'waits'; readonly behind: readonly number[] }
+  /** The machines that have a spread run now; none while it waits for one. */
+  | { readonly type: 'assigned'; readonly machines: readonly string[] }
   /** Another daemon takes over the data directory, and continues the run. */
   | { readonly type: 'moves' }
   /** A sentence for the user, who need not act on it. */
@@ -407,6 +409,8 @@ export interface HelpView {
   readonly sourceBytes: number;
   /** Outputs that it writes. */
   readonly outputs: number;
+  /** The repository of a whole run that it computes. */
+  readonly repository?: string | undefined;
 }
 
 export interface Status extends Build {
@@ -434,5 +438,7 @@ export interface Status extends Build {
     readonly bytesDone: number;
     readonly bytesTotal: number;
     readonly secondsLeft?: number;
+    /** Of a spread run: the machines that have it. */
+    readonly machines?: readonly string[] | undefined;
   }[];
 }

@@ -19,10 +19,12 @@ const words: Readonly<Record<StageName, string>> = {
   stopping: 'stopping',
 };
 
+export const isStageName = (stage: string): stage is StageName => Object.hasOwn(words, stage);
+
 /** @param stage undefined or null before the first one */
 export function stageLabels(stage: string | null | undefined): string {
   if (stage === undefined || stage === null) return 'preparing';
-  return Object.hasOwn(words, stage) ? words[stage as StageName] : stage;
+  return isStageName(stage) ? words[stage] : stage;
 }
 
 /** Whether the progress of a stage counts steps, not bytes. */

@@ -39,6 +39,9 @@ export interface RunRecord {
   readonly compatVersion?: CompatVersion | undefined;
   /** Whether it runs in parallel with others, without waiting. */
   readonly isBeside: boolean;
+  /** Whether an idle machine may take the whole run, and the machines that have it. */
+  readonly isSpread?: boolean | undefined;
+  readonly machines?: readonly string[] | undefined;
   /** The command to call when the run ends. */
   readonly notify?: NotifyCommand;
   /** Whether the run has replaced outputs of others: then the files there are its own. */
@@ -110,8 +113,9 @@ export function takesTurns({ request, isBeside }: RunRecord): boolean {
 }
 
 /** Whether `other` comes before the run. */
-export function isAhead(other: RunRecord, { run }: RunRecord): boolean {
-  if (!takesTurns(other)) return false;
+export function isAhead(other: RunRecord, { run, isSpread }: RunRecord): boolean {
+  // Spread runs wait for a machine, not for each other.
+  if (!takesTurns(other) || (isSpread && other.isSpread)) return false;
   return other.state === 'runs' || (other.state === 'waits' && other.run < run);
 }
 

@@ -22,6 +22,8 @@ export const comparison = z.strictObject({
   what: z.string(),
   /** Of a group of chunks: the id of its measurement, and its number. */
   sums: z.strictObject({ id: z.string(), group: count }).optional(),
+  /** Of a whole run: the SHA-256 of its outputs. */
+  outputs: z.array(z.string()).optional(),
   isSame: z.boolean(),
   first: signed,
   second: signed,
@@ -47,6 +49,7 @@ export type GuestLedgerFile = z.infer<typeof guestLedgerFile>;
 export type GuestActivity = 'working' | 'paused' | 'not agreed';
 
 export interface GuestView {
+  readonly peer: string;
   readonly name: string;
   readonly fingerprint: string;
   readonly state: 'connected' | 'away' | 'left' | 'out';

@@ -31,6 +31,8 @@ export interface RunLine {
   /** What the run waits for, or why it has ended. */
   readonly why: string | null;
   readonly fault?: FaultMessage;
+  /** Of a spread run: the machines that have it, or had it last. */
+  readonly machines?: readonly string[] | undefined;
 }
 
 /** @param live the runs that the daemon executes now; undefined without a daemon */
@@ -54,6 +56,7 @@ export function linesOf(
       ...progressOf(state, here?.bytesTotal || here?.stage === 'stopping' ? here : record.progress),
       why: whyOf(record, state, live === undefined ? undefined : records),
       fault,
+      machines: state === 'waits' ? undefined : record.machines,
     };
   });
 }
@@ -106,12 +109,17 @@ function whyOf(
       return others === undefined
         ? `no daemon is running: ${continues}`
         : placeText(others.filter((other) => isAhead(other, record)));
+    case 'runs':
+      return record.machines?.length === 0 ? NO_MACHINE : null;
     default:
       if (fault === undefined) return null;
       return `${fault.code} ${fault.what}${fault.why === undefined ? '' : `: ${fault.why}`}`;
   }
 }
 
+const NO_MACHINE = 'it waits for an idle machine';
+
 function placeText(ahead: readonly RunRecord[]): string {
+  if (ahead.length === 0) return NO_MACHINE;
   return `position ${ahead.length} in the queue, behind run ${ahead.map(({ run }) => run).join(', ')}`;
 }

@@ -318,6 +318,8 @@ export const runSubmission = z.strictObject({
   isSolo: z.boolean().optional(),
   /** Whether it runs in parallel with others, without waiting. */
   isBeside: z.boolean().optional(),
+  /** Whether an idle machine may take the whole run; only for a release. */
+  isSpread: z.boolean().optional(),
   notify: z.strictObject({ command: text, directory: text }).optional(),
 });
 

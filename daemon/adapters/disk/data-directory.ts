@@ -28,7 +28,7 @@ const OURS = new Set([
   ...['version', 'identity', 'cluster', 'peer-port', 'lock', 'log', 'api.sock'],
   'lock-owner',
   ...['source-digests.json', 'leaves', 'measurements', 'matrices', 'placements', 'outputs', 'hub'],
-  ...['runs', 'daemon.err', 'page', 'name', 'guests', 'agreed'],
+  ...['runs', 'daemon.err', 'page', 'name', 'guests', 'agreed', 'assignments'],
 ]);
 const TEMPORARY = /^weights-|\.tmp$/;
 const OWN = 'choose one of your own: --data DIR, or QUANTD_DATA';

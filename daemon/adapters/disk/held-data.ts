@@ -8,6 +8,7 @@
 
 import { lstat, readdir, rm, rmdir } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
+import { ASSIGNMENTS_FOLDER } from '../../../proto/assignment.ts';
 import { GRAM_INDEX, GRAM_KEPT, type HeldItem } from '../../../proto/reports/held-data.ts';
 import type { FragmentStore, HeldData } from '../../ports/index.ts';
 import { namesIn } from './file-access.ts';
@@ -37,6 +38,10 @@ export function openHeldData(
           idleSeconds < QUIET_SECONDS || store?.isPinned(name) ? 'in-use' : 'abandoned',
         ),
         outputsIn(at('outputs')),
+        // Their coordinator may be about to collect them.
+        itemsIn(at(ASSIGNMENTS_FOLDER), 'output', ({ path, idleSeconds }) =>
+          idleSeconds < QUIET_SECONDS || isFolderInUse(path) ? 'in-use' : 'abandoned',
+        ),
       ]);
       return lists.flat().filter(({ bytes }) => bytes > 0);
     },

@@ -24,6 +24,9 @@ export interface HubRange {
 /** Takes the bytes of the range in order; afterwards their buffer is used again. */
 type Sink = (bytes: Uint8Array) => Promise<void> | void;
 
+/** Resolves when this many more bytes may be downloaded, and rejects if they may not. */
+export type Pace = (bytes: number, signal?: AbortSignal) => Promise<void>;
+
 // Addresses of the hub's storage are valid for an hour.
 const LOCATION_MS_MAX = 1_200_000;
 
@@ -40,6 +43,7 @@ export class HubRepository {
   readonly notices: readonly string[];
   readonly #transport: HubTransport;
   readonly #places = new Map<string, Promise<Location>>();
+  #pace: Pace | undefined;
 
   constructor(
     transport: HubTransport,
@@ -66,6 +70,11 @@ export class HubRepository {
     this.#transport.waitOut(outage);
   }
 
+  /** From now on, reads keep to this limit. */
+  limit(pace: Pace | undefined): void {
+    this.#pace = pace;
+  }
+
   /** @throws FaultError QD-2515 */
   file(file: string): HubFile {
     const found = this.files.get(file);
@@ -88,6 +97,7 @@ export class HubRepository {
     await this.#transport.persist(async (furthered) => {
       const left = { offset: offset + done, bytes: bytes - done };
       await this.#readOnce(file, left, signal, async (part) => {
+        await this.#pace?.(part.length, signal);
         await sink(part);
         done += part.length;
         furthered();

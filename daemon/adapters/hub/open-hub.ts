@@ -18,13 +18,15 @@ import type { SourceDirectoryOptions } from '../disk/source-directory.ts';
 import { HubCache } from './hub-cache.ts';
 import { hubFaults } from './hub-faults.ts';
 import { sendThrough } from './hub-proxy.ts';
-import type { HubRepository } from './hub-repository.ts';
+import type { HubRepository, Pace } from './hub-repository.ts';
 import { openHubSource } from './hub-source.ts';
 import { HubStore } from './hub-store.ts';
 import { HubTransport, parseHubUrl } from './hub-transport.ts';
 import { openCachedRepository, openHubRepository } from './open-repository.ts';
 import { cachedSourceBytes, trimSourceCache } from './source-cache.ts';
 import { taggedFile } from './tagged-file.ts';
+
+export type { Pace };
 
 const HUB_URL = 'https://huggingface.co';
 const LOOK_POLL_MS = 100;
@@ -41,6 +43,8 @@ interface OpenHubOptions extends SourceDirectoryOptions {
   readonly dryRun?: boolean;
   /** Tells the user of a run that it is waiting for the hub. */
   readonly notify?: (text: string) => void;
+  /** The bandwidth limit of a guest. */
+  readonly pace?: Pace | undefined;
   /** Aborts the requests. */
   readonly signal?: AbortSignal;
 }
@@ -58,6 +62,7 @@ export async function openHub(source: string, options: OpenHubOptions): Promise<
   const cache =
     access.cache === undefined ? undefined : new HubCache(access.cache, name.repository);
   const repository = await findRepository(name, cache, options);
+  repository.limit(options.pace);
   const file = tag === undefined ? name.file : taggedFile([...repository.files.keys()], tag);
   const folder = name.repository.replace('/', '--');
   const shared = join(options.directory, folder, repository.commit);

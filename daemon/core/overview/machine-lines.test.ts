@@ -56,7 +56,8 @@ test('a worker without word of its coordinator does not claim that there is no r
 
 test('guests are listed until they leave or are removed', () => {
   const machines = (['connected', 'away', 'left', 'out'] as const).map((state) => {
-    return { name: state, fingerprint: state, state, done: 3, confirmed: 2, waiting: 1 };
+    const counts = { done: 3, confirmed: 2, waiting: 1 };
+    return { peer: state, name: state, fingerprint: state, state, ...counts };
   });
   expect(lines({ guests: [{ invite: 'a', machines }] })).toEqual([
     'connected guest: has finished 3 results, of which 2 are confirmed',

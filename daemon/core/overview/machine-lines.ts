@@ -20,10 +20,19 @@ export interface RunNow {
   readonly needs: readonly EstimatedPeer[];
 }
 
+/** A whole run that a machine computes alone. */
+export interface MachineRun {
+  readonly run: number;
+  readonly repository: string;
+  readonly stage: string | undefined;
+}
+
 export interface MachineFacts {
   readonly cluster: Omit<ClusterView, 'fingerprint' | 'listens' | 'mdns'>;
   readonly usageOf: (member: MemberView) => Omit<Usage, 'kind' | 'wantsOverview'> | undefined;
   readonly run: RunNow | undefined;
+  /** By peer, and `local` for this machine; empty unless runs are spread. */
+  readonly machineRuns?: ReadonlyMap<string, MachineRun>;
 }
 
 /** `since` is set where the facts know it. */
@@ -39,7 +48,7 @@ export function machineLines(facts: MachineFacts): UntimedLine[] {
   const { members, guests = [], nearby, offers } = facts.cluster;
   return [
     ...members.map((member) => memberLine(member, facts)),
-    ...guests.flatMap(({ machines }) => machines.flatMap(guestLine)),
+    ...guests.flatMap(({ machines }) => machines.flatMap((guest) => guestLine(guest, facts))),
     ...nearby.map((machine) => askingLine(machine, 'is asking to join')),
     ...offers.map((machine) => askingLine(machine, 'invites this machine into its cluster')),
   ];
@@ -52,15 +61,33 @@ const activities = {
 } as const;
 
 /** None for one that has left or was banned. Guests do not report their usage. */
-function guestLine(guest: GuestView): UntimedLine[] {
+function guestLine(guest: GuestView, { machineRuns }: MachineFacts): UntimedLine[] {
   const { name, fingerprint, state, activity, done, confirmed } = guest;
   if (state === 'left' || state === 'out') return [];
   const line = { name, fingerprint, isLeaving: false, mayApprove: false, memory: {}, disk: {} };
   const why = `has finished ${done} results, of which ${confirmed} are confirmed`;
   if (state === 'away')
     return [{ ...line, state, why: `is a guest, and not connected; it ${why}` }];
+  const own = machineRuns?.get(guest.peer);
+  if (own !== undefined) return [{ ...line, state: 'guest', why: runText(own) }];
   if (activity === undefined) return [{ ...line, state: 'guest', why }];
   return [{ ...line, state: 'guest', why: `${activities[activity]}${done ? `; it ${why}` : ''}` }];
+}
+
+function runText({ run, repository, stage }: MachineRun): string {
+  return `run ${run}, ${repository}: ${stageLabels(stage)}`;
+}
+
+/** Undefined unless machines have whole runs. */
+function spreadStanding(
+  { isSelf, peer }: MemberView,
+  { machineRuns }: MachineFacts,
+): Standing | undefined {
+  if (!machineRuns?.size) return undefined;
+  const own = machineRuns.get(isSelf ? 'local' : peer);
+  if (own !== undefined) return { state: 'works', why: runText(own) };
+  if (isSelf) return { state: 'works', why: 'coordinating the runs' };
+  return { state: 'idle', why: 'no run is left that it could finish first' };
 }
 
 function visitStanding({ asked, pause }: VisitView, isComputing: boolean): Standing {
@@ -90,7 +117,9 @@ function memberLine(member: MemberView, facts: MachineFacts): UntimedLine {
   const offered = isSelf && needed ? (needed.diskOffered ?? undefined) : member.diskBytes;
   return {
     ...{ name, fingerprint, isLeaving: usage?.isLeaving ?? false, mayApprove: false },
-    ...(isConnected ? standingOf(member, usage?.computing, facts) : absenceOf(member)),
+    ...(isConnected
+      ? (spreadStanding(member, facts) ?? standingOf(member, usage?.computing, facts))
+      : absenceOf(member)),
     memory: { offered: member.ramBytes, used: usage?.memoryBytes, needed: needed?.ramBytes },
     disk: { offered, used: usage?.diskBytes, needed: needed?.diskBytes },
   };

@@ -38,6 +38,11 @@ export function guestsSection(comparisons: readonly Comparison[], rebuilt = 0): 
   ].join('\n')}\n`;
 }
 
+function creditOf({ invite, credit }: Signed): string {
+  if (invite === undefined) return 'the publisher';
+  return credit === undefined ? 'a guest machine' : markdownText(credit);
+}
+
 const CREDITS = '<!-- quantd:guests -->';
 
 /** The end of a card with its credits. They are outside the signed section, which is the same in every cluster. */
@@ -51,6 +56,11 @@ export function withCredits(text: string, comparisons: readonly Comparison[]): s
   const names = [...new Set(honest.flatMap(({ credit }) => credit ?? []))].map(markdownText);
   const thanks = names.length === 0 ? '' : ` Thanks to ${names.join(', ')}.`;
   const who = count === 1 ? 'A guest machine' : `${count} guest machines`;
-  const credits = `${who} helped to compute this release ([REPRODUCE.md](REPRODUCE.md)).${thanks}`;
+  const whole = comparisons.find(({ outputs, isSame }) => outputs && isSame);
+  const deed = whole
+    ? `Built by ${creditOf(whole.first)} and confirmed by ${creditOf(whole.second)}`
+    : `${who} helped to compute this release`;
+  const isNamed = whole !== undefined && comparisons.length === 1;
+  const credits = `${deed} ([REPRODUCE.md](REPRODUCE.md)).${isNamed ? '' : thanks}`;
   return [`${credits} ${CREDITS}`, ...others].join('\n\n');
 }

@@ -5,8 +5,8 @@
  * this module. Read next: offloading.ts.
  */
 
-import type { PeerId, SourceOrigin } from '../../../proto/peer/peer-messages.ts';
-import type { Network } from '../../ports/index.ts';
+import type { Agreed, PeerId, SourceOrigin } from '../../../proto/peer/peer-messages.ts';
+import type { ConnectedPeer, LinkSpeed, Network } from '../../ports/index.ts';
 import type { GuestLedger } from './ledger.ts';
 
 export interface GuestAccess {
@@ -29,4 +29,19 @@ export interface GuestNetwork {
   /** Signs as this machine. */
   readonly sign: (message: Uint8Array) => Uint8Array;
   readonly isSigned: (peer: PeerId, message: Uint8Array, signature: Uint8Array) => boolean;
+}
+
+/** 100 Mbit/s down and 40 up, unless the link is measured or the guest's user has set less. */
+export const DEFAULT_BANDWIDTH: LinkSpeed = { toBytesPerSecond: 12e6, fromBytesPerSecond: 5e6 };
+
+/** A guest's internet bandwidth. */
+export function guestLine(
+  { isFar, link }: ConnectedPeer,
+  { upload = Infinity, download = Infinity }: Pick<Agreed, 'upload' | 'download'>,
+): LinkSpeed {
+  const { fromBytesPerSecond } = isFar ? link() : DEFAULT_BANDWIDTH;
+  return {
+    toBytesPerSecond: Math.min(DEFAULT_BANDWIDTH.toBytesPerSecond, download),
+    fromBytesPerSecond: Math.min(fromBytesPerSecond, upload),
+  };
 }

@@ -11,7 +11,7 @@ import { cleanName } from '../../core/membership/names.ts';
 import type { Clock, ConnectedPeer, LinkSpeed } from '../../ports/index.ts';
 import { Deferred } from '../../util/deferred.ts';
 import { Mutex } from '../../util/mutex.ts';
-import type { GuestNetwork } from './guest-network.ts';
+import { type GuestNetwork, guestLine } from './guest-network.ts';
 import type { Guest, GuestLedger } from './ledger.ts';
 
 export interface Session extends Guest {
@@ -43,8 +43,6 @@ interface SessionsParts {
 // Doubles each time until a result is confirmed, so that a guest that refuses everything costs little.
 const REST_MS = 10_000;
 const REST_MS_MAX = 600_000;
-// 100 Mbit/s down and 40 up, unless the link is measured or the guest's user has set less.
-const DEFAULT_BANDWIDTH: LinkSpeed = { toBytesPerSecond: 12e6, fromBytesPerSecond: 5e6 };
 const WHY_CHARACTERS_MAX = 200;
 
 export class Sessions {
@@ -112,9 +110,8 @@ export class Sessions {
   /** Rejects with the reason why the guest got no session, or lost it. */
   async #join(connected: ConnectedPeer, guest: Guest, ask: Ask, visit: AbortSignal): Promise<void> {
     const { guestNetwork, ledger, run, onChange } = this.#parts;
-    const { peer, hello, isFar } = connected;
-    const link = isFar ? connected.link : () => DEFAULT_BANDWIDTH;
-    const { credit, upload, download } = await guestNetwork.network
+    const { peer, hello } = connected;
+    const agreed = await guestNetwork.network
       .call(peer, ask, {
         signal: visit,
         onPart: ({ isPaused }) => ledger.unavailable.set(peer, isPaused ? 'paused' : 'not agreed'),
@@ -124,13 +121,7 @@ export class Sessions {
     const leave = new AbortController();
     const onAway = (): void => leave.abort(visit.reason);
     visit.addEventListener('abort', onAway);
-    const line = (): LinkSpeed => ({
-      toBytesPerSecond: Math.min(
-        DEFAULT_BANDWIDTH.toBytesPerSecond,
-        download ?? Number.POSITIVE_INFINITY,
-      ),
-      fromBytesPerSecond: Math.min(link().fromBytesPerSecond, upload ?? Number.POSITIVE_INFINITY),
-    });
+    const line = (): LinkSpeed => guestLine(connected, agreed);
     const idle = { computing: 0, keeping: 0, hasAnswered: false, pulls: new Mutex() };
     this.all.set(peer, {
       ...guest,
@@ -138,7 +129,7 @@ export class Sessions {
       hello,
       leave,
       line,
-      credit: credit && cleanName(credit),
+      credit: agreed.credit && cleanName(agreed.credit),
     });
     leave.signal.addEventListener('abort', () => this.all.delete(peer));
     // With it the guest keeps the model open between leases.

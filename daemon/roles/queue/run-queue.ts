@@ -22,15 +22,10 @@ import {
   takesTurns,
 } from '../../../proto/formats/run-record.ts';
 import { type RunRequest, runRequest } from '../../../proto/requests/requests.ts';
-import type {
-  Listener,
-  LocalRuns,
-  QueuePorts,
-  ReleaseOptions,
-  Submitted,
-} from '../../ports/queue.ts';
+import type { LocalRuns, QueuePorts, ReleaseOptions, Submitted } from '../../ports/queue.ts';
 import { runFaults } from '../shared/faults.ts';
 import { queueFaults } from './queue-faults.ts';
+import { RunHistory } from './run-history.ts';
 
 /** After this many crashes, the run itself probably kills the daemon. */
 const CRASHES_MAX = 3;
@@ -46,6 +41,8 @@ interface Held {
   readonly isRecorded: boolean;
   readonly history: RunHistory;
   readonly drain: AbortController;
+  /** Whether it has had its turn. A spread run then still waits, until a machine takes it. */
+  hasTurn: boolean;
   /** Why the run is being ended. */
   ending: 'paused' | 'stopped' | undefined;
   /** The runs that it waits for, as last reported. */
@@ -143,7 +140,7 @@ export class RunQueue implements LocalRuns {
 
   #recordOf(
     request: RunRequest,
-    { isBeside = false, notify }: ReleaseOptions,
+    { isBeside = false, isSpread, notify }: ReleaseOptions,
     earlier: RunRecord | undefined,
   ): RunRecord {
     const begun = earlier && continued(earlier);
@@ -156,6 +153,7 @@ export class RunQueue implements LocalRuns {
       state: 'waits',
       request,
       isBeside,
+      isSpread,
       crashes: 0,
       notify: notify ?? begun?.notify,
     };
@@ -231,7 +229,7 @@ export class RunQueue implements LocalRuns {
   }
 
   async #drain(held: Held, ending: 'paused' | 'stopped'): Promise<void> {
-    const isWaiting = held.record.state === 'waits';
+    const isWaiting = !held.hasTurn;
     // A run that its user has stopped does not become paused when the daemon ends.
     held.ending ??= ending;
     if (!isWaiting && !held.drain.signal.aborted) {
@@ -243,16 +241,17 @@ export class RunQueue implements LocalRuns {
 
   #beginNext(): void {
     if (this.#isClosed) return;
-    let isTaken = [...this.#held.values()].some(
-      ({ record }) => record.state === 'runs' && takesTurns(record),
-    );
+    const queued = [...this.#held.values()].filter(({ record }) => takesTurns(record));
     for (const held of this.#held.values()) {
-      if (held.record.state !== 'waits') continue;
-      if (isTaken && takesTurns(held.record)) {
+      if (held.hasTurn) continue;
+      // Spread runs have their turn together.
+      const isInTheWay = (other: Held, at: number): boolean =>
+        (other.hasTurn || at < queued.indexOf(held)) &&
+        !(other.record.isSpread && held.record.isSpread);
+      if (queued.includes(held) && queued.some(isInTheWay)) {
         this.#reportPlace(held);
         continue;
       }
-      isTaken ||= takesTurns(held.record);
       const ended = this.#carryOut(held).finally(() => this.#ends.delete(ended));
       this.#ends.add(ended);
     }
@@ -269,8 +268,9 @@ export class RunQueue implements LocalRuns {
   /** Never rejects: the record has the result. */
   async #carryOut(held: Held): Promise<void> {
     const { run } = held.record;
-    this.#change(held, { state: 'runs', began: this.#ports.date().toISOString() });
-    await this.#write(held);
+    held.hasTurn = true;
+    const isSpread = held.record.isSpread === true;
+    if (!isSpread) await this.#noteBegin(held);
     // Reported after the record says so too.
     let done: RunEvent | undefined;
     const report = (event: RunEvent): void => {
@@ -278,6 +278,7 @@ export class RunQueue implements LocalRuns {
       if (event.type === 'done') done = event;
       else held.history.appendHistory(event);
       if (event.type === 'progress') this.#noteProgress(held, event);
+      if (event.type === 'assigned') void this.#noteBegin(held, event.machines);
       if (event.type === 'plan') {
         this.#change(held, { hasReplaced: true });
         void this.#write(held);
@@ -285,7 +286,7 @@ export class RunQueue implements LocalRuns {
     };
     try {
       const wanted = wantedOf(held.record);
-      await this.#ports.carryOut(run, wanted, report, held.drain.signal);
+      await this.#ports.carryOut(run, wanted, report, held.drain.signal, isSpread);
       await this.#end(held, 'done', undefined, done);
     } catch (error) {
       const fault = this.#ports.messageOf(error);
@@ -293,6 +294,15 @@ export class RunQueue implements LocalRuns {
       if (!isWanted) await this.#end(held, 'failed', fault);
       else await this.#end(held, held.ending ?? 'stopped', this.#faultOfEnding(held.ending));
     }
+  }
+
+  #noteBegin(held: Held, machines?: readonly string[]): Promise<void> {
+    const began = this.#ports.date().toISOString();
+    this.#change(held, {
+      machines,
+      ...(held.record.state === 'waits' && { state: 'runs', began }),
+    });
+    return this.#write(held);
   }
 
   #faultOfEnding(ending: Held['ending']): FaultMessage {
@@ -360,7 +370,7 @@ const WRITERS: ReadonlyMap<number, CompatVersion> = new Map([
 ]);
 
 /** The record of a run that continues, without the fault and the time of its last end. */
-function continued({ fault, ended, ...record }: RunRecord): RunRecord {
+function continued({ fault, ended, machines, ...record }: RunRecord): RunRecord {
   const earlier = record.began === undefined ? undefined : WRITERS.get(record.v);
   const { compatVersion = earlier } = record;
   return { ...record, v: RECORD_VERSION, state: 'waits', ...(compatVersion && { compatVersion }) };
@@ -372,7 +382,8 @@ function endedRecord(
   fault: FaultMessage | undefined,
   now: Date,
 ): RunRecord {
-  const { began, secondsBefore } = record;
+  const { secondsBefore } = record;
+  const began = record.state === 'runs' ? record.began : undefined;
   const seconds = began === undefined ? 0 : (now.getTime() - Date.parse(began)) / 1000;
   return {
     ...record,
@@ -394,6 +405,7 @@ function hold(record: RunRecord, isRecorded: boolean): Held {
     isRecorded,
     history: new RunHistory(),
     drain: new AbortController(),
+    hasTurn: false,
     ending: undefined,
     behind: '',
     writtenMs: 0,
@@ -438,44 +450,4 @@ function withoutSecrets(request: RunRequest): RunRequest {
 
 function describeRun({ request }: RunRecord): string {
   return `${request.kind} ${placeOf(request)}`;
-}
-
-// Keeps the events of a run, so that late listeners can replay them.
-
-// Later events are not stored: a run with this many repeats itself.
-const EVENTS_MAX = 5000;
-
-class RunHistory {
-  readonly #events: RunEvent[] = [];
-  readonly #listeners = new Map<Listener, () => void>();
-  #progress: RunEvent | undefined;
-  #isOver = false;
-
-  /** All events but progress. */
-  get events(): readonly RunEvent[] {
-    return this.#events;
-  }
-
-  appendHistory(event: RunEvent): void {
-    if (event.type === 'progress') this.#progress = event;
-    else if (this.#events.length < EVENTS_MAX) this.#events.push(event);
-    for (const listener of this.#listeners.keys()) listener(event);
-  }
-
-  /** Resolves when the run has ended, or the listener has left. */
-  async follow(listener: Listener, signal: AbortSignal): Promise<void> {
-    for (const event of this.#events) listener(event);
-    if (this.#isOver || signal.aborted) return;
-    if (this.#progress !== undefined) listener(this.#progress);
-    await new Promise<void>((resolve) => {
-      this.#listeners.set(listener, resolve);
-      signal.addEventListener('abort', () => resolve(), { once: true });
-    });
-    this.#listeners.delete(listener);
-  }
-
-  end(): void {
-    this.#isOver = true;
-    for (const resolve of this.#listeners.values()) resolve();
-  }
 }

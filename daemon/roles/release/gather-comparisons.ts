@@ -4,27 +4,25 @@ import type { PureLock } from '../../../proto/formats/lockfile.ts';
 import { type Comparison, comparison, GUESTS_FILE } from '../../../proto/reports/guests.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import type { FolderFiles } from '../../ports/index.ts';
-import type { GuestPorts } from '../guests/offloading.ts';
 
 /** @param before the release that the folder had */
 export async function gatherComparisons(
   plan: Plan,
-  ports: GuestPorts,
-  [before, now]: readonly [PureLock | undefined, Pick<PureLock, 'imatrix'>],
+  compared: readonly Comparison[],
+  [before, now]: readonly [PureLock | undefined, Pick<PureLock, 'imatrix' | 'outputs'>],
   folder: FolderFiles,
 ): Promise<Comparison[]> {
   const lines = new TextDecoder().decode(await folder.read(GUESTS_FILE)).split('\n');
   const units = new Set<string>(
     plan.tasks.flatMap(({ extents }) => extents.map(({ unit }) => unit)),
   );
-  const isStillIn = ({ sums, second }: Comparison): boolean =>
-    sums
+  const isStillIn = ({ sums, outputs, second }: Comparison): boolean => {
+    if (outputs) return now.outputs.some(({ sha256 }) => outputs.includes(sha256));
+    return sums
       ? before?.imatrix?.sha256 === now.imatrix?.sha256
       : second.units.some(([unit]) => units.has(unit));
-  const all = [
-    ...lines.flatMap(comparisonIn).filter(isStillIn),
-    ...(ports.offloading?.standing ?? []),
-  ];
+  };
+  const all = [...lines.flatMap(comparisonIn).filter(isStillIn), ...compared];
   return [
     ...new Map(all.map((each) => [each.first.signature + each.second.signature, each])).values(),
   ];

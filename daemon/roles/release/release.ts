@@ -7,35 +7,30 @@
  * Outputs may stay on other machines. Read next: core/release/lock.ts; docs/release.md.
  */
 
+import type { Makers } from '../../../proto/assignment.ts';
 import type { Build } from '../../../proto/build.ts';
 import { compatVersionOf } from '../../../proto/corrections.ts';
-import { base64 } from '../../../proto/encoding/bytes.ts';
 import type { EventOf, Report, RunEvent } from '../../../proto/events/events.ts';
+import type { CheckedScore } from '../../../proto/events/score.ts';
 import type { LockedOutput, PureLock } from '../../../proto/formats/lockfile.ts';
-import { LOCK_FILE, SIGNATURE_FILE } from '../../../proto/formats/lockfile.ts';
 import { REMOTE_OUTPUTS_FILE } from '../../../proto/formats/remote-outputs-record.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
-import { type Comparison, GUESTS_FILE } from '../../../proto/reports/guests.ts';
+import type { Comparison } from '../../../proto/reports/guests.ts';
 import type { QuantizeRequest, ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { peerIdOf } from '../../core/membership/peer-id.ts';
 import { headFile } from '../../core/plan/mmproj.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import type { Recipe } from '../../core/recipe/recipe.ts';
 import { renderRecipe } from '../../core/recipe/render-recipe.ts';
-import { ATTESTATIONS_FILE } from '../../core/release/attestations.ts';
 import { rowsOf } from '../../core/release/card/card-rows.ts';
 import type { CardParts } from '../../core/release/card/card-text.ts';
-import { SUMS_FILE } from '../../core/release/checksums.ts';
-import { CLAIM_FILE, REBUILT_FILE, signClaim, statementOf } from '../../core/release/claims.ts';
-import { encodeComparisons, guestsSection } from '../../core/release/guests.ts';
+import { REBUILT_FILE } from '../../core/release/claims.ts';
 import { sharedLabelWarnings } from '../../core/release/hub-labels.ts';
-import { encodeLock, pureLockOf, requestedOptionsOf } from '../../core/release/lock.ts';
+import { pureLockOf, requestedOptionsOf } from '../../core/release/lock.ts';
 import { pureFiles } from '../../core/release/read-lock.ts';
 import { encodeRemoteOutputs } from '../../core/release/remote-outputs.ts';
-import { reproducePageOf } from '../../core/release/reproduce-page.ts';
 import { RECIPE_FILE } from '../../core/release/shell.ts';
 import type { Verify } from '../../core/release/signature.ts';
-import { encodeSums } from '../../core/release/write-sums.ts';
 import type { FolderFiles, Identity, MergedParts, Source } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
@@ -54,7 +49,7 @@ import { readHeaders, type Session, withSession } from '../runs/session.ts';
 import { Progress } from '../shared/progress.ts';
 import { AttestationLog } from './attestation-log.ts';
 import { digestTensors } from './digest-tensors.ts';
-import { DigestedFolder, encoded } from './digested-folder.ts';
+import { DigestedFolder } from './digested-folder.ts';
 import {
   clearHead,
   keptHead,
@@ -70,7 +65,8 @@ import { gatherClaims, readGiven } from './rebuilders.ts';
 import { putCard, readOwnCard, readSourceCard } from './release-card.ts';
 import { checkNames, type InputPorts, ReleaseInputs } from './release-inputs.ts';
 import { RemoteOutputReader } from './remote-output-reader.ts';
-import { scoreOutputs } from './score-outputs.ts';
+import { scoreOutputs, withScores } from './score-outputs.ts';
+import { writeLock } from './write-lock.ts';
 
 export interface ReleasePorts extends RunPorts, InputPorts, ExistingPorts {
   /** The key of this machine; made if there is none. */
@@ -106,14 +102,47 @@ export interface PreviousRelease {
   readonly isNamed: boolean;
 }
 
+/** What other machines have computed besides the files, if they have made the release (roles/spread). */
+export interface Delivered extends Omit<Makers, 'names'> {
+  /** By the first file of each output. */
+  readonly scores: ReadonlyMap<string, CheckedScore | undefined>;
+  readonly moments: PureLock['moments'];
+}
+
+/** A release whose source is open, and whose run is resolved. */
+export interface OpenRelease {
+  readonly run: Run;
+  /** As it was asked for, with the content of its recipe. */
+  readonly request: ReleaseRequest;
+  /** The release that the folder had before. */
+  readonly existing: PureLock | undefined;
+  /** Makes the outputs with the machines of the run's ports. */
+  makeOutputs(): Promise<RunResult>;
+  /** Scores the outputs, writes all other files, and signs. */
+  finish(result: RunResult, delivered?: Delivered): Promise<readonly LockedOutput[]>;
+}
+
 /** @throws FaultError if the run cannot finish; the same command resumes */
-export async function release(
+export function release(
   asked: ReleaseRequest,
   ports: ReleasePorts,
   report: Report,
   drain: AbortSignal,
   previous?: PreviousRelease,
 ): Promise<void> {
+  return withRelease(asked, ports, { report, drain, previous }, async (opened) => {
+    if (asked.dryRun) await reportPlan(opened.run);
+    else await opened.finish(await opened.makeOutputs());
+  });
+}
+
+/** Calls `use` again if the run restarts. */
+export async function withRelease<Result>(
+  asked: ReleaseRequest,
+  ports: ReleasePorts,
+  { report, drain, previous }: Pick<Making, 'report' | 'drain' | 'previous'>,
+  use: (opened: OpenRelease) => Promise<Result>,
+): Promise<Result> {
   const request = await inlineRecipe(asked, ports);
   const isNamed = previous?.isNamed ?? request.shareCalibration === true;
   if (isNamed) checkNames(request, ports);
@@ -131,8 +160,8 @@ export async function release(
   });
   const { request: quantize, quantization } = await checkRequest(producer.quantize, ports, false);
   assert(quantize.kind === 'quantize', 'a release quantizes');
-  await withSession(quantize, { ports, report, drain }, (session) =>
-    producer.make(session, quantization?.recipe),
+  return await withSession(quantize, { ports, report, drain }, async (session) =>
+    use(await producer.open(session, quantization?.recipe)),
   );
 }
 
@@ -141,7 +170,7 @@ interface Making {
   readonly drain: AbortSignal;
   /** This machine's key. */
   readonly key: Identity;
-  readonly previous: PreviousRelease | undefined;
+  readonly previous?: PreviousRelease | undefined;
   readonly isNamed: boolean;
   /** What others have signed. */
   readonly given: Awaited<ReturnType<typeof readGiven>>;
@@ -185,7 +214,7 @@ class ReleaseProducer {
     };
   }
 
-  async make(session: Session, commandRecipe: Recipe | undefined): Promise<void> {
+  async open(session: Session, commandRecipe: Recipe | undefined): Promise<OpenRelease> {
     const { source, request } = session;
     const ports = this.#ports;
     await this.#inputs.readFirst(source);
@@ -211,15 +240,22 @@ class ReleaseProducer {
     );
     const head = this.#head;
     const run = await openRun(session, selection, { head, onAttested: log.attest.bind(log) });
-    if (this.quantize.dryRun) return await reportPlan(run);
-    // Once it has a plan, a resumed run overwrites nothing. The head is built much later.
-    const result = await makeOutputs(run, async () => head && (await clearHead(head, ports)));
-    const outputs = await this.#finish(run, result, log);
-    const scores = new Map(
-      outputs.map(({ file, score, overflows }) => [file, score && { ...score, overflows }]),
-    );
-    if (this.quantize.best) recommend(run, result, scores, this.quantize.sizes);
-    await finishRun(run, result);
+    return {
+      run,
+      request: this.#request,
+      existing: this.#existing,
+      // Once it has a plan, a resumed run overwrites nothing. The head is built much later.
+      makeOutputs: () => makeOutputs(run, async () => head && (await clearHead(head, ports))),
+      finish: async (result, delivered) => {
+        const outputs = await this.#finish(run, result, log, delivered);
+        const scores = new Map(
+          outputs.map(({ file, score, overflows }) => [file, score && { ...score, overflows }]),
+        );
+        if (this.quantize.best) recommend(run, result, scores, this.quantize.sizes);
+        await finishRun(run, result);
+        return outputs;
+      },
+    };
   }
 
   /** Adds what the folder has already. A release that is reproduced has all it needs in its lockfile. */
@@ -243,12 +279,13 @@ class ReleaseProducer {
     run: Run,
     result: RunResult,
     log: AttestationLog,
+    delivered: Delivered | undefined,
   ): Promise<readonly LockedOutput[]> {
     const { spec, described, source, report } = run;
     const place = spec.outDir;
     const { request, plan } = result.blocks;
     assert(request.kind === 'quantize', 'a release quantizes');
-    const { openFolder, kernels, build, selfTests, sha256 } = this.#ports;
+    const { openFolder, kernels, build, selfTests, sha256, clock } = this.#ports;
     const folder = new DigestedFolder(openFolder(place), kernels);
     const calibration = await this.#inputs.putTexts(
       request.calibration,
@@ -264,22 +301,14 @@ class ReleaseProducer {
     const head = await this.#makeHead();
     const outputs = [...(await this.#digestTensors(run, result)), ...(head?.outputs ?? [])];
     const rebuilt = await this.#gatherClaims(outputs, folder.raw);
-    // What the user has asked for, which is absent where an earlier version did not ask.
-    const { shareCalibration } = this.#request;
-    const compatVersion = compatVersionOf(described.corrections);
-    const options = requestedOptionsOf(
-      { ...request, shareCalibration, compatVersion, mmproj: madeEncoders({ request, described }) },
-      described,
-    );
-    if (options.recipe !== undefined)
-      await folder.put(RECIPE_FILE, renderRecipe(options.recipe.plain));
+    const options = await this.#putOptions(request, described, folder);
     const lock = pureLockOf({
       version: build.version,
       selfTests,
       sha256,
       calibration,
       imatrix,
-      moments: result.imatrix.moments && [...result.imatrix.moments.entries],
+      moments: delivered?.moments ?? result.imatrix.moments?.entries.slice(),
       outputs,
       rebuilt: rebuilt.keys,
       model: described.model,
@@ -292,10 +321,13 @@ class ReleaseProducer {
       base: source.merged && (await this.#lockBase(source.merged, licenseFile)),
     });
     if (head !== undefined) lock.mtp = head.source;
-    lock.outputs = await scoreOutputs(run, result, lock, this.#existing);
+    lock.outputs = delivered
+      ? withScores(result, lock, delivered.scores)
+      : await scoreOutputs(run, result, lock, this.#existing);
     for (const text of sharedLabelWarnings(rowsOf(lock).map(({ name }) => name)))
       report({ type: 'notice', text });
-    this.#offloaded = await gatherComparisons(plan, run.ports, [this.#existing, lock], folder.raw);
+    const compared = delivered?.comparisons ?? run.ports.offloading?.standing ?? [];
+    this.#offloaded = await gatherComparisons(plan, compared, [this.#existing, lock], folder.raw);
     const card = await this.#putCard(lock, licenseFile, run, result, folder);
     if (this.#making.previous?.hasOllama !== false) {
       const where = { folder, place, existing: this.#existing, report: this.#making.report };
@@ -305,18 +337,48 @@ class ReleaseProducer {
     const whole = { ...lock, card, files: folder.files };
     await this.#writeRemoteOutputs(result.files, folder.raw);
     const attestations = await this.#attestations(plan, log);
-    await this.#writeLock(whole, described, result.files, folder.raw, {
-      rebuilt: rebuilt.text,
-      attestations,
-    });
+    const seconds = (clock.now() - this.#startMs) / 1000 + (delivered?.seconds ?? 0);
+    const facts = { seconds, attestations, rebuilt: rebuilt.text, offloaded: this.#offloaded };
+    const signing = {
+      ...this.#making,
+      ...facts,
+      model: described.model,
+      peers: result.files.peers,
+    };
+    await writeLock(whole, signing, folder.raw, this.#ports);
     await this.#inputs.setAside(previous, whole, place);
-    const others =
-      RUN_FILES + (rebuilt.text === '' ? 0 : 1) + (this.#offloaded.length === 0 ? 0 : 1);
-    const count = pureFiles(whole).length + others - result.files.left.outputs.length;
-    this.#making.report({ type: 'release', path: place, files: count, peer: this.#self });
+    this.#reportRelease(whole, place, result.files, rebuilt.text !== '');
     // The release is complete, without that line.
     if (rebuilt.refused !== undefined) throw rebuilt.refused;
     return lock.outputs;
+  }
+
+  async #putOptions(
+    request: QuantizeRequest,
+    described: DescribedSource,
+    folder: DigestedFolder,
+  ): Promise<PureLock['wishes']> {
+    // What the user has asked for, which is absent where an earlier version did not ask.
+    const { shareCalibration } = this.#request;
+    const compatVersion = compatVersionOf(described.corrections);
+    const options = requestedOptionsOf(
+      { ...request, shareCalibration, compatVersion, mmproj: madeEncoders({ request, described }) },
+      described,
+    );
+    if (options.recipe !== undefined)
+      await folder.put(RECIPE_FILE, renderRecipe(options.recipe.plain));
+    return options;
+  }
+
+  #reportRelease(
+    whole: PureLock,
+    place: string,
+    { left }: SealedOutputs,
+    isRebuilt: boolean,
+  ): void {
+    const others = RUN_FILES + (isRebuilt ? 1 : 0) + (this.#offloaded.length === 0 ? 0 : 1);
+    const count = pureFiles(whole).length + others - left.outputs.length;
+    this.#making.report({ type: 'release', path: place, files: count, peer: this.#self });
   }
 
   /** The head that was asked for, else the one that the folder has already. */
@@ -370,62 +432,6 @@ class ReleaseProducer {
     this.#making.report({ type: 'notice', text });
   }
 
-  /** Writes the files that differ between clusters, and the checksums and signature of everything. */
-  async #writeLock(
-    lock: PureLock,
-    { model }: DescribedSource,
-    { peers }: SealedOutputs,
-    folder: FolderFiles,
-    { rebuilt, attestations }: Record<'rebuilt' | 'attestations', string>,
-  ): Promise<void> {
-    const { build, clock, kernels, offer } = this.#ports;
-    await folder.write(SUMS_FILE, encoded(encodeSums(pureFiles(lock))));
-    const { commit } = build;
-    const run = {
-      commit,
-      seconds: (clock.now() - this.#startMs) / 1000,
-      isa: kernels.info.isa,
-      threads: offer.bytesPerSecond > 0 ? kernels.info.threads : 0,
-      sourceBytes: [...lock.source.files, ...(lock.base?.files ?? [])].reduce(
-        (sum, { bytes }) => sum + bytes,
-        0,
-      ),
-      peers: peers.map(({ name, tasks, units, sourceBytes, resultBytes }) => ({
-        name,
-        tasks,
-        units,
-        sourceBytes,
-        resultBytes,
-      })),
-      diskBytes: await folder.allocatedBytes(),
-    };
-    const ofRun = new DigestedFolder(folder, kernels);
-    const { general } = model;
-    const title = general.find(({ key }) => key === 'general.name')?.value.value;
-    const names = { title: title?.toString(), isNamed: this.#making.isNamed };
-    await ofRun.put(
-      'REPRODUCE.md',
-      reproducePageOf(lock, run, names) + guestsSection(this.#offloaded, lock.rebuilt),
-    );
-    if (this.#offloaded.length === 0) await folder.remove(GUESTS_FILE);
-    else await ofRun.put(GUESTS_FILE, encodeComparisons(this.#offloaded));
-    await ofRun.put(ATTESTATIONS_FILE, attestations);
-    const { key } = this.#making;
-    await ofRun.put(CLAIM_FILE, signClaim(statementOf(lock, build), key));
-    if (rebuilt === '') await folder.remove(REBUILT_FILE);
-    else await ofRun.put(REBUILT_FILE, rebuilt);
-    const bytes = encoded(encodeLock({ lock, run: { ...run, files: ofRun.files } }));
-    const signature = {
-      algorithm: 'ed25519',
-      peer: this.#self,
-      publicKey: base64(key.publicKey),
-      signature: base64(key.sign(bytes)),
-    };
-    // The lockfile marks the folder as complete, so only its signature comes later.
-    await folder.write(LOCK_FILE, bytes);
-    await folder.write(SIGNATURE_FILE, encoded(`${JSON.stringify(signature, undefined, 1)}\n`));
-  }
-
   async #gatherClaims(
     outputs: readonly LockedOutput[],
     folder: FolderFiles,
@@ -475,7 +481,7 @@ class ReleaseProducer {
   }
 }
 
-function findEvent<Type extends RunEvent['type']>(
+export function findEvent<Type extends RunEvent['type']>(
   { imatrix }: RunResult,
   type: Type,
 ): EventOf<Type> | undefined {

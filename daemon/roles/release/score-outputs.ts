@@ -34,7 +34,15 @@ export async function scoreOutputs(
   lock: Lock,
   existing: Lock | undefined,
 ): Promise<LockedOutput[]> {
-  const scores = await findScores(run, result, lock, existing);
+  return withScores(result, lock, await findScores(run, result, lock, existing));
+}
+
+/** The same with scores that are known, by the first file of each output. */
+export function withScores(
+  result: RunResult,
+  lock: Lock,
+  scores: ReadonlyMap<string, CheckedScore | undefined>,
+): LockedOutput[] {
   return lock.outputs.map((output) => {
     const name = result.blocks.outputs.find(({ file }) => file === output.file)?.name;
     const parts = result.blocks.outputs.filter((part) => part.name === name);

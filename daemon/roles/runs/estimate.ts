@@ -30,6 +30,7 @@ import { type Plan, planning } from '../../core/plan/plan.ts';
 import type { Passes, PassSpec } from '../../core/run/passes.ts';
 import type { RunSpec } from '../../core/run/run-spec.ts';
 import { LAYER_SHARE } from '../../core/schedule/homes.ts';
+import { guestGainText } from '../../core/spread/guest-gain.ts';
 import type { PlacedWeight } from '../../ports/index.ts';
 import { inTurns } from '../../util/in-turns.ts';
 import { reportCalibration } from '../inputs/open-calibration.ts';
@@ -53,7 +54,10 @@ export async function reportPlan(run: Run): Promise<void> {
   const request = planRequest(run, outputs, spec.importance, expectedGram(spec));
   const plan = await inTurns(planning(request), ports.clock);
   report(planEvent(run, { outputs, plan }));
-  report({ type: 'estimate', ...(await estimate(run, { outputs, plan }, startMs)) });
+  const estimated = await estimate(run, { outputs, plan }, startMs);
+  report({ type: 'estimate', ...estimated });
+  if (source.remote && ports.network() && ports.guestAccess?.guestNetwork?.network.peers().length)
+    report({ type: 'notice', text: guestGainText(estimated, spec.calibration?.moments === true) });
   await adviseMatrix(run, outputs);
   await source.remote?.forget(true);
   report({ ...doneEvent(ports.clock, startMs), sourceBytes: plan.sourceBytes });

@@ -7,7 +7,13 @@
  * not a guest.
  */
 
-import type { Ask, Lease, SourceOrigin, StageLease } from '../../../proto/peer/peer-messages.ts';
+import type {
+  Ask,
+  Assign,
+  Lease,
+  SourceOrigin,
+  StageLease,
+} from '../../../proto/peer/peer-messages.ts';
 import type { AskedView, VisitView } from '../../../proto/reports/guests.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import { attestedBytes, signedSums } from '../../core/plan/attestation.ts';
@@ -107,12 +113,14 @@ export class GuestWorker {
 
   /** A guest has only these methods; in particular it holds no outputs. */
   methods(all: Methods): Methods {
-    const { run, lease, stage } = all;
+    const { run, lease, stage, assign, unassign } = all;
     const own: Methods = {
       ask: { most: ASKS_MAX, run: (work) => this.#answer(work) },
       run,
       lease: lease && { ...lease, run: (work) => this.#work(lease, work) },
       stage: stage && { ...stage, run: (work) => this.#work(stage, work) },
+      assign: assign && { ...assign, run: (work) => this.#work(assign, work) },
+      unassign,
     };
     const get = (_: Methods, kind: keyof Methods) => (this.#parts.isGuest() ? own : all)[kind];
     return new Proxy(all, { get });
@@ -156,15 +164,18 @@ export class GuestWorker {
         read: async (file, offset, into, stop) => {
           // A daemon may have been a member of another cluster before.
           if (isGuest() && !wasGuest) throw new Error('it must restart quantd join');
-          if (isGuest()) await this.#download(origin, into.length, stop);
+          if (isGuest()) await this.download(origin, into.length, stop);
           await reader.read(file, offset, into, stop);
         },
       };
     };
   }
 
-  /** An agreement ends with the bytes that were shown, so the next ask is shown again. */
-  async #download(origin: SourceOrigin, bytes: number, signal?: AbortSignal): Promise<void> {
+  /**
+   * Resolves when this many more bytes may be downloaded. An agreement ends with the bytes that were shown, so the
+   * next ask is shown again.
+   */
+  async download(origin: SourceOrigin, bytes: number, signal?: AbortSignal): Promise<void> {
     if (this.#pause !== undefined) throw new Error(`it is paused ${this.#pause}`);
     const key = keyOf(origin);
     const fetched = (this.#fetched.get(key) ?? 0) + bytes;
@@ -209,9 +220,9 @@ export class GuestWorker {
   }
 
   /** A pause ends the work with a refusal, unless its result is there. */
-  async #work<Asked extends Lease | StageLease>(method: Method<Asked>, work: Work<Asked>) {
+  async #work<Asked extends Lease | StageLease | Assign>(method: Method<Asked>, work: Work<Asked>) {
     const { sha256, sign } = this.#parts;
-    const request: Lease | StageLease = work.request;
+    const request: Lease | StageLease | Assign = work.request;
     if (request.origin === undefined || !this.#agreed.has(keyOf(request.origin))) {
       throw new Error('its user has not agreed to this model');
     }
@@ -227,8 +238,9 @@ export class GuestWorker {
       const signature = sign(attestedBytes(signedSums(sha256, request, result.sums)));
       return work.answer({ ...result, signature });
     };
-    // Nobody follows the steps of a guest.
-    const ran = method.run({ ...work, answer, part: () => undefined });
+    // Nobody follows the steps of a guest's lease.
+    const part = request.kind === 'assign' ? work.part : () => undefined;
+    const ran = method.run({ ...work, answer, part });
     await Promise.race([ran, paused.promise]).finally(() => this.#watchers.delete(look));
   }
 }

@@ -1,0 +1,39 @@
+/**
+ * Goal: mixes, refined blocks and scores come through a delivery unchanged, and a spread release can be extended.
+ * Method: the coordinator's own machine takes the run, through the same steps as a member.
+ *
+ * @module-tag long
+ */
+
+import { existsSync } from 'node:fs';
+import { afterAll, expect, test } from 'vitest';
+import { startRun } from '../support/cluster-run.ts';
+import { mustRunQuantd } from '../support/quantd.ts';
+import { isLeftToSoak } from '../support/soak.ts';
+import { openQueue } from './queue.ts';
+
+const queue = await openQueue(['a'], []);
+afterAll(queue.close);
+
+test.skipIf(isLeftToSoak('a spread release of --best'))(
+  'a spread release of --best is that of an ordinary run',
+  async () => {
+    const best = ['--best', '--type', 'Q4_K_M', '--ctx', '16', '--chunks', '4', '--score-chunks=1'];
+    const nas = await queue.start('nas', ['up', '--no-invite', '--listen', '127.0.0.1:0']);
+    await startRun([...queue.release('spread'), ...best, '--spread'], nas.data).done;
+    await mustRunQuantd([...queue.release('alone'), ...best]);
+    await queue.expectSame('spread', 'a');
+    expect(queue.text('spread', 'a', 'README.md')).toBe(queue.text('alone', 'a', 'README.md'));
+  },
+  600_000,
+);
+
+test('another type is added by an ordinary run', async () => {
+  const spread = [...queue.release('extended'), '--no-score', '--spread', '--type'];
+  await mustRunQuantd([...spread, 'Q8_0']);
+  const { stdout } = await mustRunQuantd([...spread, 'Q4_0']);
+  expect(stdout).toContain('this run is not spread');
+  for (const type of ['Q8_0', 'Q4_0'])
+    expect(existsSync(queue.at('extended', 'a-GGUF', `a-${type}.gguf`))).toBe(true);
+  await mustRunQuantd(['verify', queue.at('extended', 'a-GGUF')]);
+});

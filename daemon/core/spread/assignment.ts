@@ -1,0 +1,80 @@
+/**
+ * Turns a release request into what another machine gets of it, and back.
+ *
+ *   ReleaseRequest ──▶ assignmentOf ──▶ JSON ──▶ readAssignment ──▶ requestOf ──▶ ReleaseRequest with that machine's paths
+ */
+
+import { type Assignment, assignment } from '../../../proto/assignment.ts';
+import { HUB_PREFIX } from '../../../proto/hub-name.ts';
+import type { Assign, MadeUnit, RunId, SourceOrigin } from '../../../proto/peer/peer-messages.ts';
+import type { HubAccess, ReleaseRequest } from '../../../proto/requests/requests.ts';
+import { hex, runId, type Sha256 } from '../ids/unit-id.ts';
+import { parseStrictly } from '../release/read-lock.ts';
+
+/** @param request with the content of its recipe, not a file */
+export function assignmentOf(
+  request: ReleaseRequest,
+  inputs: Pick<Assignment, 'file' | 'texts'>,
+): Assignment {
+  const { shape } = assignment.shape.options;
+  const options = Object.entries(request).filter(([key]) => Object.hasOwn(shape, key));
+  const { files, ...calibration } = request.calibration ?? {};
+  return assignment.parse({
+    ...inputs,
+    options: Object.fromEntries(options),
+    calibration: request.calibration && calibration,
+  });
+}
+
+/** @throws Error if it has any other field, such as a path */
+export function readAssignment({ description }: Assign): Assignment {
+  const fail = (why: string): Error => new Error(`the description of the run is invalid: ${why}`);
+  return parseStrictly(description, assignment, fail);
+}
+
+export function assignmentId({ origin, description }: Assign, sha256: Sha256): RunId {
+  return runId(sha256, [
+    'assignment',
+    origin.hubUrl,
+    origin.repository,
+    origin.commit,
+    description,
+  ]);
+}
+
+/** The source at its commit, as a request names it. */
+export function pinnedSource({ repository, commit }: SourceOrigin, file?: string): string {
+  return `${HUB_PREFIX}${repository}${file === undefined ? '' : `/${file}`}@${commit}`;
+}
+
+interface Places {
+  readonly origin: SourceOrigin;
+  readonly hub: HubAccess | undefined;
+  readonly out: string;
+  /** The path of a text, by its SHA-256. */
+  readonly textPath: (sha256: string) => string;
+}
+
+export function requestOf(
+  { file, options, calibration, texts }: Assignment,
+  { origin, hub, out, textPath }: Places,
+): ReleaseRequest {
+  const files = texts.map(({ name, sha256, bytes, ...text }) => ({
+    ...text,
+    path: textPath(sha256),
+    given: name,
+  }));
+  return {
+    ...options,
+    ...{ kind: 'release', source: pinnedSource(origin, file), hub, out, overwrite: false },
+    calibration: calibration && { ...calibration, files },
+  };
+}
+
+/** A delivery as one unit, so that it is signed and compared like any other result. */
+export function signedDelivery(run: RunId, digest: Uint8Array, sha256: Sha256): MadeUnit[] {
+  return [{ unit: hex(sha256(new TextEncoder().encode(`delivery of run ${run}`))), digest }];
+}
+
+export const encodeJson = (value: unknown): Uint8Array =>
+  new TextEncoder().encode(JSON.stringify(value));

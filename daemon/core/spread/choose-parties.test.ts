@@ -1,0 +1,61 @@
+import { expect, test } from 'vitest';
+import { type Candidate, nextStep, type OpenRun } from './choose-parties.ts';
+import { verdictOf } from './verdict.ts';
+
+const member = (machine: string, computeSeconds: number, more: Partial<Candidate> = {}) => ({
+  ...{ machine, owner: undefined, isComputing: false, share: 0, computeSeconds, uploadSeconds: 0 },
+  ...more,
+});
+const guest = (machine: string, owner: string, more: Partial<Candidate> = {}) =>
+  member(machine, 100, { owner, ...more });
+const run = (number: number, candidates: Candidate[], more: Partial<OpenRun> = {}): OpenRun => ({
+  ...{ run: number, candidates, reported: [], isInterrupted: false },
+  ...more,
+});
+const start = (number: number, machine: string) => ({ kind: 'start', run: number, machine });
+const COMPUTING = { isComputing: true };
+
+test('an idle machine takes a run only if it would finish before a busy one', () => {
+  const queue = (slow: Partial<Candidate>) => [
+    run(1, [member('fast', 100, COMPUTING)]),
+    run(2, [member('fast', 100), member('slow', 150, slow)]),
+  ];
+  expect(nextStep(queue({}))).toEqual(start(2, 'slow'));
+  expect(nextStep(queue({ computeSeconds: 250 }))).toBeUndefined();
+  expect(nextStep(queue({ uploadSeconds: 100 }))).toBeUndefined();
+});
+
+test('guests take a run only with a guest of another invite', () => {
+  expect(nextStep([run(1, [guest('a', 'x'), guest('b', 'x')])])).toBeUndefined();
+  const others = [guest('b', 'x'), guest('c', 'y')];
+  expect(nextStep([run(1, [guest('a', 'x'), ...others])])).toEqual(start(1, 'a'));
+  expect(nextStep([run(1, [guest('a', 'x', COMPUTING), ...others])])).toEqual(start(1, 'c'));
+  expect(nextStep([run(1, others, { reported: ['x'] })])).toEqual(start(1, 'c'));
+});
+
+test('the run of a machine that has left is taken over after the new ones', () => {
+  const left = run(1, [member('idle', 100)], { isInterrupted: true });
+  expect(nextStep([left, run(2, [member('idle', 100)])])).toEqual(start(2, 'idle'));
+  expect(nextStep([left])).toEqual(start(1, 'idle'));
+});
+
+test('a machine that comes back resumes if that is sooner, and frees the one that took over', () => {
+  const queue = (back: Candidate) => [
+    run(1, [member('back', 100)]),
+    run(2, [member('taker', 70, { ...COMPUTING, share: 0.3 }), back]),
+  ];
+  expect(nextStep(queue(member('back', 90, { share: 0.1 })))).toEqual(start(1, 'back'));
+  expect(nextStep(queue(member('back', 10, { share: 0.9 })))).toEqual(start(2, 'back'));
+  const stop = { kind: 'stop', run: 2, machine: 'taker' };
+  expect(nextStep(queue(member('back', 10, { share: 0.9, ...COMPUTING })))).toEqual(stop);
+});
+
+test('a result counts with two invites or a trusted machine, and a majority of guests decides nothing', () => {
+  const [x, y, z] = ['x', 'y', 'z'].map((owner) => ({ owner, digest: owner === 'z' ? '2' : '1' }));
+  if (!x || !y || !z) throw new Error('three guests');
+  expect(verdictOf([x, { ...x }])).toEqual({ kind: 'open' });
+  expect(verdictOf([x, y])).toMatchObject({ kind: 'accepted', right: [x, y] });
+  expect(verdictOf([x, z, y])).toEqual({ kind: 'disputed' });
+  const trusted = { owner: undefined, digest: '2' };
+  expect(verdictOf([x, y, z, trusted])).toMatchObject({ decider: trusted, right: [z, trusted] });
+});

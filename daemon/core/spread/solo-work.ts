@@ -1,0 +1,56 @@
+/** Scales the estimate of a run to the machine that would compute it alone. */
+
+import type { Hello } from '../../../proto/peer/peer-messages.ts';
+import type { LinkSpeed } from '../schedule/transfer-time.ts';
+
+export type Speeds = Pick<Hello, 'bytesPerSecond' | 'multiplicationsPerSecond'>;
+
+/** What a run takes on one machine. */
+export interface SoloWork {
+  /** In their order, without the download. */
+  readonly stages: readonly { readonly stage: string; readonly seconds: number }[];
+  /** Of the machine that takes these seconds. */
+  readonly speeds: Speeds;
+  readonly sourceBytes: number;
+  readonly outputBytes: number;
+  readonly diskBytes: number;
+  readonly ramBytes: number;
+}
+
+export interface Capacity extends Speeds, Pick<Hello, 'diskBytes' | 'ramBytes'> {
+  /** From the hub to the machine, and from there to the coordinator. */
+  readonly line: LinkSpeed;
+}
+
+const PASSES: ReadonlySet<string> = new Set(['measure', 'search', 'score']);
+
+export function fitsOn(work: SoloWork, { diskBytes, ramBytes }: Capacity): boolean {
+  return work.diskBytes <= diskBytes && work.ramBytes <= ramBytes;
+}
+
+/** Seconds to download the source and compute the run. */
+export function computeSeconds(
+  { stages, speeds, sourceBytes }: SoloWork,
+  machine: Capacity,
+): number {
+  const scaled = stages.map(({ stage, seconds }) => {
+    const speed = PASSES.has(stage) ? 'multiplicationsPerSecond' : 'bytesPerSecond';
+    return (seconds * speeds[speed]) / machine[speed];
+  });
+  return sum(scaled) + sourceBytes / machine.line.toBytesPerSecond;
+}
+
+export function uploadSeconds({ outputBytes }: SoloWork, { line }: Capacity): number {
+  return outputBytes / line.fromBytesPerSecond;
+}
+
+/** The share of the run that is done at this point of a stage; 0 for a stage that the estimate lacks. */
+export function shareAt({ stages }: SoloWork, stage: string, done: number, total: number): number {
+  const at = stages.findIndex((each) => each.stage === stage);
+  const seconds = stages.map((each) => each.seconds);
+  if (at < 0 || total === 0 || sum(seconds) === 0) return 0;
+  const own = (seconds[at] ?? 0) * Math.min(1, done / total);
+  return Math.min(1, (sum(seconds.slice(0, at)) + own) / sum(seconds));
+}
+
+const sum = (numbers: readonly number[]): number => numbers.reduce((total, one) => total + one, 0);

@@ -1,0 +1,208 @@
+/**
+ * Writes the outputs of a run that other machines have computed.
+ *
+ *   this machine's own plan + the delivered matrix and mixes ──▶ headers ──▶ extents, pulled ──▶ sealed
+ *
+ * Only blocks come from the other machines. Headers, with chat template and tokenizer, are made here from the
+ * source, and each file must then have the digest that was delivered.
+ */
+
+import type { Delivery } from '../../../proto/assignment.ts';
+import { fromHex, hex } from '../../../proto/encoding/bytes.ts';
+import type { RunEvent } from '../../../proto/events/events.ts';
+import { FaultError, reasonOf } from '../../../proto/fault.ts';
+import type { Importance } from '../../core/importance/importance.ts';
+import { mergeMatrices } from '../../core/importance/merge-files.ts';
+import { matrixName } from '../../core/importance/text-names.ts';
+import { type Plan, planning } from '../../core/plan/plan.ts';
+import { refinedName } from '../../core/recipe/refined.ts';
+import type { Outputs } from '../../core/run/outputs.ts';
+import type { OutputDirectory } from '../../ports/index.ts';
+import { inTurns } from '../../util/in-turns.ts';
+import { reportCalibration } from '../inputs/open-calibration.ts';
+import { readNamed } from '../inputs/open-recipe.ts';
+import { readMatrix } from '../inputs/read-imatrix.ts';
+import { nameTexts } from '../measure/measure.ts';
+import { Assembler, COMMIT_BYTES } from '../outputs/assembler.ts';
+import { TaskRunner } from '../quantize/task-runner.ts';
+import { type Imatrix, toImportance } from '../runs/imatrix/run-imatrix.ts';
+import { writeImatrix } from '../runs/imatrix/write-imatrix.ts';
+import type { Run } from '../runs/open-run.ts';
+import { recordOutputs } from '../runs/output-records.ts';
+import { type BlockPlan, layOut, planEvent, planRequest, summarize } from '../runs/plan-blocks.ts';
+import { outputFaults } from '../shared/faults.ts';
+import { type Senders, wholeFile } from './senders.ts';
+
+/** The delivery is not a release of this source and request, whoever has signed it. */
+export class Rejected extends Error {}
+
+type PlannedOutput = Plan['outputs'][number];
+type DeliveredOutput = Delivery['outputs'][number];
+
+const VERIFY_ATTEMPTS_MAX = 3;
+
+/** @throws Rejected, Undelivered, or a fault of this machine's disk */
+export async function collectOutputs(
+  run: Run,
+  delivery: Delivery,
+  senders: Senders,
+): Promise<{ imatrix: Imatrix; blocks: BlockPlan }> {
+  const { spec, ports, report, progress } = run;
+  const imatrix = await collectMatrix(run, delivery, senders);
+  const blocks = await planDelivered(run, delivery, imatrix.importance);
+  report(planEvent(run, blocks));
+  await recordOutputs(spec.outDir, spec.expected.files, spec.request, ports);
+  // Each byte is fetched and then verified.
+  const bytes = blocks.outputs.reduce((sum, { layout }) => sum + layout.fileBytes, 0);
+  progress.begin('collect', 2 * bytes);
+  const directory = await ports.openOutputs(spec.outDir);
+  try {
+    for (const [at, output] of blocks.outputs.entries()) {
+      const [planned, delivered] = [blocks.plan.outputs[at], delivery.outputs[at]];
+      if (planned === undefined || delivered === undefined) continue;
+      await collectOutput(run, planned, delivered, { directory, senders });
+      const path = `${spec.outDir}/${output.file}`;
+      report({ type: 'output', ...summarize(output), sha256: delivered.sha256, path });
+    }
+  } finally {
+    await directory.close();
+  }
+  return { imatrix, blocks };
+}
+
+/** The file is written anew from its numbers, so it has no metadata but this machine's own. */
+async function collectMatrix(run: Run, delivery: Delivery, senders: Senders): Promise<Imatrix> {
+  const { spec, described, text, ports, report } = run;
+  const { request, calibration, outDir } = spec;
+  if (request.kind !== 'quantize' || calibration === undefined || text === undefined)
+    return { importance: undefined, events: [] };
+  const { imatrix, coverage, perplexity } = delivery;
+  if (imatrix === undefined) throw new Rejected('it has no imatrix');
+  const file = matrixName(described.name);
+  const there = await ports.openFolder(outDir).read(file);
+  const isThere = there && hex(await ports.kernels.sha256(there)) === imatrix.sha256;
+  const bytes = isThere ? there : await senders.read(wholeFile(imatrix));
+  const open = async () => ({
+    bytes: bytes.length,
+    read: async (offset: number, into: Uint8Array) =>
+      into.set(bytes.subarray(offset, offset + into.length)),
+    close: async () => undefined,
+  });
+  const { datasets } = nameTexts({ text, calibration, isNamed: request.shareCalibration === true });
+  const { matrix, importance } = await orRejected(async () => {
+    const read = { ...mergeMatrices([await readMatrix(open, { path: file, file })]), datasets };
+    return { matrix: read, importance: await toImportance(read, request, described, ports) };
+  });
+  const place = { directory: outDir, file, format: 'gguf', onConflict: 'replace' } as const;
+  const written = await writeImatrix(matrix, place, ports);
+  if (written.sha256 !== imatrix.sha256) throw new Rejected(`${file} has other metadata`);
+  const events: RunEvent[] = [];
+  reportCalibration(text, (event) => events.push(event));
+  if (coverage) events.push({ type: 'coverage', ...coverage });
+  if (perplexity) events.push({ type: 'perplexity', ...perplexity });
+  events.push(written);
+  for (const event of events) report(event);
+  return { importance, events };
+}
+
+async function planDelivered(
+  run: Run,
+  delivery: Delivery,
+  importance: Importance | undefined,
+): Promise<BlockPlan> {
+  const { ports } = run;
+  const fileDigests = await run.digests();
+  const { chosen, outputs } = await orRejected(async () => {
+    const found = await withDeliveredMixes(run, delivery);
+    return { chosen: found, outputs: layOut(run, found, importance) };
+  });
+  const request = planRequest(run, outputs, importance, delivery.moments ?? []);
+  const plan = await inTurns(planning({ ...request, fileDigests }), ports.clock);
+  const listOf = (all: readonly (PlannedOutput | DeliveredOutput)[]): string =>
+    JSON.stringify(all.map(({ file, extents }) => [file, extents.length]));
+  if (listOf(plan.outputs) !== listOf(delivery.outputs))
+    throw new Rejected('it has other files or tensors');
+  return { request: chosen.request, outputs, plan, runner: new TaskRunner(ports.kernels) };
+}
+
+/** Of the delivered recipe, only the outputs count that this machine would have searched for. */
+async function withDeliveredMixes({ spec, ports }: Run, { recipe }: Delivery): Promise<Outputs> {
+  const { search } = spec.expected;
+  if (search === undefined) return spec.outputs;
+  const reading = recipe && (await readNamed({ plain: recipe }, ports));
+  const find = (name: string) => reading?.recipe?.outputs.find((output) => output.name === name);
+  const mixes = search.targets.map(({ name, refine }) => {
+    // A mix without a type that can be refined keeps its plain name.
+    const mix = (refine ? find(refinedName(name)) : undefined) ?? find(name);
+    if (mix === undefined) throw new Rejected(`it has no mix ${name}`);
+    return mix;
+  });
+  return spec.outputs.withMixes(mixes);
+}
+
+/** For work on delivered data alone, whose faults are those of the delivery. */
+async function orRejected<Result>(work: () => Promise<Result>): Promise<Result> {
+  try {
+    return await work();
+  } catch (error) {
+    throw error instanceof FaultError ? new Rejected(reasonOf(error), { cause: error }) : error;
+  }
+}
+
+async function collectOutput(
+  run: Run,
+  planned: PlannedOutput,
+  { file, sha256: fileDigest, extents }: DeliveredOutput,
+  { directory, senders }: { readonly directory: OutputDirectory; readonly senders: Senders },
+): Promise<void> {
+  const { progress, drain } = run;
+  const parts = [...planned.extents.entries()].map(([extent, { offset, bytes }]) => {
+    return { extent, fileDigest, offset, bytes, sha256: extents[extent] ?? '' };
+  });
+  const isMissing = (from: Assembler, { extent, sha256 }: (typeof parts)[number]): boolean =>
+    hex(from.heldDigest(extent) ?? new Uint8Array()) !== sha256;
+  const assembler = await openAssembler(run, planned, directory, (found) =>
+    parts.every((part) => !isMissing(found, part)),
+  );
+  try {
+    const held = parts.filter((part) => !isMissing(assembler, part));
+    progress.addEarlier(held.reduce((sum, { bytes }) => sum + bytes, planned.layout.header.length));
+    for (let attempt = 1; ; attempt++) {
+      const missing = parts.filter((part) => isMissing(assembler, part));
+      await senders
+        .readAll(missing, async ({ extent, sha256 }, bytes) => {
+          await assembler.write(extent, bytes, fromHex(sha256));
+          if (assembler.bytesPending >= COMMIT_BYTES) await assembler.commit();
+          progress.add(bytes.length);
+        })
+        .finally(() => assembler.commit());
+      if ((await assembler.verify((bytes) => progress.add(bytes), drain)).length === 0) break;
+      if (attempt === VERIFY_ATTEMPTS_MAX)
+        throw new FaultError(outputFaults.keepsFailing, { file });
+    }
+    // A header that a crash has torn is repaired by the first reading.
+    if (assembler.digestRead === undefined) await assembler.verify(() => undefined, drain);
+    if (assembler.digestRead !== fileDigest)
+      throw new Rejected(`the header of ${file} is not that of the source`);
+    await assembler.seal();
+  } finally {
+    await assembler.close();
+  }
+}
+
+/** Replaces what a rejected delivery has left: the folder had no outputs when the run began. */
+async function openAssembler(
+  { ports: { sha256 } }: Run,
+  planned: PlannedOutput,
+  directory: OutputDirectory,
+  isRight: (assembler: Assembler) => boolean,
+): Promise<Assembler> {
+  try {
+    const found = await Assembler.open(planned, false, { directory, sha256 });
+    if (!found.isSealed || isRight(found)) return found;
+    await found.close();
+  } catch (error) {
+    if (!(error instanceof FaultError) || error.kind !== outputFaults.otherPlan) throw error;
+  }
+  return await Assembler.open(planned, true, { directory, sha256 });
+}

@@ -1,0 +1,290 @@
+/**
+ * Starts and stops the machines of all spread runs, until each run has a result that counts.
+ *
+ *   a run, a machine or a result comes or goes ──▶ nextStep, until there is none ──▶ calls
+ *
+ * Read next: core/spread/choose-parties.ts, accept-result.ts.
+ */
+
+import { reasonOf } from '../../../proto/fault.ts';
+import { RefusedError } from '../../../proto/peer/peer-faults.ts';
+import type { AssignResult, PeerId } from '../../../proto/peer/peer-messages.ts';
+import { cleanName } from '../../core/membership/names.ts';
+import type { MachineRun } from '../../core/overview/machine-lines.ts';
+import { nextStep } from '../../core/spread/choose-parties.ts';
+import { type Verdict, verdictOf } from '../../core/spread/verdict.ts';
+import { Deferred } from '../../util/deferred.ts';
+import { Mutex } from '../../util/mutex.ts';
+import { Waiters } from '../../util/waiters.ts';
+import type { RunPorts } from '../runs/run-ports.ts';
+import { every } from '../shared/interval.ts';
+import { LOCAL_PEER } from '../shared/offers.ts';
+import { isSignedResult } from './accept-result.ts';
+import { type Builder, Busy } from './builder.ts';
+import { type Machine, Pool } from './pool.ts';
+import type { Attempt, PartyResult, SpreadJob } from './spread-job.ts';
+
+export type Accepted = Extract<Verdict<PartyResult>, { kind: 'accepted' }>;
+
+// Rests end, and guests become overdue, without an event.
+const TICK_MS = 1000;
+// Doubles until the machine delivers, so that one that refuses everything costs little.
+const REST_MS = 5000;
+const REST_MS_MAX = 300_000;
+// As many as a guest accepts.
+const ASKS_MAX = 4;
+const WHY_CHARACTERS_MAX = 200;
+
+export class Dispatcher {
+  readonly #ports: RunPorts;
+  readonly #builder: Builder;
+  /** The runs that need a result, in the queue's order. */
+  #open: { readonly job: SpreadJob; readonly accepted: Deferred<Accepted> }[] = [];
+  /** The machines, while any run uses them. */
+  #pool: Pool | undefined;
+  #users = 0;
+  readonly #asks = new WeakMap<Machine, Map<SpreadJob, AbortController>>();
+  readonly #rests = new WeakMap<Machine, { readonly untilMs: number; readonly ms: number }>();
+  readonly #idle = new Waiters();
+  readonly #planning = new Mutex();
+  #hasOrdinaryRun = false;
+  #stopTicking = (): void => undefined;
+
+  constructor(ports: RunPorts, builder: Builder) {
+    this.#ports = ports;
+    this.#builder = builder;
+  }
+
+  /** By peer; this machine is `local`. */
+  get machineRuns(): ReadonlyMap<PeerId, MachineRun> {
+    const runs = this.#open.flatMap(({ job: { parts, attempts } }) =>
+      [...attempts].map(([peer, { stage }]) => {
+        const { run, assign } = parts;
+        return [peer, { run, repository: assign.origin.repository, stage }] as const;
+      }),
+    );
+    return new Map(runs);
+  }
+
+  /** Runs are planned one at a time, so the first ones start while the others are planned. */
+  inTurn<Result>(plan: () => Promise<Result>, signal: AbortSignal): Promise<Result> {
+    return this.#planning.run(() => {
+      signal.throwIfAborted();
+      return plan();
+    });
+  }
+
+  /** Follows the connected machines while `use` runs. */
+  async withMachines<Result>(
+    use: (machines: ReadonlyMap<PeerId, Machine>) => Promise<Result>,
+  ): Promise<Result> {
+    if (this.#pool === undefined) {
+      this.#pool = new Pool(this.#ports, this.#builder, () => this.#update());
+      this.#stopTicking = every(this.#ports.clock, TICK_MS, () => this.#update());
+    }
+    this.#users++;
+    try {
+      return await use(this.#pool.machines);
+    } finally {
+      if (--this.#users === 0) {
+        this.#stopTicking();
+        this.#pool?.close();
+        this.#pool = undefined;
+      }
+    }
+  }
+
+  /**
+   * Within `withMachines`: resolves when the run has a result that counts, on a connected machine.
+   * @throws the reason of the signal, or the fault with which the run has failed on this machine
+   */
+  async awaitResult(job: SpreadJob, signal: AbortSignal): Promise<Accepted> {
+    const accepted = new Deferred<Accepted>(signal);
+    this.#open = [...this.#open, { job, accepted }].sort(
+      (a, b) => a.job.parts.run - b.job.parts.run,
+    );
+    this.#update();
+    try {
+      return await accepted.promise;
+    } finally {
+      this.#close(job);
+      this.#update();
+    }
+  }
+
+  /** For a run that cannot be spread: it has all machines, once no other run needs them. */
+  async withAllMachines(work: () => Promise<void>, signal: AbortSignal): Promise<void> {
+    while (this.#hasOrdinaryRun || this.#open.length > 0) {
+      signal.throwIfAborted();
+      await this.#idle.wait('', signal);
+    }
+    this.#hasOrdinaryRun = true;
+    try {
+      await work();
+    } finally {
+      this.#hasOrdinaryRun = false;
+      this.#idle.wake('');
+      this.#update();
+    }
+  }
+
+  /** The machine takes no run for a while. */
+  rest(machine: Machine): void {
+    const ms = Math.min(REST_MS_MAX, 2 * (this.#rests.get(machine)?.ms ?? REST_MS / 2));
+    this.#rests.set(machine, { ms, untilMs: this.#ports.clock.now() + ms });
+  }
+
+  #close(job: SpreadJob): void {
+    this.#open = this.#open.filter((open) => open.job !== job);
+    job.stopAttempts();
+    for (const machine of this.#pool?.machines.values() ?? [])
+      this.#asks.get(machine)?.get(job)?.abort();
+    this.#idle.wake('');
+  }
+
+  #update(): void {
+    if (this.#pool === undefined || this.#hasOrdinaryRun) return;
+    const present = new Set(this.#available().map(({ peer }) => peer));
+    for (const { job, accepted } of this.#open) {
+      this.#dropOutdated(job);
+      // A trusted machine's result waits for its return, unless another machine is sooner.
+      const verdict = verdictOf(
+        [...job.results.values()].filter(({ peer, owner }) => owner || present.has(peer)),
+      );
+      if (verdict.kind !== 'accepted' || !verdict.right.some(({ peer }) => present.has(peer)))
+        continue;
+      if (job.needsTrusted && verdict.decider.owner !== undefined) continue;
+      job.reportMachines(verdict.right);
+      this.#close(job);
+      accepted.resolve(verdict);
+    }
+    for (const machine of this.#available()) this.#ask(machine);
+    while (this.#step());
+    for (const { job } of this.#open) {
+      const computing = [...job.attempts.values()].map(({ machine }) => machine);
+      job.reportMachines([...job.results.values(), ...computing]);
+    }
+  }
+
+  /** Nothing of a banned guest counts. */
+  #dropOutdated(job: SpreadJob): void {
+    const isBanned = (owner: string | undefined): boolean =>
+      this.#ports.guestAccess?.ledger.isOut(owner) === true;
+    for (const { peer, owner } of job.results.values())
+      if (isBanned(owner)) job.results.delete(peer);
+    job.stopAttempts(
+      ({ owner, away }) =>
+        away.aborted || isBanned(owner) || (owner !== undefined && !job.takesGuests),
+    );
+  }
+
+  #available(): Machine[] {
+    const { clock, guestAccess } = this.#ports;
+    return [...(this.#pool?.machines.values() ?? [])]
+      .filter((machine) => (this.#rests.get(machine)?.untilMs ?? -Infinity) <= clock.now())
+      .filter(({ owner }) => !guestAccess?.ledger.isOut(owner));
+  }
+
+  /** @returns whether a machine was started or stopped */
+  #step(): boolean {
+    const { clock, guestAccess } = this.#ports;
+    const busy = this.machineRuns;
+    const machines = this.#available().filter(
+      ({ peer, owner }) =>
+        owner === undefined || busy.has(peer) || guestAccess?.ledger.hasSpace(owner),
+    );
+    const step = nextStep(this.#open.map(({ job }) => job.toOpenRun(machines, clock.now())));
+    const open = this.#open.find(({ job }) => job.parts.run === step?.run);
+    const machine = step && this.#pool?.machines.get(step.machine);
+    if (open === undefined || machine === undefined) return false;
+    if (step?.kind === 'stop') open.job.stopAttempts((one) => one === machine);
+    else void this.#attempt(open.job, machine, open.accepted.reject);
+    return true;
+  }
+
+  /** Never rejects. */
+  async #attempt(job: SpreadJob, machine: Machine, fail: (error: unknown) => void): Promise<void> {
+    const { peer, owner, name } = machine;
+    const { clock, guestAccess } = this.#ports;
+    const attempt: Attempt = { machine, stop: new AbortController(), startMs: clock.now() };
+    const { signal } = attempt.stop;
+    const guest = owner === undefined ? undefined : { peer, owner, name };
+    job.attempts.set(peer, attempt);
+    if (!job.parts.shares.has(peer)) job.parts.shares.set(peer, 0);
+    if (guest) guestAccess?.ledger.leased(guest, 1);
+    try {
+      const onProgress: Parameters<Machine['build']>[1] = (progress) =>
+        signal.aborted || job.noteProgress(attempt, progress);
+      const result = await machine.build(job.parts, onProgress, signal);
+      if (!signal.aborted) this.#noteResult(job, machine, result);
+    } catch (error) {
+      if (!signal.aborted && peer === LOCAL_PEER && !(error instanceof Busy)) {
+        this.#close(job);
+        fail(error);
+      } else if (!signal.aborted) this.#noteFailure(job, machine, error);
+    } finally {
+      if (guest) guestAccess?.ledger.leased(guest, -1);
+      if (job.attempts.get(peer) === attempt) job.attempts.delete(peer);
+      this.#update();
+    }
+  }
+
+  #noteResult(job: SpreadJob, machine: Machine, result: AssignResult): void {
+    const { peer, owner, name } = machine;
+    if (owner !== undefined && !isSignedResult(job.parts.id, peer, result, this.#ports))
+      throw new Error('its signature is wrong');
+    const credit = job.agreed.get(machine)?.credit;
+    const party = { peer, owner, name, credit: credit && cleanName(credit) };
+    const wasOpen = job.takesGuests;
+    job.results.set(peer, { ...party, result, digest: result.delivery });
+    job.parts.shares.set(peer, 1);
+    job.parts.onShare(1);
+    if (!wasOpen || job.takesGuests) return;
+    job.parts.report({ type: 'notice', text: 'guests disagree, so a trusted machine decides' });
+  }
+
+  /** A fault would come again; a machine that is busy or paused may take the run later. */
+  #noteFailure(job: SpreadJob, machine: Machine, error: unknown): void {
+    const notify = (text: string): void => job.parts.report({ type: 'notice', text });
+    if (machine.away.aborted) return;
+    const why = cleanName(reasonOf(error), WHY_CHARACTERS_MAX);
+    if (error instanceof RefusedError && error.fault !== undefined) {
+      job.unable.add(machine.peer);
+      notify(`${machine.name} cannot make this run: ${why}`);
+      return;
+    }
+    if (!this.#rests.has(machine)) notify(`${machine.name} is not accepting work: ${why}`);
+    this.rest(machine);
+    // It answers again when its pause has ended.
+    for (const open of this.#open) open.job.agreed.delete(machine);
+  }
+
+  /** Asks a guest's user about the next runs that suit the machine. */
+  #ask(machine: Machine): void {
+    const { peer, ask: send } = machine;
+    const ledger = this.#ports.guestAccess?.ledger;
+    const asks = this.#asks.get(machine) ?? new Map<SpreadJob, AbortController>();
+    this.#asks.set(machine, asks);
+    for (const { job } of send ? this.#open : []) {
+      const { ask } = job.parts;
+      if (ask === undefined || asks.size >= ASKS_MAX) continue;
+      if (asks.has(job) || job.agreed.has(machine) || !job.suits(machine)) continue;
+      const stop = new AbortController();
+      asks.set(job, stop);
+      void send?.(
+        ask,
+        ({ isPaused }) => ledger?.unavailable.set(peer, isPaused ? 'paused' : 'not agreed'),
+        stop.signal,
+      )
+        .then(
+          (agreed) => job.agreed.set(machine, agreed),
+          (error) => stop.signal.aborted || this.#noteFailure(job, machine, error),
+        )
+        .finally(() => {
+          asks.delete(job);
+          if (asks.size === 0) ledger?.unavailable.delete(peer);
+          this.#update();
+        });
+    }
+  }
+}

@@ -1,0 +1,75 @@
+/** Makes a release as `quantd release` does, and describes what was computed for it. */
+
+import { type Delivery, delivery as deliverySchema } from '../../../proto/assignment.ts';
+import { hex } from '../../core/ids/unit-id.ts';
+import { readExtentJournal } from '../../core/plan/extent-journal.ts';
+import type { Plan } from '../../core/plan/plan.ts';
+import { ATTESTATIONS_FILE } from '../../core/release/attestations.ts';
+import { assert } from '../../util/assert.ts';
+import { findEvent, type OpenRelease } from '../release/release.ts';
+import type { Run } from '../runs/open-run.ts';
+
+interface MadeDelivery {
+  readonly delivery: Delivery;
+  readonly attestations: { readonly bytes: number; readonly sha256: string };
+  /** The paths of the files that these name, by their SHA-256. */
+  readonly files: Readonly<Record<string, string>>;
+}
+
+export async function makeDelivery(release: OpenRelease): Promise<MadeDelivery> {
+  const { spec, ports } = release.run;
+  const result = await release.makeOutputs();
+  const outputs = await release.finish(result);
+  const { request, plan } = result.blocks;
+  const extents = await readExtentDigests(release.run, plan);
+  const matrix = findEvent(result, 'imatrix');
+  const coverage = findEvent(result, 'coverage');
+  const perplexity = findEvent(result, 'perplexity');
+  const recipe = request.kind === 'quantize' ? request.recipe : undefined;
+  const lines = (await ports.openFolder(spec.outDir).read(ATTESTATIONS_FILE)) ?? new Uint8Array();
+  const attestations = { bytes: lines.length, sha256: hex(await ports.kernels.sha256(lines)) };
+  const named = [...outputs, { ...attestations, file: ATTESTATIONS_FILE }];
+  const files = Object.fromEntries([
+    ...named.map(({ sha256, file }) => [sha256, `${spec.outDir}/${file}`]),
+    ...(matrix ? [[matrix.sha256, matrix.path]] : []),
+  ]);
+  // Parsing sorts the keys: two machines must report the same bytes.
+  const delivery = deliverySchema.parse({
+    imatrix: matrix && { bytes: matrix.bytes, sha256: matrix.sha256 },
+    moments: result.imatrix.moments?.entries,
+    coverage: coverage && { floor: coverage.floor, layers: coverage.layers },
+    perplexity: perplexity && {
+      value: perplexity.value,
+      error: perplexity.error,
+      tokens: perplexity.tokens,
+    },
+    recipe: recipe && 'plain' in recipe ? recipe.plain : undefined,
+    outputs: outputs.map(({ file, sha256, score, overflows }) => ({
+      ...{ file, sha256, extents: extents.get(file) },
+      score: score && { ...score, overflows },
+    })),
+  });
+  return { delivery, attestations, files };
+}
+
+/** By file, from the journals of the sealed outputs. */
+async function readExtentDigests({ spec, ports }: Run, plan: Plan): Promise<Map<string, string[]>> {
+  const digests = new Map<string, string[]>();
+  const directory = await ports.openOutputs(spec.outDir);
+  try {
+    for (const { file, id, layout, extents } of plan.outputs) {
+      const opened = await directory.open(file, layout.fileBytes, { overwrite: false });
+      const bytes = await opened.readJournal().finally(() => opened.close());
+      const journal = readExtentJournal(ports.sha256, bytes, id, extents.length);
+      assert(journal?.extents.size === extents.length, 'a sealed output has all its extents');
+      const sorted = [...journal.extents].sort(([a], [b]) => a - b);
+      digests.set(
+        file,
+        sorted.map(([, digest]) => hex(digest)),
+      );
+    }
+  } finally {
+    await directory.close();
+  }
+  return digests;
+}

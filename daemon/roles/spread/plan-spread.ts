@@ -1,0 +1,199 @@
+/**
+ * Decides whether another machine can make a release, and describes it for that machine.
+ *
+ *   ReleaseRequest ──▶ the source's headers ──▶ Assign, its estimate, and what an earlier daemon knew of it
+ */
+
+import {
+  ASSIGNMENT_BYTES_MAX,
+  type Assignment,
+  SPREAD_STATE_FILE,
+  type SpreadState,
+  spreadState,
+} from '../../../proto/assignment.ts';
+import { FaultError } from '../../../proto/fault.ts';
+import { HUB_PREFIX } from '../../../proto/hub-name.ts';
+import type { Ask, Assign, RunId } from '../../../proto/peer/peer-messages.ts';
+import type { ReleaseRequest } from '../../../proto/requests/requests.ts';
+import { estimating } from '../../core/estimate/estimate-run.ts';
+import { bytesOf } from '../../core/mix/targets.ts';
+import { headFile } from '../../core/plan/mmproj.ts';
+import { planning } from '../../core/plan/plan.ts';
+import {
+  assignmentId,
+  assignmentOf,
+  encodeJson,
+  pinnedSource,
+} from '../../core/spread/assignment.ts';
+import type { SoloWork } from '../../core/spread/solo-work.ts';
+import { inTurns } from '../../util/in-turns.ts';
+import { type OpenRelease, type ReleasePorts, withRelease } from '../release/release.ts';
+import { findDisk, requireSpace, unwrittenBytes } from '../runs/disk-space.ts';
+import { benchmarkRun, expectedGram } from '../runs/estimate.ts';
+import type { Run } from '../runs/open-run.ts';
+import { planRequest } from '../runs/plan-blocks.ts';
+
+export interface SpreadPlan {
+  readonly kind: 'spread';
+  readonly id: RunId;
+  readonly assign: Assign;
+  /** The source at the commit that was found. */
+  readonly source: string;
+  /** The path of each of the user's texts, by its SHA-256. */
+  readonly texts: ReadonlyMap<string, string>;
+  readonly work: SoloWork;
+  /** What a guest's user is asked; or why guests cannot help. */
+  readonly guests: { readonly ask: Ask } | { readonly why: string };
+  readonly outDir: string;
+  readonly state: SpreadState;
+}
+
+interface Unspread {
+  readonly kind: 'ordinary';
+  readonly why: string;
+}
+
+// Tokenizers, templates and cards are smaller. Weights in other formats, which nobody downloads, are not.
+const SMALL_FILE_BYTES = 64 * 1024 * 1024;
+
+/** @throws FaultError for what is wrong with the request or the model, wherever it would run */
+export async function planSpread(
+  request: ReleaseRequest,
+  ports: ReleasePorts,
+  drain: AbortSignal,
+): Promise<SpreadPlan | Unspread> {
+  const why = whyOnlyHere(request);
+  if (why !== undefined) return { kind: 'ordinary', why };
+  const asked = { ...request, dryRun: true, replaceTypes: true } as const;
+  const context = { report: () => undefined, drain };
+  return await withRelease(asked, withoutMachines(request, ports), context, async (release) => {
+    const { spec, source, text } = release.run;
+    const { remote, named: file, merged } = source;
+    if (merged !== undefined || remote === undefined)
+      return { kind: 'ordinary', why: 'its source is an adapter' };
+    const given = release.request.calibration?.files ?? [];
+    const texts = given.map(({ path, given: _, ...options }, at): Assignment['texts'][number] => {
+      const { bytes = 0, sha256 = '' } = text?.files[at] ?? {};
+      return { ...options, name: ports.splitPath(path).file, bytes, sha256 };
+    });
+    const description = encodeJson(assignmentOf(release.request, { file, texts }));
+    if (description.length > ASSIGNMENT_BYTES_MAX)
+      return { kind: 'ordinary', why: `its recipe takes more than ${ASSIGNMENT_BYTES_MAX} bytes` };
+    const { hubUrl, repository, commit } = remote;
+    const assign = { kind: 'assign', origin: { hubUrl, repository, commit }, description } as const;
+    const id = assignmentId(assign, ports.sha256);
+    const state = await readState(release, id, ports);
+    if (state === undefined)
+      return { kind: 'ordinary', why: 'its folder has outputs of another run' };
+    if (!request.dryRun) await requireOutputSpace(release.run, ports);
+    return {
+      ...{ kind: 'spread', id, assign, state, outDir: spec.outDir },
+      source: pinnedSource(assign.origin, file),
+      texts: new Map(texts.map(({ sha256 }, at) => [sha256, given[at]?.path ?? ''])),
+      work: await estimateWork(release.run),
+      guests: await offerToGuests(release.run, assign, texts.length > 0),
+    };
+  });
+}
+
+function whyOnlyHere(request: ReleaseRequest): string | undefined {
+  const { source, imatrix, hub, assembly, keepSource, keepMoments, stream } = request;
+  if (!source.startsWith(HUB_PREFIX)) return 'its source is not on a hub';
+  if (hub?.offline === true) return 'the hub is switched off';
+  if (imatrix !== undefined) return 'it is given an imatrix';
+  const isPlaced = assembly !== undefined || keepSource || keepMoments || stream;
+  return isPlaced ? 'its options say where files are kept' : undefined;
+}
+
+/** Ports for a run that reads only the headers of its source, so that neither its disk nor its threads matter. */
+export function withoutMachines({ source }: ReleaseRequest, ports: ReleasePorts): ReleasePorts {
+  return {
+    ...ports,
+    network: () => undefined,
+    watch: undefined,
+    // A machine without threads can still time its kernels.
+    offer: { ...ports.offer, bytesPerSecond: 1, multiplicationsPerSecond: 1 },
+    freeSpaceOf: async (...asked) => {
+      const space = await ports.freeSpaceOf(...asked);
+      return space && { ...space, freeBytes: Number.MAX_SAFE_INTEGER };
+    },
+    openSource: (name, options) =>
+      ports.openSource(name, name === source ? { ...options, dryRun: true } : options),
+  };
+}
+
+async function requireOutputSpace({ spec }: Run, ports: ReleasePorts): Promise<void> {
+  const outputs = [...spec.expected.named, ...spec.expected.mixes.flat()];
+  const bytes = await unwrittenBytes(spec.outDir, outputs, ports);
+  requireSpace([{ name: 'outputs', bytes, disk: await findDisk(spec.outDir, ports) }]);
+}
+
+/** Undefined if the folder has anything that only an ordinary run can resume or extend. */
+async function readState(
+  { run: { spec, described }, existing }: OpenRelease,
+  id: RunId,
+  ports: ReleasePorts,
+): Promise<SpreadState | undefined> {
+  const stored = await ports.openFolder(spec.outDir).read(SPREAD_STATE_FILE);
+  const state = stored && parseState(stored);
+  if (state?.run === id) {
+    const collected = new Set(state.collected?.delivery.outputs.map(({ sha256 }) => sha256));
+    const own = existing?.outputs.filter(({ file }) => file !== headFile(described.name)) ?? [];
+    return own.every(({ sha256 }) => collected.has(sha256)) ? state : undefined;
+  }
+  const folder = await ports.openRelease(spec.outDir).catch((error: unknown) => {
+    if (!(error instanceof FaultError)) throw error;
+  });
+  const hasOutputs = (await folder?.list())?.some(({ file }) => /\.gguf(\.part)?$/.test(file));
+  return existing || hasOutputs ? undefined : { v: 1, run: id, shares: {} };
+}
+
+function parseState(bytes: Uint8Array): SpreadState | undefined {
+  try {
+    return spreadState.parse(JSON.parse(new TextDecoder().decode(bytes)));
+  } catch {
+    return undefined;
+  }
+}
+
+/** The estimate of `quantd plan` for this machine alone, without its present load. */
+async function estimateWork(run: Run): Promise<SoloWork> {
+  const { spec, described, disk, ports } = run;
+  const outputs = [...spec.expected.named, ...spec.expected.mixes.flat()];
+  const unhashed = planRequest(run, outputs, spec.importance, expectedGram(spec));
+  const plan = await inTurns(planning({ ...unhashed, channels: undefined }), ports.clock);
+  const { request } = await benchmarkRun(run, { outputs, plan }, spec.passes);
+  const estimate = await inTurns(estimating({ ...request, slowdown: undefined }), ports.clock);
+  const [{ speed = 0, multiplicationsPerSecond = 0 } = {}] = request.peers;
+  const sourceBytes = described.files.reduce((sum, { bytes }) => sum + bytes, 0);
+  const temporary = disk.temporary.filter(({ name }) => name !== 'SOURCE');
+  const outputBytes = bytesOf(outputs);
+  return {
+    stages: estimate.stages.flatMap(({ stage, seconds }) =>
+      stage === 'download' || seconds === null ? [] : { stage, seconds },
+    ),
+    speeds: { bytesPerSecond: speed, multiplicationsPerSecond },
+    sourceBytes,
+    outputBytes,
+    diskBytes: temporary.reduce((sum, { bytes }) => sum + bytes, sourceBytes + outputBytes),
+    ramBytes: estimate.peers[0]?.ramBytes ?? 0,
+  };
+}
+
+async function offerToGuests(
+  { source, described, ports }: Run,
+  { origin }: Assign,
+  hasTexts: boolean,
+): Promise<SpreadPlan['guests']> {
+  if (hasTexts) return { why: 'they get none of your calibration texts' };
+  const [largest] = described.files.toSorted((a, b) => b.bytes - a.bytes);
+  const isPublic = await ports.guestAccess?.guestNetwork
+    ?.isPublic(origin, largest?.file ?? '')
+    .catch(() => false);
+  if (!isPublic) return { why: `${origin.repository} is not publicly readable without a token` };
+  const weights = new Set(described.files.map(({ file }) => file));
+  const entries = (await source.list()).filter(
+    ({ file, bytes }) => weights.has(file) || bytes <= SMALL_FILE_BYTES,
+  );
+  return { ask: { kind: 'ask', origin, bytes: entries.reduce((sum, one) => sum + one.bytes, 0) } };
+}

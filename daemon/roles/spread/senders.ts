@@ -1,0 +1,115 @@
+/** Reads the files of a result from the machines that have it, and checks every byte against a confirmed digest. */
+
+import { hex } from '../../../proto/encoding/bytes.ts';
+import { reasonOf } from '../../../proto/fault.ts';
+import type { PeerId, RunId } from '../../../proto/peer/peer-messages.ts';
+import type { RunPorts } from '../runs/run-ports.ts';
+import { retry } from '../shared/retry.ts';
+import type { Machine } from './pool.ts';
+
+/** No machine has sent a part of the result, so the run needs another party. */
+export class Undelivered extends Error {}
+
+/** Some bytes of a file, with their SHA-256. */
+export interface FilePart {
+  readonly fileDigest: string;
+  readonly offset: number;
+  readonly bytes: number;
+  readonly sha256: string;
+}
+
+export interface Failure {
+  readonly why: string;
+  /** Whether it has sent other bytes than it had signed. */
+  readonly isWrong: boolean;
+}
+
+// While one part is written, the next ones arrive.
+const LANES = 3;
+const PULL_TRIES = { attempts: 3, pauseMs: 1000 };
+
+export const wholeFile = ({ bytes, sha256 }: Pick<FilePart, 'bytes' | 'sha256'>): FilePart => ({
+  ...{ fileDigest: sha256, offset: 0, bytes, sha256 },
+});
+
+export class Senders {
+  /** The machines that are asked for nothing more. */
+  readonly failures = new Map<PeerId, Failure>();
+  readonly #machines: readonly Machine[];
+  readonly #run: RunId;
+  readonly #ports: Pick<RunPorts, 'kernels' | 'clock'>;
+  readonly #drain: AbortSignal;
+
+  constructor(
+    machines: readonly Machine[],
+    run: RunId,
+    ports: Pick<RunPorts, 'kernels' | 'clock'>,
+    drain: AbortSignal,
+  ) {
+    this.#machines = machines;
+    this.#run = run;
+    this.#ports = ports;
+    this.#drain = drain;
+  }
+
+  /** @throws Undelivered */
+  async read(part: FilePart): Promise<Uint8Array> {
+    for (const machine of this.#machines) {
+      const bytes = await this.readFrom(machine, part);
+      if (bytes !== undefined) return bytes;
+    }
+    throw new Undelivered();
+  }
+
+  /** Each machine takes the next part when it has sent one, so two of the same speed send half each. @throws Undelivered */
+  async readAll<Part extends FilePart>(
+    parts: readonly Part[],
+    use: (part: Part, bytes: Uint8Array) => Promise<void>,
+  ): Promise<void> {
+    const missing = parts.toReversed();
+    const lane = async (machine: Machine): Promise<void> => {
+      for (let part = missing.pop(); part !== undefined; part = missing.pop()) {
+        const bytes = await this.readFrom(machine, part);
+        if (bytes === undefined) return void missing.push(part);
+        await use(part, bytes);
+      }
+    };
+    while (missing.length > 0) {
+      const working = this.#machines.filter(({ peer }) => !this.failures.has(peer));
+      if (working.length === 0) throw new Undelivered();
+      const lanes = Array.from({ length: LANES }, () => working.map(lane)).flat();
+      try {
+        await Promise.all(lanes);
+      } catch (error) {
+        // No lane may write after the file is closed.
+        missing.length = 0;
+        await Promise.allSettled(lanes);
+        throw error;
+      }
+    }
+  }
+
+  /** Undefined if the machine has failed. */
+  async readFrom(machine: Machine, { sha256, ...part }: FilePart): Promise<Uint8Array | undefined> {
+    const { kernels, clock } = this.#ports;
+    if (this.failures.has(machine.peer)) return undefined;
+    const blob = { kind: 'assigned', run: this.#run, ...part } as const;
+    const signal = AbortSignal.any([this.#drain, machine.away]);
+    let bytes: Uint8Array = new Uint8Array();
+    const pull = async (): Promise<void> => {
+      bytes = await machine.read(blob, signal);
+    };
+    try {
+      this.#drain.throwIfAborted();
+      await retry(pull, clock, signal, PULL_TRIES);
+    } catch (error) {
+      this.#drain.throwIfAborted();
+      if (!this.failures.has(machine.peer))
+        this.failures.set(machine.peer, { why: reasonOf(error), isWrong: false });
+      return undefined;
+    }
+    if (hex(await kernels.sha256(bytes)) === sha256) return bytes;
+    this.failures.set(machine.peer, { why: 'sent other bytes than it had signed', isWrong: true });
+    return undefined;
+  }
+}
