@@ -90,3 +90,5 @@
      "3ae1d77e558a32429e4dcfc68f217a708ef8fb313852d5b5a8e226582a6d57d0"},
     {"method 2", true,
      "b8ba227761daad23ce547b54fb6a2f0cf5e00111fb94c343d490ae049263da22"},
+    {"method 3", true,
+     "23758a1d448b09055c875491b600d6dc921e2ee4de81a399d9dbdeb9ba0386dc"},

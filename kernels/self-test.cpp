@@ -173,7 +173,8 @@ void HashFarValues(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
   WriteHex(digest, hash);
 }
 
-void HashRefined(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
+static void HashDescent(const Kernels& kernels, Precision precision,
+                        char hash[2 * kSha256Bytes + 1]) {
   const FpEnvironment controlled;
   const std::vector<uint8_t> gram = SampleGram();
   float values[kRows * kWidth];
@@ -186,13 +187,22 @@ void HashRefined(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
     uint8_t blocks[kRows * kWidth];
     FindQuantizer(kernels, format, false)(values, kRows, kWidth, nullptr, blocks);
     RefineRows(kernels, *FindForward(kernels.isa),
-               {format, kRows, kWidth, gram.data(), values, blocks}, [] { return true; });
+               {format, kRows, kWidth, gram.data(), values, blocks, nullptr, precision},
+               [] { return true; });
     const Format& row = kFormats[format];
     Sha256Update(code, state, blocks, kRows * kWidth / row.block_elements * row.block_bytes);
   }
   uint8_t digest[kSha256Bytes];
   Sha256Finish(code, state, digest);
   WriteHex(digest, hash);
+}
+
+void HashRefined(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
+  HashDescent(kernels, Precision::kFloat, hash);
+}
+
+void HashMethod3(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
+  HashDescent(kernels, Precision::kI8, hash);
 }
 
 void HashMethod2(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
@@ -278,7 +288,9 @@ const char* RunSelfTest(const Kernels& kernels) {
   HashRefined(kernels, refined);
   if (!IsStored(kRefined, true, refined)) return kRefined;
   HashMethod2(kernels, refined);
-  return IsStored(kMethod2, true, refined) ? nullptr : kMethod2;
+  if (!IsStored(kMethod2, true, refined)) return kMethod2;
+  HashMethod3(kernels, refined);
+  return IsStored(kMethod3, true, refined) ? nullptr : kMethod3;
 }
 
 }  // namespace quantd

@@ -30,6 +30,11 @@ inline constexpr char kMethod2[] = "method 2";
 // SHA-256 of what method 2 adds: refined IQ2, scaled channels and kept grids.
 void HashMethod2(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]);
 
+inline constexpr char kMethod3[] = "method 3";
+
+// SHA-256 of what method 3 adds: blocks that are refined with slopes in integers.
+void HashMethod3(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]);
+
 // SHA-256 of the floats that random blocks of a format stand for.
 void HashDequantizer(DequantizeBlocks dequantize, uint32_t format,
                      char hash[2 * kSha256Bytes + 1]);

@@ -66,6 +66,10 @@ const CORRECTIONS = {
     after: '0.4.0',
     change: 'skips the empty and incomplete rows of a data set',
   },
+  'method-3': {
+    after: '0.4.0',
+    change: 'makes the best file with method 3, which takes less time and disk space',
+  },
 } as const satisfies Record<string, CorrectionEntry>;
 
 export type Correction = keyof typeof CORRECTIONS;

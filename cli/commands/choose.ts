@@ -103,7 +103,7 @@ function commandsOf(
   report: ChoiceReport,
   isContextGiven: boolean,
 ): { quick: string[]; best?: string[] } {
-  const { best, isCalibrated, fitsBytes, context } = report;
+  const { best, isCalibrated, quickChunks, fitsBytes, context } = report;
   const quick = ['--type', best?.ftype ?? ''];
   // Q8_0 does not use an imatrix.
   if (!isCalibrated || best?.ftype === 'Q8_0') return { quick };
@@ -112,8 +112,9 @@ function commandsOf(
     ? `${quarters / 4}GB`
     : `${Math.floor((10 * fitsBytes) / 1024 ** 2) / 10}MB`;
   const longer = isContextGiven ? ['--fits-ctx', String(context)] : [];
+  const chunks = quickChunks === undefined ? [] : ['--chunks', String(quickChunks)];
   return {
-    quick: [...quick, '--calibration', 'default'],
+    quick: [...quick, '--calibration', 'default', ...chunks],
     best: ['--fits', fits, ...longer, '--best'],
   };
 }

@@ -175,8 +175,8 @@ function withRefineOptions(command: Command) {
     .addOption(
       new Option(
         '--method <n>',
-        'how --refine, --size and --fits work: 2 also scales channels and refines IQ2, for less error (default: 1, and 2 with --best)',
-      ).choices(['1', '2']),
+        'how --refine, --size and --fits work: 2 also scales channels and refines IQ2, for less error; 3 does so in less time and disk space (default: 1, and 3 with --best)',
+      ).choices(['1', '2', '3']),
     )
     .option('--keep-moments', 'keep the Gram matrices of --refine for later runs');
 }
@@ -275,10 +275,10 @@ function methodOf(
   }
   if (method === '1' && (best || type.some((name) => /_MIXR$/i.test(name)))) {
     command.error(
-      'error: --best and _MIXR types use method 2; for method 1, use --size with --refine',
+      'error: --best and _MIXR types use method 2 or 3; for method 1, use --size with --refine',
     );
   }
-  return method === '2' ? 2 : undefined;
+  return ([2, 3] as const).find((number) => String(number) === method);
 }
 
 export function quantizeRequest(

@@ -11,12 +11,21 @@ export function renderRecommendation(file: Recommendation, columns?: number): st
     '',
     `use      ${name} · ${bytesText(bytes)} · ${memory}`,
     ...(kld ? [`score    KL divergence ${figureText(kld)} · ${verdict}`] : []),
+    ...renderGain(file),
     ...wrappedCommand('run      ', run, columns),
     ...(mmproj
       ? [`         --mmproj needs ${bytesText(mmproj.bytes)} more memory; omit it for text only`]
       : []),
     ...renderGpu(file),
   ];
+}
+
+function renderGain({ kld, plain }: Recommendation): string[] {
+  if (kld === undefined || plain === undefined || plain.kld.value === 0) return [];
+  const percent = Math.round(100 * (1 - kld.value / plain.kld.value));
+  const change = percent < 0 ? `${-percent} % more` : `${percent} % less`;
+  const other = `plain ${plain.name} (${bytesText(plain.bytes)}, ${figureText(plain.kld)})`;
+  return [`gain     ${change} error than ${other}`];
 }
 
 /** After `--refine`, which writes two files of each size. */

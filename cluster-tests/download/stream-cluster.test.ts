@@ -87,7 +87,7 @@ test('a miscomputing machine is caught once, and is out for all later windows', 
 });
 
 test('a machine that is caught during the search has its passes redone, and quantizes nothing', async () => {
-  const events = await streamOnCluster(BEST, BROKEN);
+  const events = await streamOnCluster([...BEST, '--method', '2'], BROKEN);
   const notices = events.flatMap(({ type, text }) => (type === 'notice' ? String(text) : []));
   expect(notices).toContainEqual(expect.stringContaining('laptop computed wrong blocks'));
   expect(notices).toContainEqual(expect.stringContaining('starts again without it'));

@@ -28,6 +28,14 @@ interface Difference {
   readonly error: number;
 }
 
+interface ScoredText {
+  readonly chunks: number;
+  readonly ctx: number;
+  /** The first position that counts; by default the middle. */
+  readonly first?: number;
+  readonly name?: 'evaluation' | 'human';
+}
+
 export const scoresOf = (events: readonly { readonly type?: unknown }[]): EventOf<'score'>[] =>
   events.filter((event): event is EventOf<'score'> => event.type === 'score');
 
@@ -39,10 +47,11 @@ export const scoresOf = (events: readonly { readonly type?: unknown }[]): EventO
 export async function besideLlama(
   source: string,
   scores: readonly EventOf<'score'>[],
-  text: { readonly chunks: number; readonly ctx: number },
+  text: ScoredText,
   files: 'widened' | 'as they are' = 'widened',
 ): Promise<Difference[]> {
   const { calibration, kinds } = await chunksOf(source, text);
+  const { first = text.ctx / 2 } = text;
   const oracle = openOracle({ threads: 1 });
   const tokens = scores.map((): Token[] => []);
   try {
@@ -52,7 +61,7 @@ export async function besideLlama(
     for (const [chunk, ids] of calibration.chunks.entries()) {
       const logits = async (file: string): Promise<Float64Array[]> => {
         const [all = []] = await oracle.allLogits(file, [[...ids]]);
-        return all.slice(text.ctx / 2, -1).map(logSoftmax);
+        return all.slice(first, -1).map(logSoftmax);
       };
       const wanted = await logits(`${source}.f32`);
       const kind = kinds[chunk] ?? '';
@@ -61,7 +70,7 @@ export async function besideLlama(
         tokens[index]?.push(
           ...wanted.map((p, at) => ({
             kind,
-            ...compare(p, found[at], ids[text.ctx / 2 + at + 1]),
+            ...compare(p, found[at], ids[first + at + 1]),
           })),
         );
       }
@@ -84,9 +93,12 @@ export async function besideLlama(
 export const isFar = ({ ours, theirs, error }: Difference): boolean =>
   !(Math.abs(ours - theirs) <= error / 10);
 
-async function chunksOf(gguf: string, text: object): ReturnType<typeof openCalibration> {
-  const files = [{ path: join(root, 'daemon/texts/evaluation.jsonl'), given: 'evaluation' }];
-  const request = calibrationRequest.parse({ ...text, files, mixed: true });
+async function chunksOf(
+  gguf: string,
+  { chunks, ctx, name = 'evaluation' }: ScoredText,
+): ReturnType<typeof openCalibration> {
+  const files = [{ path: join(root, `daemon/texts/${name}.jsonl`), given: name }];
+  const request = calibrationRequest.parse({ chunks, ctx, files, mixed: true });
   return await openCalibration(request, (await openModel(gguf)).model, {
     openFile: openSourceFile,
     splitPath: (path) => ({ file: basename(path) }),

@@ -196,7 +196,7 @@ export class Measuring {
       { ...request, ...wanted },
       ports,
       { ...context, resumes: quantizes },
-      (_, sweep) => sweep([]),
+      (_, sweep) => sweep([], async () => []),
     );
     this.#world.tell(() => `${process.name} has measured all`);
     this.measuredMs = this.#world.nowMs;

@@ -56,6 +56,7 @@ export async function search({
   const steps = new Progress(ports.clock, context.report);
   const scoring = {
     stage: 'search',
+    arithmetic: { precision: 'BF16' },
     calibration: textOf(world, 16),
     ports,
     context,
@@ -90,6 +91,7 @@ export async function search({
     files,
     text,
     stage: 'search',
+    arithmetic: { precision: 'BF16' },
     corrections: ALL_CORRECTIONS,
   } as const;
   const scores = await scoreFiles(options, ports, context).finally(() => blocks.settled());

@@ -66,6 +66,7 @@ class Fields {
     return static_cast<Enumeration>(fits ? found - texts.begin() : 0);
   }
   size_t CountOrOne(const char* name) { return Has(name) ? Integer(name, kWidthMax) : 1; }
+  size_t CountOrZero(const char* name) { return Has(name) ? Integer(name, kWidthMax) : 0; }
   float Limit() { return Has("limit") ? Real("limit") : 0.0f; }
   Function Applied(const char* name) {
     return OneOf<Function>(name, {"sigmoid", "sqrtsoftplus", "signed root"});
@@ -297,7 +298,8 @@ bool ReadStep(const Napi::Value& value, Step& step) {
   } else if (kind == "compare") {
     step = CompareStep{f.At("into"), f.At("targets"),
                        {f.At("from"), f.At("weight"), f.Real("softcap")},
-                       {f.At("sourceFrom"), f.At("sourceWeight"), f.Real("sourceSoftcap")}};
+                       {f.At("sourceFrom"), f.At("sourceWeight"), f.Real("sourceSoftcap")},
+                       f.CountOrZero("first")};
   } else if (kind == "loss") {
     step = LossStep{f.At("into"), f.At("from"), f.At("weight"), f.At("targets"),
                     f.Real("softcap")};

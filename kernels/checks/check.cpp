@@ -287,6 +287,8 @@ void PrintHashes() {
   PrintHash(kRefined, true, hash);
   HashMethod2(scalar::kKernels, hash);
   PrintHash(kMethod2, true, hash);
+  HashMethod3(scalar::kKernels, hash);
+  PrintHash(kMethod3, true, hash);
 }
 
 void PrintFloatHashes() {

@@ -12,9 +12,13 @@ constexpr size_t kWorkItemTokens = 256;
 constexpr size_t kWorkItemTokensMin = 32;
 constexpr size_t kLogitBlock = 256;
 
+size_t FirstCompared(const Ubatch& ubatch, const CompareStep& step) {
+  return step.first == 0 ? ubatch.positions / 2 : std::min(step.first, ubatch.positions / 2);
+}
+
 // Equal rounds, as many for each thread. They take their tokens from several chunks if those are short.
-size_t RoundTokens(const Ubatch& ubatch) {
-  const size_t tokens = ubatch.chunks * (ubatch.positions - ubatch.positions / 2);
+size_t RoundTokens(const Ubatch& ubatch, const CompareStep& step) {
+  const size_t tokens = ubatch.chunks * (ubatch.positions - FirstCompared(ubatch, step));
   const size_t rounds = ubatch.members * CeilDivide(tokens, ubatch.members * kWorkItemTokens);
   return std::max(CeilDivide(tokens, rounds), std::min(tokens, kWorkItemTokensMin));
 }
@@ -30,12 +34,12 @@ struct Softmax {
 // One of the two models in a round.
 class Side {
  public:
-  Side(Arena& arena, const Ubatch& ubatch, const Logits& of)
+  Side(Arena& arena, const Ubatch& ubatch, const Logits& of, size_t tokens)
       : of_(of),
         weight_(ubatch.Weight(of.weight)),
         matmuls_(ubatch.MatmulFor(weight_)),
-        packed_(arena.Take<uint8_t>(matmuls_.packed_bytes(RoundTokens(ubatch), weight_.columns))),
-        logits_(arena.Take<float>(RoundTokens(ubatch) * kLogitBlock)) {}
+        packed_(arena.Take<uint8_t>(matmuls_.packed_bytes(tokens, weight_.columns))),
+        logits_(arena.Take<float>(tokens * kLogitBlock)) {}
 
   void Pack(const RunningUbatch& ubatch, const size_t* places, size_t tokens) {
     const float* rows[kWorkItemTokens];
@@ -82,8 +86,8 @@ class Side {
 // `places` are the indexes of the tokens in the micro-batch.
 void CompareTokens(const RunningUbatch& ubatch, const CompareStep& step, const size_t* places,
                    size_t tokens, Arena arena) {
-  Side source(arena, ubatch, step.source);
-  Side file(arena, ubatch, step.file);
+  Side source(arena, ubatch, step.source, tokens);
+  Side file(arena, ubatch, step.file, tokens);
   source.Pack(ubatch, places, tokens);
   file.Pack(ubatch, places, tokens);
   const float* const targets = ubatch.Rows(step.targets);
@@ -124,8 +128,9 @@ CompareSteps::CompareSteps(Arena& arena, const Ubatch& ubatch) {
     const auto* const compare = std::get_if<CompareStep>(&step);
     if (compare == nullptr) continue;
     Arena counted(nullptr);
-    const Side source(counted, ubatch, compare->source);
-    const Side file(counted, ubatch, compare->file);
+    const size_t tokens = RoundTokens(ubatch, *compare);
+    const Side source(counted, ubatch, compare->source, tokens);
+    const Side file(counted, ubatch, compare->file, tokens);
     member_bytes_ = std::max(member_bytes_, counted.used());
   }
   memory_ = arena.Take<uint8_t>(ubatch.members * member_bytes_);
@@ -133,14 +138,14 @@ CompareSteps::CompareSteps(Arena& arena, const Ubatch& ubatch) {
 
 void CompareSteps::Run(RunningUbatch& ubatch, const CompareStep& step) const {
   std::fill_n(ubatch.Rows(step.into), ubatch.tokens * kCompareNumbers, 0.0f);
-  const size_t half = ubatch.positions / 2;
-  const size_t compared = ubatch.positions - half;  // Of each chunk.
-  const size_t round = RoundTokens(ubatch);
+  const size_t first = FirstCompared(ubatch, step);
+  const size_t compared = ubatch.positions - first;  // Of each chunk.
+  const size_t round = RoundTokens(ubatch, step);
   ubatch.ForEach(CeilDivide(ubatch.chunks * compared, round), [&](size_t index, size_t member) {
     const size_t tokens = std::min(round, ubatch.chunks * compared - index * round);
     size_t places[kWorkItemTokens];
     for (size_t t = 0, at = index * round; t < tokens; ++t, ++at) {
-      places[t] = at / compared * ubatch.positions + half + at % compared;
+      places[t] = at / compared * ubatch.positions + first + at % compared;
     }
     CompareTokens(ubatch, step, places, tokens, Arena(memory_ + member * member_bytes_));
   });

@@ -320,6 +320,7 @@ struct CompareStep {
   Index targets;
   Logits file;
   Logits source;
+  size_t first;  // The first position that is compared; 0 for the middle of the chunk.
 };
 
 using Step = std::variant<NormStep, ScaleStep, MultiplyStep, BiasStep, MatmulStep, CollectStep,

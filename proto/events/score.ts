@@ -69,6 +69,8 @@ export interface Recommendation {
   /** Absent if it was not scored. */
   readonly kld?: Figure;
   readonly verdict?: string;
+  /** The largest plain type that is no larger, with the same imatrix; absent if it was not scored. */
+  readonly plain?: { readonly name: string; readonly bytes: number; readonly kld: Figure };
   /** The encoders that `run` loads too; the memory above does not include them. */
   readonly mmproj?: { readonly path: string; readonly bytes: number };
   /** The llama.cpp command. */

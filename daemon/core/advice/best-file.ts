@@ -106,3 +106,10 @@ export function adviceOn(
     run: llamaLine(use, args, memoryOptions(model, context)),
   };
 }
+
+type ScoredType = Pick<NonNullable<Recommendation['plain']>, 'name' | 'kld'>;
+
+export function noGainWarning(mix: ScoredType, plain: ScoredType): string {
+  const [own, other] = [mix, plain].map(({ kld }) => kld.value.toPrecision(3));
+  return `${mix.name} is no better than plain ${plain.name} (KL divergence ${own} against ${other}): use --type ${plain.name} without --best, or calibrate on other text`;
+}

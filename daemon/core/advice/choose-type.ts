@@ -8,9 +8,11 @@ import type { Corrections } from '../../../proto/corrections.ts';
 import { shellWord } from '../../../proto/encoding/escape.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { ChoiceReport, TypeChoice } from '../../../proto/reports/choice.ts';
+import { MIX } from '../calibration/text-blend.ts';
 import { sizeText } from '../estimate/size-text.ts';
 import type { Importance } from '../importance/importance.ts';
 import { parseCompat } from '../importance/importance-keys.ts';
+import { isOfExperts } from '../models/categories.ts';
 import type { Model } from '../models/family.ts';
 import { ggufModelFaults } from '../models/gguf-faults.ts';
 import { elementsOf } from '../models/metadata/size-label.ts';
@@ -94,6 +96,8 @@ export function chooseType(question: Question): ChoiceReport {
     fitsBytes,
     context,
     isCalibrated: importance !== undefined,
+    // An expert sees only some of the tokens.
+    quickChunks: model.tensors.some(({ name }) => isOfExperts(name)) ? undefined : MIX.length,
     types,
     typical: typicalScores,
     best: best && {

@@ -7,15 +7,15 @@ export function adapterNotices(scaled: readonly string[]): string[] {
   if (scaled.length === 0) return [];
   const names = [...new Set(scaled)].join(', ');
   return [
-    `LoRA adapters of the original model do not fit ${names}, whose channels are scaled: merge the adapter first, or use --refine without --best and --method 2`,
+    `LoRA adapters of the original model do not fit ${names}, whose channels are scaled: merge the adapter first, or use --refine without --best and --method`,
   ];
 }
 
 /** For a run with `--imatrix`. A matrix does not record which file it was computed from. */
 export function givenMatrixNotices({ general }: Pick<Model, 'general'>): string[] {
-  const isScaled = general.some(({ key, value }) => key === 'quantd.method' && value.value === 2);
+  const isScaled = general.some(({ key, value }) => key === 'quantd.method' && value.value !== 1);
   if (!isScaled) return [];
   return [
-    "SOURCE has scaled channels (method 2), so the original model's imatrix does not fit it: quantize the original instead, unless --imatrix was computed from this file",
+    "SOURCE has scaled channels (method 2 or 3), so the original model's imatrix does not fit it: quantize the original instead, unless --imatrix was computed from this file",
   ];
 }

@@ -26,7 +26,7 @@ import {
 import { type EstimateOffer, type EstimateRequest, outputBytes } from './request.ts';
 import { sizeText } from './size-text.ts';
 import { spreadOutputs } from './spread-outputs.ts';
-import { peerSeconds, type StageTimes, scoreSeconds, stageTimes, sum } from './times.ts';
+import { peerSeconds, scoreSeconds, stageTimes, sum } from './times.ts';
 import { sharedWindowTimes } from './window-times.ts';
 
 /** Yields between its steps, each of which goes through all tasks. */
@@ -100,7 +100,9 @@ function estimatedPeer(
   };
 }
 
-export function wholeSeconds(stages: StageTimes): number | null {
+export function wholeSeconds(
+  stages: readonly { readonly seconds: number | null }[],
+): number | null {
   return stages.reduce<number | null>((sum, { seconds }) => {
     return sum === null || seconds === null ? null : sum + seconds;
   }, 0);

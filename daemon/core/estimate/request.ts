@@ -6,10 +6,10 @@
 
 import type { BlockTypeName } from '../gguf/block-types.ts';
 import { squareBytes } from '../importance/gram.ts';
+import type { ModelTensor } from '../models/family.ts';
 import { sourceType } from '../models/row-groups.ts';
 import { taskExtents } from '../plan/extent-list.ts';
 import { isMadeWithImportance, type Plan, type Task } from '../plan/plan.ts';
-import type { LayerWindow } from '../run/windows.ts';
 import { LAYER_SHARE, type RunWork } from '../schedule/homes.ts';
 import type { PeerOffer } from '../schedule/schedule.ts';
 import type { LayerCost } from '../schedule/stages.ts';
@@ -62,7 +62,7 @@ export interface MeasuringWork {
 
 /** A run in several windows. Its request has the coordinator compute alone, which decides disks and memory. */
 export interface StreamedWork {
-  readonly first: Pick<LayerWindow, 'to' | 'tensors'>;
+  readonly first: { readonly to: number; readonly tensors: readonly ModelTensor[] };
   readonly downloads: number;
   /** With their real speeds. */
   readonly peers: readonly EstimateOffer[];

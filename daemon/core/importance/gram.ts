@@ -27,7 +27,7 @@ const refinable: ReadonlySet<BlockTypeName> = new Set([
 const refinableInMethod2: ReadonlySet<BlockTypeName> = new Set(['IQ2_XXS', 'IQ2_XS', 'IQ2_S']);
 
 export function isRefinable(type: BlockTypeName, method: Method | undefined): boolean {
-  return refinable.has(type) || (method === 2 && refinableInMethod2.has(type));
+  return refinable.has(type) || (method !== undefined && refinableInMethod2.has(type));
 }
 
 // In Granite and SmolLM2, such columns exceed the median by 500,000 times or more, and no others by 10,000.

@@ -10,6 +10,7 @@ import { sizeText } from '../estimate/size-text.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
 import { GRID_TYPE } from '../importance/channel-scales.ts';
 import { elementsOf } from '../models/metadata/size-label.ts';
+import { methodSpec, type Way } from '../recipe/methods.ts';
 import type { TensorType } from '../recipe/overrides.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';
 import { refinedIfAble } from '../recipe/refined.ts';
@@ -29,7 +30,7 @@ export interface TensorErrors {
   readonly probe: number;
   /** Infinite if the type cannot hold its numbers. */
   readonly types: ReadonlyMap<BlockTypeName, number>;
-  /** In Q4_0 with the scales of the grid that its weights are on, if any; only in method 2. */
+  /** In Q4_0 with the scales of the grid that its weights are on, if any; not in method 1. */
   readonly grid?: number;
 }
 
@@ -59,20 +60,22 @@ interface Totals {
 }
 
 /** Totals of a probe, of all probes of its kind, and of all, scaled to as many weights as the probe has. */
-type Way = (own: Totals, kind: Totals, all: Totals) => number;
+type Slope = (own: Totals, kind: Totals, all: Totals) => number;
 
-// A probe has few tokens, so two finalists trust it less.
-const ways: Readonly<Record<string, Way>> = {
+// A probe has few tokens, so all ways but the first trust it less.
+const slopes: Readonly<Record<Way, Slope>> = {
   'as measured': (own) => own.divergence / own.error,
   'layers alike': (_, kind) => kind.divergence / kind.error,
   'halfway to even': (own, _, all) => Math.sqrt(own.divergence * all.divergence) / own.error,
+  'halfway to alike': (own, kind) =>
+    Math.sqrt((own.divergence / own.error) * (kind.divergence / kind.error)),
 };
 
 /** Strategies that give the same mix share one finalist. */
 export function finalistsOf(target: Target, measured: Measurements, mixing: Mixing): Finalist[] {
   const byTypes = new Map<string, Finalist>();
-  for (const [way, slopeOf] of Object.entries(ways)) {
-    const output = mixOf(target, costsOf(target, measured, slopeOf), mixing);
+  for (const way of methodSpec(target.method).ways) {
+    const output = mixOf(target, costsOf(target, measured, slopes[way]), mixing);
     const key = output.options.tensorTypes.map(({ type }) => type).join();
     if (!byTypes.has(key)) byTypes.set(key, { way, output });
   }
@@ -97,7 +100,7 @@ interface Costs {
 }
 
 /** A tensor costs its error times what a unit of error has cost in its probe. */
-function costsOf({ free }: Target, { probes, errors }: Measurements, slopeOf: Way): Costs[] {
+function costsOf({ free }: Target, { probes, errors }: Measurements, slopeOf: Slope): Costs[] {
   const sizes = new Map(free.map(({ tensor }) => [tensor.name, elementsOf(tensor.shape)]));
   const sumOf = <Item>(items: readonly Item[], of: (item: Item) => number | undefined): number =>
     items.reduce((sum, item) => sum + (of(item) ?? 0), 0);

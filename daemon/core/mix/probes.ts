@@ -7,6 +7,7 @@
 import { type Calibration, GROUP_CHUNKS } from '../calibration/chunks.ts';
 import { digestFields, type Sha256 } from '../ids/unit-id.ts';
 import { type Category, categoryOf, isOfExperts, layerOf } from '../models/categories.ts';
+import type { MethodSpec } from '../recipe/methods.ts';
 
 export interface Probe {
   /** Such as `values`; for a tensor outside of the layers its name. */
@@ -19,10 +20,12 @@ export interface Probe {
 /** Tokens of each of the 16 chunks on which a probe, and a finalist, is compared with the source. */
 export const PROBE_TOKENS = 64;
 export const FINALIST_TOKENS = 128;
+/** And of those from which a search estimates the importance, if it comes before the calibration. */
+export const SHORT_PASS_TOKENS = 256;
 // In the layers. With more, the search would take longer than computing the imatrix on the default text.
 const PROBES_MAX = 15;
 const BANDS_MAX = 3;
-export const FINALIST_NAMES = ['finalist-1', 'finalist-2', 'finalist-3'] as const;
+const FINALIST_NAMES = ['finalist-1', 'finalist-2', 'finalist-3'] as const;
 export const FINALISTS_MAX: number = FINALIST_NAMES.length;
 // For the progress bar: building the finalists of a dense model takes about as long as this many tokens.
 const BUILDING_TOKENS = 2048;
@@ -46,7 +49,19 @@ function kindOf(name: string, hasExperts: boolean): string {
   return isOfExperts(name) ? `${kind} of experts` : 'feed-forward of every token';
 }
 
-export function probesOf(names: readonly string[]): Probe[] {
+/** The first layer of each band, and the end of the last. */
+function bandEdges(layers: number, kinds: number, shares: MethodSpec['bands']): number[] {
+  const bands = Math.min(BANDS_MAX, layers, Math.floor(PROBES_MAX / kinds) || 1);
+  if (shares === undefined)
+    return Array.from({ length: bands + 1 }, (_, band) => Math.floor((band * layers) / bands));
+  const inner = shares.slice(0, bands - 1).map((share) => Math.max(1, Math.floor(share * layers)));
+  return [...new Set([0, ...inner, layers])];
+}
+
+export function probesOf(
+  names: readonly string[],
+  { bands }: Pick<MethodSpec, 'bands'> = {},
+): Probe[] {
   const hasExperts = names.some(isOfExperts);
   const inLayers = names.flatMap((name) => {
     const layer = layerOf(name);
@@ -54,13 +69,10 @@ export function probesOf(names: readonly string[]): Probe[] {
   });
   const layers = inLayers.reduce((most, { layer }) => Math.max(most, layer + 1), 0);
   const present = [...new Set(inLayers.map(({ kind }) => kind))].sort();
-  const bands = Math.min(BANDS_MAX, layers, Math.floor(PROBES_MAX / present.length) || 1);
+  const edges = bandEdges(layers, present.length, bands);
   const banded = present.flatMap((kind) =>
-    Array.from({ length: bands }, (_, band): Probe => {
-      const [from, to] = [
-        Math.floor((band * layers) / bands),
-        Math.floor(((band + 1) * layers) / bands),
-      ];
+    edges.slice(1).map((to, band): Probe => {
+      const from = edges[band] ?? 0;
       const own = inLayers.filter(
         (one) => one.kind === kind && one.layer >= from && one.layer < to,
       );
@@ -103,11 +115,23 @@ export function excerptOf(
   };
 }
 
+export type SearchTokens = Record<'shortPass' | 'probes' | 'building' | 'finalists', number>;
+
 /** The parts of a search in tokens that pass the model: one pass for the source, and one for each that is compared. */
-export function searchTokens(probes: number): Record<'probes' | 'building' | 'finalists', number> {
+export function searchTokens(
+  probes: number,
+  { choosesTypesFirst, ways }: MethodSpec,
+): SearchTokens {
+  const hasFinalists = ways.length > 1;
   return {
+    shortPass: choosesTypesFirst ? GROUP_CHUNKS * SHORT_PASS_TOKENS : 0,
     probes: (1 + probes) * GROUP_CHUNKS * PROBE_TOKENS,
-    building: BUILDING_TOKENS,
-    finalists: (1 + FINALISTS_MAX) * GROUP_CHUNKS * FINALIST_TOKENS,
+    building: hasFinalists ? BUILDING_TOKENS : 0,
+    finalists: hasFinalists ? (1 + ways.length) * GROUP_CHUNKS * FINALIST_TOKENS : 0,
   };
+}
+
+/** The scratch file of a search, and those that earlier versions have used. */
+export function finalistFiles(model: string): { readonly file: string }[] {
+  return FINALIST_NAMES.map((name) => ({ file: `${model}-${name}.gguf` }));
 }

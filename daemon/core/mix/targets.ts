@@ -62,6 +62,8 @@ export interface Target {
   readonly name: string;
   /** The ordinary type that is nearest in size. */
   readonly ftype: Ftype;
+  /** The largest one that is no larger. */
+  readonly plain: Ftype;
   /** Whether only its refined twin is made. */
   readonly refine: boolean;
   readonly method: Method | undefined;
@@ -215,6 +217,7 @@ function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing):
   return {
     name: `${ftype.name}_MIX`,
     ftype,
+    plain: 'type' in size ? ftype : below.ftype,
     refine,
     method: size.method,
     bytes,

@@ -231,6 +231,8 @@ export type Operation =
       readonly sourceFrom: Register;
       readonly sourceWeight: TensorName;
       readonly sourceSoftcap: number;
+      /** The first position that is compared, if it comes before the middle of the chunk. */
+      readonly first?: number;
     }
   /**
    * Of the row of logits `weight` · `from`: the largest, the sum of exp over it, and the logit of the target,

@@ -80,6 +80,7 @@ export function leaseOf(
             type: blocks.type,
             bytes: blocks.bytes,
             isRefined: blocks.isRefined,
+            hasIntegerSlopes: blocks.hasIntegerSlopes,
             keepsGrid: blocks.keepsGrid,
           },
         ];
@@ -218,7 +219,7 @@ function extentsOf(lease: Lease, tensor: ModelTensor, sha256: Sha256): Extent[] 
   const element = sourceType(tensor);
   demand(!moments || squareBytes(columns) <= GRAM_BYTES_MAX, 'too many bytes of Gram matrices');
   return lease.extents.map((extent) => {
-    const { isRefined, keepsGrid } = extent;
+    const { isRefined, hasIntegerSlopes, keepsGrid } = extent;
     const type = blockTypeOf(extent.type);
     demand(
       !isRefined || (moments !== undefined && isRefinable(type, 2)),
@@ -235,6 +236,7 @@ function extentsOf(lease: Lease, tensor: ModelTensor, sha256: Sha256): Extent[] 
       headRows,
       ...(isWeighted ? { importance: lease.importance } : {}),
       moments: isRefined ? moments : undefined,
+      hasIntegerSlopes,
       keepsGrid,
     });
     checkExtent(extent, unit, lease.rows * rowBytes(type, columns), columns, type);
@@ -242,6 +244,7 @@ function extentsOf(lease: Lease, tensor: ModelTensor, sha256: Sha256): Extent[] 
       unit,
       type,
       isRefined,
+      ...(hasIntegerSlopes && { hasIntegerSlopes }),
       ...(keepsGrid && { keepsGrid }),
       bytes: extent.bytes,
       placements: [],

@@ -20,7 +20,6 @@ import {
   ChannelScales,
   type Digested,
   GRID_TYPE,
-  METHOD_2,
   type TensorScaling,
 } from '../importance/channel-scales.ts';
 import {
@@ -43,6 +42,7 @@ import {
   tensorRows,
 } from '../models/row-groups.ts';
 import { formOf } from '../models/stored-form.ts';
+import { methodSpec } from '../recipe/methods.ts';
 import {
   type OutputExtentIndex,
   type OutputExtents,
@@ -51,7 +51,14 @@ import {
   type TaskExtents,
   taskExtents,
 } from './extent-list.ts';
-import { affineTypes, blocksArithmetic, FAR_VALUES, hasFaintColumns } from './used-kernels.ts';
+import { byPlace, bySource } from './task-order.ts';
+import {
+  affineTypes,
+  blocksArithmetic,
+  FAR_VALUES,
+  hasFaintColumns,
+  methodSelfTests,
+} from './used-kernels.ts';
 
 /** One output's choice of types for the model's tensors. */
 export interface OutputRequest {
@@ -79,6 +86,7 @@ export interface Extent {
   readonly unit: UnitId;
   readonly type: BlockTypeName;
   readonly isRefined?: boolean;
+  readonly hasIntegerSlopes?: boolean;
   readonly keepsGrid?: boolean;
   readonly bytes: number;
   readonly placements: readonly Placement[];
@@ -143,7 +151,7 @@ export interface PlanRequest {
   /** By tensor name; tensors without an entry have no importance. */
   readonly importance?: ReadonlyMap<string, TensorImportance>;
   readonly gramOf?: GramOf;
-  /** Called only if an output has method 2. */
+  /** Called only if an output has method 2 or 3. */
   readonly channels?: () => readonly ChannelGroup[];
   readonly sha256: Sha256;
   /** Of this program; needed to continue outputs. */
@@ -262,7 +270,7 @@ function drafting(
     isMadeWithImportance(type, sourceType(tensor)) ? slice?.digest : undefined;
   const isMassive = digest && slice && hasMassiveInput(tensor.name, slice.weights);
   const mayRefine = ({ method }: OutputRequest): boolean =>
-    digest !== undefined && !(method === 2 && isMassive);
+    digest !== undefined && !(method !== undefined && isMassive);
   const wanted: Blocks[] = [];
   const taken = new Map<OutputRequest, Blocks>();
   for (const output of outputs) {
@@ -278,7 +286,7 @@ function drafting(
   return (group) => {
     const inputs = [...inputFields(tensor, group, request), ...factorFields(factors)];
     const extents = wanted.map((blocks) => {
-      const { type, isRefined, keepsGrid } = blocks;
+      const { type, isRefined, hasIntegerSlopes, keepsGrid } = blocks;
       const unit = quantizeUnit(sha256, {
         tensor: tensor.name,
         group,
@@ -288,6 +296,7 @@ function drafting(
         headRows: tensor.headRows,
         importance: weightsOf(blocks),
         moments: isRefined ? digest : undefined,
+        hasIntegerSlopes,
         keepsGrid,
       });
       const bytes = group.rows * rowBytes(type, columns);
@@ -297,6 +306,7 @@ function drafting(
         isRefined,
         bytes,
         placements: UNPLACED,
+        ...(hasIntegerSlopes && { hasIntegerSlopes }),
         ...(keepsGrid && { keepsGrid }),
       };
     });
@@ -318,10 +328,13 @@ function drafting(
 
 const UNPLACED: readonly Placement[] = [];
 
-type Blocks = Pick<Extent, 'type' | 'isRefined' | 'keepsGrid'>;
+type Blocks = Pick<Extent, 'type' | 'isRefined' | 'hasIntegerSlopes' | 'keepsGrid'>;
 
 const isAlike = (a: Blocks, b: Blocks): boolean =>
-  a.type === b.type && a.isRefined === b.isRefined && a.keepsGrid === b.keepsGrid;
+  a.type === b.type &&
+  a.isRefined === b.isRefined &&
+  a.hasIntegerSlopes === b.hasIntegerSlopes &&
+  a.keepsGrid === b.keepsGrid;
 
 /** What an output wants of a tensor. Blocks that are copied stay as they are. */
 function blocksOf(
@@ -333,8 +346,13 @@ function blocksOf(
   if (type === undefined) return undefined;
   if (type === sourceType(tensor)) return { type };
   const isRefined = mayRefine && output.isRefined && isRefinable(type, output.method);
-  const keepsGrid = output.method === 2 && type === GRID_TYPE;
-  return { type, ...(isRefined && { isRefined }), ...(keepsGrid && { keepsGrid }) };
+  const { hasIntegerSlopes } = methodSpec(output.method);
+  const keepsGrid = output.method !== undefined && type === GRID_TYPE;
+  return {
+    type,
+    ...(isRefined && { isRefined, ...(hasIntegerSlopes && { hasIntegerSlopes }) }),
+    ...(keepsGrid && { keepsGrid }),
+  };
 }
 
 /** Whether the weights of a tensor's columns change the blocks of `type` made of `source`. */
@@ -400,6 +418,7 @@ export function quantizeUnit(
     readonly importance?: Uint8Array;
     /** Digest of the Gram matrices, if the blocks are refined. */
     readonly moments?: Uint8Array;
+    readonly hasIntegerSlopes?: boolean;
     readonly keepsGrid?: boolean;
   },
 ): UnitId {
@@ -413,6 +432,7 @@ export function quantizeUnit(
     ...(unit.headRows === undefined ? [] : ['head-rows', unit.headRows]),
     ...(unit.importance === undefined ? [] : ['importance', unit.importance]),
     ...(unit.moments === undefined ? [] : [REFINING.method, REFINING.version, unit.moments]),
+    ...(unit.hasIntegerSlopes ? ['integer-slopes'] : []),
     ...(unit.keepsGrid ? ['keep-grid'] : []),
   ]);
 }
@@ -470,28 +490,7 @@ function arithmeticFor(tasks: readonly DraftTask[], { sha256, selfTests }: PlanR
       ...read,
       ...(hasFarValues ? [FAR_VALUES] : []),
       ...(isRefined ? [REFINED] : []),
-      ...(method ? [METHOD_2] : []),
+      ...methodSelfTests(method),
     ]);
   };
-}
-
-type TaskPlace = Pick<Task, 'tensor' | 'group'>;
-
-/** Sorts by offset in the first output that has the tensor. */
-function byPlace(outputs: readonly OutputRequest[]): (a: TaskPlace, b: TaskPlace) => number {
-  const names = outputs.flatMap(({ layout }) => layout.tensors.map(({ name }) => name));
-  const places = new Map([...new Set(names)].map((name, place) => [name, place]));
-  const placeOf = ({ tensor }: TaskPlace): number => places.get(tensor.name) ?? names.length;
-  return (a, b) => placeOf(a) - placeOf(b) || a.group.rowStart - b.group.rowStart;
-}
-
-/** Generated tensors first, then by file and offset. */
-function bySource(a: TaskPlace, b: TaskPlace): number {
-  const [first] = a.group.ranges;
-  const [second] = b.group.ranges;
-  if (first === undefined || second === undefined) {
-    return Number(first !== undefined) - Number(second !== undefined);
-  }
-  if (first.file !== second.file) return first.file < second.file ? -1 : 1;
-  return first.offset - second.offset;
 }

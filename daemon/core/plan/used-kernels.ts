@@ -8,8 +8,10 @@
  */
 
 import { joinBytes } from '../../../proto/encoding/bytes.ts';
+import type { Method } from '../../../proto/requests/requests.ts';
 import type { Digests, SelfTests } from '../../../proto/self-tests.ts';
 import { digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
+import { METHOD_2, METHOD_3 } from '../importance/channel-scales.ts';
 import type { Forward, Layer, Operation, TensorName, Weight } from '../models/forward.ts';
 import { releasedTypes } from './earlier-kernels.ts';
 
@@ -30,6 +32,12 @@ export function digestOver(sha256: Sha256, digests: Digests): Uint8Array {
 
 /** The self-test for outliers with negligible importance. Only for these does 0.1.0 compute different blocks. */
 export const FAR_VALUES = 'far values';
+
+/** The self-tests of what a method adds to method 1. */
+export function methodSelfTests(method: Method | undefined): string[] {
+  if (method === undefined) return [];
+  return method === 2 ? [METHOD_2] : [METHOD_2, METHOD_3];
+}
 
 // The types that have them, with importance.
 export const affineTypes: ReadonlySet<string> = new Set(['Q4_1', 'Q5_1', 'Q2_K', 'Q4_K', 'Q5_K']);

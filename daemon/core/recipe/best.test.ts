@@ -10,7 +10,7 @@ const WIDE = { Q8_0: 850, Q6_K: 660, Q5_K_M: 570, Q4_K_M: 490, Q3_K_M: 400, Q2_K
 function expanded(fields: object, bytes: Record<string, number> = WIDE) {
   const bytesOf = (type: string): number => bytes[type] ?? 0;
   const model = { bytesOf, memoryOf: (type: string) => bytesOf(type) + 100 };
-  const { types, sizes } = expandBest(requestOf(fields), model).request;
+  const { types, sizes } = expandBest(requestOf(fields), model, 2).request;
   return { types, sizes };
 }
 const best = (...types: string[]) => types.map((type) => ({ type, refine: true, method: 2 }));

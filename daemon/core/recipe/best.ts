@@ -6,7 +6,7 @@
  * The rest of a run sees only sizes and refined outputs. Both take the default text unless one is given.
  */
 
-import type { MixSize, QuantizeRequest } from '../../../proto/requests/requests.ts';
+import type { Method, MixSize, QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { blockTypes } from '../gguf/block-types.ts';
 import { type Ftype, parseTypeName } from './ftypes.ts';
 
@@ -25,23 +25,28 @@ export interface ModelSizes {
 }
 
 /** What `--best` and the names that end in _MIXR make of a size. */
-function bestOf(size: MixSize): MixSize {
-  return { ...size, refine: true, method: 2 };
+function refinedMix(size: MixSize, method: Method): MixSize {
+  return { ...size, refine: true, method };
 }
 
-/** @throws FaultError unknownFtype */
+/**
+ * @param defaultMethod if the request names none
+ * @throws FaultError unknownFtype
+ */
 export function expandBest(
   request: QuantizeRequest,
   model: ModelSizes,
+  defaultMethod: Method,
 ): { readonly request: QuantizeRequest; readonly notices: readonly string[] } {
-  const { best, refine, recipe, types, sizes = [] } = request;
+  const { best, refine, recipe, types, sizes = [], method = defaultMethod } = request;
+  const bestOf = (size: MixSize): MixSize => refinedMix(size, method);
   const isRoomy = (size: MixSize): boolean =>
     'fitsBytes' in size && model.memoryOf('Q8_0', size.context) <= size.fitsBytes;
   const hasOnlySizes = types.length === 0 && recipe === undefined;
   // A mix as large as Q8_0 would leave `--refine` nothing to do.
   const isBlocked = refine && hasOnlySizes && sizes.length > 0 && sizes.every(isRoomy);
   if (!best && !isBlocked) return { request, notices: [] };
-  const twins = best && refine && ({ method: 2 } as const);
+  const twins = best && refine && { method };
   if (hasOnlySizes && sizes.length === 0) {
     const ladder = ladderOf(model).map((type) => bestOf({ type }));
     return { request: { ...request, ...twins, types: PLAIN, sizes: ladder }, notices: [] };
@@ -90,7 +95,7 @@ export function withNamedMixes(request: QuantizeRequest): QuantizeRequest {
   const mixes = request.types.map(parseTypeName).filter(({ isMix }) => isMix);
   if (mixes.length === 0) return request;
   const sizes = mixes.map(({ ftype: { name: type }, refine }) =>
-    refine ? bestOf({ type }) : { type },
+    refine ? refinedMix({ type }, request.method ?? 2) : { type },
   );
   return {
     ...request,

@@ -15,6 +15,7 @@ import type {
 } from '../../../proto/formats/recipe-file.ts';
 import { canonicalJson } from '../ids/canonical.ts';
 import { hex, type Sha256 } from '../ids/unit-id.ts';
+import { newestMethod } from './methods.ts';
 import { lowerCase } from './overrides.ts';
 import {
   calibrationFields,
@@ -26,6 +27,8 @@ import {
 } from './recipe.ts';
 
 const encoder = new TextEncoder();
+/** The first schema that has each method. */
+const METHOD_SCHEMAS = { 2: 3, 3: 4 } as const;
 
 /** The recipe as the plain values of its file; `readRecipe` turns them back into the same recipe. */
 export function plainRecipe({ name, outputs, calibration }: Recipe): RecipeFile {
@@ -36,8 +39,10 @@ export function plainRecipe({ name, outputs, calibration }: Recipe): RecipeFile 
       ({ refine, weighsEmbeddings, options }) =>
         refine || weighsEmbeddings || options.tensorTypes.some(({ why }) => why),
     );
+  const method = newestMethod(outputs);
+  const olderSchema = isNewer ? 2 : 1;
   return {
-    recipe: outputs.some(({ method }) => method) ? 3 : isNewer ? 2 : 1,
+    recipe: method === undefined ? olderSchema : METHOD_SCHEMAS[method],
     ...(name === undefined ? {} : { name }),
     ...(calibration === undefined ? {} : { calibration: plainCalibration(calibration) }),
     output: outputs.map(plainOutput),

@@ -10,11 +10,13 @@ import { FaultError } from '../../../proto/fault.ts';
 import {
   type CalibrationRequest,
   calibrationRequest,
+  type Method,
   type QuantizeRequest,
 } from '../../../proto/requests/requests.ts';
 import { withNamedMixes } from './best.ts';
 import { plainRecipe } from './canonical.ts';
 import { parseBlockType, parseTypeName } from './ftypes.ts';
+import { methodSpec, newestMethod } from './methods.ts';
 import { parseTensorTypeOption } from './overrides.ts';
 import {
   calibrationFields,
@@ -66,6 +68,14 @@ export function completeRequest(asked: QuantizeRequest, file: Recipe | undefined
   };
 }
 
+/** The method that decides how the run calibrates, searches and scores. */
+export function runMethod(
+  { method, sizes = [] }: Pick<QuantizeRequest, 'method' | 'sizes'>,
+  outputs: readonly RecipeOutput[],
+): Method | undefined {
+  return newestMethod([...outputs, ...sizes.map((size) => ({ method, ...size }))]);
+}
+
 /** With what mixes and refined outputs need of it; they take the default text if none is named. */
 function calibrationFor(
   request: Options,
@@ -78,9 +88,10 @@ function calibrationFor(
   const needsText = (isSearched || isRefined) && request.imatrix === undefined;
   const joined = joinCalibrations(request, stated) ?? (needsText ? defaultText : undefined);
   const needsTied = isSearched || outputs.some(({ weighsEmbeddings }) => weighsEmbeddings);
-  if (joined === undefined || !(needsTied || isRefined)) return joined;
+  if (joined === undefined) return undefined;
   const needs = { ...(needsTied && { tiedOutput: true }), ...(isRefined && { moments: true }) };
-  return calibrationRequest.parse({ ...joined, ...needs });
+  const { calibration } = methodSpec(runMethod(request, outputs));
+  return calibrationRequest.parse({ ...joined, ...needs, ...calibration });
 }
 
 /** The request with the mixes that were found for its sizes, in place of outputs with their names. */

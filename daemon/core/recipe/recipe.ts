@@ -25,7 +25,7 @@ export interface RecipeOutput {
   readonly weighsEmbeddings?: boolean;
   /** Whether its blocks are refined with the Gram matrices of their inputs. */
   readonly refine?: boolean;
-  /** Method 2 scales channels, keeps grids in Q4_0, and also refines IQ2. */
+  /** Absent for method 1; see methods.ts. */
   readonly method?: Method;
   /** The line about it in a model card. */
   readonly note?: string;
@@ -36,7 +36,15 @@ export interface RecipeOutput {
  */
 export type RecipeCalibration = Omit<
   CalibrationRequest,
-  'files' | 'recognize' | 'ppl' | 'moments' | 'signed' | 'replicas' | 'waveChunks'
+  | 'files'
+  | 'recognize'
+  | 'ppl'
+  | 'moments'
+  | 'precision'
+  | 'excerpts'
+  | 'signed'
+  | 'replicas'
+  | 'waveChunks'
 >;
 
 export interface Recipe {
@@ -69,7 +77,9 @@ export const calibrationFields = Object.keys(
 
 /** The part of a calibration that a recipe contains. */
 export function recipeCalibration(request: CalibrationRequest): RecipeCalibration {
-  const { files, recognize, ppl, moments, signed, replicas, waveChunks, ...calibration } = request;
+  const { files, recognize, ppl, signed, replicas, waveChunks, ...options } = request;
+  // These follow from the outputs.
+  const { moments, precision, excerpts, ...calibration } = options;
   return calibration;
 }
 

@@ -16,12 +16,12 @@ import {
 import type {
   CalibrationRequest,
   CalledModel,
+  Method,
   QuantizeRequest,
 } from '../../../proto/requests/requests.ts';
 import type { Digests, SelfTests } from '../../../proto/self-tests.ts';
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import { CONTRACT, digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
-import { METHOD_2 } from '../importance/channel-scales.ts';
 import { REFINED, REFINING } from '../importance/gram.ts';
 import { MERGE_VERSION } from '../lora/merged-files.ts';
 import { forwardOf } from '../models/families.ts';
@@ -29,7 +29,8 @@ import type { Model } from '../models/family.ts';
 import { headOptionsOf, measuredModel } from '../models/forward/measured-model.ts';
 import { elementsOf } from '../models/metadata/size-label.ts';
 import { sourceType } from '../models/row-groups.ts';
-import { digestOver, digestsOf, usedOperations } from '../plan/used-kernels.ts';
+import { digestOver, digestsOf, methodSelfTests, usedOperations } from '../plan/used-kernels.ts';
+import { newestMethod } from '../recipe/methods.ts';
 import { HEADER_RULES } from './header-rules.ts';
 
 /** The program whose types and blocks quantd matches. */
@@ -94,7 +95,7 @@ function contractsOf(facts: LockFacts): PureLock['contracts'] {
     ...model.tensors.map(sourceType),
     ...made,
     ...(facts.moments ? [REFINED] : []),
-    ...(hasMethod2(facts.wishes) ? [METHOD_2] : []),
+    ...methodSelfTests(releaseMethod(facts.wishes)),
   ]);
   const operations = digestsOf(selfTests.operations, measuringOperations(facts));
   const over = (digests: Digests): string => hex(digestOver(sha256, digests));
@@ -109,9 +110,9 @@ function contractsOf(facts: LockFacts): PureLock['contracts'] {
   };
 }
 
-/** Whether any output of a release has it. */
-export function hasMethod2({ method, recipe }: ReleaseOptions): boolean {
-  return method === 2 || (recipe?.plain.output.some((output) => output.method === 2) ?? false);
+/** The newest that any output of a release has; undefined for method 1. */
+export function releaseMethod({ method, recipe }: ReleaseOptions): Method | undefined {
+  return newestMethod([{ method }, ...(recipe?.plain.output ?? [])]);
 }
 
 function measuringOperations({ calibration, checkpoint }: LockFacts): Iterable<string> {

@@ -4,11 +4,12 @@
  *   RunSpec + windows ──▶ workBytes ──▶ roles/runs/disk-plan.ts, which finds the disks
  */
 
+import { assert } from '../../util/assert.ts';
 import { GROUP_CHUNKS } from '../calibration/chunks.ts';
 import { gramBytes } from '../importance/gram.ts';
 import { gramOffset, sumsBytes } from '../importance/statistics.ts';
-import { FINALISTS_MAX } from '../mix/probes.ts';
 import { bytesOf } from '../mix/targets.ts';
+import { tokenEmbedding } from '../models/categories.ts';
 import type { MeasuredModel } from '../models/forward/measured-model.ts';
 import type { Statistic } from '../models/forward.ts';
 import type { OutputPlan } from '../plan/outputs.ts';
@@ -79,15 +80,16 @@ export function addsInPlace(
 }
 
 /** What files are compared with: the source's output matrix, and its input for the tokens that count. */
-export function referenceBytes({ passes, scoreChunks }: RunSpec): number {
+export function referenceBytes({ passes, method, scoreChunks }: RunSpec): number {
   const score = scoreChunks === undefined ? undefined : passes.score;
   const pass = score ?? passes.search;
   if (pass === undefined) return 0;
   const head = pass.layers.at(-1)?.sourceBytes ?? 0;
-  return head + stateBytes(pass.forward.head.reads, (score?.tokens ?? 0) / 2);
+  const share = method.score.firstScored === undefined ? 1 / 2 : 1;
+  return head + stateBytes(pass.forward.head.reads, share * (score?.tokens ?? 0));
 }
 
-/** What a run in several windows stores in the data directory. */
+/** What a streamed run stores in the data directory. */
 export function windowedBytes(
   spec: RunSpec,
   windows: readonly LayerWindow[],
@@ -97,11 +99,33 @@ export function windowedBytes(
   // The most that are on their way through the layers in one sweep.
   const scored = spec.scoreChunks === undefined ? 0 : (score?.tokens ?? 0);
   const tokens = (calibration?.tokens ?? 0) + Math.max(scored, search?.tokens ?? 0);
-  const boundaries = longestPass(spec)?.forward.boundaries ?? [];
-  // Those before a window, and those after it.
-  const activations = 2 * Math.max(0, ...boundaries.map((cut) => stateBytes(cut ?? [], tokens)));
   const sums = calibration ? windowedSumsBytes(calibration, windows, machines) : 0;
-  return sums + referenceBytes(spec) + activations;
+  return sums + referenceBytes(spec) + activationBytes(spec, tokens);
+}
+
+/** What a run in several windows stores there if its source stays: first to calibrate, then to score. */
+export function storedSourceBytes(
+  spec: RunSpec,
+  windows: readonly LayerWindow[],
+  machines: Machines,
+): { readonly calibrating: number; readonly scoring: number } {
+  const { calibration, score } = spec.passes;
+  assert(calibration !== undefined, 'only a calibration needs windows');
+  const sums = windowedSumsBytes(calibration, windows, machines);
+  // Each mix passes the windows with its plain type.
+  const scored = 2 * spec.plainTypes.size * (score?.tokens ?? 0);
+  const finished = sum(calibration.model.statistics.map(gramOffset)) + matrixBytes(calibration);
+  const lastGram = gramBytes(calibration.model.statistics.at(-1) ?? []);
+  return {
+    calibrating: sums + activationBytes(spec, calibration.tokens),
+    scoring: finished + lastGram + referenceBytes(spec) + activationBytes(spec, scored),
+  };
+}
+
+/** Those before a window, and those after it. */
+function activationBytes(spec: RunSpec, tokens: number): number {
+  const boundaries = longestPass(spec)?.forward.boundaries ?? [];
+  return 2 * Math.max(0, ...boundaries.map((cut) => stateBytes(cut ?? [], tokens)));
 }
 
 function windowedSumsBytes(
@@ -126,12 +150,35 @@ function mixSizes(mixes: readonly (readonly OutputPlan[])[]): number[] {
   return mixes.map((files) => bytesOf(files.filter(({ name }) => name === files[0]?.name)));
 }
 
+/** A method with a single way builds none. */
+function finalistCount({ method: { ways } }: RunSpec): number {
+  return ways.length > 1 ? ways.length : 0;
+}
+
 /** The finalists of one size at a time. */
-export function finalistsBytes({ expected }: RunSpec): number {
-  return FINALISTS_MAX * Math.max(0, ...mixSizes(expected.mixes));
+export function finalistsBytes(spec: RunSpec): number {
+  return finalistCount(spec) * Math.max(0, ...mixSizes(spec.expected.mixes));
 }
 
 /** The finalists of all sizes. @param share of the source that is on the disk at a time */
-export function windowedFinalistsBytes({ expected }: RunSpec, share: number): number {
-  return Math.ceil(FINALISTS_MAX * sum(mixSizes(expected.mixes)) * share);
+export function windowedFinalistsBytes(spec: RunSpec, share: number): number {
+  return Math.ceil(finalistCount(spec) * sum(mixSizes(spec.expected.mixes)) * share);
+}
+
+/** The blocks of the plain types that mixes are compared with, in the largest of these windows, or all of them. */
+export function plainTypesBytes(
+  { plainTypes, expected }: RunSpec,
+  windows?: readonly LayerWindow[],
+): number {
+  const files = [...plainTypes.values()].flatMap(
+    (plain) => expected.search?.mixing.plan(plain) ?? [],
+  );
+  if (windows === undefined) return bytesOf(files);
+  const tensors = files.flatMap(({ layout }) => layout.tensors);
+  const inWindow = ({ from, to, tensors: own }: LayerWindow): number => {
+    // Tied embeddings belong to the last window, but the first reads them too.
+    const names = new Set([...own.map(({ name }) => name), from === 0 && to > 0 && tokenEmbedding]);
+    return sum(tensors.filter(({ name }) => names.has(name)).map(({ bytes }) => bytes));
+  };
+  return Math.max(...windows.map(inWindow));
 }

@@ -6,7 +6,7 @@
 
 import type { Corrections } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { ModelRequest } from '../../../proto/requests/requests.ts';
+import type { Method, ModelRequest } from '../../../proto/requests/requests.ts';
 import { assert } from '../../util/assert.ts';
 import type { Importance } from '../importance/importance.ts';
 import { mixFaults } from '../mix/faults.ts';
@@ -21,7 +21,7 @@ import {
   planConversion,
   planOutputs,
 } from '../plan/outputs.ts';
-import { type CompleteRequest, withMixes } from '../recipe/complete-request.ts';
+import { type CompleteRequest, runMethod, withMixes } from '../recipe/complete-request.ts';
 import { parseFtype } from '../recipe/ftypes.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';
 import { checkRefinable } from '../recipe/refined.ts';
@@ -49,6 +49,8 @@ export interface Quantization extends CompleteRequest {
 export interface Outputs {
   /** Once its mixes are found, it has them in its recipe, and no sizes. */
   readonly request: OutputsRequest;
+  /** The newest among the outputs and sizes; undefined for method 1. */
+  readonly method?: Method | undefined;
   /** Types and headers depend on the importance. */
   plan(importance: Importance | undefined): readonly OutputPlan[];
   /** The files of one output that is not in the recipe; nothing refuses it for lack of importance. */
@@ -66,6 +68,7 @@ export function quantizedOutputs(
   const { model, name } = source;
   const outputs: Outputs = {
     request,
+    method: runMethod(request, recipe.outputs),
     plan: (importance) => [
       ...planOutputs(model, name, recipe.outputs, { ...options, importance }),
       ...companions,

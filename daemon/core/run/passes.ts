@@ -10,7 +10,7 @@ import {
   calibrationRequest,
   type QuantizeRequest,
 } from '../../../proto/requests/requests.ts';
-import { GROUP_CHUNKS } from '../calibration/chunks.ts';
+import { CHUNKS_MIN, GROUP_CHUNKS } from '../calibration/chunks.ts';
 import { FINALIST_TOKENS, probesOf, searchTokens } from '../mix/probes.ts';
 import { mayBeQuantized } from '../models/categories.ts';
 import type { Model } from '../models/family.ts';
@@ -21,10 +21,11 @@ import {
 } from '../models/forward/measured-model.ts';
 import type { Forward } from '../models/forward.ts';
 import { weightBytes } from '../plan/layer-source.ts';
+import type { MethodSpec } from '../recipe/methods.ts';
 import { layerCosts } from '../schedule/layer-costs.ts';
 import type { LayerCost } from '../schedule/stages.ts';
 import { whyNotScored } from '../score/comparable.ts';
-import { inPrecision } from '../score/passes.ts';
+import { inIntegers, inPrecision } from '../score/passes.ts';
 import type { SourceModel } from './outputs.ts';
 
 export interface PassSpec {
@@ -48,6 +49,7 @@ export interface Passes {
 /** @throws FaultError if the model cannot be calibrated or searched */
 export function planPasses(
   request: QuantizeRequest,
+  method: MethodSpec,
   source: SourceModel,
   calibrationChunks: number,
 ): Passes {
@@ -55,8 +57,8 @@ export function planPasses(
   return {
     calibration:
       calibration && planPass(source.loadForward(), source.whole, calibration, calibrationChunks),
-    search: sizes && planSearch(source, sizes.length),
-    score: scoreChunks === undefined ? undefined : planScore(source, scoreChunks),
+    search: sizes && planSearch(source, method, sizes.length),
+    score: scoreChunks === undefined ? undefined : planScore(source, method, scoreChunks),
   };
 }
 
@@ -70,24 +72,47 @@ export function planPass(
   const tensors = new Map(whole.tensors.map((tensor) => [tensor.name, tensor]));
   const bytes = model.layers.map(({ weights }) => weightBytes(weights, tensors));
   const layers = layerCosts(model, bytes);
-  return { forward, model, layers, chunks, tokens: chunks * text.ctx, replicas: text.replicas };
+  return {
+    forward: text.precision ? inIntegers(text.precision, forward) : forward,
+    model,
+    layers,
+    chunks,
+    tokens: chunks * text.ctx,
+    replicas: text.replicas,
+  };
 }
 
-function planSearch({ model, whole, loadForward }: SourceModel, sizes: number): Passes['search'] {
+function planSearch(
+  { model, whole, loadForward }: SourceModel,
+  method: MethodSpec,
+  sizes: number,
+): Passes['search'] {
   const text = calibrationRequest.parse({ ppl: true, ctx: FINALIST_TOKENS });
-  const pass = planPass(inPrecision('BF16', loadForward()), whole, text, GROUP_CHUNKS);
+  const pass = planPass(inPrecision(method.search, loadForward()), whole, text, GROUP_CHUNKS);
   const { architecture } = model.shape;
   const matrices = model.tensors.filter((one) => mayBeQuantized(one.name, one.shape, architecture));
-  const { probes, finalists } = searchTokens(probesOf(matrices.map(({ name }) => name)).length);
-  return { ...pass, sizes, tokens: probes + sizes * finalists };
+  const names = matrices.map(({ name }) => name);
+  const tokens = searchTokens(probesOf(names, method).length, method);
+  return { ...pass, sizes, tokens: tokens.shortPass + tokens.probes + sizes * tokens.finalists };
+}
+
+/** `--score-chunks` counts half of each chunk, so a method that scores nearly all positions needs half as many. */
+export function scoredChunks({ score }: MethodSpec, chunks: number): number {
+  if (score.firstScored === undefined) return chunks;
+  return Math.max(Math.min(chunks, CHUNKS_MIN), Math.ceil(chunks / 2));
 }
 
 /** It is as much work as a measurement with perplexity. */
-function planScore({ whole, loadForward }: SourceModel, chunks: number): PassSpec | undefined {
+function planScore(
+  { whole, loadForward }: SourceModel,
+  method: MethodSpec,
+  chunks: number,
+): PassSpec | undefined {
   if (whyNotScored(whole) !== undefined) return undefined;
   try {
     const text = calibrationRequest.parse({ ppl: true });
-    return planPass(inPrecision('F32', loadForward()), whole, text, chunks);
+    const forward = inPrecision(method.score.precision, loadForward());
+    return planPass(forward, whole, text, scoredChunks(method, chunks));
   } catch (error) {
     // The run goes without scores then, and says why.
     if (error instanceof FaultError) return undefined;

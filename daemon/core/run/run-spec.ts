@@ -6,6 +6,9 @@
 
 import type { CalibrationRequest, MixSize } from '../../../proto/requests/requests.ts';
 import type { Importance } from '../importance/importance.ts';
+import { type MethodSpec, methodSpec } from '../recipe/methods.ts';
+import type { RecipeOutput } from '../recipe/recipe.ts';
+import { defaultOptions } from '../recipe/type-rules.ts';
 import {
   type ExpectedOutputs,
   expectOutputs,
@@ -26,15 +29,20 @@ export interface RunSpec extends Destination {
   readonly request: OutputsRequest;
   readonly source: SourceModel;
   readonly outputs: Outputs;
+  readonly method: MethodSpec;
   /** The given one; or, if the run calibrates, one with the right entries and no values. */
   readonly importance: Importance | undefined;
   readonly expected: ExpectedOutputs;
   readonly calibration: CalibrationRequest | undefined;
   /** The sizes that mixes are searched for. */
   readonly sizes: readonly MixSize[];
+  /** Whether the search comes before the calibration. */
+  readonly searchesFirst: boolean;
   readonly passes: Passes;
   /** The chunks on which the outputs are scored; undefined if they are not. */
   readonly scoreChunks: number | undefined;
+  /** The plain type that each mix is scored beside, by the name of the mix. */
+  readonly plainTypes: ReadonlyMap<string, RecipeOutput>;
   /** Whether the outputs go to the disks of all machines and stay there. */
   readonly keepsOutputsRemote: boolean;
 }
@@ -50,19 +58,36 @@ export function resolveRun(inputs: RunInputs): RunSpec {
   const { request } = outputs;
   const quantize = request.kind === 'quantize' ? request : undefined;
   const isScored = destination.isRelease || quantize?.best === true;
+  const method = methodSpec(outputs.method);
+  const expected = expectOutputs(outputs, source, importance);
+  const scoreChunks = isScored ? quantize?.scoreChunks : undefined;
+  // A release has a plain type of its own.
+  const isCompared = method.scoresPlainType && scoreChunks !== undefined && !destination.isRelease;
   return {
     ...destination,
     request,
     source,
     outputs,
+    method,
     importance,
-    expected: expectOutputs(outputs, source, importance),
+    expected,
     calibration: quantize?.calibration,
     sizes: quantize?.sizes ?? [],
-    passes: quantize ? planPasses(quantize, source, calibrationChunks) : {},
-    scoreChunks: isScored ? quantize?.scoreChunks : undefined,
+    searchesFirst: method.choosesTypesFirst && !!quantize?.sizes && !!quantize.calibration,
+    passes: quantize ? planPasses(quantize, method, source, calibrationChunks) : {},
+    scoreChunks,
+    plainTypes: isCompared ? plainTypesOf(expected) : new Map(),
     keepsOutputsRemote: quantize?.assembly === 'left',
   };
+}
+
+function plainTypesOf({ search, mixes }: ExpectedOutputs): Map<string, RecipeOutput> {
+  return new Map(
+    search?.targets.flatMap(({ plain: ftype }, at) => {
+      const output = { name: ftype.name, ftype, options: defaultOptions };
+      return (mixes[at] ?? []).map(({ name }) => [name, output] as const);
+    }),
+  );
 }
 
 /** Of the passes that the run makes, one with the most layers. */

@@ -15,7 +15,14 @@ import type { ModelTensor } from '../models/family.ts';
 import { modelFaults } from '../models/faults.ts';
 import { decodeDescription, type Precision } from '../models/forward/description.ts';
 import { countedOf, type MeasuredModel, measuredModel } from '../models/forward/measured-model.ts';
-import type { Forward, Layer, Operation, TensorName, Weight } from '../models/forward.ts';
+import type {
+  Forward,
+  IntegerPrecision,
+  Layer,
+  Operation,
+  TensorName,
+  Weight,
+} from '../models/forward.ts';
 import { COMPARE_NUMBERS } from './figures.ts';
 import { peakList } from './peaks.ts';
 
@@ -51,13 +58,14 @@ export function passOf(description: Uint8Array, referenceOf = sourcePassOf): Pas
     return { forward: plain, model, tensors, fileDigests };
   }
   if (pass.kind === 'probe') {
-    const forward = inPrecision('BF16', plain);
+    const forward = inPrecision(pass.precision, plain);
     return probingPass({ forward, tensors, fileDigests }, positions, pass.probes);
   }
   const rounds = pass.kind === 'comparison' && pass.roundsActivations;
   const forward = inPrecision(pass.precision, rounds ? withWeights(plain, roundingInput) : plain);
+  const chunk = { positions, firstScored: pass.firstScored };
   if (pass.kind === 'reference') {
-    return { forward, model: scoredModel(forward, positions), tensors, fileDigests };
+    return { forward, model: scoredModel(forward, chunk), tensors, fileDigests };
   }
   const { forward: other, ...source } = referenceOf(pass.against);
   const { weight } = lossOf(other.head);
@@ -65,9 +73,9 @@ export function passOf(description: Uint8Array, referenceOf = sourcePassOf): Pas
   if (matrix !== undefined) tensors.set(`${OF_SOURCE}${weight}`, ofSource(matrix));
   const digests = new Map(fileDigests);
   for (const [file, digest] of source.fileDigests) digests.set(`${OF_SOURCE}${file}`, digest);
-  const scored = scoredModel(forward, positions, other);
+  const scored = scoredModel(forward, chunk, other);
   // A search compares in BF16, and its finalists avoid overflow already.
-  const model = pass.precision === 'F32' ? withPeaks(scored) : scored;
+  const model = pass.precision === 'BF16' ? scored : withPeaks(scored);
   return { forward, model, tensors, fileDigests: digests };
 }
 
@@ -93,8 +101,21 @@ function probingPass(
   const { weight } = lossOf(forward.head);
   const matrix = tensors.get(weight);
   if (matrix !== undefined) tensors.set(`${OF_SOURCE}${weight}`, matrix);
-  const model = { ...scoredModel(forward, positions, forward), probes };
-  return { ...source, model, tensors };
+  const scored = scoredModel(forward, { positions }, forward);
+  const probeStarts = probes.map((probe) => probeStart(new Set(probe), forward.front, scored));
+  return { ...source, model: { ...scored, probes, probeStarts }, tensors };
+}
+
+function probeStart(
+  probe: ReadonlySet<TensorName>,
+  front: Forward['front'],
+  { layers, boundaries }: MeasuredModel,
+): number {
+  const isRounded = ({ tensor }: Weight): boolean => probe.has(tensor);
+  if ([...front.lookups.map(({ table }) => table), ...front.layer.weights].some(isRounded))
+    return 0;
+  const first = layers.findIndex(({ weights }) => weights.some(isRounded));
+  return Math.max(0, boundaries.slice(0, first + 1).findLastIndex(Boolean));
 }
 
 /** The names of those weights that are rounded for a chunk. */
@@ -117,12 +138,18 @@ function ofSource({ source, ...tensor }: ModelTensor): ModelTensor {
 }
 
 /** @param source without it this is the source's own pass */
-export function scoredModel(forward: Forward, positions: number, source?: Forward): MeasuredModel {
+export function scoredModel(
+  forward: Forward,
+  chunk: Pick<MeasuredModel, 'positions' | 'firstScored'>,
+  source?: Forward,
+): MeasuredModel {
+  const { positions, firstScored } = chunk;
   const normed = normOf(forward.head);
-  const head = source === undefined ? normed : comparing(normed, forward.head, source.head);
+  const head =
+    source === undefined ? normed : comparing(normed, forward.head, source.head, firstScored);
   const [listed] = head.leaves;
   assert(listed !== undefined, 'the head leaves something');
-  const numbers = GROUP_CHUNKS * countedOf(positions).tokens * listed.width;
+  const numbers = GROUP_CHUNKS * countedOf(chunk).tokens * listed.width;
   const columns = (numbers * Float32Array.BYTES_PER_ELEMENT) / SUM_BYTES;
   return {
     layers: [...forward.layers, head],
@@ -131,29 +158,37 @@ export function scoredModel(forward: Forward, positions: number, source?: Forwar
       [{ names: [], matrices: 1, columns, isList: true }],
     ],
     boundaries: measuredModel(forward, positions, { perplexity: true, output: true }).boundaries,
-    positions,
+    ...chunk,
     listed,
   };
 }
 
 /** The numbers of one chunk in the head's sums of its group: a view. */
-export function listOf(
-  { listed, positions }: MeasuredModel,
-  sums: Uint8Array,
-  chunk: number,
-): Float32Array {
-  const count = countedOf(positions).tokens * (listed?.width ?? 0);
+export function listOf(model: MeasuredModel, sums: Uint8Array, chunk: number): Float32Array {
+  const count = countedOf(model).tokens * (model.listed?.width ?? 0);
   const at = (chunk % GROUP_CHUNKS) * count * Float32Array.BYTES_PER_ELEMENT;
   return new Float32Array(sums.buffer, sums.byteOffset + at, count);
 }
 
 /** Matmuls with BF16 round their inputs, and those with blocks do not: so a pass computes all in one way. */
 export function inPrecision(precision: Precision, forward: Forward): Forward {
+  if (precision === 'I12') {
+    // A probe can round only weights that count as F32 or BF16.
+    const widened = withWeights(forward, (weight) =>
+      weight.type === 'F16' ? countedAs('F32', weight) : weight,
+    );
+    return inIntegers(precision, widened);
+  }
   const isChanged = ({ type, isKeptF32, shape }: Weight): boolean =>
     precision === 'F32' ? type === 'BF16' : type !== 'BF16' && !isKeptF32 && shape.length >= 2;
   return withWeights(forward, (weight) =>
     isChanged(weight) ? countedAs(precision, weight) : weight,
   );
+}
+
+export function inIntegers(precision: IntegerPrecision, forward: Forward): Forward {
+  const layers = forward.layers.map((layer) => ({ ...layer, precision }));
+  return { ...forward, layers, head: { ...forward.head, precision } };
 }
 
 /** Whether every layer returns something, not only the head. */
@@ -195,7 +230,7 @@ function normOf(head: Layer): Layer {
   };
 }
 
-function comparing(normed: Layer, head: Layer, source: Layer): Layer {
+function comparing(normed: Layer, head: Layer, source: Layer, first: number | undefined): Layer {
   const [own, other] = [lossOf(head), lossOf(source)];
   const sourceWeight = `${OF_SOURCE}${other.weight}`;
   const matrix = source.weights.filter(({ tensor }) => tensor === other.weight);
@@ -206,6 +241,7 @@ function comparing(normed: Layer, head: Layer, source: Layer): Layer {
     sourceFrom: reference.register,
     sourceWeight,
     sourceSoftcap: other.softcap,
+    ...(first !== undefined && { first }),
   };
   // Two matrices for half of the tokens are as many multiplications as the head had.
   return {

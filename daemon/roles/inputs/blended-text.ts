@@ -7,6 +7,7 @@
 import { joinNumbers } from '../../../proto/encoding/bytes.ts';
 import type { TextKind } from '../../../proto/events/score.ts';
 import { CHUNKS_MIN } from '../../core/calibration/chunks.ts';
+import { takeExcerpts } from '../../core/calibration/excerpts.ts';
 import type { Sample } from '../../core/calibration/samples.ts';
 import { MIX } from '../../core/calibration/text-blend.ts';
 
@@ -16,6 +17,8 @@ interface Mixing {
   readonly chunksMax: number;
   /** Whether the other kinds continue when one is used up. */
   readonly continues: boolean;
+  /** Set if the samples are shortened, so that this many chunks have some of each. */
+  readonly excerptChunks?: number | undefined;
 }
 
 export interface Mixed {
@@ -31,7 +34,9 @@ export async function mixChunks(samples: AsyncIterable<Sample>, mixing: Mixing):
   const all: Sample[] = [];
   for await (const sample of samples) all.push(sample);
   const turns = MIX.filter((kind) => all.some(({ label }) => label?.kind === kind));
-  const streams = new Map(turns.map((kind) => [kind, chunksOf(kind, all, mixing)]));
+  const streams = new Map(
+    turns.map((kind) => [kind, chunksOf(partsOf(kind, turns, all, mixing), mixing)]),
+  );
   const chunks: Int32Array[] = [];
   const kinds: TextKind[] = [];
   let inProportion: number | undefined;
@@ -50,14 +55,33 @@ export async function mixChunks(samples: AsyncIterable<Sample>, mixing: Mixing):
   return { ids: joinNumbers(chunks), kinds, inProportion: inProportion ?? chunks.length };
 }
 
-async function* chunksOf(
+/** The ids of the samples of one kind, or of their excerpts. */
+async function* partsOf(
   kind: TextKind,
-  samples: readonly Sample[],
-  { encode, chunkTokens }: Mixing,
+  turns: readonly TextKind[],
+  all: readonly Sample[],
+  { encode, chunkTokens, excerptChunks }: Mixing,
+): AsyncGenerator<Int32Array, undefined> {
+  const samples = all.filter(({ label }) => label?.kind === kind);
+  if (excerptChunks === undefined) {
+    for (const sample of samples) yield await encode(sample);
+    return;
+  }
+  const whole: Int32Array[] = [];
+  for (const sample of samples) whole.push(await encode(sample));
+  const inRound = (count: number) => turns.slice(0, count).filter((turn) => turn === kind).length;
+  const rounds = Math.floor(excerptChunks / turns.length);
+  const chunks = rounds * inRound(turns.length) + inRound(excerptChunks % turns.length);
+  yield* takeExcerpts(whole, chunks * chunkTokens);
+}
+
+async function* chunksOf(
+  parts: AsyncIterable<Int32Array>,
+  { chunkTokens }: Mixing,
 ): AsyncGenerator<Int32Array, undefined> {
   let ids: Int32Array = new Int32Array(0);
-  for (const sample of samples.filter(({ label }) => label?.kind === kind)) {
-    ids = joinNumbers([ids, await encode(sample)]);
+  for await (const part of parts) {
+    ids = joinNumbers([ids, part]);
     for (; ids.length >= chunkTokens; ids = ids.subarray(chunkTokens)) {
       yield ids.subarray(0, chunkTokens);
     }

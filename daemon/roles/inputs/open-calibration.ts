@@ -21,6 +21,7 @@ import {
   cutCalibration,
   type FileTokens,
 } from '../../core/calibration/chunks.ts';
+import { excerptChunks } from '../../core/calibration/excerpts.ts';
 import { calibrationFaults as faults } from '../../core/calibration/faults.ts';
 import { RowFilter } from '../../core/calibration/row-filter.ts';
 import { paragraphsOf, type Sample, sampleFormatOf } from '../../core/calibration/samples.ts';
@@ -251,7 +252,11 @@ class Reading {
 
   /** The same for a text whose kinds are interleaved. */
   async mix({ path, given, name }: TextFile, idsMax: number): Promise<ReadFile> {
-    const { ctx, chunks, fromChunk } = this.#request;
+    const { ctx, fromChunk, excerpts, minExpertTokens } = this.#request;
+    // A reserve for rare experts needs all of the text.
+    const isShortened = excerpts === true && minExpertTokens === undefined;
+    const { chunks = isShortened ? excerptChunks(ctx) : undefined } = this.#request;
+    const shortened = isShortened ? fromChunk + Math.max(CHUNKS_MIN, chunks ?? 0) : undefined;
     const reader = await openGiven({ path, given, faults }, this.#ports.openFile);
     try {
       const { bytes } = reader;
@@ -260,9 +265,11 @@ class Reading {
       const { ids, kinds, inProportion } = await mixChunks(
         jsonSamples(given, reader, new RowFilter(given, this.#corrections), this.#signal),
         {
-          encode: async (sample) => (await this.#encode(sample, formatter, idsMax)).ids,
+          encode: async (sample) =>
+            (await this.#encode(sample, formatter, isShortened ? Infinity : idsMax)).ids,
           chunkTokens: ctx,
-          chunksMax: idsMax / ctx,
+          chunksMax: shortened ?? idsMax / ctx,
+          excerptChunks: shortened,
           continues: chunks !== undefined,
         },
       );

@@ -97,7 +97,7 @@ export class InputEmbeddings {
     const { reference, model } = this.#parts;
     assert(reference !== undefined, 'a head that compares has a reference');
     const all = new Float32Array(model.positions * width);
-    all.set(await reference(chunk), countedOf(model.positions).first * width);
+    all.set(await reference(chunk), countedOf(model).first * width);
     return all;
   }
 

@@ -14,6 +14,7 @@ import type { ActivationRegister, Layer, Register, Statistic } from '../../core/
 import { LossSums } from '../../core/score/loss-sums.ts';
 import { hasLayerResults, listOf, roundedOf } from '../../core/score/passes.ts';
 import { encodePeaks } from '../../core/score/peaks.ts';
+import { ProbePrefix } from '../../core/score/probe-prefix.ts';
 import type { Clock, LayerJob, PreparedLayer } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { Deferred } from '../../util/deferred.ts';
@@ -89,6 +90,8 @@ const REACHED_MS = 30_000;
 const FINISHED_MS = 5000;
 // One request at a time would leave the link idle for a round trip after each chunk.
 const CHUNKS_AT_A_TIME = 3;
+// Of the offered memory.
+const PREFIX_SHARE = 1 / 8;
 
 export interface StageRunnerParts {
   readonly model: MeasuredModel;
@@ -133,6 +136,7 @@ interface Ubatch {
 
 export class StageRunner {
   readonly #parts: StageRunnerParts;
+  readonly #prefix: ProbePrefix;
   readonly #computing = new Semaphore(1);
   /** Micro-batches in memory beyond the first of each lease. */
   #secondUbatches = 0;
@@ -145,6 +149,7 @@ export class StageRunner {
 
   constructor(parts: StageRunnerParts) {
     this.#parts = parts;
+    this.#prefix = new ProbePrefix(parts.model, PREFIX_SHARE * parts.memoryBytes);
   }
 
   async run(task: StageTask, io: StageIo, signal: AbortSignal): Promise<StageResult> {
@@ -322,22 +327,27 @@ export class StageRunner {
   async #compute(stage: Stage, ubatch: Ubatch, previous: Promise<void>): Promise<void> {
     const { from, to, signal } = stage;
     const { clock, model } = this.#parts;
+    const statesAt = (boundary: number): Float32Array[][] =>
+      ubatch.chunks.map((_, at) => this.#views(ubatch, model.boundaries[boundary] ?? [], at));
     // Earlier chunks go first. Leases that took turns would end together, and leave the machine idle.
     const stopComputing = await this.#computing.take(1, ubatch.chunks[0]);
     let reachedMs = clock.now();
     try {
       await previous;
-      for (let index = from; index < to && stage.bad.size === 0; index++) {
+      const first = this.#prefix.restore(ubatch.chunks, from, to, statesAt);
+      if (first > from) stage.io.passed((first - from) * ubatch.chunks.length);
+      for (let index = first; index < to && stage.bad.size === 0; index++) {
         signal.throwIfAborted();
         await this.#runLayer(stage, ubatch, index);
-        if (stage.bad.size > 0 || ubatch.chunks.length < stage.chunks.length) continue;
+        if (stage.bad.size > 0) break;
+        this.#prefix.offer(ubatch.chunks, index + 1, to, statesAt);
+        if (ubatch.chunks.length < stage.chunks.length) continue;
         // All chunks have passed the layer, so its sums need no memory any more.
         await keepLayer(stage, index);
         const cut = model.boundaries[index + 1] ?? [];
         const lossMs = index + 1 === to ? FINISHED_MS : REACHED_MS;
         if (cut.length === 0 || clock.now() - reachedMs < lossMs) continue;
-        const states = ubatch.chunks.map((_, at) => this.#views(ubatch, cut, at));
-        await stage.io.reached(index + 1, states);
+        await stage.io.reached(index + 1, statesAt(index + 1));
         reachedMs = clock.now();
       }
     } finally {
@@ -382,7 +392,7 @@ export class StageRunner {
   #list(ubatch: Ubatch, index: number, sums: Uint8Array): void {
     const { model } = this.#parts;
     if (model.listed === undefined || !isListing(model, index)) return;
-    const first = countedOf(model.positions).first * model.listed.width;
+    const first = countedOf(model).first * model.listed.width;
     for (const [at, chunk] of ubatch.chunks.entries()) {
       const list = listOf(model, sums, chunk);
       const [all] = this.#views(ubatch, [model.listed], at);

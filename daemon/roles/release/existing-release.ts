@@ -8,7 +8,7 @@ import {
   type LockFile,
   type PureLock,
 } from '../../../proto/formats/lockfile.ts';
-import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
+import type { Method, QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { withKept } from '../../core/release/added-types.ts';
 import { isFlatPart } from '../../core/release/card/card-rows.ts';
 import { readLock } from '../../core/release/read-lock.ts';
@@ -31,6 +31,17 @@ export async function existingCompatVersion(
   const folder = await asFinding([], () => openRelease(place));
   const found = folder && (await readExistingLock(folder));
   return found && lockedOptions(found.lock).compatVersion;
+}
+
+/** Method 3 would replace the imatrix of a release that was calibrated without it, so `--best` keeps to method 2. */
+export async function existingMethod(
+  place: string,
+  { overwrite }: QuantizeRequest,
+  { openRelease }: ExistingPorts,
+): Promise<Method | undefined> {
+  const folder = overwrite ? undefined : await asFinding([], () => openRelease(place));
+  const calibration = folder && (await readExistingLock(folder))?.lock.calibration;
+  return calibration && calibration.options.precision === undefined ? 2 : undefined;
 }
 
 async function readExistingLock(folder: ReleaseFolder): Promise<LockFile | undefined> {

@@ -58,7 +58,12 @@ import {
   type PlannedHead,
   planHead,
 } from './draft-head.ts';
-import { type ExistingPorts, existingCompatVersion, joinExisting } from './existing-release.ts';
+import {
+  type ExistingPorts,
+  existingCompatVersion,
+  existingMethod,
+  joinExisting,
+} from './existing-release.ts';
 import { gatherComparisons } from './gather-comparisons.ts';
 import { putOllama } from './put-ollama.ts';
 import { gatherClaims, readGiven } from './rebuilders.ts';
@@ -251,7 +256,7 @@ class ReleaseProducer {
         const scores = new Map(
           outputs.map(({ file, score, overflows }) => [file, score && { ...score, overflows }]),
         );
-        if (this.quantize.best) recommend(run, result, scores, this.quantize.sizes);
+        if (this.quantize.best) recommend(run, result, { outputs: scores }, this.quantize.sizes);
         await finishRun(run, result);
         return outputs;
       },
@@ -266,7 +271,8 @@ class ReleaseProducer {
     const into = { place, replaceTypes: this.#request.replaceTypes };
     // The other files of the release may need the calibration.
     const { calibration } = this.quantize;
-    const wanted = { ...withBest(this.quantize, described, report), calibration };
+    const method = await existingMethod(place, this.quantize, this.#ports);
+    const wanted = { ...withBest(this.quantize, described, report, method), calibration };
     const { request, lock, files } = await joinExisting(wanted, into, this.#ports, report);
     this.#existing = lock;
     if (this.#head === undefined && lock !== undefined && files?.has(headFile(lock.model.name))) {

@@ -12,7 +12,7 @@ import { modelFaults } from '../../core/models/faults.ts';
 import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
 import { shortIds } from '../../core/plan/kept-blocks.ts';
 import { isCompanion } from '../../core/plan/mmproj.ts';
-import { hasMethod2 } from '../../core/release/lock.ts';
+import { releaseMethod } from '../../core/release/lock.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
 import type { Source } from '../../ports/index.ts';
 import { Mutex } from '../../util/mutex.ts';
@@ -90,7 +90,7 @@ async function findScores(
   }
   if (files.length === 0) return byFile;
   try {
-    const scores = await scoreRunFiles(run, result.blocks.outputs, files);
+    const scores = await scoreRunFiles(run, files);
     for (const [at, { name }] of files.entries()) byFile.set(name, scores[at]);
     return byFile;
   } catch (error) {
@@ -142,7 +142,7 @@ function inputsOf(
       ({ file }) => !/^(README|LICENSE|COPYING)/.test(file),
     ),
     options.scoreChunks ?? 0,
-    hasMethod2(options),
+    releaseMethod(options) ?? 1,
     options.overrideKv,
     outputs.filter(({ file }) => files.includes(file)).map(({ tensors }) => tensors),
   ]);

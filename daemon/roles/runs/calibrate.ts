@@ -1,5 +1,5 @@
 /**
- * The first stage: computes the importance matrix, unless the run is given one or needs none.
+ * Computes the importance matrix, unless the run is given one or needs none.
  *
  *   calibration text ──▶ a pass on all machines ──▶ the imatrix file, and the Gram matrices  (read next: search-mixes.ts)
  */
@@ -7,6 +7,7 @@
 import { compatVersionOf } from '../../../proto/corrections.ts';
 import type { Calibration } from '../../core/calibration/chunks.ts';
 import { matrixName } from '../../core/importance/text-names.ts';
+import type { Outputs } from '../../core/run/outputs.ts';
 import { nameTexts } from '../measure/measure.ts';
 import { measureRequestOf } from '../measure/measure-source.ts';
 import type { AfterCalibration } from '../windows/windows.ts';
@@ -21,10 +22,13 @@ import {
   writeImatrix,
 } from './imatrix/write-imatrix.ts';
 import type { Run } from './open-run.ts';
-import { searchTasks } from './search-mixes.ts';
+import { searchTasks } from './search/search-mixes.ts';
 
-/** @throws FaultError if the calibration cannot finish; the same request resumes it */
-export async function calibrate(run: Run): Promise<Imatrix> {
+/**
+ * @param outputs with the mixes that are known already
+ * @throws FaultError if the calibration cannot finish; the same request resumes it
+ */
+export async function calibrate(run: Run, outputs: Outputs): Promise<Imatrix> {
   const { spec, source, described, text, windows, homes, ports, report, progress, drain } = run;
   const { request, calibration } = spec;
   if (request.kind !== 'quantize' || calibration === undefined || text === undefined)
@@ -36,9 +40,10 @@ export async function calibrate(run: Run): Promise<Imatrix> {
   // A search reads all layers on this machine, so no worker downloads its own.
   const isSearched = spec.sizes.length > 0;
   if (isSearched) await windows.download(source, described, progress, drain);
-  const later: AfterCalibration = isSearched
-    ? async (_, sweep) => await sweep(await searchTasks(run))
-    : (imatrix, sweep) => withDraftTasks(run, imatrix, sweep);
+  const hasSearchAhead = outputs.request.kind === 'quantize' && outputs.request.sizes !== undefined;
+  const later: AfterCalibration = hasSearchAhead
+    ? (_, sweep) => sweep([], () => searchTasks(run))
+    : (imatrix, sweep) => withDraftTasks(run, outputs, imatrix, sweep);
   const result = await windows.measure(
     { ...job, onBegin },
     { ...ports, network: ports.network() },
@@ -56,7 +61,7 @@ export async function calibrate(run: Run): Promise<Imatrix> {
     homes.provenance.noteResult(() => ports.openFolder(spec.outDir).remove(name));
   }
   // The finalists need the space.
-  if (isSearched) await measured?.cache();
+  if (hasSearchAhead) await measured?.cache();
   const importance = await toImportance(matrix, request, described, ports);
   return { importance, moments, measured, draftId, events: [...result.events, written] };
 }

@@ -13,11 +13,12 @@ import {
   quantizeRequest,
 } from '../../../proto/requests/requests.ts';
 import { chooseType } from '../../core/advice/choose-type.ts';
+import { excerptChunks } from '../../core/calibration/excerpts.ts';
 import { uncut } from '../../core/models/row-groups.ts';
 import { planRun } from '../../core/plan/plan.ts';
 import { once } from '../../util/once.ts';
 import { describeSource } from '../inputs/describe-source.ts';
-import { openCalibration } from '../inputs/open-calibration.ts';
+import { type OpenedCalibration, openCalibration } from '../inputs/open-calibration.ts';
 import { estimate, expectedGram } from './estimate.ts';
 import { expectImportance } from './imatrix/run-imatrix.ts';
 import { openRun, type Run } from './open-run.ts';
@@ -61,21 +62,32 @@ export async function choose(
           calibration &&
           (await openCalibration(calibration, described.model, ports, { signal: drain })),
       );
-      const time = async (request: QuantizeRequest) => {
-        const run = await openRun(session, await select(request), { text: await readText() });
+      const time = async (request: QuantizeRequest, chunks: number | undefined) => {
+        const text = firstChunks(await readText(), chunks);
+        const run = await openRun(session, await select(request), { text });
         return { seconds: await estimateSeconds(run) };
       };
       const quick = await unlessRefused(
-        time(requestWith({ types: [report.best.ftype], calibration })),
+        time(requestWith({ types: [report.best.ftype], calibration }), report.quickChunks),
       );
       const best = requestWith({ sizes: [memory], best: true, calibration, scoreChunks });
-      const mix = isImproved ? await unlessRefused(time(best)) : undefined;
+      const mix = calibration && (await unlessRefused(time(best, excerptChunks(calibration.ctx))));
       return { ...report, best: { ...report.best, seconds: quick?.seconds }, mix };
     } finally {
       // Deletes what was downloaded.
       await session.source.remote?.forget(true);
     }
   });
+}
+
+/** A time depends only on the number of chunks, so the text is read once for both commands. */
+function firstChunks(
+  text: OpenedCalibration | undefined,
+  count: number | undefined,
+): OpenedCalibration | undefined {
+  if (text === undefined) return undefined;
+  const chunks = text.calibration.chunks.slice(0, count);
+  return { ...text, calibration: { ...text.calibration, chunks } };
 }
 
 /** As a plan estimates it, but with one task for each tensor: the largest models would have a million. */

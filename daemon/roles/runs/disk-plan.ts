@@ -8,7 +8,7 @@
 import { type RunEstimate, streamText } from '../../../proto/events/estimate.ts';
 import { missingSpace, type WrittenPart } from '../../core/estimate/disk-space.ts';
 import { sizeText } from '../../core/estimate/size-text.ts';
-import { FINALIST_NAMES } from '../../core/mix/probes.ts';
+import { finalistFiles } from '../../core/mix/probes.ts';
 import { bytesOf } from '../../core/mix/targets.ts';
 import { tensorsOf } from '../../core/models/families.ts';
 import {
@@ -16,7 +16,9 @@ import {
   finalistsBytes,
   matrixBytes,
   pagedSumsBytes,
+  plainTypesBytes,
   referenceBytes,
+  storedSourceBytes,
   windowedBytes,
   windowedFinalistsBytes,
 } from '../../core/run/disk-use.ts';
@@ -31,10 +33,14 @@ import {
 import type { RemoteFiles } from '../../ports/index.ts';
 import { once } from '../../util/once.ts';
 import { modelRead } from '../inputs/describe-source.ts';
+import { fetchSource } from '../inputs/fetch-source.ts';
 import { wantedFiles } from '../inputs/fingerprint.ts';
 import { measuredOf } from '../measure/measure-source.ts';
 import { isWorking } from '../shared/offers.ts';
+import { Progress } from '../shared/progress.ts';
 import { CheckedFiles } from '../windows/checked-files.ts';
+import type { WindowParts } from '../windows/layer-windows.ts';
+import { StoredSource } from '../windows/stored-source.ts';
 import { StreamedSource } from '../windows/streamed-source.ts';
 import { singleWindow, type Windows } from '../windows/windows.ts';
 import {
@@ -60,13 +66,18 @@ interface Disks {
   readonly workersBytes: number;
 }
 
+interface DiskWindows {
+  readonly disk: DiskPlan;
+  readonly windows: Windows;
+}
+
 interface WindowSize {
   /** The number of smallest windows that are joined. */
   readonly layers: number;
   readonly prefetches: boolean;
 }
 
-// The files of a stream's state. Version 0.4.0 wrote only the first, and took one layer at a time.
+// The files of the windows' state. Version 0.4.0 wrote only the first, and took one layer at a time.
 const PREFETCHES = 'prefetches';
 const WINDOW_LAYERS = 'window layers';
 // More would hardly shorten a pipeline's waits, and delay the first computing by a longer download.
@@ -76,11 +87,11 @@ const total = (parts: readonly { readonly bytes: number }[]): number =>
   parts.reduce((sum, { bytes }) => sum + bytes, 0);
 
 /** Streams a source if that was asked for, if this run has begun that way, or if it needs less of a disk that is too small. */
-export async function planDisk(run: DiskRun): Promise<{ disk: DiskPlan; windows: Windows }> {
+export async function planDisk(run: DiskRun): Promise<DiskWindows> {
   const { spec, source, ports, report } = run;
   const { remote } = source;
   const disks = await measureDisks(run);
-  const whole = { disk: await planOneWindow(run, disks), windows: singleWindow };
+  const whole = await planStored(run, disks);
   const isAsked = spec.request.kind === 'quantize' && spec.request.stream === true;
   const why = whyNotStreamed(run);
   if (why && isAsked) report({ type: 'notice', text: `the source is not streamed: ${why}` });
@@ -93,6 +104,56 @@ export async function planDisk(run: DiskRun): Promise<{ disk: DiskPlan; windows:
   const shared = workersDownload(spec.request, source, ports) ? disks.missing : 0;
   if (!isForced && least >= total(whole.disk.temporary) + shared) return whole;
   return await planStream(run, disks, { remote, smallest, state });
+}
+
+/** Method 3 deletes each Gram matrix once it is used. A cluster is faster in one window, if that fits. */
+async function planStored(run: DiskRun, disks: Disks): Promise<DiskWindows> {
+  const { spec, source, described, homes, ports, report, drain } = run;
+  const one = { disk: await planOneWindow(run, disks), windows: singleWindow };
+  const isRefined = spec.method.choosesTypesFirst && spec.calibration?.moments;
+  if (!isRefined || whyOneWindow(run) !== undefined) return one;
+  const state = await CheckedFiles.open([spec.request.source, spec.outDir], ports);
+  const fits = missingSpace([...one.disk.required, ...one.disk.calibration]) === undefined;
+  if (ports.network() !== undefined && fits && !state.has(WINDOW_LAYERS)) return one;
+  const smallest = cutLayers(run);
+  const download = { name: 'SOURCE', bytes: disks.missing, disk: disks.data };
+  const partsWith = (layers: number): WrittenPart[] =>
+    storedParts(run, disks, joinWindows(smallest, layers));
+  const fitting = largestWindow(run, disks, (layers) => [download, ...partsWith(layers)]);
+  const layers = await state.readJson(WINDOW_LAYERS, Math.max(1, fitting));
+  const disk: DiskPlan = {
+    temporary: [download, ...partsWith(layers)],
+    required: [disks.outputs, download, ...headParts(run, disks)],
+    // What a resumed run has stored is no longer free, and must not count twice.
+    calibration: state.has(WINDOW_LAYERS) ? [] : partsWith(layers),
+    pagesSums: pagesSums(run),
+    batchesFinalists: false,
+    scoresPlainTypes: true,
+  };
+  const start = once(async () => {
+    await fetchSource(source, described, new Progress(ports.clock, report), drain);
+    await state.writeJson(WINDOW_LAYERS, layers);
+  });
+  const windows = joinWindows(smallest, layers);
+  const parts = { ...ports, windows, layers: layersOf(run), state, homes, drain, start };
+  return { disk, windows: new StoredSource(parts) };
+}
+
+/** The calibration's sums are deleted before the files are scored, so the score counts only as far as it needs more. */
+function storedParts(
+  { spec, ports }: DiskRun,
+  { data, out, workers }: Disks,
+  windows: readonly LayerWindow[],
+): WrittenPart[] {
+  const machines = { workers, memoryBytes: ports.offer.memoryBytes };
+  const { calibrating, scoring } = storedSourceBytes(spec, windows, machines);
+  const sums = Math.max(calibrating, scoring);
+  const freed = data?.id === out?.id ? sums - scoring : 0;
+  return [
+    { name: 'sums', bytes: sums, disk: data },
+    { name: 'matrix', bytes: matrixBytes(spec.passes.calibration), disk: out },
+    { name: 'finalists', bytes: Math.max(0, plainTypesBytes(spec, windows) - freed), disk: out },
+  ];
 }
 
 async function measureDisks({ spec, source, described, ports }: DiskRun): Promise<Disks> {
@@ -130,6 +191,7 @@ async function planOneWindow(run: DiskRun, disks: Disks): Promise<DiskPlan> {
     calibration: [{ name: 'sums', bytes: sums, disk: data }, matrix],
     pagesSums: false,
     batchesFinalists: false,
+    scoresPlainTypes: true,
   };
 }
 
@@ -139,11 +201,8 @@ async function extraFinalistsBytes({ spec, ports }: DiskRun): Promise<number> {
   const mixes = expected.mixes.flat();
   if (mixes.length === 0 || (await allocatedBytes(outDir, mixes, ports)) > 0) return 0;
   const begun = await allocatedBytes(outDir, finalistFiles(source.name), ports);
-  return Math.max(0, finalistsBytes(spec) - (keepsOutputsRemote ? 0 : bytesOf(mixes)) - begun);
-}
-
-export function finalistFiles(model: string): { readonly file: string }[] {
-  return FINALIST_NAMES.map((name) => ({ file: `${model}-${name}.gguf` }));
+  const extra = finalistsBytes(spec) - (keepsOutputsRemote ? 0 : bytesOf(mixes));
+  return Math.max(0, Math.max(extra, plainTypesBytes(spec)) - begun);
 }
 
 /** On the disk of the outputs, and on that of downloads. */
@@ -154,10 +213,13 @@ function headParts({ head }: DiskRun, { data, out }: Disks): WrittenPart[] {
 }
 
 /** Why a run has to have its whole source; undefined if it can be streamed. */
-function whyNotStreamed({ spec: { request }, source, ports }: DiskRun): string | undefined {
-  if (source.remote === undefined) return 'it is not on a hub';
+function whyNotStreamed(run: DiskRun): string | undefined {
+  if (run.source.remote === undefined) return 'it is not on a hub';
+  return run.spec.request.keepSource ? '--keep-source keeps all of it' : whyOneWindow(run);
+}
+
+function whyOneWindow({ spec: { request }, ports }: DiskRun): string | undefined {
   if (ports.offer.bytesPerSecond === 0) return 'this machine has no worker threads';
-  if (request.keepSource) return '--keep-source keeps all of it';
   if (request.kind !== 'quantize') return undefined;
   if (request.keepMoments) return '--keep-moments keeps the Gram matrices of all layers';
   const isAdaptive = request.calibration?.minExpertTokens !== undefined;
@@ -210,27 +272,52 @@ function streamedParts(
   ];
 }
 
-/** A layer for each machine counts for more than downloading ahead. One machine gains nothing from more than one. */
-function chooseWindowSize(
+function pagesSums({ spec: { passes }, ports }: DiskRun): boolean {
+  const { calibration } = passes;
+  return !!calibration && pagedSumsBytes(calibration.model, ports.offer.memoryBytes) > 0;
+}
+
+function layersOf({ spec }: DiskRun): WindowParts['layers'] {
+  const pass = longestPass(spec);
+  const mayCut = (boundary: number): boolean => pass?.model.boundaries[boundary] !== undefined;
+  return { layers: pass?.layers ?? [], mayCut };
+}
+
+/** Paged sums are added up on this machine alone. */
+function calibratingMachines(run: DiskRun, { workers }: Disks): number {
+  return pagesSums(run) ? 1 : 1 + workers;
+}
+
+/** The most layers whose parts fit; 0 if none do. One machine gains nothing from more than one. */
+function largestWindow(
   run: DiskRun,
   disks: Disks,
-  smallest: readonly LayerWindow[],
-  machines: number,
-): WindowSize {
+  partsWith: (layers: number) => readonly WrittenPart[],
+): number {
   const spare = (disks.out?.freeBytes ?? 0) + disks.workersBytes - remoteOutputBytes(run);
-  const fits = (layers: number, prefetches: boolean): boolean => {
-    const parts = streamedParts(run, disks, joinWindows(smallest, layers), prefetches);
+  const fits = (parts: readonly WrittenPart[]): boolean => {
     // Outputs that stay on their machines need the space of all disks, and so do the workers' layers.
     if (run.spec.keepsOutputsRemote && 2 * total(parts) > spare) return false;
     return missingSpace([disks.outputs, ...parts]) === undefined;
   };
-  const largest = (prefetches: boolean): number => {
-    let layers = machines === 1 ? 1 : LAYERS_PER_MACHINE * machines;
-    while (layers > 0 && !fits(layers, prefetches)) layers--;
-    return layers;
-  };
+  const machines = calibratingMachines(run, disks);
+  let layers = machines === 1 ? 1 : LAYERS_PER_MACHINE * machines;
+  while (layers > 0 && !fits(partsWith(layers))) layers--;
+  return layers;
+}
+
+/** A layer for each machine counts for more than downloading ahead. */
+function chooseWindowSize(
+  run: DiskRun,
+  disks: Disks,
+  smallest: readonly LayerWindow[],
+): WindowSize {
+  const largest = (prefetches: boolean): number =>
+    largestWindow(run, disks, (layers) =>
+      streamedParts(run, disks, joinWindows(smallest, layers), prefetches),
+    );
   const [ahead, plain] = [largest(true), Math.max(1, largest(false))];
-  const prefetches = ahead >= Math.min(machines, plain);
+  const prefetches = ahead >= Math.min(calibratingMachines(run, disks), plain);
   return { layers: prefetches ? ahead : plain, prefetches };
 }
 
@@ -242,19 +329,18 @@ interface Stream {
 
 async function planStream(run: DiskRun, disks: Disks, { remote, smallest, state }: Stream) {
   const { spec, described, homes, ports, report, drain } = run;
-  const { calibration } = spec.passes;
-  const pagesSums = !!calibration && pagedSumsBytes(calibration.model, ports.offer.memoryBytes) > 0;
   const isResumed = state.has(PREFETCHES);
   const { layers, prefetches } = isResumed
     ? {
         layers: await state.readJson(WINDOW_LAYERS, 1),
         prefetches: await state.readJson(PREFETCHES, false),
       }
-    : chooseWindowSize(run, disks, smallest, pagesSums ? 1 : 1 + disks.workers);
+    : chooseWindowSize(run, disks, smallest);
   const windows = joinWindows(smallest, layers);
   const temporary = streamedParts(run, disks, windows, prefetches);
-  // A search needs its probes, then its finalists, before any block of a mix can be made.
-  const downloads = spec.sizes.length > 0 ? 3 : 1;
+  // A search needs its probes, then its finalists if it has any, before any block of a mix can be made.
+  const searchSweeps = spec.method.ways.length > 1 ? 2 : 1;
+  const downloads = 1 + (spec.sizes.length > 0 ? searchSweeps : 0);
   const stream: RunEstimate['stream'] = { downloads, sourceBytes: temporary[0]?.bytes ?? 0 };
   // Only a run that turns out to have work needs the space.
   const start = once(async () => {
@@ -264,14 +350,13 @@ async function planStream(run: DiskRun, disks: Disks, { remote, smallest, state 
     await state.writeJson(WINDOW_LAYERS, layers);
     await state.writeJson(PREFETCHES, prefetches);
   });
-  const pass = longestPass(spec);
-  const mayCut = (boundary: number): boolean => pass?.model.boundaries[boundary] !== undefined;
   const disk: DiskPlan = {
     temporary,
     required: [disks.outputs, ...headParts(run, disks)],
     calibration: [],
-    pagesSums,
+    pagesSums: pagesSums(run),
     batchesFinalists: true,
+    scoresPlainTypes: false,
     stream,
     reservedBytes: total(temporary.filter((part) => part.disk?.id === disks.out?.id)),
   };
@@ -280,7 +365,7 @@ async function planStream(run: DiskRun, disks: Disks, { remote, smallest, state 
     files: wantedFiles(modelRead(described), described.files),
     windows,
     prefetches,
-    layers: { layers: pass?.layers ?? [], mayCut },
+    layers: layersOf(run),
     state,
     homes,
     clock: ports.clock,

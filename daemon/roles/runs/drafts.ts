@@ -1,5 +1,5 @@
 /**
- * Writes the outputs while the imatrix is still being computed, for a run that deletes each window's files.
+ * Writes the outputs while the imatrix is still being computed, for a run that deletes each window's files or Gram matrices.
  *
  *   calibration + drafts, in one sweep ──▶ the plan ──▶ each output takes over its draft
  *
@@ -12,6 +12,7 @@ import type { Importance } from '../../core/importance/importance.ts';
 import { draftOf } from '../../core/plan/draft-output.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
 import type { PlannedOutput } from '../../core/plan/plan.ts';
+import type { Outputs } from '../../core/run/outputs.ts';
 import type { LayerWindow } from '../../core/run/windows.ts';
 import type { OutputDirectory } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
@@ -21,7 +22,7 @@ import { findPrevious } from '../outputs/find-previous.ts';
 import type { OpenedAssemblers } from '../outputs/open-assemblers.ts';
 import { WindowBlocks, type WindowImatrix } from '../windows/window-blocks.ts';
 import { ChunksLeftOut } from '../windows/windowed-measurement.ts';
-import type { PartialImatrix, WindowTask } from '../windows/windows.ts';
+import type { PartialImatrix, Sweep } from '../windows/windows.ts';
 import type { Imatrix } from './imatrix/run-imatrix.ts';
 import { blocksRequest, openOutputs, poolOf } from './open-outputs.ts';
 import type { Run } from './open-run.ts';
@@ -31,8 +32,9 @@ import { referenceTasks } from './score-stage.ts';
 /** Opens the drafts, and calls `sweep` with the tasks that write them. */
 export async function withDraftTasks(
   run: Run,
+  outputs: Outputs,
   imatrix: PartialImatrix,
-  sweep: (tasks: readonly WindowTask[]) => Promise<void>,
+  sweep: Sweep,
 ): Promise<void> {
   const { spec, windows, homes, ports } = run;
   assert(spec.importance !== undefined, 'a run that calibrates has a blank importance');
@@ -41,13 +43,17 @@ export async function withDraftTasks(
   const directory = await ports.openOutputs(spec.outDir);
   let opened: OpenedAssemblers | undefined;
   try {
-    const drafts = await planDrafts(run, blank, imatrix.id, overwrite ? undefined : directory);
+    const drafts = await planDrafts(
+      run,
+      outputs.plan(blank),
+      imatrix.id,
+      overwrite ? undefined : directory,
+    );
     opened = await openOutputs(run, drafts, directory, overwrite);
     await windows.beginOutputs(drafts.outputs, poolOf(run, drafts.plan).release);
     const request = blocksRequest(run, drafts, opened.assemblers);
     const blocks = new WindowBlocks(request, (window) => readWindow(run, imatrix, blank, window));
-    const scoring = drafts.outputs.length > 0 ? await referenceTasks(run, drafts) : [];
-    await sweep([blocks, ...scoring]);
+    await sweep([blocks], async () => (drafts.outputs.length > 0 ? referenceTasks(run) : []));
   } catch (error) {
     const hasWrongSums = error instanceof ChunksLeftOut || homes.provenance.hasTaintedPasses;
     if (hasWrongSums && opened !== undefined) await erase(opened, directory);
@@ -74,15 +80,15 @@ export function withDrafts(
 /** @param directory if given, outputs whose names other files have there get no draft */
 async function planDrafts(
   run: Run,
-  blank: Importance,
+  planned: readonly OutputPlan[],
   draftId: string,
   directory: OutputDirectory | undefined,
 ): Promise<OutputsPlan> {
-  const { spec, described, ports } = run;
+  const { described, ports } = run;
   const tensors = new Map(modelRead(described).tensors.map((tensor) => [tensor.name, tensor]));
   const outputs: OutputPlan[] = [];
   const drafts: PlannedOutput[] = [];
-  for (const output of spec.outputs.plan(blank)) {
+  for (const output of planned) {
     const draft = draftOf(output, tensors, draftSeed(run, draftId, output), ports.sha256);
     if (directory !== undefined && (await isTaken(draft, directory, run))) continue;
     outputs.push(output);

@@ -44,7 +44,7 @@ import { residentPart, stageMemory } from './imatrix/memory-use.ts';
 import type { Run } from './open-run.ts';
 import { layOut, type OutputsPlan, planEvent, planRequest } from './plan-blocks.ts';
 import type { LaterOutput, RunPorts } from './run-ports.ts';
-import { guessTypes } from './search-mixes.ts';
+import { guessTypes } from './search/search-mixes.ts';
 
 /** Reports what the run would write and how long it would take, in place of running it. */
 export async function reportPlan(run: Run): Promise<void> {
@@ -186,9 +186,10 @@ async function estimateRequest(
   return {
     plan,
     names: outputs.map(({ name }) => name),
-    scored: outputs
-      .filter(({ file }) => !isCompanion(file, described.name))
-      .map(({ name }) => name),
+    scored: [
+      ...outputs.filter(({ file }) => !isCompanion(file, described.name)),
+      ...(disk.scoresPlainTypes ? spec.plainTypes.values() : []),
+    ].map(({ name }) => name),
     peers,
     costs,
     hashing: {

@@ -1,8 +1,8 @@
 /** Computes the `quantd plan` estimate, which is a real run's initial time remaining, and decides its homes. */
 
-import { estimating } from '../../core/estimate/estimate-run.ts';
+import { estimating, wholeSeconds } from '../../core/estimate/estimate-run.ts';
 import { runWorkOf, taskSeconds } from '../../core/estimate/request.ts';
-import { stagesOfRun } from '../../core/estimate/time-left.ts';
+import { type ExpectedStage, stagesOfRun } from '../../core/estimate/time-left.ts';
 import { planning } from '../../core/plan/plan.ts';
 import type { Passes } from '../../core/run/passes.ts';
 import { describedWork } from '../../core/run/run-work.ts';
@@ -41,8 +41,22 @@ export async function forecast(run: Run, passes: Passes): Promise<void> {
   const estimate = await inTurns(estimating(request), clock);
   watch.expect({
     estimate,
-    stages: stagesOfRun(estimate.stages, spec.isRelease),
+    stages: stagesOfRun(inRunOrder(run, estimate.stages), spec.isRelease),
     secondsOf: (task) => taskSeconds(task, request.costs),
     crowding: Math.max(1, crowding),
+  });
+}
+
+/** A search may come first, and several windows quantize while they calibrate. */
+function inRunOrder({ spec, windows }: Run, stages: readonly ExpectedStage[]): ExpectedStage[] {
+  const named = (name: string): ExpectedStage[] => stages.filter(({ stage }) => stage === name);
+  const [measure] = named('measure');
+  if (measure === undefined || !spec.method.choosesTypesFirst) return [...stages];
+  const joined = [measure, ...(windows.all.length > 1 ? named('quantize') : [])];
+  const moved = [...named('search'), ...joined];
+  const measuring = { stage: measure.stage, seconds: wholeSeconds(joined) };
+  return stages.flatMap((stage) => {
+    if (stage === measure) return [...named('search'), measuring];
+    return moved.includes(stage) ? [] : stage;
   });
 }

@@ -13,7 +13,7 @@ import { listOutputFiles, type OutputFileName } from '../../core/run/outputs.ts'
 import type { RunSpec } from '../../core/run/run-spec.ts';
 import { hasOtherTensors } from '../outputs/find-previous.ts';
 import { outputFaults } from '../shared/faults.ts';
-import { requireSpace } from './disk-space.ts';
+import { allocatedBytes, requireSpace } from './disk-space.ts';
 import { requireMemory } from './imatrix/memory-use.ts';
 import type { Run } from './open-run.ts';
 import { findExisting, hasOtherSize, recordOutputs } from './output-records.ts';
@@ -23,6 +23,9 @@ import type { RunPorts } from './run-ports.ts';
 export async function preflight({ spec, disk, ports }: Run): Promise<void> {
   requireSpace(disk.required);
   const { outputs, source, importance, expected, sizes } = spec;
+  // The calibration checks its own space, but only after such a search.
+  if (spec.searchesFirst && (await allocatedBytes(spec.outDir, expected.mixes.flat(), ports)) === 0)
+    requireSpace([...disk.required, ...disk.calibration]);
   const files = sizes.length > 0 ? listOutputFiles(outputs, source, importance) : expected.files;
   const claim = { ...spec, expected: { ...expected, files } };
   await claimOutputs(claim, ports);

@@ -91,7 +91,7 @@ async function makeBlocks(
   const ofDrafts = await windows.beginOutputs(outputs, pool.release);
   if (ofDrafts !== pool.release) await (await ports.placements.open(ofDrafts)).drop();
   const request = { ...blocksRequest(run, blocks, assemblers), imatrix };
-  const inputs = await windows.makeBlocks(request, () => referenceTasks(run, blocks));
+  const inputs = await windows.makeBlocks(request, () => referenceTasks(run));
   const isMade = inputs.isMade || assemblers.every(isMadeAlready);
   const chains = imatrix.measured?.chains;
   const proven = { ...pool, request: spec.request, plan, described, source, assemblers, chains };

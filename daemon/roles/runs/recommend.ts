@@ -3,7 +3,9 @@
 import type { CheckedScore, Recommendation } from '../../../proto/events/score.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import type { MixSize } from '../../../proto/requests/requests.ts';
-import { adviceOn } from '../../core/advice/best-file.ts';
+import { adviceOn, noGainWarning } from '../../core/advice/best-file.ts';
+import { runId } from '../../core/ids/unit-id.ts';
+import type { Importance } from '../../core/importance/importance.ts';
 import { findOverflows, mergeOverflows } from '../../core/importance/overflow.ts';
 import { shortIds } from '../../core/plan/kept-blocks.ts';
 import { isCompanion, mmprojFile } from '../../core/plan/mmproj.ts';
@@ -12,14 +14,26 @@ import { type Scored, sealedSource } from '../score/score-files.ts';
 import type { Run } from './open-run.ts';
 import type { RunResult } from './quantize.ts';
 import { scoreRunFiles } from './score-stage.ts';
+import { planTrials, withTrials } from './search/trial-files.ts';
 
-/** By the first file of each output. */
-type Scores = ReadonlyMap<string, CheckedScore | undefined>;
+interface Scores {
+  /** By the first file of each output. */
+  readonly outputs: ReadonlyMap<string, CheckedScore | undefined>;
+  /** Those of the plain types that were made only to be scored. */
+  readonly plainTypes?: readonly PlainScore[];
+}
+
+type PlainScore = NonNullable<Recommendation['plain']>;
+
+const NO_SCORES: Scores = { outputs: new Map() };
 
 /** None if the files are on other machines, or the model cannot be scored: they are finished all the same. */
-export async function scoreOutputs(run: Run, { blocks, files }: RunResult): Promise<Scores> {
+export async function scoreOutputs(
+  run: Run,
+  { imatrix, blocks, files }: RunResult,
+): Promise<Scores> {
   const { spec, ports, report } = run;
-  if (spec.scoreChunks === undefined || files.left.outputs.length > 0) return new Map();
+  if (spec.scoreChunks === undefined || files.left.outputs.length > 0) return NO_SCORES;
   const scored = groupParts(run, blocks.outputs).map(({ file: name, parts }): Scored => {
     const entries = parts.map(({ file, layout }) => {
       return { file, bytes: layout.fileBytes, sha256: files.sealed.get(file) ?? '' };
@@ -31,14 +45,36 @@ export async function scoreOutputs(run: Run, { blocks, files }: RunResult): Prom
     return { name, outputIds, use: (work) => work(sealedSource(entries, spec.outDir, ports)) };
   });
   try {
-    const scores = await scoreRunFiles(run, blocks.outputs, scored);
-    return new Map(scored.map(({ name }, at) => [name, scores[at]]));
+    return await scoreWithPlainTypes(run, scored, imatrix.importance);
   } catch (error) {
     if (!(error instanceof FaultError) || error.kind.exit !== exitCodes.input) throw error;
     const { what, why } = error.toMessage();
     report({ type: 'notice', text: `no score: ${[what, why].filter(Boolean).join(': ')}` });
-    return new Map();
+    return NO_SCORES;
   }
+}
+
+async function scoreWithPlainTypes(
+  run: Run,
+  files: readonly Scored[],
+  importance: Importance | undefined,
+): Promise<Scores> {
+  const { spec, disk, ports } = run;
+  const byFile = (scores: readonly CheckedScore[]) =>
+    new Map(files.map(({ name }, at) => [name, scores[at]]));
+  const plain = [...new Map([...spec.plainTypes.values()].map((one) => [one.name, one])).values()];
+  if (plain.length === 0 || !disk.scoresPlainTypes || importance === undefined)
+    return { outputs: byFile(await scoreRunFiles(run, files)) };
+  const plan = planTrials(run, plain, importance, await run.digests());
+  const id = runId(ports.sha256, ['plain types', ...plan.outputs.map((output) => output.id)]);
+  const scores = await withTrials(run, { plan, id, onDone: () => undefined }, (trials) =>
+    scoreRunFiles(run, [...files, ...trials]),
+  );
+  const plainTypes = plain.flatMap(({ name }, at) => {
+    const [score, output] = [scores[files.length + at], plan.outputs[at]];
+    return score && output ? { name, bytes: output.layout.fileBytes, kld: score.all.kld } : [];
+  });
+  return { outputs: byFile(scores), plainTypes };
 }
 
 /** @param sizes of the command, before `--best` was expanded */
@@ -48,11 +84,11 @@ export function recommend(
   scores: Scores,
   sizes: readonly MixSize[] = [],
 ): void {
-  const { described, report } = run;
+  const { spec, described, report } = run;
   const files = groupParts(run, result.blocks.outputs).map((output) => {
     const { name, ftype, bitsPerWeight, parts, file } = output;
     const types = parts.flatMap((part) => [...part.types]);
-    const score = scores.get(file);
+    const score = scores.outputs.get(file);
     return {
       name,
       ftype: ftype.name,
@@ -64,9 +100,23 @@ export function recommend(
       overflows: mergeOverflows(findOverflows(types, result.imatrix.importance), score?.overflows),
     };
   });
+  const made = files.flatMap(({ name, bytes, score }) =>
+    score ? { name, bytes, kld: score.all.kld } : [],
+  );
+  const plainOf = (mix: string): PlainScore | undefined => {
+    const type = spec.plainTypes.get(mix)?.name ?? mix.replace(/_MIXR$/, '');
+    const known = [...(scores.plainTypes ?? []), ...made];
+    return type === mix ? undefined : known.find(({ name }) => name === type);
+  };
+  for (const { name, kld } of made) {
+    const plain = plainOf(name);
+    if (plain !== undefined && plain.kld.value <= kld.value)
+      report({ type: 'notice', text: noGainWarning({ name, kld }, plain) });
+  }
   const memory = sizes.find((size) => 'fitsBytes' in size);
   const advice = adviceOn(files, described.model, memory, firstMmproj(run, result));
-  if (advice !== undefined) report({ type: 'recommendation', ...advice });
+  if (advice !== undefined)
+    report({ type: 'recommendation', ...advice, plain: plainOf(advice.name) });
 }
 
 function outputPath({ spec }: Run, { files: { left } }: RunResult, file: string): string {

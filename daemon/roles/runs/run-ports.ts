@@ -122,6 +122,8 @@ export interface DiskPlan {
   readonly pagesSums: boolean;
   /** Whether there is space for the finalists of all sizes in one sweep. */
   readonly batchesFinalists: boolean;
+  /** Whether the source is still there when the outputs are scored, to make their plain types from it. */
+  readonly scoresPlainTypes: boolean;
   /** How often the source is downloaded, if it does not stay. */
   readonly stream?: RunEstimate['stream'];
   /** The space on the disk of the outputs that they must leave for later windows. */

@@ -2,6 +2,8 @@
  * The stages of a run, from its source to its scored files. A release calls the same ones.
  *
  *   open the source ──▶ resolve the request ──▶ calibrate ──▶ choose types ──▶ quantize ──▶ score
+ *
+ * Method 3 chooses the types before it calibrates.
  */
 
 import type { Report } from '../../../proto/events/events.ts';
@@ -21,7 +23,8 @@ import { preflight } from './preflight.ts';
 import { quantize, type RunResult } from './quantize.ts';
 import { recommend, scoreOutputs } from './recommend.ts';
 import type { RunPorts } from './run-ports.ts';
-import { chooseTypes } from './search-mixes.ts';
+import { chooseTypes } from './search/search-mixes.ts';
+import { chooseTypesFirst } from './search/short-pass.ts';
 import { checkRequest, selectCommand } from './select-outputs.ts';
 import { readHeaders, withSession } from './session.ts';
 
@@ -56,9 +59,11 @@ export async function runCommand(
 /** @param onPlanned called before the first block of a final output is written */
 export async function makeOutputs(run: Run, onPlanned?: () => Promise<void>): Promise<RunResult> {
   await preflight(run);
-  const imatrix = await calibrate(run);
+  if (run.spec.searchesFirst) await forecast(run, run.spec.passes);
+  const known = await chooseTypesFirst(run);
+  const imatrix = await calibrate(run, known);
   await forecast(run, { ...run.spec.passes, calibration: undefined });
-  const outputs = await chooseTypes(run, imatrix.importance);
+  const outputs = await chooseTypes(run, known, imatrix.importance);
   const blocks = await planBlocks(run, outputs, imatrix);
   await onPlanned?.();
   const files = await quantize(run, blocks, imatrix);

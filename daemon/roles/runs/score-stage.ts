@@ -1,23 +1,15 @@
 /** The last stage: compares a run's files with its source, for `--best` and for a release. */
 
 import type { CheckedScore } from '../../../proto/events/score.ts';
-import type { OutputPlan } from '../../core/plan/outputs.ts';
+import { scoredChunks } from '../../core/run/passes.ts';
 import { referenceAhead } from '../score/reference-ahead.ts';
 import { knownOf, type Scored, type ScoreOptions, scoreFiles } from '../score/score-files.ts';
 import { Progress } from '../shared/progress.ts';
 import type { WindowTask } from '../windows/windows.ts';
 import type { Run } from './open-run.ts';
-import type { OutputsPlan } from './plan-blocks.ts';
 
-/**
- * @param outputs all of the run, which decide the text
- * @throws FaultError if the model or a file cannot be scored, or the run cannot finish
- */
-export async function scoreRunFiles(
-  run: Run,
-  outputs: readonly OutputPlan[],
-  files: readonly Scored[],
-): Promise<CheckedScore[]> {
+/** @throws FaultError if the model or a file cannot be scored, or the run cannot finish */
+export async function scoreRunFiles(run: Run, files: readonly Scored[]): Promise<CheckedScore[]> {
   const { spec, source, described, windows, homes, ports, report, drain } = run;
   const context = { report, drain, homes, windows, progress: new Progress(ports.clock, report) };
   const model: Scored = { name: described.name, use: (work) => work(source) };
@@ -25,8 +17,7 @@ export async function scoreRunFiles(
   const options: ScoreOptions = {
     source: { ...model, ...known, keepSource: spec.request.keepSource === true },
     files,
-    text: chooseText(run, outputs),
-    stage: 'score',
+    ...scoreOptions(run),
     corrections: described.corrections,
     // A card must not recommend a file that was never checked for overflow.
     ...(spec.isRelease && { needsCheck: true }),
@@ -35,17 +26,18 @@ export async function scoreRunFiles(
 }
 
 /** The source's pass of the scores, which would otherwise take a download of its own. */
-export async function referenceTasks(run: Run, { outputs }: OutputsPlan): Promise<WindowTask[]> {
+export async function referenceTasks(run: Run): Promise<WindowTask[]> {
   const { spec, ports } = run;
   if (spec.scoreChunks === undefined) return [];
-  const options = { text: chooseText(run, outputs), stage: 'score' } as const;
-  return await referenceAhead(run, options, { ...ports, network: ports.network() }, run);
+  return await referenceAhead(run, scoreOptions(run), { ...ports, network: ports.network() }, run);
 }
 
-/** Method 1 is scored on the model-written text that it was released with. */
-function chooseText({ spec }: Run, outputs: readonly OutputPlan[]): ScoreOptions['text'] {
-  const { request, isRelease, scoreChunks } = spec;
+function scoreOptions({ spec }: Run): Pick<ScoreOptions, 'text' | 'stage' | 'arithmetic'> {
+  const { request, method, isRelease, scoreChunks } = spec;
   const namesMethod = isRelease && request.kind === 'quantize' && request.method !== undefined;
-  const isHuman = namesMethod || outputs.some(({ method }) => method !== undefined);
-  return { chunks: scoreChunks, isHuman };
+  const text = {
+    chunks: scoreChunks && scoredChunks(method, scoreChunks),
+    isHuman: namesMethod || method.scoresOnHumanText,
+  };
+  return { text, stage: 'score', arithmetic: method.score };
 }

@@ -4,8 +4,9 @@
  *   request ──▶ checkRequest (its recipe) ──▶ withBest (the model's sizes) ──▶ selectOutputs ──▶ open-run.ts
  */
 
+import { uncorrectedNotice } from '../../../proto/corrections.ts';
 import type { Report } from '../../../proto/events/events.ts';
-import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
+import type { Method, QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { modelSizes } from '../../core/advice/choose-type.ts';
 import { checkRunRequest } from '../../core/calibration/check-request.ts';
 import { matrixName } from '../../core/importance/text-names.ts';
@@ -65,15 +66,22 @@ export async function checkRequest(
   return { request: complete.request, quantization };
 }
 
-/** The request with the types and sizes that `--best` stands for with this model. */
+/**
+ * The request with the types and sizes that `--best` stands for with this model.
+ * @param keptMethod that of the release which the outputs join
+ */
 export function withBest(
   command: QuantizeRequest,
   { model, name, measured, corrections }: DescribedSource,
   report: Report,
+  keptMethod?: Method,
 ): QuantizeRequest {
   // `--refine` has its own error for such a source.
   if (measured === undefined && !command.best) return command;
-  const { request, notices } = expandBest(command, modelSizes(model, name, corrections));
+  const method = keptMethod ?? (corrections.has('method-3') ? 3 : 2);
+  const { request, notices } = expandBest(command, modelSizes(model, name, corrections), method);
+  if (command.best && request.sizes && command.method === undefined && method === 2)
+    report({ type: 'notice', text: uncorrectedNotice('method-3') });
   for (const text of notices) report({ type: 'notice', text });
   return request;
 }

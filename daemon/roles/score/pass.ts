@@ -7,7 +7,7 @@
 import { FaultError } from '../../../proto/fault.ts';
 import { type Calibration, GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
 import type { Checkpoint } from '../../core/checkpoint/checkpoint.ts';
-import type { PassKind, Precision } from '../../core/models/forward/description.ts';
+import type { PassKind, ScoreArithmetic } from '../../core/models/forward/description.ts';
 import type { LayerWindow } from '../../core/run/windows.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
 import { listOf, passOf, resultLayers } from '../../core/score/passes.ts';
@@ -55,15 +55,12 @@ export interface Known {
 /** What all passes of a search or a score share. */
 export interface Scoring {
   readonly stage: 'search' | 'score';
+  readonly arithmetic: ScoreArithmetic;
   readonly calibration: Calibration;
   readonly ports: MeasurePorts;
   readonly context: Omit<MeasureContext, 'resumes'> & { readonly windows: Windows };
   /** Counts the steps of all passes; downloads are reported separately. */
   readonly steps: MeasureContext['progress'];
-}
-
-export function precisionOf({ stage }: Scoring): Precision {
-  return stage === 'search' ? 'BF16' : 'F32';
 }
 
 export async function prepareScored(

@@ -10,7 +10,7 @@ import { scoreOf } from '../../core/score/figures.ts';
 import type { Source } from '../../ports/index.ts';
 import { dropChecked, findChecked, keepChecked } from '../measure/finished-matrices.ts';
 import { localFetching, type Prepared } from '../measure/prepare-measure.ts';
-import type { WindowTask } from '../windows/windows.ts';
+import { singleWindow, type WindowTask } from '../windows/windows.ts';
 import { createScoringTask, type Known, listsOf, prepareScored, type Scoring } from './pass.ts';
 
 type Probed = Known & { readonly name: string; readonly source: Source };
@@ -18,11 +18,11 @@ type Probed = Known & { readonly name: string; readonly source: Source };
 type Probes = readonly (readonly string[])[];
 
 async function prepareProbes(source: Probed, probes: Probes, scoring: Scoring) {
-  const { calibration, ports } = scoring;
+  const { arithmetic, calibration, ports } = scoring;
   const chunks = probes.flatMap(() => calibration.chunks);
   const repeated = { ...scoring, calibration: { ...calibration, chunks } };
-  const plain = await prepareScored(source, scoring, { kind: 'reference', precision: 'BF16' });
-  const probed = await prepareScored(source, repeated, { kind: 'probe', probes });
+  const plain = await prepareScored(source, scoring, { kind: 'reference', ...arithmetic });
+  const probed = await prepareScored(source, repeated, { kind: 'probe', ...arithmetic, probes });
   const id = runId(ports.sha256, ['probes', plain.id, probed.id]);
   return { plain, probed, repeated, id, found: await findChecked(id, ports) };
 }
@@ -72,7 +72,8 @@ export async function probeSource(
   if (found === undefined) {
     steps.begin('score', (1 + probes.length) * GROUP_CHUNKS * plain.model.layers.length);
     const { tasks, listOf } = await createTasks(source, prepared, scoring);
-    await context.windows.sweep(tasks);
+    // A streamed source has run them ahead.
+    await singleWindow.sweep(tasks);
     for (const group of probes.keys()) {
       const compared = [];
       for (const chunk of calibration.chunks.keys()) {

@@ -6,14 +6,14 @@ import type { DescribedSource } from '../inputs/describe-source.ts';
 import type { MeasurePorts } from '../measure/prepare-measure.ts';
 import { Progress } from '../shared/progress.ts';
 import type { WindowTask } from '../windows/windows.ts';
-import { precisionOf, prepareScored, type Scoring } from './pass.ts';
+import { prepareScored, type Scoring } from './pass.ts';
 import { referenceTasks } from './reference.ts';
 import { knownOf, openText, type ScoreOptions } from './score-files.ts';
 
-/** `scoreFiles` with the same text and stage finds their results. None if the model cannot be scored. */
+/** `scoreFiles` with the same options finds their results. None if the model cannot be scored. */
 export async function referenceAhead(
   { source, described }: { readonly source: Source; readonly described: DescribedSource },
-  { text, stage }: Pick<ScoreOptions, 'text' | 'stage'>,
+  { text, stage, arithmetic }: Pick<ScoreOptions, 'text' | 'stage' | 'arithmetic'>,
   ports: MeasurePorts,
   { report, drain, homes, windows }: Omit<Scoring['context'], 'progress'>,
 ): Promise<WindowTask[]> {
@@ -23,8 +23,8 @@ export async function referenceAhead(
     const known = { ...(await knownOf(described.name, source, described, context)), source };
     const { name, whole, corrections } = described;
     const { calibration } = await openText({ text, corrections }, whole, ports, drain);
-    const scoring = { stage, calibration, ports, steps, context };
-    const pass = { kind: 'reference', precision: precisionOf(scoring) } as const;
+    const scoring = { stage, arithmetic, calibration, ports, steps, context };
+    const pass = { kind: 'reference', ...arithmetic } as const;
     const prepared = await prepareScored(known, scoring, pass);
     return await referenceTasks({ name, source }, prepared, scoring);
   } catch (error) {

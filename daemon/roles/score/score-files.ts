@@ -28,7 +28,7 @@ import { findChecked, keepChecked } from '../measure/finished-matrices.ts';
 import type { MeasurePorts } from '../measure/prepare-measure.ts';
 import { Progress } from '../shared/progress.ts';
 import { type ComparedFile, compare, inPasses } from './compare.ts';
-import { type Known, precisionOf, prepareScored, type Scored, type Scoring } from './pass.ts';
+import { type Known, prepareScored, type Scored, type Scoring } from './pass.ts';
 import { openReference, type ScoredSource } from './reference.ts';
 
 export type { Scored } from './pass.ts';
@@ -41,6 +41,7 @@ export interface ScoreOptions {
   readonly source: ScoredSource;
   readonly files: readonly Scored[];
   readonly stage: Scoring['stage'];
+  readonly arithmetic: Scoring['arithmetic'];
   /** Those of the run, so that an earlier version's release is scored on the same tokens. */
   readonly corrections: Corrections;
   /** Set if a stored score that was not checked for overflow must be computed again. */
@@ -69,7 +70,16 @@ const FORMAT = 1;
  * @throws FaultError if a file cannot be scored, or the run cannot finish; the same options resume it
  */
 export async function scoreFiles(
-  { source, files, text, stage, corrections, needsCheck, roundsActivations }: ScoreOptions,
+  {
+    source,
+    files,
+    text,
+    stage,
+    arithmetic,
+    corrections,
+    needsCheck,
+    roundsActivations,
+  }: ScoreOptions,
   ports: MeasurePorts,
   context: Context,
 ): Promise<CheckedScore[]> {
@@ -82,15 +92,15 @@ export async function scoreFiles(
   );
   for (const notice of notices) report({ type: 'notice', text: notice });
   const steps = new Progress(ports.clock, report);
-  const scoring = { stage, calibration, ports, steps, context };
-  const precision = precisionOf(scoring);
+  const scoring = { stage, arithmetic, calibration, ports, steps, context };
   const first = await source.use(
-    (open) => prepareScored({ ...source, source: open }, scoring, { kind: 'reference', precision }),
+    (open) =>
+      prepareScored({ ...source, source: open }, scoring, { kind: 'reference', ...arithmetic }),
     false,
   );
   const pass = {
     kind: 'comparison',
-    precision,
+    ...arithmetic,
     against: first.description,
     roundsActivations,
   } as const;
@@ -169,14 +179,22 @@ class Scores {
   }
 
   add({ scored, described }: CheckedFile, score: CheckedScore): void {
+    // Finalists and other trials are no files of the user's.
+    if (scored.build === undefined) this.#reportScore({ scored, described }, score);
+    this.inOrder.push(score);
+    this.#addEarlier();
+  }
+
+  #reportScore(
+    { scored, described }: Pick<CheckedFile, 'scored' | 'described'>,
+    score: CheckedScore,
+  ): void {
     const bytes = described.files.reduce((sum, each) => sum + each.bytes, 0);
     const { overflows, ...figures } = score;
     const found = overflows?.length ? { overflows } : {};
     this.#report({ type: 'score', file: scored.name, bytes, ...figures, ...found });
     for (const text of overflowWarnings(scored.name, overflows ?? []))
       this.#report({ type: 'notice', text });
-    this.inOrder.push(score);
-    this.#addEarlier();
   }
 
   #addEarlier(): void {

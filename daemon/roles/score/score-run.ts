@@ -70,6 +70,7 @@ export async function scoreRun(
         files: named,
         text,
         stage: 'score',
+        arithmetic: { precision: 'F32' },
         corrections: ALL_CORRECTIONS,
         roundsActivations,
       },

@@ -36,6 +36,7 @@ export async function benchmarkMatmul(
   if (placed === undefined) return undefined;
   const matmul = {
     placed,
+    precision: layers[0]?.precision,
     tokens: TOKENS,
     iterations: ITERATIONS,
     iterationsMs: ITERATIONS_MS,
@@ -76,6 +77,7 @@ export async function benchmarkMultiplying(
 
 interface TimedMatmul {
   readonly placed: PlacedWeight;
+  readonly precision?: Layer['precision'];
   readonly tokens: number;
   /** The most iterations, and the milliseconds for them; but at least two iterations. */
   readonly iterations: number;
@@ -84,7 +86,7 @@ interface TimedMatmul {
 
 /** Multiplications per second of a matmul with the matrix, in the fastest iteration. */
 async function perSecond(
-  { placed, tokens, iterations, iterationsMs }: TimedMatmul,
+  { placed, precision, tokens, iterations, iterationsMs }: TimedMatmul,
   kernels: ForwardKernels,
   clock: BusyClock,
 ): Promise<number> {
@@ -94,7 +96,7 @@ async function perSecond(
   writer.read('from', columns);
   writer.matmul('into', 'from', weight.tensor);
   writer.leave('into');
-  const prepared = await kernels.prepareLayer(writer.finish(), [placed], []);
+  const prepared = await kernels.prepareLayer({ ...writer.finish(), precision }, [placed], []);
   try {
     const job = {
       chunks: 1,

@@ -13,6 +13,7 @@ import { gramOffset } from '../../core/importance/statistics.ts';
 import type { Statistic } from '../../core/models/forward.ts';
 import { addsInPlace, pagedSumsBytes } from '../../core/run/disk-use.ts';
 import type { LayerWindow } from '../../core/run/windows.ts';
+import { once } from '../../util/once.ts';
 import {
   dropChecked,
   findChecked,
@@ -21,7 +22,13 @@ import {
   keepChecked,
   keepFinished,
 } from '../measure/finished-matrices.ts';
-import { type GramStore, GramWriter, gramStoreOf } from '../measure/gram-store.ts';
+import {
+  findGram,
+  type GramStore,
+  GramWriter,
+  gramId,
+  gramStoreOf,
+} from '../measure/gram-store.ts';
 import {
   type Measured,
   matrixOf,
@@ -74,6 +81,8 @@ export class WindowedMeasurement {
   readonly #paged: PagedSums | undefined;
   readonly #results: Pick<PassResult, 'shares' | 'stateBytes'>[] = [];
   #leftOut: readonly number[] = [];
+  /** Whether a run with `--keep-moments` has left the Gram matrices of all layers. */
+  hasAllGram = false;
 
   private constructor(parts: MeasurementParts, measurement: Measurement, layers: CheckedFiles) {
     const { sha256, offer, pageOut } = parts.ports;
@@ -107,18 +116,21 @@ export class WindowedMeasurement {
     return this.#layers.has(`gram/${this.#statistics.length - 1}`);
   }
 
-  /** What an earlier run has measured; the Gram matrices have only their digests. */
+  /** What an earlier run has measured; unless they were kept, the Gram matrices have only their digests. */
   async findEarlier(): Promise<Reused | undefined> {
     const { request, ports } = this.#parts;
     const { name, calibration, events, noting } = this.#measurement;
     const finished = await findFinished(name, ports);
     const index = await findChecked(this.#gramFolder, ports);
-    if (finished === undefined || (request.calibration.moments && !index)) return undefined;
+    const { moments: isRefined } = request.calibration;
+    const kept = isRefined && (await findGram(gramId(ports.sha256, name), ports));
+    if (finished === undefined || (isRefined && !index && !kept)) return undefined;
     if (finished.offloaded?.length) return undefined;
     for (const event of finished.events) noting(event);
     const matrix = { ...finished.matrix, datasets: calibration.datasets };
     const gram = index ? JSON.parse(new TextDecoder().decode(index.bytes)) : [];
-    const moments = await this.#openGram(gram);
+    const moments = kept ?? (await this.#openGram(gram));
+    this.hasAllGram = kept !== undefined;
     return { matrix, measuredAt: finished.measuredAt, events, moments, draftId: name };
   }
 
@@ -129,11 +141,17 @@ export class WindowedMeasurement {
     const isLost = pass.boundary > 0 && !this.#layers.has(`gram/${pass.boundary - 1}`);
     if (isLost || (refined !== undefined && pass.boundary > refined.to)) await pass.drop();
     context.homes.provenance.noteResult(() => this.#discard());
+    const { calibration, prepared } = this.#measurement;
+    const beginProgress = once(async () => {
+      context.progress.begin('measure', calibration.chunks.length * prepared.model.layers.length);
+      context.progress.addEarlier(calibration.chunks.length * pass.boundary);
+    });
     return {
       tokens: pass.tokens,
       readsSource: true,
       needs: (window) => pass.needs(window),
       run: async (window) => {
+        await beginProgress();
         await (await ports.measurements.open(this.#gramFolder)).drop();
         this.#paged?.start(window.from);
         const { shares, stateBytes, sumsOf } = await pass.run(window);
@@ -147,7 +165,7 @@ export class WindowedMeasurement {
 
   /** @throws FaultError if no chunk is left */
   async leaveOut({ chunks, message }: ChunksLeftOut): Promise<void> {
-    const text = `${message}: streaming starts again at the first layer`;
+    const text = `${message}: the calibration starts again at the first layer`;
     this.#parts.context.report({ type: 'notice', text });
     if (chunks.length >= this.chunks) throw new FaultError(measureFaults.nothingLeft);
     await this.drop();

@@ -3,7 +3,7 @@
  *
  *   tasks ──▶ sweep ──▶ for each window: its files are on the disk, and every task runs on all machines
  *
- * A source that fits on the disk is one window, and stays. Read next: streamed-source.ts, which has several.
+ * A run whose source and Gram matrices all stay on the disk is one window. Read next: layer-windows.ts, for several.
  */
 
 import type { Report } from '../../../proto/events/events.ts';
@@ -27,10 +27,9 @@ export type { WindowTask } from './window-task.ts';
 export type LaterTasks = () => Promise<readonly WindowTask[]>;
 
 /** As `LaterTasks`, for work that needs each window's imatrix, and has files open while `sweep` runs. */
-export type AfterCalibration = (
-  imatrix: PartialImatrix,
-  sweep: (tasks: readonly WindowTask[]) => Promise<void>,
-) => Promise<void>;
+export type AfterCalibration = (imatrix: PartialImatrix, sweep: Sweep) => Promise<void>;
+
+export type Sweep = (tasks: readonly WindowTask[], later: LaterTasks) => Promise<void>;
 
 export interface PartialImatrix {
   /** Covers all inputs of the calibration. */

@@ -25,24 +25,34 @@ interface DescribedFile extends SourceFile {
   readonly header: Uint8Array | readonly UnusableTensor[];
 }
 
-/** The inputs of matmuls: F32 for a score, BF16 for a search, which many processors compute faster. */
-export type Precision = 'F32' | 'BF16';
+/** The inputs of matmuls. Methods 1 and 2 score in F32 and search in BF16; I12 is faster, and as good as F32. */
+export type Precision = 'F32' | 'BF16' | 'I12';
+
+/** What a reference and its comparisons must agree on. */
+export interface ScoreArithmetic {
+  readonly precision: Precision;
+  /** The first position of a chunk that counts, if it comes before the middle. */
+  readonly firstScored?: number | undefined;
+}
 
 /** The purpose of a pass through a model. */
 export type PassKind =
   | { readonly kind: 'imatrix'; readonly head: HeadOptions }
   /** Through a source, to the input of its output matrix. */
-  | { readonly kind: 'reference'; readonly precision: Precision }
+  | (ScoreArithmetic & { readonly kind: 'reference' })
   /** Through a file, whose logits are compared with those of the source that `against` describes. */
-  | {
+  | (ScoreArithmetic & {
       readonly kind: 'comparison';
-      readonly precision: Precision;
       readonly against: Uint8Array;
       /** Set if the inputs of quantized weights are rounded to 8 bits, as in llama.cpp on a CPU. */
       readonly roundsActivations?: true | undefined;
-    }
-  /** Through a source, compared with itself: each group of chunks rounds other tensors. Always in BF16. */
-  | { readonly kind: 'probe'; readonly probes: readonly (readonly string[])[] };
+    })
+  /** Through a source, compared with itself: each group of chunks rounds other tensors. */
+  | {
+      readonly kind: 'probe';
+      readonly precision: Precision;
+      readonly probes: readonly (readonly string[])[];
+    };
 
 export interface PassOptions {
   /** Tokens of a chunk. */
@@ -80,7 +90,10 @@ export function encodeDescription(description: Description): Uint8Array {
   const probes = pass.kind === 'probe' ? pass.probes : isBf16 ? [] : undefined;
   const rounds = pass.kind === 'comparison' ? pass.roundsActivations : undefined;
   const model = { config: text(config), files: listed };
-  return encoder.encode(JSON.stringify({ positions, head, ...model, against, probes, rounds }));
+  const integers = 'precision' in pass && pass.precision === 'I12' ? pass.precision : undefined;
+  const first = 'firstScored' in pass ? pass.firstScored : undefined;
+  const scoring = { against, probes, rounds, integers, first };
+  return encoder.encode(JSON.stringify({ positions, head, ...model, ...scoring }));
 }
 
 // Longer than the context of any model.
@@ -123,13 +136,25 @@ export function decodeDescription(bytes: Uint8Array): DescribedCheckpoint {
   };
 }
 
-function readScoring({ against, probes: listed, rounds }: Record<string, unknown>): PassKind {
+function readScoring(fields: Record<string, unknown>): PassKind {
+  const { against, probes: listed, rounds, integers, first } = fields;
   const probes = listed === undefined ? undefined : readProbes(listed);
-  if (probes?.length) return { kind: 'probe', probes };
-  const precision = probes === undefined ? 'F32' : 'BF16';
-  if (typeof against !== 'string') return { kind: 'reference', precision };
+  const floats = probes === undefined ? 'F32' : 'BF16';
+  const precision = integers === 'I12' ? integers : floats;
+  if (probes?.length) return { kind: 'probe', precision, probes };
+  const arithmetic: ScoreArithmetic = {
+    precision,
+    ...(first !== undefined && { firstScored: readFirst(first) }),
+  };
+  if (typeof against !== 'string') return { kind: 'reference', ...arithmetic };
   const rounding = rounds === true && ({ roundsActivations: true } as const);
-  return { kind: 'comparison', precision, against: encoder.encode(against), ...rounding };
+  return { kind: 'comparison', ...arithmetic, against: encoder.encode(against), ...rounding };
+}
+
+function readFirst(value: unknown): number {
+  const isCount = typeof value === 'number' && Number.isInteger(value);
+  if (isCount && value >= 1 && value <= POSITIONS_MAX) return value;
+  throw broken('first');
 }
 
 // Far more than a search for a mix uses.
@@ -147,7 +172,9 @@ function readHead(value: unknown): HeadOptions {
   const tied = value['tied'] === true || undefined;
   const moments = value['moments'] === true || undefined;
   const [perplexity, output] = [value['perplexity'] === true, value['output'] === true];
-  return { perplexity, output, tied, moments, signed: value['signed'] === true || undefined };
+  const signed = value['signed'] === true || undefined;
+  const precision = value['precision'] === 'I8' ? 'I8' : undefined;
+  return { perplexity, output, tied, moments, signed, precision };
 }
 
 const empty: JsonObject = {};

@@ -14,6 +14,7 @@ import { outputTensor, tokenEmbedding } from '../categories.ts';
 import type {
   ActivationRegister,
   Forward,
+  IntegerPrecision,
   Layer,
   Register,
   Statistic,
@@ -34,15 +35,25 @@ export interface MeasuredModel {
   readonly loss?: { readonly layer: number; readonly register: Register };
   /** Set in a pass of a score: no sums are kept, and the head lists this register for each token that counts. */
   readonly listed?: ActivationRegister;
+  /** As in ScoreArithmetic. */
+  readonly firstScored?: number | undefined;
   /** Set if the other layers of such a pass list the peaks of their activations (core/score/peaks.ts). */
   readonly listsPeaks?: true;
   /** Set in a pass of probes: the tensors that are rounded for the chunks of each group. */
   readonly probes?: readonly (readonly TensorName[])[];
+  /** For each probe, the last boundary before which it rounds nothing. */
+  readonly probeStarts?: readonly number[];
 }
 
-/** A token counts if half a chunk precedes it and one token follows it, as in llama-perplexity. */
-export function countedOf(positions: number): { readonly first: number; readonly tokens: number } {
-  const first = Math.floor(positions / 2);
+/** A token counts if one token follows it and, as in llama-perplexity, by default if half a chunk precedes it. */
+export function countedOf({
+  positions,
+  firstScored = positions,
+}: Pick<MeasuredModel, 'positions' | 'firstScored'>): {
+  readonly first: number;
+  readonly tokens: number;
+} {
+  const first = Math.min(firstScored, Math.floor(positions / 2));
   return { first, tokens: positions - 1 - first };
 }
 
@@ -56,6 +67,8 @@ export interface HeadOptions {
   readonly moments?: true;
   /** Signed sums as well as sums of squares, in every layer. */
   readonly signed?: true;
+  /** Of the matmuls and Gram matrices in every layer. */
+  readonly precision?: IntegerPrecision;
 }
 
 export function headOptionsOf(
@@ -65,12 +78,23 @@ export function headOptionsOf(
     tiedOutput,
     moments,
     signed = true,
-  }: Pick<CalibrationRequest, 'ppl' | 'processOutput' | 'tiedOutput' | 'moments' | 'signed'>,
+    precision,
+  }: Pick<
+    CalibrationRequest,
+    'ppl' | 'processOutput' | 'tiedOutput' | 'moments' | 'signed' | 'precision'
+  >,
   { head }: Forward,
 ): HeadOptions {
   const isTied = head.statistics.some(({ names }) => names.includes(tokenEmbedding));
   const tied = isTied && !processOutput ? tiedOutput : undefined;
-  return { perplexity: ppl, output: processOutput, tied, moments, signed: signed || undefined };
+  return {
+    perplexity: ppl,
+    output: processOutput,
+    tied,
+    moments,
+    signed: signed || undefined,
+    precision,
+  };
 }
 
 /** Σ loss and Σ loss² over the tokens that count; not an entry of the importance matrix. */
@@ -98,7 +122,8 @@ export function measuredModel(
   }
   const measured = (layer: Layer): Layer => {
     const statistics = layer.statistics.map((each) => ({ ...each, isSigned: true }) as const);
-    const summed = options.signed ? { ...layer, statistics } : layer;
+    const { signed, precision } = options;
+    const summed = { ...layer, ...(signed && { statistics }), ...(precision && { precision }) };
     return options.moments ? withGram(summed) : summed;
   };
   const head = headOf(measured(forward.head), options);

@@ -17,7 +17,7 @@ import type { Model } from '../../models/family.ts';
 import { isOfEncoders } from '../../models/tensor-table.ts';
 import { parseFtype } from '../../recipe/ftypes.ts';
 import { refinedName } from '../../recipe/refined.ts';
-import { hasMethod2 } from '../lock.ts';
+import { releaseMethod } from '../lock.ts';
 import { reproduceLine, variablesOf } from '../shell.ts';
 import { choiceSection, qualitySection } from './card-choice.ts';
 import { companionSections } from './card-companions.ts';
@@ -55,7 +55,7 @@ export function sectionOf(facts: CardFacts): string {
     runSection(rows, facts.use, model),
     ...companionSections(lock, recommended(rows, model), rows, options),
     chatSection(facts.chatFormat),
-    qualitySection(rows, hasMethod2(lock.wishes)),
+    qualitySection(rows, releaseMethod(lock.wishes) !== undefined),
     madeSection(facts, rows),
     coverageSection(facts),
     verifySection(lock),
@@ -90,7 +90,7 @@ function methodLines({ wishes, contracts }: CardFacts['lock'], rows: readonly Ca
     .filter(({ ftype }) => parseFtype(ftype).experts === undefined)
     .map(({ name }) => markdownText(name));
   const hasMethod = (name: string): boolean =>
-    (wishes.method === 2 && name.endsWith('R') && !stated.includes(name)) ||
+    (wishes.method !== undefined && name.endsWith('R') && !stated.includes(name)) ||
     outputs.some(
       (output) =>
         output.method &&

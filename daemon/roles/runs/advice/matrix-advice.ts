@@ -19,7 +19,7 @@ export function scalingNotices(
   { spec: { request }, described }: Run,
   outputs: readonly OutputPlan[],
 ): string[] {
-  const names = outputs.filter(({ method }) => method === 2).map(({ name }) => name);
+  const names = outputs.filter(({ method }) => method !== undefined).map(({ name }) => name);
   const isScaled = names.length > 0 && channelsOf(described).length > 0;
   const hasGivenMatrix = request.kind === 'quantize' && request.imatrix !== undefined;
   return [

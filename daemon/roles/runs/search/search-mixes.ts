@@ -6,79 +6,100 @@
  * What is measured is stored, so the same command resumes. Read next: core/mix/README.md.
  */
 
-import { uncorrectedNotice } from '../../../proto/corrections.ts';
-import type { Report } from '../../../proto/events/events.ts';
-import type { Figure, FileScore } from '../../../proto/events/score.ts';
-import { FaultError } from '../../../proto/fault.ts';
-import { calibrationRequest, type QuantizeRequest } from '../../../proto/requests/requests.ts';
-import { type Calibration, GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
-import { digestFields, hex, runId } from '../../core/ids/unit-id.ts';
-import { ChannelScales } from '../../core/importance/channel-scales.ts';
-import type { Importance } from '../../core/importance/importance.ts';
-import { findOverflows } from '../../core/importance/overflow.ts';
-import { avoidOverflow } from '../../core/mix/avoid-overflow.ts';
-import { sampleOf } from '../../core/mix/errors.ts';
+import { uncorrectedNotice } from '../../../../proto/corrections.ts';
+import type { Figure, FileScore } from '../../../../proto/events/score.ts';
+import { FaultError } from '../../../../proto/fault.ts';
+import { calibrationRequest, type QuantizeRequest } from '../../../../proto/requests/requests.ts';
+import { type Calibration, GROUP_CHUNKS } from '../../../core/calibration/chunks.ts';
+import { digestFields, hex, runId } from '../../../core/ids/unit-id.ts';
+import { ChannelScales } from '../../../core/importance/channel-scales.ts';
+import type { Importance } from '../../../core/importance/importance.ts';
+import { findOverflows } from '../../../core/importance/overflow.ts';
+import { avoidOverflow } from '../../../core/mix/avoid-overflow.ts';
+import { sampleOf } from '../../../core/mix/errors.ts';
 import {
   type Finalist,
   finalistsOf,
   isOnGrid,
   type TensorErrors,
   unmeasuredMix,
-} from '../../core/mix/finalists.ts';
+} from '../../../core/mix/finalists.ts';
 import {
   excerptOf,
   FINALIST_TOKENS,
   PROBE_TOKENS,
   type Probe,
   probesOf,
+  type SearchTokens,
   searchTokens,
-} from '../../core/mix/probes.ts';
-import { bytesOf, type Mixing, SLACK, type Target } from '../../core/mix/targets.ts';
-import { planOutputs } from '../../core/plan/outputs.ts';
-import { type Plan, planRun } from '../../core/plan/plan.ts';
-import { plainRecipe } from '../../core/recipe/canonical.ts';
-import { type RecipeOutput, recipeCalibration } from '../../core/recipe/recipe.ts';
-import { withRefined } from '../../core/recipe/refined.ts';
-import { renderRecipe } from '../../core/recipe/render-recipe.ts';
-import { findTargets, type MixTargets, type Outputs } from '../../core/run/outputs.ts';
-import type { LayerWindow } from '../../core/run/windows.ts';
-import type { OutputFile } from '../../ports/index.ts';
-import { assert } from '../../util/assert.ts';
-import { channelsOf } from '../inputs/describe-source.ts';
-import { openCalibration } from '../inputs/open-calibration.ts';
-import { optionsOf } from '../inputs/output-options.ts';
-import { dropChecked, findChecked, keepChecked } from '../measure/finished-matrices.ts';
-import { FinalistBlocks, scratchBytes } from '../quantize/finalist-blocks.ts';
-import { sampleErrors } from '../quantize/sample-errors.ts';
-import type { Scoring } from '../score/pass.ts';
-import { probeSource, probeTasks } from '../score/probe.ts';
-import { referenceAhead } from '../score/reference-ahead.ts';
-import { knownOf, type Scored, scoreFiles } from '../score/score-files.ts';
-import { runFaults } from '../shared/faults.ts';
-import { Progress } from '../shared/progress.ts';
-import type { WindowTask } from '../windows/windows.ts';
-import { finalistFiles } from './disk-plan.ts';
-import type { Run } from './open-run.ts';
+} from '../../../core/mix/probes.ts';
+import { bytesOf, type Mixing, SLACK, type Target } from '../../../core/mix/targets.ts';
+import { plainRecipe } from '../../../core/recipe/canonical.ts';
+import { methodSpec, newestMethod } from '../../../core/recipe/methods.ts';
+import { type RecipeOutput, recipeCalibration } from '../../../core/recipe/recipe.ts';
+import { withRefined } from '../../../core/recipe/refined.ts';
+import { renderRecipe } from '../../../core/recipe/render-recipe.ts';
+import { findTargets, type MixTargets, type Outputs } from '../../../core/run/outputs.ts';
+import { assert } from '../../../util/assert.ts';
+import { channelsOf } from '../../inputs/describe-source.ts';
+import { openCalibration } from '../../inputs/open-calibration.ts';
+import { dropChecked, findChecked, keepChecked } from '../../measure/finished-matrices.ts';
+import { sampleErrors } from '../../quantize/sample-errors.ts';
+import type { Scoring } from '../../score/pass.ts';
+import { probeSource, probeTasks } from '../../score/probe.ts';
+import { referenceAhead } from '../../score/reference-ahead.ts';
+import { knownOf, type Scored, scoreFiles } from '../../score/score-files.ts';
+import { runFaults } from '../../shared/faults.ts';
+import { Progress } from '../../shared/progress.ts';
+import type { WindowTask } from '../../windows/windows.ts';
+import type { Run } from '../open-run.ts';
+import { inSearch } from './search-part.ts';
+import { planTrials, removeTrials, withTrials } from './trial-files.ts';
 
 // With a given matrix: two rounds of the default text's kinds.
 const DEFAULT_CHUNKS = 20;
 
 /**
- * The second stage: the run's outputs, with a mix for each of its sizes.
+ * The outputs with a mix for each size that has none yet.
  * @throws FaultError if the search cannot end
  */
-export async function chooseTypes(run: Run, importance: Importance | undefined): Promise<Outputs> {
-  const { spec, source, described, windows, report, progress, drain } = run;
-  const found = reportTargets(run, importance);
-  if (found === undefined) return spec.outputs;
-  const { mixing, targets } = found;
+export async function chooseTypes(
+  run: Run,
+  outputs: Outputs,
+  importance: Importance | undefined,
+): Promise<Outputs> {
+  const { spec, source, described, windows, progress, drain } = run;
+  const { search } = spec.expected;
+  if (search === undefined || outputs !== spec.outputs) return outputs;
   await windows.download(source, described, progress, drain);
+  await beginSearch(run, search.targets);
+  return await findMixes(run, importance);
+}
+
+/** Starts the progress bar. */
+export async function beginSearch(
+  { spec, digests, progress }: Run,
+  targets: readonly Target[],
+): Promise<SearchTokens> {
+  await digests();
+  const tokens = searchTokens(probesFor(targets).length, spec.method);
+  const { shortPass, probes, building, finalists } = tokens;
+  const first = spec.searchesFirst ? shortPass : 0;
+  progress.begin('search', first + probes + targets.length * (building + finalists));
+  return tokens;
+}
+
+export async function findMixes(run: Run, importance: Importance | undefined): Promise<Outputs> {
+  const { spec, described, windows, report } = run;
+  const found = reportTargets(run, importance);
+  assert(found !== undefined, 'the run has sizes');
+  const { mixing, targets } = found;
   const search = await openSearch(run, mixing);
   await windows.sweepAhead(() => search.tasks(targets));
   const mixes = await search.find(targets);
   const isCorrected = described.corrections.has('f16-overflow');
   const types = isCorrected ? [] : mixes.flatMap(mixing.plan).flatMap((file) => [...file.types]);
-  if (findOverflows(types, importance).length > 0)
+  if (findOverflows(types, mixing.importance).length > 0)
     report({ type: 'notice', text: uncorrectedNotice('f16-overflow') });
   return spec.outputs.withMixes(mixes);
 }
@@ -124,14 +145,17 @@ async function openSearch(run: Run, mixing: Mixing): Promise<Search> {
   const options = { signal: drain, corrections: described.corrections };
   const { calibration } =
     run.text ?? (await openCalibration(defaultText, described.model, ports, options));
-  const known = await knownOf(described.name, source, described, run);
+  // The digests are known by now, and must not interrupt the search's progress bar.
+  const silent = { drain, progress: new Progress(ports.clock, () => undefined) };
+  const known = await knownOf(described.name, source, described, silent);
   const probed = { ...known, name: described.name, source };
   return new Search(run, spec.request, mixing, probed, calibration);
 }
 
 function probesFor(targets: readonly Target[]): Probe[] {
   const free = targets.flatMap((target) => target.free);
-  return probesOf([...new Set(free.map(({ tensor }) => tensor.name))]);
+  const names = new Set(free.map(({ tensor }) => tensor.name));
+  return probesOf([...names], methodSpec(newestMethod(targets)));
 }
 
 type Probed = Parameters<typeof probeSource>[0];
@@ -159,13 +183,15 @@ class Search {
 
   /** The probes, the source's pass for the finalists, and the sampled rows. */
   async tasks(targets: readonly Target[]): Promise<WindowTask[]> {
-    const { source, windows } = this.#run;
+    const { spec, source, windows } = this.#run;
     const scoring = this.#probing(this.#run);
     const probes = probesFor(targets).map(({ tensors }) => tensors);
     const probing = await probeTasks(this.#source, probes, scoring);
     if (probing.length === 0) return [];
-    const options = { text: this.#finalistText, stage: 'search' } as const;
-    const reference = await referenceAhead(this.#run, options, scoring.ports, this.#run);
+    const reference =
+      spec.method.ways.length > 1
+        ? await referenceAhead(this.#run, this.#finalistOptions, scoring.ports, this.#run)
+        : [];
     const sampled = new Set(targets.flatMap(({ free }) => free.map(({ tensor }) => tensor)));
     const ranges = [...sampled].flatMap(sampleOf).flatMap((group) => group.ranges);
     return [...probing, ...reference, ...windows.keepRanges(ranges, source)];
@@ -174,7 +200,13 @@ class Search {
   #probing(context: Scoring['context']): Scoring {
     const ports = { ...this.#run.ports, network: this.#run.ports.network() };
     const calibration = this.#excerpt(PROBE_TOKENS);
-    return { stage: 'search', calibration, context, ports, steps: context.progress };
+    const { stage, arithmetic } = this.#finalistOptions;
+    return { stage, arithmetic, calibration, context, ports, steps: context.progress };
+  }
+
+  get #finalistOptions() {
+    const arithmetic = { precision: this.#run.spec.method.search };
+    return { text: this.#finalistText, stage: 'search', arithmetic } as const;
   }
 
   get #finalistText() {
@@ -186,12 +218,11 @@ class Search {
   }
 
   async find(targets: readonly Target[]): Promise<RecipeOutput[]> {
-    const { spec, disk, report, progress } = this.#run;
+    const { spec, disk, report } = this.#run;
     const probes = probesFor(targets);
-    const tokens = searchTokens(probes.length);
-    progress.begin('search', tokens.probes + targets.length * (tokens.building + tokens.finalists));
+    const tokens = searchTokens(probes.length, spec.method);
     const rounded = probes.map(({ tensors }) => tensors);
-    const probing = this.#part(tokens.probes, (context) =>
+    const probing = inSearch(this.#run, tokens.probes, (context) =>
       probeSource(this.#source, rounded, this.#probing(context)),
     );
     // This machine samples the errors while it waits for the others' layers.
@@ -258,34 +289,6 @@ class Search {
     return excerptOf(this.#text, { chunks: GROUP_CHUNKS, tokens }, this.#run.ports.sha256);
   }
 
-  /** Shows the progress of the passes of `work` as that many steps of the search, and hides their scores. */
-  async #part<Result>(
-    steps: number,
-    work: (context: Scoring['context']) => Promise<Result>,
-  ): Promise<Result> {
-    const { ports, report, progress, drain, homes, windows } = this.#run;
-    let done = 0;
-    const own: Report = (event) => {
-      if (event.type === 'notice') report(event);
-      if (event.type !== 'progress' || event.stage !== 'score' || event.bytesTotal === 0) return;
-      const more = Math.floor(steps * Math.min(1, event.bytesDone / event.bytesTotal)) - done;
-      if (more <= 0) return;
-      done += more;
-      // Without a time remaining, it is work that an earlier run has done.
-      if (event.secondsLeft !== undefined) progress.add(more);
-      else progress.addEarlier(more);
-    };
-    const result = await work({
-      report: own,
-      progress: new Progress(ports.clock, own),
-      drain,
-      homes,
-      windows,
-    });
-    progress.addEarlier(steps - done);
-    return result;
-  }
-
   async #errorsByMethod(targets: readonly Target[]) {
     const byMethod = new Map<Target['method'], Map<string, TensorErrors>>();
     for (const method of new Set(targets.map((target) => target.method))) {
@@ -335,123 +338,53 @@ class Search {
   }
 
   /** The KL divergence of each; not computed if there is only one. All are made from one read of the source. */
-  async #score(
-    finalists: readonly Finalist[],
-    tokens: ReturnType<typeof searchTokens>,
-  ): Promise<Figure[]> {
-    const { described, ports, progress } = this.#run;
-    const { model, name } = described;
-    const { importance } = this.#mixing;
-    const { sha256, selfTests } = ports;
-    const wanted = finalists.map(({ output }, at) => ({
+  async #score(finalists: readonly Finalist[], tokens: SearchTokens): Promise<Figure[]> {
+    const { ports, progress } = this.#run;
+    if (finalists.length <= 1) return await this.#skipScores([], tokens);
+    const trials = finalists.map(({ output }, at) => ({
       ...output,
       name: `finalist-${at + 1}`,
       refine: undefined,
     }));
-    const whole = { stem: undefined, parts: undefined, keepSplit: false, overrides: [] };
-    const outputs = planOutputs(model, name, wanted, {
-      ...optionsOf(this.#request),
-      ...whole,
-      importance,
-    });
-    const { fileDigests } = this.#source;
-    const plan = planRun({
-      tensors: model.tensors,
-      outputs,
-      importance: importance.tensors,
-      channels: () => channelsOf(described),
-      fileDigests,
-      sha256,
-      selfTests,
-    });
-    const id = runId(sha256, [
+    const plan = planTrials(this.#run, trials, this.#mixing.importance, this.#source.fileDigests);
+    const id = runId(ports.sha256, [
       'finalists',
       this.#finalistText.calibration.digest,
       ...plan.outputs.map((each) => hex(each.id)),
     ]);
     const earlier = await findChecked(id, ports);
-    if (earlier !== undefined || finalists.length <= 1) {
-      progress.addEarlier(tokens.building + tokens.finalists);
-      await this.#withScratch(0, async () => undefined);
-      return earlier ? JSON.parse(new TextDecoder().decode(earlier.bytes)) : [];
-    }
-    const scores = await this.#withScratch(scratchBytes(plan), (scratch) => {
-      const blocks = new FinalistBlocks({ ...this.#run, ...ports, plan, scratch });
-      return this.#scoreBlocks(blocks, { plan, id }, tokens).finally(() => blocks.settled());
-    });
-    const figures = scores.map(({ all }) => all.kld);
-    this.#run.homes.provenance.noteResult(() => dropChecked(id, ports));
-    await keepChecked(id, new TextEncoder().encode(JSON.stringify(figures)), ports);
-    return figures;
-  }
-
-  async #scoreBlocks(
-    blocks: FinalistBlocks,
-    { plan, id }: { plan: Plan; id: string },
-    tokens: ReturnType<typeof searchTokens>,
-  ): Promise<FileScore[]> {
-    const { ports, homes, progress, report } = this.#run;
-    const network = ports.network();
+    if (earlier !== undefined)
+      return await this.#skipScores(JSON.parse(new TextDecoder().decode(earlier.bytes)), tokens);
     let done = 0;
     const onDone = (share: number): void => {
       const more = Math.floor(tokens.building * Math.min(1, share)) - done;
       done += more;
       progress.add(more);
     };
-    const onNotice = (text: string): void => report({ type: 'notice', text });
-    const { forward } = this.#mixing;
-    const building = { forward, homes, network, run: id, repeats: ports.repeats, onDone, onNotice };
-    const build = (window: LayerWindow) => blocks.build({ ...building, window });
-    const files = plan.outputs.map((output): Scored => {
-      const { source, ...found } = blocks.open(output);
-      return { ...found, build, name: output.file, use: (work) => work(source) };
-    });
-    const use: Scored['use'] = (work) => work(this.#run.source);
-    const source = { ...this.#source, use, keepSource: true };
-    const text = this.#finalistText;
-    const { corrections } = this.#run.described;
-    const scores = await this.#part(tokens.finalists, (context) =>
-      scoreFiles(
-        { source, files, text, stage: 'search', corrections },
-        { ...ports, network },
-        context,
-      ),
+    const scores = await withTrials(this.#run, { plan, id, onDone }, (files) =>
+      this.#scoreFiles(files, tokens.finalists),
     );
     onDone(1);
-    return scores;
+    const figures = scores.map(({ all }) => all.kld);
+    this.#run.homes.provenance.noteResult(() => dropChecked(id, ports));
+    await keepChecked(id, new TextEncoder().encode(JSON.stringify(figures)), ports);
+    return figures;
   }
 
-  /** An unfinished file beside the outputs, whose disk has the space. What a search has left there is deleted. */
-  async #withScratch<Result>(
-    bytes: number,
-    use: (scratch: Pick<OutputFile, 'read' | 'write'> & { path: string }) => Promise<Result>,
-  ): Promise<Result> {
-    const {
-      ports,
-      described,
-      spec: { outDir },
-    } = this.#run;
-    const files = finalistFiles(described.name).map(({ file }) => file);
-    const directory = await ports.openOutputs(outDir);
-    const remove = async (file: string): Promise<void> => {
-      const there = await directory.open(file, 0, { overwrite: false });
-      await there.close();
-      // Version 0.3.0 sealed its finalists, and overwriting removes only what is unfinished.
-      if (there.state === 'sealed') await directory.unseal(file);
-      await (await directory.open(file, 0, { overwrite: true })).close();
-    };
-    const [name = ''] = files;
-    let file: OutputFile | undefined;
-    try {
-      for (const each of files) await remove(each);
-      file = await directory.open(name, bytes, { overwrite: true });
-      if (bytes > 0) await file.restart(new Uint8Array(0), new Uint8Array(0));
-      const [read, write] = [file.read.bind(file), file.write.bind(file)];
-      return await use({ read, write, path: `${outDir}/${name}.part` });
-    } finally {
-      await file?.close();
-      await remove(name).finally(() => directory.close());
-    }
+  async #skipScores(known: Figure[], tokens: SearchTokens): Promise<Figure[]> {
+    this.#run.progress.addEarlier(tokens.building + tokens.finalists);
+    await removeTrials(this.#run);
+    return known;
+  }
+
+  #scoreFiles(files: readonly Scored[], steps: number): Promise<FileScore[]> {
+    const { source: open, described, ports } = this.#run;
+    const use: Scored['use'] = (work) => work(open);
+    const source = { ...this.#source, use, keepSource: true };
+    const options = { ...this.#finalistOptions, source, files, corrections: described.corrections };
+    return inSearch(this.#run, steps, (context) =>
+      scoreFiles(options, { ...ports, network: ports.network() }, context),
+    );
   }
 
   /** @returns the path of the recipe; undefined if another one, which its user may have edited, is in the way */
