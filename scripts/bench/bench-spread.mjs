@@ -1,0 +1,183 @@
+// @ts-check
+// Bench of a queue: `release --best --spread` of eight models from a hub, on members and with guests, beside one
+// machine without `--spread`. Machines and links are scaled as in bench-home.mjs. Needs root, cgroups, ip and tc.
+//   node scripts/bench/bench-spread.mjs [--smoke] [--clusters=1,4,wifi,guests] [--core=0.2]
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import * as fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { parseArgs } from 'node:util';
+import { load, root } from '../load.mjs';
+import { setup } from '../setup.mjs';
+import { Home, whyNoMachines } from './bench-machines.mjs';
+import { scratchIn } from './bench-programs.mjs';
+
+/** @typedef {{ machines: number, megabits: number, guests?: { down: number, up: number } }} Cluster */
+
+const { values: given } = parseArgs({
+  options: {
+    smoke: { type: 'boolean', default: false },
+    clusters: { type: 'string' },
+    core: { type: 'string' },
+  },
+});
+const { smoke } = given;
+const program = join(root, 'cli/quantd');
+const START_MS_MAX = 180_000;
+const core = Number(given.core ?? (smoke ? 0.4 : 0.2));
+
+/** The Mbit/s are those of the real home. @type {Record<string, Cluster>} */
+const clusters = {
+  1: { machines: 1, megabits: 1000 },
+  4: { machines: smoke ? 2 : 4, megabits: 1000 },
+  wifi: { machines: smoke ? 2 : 4, megabits: 200 },
+  guests: { machines: smoke ? 3 : 7, megabits: 1000, guests: { down: 200, up: 20 } },
+};
+const repositories = Array.from({ length: smoke ? 2 : 8 }, (_, at) => `bench/model-${at + 1}`);
+
+// In a dense model, passes and bytes both grow with the weights, so with the default text their ratio is that of an 8B.
+const model = {
+  ...{ name: 'bench', seed: 1, dtype: 'BF16', shards: 1, vocabulary: 1024, window: 1024 },
+  ...{ layers: smoke ? 'SF' : 'SSSF', hidden: 256, heads: 4, kvHeads: 2, globalKvHeads: 1 },
+  ...{ headDim: 64, globalHeadDim: 128, keysAreValues: true, dense: smoke ? 256 : 1024 },
+};
+const options = smoke
+  ? ['--type', 'Q4_K_M', '--chunks', '2', '--ctx', '16', '--score-chunks', '1']
+  : [];
+
+/** @param {number[]} numbers */
+const sum = (numbers) => numbers.reduce((total, one) => total + one, 0);
+
+/** The checksums of all releases, and the bytes of their GGUFs. @param {string} out */
+function readReleases(out) {
+  const files = fs.readdirSync(out, { recursive: true, encoding: 'utf8' }).sort();
+  const ending = (/** @type {string} */ end) =>
+    files.filter((file) => file.endsWith(end)).map((file) => join(out, file));
+  return {
+    sums: ending('SHA256SUMS').map((path) => fs.readFileSync(path, 'utf8')),
+    bytes: sum(ending('.gguf').map((path) => fs.statSync(path).size)),
+  };
+}
+
+/** A machine's share of a core stands for 8 cores. @param {number} megabits */
+const kilobitsOf = (megabits) => Math.round((1000 * megabits * core) / 8);
+
+/**
+ * Unlike the machines that a home starts itself, it may use the hub, and may be a guest with an invite of its own.
+ * @param {{ home: Home, prefix: string, hubUrl: string }} place @param {Cluster} cluster @param {number} at
+ */
+async function addMachine({ home, prefix, hubUrl }, { megabits, guests }, at) {
+  const [name, address] = [`m${at}`, `10.77.0.${at + 1}`];
+  const [hub, own] = [`${prefix}-switch`, `${prefix}-${name}`];
+  const { down, up } = guests ?? { down: megabits, up: megabits };
+  const limit = (/** @type {number} */ rate) =>
+    `root tbf rate ${kilobitsOf(rate)}kbit burst 64k latency 400ms`;
+  home.addNamespace(name);
+  home.addGroup(name, core);
+  for (const line of [
+    `ip -n ${hub} link add ${name} mtu 32000 type veth peer name eth0 mtu 32000 netns ${own}`,
+    `ip -n ${hub} link set ${name} master br0 up`,
+    `ip -n ${own} addr add ${address}/24 dev eth0`,
+    `ip -n ${own} link set eth0 up`,
+    `tc -n ${hub} qdisc add dev ${name} ${limit(down)}`,
+    `tc -n ${own} qdisc add dev eth0 ${limit(up)}`,
+  ]) {
+    const [tool = '', ...words] = line.split(' ');
+    execFileSync(tool, words);
+  }
+  const [{ token }] = await home.command(['invite', '--role', guests ? 'guest' : 'worker']);
+  const role = guests
+    ? ['--busy=100', ...repositories.map((repository) => `--agree=${repository}`)]
+    : [`--listen=${address}:7421`];
+  const enter = ['', 'cpu', 'cpuacct']
+    .map((hierarchy) => join('/sys/fs/cgroup', hierarchy, own, 'cgroup.procs'))
+    .filter((path) => fs.existsSync(path))
+    .map((path) => `echo $$ >${path}; `);
+  const command = [
+    ...['nsenter', `--net=/run/netns/${own}`, process.execPath, program, 'join', token, ...role],
+    ...[`--name=${name}`, '--threads=1', '--ram=1GiB', '--disk=4GiB', '--json'],
+    `--data=${join(scratch, own)}`,
+  ];
+  const { stdout } = spawn('sh', ['-c', `${enter.join('')}exec "$@"`, 'sh', ...command], {
+    env: { ...process.env, QUANTD_DHT: 'none', HF_ENDPOINT: hubUrl },
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
+  const [line] = await once(stdout, 'data', { signal: AbortSignal.timeout(START_MS_MAX) });
+  if (String(line).includes('"type":"fault"')) throw new Error(`${name}: ${line}`);
+}
+
+/** @param {string} name @param {Cluster} cluster */
+async function runCluster(name, cluster) {
+  const { machines, megabits } = cluster;
+  const prefix = `quantd${process.pid}-${name}`;
+  const home = new Home(prefix, {
+    program,
+    scratch: join(scratch, name),
+    shares: [core],
+    megabits,
+  });
+  homes.add(home);
+  try {
+    await home.start();
+    const hubUrl = await home.startHub(source, repositories.join());
+    for (let at = 1; at < machines; at++) await addMachine({ home, prefix, hubUrl }, cluster, at);
+    const out = join(scratch, `out-${name}`);
+    const command = ['release', ...repositories, '--best', ...options, '--yes'];
+    command.push('--hub-url', hubUrl, '--out', out);
+    const startMs = performance.now();
+    const events = await home.command(machines > 1 ? [...command, '--spread'] : command);
+    const seconds = (performance.now() - startMs) / 1000;
+    for (const { type, peers, ...fault } of events) {
+      if (type === 'fault') console.log(`${name} FAILED: ${JSON.stringify(fault)}`);
+      if (type === 'done') console.log(`${name}: a run by ${peers.map(nameOf).join(' and ')}`);
+    }
+    return { name, seconds, ...readReleases(out) };
+  } finally {
+    await home.stop();
+  }
+}
+
+/** @param {{ name: string }} machine */
+const nameOf = ({ name }) => name;
+
+const names = (given.clusters ?? Object.keys(clusters).join()).split(',');
+const chosen = names.map((name) => {
+  const cluster = clusters[name];
+  if (cluster === undefined) throw new Error(`${name} is none of ${Object.keys(clusters)}`);
+  return { name, cluster };
+});
+const why = whyNoMachines();
+if (why !== undefined) {
+  console.log(`a queue on several machines: left out, ${why}`);
+  process.exit();
+}
+await setup({ dev: true });
+const scratch = scratchIn(tmpdir());
+const source = join(scratch, 'bench');
+/** @type {Set<Home>} */
+const homes = new Set();
+for (const signal of ['SIGINT', 'SIGTERM']) {
+  process.once(signal, async () => {
+    await Promise.all([...homes].map((home) => home.stop()));
+    process.exit(1);
+  });
+}
+const { writeRepeatedCheckpoint } = await load('support/checkpoints/generate.ts');
+await writeRepeatedCheckpoint(source, model);
+const results = [];
+for (const { name, cluster } of chosen) results.push(await runCluster(name, cluster));
+
+const alone = results.find(({ name }) => name === '1');
+console.log('\ncluster  seconds  speed-up  the guests’ uploads alone take');
+for (const { name, seconds, bytes, sums } of results) {
+  const { guests, machines = 0 } = clusters[name] ?? {};
+  const gain = alone ? (alone.seconds / seconds).toFixed(2) : '';
+  // If guests made every release: one copy of the outputs, over all their lines.
+  const lines = guests && (machines - 1) * 125 * kilobitsOf(guests.up);
+  const limit = lines ? `  ${(bytes / lines).toFixed(1)} s` : '';
+  console.log(`${name.padEnd(7)}${seconds.toFixed(1).padStart(9)}${gain.padStart(10)}${limit}`);
+  if (sums.length === repositories.length && sums.join() === results[0]?.sums.join()) continue;
+  console.log(`${name} did NOT make the same releases`);
+  process.exitCode = 1;
+}
