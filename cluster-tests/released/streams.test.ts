@@ -52,7 +52,8 @@ test.each(STREAMS)('a killed stream resumes: $name', async ({ name, download, op
   renameSync(stateIn(RECORDED_IN), stateIn(scratch.path));
   // Without --stream: the stored state alone must make it stream.
   const resumed = await quantize(name, options);
-  const fresh = await quantize(`${name}-fresh`, [...options, '--stream']);
+  const method = options.includes('--best') ? ['--method', '2'] : [];
+  const fresh = await quantize(`${name}-fresh`, [...options, ...method, '--stream']);
   expect(resumed.starts).toBeGreaterThan(0);
   expect(fresh.digests.size).toBeGreaterThan(0);
   expect(resumed.digests).toEqual(fresh.digests);

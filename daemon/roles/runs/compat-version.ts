@@ -8,6 +8,8 @@
 
 import { type CompatVersion, correctionsOf } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import { matrixName } from '../../core/importance/text-names.ts';
+import { finalistFiles } from '../../core/mix/probes.ts';
 import {
   listOutputFiles,
   type OutputFileName,
@@ -20,6 +22,7 @@ import {
   type ExistingFile,
   findExisting,
   hasOtherSize,
+  hasRecords,
   recordedVersion,
 } from './output-records.ts';
 import type { RunPorts } from './run-ports.ts';
@@ -34,6 +37,7 @@ interface Command {
   readonly request: Pick<OutputsRequest, 'overwrite' | 'compatVersion'>;
   readonly outDir: string;
   readonly ports: RunPorts;
+  readonly isRelease?: boolean;
   /** The version that the lockfile of a release in `outDir` names. */
   readonly locked?: CompatVersion | undefined;
 }
@@ -50,9 +54,10 @@ export async function keepEarlierResults(
   locked?: CompatVersion,
 ): Promise<DescribedSource> {
   const { request, source, ports, drain } = session;
+  const { outDir, isRelease } = destination;
   const silent = { ...session, report: () => undefined };
   const compatVersion = await findCompatVersion(
-    { request, outDir: destination.outDir, ports, locked },
+    { request, outDir, ports, locked, isRelease },
     latest,
     (described) => selectCommand(silent, command, described, destination),
   );
@@ -62,10 +67,11 @@ export async function keepEarlierResults(
 
 /** @param select the outputs' names and sizes depend on the source's corrections */
 async function findCompatVersion(
-  { request, outDir, ports, locked }: Command,
+  command: Command,
   source: DescribedSource,
   select: (source: DescribedSource) => Promise<Selection>,
 ): Promise<CompatVersion | undefined> {
+  const { request, outDir, ports, locked } = command;
   if (request.compatVersion !== undefined || request.overwrite) return request.compatVersion;
   if (!(await hasJournals(outDir, ports))) return locked;
   for (const version of NEWEST_FIRST) {
@@ -81,7 +87,17 @@ async function findCompatVersion(
     // The lockfile is out of date if this version has begun to replace the release.
     if (isBegun) return version && (locked ?? version);
   }
-  return locked;
+  return locked ?? ((await hasEarlierLeftovers(command, source.name)) ? '0.4.0' : undefined);
+}
+
+/** A run that was stopped before its first output has left a search's scratch file, or a release's imatrix. */
+async function hasEarlierLeftovers(
+  { outDir, isRelease, ports }: Command,
+  model: string,
+): Promise<boolean> {
+  if (await hasRecords(outDir, ports)) return false;
+  const files = [...finalistFiles(model), ...(isRelease ? [{ file: matrixName(model) }] : [])];
+  return (await findExisting(outDir, files, ports)).size > 0;
 }
 
 /** The same for a command that writes a single file whose name the user has chosen. */

@@ -8,6 +8,7 @@
 
 import { canonicalJson } from '../../core/ids/canonical.ts';
 import { digestFields } from '../../core/ids/unit-id.ts';
+import { METHOD_3 } from '../../core/importance/channel-scales.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import { draftOf } from '../../core/plan/draft-output.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
@@ -102,12 +103,14 @@ async function planDrafts(
 function draftSeed(
   { spec, ports }: Run,
   draftId: string,
-  { layout, tied }: OutputPlan,
+  { layout, tied, method }: OutputPlan,
 ): Uint8Array {
   assert(spec.request.kind === 'quantize', 'only a quantization calibrates');
   const { pruneLayers, includeWeights, excludeWeights } = spec.request;
   const options = [pruneLayers, includeWeights, excludeWeights, tied !== undefined];
-  const inputs = canonicalJson([options, { ...ports.selfTests.types }]);
+  // The drafts that 0.4.0 has begun know nothing of this self-test.
+  const { [METHOD_3]: _, ...released } = ports.selfTests.types;
+  const inputs = canonicalJson([options, method === 3 ? { ...ports.selfTests.types } : released]);
   return digestFields(ports.sha256, ['draft', draftId, inputs, layout.header]);
 }
 

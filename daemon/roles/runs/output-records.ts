@@ -43,6 +43,10 @@ async function readRecords(
   }
 }
 
+export async function hasRecords(outDir: string, ports: RecordPorts): Promise<boolean> {
+  return (await readRecords(outDir, ports)).size > 0;
+}
+
 /** Those of the files that exist, finished or not. */
 export async function findExisting(
   outDir: string,
