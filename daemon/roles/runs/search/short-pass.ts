@@ -22,6 +22,8 @@ export async function chooseTypesFirst(run: Run): Promise<Outputs> {
   if (!searchesFirst || expected.search === undefined) return outputs;
   await windows.download(source, described, progress, drain);
   const { shortPass } = await beginSearch(run, expected.search.targets);
+  // The short pass alone would not be worth sending any weights.
+  run.homes.settle('search', false);
   const importance = await inSearch(run, shortPass, (context) => estimateImportance(run, context));
   return await findMixes(run, importance);
 }
