@@ -197,14 +197,15 @@ export function renderDone(done: EventOf<'done'>, hasTakenOver: boolean): string
   ].join(' · ');
 }
 
-/** The command that imports the recommended output, or else the first; nothing if no model is on this machine. */
+/** The command that imports the recommended output, or else Q4_K_M or the first; nothing if no model is on this machine. */
 export function renderImportLine(
   outputs: readonly EventOf<'output'>[],
   recommended: string | undefined,
 ): string[] {
   const local = outputs.filter(({ machine }) => machine === undefined);
   const models = modelFiles(local.map(({ path }) => path));
-  const path = models.find((model) => model === recommended) ?? models[0];
+  const usual = models.find((model) => /-Q4_K_M[.-][^/]*$/.test(model));
+  const path = models.find((model) => model === recommended) ?? usual ?? models[0];
   if (path === undefined) return [];
   return [`import   quantd import ${shellWord(path)} --ollama ${suggestName(path)}`];
 }
