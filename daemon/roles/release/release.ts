@@ -10,7 +10,7 @@
 import type { Makers } from '../../../proto/assignment.ts';
 import type { Build } from '../../../proto/build.ts';
 import { compatVersionOf } from '../../../proto/corrections.ts';
-import type { EventOf, Report, RunEvent } from '../../../proto/events/events.ts';
+import type { Report } from '../../../proto/events/events.ts';
 import type { CheckedScore } from '../../../proto/events/score.ts';
 import type { LockedOutput, PureLock } from '../../../proto/formats/lockfile.ts';
 import { REMOTE_OUTPUTS_FILE } from '../../../proto/formats/remote-outputs-record.ts';
@@ -40,7 +40,7 @@ import { keepEarlierResults } from '../runs/compat-version.ts';
 import { reportPlan } from '../runs/estimate.ts';
 import { openRun, type Run } from '../runs/open-run.ts';
 import { findDestination, releaseDestination } from '../runs/output-paths.ts';
-import type { RunResult, SealedOutputs } from '../runs/quantize.ts';
+import { findEvent, type RunResult, type SealedOutputs } from '../runs/quantize.ts';
 import { recommend } from '../runs/recommend.ts';
 import { finishRun, makeOutputs } from '../runs/run.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
@@ -485,13 +485,6 @@ class ReleaseProducer {
       await directory.close();
     }
   }
-}
-
-export function findEvent<Type extends RunEvent['type']>(
-  { imatrix }: RunResult,
-  type: Type,
-): EventOf<Type> | undefined {
-  return imatrix.events.find((event): event is EventOf<Type> => event.type === type);
 }
 
 /** The repository and commit of the source; none for local files. */

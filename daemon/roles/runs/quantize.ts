@@ -4,7 +4,7 @@
  *   BlockPlan ──▶ an assembler for each output ──▶ Coordinator ──▶ sealed; collected, or left where they are
  */
 
-import type { PeerWork, RunEvent } from '../../../proto/events/events.ts';
+import type { EventOf, PeerWork, RunEvent } from '../../../proto/events/events.ts';
 import type { RemoteOutputsRecord } from '../../../proto/formats/remote-outputs-record.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import type { Plan } from '../../core/plan/plan.ts';
@@ -199,4 +199,12 @@ function listRemote(opened: OpenedAssemblers): RemoteOutputsRecord['outputs'] {
     const { file, id, layout } = output;
     return { file, bytes: layout.fileBytes, sha256, id: hex(id), machine: name, peer, path };
   });
+}
+
+/** What was reported about the calibration. */
+export function findEvent<Type extends RunEvent['type']>(
+  { imatrix }: RunResult,
+  type: Type,
+): EventOf<Type> | undefined {
+  return imatrix.events.find((event): event is EventOf<Type> => event.type === type);
 }

@@ -6,8 +6,9 @@ import { readExtentJournal } from '../../core/plan/extent-journal.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import { ATTESTATIONS_FILE } from '../../core/release/attestations.ts';
 import { assert } from '../../util/assert.ts';
-import { findEvent, type OpenRelease } from '../release/release.ts';
+import type { OpenRelease } from '../release/release.ts';
 import type { Run } from '../runs/open-run.ts';
+import { findEvent } from '../runs/quantize.ts';
 
 interface MadeDelivery {
   readonly delivery: Delivery;
