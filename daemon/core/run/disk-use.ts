@@ -10,7 +10,7 @@ import { gramBytes } from '../importance/gram.ts';
 import { gramOffset, sumsBytes } from '../importance/statistics.ts';
 import { bytesOf } from '../mix/targets.ts';
 import { tokenEmbedding } from '../models/categories.ts';
-import type { MeasuredModel } from '../models/forward/measured-model.ts';
+import { countedOf, type MeasuredModel } from '../models/forward/measured-model.ts';
 import type { Statistic } from '../models/forward.ts';
 import type { OutputPlan } from '../plan/outputs.ts';
 import { stateBytes } from '../schedule/layer-costs.ts';
@@ -85,8 +85,11 @@ export function referenceBytes({ passes, method, scoreChunks }: RunSpec): number
   const pass = score ?? passes.search;
   if (pass === undefined) return 0;
   const head = pass.layers.at(-1)?.sourceBytes ?? 0;
-  const share = method.score.firstScored === undefined ? 1 / 2 : 1;
-  return head + stateBytes(pass.forward.head.reads, share * (score?.tokens ?? 0));
+  if (score === undefined) return head;
+  // Each group has the space of all its chunks.
+  const chunks = GROUP_CHUNKS * Math.ceil(score.chunks / GROUP_CHUNKS);
+  const { tokens } = countedOf({ ...score.model, ...method.score });
+  return head + stateBytes(pass.forward.head.reads, chunks * tokens);
 }
 
 /** What a streamed run stores in the data directory. */
