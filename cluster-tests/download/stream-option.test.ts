@@ -175,7 +175,7 @@ test('chunks that overflow are left out', async () => {
   });
   const options = ['--type', 'Q4_K_M_R', '--token-embedding-type', 'BF16', ...CALIBRATION];
   const { events } = await compare(repository, options);
-  expect(JSON.stringify(events)).toContain('streaming starts again');
+  expect(JSON.stringify(events)).toContain('the calibration starts again');
 });
 
 test('a wrong shard, and later a damaged block, each stop the run; the same command finishes it', async () => {
