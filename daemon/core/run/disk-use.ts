@@ -86,10 +86,12 @@ export function referenceBytes({ passes, method, scoreChunks }: RunSpec): number
   if (pass === undefined) return 0;
   const head = pass.layers.at(-1)?.sourceBytes ?? 0;
   if (score === undefined) return head;
-  // Each group has the space of all its chunks.
+  const { reads } = pass.forward.head;
+  if (method.score.firstScored === undefined) return head + stateBytes(reads, score.tokens / 2);
+  // Such a score has half a group by default, which takes the space of a whole one.
   const chunks = GROUP_CHUNKS * Math.ceil(score.chunks / GROUP_CHUNKS);
   const { tokens } = countedOf({ ...score.model, ...method.score });
-  return head + stateBytes(pass.forward.head.reads, chunks * tokens);
+  return head + stateBytes(reads, chunks * tokens);
 }
 
 /** What a streamed run stores in the data directory. */
