@@ -11,6 +11,7 @@
 import { createReadStream } from 'node:fs';
 import {
   type FileHandle,
+  link,
   lstat,
   mkdir,
   open,
@@ -19,7 +20,6 @@ import {
   rm,
   rmdir,
   symlink,
-  truncate,
   writeFile,
 } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -113,6 +113,13 @@ export class HubStore {
     });
   }
 
+  /** As `borrow`, for a file that its owner may delete at any time. If the link fails, the file is downloaded. */
+  async hardLink({ file }: HubFile, target: string): Promise<void> {
+    const path = join(this.filesDirectory, file);
+    await stored(file, () => mkdir(dirname(path), { recursive: true }));
+    await link(target, path).catch(() => undefined);
+  }
+
   async isBorrowed({ file }: HubFile): Promise<boolean> {
     const found = await lstat(join(this.filesDirectory, file)).catch(() => undefined);
     return found?.isSymbolicLink() === true;
@@ -197,13 +204,17 @@ export class HubStore {
     if (!(await this.isWhole(file)) || (await this.isBorrowed(file))) return;
     const [path, listPath] = this.#partPaths(file.file);
     const fragments = Math.ceil(headerBytes / FRAGMENT_BYTES);
+    const headerEnd = fragments * FRAGMENT_BYTES;
+    const whole = join(this.filesDirectory, file.file);
     const lines = Array.from({ length: fragments }, (_, fragment) => `${fragment}\n`);
     await this.release(file);
     await stored(file.file, async () => {
       await mkdir(dirname(path), { recursive: true });
+      // Copied, because truncating would also cut the hard link of a dry run.
+      const header = fragments === 0 ? '' : createReadStream(whole, { end: headerEnd - 1 });
+      await writeFile(path, header, { mode: 0o600, flush: true });
       await writeFile(listPath, listHead(file) + lines.join(''), { mode: 0o600 });
-      await rename(join(this.filesDirectory, file.file), path);
-      await truncate(path, Math.min(file.bytes, fragments * FRAGMENT_BYTES));
+      await rm(whole);
     });
   }
 

@@ -82,7 +82,7 @@ export async function openHub(source: string, options: OpenHubOptions): Promise<
   try {
     store = await HubStore.open(directory, options.hashFile);
     await store.mark(keep);
-    if (isBeside) await borrowFrom(shared, repository, store);
+    if (isBeside) await linkFrom(shared, repository, store);
     const trimCache = () => trimSourceCache(options.directory);
     const cachedBytes = () => cachedSourceBytes(options.directory, repository.repository);
     const wanted = {
@@ -103,14 +103,14 @@ export async function openHub(source: string, options: OpenHubOptions): Promise<
 }
 
 /** Spares a second download of the files that another run has complete. */
-async function borrowFrom(
+async function linkFrom(
   folder: string,
   { files }: HubRepository,
   store: HubStore,
 ): Promise<void> {
   for (const file of files.values()) {
     const path = join(folder, 'files', file.file);
-    if ((await sizeOf(path)) === file.bytes) await store.borrow(file, path);
+    if ((await sizeOf(path)) === file.bytes) await store.hardLink(file, path);
   }
 }
 

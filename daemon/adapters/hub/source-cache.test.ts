@@ -76,6 +76,23 @@ test('a dry run reads beside a run, and leaves nothing', async () => {
   await running.close();
 });
 
+test('a dry run outlasts the files of the source beside it', async () => {
+  const running = await download();
+  await running.read('config.json', 0, new Uint8Array(2));
+  const beside = await open({ dryRun: true });
+  const read = async (file: string, bytes: number): Promise<string> => {
+    const into = Buffer.alloc(bytes);
+    await beside.read(file, 0, into);
+    return into.toString();
+  };
+  expect(await read(FILE, 7)).toBe('weights');
+  await running.remote?.evict(new Map([[FILE, 0]]));
+  await running.remote?.forget(true);
+  expect(await read('config.json', 2)).toBe('{}');
+  expect(await read(FILE, 7)).toBe('weights');
+  await beside.close();
+});
+
 test('a run waits for a dry run instead of failing', async () => {
   const looking = await open({ dryRun: true });
   const waiting = open();
