@@ -51,6 +51,12 @@ export const commandFaults = {
     what: 'the data directory has been deleted or moved, and its daemon has stopped',
     hint: 'run the same command again; unfinished outputs in --out are resumed',
   },
+  badOptions: {
+    code: 'QD-1009',
+    exit: exitCodes.usage,
+    what: 'invalid options in a call of the library',
+    hint: 'see docs/library.md for the options',
+  },
   noReport: {
     code: 'QD-1020',
     exit: exitCodes.environment,

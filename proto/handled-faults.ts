@@ -41,6 +41,12 @@ export const handledFaults = {
     what: 'another run is using this directory',
     hint: 'wait for it to finish, or choose another directory',
   },
+  interrupted: {
+    code: 'QD-1301',
+    exit: exitCodes.interrupted,
+    what: 'the run was interrupted; finished work is kept',
+    hint: 'run the same command again to continue',
+  },
   noSuchRun: {
     code: 'QD-7101',
     exit: exitCodes.usage,

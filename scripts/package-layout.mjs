@@ -13,6 +13,7 @@ const HEADERS = {
 };
 const DESCRIPTION = [
   ...['name', 'version', 'description', 'license', 'type', 'engines', 'os', 'cpu', 'bin'],
+  ...['types', 'exports'],
 ];
 const PROGRAMS = /^checks\/|read-grids/;
 

@@ -112,15 +112,11 @@ export async function bundle(
   generateProto();
   const { build } = await import('esbuild');
   const page = await bundlePage(root);
-  const { metafile } = await build({
+  const common = {
     absWorkingDir: root,
-    entryPoints: { cli: 'cli/main.ts', daemon: 'daemon/main.ts', doctor: 'daemon/doctor/main.ts' },
     outdir: into,
     outExtension: { '.js': '.mjs' },
     bundle: true,
-    // What a command does not need it does not read: most of the daemon is the network.
-    splitting: true,
-    chunkNames: 'chunks/[name]-[hash]',
     platform: 'node',
     target: 'node20',
     format: 'esm',
@@ -137,7 +133,17 @@ export async function bundle(
     banner: {
       js: "import { createRequire as quantdRequire } from 'node:module'; const require = quantdRequire(import.meta.url);",
     },
+  };
+  const { metafile } = await build({
+    ...common,
+    entryPoints: { cli: 'cli/main.ts', daemon: 'daemon/main.ts', doctor: 'daemon/doctor/main.ts' },
+    // What a command does not need it does not read: most of the daemon is the network.
+    splitting: true,
+    chunkNames: 'chunks/[name]-[hash]',
   });
+  // By itself, since the code that finds the daemon beside it must not move into a shared chunk.
+  await build({ ...common, entryPoints: { library: 'cli/library/index.ts' } });
+  cpSync(`${root}/cli/library/api.d.ts`, `${into}/library.d.mts`);
   writeFileSync(
     `${into}/NOTICE`,
     readNotice(root, [...Object.keys(metafile.inputs), ...page.inputs]),

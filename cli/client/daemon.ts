@@ -20,7 +20,7 @@ import { handledFaults } from '../../proto/handled-faults.ts';
 import { commandFaults } from '../faults.ts';
 import { writeLines } from '../format.ts';
 import { Client, ReportedFault } from './client.ts';
-import { provideKernels } from './kernels.ts';
+import { type Notify, provideKernels } from './kernels.ts';
 
 export interface Connection {
   readonly client: Client;
@@ -53,6 +53,8 @@ const START_MS_MAX = 30_000;
 const SUCCESSOR_MS_MAX = 5000;
 const LOOK_MS = 50;
 const ERRORS_BYTES_MAX = 64 * 1024;
+
+const printNotice: Notify = (text) => writeLines(process.stderr, [`quantd: ${text}`]);
 
 /** The package looks for the home directory when it is loaded, and fails for a user who has none. */
 const ownPaths = await import('env-paths').then(
@@ -99,12 +101,13 @@ export async function waitForDaemon(directory: string): Promise<boolean> {
 }
 
 /** The daemon that the commands of a data directory share. The first command starts it. */
-export async function connect(options: ConnectOptions): Promise<Connection> {
+export async function connect(options: ConnectOptions, notify = printNotice): Promise<Connection> {
   const directory = dataDirectory(options.data);
-  let found = await findOrStart(directory, options);
+  const start = () => findOrStart(directory, options, notify);
+  let found = await start();
   const reconnect = async (): Promise<void> => {
     const successor = await waitForSuccessor(directory, found.status.pid);
-    found = successor ? { status: successor, isNew: false } : await findOrStart(directory, options);
+    found = successor ? { status: successor, isNew: false } : await start();
   };
   const client = new Client(join(directory, 'api.sock'), reconnect);
   return { ...found, client, close: async () => undefined };
@@ -125,6 +128,7 @@ async function waitForSuccessor(directory: string, pid: number): Promise<Status 
 async function findOrStart(
   directory: string,
   options: ConnectOptions,
+  notify: Notify,
 ): Promise<Pick<Connection, 'status' | 'isNew'>> {
   const argv = wordsOf(options);
   const manner = launchDigestOf(argv);
@@ -138,8 +142,8 @@ async function findOrStart(
     // It may be exiting already.
     await found?.client.end().catch(() => undefined);
     try {
-      const status = await startShared(directory, ['--data', directory, ...argv, ...shared]);
-      return { status, isNew: true };
+      const args = ['--data', directory, ...argv, ...shared];
+      return { status: await startShared(directory, args, notify), isNew: true };
     } catch (error) {
       // If several commands start one at once, one daemon gets the directory and soon answers the others.
       if (!isLocked(error) || performance.now() > endMs) throw error;
@@ -157,7 +161,8 @@ export async function connectOwn(options: OwnOptions): Promise<Connection> {
   const own = other === undefined ? undefined : await mkdtemp(join(tmpdir(), 'quantd-'));
   const place = own ?? directory;
   const { script = bundledDaemon(), words: argv = [] } = options;
-  const child = startDaemon(script, ['--child', '--data', place, ...wordsOf(options), ...argv]);
+  const args = ['--child', '--data', place, ...wordsOf(options), ...argv];
+  const child = await startDaemon(script, args);
   const status = await readiness(child);
   const close = async (): Promise<void> => {
     await stopChild(child);
@@ -223,34 +228,40 @@ export function bundledDaemon(): string {
  */
 const HEAP_OPTIONS = ['--heap-growing-percent=200'];
 
-function nodeArgs(script: string, args: readonly string[]): string[] {
-  const addon = provideKernels(dirname(script), cacheDirectory);
-  return [...HEAP_OPTIONS, script, '--addon', addon, ...args];
+async function nodeArgs(script: string, notify: Notify): Promise<string[]> {
+  const addon = await provideKernels(dirname(script), cacheDirectory, notify);
+  return [...HEAP_OPTIONS, script, '--addon', addon];
 }
 
 /** The daemon has its own process group: the command gets Ctrl-C, and tells the daemon what to do. */
-export function startDaemon(
+export async function startDaemon(
   script: string,
   args: readonly string[],
   detached: boolean = true,
-): ChildProcess {
-  return spawn(process.execPath, nodeArgs(script, args), {
+): Promise<ChildProcess> {
+  const program = await nodeArgs(script, printNotice);
+  return spawn(process.execPath, [...program, ...args], {
     stdio: ['pipe', 'pipe', 'inherit'],
     detached,
   });
 }
 
 /** Starts a daemon in a session of its own, without the command's terminal, pipes and working directory. */
-async function startShared(directory: string, args: readonly string[]): Promise<Status> {
+async function startShared(
+  directory: string,
+  args: readonly string[],
+  notify: Notify,
+): Promise<Status> {
+  const program = await nodeArgs(bundledDaemon(), notify);
   const errors = openErrors(directory);
-  const child = spawn(process.execPath, nodeArgs(bundledDaemon(), args), {
+  const child = spawn(process.execPath, [...program, ...args], {
     stdio: ['ignore', 'pipe', errors ?? 'ignore'],
     detached: true,
     cwd: '/',
   });
   if (errors !== undefined) closeSync(errors);
   try {
-    return await readiness(child);
+    return await readiness(child, notify);
   } finally {
     child.stdout?.destroy();
     child.unref();
@@ -275,7 +286,7 @@ interface Ready {
 }
 
 /** Resolves with the daemon's first status, or throws the fault that kept it from starting. */
-export async function readiness(child: ChildProcess): Promise<Status> {
+export async function readiness(child: ChildProcess, notify = printNotice): Promise<Status> {
   const exited = new Promise<never>((_, reject) => {
     child.once('error', reject);
     child.once('exit', (code, signal) => {
@@ -289,7 +300,7 @@ export async function readiness(child: ChildProcess): Promise<Status> {
   if (first.done === true) return exited;
   const message = JSON.parse(first.value) as Ready | { fault: FaultMessage };
   if ('fault' in message) throw new ReportedFault(message.fault);
-  for (const notice of message.notices) writeLines(process.stderr, [`quantd: ${notice}`]);
+  for (const notice of message.notices) notify(notice);
   return message.status;
 }
 

@@ -4,10 +4,13 @@
  *   build/kernels/, the user's cache folder, prebuilds/ ──▶ provideKernels ──▶ a path for the daemon
  */
 
-import { spawnSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { accessSync, constants, existsSync, mkdirSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { text } from 'node:stream/consumers';
 import type { Build } from '../../proto/build.ts';
 import { exitCodes, FaultError } from '../../proto/fault.ts';
 import { commandFaults } from '../faults.ts';
@@ -16,10 +19,18 @@ declare const QUANTD_BUILD: Build;
 
 const ADDON = 'quantd.node';
 
+/** Tells the user a sentence. */
+export type Notify = (text: string) => void;
+
 /** @param cache the user's cache folder; undefined for a user without a home. @throws FaultError `noKernels` */
-export function provideKernels(buildDirectory: string, cache: string | undefined): string {
+export async function provideKernels(
+  buildDirectory: string,
+  cache: string | undefined,
+  notify: Notify,
+): Promise<string> {
   const addon = kernelsPath(buildDirectory, cache);
-  if (!existsSync(addon)) build(join(buildDirectory, '../kernels/build.mjs'), dirname(addon));
+  const script = join(buildDirectory, '../kernels/build.mjs');
+  if (!existsSync(addon)) await build(script, dirname(addon), notify);
   return addon;
 }
 
@@ -54,14 +65,13 @@ function canWrite(folder: string): boolean {
   }
 }
 
-function build(script: string, into: string): void {
+async function build(script: string, into: string, notify: Notify): Promise<void> {
   mkdirSync(into, { recursive: true });
-  const { status, stderr } = spawnSync(process.execPath, [script, `--into=${into}`], {
-    // Standard output belongs to the command.
-    stdio: ['ignore', 2, 'pipe'],
-    encoding: 'utf8',
-    maxBuffer: 2 ** 28,
+  const child = spawn(process.execPath, [script, `--into=${into}`], {
+    stdio: ['ignore', 'pipe', 'pipe'],
   });
+  createInterface(child.stdout).on('line', notify);
+  const [stderr, [status]] = await Promise.all([text(child.stderr), once(child, 'close')]);
   if (status === 0) return;
   const lines = stderr.trim().split('\n');
   const why = lines.find((line) => /\berror\b/.test(line)) ?? lines.at(-1) ?? '';

@@ -103,7 +103,7 @@ export async function startForeground(
   const named = login === '' ? token : '';
   Object.assign(process.env, { HF_ENDPOINT: url, HF_TOKEN: named, HF_TOKEN_PATH: login });
   // In the same process group, so that Ctrl-C reaches the daemon itself.
-  const child = startDaemon(bundledDaemon(), args, false);
+  const child = await startDaemon(bundledDaemon(), args, false);
   let isEnding = false;
   const ended = new Promise<number>((resolve, reject) => {
     child.once('exit', (code, signal) => {

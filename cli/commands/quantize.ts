@@ -42,9 +42,11 @@ import {
 import { showPlan } from '../run/confirm-run.ts';
 import { submit } from '../run/submit.ts';
 import { openTarget, withTargetOptions } from './import.ts';
-import { scoreChunksOf, withScoringOptions } from './score.ts';
+import { type ScoringOptions, scoreChunksOf, withScoringOptions } from './score.ts';
 
 type QuantizeOptions = OptionsOf<typeof withRecipeOptions> & { out: string; overwrite?: true };
+/** Refuses options that contradict each other. */
+export type Usage = Pick<Command, 'error'>;
 
 export function addQuantizeCommand(program: Command): void {
   const command = program
@@ -63,15 +65,11 @@ export function addQuantizeCommand(program: Command): void {
     .option('--dry-run', 'print the plan and its estimate, as quantd plan does; write nothing')
     .option('--plan', 'same as --dry-run');
   withMoreSources(withQueueOptions(quantize)).action(async (first, more, options) => {
-    const requests = sourcesOf(first, more, options, command).map((source) => {
-      const dryRun = options.dryRun ?? options.plan ?? false;
-      const request = quantizeRequest(source, options, command);
-      const { best, types, sizes, recipe } = request;
-      if (best && types.length === 0 && sizes === undefined && recipe === undefined) {
-        command.error('error: --best needs a size: add --fits 16GB, --size 4GB or --type Q4_K_M');
-      }
-      return { ...request, scoreChunks: best && scoreChunksOf(options), dryRun };
-    });
+    const dryRun = options.dryRun ?? options.plan ?? false;
+    const requests = sourcesOf(first, more, options, command).map((source) => ({
+      ...quantizeRequest(source, options, command),
+      dryRun,
+    }));
     if (requests.length > 1 && (options.ollama !== undefined || options.lmStudio)) {
       command.error('error: --ollama and --lm-studio take one source');
     }
@@ -91,19 +89,32 @@ export function addPlanCommand(program: Command): void {
   const plan = withScoringOptions(withRecipeOptions(command))
     .option('-o, --out <dir>', 'where the outputs would go (default: here)')
     .addHelpText('after', '\nIt writes nothing, and exits with 3 if the run does not fit.');
-  withDaemonOptions(plan).action((source, options) => {
-    const request = quantizeRequest(source, { out: '.', ...options }, command);
-    return submit(
-      options,
-      {
-        ...request,
-        mmproj: request.mmproj ?? 'auto',
-        scoreChunks: scoreChunksOf(options),
-        dryRun: true,
-      },
-      showPlan,
-    );
-  });
+  withDaemonOptions(plan).action((source, options) =>
+    submit(options, planRequest(source, options, command), showPlan),
+  );
+}
+
+export function quantizeRequest(
+  source: string,
+  options: QuantizeOptions & ScoringOptions,
+  command: Usage,
+): QuantizeRequest {
+  const request = recipeFields(source, options, command);
+  const { best, types, sizes, recipe } = request;
+  if (best && types.length === 0 && sizes === undefined && recipe === undefined) {
+    command.error('error: --best needs a size: add --fits 16GB, --size 4GB or --type Q4_K_M');
+  }
+  return { ...request, scoreChunks: best && scoreChunksOf(options), dryRun: false };
+}
+
+export function planRequest(
+  source: string,
+  options: OptionsOf<typeof withRecipeOptions> & ScoringOptions & { out?: string },
+  command: Usage,
+): QuantizeRequest {
+  const request = recipeFields(source, { ...options, out: options.out ?? '.' }, command);
+  const mmproj = request.mmproj ?? 'auto';
+  return { ...request, mmproj, scoreChunks: scoreChunksOf(options), dryRun: true };
 }
 
 export function addConvertCommand(program: Command): void {
@@ -267,7 +278,7 @@ function placeOf(
 function methodOf(
   { method, best, type, recipe }: QuantizeOptions,
   isUsed: boolean,
-  command: Pick<Command, 'error'>,
+  command: Usage,
 ): QuantizeRequest['method'] {
   // The command that rebuilds a release has its mixes in the recipe.
   if (method !== undefined && !isUsed && recipe === undefined) {
@@ -281,10 +292,11 @@ function methodOf(
   return ([2, 3] as const).find((number) => String(number) === method);
 }
 
-export function quantizeRequest(
+/** The fields of a request that `withRecipeOptions` describes. */
+export function recipeFields(
   source: string,
   options: QuantizeOptions,
-  command: Pick<Command, 'error'>,
+  command: Usage,
 ): Omit<QuantizeRequest, 'dryRun'> {
   const sizes = sizesOf(options, command);
   const { best, refine, keepMoments } = options;

@@ -8,11 +8,11 @@ import { resolve } from 'node:path';
 import { type Command, Option } from 'commander';
 import type { ReleaseRequest } from '../../proto/requests/requests.ts';
 import { givenFile, list } from '../options/option-values.ts';
-import { withQueueOptions } from '../options/shared-options.ts';
+import { type OptionsOf, withQueueOptions } from '../options/shared-options.ts';
 import { headFields, sourcesOf, withMoreSources } from '../options/source-options.ts';
 import { showPlan } from '../run/confirm-run.ts';
 import { submit } from '../run/submit.ts';
-import { quantizeRequest, withRecipeOptions } from './quantize.ts';
+import { recipeFields, type Usage, withRecipeOptions } from './quantize.ts';
 import { scoreChunksOf, withScoringOptions } from './score.ts';
 
 export function addReleaseCommand(program: Command): void {
@@ -21,7 +21,25 @@ export function addReleaseCommand(program: Command): void {
     .description(
       'build a folder that is ready to upload: GGUFs, imatrix, model card, lockfile, checksums',
     );
-  const release = withScoringOptions(withRecipeOptions(command))
+  const release = withReleaseOptions(command)
+    .option('--yes', 'do not ask before a run of more than ten minutes')
+    .option('--dry-run', 'print the plan and its estimate; write nothing')
+    .addHelpText(
+      'after',
+      '\nquantd verify checks a release, quantd reproduce rebuilds it. quantd publish uploads outputs' +
+        '\nthat --leave has left on other machines; the same command without --leave collects them.',
+    );
+  withMoreSources(withQueueOptions(release)).action((first, more, options) => {
+    const requests = sourcesOf(first, more, options, command).map((source) => ({
+      ...releaseRequest(source, options, command),
+      dryRun: options.dryRun,
+    }));
+    return submit(options, requests, options.dryRun && showPlan);
+  });
+}
+
+export function withReleaseOptions(command: Command) {
+  return withScoringOptions(withRecipeOptions(command))
     .requiredOption(
       '-o, --out <dir>',
       'parent directory of <Model>-GGUF; an unfinished release is resumed, a finished one is extended',
@@ -54,31 +72,25 @@ export function addReleaseCommand(program: Command): void {
         'keepMoments',
         'imatrix',
       ]),
-    )
-    .option('--yes', 'do not ask before a run of more than ten minutes')
-    .option('--dry-run', 'print the plan and its estimate; write nothing')
-    .addHelpText(
-      'after',
-      '\nquantd verify checks a release, quantd reproduce rebuilds it. quantd publish uploads outputs' +
-        '\nthat --leave has left on other machines; the same command without --leave collects them.',
     );
-  withMoreSources(withQueueOptions(release)).action((first, more, options) => {
-    const requests = sourcesOf(first, more, options, command).map((source): ReleaseRequest => {
-      const { file, ...requested } = quantizeRequest(source, options, command);
-      const files = options.addRebuilt.map(givenFile);
-      return {
-        ...requested,
-        ...headFields(options),
-        kind: 'release',
-        scoreChunks: scoreChunksOf(options),
-        out: resolve(options.out),
-        addRebuilt: files.length === 0 ? undefined : files,
-        card: options.card === undefined ? undefined : givenFile(options.card),
-        replaceTypes: options.replaceTypes,
-        partFolders: options.flatParts === true ? false : undefined,
-        dryRun: options.dryRun,
-      };
-    });
-    return submit(options, requests, options.dryRun && showPlan);
-  });
+}
+
+export function releaseRequest(
+  source: string,
+  options: OptionsOf<typeof withReleaseOptions>,
+  command: Usage,
+): ReleaseRequest {
+  const { file, ...requested } = recipeFields(source, options, command);
+  const files = options.addRebuilt.map(givenFile);
+  return {
+    ...requested,
+    ...headFields(options),
+    kind: 'release',
+    scoreChunks: scoreChunksOf(options),
+    out: resolve(options.out),
+    addRebuilt: files.length === 0 ? undefined : files,
+    card: options.card === undefined ? undefined : givenFile(options.card),
+    replaceTypes: options.replaceTypes,
+    partFolders: options.flatParts === true ? false : undefined,
+  };
 }

@@ -6,12 +6,18 @@
  */
 
 import { type Command, Option, type OptionValues } from 'commander';
+import type { ScoreRequest } from '../../proto/requests/requests.ts';
 import { givenFile, list, wholeNumber } from '../options/option-values.ts';
-import { type None, type OptionsOf, withQueueOptions } from '../options/shared-options.ts';
+import {
+  type None,
+  type OptionsOf,
+  withGroup,
+  withQueueOptions,
+} from '../options/shared-options.ts';
 import { sourceFields, sourceOf, withSourceOptions } from '../options/source-options.ts';
 import { submit } from '../run/submit.ts';
 
-type ScoringOptions = OptionsOf<typeof withScoringOptions<[], None>>;
+export type ScoringOptions = OptionsOf<typeof withScoringOptions<[], None>>;
 
 const CHUNKS = 16;
 
@@ -24,6 +30,14 @@ export function addScoreCommand(program: Command): void {
       '<files...>',
       'GGUFs of that model, from any publisher: paths, org/name/file.gguf or org/name:TYPE',
     )
+    .addHelpText('after', '\ndocs/quality.md explains the figures.');
+  withQueueOptions(withGroup(command, withScoreOptions)).action((model, names, options) =>
+    submit(options, scoreRequest(model, names, options)),
+  );
+}
+
+export function withScoreOptions(command: Command) {
+  const described = command
     .option(
       '--text <files>',
       'texts or conversations to use instead of the built-in ones (repeatable)',
@@ -42,16 +56,21 @@ export function addScoreCommand(program: Command): void {
       'tokens per chunk; only the second half is scored',
       wholeNumber(16, 8192),
       512,
-    )
-    .addHelpText('after', '\ndocs/quality.md explains the figures.');
-  withQueueOptions(withSourceOptions(command)).action((model, names, options) => {
-    const { chunks, ctx, humanText: isHuman } = options;
-    const files = [...new Set(names)].map((given) => ({ path: sourceOf(given), given }));
-    const source = sourceFields(model, options, files);
-    const texts = options.text.map(givenFile);
-    const how = { isHuman, chunks, ctx, roundsActivations: options.roundActivations };
-    return submit(options, { kind: 'score', ...source, files, texts, ...how });
-  });
+    );
+  return withSourceOptions(described);
+}
+
+export function scoreRequest(
+  model: string,
+  names: readonly string[],
+  options: OptionsOf<typeof withScoreOptions>,
+): ScoreRequest {
+  const { chunks, ctx, humanText: isHuman } = options;
+  const files = [...new Set(names)].map((given) => ({ path: sourceOf(given), given }));
+  const source = sourceFields(model, options, files);
+  const texts = options.text.map(givenFile);
+  const how = { isHuman, chunks, ctx, roundsActivations: options.roundActivations };
+  return { kind: 'score', ...source, files, texts, ...how };
 }
 
 export function withScoringOptions<A extends unknown[], O extends OptionValues>(

@@ -40,7 +40,7 @@ export function sizesOf(
 }
 
 /** As hubs and disks count them, GB are decimal and GiB binary. A name stands for the size of that type. */
-function fileSizes(text: string, before: Sizes): Sizes {
+export function fileSizes(text: string, before: Sizes): Sizes {
   const sizes = text.split(',').map((one): Sizes[number] => {
     if (/^[A-Z]\w*$/i.test(one)) return { type: one };
     const [, number, unit = '', binary] =

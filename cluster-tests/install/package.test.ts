@@ -17,6 +17,7 @@ import { fetchNode, fetchNpm, supportedNodes, supportedNpms } from '../../script
 import { packagedAddon, root } from '../support/built.ts';
 import { digestsOf } from '../support/cluster-run.ts';
 import { makeUser, type Started, type User } from '../support/install/installed.ts';
+import { useLibrary } from '../support/install/library-project.ts';
 import { shareCompiler } from '../support/install/shared-objects.ts';
 import { makeDirectory } from '../support/network/local-dht.ts';
 import { makeNetwork, whyNoNamespaces } from '../support/network/namespaces.ts';
@@ -129,6 +130,12 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
     }
   });
 
+  test('is a typed library for another project', () => {
+    const project = join(scratch.path, 'project');
+    useLibrary(project, ['--offline', pack('here', '--here')], process.env);
+    expect(digestsOf(join(project, 'out'))).toEqual(reference);
+  });
+
   test('reaches another machine by the line that up prints', async (context) => {
     const reason = whyNoNamespaces() ?? whyFails('curl', '--version');
     context.skip(requireOrSkip('fetching the package', reason));
@@ -198,6 +205,10 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
       expect(digestsOf(join(home, 'out'))).toEqual(reference);
       run('npm', 'uninstall', '-g', 'quantd');
       expect(readdirSync(join(home, 'lib/node_modules'))).toEqual([]);
+
+      const project = join(home, 'project');
+      useLibrary(project, ['--allow-git=all', `git+file://${root}`], env);
+      expect(digestsOf(join(project, 'out'))).toEqual(reference);
     });
   });
 

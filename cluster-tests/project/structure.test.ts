@@ -113,6 +113,7 @@ describe('layers', () => {
       'cli: preact',
       'cli: preact/hooks',
       'cli: uplot',
+      'cli: zod',
       'proto: protobufjs/minimal.js',
       'proto: zod',
     ]);

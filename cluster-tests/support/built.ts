@@ -20,5 +20,6 @@ export const stampPath: string = join(root, 'build', 'kernels', 'quantd.json');
 export const packagedAddon = (platform: string): string =>
   join(root, 'build/package/prebuilds', platform, 'quantd.node');
 export const daemonScript: string = join(root, 'build', 'daemon.mjs');
+export const libraryScript: string = join(root, 'build', 'library.mjs');
 /** What a user starts; QUANTD_LAUNCHER names another build to test, such as an installed one. */
 export const launcher: string = process.env['QUANTD_LAUNCHER'] ?? join(root, 'cli', 'quantd');

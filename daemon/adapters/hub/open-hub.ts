@@ -103,11 +103,7 @@ export async function openHub(source: string, options: OpenHubOptions): Promise<
 }
 
 /** Spares a second download of the files that another run has complete. */
-async function linkFrom(
-  folder: string,
-  { files }: HubRepository,
-  store: HubStore,
-): Promise<void> {
+async function linkFrom(folder: string, { files }: HubRepository, store: HubStore): Promise<void> {
   for (const file of files.values()) {
     const path = join(folder, 'files', file.file);
     if ((await sizeOf(path)) === file.bytes) await store.hardLink(file, path);

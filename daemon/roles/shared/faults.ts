@@ -1,6 +1,7 @@
 /** Faults of planning a run, making its blocks and writing its outputs. */
 
 import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
+import { handledFaults } from '../../../proto/handled-faults.ts';
 import type { Fault } from '../../../proto/peer/peer-messages.ts';
 
 export const numberFaults = {
@@ -38,12 +39,7 @@ export const runFaults = {
     what: 'the source names a repository, but not a file in it',
     hint: 'name one: quantd inspect org/name/model.gguf',
   },
-  interrupted: {
-    code: 'QD-1301',
-    exit: exitCodes.interrupted,
-    what: 'the run was interrupted; finished work is kept',
-    hint: 'run the same command again to continue',
-  },
+  interrupted: handledFaults.interrupted,
 } as const satisfies Record<string, FaultKind>;
 
 export const outputFaults = {

@@ -1,0 +1,116 @@
+/** Checks the library's options, and turns them into those of a command, with the command's defaults. */
+
+import { Command, InvalidArgumentError } from 'commander';
+import * as z from 'zod';
+import { FaultError } from '../../proto/fault.ts';
+import type { Usage } from '../commands/quantize.ts';
+import { withReleaseOptions } from '../commands/release.ts';
+import { withScoreOptions } from '../commands/score.ts';
+import { commandFaults } from '../faults.ts';
+import type { OptionsOf } from '../options/shared-options.ts';
+import { fileSizes, memorySize } from '../options/size-options.ts';
+import type * as Api from './api.d.ts';
+
+/** A schema for every option, so that none is declared and then refused. */
+type Schemas<Options> = { [Key in keyof Options]-?: z.ZodType<Options[Key]> };
+
+const text = z.string().min(1);
+const texts = z.array(text).readonly();
+
+const daemon = {
+  data: text.optional(),
+  threads: z.int().min(1).optional(),
+  signal: z.instanceof(AbortSignal).optional(),
+  onEvent: z.custom<() => void>((value) => typeof value === 'function').optional(),
+} satisfies Schemas<Api.DaemonOptions>;
+
+const plan = {
+  ...daemon,
+  types: texts.optional(),
+  sizes: texts.optional(),
+  fits: text.optional(),
+  best: z.boolean().optional(),
+  calibration: texts.optional(),
+  chunks: z.int().min(1).optional(),
+  imatrix: text.optional(),
+  recipe: text.optional(),
+  base: text.optional(),
+  name: text.optional(),
+  scoreChunks: z.int().min(0).optional(),
+  out: text.optional(),
+} satisfies Schemas<Api.PlanOptions>;
+
+const quantize = {
+  ...plan,
+  out: text,
+  overwrite: z.boolean().optional(),
+} satisfies Schemas<Api.QuantizeOptions>;
+
+const score = {
+  ...daemon,
+  files: z.array(text).min(1).readonly(),
+  texts: texts.optional(),
+  chunks: z.int().min(2).optional(),
+  base: text.optional(),
+} satisfies Schemas<Api.ScoreOptions>;
+
+export const schemas = { plan, quantize, score, inspect: daemon };
+
+function invalidOptions(why: string): FaultError {
+  return new FaultError(commandFaults.badOptions, { why });
+}
+
+export const usage: Usage = {
+  error: (message) => {
+    throw invalidOptions(message.replace(/^error: /, ''));
+  },
+};
+
+/** Plain JavaScript has no compiler to find a misspelled option. */
+export function checkArguments(source: unknown, options: unknown, shape: z.ZodRawShape): void {
+  const schema = z.object({ source: text, options: z.strictObject(shape) });
+  const [issue] = schema.safeParse({ source, options }).error?.issues ?? [];
+  if (issue !== undefined) throw invalidOptions(`${issue.path.join('.')}: ${issue.message}`);
+}
+
+/** For `quantize`, `plan` and `release`; the last has the options of all three. */
+export function outputOptionsOf(
+  options: Api.PlanOptions & Pick<Api.QuantizeOptions, 'overwrite'>,
+): OptionsOf<typeof withReleaseOptions> {
+  const { types = [], sizes = [], calibration = [], out = '.', fits, chunks, imatrix } = options;
+  if (imatrix !== undefined && (options.best || calibration.length > 0)) {
+    throw invalidOptions('imatrix cannot be used with best or calibration');
+  }
+  const defaults = withReleaseOptions(new Command()).opts();
+  return {
+    ...defaults,
+    ...(chunks !== undefined && { chunks }),
+    out,
+    imatrix,
+    type: [...types],
+    size: sizes.flatMap((size) => parseValue('sizes', () => fileSizes(size, []))),
+    fits: fits === undefined ? undefined : parseValue('fits', () => memorySize(fits)),
+    calibration: [...calibration],
+    best: options.best || undefined,
+    overwrite: options.overwrite || undefined,
+    recipe: options.recipe,
+    base: options.base,
+    name: options.name,
+    scoreChunks: options.scoreChunks ?? defaults.scoreChunks,
+  };
+}
+
+export function scoreOptionsOf(options: Api.ScoreOptions): OptionsOf<typeof withScoreOptions> {
+  const defaults = withScoreOptions(new Command()).opts();
+  const { texts = [], chunks = defaults.chunks, base } = options;
+  return { ...defaults, text: [...texts], chunks, base };
+}
+
+function parseValue<Value>(option: string, parse: () => Value): Value {
+  try {
+    return parse();
+  } catch (error) {
+    if (!(error instanceof InvalidArgumentError)) throw error;
+    throw invalidOptions(`options.${option}: ${error.message}`);
+  }
+}
