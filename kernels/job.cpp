@@ -205,14 +205,13 @@ void Refine(const Kernels& kernels, const QuantizeRequest& request, const Target
             const std::function<bool()>& goes_on) {
   const Format& format = kFormats[target.format];
   const size_t row_bytes = request.columns / format.block_elements * format.block_bytes;
-  const Precision precision = target.has_integer_slopes ? Precision::kI8 : Precision::kFloat;
   std::vector<float> values(std::min(kRefinedRows, request.rows) * request.columns);
   for (size_t first = 0; first < request.rows && goes_on(); first += kRefinedRows) {
     const size_t rows = std::min(kRefinedRows, request.rows - first);
     ReadSpan(kernels, request, {first * request.columns, rows, request.columns}, values.data());
     RefineRows(kernels, *PickForward(kernels.isa),
                {target.format, rows, request.columns, request.gram, values.data(),
-                target.into + first * row_bytes, request.channel_factors, precision},
+                target.into + first * row_bytes, request.channel_factors, target.has_fast_descent},
                goes_on);
   }
 }

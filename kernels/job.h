@@ -31,7 +31,7 @@ struct Target {
   uint32_t format;  // Index into kFormats.
   uint8_t* into;    // Exactly the bytes of the rows in this format.
   bool is_refined = false;  // Only if the format IsRefinable and there is a Gram matrix.
-  bool has_integer_slopes = false;  // Whether refining multiplies in I8.
+  bool has_fast_descent = false;  // See refine/refine.h.
   bool keeps_grid = false;  // Only in Q4_0: see refine/keep-grid.h.
 };
 

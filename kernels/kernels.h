@@ -33,6 +33,9 @@ using FindNonFinite = size_t (*)(const uint8_t* source, size_t count);
 // Row stride of a Gram matrix: not a power of two, to avoid cache conflicts.
 inline constexpr size_t kRefinedStride = kBlockElementsMax + 16;
 
+// Which of d and m take a step in a block of kBlockElementsMax columns.
+enum class BlockSteps { kNone, kScale, kScaleAndMinimum };
+
 // A run of at most kBlockElementsMax columns of some rows, whose blocks are refined (refine.h).
 struct DescentRequest {
   uint32_t format;
@@ -44,6 +47,7 @@ struct DescentRequest {
   size_t error_stride;
   uint8_t* blocks;
   size_t row_bytes;
+  BlockSteps block_steps;
 };
 
 inline constexpr size_t kUpdateRows = 4;

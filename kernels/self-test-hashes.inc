@@ -91,4 +91,4 @@
     {"method 2", true,
      "b8ba227761daad23ce547b54fb6a2f0cf5e00111fb94c343d490ae049263da22"},
     {"method 3", true,
-     "23758a1d448b09055c875491b600d6dc921e2ee4de81a399d9dbdeb9ba0386dc"},
+     "6f27ed37b882e97057c78d90d9587c9ce0c23041e5fd02f659fa457bc512227d"},

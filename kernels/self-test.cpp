@@ -173,8 +173,7 @@ void HashFarValues(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
   WriteHex(digest, hash);
 }
 
-static void HashDescent(const Kernels& kernels, Precision precision,
-                        char hash[2 * kSha256Bytes + 1]) {
+static void HashDescent(const Kernels& kernels, bool is_fast, char hash[2 * kSha256Bytes + 1]) {
   const FpEnvironment controlled;
   const std::vector<uint8_t> gram = SampleGram();
   float values[kRows * kWidth];
@@ -187,7 +186,7 @@ static void HashDescent(const Kernels& kernels, Precision precision,
     uint8_t blocks[kRows * kWidth];
     FindQuantizer(kernels, format, false)(values, kRows, kWidth, nullptr, blocks);
     RefineRows(kernels, *FindForward(kernels.isa),
-               {format, kRows, kWidth, gram.data(), values, blocks, nullptr, precision},
+               {format, kRows, kWidth, gram.data(), values, blocks, nullptr, is_fast},
                [] { return true; });
     const Format& row = kFormats[format];
     Sha256Update(code, state, blocks, kRows * kWidth / row.block_elements * row.block_bytes);
@@ -198,11 +197,11 @@ static void HashDescent(const Kernels& kernels, Precision precision,
 }
 
 void HashRefined(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
-  HashDescent(kernels, Precision::kFloat, hash);
+  HashDescent(kernels, /*is_fast=*/false, hash);
 }
 
 void HashMethod3(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
-  HashDescent(kernels, Precision::kI8, hash);
+  HashDescent(kernels, /*is_fast=*/true, hash);
 }
 
 void HashMethod2(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {

@@ -32,7 +32,7 @@ void HashMethod2(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]);
 
 inline constexpr char kMethod3[] = "method 3";
 
-// SHA-256 of what method 3 adds: blocks that are refined with slopes in integers.
+// SHA-256 of what method 3 adds: blocks that are refined by the fast descent.
 void HashMethod3(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]);
 
 // SHA-256 of the floats that random blocks of a format stand for.

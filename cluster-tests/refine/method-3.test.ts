@@ -53,7 +53,7 @@ afterAll(() => scratch.remove());
 
 test('the file has the bytes that lockfiles of method 3 depend on', () => {
   expect(digestsOf(at('alone')).get(FILE)).toBe(
-    'fccfe9ae65ef8900257e5fe0368918092d4752ae153ccbcb79c5020d297cba52',
+    '49a5ca65ea2522ed3bf16bda2ee877d4ec16c5cf385ee4386b3b7531eeacc45d',
   );
   const recipe = readFileSync(at('alone', 'm-Q4_K_M_MIXR.toml'), 'utf8');
   expect(recipe).toMatch(/^recipe = 4$.*^method = 3$/ms);

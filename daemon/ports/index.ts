@@ -75,8 +75,8 @@ export interface QuantizeJob {
   readonly targets: readonly {
     readonly type: number;
     readonly isRefined?: boolean;
-    /** Whether refining multiplies in I8. */
-    readonly hasIntegerSlopes?: boolean;
+    /** Whether refining is that of method 3. */
+    readonly hasFastDescent?: boolean;
     /** Only for Q4_0: blocks whose weights are on a grid of 16 values keep it. */
     readonly keepsGrid?: boolean;
     readonly into: Uint8Array;

@@ -255,7 +255,7 @@ class QuantizeTask : public Promised {
     target.is_refined = Fields(value).Flag("isRefined");
     if (target.is_refined && request_.gram == nullptr) return "is refined without moments";
     if (target.is_refined && !IsRefinable(target.format)) return "type cannot be refined";
-    target.has_integer_slopes = Fields(value).Flag("hasIntegerSlopes");
+    target.has_fast_descent = Fields(value).Flag("hasFastDescent");
     target.keeps_grid = Fields(value).Flag("keepsGrid");
     if (target.keeps_grid && target.format != kQ4_0) return "type cannot keep a grid";
     Bytes into = {};

@@ -416,6 +416,17 @@ size_t CountOffset(const LayerSpec& layer, Index statistic, size_t matrix) {
   return kSumBytes * sums + sizeof(uint64_t) * counts;
 }
 
+static void AddRow(const float* row, size_t count, double* sums) {
+  // A loop of a fixed length is vectorized at any level of optimization.
+  constexpr size_t kStep = 16;
+  size_t at = 0;
+  for (; at + kStep <= count; at += kStep) {
+#pragma GCC unroll 16
+    for (size_t c = 0; c < kStep; ++c) sums[at + c] += static_cast<double>(row[at + c]);
+  }
+  for (; at < count; ++at) sums[at] += static_cast<double>(row[at]);
+}
+
 void CollectSquares(RunningUbatch& ubatch, Index statistic, size_t chunk, const float* const* rows,
                     size_t tokens, size_t count, double* sums, uint8_t* into) {
   memset(sums, 0, count * sizeof(double));
@@ -424,9 +435,7 @@ void CollectSquares(RunningUbatch& ubatch, Index statistic, size_t chunk, const 
   const StatisticSpec& spec = ubatch.layer.spec.statistics[statistic];
   if (!spec.is_signed) return;
   memset(sums, 0, count * sizeof(double));
-  for (size_t t = 0; t < tokens; ++t) {
-    for (size_t c = 0; c < count; ++c) sums[c] += static_cast<double>(rows[t][c]);
-  }
+  for (size_t t = 0; t < tokens; ++t) AddRow(rows[t], count, sums);
   AddSignedFixedPoint(sums, count, into + kSumBytes * spec.matrices * spec.columns);
 }
 

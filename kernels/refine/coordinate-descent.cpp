@@ -92,7 +92,7 @@ class Descent {
     for (int c = 0; c < columns_; ++c) added_[c] = Zero();
     const int sub = p_.ranges.sub_block;
     for (int at = 0; at < columns_; at += sub) StepSubBlock(at, 0);
-    if (p_.block == kRun) StepHalves({kRun, request_.gram, slopes_, added_}, 0);
+    if (p_.block == kRun) StepBlock({kRun, request_.gram, slopes_, added_}, 0, request_.block_steps);
     for (int at = 0; at < columns_; at += sub) StepSubBlock(at, at + sub);
     rows_.Store(p_.level, columns_);
     for (int l = 0; l < rows; ++l) {
@@ -122,7 +122,7 @@ class Descent {
     const Stretch stretch = {count, gram + at, slopes, added};
     F& scale = p_.scale[at / count];
     if (p_.block == count) {
-      StepHalves(stretch, at);
+      StepBlock(stretch, at, BlockSteps::kScaleAndMinimum);
     } else {
       for (int j = 0; j < count; ++j) u_[j] = p_.d[0] * p_.level[at + j];
       Step(stretch, scale, [&](F to) { return NearestStep(to, r.scale_low, r.scale_high); });
@@ -145,11 +145,12 @@ class Descent {
   }
 
   // Of the block that starts at `at`.
-  void StepHalves(const Stretch& block, int at) {
+  void StepBlock(const Stretch& block, int at, BlockSteps steps) {
+    if (steps == BlockSteps::kNone) return;
     const int sub = p_.ranges.sub_block;
     for (int j = 0; j < block.count; ++j) u_[j] = p_.scale[(at + j) / sub] * p_.level[at + j];
     Step(block, p_.d[at / p_.block], NearestHalf);
-    if (!p_.has_m) return;
+    if (!p_.has_m || steps == BlockSteps::kScale) return;
     for (int j = 0; j < block.count; ++j) u_[j] = p_.minimum[(at + j) / sub];
     Step(block, p_.m[at / p_.block], NearestHalf);
   }

@@ -18,12 +18,19 @@ struct alignas(64) Line {
   uint8_t bytes[64];
 };
 
+// These steps take half of the multiplications within a run, and give little of the gain.
+BlockSteps BlockStepsOf(bool is_fast, int pass) {
+  if (!is_fast) return BlockSteps::kScaleAndMinimum;
+  return pass + 1 == kPasses ? BlockSteps::kScale : BlockSteps::kNone;
+}
+
 }  // namespace
 
 void RefineRows(const Kernels& kernels, const ForwardKernels& forward, const RefinedRows& given,
                 const std::function<bool()>& goes_on) {
   const Format& format = kFormats[given.format];
-  const MatmulKernel& matmuls = forward.MatmulFor(WeightType::kBF16, given.precision);
+  const MatmulKernel& matmuls =
+      forward.MatmulFor(WeightType::kBF16, given.is_fast ? Precision::kI8 : Precision::kFloat);
   const auto bytes_of = [&](size_t count) {
     return count / format.block_elements * format.block_bytes;
   };
@@ -69,7 +76,8 @@ void RefineRows(const Kernels& kernels, const ForwardKernels& forward, const Ref
                                     &square[c * kRefinedStride]);
         }
         kernels.descend({given.format, rows, count, square.data(), slopes.data(),
-                         errors.data() + at, span, blocks + bytes_of(at), row_bytes});
+                         errors.data() + at, span, blocks + bytes_of(at), row_bytes,
+                         BlockStepsOf(given.is_fast, pass)});
         pack(width, at, count);
       }
     }

@@ -54,7 +54,8 @@ struct RefinedRows {
   uint8_t* blocks;         // Of the same rows, none of them bad.
   // (columns), or null: what the columns of `values` were multiplied by since `gram` was measured.
   const float* factors = nullptr;
-  Precision precision = Precision::kFloat;  // Of the slopes.
+  // Method 3: slopes in I8, and one step of d for a block of 256 columns, in the last pass.
+  bool is_fast = false;
 };
 
 // `goes_on` is called every few milliseconds; once it returns false, the blocks are invalid.

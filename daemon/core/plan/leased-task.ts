@@ -80,7 +80,7 @@ export function leaseOf(
             type: blocks.type,
             bytes: blocks.bytes,
             isRefined: blocks.isRefined,
-            hasIntegerSlopes: blocks.hasIntegerSlopes,
+            hasFastDescent: blocks.hasFastDescent,
             keepsGrid: blocks.keepsGrid,
           },
         ];
@@ -219,7 +219,7 @@ function extentsOf(lease: Lease, tensor: ModelTensor, sha256: Sha256): Extent[] 
   const element = sourceType(tensor);
   demand(!moments || squareBytes(columns) <= GRAM_BYTES_MAX, 'too many bytes of Gram matrices');
   return lease.extents.map((extent) => {
-    const { isRefined, hasIntegerSlopes, keepsGrid } = extent;
+    const { isRefined, hasFastDescent, keepsGrid } = extent;
     const type = blockTypeOf(extent.type);
     demand(
       !isRefined || (moments !== undefined && isRefinable(type, 2)),
@@ -236,7 +236,7 @@ function extentsOf(lease: Lease, tensor: ModelTensor, sha256: Sha256): Extent[] 
       headRows,
       ...(isWeighted ? { importance: lease.importance } : {}),
       moments: isRefined ? moments : undefined,
-      hasIntegerSlopes,
+      hasFastDescent,
       keepsGrid,
     });
     checkExtent(extent, unit, lease.rows * rowBytes(type, columns), columns, type);
@@ -244,7 +244,7 @@ function extentsOf(lease: Lease, tensor: ModelTensor, sha256: Sha256): Extent[] 
       unit,
       type,
       isRefined,
-      ...(hasIntegerSlopes && { hasIntegerSlopes }),
+      ...(hasFastDescent && { hasFastDescent }),
       ...(keepsGrid && { keepsGrid }),
       bytes: extent.bytes,
       placements: [],

@@ -86,7 +86,7 @@ export interface Extent {
   readonly unit: UnitId;
   readonly type: BlockTypeName;
   readonly isRefined?: boolean;
-  readonly hasIntegerSlopes?: boolean;
+  readonly hasFastDescent?: boolean;
   readonly keepsGrid?: boolean;
   readonly bytes: number;
   readonly placements: readonly Placement[];
@@ -286,7 +286,7 @@ function drafting(
   return (group) => {
     const inputs = [...inputFields(tensor, group, request), ...factorFields(factors)];
     const extents = wanted.map((blocks) => {
-      const { type, isRefined, hasIntegerSlopes, keepsGrid } = blocks;
+      const { type, isRefined, hasFastDescent, keepsGrid } = blocks;
       const unit = quantizeUnit(sha256, {
         tensor: tensor.name,
         group,
@@ -296,7 +296,7 @@ function drafting(
         headRows: tensor.headRows,
         importance: weightsOf(blocks),
         moments: isRefined ? digest : undefined,
-        hasIntegerSlopes,
+        hasFastDescent,
         keepsGrid,
       });
       const bytes = group.rows * rowBytes(type, columns);
@@ -306,7 +306,7 @@ function drafting(
         isRefined,
         bytes,
         placements: UNPLACED,
-        ...(hasIntegerSlopes && { hasIntegerSlopes }),
+        ...(hasFastDescent && { hasFastDescent }),
         ...(keepsGrid && { keepsGrid }),
       };
     });
@@ -328,12 +328,12 @@ function drafting(
 
 const UNPLACED: readonly Placement[] = [];
 
-type Blocks = Pick<Extent, 'type' | 'isRefined' | 'hasIntegerSlopes' | 'keepsGrid'>;
+type Blocks = Pick<Extent, 'type' | 'isRefined' | 'hasFastDescent' | 'keepsGrid'>;
 
 const isAlike = (a: Blocks, b: Blocks): boolean =>
   a.type === b.type &&
   a.isRefined === b.isRefined &&
-  a.hasIntegerSlopes === b.hasIntegerSlopes &&
+  a.hasFastDescent === b.hasFastDescent &&
   a.keepsGrid === b.keepsGrid;
 
 /** What an output wants of a tensor. Blocks that are copied stay as they are. */
@@ -346,11 +346,11 @@ function blocksOf(
   if (type === undefined) return undefined;
   if (type === sourceType(tensor)) return { type };
   const isRefined = mayRefine && output.isRefined && isRefinable(type, output.method);
-  const { hasIntegerSlopes } = methodSpec(output.method);
+  const { hasFastDescent } = methodSpec(output.method);
   const keepsGrid = output.method !== undefined && type === GRID_TYPE;
   return {
     type,
-    ...(isRefined && { isRefined, ...(hasIntegerSlopes && { hasIntegerSlopes }) }),
+    ...(isRefined && { isRefined, ...(hasFastDescent && { hasFastDescent }) }),
     ...(keepsGrid && { keepsGrid }),
   };
 }
@@ -418,7 +418,7 @@ export function quantizeUnit(
     readonly importance?: Uint8Array;
     /** Digest of the Gram matrices, if the blocks are refined. */
     readonly moments?: Uint8Array;
-    readonly hasIntegerSlopes?: boolean;
+    readonly hasFastDescent?: boolean;
     readonly keepsGrid?: boolean;
   },
 ): UnitId {
@@ -432,7 +432,7 @@ export function quantizeUnit(
     ...(unit.headRows === undefined ? [] : ['head-rows', unit.headRows]),
     ...(unit.importance === undefined ? [] : ['importance', unit.importance]),
     ...(unit.moments === undefined ? [] : [REFINING.method, REFINING.version, unit.moments]),
-    ...(unit.hasIntegerSlopes ? ['integer-slopes'] : []),
+    ...(unit.hasFastDescent ? ['fast-descent'] : []),
     ...(unit.keepsGrid ? ['keep-grid'] : []),
   ]);
 }

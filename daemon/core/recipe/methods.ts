@@ -20,7 +20,8 @@ export interface MethodSpec {
   readonly bands?: readonly number[];
   /** If they give different mixes, each is built and scored. */
   readonly ways: readonly Way[];
-  readonly hasIntegerSlopes: boolean;
+  /** Whether refining has its slopes in I8, and steps the scale of a whole block only once. */
+  readonly hasFastDescent: boolean;
   readonly score: ScoreArithmetic;
   readonly scoresOnHumanText: boolean;
   /** Whether `--best` also scores the plain type of each size. */
@@ -32,7 +33,7 @@ const METHOD_1: MethodSpec = {
   choosesTypesFirst: false,
   search: 'BF16',
   ways: ['as measured', 'layers alike', 'halfway to even'],
-  hasIntegerSlopes: false,
+  hasFastDescent: false,
   score: { precision: 'F32' },
   scoresOnHumanText: false,
   scoresPlainType: false,
@@ -48,7 +49,7 @@ const METHODS: Readonly<Record<Method, MethodSpec>> = {
     // The first and the last layers are the most sensitive.
     bands: [1 / 8, 3 / 4],
     ways: ['halfway to alike'],
-    hasIntegerSlopes: true,
+    hasFastDescent: true,
     score: { precision: 'I12', firstScored: 32 },
     scoresOnHumanText: true,
     scoresPlainType: true,

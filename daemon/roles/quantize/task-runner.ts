@@ -212,8 +212,8 @@ export class TaskRunner {
       importance: task.importance?.values,
       ...(task.factors && scaledJob(task.factors, task, task.importance?.values)),
       moments: task.moments?.values,
-      targets: targets.map(({ extent: { type, isRefined, hasIntegerSlopes, keepsGrid }, into }) => {
-        return { type: blockTypes[type].id, isRefined, hasIntegerSlopes, keepsGrid, into };
+      targets: targets.map(({ extent: { type, isRefined, hasFastDescent, keepsGrid }, into }) => {
+        return { type: blockTypes[type].id, isRefined, hasFastDescent, keepsGrid, into };
       }),
     });
     if (!result.ok) throw numberFault(task, result, targets[result.target ?? -1]?.extent.type);
