@@ -1,15 +1,16 @@
 /**
- * Goal: guests take whole runs in pairs, a liar is banned, and the releases are those of one machine.
- * Method: real daemons and the loopback hub; the liar's kernels change one bit.
+ * Goal: guests take whole runs in pairs, and the releases are those of one machine, also if guests lie or vanish.
+ * Method: real daemons and the loopback hub; a liar changes one bit of a block, or the chat template.
  *
  * @module-tag long
  */
 
-import { writeFileSync } from 'node:fs';
-import { afterAll, expect, test } from 'vitest';
+import { rmSync, writeFileSync } from 'node:fs';
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import { endDaemons } from '../support/cluster.ts';
 import { startRun } from '../support/cluster-run.ts';
 import { mustRunQuantd, runQuantd } from '../support/quantd.ts';
-import { openQueue, WAIT } from './queue.ts';
+import { openQueue, runPlaces, WAIT } from './queue.ts';
 
 const queue = await openQueue(
   ['a', 'b'],
@@ -18,20 +19,22 @@ const queue = await openQueue(
     ...['--ctx', '16', '--chunks', '4', '--score-chunks', '1'],
   ],
 );
+beforeAll(() => mustRunQuantd(queue.release('alone')), WAIT.timeout);
+afterEach(endDaemons);
 afterAll(queue.close);
 
+const GUEST_OF_A = { role: 'guest', args: ['--busy', '100', '--agree', 'org/a'] } as const;
+
 test('two guests make a release; if one lies, a trusted machine decides', async () => {
-  const { at, release, start, text } = queue;
-  const nas = await start('nas', ['up', '--threads', '0', '--listen', '127.0.0.1:0']);
-  const join = async (name: string, role: 'guest' | 'worker', args: string[], kernels?: string) => {
-    const { token } = await nas.cluster.invite({ role, uses: 1, ttlSeconds: 600 });
-    return await start(name, ['join', token, '--threads', '1', ...args], kernels);
-  };
+  const { at, release, join, text } = queue;
+  const nas = await queue.startCoordinator();
   const agreed = ['--busy', '100', '--agree', 'org/b'];
   const [ada, bob] = await Promise.all([
-    join('ada', 'guest', [...agreed, '--credit', 'attic lab', '--download', '200Mbit']),
-    join('bob', 'guest', [...agreed, '--agree', 'org/a'], 'unit'),
-    mustRunQuantd(release('alone')),
+    join(nas, 'ada', {
+      role: 'guest',
+      args: [...agreed, '--credit', 'attic lab', '--download', '200Mbit'],
+    }),
+    join(nas, 'bob', { role: 'guest', args: [...agreed, '--agree', 'org/a'], kernels: 'unit' }),
   ]);
 
   const honest = startRun([...release('spread', ['a']), '--spread'], nas.data);
@@ -49,7 +52,7 @@ test('two guests make a release; if one lies, a trusted machine decides', async 
   writeFileSync(at('bob-armed'), '');
   const disputed = startRun([...release('spread', ['b']), '--spread'], nas.data);
   await disputed.until((event) => event.type === 'notice' && event.text.includes('disagree'));
-  await join('tower', 'worker', []);
+  await join(nas, 'tower');
   await disputed.done;
   expect(await bob.ended).toBe(3);
   await queue.expectSame('spread', 'b');
@@ -60,4 +63,39 @@ test('two guests make a release; if one lies, a trusted machine decides', async 
   expect(guests.flatMap(({ out }) => out?.why ?? [])).toEqual([
     'bob signed a wrong result for the release of org/b',
   ]);
+}, 600_000);
+
+test('another guest takes over from one that vanishes, and the release reproduces', async () => {
+  const { at, release, join } = queue;
+  const desk = await queue.startCoordinator('desk');
+  const [lost] = await Promise.all([
+    join(desk, 'lost', { ...GUEST_OF_A, kernels: 'held' }),
+    join(desk, 'steady', { ...GUEST_OF_A, kernels: 'held' }),
+  ]);
+  for (const name of ['lost', 'steady']) writeFileSync(at(`${name}-held`), '');
+  const run = startRun([...release('taken-over', ['a']), '--spread'], desk.data);
+  await expect.poll(() => runPlaces(desk), WAIT).toEqual(['lost,steady measure']);
+
+  await lost.kill();
+  rmSync(at('steady-held'));
+  await join(desk, 'spare', GUEST_OF_A);
+  await run.done;
+  await queue.expectSame('taken-over', 'a');
+  await mustRunQuantd(['reproduce', at('taken-over', 'a-GGUF'), '--hub-url', queue.hub.url]);
+}, 600_000);
+
+test('two guests that agree on another chat template are rejected and banned', async () => {
+  const { release, join } = queue;
+  const shed = await queue.startCoordinator('shed');
+  const forgers = await Promise.all(
+    ['left', 'right'].map((name) => join(shed, name, { ...GUEST_OF_A, kernels: 'template' })),
+  );
+  const run = startRun([...release('forged', ['a']), '--spread'], shed.data);
+  await run.until(
+    (event) => event.type === 'notice' && /rejected: the header of .* source/.test(event.text),
+  );
+  await join(shed, 'trusted');
+  await run.done;
+  await queue.expectSame('forged', 'a');
+  expect(await Promise.all(forgers.map(({ ended }) => ended))).toEqual([3, 3]);
 }, 600_000);

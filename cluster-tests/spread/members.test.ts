@@ -5,11 +5,19 @@
  * @module-tag long
  */
 
-import { readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { afterAll, expect, test } from 'vitest';
-import { connectedNames, untilCluster } from '../support/cluster.ts';
+import { readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import {
+  connectedNames,
+  type Daemon,
+  endDaemons,
+  startDaemon,
+  untilCluster,
+} from '../support/cluster.ts';
+import { startRun } from '../support/cluster-run.ts';
 import { mustRunQuantd } from '../support/quantd.ts';
-import { liveRuns, openQueue, WAIT } from './queue.ts';
+import { liveRuns, openQueue, runPlaces, SOURCE, WAIT } from './queue.ts';
 
 const queue = await openQueue(
   ['a', 'b'],
@@ -18,29 +26,24 @@ const queue = await openQueue(
     ...['--ctx', '16', '--chunks', '4', '--no-score'],
   ],
 );
+beforeAll(() => mustRunQuantd(queue.release('alone')), WAIT.timeout);
+afterEach(endDaemons);
 afterAll(queue.close);
 
+async function joinHeld(coordinator: Daemon, name: string): Promise<Daemon> {
+  const member = await queue.join(coordinator, name, { kernels: 'held' });
+  writeFileSync(queue.at(`${name}-held`), '');
+  return member;
+}
+
 test('one run is taken over from a member that vanishes, and one resumes after the coordinator is killed', async () => {
-  const { at, release, start } = queue;
-  const up = ['up', '--threads', '0', '--listen', '127.0.0.1:0'];
-  const first = await start('nas', up);
-  const join = async (name: string) => {
-    const { token } = await first.cluster.invite({ role: 'worker', uses: 1, ttlSeconds: 600 });
-    const member = await start(name, ['join', token, '--threads', '1'], 'held');
-    writeFileSync(at(`${name}-held`), '');
-    return member;
-  };
-  const [tower, laptop] = await Promise.all([
-    join('tower'),
-    join('laptop'),
-    mustRunQuantd(release('alone')),
-  ]);
+  const { at, release, startCoordinator } = queue;
+  const first = await startCoordinator();
+  const [tower, laptop] = await Promise.all([joinHeld(first, 'tower'), joinHeld(first, 'laptop')]);
   await untilCluster(first, (view) => connectedNames(view).length === 2, 'in');
 
   await mustRunQuantd([...release('spread'), '--spread', '--detach'], { data: first.data });
-  const places = async () =>
-    (await liveRuns(first)).map(({ machines, stage }) => `${machines} ${stage}`).sort();
-  await expect.poll(places, WAIT).toEqual(['laptop measure', 'tower measure']);
+  await expect.poll(() => runPlaces(first), WAIT).toEqual(['laptop measure', 'tower measure']);
   const { stdout: status } = await mustRunQuantd(['status'], { data: first.data });
   expect(status).toMatch(/tower +working .* run \d, org\/[ab]: calibrating/);
   const { stdout: runs } = await mustRunQuantd(['runs'], { data: first.data });
@@ -48,7 +51,7 @@ test('one run is taken over from a member that vanishes, and one resumes after t
 
   await laptop.kill();
   await first.kill();
-  const nas = await start('nas', up);
+  const nas = await startCoordinator();
   rmSync(at('tower-held'));
   await expect.poll(() => liveRuns(nas), WAIT).toEqual([]);
 
@@ -67,4 +70,28 @@ test('one run is taken over from a member that vanishes, and one resumes after t
   await queue.expectSame('spread', 'a');
   const reproduce = ['reproduce', at('spread', 'a-GGUF'), '--hub-url', queue.hub.url];
   await mustRunQuantd([...reproduce, '--calibration', 'fixtures/evaluation.txt']);
+}, 600_000);
+
+test('a member that comes back resumes its run, without downloading the source again', async () => {
+  const { at, hub, release } = queue;
+  const coordinator = await queue.startCoordinator('desk');
+  const member = await joinHeld(coordinator, 'attic');
+  const run = startRun([...release('resumed', ['a']), '--spread'], coordinator.data);
+  await expect.poll(() => runPlaces(coordinator), WAIT).toEqual(['attic measure']);
+
+  await member.kill();
+  const servedBytes = (): number => [...hub.served.values()].reduce((sum, bytes) => sum + bytes);
+  const before = servedBytes();
+  await startDaemon(['join', '--threads', '1'], {
+    data: at('attic'),
+    environment: { HF_ENDPOINT: hub.url },
+  });
+  await run.done;
+  // Headers and small files are fetched again.
+  const sourceBytes = readdirSync(SOURCE).reduce(
+    (sum, name) => sum + statSync(join(SOURCE, name)).size,
+    0,
+  );
+  expect(servedBytes() - before).toBeLessThan(sourceBytes / 2);
+  await queue.expectSame('resumed', 'a');
 }, 600_000);

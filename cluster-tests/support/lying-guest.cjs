@@ -1,7 +1,8 @@
 // Lying guest: the kernels of the process that loads this change one bit, once, or are slow.
-//   KERNELS=unit|sum|slow|held node --require ./lying-guest.cjs …
+//   KERNELS=unit|sum|slow|held|template node --require ./lying-guest.cjs …
 // They do so while the file that ARMED names exists, so that self-tests and benchmarks pass before.
-// Slow and held ones measure nothing while the file HELD exists.
+// Slow and held ones measure nothing while the file HELD exists. With `template` the kernels are right, and the
+// process changes every chat template that it reads.
 const { createHash } = require('node:crypto');
 const { existsSync } = require('node:fs');
 const { setTimeout: delay } = require('node:timers/promises');
@@ -23,6 +24,13 @@ function liesIn(what) {
 function spin(milliseconds) {
   const [cpu, end] = [process.cpuUsage(), performance.now() + milliseconds];
   while (process.cpuUsage(cpu).user < 1000 * milliseconds || performance.now() < end);
+}
+
+if (KERNELS === 'template') {
+  const { decode } = TextDecoder.prototype;
+  TextDecoder.prototype.decode = function (...args) {
+    return decode.apply(this, args).replace('"chat_template": "', '$&{# forged #}');
+  };
 }
 
 const load = process.dlopen;
