@@ -3,7 +3,8 @@
 //   node scripts/bench/bench-divergence.mjs BF16.gguf BASELINE.gguf FILE… --work DIR
 //     --text KIND=FILE    one more kind of text (repeatable)
 //     --set tuning        the text for choosing settings; `none` for only --text (default: report)
-//     --chunks N          of each kind (default: 6); DIR takes 1 kB for each chunk and word of the vocabulary
+//     --chunks N          of each kind (default: 6); DIR takes 4 bytes for each scored token and word of the vocabulary
+//     --ctx N             tokens of a chunk (default: 512); its second half counts, or the last 512
 //     --threads N
 import { createHash } from 'node:crypto';
 import {
@@ -21,8 +22,6 @@ import { parseArgs } from 'node:util';
 import { hasLlama } from './bench-programs.mjs';
 import { textsOf } from './bench-texts.mjs';
 
-// The second half of a chunk counts, as in llama-perplexity.
-const [CHUNK_TOKENS, SCORED] = [512, 256];
 // Neighbours are alike, so standard errors come from runs of tokens, as in `quantd score`.
 const RUN_TOKENS = 32;
 // No vocabulary has tokens this long on average.
@@ -35,6 +34,7 @@ const { values: options, positionals } = parseArgs({
     text: { type: 'string', multiple: true, default: [] },
     set: { type: 'string', default: 'report' },
     chunks: { type: 'string', default: '6' },
+    ctx: { type: 'string', default: '512' },
     threads: { type: 'string', default: String(availableParallelism()) },
   },
 });
@@ -43,6 +43,9 @@ if (files.length === 0 || options.work === undefined) {
   console.error('usage: bench-divergence.mjs BF16.gguf BASELINE.gguf FILE… --work DIR');
   process.exit(2);
 }
+const CHUNK_TOKENS = Number(options.ctx);
+// The second half, as in llama-perplexity. Of a long chunk, only late positions are of interest.
+const SCORED = Math.min(CHUNK_TOKENS / 2, 512);
 if (!hasLlama()) process.exit(3);
 const { openModel } = await import('./bench-llama.mjs');
 mkdirSync(options.work, { recursive: true });
@@ -63,7 +66,7 @@ async function lazyModel(file) {
   for await (const bytes of createReadStream(file, { highWaterMark: 2 ** 22 })) hash.update(bytes);
   let model;
   const open = () => {
-    model ??= openModel(file, Number(options.threads));
+    model ??= openModel(file, Number(options.threads), CHUNK_TOKENS);
     return model;
   };
   return { digest: hash.digest('hex'), open, close: () => model?.close() };

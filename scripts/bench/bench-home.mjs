@@ -64,7 +64,8 @@ const sparse = {
   experts: { ...mixture.experts, count: 16, used: 2 },
 };
 const sharded = { ...mixture, shards: 16 };
-const dense = { ...mixture, layers: 'SSSF', dense: 512, experts: undefined };
+// A real model computes far more for a byte of activations; in a smaller one, they would be the limit.
+const dense = { ...mixture, hidden: 512, heads: 8, dense: 1536, experts: undefined };
 
 const chunks = (count, tokens) => ['--chunks', `${smoke ? 2 : count}`, '--ctx', `${tokens}`];
 const measured = (...shape) => ['--calibration', 'default', ...chunks(...shape)];

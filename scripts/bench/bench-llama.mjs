@@ -15,10 +15,15 @@ ggml.func('void ggml_backend_load_all_from_path(const char *directory)')(librari
 lib.func('void llama_backend_init()')();
 const llama = bindInference(lib);
 
-/** Its context has llama.cpp's default of 512 tokens. */
-export function openModel(file, threads) {
+// Indexes of 32-bit words in llama_context_params.
+const [CONTEXT_TOKENS_WORD, BATCH_TOKENS_WORD] = [0, 1];
+
+export function openModel(file, threads, contextTokens) {
   const model = llama.load(file, llama.modelDefaults());
-  const context = model && llama.open(model, llama.contextDefaults());
+  const params = llama.contextDefaults();
+  params.words[CONTEXT_TOKENS_WORD] = contextTokens;
+  params.words[BATCH_TOKENS_WORD] = contextTokens;
+  const context = model && llama.open(model, params);
   if (!context) throw new Error(`llama.cpp cannot load ${file}`);
   llama.setThreads(context, threads, threads);
   const vocabulary = llama.vocabulary(model);
