@@ -159,7 +159,7 @@ export interface Inspection {
 /** Every failure that quantd reports. docs/errors.md lists the codes. */
 export declare class QuantdError extends Error {
   constructor(message: string, details: { code: string; hint: string; cause?: unknown });
-  /** Such as `QD-6201`. */
+  /** Such as QD-6201. */
   readonly code: string;
   /** What to do about it. */
   readonly hint: string;
