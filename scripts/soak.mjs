@@ -84,7 +84,7 @@ const parts = [
     'cluster-tests/cluster/busy-coordinator.test.ts',
   ],
   [
-    'a best release on a cluster, with 30 random kills',
+    'best releases on a cluster, also streamed, of an adapter and spread, with random kills',
     'node_modules/vitest/vitest.mjs',
     'run',
     'cluster-tests/cluster/random-kills.test.ts',

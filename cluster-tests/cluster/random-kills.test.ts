@@ -1,64 +1,125 @@
 /**
- * Goal: `release --best` on a cluster has the bytes of one machine, whichever machines are killed and whenever.
+ * Goal: `release --best` on a cluster has the bytes of one machine, whichever machines are killed and whenever. That
+ * holds for an ordinary run, a streamed one, an adapter and a spread queue.
  * Method: real daemons, of which a random one gets SIGKILL at random times and starts again. Only in the soak.
  */
 
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { afterAll, expect, test } from 'vitest';
+import { afterAll, afterEach, expect, test } from 'vitest';
+import { copyAdapter, published } from '../adapters/fixtures.ts';
+import { root } from '../support/built.ts';
 import { seededRandom } from '../support/checkpoints/random.ts';
-import { endDaemons, startDaemon } from '../support/cluster.ts';
+import { type Daemon, endDaemons, startDaemon } from '../support/cluster.ts';
 import { digestsOf, startRun } from '../support/cluster-run.ts';
-import { startCoordinator, startWorkers } from '../support/imatrix-run.ts';
+import { startHub } from '../support/hub/loopback-hub.ts';
+import { directoryRepository } from '../support/hub/repository.ts';
+import { reshardedRepository } from '../support/hub/resharded.ts';
+import { untilConnected } from '../support/imatrix-run.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 
 const KILLS = 30;
 const GAP_MS_MAX = 5000;
+const WORKERS = ['a', 'b'];
+const GEMMA = join(root, 'fixtures/tiny-gemma4-k');
+
 const scratch = await makeScratch('random-kills');
+const at = (...names: string[]): string => join(scratch.path, ...names);
+const adapter = copyAdapter('qwen35-lora', at('adapter'), {
+  config: { base_model_name_or_path: 'org/base' },
+});
+const hub = await startHub(
+  reshardedRepository(GEMMA, { name: 'org/gemma', shards: 6 }),
+  reshardedRepository(join(published, 'qwen35-moe'), { name: 'org/base', shards: 5 }),
+  await directoryRepository(adapter, { name: 'org/tuned' }),
+);
+afterEach(endDaemons);
 afterAll(async () => {
-  await endDaemons();
+  await hub.close();
   await scratch.remove();
 });
 
-const release = (out: string): string[] => [
-  ...['release', 'fixtures/tiny-gemma4-k', '--best', '--type', 'Q4_K_M,IQ2_M', '--name', 'm'],
-  ...['--chunks', '40', '--ctx', '64', '--score-chunks', '4'],
-  ...['--out', join(scratch.path, out), '--json'],
-];
-
-/** The lock has the digests of all reproducible files, and the scores. */
-function resultOf(out: string): unknown {
-  const folder = join(scratch.path, out, 'm-GGUF');
-  const { lock } = JSON.parse(readFileSync(join(folder, 'quantd.lock.json'), 'utf8'));
-  return { lock, digests: digestsOf(folder) };
+interface Case {
+  readonly name: string;
+  readonly sources: readonly string[];
+  /** Options that only the cluster's run has. */
+  readonly options: readonly string[];
+  /** The coordinator's threads, round by round. With none it gives all work away. */
+  readonly threads: readonly number[];
 }
 
-test(`at least ${KILLS} kills change no byte`, { timeout: 3600_000 }, async () => {
-  await mustRunQuantd([...release('alone'), '--solo']);
-  const random = seededRandom(Number(process.env['QUANTD_TEST_SEED'] ?? 1));
-  const kills: string[] = [];
-  for (let round = 0; kills.length < KILLS; round++) {
-    // Without threads the coordinator gives all work away.
-    const threads = round % 2;
-    let nas = await startCoordinator(scratch.path, threads);
-    const workers = await startWorkers(scratch.path, nas, [{ name: 'a' }, { name: 'b' }]);
-    let run = startRun(release(`round-${round}`), nas.data);
-    const isDone = (): Promise<unknown> =>
-      Promise.race([run.done, delay(random.below(GAP_MS_MAX) + 100 * kills.length)]);
-    while (!(await isDone())) {
-      const stage = run.events.findLast((event) => event.type === 'progress')?.stage ?? 'start';
-      const victim = random.below(1 + workers.length);
-      const worker = workers[victim];
-      kills.push(`${worker ? 'worker' : 'coordinator'} in ${stage}`);
-      await (worker ?? nas).kill();
-      if (worker === undefined) {
-        nas = await startCoordinator(scratch.path, threads, nas.data);
-        run = startRun(release(`round-${round}`), nas.data);
-      } else workers[victim] = await startDaemon(['join', '--threads', '1'], { data: worker.data });
-    }
-    expect(resultOf(`round-${round}`), kills.join('\n')).toEqual(resultOf('alone'));
-    await endDaemons();
+const cases: Case[] = [
+  { name: 'ordinary', sources: [GEMMA], options: [], threads: [0, 1] },
+  { name: 'streamed', sources: ['org/gemma'], options: ['--stream'], threads: [1] },
+  { name: 'adapter', sources: ['org/tuned'], options: [], threads: [0, 1] },
+  { name: 'spread', sources: ['org/gemma', 'org/tuned'], options: ['--spread'], threads: [0, 1] },
+];
+
+const release = (sources: readonly string[], out: string): string[] => [
+  ...['release', ...sources, '--best', '--type', 'Q4_K_M,IQ2_M', '--hub-url', hub.url],
+  ...['--chunks', '40', '--ctx', '64', '--score-chunks', '4', '--out', out, '--yes', '--json'],
+];
+
+/** A lock has the digests of all reproducible files, and the scores. */
+function readReleases(out: string): unknown[] {
+  const names = readdirSync(out).filter((name) => name.endsWith('-GGUF'));
+  return names.sort().map((name) => {
+    const { lock } = JSON.parse(readFileSync(join(out, name, 'quantd.lock.json'), 'utf8'));
+    return { lock, digests: digestsOf(join(out, name)) };
+  });
+}
+
+const random = seededRandom(Number(process.env['QUANTD_TEST_SEED'] ?? 1));
+
+/** Runs `command` on a new cluster in `folder`, and adds to `kills` what it kills meanwhile. */
+async function runWithKills(command: string[], folder: string, threads: number, kills: string[]) {
+  const start = (name: string, args: string[]): Promise<Daemon> =>
+    startDaemon([...args, '--name', name], {
+      data: join(folder, name),
+      environment: { HF_ENDPOINT: hub.url },
+    });
+  const up = ['up', '--threads', String(threads), '--listen', '127.0.0.1:0'];
+  let coordinator = await start('nas', up);
+  const workers = new Map<string, Daemon>();
+  for (const name of WORKERS) {
+    workers.set(name, await start(name, ['join', coordinator.token, '--threads', '1']));
   }
-  console.log(`${kills.length} kills: ${kills.join(', ')}`);
-});
+  await untilConnected(coordinator, WORKERS);
+
+  let run = startRun(command, coordinator.data);
+  const isDone = (): Promise<unknown> =>
+    Promise.race([run.done, delay(random.below(GAP_MS_MAX) + 100 * kills.length)]);
+  while (!(await isDone())) {
+    const stage = run.events.findLast((event) => event.type === 'progress')?.stage ?? 'start';
+    const worker = WORKERS[random.below(1 + WORKERS.length)];
+    kills.push(`${worker ? 'worker' : 'coordinator'} in ${stage}`);
+    if (worker === undefined) {
+      await coordinator.kill();
+      coordinator = await start('nas', up);
+      run = startRun(command, coordinator.data);
+    } else {
+      await workers.get(worker)?.kill();
+      workers.set(worker, await start(worker, ['join', '--threads', '1']));
+    }
+  }
+  await endDaemons();
+}
+
+test.each(cases)(
+  `$name: at least ${KILLS} kills change no byte`,
+  { timeout: 3600_000 },
+  async ({ name, sources, options, threads }) => {
+    await mustRunQuantd([...release(sources, at(name, 'alone')), '--solo']);
+    const expected = readReleases(at(name, 'alone'));
+    expect(expected).toHaveLength(sources.length);
+    const kills: string[] = [];
+    for (let round = 0; kills.length < KILLS; round++) {
+      const folder = at(name, `round-${round}`);
+      const command = [...release(sources, join(folder, 'out')), ...options];
+      await runWithKills(command, folder, threads[round % threads.length] ?? 0, kills);
+      expect(readReleases(join(folder, 'out')), kills.join('\n')).toEqual(expected);
+    }
+    console.log(`${name}: ${kills.length} kills: ${kills.join(', ')}`);
+  },
+);

@@ -1,14 +1,15 @@
 // @ts-check
 // Bench best: CPU time, peak memory and peak disk of `quantize --best` on one thread, in each checkout in turn.
-//   node scripts/bench/bench-best.mjs SOURCE [--type Q4_K_M] [--program CHECKOUT]… [--keep DIR]
-// SOURCE is a directory. `npm run setup` must have run in each checkout. Linux only.
+//   node scripts/bench/bench-best.mjs [SOURCE] [--type Q4_K_M] [--program CHECKOUT]… [--keep DIR]
+// SOURCE is a directory; by default a generated thirtieth of Gemma 4 26B: one layer, and that share of the vocabulary.
+// `npm run setup` must have run in each checkout. Linux only.
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, readFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { parseArgs } from 'node:util';
-import { root } from '../load.mjs';
+import { load, root } from '../load.mjs';
 import { scratchIn, timed } from './bench-programs.mjs';
 
 const SAMPLE_MS = 2000;
@@ -21,8 +22,6 @@ const { values: options, positionals } = parseArgs({
     keep: { type: 'string' },
   },
 });
-const [source] = positionals;
-if (source === undefined) throw new Error('usage: bench-best.mjs SOURCE');
 
 /** Of the daemon that a command has started, without mapped files. @param {number | undefined} command */
 function memoryBytes(command) {
@@ -71,6 +70,14 @@ async function measure(program, args, folder) {
   return { peak, stageSeconds };
 }
 
+async function generateGemmaLayer() {
+  const { writeLargeLayers } = await load('forward/large-layers.ts');
+  const path = join(scratchIn(), 'model');
+  await writeLargeLayers(path, false, { layers: 'F', vocabulary: 8704 });
+  return path;
+}
+
+const source = positionals[0] ?? (await generateGemmaLayer());
 const work = options.keep ?? scratchIn();
 const gigabytes = (/** @type {number} */ bytes) => `${(bytes / 1e9).toFixed(2)} GB`;
 let firstCpu;
