@@ -4,6 +4,7 @@ import { verdictOf } from './verdict.ts';
 
 const member = (machine: string, computeSeconds: number, more: Partial<Candidate> = {}) => ({
   ...{ machine, owner: undefined, isComputing: false, share: 0, computeSeconds, uploadSeconds: 0 },
+  inboundSeconds: 0,
   ...more,
 });
 const guest = (machine: string, owner: string, more: Partial<Candidate> = {}) =>
@@ -23,6 +24,34 @@ test('an idle machine takes a run only if it would finish before a busy one', ()
   expect(nextStep(queue({}))).toEqual(start(2, 'slow'));
   expect(nextStep(queue({ computeSeconds: 250 }))).toBeUndefined();
   expect(nextStep(queue({ uploadSeconds: 100 }))).toBeUndefined();
+});
+
+test('a machine whose link is still busy leaves a run to one that will deliver it sooner', () => {
+  const slowLink = { uploadSeconds: 80 };
+  const queue = [
+    run(1, [member('local', 100, COMPUTING)]),
+    run(2, [member('local', 100), guest('a', 'x', slowLink), guest('b', 'y', slowLink)]),
+  ];
+  const sending = (machine: string, uploadSeconds: number) => [
+    { machine, readyIn: 0, uploadSeconds, inboundSeconds: 0 },
+  ];
+  expect(nextStep(queue, sending('b', 110))).toEqual(start(2, 'a'));
+  expect(nextStep(queue, sending('b', 130))).toBeUndefined();
+  expect(nextStep(queue, sending('other', 130))).toEqual(start(2, 'a'));
+});
+
+test('the members of a home share the link of the coordinator', () => {
+  const queue = (inboundSeconds: number) => {
+    const link = { uploadSeconds: 40, inboundSeconds };
+    return [
+      run(1, [member('local', 90, COMPUTING)]),
+      run(2, [member('a', 100, { ...link, ...COMPUTING })]),
+      run(3, [member('b', 100, { ...link, ...COMPUTING })]),
+      run(4, [member('local', 100), member('c', 100, link)]),
+    ];
+  };
+  expect(nextStep(queue(4))).toEqual(start(4, 'c'));
+  expect(nextStep(queue(40))).toBeUndefined();
 });
 
 test('guests take a run only with a guest of another invite', () => {

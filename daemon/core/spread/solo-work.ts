@@ -40,10 +40,6 @@ export function computeSeconds(
   return sum(scaled) + sourceBytes / machine.line.toBytesPerSecond;
 }
 
-export function uploadSeconds({ outputBytes }: SoloWork, { line }: Capacity): number {
-  return outputBytes / line.fromBytesPerSecond;
-}
-
 /** The share of the run that is done at this point of a stage; 0 for a stage that the estimate lacks. */
 export function shareAt({ stages }: SoloWork, stage: string, done: number, total: number): number {
   const at = stages.findIndex((each) => each.stage === stage);

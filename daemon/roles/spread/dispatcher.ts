@@ -40,6 +40,8 @@ export class Dispatcher {
   readonly #builder: Builder;
   /** The runs that need a result, in the queue's order. */
   #open: { readonly job: SpreadJob; readonly accepted: Deferred<Accepted> }[] = [];
+  /** The runs whose accepted result is on its way here. */
+  readonly #collecting = new Set<SpreadJob>();
   /** The machines, while any run uses them. */
   #pool: Pool | undefined;
   #users = 0;
@@ -95,7 +97,8 @@ export class Dispatcher {
   }
 
   /**
-   * Within `withMachines`: resolves when the run has a result that counts, on a connected machine.
+   * Within `withMachines`: resolves when the run has a result that counts, on a connected machine. That machine's
+   * link then counts as busy until `endCollecting`.
    * @throws the reason of the signal, or the fault with which the run has failed on this machine
    */
   async awaitResult(job: SpreadJob, signal: AbortSignal): Promise<Accepted> {
@@ -110,6 +113,10 @@ export class Dispatcher {
       this.#close(job);
       this.#update();
     }
+  }
+
+  endCollecting(job: SpreadJob): void {
+    this.#collecting.delete(job);
   }
 
   /** For a run that cannot be spread: it has all machines, once no other run needs them. */
@@ -156,6 +163,7 @@ export class Dispatcher {
       if (job.needsTrusted && verdict.decider.owner !== undefined) continue;
       job.reportMachines(verdict.right);
       this.#close(job);
+      this.#collecting.add(job);
       accepted.resolve(verdict);
     }
     for (const machine of this.#available()) this.#ask(machine);
@@ -193,7 +201,11 @@ export class Dispatcher {
       ({ peer, owner }) =>
         owner === undefined || busy.has(peer) || guestAccess?.ledger.hasSpace(owner),
     );
-    const step = nextStep(this.#open.map(({ job }) => job.toOpenRun(machines, clock.now())));
+    const jobs = this.#open.map(({ job }) => job);
+    const step = nextStep(
+      jobs.map((job) => job.toOpenRun(machines, clock.now())),
+      [...jobs, ...this.#collecting].flatMap((job) => job.toBacklog(machines)),
+    );
     const open = this.#open.find(({ job }) => job.parts.run === step?.run);
     const machine = step && this.#pool?.machines.get(step.machine);
     if (open === undefined || machine === undefined) return false;

@@ -39,6 +39,8 @@ export interface Machine {
   readonly name: string;
   /** The invite of a guest; undefined for a trusted machine. */
   readonly owner: string | undefined;
+  /** Whether it is a member in this machine's home. */
+  readonly isNear: boolean;
   /** Aborted when its link ends. */
   readonly away: AbortSignal;
   /** @param agreed the limits of a guest */
@@ -54,11 +56,13 @@ export interface Machine {
   forget(run: RunId): Promise<void>;
 }
 
-export type PoolPorts = Pick<RunPorts, 'network' | 'machine' | 'offer'> & GuestPorts;
+export type PoolPorts = Pick<RunPorts, 'network' | 'machine' | 'offer' | 'clock'> & GuestPorts;
 
 const UNLIMITED = Number.POSITIVE_INFINITY;
 // Nobody has measured how fast a hub is, so it counts the same for every machine without a limit.
 const HUB_BYTES_PER_SECOND = DEFAULT_BANDWIDTH.toBytesPerSecond;
+// The time of fewer bytes is mostly latency.
+const TIMED_BYTES_MIN = 1024 * 1024;
 
 export class Pool {
   readonly machines = new Map<PeerId, Machine>();
@@ -77,7 +81,9 @@ export class Pool {
           if (!isWorking(connected) || (role === 'guest' && owner === undefined)) return;
           const link = new AbortController();
           links.set(peer, link);
-          this.machines.set(peer, remoteMachine(network, connected, owner, link.signal));
+          const member = memberMachine(network, connected, link.signal);
+          const parts = { network, connected, clock: ports.clock };
+          this.machines.set(peer, owner ? guestMachine(member, owner, parts) : member);
           onChange();
         },
         disconnected: (peer) => {
@@ -97,7 +103,8 @@ export class Pool {
 function localMachine(name: string, speeds: Speeds, builder: Builder): Machine {
   const line = { toBytesPerSecond: HUB_BYTES_PER_SECOND, fromBytesPerSecond: UNLIMITED };
   return {
-    ...{ peer: LOCAL_PEER, name, owner: undefined, away: new AbortController().signal },
+    ...{ peer: LOCAL_PEER, name, owner: undefined, isNear: false },
+    away: new AbortController().signal,
     capacity: () => ({ ...speeds, diskBytes: UNLIMITED, ramBytes: UNLIMITED, line }),
     build: ({ assign, hub, readText }, onProgress, signal) =>
       builder.build({
@@ -113,27 +120,20 @@ function localMachine(name: string, speeds: Speeds, builder: Builder): Machine {
   };
 }
 
-function remoteMachine(
-  network: Network,
-  connected: ConnectedPeer,
-  owner: string | undefined,
-  away: AbortSignal,
-): Machine {
-  const { peer, hello, link } = connected;
-  const pull: Machine['read'] = async (blob, signal) => {
-    const into = new Uint8Array(blob.bytes);
-    await network.pull([peer], blob, into, { signal: AbortSignal.any([signal, away]) });
-    return into;
-  };
-  const member: Machine = {
-    ...{ peer, name: cleanName(hello.name), owner, away, read: pull },
-    capacity: (agreed) => ({
+function memberMachine(network: Network, connected: ConnectedPeer, away: AbortSignal): Machine {
+  const { peer, hello, link, isFar } = connected;
+  return {
+    ...{ peer, name: cleanName(hello.name), owner: undefined, isNear: !isFar, away },
+    capacity: () => ({
       ...hello,
       ramBytes: hello.ramBytesMax ?? hello.ramBytes,
-      line: agreed
-        ? guestLine(connected, agreed)
-        : { ...link(), toBytesPerSecond: HUB_BYTES_PER_SECOND },
+      line: { ...link(), toBytesPerSecond: HUB_BYTES_PER_SECOND },
     }),
+    read: async (blob, signal) => {
+      const into = new Uint8Array(blob.bytes);
+      await network.pull([peer], blob, into, { signal: AbortSignal.any([signal, away]) });
+      return into;
+    },
     build: async ({ assign }, onProgress, signal) => {
       const { result } = await network.call(peer, assign, {
         signal,
@@ -144,12 +144,40 @@ function remoteMachine(
     },
     forget: async (run) => void (await network.call(peer, { kind: 'unassign', run })),
   };
-  if (owner === undefined) return member;
+}
+
+interface GuestParts extends Pick<PoolPorts, 'clock'> {
+  readonly network: Network;
+  readonly connected: ConnectedPeer;
+}
+
+/** A guest's link is not probed, so its speed is that of its uploads so far. */
+function guestMachine(
+  member: Machine,
+  owner: string,
+  { network, connected, clock }: GuestParts,
+): Machine {
   // On a slow line, pulls in parallel would time out.
   const pulls = new Mutex();
+  const pulled = { bytes: 0, ms: 0 };
   return {
     ...member,
-    ask: (ask, onPart, signal) => network.call(peer, ask, { signal, onPart }),
-    read: (blob, signal) => pulls.run(() => pull(blob, signal)),
+    owner,
+    isNear: false,
+    capacity: (agreed) => {
+      const line = guestLine(connected, agreed ?? {});
+      const isTimed = pulled.bytes >= TIMED_BYTES_MIN && pulled.ms > 0;
+      const measured = isTimed && { fromBytesPerSecond: (1000 * pulled.bytes) / pulled.ms };
+      return { ...member.capacity(), line: { ...line, ...measured } };
+    },
+    ask: (ask, onPart, signal) => network.call(member.peer, ask, { signal, onPart }),
+    read: (blob, signal) =>
+      pulls.run(async () => {
+        const startMs = clock.now();
+        const bytes = await member.read(blob, signal);
+        pulled.bytes += bytes.length;
+        pulled.ms += clock.now() - startMs;
+        return bytes;
+      }),
   };
 }

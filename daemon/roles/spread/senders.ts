@@ -39,17 +39,20 @@ export class Senders {
   readonly #run: RunId;
   readonly #ports: Pick<RunPorts, 'kernels' | 'clock'>;
   readonly #drain: AbortSignal;
+  readonly #onBytes: (bytes: number) => void;
 
   constructor(
     machines: readonly Machine[],
     run: RunId,
     ports: Pick<RunPorts, 'kernels' | 'clock'>,
     drain: AbortSignal,
+    onBytes: (bytes: number) => void = () => undefined,
   ) {
     this.#machines = machines;
     this.#run = run;
     this.#ports = ports;
     this.#drain = drain;
+    this.#onBytes = onBytes;
   }
 
   /** @throws Undelivered */
@@ -71,6 +74,7 @@ export class Senders {
       for (let part = missing.pop(); part !== undefined; part = missing.pop()) {
         const bytes = await this.readFrom(machine, part);
         if (bytes === undefined) return void missing.push(part);
+        this.#onBytes(bytes.length);
         await use(part, bytes);
       }
     };

@@ -10,13 +10,8 @@ import type {
   PeerId,
 } from '../../../proto/peer/peer-messages.ts';
 import type { Candidate, OpenRun } from '../../core/spread/choose-parties.ts';
-import {
-  computeSeconds,
-  fitsOn,
-  type SoloWork,
-  shareAt,
-  uploadSeconds,
-} from '../../core/spread/solo-work.ts';
+import { computeSeconds, fitsOn, type SoloWork, shareAt } from '../../core/spread/solo-work.ts';
+import type { Upload } from '../../core/spread/uploads.ts';
 import { type Reported, verdictOf } from '../../core/spread/verdict.ts';
 import type { Machine, Task } from './pool.ts';
 
@@ -60,6 +55,8 @@ export class SpreadJob {
   readonly unable = new Set<PeerId>();
   /** Set once guests have agreed on something that is not a release of the source. */
   needsTrusted = false;
+  /** Of the outputs, from all machines. */
+  receivedBytes = 0;
   #reportedNames = '';
 
   constructor(parts: JobParts) {
@@ -91,13 +88,35 @@ export class SpreadJob {
     const reported = results.flatMap(({ owner }) => owner ?? []).slice(0, 1);
     return {
       run,
-      candidates: machines.map((machine) => this.#toCandidate(machine, nowMs)),
+      candidates: machines.map((machine) => this.#toCandidate(machine, available, nowMs)),
       reported,
       isInterrupted: [...shares.keys()].some((peer) => !machines.some((one) => one.peer === peer)),
     };
   }
 
-  #toCandidate(machine: Machine, nowMs: number): Candidate {
+  /** What the machines that have finished the run still have to send. */
+  toBacklog(available: readonly Machine[]): Upload[] {
+    const bytes = Math.max(0, this.parts.work.outputBytes - this.receivedBytes);
+    return available
+      .filter(({ peer }) => this.results.has(peer))
+      .map((machine) => ({ ...this.#toUpload(machine, available, bytes), readyIn: 0 }));
+  }
+
+  #toUpload(machine: Machine, available: readonly Machine[], outputBytes: number) {
+    const rateOf = (one: Machine): number =>
+      one.capacity(this.agreed.get(one)).line.fromBytesPerSecond;
+    // Two guests send half each.
+    const bytes = machine.owner === undefined ? outputBytes : outputBytes / 2;
+    // The coordinator's link is at least as fast as that of any machine in its home.
+    const inboundRate = Math.max(...available.filter(({ isNear }) => isNear).map(rateOf));
+    return {
+      machine: machine.peer,
+      uploadSeconds: bytes / rateOf(machine),
+      inboundSeconds: machine.isNear ? bytes / Math.max(inboundRate, rateOf(machine)) : 0,
+    };
+  }
+
+  #toCandidate(machine: Machine, available: readonly Machine[], nowMs: number): Candidate {
     const { peer, owner } = machine;
     const { work, shares } = this.parts;
     const capacity = machine.capacity(this.agreed.get(machine));
@@ -107,10 +126,9 @@ export class SpreadJob {
     const spent = attempt && owner !== undefined ? (nowMs - attempt.startMs) / 1000 : 0;
     const overdue = spent - OVERDUE_FACTOR * whole - OVERDUE_SECONDS;
     return {
-      ...{ machine: peer, owner, share, isComputing: attempt !== undefined },
+      ...this.#toUpload(machine, available, work.outputBytes),
+      ...{ owner, share, isComputing: attempt !== undefined },
       computeSeconds: Math.max((1 - share) * whole, overdue),
-      // Two guests send half each.
-      uploadSeconds: uploadSeconds(work, capacity) / (owner === undefined ? 1 : 2),
     };
   }
 

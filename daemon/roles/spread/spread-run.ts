@@ -145,12 +145,16 @@ class SpreadRun {
   async #make(): Promise<boolean> {
     const { dispatcher, drain } = this.#context;
     for (;;) {
-      const accepted = await dispatcher.awaitResult(this.#job, drain).catch((error: unknown) => {
-        if (!(error instanceof FaultError) || error.kind !== outputFaults.notEnoughDisk)
-          throw error;
-      });
-      if (accepted === undefined) return false;
-      if (await this.#collect(accepted)) return true;
+      try {
+        const accepted = await dispatcher.awaitResult(this.#job, drain).catch((error: unknown) => {
+          if (!(error instanceof FaultError) || error.kind !== outputFaults.notEnoughDisk)
+            throw error;
+        });
+        if (accepted === undefined) return false;
+        if (await this.#collect(accepted)) return true;
+      } finally {
+        dispatcher.endCollecting(this.#job);
+      }
     }
   }
 
@@ -159,7 +163,9 @@ class SpreadRun {
     const { ports, report, drain } = this.#context;
     const { decider, right } = accepted;
     const machines = right.flatMap(({ peer }) => this.#machines.get(peer) ?? []);
-    const senders = new Senders(machines, this.#plan.id, ports, drain);
+    const senders = new Senders(machines, this.#plan.id, ports, drain, (bytes) => {
+      this.#job.receivedBytes += bytes;
+    });
     try {
       const { delivery: sha256, deliveryBytes: bytes } = decider.result;
       const text = await senders.read(wholeFile({ sha256, bytes }));
