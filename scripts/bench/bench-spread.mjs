@@ -37,10 +37,13 @@ const clusters = {
 const repositories = Array.from({ length: smoke ? 2 : 8 }, (_, at) => `bench/model-${at + 1}`);
 
 // In a dense model, passes and bytes both grow with the weights, so with the default text their ratio is that of an 8B.
+// Planning and signing a run take the coordinator 5 CPU seconds at any size, which would dominate a smaller model.
 const model = {
   ...{ name: 'bench', seed: 1, dtype: 'BF16', shards: 1, vocabulary: 1024, window: 1024 },
-  ...{ layers: smoke ? 'SF' : 'SSSF', hidden: 256, heads: 4, kvHeads: 2, globalKvHeads: 1 },
-  ...{ headDim: 64, globalHeadDim: 128, keysAreValues: true, dense: smoke ? 256 : 1024 },
+  ...{ kvHeads: 2, globalKvHeads: 1, headDim: 64, globalHeadDim: 128, keysAreValues: true },
+  ...(smoke
+    ? { layers: 'SF', hidden: 256, heads: 4, dense: 256 }
+    : { layers: 'SSSSF', hidden: 512, heads: 8, dense: 1536 }),
 };
 const options = smoke
   ? ['--type', 'Q4_K_M', '--chunks', '2', '--ctx', '16', '--score-chunks', '1']
@@ -132,6 +135,7 @@ async function runCluster(name, cluster) {
       if (type === 'fault') console.log(`${name} FAILED: ${JSON.stringify(fault)}`);
       if (type === 'done') console.log(`${name}: a run by ${peers.map(nameOf).join(' and ')}`);
     }
+    console.log(`${name}: ${seconds.toFixed(1)} s`);
     return { name, seconds, ...readReleases(out) };
   } finally {
     await home.stop();
@@ -165,8 +169,20 @@ for (const signal of ['SIGINT', 'SIGTERM']) {
 }
 const { writeRepeatedCheckpoint } = await load('support/checkpoints/generate.ts');
 await writeRepeatedCheckpoint(source, model);
-const results = [];
-for (const { name, cluster } of chosen) results.push(await runCluster(name, cluster));
+
+/** @param {typeof chosen} list */
+async function runInTurn(list) {
+  const results = [];
+  for (const { name, cluster } of list) results.push(await runCluster(name, cluster));
+  return results;
+}
+
+// One machine takes longest and needs little of this computer, so it runs beside the clusters.
+const lanes = [
+  chosen.filter(({ name }) => name === '1'),
+  chosen.filter(({ name }) => name !== '1'),
+];
+const results = (await Promise.all(lanes.map(runInTurn))).flat();
 
 const alone = results.find(({ name }) => name === '1');
 console.log('\ncluster  seconds  speed-up  the guests’ uploads alone take');
