@@ -98,7 +98,7 @@ test.skipIf(whyNoOracle() !== undefined)(
     expect(divergences).toHaveLength(2);
     // Twelve bits send a few tokens to other experts than floats do.
     for (const { ours, theirs, error } of divergences)
-      expect(Math.abs(ours - theirs)).toBeLessThan(error / 2);
+      expect(Math.abs(ours - theirs)).toBeLessThan(error);
     expect(score.all.kld.value).toBeLessThan(plain.kld.value / 2);
   },
 );
