@@ -37,11 +37,13 @@ const places: Readonly<Record<string, string>> = {
   'DIR/MODEL-GGUF': 'DIR/smollm-GGUF',
 };
 
-test('its first screen has the command for the best file, and those of a fresh clone', () => {
-  const screen = readFileSync(join(root, 'README.md'), 'utf8').split('\n', 20).join('\n');
+test('its first screen has the commands of a fresh clone, a quick example, and the command for the best file', () => {
+  const screen = readFileSync(join(root, 'README.md'), 'utf8').split('\n', 24).join('\n');
   expect(screen.match(/(?<=^ {4})\S.*?(?= {2,}#|$)/gm)).toEqual([
     'npm run demo',
     'npm test',
+    expect.stringMatching(/^cli\/quantd quantize \S+135M\S+ --type /),
+    expect.stringMatching(/^llama-cli /),
     expect.stringMatching(/^cli\/quantd quantize \S+\/\S+ --fits \S+ --best /),
   ]);
 });
