@@ -99,3 +99,19 @@ test('two guests that agree on another chat template are rejected and banned', a
   await queue.expectSame('forged', 'a');
   expect(await Promise.all(forgers.map(({ ended }) => ended))).toEqual([3, 3]);
 }, 600_000);
+
+test('a trusted machine makes the run again while guests upload slowly', async () => {
+  const { at, hub, join } = queue;
+  const barn = await queue.startCoordinator('barn');
+  const slow = { role: 'guest', args: [...GUEST_OF_A.args, '--upload', '1Mbit'] } as const;
+  await Promise.all(['east', 'west'].map((name) => join(barn, name, slow)));
+  // These take seconds to make, and minutes to upload.
+  const types = ['--type', 'F32,F16,BF16', '--no-score'];
+  const options = ['--hub-url', hub.url, '--out', at('overtaken'), '--spread', '--yes', '--json'];
+  const run = startRun(['release', 'org/a', ...types, ...options], barn.data);
+  await run.until((event) => event.type === 'progress' && event.stage === 'collect');
+  await join(barn, 'near');
+  const { peers } = await run.done;
+  expect(peers.map(({ name }) => name)).toEqual(['a guest', 'a guest', 'near']);
+  await mustRunQuantd(['verify', at('overtaken', 'a-GGUF')]);
+}, 600_000);

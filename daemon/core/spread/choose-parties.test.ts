@@ -10,9 +10,23 @@ const member = (machine: string, computeSeconds: number, more: Partial<Candidate
 const guest = (machine: string, owner: string, more: Partial<Candidate> = {}) =>
   member(machine, 100, { owner, ...more });
 const run = (number: number, candidates: Candidate[], more: Partial<OpenRun> = {}): OpenRun => ({
-  ...{ run: number, candidates, reported: [], isInterrupted: false },
+  ...{
+    run: number,
+    candidates,
+    reported: [],
+    uploads: [],
+    isAccepted: false,
+    isInterrupted: false,
+  },
   ...more,
 });
+/** @param seconds by machine: how long its upload still takes */
+const uploading = (number: number, seconds: Record<string, number>, idle: Candidate[] = []) => {
+  const uploads = Object.entries(seconds).map(([machine, uploadSeconds]) => {
+    return { machine, owner: undefined, readyIn: 0, uploadSeconds, inboundSeconds: 0 };
+  });
+  return run(number, idle, { uploads, isAccepted: true });
+};
 const start = (number: number, machine: string) => ({ kind: 'start', run: number, machine });
 const COMPUTING = { isComputing: true };
 
@@ -32,12 +46,17 @@ test('a machine whose link is still busy leaves a run to one that will deliver i
     run(1, [member('local', 100, COMPUTING)]),
     run(2, [member('local', 100), guest('a', 'x', slowLink), guest('b', 'y', slowLink)]),
   ];
-  const sending = (machine: string, uploadSeconds: number) => [
-    { machine, readyIn: 0, uploadSeconds, inboundSeconds: 0 },
-  ];
-  expect(nextStep(queue, sending('b', 110))).toEqual(start(2, 'a'));
-  expect(nextStep(queue, sending('b', 130))).toBeUndefined();
-  expect(nextStep(queue, sending('other', 130))).toEqual(start(2, 'a'));
+  expect(nextStep([uploading(0, { b: 110 }), ...queue])).toEqual(start(2, 'a'));
+  expect(nextStep([uploading(0, { b: 130 }), ...queue])).toBeUndefined();
+  expect(nextStep([uploading(0, { other: 130 }), ...queue])).toEqual(start(2, 'a'));
+});
+
+test('an idle machine makes a run again if that is sooner than its upload, and takes the last one', () => {
+  const idle = [member('local', 100)];
+  expect(nextStep([uploading(1, { a: 120 }, idle)])).toBeUndefined();
+  expect(nextStep([uploading(1, { a: 130 }, idle)])).toEqual(start(1, 'local'));
+  const queue = [uploading(1, { a: 130 }, idle), uploading(2, { b: 200 }, idle)];
+  expect(nextStep(queue)).toEqual(start(2, 'local'));
 });
 
 test('the members of a home share the link of the coordinator', () => {

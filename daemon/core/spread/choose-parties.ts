@@ -26,6 +26,10 @@ export interface OpenRun {
   readonly candidates: readonly Candidate[];
   /** The owners of the guests whose results wait for a confirmation. */
   readonly reported: readonly string[];
+  /** What the machines that have finished it still have to send. */
+  readonly uploads: readonly (Upload & Pick<Candidate, 'owner'>)[];
+  /** Whether its result counts, and is being uploaded. */
+  readonly isAccepted: boolean;
   /** Whether a machine that is no candidate now has a part of it, and may come back. */
   readonly isInterrupted: boolean;
 }
@@ -54,15 +58,12 @@ type Arrival = (candidate: Candidate) => number;
 
 // A second machine on the same run wastes the first one's work, so it must be clearly faster.
 const TAKEOVER_SHARE = 0.8;
+// The last rank: the run has all the parties that it needs.
+const UNDER_WAY = 4;
 
-/**
- * Undefined if every machine does what it should.
- * @param backlog what machines still have to send of runs that they have finished
- */
-export function nextStep(
-  runs: readonly OpenRun[],
-  backlog: readonly Upload[] = [],
-): Step | undefined {
+/** Undefined if every machine does what it should. */
+export function nextStep(runs: readonly OpenRun[]): Step | undefined {
+  const backlog = runs.flatMap((run) => run.uploads);
   const computing = runs.flatMap(({ candidates }) => candidates.filter((one) => one.isComputing));
   const uploads = [...backlog, ...computing.map((one) => uploadOf(one, 0))];
   // Without reservations, or a machine could be stopped as soon as it has started.
@@ -74,10 +75,12 @@ export function nextStep(
   const freeIn = new Map(computing.map(({ machine, computeSeconds }) => [machine, computeSeconds]));
   const bookings: Bookings = { freeIn, uploads: [...uploads] };
   const ranked = runs.map((run) => {
-    const parties = partiesOf(run, arrival);
-    return { run, parties, rank: rankOf(run, parties, freeIn) };
+    const parties = [...finishedParties(run, backlog), ...computingParties(run, arrival)];
+    return { run, parties, rank: rankOf(run, parties, freeIn), end: endOf(parties) };
   });
-  for (const { run, parties } of ranked.toSorted((a, b) => a.rank - b.rank)) {
+  // Of the runs that will end anyway, the last one gains most from another machine.
+  ranked.sort((a, b) => a.rank - b.rank || (a.rank === UNDER_WAY ? b.end - a.end : 0));
+  for (const { run, parties } of ranked) {
     for (const candidate of bestAddition(run, parties, bookings)) {
       const { machine, computeSeconds } = candidate;
       const seconds = freeIn.get(machine);
@@ -103,7 +106,7 @@ function overtaken({ run, candidates }: OpenRun, arrival: Arrival): Step[] {
 /** Begun work comes first. A run whose machine has left comes after new ones, which gives that machine time to return. */
 function rankOf(run: OpenRun, parties: readonly Party[], freeIn: Bookings['freeIn']): number {
   if (run.candidates.some(({ machine, share }) => share > 0 && !freeIn.has(machine))) return 0;
-  if (Number.isFinite(endOf(parties))) return 4;
+  if (Number.isFinite(endOf(parties))) return UNDER_WAY;
   if (parties.length > 0) return 1;
   return run.isInterrupted ? 3 : 2;
 }
@@ -136,12 +139,17 @@ function bestAddition(
   return best.added;
 }
 
-function partiesOf({ candidates, reported }: OpenRun, arrival: Arrival): Party[] {
+function finishedParties(run: OpenRun, backlog: readonly Upload[]): Party[] {
+  if (!run.isAccepted) return run.reported.map((owner) => ({ owner, end: 0 }));
+  return run.uploads.map((upload) => {
+    const others = backlog.filter((other) => other !== upload);
+    return { owner: upload.owner, end: arrivalOf(upload, others) };
+  });
+}
+
+function computingParties({ candidates }: OpenRun, arrival: Arrival): Party[] {
   const computing = candidates.filter(({ isComputing }) => isComputing);
-  return [
-    ...reported.map((owner) => ({ owner, end: 0 })),
-    ...computing.map((one) => ({ owner: one.owner, end: arrival(one) })),
-  ];
+  return computing.map((one) => ({ owner: one.owner, end: arrival(one) }));
 }
 
 /** When the first trusted party ends, or the guest of a second owner; infinite if the run lacks a party. */

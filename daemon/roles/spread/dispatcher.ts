@@ -26,6 +26,13 @@ import type { Attempt, PartyResult, SpreadJob } from './spread-job.ts';
 
 export type Accepted = Extract<Verdict<PartyResult>, { kind: 'accepted' }>;
 
+interface OpenJob {
+  readonly job: SpreadJob;
+  readonly accepted: Deferred<Accepted>;
+  /** Aborted when another machine has finished the run before the accepted result has arrived. */
+  readonly overtaken: AbortController;
+}
+
 // Rests end, and guests become overdue, without an event.
 const TICK_MS = 1000;
 // Doubles until the machine delivers, so that one that refuses everything costs little.
@@ -38,10 +45,8 @@ const WHY_CHARACTERS_MAX = 200;
 export class Dispatcher {
   readonly #ports: RunPorts;
   readonly #builder: Builder;
-  /** The runs that need a result, in the queue's order. */
-  #open: { readonly job: SpreadJob; readonly accepted: Deferred<Accepted> }[] = [];
-  /** The runs whose accepted result is on its way here. */
-  readonly #collecting = new Set<SpreadJob>();
+  /** The runs whose result has not arrived, in the queue's order. */
+  #open: OpenJob[] = [];
   /** The machines, while any run uses them. */
   #pool: Pool | undefined;
   #users = 0;
@@ -97,26 +102,29 @@ export class Dispatcher {
   }
 
   /**
-   * Within `withMachines`: resolves when the run has a result that counts, on a connected machine. That machine's
-   * link then counts as busy until `endCollecting`.
+   * Within `withMachines`: calls `collect` when the run has a result that counts, on a connected machine. Meanwhile, an
+   * idle trusted machine makes the run again if that is sooner.
    * @throws the reason of the signal, or the fault with which the run has failed on this machine
    */
-  async awaitResult(job: SpreadJob, signal: AbortSignal): Promise<Accepted> {
-    const accepted = new Deferred<Accepted>(signal);
-    this.#open = [...this.#open, { job, accepted }].sort(
-      (a, b) => a.job.parts.run - b.job.parts.run,
-    );
+  async withResult<Result>(
+    job: SpreadJob,
+    signal: AbortSignal,
+    collect: (accepted: Accepted, overtaken: AbortSignal) => Promise<Result>,
+  ): Promise<Result> {
+    const open = {
+      job,
+      accepted: new Deferred<Accepted>(signal),
+      overtaken: new AbortController(),
+    };
+    this.#open = [...this.#open, open].sort((a, b) => a.job.parts.run - b.job.parts.run);
     this.#update();
     try {
-      return await accepted.promise;
+      return await collect(await open.accepted.promise, open.overtaken.signal);
     } finally {
       this.#close(job);
+      job.senders = undefined;
       this.#update();
     }
-  }
-
-  endCollecting(job: SpreadJob): void {
-    this.#collecting.delete(job);
   }
 
   /** For a run that cannot be spread: it has all machines, once no other run needs them. */
@@ -143,10 +151,14 @@ export class Dispatcher {
 
   #close(job: SpreadJob): void {
     this.#open = this.#open.filter((open) => open.job !== job);
+    this.#stopWork(job);
+    this.#idle.wake('');
+  }
+
+  #stopWork(job: SpreadJob): void {
     job.stopAttempts();
     for (const machine of this.#pool?.machines.values() ?? [])
       this.#asks.get(machine)?.get(job)?.abort();
-    this.#idle.wake('');
   }
 
   #update(): void {
@@ -154,6 +166,7 @@ export class Dispatcher {
     const present = new Set(this.#available().map(({ peer }) => peer));
     for (const { job, accepted } of this.#open) {
       this.#dropOutdated(job);
+      if (job.senders !== undefined) continue;
       // A trusted machine's result waits for its return, unless another machine is sooner.
       const verdict = verdictOf(
         [...job.results.values()].filter(({ peer, owner }) => owner || present.has(peer)),
@@ -161,16 +174,20 @@ export class Dispatcher {
       if (verdict.kind !== 'accepted' || !verdict.right.some(({ peer }) => present.has(peer)))
         continue;
       if (job.needsTrusted && verdict.decider.owner !== undefined) continue;
-      job.reportMachines(verdict.right);
-      this.#close(job);
-      this.#collecting.add(job);
+      this.#stopWork(job);
+      // A trusted machine that has finished later has taken the run over, since its link is faster.
+      const trusted = verdict.right.findLast(({ owner }) => owner === undefined);
+      job.senders = new Set((trusted ? [trusted] : verdict.right).map(({ peer }) => peer));
       accepted.resolve(verdict);
     }
     for (const machine of this.#available()) this.#ask(machine);
     while (this.#step());
     for (const { job } of this.#open) {
       const computing = [...job.attempts.values()].map(({ machine }) => machine);
-      job.reportMachines([...job.results.values(), ...computing]);
+      const finished = [...job.results.values()].filter(
+        ({ peer }) => job.senders?.has(peer) ?? true,
+      );
+      job.reportMachines([...finished, ...computing]);
     }
   }
 
@@ -201,21 +218,17 @@ export class Dispatcher {
       ({ peer, owner }) =>
         owner === undefined || busy.has(peer) || guestAccess?.ledger.hasSpace(owner),
     );
-    const jobs = this.#open.map(({ job }) => job);
-    const step = nextStep(
-      jobs.map((job) => job.toOpenRun(machines, clock.now())),
-      [...jobs, ...this.#collecting].flatMap((job) => job.toBacklog(machines)),
-    );
+    const step = nextStep(this.#open.map(({ job }) => job.toOpenRun(machines, clock.now())));
     const open = this.#open.find(({ job }) => job.parts.run === step?.run);
     const machine = step && this.#pool?.machines.get(step.machine);
     if (open === undefined || machine === undefined) return false;
     if (step?.kind === 'stop') open.job.stopAttempts((one) => one === machine);
-    else void this.#attempt(open.job, machine, open.accepted.reject);
+    else void this.#attempt(open, machine);
     return true;
   }
 
   /** Never rejects. */
-  async #attempt(job: SpreadJob, machine: Machine, fail: (error: unknown) => void): Promise<void> {
+  async #attempt({ job, accepted, overtaken }: OpenJob, machine: Machine): Promise<void> {
     const { peer, owner, name } = machine;
     const { clock, guestAccess } = this.#ports;
     const attempt: Attempt = { machine, stop: new AbortController(), startMs: clock.now() };
@@ -228,11 +241,13 @@ export class Dispatcher {
       const onProgress: Parameters<Machine['build']>[1] = (progress) =>
         signal.aborted || job.noteProgress(attempt, progress);
       const result = await machine.build(job.parts, onProgress, signal);
-      if (!signal.aborted) this.#noteResult(job, machine, result);
+      if (signal.aborted) return;
+      this.#noteResult(job, machine, result);
+      if (job.senders !== undefined) overtaken.abort();
     } catch (error) {
       if (!signal.aborted && peer === LOCAL_PEER && !(error instanceof Busy)) {
         this.#close(job);
-        fail(error);
+        accepted.reject(error);
       } else if (!signal.aborted) this.#noteFailure(job, machine, error);
     } finally {
       if (guest) guestAccess?.ledger.leased(guest, -1);

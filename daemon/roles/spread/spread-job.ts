@@ -11,7 +11,6 @@ import type {
 } from '../../../proto/peer/peer-messages.ts';
 import type { Candidate, OpenRun } from '../../core/spread/choose-parties.ts';
 import { computeSeconds, fitsOn, type SoloWork, shareAt } from '../../core/spread/solo-work.ts';
-import type { Upload } from '../../core/spread/uploads.ts';
 import { type Reported, verdictOf } from '../../core/spread/verdict.ts';
 import type { Machine, Task } from './pool.ts';
 
@@ -55,6 +54,8 @@ export class SpreadJob {
   readonly unable = new Set<PeerId>();
   /** Set once guests have agreed on something that is not a release of the source. */
   needsTrusted = false;
+  /** The machines that send the result that counts, while it is being collected. */
+  senders: ReadonlySet<PeerId> | undefined;
   /** Of the outputs, from all machines. */
   receivedBytes = 0;
   #reportedNames = '';
@@ -66,7 +67,8 @@ export class SpreadJob {
   get takesGuests(): boolean {
     const ofGuests = [...this.results.values()].filter(({ owner }) => owner !== undefined);
     const isDisputed = verdictOf(ofGuests).kind === 'disputed';
-    return this.parts.ask !== undefined && !this.needsTrusted && !isDisputed;
+    const isOpen = !this.needsTrusted && !isDisputed && this.senders === undefined;
+    return this.parts.ask !== undefined && isOpen;
   }
 
   /** Whether the machine could make this run, once its user has agreed. */
@@ -90,15 +92,16 @@ export class SpreadJob {
       run,
       candidates: machines.map((machine) => this.#toCandidate(machine, available, nowMs)),
       reported,
+      uploads: this.#toUploads(available),
+      isAccepted: this.senders !== undefined,
       isInterrupted: [...shares.keys()].some((peer) => !machines.some((one) => one.peer === peer)),
     };
   }
 
-  /** What the machines that have finished the run still have to send. */
-  toBacklog(available: readonly Machine[]): Upload[] {
+  #toUploads(available: readonly Machine[]): OpenRun['uploads'] {
     const bytes = Math.max(0, this.parts.work.outputBytes - this.receivedBytes);
     return available
-      .filter(({ peer }) => this.results.has(peer))
+      .filter(({ peer }) => (this.senders ?? this.results).has(peer))
       .map((machine) => ({ ...this.#toUpload(machine, available, bytes), readyIn: 0 }));
   }
 
@@ -111,6 +114,7 @@ export class SpreadJob {
     const inboundRate = Math.max(...available.filter(({ isNear }) => isNear).map(rateOf));
     return {
       machine: machine.peer,
+      owner: machine.owner,
       uploadSeconds: bytes / rateOf(machine),
       inboundSeconds: machine.isNear ? bytes / Math.max(inboundRate, rateOf(machine)) : 0,
     };
@@ -127,7 +131,7 @@ export class SpreadJob {
     const overdue = spent - OVERDUE_FACTOR * whole - OVERDUE_SECONDS;
     return {
       ...this.#toUpload(machine, available, work.outputBytes),
-      ...{ owner, share, isComputing: attempt !== undefined },
+      ...{ share, isComputing: attempt !== undefined },
       computeSeconds: Math.max((1 - share) * whole, overdue),
     };
   }
@@ -141,6 +145,7 @@ export class SpreadJob {
     const share = Math.max(shares.get(peer) ?? 0, shareAt(work, stage, done, total));
     shares.set(peer, share);
     onShare(share);
+    if (this.senders !== undefined) return;
     if ([...this.attempts.keys()].some((other) => (shares.get(other) ?? 0) < share)) return;
     const bytesDone = Math.min(done, total);
     const stageSecondsLeft =

@@ -145,25 +145,30 @@ class SpreadRun {
   async #make(): Promise<boolean> {
     const { dispatcher, drain } = this.#context;
     for (;;) {
+      let isAccepted = false;
       try {
-        const accepted = await dispatcher.awaitResult(this.#job, drain).catch((error: unknown) => {
-          if (!(error instanceof FaultError) || error.kind !== outputFaults.notEnoughDisk)
-            throw error;
+        const isCollected = await dispatcher.withResult(this.#job, drain, (...result) => {
+          isAccepted = true;
+          return this.#collect(...result);
         });
-        if (accepted === undefined) return false;
-        if (await this.#collect(accepted)) return true;
-      } finally {
-        dispatcher.endCollecting(this.#job);
+        if (isCollected) return true;
+      } catch (error) {
+        const isFull = error instanceof FaultError && error.kind === outputFaults.notEnoughDisk;
+        if (isFull && !isAccepted) return false;
+        throw error;
       }
     }
   }
 
-  /** @returns false if the run needs another result */
-  async #collect(accepted: Accepted): Promise<boolean> {
+  /** @returns false if the run needs another result, or has one that is nearer */
+  async #collect(accepted: Accepted, overtaken: AbortSignal): Promise<boolean> {
     const { ports, report, drain } = this.#context;
     const { decider, right } = accepted;
-    const machines = right.flatMap(({ peer }) => this.#machines.get(peer) ?? []);
-    const senders = new Senders(machines, this.#plan.id, ports, drain, (bytes) => {
+    const machines = [...(this.#job.senders ?? [])].flatMap(
+      (peer) => this.#machines.get(peer) ?? [],
+    );
+    const stop = AbortSignal.any([drain, overtaken]);
+    const senders = new Senders(machines, this.#plan.id, ports, stop, (bytes) => {
       this.#job.receivedBytes += bytes;
     });
     try {
@@ -185,7 +190,7 @@ class SpreadRun {
       );
       return true;
     } catch (error) {
-      if (error instanceof Undelivered) return false;
+      if (error instanceof Undelivered || (overtaken.aborted && !drain.aborted)) return false;
       if (!(error instanceof Rejected)) throw error;
       const names = right.map(({ name }) => name).join(' and ');
       report({ type: 'notice', text: `the result of ${names} is rejected: ${reasonOf(error)}` });
