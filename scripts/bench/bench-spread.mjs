@@ -36,7 +36,7 @@ const clusters = {
 };
 const repositories = Array.from({ length: smoke ? 2 : 8 }, (_, at) => `bench/model-${at + 1}`);
 
-// In a dense model, passes and bytes both grow with the weights, so with the default text their ratio is that of an 8B.
+// It takes 0.5 CPU seconds for a MB of output, and a real 8B about 0.7, so links limit it somewhat more.
 // Planning and signing a run take the coordinator 5 CPU seconds at any size, which would dominate a smaller model.
 const model = {
   ...{ name: 'bench', seed: 1, dtype: 'BF16', shards: 1, vocabulary: 1024, window: 1024 },

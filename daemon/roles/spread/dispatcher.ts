@@ -164,21 +164,9 @@ export class Dispatcher {
   #update(): void {
     if (this.#pool === undefined || this.#hasOrdinaryRun) return;
     const present = new Set(this.#available().map(({ peer }) => peer));
-    for (const { job, accepted } of this.#open) {
-      this.#dropOutdated(job);
-      if (job.senders !== undefined) continue;
-      // A trusted machine's result waits for its return, unless another machine is sooner.
-      const verdict = verdictOf(
-        [...job.results.values()].filter(({ peer, owner }) => owner || present.has(peer)),
-      );
-      if (verdict.kind !== 'accepted' || !verdict.right.some(({ peer }) => present.has(peer)))
-        continue;
-      if (job.needsTrusted && verdict.decider.owner !== undefined) continue;
-      this.#stopWork(job);
-      // A trusted machine that has finished later has taken the run over, since its link is faster.
-      const trusted = verdict.right.findLast(({ owner }) => owner === undefined);
-      job.senders = new Set((trusted ? [trusted] : verdict.right).map(({ peer }) => peer));
-      accepted.resolve(verdict);
+    for (const open of this.#open) {
+      this.#dropOutdated(open.job);
+      if (open.job.senders === undefined) this.#acceptIfDecided(open, present);
     }
     for (const machine of this.#available()) this.#ask(machine);
     while (this.#step());
@@ -189,6 +177,20 @@ export class Dispatcher {
       );
       job.reportMachines([...finished, ...computing]);
     }
+  }
+
+  #acceptIfDecided({ job, accepted }: OpenJob, present: ReadonlySet<PeerId>): void {
+    // A trusted machine's result waits for its return, unless another machine is sooner.
+    const verdict = verdictOf(
+      [...job.results.values()].filter(({ peer, owner }) => owner || present.has(peer)),
+    );
+    if (verdict.kind !== 'accepted' || !verdict.right.some(({ peer }) => present.has(peer))) return;
+    if (job.needsTrusted && verdict.decider.owner !== undefined) return;
+    this.#stopWork(job);
+    // A trusted machine that has finished later has taken the run over, since its link is faster.
+    const trusted = verdict.right.findLast(({ owner }) => owner === undefined);
+    job.senders = new Set((trusted ? [trusted] : verdict.right).map(({ peer }) => peer));
+    accepted.resolve(verdict);
   }
 
   /** Nothing of a banned guest counts. */
