@@ -38,7 +38,7 @@ const places: Readonly<Record<string, string>> = {
 };
 
 test('its first screen has the commands of a fresh clone, a quick example, and the command for the best file', () => {
-  const screen = readFileSync(join(root, 'README.md'), 'utf8').split('\n', 24).join('\n');
+  const screen = readFileSync(join(root, 'README.md'), 'utf8').split('\n', 20).join('\n');
   expect(screen.match(/(?<=^ {4})\S.*?(?= {2,}#|$)/gm)).toEqual([
     'npm run demo',
     'npm test',

@@ -46,7 +46,7 @@ function eventsOf<Type extends RunEvent['type']>(events: readonly RunEvent[], ty
 
 beforeAll(async () => {
   scratch = await makeScratch('method-3');
-  alone = await run(args('quantize', 'alone', ...BEST, '--score-chunks', '4'));
+  alone = await run(args('quantize', 'alone', ...BEST, '--score-chunks', '8'));
 });
 afterEach(endDaemons);
 afterAll(() => scratch.remove());
@@ -92,13 +92,13 @@ test.skipIf(whyNoOracle() !== undefined)(
       { ...score, file: at('alone', FILE) },
       { ...score, file: at('plain/m-Q4_K_M.gguf'), all: { ...score.all, kld: plain.kld } },
     ];
-    const text = { chunks: 2, ctx: 512, first: 32, name: 'human' } as const;
+    const text = { chunks: 4, ctx: 512, first: 32, name: 'human' } as const;
     const figures = await besideLlama(at('plain/m-BF16.gguf'), scores, text);
     const divergences = figures.filter(({ what }) => what.endsWith('all kld'));
     expect(divergences).toHaveLength(2);
     // Twelve bits send a few tokens to other experts than floats do.
     for (const { ours, theirs, error } of divergences)
-      expect(Math.abs(ours - theirs)).toBeLessThan(error);
+      expect(Math.abs(ours - theirs)).toBeLessThan(error / 2);
     expect(score.all.kld.value).toBeLessThan(plain.kld.value / 2);
   },
 );
@@ -148,7 +148,7 @@ test('a streamed source is downloaded twice', async () => {
     hub.serve(repository);
     const [command = '', , ...options] = args('quantize', 'streamed', ...BEST, '--stream');
     const streaming = [command, 'test-org/m', ...options, '--hub-url', hub.url];
-    const events = await run([...streaming, '--score-chunks', '4'], 'streaming');
+    const events = await run([...streaming, '--score-chunks', '8'], 'streaming');
     expect(servedBytes(hub) / tensorFileBytes(repository)).toBeCloseTo(2, 0);
     expect(eventsOf(events, 'score')[0]?.all).toEqual(eventsOf(alone, 'score')[0]?.all);
   } finally {
