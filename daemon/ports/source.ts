@@ -73,11 +73,13 @@ export interface RemoteFiles {
    * Downloads the files completely, and compares each with the repository's digest.
    * If it fails or is aborted, what has arrived stays and is not downloaded again.
    * @param onBytes called with the number of bytes that have arrived since the last call
+   * @param onFile called when a file is verified and can be read; they are downloaded in the given order
    */
   fetch(
     files: readonly string[],
     onBytes: (bytes: number) => void,
     signal: AbortSignal,
+    onFile?: (file: string) => void,
   ): Promise<void>;
   /** Fills `into` with bytes of a file; missing ones are downloaded and not stored. */
   read(file: string, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void>;

@@ -1,6 +1,6 @@
 // Bench of a home: what several machines gain beside one, with the ratio of compute to bandwidth that 8 cores
 // have on 1 Gbit/s. Needs root, cgroups, ip and tc. docs/speed.md has the results.
-//   node scripts/bench/bench-home.mjs [--smoke] [--cases=release,imatrix,quantize,short,streamed,best]
+//   node scripts/bench/bench-home.mjs [--smoke] [--cases=release,imatrix,quantize,short,best,best-moe,streamed,streamed-short]
 //     [--clusters=1,4,8,wifi,slow]
 //     --program=DIR  another checkout, set up      --core=0.2   each machine's share of a core
 //     --keep=DIR     saves events and logs         --quota=1.6  cores for all clusters that run at a time
@@ -29,8 +29,6 @@ const { values: given } = parseArgs({
 const { smoke, keep } = given;
 const core = Number(given.core ?? (smoke ? 0.4 : 0.2));
 const SAMPLE_MS = 1000;
-// For activations and Gram matrices, which are small beside a real source but larger than these.
-const WORK_BYTES = 112 * 2 ** 20;
 const REPOSITORY = 'bench/bench';
 
 // The speeds of the machines beside the first, and the Mbit/s of the real home.
@@ -63,15 +61,16 @@ const sparse = {
   ...{ ...mixture, layers: 'SSSF'.repeat(2), hidden: 512 },
   experts: { ...mixture.experts, count: 16, used: 2 },
 };
-const sharded = { ...mixture, shards: 16 };
 // A real model computes far more for a byte of activations; in a smaller one, they would be the limit.
 const dense = { ...mixture, hidden: 512, heads: 8, dense: 1536, experts: undefined };
+const sharded = (spec) => ({ ...spec, shards: 16 });
 
 const chunks = (count, tokens) => ['--chunks', `${smoke ? 2 : count}`, '--ctx', `${tokens}`];
 const measured = (...shape) => ['--calibration', 'default', ...chunks(...shape)];
 const scored = (count) => ['--score-chunks', `${smoke ? 1 : count}`];
 const mixed = ['--size', 'Q4_K_M', '--type', 'Q4_K_M', '--refine'];
 const best = ['--type', 'Q4_K_M', '--best'];
+const defaultText = smoke ? [...chunks(2, 64), ...scored(1)] : [];
 
 function withPasses(verb, spec, options) {
   const command = (source, out) => [verb, source, ...options, '--out', out, '--yes'];
@@ -96,7 +95,8 @@ const imatrix = (tokens) => ({
 });
 
 // `plan` is the command that predicts the run; of its stages those in `without` are not part of it.
-// With `diskShare` the source is on a hub, and each data directory can take that share of it; the outputs are elsewhere.
+// With `workBytes` the source is on a hub, and each data directory can take half of it; the outputs are elsewhere.
+// Those bytes are added for activations and Gram matrices, which are small beside a real source but larger than these.
 const cases = {
   quantize: {
     source: () => generated(smoke ? tiny : large),
@@ -108,13 +108,20 @@ const cases = {
   release: withPasses('release', mixture, [...mixed, ...measured(64, 128), ...scored(16)]),
   short: withPasses('release', sparse, [...mixed, ...measured(32, 64), ...scored(2)]),
   streamed: {
-    ...withPasses('release', sharded, [...best, '--stream', ...measured(32, 64), ...scored(2)]),
-    diskShare: 0.5,
+    ...withPasses('release', sharded(dense), ['--best', '--stream', ...defaultText]),
+    workBytes: 330 * 2 ** 20,
   },
-  best: withPasses('quantize', dense, [
-    ...best,
-    ...(smoke ? [...chunks(2, 64), ...scored(1)] : []),
-  ]),
+  'streamed-short': {
+    ...withPasses('release', sharded(mixture), [
+      ...best,
+      '--stream',
+      ...measured(32, 64),
+      ...scored(2),
+    ]),
+    workBytes: 112 * 2 ** 20,
+  },
+  best: withPasses('quantize', dense, [...best, ...defaultText]),
+  'best-moe': withPasses('quantize', mixture, [...best, ...defaultText]),
 };
 
 async function generated(spec) {
@@ -187,10 +194,10 @@ function printRun(title, { marks, events }, home, source) {
 }
 
 async function runCase(name, cluster, home, source) {
-  const { command, plan, without = [], diskShare } = cases[name];
+  const { command, plan, without = [], workBytes } = cases[name];
   const out = fs.mkdtempSync(join(scratch, 'out-'));
-  const hub = diskShare === undefined ? [] : ['--hub-url', await home.startHub(source, REPOSITORY)];
-  const args = (words) => [...words(diskShare === undefined ? source : REPOSITORY, out), ...hub];
+  const hub = workBytes === undefined ? [] : ['--hub-url', await home.startHub(source, REPOSITORY)];
+  const args = (words) => [...words(workBytes === undefined ? source : REPOSITORY, out), ...hub];
   const estimate = (await home.command(args(plan))).find(({ type }) => type === 'estimate');
   const stages = estimate?.stages.filter(({ stage }) => !without.includes(stage));
   const [marks, samples] = [[], []];
@@ -218,13 +225,13 @@ async function runCluster(cluster, sources) {
 
 async function runOnMachines(name, cluster, source) {
   const { speeds, megabits } = clusters[cluster];
-  const { diskShare } = cases[name];
+  const { workBytes } = cases[name];
   const home = new Home(`quantd${process.pid}-${cluster}`, {
     program: join(resolve(given.program ?? root), 'cli/quantd'),
     scratch: join(scratch, `${name}-${cluster}`),
     shares: speeds.map((speed) => core * speed),
     megabits,
-    diskBytes: diskShare && Math.round(diskShare * bytesIn(source)) + WORK_BYTES,
+    diskBytes: workBytes && Math.round(bytesIn(source) / 2) + workBytes,
   });
   homes.add(home);
   try {
@@ -267,7 +274,7 @@ async function runAll(names, sources) {
 
 function printSummary(names, sources) {
   console.log(
-    '\ncase          cluster  seconds  speed-up  predicted s  speed-up  SHA-256 of the files',
+    '\ncase            cluster  seconds  speed-up  predicted s  speed-up  SHA-256 of the files',
   );
   for (const name of sources.keys()) {
     const own = names.flatMap((cluster) =>
@@ -279,7 +286,7 @@ function printSummary(names, sources) {
         result[key].toFixed(1).padStart(width) +
         (alone ? (alone[key] / result[key]).toFixed(2) : '').padStart(10);
       const figures = `${pair('seconds', 8)}${pair('predicted', 13)}  ${result.digest ?? 'FAILED'}`;
-      console.log(`${name.padEnd(14)}${result.cluster.padEnd(8)}${figures}`);
+      console.log(`${name.padEnd(16)}${result.cluster.padEnd(8)}${figures}`);
     }
     if (own.every(({ digest }) => digest !== undefined && digest === own[0].digest)) continue;
     console.log(`${name}: the clusters did NOT all make the same bytes`);

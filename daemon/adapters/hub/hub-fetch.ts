@@ -20,6 +20,8 @@ const RANGE_BYTES_MAX: number = 32 * FRAGMENT_BYTES;
 export interface FetchOptions {
   /** Called with the number of new bytes on the disk. */
   readonly onBytes: (bytes: number) => void;
+  /** Called when a downloaded file is verified. */
+  readonly onFile?: ((file: string) => void) | undefined;
   readonly signal?: AbortSignal;
 }
 
@@ -32,7 +34,7 @@ export async function fetchFiles(
   repository: HubRepository,
   store: HubStore,
   files: readonly HubFile[],
-  { onBytes, signal }: FetchOptions,
+  { onBytes, onFile, signal }: FetchOptions,
 ): Promise<void> {
   const stop = new AbortController();
   // Each connection and each hashing listens to it.
@@ -55,7 +57,8 @@ export async function fetchFiles(
       if (range !== undefined) {
         await fetchRange(repository, store, file, range, { onBytes, signal: stop.signal });
       }
-      if (next.done()) finishing.push(store.finish(file, stop.signal).catch(fail));
+      if (!next.done()) continue;
+      finishing.push(store.finish(file, stop.signal).then(() => onFile?.(file.file), fail));
     }
   };
   try {

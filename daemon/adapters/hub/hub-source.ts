@@ -113,10 +113,10 @@ class HubSource implements Source {
       hubUrl: repository.hubUrl,
       notices: repository.notices,
       missingBytes: (wanted) => this.#turns.takeAll(() => this.#missingBytes(wanted)),
-      fetch: (wanted, onBytes, signal) => {
+      fetch: (wanted, onBytes, signal, onFile) => {
         const files = wanted.map((name) => this.#file(name));
         beginDownload();
-        return this.#bring(files, { onBytes, signal });
+        return this.#bring(files, { onBytes, onFile, signal });
       },
       read: (file, offset, into, signal) => {
         beginDownload();
@@ -274,21 +274,28 @@ class HubSource implements Source {
     await this.#turns.takeAll(async () => {
       const unsure = files.filter((file) => !this.#verified.has(file));
       if (unsure.length === 0) return;
-      const replaced: string[] = [];
-      for (const file of unsure) {
-        if (!(await this.#isRight(file, options.signal))) replaced.push(file.file);
-      }
+      const replaced = await this.#findWrong(unsure, options.signal);
       const missing = await this.#missingBytes(unsure.map(({ file }) => file));
       await this.#store.checkSpace(missing);
       // An interrupted download must be there when its run resumes.
       if (missing > 0 && this.#options.dryRun !== true) await this.#store.uncache();
-      await fetchFiles(this.#repository, this.#store, unsure, options);
-      for (const file of unsure) this.#verified.add(file);
-      this.#retireLocal();
       // Its header has been read already, and may have been wrong.
       const read = replaced.find((file) => TENSOR_FILE.test(file));
+      const onFile = (file: string): void => {
+        this.#retireLocal();
+        if (read === undefined) options.onFile?.(file);
+      };
+      for (const file of files) if (await this.#store.isWhole(file)) onFile(file.file);
+      await fetchFiles(this.#repository, this.#store, unsure, { ...options, onFile });
+      for (const file of unsure) this.#verified.add(file);
       if (read !== undefined) throw new FaultError(hubFaults.cacheDiffers, { file: read });
     });
+  }
+
+  async #findWrong(files: readonly HubFile[], signal: AbortSignal | undefined): Promise<string[]> {
+    const wrong: string[] = [];
+    for (const file of files) if (!(await this.#isRight(file, signal))) wrong.push(file.file);
+    return wrong;
   }
 
   /**

@@ -127,6 +127,12 @@ export function storedSourceBytes(
   };
 }
 
+/** What the first pass stores besides, if it starts during the download. */
+export function overlapBytes(spec: RunSpec): number {
+  const { search, calibration } = spec.passes;
+  return activationBytes(spec, (search ?? calibration)?.tokens ?? 0);
+}
+
 /** Those before a window, and those after it. */
 function activationBytes(spec: RunSpec, tokens: number): number {
   const boundaries = longestPass(spec)?.forward.boundaries ?? [];

@@ -1,6 +1,13 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { type HomesRequest, placeHomes, stagesUpTo, ubatchHint, withWorkAhead } from './homes.ts';
+import {
+  type HomesRequest,
+  placeHomes,
+  stagesUpTo,
+  ubatchHint,
+  withWindowAhead,
+  withWorkAhead,
+} from './homes.ts';
 import type { StagePeer } from './stages.ts';
 import { byteSeconds } from './task-costs.ts';
 
@@ -51,6 +58,14 @@ test('a short first pass is placed for the stages after it, whichever comes firs
   expect(sharesOf(withWorkAhead(pass, { ...work, measureTokens: later }, 'search'))).toEqual([
     6, 6, 6, 6,
   ]);
+});
+
+test('a window with a short pass is shared out if its blocks are refined', () => {
+  const pass = requestOf([GIGABIT, GIGABIT, GIGABIT], 50);
+  const window = { ...pass, layers: layers.slice(0, 8), firstLayer: 4, tokens: 50 };
+  const blocks = { work: 50 * 4e9, returnedBytes: 1e9 };
+  expect(sharesOf(withWindowAhead(pass, window, 200))).toEqual([4]);
+  expect(sharesOf(withWindowAhead(pass, { ...window, blocks }, 200))).toEqual([1, 1, 1, 1]);
 });
 
 test('a coordinator that computes more slowly than it offers gives layers away', () => {

@@ -18,6 +18,7 @@ import {
   type StagePlacement,
   type StageRequest,
 } from './stages.ts';
+import { type Load, noLoad } from './task-costs.ts';
 import type { LinkSpeed } from './transfer-time.ts';
 
 /** What a run does with its layers after the pass for which they are placed. */
@@ -244,10 +245,13 @@ function sumOf(layers: readonly LayerCost[], what: 'sourceBytes' | 'multiplicati
   return layers.reduce((sum, layer) => sum + layer[what], 0);
 }
 
-/** The stages of a pass with this many layers: it may have the head, or end before it. */
-export function stagesUpTo(stages: readonly Stage[], layers: number): Stage[] {
+/** The stages of a pass through the layers [first, layers): it may have the head, or end before it. */
+export function stagesUpTo(stages: readonly Stage[], layers: number, first = 0): Stage[] {
   const kept = stages.filter(({ from }) => from < layers);
-  return kept.map((stage) => (stage === kept.at(-1) ? { ...stage, to: layers } : stage));
+  return kept
+    .map((stage) => (stage === kept.at(-1) ? { ...stage, to: layers } : stage))
+    .filter(({ to }) => to > first)
+    .map((stage) => ({ ...stage, from: Math.max(first, stage.from) }));
 }
 
 /** The stages of a run that use the homes, in their order. */
@@ -288,13 +292,25 @@ export interface WindowWork extends Pick<StageRequest, 'layers' | 'mayCut'> {
   readonly firstLayer: number;
   /** Of all its passes. */
   readonly tokens: number;
+  /** That of making its blocks; undefined if the sweep makes none. */
+  readonly blocks?: Pick<Load, 'work' | 'returnedBytes'> | undefined;
 }
 
-/** The request for a pass, widened to the other passes through its window. */
-export function withWindowAhead(pass: HomesRequest, window: WindowWork): HomesRequest {
-  const { firstLayer, layers, mayCut } = window;
+/**
+ * The request for a pass, widened to all other work on its window.
+ * @param workMultiplications those that take as long as one unit of work (task-costs.ts)
+ */
+export function withWindowAhead(
+  pass: HomesRequest,
+  window: WindowWork,
+  workMultiplications: number,
+): HomesRequest {
+  const { firstLayer, layers, mayCut, blocks = noLoad() } = window;
+  const bytes = Math.max(1, sumOf(layers.slice(firstLayer), 'sourceBytes'));
+  const quantizing = (blocks.work * workMultiplications) / bytes;
+  const returned = blocks.returnedBytes / bytes;
   const scoreTokens = Math.max(0, window.tokens - pass.left.tokens);
-  const work = { ...NOTHING_AHEAD, layers, mayCut, searchTokens: 0, scoreTokens };
+  const work = { quantizing, returned, layers, mayCut, searchTokens: 0, scoreTokens };
   return { ...withWorkAhead(pass, work, 'quantize'), firstLayer };
 }
 

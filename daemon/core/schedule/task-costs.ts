@@ -8,7 +8,7 @@
 
 import type { BlockTypeName } from '../gguf/block-types.ts';
 import { squareBytes } from '../importance/gram.ts';
-import type { Task } from '../plan/plan.ts';
+import type { Extent, Task } from '../plan/plan.ts';
 import type { LinkSpeed } from './transfer-time.ts';
 
 export type PeerId = string;
@@ -62,13 +62,22 @@ const LEASE_BYTES = 500_000;
 // The model is rough, so the coordinator gives work away only if that clearly saves it time.
 const SENDING_SHARE_MAX = 0.7;
 
-export function taskWork({ group, columns, extents, importance }: Task): number {
+/** The work of quantizing one weight, in a row of this many columns. */
+export function weightWork(
+  { type, isRefined }: Pick<Extent, 'type' | 'isRefined'>,
+  columns: number,
+  hasImportance: boolean,
+): number {
   const refining = REFINING_WORK + (GRAM_ENTRY_WORK * squareBytes(columns)) / 2 / columns;
+  return (
+    2 * ((TYPE_WORK[type]?.[hasImportance ? 1 : 0] ?? OTHER_WORK) + (isRefined ? refining : 0))
+  );
+}
+
+export function taskWork({ group, columns, extents, importance }: Task): number {
   let work = 0;
-  for (const { type, isRefined } of extents) {
-    work += (TYPE_WORK[type]?.[importance ? 1 : 0] ?? OTHER_WORK) + (isRefined ? refining : 0);
-  }
-  return TASK_WORK + FILE_WORK * group.sourceBytes + work * 2 * group.rows * columns;
+  for (const extent of extents) work += weightWork(extent, columns, importance !== undefined);
+  return TASK_WORK + FILE_WORK * group.sourceBytes + work * group.rows * columns;
 }
 
 export const noLoad = (): Load => ({ tasks: 0, work: 0, sentBytes: 0, returnedBytes: 0 });

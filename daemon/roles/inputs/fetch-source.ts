@@ -2,7 +2,7 @@
 
 import type { Report } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { Source } from '../../ports/index.ts';
+import type { RemoteFiles, Source } from '../../ports/index.ts';
 import { runFaults } from '../shared/faults.ts';
 import type { Progress } from '../shared/progress.ts';
 import { type DescribedSource, modelRead } from './describe-source.ts';
@@ -20,10 +20,21 @@ export async function fetchSource(
 ): Promise<void> {
   if (remote === undefined) return;
   const wanted = wantedFiles(modelRead(described), described.files).map(({ file }) => file);
-  const bytes = await remote.missingBytes(wanted);
+  await fetchFiles(remote, wanted, progress, drain);
+}
+
+/** @param onFile as in `RemoteFiles.fetch` */
+export async function fetchFiles(
+  remote: RemoteFiles,
+  files: readonly string[],
+  progress: Progress,
+  drain: AbortSignal,
+  onFile?: (file: string) => void,
+): Promise<void> {
+  const bytes = await remote.missingBytes(files);
   if (bytes > 0) progress.begin('fetch', bytes);
   try {
-    await remote.fetch(wanted, (part) => progress.add(part), drain);
+    await remote.fetch(files, (part) => progress.add(part), drain, onFile);
   } catch (error) {
     if (!drain.aborted) throw error;
     throw new FaultError(runFaults.interrupted, { why: 'the source has not been downloaded yet' });

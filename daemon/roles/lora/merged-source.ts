@@ -192,9 +192,12 @@ export class MergedSource implements Source {
       missingBytes: async (files) =>
         ((await adapter.remote?.missingBytes([weightsFile])) ?? 0) +
         ((await base.remote?.missingBytes(inBase(files))) ?? 0),
-      fetch: async (files, onBytes, signal) => {
+      fetch: async (files, onBytes, signal, onFile) => {
         await adapter.remote?.fetch([weightsFile], onBytes, signal);
-        await base.remote?.fetch(inBase(files), onBytes, signal);
+        await base.remote?.fetch(inBase(files), onBytes, signal, (baseFile) => {
+          for (const file of files)
+            if (this.#files.get(file)?.baseFile === baseFile) onFile?.(file);
+        });
       },
       read: (...wanted) => this.#read(base.remote ?? base, ...wanted),
       cachedBytes: () => main.cachedBytes(),

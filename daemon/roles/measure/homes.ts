@@ -163,7 +163,7 @@ export class Homes {
       this.#layerBytes = request.layers.map(({ sourceBytes }) => sourceBytes);
       this.#notice(linkBound);
     }
-    return this.#placed && stagesUpTo(this.#placed.stages, pass.layers.length);
+    return this.#placed && stagesUpTo(this.#placed.stages, pass.layers.length, pass.firstLayer);
   }
 
   /** Gives every layer a home before its weights are quantized, if passes follow. */
@@ -219,8 +219,12 @@ export class Homes {
   }
 
   #withWorkAhead(pass: HomesRequest, stage: HomeStage): HomesRequest {
-    if (this.#window !== undefined) return withWindowAhead(pass, this.#window);
-    return this.work ? withWorkAhead(pass, this.work, stage) : pass;
+    const { multiplicationsPerSecond, bytesPerSecond } = this.#ports.offer;
+    if (this.#window !== undefined)
+      return withWindowAhead(pass, this.#window, multiplicationsPerSecond / bytesPerSecond);
+    // A pass may resume at a later layer, but the next one needs them all.
+    const whole = { ...pass, firstLayer: 0 };
+    return this.work ? withWorkAhead(whole, this.work, stage) : whole;
   }
 
   get #workers(): ConnectedPeer[] {

@@ -105,5 +105,13 @@ async function roundedTo(
   const rounded = new Float32Array(of.rows.length);
   const targets = [{ type: blockTypes.F32.id, into: new Uint8Array(rounded.buffer) }];
   await kernels.quantize({ ...shape, source: blocks, element: type, targets });
-  return scales ? rounded.map((value, at) => value / (scales.values[at % columns] ?? 1)) : rounded;
+  if (scales !== undefined) divideColumns(rounded, columns, scales.values);
+  return rounded;
+}
+
+function divideColumns(rows: Float32Array, columns: number, scales: Float32Array): void {
+  for (let start = 0; start < rows.length; start += columns) {
+    for (let column = 0; column < columns; column++)
+      rows[start + column] = (rows[start + column] ?? 0) / (scales[column] ?? 1);
+  }
 }

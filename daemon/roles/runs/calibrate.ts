@@ -22,7 +22,7 @@ import {
   writeImatrix,
 } from './imatrix/write-imatrix.ts';
 import type { Run } from './open-run.ts';
-import { searchTasks } from './search/search-mixes.ts';
+import { downloadForSearch, searchTasks } from './search/search-mixes.ts';
 
 /**
  * @param outputs with the mixes that are known already
@@ -39,7 +39,7 @@ export async function calibrate(run: Run, outputs: Outputs): Promise<Imatrix> {
   const onBegin = () => checkBeforeMeasuring(run, file, nameTexts(job));
   // A search reads all layers on this machine, so no worker downloads its own.
   const isSearched = spec.sizes.length > 0;
-  if (isSearched) await windows.download(source, described, progress, drain);
+  if (isSearched) await downloadForSearch(run);
   const hasSearchAhead = outputs.request.kind === 'quantize' && outputs.request.sizes !== undefined;
   const later: AfterCalibration = hasSearchAhead
     ? (_, sweep) => sweep([], () => searchTasks(run))

@@ -15,6 +15,7 @@ import {
   calibrationBytes,
   finalistsBytes,
   matrixBytes,
+  overlapBytes,
   pagedSumsBytes,
   plainTypesBytes,
   referenceBytes,
@@ -33,16 +34,16 @@ import {
 import type { RemoteFiles } from '../../ports/index.ts';
 import { once } from '../../util/once.ts';
 import { modelRead } from '../inputs/describe-source.ts';
-import { fetchSource } from '../inputs/fetch-source.ts';
 import { wantedFiles } from '../inputs/fingerprint.ts';
 import { measuredOf } from '../measure/measure-source.ts';
 import { isWorking } from '../shared/offers.ts';
-import { Progress } from '../shared/progress.ts';
 import { CheckedFiles } from '../windows/checked-files.ts';
+import { Download } from '../windows/download.ts';
 import type { WindowParts } from '../windows/layer-windows.ts';
+import { oneWindow } from '../windows/one-window.ts';
 import { StoredSource } from '../windows/stored-source.ts';
 import { StreamedSource } from '../windows/streamed-source.ts';
-import { singleWindow, type Windows } from '../windows/windows.ts';
+import type { Windows } from '../windows/windows.ts';
 import {
   allocatedBytes,
   findDisk,
@@ -108,12 +109,13 @@ export async function planDisk(run: DiskRun): Promise<DiskWindows> {
 
 /** Method 3 deletes each Gram matrix once it is used. A cluster is faster in one window, if that fits. */
 async function planStored(run: DiskRun, disks: Disks): Promise<DiskWindows> {
-  const { spec, source, described, homes, ports, report, drain } = run;
-  const one = { disk: await planOneWindow(run, disks), windows: singleWindow };
+  const { spec, homes, ports, drain } = run;
+  const whole = await planOneWindow(run, disks);
+  const one = { disk: whole, windows: oneWindow(planDownload(run, disks, whole)) };
   const isRefined = spec.method.choosesTypesFirst && spec.calibration?.moments;
   if (!isRefined || whyOneWindow(run) !== undefined) return one;
   const state = await CheckedFiles.open([spec.request.source, spec.outDir], ports);
-  const fits = missingSpace([...one.disk.required, ...one.disk.calibration]) === undefined;
+  const fits = missingSpace([...whole.required, ...whole.calibration]) === undefined;
   if (ports.network() !== undefined && fits && !state.has(WINDOW_LAYERS)) return one;
   const smallest = cutLayers(run);
   const download = { name: 'SOURCE', bytes: disks.missing, disk: disks.data };
@@ -130,13 +132,33 @@ async function planStored(run: DiskRun, disks: Disks): Promise<DiskWindows> {
     batchesFinalists: false,
     scoresPlainTypes: true,
   };
-  const start = once(async () => {
-    await fetchSource(source, described, new Progress(ports.clock, report), drain);
-    await state.writeJson(WINDOW_LAYERS, layers);
-  });
+  const start = once(() => state.writeJson(WINDOW_LAYERS, layers));
   const windows = joinWindows(smallest, layers);
   const parts = { ...ports, windows, layers: layersOf(run), state, homes, drain, start };
-  return { disk, windows: new StoredSource(parts) };
+  return { disk, windows: new StoredSource(parts, planDownload(run, disks, disk, windows)) };
+}
+
+/** In a cluster, computing during the download would send each layer to its home twice. */
+function planDownload(
+  run: DiskRun,
+  { data }: Disks,
+  { required, calibration }: DiskPlan,
+  windows?: readonly LayerWindow[],
+): Download {
+  const { spec, source, described, homes, ports, report, drain } = run;
+  const activations = { name: 'sums', bytes: overlapBytes(spec), disk: data };
+  const fits = missingSpace([...required, ...calibration, activations]) === undefined;
+  const overlaps = fits && ports.network() === undefined && whyOneWindow(run) === undefined;
+  return new Download({
+    remote: source.remote,
+    listFiles: () => wantedFiles(modelRead(described), described.files).map(({ file }) => file),
+    cutLayers: () => (overlaps ? (windows ?? cutLayers(run)) : []),
+    layers: layersOf(run),
+    homes,
+    clock: ports.clock,
+    report,
+    drain,
+  });
 }
 
 /** The calibration's sums are deleted before the files are scored, so the score counts only as far as it needs more. */

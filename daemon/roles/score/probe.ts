@@ -72,7 +72,7 @@ export async function probeSource(
   if (found === undefined) {
     steps.begin('score', (1 + probes.length) * GROUP_CHUNKS * plain.model.layers.length);
     const { tasks, listOf } = await createTasks(source, prepared, scoring);
-    // A streamed source has run them ahead.
+    // They may have run during the download, through some layers or all.
     await singleWindow.sweep(tasks);
     for (const group of probes.keys()) {
       const compared = [];

@@ -10,34 +10,24 @@ import type { Report } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { LayerWindow } from '../../core/run/windows.ts';
-import type { RunWork } from '../../core/schedule/homes.ts';
 import type { Clock } from '../../ports/index.ts';
-import type { Homes } from '../measure/homes.ts';
 import type { Measured, Reused } from '../measure/measure.ts';
 import type { MeasureContext, MeasurePorts, MeasureRequest } from '../measure/prepare-measure.ts';
 import type { CheckedFiles } from './checked-files.ts';
 import { type BlocksRequest, blocksLost, deletedSource, WindowBlocks } from './window-blocks.ts';
-import type { WindowTask } from './window-task.ts';
+import type { LaterTasks, WindowHomes, WindowTask } from './window-task.ts';
 import { ChunksLeftOut, WindowedMeasurement } from './windowed-measurement.ts';
-import type { AfterCalibration, BlockInputs, LaterTasks, OutputFiles } from './windows.ts';
+import type { AfterCalibration, BlockInputs, OutputFiles } from './windows.ts';
 
-export interface WindowParts {
+export interface WindowParts extends WindowHomes {
   readonly windows: readonly LayerWindow[];
-  /** Those of the run's longest pass; none if it has no pass. */
-  readonly layers: Pick<RunWork, 'layers' | 'mayCut'>;
   /** Empty unless the run resumes. */
   readonly state: CheckedFiles;
-  readonly homes: Homes;
   readonly clock: Clock;
   readonly sha256: Sha256;
   readonly drain: AbortSignal;
   /** Called before a sweep reads the source. */
   readonly start: () => Promise<void>;
-}
-
-export interface WindowWork {
-  readonly window: LayerWindow;
-  readonly tasks: readonly WindowTask[];
 }
 
 // A machine may lose an output while later windows run, which takes one more sweep.
@@ -124,23 +114,6 @@ export abstract class LayerWindows {
   async drop(): Promise<void> {
     for (const measurement of this.#measurements) await measurement.drop();
     await this.#parts.state.drop();
-  }
-
-  /** The windows in which some task has work. */
-  protected findWork(tasks: readonly WindowTask[]): WindowWork[] {
-    return this.all.flatMap((window) => {
-      const own = tasks.filter((task) => task.needs(window));
-      return own.length === 0 ? [] : { window, tasks: own };
-    });
-  }
-
-  protected async runWindow({ window, tasks }: WindowWork): Promise<void> {
-    const { homes, layers: all } = this.#parts;
-    const tokens = tasks.reduce((sum, task) => sum + task.tokens, 0);
-    const layers = all.layers.slice(0, window.to);
-    await homes.inWindow({ ...all, layers, firstLayer: window.from, tokens }, async () => {
-      for (const task of tasks) await task.run(window);
-    });
   }
 
   #firstRefined(tasks: readonly WindowTask[]): LayerWindow | undefined {

@@ -2,19 +2,26 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import { runFaults } from '../shared/faults.ts';
+import type { Download } from './download.ts';
 import { LayerWindows, type WindowParts } from './layer-windows.ts';
-import type { WindowTask } from './window-task.ts';
+import { findWork, type LaterTasks, runWindow, type WindowTask } from './window-task.ts';
 import { singleWindow, type Windows } from './windows.ts';
 
 export class StoredSource extends LayerWindows implements Windows {
-  readonly download: Windows['download'] = singleWindow.download;
   readonly keepRanges: Windows['keepRanges'] = singleWindow.keepRanges;
   readonly keptRanges: Windows['keptRanges'] = singleWindow.keptRanges;
   readonly #parts: WindowParts;
+  readonly #download: Download;
 
-  constructor(parts: WindowParts) {
+  constructor(parts: WindowParts, download: Download) {
     super(parts);
     this.#parts = parts;
+    this.#download = download;
+  }
+
+  async download(later: LaterTasks): Promise<void> {
+    await this.#download.overlap(later);
+    await this.#download.finish();
   }
 
   /** A pass without Gram matrices stores less in one window. */
@@ -25,11 +32,14 @@ export class StoredSource extends LayerWindows implements Windows {
 
   override async sweep(tasks: readonly WindowTask[]): Promise<void> {
     const { start, drain } = this.#parts;
-    const work = this.findWork(tasks);
-    if (work.length > 0) await start();
-    this.hidden = ['layers', 'measured'];
+    if (findWork(this.all, tasks).length === 0) return;
+    await start();
     try {
-      for (const each of work) await this.runWindow(each);
+      // The download has the progress bar until it ends.
+      this.hidden = ['layers', 'measured', 'progress'];
+      await this.download(async () => tasks);
+      this.hidden = ['layers', 'measured'];
+      for (const each of findWork(this.all, tasks)) await runWindow(each, this.#parts);
     } catch (error) {
       if (!drain.aborted) throw error;
       throw new FaultError(runFaults.interrupted, { why: 'not all layers are finished' });

@@ -15,9 +15,15 @@ import type { RemoteFiles, Source } from '../../ports/index.ts';
 import { runFaults } from '../shared/faults.ts';
 import { Progress } from '../shared/progress.ts';
 import { copyRanges } from './copy-ranges.ts';
-import { LayerWindows, type WindowParts, type WindowWork } from './layer-windows.ts';
-import type { WindowTask } from './window-task.ts';
-import type { LaterTasks, Windows } from './windows.ts';
+import { LayerWindows, type WindowParts } from './layer-windows.ts';
+import {
+  findWork,
+  type LaterTasks,
+  runWindow,
+  type WindowTask,
+  type WindowWork,
+} from './window-task.ts';
+import type { Windows } from './windows.ts';
 
 interface StreamParts extends WindowParts {
   readonly remote: Pick<RemoteFiles, 'fetch' | 'evict' | 'read'>;
@@ -44,13 +50,13 @@ export class StreamedSource extends LayerWindows implements Windows {
 
   /** Downloads each file once, unless no task needs it. */
   override async sweep(tasks: readonly WindowTask[]): Promise<void> {
-    const work = this.findWork(tasks);
+    const work = findWork(this.all, tasks);
     const downloads = work.some((each) => each.tasks.some(({ readsSource }) => readsSource));
     // A download has one progress bar for all its tasks.
     this.hidden = ['layers', 'measured', ...(downloads ? ['progress'] : [])];
     try {
       if (downloads) await this.#download(work);
-      else for (const each of work) await this.runWindow(each);
+      else for (const each of work) await runWindow(each, this.#parts);
     } catch (error) {
       if (!this.#parts.drain.aborted) throw error;
       throw new FaultError(runFaults.interrupted, { why: 'not all layers have been streamed' });
@@ -111,7 +117,7 @@ export class StreamedSource extends LayerWindows implements Windows {
         await fetch(current.window);
         // If that download fails, it is tried again when its window comes.
         if (prefetches) prefetching = fetch(work[at + 1]?.window).catch(() => undefined);
-        await this.runWindow(current);
+        await runWindow(current, this.#parts);
         progress.add(shares.get(current.window) ?? 0);
         await prefetching;
         await evictAfter(at);

@@ -10,9 +10,12 @@ import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import { gramOf } from '../../core/importance/gram.ts';
 import type { Importance } from '../../core/importance/importance.ts';
+import { elementsOf } from '../../core/models/metadata/size-label.ts';
+import { tensorRows } from '../../core/models/row-groups.ts';
 import type { MappedOutput } from '../../core/plan/assembly-map.ts';
 import { type OutputRequest, type Plan, type PlanRequest, planning } from '../../core/plan/plan.ts';
 import type { LayerWindow } from '../../core/run/windows.ts';
+import { type Load, weightWork } from '../../core/schedule/task-costs.ts';
 import type { Clock, Source } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { inTurns } from '../../util/in-turns.ts';
@@ -79,6 +82,21 @@ export class WindowBlocks implements WindowTask {
 
   needsGram(window: LayerWindow): boolean {
     return this.#lacking(window).some((output) => this.#request.outputs[output]?.isRefined);
+  }
+
+  estimateBlocks({ tensors }: LayerWindow): Pick<Load, 'work' | 'returnedBytes'> {
+    const shapes = new Map(tensors.map(({ name, shape }) => [name, shape]));
+    const load = { work: 0, returnedBytes: 0 };
+    for (const { layout, isRefined } of this.#request.outputs) {
+      for (const { name, type, bytes } of layout.tensors) {
+        const shape = shapes.get(name);
+        if (shape === undefined) continue;
+        load.work +=
+          elementsOf(shape) * weightWork({ type, isRefined }, tensorRows(shape).columns, true);
+        load.returnedBytes += bytes;
+      }
+    }
+    return load;
   }
 
   async run(window: LayerWindow): Promise<void> {

@@ -8,7 +8,7 @@
 
 import { GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
 import { runId } from '../../core/ids/unit-id.ts';
-import type { LayerWindow } from '../../core/run/windows.ts';
+import { ALL_LAYERS, type LayerWindow } from '../../core/run/windows.ts';
 import { type PassResult, runPass } from '../measure/measure.ts';
 import type {
   MeasureContext,
@@ -40,7 +40,7 @@ export class WindowedPass {
     this.#context = context;
   }
 
-  /** Resumes where an earlier process has stopped, if one of these windows starts there. */
+  /** Resumes where the pass has stopped, if one of these windows starts there or has all layers. */
   static async open(
     pass: Measuring,
     windows: readonly LayerWindow[],
@@ -50,7 +50,8 @@ export class WindowedPass {
     const folder = ['activations', pass.id, ...(pass.leftOut ?? [])];
     const opened = new WindowedPass(pass, await CheckedFiles.open(folder, ports), ports, context);
     opened.boundary = await opened.#activations.readJson(BOUNDARY, 0);
-    const canResume = opened.isFinished || windows.some(({ from }) => from === opened.boundary);
+    const canResume =
+      opened.isFinished || windows.some((each) => opened.#startOf(each) === opened.boundary);
     if (!canResume) await opened.drop();
     return opened;
   }
@@ -64,8 +65,9 @@ export class WindowedPass {
     return variants.length * calibration.chunks.length * calibration.chunkTokens;
   }
 
-  needs({ from, to }: LayerWindow): boolean {
-    return from < to && from >= this.boundary && from < this.#pass.model.layers.length;
+  needs(window: LayerWindow): boolean {
+    const from = this.#startOf(window);
+    return this.boundary <= from && from < this.#endOf(window);
   }
 
   /** Its results are in the pass's store. They count once `advance` has been called. */
@@ -95,12 +97,16 @@ export class WindowedPass {
     await this.#activations.drop();
   }
 
+  #startOf(window: LayerWindow): number {
+    return window === ALL_LAYERS ? this.boundary : window.from;
+  }
+
   #endOf({ to }: LayerWindow): number {
     return Math.min(to, this.#pass.model.layers.length);
   }
 
   #passWindow(window: LayerWindow): PassWindow | undefined {
-    const [from, to] = [window.from, this.#endOf(window)];
+    const [from, to] = [this.#startOf(window), this.#endOf(window)];
     if (from === 0 && to === this.#pass.model.layers.length) return undefined;
     const activations = this.#activations;
     return {

@@ -13,18 +13,14 @@ import type { OutputRequest } from '../../core/plan/plan.ts';
 import { ALL_LAYERS, type LayerWindow } from '../../core/run/windows.ts';
 import type { Source } from '../../ports/index.ts';
 import type { GuestPorts } from '../guests/offloading.ts';
-import { fetchSource } from '../inputs/fetch-source.ts';
 import type { GramStore } from '../measure/gram-store.ts';
 import { type Measured, measure, type Reused } from '../measure/measure.ts';
 import type { MeasureContext, MeasurePorts, MeasureRequest } from '../measure/prepare-measure.ts';
 import type { CoordinatorParts } from '../quantize/coordinator.ts';
 import type { BlocksRequest } from './window-blocks.ts';
-import type { WindowTask } from './window-task.ts';
+import type { LaterTasks, WindowTask } from './window-task.ts';
 
 export type { WindowTask } from './window-task.ts';
-
-/** Work of later stages that needs the source. It is asked for only if the files will be gone by then. */
-export type LaterTasks = () => Promise<readonly WindowTask[]>;
 
 /** As `LaterTasks`, for work that needs each window's imatrix, and has files open while `sweep` runs. */
 export type AfterCalibration = (imatrix: PartialImatrix, sweep: Sweep) => Promise<void>;
@@ -57,8 +53,8 @@ export interface Windows {
   sweep(tasks: readonly WindowTask[]): Promise<void>;
   /** Sweeps with these tasks if a sweep deletes the files. Their stages then find the results stored. */
   sweepAhead(later: LaterTasks): Promise<void>;
-  /** Downloads what stays on this machine for the rest of the run. */
-  download(...source: Parameters<typeof fetchSource>): Promise<void>;
+  /** Downloads what stays on this machine for the rest of the run. The tasks may start meanwhile. */
+  download(later: LaterTasks): Promise<void>;
   /** Makes small ranges of the source readable between sweeps, once the tasks have run. */
   keepRanges(ranges: readonly SourceRange[], source: Source): readonly WindowTask[];
   keptRanges(source: Source): Pick<Source, 'read'>;
@@ -78,6 +74,7 @@ export interface Windows {
   drop(): Promise<void>;
 }
 
+/** For passes that download their weights themselves, or have them. A run has one-window.ts. */
 export const singleWindow: Windows = {
   all: [ALL_LAYERS],
   filter: (report) => report,
@@ -85,7 +82,7 @@ export const singleWindow: Windows = {
     for (const task of tasks) if (task.needs(ALL_LAYERS)) await task.run(ALL_LAYERS);
   },
   sweepAhead: async () => undefined,
-  download: fetchSource,
+  download: async () => undefined,
   keepRanges: () => [],
   keptRanges: (source) => source,
   measure,

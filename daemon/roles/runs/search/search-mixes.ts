@@ -68,12 +68,18 @@ export async function chooseTypes(
   outputs: Outputs,
   importance: Importance | undefined,
 ): Promise<Outputs> {
-  const { spec, source, described, windows, progress, drain } = run;
+  const { spec } = run;
   const { search } = spec.expected;
   if (search === undefined || outputs !== spec.outputs) return outputs;
-  await windows.download(source, described, progress, drain);
+  await downloadForSearch(run);
   await beginSearch(run, search.targets);
   return await findMixes(run, importance);
+}
+
+/** The probes need no imatrix, so they start during the download, which has the progress bar. */
+export async function downloadForSearch(run: Run): Promise<void> {
+  const progress = new Progress(run.ports.clock, () => undefined);
+  await run.windows.download(() => searchTasks({ ...run, progress }));
 }
 
 /** Starts the progress bar. */

@@ -9,7 +9,7 @@ import { measureRequestOf } from '../../measure/measure-source.ts';
 import type { Scoring } from '../../score/pass.ts';
 import { toImportance } from '../imatrix/run-imatrix.ts';
 import type { Run } from '../open-run.ts';
-import { beginSearch, findMixes, searchTasks } from './search-mixes.ts';
+import { beginSearch, downloadForSearch, findMixes, searchTasks } from './search-mixes.ts';
 import { inSearch } from './search-part.ts';
 
 /**
@@ -17,10 +17,9 @@ import { inSearch } from './search-part.ts';
  * @throws FaultError if the search cannot end
  */
 export async function chooseTypesFirst(run: Run): Promise<Outputs> {
-  const { spec, source, described, windows, progress, drain } = run;
-  const { searchesFirst, expected, outputs } = spec;
+  const { searchesFirst, expected, outputs } = run.spec;
   if (!searchesFirst || expected.search === undefined) return outputs;
-  await windows.download(source, described, progress, drain);
+  await downloadForSearch(run);
   const { shortPass } = await beginSearch(run, expected.search.targets);
   // The short pass alone would not be worth sending any weights.
   run.homes.settle('search', false);
