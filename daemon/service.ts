@@ -191,14 +191,32 @@ export class Service implements LocalService {
 
   /** Opens a folder, a file or a repository as it is, without the base model of an adapter. */
   open(source: string, options: SourceOptions & { readonly pace?: Pace }): Promise<Source> {
-    const { hub: access = {}, keepSource: keep = false, signal, dryRun, notify, pace } = options;
+    const {
+      hub: access = {},
+      keepSource: keep = false,
+      signal,
+      dryRun,
+      isLongLived,
+      notify,
+      pace,
+    } = options;
     const { dataDirectory } = this.#settings;
     const hashFile: Addon['sha256File'] = (...asked) => this.#kernels.sha256File(...asked);
     const hashing = { hashFile, digestCache: join(dataDirectory, 'source-digests.json') };
     if (!isHubSource(source)) return openSource(source, hashing);
     this.#log.hide(access.token);
     const directory = join(dataDirectory, 'hub');
-    return openHub(source, { ...hashing, directory, access, keep, signal, dryRun, notify, pace });
+    return openHub(source, {
+      ...hashing,
+      directory,
+      access,
+      keep,
+      signal,
+      dryRun,
+      isLongLived,
+      notify,
+      pace,
+    });
   }
 
   get runsDirectory(): string {

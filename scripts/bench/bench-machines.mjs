@@ -80,7 +80,7 @@ export class Home {
   }
 
   /** Runs a command on the first machine, outside of its quota. @returns its events */
-  async command(args, onEvent = () => undefined) {
+  async command(args, onEvent = (_event) => undefined) {
     const events = [];
     for await (const line of this.#spawn(this.machines[0], args, 'commands').lines) {
       events.push(JSON.parse(line));

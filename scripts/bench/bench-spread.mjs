@@ -36,8 +36,8 @@ const clusters = {
 };
 const repositories = Array.from({ length: smoke ? 2 : 8 }, (_, at) => `bench/model-${at + 1}`);
 
-// It takes 0.5 CPU seconds for a MB of output, and a real 8B about 0.7, so links limit it somewhat more.
-// Planning and signing a run take the coordinator 5 CPU seconds at any size, which would dominate a smaller model.
+// It takes about 0.7 CPU seconds for a MB of output, as a real 8B does.
+// Planning and signing a run take the coordinator seconds at any size, which would dominate a smaller model.
 const model = {
   ...{ name: 'bench', seed: 1, dtype: 'BF16', shards: 1, vocabulary: 1024, window: 1024 },
   ...{ kvHeads: 2, globalKvHeads: 1, headDim: 64, globalHeadDim: 128, keysAreValues: true },
@@ -129,12 +129,18 @@ async function runCluster(name, cluster) {
     const command = ['release', ...repositories, '--best', ...options, '--yes'];
     command.push('--hub-url', hubUrl, '--out', out);
     const startMs = performance.now();
-    const events = await home.command(machines > 1 ? [...command, '--spread'] : command);
-    const seconds = (performance.now() - startMs) / 1000;
-    for (const { type, peers, ...fault } of events) {
-      if (type === 'fault') console.log(`${name} FAILED: ${JSON.stringify(fault)}`);
-      if (type === 'done') console.log(`${name}: a run by ${peers.map(nameOf).join(' and ')}`);
-    }
+    const secondsSoFar = () => (performance.now() - startMs) / 1000;
+    await home.command(machines > 1 ? [...command, '--spread'] : command, (event) => {
+      if (event.type === 'fault') console.log(`${name} FAILED: ${JSON.stringify(event)}`);
+      if (event.type !== 'done') return;
+      const makers = event.peers.map(nameOf).join(' and ');
+      console.log(`${name}: a run by ${makers} after ${secondsSoFar().toFixed(0)} s`);
+    });
+    const seconds = secondsSoFar();
+    const [{ cpu = 0, received = 0 } = {}] = home.sample().machines;
+    console.log(
+      `${name}: the coordinator used ${cpu.toFixed(0)} CPU s, and received ${(received / 1e6).toFixed(0)} MB`,
+    );
     console.log(`${name}: ${seconds.toFixed(1)} s`);
     return { name, seconds, ...readReleases(out) };
   } finally {

@@ -41,6 +41,8 @@ interface OpenHubOptions extends SourceDirectoryOptions {
   readonly keep: boolean;
   /** Whether only headers and small files will be read. */
   readonly dryRun?: boolean;
+  /** Such a reader may stay for hours, so no run may have to wait for it. */
+  readonly isLongLived?: boolean;
   /** Tells the user of a run that it is waiting for the hub. */
   readonly notify?: (text: string) => void;
   /** The bandwidth limit of a guest. */
@@ -66,10 +68,10 @@ export async function openHub(source: string, options: OpenHubOptions): Promise<
   const file = tag === undefined ? name.file : taggedFile([...repository.files.keys()], tag);
   const folder = name.repository.replace('/', '--');
   const shared = join(options.directory, folder, repository.commit);
-  const { dryRun = false, signal } = options;
+  const { dryRun = false, isLongLived = false, signal } = options;
   while (!dryRun && lookedAt.has(shared)) await setTimeout(LOOK_POLL_MS, undefined, { signal });
   // Whoever only looks does not wait for a run, but takes a folder of its own.
-  const isBeside = dryRun && (isFolderInUse(shared) || lookedAt.has(shared));
+  const isBeside = dryRun && (isLongLived || isFolderInUse(shared) || lookedAt.has(shared));
   const directory = isBeside ? `${shared}.${randomUUID()}` : shared;
   const keep = options.keep && !isBeside;
   let isLooking = dryRun;

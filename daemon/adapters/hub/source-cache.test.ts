@@ -30,7 +30,9 @@ afterEach(async () => {
 });
 
 const hashFile = async (path: string) => createHash('sha256').update(readFileSync(path)).digest();
-const open = (options: { keep?: boolean; dryRun?: boolean } = {}): Promise<Source> =>
+const open = (
+  options: { keep?: boolean; dryRun?: boolean; isLongLived?: boolean } = {},
+): Promise<Source> =>
   openHub('hf:o/m', { directory, access: { url: hub.url }, keep: false, hashFile, ...options });
 
 async function download(keep = false): Promise<Source> {
@@ -99,4 +101,11 @@ test('a run waits for a dry run instead of failing', async () => {
   expect(await Promise.race([waiting, setTimeout(300, 'waits')])).toBe('waits');
   await looking.close();
   await (await waiting).close();
+});
+
+test('a run does not wait for a long-lived reader, such as the upload that it overtakes', async () => {
+  const collecting = await open({ dryRun: true, isLongLived: true });
+  await finish(await download());
+  await collecting.close();
+  expect(readdirSync(join(directory, 'o--m'))).toEqual([repository.commit]);
 });

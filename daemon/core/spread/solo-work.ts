@@ -13,6 +13,8 @@ export interface SoloWork {
   readonly speeds: Speeds;
   readonly sourceBytes: number;
   readonly outputBytes: number;
+  /** The part of those that is quick to make: see quick-blocks.ts. */
+  readonly quickBytes: number;
   readonly diskBytes: number;
   readonly ramBytes: number;
 }

@@ -2,7 +2,7 @@
 
 export interface Upload {
   readonly machine: string;
-  /** Seconds until the files are there to be sent. */
+  /** Seconds until the files are there to be sent; negative if they are waiting. */
   readonly readyIn: number;
   /** How long it occupies the machine's own link. */
   readonly uploadSeconds: number;

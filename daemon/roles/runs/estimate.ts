@@ -35,7 +35,12 @@ import type { PlacedWeight } from '../../ports/index.ts';
 import { inTurns } from '../../util/in-turns.ts';
 import { reportCalibration } from '../inputs/open-calibration.ts';
 import { benchmarkMatmul } from '../shared/benchmark-matmul.ts';
-import { type BusyClock, benchmarkHashing, benchmarkTypes } from '../shared/benchmark-types.ts';
+import {
+  type BusyClock,
+  benchmarkHashing,
+  benchmarkTypes,
+  type Timings,
+} from '../shared/benchmark-types.ts';
 import { isWorking, localOffer, offerOf } from '../shared/offers.ts';
 import { doneEvent } from '../shared/progress.ts';
 import { adviseMatrix } from './advice/matrix-advice.ts';
@@ -145,10 +150,11 @@ export async function benchmarkRun(
   run: Run,
   planned: OutputsPlan,
   passes: Passes,
+  timings?: Timings,
 ): Promise<{ request: EstimateRequest; crowding: number }> {
   const { clock, spentSeconds } = run.ports;
   const [startMs, spent] = [clock.now(), spentSeconds().process];
-  const request = await estimateRequest(run, planned, passes);
+  const request = await estimateRequest(run, planned, passes, timings);
   const crowding = (clock.now() - startMs) / 1000 / (spentSeconds().process - spent);
   // A CPU quota slows the benchmarks too, but the speed that this machine offers already includes it.
   const offered = request.peers.find(({ isLocal }) => isLocal)?.speed || request.costs.speed;
@@ -160,11 +166,12 @@ async function estimateRequest(
   run: Run,
   { plan, outputs }: OutputsPlan,
   { calibration, search, score }: Passes,
+  timings: Timings | undefined,
 ): Promise<EstimateRequest> {
   const { spec, described, source, disk, ports } = run;
   const { kernels } = ports;
   const clock = busyClock(ports, 'kernels');
-  const costs = await benchmarkTypes(plan, kernels, clock);
+  const costs = await benchmarkTypes(plan, kernels, clock, timings);
   const measuring = calibration && (await timePass(run, plan, calibration));
   const scoring = score && (await timePass(run, plan, score));
   const searching = search && {

@@ -48,7 +48,10 @@ export async function forecast(run: Run, passes: Passes): Promise<void> {
 }
 
 /** A search may come first, and several windows quantize while they calibrate. */
-function inRunOrder({ spec, windows }: Run, stages: readonly ExpectedStage[]): ExpectedStage[] {
+export function inRunOrder(
+  { spec, windows }: Run,
+  stages: readonly ExpectedStage[],
+): ExpectedStage[] {
   const named = (name: string): ExpectedStage[] => stages.filter(({ stage }) => stage === name);
   const [measure] = named('measure');
   if (measure === undefined || !spec.method.choosesTypesFirst) return [...stages];

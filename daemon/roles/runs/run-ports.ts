@@ -46,6 +46,8 @@ export interface SourceOptions {
   readonly keepSource?: boolean;
   /** Only headers and small files will be read, so another run may have the source open. */
   readonly dryRun?: boolean;
+  /** Such a reader may stay for hours, so no run may have to wait for it. */
+  readonly isLongLived?: boolean;
   /** Given by a run, which waits for a hub that is down and says so. */
   readonly notify?: (text: string) => void;
   /** Ends a request to a hub that does not answer. */

@@ -57,13 +57,17 @@ const keyOf = ({ element, type, isWeighted, moments }: Making): string =>
 const NARROW = { rows: 256, columns: 256 };
 const WIDE = { rows: 256, columns: 2048 };
 
+/** The results of earlier benchmarks, which are not repeated. */
+export type Timings = Map<string, number>;
+
 /** Takes a few milliseconds for each pair of types in the plan. */
 export async function benchmarkTypes(
   plan: Plan,
   kernels: Kernels,
   clock: BusyClock,
+  timings: Timings = new Map(),
 ): Promise<QuantizeCosts> {
-  const timer = new Timer(kernels, clock);
+  const timer = new Timer(kernels, clock, timings);
   const speed = OFFER_BYTES / (await timer.secondsOf('BF16', [OFFER_TYPE], false));
   const reading = new Map<BlockTypeName, number>();
   const making = new Map<string, number>();
@@ -111,9 +115,11 @@ function waysOf({ tasks }: Plan): Map<string, Making> {
 class Timer {
   readonly #kernels: Kernels;
   readonly #clock: BusyClock;
+  readonly #timings: Timings;
   readonly #sources = new Map<BlockTypeName, Uint8Array>();
 
-  constructor(kernels: Kernels, clock: BusyClock) {
+  constructor(kernels: Kernels, clock: BusyClock, timings: Timings) {
+    this.#timings = timings;
     this.#kernels = kernels;
     this.#clock = clock;
   }
@@ -128,6 +134,9 @@ class Timer {
     const able = types.map((type) => this.#quantizer(type));
     // A copy, or a type without a kernel, takes next to no time.
     if (types.includes(element) || able.includes(undefined) || !isReadable(element)) return 0;
+    const key = JSON.stringify([element, types, isWeighted, refined]);
+    const known = this.#timings.get(key);
+    if (known !== undefined) return known;
     const needsWeights = able.some((quantizer) => quantizer?.plain !== true);
     const { rows, columns } = refined ?? USUAL;
     const weights = isWeighted || needsWeights ? new Float32Array(columns).fill(1) : undefined;
@@ -145,7 +154,9 @@ class Timer {
       );
       leastMs = Math.min(leastMs, iterationMs);
     }
-    return leastMs / 1000 / (rows * columns * threads);
+    const seconds = leastMs / 1000 / (rows * columns * threads);
+    this.#timings.set(key, seconds);
+    return seconds;
   }
 
   #quantizer(type: BlockTypeName): KernelInfo['quantizers'][number] | undefined {

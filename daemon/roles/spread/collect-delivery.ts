@@ -1,29 +1,31 @@
 /**
  * Writes the outputs of a run that other machines have computed.
  *
- *   this machine's own plan + the delivered matrix and mixes ──▶ headers ──▶ extents, pulled ──▶ sealed
+ *   this machine's own plan + the delivered matrix and mixes ──▶ headers ──▶ missing-blocks.ts ──▶ sealed
  *
  * Only blocks come from the other machines. Headers, with chat template and tokenizer, are made here from the
  * source, and each file must then have the digest that was delivered.
  */
 
 import type { Delivery } from '../../../proto/assignment.ts';
-import { fromHex, hex } from '../../../proto/encoding/bytes.ts';
+import { hex } from '../../../proto/encoding/bytes.ts';
 import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import { mergeMatrices } from '../../core/importance/merge-files.ts';
 import { matrixName } from '../../core/importance/text-names.ts';
+import { bytesOf } from '../../core/mix/targets.ts';
 import { type Plan, planning } from '../../core/plan/plan.ts';
 import { refinedName } from '../../core/recipe/refined.ts';
 import type { Outputs } from '../../core/run/outputs.ts';
 import type { OutputDirectory } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
 import { inTurns } from '../../util/in-turns.ts';
 import { reportCalibration } from '../inputs/open-calibration.ts';
 import { readNamed } from '../inputs/open-recipe.ts';
 import { readMatrix } from '../inputs/read-imatrix.ts';
 import { nameTexts } from '../measure/measure.ts';
-import { Assembler, COMMIT_BYTES } from '../outputs/assembler.ts';
+import { Assembler } from '../outputs/assembler.ts';
 import { TaskRunner } from '../quantize/task-runner.ts';
 import { type Imatrix, toImportance } from '../runs/imatrix/run-imatrix.ts';
 import { writeImatrix } from '../runs/imatrix/write-imatrix.ts';
@@ -31,6 +33,7 @@ import type { Run } from '../runs/open-run.ts';
 import { recordOutputs } from '../runs/output-records.ts';
 import { type BlockPlan, layOut, planEvent, planRequest, summarize } from '../runs/plan-blocks.ts';
 import { outputFaults } from '../shared/faults.ts';
+import { type CollectedOutput, holdsExtent, MissingBlocks } from './missing-blocks.ts';
 import { type Senders, wholeFile } from './senders.ts';
 
 /** The delivery is not a release of this source and request, whoever has signed it. */
@@ -39,32 +42,62 @@ export class Rejected extends Error {}
 type PlannedOutput = Plan['outputs'][number];
 type DeliveredOutput = Delivery['outputs'][number];
 
+export interface Collection {
+  readonly delivery: Delivery;
+  readonly senders: Senders;
+  /** As in core/spread/quick-blocks.ts. */
+  readonly remakesQuickBlocks: boolean;
+}
+
 const VERIFY_ATTEMPTS_MAX = 3;
 
 /** @throws Rejected, Undelivered, or a fault of this machine's disk */
 export async function collectOutputs(
   run: Run,
-  delivery: Delivery,
-  senders: Senders,
+  { delivery, senders, remakesQuickBlocks }: Collection,
 ): Promise<{ imatrix: Imatrix; blocks: BlockPlan }> {
-  const { spec, ports, report, progress } = run;
+  const { spec, source, ports, report, progress, drain } = run;
   const imatrix = await collectMatrix(run, delivery, senders);
   const blocks = await planDelivered(run, delivery, imatrix.importance);
   report(planEvent(run, blocks));
   await recordOutputs(spec.outDir, spec.expected.files, spec.request, ports);
-  // Each byte is fetched and then verified.
-  const bytes = blocks.outputs.reduce((sum, { layout }) => sum + layout.fileBytes, 0);
-  progress.begin('collect', 2 * bytes);
   const directory = await ports.openOutputs(spec.outDir);
+  const outputs: CollectedOutput[] = [];
   try {
+    for (const [at, planned] of blocks.plan.outputs.entries()) {
+      const delivered = delivery.outputs[at];
+      assert(delivered !== undefined, 'the delivery has the planned files');
+      outputs.push({
+        delivered,
+        assembler: await openAssembler(run, planned, delivered, directory),
+      });
+    }
+    // Each byte is fetched and then verified.
+    const bytes = bytesOf(blocks.outputs);
+    const missing = new MissingBlocks(outputs, progress);
+    progress.begin('collect', 2 * bytes);
+    progress.addEarlier(bytes - missing.bytes);
+    const { plan, runner } = blocks;
+    if (remakesQuickBlocks && source.remote !== undefined)
+      await missing.pullAndRemake(senders, {
+        tasks: plan.tasks,
+        runner,
+        source: source.remote,
+        drain,
+      });
+    await missing.pull(senders);
     for (const [at, output] of blocks.outputs.entries()) {
-      const [planned, delivered] = [blocks.plan.outputs[at], delivery.outputs[at]];
-      if (planned === undefined || delivered === undefined) continue;
-      await collectOutput(run, planned, delivered, { directory, senders });
+      const collected = outputs[at];
+      assert(collected !== undefined, 'each output is open');
+      await sealOutput(run, collected, senders);
       const path = `${spec.outDir}/${output.file}`;
-      report({ type: 'output', ...summarize(output), sha256: delivered.sha256, path });
+      report({ type: 'output', ...summarize(output), sha256: collected.delivered.sha256, path });
     }
   } finally {
+    // What has arrived counts for the next attempt, if the disk takes it.
+    await Promise.allSettled(
+      outputs.map(({ assembler }) => assembler.commit().finally(() => assembler.close())),
+    );
     await directory.close();
   }
   return { imatrix, blocks };
@@ -149,57 +182,40 @@ async function orRejected<Result>(work: () => Promise<Result>): Promise<Result> 
   }
 }
 
-async function collectOutput(
-  run: Run,
-  planned: PlannedOutput,
-  { file, sha256: fileDigest, extents }: DeliveredOutput,
-  { directory, senders }: { readonly directory: OutputDirectory; readonly senders: Senders },
+/** Reads a complete output back, and pulls again what the disk has damaged. */
+async function sealOutput(
+  { progress, drain }: Run,
+  output: CollectedOutput,
+  senders: Senders,
 ): Promise<void> {
-  const { progress, drain } = run;
-  const parts = [...planned.extents.entries()].map(([extent, { offset, bytes }]) => {
-    return { extent, fileDigest, offset, bytes, sha256: extents[extent] ?? '' };
-  });
-  const isMissing = (from: Assembler, { extent, sha256 }: (typeof parts)[number]): boolean =>
-    hex(from.heldDigest(extent) ?? new Uint8Array()) !== sha256;
-  const assembler = await openAssembler(run, planned, directory, (found) =>
-    parts.every((part) => !isMissing(found, part)),
-  );
-  try {
-    const held = parts.filter((part) => !isMissing(assembler, part));
-    progress.addEarlier(held.reduce((sum, { bytes }) => sum + bytes, planned.layout.header.length));
-    for (let attempt = 1; ; attempt++) {
-      const missing = parts.filter((part) => isMissing(assembler, part));
-      await senders
-        .readAll(missing, async ({ extent, sha256 }, bytes) => {
-          await assembler.write(extent, bytes, fromHex(sha256));
-          if (assembler.bytesPending >= COMMIT_BYTES) await assembler.commit();
-          progress.add(bytes.length);
-        })
-        .finally(() => assembler.commit());
-      if ((await assembler.verify((bytes) => progress.add(bytes), drain)).length === 0) break;
-      if (attempt === VERIFY_ATTEMPTS_MAX)
-        throw new FaultError(outputFaults.keepsFailing, { file });
-    }
-    // A header that a crash has torn is repaired by the first reading.
-    if (assembler.digestRead === undefined) await assembler.verify(() => undefined, drain);
-    if (assembler.digestRead !== fileDigest)
-      throw new Rejected(`the header of ${file} is not that of the source`);
-    await assembler.seal();
-  } finally {
-    await assembler.close();
+  const { assembler, delivered } = output;
+  const { file, sha256 } = delivered;
+  for (let attempt = 1; ; attempt++) {
+    await assembler.commit();
+    if ((await assembler.verify((bytes) => progress.add(bytes), drain)).length === 0) break;
+    if (attempt === VERIFY_ATTEMPTS_MAX) throw new FaultError(outputFaults.keepsFailing, { file });
+    await new MissingBlocks([output], progress).pull(senders);
   }
+  // A header that a crash has torn is repaired by the first reading.
+  if (assembler.digestRead === undefined) await assembler.verify(() => undefined, drain);
+  if (assembler.digestRead !== sha256)
+    throw new Rejected(`the header of ${file} is not that of the source`);
+  await assembler.seal();
 }
 
 /** Replaces what a rejected delivery has left: the folder had no outputs when the run began. */
 async function openAssembler(
   { ports: { sha256 } }: Run,
   planned: PlannedOutput,
+  delivered: DeliveredOutput,
   directory: OutputDirectory,
-  isRight: (assembler: Assembler) => boolean,
 ): Promise<Assembler> {
   try {
     const found = await Assembler.open(planned, false, { directory, sha256 });
-    if (!found.isSealed || isRight(found)) return found;
+    const isRight = [...planned.extents.keys()].every((extent) =>
+      holdsExtent({ assembler: found, delivered }, extent),
+    );
+    if (!found.isSealed || isRight) return found;
     await found.close();
   } catch (error) {
     if (!(error instanceof FaultError) || error.kind !== outputFaults.otherPlan) throw error;

@@ -14,13 +14,10 @@ import { readAttestation } from '../../core/release/read-attestations.ts';
 import { decodeBase64, SIGNATURE_BYTES, type Verify } from '../../core/release/signature.ts';
 import { type ReleasePorts, withRelease } from '../release/release.ts';
 import type { Run } from '../runs/open-run.ts';
-import { collectOutputs } from './collect-delivery.ts';
+import { type Collection, collectOutputs } from './collect-delivery.ts';
 import { withoutMachines } from './plan-spread.ts';
-import type { Senders } from './senders.ts';
 
-interface CollectParts {
-  readonly delivery: Delivery;
-  readonly senders: Senders;
+interface CollectParts extends Collection {
   /** The attestations.ndjson of one sender. Absent if the folder has its lines already. */
   readonly readAttestations?: () => Promise<Uint8Array | undefined>;
   /** Called when all outputs are sealed. */
@@ -36,15 +33,16 @@ interface Context {
 /** @throws Rejected, Undelivered, FaultError */
 export function collectRelease(
   request: ReleaseRequest,
-  { delivery, senders, readAttestations, onCollected }: CollectParts,
+  { readAttestations, onCollected, ...collection }: CollectParts,
   { ports, report, drain }: Context,
 ): Promise<void> {
+  const { delivery } = collection;
   // The folder has no types but those of this delivery.
   const asked = { ...request, replaceTypes: true } as const;
   // An MTP head is built here, with this machine's own threads.
   const own = { ...withoutMachines(request, ports), ...(request.mtp && { offer: ports.offer }) };
   return withRelease(asked, own, { report, drain }, async ({ run, finish }) => {
-    const { imatrix, blocks } = await collectOutputs(run, delivery, senders);
+    const { imatrix, blocks } = await collectOutputs(run, collection);
     const lines = new TextDecoder().decode(await readAttestations?.());
     keepAttestations(lines, { run, plan: blocks.plan, delivery }, ports.verify);
     const makers = await onCollected();

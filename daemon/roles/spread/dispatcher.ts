@@ -12,11 +12,13 @@ import type { AssignResult, PeerId } from '../../../proto/peer/peer-messages.ts'
 import { cleanName } from '../../core/membership/names.ts';
 import type { MachineRun } from '../../core/overview/machine-lines.ts';
 import { nextStep } from '../../core/spread/choose-parties.ts';
+import { Paces } from '../../core/spread/paces.ts';
 import { type Verdict, verdictOf } from '../../core/spread/verdict.ts';
 import { Deferred } from '../../util/deferred.ts';
 import { Mutex } from '../../util/mutex.ts';
 import { Waiters } from '../../util/waiters.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
+import type { Timings } from '../shared/benchmark-types.ts';
 import { every } from '../shared/interval.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import { isSignedResult } from './accept-result.ts';
@@ -52,6 +54,9 @@ export class Dispatcher {
   #users = 0;
   readonly #asks = new WeakMap<Machine, Map<SpreadJob, AbortController>>();
   readonly #rests = new WeakMap<Machine, { readonly untilMs: number; readonly ms: number }>();
+  /** Paces hold for later runs only if all estimates rest on the same benchmarks. */
+  readonly #timings: Timings = new Map();
+  readonly #paces = new Paces();
   readonly #idle = new Waiters();
   readonly #planning = new Mutex();
   #hasOrdinaryRun = false;
@@ -74,10 +79,13 @@ export class Dispatcher {
   }
 
   /** Runs are planned one at a time, so the first ones start while the others are planned. */
-  inTurn<Result>(plan: () => Promise<Result>, signal: AbortSignal): Promise<Result> {
+  inTurn<Result>(
+    plan: (timings: Timings) => Promise<Result>,
+    signal: AbortSignal,
+  ): Promise<Result> {
     return this.#planning.run(() => {
       signal.throwIfAborted();
-      return plan();
+      return plan(this.#timings);
     });
   }
 
@@ -123,6 +131,7 @@ export class Dispatcher {
     } finally {
       this.#close(job);
       job.senders = undefined;
+      job.bytesLeft = undefined;
       this.#update();
     }
   }
@@ -220,7 +229,9 @@ export class Dispatcher {
       ({ peer, owner }) =>
         owner === undefined || busy.has(peer) || guestAccess?.ledger.hasSpace(owner),
     );
-    const step = nextStep(this.#open.map(({ job }) => job.toOpenRun(machines, clock.now())));
+    const step = nextStep(
+      this.#open.map(({ job }) => job.toOpenRun(machines, this.#paces, clock.now())),
+    );
     const open = this.#open.find(({ job }) => job.parts.run === step?.run);
     const machine = step && this.#pool?.machines.get(step.machine);
     if (open === undefined || machine === undefined) return false;
@@ -233,18 +244,24 @@ export class Dispatcher {
   async #attempt({ job, accepted, overtaken }: OpenJob, machine: Machine): Promise<void> {
     const { peer, owner, name } = machine;
     const { clock, guestAccess } = this.#ports;
-    const attempt: Attempt = { machine, stop: new AbortController(), startMs: clock.now() };
+    const isResumed = job.parts.shares.has(peer);
+    const attempt: Attempt = {
+      machine,
+      stop: new AbortController(),
+      startMs: clock.now(),
+      isResumed,
+    };
     const { signal } = attempt.stop;
     const guest = owner === undefined ? undefined : { peer, owner, name };
     job.attempts.set(peer, attempt);
-    if (!job.parts.shares.has(peer)) job.parts.shares.set(peer, 0);
+    if (!isResumed) job.parts.shares.set(peer, 0);
     if (guest) guestAccess?.ledger.leased(guest, 1);
     try {
       const onProgress: Parameters<Machine['build']>[1] = (progress) =>
         signal.aborted || job.noteProgress(attempt, progress);
       const result = await machine.build(job.parts, onProgress, signal);
       if (signal.aborted) return;
-      this.#noteResult(job, machine, result);
+      this.#noteResult(job, attempt, result);
       if (job.senders !== undefined) overtaken.abort();
     } catch (error) {
       if (!signal.aborted && peer === LOCAL_PEER && !(error instanceof Busy)) {
@@ -258,14 +275,22 @@ export class Dispatcher {
     }
   }
 
-  #noteResult(job: SpreadJob, machine: Machine, result: AssignResult): void {
+  #noteResult(
+    job: SpreadJob,
+    { machine, startMs, isResumed }: Attempt,
+    result: AssignResult,
+  ): void {
     const { peer, owner, name } = machine;
     if (owner !== undefined && !isSignedResult(job.parts.id, peer, result, this.#ports))
       throw new Error('its signature is wrong');
     const credit = job.agreed.get(machine)?.credit;
     const party = { peer, owner, name, credit: credit && cleanName(credit) };
     const wasOpen = job.takesGuests;
-    job.results.set(peer, { ...party, result, digest: result.delivery });
+    const finishedMs = this.#ports.clock.now();
+    // A machine that has the result from an earlier call answers at once.
+    const seconds = Math.max(result.seconds, (finishedMs - startMs) / 1000);
+    if (!isResumed) this.#paces.record(machine, seconds / job.estimateSeconds(machine));
+    job.results.set(peer, { ...party, result, digest: result.delivery, finishedMs });
     job.parts.shares.set(peer, 1);
     job.parts.onShare(1);
     if (!wasOpen || job.takesGuests) return;

@@ -25,13 +25,16 @@ import {
   encodeJson,
   pinnedSource,
 } from '../../core/spread/assignment.ts';
+import { countQuickBytes } from '../../core/spread/quick-blocks.ts';
 import type { SoloWork } from '../../core/spread/solo-work.ts';
 import { inTurns } from '../../util/in-turns.ts';
 import { type OpenRelease, type ReleasePorts, withRelease } from '../release/release.ts';
 import { findDisk, requireSpace, unwrittenBytes } from '../runs/disk-space.ts';
 import { benchmarkRun, expectedGram } from '../runs/estimate.ts';
+import { inRunOrder } from '../runs/forecast.ts';
 import type { Run } from '../runs/open-run.ts';
 import { planRequest } from '../runs/plan-blocks.ts';
+import type { Timings } from '../shared/benchmark-types.ts';
 
 export interface SpreadPlan {
   readonly kind: 'spread';
@@ -60,6 +63,7 @@ const SMALL_FILE_BYTES = 64 * 1024 * 1024;
 export async function planSpread(
   request: ReleaseRequest,
   ports: ReleasePorts,
+  timings: Timings,
   drain: AbortSignal,
 ): Promise<SpreadPlan | Unspread> {
   const why = whyOnlyHere(request);
@@ -90,7 +94,7 @@ export async function planSpread(
       ...{ kind: 'spread', id, assign, state, outDir: spec.outDir },
       source: pinnedSource(assign.origin, file),
       texts: new Map(texts.map(({ sha256 }, at) => [sha256, given[at]?.path ?? ''])),
-      work: await estimateWork(release.run),
+      work: await estimateWork(release.run, timings),
       guests: await offerToGuests(release.run, assign, texts.length > 0),
     };
   });
@@ -118,7 +122,10 @@ export function withoutMachines({ source }: ReleaseRequest, ports: ReleasePorts)
       return space && { ...space, freeBytes: Number.MAX_SAFE_INTEGER };
     },
     openSource: (name, options) =>
-      ports.openSource(name, name === source ? { ...options, dryRun: true } : options),
+      ports.openSource(
+        name,
+        name === source ? { ...options, dryRun: true, isLongLived: true } : options,
+      ),
   };
 }
 
@@ -157,24 +164,25 @@ function parseState(bytes: Uint8Array): SpreadState | undefined {
 }
 
 /** The estimate of `quantd plan` for this machine alone, without its present load. */
-async function estimateWork(run: Run): Promise<SoloWork> {
+async function estimateWork(run: Run, timings: Timings): Promise<SoloWork> {
   const { spec, described, disk, ports } = run;
   const outputs = [...spec.expected.named, ...spec.expected.mixes.flat()];
   const unhashed = planRequest(run, outputs, spec.importance, expectedGram(spec));
   const plan = await inTurns(planning({ ...unhashed, channels: undefined }), ports.clock);
-  const { request } = await benchmarkRun(run, { outputs, plan }, spec.passes);
+  const { request } = await benchmarkRun(run, { outputs, plan }, spec.passes, timings);
   const estimate = await inTurns(estimating({ ...request, slowdown: undefined }), ports.clock);
   const [{ speed = 0, multiplicationsPerSecond = 0 } = {}] = request.peers;
   const sourceBytes = described.files.reduce((sum, { bytes }) => sum + bytes, 0);
   const temporary = disk.temporary.filter(({ name }) => name !== 'SOURCE');
   const outputBytes = bytesOf(outputs);
   return {
-    stages: estimate.stages.flatMap(({ stage, seconds }) =>
+    stages: inRunOrder(run, estimate.stages).flatMap(({ stage, seconds }) =>
       stage === 'download' || seconds === null ? [] : { stage, seconds },
     ),
     speeds: { bytesPerSecond: speed, multiplicationsPerSecond },
     sourceBytes,
     outputBytes,
+    quickBytes: countQuickBytes(outputs),
     diskBytes: temporary.reduce((sum, { bytes }) => sum + bytes, sourceBytes + outputBytes),
     ramBytes: estimate.peers[0]?.ramBytes ?? 0,
   };

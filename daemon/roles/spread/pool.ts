@@ -18,7 +18,7 @@ import type { HubAccess } from '../../../proto/requests/requests.ts';
 import { cleanName } from '../../core/membership/names.ts';
 import type { Capacity, Speeds } from '../../core/spread/solo-work.ts';
 import type { ConnectedPeer, Network } from '../../ports/index.ts';
-import { Mutex } from '../../util/mutex.ts';
+import { Semaphore } from '../../util/semaphore.ts';
 import { DEFAULT_BANDWIDTH, guestLine } from '../guests/guest-network.ts';
 import type { GuestPorts } from '../guests/offloading.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
@@ -158,7 +158,9 @@ function guestMachine(
   { network, connected, clock }: GuestParts,
 ): Machine {
   // On a slow line, pulls in parallel would time out.
-  const pulls = new Mutex();
+  const pulls = new Semaphore(1);
+  // One run after the other: the last may yet be overtaken, and then none of it need travel.
+  const ranks = new Map<RunId, number>();
   const pulled = { bytes: 0, ms: 0 };
   return {
     ...member,
@@ -171,13 +173,14 @@ function guestMachine(
       return { ...member.capacity(), line: { ...line, ...measured } };
     },
     ask: (ask, onPart, signal) => network.call(member.peer, ask, { signal, onPart }),
-    read: (blob, signal) =>
-      pulls.run(async () => {
-        const startMs = clock.now();
-        const bytes = await member.read(blob, signal);
-        pulled.bytes += bytes.length;
-        pulled.ms += clock.now() - startMs;
-        return bytes;
-      }),
+    read: async (blob, signal) => {
+      if (!ranks.has(blob.run)) ranks.set(blob.run, ranks.size);
+      const release = await pulls.take(1, ranks.get(blob.run), signal);
+      const startMs = clock.now();
+      const bytes = await member.read(blob, signal).finally(release);
+      pulled.bytes += bytes.length;
+      pulled.ms += clock.now() - startMs;
+      return bytes;
+    },
   };
 }

@@ -39,20 +39,21 @@ export class Senders {
   readonly #run: RunId;
   readonly #ports: Pick<RunPorts, 'kernels' | 'clock'>;
   readonly #drain: AbortSignal;
-  readonly #onBytes: (bytes: number) => void;
+  /** Called with the bytes that `readAll` still has to pull. */
+  readonly #onLeft: (bytes: number) => void;
 
   constructor(
     machines: readonly Machine[],
     run: RunId,
     ports: Pick<RunPorts, 'kernels' | 'clock'>,
     drain: AbortSignal,
-    onBytes: (bytes: number) => void = () => undefined,
+    onLeft: (bytes: number) => void = () => undefined,
   ) {
     this.#machines = machines;
     this.#run = run;
     this.#ports = ports;
     this.#drain = drain;
-    this.#onBytes = onBytes;
+    this.#onLeft = onLeft;
   }
 
   /** @throws Undelivered */
@@ -70,11 +71,14 @@ export class Senders {
     use: (part: Part, bytes: Uint8Array) => Promise<void>,
   ): Promise<void> {
     const missing = parts.toReversed();
+    let bytesLeft = parts.reduce((sum, { bytes }) => sum + bytes, 0);
+    this.#onLeft(bytesLeft);
     const lane = async (machine: Machine): Promise<void> => {
       for (let part = missing.pop(); part !== undefined; part = missing.pop()) {
         const bytes = await this.readFrom(machine, part);
         if (bytes === undefined) return void missing.push(part);
-        this.#onBytes(bytes.length);
+        bytesLeft -= bytes.length;
+        this.#onLeft(bytesLeft);
         await use(part, bytes);
       }
     };

@@ -10,8 +10,11 @@ import type {
   PeerId,
 } from '../../../proto/peer/peer-messages.ts';
 import type { Candidate, OpenRun } from '../../core/spread/choose-parties.ts';
+import type { Paces } from '../../core/spread/paces.ts';
+import { remakesQuickBlocks } from '../../core/spread/quick-blocks.ts';
 import { computeSeconds, fitsOn, type SoloWork, shareAt } from '../../core/spread/solo-work.ts';
 import { type Reported, verdictOf } from '../../core/spread/verdict.ts';
+import { LOCAL_PEER } from '../shared/offers.ts';
 import type { Machine, Task } from './pool.ts';
 
 export interface JobParts extends Task {
@@ -31,18 +34,24 @@ export interface JobParts extends Task {
 export interface PartyResult extends Reported, Pick<Machine, 'peer' | 'name'> {
   readonly result: AssignResult;
   readonly credit: string | undefined;
+  readonly finishedMs: number;
 }
 
 export interface Attempt {
   readonly machine: Machine;
   readonly stop: AbortController;
   readonly startMs: number;
+  /** Whether the machine has had this run before. */
+  readonly isResumed: boolean;
   stage?: StageName;
 }
 
 // A guest's progress is its own claim, so one that takes this much longer than estimated counts as stuck.
 const OVERDUE_FACTOR = 3;
 const OVERDUE_SECONDS = 60;
+
+/** Two guests send half each. */
+const sendersWith = ({ owner }: Machine): number => (owner === undefined ? 1 : 2);
 
 export class SpreadJob {
   readonly parts: JobParts;
@@ -56,8 +65,8 @@ export class SpreadJob {
   needsTrusted = false;
   /** The machines that send the result that counts, while it is being collected. */
   senders: ReadonlySet<PeerId> | undefined;
-  /** Of the outputs, from all machines. */
-  receivedBytes = 0;
+  /** What they still have to send together; undefined until they have begun. */
+  bytesLeft: number | undefined;
   #reportedNames = '';
 
   constructor(parts: JobParts) {
@@ -79,7 +88,7 @@ export class SpreadJob {
   }
 
   /** @param available the machines that may start a run, now or after their current one */
-  toOpenRun(available: readonly Machine[], nowMs: number): OpenRun {
+  toOpenRun(available: readonly Machine[], paces: Paces, nowMs: number): OpenRun {
     const { run, shares } = this.parts;
     const others = available
       .filter((machine) => !this.attempts.has(machine.peer) && this.suits(machine))
@@ -90,26 +99,46 @@ export class SpreadJob {
     const reported = results.flatMap(({ owner }) => owner ?? []).slice(0, 1);
     return {
       run,
-      candidates: machines.map((machine) => this.#toCandidate(machine, available, nowMs)),
+      candidates: machines.map((machine) => this.#toCandidate(machine, available, paces, nowMs)),
       reported,
-      uploads: this.#toUploads(available),
+      uploads: this.#toUploads(available, nowMs),
       isAccepted: this.senders !== undefined,
       isInterrupted: [...shares.keys()].some((peer) => !machines.some((one) => one.peer === peer)),
     };
   }
 
-  #toUploads(available: readonly Machine[]): OpenRun['uploads'] {
-    const bytes = Math.max(0, this.parts.work.outputBytes - this.receivedBytes);
-    return available
-      .filter(({ peer }) => (this.senders ?? this.results).has(peer))
-      .map((machine) => ({ ...this.#toUpload(machine, available, bytes), readyIn: 0 }));
+  /** For the whole run, before its pace is known. */
+  estimateSeconds(machine: Machine): number {
+    return computeSeconds(this.parts.work, machine.capacity(this.agreed.get(machine)));
   }
 
-  #toUpload(machine: Machine, available: readonly Machine[], outputBytes: number) {
-    const rateOf = (one: Machine): number =>
-      one.capacity(this.agreed.get(one)).line.fromBytesPerSecond;
-    // Two guests send half each.
-    const bytes = machine.owner === undefined ? outputBytes : outputBytes / 2;
+  /** @param local undefined if the coordinator has no threads */
+  remakesQuickBlocks(sender: Machine, local: Machine | undefined): boolean {
+    // In one home, the source would come over the same link as the upload.
+    if (local === undefined || sender.isNear) return false;
+    const upload = sendersWith(sender) * this.#uploadRate(sender);
+    const download = local.capacity().line.toBytesPerSecond;
+    return remakesQuickBlocks(this.parts.work, { upload, download });
+  }
+
+  #uploadRate(machine: Machine): number {
+    return machine.capacity(this.agreed.get(machine)).line.fromBytesPerSecond;
+  }
+
+  #toUploads(available: readonly Machine[], nowMs: number): OpenRun['uploads'] {
+    return available.flatMap((machine) => {
+      const result = this.results.get(machine.peer);
+      if (result === undefined || this.senders?.has(machine.peer) === false) return [];
+      return { ...this.#toUpload(machine, available), readyIn: (result.finishedMs - nowMs) / 1000 };
+    });
+  }
+
+  #toUpload(machine: Machine, available: readonly Machine[]) {
+    const { outputBytes, quickBytes } = this.parts.work;
+    const rateOf = (one: Machine): number => this.#uploadRate(one);
+    const local = available.find(({ peer }) => peer === LOCAL_PEER);
+    const whole = outputBytes - (this.remakesQuickBlocks(machine, local) ? quickBytes : 0);
+    const bytes = (this.bytesLeft ?? whole) / sendersWith(machine);
     // The coordinator's link is at least as fast as that of any machine in its home.
     const inboundRate = Math.max(...available.filter(({ isNear }) => isNear).map(rateOf));
     return {
@@ -120,19 +149,22 @@ export class SpreadJob {
     };
   }
 
-  #toCandidate(machine: Machine, available: readonly Machine[], nowMs: number): Candidate {
+  #toCandidate(
+    machine: Machine,
+    available: readonly Machine[],
+    paces: Paces,
+    nowMs: number,
+  ): Candidate {
     const { peer, owner } = machine;
-    const { work, shares } = this.parts;
-    const capacity = machine.capacity(this.agreed.get(machine));
-    const whole = computeSeconds(work, capacity);
-    const share = shares.get(peer) ?? 0;
+    const whole = this.estimateSeconds(machine);
+    const share = this.parts.shares.get(peer) ?? 0;
     const attempt = this.attempts.get(peer);
     const spent = attempt && owner !== undefined ? (nowMs - attempt.startMs) / 1000 : 0;
     const overdue = spent - OVERDUE_FACTOR * whole - OVERDUE_SECONDS;
     return {
-      ...this.#toUpload(machine, available, work.outputBytes),
+      ...this.#toUpload(machine, available),
       ...{ share, isComputing: attempt !== undefined },
-      computeSeconds: Math.max((1 - share) * whole, overdue),
+      computeSeconds: Math.max((1 - share) * whole * paces.of(peer), overdue),
     };
   }
 

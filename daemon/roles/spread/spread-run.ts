@@ -61,7 +61,10 @@ export async function spreadRun(request: ReleaseRequest, context: SpreadContext)
     }, drain);
   };
   try {
-    const plan = await dispatcher.inTurn(() => planSpread(request, ports, drain), drain);
+    const plan = await dispatcher.inTurn(
+      (timings) => planSpread(request, ports, timings, drain),
+      drain,
+    );
     if (plan.kind === 'ordinary') return await runHere(plan.why);
     const hasEnded = await dispatcher.withMachines((machines) =>
       new SpreadRun(request, plan, machines, context).run(),
@@ -133,7 +136,12 @@ class SpreadRun {
     this.#job.reportMachines([{ name: ports.machine }]);
     try {
       const senders = new Senders([], this.#plan.id, ports, drain);
-      const parts = { delivery, senders, onCollected: async () => makers };
+      const parts = {
+        delivery,
+        senders,
+        remakesQuickBlocks: false,
+        onCollected: async () => makers,
+      };
       await collectRelease(this.#request, parts, this.#context);
       return true;
     } catch (error) {
@@ -169,7 +177,7 @@ class SpreadRun {
     );
     const stop = AbortSignal.any([drain, overtaken]);
     const senders = new Senders(machines, this.#plan.id, ports, stop, (bytes) => {
-      this.#job.receivedBytes += bytes;
+      this.#job.bytesLeft = bytes;
     });
     try {
       const { delivery: sha256, deliveryBytes: bytes } = decider.result;
@@ -182,10 +190,13 @@ class SpreadRun {
         const file = { sha256: result.attestations, bytes: result.attestationsBytes };
         return await senders.readFrom(machine, wholeFile(file));
       };
+      const remakesQuickBlocks = machines.every((each) =>
+        this.#job.remakesQuickBlocks(each, this.#machines.get(LOCAL_PEER)),
+      );
       const onCollected = () => this.#noteCollected(accepted, delivery);
       await collectRelease(
         this.#request,
-        { delivery, senders, readAttestations, onCollected },
+        { delivery, senders, remakesQuickBlocks, readAttestations, onCollected },
         this.#context,
       );
       return true;
