@@ -1,6 +1,6 @@
 // Bench of a home: what several machines gain beside one, with the ratio of compute to bandwidth that 8 cores
 // have on 1 Gbit/s. Needs root, cgroups, ip and tc. docs/speed.md has the results.
-//   node scripts/bench/bench-home.mjs [--smoke] [--cases=release,imatrix,quantize,short,best,best-moe,streamed,streamed-short]
+//   node scripts/bench/bench-home.mjs [--smoke] [--cases=release,imatrix,quantize,short,best,best-moe,streamed,…]
 //     [--clusters=1,4,8,wifi,slow]
 //     --program=DIR  another checkout, set up      --core=0.2   each machine's share of a core
 //     --keep=DIR     saves events and logs         --quota=1.6  cores for all clusters that run at a time
@@ -108,6 +108,10 @@ const cases = {
   release: withPasses('release', mixture, [...mixed, ...measured(64, 128), ...scored(16)]),
   short: withPasses('release', sparse, [...mixed, ...measured(32, 64), ...scored(2)]),
   streamed: {
+    ...withPasses('release', sharded(mixture), ['--best', '--stream', ...defaultText]),
+    workBytes: 224 * 2 ** 20,
+  },
+  'streamed-dense': {
     ...withPasses('release', sharded(dense), ['--best', '--stream', ...defaultText]),
     workBytes: 330 * 2 ** 20,
   },
