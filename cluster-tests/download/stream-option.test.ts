@@ -12,7 +12,7 @@ import { eightBitNames, models } from '../published/families.ts';
 import { root } from '../support/built.ts';
 import { writeRepeatedCheckpoint } from '../support/checkpoints/generate.ts';
 import type { StoredTensor } from '../support/checkpoints/rewrite-safetensors.ts';
-import { endDaemons, startDaemon } from '../support/cluster.ts';
+import { connectedNames, endDaemons, startDaemon, untilCluster } from '../support/cluster.ts';
 import { digestsOf, type RunningCommand, startRun } from '../support/cluster-run.ts';
 import { type LoopbackHub, startHub } from '../support/hub/loopback-hub.ts';
 import {
@@ -22,6 +22,7 @@ import {
 } from '../support/hub/repository.ts';
 import { reshardedRepository } from '../support/hub/resharded.ts';
 import { makeScratch } from '../support/quantd.ts';
+import { isLeftToSoak } from '../support/soak.ts';
 import { resultsOf, servedBytes, streamedPast, tensorFileBytes } from './streamed.ts';
 
 const CALIBRATION = ['--calibration', 'default', '--chunks', '18', '--ctx', '16'];
@@ -148,12 +149,27 @@ test.each(process.env['QUANTD_SOAK'] ? [...new Set([...unusual, ...all])] : unus
   },
 );
 
+const WIDE = {
+  name: 'wide',
+  seed: 3,
+  dtype: 'BF16',
+  shards: 3,
+  vocabulary: 512,
+  hidden: 64,
+  layers: 'SF',
+  heads: 2,
+  kvHeads: 1,
+  globalKvHeads: 1,
+  headDim: 32,
+  globalHeadDim: 64,
+  keysAreValues: true,
+  dense: 64,
+} as const;
+
 test('the Gram matrices of a layer may be larger than the offered memory', async () => {
   // 16 triangles of 1536 columns take 72 MiB.
   await writeRepeatedCheckpoint(at('wide'), {
-    ...{ name: 'wide', seed: 3, dtype: 'BF16', shards: 3, vocabulary: 512, hidden: 64 },
-    ...{ layers: 'SF', heads: 2, kvHeads: 1, globalKvHeads: 1, headDim: 32 },
-    ...{ globalHeadDim: 64, keysAreValues: true, dense: 64 },
+    ...WIDE,
     experts: { count: 16, used: 2, width: 1536, form: 'single' },
   });
   const repository = await directoryRepository(at('wide'), { name: 'test-org/wide' });
@@ -166,6 +182,47 @@ test('the Gram matrices of a layer may be larger than the offered memory', async
   await startRun([...args, ...options, '--stream'], data).done;
   expect(digestsOf(at('paged'))).toEqual(digestsOf(at(`${repository.name}/ordinary`)));
 });
+
+test.skipIf(isLeftToSoak('a stream with the Gram matrices of a real model'))(
+  'a cluster calibrates layers whose Gram matrices are as large as those of an 8B',
+  async () => {
+    // Three triangles of 7168 columns take 294 MiB, which one machine would page.
+    await writeRepeatedCheckpoint(at('large-gram'), { ...WIDE, dense: 3 * 7168 });
+    const repository = await directoryRepository(at('large-gram'), { name: 'test-org/large-gram' });
+    hub.serve(repository);
+    const options = [
+      '--type',
+      'Q4_0_R',
+      '--calibration',
+      'default',
+      '--chunks',
+      '18',
+      '--ctx',
+      '128',
+    ];
+    const alone = await quantize('streamed', repository, options);
+    const up = ['up', '--listen', '127.0.0.1:0', '--threads', '1'];
+    const nas = await startDaemon(up, { data: at('nas') });
+    await startDaemon(['join', nas.token, '--name', 'tower', '--threads', '1'], {
+      data: at('tower'),
+    });
+    await untilCluster(nas, (view) => connectedNames(view).length === 1, 'whole');
+    const args = [
+      'quantize',
+      repository.name,
+      '--hub-url',
+      hub.url,
+      '--out',
+      at('shared'),
+      '--json',
+    ];
+    const run = startRun([...args, ...options, '--stream'], nas.data);
+    await run.done;
+    const peers = run.events.flatMap((event) => (event.type === 'measured' ? event.peers : []));
+    expect(peers.find(({ name }) => name === 'tower')?.sumsBytes).toBeGreaterThan(2 ** 28);
+    expect(resultsOf(run.events)).toEqual(resultsOf(alone.events));
+  },
+);
 
 test('chunks that overflow are left out', async () => {
   const repository = serve('tiny-gemma4', 3, ({ name, bytes, shape: [rows = 1] }) => {

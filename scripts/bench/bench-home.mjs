@@ -63,7 +63,9 @@ const sparse = {
 };
 // A real model computes far more for a byte of activations; in a smaller one, they would be the limit.
 const dense = { ...mixture, hidden: 512, heads: 8, dense: 1536, experts: undefined };
-const sharded = (spec) => ({ ...spec, shards: 16 });
+// As in a real model, half of it is enough for two windows with a layer for each of four machines.
+const deep = { ...mixture, layers: 'SSSF'.repeat(8) };
+const sharded = (spec) => ({ ...spec, shards: spec.layers.length });
 
 const chunks = (count, tokens) => ['--chunks', `${smoke ? 2 : count}`, '--ctx', `${tokens}`];
 const measured = (...shape) => ['--calibration', 'default', ...chunks(...shape)];
@@ -108,8 +110,8 @@ const cases = {
   release: withPasses('release', mixture, [...mixed, ...measured(64, 128), ...scored(16)]),
   short: withPasses('release', sparse, [...mixed, ...measured(32, 64), ...scored(2)]),
   streamed: {
-    ...withPasses('release', sharded(mixture), ['--best', '--stream', ...defaultText]),
-    workBytes: 224 * 2 ** 20,
+    ...withPasses('release', sharded(deep), ['--best', '--stream', ...defaultText]),
+    workBytes: 208 * 2 ** 20,
   },
   'streamed-dense': {
     ...withPasses('release', sharded(dense), ['--best', '--stream', ...defaultText]),

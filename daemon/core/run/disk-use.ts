@@ -25,10 +25,15 @@ const MEMORY_SHARE = 1 / 4;
 
 const sum = (numbers: readonly number[]): number => numbers.reduce((all, one) => all + one, 0);
 
-export interface Machines {
+export interface Memory {
+  readonly memoryBytes: number;
+  /** The limit for a layer that needs more; undefined if the user has set the limit. */
+  readonly memoryBytesMax?: number | undefined;
+}
+
+export interface Machines extends Memory {
   /** The number of other machines, which also measure, and get activations from here. */
   readonly workers: number;
-  readonly memoryBytes: number;
 }
 
 /** The size of the imatrix file. */
@@ -59,24 +64,40 @@ export function calibrationBytes(
   );
 }
 
-/** The size of each of the two mapped copies of a layer's sums; 0 if they stay in memory. */
-export function pagedSumsBytes({ statistics }: MeasuredModel, memoryBytes: number): number {
-  const largest = Math.max(...statistics.map(sumsBytes));
-  return largest > MEMORY_SHARE * memoryBytes ? largest : 0;
+const largestSums = ({ statistics }: MeasuredModel): number =>
+  Math.max(...statistics.map(sumsBytes));
+
+/** Sums that travel between machines cannot be paged, so they may take as much memory as in a run of one window. */
+export function canShareSums(
+  model: MeasuredModel,
+  { memoryBytes, memoryBytesMax }: Memory,
+): boolean {
+  return largestSums(model) <= MEMORY_SHARE * (memoryBytesMax ?? memoryBytes);
 }
 
 /**
  * Whether this machine calibrates alone and adds up each group at once, which stores no copy of the sums. It does
- * if they are paged, or if no window could be cut in two.
+ * if they are too large to share, or if no window could be cut in two.
  */
 export function addsInPlace(
   model: MeasuredModel,
   windows: readonly LayerWindow[],
-  memoryBytes: number,
+  memory: Memory,
 ): boolean {
   const hasCut = ({ from, to }: LayerWindow): boolean =>
     model.boundaries.slice(from + 1, Math.min(to, model.layers.length)).some(Boolean);
-  return pagedSumsBytes(model, memoryBytes) > 0 || !windows.some(hasCut);
+  return !canShareSums(model, memory) || !windows.some(hasCut);
+}
+
+/** The size of each of the two mapped copies of a layer's sums; 0 if they stay in memory. */
+export function pagedSumsBytes(
+  model: MeasuredModel,
+  windows: readonly LayerWindow[],
+  memory: Memory,
+): number {
+  const largest = largestSums(model);
+  const isLarge = largest > MEMORY_SHARE * memory.memoryBytes;
+  return isLarge && addsInPlace(model, windows, memory) ? largest : 0;
 }
 
 /** What files are compared with: the source's output matrix, and its input for the tokens that count. */
@@ -142,11 +163,11 @@ function activationBytes(spec: RunSpec, tokens: number): number {
 function windowedSumsBytes(
   pass: PassSpec,
   windows: readonly LayerWindow[],
-  { workers, memoryBytes }: Machines,
+  { workers, ...memory }: Machines,
 ): number {
   const { statistics } = pass.model;
-  const paged = pagedSumsBytes(pass.model, memoryBytes);
-  const isInPlace = addsInPlace(pass.model, windows, memoryBytes);
+  const paged = pagedSumsBytes(pass.model, windows, memory);
+  const isInPlace = addsInPlace(pass.model, windows, memory);
   const current = windows.map((window) =>
     isInPlace
       ? 2 * paged + gramBytes(statistics.slice(window.from, window.to).flat())

@@ -13,7 +13,9 @@ import { bytesOf } from '../../core/mix/targets.ts';
 import { tensorsOf } from '../../core/models/families.ts';
 import {
   calibrationBytes,
+  canShareSums,
   finalistsBytes,
+  type Memory,
   matrixBytes,
   overlapBytes,
   pagedSumsBytes,
@@ -123,17 +125,17 @@ async function planStored(run: DiskRun, disks: Disks): Promise<DiskWindows> {
     storedParts(run, disks, joinWindows(smallest, layers));
   const fitting = largestWindow(run, disks, (layers) => [download, ...partsWith(layers)]);
   const layers = await state.readJson(WINDOW_LAYERS, Math.max(1, fitting));
+  const windows = joinWindows(smallest, layers);
   const disk: DiskPlan = {
     temporary: [download, ...partsWith(layers)],
     required: [disks.outputs, download, ...headParts(run, disks)],
     // What a resumed run has stored is no longer free, and must not count twice.
     calibration: state.has(WINDOW_LAYERS) ? [] : partsWith(layers),
-    pagesSums: pagesSums(run),
+    pagesSums: pagesSums(run, windows),
     batchesFinalists: false,
     scoresPlainTypes: true,
   };
   const start = once(() => state.writeJson(WINDOW_LAYERS, layers));
-  const windows = joinWindows(smallest, layers);
   const parts = { ...ports, windows, layers: layersOf(run), state, homes, drain, start };
   return { disk, windows: new StoredSource(parts, planDownload(run, disks, disk, windows)) };
 }
@@ -167,7 +169,7 @@ function storedParts(
   { data, out, workers }: Disks,
   windows: readonly LayerWindow[],
 ): WrittenPart[] {
-  const machines = { workers, memoryBytes: ports.offer.memoryBytes };
+  const machines = { workers, ...memoryLimits(ports) };
   const { calibrating, scoring } = storedSourceBytes(spec, windows, machines);
   const sums = Math.max(calibrating, scoring);
   const freed = data?.id === out?.id ? sums - scoring : 0;
@@ -284,7 +286,7 @@ function streamedParts(
   prefetches: boolean,
 ): WrittenPart[] {
   const sourceWith = (ahead: number): number => peakBytes(windows, described.files, ahead);
-  const sums = windowedBytes(spec, windows, { workers, memoryBytes: ports.offer.memoryBytes });
+  const sums = windowedBytes(spec, windows, { workers, ...memoryLimits(ports) });
   const finalists = windowedFinalistsBytes(spec, sourceWith(0) / total(described.files));
   return [
     { name: 'SOURCE', bytes: Math.min(missing, sourceWith(Number(prefetches))), disk: data },
@@ -294,9 +296,13 @@ function streamedParts(
   ];
 }
 
-function pagesSums({ spec: { passes }, ports }: DiskRun): boolean {
+function memoryLimits({ offer, memoryBytesMax }: DiskRun['ports']): Memory {
+  return { memoryBytes: offer.memoryBytes, memoryBytesMax };
+}
+
+function pagesSums({ spec: { passes }, ports }: DiskRun, windows: readonly LayerWindow[]): boolean {
   const { calibration } = passes;
-  return !!calibration && pagedSumsBytes(calibration.model, ports.offer.memoryBytes) > 0;
+  return !!calibration && pagedSumsBytes(calibration.model, windows, memoryLimits(ports)) > 0;
 }
 
 function layersOf({ spec }: DiskRun): WindowParts['layers'] {
@@ -305,9 +311,9 @@ function layersOf({ spec }: DiskRun): WindowParts['layers'] {
   return { layers: pass?.layers ?? [], mayCut };
 }
 
-/** Paged sums are added up on this machine alone. */
-function calibratingMachines(run: DiskRun, { workers }: Disks): number {
-  return pagesSums(run) ? 1 : 1 + workers;
+function calibratingMachines({ spec, ports }: DiskRun, { workers }: Disks): number {
+  const { calibration } = spec.passes;
+  return calibration && !canShareSums(calibration.model, memoryLimits(ports)) ? 1 : 1 + workers;
 }
 
 /** The most layers whose parts fit; 0 if none do. One machine gains nothing from more than one. */
@@ -376,7 +382,7 @@ async function planStream(run: DiskRun, disks: Disks, { remote, smallest, state 
     temporary,
     required: [disks.outputs, ...headParts(run, disks)],
     calibration: [],
-    pagesSums: pagesSums(run),
+    pagesSums: pagesSums(run, windows),
     batchesFinalists: true,
     scoresPlainTypes: false,
     stream,

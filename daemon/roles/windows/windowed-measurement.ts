@@ -85,14 +85,15 @@ export class WindowedMeasurement {
   hasAllGram = false;
 
   private constructor(parts: MeasurementParts, measurement: Measurement, layers: CheckedFiles) {
-    const { sha256, offer, pageOut } = parts.ports;
+    const { sha256, offer, memoryBytesMax, pageOut } = parts.ports;
     const { model } = measurement.prepared;
     this.#parts = parts;
     this.#measurement = measurement;
     this.#layers = layers;
     this.#gramFolder = runId(sha256, ['streamed moments', measurement.name]);
-    const bytes = pagedSumsBytes(model, offer.memoryBytes);
-    const isInPlace = addsInPlace(model, parts.windows, offer.memoryBytes);
+    const memory = { memoryBytes: offer.memoryBytes, memoryBytesMax };
+    const bytes = pagedSumsBytes(model, parts.windows, memory);
+    const isInPlace = addsInPlace(model, parts.windows, memory);
     this.#paged = isInPlace ? new PagedSums(model, bytes, pageOut) : undefined;
   }
 
