@@ -21,7 +21,7 @@ export interface TensorType {
 }
 
 export interface CompiledOverride {
-  readonly expression: PatternSearch;
+  readonly expression: Pick<PatternSearch, 'steps' | 'test'>;
   readonly type: BlockTypeName;
   /** Set if it matches no name of the model, so that it may be meant for tensors fused otherwise. */
   readonly isForAliases: boolean;
@@ -54,6 +54,7 @@ export function tensorTypeOf(pattern: string, type: string): TensorType {
 
 // For all patterns together: a few hundred patterns of the maximum complexity, or thousands of plain names.
 const STEPS_MAX = 2 ** 20;
+const WHOLE_NAME = /^\^((?:\w|\\\.)+)\$$/;
 
 /** @throws FaultError badPattern */
 export function compileOverrides(
@@ -111,7 +112,7 @@ const foreignForms: readonly (readonly [form: RegExp, reason: string])[] = [
   [/\\(?:c|p|u\{)/, 'the escapes \\c, \\p and \\u{} cannot be used'],
 ];
 
-function compilePattern(pattern: string): PatternSearch {
+function compilePattern(pattern: string): CompiledOverride['expression'] {
   const refuse = (why: string, cause?: unknown) =>
     new FaultError(
       recipeFaults.badPattern,
@@ -122,6 +123,9 @@ function compilePattern(pattern: string): PatternSearch {
   if (pattern.length > PATTERN_CHARACTERS_MAX) {
     throw refuse(`it is longer than ${PATTERN_CHARACTERS_MAX} characters`);
   }
+  // A mix has such a pattern for each tensor, and is planned dozens of times.
+  const name = WHOLE_NAME.exec(pattern)?.[1]?.replaceAll('\\.', '.');
+  if (name !== undefined) return { steps: name.length, test: (text) => text === name };
   const foreign = foreignForms.find(([form]) => form.test(pattern));
   if (foreign !== undefined) throw refuse(foreign[1]);
   try {

@@ -171,7 +171,7 @@ async function estimateRequest(
   const { spec, described, source, disk, ports } = run;
   const { kernels } = ports;
   const clock = busyClock(ports, 'kernels');
-  const costs = await benchmarkTypes(plan, kernels, clock, timings);
+  const costs = await benchmarkTypes(plan, kernels, clock, { timings, drain: run.drain });
   const measuring = calibration && (await timePass(run, plan, calibration));
   const scoring = score && (await timePass(run, plan, score));
   const searching = search && {

@@ -8,6 +8,7 @@
  */
 
 import { joinBytes } from '../../../proto/encoding/bytes.ts';
+import { FaultError } from '../../../proto/fault.ts';
 import { type Making, makingsOf, type QuantizeCosts } from '../../core/estimate/request.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../../core/gguf/block-types.ts';
 import { squareBytes } from '../../core/importance/gram.ts';
@@ -15,6 +16,7 @@ import { isReadable } from '../../core/models/from-gguf/gguf-source.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import type { Clock, KernelInfo, Kernels, QuantizeJob } from '../../ports/index.ts';
 import { syntheticSource } from './benchmark-speed.ts';
+import { runFaults } from './faults.ts';
 
 const ROWS = 64;
 const COLUMNS = 1024;
@@ -65,7 +67,7 @@ export async function benchmarkTypes(
   plan: Plan,
   kernels: Kernels,
   clock: BusyClock,
-  timings: Timings = new Map(),
+  { timings = new Map(), drain }: { readonly timings?: Timings; readonly drain?: AbortSignal } = {},
 ): Promise<QuantizeCosts> {
   const timer = new Timer(kernels, clock, timings);
   const speed = OFFER_BYTES / (await timer.secondsOf('BF16', [OFFER_TYPE], false));
@@ -73,6 +75,8 @@ export async function benchmarkTypes(
   const making = new Map<string, number>();
   let momentSeconds: number | undefined;
   for (const [key, way] of waysOf(plan)) {
+    // The check of a queued run leaves after the plan, and the other runs wait for these threads.
+    if (drain?.aborted) throw new FaultError(runFaults.interrupted);
     const { element, type, isWeighted } = way;
     const read = reading.get(element) ?? (await readingSeconds(timer, element));
     reading.set(element, read);
