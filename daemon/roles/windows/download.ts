@@ -26,6 +26,9 @@ interface DownloadParts extends WindowHomes {
   readonly drain: AbortSignal;
 }
 
+// A shorter download is over before windows have paid for their stored activations.
+const OVERLAP_AFTER_MS = 4000;
+
 export class Download {
   readonly #parts: DownloadParts;
 
@@ -40,7 +43,7 @@ export class Download {
 
   /** Runs the tasks during the download. If they could not start before its end, it does neither. */
   async overlap(createTasks: LaterTasks): Promise<void> {
-    const { remote, listFiles, cutLayers, drain } = this.#parts;
+    const { remote, listFiles, cutLayers, clock, drain } = this.#parts;
     if (remote === undefined) return;
     const files = listFiles();
     if (files.length < 2 || (await remote.missingBytes(files)) === 0) return;
@@ -53,13 +56,14 @@ export class Download {
     const ended = new AbortController();
     const fetching = this.#fetch([...missing], AbortSignal.any([drain, ended.signal]), (file) => {
       missing.delete(file);
-      arrivals.wake('');
+      arrivals.wake('file');
     });
     const settled = Promise.allSettled([fetching]).then(() => ended.abort());
     try {
+      await arrivals.wait('delay', ended.signal, (end) => clock.after(OVERLAP_AFTER_MS, end));
       for (const each of work) {
         const lacksFiles = () => [...each.window.files.keys()].some((file) => missing.has(file));
-        while (!ended.signal.aborted && lacksFiles()) await arrivals.wait('', ended.signal);
+        while (!ended.signal.aborted && lacksFiles()) await arrivals.wait('file', ended.signal);
         if (ended.signal.aborted || missing.size === 0) break;
         await runWindow(each, this.#parts);
       }
