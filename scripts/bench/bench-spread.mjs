@@ -76,10 +76,12 @@ async function addMachine({ home, prefix, hubUrl }, { megabits, guests }, at) {
   const { down, up } = guests ?? { down: megabits, up: megabits };
   const limit = (/** @type {number} */ rate) =>
     `root tbf rate ${kilobitsOf(rate)}kbit burst 64k latency 400ms`;
+  // A guest's queue would hold only three large packets, and drop so many that its link breaks.
+  const mtu = guests ? 4000 : 32_000;
   home.addNamespace(name);
   home.addGroup(name, core);
   for (const line of [
-    `ip -n ${hub} link add ${name} mtu 32000 type veth peer name eth0 mtu 32000 netns ${own}`,
+    `ip -n ${hub} link add ${name} mtu 32000 type veth peer name eth0 mtu ${mtu} netns ${own}`,
     `ip -n ${hub} link set ${name} master br0 up`,
     `ip -n ${own} addr add ${address}/24 dev eth0`,
     `ip -n ${own} link set eth0 up`,

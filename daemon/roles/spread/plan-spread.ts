@@ -58,6 +58,9 @@ interface Unspread {
 
 // Tokenizers, templates and cards are smaller. Weights in other formats, which nobody downloads, are not.
 const SMALL_FILE_BYTES = 64 * 1024 * 1024;
+// An interrupted download loses its unfinished fragments, for which a guest's user should not be asked again.
+const RETRIED_SHARE = 0.1;
+const RETRIED_BYTES_MAX = 64 * 1024 * 1024;
 
 /** @throws FaultError for what is wrong with the request or the model, wherever it would run */
 export async function planSpread(
@@ -203,5 +206,7 @@ async function offerToGuests(
   const entries = (await source.list()).filter(
     ({ file, bytes }) => weights.has(file) || bytes <= SMALL_FILE_BYTES,
   );
-  return { ask: { kind: 'ask', origin, bytes: entries.reduce((sum, one) => sum + one.bytes, 0) } };
+  const bytes = entries.reduce((sum, one) => sum + one.bytes, 0);
+  const retried = Math.min(RETRIED_BYTES_MAX, Math.ceil(RETRIED_SHARE * bytes));
+  return { ask: { kind: 'ask', origin, bytes: bytes + retried } };
 }

@@ -33,8 +33,10 @@ function serve(peer: string, content: Uint8Array) {
   return { machine: machine as Machine, sent };
 }
 
-async function collect(...servers: { machine: Machine }[]) {
-  const machines = servers.map(({ machine }) => machine);
+const collect = (...servers: { machine: Machine }[]) =>
+  collectFrom(() => servers.map(({ machine }) => machine));
+
+async function collectFrom(machines: () => Machine[]) {
   const { signal } = new AbortController();
   const senders = new Senders(machines, 'run', ports as unknown as RunPorts, signal);
   const received = new Uint8Array(PARTS);
@@ -46,6 +48,19 @@ test('two machines of the same speed send half of the file each', async () => {
   const [first, second] = [serve('first', file), serve('second', file)];
   expect(await collect(first, second)).toEqual({ received: file, failures: [] });
   expect([first.sent.length, second.sent.length]).toEqual([PARTS / 2, PARTS / 2]);
+});
+
+test('a machine that reconnects during the upload sends its share of the rest', async () => {
+  const [steady, back] = [serve('steady', file), serve('flaky', file)];
+  const link = new AbortController();
+  const read = async (): Promise<never> => {
+    link.abort();
+    throw new Error('the link is down');
+  };
+  const lost = { ...back.machine, away: link.signal, read };
+  const machines = () => [steady.machine, steady.sent.length < 4 ? lost : back.machine];
+  expect(await collectFrom(machines)).toEqual({ received: file, failures: [] });
+  expect(back.sent.length).toBeGreaterThan(PARTS / 4);
 });
 
 test('a machine that sends other bytes is marked as wrong, and the other sends the rest', async () => {

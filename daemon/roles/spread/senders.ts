@@ -35,7 +35,8 @@ export const wholeFile = ({ bytes, sha256 }: Pick<FilePart, 'bytes' | 'sha256'>)
 export class Senders {
   /** The machines that are asked for nothing more. */
   readonly failures = new Map<PeerId, Failure>();
-  readonly #machines: readonly Machine[];
+  /** Those that have the result, on their current links. */
+  readonly #machines: () => readonly Machine[];
   readonly #run: RunId;
   readonly #ports: Pick<RunPorts, 'kernels' | 'clock'>;
   readonly #drain: AbortSignal;
@@ -43,7 +44,7 @@ export class Senders {
   readonly #onLeft: (bytes: number) => void;
 
   constructor(
-    machines: readonly Machine[],
+    machines: () => readonly Machine[],
     run: RunId,
     ports: Pick<RunPorts, 'kernels' | 'clock'>,
     drain: AbortSignal,
@@ -56,9 +57,13 @@ export class Senders {
     this.#onLeft = onLeft;
   }
 
+  get working(): Machine[] {
+    return this.#machines().filter(({ peer, away }) => !away.aborted && !this.failures.has(peer));
+  }
+
   /** @throws Undelivered */
   async read(part: FilePart): Promise<Uint8Array> {
-    for (const machine of this.#machines) {
+    for (const machine of this.working) {
       const bytes = await this.readFrom(machine, part);
       if (bytes !== undefined) return bytes;
     }
@@ -73,31 +78,37 @@ export class Senders {
     const missing = parts.toReversed();
     let bytesLeft = parts.reduce((sum, { bytes }) => sum + bytes, 0);
     this.#onLeft(bytesLeft);
+    const errors: unknown[] = [];
+    const lanes: Promise<unknown>[] = [];
+    const sending = new Set<Machine>();
     const lane = async (machine: Machine): Promise<void> => {
       for (let part = missing.pop(); part !== undefined; part = missing.pop()) {
         const bytes = await this.readFrom(machine, part);
-        if (bytes === undefined) return void missing.push(part);
+        if (bytes === undefined || errors.length > 0) return void missing.push(part);
         bytesLeft -= bytes.length;
         this.#onLeft(bytesLeft);
         await use(part, bytes);
+        // An upload takes hours, so a machine that has reconnected joins in again.
+        startLanes();
       }
     };
+    const startLanes = (): void => {
+      const joined = this.working.filter((machine) => !sending.has(machine));
+      for (const machine of joined) sending.add(machine);
+      for (const machine of Array.from({ length: LANES }, () => joined).flat())
+        lanes.push(lane(machine).catch((error: unknown) => errors.push(error)));
+    };
     while (missing.length > 0) {
-      const working = this.#machines.filter(({ peer }) => !this.failures.has(peer));
-      if (working.length === 0) throw new Undelivered();
-      const lanes = Array.from({ length: LANES }, () => working.map(lane)).flat();
-      try {
-        await Promise.all(lanes);
-      } catch (error) {
-        // No lane may write after the file is closed.
-        missing.length = 0;
-        await Promise.allSettled(lanes);
-        throw error;
-      }
+      if (this.working.length === 0) throw new Undelivered();
+      sending.clear();
+      startLanes();
+      // Also after an error: no lane may write after the file is closed.
+      while (lanes.length > 0) await lanes.pop();
+      if (errors.length > 0) throw errors[0];
     }
   }
 
-  /** Undefined if the machine has failed. */
+  /** Undefined if the machine has failed or left. */
   async readFrom(machine: Machine, { sha256, ...part }: FilePart): Promise<Uint8Array | undefined> {
     const { kernels, clock } = this.#ports;
     if (this.failures.has(machine.peer)) return undefined;
@@ -112,7 +123,7 @@ export class Senders {
       await retry(pull, clock, signal, PULL_TRIES);
     } catch (error) {
       this.#drain.throwIfAborted();
-      if (!this.failures.has(machine.peer))
+      if (!machine.away.aborted && !this.failures.has(machine.peer))
         this.failures.set(machine.peer, { why: reasonOf(error), isWrong: false });
       return undefined;
     }

@@ -135,7 +135,7 @@ class SpreadRun {
     const { delivery, makers } = this.#collected;
     this.#job.reportMachines([{ name: ports.machine }]);
     try {
-      const senders = new Senders([], this.#plan.id, ports, drain);
+      const senders = new Senders(() => [], this.#plan.id, ports, drain);
       const parts = {
         delivery,
         senders,
@@ -172,11 +172,10 @@ class SpreadRun {
   async #collect(accepted: Accepted, overtaken: AbortSignal): Promise<boolean> {
     const { ports, report, drain } = this.#context;
     const { decider, right } = accepted;
-    const machines = [...(this.#job.senders ?? [])].flatMap(
-      (peer) => this.#machines.get(peer) ?? [],
-    );
+    const listSenders = () =>
+      [...(this.#job.senders ?? [])].flatMap((peer) => this.#machines.get(peer) ?? []);
     const stop = AbortSignal.any([drain, overtaken]);
-    const senders = new Senders(machines, this.#plan.id, ports, stop, (bytes) => {
+    const senders = new Senders(listSenders, this.#plan.id, ports, stop, (bytes) => {
       this.#job.bytesLeft = bytes;
     });
     try {
@@ -184,13 +183,13 @@ class SpreadRun {
       const text = await senders.read(wholeFile({ sha256, bytes }));
       const delivery = parseStrictly(text, deliverySchema, (why) => new Rejected(why));
       const readAttestations = async () => {
-        const [machine] = machines.filter(({ peer }) => !senders.failures.has(peer));
+        const [machine] = senders.working;
         const result = right.find(({ peer }) => peer === machine?.peer)?.result;
         if (machine === undefined || !result?.attestationsBytes) return undefined;
         const file = { sha256: result.attestations, bytes: result.attestationsBytes };
         return await senders.readFrom(machine, wholeFile(file));
       };
-      const remakesQuickBlocks = machines.every((each) =>
+      const remakesQuickBlocks = senders.working.every((each) =>
         this.#job.remakesQuickBlocks(each, this.#machines.get(LOCAL_PEER)),
       );
       const onCollected = () => this.#noteCollected(accepted, delivery);
