@@ -248,7 +248,8 @@ test('a coordinator believes no extent that there is not, and no seal without a 
   const liar = join(MEMBER, 'worker').network;
   const move = (why: unknown) => Promise.reject(why);
   const parts = { network: own, clock: process.clock, sha256, run: RUN, release: RUN, move };
-  const remote = new RemoteAssembler(good, { peer: MEMBER, name: 'member' }, parts);
+  const record = { markSuspect: async () => undefined, clearSuspect: async () => undefined };
+  const remote = new RemoteAssembler(good, { peer: MEMBER, name: 'member' }, { ...parts, record });
   const failures: unknown[] = [];
   const nothing = (): undefined => undefined;
   void remote.open();

@@ -15,7 +15,7 @@ import type { Source } from '../../daemon/ports/index.ts';
 import type { MeasurePorts } from '../../daemon/roles/measure/prepare-measure.ts';
 import { FinalistBlocks, scratchBytes } from '../../daemon/roles/quantize/finalist-blocks.ts';
 import type { Scored, Scoring } from '../../daemon/roles/score/pass.ts';
-import { probeSource } from '../../daemon/roles/score/probe.ts';
+import { probeSource, probeTasks } from '../../daemon/roles/score/probe.ts';
 import { scoreFiles } from '../../daemon/roles/score/score-files.ts';
 import { Progress } from '../../daemon/roles/shared/progress.ts';
 import { ALL_CORRECTIONS } from '../../proto/corrections.ts';
@@ -62,6 +62,7 @@ export async function search({
     context,
     steps,
   } as const;
+  await context.windows.sweepAhead(() => probeTasks({ ...known, source }, PROBES, scoring));
   const divergences = await probeSource({ ...known, source }, PROBES, scoring);
   const plan = planOf(world);
   const bytes = allocate(scratchBytes(plan));

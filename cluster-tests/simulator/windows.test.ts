@@ -22,6 +22,23 @@ testSeeds(
   `${AGAIN} --measure --seed`,
 );
 
+test.each([
+  ['leaves a worker the space of the output that it holds', simulateStream, 1000797],
+  [
+    'redoes wrong blocks of an output that was offline when they were found',
+    simulateStream,
+    1001202,
+  ],
+  [
+    'redoes wrong blocks that were on their way when it restarted',
+    simulateStreamedMeasure,
+    1000373,
+  ],
+  ['probes before it deletes the source', simulateStreamedMeasure, 1000023],
+])('a stream %s', { tags: 'long' }, async (_, simulate, seed) => {
+  expect((await simulate(seed)).violation).toBeUndefined();
+});
+
 const caughtLate: Partial<Scenario> = {
   ...{ kind: 'troubled', workers: 2, startsMs: [0, 0], damaged: 1, repeats: 1 },
   ...{ network: calmNetwork, misfortunes: [], badWrites: 0, deathAtDisk: undefined },

@@ -82,10 +82,13 @@ export class FragmentDisk {
           if (process.world.nowMs < this.fullUntilMs) throw new FaultError(diskFaults.diskFull);
           this.#put(run, key, joinBytes(parts));
         }),
-      drop: (run) =>
-        step('drop', () => {
+      drop: (run) => {
+        // As in the real store, the space is free before the files are gone.
+        if (process.isAlive) this.runs.delete(run);
+        return step('drop', () => {
           this.runs.delete(run);
-        }),
+        });
+      },
     };
   }
 

@@ -442,6 +442,7 @@ class Opening {
   ): Promise<void> {
     const { spread } = this.#parts;
     if (spread === undefined) return;
+    const isSuspect = await spread.record.isSuspect(output);
     await spread.record.set(output, on);
     if (this.#isClosed) throw new Error('the run is over');
     const remote = this.#remote(index, output, on);
@@ -453,6 +454,10 @@ class Opening {
       this.#refusals.set(on.peer, error.detail.why ?? error.message);
       await spread.record.remove(output);
       return;
+    }
+    if (isSuspect) {
+      await remote.distrust();
+      remote.forget([...output.extents.keys()]);
     }
     this.#remotes.set(index, remote);
     this.#assemblers.set(index, remote);

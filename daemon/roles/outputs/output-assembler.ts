@@ -65,6 +65,8 @@ export interface OutputAssembler {
   forget(extents: readonly OutputExtentIndex[]): void;
   /** Records that these extents are wrong, in case this run ends before recomputing them. */
   invalidate?(extents: readonly OutputExtentIndex[]): Promise<void>;
+  /** Called when a machine is caught miscomputing: if this run does not finish the output, the next makes all of it again. */
+  distrust?(): Promise<void>;
   /** Starts to report events. */
   follow?(events: AssemblyEvents): void;
   /** @returns whether the output has the extent now; false if its bytes could not be fetched */

@@ -39,7 +39,7 @@ export async function placedBefore(
     const files = await placements.open(other);
     const records = await Promise.all((await files.list()).map((name) => files.read(name)));
     const placed = records
-      .flatMap((bytes) => (bytes === undefined ? [] : [decode(bytes)]))
+      .flatMap((bytes) => (bytes?.length ? [decode(bytes)] : []))
       .filter((on) => (on.directory ?? directory) === directory);
     for (const { peer, ...on } of new Map(placed.map((each) => [each.peer, each])).values()) {
       const known = machines.get(peer) ?? { ...on, releases: [] };
@@ -58,9 +58,9 @@ export async function placedElsewhere(
   for (const plan of await placements.list()) {
     const files = await placements.open(plan);
     for (const name of await files.list()) {
-      const { name: machine, directory = '' } = decode(
-        (await files.read(name)) ?? new Uint8Array(0),
-      );
+      const bytes = await files.read(name);
+      if (!bytes?.length) continue;
+      const { name: machine, directory = '' } = decode(bytes);
       const key = `${machine}\n${directory}`;
       found.set(key, { machine, directory, outputs: (found.get(key)?.outputs ?? 0) + 1 });
     }
@@ -73,6 +73,9 @@ function decode(bytes: Uint8Array): PlacedOn {
   const [peer = '', name = '', ...path] = new TextDecoder().decode(bytes).split('\n');
   return { peer, name, directory: path.join('\n') || undefined };
 }
+
+/** The name of an empty file, which outlives the output's own record. */
+const suspectMark = ({ id }: MappedOutput): string => hex(id.map((byte) => ~byte));
 
 export class PlacementRecord {
   readonly #files: DurableFiles;
@@ -98,6 +101,19 @@ export class PlacementRecord {
 
   async remove({ id }: MappedOutput): Promise<void> {
     await this.#files.remove(hex(id));
+  }
+
+  /** Whether another machine's copy may have miscomputed blocks that its journal does not know of. */
+  async isSuspect(output: MappedOutput): Promise<boolean> {
+    return (await this.#files.read(suspectMark(output))) !== undefined;
+  }
+
+  markSuspect(output: MappedOutput): Promise<void> {
+    return this.#files.write(suspectMark(output), new Uint8Array(0));
+  }
+
+  clearSuspect(output: MappedOutput): Promise<void> {
+    return this.#files.remove(suspectMark(output));
   }
 
   /** Deletes the record of the plan once no other machine has an output of it. */

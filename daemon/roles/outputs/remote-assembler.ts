@@ -29,7 +29,7 @@ import { partOf } from '../shared/machines.ts';
 import { assemblyFaults } from './assembly-faults.ts';
 import { extentBits, setBits } from './extent-bits.ts';
 import type { AssemblyEvents, MadeBlocks, OutputAssembler } from './output-assembler.ts';
-import type { PlacedOn } from './placement-record.ts';
+import type { PlacedOn, PlacementRecord } from './placement-record.ts';
 
 interface RemoteParts {
   readonly network: Network;
@@ -37,6 +37,7 @@ interface RemoteParts {
   readonly sha256: Sha256;
   readonly run: string;
   readonly release: string;
+  readonly record: Pick<PlacementRecord, 'markSuspect' | 'clearSuspect'>;
   /** Opens the output on another machine, replacing this assembler. */
   readonly move: (why: FaultError) => Promise<OutputAssembler>;
 }
@@ -73,6 +74,7 @@ export class RemoteAssembler implements OutputAssembler {
   #events: AssemblyEvents | undefined;
   #next: Promise<OutputAssembler> | undefined;
   #isVerifying = false;
+  #isSuspect = false;
 
   constructor(output: MappedOutput, { peer, name }: PlacedOn, parts: RemoteParts) {
     this.output = output;
@@ -163,6 +165,13 @@ export class RemoteAssembler implements OutputAssembler {
     );
   }
 
+  /** `invalidate` is not enough: the machine may be offline, and wrong blocks may still be on their way to it. */
+  async distrust(): Promise<void> {
+    if (this.isSealed || this.#isSuspect) return;
+    this.#isSuspect = true;
+    await this.#parts.record.markSuspect(this.output);
+  }
+
   follow(events: AssemblyEvents): void {
     this.#events = events;
     if (this.#over.signal.aborted) this.#move(events);
@@ -210,6 +219,11 @@ export class RemoteAssembler implements OutputAssembler {
         throw new RefusedError('it did not seal the output');
     };
     this.#isVerifying = true;
+    if (this.#isSuspect) {
+      // By now every block has been written again or accounted for.
+      this.#isSuspect = false;
+      await this.#parts.record.clearSuspect(this.output);
+    }
     await this.#call({ kind: 'seal', output: this.at }, { signal, onPart, use });
     this.#isVerifying = false;
     signal.throwIfAborted();

@@ -74,6 +74,7 @@ export type RunCoordination = Pick<
   | 'provenance'
   | 'cluster'
   | 'repeats'
+  | 'outputBytes'
   | 'onAttested'
   | 'checkSource'
   | 'onNotice'

@@ -171,6 +171,7 @@ export class Rechecks {
     const { name } = machines.share(peer);
     const { name: tensor } = this.#task(task).tensor;
     machines.drop(peer);
+    for (const assembler of assemblers) await assembler.distrust?.();
     // The journal is written first, so that a crash after the message loses nothing.
     for (const output of assemblers.keys()) await this.invalidate(output);
     await onMismatch({ ...wrong, peer, name, tensor, made, signature });

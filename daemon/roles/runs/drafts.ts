@@ -52,7 +52,7 @@ export async function withDraftTasks(
     );
     opened = await openOutputs(run, drafts, directory, overwrite);
     await windows.beginOutputs(drafts.outputs, poolOf(run, drafts.plan).release);
-    const request = blocksRequest(run, drafts, opened.assemblers);
+    const request = blocksRequest(run, drafts, opened);
     const blocks = new WindowBlocks(request, (window) => readWindow(run, imatrix, blank, window));
     await sweep([blocks], async () => (drafts.outputs.length > 0 ? referenceTasks(run) : []));
   } catch (error) {

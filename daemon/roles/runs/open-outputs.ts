@@ -9,7 +9,6 @@ import {
   openAssemblers,
   type TakingOver,
 } from '../outputs/open-assemblers.ts';
-import type { OutputAssembler } from '../outputs/output-assembler.ts';
 import { PlacementRecord, placedBefore } from '../outputs/placement-record.ts';
 import type { RunCoordination } from '../quantize/coordinator.ts';
 import { mismatchEvent } from '../quantize/rechecks.ts';
@@ -74,7 +73,7 @@ export async function openOutputs(
 export function blocksRequest(
   run: Run,
   { plan, outputs }: OutputsPlan,
-  assemblers: readonly OutputAssembler[],
+  { assemblers, outputBytes }: OpenedAssemblers,
 ): Omit<BlocksRequest, 'imatrix'> {
   const { source, described, homes, onAttested, ports, report, drain } = run;
   const { offer, kernels, clock, sha256, isSigned, repeats } = ports;
@@ -86,6 +85,7 @@ export function blocksRequest(
     provenance: homes.provenance,
     cluster: network && { network, run: id, isSigned },
     repeats: repeats && { ...repeats, onMismatch: (found) => report(mismatchEvent(found)) },
+    outputBytes,
     onAttested,
     checkSource: () => source.checkUnchanged(),
     onNotice: (text, kind) => report({ type: 'notice', text, kind }),

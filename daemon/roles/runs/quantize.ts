@@ -86,11 +86,11 @@ async function makeBlocks(
 ): Promise<void> {
   const { spec, source, described, windows, homes, ports, report, progress, drain } = run;
   const { plan, outputs, runner } = blocks;
-  const { assemblers, outputBytes } = opened;
+  const { assemblers } = opened;
   const pool = poolOf(run, plan);
   const ofDrafts = await windows.beginOutputs(outputs, pool.release);
   if (ofDrafts !== pool.release) await (await ports.placements.open(ofDrafts)).drop();
-  const request = { ...blocksRequest(run, blocks, assemblers), imatrix };
+  const request = { ...blocksRequest(run, blocks, opened), imatrix };
   const inputs = await windows.makeBlocks(request, () => referenceTasks(run));
   const isMade = inputs.isMade || assemblers.every(isMadeAlready);
   const chains = imatrix.measured?.chains;
@@ -108,7 +108,6 @@ async function makeBlocks(
     moments: inputs.moments,
     runner,
     assemblers,
-    outputBytes,
     progress,
     watch: ports.watch,
     proof,

@@ -67,6 +67,10 @@ export class OutputPart implements OutputAssembler {
     await this.#whole().invalidate?.(extents.map((extent) => this.#find(extent).index));
   }
 
+  async distrust(): Promise<void> {
+    await this.#whole().distrust?.();
+  }
+
   follow(events: AssemblyEvents): void {
     this.#events = events;
   }

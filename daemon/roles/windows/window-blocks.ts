@@ -159,6 +159,7 @@ export class WindowBlocks implements WindowTask {
   /** Those of earlier windows, which the next sweep makes again. The coordinator sees to this window's. */
   async #forgetBadBlocks(): Promise<void> {
     const { assemblers, coordination } = this.#request;
+    for (const assembler of assemblers) await assembler.distrust?.();
     for (const [index, assembler] of assemblers.entries()) {
       const bad = coordination.provenance.badExtents(assembler.output);
       const earlier = bad.filter((extent) => !this.#current.get(index)?.covers(extent));
