@@ -34,6 +34,7 @@ test.each([
     simulateStreamedMeasure,
     1000373,
   ],
+  ['finishes its rechecks when it is interrupted', simulateStream, 1001313],
   ['probes before it deletes the source', simulateStreamedMeasure, 1000023],
 ])('a stream %s', { tags: 'long' }, async (_, simulate, seed) => {
   expect((await simulate(seed)).violation).toBeUndefined();

@@ -145,6 +145,8 @@ export class Coordinator {
       await this.#offloaded?.stop(isSealed());
       if (!isSealed()) proof?.chains.stop(new FaultError(runFaults.interrupted));
       await this.#busy.ended();
+      // The next run would not know that these blocks were still to be compared.
+      if (!this.#stop.signal.aborted) await this.#repeats?.ended();
       // After a failure, too, what is written is kept.
       await this.#commitWhereDue().catch((error: unknown) => this.#stop.abort(error));
       this.#stop.signal.throwIfAborted();

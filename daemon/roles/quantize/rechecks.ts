@@ -95,6 +95,10 @@ export class Rechecks {
     if (this.#ports.draw() < this.#ports.share) this.#checks.add(this.#check(task, signed));
   }
 
+  ended(): Promise<void> {
+    return this.#checks.ended();
+  }
+
   /**
    * Waits until all repeated tasks are compared. @returns whether parts of this output must be recomputed.
    * @throws FaultError if this machine computes different bytes each time
