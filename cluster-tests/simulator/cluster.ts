@@ -438,9 +438,7 @@ export class Cluster {
     }
     // What a machine takes with it that assembles is made again.
     if (kind === 'troubled' || (kind === 'one death' && outputs !== undefined)) return;
-    // A stream makes a block that the disk has damaged in a new run, which may choose another worker.
-    const repairs = this.#streaming !== undefined && this.#scenario.badWrites > 0;
-    const repeated = repairs ? [] : this.#leases.repeatedWithoutNeed();
+    const repeated = this.#leases.repeatedWithoutNeed();
     if (repeated.length > 0) throw new Violation(`leased again without need: ${repeated}`);
     if (this.#machines.some(({ fragments }) => fragments.refusals > 0)) {
       throw new Violation('a worker was given more source than it has room for');

@@ -41,7 +41,7 @@ interface OpenHubOptions extends SourceDirectoryOptions {
   readonly keep: boolean;
   /** Whether only headers and small files will be read. */
   readonly dryRun?: boolean;
-  /** Such a reader may stay for hours, so no run may have to wait for it. */
+  /** With `dryRun`: the source may stay open for hours, so it must not block other runs. */
   readonly isLongLived?: boolean;
   /** Tells the user of a run that it is waiting for the hub. */
   readonly notify?: (text: string) => void;

@@ -54,6 +54,8 @@ export function tensorTypeOf(pattern: string, type: string): TensorType {
 
 // For all patterns together: a few hundred patterns of the maximum complexity, or thousands of plain names.
 const STEPS_MAX = 2 ** 20;
+// As PatternSearch counts them: two anchors, the alternation and the match.
+const FIXED_STEPS = 4;
 const WHOLE_NAME = /^\^((?:\w|\\\.)+)\$$/;
 
 /** @throws FaultError badPattern */
@@ -125,7 +127,8 @@ function compilePattern(pattern: string): CompiledOverride['expression'] {
   }
   // A mix has such a pattern for each tensor, and is planned dozens of times.
   const name = WHOLE_NAME.exec(pattern)?.[1]?.replaceAll('\\.', '.');
-  if (name !== undefined) return { steps: name.length, test: (text) => text === name };
+  if (name !== undefined)
+    return { steps: name.length + FIXED_STEPS, test: (text) => text === name };
   const foreign = foreignForms.find(([form]) => form.test(pattern));
   if (foreign !== undefined) throw refuse(foreign[1]);
   try {

@@ -1,4 +1,4 @@
-/** Corrects the estimates of a queue by the runs that have finished. An estimate from headers alone can be off several times. */
+/** Corrects the estimates of a queue by the runs that have finished. An estimate from headers alone can be off by a factor of two or more. */
 
 export class Paces {
   readonly #byMachine = new Map<string, number>();

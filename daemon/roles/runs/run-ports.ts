@@ -46,7 +46,7 @@ export interface SourceOptions {
   readonly keepSource?: boolean;
   /** Only headers and small files will be read, so another run may have the source open. */
   readonly dryRun?: boolean;
-  /** Such a reader may stay for hours, so no run may have to wait for it. */
+  /** With `dryRun`: the source may stay open for hours, so it must not block other runs. */
   readonly isLongLived?: boolean;
   /** Given by a run, which waits for a hub that is down and says so. */
   readonly notify?: (text: string) => void;

@@ -75,7 +75,7 @@ export async function benchmarkTypes(
   const making = new Map<string, number>();
   let momentSeconds: number | undefined;
   for (const [key, way] of waysOf(plan)) {
-    // The check of a queued run leaves after the plan, and the other runs wait for these threads.
+    // Validating a queued run cancels its dry run after the plan; free the threads for the others.
     if (drain?.aborted) throw new FaultError(runFaults.interrupted);
     const { element, type, isWeighted } = way;
     const read = reading.get(element) ?? (await readingSeconds(timer, element));

@@ -99,7 +99,7 @@ export class MissingBlocks {
     const lane = async (): Promise<void> => {
       for (const task of tasks) await this.#remake(task, remake, signal);
     };
-    // An error of the hub leaves the rest to the senders, and one of the disk comes again then.
+    // After a hub error the senders upload the rest; a disk error will recur there and be reported.
     const making = Promise.allSettled(Array.from({ length: LANES }, lane));
     try {
       await senders.readAll(others, (part, bytes) => this.#write(part, bytes));

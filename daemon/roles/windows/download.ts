@@ -41,7 +41,7 @@ export class Download {
     return this.#fetch(this.#parts.listFiles(), this.#parts.drain);
   }
 
-  /** Runs the tasks during the download. If they could not start before its end, it does neither. */
+  /** Runs the tasks during the download. Downloads nothing if no task could start early. */
   async overlap(createTasks: LaterTasks): Promise<void> {
     const { remote, listFiles, cutLayers, clock, drain } = this.#parts;
     if (remote === undefined) return;

@@ -47,7 +47,7 @@ async function calibrateEarly(
   ports: MeasurePorts,
   context: MeasureContext,
 ): Promise<void> {
-  const measuring = await preparePass(request, ports);
+  const measuring = await prepareCalibration(request, ports);
   const openPass = (progress: Progress): Promise<WindowedPass> =>
     WindowedPass.open(measuring, [ALL_LAYERS], ports, { ...context, progress, resumes: false });
   const early = await openPass(new Progress(ports.clock, () => undefined));
@@ -69,7 +69,10 @@ async function calibrateEarly(
   await early.drop();
 }
 
-async function preparePass(request: MeasureRequest, ports: MeasurePorts): Promise<Measuring> {
+async function prepareCalibration(
+  request: MeasureRequest,
+  ports: MeasurePorts,
+): Promise<Measuring> {
   const calibration = nameTexts(request);
   const prepared = await prepare(request, calibration, ports, () => undefined);
   return {

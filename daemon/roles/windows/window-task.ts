@@ -9,7 +9,7 @@ import type { Homes } from '../measure/homes.ts';
 export interface WindowTask {
   /** The tokens that it sends through each layer, which decide the layers' homes. */
   readonly tokens: number;
-  /** What it takes to make a window's blocks, which also decides them. */
+  /** The cost of quantizing a window, which also affects the layers' homes. */
   estimateBlocks?(window: LayerWindow): Pick<Load, 'work' | 'returnedBytes'>;
   /** False for a pass through finished files. */
   readonly readsSource: boolean;
