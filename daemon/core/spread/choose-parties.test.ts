@@ -1,3 +1,4 @@
+import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { type Candidate, nextStep, type OpenRun } from './choose-parties.ts';
 import { verdictOf } from './verdict.ts';
@@ -96,6 +97,55 @@ test('a machine that comes back resumes if that is sooner, and frees the one tha
   expect(nextStep(queue(member('back', 10, { share: 0.9 })))).toEqual(start(2, 'back'));
   const stop = { kind: 'stop', run: 2, machine: 'taker' };
   expect(nextStep(queue(member('back', 10, { share: 0.9, ...COMPUTING })))).toEqual(stop);
+});
+
+test('a machine that its run can do without moves on when another run needs it', () => {
+  const pair = [guest('a', 'x', COMPUTING), guest('b', 'y', COMPUTING)];
+  const stop = { kind: 'stop', run: 1, machine: 'slow' };
+  const slowGuest = guest('slow', 'z', { computeSeconds: 140 });
+  const crowded = run(1, [...pair, { ...slowGuest, ...COMPUTING }]);
+  const waiting = run(2, [guest('c', 'w', COMPUTING), slowGuest]);
+  expect(nextStep([crowded])).toBeUndefined();
+  expect(nextStep([crowded, waiting])).toEqual(stop);
+  expect(nextStep([run(1, [...pair, slowGuest]), waiting])).toEqual(start(2, 'slow'));
+
+  const withSlowMember = (others: Candidate[]) => [
+    run(1, [...others, member('slow', 140, COMPUTING)]),
+    run(2, [member('slow', 140)]),
+  ];
+  expect(nextStep(withSlowMember([member('fast', 100, COMPUTING)]))).toEqual(stop);
+  expect(nextStep(withSlowMember(pair))).toBeUndefined();
+});
+
+test('the steps for a queue come to an end, with no machine on two runs', () => {
+  const seconds = fc.integer({ min: 1, max: 400 });
+  const machine = fc.record({
+    owner: fc.constantFrom(undefined, 'x', 'y', 'z'),
+    computeSeconds: seconds,
+    uploadSeconds: seconds,
+    inboundSeconds: fc.nat(100),
+    share: fc.constantFrom(0, 0.2, 0.7),
+    runNumber: fc.nat(6),
+  });
+  const settles = fc.property(fc.array(machine, { maxLength: 8 }), (machines) => {
+    const numbers = [1, 2, 3];
+    const runOf = new Map(machines.map(({ runNumber }, at) => [`m${at}`, runNumber]));
+    const candidatesOf = (number: number) =>
+      machines.map((one, at) => {
+        const isComputing = runOf.get(`m${at}`) === number;
+        const share = one.runNumber === number ? one.share : 0;
+        const computeSeconds = (1 - share) * number * one.computeSeconds;
+        return { ...one, machine: `m${at}`, share, computeSeconds, isComputing };
+      });
+    for (let count = 0; count < 100; count++) {
+      const step = nextStep(numbers.map((number) => run(number, candidatesOf(number))));
+      if (step === undefined) return true;
+      if (step.kind === 'start') expect(numbers).not.toContain(runOf.get(step.machine));
+      runOf.set(step.machine, step.kind === 'start' ? step.run : 0);
+    }
+    return false;
+  });
+  fc.assert(settles, { numRuns: 500 });
 });
 
 test('a result counts with two invites or a trusted machine, and a majority of guests decides nothing', () => {

@@ -78,6 +78,12 @@ export function nextStep(runs: readonly OpenRun[]): Step | undefined {
     const parties = [...finishedParties(run, backlog), ...computingParties(run, arrival)];
     return { run, parties, rank: rankOf(run, parties, freeIn), end: endOf(parties) };
   });
+  const lacking = ranked.filter(({ end }) => !Number.isFinite(end));
+  const needed = new Set(lacking.flatMap(({ run }) => run.candidates.map((one) => one.machine)));
+  for (const { run, parties } of ranked) {
+    const spare = spareMachines(run, parties, arrival).find((machine) => needed.has(machine));
+    if (spare !== undefined) return { kind: 'stop', run: run.run, machine: spare };
+  }
   // Of the runs that will end anyway, the last one gains most from another machine.
   ranked.sort((a, b) => a.rank - b.rank || (a.rank === UNDER_WAY ? b.end - a.end : 0));
   for (const { run, parties } of ranked) {
@@ -101,6 +107,15 @@ function overtaken({ run, candidates }: OpenRun, arrival: Arrival): Step[] {
       trusted.some((other) => other.share > one.share && arrival(other) < arrival(one)),
     )
     .map(({ machine }) => ({ kind: 'stop', run, machine }));
+}
+
+/** Machines without which the run ends just as soon, as after a takeover. The claims of guests stop no trusted machine. */
+function spareMachines(run: OpenRun, parties: readonly Party[], arrival: Arrival): string[] {
+  const trusted = parties.filter(({ owner }) => owner === undefined);
+  return run.candidates
+    .filter(({ isComputing }) => isComputing)
+    .filter((one) => arrival(one) > endOf(one.owner === undefined ? trusted : parties))
+    .map(({ machine }) => machine);
 }
 
 /** Begun work comes first. A run whose machine has left comes after new ones, which gives that machine time to return. */
