@@ -93,7 +93,14 @@ export class LeaseAccount {
     for (const task of this.openOf(worker)) this.#lost.add(task);
   }
 
-  /** Tasks that more than one worker was given, though no worker had died with them. */
+  /** A disk has damaged the result of one task, which any worker may make again. */
+  seeDamage(file: string, offset: number): void {
+    const output = this.#plan.outputs.find((each) => each.file === file);
+    for (const extent of output?.extents ?? [])
+      if (extent.offset === offset) this.#lost.add(extent.task);
+  }
+
+  /** Tasks that more than one worker was given, though their results were never lost. */
   repeatedWithoutNeed(): number[] {
     return [...this.#given].flatMap(([task, workers]) =>
       workers.size > 1 && !this.#lost.has(task) ? [task] : [],
