@@ -14,6 +14,7 @@ import { writeRepeatedCheckpoint } from '../support/checkpoints/generate.ts';
 import type { StoredTensor } from '../support/checkpoints/rewrite-safetensors.ts';
 import type { CheckpointSpec } from '../support/checkpoints/spec.ts';
 import { type RunningCommand, startRun } from '../support/cluster-run.ts';
+import { allocatedBytes } from '../support/disk-use.ts';
 import { type LoopbackHub, startHub } from '../support/hub/loopback-hub.ts';
 import type { Repository, RepositoryFile } from '../support/hub/repository.ts';
 import { reshardedRepository } from '../support/hub/resharded.ts';
@@ -136,6 +137,20 @@ test.each([
   await expectOrdinaryResults(run, repository, options);
   expect(stagesOf(run).filter((stage) => stage === 'fetch')).toHaveLength(1);
   expect(readFiles(join(folder, 'data/measurements')).map(({ name }) => name)).toEqual([]);
+});
+
+test('the plan has space for the activations that wait for a shard', async () => {
+  const repository = makeRepository();
+  const options = [...PLAIN, '--calibration', 'default', '--chunks', '64', '--ctx', '128'];
+  const { folder, run, untilResults, send } = startHeldBack(repository, options);
+  await untilResults();
+  const usedBytes = allocatedBytes(folder);
+  send();
+  await run.done;
+  const plan = quantize(repository, `${folder}-plan`, [...options, '--dry-run']);
+  await plan.done;
+  const estimate = plan.events.find((event) => event.type === 'estimate');
+  expect(estimate?.peers[0]?.diskBytes).toBeGreaterThan(usedBytes);
 });
 
 test('resumes a calibration that was killed during the download', async () => {

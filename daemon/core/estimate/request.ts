@@ -61,7 +61,7 @@ export interface MeasuringWork {
 }
 
 /** A run in several windows. Its request has the coordinator compute alone, which decides disks and memory. */
-export interface StreamedWork {
+export interface WindowedWork {
   readonly first: { readonly to: number; readonly tensors: readonly ModelTensor[] };
   readonly downloads: number;
   /** With their real speeds. */
@@ -100,7 +100,7 @@ export interface EstimateRequest {
   readonly downloadBytes: number;
   /** Whether each machine downloads its own part, so that nothing is forwarded. */
   readonly isFetchedApart?: boolean;
-  readonly streamed?: StreamedWork | undefined;
+  readonly windowed?: WindowedWork | undefined;
   /** As in load.ts. Default: 1. */
   readonly slowdown?: number;
   /** Whether the outputs go to the disks of all machines, and stay there. */

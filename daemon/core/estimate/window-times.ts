@@ -7,21 +7,21 @@
  */
 
 import { placeWork } from './place-work.ts';
-import type { EstimateRequest, MeasuringWork, StreamedWork } from './request.ts';
+import type { EstimateRequest, MeasuringWork, WindowedWork } from './request.ts';
 import { type StageTimes, stageTimes, sum } from './times.ts';
 
 /** @param alone the times of the whole run on the coordinator */
 export function sharedWindowTimes(request: EstimateRequest, alone: StageTimes): StageTimes {
-  const { streamed } = request;
-  if (streamed === undefined || streamed.peers.length < 2) return alone;
-  const window = firstWindow(request, streamed);
+  const { windowed } = request;
+  if (windowed === undefined || windowed.peers.length < 2) return alone;
+  const window = firstWindow(request, windowed);
   const timesOn = (peers: EstimateRequest['peers']) => {
     const own = { ...window, peers };
     return new Map(stageTimes(own, placeWork(own)).map(({ stage, seconds }) => [stage, seconds]));
   };
-  const [one, all] = [timesOn(request.peers), timesOn(streamed.peers)];
+  const [one, all] = [timesOn(request.peers), timesOn(windowed.peers)];
   // Every download sends the weights to their homes again.
-  const sweeps = streamed.downloads * (request.plan.sourceBytes / window.plan.sourceBytes);
+  const sweeps = windowed.downloads * (request.plan.sourceBytes / window.plan.sourceBytes);
   const waiting = sweeps * (all.get('fetch') ?? 0);
   const shared = alone.flatMap(({ stage, seconds }): StageTimes => {
     const [before, after] = [one.get(stage), all.get(stage)];
@@ -38,7 +38,7 @@ export function sharedWindowTimes(request: EstimateRequest, alone: StageTimes): 
   return total(shared) < total(alone) ? shared : alone;
 }
 
-function firstWindow(request: EstimateRequest, { first }: StreamedWork): EstimateRequest {
+function firstWindow(request: EstimateRequest, { first }: WindowedWork): EstimateRequest {
   const { plan, measuring, scoring, searching } = request;
   const names = new Set(first.tensors.map(({ name }) => name));
   const tasks = plan.tasks.filter(({ tensor }) => names.has(tensor.name));

@@ -113,7 +113,10 @@ export async function planDisk(run: DiskRun): Promise<DiskWindows> {
 async function planStored(run: DiskRun, disks: Disks): Promise<DiskWindows> {
   const { spec, homes, ports, drain } = run;
   const whole = await planOneWindow(run, disks);
-  const one = { disk: whole, windows: oneWindow(planDownload(run, disks, whole)) };
+  const one = {
+    disk: withOverlap(run, disks, whole),
+    windows: oneWindow(planDownload(run, disks, whole)),
+  };
   const isRefined = spec.method.choosesTypesFirst && spec.calibration?.moments;
   if (!isRefined || whyOneWindow(run) !== undefined) return one;
   const state = await CheckedFiles.open([spec.request.source, spec.outDir], ports);
@@ -134,23 +137,40 @@ async function planStored(run: DiskRun, disks: Disks): Promise<DiskWindows> {
     pagesSums: pagesSums(run, windows),
     batchesFinalists: false,
     scoresPlainTypes: true,
+    windowed: { downloads: 1 },
   };
   const start = once(() => state.writeJson(WINDOW_LAYERS, layers));
   const parts = { ...ports, windows, layers: layersOf(run), state, homes, drain, start };
-  return { disk, windows: new StoredSource(parts, planDownload(run, disks, disk, windows)) };
+  return {
+    disk: withOverlap(run, disks, disk),
+    windows: new StoredSource(parts, planDownload(run, disks, disk, windows)),
+  };
 }
 
 /** In a cluster, computing during the download would send each layer to its home twice. */
+function canOverlap(run: DiskRun, { data }: Disks, { required, calibration }: DiskPlan): boolean {
+  const activations = { name: 'sums', bytes: overlapBytes(run.spec), disk: data };
+  const fits = missingSpace([...required, ...calibration, activations]) === undefined;
+  return fits && run.ports.network() === undefined && whyOneWindow(run) === undefined;
+}
+
+/** Activations of the download are deleted before an output is written, so they count only as far as they take more. */
+function withOverlap(run: DiskRun, disks: Disks, plan: DiskPlan): DiskPlan {
+  const { data, out, outputs, missing } = disks;
+  const hasShards = missing > 0 && run.described.files.length > 1;
+  const bytes = overlapBytes(run.spec) - (data?.id === out?.id ? outputs.bytes : 0);
+  if (bytes <= 0 || !hasShards || !canOverlap(run, disks, plan)) return plan;
+  return { ...plan, temporary: [...plan.temporary, { name: 'sums', bytes, disk: data }] };
+}
+
 function planDownload(
   run: DiskRun,
-  { data }: Disks,
-  { required, calibration }: DiskPlan,
+  disks: Disks,
+  plan: DiskPlan,
   windows?: readonly LayerWindow[],
 ): Download {
-  const { spec, source, described, homes, ports, report, drain } = run;
-  const activations = { name: 'sums', bytes: overlapBytes(spec), disk: data };
-  const fits = missingSpace([...required, ...calibration, activations]) === undefined;
-  const overlaps = fits && ports.network() === undefined && whyOneWindow(run) === undefined;
+  const { source, described, homes, ports, report, drain } = run;
+  const overlaps = canOverlap(run, disks, plan);
   return new Download({
     remote: source.remote,
     listFiles: () => wantedFiles(modelRead(described), described.files).map(({ file }) => file),
@@ -385,6 +405,7 @@ async function planStream(run: DiskRun, disks: Disks, { remote, smallest, state 
     pagesSums: pagesSums(run, windows),
     batchesFinalists: true,
     scoresPlainTypes: false,
+    windowed: { downloads },
     stream,
     reservedBytes: total(temporary.filter((part) => part.disk?.id === disks.out?.id)),
   };

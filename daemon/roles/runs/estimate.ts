@@ -103,7 +103,7 @@ function withDisks(estimate: RunEstimate, request: EstimateRequest, { disk }: Ru
     ...peer,
     diskBytes: peer.diskBytes + (peer.isLocal ? bytes : keptBytes(peer, estimate, request)),
   }));
-  if (disk.stream === undefined) return { ...estimate, peers };
+  if (request.windowed === undefined) return { ...estimate, peers };
   const spread = request.isSpread
     ? spreadOutputs(request, { peers: [] }, RESERVE_BYTES)
     : undefined;
@@ -181,13 +181,14 @@ async function estimateRequest(
   };
   const offers = offersOf(ports, costs, measuring ?? scoring ?? searching?.pass);
   const [first] = run.windows.all;
+  const windowed = disk.windowed && first && { ...disk.windowed, first, peers: offers };
   // Each window has homes of its own, so no worker has a part of the whole run.
   const peers = offers.map((offer) =>
-    disk.stream && !offer.isLocal ? { ...offer, speed: 0, multiplicationsPerSecond: 0 } : offer,
+    windowed && !offer.isLocal ? { ...offer, speed: 0, multiplicationsPerSecond: 0 } : offer,
   );
   const missing = (await source.remote?.missingBytes(neededFiles(plan))) ?? 0;
-  const downloadBytes = missing + ((disk.stream?.downloads ?? 1) - 1) * plan.sourceBytes;
-  const isShared = !disk.stream && peers.length > 1 && workersDownload(spec.request, source, ports);
+  const downloadBytes = missing + ((windowed?.downloads ?? 1) - 1) * plan.sourceBytes;
+  const isShared = !windowed && peers.length > 1 && workersDownload(spec.request, source, ports);
   const space = await ports.freeSpaceOf(spec.outDir, filesOf(outputs));
   const beside = disk.temporary.filter((part) => part.disk?.id === space?.disk);
   return {
@@ -212,7 +213,7 @@ async function estimateRequest(
     isRelease: spec.isRelease || (spec.request.kind === 'quantize' && spec.request.best === true),
     downloadBytes,
     isFetchedApart: isShared && downloadBytes > 0,
-    streamed: disk.stream && first && { first, downloads: disk.stream.downloads, peers: offers },
+    windowed,
     isSpread: spec.keepsOutputsRemote,
     space: space && {
       ...space,

@@ -18,11 +18,10 @@ const TOKENS_MIN = 8192;
 
 /** Only the first call of a run counts. @param passes those that are still to run */
 export async function forecast(run: Run, passes: Passes): Promise<void> {
-  const { spec, described, disk, homes, ports } = run;
+  const { spec, described, windows, homes, ports } = run;
   const { watch, clock } = ports;
   const sourceBytes = described.files.reduce((sum, { bytes }) => sum + bytes, 0);
-  // A download has its own time remaining, and each of its windows its own homes.
-  if (disk.stream !== undefined) return;
+  if (!windows.reportsStages) return;
   homes.work ??= describedWork(spec, passes);
   if (watch === undefined || watch.forecast !== undefined) return;
   if (sourceBytes < SOURCE_BYTES_MIN && (passes.calibration?.tokens ?? 0) < TOKENS_MIN) return;

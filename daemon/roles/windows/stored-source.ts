@@ -8,6 +8,7 @@ import { findWork, type LaterTasks, runWindow, type WindowTask } from './window-
 import { singleWindow, type Windows } from './windows.ts';
 
 export class StoredSource extends LayerWindows implements Windows {
+  readonly reportsStages = true;
   readonly keepRanges: Windows['keepRanges'] = singleWindow.keepRanges;
   readonly keptRanges: Windows['keptRanges'] = singleWindow.keptRanges;
   readonly #parts: WindowParts;

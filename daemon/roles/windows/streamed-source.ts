@@ -36,6 +36,7 @@ interface StreamParts extends WindowParts {
 const rangeKey = ({ file, offset, bytes }: SourceRange): string => `${offset} ${bytes} ${file}`;
 
 export class StreamedSource extends LayerWindows implements Windows {
+  readonly reportsStages = false;
   readonly #parts: StreamParts;
   /** What precedes the first tensor of each file. */
   readonly #headerBytes = new Map<string, number>();

@@ -47,6 +47,8 @@ export interface BlockInputs extends Pick<CoordinatorParts, 'source' | 'moments'
 
 export interface Windows {
   readonly all: readonly LayerWindow[];
+  /** Whether the progress names the stages of the estimate. If not, each sweep has its own time remaining. */
+  readonly reportsStages: boolean;
   /** Leaves out the events that a stage would repeat in every window. */
   filter(report: Report): Report;
   /** Within a window, the tasks run in the given order. @throws FaultError; the same tasks resume */
@@ -77,6 +79,7 @@ export interface Windows {
 /** For passes that download their weights themselves, or have them. A run has one-window.ts. */
 export const singleWindow: Windows = {
   all: [ALL_LAYERS],
+  reportsStages: true,
   filter: (report) => report,
   sweep: async (tasks) => {
     for (const task of tasks) if (task.needs(ALL_LAYERS)) await task.run(ALL_LAYERS);
