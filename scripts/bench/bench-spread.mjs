@@ -36,7 +36,7 @@ const clusters = {
 };
 const repositories = Array.from({ length: smoke ? 2 : 8 }, (_, at) => `bench/model-${at + 1}`);
 
-// It takes 0.6 CPU seconds for a MB of output, and a real 8B about 0.7, so links limit it somewhat more.
+// It takes 0.5 to 0.6 CPU seconds for a MB of output, and a real 8B about 0.75, so links limit it more.
 // Planning and signing a run take the coordinator seconds at any size, which would dominate a smaller model.
 const model = {
   ...{ name: 'bench', seed: 1, dtype: 'BF16', shards: 1, vocabulary: 1024, window: 1024 },
