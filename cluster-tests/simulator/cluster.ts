@@ -227,7 +227,6 @@ export class Cluster {
       closed: (isDirty) => {
         if (isDirty && index === 0) this.#isThrownAway = true;
       },
-      damaged: (file, offset) => this.#leases.seeDamage(file, offset),
       step: () => this.#countDiskStep(index),
     };
     const disk = new FakeDisk(this.#rng, witness, () => this.#dieAtDisk(index));

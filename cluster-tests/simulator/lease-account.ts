@@ -93,14 +93,7 @@ export class LeaseAccount {
     for (const task of this.openOf(worker)) this.#lost.add(task);
   }
 
-  /** A disk has damaged the result of one task, which any worker may make again. */
-  seeDamage(file: string, offset: number): void {
-    const output = this.#plan.outputs.find((each) => each.file === file);
-    for (const extent of output?.extents ?? [])
-      if (extent.offset === offset) this.#lost.add(extent.task);
-  }
-
-  /** Tasks that more than one worker was given, though their results were never lost. */
+  /** Tasks that more than one worker was given, though no worker had died with them. */
   repeatedWithoutNeed(): number[] {
     return [...this.#given].flatMap(([task, workers]) =>
       workers.size > 1 && !this.#lost.has(task) ? [task] : [],

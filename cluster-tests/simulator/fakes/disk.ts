@@ -36,8 +36,6 @@ export interface DiskWitness {
   readonly cut: () => void;
   /** A file is closed in good order; `isDirty`: runs were written and not committed. */
   readonly closed: (isDirty: boolean) => void;
-  /** The write at this offset has stored other bytes. */
-  readonly damaged?: (file: string, offset: number) => void;
   /** A file is deleted. */
   readonly removed?: (file: string) => void;
   /** Something is about to be done to the disk: whether the process dies before or after it. */
@@ -284,7 +282,6 @@ class FakeOutput implements OutputFile {
       part.write(offset + first, bytes.subarray(first));
       if (bytes.length > 0 && rng.chance(trouble.badWrites)) {
         part.write(offset + rng.between(0, bytes.length - 1), rng.bytes(1));
-        this.#disk.witness.damaged?.(this.#file, offset);
       }
       const named = this.#disk.outputs.entries.get(this.#file);
       if (named === part) this.#disk.witness.named(this.#file, part.bytes, 'written');
