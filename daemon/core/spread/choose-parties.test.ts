@@ -99,7 +99,7 @@ test('a machine that comes back resumes if that is sooner, and frees the one tha
   expect(nextStep(queue(member('back', 10, { share: 0.9, ...COMPUTING })))).toEqual(stop);
 });
 
-test('a machine that its run can do without moves on when another run needs it', () => {
+test('a redundant machine moves to a run that needs it', () => {
   const pair = [guest('a', 'x', COMPUTING), guest('b', 'y', COMPUTING)];
   const stop = { kind: 'stop', run: 1, machine: 'slow' };
   const slowGuest = guest('slow', 'z', { computeSeconds: 140 });
@@ -117,7 +117,7 @@ test('a machine that its run can do without moves on when another run needs it',
   expect(nextStep(withSlowMember(pair))).toBeUndefined();
 });
 
-test('the steps for a queue come to an end, with no machine on two runs', () => {
+test('scheduling terminates, and never gives a machine two runs', () => {
   const seconds = fc.integer({ min: 1, max: 400 });
   const machine = fc.record({
     owner: fc.constantFrom(undefined, 'x', 'y', 'z'),

@@ -109,7 +109,7 @@ function overtaken({ run, candidates }: OpenRun, arrival: Arrival): Step[] {
     .map(({ machine }) => ({ kind: 'stop', run, machine }));
 }
 
-/** Machines without which the run ends just as soon, as after a takeover. The claims of guests stop no trusted machine. */
+/** Machines that would finish too late to count, as after a takeover. Guests' progress reports never stop a trusted one. */
 function spareMachines(run: OpenRun, parties: readonly Party[], arrival: Arrival): string[] {
   const trusted = parties.filter(({ owner }) => owner === undefined);
   return run.candidates

@@ -154,7 +154,7 @@ function canOverlap(run: DiskRun, { data }: Disks, { required, calibration }: Di
   return fits && run.ports.network() === undefined && whyOneWindow(run) === undefined;
 }
 
-/** Activations of the download are deleted before an output is written, so they count only as far as they take more. */
+/** Activations stored during the download use the space of the unwritten outputs, so only the excess counts. */
 function withOverlap(run: DiskRun, disks: Disks, plan: DiskPlan): DiskPlan {
   const { data, out, outputs, missing } = disks;
   const hasShards = missing > 0 && run.described.files.length > 1;

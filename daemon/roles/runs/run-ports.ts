@@ -126,7 +126,7 @@ export interface DiskPlan {
   readonly batchesFinalists: boolean;
   /** Whether the source is still there when the outputs are scored, to make their plain types from it. */
   readonly scoresPlainTypes: boolean;
-  /** For a run in windows, each of which has homes of its own: how often it goes through the source. */
+  /** For a run in windows, each of which has homes of its own: how often it downloads the source. */
   readonly windowed?: { readonly downloads: number };
   /** What the plan shows of a source that does not stay. */
   readonly stream?: RunEstimate['stream'];
