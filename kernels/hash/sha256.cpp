@@ -45,34 +45,38 @@ size_t TopUp(const Sha256Code& code, Sha256& state, const uint8_t* data, size_t 
   return taken;
 }
 
-void ExpandSchedule(const uint8_t* block, uint32_t w[64]) {
-  for (int i = 0; i < 16; ++i) w[i] = LoadBigEndian32(block + 4 * i);
-  for (int i = 16; i < 64; ++i) {
-    const uint32_t a = w[i - 15];
-    const uint32_t b = w[i - 2];
-    w[i] = w[i - 16] + w[i - 7] + (RotateRight(a, 7) ^ RotateRight(a, 18) ^ a >> 3) +
-           (RotateRight(b, 17) ^ RotateRight(b, 19) ^ b >> 10);
-  }
+// Word i of the message schedule, from a ring of the 16 before it.
+inline uint32_t ScheduleWord(const uint32_t ring[16], int i) {
+  const uint32_t a = ring[(i - 15) % 16];
+  const uint32_t b = ring[(i - 2) % 16];
+  return ring[i % 16] + ring[(i - 7) % 16] + (RotateRight(a, 7) ^ RotateRight(a, 18) ^ a >> 3) +
+         (RotateRight(b, 17) ^ RotateRight(b, 19) ^ b >> 10);
 }
 
 }  // namespace
 
+// Most Intel desktops before 2021 have no SHA instructions, so this is a hot loop.
 void Sha256CompressScalar(uint32_t words[8], const uint8_t* blocks, size_t count) {
   for (; count > 0; --count, blocks += kSha256BlockBytes) {
-    uint32_t w[64];
-    ExpandSchedule(blocks, w);
+    uint32_t ring[16];
     uint32_t s[8];
     memcpy(s, words, sizeof s);
+    // Unrolled, the state stays in registers. Otherwise GCC calls memmove in every round.
+#pragma GCC unroll 64
     for (int i = 0; i < 64; ++i) {
+      const uint32_t word = i < 16 ? LoadBigEndian32(blocks + 4 * i) : ScheduleWord(ring, i);
+      ring[i % 16] = word;
       const uint32_t mixed_e = RotateRight(s[4], 6) ^ RotateRight(s[4], 11) ^ RotateRight(s[4], 25);
       const uint32_t choice = (s[4] & s[5]) ^ (~s[4] & s[6]);
-      const uint32_t first = s[7] + mixed_e + choice + kSha256Rounds[i] + w[i];
+      const uint32_t first = s[7] + mixed_e + choice + kSha256Rounds[i] + word;
       const uint32_t mixed_a = RotateRight(s[0], 2) ^ RotateRight(s[0], 13) ^ RotateRight(s[0], 22);
-      const uint32_t majority = (s[0] & s[1]) ^ (s[0] & s[2]) ^ (s[1] & s[2]);
+      const uint32_t majority = s[1] ^ ((s[0] ^ s[1]) & (s[1] ^ s[2]));
+#pragma GCC unroll 7
       for (int j = 7; j > 0; --j) s[j] = s[j - 1];
       s[4] += first;
       s[0] = first + mixed_a + majority;
     }
+#pragma GCC unroll 8
     for (int j = 0; j < 8; ++j) words[j] += s[j];
   }
 }
