@@ -36,7 +36,6 @@ const clusters = {
 };
 const repositories = Array.from({ length: smoke ? 2 : 8 }, (_, at) => `bench/model-${at + 1}`);
 
-// It takes 0.5 to 0.6 CPU seconds for a MB of output, and a real 8B about 0.75, so links limit it more.
 // Planning and signing a run take the coordinator seconds at any size, which would dominate a smaller model.
 const model = {
   ...{ name: 'bench', seed: 1, dtype: 'BF16', shards: 1, vocabulary: 1024, window: 1024 },
@@ -45,9 +44,10 @@ const model = {
     ? { layers: 'SF', hidden: 256, heads: 4, dense: 256 }
     : { layers: 'SSSSF', hidden: 512, heads: 8, dense: 1536 }),
 };
+// With these tokens, a byte of output takes as much computing as one of a real 8B does by default.
 const options = smoke
   ? ['--type', 'Q4_K_M', '--chunks', '2', '--ctx', '16', '--score-chunks', '1']
-  : [];
+  : ['--chunks', '96', '--score-chunks', '28'];
 
 /** @param {number[]} numbers */
 const sum = (numbers) => numbers.reduce((total, one) => total + one, 0);
