@@ -270,7 +270,9 @@ describe.skipIf(requireOrSkip('networks of a home', whyNot))('in a home', () => 
     // A plan waits for the probe, at which the link breaks for the first time.
     await runQuantd(['plan', 'fixtures/tiny-gemma4', '--type', 'q8_0'], { data: coordinator.data });
     await untilCluster(coordinator, (view) => connectedNames(view).length === 1, 'connected again');
-    const args = ['--type', 'q4_k_m', '--calibration', 'default', '--chunks', '32', '--yes'];
+    // With more activations to send, a slow coordinator would keep all layers and never use the link.
+    const tokens = ['--chunks', '32', '--ctx', '64'];
+    const args = ['--type', 'q4_k_m', '--calibration', 'default', ...tokens, '--yes'];
     const out = join(scratch.path, 'jumbo-out');
     const run = await runQuantd(
       ['quantize', 'fixtures/tiny-gemma4', ...args, '--out', out, '--json'],
