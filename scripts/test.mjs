@@ -29,8 +29,7 @@ if (long) {
 let status = 1;
 await part('vitest', () => {
   const files = testFiles().filter((file) => (long ? hasLong(file) : !isLong(file)));
-  // Many long tests wait for timeouts, which leaves a core free.
-  status = long ? runVitest(files, 'long', ['--maxWorkers=3']) : runVitest(files, '!long');
+  status = runVitest(files, long ? 'long' : '!long');
 });
 for (const [name, seconds] of times) console.log(`time  ${name.padEnd(14)} ${seconds} s`);
 process.exit(status);

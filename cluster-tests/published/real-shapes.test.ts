@@ -13,6 +13,7 @@ import type { RunEstimate } from '../../proto/events/estimate.ts';
 import type { ChoiceReport } from '../../proto/reports/choice.ts';
 import { type Content, writeSparseModel } from '../support/checkpoints/real-shapes.ts';
 import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
+import { sampleCases } from '../support/soak.ts';
 import { openPublished } from './edited.ts';
 import { tekkenOf } from './tekken.ts';
 
@@ -49,6 +50,13 @@ const Q4_K_M_SIZES: Readonly<Record<string, number>> = {
   'Qwen3.8-Flash-Next': 121,
 };
 const WIDE_MODELS = ['Qwen3-32B', 'Devstral-Small-2-24B', 'Llama-3.1-70B'];
+// Their many tensors take long to read, and each has a close relative among the others.
+const SOAK_MODELS = [
+  'GLM-5.2-FP8',
+  'Kimi-K2-Instruct',
+  'Kimi-K2.5',
+  'Qwen3-Coder-480B-A35B-Instruct',
+];
 const NOT_ENOUGH_DISK = 'QD-6401';
 const BEST = ['--type', 'Q4_K_M', '--best', '--json'];
 
@@ -64,7 +72,10 @@ async function sparseModel(model: string, content: Content): Promise<string> {
   return directory;
 }
 
-test.each(Object.entries(Q4_K_M_SIZES))('%s has a best file', async (model, gigabytes) => {
+const models = Object.entries(Q4_K_M_SIZES);
+const usualModels = models.filter(([model]) => !SOAK_MODELS.includes(model));
+
+test.each(sampleCases(models, usualModels))('%s has a best file', async (model, gigabytes) => {
   const source = await sparseModel(model, 'headers');
   // Enough for Q4_K_M and a short context, but not for Q8_0.
   const fits = ['--fits', `${Math.round(1000 * gigabytes) + 1100}MB`, '--fits-ctx', '512'];

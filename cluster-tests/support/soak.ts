@@ -4,7 +4,7 @@ import process from 'node:process';
 
 export const isSoak = process.env['QUANTD_SOAK'] !== undefined;
 
-/** All cases in the soak, and otherwise only the usual ones. Part 16 of scripts/soak.mjs lists the files that call this. */
+/** All cases in the soak, and otherwise only the usual ones. Parts 14 and 16 of scripts/soak.mjs list the files that call this. */
 export function sampleCases<Case>(all: readonly Case[], usual: readonly Case[]): readonly Case[] {
   const unknown = usual.filter((each) => !all.includes(each));
   if (unknown.length > 0) throw new Error(`not among the cases: ${unknown.join(', ')}`);
