@@ -175,6 +175,7 @@ void HashFarValues(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
 
 static void HashDescent(const Kernels& kernels, bool is_fast, char hash[2 * kSha256Bytes + 1]) {
   const FpEnvironment controlled;
+  const std::vector<float> ones(kWidth, 1.0f);
   const std::vector<uint8_t> gram = SampleGram();
   float values[kRows * kWidth];
   FillSample(kBellSample, 1, kRows * kWidth, values);
@@ -182,9 +183,11 @@ static void HashDescent(const Kernels& kernels, bool is_fast, char hash[2 * kSha
   Sha256 state;
   Sha256Start(state);
   for (uint32_t format = 0; format < kFormatCount; ++format) {
-    if (!IsRefinable(format) || IsIq2(format)) continue;
+    // Method 1 does not refine IQ2, which needs importance.
+    if (!IsRefinable(format) || (IsIq2(format) && !is_fast)) continue;
+    const float* const importance = IsIq2(format) ? ones.data() : nullptr;
     uint8_t blocks[kRows * kWidth];
-    FindQuantizer(kernels, format, false)(values, kRows, kWidth, nullptr, blocks);
+    FindQuantizer(kernels, format, importance != nullptr)(values, kRows, kWidth, importance, blocks);
     RefineRows(kernels, *FindForward(kernels.isa),
                {format, kRows, kWidth, gram.data(), values, blocks, nullptr, is_fast},
                [] { return true; });

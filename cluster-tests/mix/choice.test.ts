@@ -4,18 +4,25 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Importance } from '../../daemon/core/importance/importance.ts';
 import { ErrorSums, weighingOf } from '../../daemon/core/mix/errors.ts';
-import { finalistsOf, unmeasuredMix } from '../../daemon/core/mix/finalists.ts';
-import { probesOf } from '../../daemon/core/mix/probes.ts';
+import { finalistsOf, type Measurements, unmeasuredMix } from '../../daemon/core/mix/finalists.ts';
+import { type Probe, probesOf, underratedTensors } from '../../daemon/core/mix/probes.ts';
 import { activeWeights, SLOWDOWN_MAX, timeOf } from '../../daemon/core/mix/speed.ts';
-import { bitsOf, bytesOf, type Mixing, targetsOf } from '../../daemon/core/mix/targets.ts';
+import {
+  bitsOf,
+  bytesOf,
+  type Mixing,
+  type Target,
+  targetsOf,
+} from '../../daemon/core/mix/targets.ts';
 import { forwardOf } from '../../daemon/core/models/families.ts';
 import { type OutputOptions, planOutputs } from '../../daemon/core/plan/outputs.ts';
 import { parseFtype } from '../../daemon/core/recipe/ftypes.ts';
+import type { TensorType } from '../../daemon/core/recipe/overrides.ts';
 import type { RecipeOutput } from '../../daemon/core/recipe/recipe.ts';
 import { defaultOptions } from '../../daemon/core/recipe/type-rules.ts';
 import { optionsOf } from '../../daemon/roles/inputs/output-options.ts';
 import { ALL_CORRECTIONS } from '../../proto/corrections.ts';
-import { quantizeRequest } from '../../proto/requests/requests.ts';
+import { type Method, quantizeRequest } from '../../proto/requests/requests.ts';
 import { openModel } from '../score/open-model.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 
@@ -95,6 +102,22 @@ test('a token is multiplied by its own experts, and by tied embeddings once', ()
   );
 });
 
+/** Each bit quarters a tensor's error. */
+function measurementsOf(
+  { free }: Target,
+  divergenceOf: (probe: Probe, at: number) => number,
+): Measurements {
+  const probes = probesOf(free.map(({ tensor }) => tensor.name));
+  const errors = free.map(({ tensor, types }) => {
+    const own = new Map(types.map((one) => [one, 4 ** -bitsOf(one)]));
+    return [tensor.name, { probe: 1, types: own }] as const;
+  });
+  return {
+    probes: probes.map((probe, at) => ({ ...probe, divergence: divergenceOf(probe, at) })),
+    errors: new Map(errors),
+  };
+}
+
 test.each(['Q2_K', 'Q4_K_M'])('method 2 keeps the size and nearly the speed of %s', (type) => {
   const mixing = mixingOf();
   const active = activeWeights(mixing.model, mixing.forward);
@@ -107,15 +130,7 @@ test.each(['Q2_K', 'Q4_K_M'])('method 2 keeps the size and nearly the speed of %
   const targets = targetsOf([{ type }, { type, method: 2, refine: true }], mixing);
   const hurried = targets.slice(1).map((target) => ({ ...target, timeMax: 0 }));
   const [first, second, fastest] = [...targets, ...hurried].map((target) => {
-    const probes = probesOf(target.free.map(({ tensor }) => tensor.name));
-    const errors = target.free.map(({ tensor, types }) => {
-      const own = new Map(types.map((one) => [one, 4 ** -bitsOf(one)]));
-      return [tensor.name, { probe: 1, types: own }] as const;
-    });
-    const measured = {
-      probes: probes.map((probe, at) => ({ ...probe, divergence: 1 + (at % 4) })),
-      errors: new Map(errors),
-    };
+    const measured = measurementsOf(target, (_, at) => 1 + (at % 4));
     return finalistsOf(target, measured, mixing).map(({ output }) => {
       expect(bytesOf(mixing.plan(output)) / target.bytes).toBeGreaterThanOrEqual(0.995);
       return tokenTime(output) / plain;
@@ -125,6 +140,33 @@ test.each(['Q2_K', 'Q4_K_M'])('method 2 keeps the size and nearly the speed of %
   expect(Math.max(...(second ?? []))).toBeLessThanOrEqual(SLOWDOWN_MAX);
   // It is no faster than it must be, since that costs error.
   expect(Math.min(...(second ?? []))).toBeGreaterThan(Math.max(...(fastest ?? [])));
+});
+
+/** The types that a method chooses if all tensors are equally sensitive. */
+function chosenTypes(type: string, method: Method): readonly TensorType[] {
+  const mixing = mixingOf();
+  return targetsOf([{ type, method }], mixing).flatMap((target) => {
+    const measured = measurementsOf(target, ({ tensors }) => tensors.length);
+    return finalistsOf(target, measured, mixing)[0]?.output.options.tensorTypes ?? [];
+  });
+}
+
+test('probes underrate queries, keys, and the first and the last layer', () => {
+  const underrated = ['blk.0.ffn_up', 'blk.9.attn_q', 'blk.9.attn_k', 'blk.10.ffn_down'];
+  const others = ['token_embd', 'blk.1.ffn_up', 'blk.9.attn_v', 'output'];
+  const namesOf = (stems: string[]): string[] => stems.map((stem) => `${stem}.weight`);
+  expect([...underratedTensors(namesOf([...underrated, ...others]))]).toEqual(namesOf(underrated));
+});
+
+test('method 3 gives fewer of those 2-bit types than method 2, and leaves larger mixes alone', () => {
+  const underrated = underratedTensors(opened.model.tensors.map(({ name }) => name));
+  const countTwoBit = (method: Method): number =>
+    chosenTypes('IQ2_M', method).filter(({ pattern, type }) => {
+      return bitsOf(type) < 3 && [...underrated].some((name) => name.match(pattern));
+    }).length;
+  expect(countTwoBit(3)).toBeLessThan(countTwoBit(2));
+  const largeTypes = (method: Method) => chosenTypes('Q6_K', method).map(({ type }) => type);
+  expect(largeTypes(3)).toEqual(largeTypes(2));
 });
 
 test('an exact giant column does not hide the error of the others', () => {

@@ -75,12 +75,15 @@ async function make(
     kernels = fastest,
     job = {} as Partial<QuantizeJob>,
     keepsGrid = false,
+    hasFastDescent = false,
   } = {},
 ): Promise<Buffer> {
   const rows = values.length / columns;
   const into = Buffer.alloc(rows * rowBytes(type, columns));
   const source = new Uint8Array(values.slice().buffer);
-  const targets = [{ type: blockTypes[type].id, isRefined: given !== undefined, keepsGrid, into }];
+  const targets = [
+    { type: blockTypes[type].id, isRefined: given !== undefined, keepsGrid, hasFastDescent, into },
+  ];
   const result = await kernels.quantize({
     source,
     element: 'F32',
@@ -150,6 +153,35 @@ describe.each(types)('%s', (type) => {
     expect((await fastest.quantize(job)).ok).toBe(true);
   });
 });
+
+describe.each(['IQ2_XXS', 'IQ2_XS', 'IQ2_S', 'IQ3_XXS', 'IQ3_S'] as const)(
+  '%s in method 3',
+  (type) => {
+    test.skipIf(why !== undefined)('overfits and shrinks less than in method 2', async () => {
+      const errorsOf = (blocks: Uint8Array): Float32Array =>
+        ggmlNumbers(type, blocks, weights.length).map((x, i) => x - (weights[i] ?? 0));
+      const plain = errorsOf(await make(type, undefined));
+      const second = errorsOf(await make(type, moments));
+      const third = errorsOf(await make(type, moments, { hasFastDescent: true }));
+      // The error of the weights is that of tokens that have nothing in common with the calibration.
+      expect(dot(third, third) / dot(second, second)).toBeLessThan(0.98);
+      expect(Math.abs(dot(third, weights) / dot(second, weights))).toBeLessThan(0.8);
+      const outputError = (errors: Float32Array): number => {
+        const outputs = unseen.flatMap((x) => cut(errors, COLUMNS).map((row) => dot(row, x)));
+        return dot(outputs, outputs);
+      };
+      expect(outputError(third) / outputError(plain)).toBeLessThan(0.85);
+    });
+
+    test('every instruction set gives the same bytes', async () => {
+      const expected = await make(type, moments, { hasFastDescent: true });
+      for (const kernels of opened) {
+        const made = await make(type, moments, { kernels, hasFastDescent: true });
+        expect(made.equals(expected), kernels.info.isa).toBe(true);
+      }
+    });
+  },
+);
 
 test('a wide row is refined span by span, to its last short run', async () => {
   const columns = 8192 + 96;

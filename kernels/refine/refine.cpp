@@ -13,6 +13,8 @@ namespace {
 // Over all columns.
 constexpr int kPasses = 2;
 constexpr size_t kRun = kBlockElementsMax;
+// With the stored damping, IQ2 and IQ3 overfit the calibration text: docs/internals/tuning.md.
+constexpr float kLowBitDamping = 3.0f;
 
 struct alignas(64) Line {
   uint8_t bytes[64];
@@ -22,6 +24,28 @@ struct alignas(64) Line {
 BlockSteps BlockStepsOf(bool is_fast, int pass) {
   if (!is_fast) return BlockSteps::kScaleAndMinimum;
   return pass + 1 == kPasses ? BlockSteps::kScale : BlockSteps::kNone;
+}
+
+// About how much smaller than its source a least-squares fit comes out.
+constexpr float ShrinkageOf(uint32_t format) {
+  switch (format) {
+    case kIQ2_XXS: return 0.1f;
+    case kIQ2_XS: return 0.08f;
+    case kIQ2_S: return 0.055f;
+    case kIQ3_XXS: return 0.03f;
+    case kIQ3_S: return 0.016f;
+    default: return 0.0f;
+  }
+}
+
+// Shrinkage is a bias, so it adds up over the layers. This lets the damping pull a run towards
+// larger weights, which hardly moves the directions that the Gram matrix dominates.
+void OffsetShrinkage(const RefinedRows& given, size_t column, float damping, float* slopes) {
+  const float pull = damping * ShrinkageOf(given.format);
+  for (size_t r = 0; r < given.rows; ++r, slopes += kRun) {
+    const float* const values = given.values + r * given.columns + column;
+    for (size_t c = 0; c < kRun; ++c) slopes[c] = slopes[c] + pull * values[c];
+  }
 }
 
 }  // namespace
@@ -51,6 +75,7 @@ void RefineRows(const Kernels& kernels, const ForwardKernels& forward, const Ref
       matmuls.pack(error_rows.data(), some, count, reinterpret_cast<uint8_t*>(&packed[0]) + offset);
     }
   };
+  const bool is_low_bit = given.is_fast && IsIq2OrIq3(given.format);
   const uint8_t* gram = given.gram;
   for (size_t first = 0; first < given.columns; first += span) {
     const size_t width = std::min(span, given.columns - first);
@@ -63,7 +88,10 @@ void RefineRows(const Kernels& kernels, const ForwardKernels& forward, const Ref
     }
     pack(width, 0, width);
     std::optional<ScaledGram> scaled;
-    if (given.factors != nullptr) scaled.emplace(gram, width, given.factors + first);
+    const float* const factors = given.factors == nullptr ? nullptr : given.factors + first;
+    if (factors != nullptr || is_low_bit) {
+      scaled.emplace(gram, width, factors, is_low_bit ? kLowBitDamping : 1.0f);
+    }
     for (int pass = 0; pass < kPasses; ++pass) {
       for (size_t at = 0; at < width; at += kRun) {
         if (!goes_on()) return;
@@ -71,6 +99,7 @@ void RefineRows(const Kernels& kernels, const ForwardKernels& forward, const Ref
         const uint8_t* const lines = scaled ? scaled->Lines(at, count) : gram + 2 * at * width;
         matmuls.multiply(packed[0].bytes, rows, width, lines, 2 * width, count, slopes.data(),
                          kRun);
+        if (is_low_bit) OffsetShrinkage(given, first + at, scaled->damping(), slopes.data());
         for (size_t c = 0; c < count; ++c) {
           kernels.dequantize[kBF16](lines + 2 * (c * width + at), count,
                                     &square[c * kRefinedStride]);

@@ -36,10 +36,14 @@ constexpr bool IsIq2(uint32_t format) {
   return format == kIQ2_XXS || format == kIQ2_XS || format == kIQ2_S;
 }
 
+constexpr bool IsIq2OrIq3(uint32_t format) {
+  return IsIq2(format) || format == kIQ3_XXS || format == kIQ3_S;
+}
+
 constexpr bool IsRefinable(uint32_t format) {
-  if (IsIq2(format)) return true;
+  if (IsIq2OrIq3(format)) return true;
   if (format >= kQ4_0 && format <= kQ6_K) return format != kQ8_0;
-  return format == kIQ3_XXS || format == kIQ3_S || format == kIQ4_NL || format == kIQ4_XS;
+  return format == kIQ4_NL || format == kIQ4_XS;
 }
 
 // Rows that a caller should take at a time: the Gram matrices come from memory once for them all.
@@ -55,6 +59,7 @@ struct RefinedRows {
   // (columns), or null: what the columns of `values` were multiplied by since `gram` was measured.
   const float* factors = nullptr;
   // Method 3: slopes in I8, and one step of d for a block of 256 columns, in the last pass.
+  // IQ2 and IQ3 also get more damping, and a correction of their shrinkage.
   bool is_fast = false;
 };
 

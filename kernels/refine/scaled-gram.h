@@ -17,8 +17,8 @@ namespace {
 
 class ScaledGram {
  public:
-  // `width` is a multiple of kStep.
-  ScaledGram(const uint8_t* square, size_t width, const float* factors)
+  // `width` is a multiple of kStep. Without `factors`, only the damping changes.
+  ScaledGram(const uint8_t* square, size_t width, const float* factors, float damping_factor)
       : square_(square), width_(width), inverses_(width), diagonal_(width) {
     const auto count = static_cast<double>(width);
     double trace = 0;
@@ -27,14 +27,17 @@ class ScaledGram {
     const auto damping = static_cast<float>(std::max(0.0, trace / count - 1));
     trace = 0;
     for (size_t c = 0; c < width; ++c) {
-      inverses_[c] = 1.0f / factors[c];
+      inverses_[c] = factors == nullptr ? 1.0f : 1.0f / factors[c];
       const float undamped = std::max(0.0f, At(square, c * width + c) - damping);
       diagonal_[c] = undamped * (inverses_[c] * inverses_[c]);
       trace += diagonal_[c];
     }
-    const float added = damping * static_cast<float>(trace / count);
-    for (float& value : diagonal_) value = value + added;
+    damping_ = damping_factor * damping * static_cast<float>(trace / count);
+    for (float& value : diagonal_) value = value + damping_;
   }
+
+  // What was added to the diagonal.
+  float damping() const { return damping_; }
 
   // These rows in bfloat16, valid until the next call.
   const uint8_t* Lines(size_t first, size_t count) {
@@ -66,6 +69,7 @@ class ScaledGram {
 
   const uint8_t* const square_;
   const size_t width_;
+  float damping_;
   std::vector<float> inverses_;
   std::vector<float> diagonal_;
   std::vector<uint16_t> lines_;

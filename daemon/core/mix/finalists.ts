@@ -16,7 +16,7 @@ import type { RecipeOutput } from '../recipe/recipe.ts';
 import { refinedIfAble } from '../recipe/refined.ts';
 import { defaultOptions } from '../recipe/type-rules.ts';
 import { mixFaults } from './faults.ts';
-import type { Probe } from './probes.ts';
+import { type Probe, underratedTensors } from './probes.ts';
 import { allocateWithin, type TimedChoice, timeOf } from './speed.ts';
 import { bitsOf, bytesOf, type Mixing, SLACK, type Target, tensorBytes } from './targets.ts';
 
@@ -100,7 +100,11 @@ interface Costs {
 }
 
 /** A tensor costs its error times what a unit of error has cost in its probe. */
-function costsOf({ free }: Target, { probes, errors }: Measurements, slopeOf: Slope): Costs[] {
+function costsOf(
+  { free, method }: Target,
+  { probes, errors }: Measurements,
+  slopeOf: Slope,
+): Costs[] {
   const sizes = new Map(free.map(({ tensor }) => [tensor.name, elementsOf(tensor.shape)]));
   const sumOf = <Item>(items: readonly Item[], of: (item: Item) => number | undefined): number =>
     items.reduce((sum, item) => sum + (of(item) ?? 0), 0);
@@ -125,6 +129,8 @@ function costsOf({ free }: Target, { probes, errors }: Measurements, slopeOf: Sl
       return probe.tensors.map((name) => [name, { slope, label: probe.label }] as const);
     }),
   );
+  const { twoBitPenalty } = methodSpec(method);
+  const underrated = underratedTensors([...sizes.keys()]);
   return free.map(({ tensor, types: allowed, active, overflowsGrid }) => {
     const { slope = 0, label = '' } = known.get(tensor.name) ?? {};
     const own = errors.get(tensor.name);
@@ -139,7 +145,13 @@ function costsOf({ free }: Target, { probes, errors }: Measurements, slopeOf: Sl
     // If no type can represent it, quantizing will report the value that is too large.
     const choices = (able.length > 0 ? able : types).map((type) => {
       const time = active * timeOf(type);
-      return { type, bytes: tensorBytes(tensor, type), cost: slope * errorOf(type), time };
+      const penalty = underrated.has(tensor.name) && bitsOf(type) < 3 ? twoBitPenalty : 1;
+      return {
+        type,
+        bytes: tensorBytes(tensor, type),
+        cost: penalty * slope * errorOf(type),
+        time,
+      };
     });
     return { label, choices };
   });

@@ -91,6 +91,21 @@ export function probesOf(
   ];
 }
 
+/**
+ * The tensors that are more sensitive than their probes show: queries and keys, since a probe has little context, and
+ * the first and the last layer, which share a band with others. docs/internals/tuning.md has the measurements.
+ */
+export function underratedTensors(names: readonly string[]): Set<string> {
+  const lastLayer = names.reduce((last, name) => Math.max(last, layerOf(name) ?? 0), 0);
+  return new Set(
+    names.filter((name) => {
+      const category = categoryOf(name);
+      const layer = layerOf(name);
+      return category === 'query' || category === 'key' || layer === 0 || layer === lastLayer;
+    }),
+  );
+}
+
 /** Short chunks from all over a calibration, so that they have the same proportions of each kind of text. */
 export function excerptOf(
   { chunks, chunkTokens, bos, digest }: Calibration,

@@ -18,9 +18,11 @@ export interface MethodSpec {
   readonly search: Exclude<Precision, 'F32'>;
   /** Where the bands of layers that are probed together meet, as shares of all layers; evenly if absent. */
   readonly bands?: readonly number[];
+  /** Multiplies the cost of 2-bit types in the tensors that probes underrate (core/mix/probes.ts). */
+  readonly twoBitPenalty: number;
   /** If they give different mixes, each is built and scored. */
   readonly ways: readonly Way[];
-  /** Whether refining has its slopes in I8, and steps the scale of a whole block only once. */
+  /** Whether refining has its slopes in I8, steps the scale of a whole block only once, and regularizes IQ2 and IQ3 more. */
   readonly hasFastDescent: boolean;
   readonly score: ScoreArithmetic;
   readonly scoresOnHumanText: boolean;
@@ -32,6 +34,7 @@ const METHOD_1: MethodSpec = {
   calibration: {},
   choosesTypesFirst: false,
   search: 'BF16',
+  twoBitPenalty: 1,
   ways: ['as measured', 'layers alike', 'halfway to even'],
   hasFastDescent: false,
   score: { precision: 'F32' },
@@ -48,6 +51,7 @@ const METHODS: Readonly<Record<Method, MethodSpec>> = {
     search: 'I12',
     // The first and the last layers are the most sensitive.
     bands: [1 / 8, 3 / 4],
+    twoBitPenalty: 1.5,
     ways: ['halfway to alike'],
     hasFastDescent: true,
     score: { precision: 'I12', firstScored: 32 },
