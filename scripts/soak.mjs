@@ -11,6 +11,10 @@ import { setup, timed } from './setup.mjs';
 import { testFiles } from './test-files.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
+/** @param {string} text */
+const filesWith = (text) =>
+  testFiles().filter((file) => readFileSync(`${root}/${file}`, 'utf8').includes(text));
+const HAS_OWN_PART = /\/(memory-pool|stream|stream-option|real-shapes)\.test\.ts$/;
 const parts = [
   [
     '50 million weights a type against llama.cpp',
@@ -106,11 +110,7 @@ const parts = [
     'all cases of the long tests that CI samples',
     'node_modules/vitest/vitest.mjs',
     'run',
-    'cluster-tests/published/families.test.ts',
-    'cluster-tests/published/real-model.test.ts',
-    'cluster-tests/install/package.test.ts',
-    'cluster-tests/import/real-ollama.test.ts',
-    'cluster-tests/spread/best.test.ts',
+    ...filesWith('support/soak.ts').filter((file) => !HAS_OWN_PART.test(file)),
     'cluster-tests/simulator/seeds-',
   ],
   [
@@ -118,7 +118,7 @@ const parts = [
     'node_modules/vitest/vitest.mjs',
     'run',
     '--tags-filter=!long',
-    ...testFiles().filter((file) => readFileSync(`${root}/${file}`, 'utf8').includes('fast-check')),
+    ...filesWith('fast-check'),
   ],
   [
     '2 000 simulated runs in several windows',

@@ -23,6 +23,7 @@ import {
 } from '../support/cluster.ts';
 import { type Done, digestsOf, past, shareOf, startRun } from '../support/cluster-run.ts';
 import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
+import { sampleCases } from '../support/soak.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const SOURCE = 'fixtures/tiny-gemma4';
@@ -154,7 +155,9 @@ async function watchStores(workers: readonly Daemon[], done: Promise<Done>): Pro
   return peaks;
 }
 
-test.each([[['a', 'b']], [['a', 'b', 'c', 'd']]])(
+const pools: readonly [string[]][] = [[['a', 'b']], [['a', 'b', 'c', 'd']]];
+
+test.each(sampleCases(pools, pools.slice(0, 1)))(
   'workers %j make the files of one machine, each from its own part of the source',
   async (names) => {
     const coordinator = await startCoordinator();

@@ -15,6 +15,7 @@ import { digestsOf } from '../support/cluster-run.ts';
 import { type LoopbackHub, startHub } from '../support/hub/loopback-hub.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
 import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
+import { soakTest } from '../support/soak.ts';
 
 const MODEL = 'test-org/deep';
 const TEXT = ['--chunks', '18', '--ctx', '16'];
@@ -86,15 +87,18 @@ test('a miscomputing machine is caught once, and is out for all later windows', 
   expect(mismatches).toEqual([expect.objectContaining({ name: 'laptop' })]);
 });
 
-test('a machine that is caught during the search has its passes redone, and quantizes nothing', async () => {
-  const events = await streamOnCluster([...BEST, '--method', '2'], BROKEN);
-  const notices = events.flatMap(({ type, text }) => (type === 'notice' ? String(text) : []));
-  expect(notices).toContainEqual(expect.stringContaining('laptop computed wrong blocks'));
-  expect(notices).toContainEqual(expect.stringContaining('starts again without it'));
-  const { peers } = events.at(-1) as { peers?: { name: string }[] };
-  expect(peers?.map(({ name }) => name)).toContain('tower');
-  expect(peers?.map(({ name }) => name)).not.toContain('laptop');
-});
+soakTest(
+  'a machine that is caught during the search has its passes redone, and quantizes nothing',
+  async () => {
+    const events = await streamOnCluster([...BEST, '--method', '2'], BROKEN);
+    const notices = events.flatMap(({ type, text }) => (type === 'notice' ? String(text) : []));
+    expect(notices).toContainEqual(expect.stringContaining('laptop computed wrong blocks'));
+    expect(notices).toContainEqual(expect.stringContaining('starts again without it'));
+    const { peers } = events.at(-1) as { peers?: { name: string }[] };
+    expect(peers?.map(({ name }) => name)).toContain('tower');
+    expect(peers?.map(({ name }) => name)).not.toContain('laptop');
+  },
+);
 
 test('a machine that is caught while refining has the calibration redone', async () => {
   const events = await streamOnCluster(['--type', 'Q4_K_M_R', ...TEXT], BROKEN);

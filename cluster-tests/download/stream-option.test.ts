@@ -22,7 +22,7 @@ import {
 } from '../support/hub/repository.ts';
 import { reshardedRepository } from '../support/hub/resharded.ts';
 import { makeScratch } from '../support/quantd.ts';
-import { isLeftToSoak } from '../support/soak.ts';
+import { soakTest } from '../support/soak.ts';
 import { resultsOf, servedBytes, streamedPast, tensorFileBytes } from './streamed.ts';
 
 const CALIBRATION = ['--calibration', 'default', '--chunks', '18', '--ctx', '16'];
@@ -166,7 +166,7 @@ const WIDE = {
   dense: 64,
 } as const;
 
-test('the Gram matrices of a layer may be larger than the offered memory', async () => {
+soakTest('the Gram matrices of a layer may be larger than the offered memory', async () => {
   // 16 triangles of 1536 columns take 72 MiB.
   await writeRepeatedCheckpoint(at('wide'), {
     ...WIDE,
@@ -183,7 +183,7 @@ test('the Gram matrices of a layer may be larger than the offered memory', async
   expect(digestsOf(at('paged'))).toEqual(digestsOf(at(`${repository.name}/ordinary`)));
 });
 
-test.skipIf(isLeftToSoak('a stream with the Gram matrices of a real model'))(
+soakTest(
   'a cluster calibrates layers whose Gram matrices are as large as those of an 8B',
   async () => {
     // Three triangles of 7168 columns take 294 MiB, which one machine would page.

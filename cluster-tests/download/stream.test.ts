@@ -27,6 +27,7 @@ import { directoryRepository } from '../support/hub/repository.ts';
 import { requireOrSkip, whyFails } from '../support/privileges.ts';
 import { makeScratch } from '../support/quantd.ts';
 import { ImageDisks } from '../support/small-disk.ts';
+import { soakTest } from '../support/soak.ts';
 import { resultsOf, servedBytes, streamedPast, tensorFileBytes } from './streamed.ts';
 
 const MIB = 1 << 20;
@@ -190,7 +191,7 @@ describe.skipIf(requireOrSkip('small disks', why))(
       expect((await finished(release(disk, '--leave'))).events.some(streamedPast(0))).toBe(false);
     }
 
-    test('three machines keep the outputs, of which each has room for half', async () => {
+    soakTest('three machines keep the outputs, of which each has room for half', async () => {
       const { disk } = await startThree('steady');
       const before = servedBytes(hub);
       const run = await finished(release(disk, '--leave'));

@@ -25,6 +25,7 @@ import {
   parseEvents,
   runQuantd,
 } from '../support/quantd.ts';
+import { soakTest } from '../support/soak.ts';
 
 const names = ['glm-dsa', 'deepseek4', 'qwen4-exp'];
 /** Longer than a block of DeepSeek V4's largest ratio. */
@@ -119,7 +120,7 @@ test.each(names)('%s: refinement skips per-head matmuls', async (name) => {
   expect(refined.filter((tensor) => /attn_([kv]_b|output_a)/.test(tensor))).toEqual([]);
 });
 
-test('a cluster makes the matrix, the refined files and a mix of one machine', async () => {
+soakTest('a cluster makes the matrix, the refined files and a mix of one machine', async () => {
   const coordinator = await startCoordinator(scratch.path);
   await startWorkers(scratch.path, coordinator, [{ name: 'a' }, { name: 'b' }]);
   const mix = ['--size', 'Q4_K_M'];

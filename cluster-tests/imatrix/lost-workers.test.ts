@@ -30,6 +30,7 @@ import {
   untilConnected,
 } from '../support/imatrix-run.ts';
 import { makeScratch } from '../support/quantd.ts';
+import { sampleCases, soakTest } from '../support/soak.ts';
 
 // Five groups, the last of them not whole; the slowest kernels, so that there is a middle.
 const measuring: Measuring = { chunks: 75, ctx: 32 };
@@ -69,7 +70,7 @@ async function machineOfStage(run: RunningCommand, stage: number, share: number)
   return name;
 }
 
-test.each([0, 1])('the machine of stage %d dies in the middle', async (stage) => {
+test.each(sampleCases([0, 1], [0]))('the machine of stage %d dies in the middle', async (stage) => {
   const coordinator = await startCoordinator(scratch.path);
   const names = ['a', 'b', 'c'];
   const workers = await startWorkers(
@@ -87,7 +88,7 @@ test.each([0, 1])('the machine of stage %d dies in the middle', async (stage) =>
   expect(stagesOf(run.events).flatMap((each) => each.names)).not.toContain(victim);
 });
 
-test('one of the machines that share the last stage dies in the middle', async () => {
+soakTest('one of the machines that share the last stage dies in the middle', async () => {
   const coordinator = await startCoordinator(scratch.path);
   const names = ['a', 'b', 'c', 'd'];
   const workers = await startWorkers(

@@ -2,8 +2,7 @@
  * Goal: no machine of a cluster needs to hold the model, on disk or in memory, to measure and to
  * quantize it. Method: four layers of the published MoE are measured and quantized by a
  * coordinator and four workers, each with 512 MiB for everything, page cache and sockets included, and
- * with space for a layer or so on its disk. All 128 experts, 6.5 GB, take minutes: they are a part of the
- * soak, which sets QUANTD_SOAK; otherwise there are fewer.
+ * with space for a layer or so on its disk. All 128 experts, 6.5 GB, take minutes, so only the soak runs it.
  *
  * @module-tag long
  */
@@ -18,10 +17,11 @@ import { allocatedBytes } from '../support/disk-use.ts';
 import { requireOrSkip } from '../support/privileges.ts';
 import { makeScratch } from '../support/quantd.ts';
 import { sampleUntil } from '../support/sample-until.ts';
+import { isLeftToSoak } from '../support/soak.ts';
 
 const LIMIT_BYTES = 512 * 2 ** 20;
-const EXPERTS = process.env['QUANTD_SOAK'] === undefined ? 16 : 128;
-const SOURCE_BYTES_MIN = EXPERTS === 128 ? 4e9 : 0.9e9;
+const EXPERTS = 128;
+const SOURCE_BYTES_MIN = 4e9;
 const STORE_SHARE_MAX = 0.3;
 // Journals, indexes, and what a file takes beyond its last byte.
 const DISK_MARGIN = 1.02;
@@ -79,7 +79,8 @@ async function watch(directories: readonly string[], done: Promise<unknown>): Pr
 
 const mebibytes = (bytes: number): string => `${Math.round(bytes / 2 ** 20)} MiB`;
 
-const isLeftOut = requireOrSkip('machines of 512 MiB', whyNoMemoryGroups());
+const isLeftOut =
+  isLeftToSoak('machines of 512 MiB') || requireOrSkip('machines of 512 MiB', whyNoMemoryGroups());
 
 test.skipIf(isLeftOut)(
   'four machines of 512 MiB measure and quantize what none of them could hold',

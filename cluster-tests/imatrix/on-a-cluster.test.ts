@@ -23,6 +23,7 @@ import {
   startWorkers,
 } from '../support/imatrix-run.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { soakTest } from '../support/soak.ts';
 
 // Three groups, the last of them not whole.
 const plain: Measuring = { chunks: 40, ctx: 64 };
@@ -125,7 +126,7 @@ test('three machines of three kinds, and the one with the source, make the same 
   expect(stages.length).toBeGreaterThanOrEqual(2);
 });
 
-test('five machines make the same matrix, more than it has layers', async () => {
+soakTest('five machines make the same matrix, more than it has layers', async () => {
   const coordinator = await startCoordinator(scratch.path);
   await startWorkers(scratch.path, coordinator, named('a', 'b', 'c', 'd', 'e'));
   const five = await measureOn(coordinator, 'five', plain);

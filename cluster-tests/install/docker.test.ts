@@ -29,6 +29,7 @@ import { shareObjects } from '../support/install/shared-objects.ts';
 import { type Host, makeNetwork, whyNoNamespaces } from '../support/network/namespaces.ts';
 import { requireOrSkip } from '../support/privileges.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { isLeftToSoak } from '../support/soak.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const read = (file: string): string => readFileSync(join(root, file), 'utf8');
@@ -81,7 +82,9 @@ const sha256 = async (file: string): Promise<string> =>
     .update(await readFile(file))
     .digest('hex');
 
-describe.skipIf(requireOrSkip('the image', whyNoImages()))('the image', () => {
+const isSkipped = isLeftToSoak('the image') || requireOrSkip('the image', whyNoImages());
+
+describe.skipIf(isSkipped)('the image', () => {
   let scratch: Awaited<ReturnType<typeof makeScratch>>;
   let image: Image;
   let leftOut = false;

@@ -23,7 +23,7 @@ import { makeDirectory } from '../support/network/local-dht.ts';
 import { makeNetwork, whyNoNamespaces } from '../support/network/namespaces.ts';
 import { requireOrSkip, whyFails } from '../support/privileges.ts';
 import { makeScratch, mustRunQuantd, type Run } from '../support/quantd.ts';
-import { isLeftToSoak } from '../support/soak.ts';
+import { soakTest } from '../support/soak.ts';
 
 const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as {
   version: string;
@@ -177,13 +177,9 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
       }
     };
     test("installs from this machine's tarball", () => installs(pack('here', '--here')));
-    // Outside the soak, the slow ways run with the newest Node and npm alone.
-    const slowTest = test.skipIf(
-      nodeVersion !== supportedNodes.at(-1) && isLeftToSoak(`slow installs on Node ${nodeVersion}`),
-    );
-    slowTest('installs from the whole tarball', () => installs(pack('whole')));
+    soakTest('installs from the whole tarball', () => installs(pack('whole')));
 
-    slowTest('installs from a git URL', async () => {
+    soakTest('installs from a git URL', async () => {
       // Like people who build programs: with git, a compiler, and a cache of npm's.
       const home = join(scratch.path, `Zoë Müller ${nodeVersion}`);
       const tools = join(home, 'tools');
@@ -212,23 +208,26 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
     });
   });
 
-  test('the kernels run on any system that Node 22 runs on, and those for Arm pass their self-test', () => {
-    pack('whole');
-    for (const platform of ['linux-x64', 'linux-arm64']) {
-      const args = ['--version-info', packagedAddon(platform)];
-      const needs = execFileSync('readelf', args, { encoding: 'utf8' });
-      expect(needs).not.toContain('GLIBCXX');
-      const minors = [...needs.matchAll(/GLIBC_2\.(\d+)/g)].map(([, minor]) => Number(minor));
-      expect(Math.max(...minors)).toBeLessThanOrEqual(28);
-    }
-    const [, node24 = ''] = supportedNodes;
-    const arm = process.arch === 'arm64';
-    const emulator = arm ? [] : ['qemu-aarch64', '-L', '/usr/aarch64-linux-gnu'];
-    const [command = '', ...args] = [
-      ...[...emulator, fetchNode(node24, 'linux-arm64')],
-      ...[join(root, 'kernels/self-test.mjs'), packagedAddon('linux-arm64')],
-    ];
-    const { stdout, stderr } = spawnSync(command, args, { encoding: 'utf8' });
-    expect(stdout, stderr).toBe('self-test passed: neon, scalar\n');
-  });
+  soakTest(
+    'the kernels run on any system that Node 22 runs on, and those for Arm pass their self-test',
+    () => {
+      pack('whole');
+      for (const platform of ['linux-x64', 'linux-arm64']) {
+        const args = ['--version-info', packagedAddon(platform)];
+        const needs = execFileSync('readelf', args, { encoding: 'utf8' });
+        expect(needs).not.toContain('GLIBCXX');
+        const minors = [...needs.matchAll(/GLIBC_2\.(\d+)/g)].map(([, minor]) => Number(minor));
+        expect(Math.max(...minors)).toBeLessThanOrEqual(28);
+      }
+      const [, node24 = ''] = supportedNodes;
+      const arm = process.arch === 'arm64';
+      const emulator = arm ? [] : ['qemu-aarch64', '-L', '/usr/aarch64-linux-gnu'];
+      const [command = '', ...args] = [
+        ...[...emulator, fetchNode(node24, 'linux-arm64')],
+        ...[join(root, 'kernels/self-test.mjs'), packagedAddon('linux-arm64')],
+      ];
+      const { stdout, stderr } = spawnSync(command, args, { encoding: 'utf8' });
+      expect(stdout, stderr).toBe('self-test passed: neon, scalar\n');
+    },
+  );
 });

@@ -11,6 +11,7 @@ import { openOracle, whyNoOracle } from '../oracle/llama.ts';
 import { models, published } from '../published/families.ts';
 import { besideLlama, isFar, scoresOf } from '../score/llama-score.ts';
 import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
+import { sampleCases } from '../support/soak.ts';
 
 const TEXT = { chunks: 2, ctx: 32 };
 const SHORT = [`--chunks=${TEXT.chunks}`, `--ctx=${TEXT.ctx}`];
@@ -19,6 +20,9 @@ const REPEATED = ['smollm', 'mistral', 'phi4', 'deepseek3-fp8', 'glm4-moe-lite',
 const sources = models
   .filter(({ name }) => !REPEATED.includes(name))
   .map(({ name }) => join(published, name))
+  .concat('fixtures/tiny-gemma4-e');
+const usual = ['llama3', 'gemma3', 'qwen35-moe', 'gpt-oss', 'deepseek3']
+  .map((name) => join(published, name))
   .concat('fixtures/tiny-gemma4-e');
 // Below this, the rounding of logits in binary32 is all that differs.
 const NOISE = 1e-6;
@@ -34,7 +38,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the best file in llama.cpp', () =>
     await scratch.remove();
   });
 
-  test.each(sources.map((source) => [source.replace(/.*\//, ''), source]))(
+  test.each(sampleCases(sources, usual).map((source) => [source.replace(/.*\//, ''), source]))(
     '%s',
     async (name, source) => {
       const file = (type: string): string => join(scratch.path, `${name}-${type}.gguf`);

@@ -200,13 +200,13 @@ test('experts in FP8 give what a BF16 copy of them gives', async () => {
 test('a cluster measures every family as one machine does', async () => {
   // forward/mixtures.test.ts runs these on a cluster.
   const elsewhere = ['glm-dsa', 'deepseek4', 'qwen4-exp'];
+  const all = [...names, ...eightBitNames].filter((name) => !elsewhere.includes(name));
+  const usual = ['qwen35-moe', 'gpt-oss', 'qwen3-fp8'];
   const coordinator = await startCoordinator(scratch.path);
   await startWorkers(scratch.path, coordinator, [{ name: 'a' }, { name: 'b' }]);
   try {
     for (const source of [
-      ...[...names, ...eightBitNames]
-        .filter((name) => !elsewhere.includes(name))
-        .map((name) => join(published, name)),
+      ...sampleCases(all, usual).map((name) => join(published, name)),
       await ggufOf('llama3'),
     ]) {
       const measuring = { source, chunks: 17, ctx: 16 };

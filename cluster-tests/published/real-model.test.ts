@@ -16,7 +16,7 @@ import { digestsOf, startRun } from '../support/cluster-run.ts';
 import { startCoordinator, startWorkers } from '../support/imatrix-run.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 import { isWithoutRealModel, REAL_MODEL } from '../support/real-model.ts';
-import { isLeftToSoak } from '../support/soak.ts';
+import { soakTest } from '../support/soak.ts';
 import { differences, type Listing, listGguf } from './listing.ts';
 
 const golden = fileURLToPath(
@@ -88,7 +88,7 @@ describe.skipIf(await isWithoutRealModel('a real model'))('a real model', () => 
   );
 
   // imatrix/on-a-cluster.test.ts does this with small models in every run.
-  test.skipIf(isLeftToSoak('a real model on three machines'))(
+  soakTest(
     'gives one importance matrix and one file on three machines and on one',
     async () => {
       const args = (out: string): string[] => [

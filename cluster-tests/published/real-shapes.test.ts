@@ -13,7 +13,7 @@ import type { RunEstimate } from '../../proto/events/estimate.ts';
 import type { ChoiceReport } from '../../proto/reports/choice.ts';
 import { type Content, writeSparseModel } from '../support/checkpoints/real-shapes.ts';
 import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
-import { sampleCases } from '../support/soak.ts';
+import { isSoak, sampleCases } from '../support/soak.ts';
 import { openPublished } from './edited.ts';
 import { tekkenOf } from './tekken.ts';
 
@@ -49,13 +49,14 @@ const Q4_K_M_SIZES: Readonly<Record<string, number>> = {
   'Qwen3.6-27B': 16.82,
   'Qwen3.8-Flash-Next': 121,
 };
-const WIDE_MODELS = ['Qwen3-32B', 'Devstral-Small-2-24B', 'Llama-3.1-70B'];
-// Their many tensors take long to read, and each has a close relative among the others.
-const SOAK_MODELS = [
-  'GLM-5.2-FP8',
-  'Kimi-K2-Instruct',
-  'Kimi-K2.5',
-  'Qwen3-Coder-480B-A35B-Instruct',
+const WIDE_MODEL = 'Qwen3-32B';
+// One of each kind: dense, wide, mixture of experts, hybrid, already quantized.
+const USUAL_MODELS = [
+  'Llama-3.1-8B',
+  'Qwen3-32B',
+  'gemma-4-26B-A4B-it',
+  'Qwen3.6-27B',
+  'gpt-oss-20b',
 ];
 const NOT_ENOUGH_DISK = 'QD-6401';
 const BEST = ['--type', 'Q4_K_M', '--best', '--json'];
@@ -73,7 +74,7 @@ async function sparseModel(model: string, content: Content): Promise<string> {
 }
 
 const models = Object.entries(Q4_K_M_SIZES);
-const usualModels = models.filter(([model]) => !SOAK_MODELS.includes(model));
+const usualModels = models.filter(([model]) => USUAL_MODELS.includes(model));
 
 test.each(sampleCases(models, usualModels))('%s has a best file', async (model, gigabytes) => {
   const source = await sparseModel(model, 'headers');
@@ -86,7 +87,7 @@ test.each(sampleCases(models, usualModels))('%s has a best file', async (model, 
   expect(best?.seconds).toBeGreaterThan(0);
   if (best?.ftype !== 'Q8_0') expect(mix?.seconds).toBeGreaterThan(0);
 
-  const isPlanned = process.env['QUANTD_SOAK'] !== undefined || WIDE_MODELS.includes(model);
+  const isPlanned = isSoak || model === WIDE_MODEL;
   if (mix !== undefined && !isPlanned) return;
   const marked = await sparseModel(model, 'marked weights');
   const plan = await runQuantd(['plan', marked, ...BEST], { timeoutMs: 600_000 });

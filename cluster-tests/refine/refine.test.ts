@@ -24,6 +24,7 @@ import {
   untilConnected,
 } from '../support/imatrix-run.ts';
 import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
+import { soakTest } from '../support/soak.ts';
 
 // Four groups, so that the order in which they are added counts.
 const MEASURE = ['--chunks', '56', '--ctx', '64'];
@@ -134,7 +135,7 @@ test('what cannot be refined is refused with the way out', async () => {
   expect(roomy.stdout).toContain('QD-5421');
 });
 
-test('a cluster makes the same bytes, though its coordinator is killed twice', async () => {
+soakTest('a cluster makes the same bytes, though its coordinator is killed twice', async () => {
   let coordinator = await startCoordinator(scratch.path);
   const workers = [{ name: 'a' }, { name: 'b', isa: 'scalar' }];
   await startWorkers(scratch.path, coordinator, workers);

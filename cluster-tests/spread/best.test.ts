@@ -9,13 +9,13 @@ import { existsSync } from 'node:fs';
 import { afterAll, expect, test } from 'vitest';
 import { startRun } from '../support/cluster-run.ts';
 import { mustRunQuantd } from '../support/quantd.ts';
-import { isLeftToSoak } from '../support/soak.ts';
+import { soakTest } from '../support/soak.ts';
 import { openQueue } from './queue.ts';
 
 const queue = await openQueue(['a'], []);
 afterAll(queue.close);
 
-test.skipIf(isLeftToSoak('a spread release of --best'))(
+soakTest(
   'a spread release of --best is that of an ordinary run',
   async () => {
     const best = ['--best', '--type', 'Q4_K_M', '--ctx', '16', '--chunks', '4', '--score-chunks=1'];

@@ -1,10 +1,11 @@
-/** Lets a test repeat itself less often in CI than in `npm run soak`. */
+/** Lets a test repeat itself less often in CI than in `npm run soak`, which runs every file that imports this one. */
 
 import process from 'node:process';
+import { type TestFunction, test } from 'vitest';
 
 export const isSoak = process.env['QUANTD_SOAK'] !== undefined;
 
-/** All cases in the soak, and otherwise only the usual ones. Parts 14 and 16 of scripts/soak.mjs list the files that call this. */
+/** All cases in the soak, and otherwise only the usual ones. */
 export function sampleCases<Case>(all: readonly Case[], usual: readonly Case[]): readonly Case[] {
   const unknown = usual.filter((each) => !all.includes(each));
   if (unknown.length > 0) throw new Error(`not among the cases: ${unknown.join(', ')}`);
@@ -13,6 +14,11 @@ export function sampleCases<Case>(all: readonly Case[], usual: readonly Case[]):
 
 /** For `skipIf`: true outside the soak, and then says what is left out. */
 export function isLeftToSoak(what: string): boolean {
-  if (!isSoak) console.warn(`${what}: skipped, npm run soak -- 16 runs it.`);
+  if (!isSoak) console.warn(`${what}: skipped, npm run soak runs it.`);
   return !isSoak;
+}
+
+/** A test that only the soak runs. */
+export function soakTest(title: string, body: TestFunction, timeoutMs?: number): void {
+  test.skipIf(isLeftToSoak(title))(title, body, timeoutMs);
 }
