@@ -62,7 +62,7 @@ async function measure(program, args, folder) {
     lastMs = nowMs;
     const event = JSON.parse(line);
     if (event.type === 'progress') stage = event.stage;
-    if (event.type === 'error') console.error(line);
+    if (event.type === 'fault') console.error(line);
   }
   const [code] = await closed;
   clearInterval(sampler);
