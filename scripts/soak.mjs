@@ -7,6 +7,7 @@ import { randomInt } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { cpus } from 'node:os';
 import { fileURLToPath } from 'node:url';
+import { provide } from './debian-packages.mjs';
 import { setup, timed } from './setup.mjs';
 import { testFiles } from './test-files.mjs';
 
@@ -149,6 +150,8 @@ if (unknown !== undefined) {
   process.exit(2);
 }
 await setup({ dev: true, isas: 'all' });
+// The image is built without Docker.
+provide(['debootstrap'], ['debootstrap']);
 const git = spawnSync('git', ['rev-parse', '--short', 'HEAD'], { cwd: root, encoding: 'utf8' });
 const commit = git.stdout.trim();
 const machine = `${cpus()[0]?.model ?? 'unknown CPU'}, ${cpus().length} cores`;

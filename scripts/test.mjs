@@ -11,14 +11,14 @@ const times = [];
 const part = async (name, work) => times.push([name, await timed(work)]);
 
 await part('set-up', () => setup({ dev: true, isas: long ? 'all' : 'native' }));
-// Hosts in network namespaces with firewalls, and an image built without Docker.
+// Hosts in network namespaces with firewalls.
 await part('packages', () => {
   provide(['ip'], ['iproute2']);
   if (long) provide(['tmux', 'zsh', 'fish'], ['tmux', 'zsh', 'fish']);
   if (long) provide(['chromium'], ['chromium', 'fonts-dejavu-core']);
   // A drive that knows no sockets.
   if (long) provide(['mount.exfat-fuse', 'mkfs.exfat'], ['exfat-fuse', 'exfatprogs']);
-  if (long) provide(['debootstrap', 'nft'], ['debootstrap', 'nftables']);
+  if (long) provide(['nft'], ['nftables']);
   // The package has kernels for Arm, which run emulated.
   if (long && process.arch !== 'arm64')
     provide(['aarch64-linux-gnu-g++', 'qemu-aarch64'], ['g++-aarch64-linux-gnu', 'qemu-user']);

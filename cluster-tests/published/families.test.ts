@@ -197,7 +197,7 @@ test('experts in FP8 give what a BF16 copy of them gives', async () => {
 });
 
 // Goal: several machines measure and quantize what one does. Method: the same matrix and file, byte for byte.
-test('a cluster measures every family as one machine does', async () => {
+test('a cluster matches one machine across model families', async () => {
   // forward/mixtures.test.ts runs these on a cluster.
   const elsewhere = ['glm-dsa', 'deepseek4', 'qwen4-exp'];
   const all = [...names, ...eightBitNames].filter((name) => !elsewhere.includes(name));
