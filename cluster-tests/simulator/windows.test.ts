@@ -36,6 +36,7 @@ test.each([
   ],
   ['finishes its rechecks when it is interrupted', simulateStream, 1001313],
   ['probes before it deletes the source', simulateStreamedMeasure, 1000023],
+  ['repairs a bad write on the worker that has its source', simulateStreamedMeasure, 1000199],
 ])('a stream %s', { tags: 'long' }, async (_, simulate, seed) => {
   expect((await simulate(seed)).violation).toBeUndefined();
 });
@@ -49,6 +50,16 @@ const caughtLate: Partial<Scenario> = {
 
 const lineOf = ({ trace }: Outcome, text: string): number =>
   trace.findIndex((line) => line.includes(text));
+
+test('bad writes are repaired without another download', async () => {
+  const badDisk = { badWrites: 0.05, calmFromMs: 600_000 };
+  const scenario = { ...caughtLate, ...badDisk, damaged: undefined, repeats: 0 };
+  for (const seed of [1, 2, 4, 5]) {
+    const outcome = await simulateStream(seed, { scenario, traced: true });
+    expect(outcome, `seed ${seed}`).toMatchObject({ violation: undefined, faults: [] });
+    expect(outcome.trace.filter((line) => line.includes('begins a download'))).toHaveLength(1);
+  }
+});
 
 // Only a machine that gets more work can be caught later; the files of the other seeds stay wrong.
 test('blocks of earlier windows are made again, in one more download', async () => {

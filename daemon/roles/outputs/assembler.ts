@@ -259,6 +259,26 @@ export class Assembler implements OutputAssembler {
     return lost;
   }
 
+  async verifyExtents(
+    extents: readonly OutputExtentIndex[],
+    signal: AbortSignal,
+  ): Promise<OutputExtentIndex[]> {
+    const lost: OutputExtentIndex[] = [];
+    for (const extent of extents) {
+      const { offset, bytes } = this.#extent(extent);
+      if (!(await this.#isIntact({ offset, bytes, extent }, signal))) lost.push(extent);
+    }
+    if (lost.length > 0) this.forget(lost);
+    return lost;
+  }
+
+  async #isIntact(piece: Piece, signal: AbortSignal): Promise<boolean> {
+    const { offset, bytes } = piece;
+    const { kind, value } = this.#expect(piece);
+    const found = await this.#file.hash(offset, [bytes], undefined, signal, [kind === 'sum']);
+    return equal(found.pieces[0], value);
+  }
+
   /** Verifies up to the first extent that is not durable; reads each byte once. */
   readAhead(signal: AbortSignal): Promise<void> {
     return this.#reading.run(async () => {
@@ -341,8 +361,7 @@ export class Assembler implements OutputAssembler {
     for (const piece of pieces) {
       const { offset, bytes } = piece;
       await this.#file.write(offset, this.#fixedBytes(offset, bytes));
-      const found = await this.#file.hash(offset, [bytes], undefined, signal);
-      if (equal(found.pieces[0], this.#expect(piece).value)) continue;
+      if (await this.#isIntact(piece, signal)) continue;
       throw new FaultError(outputFaults.keepsFailing, { file: this.output.file, byte: offset });
     }
   }

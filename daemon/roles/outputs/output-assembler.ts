@@ -85,6 +85,11 @@ export interface OutputAssembler {
    * @param onBytes called with the number of bytes that were read since the last call
    */
   verify(onBytes: (bytes: number) => void, signal: AbortSignal): Promise<OutputExtentIndex[]>;
+  /** As `verify`, for some extents of an unfinished file. */
+  verifyExtents?(
+    extents: readonly OutputExtentIndex[],
+    signal: AbortSignal,
+  ): Promise<OutputExtentIndex[]>;
   /** Gives the file its name; returns its SHA-256. */
   seal(): Promise<string>;
   /** The user stops the run: it fails at once if the output's machine is offline. */

@@ -3,7 +3,7 @@
  *
  *   extents of the window ──▶ the same extents, by offset, of the whole output ──▶ its assembler
  *
- * It counts as sealed once they are durable. The whole output is verified and sealed after the last window.
+ * It counts as sealed once they are durable and, on this machine, read back. The whole output is verified and sealed after the last window.
  */
 
 import type { MappedOutput } from '../../core/plan/assembly-map.ts';
@@ -93,8 +93,10 @@ export class OutputPart implements OutputAssembler {
     return this.#own(await this.#whole().commit());
   }
 
-  async verify(): Promise<OutputExtentIndex[]> {
-    return [];
+  /** A bad write is cheap to repair now, and takes another download once the window's source is deleted. */
+  async verify(_onBytes: unknown, signal: AbortSignal): Promise<OutputExtentIndex[]> {
+    const lost = await this.#whole().verifyExtents?.([...this.#inPart.keys()], signal);
+    return this.#own(lost ?? []);
   }
 
   async seal(): Promise<string> {
