@@ -61,7 +61,7 @@ describe.skipIf((whyNoOracle() ?? whyNoGgml()) !== undefined)('of the trained mo
 
   test.each(['Q2_K', 'Q3_K_S', 'Q3_K_M', 'IQ3_XXS'])('%s', async (type) => {
     const measure = (directory: string): Promise<Perplexity> =>
-      perplexity({ gguf: file(directory, type), chunks, threads: 2 });
+      perplexity({ gguf: file(directory, type), chunks });
     const without = await measure('without');
     const withIt = await measure('with');
     const { mean, error } = difference(without.losses, withIt.losses);
