@@ -79,6 +79,7 @@ export class Rechecks {
   constructor(ports: RepeatPorts) {
     this.#ports = ports;
     this.#invalidated = ports.plan.outputs.map(() => new Set());
+    ports.provenance.noteResumed(ports.assemblers);
   }
 
   written(task: number, signed: Signed): void {

@@ -16,6 +16,12 @@ interface Output extends Pick<MappedOutput, 'file' | 'layout'> {
   readonly extents: OutputExtents<{ readonly offset: number }>;
 }
 
+interface OpenOutput {
+  readonly output: Output;
+  readonly isSealed: boolean;
+  storedExtents(): OutputExtentIndex[];
+}
+
 export type BlocksShare = Share & Record<'tasks' | 'units' | 'resultBytes', number>;
 
 /** An expelled machine has run layers in this run, which must therefore restart. */
@@ -30,6 +36,8 @@ export class Provenance {
   readonly #ranLayers = new Set<PeerId>();
   /** By file and machine: the positions of extents. */
   readonly #blocks = new Map<string, Map<PeerId, Set<number>>>();
+  /** By file: the positions of extents that it had when it was opened. Any machine may have made them. */
+  readonly #resumed = new Map<string, Set<number>>();
   readonly #discards: (() => Promise<unknown>)[] = [];
   #shares: BlocksShare[] = [];
   /** Also those that guests made, or that an earlier run had made too. */
@@ -82,11 +90,22 @@ export class Provenance {
     for (const discard of this.#discards.splice(0)) await discard();
     this.#ranLayers.clear();
     this.#blocks.clear();
+    for (const positions of this.#resumed.values()) positions.clear();
   }
 
   noteWork(shares: readonly BlocksShare[], units: number): void {
     this.#shares = addShares([...this.#shares, ...shares]);
     this.unitsMade += units;
+  }
+
+  /** Called before blocks are made. Only the first call for each file counts. */
+  noteResumed(outputs: readonly OpenOutput[]): void {
+    for (const open of outputs) {
+      const { output } = open;
+      if (open.isSealed || this.#resumed.has(output.file)) continue;
+      const positions = open.storedExtents().map((extent) => positionOf(output, extent));
+      this.#resumed.set(output.file, new Set(positions));
+    }
   }
 
   noteBlocks(peer: PeerId, output: Output, extent: OutputExtentIndex): void {
@@ -116,7 +135,9 @@ export class Provenance {
   }
 
   #badPositions({ file }: Output): Set<number>[] {
-    return [...this.#expelled].flatMap((peer) => this.#blocks.get(file)?.get(peer) ?? []);
+    if (this.#expelled.size === 0) return [];
+    const known = [...this.#expelled].map((peer) => this.#blocks.get(file)?.get(peer));
+    return [...known, this.#resumed.get(file)].filter((positions) => positions !== undefined);
   }
 }
 

@@ -73,6 +73,7 @@ export class WindowBlocks implements WindowTask {
   ) {
     this.#request = request;
     this.#readImatrix = readImatrix;
+    request.coordination.provenance.noteResumed(request.assemblers);
     for (const output of request.outputs.keys()) this.#follow(output);
   }
 
