@@ -37,6 +37,9 @@ test.each([
   ['finishes its rechecks when it is interrupted', simulateStream, 1001313],
   ['probes before it deletes the source', simulateStreamedMeasure, 1000023],
   ['repairs a bad write on the worker that has its source', simulateStreamedMeasure, 1000199],
+  ['deletes what workers hold of a pass with a bad chunk', simulateStreamedMeasure, 1000148],
+  ['takes windows of one layer from a slow coordinator', simulateStreamedMeasure, 1000175],
+  ['redoes blocks from before a crash when it catches a machine', simulateStream, 1001101],
 ])('a stream %s', { tags: 'long' }, async (_, simulate, seed) => {
   expect((await simulate(seed)).violation).toBeUndefined();
 });

@@ -77,7 +77,7 @@ export function canShareSums(
 
 /**
  * Whether this machine calibrates alone and adds up each group at once, which stores no copy of the sums. It does
- * if they are too large to share, or if no window could be cut in two.
+ * if they are too large to share, or if they have Gram matrices and no window could be cut in two.
  */
 export function addsInPlace(
   model: MeasuredModel,
@@ -86,7 +86,8 @@ export function addsInPlace(
 ): boolean {
   const hasCut = ({ from, to }: LayerWindow): boolean =>
     model.boundaries.slice(from + 1, Math.min(to, model.layers.length)).some(Boolean);
-  return !canShareSums(model, memory) || !windows.some(hasCut);
+  const hasGram = gramBytes(model.statistics.flat()) > 0;
+  return !canShareSums(model, memory) || (hasGram && !windows.some(hasCut));
 }
 
 /** The size of each of the two mapped copies of a layer's sums; 0 if they stay in memory. */

@@ -128,9 +128,8 @@ export class Measurement {
     return this.#group(group);
   }
 
-  /** As Throughputs.factor. */
-  paceOf(peer: PeerId): number {
-    return this.#paces.factor(peer);
+  get paces(): Pick<Throughputs, 'factor' | 'factorAfterWindow'> {
+    return this.#paces;
   }
 
   #take(event: MeasurementEvent): void {

@@ -72,3 +72,10 @@ test('a peer that is as fast as before is slow no more, nor one that begins anew
   expect(paces.factor('b')).toBe(1);
   expect(paces.judge(offers)).toEqual([]);
 });
+
+test('a peer that has run a window alone is compared with its own offer', () => {
+  // By the offer, 16 chunks of 7 tokens take 32 s.
+  expect(judged([100], []).factorAfterWindow('a', 7)).toBe(1);
+  expect(judged([320], []).factorAfterWindow('a', 7)).toBeCloseTo(0.1);
+  expect(judged([320], [320]).factorAfterWindow('a', 7)).toBe(1);
+});

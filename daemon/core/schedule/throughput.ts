@@ -8,6 +8,7 @@
  */
 
 import type { Lease } from './group-progress.ts';
+import { LAYER_SHARE } from './homes.ts';
 import type { LayerCost } from './stages.ts';
 
 /** What a peer has offered: see MeasuringPeer. */
@@ -25,6 +26,8 @@ interface Pace {
   /** Its latest leases. */
   ran: readonly Ran[];
   factor: number;
+  /** Its speed by its offer, once it has been judged. */
+  offered?: number;
 }
 
 // Below this factor the placement is good enough, and moving weights costs time.
@@ -47,6 +50,19 @@ export class Throughputs {
   /** The part of its offered speed that the peer reached when it was last judged: 1, or less if it is slow. */
   factor(peer: string): number {
     return this.#peers.get(peer)?.factor ?? 1;
+  }
+
+  /**
+   * As `factor`. A small window may run on one peer, which would get every later window too, however slow it is.
+   * With no other to compare it with, it is compared with its own offer.
+   * @param positions tokens of a chunk
+   */
+  factorAfterWindow(peer: string, positions: number): number {
+    const pace = this.#peers.get(peer);
+    if (pace?.offered === undefined || this.#peers.size > 1) return this.factor(peer);
+    const { work, ms } = sumOf(pace.ran);
+    const expectedMs = (1000 * positions * work) / (LAYER_SHARE * pace.offered);
+    return ms >= Math.max(SLOW_MS_MIN, SLOW_TIMES * expectedMs) ? expectedMs / ms : 1;
   }
 
   isSlow(peer: string): boolean {
@@ -73,6 +89,7 @@ export class Throughputs {
     const known = [...peers].flatMap(({ peer, speed }) => {
       const pace = this.#peers.get(peer);
       if (pace === undefined || speed === 0) return [];
+      pace.offered = speed;
       const { work, ms } = sumOf(pace.ran);
       return [{ peer, pace, ms, share: work / ms / speed }];
     });

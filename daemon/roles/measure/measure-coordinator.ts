@@ -76,6 +76,8 @@ export class MeasureCoordinator {
   #isStuck = false;
   /** Deletions in progress; each may reveal that other groups have lost their sums too. */
   #voiding = 0;
+  /** Set when a bad chunk has ended the pass, which is then never resumed. */
+  #isAbandoned = false;
   readonly own: OwnStage;
   readonly machines: Machines<StageLease, typeof COUNTS>;
   /** Ends the measurement with a failure. */
@@ -196,12 +198,16 @@ export class MeasureCoordinator {
   async close(isSealed: boolean | undefined): Promise<void> {
     this.#ports.watch?.show(undefined);
     this.stop.abort();
-    this.machines.stop(isSealed);
+    this.machines.stop(this.#isAbandoned || isSealed);
     await this.#offloaded?.stop(isSealed);
     await this.#busy.ended();
     this.own.close();
-    for (const [peer, layers] of this.#measurement.holds) {
-      this.#context.homes.learn(peer, layers, this.#measurement.paceOf(peer));
+    const { holds, paces } = this.#measurement;
+    const { model } = this.#of;
+    const isLast = layerRange(this.#of).to >= model.layers.length;
+    for (const [peer, layers] of holds) {
+      const pace = isLast ? paces.factor(peer) : paces.factorAfterWindow(peer, model.positions);
+      this.#context.homes.learn(peer, layers, pace);
     }
   }
 
@@ -469,7 +475,10 @@ export class MeasureCoordinator {
       (at) => Math.floor(at / GROUP_CHUNKS) === group && !this.leftOut.has(at),
     );
     if (news.length === 0) return;
-    if (this.#of.badChunks !== undefined) throw this.#of.badChunks(news);
+    if (this.#of.badChunks !== undefined) {
+      this.#isAbandoned = true;
+      throw this.#of.badChunks(news);
+    }
     this.#notice(`chunk ${news.join(', ')} produces NaN or infinity and is left out`);
     if (this.leftOut.size + news.length >= this.#groups.reduce((sum, size) => sum + size, 0)) {
       throw new FaultError(measureFaults.nothingLeft);
