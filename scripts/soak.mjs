@@ -1,6 +1,6 @@
 // Soak: what takes longer than every commit should wait. The last result of each part is kept in
 // docs/internals/soak.md.
-//   npm run soak                  all of it, in an hour or more
+//   npm run soak                  all of it, in several hours
 //   npm run soak -- 3 7           some parts, by their numbers in that page
 import { spawnSync } from 'node:child_process';
 import { randomInt } from 'node:crypto';

@@ -1,10 +1,9 @@
 // Bench divergence: the KL divergence of GGUFs as libllama runs them on a CPU, on human-written text.
 // docs/quality.md has results. It keeps the result of each chunk, so the same command resumes.
+// DIR takes 4 bytes for each scored token and word of the vocabulary.
 //   node scripts/bench/bench-divergence.mjs BF16.gguf BASELINE.gguf FILE… --work DIR
 //     --text KIND=FILE    one more kind of text (repeatable)
 //     --set tuning        the text for choosing settings; `none` for only --text (default: report)
-//     --chunks N          of each kind (default: 6); DIR takes 4 bytes for each scored token and word of the vocabulary
-//     --ctx N             tokens of a chunk (default: 512); its second half counts, or the last 512
 //     --threads N
 import { createHash } from 'node:crypto';
 import {
@@ -26,6 +25,17 @@ import { textsOf } from './bench-texts.mjs';
 const RUN_TOKENS = 32;
 // No vocabulary has tokens this long on average.
 const TOKEN_CHARACTERS_MAX = 12;
+const CONTEXT_TOKENS = 2560;
+// Of each kind of text. `start` is a fraction of the document.
+const CHUNKS = [
+  { length: CONTEXT_TOKENS, start: 4 / 8 },
+  { length: 512, start: 3 / 8 },
+  { length: 512, start: 2 / 8 },
+  { length: 512, start: 1 / 8 },
+];
+// Earlier tokens have almost no context.
+const FIRST_POSITION = 16;
+const LATE_POSITION = 2048;
 
 const { values: options, positionals } = parseArgs({
   allowPositionals: true,
@@ -33,8 +43,6 @@ const { values: options, positionals } = parseArgs({
     work: { type: 'string' },
     text: { type: 'string', multiple: true, default: [] },
     set: { type: 'string', default: 'report' },
-    chunks: { type: 'string', default: '6' },
-    ctx: { type: 'string', default: '512' },
     threads: { type: 'string', default: String(availableParallelism()) },
   },
 });
@@ -43,9 +51,6 @@ if (files.length === 0 || options.work === undefined) {
   console.error('usage: bench-divergence.mjs BF16.gguf BASELINE.gguf FILE… --work DIR');
   process.exit(2);
 }
-const CHUNK_TOKENS = Number(options.ctx);
-// The second half, as in llama-perplexity. Of a long chunk, only late positions are of interest.
-const SCORED = Math.min(CHUNK_TOKENS / 2, 512);
 if (!hasLlama()) process.exit(3);
 const { openModel } = await import('./bench-llama.mjs');
 mkdirSync(options.work, { recursive: true });
@@ -66,28 +71,23 @@ async function lazyModel(file) {
   for await (const bytes of createReadStream(file, { highWaterMark: 2 ** 22 })) hash.update(bytes);
   let model;
   const open = () => {
-    model ??= openModel(file, Number(options.threads), CHUNK_TOKENS);
+    model ??= openModel(file, Number(options.threads), CONTEXT_TOKENS);
     return model;
   };
   return { digest: hash.digest('hex'), open, close: () => model?.close() };
 }
 
-/** The documents take turns. The chunks start at 1/2, 1/4, 3/4, … so that more chunks only add to fewer. */
-function chunkOf(documents, index, reference) {
-  const document = documents[index % documents.length];
-  const bits = (1 + index).toString(2);
-  const share = Number.parseInt([...bits].reverse().join(''), 2) / 2 ** bits.length;
-  const length = CHUNK_TOKENS * TOKEN_CHARACTERS_MAX;
-  const start = document.indexOf('\n', Math.floor(share * (document.length - length))) + 1;
-  const text = document.slice(start, start + length);
+function chunkOf(document, { length, start }, reference) {
+  const offset = document.indexOf('\n', Math.floor(start * document.length)) + 1;
+  const text = document.slice(offset, offset + length * TOKEN_CHARACTERS_MAX);
   const tokens = kept([reference.digest, text], Int32Array, () => reference.open().tokenize(text));
-  if (tokens.length < CHUNK_TOKENS) throw new Error('a text is too short for a chunk');
-  return tokens.slice(0, CHUNK_TOKENS);
+  if (tokens.length < length) throw new Error('a text is too short for a chunk');
+  return tokens.slice(0, length);
 }
 
-function divergences(wanted, found) {
-  const width = wanted.length / SCORED;
-  return Float64Array.from({ length: SCORED }, (_, token) => {
+function divergences(wanted, found, tokenCount) {
+  const width = wanted.length / tokenCount;
+  return Float64Array.from({ length: tokenCount }, (_, token) => {
     let sum = 0;
     for (let at = token * width; at < (token + 1) * width; at++) {
       sum += Math.exp(wanted[at]) * (wanted[at] - found[at]);
@@ -122,25 +122,29 @@ const given = options.text.map((text) => {
 const texts = [...given, ...(options.set === 'none' ? [] : textsOf(options.set, options.work))];
 const reference = await lazyModel(source);
 const chunks = texts.map(({ documents }) =>
-  Array.from({ length: Number(options.chunks) }, (_, at) => chunkOf(documents, at, reference)),
+  CHUNKS.map((chunk, at) => chunkOf(documents[at % documents.length], chunk, reference)),
 );
-const predict = (model, tokens) => model.open().predict(tokens, CHUNK_TOKENS - SCORED);
+const predict = (model, tokens) => model.open().predict(tokens, FIRST_POSITION);
 
-console.log(`${Number(options.chunks) * SCORED} tokens of each kind\n`);
-console.log(`| file | MB | ${texts.map(({ kind }) => kind).join(' | ')} | all |`);
-console.log(`|${'---|'.repeat(texts.length + 3)}`);
+const scoredTokens = CHUNKS.reduce((sum, { length }) => sum + length - FIRST_POSITION, 0);
+const headings = ['file', 'MB', ...texts.map(({ kind }) => kind), 'all', `from ${LATE_POSITION}`];
+console.log(`${scoredTokens} tokens of each kind\n`);
+console.log(`| ${headings.join(' | ')} |`);
+console.log(`|${'---|'.repeat(headings.length)}`);
 let baseline;
 for (const file of files) {
   const model = await lazyModel(file);
-  const score = (tokens) =>
-    kept([reference.digest, model.digest, tokens], Float64Array, () => {
-      const key = [reference.digest, tokens];
+  const score = (tokens) => {
+    const key = [reference.digest, FIRST_POSITION, tokens];
+    return kept([model.digest, ...key], Float64Array, () => {
       const wanted = kept(key, Float32Array, () => predict(reference, tokens));
-      return divergences(wanted, predict(model, tokens));
+      return divergences(wanted, predict(model, tokens), tokens.length - FIRST_POSITION);
     });
-  const kinds = chunks.map((ofKind) => ofKind.flatMap((tokens) => [...score(tokens)]));
+  };
+  const kinds = chunks.map((ofKind) => ofKind.map((tokens) => [...score(tokens)]));
   model.close();
-  const columns = [...kinds, kinds.flat()];
+  const late = kinds.flat().flatMap((chunk) => chunk.slice(LATE_POSITION - FIRST_POSITION));
+  const columns = [...kinds.map((ofKind) => ofKind.flat()), kinds.flat(2), late];
   baseline ??= columns;
   const cells = columns.map((own, at) => cell(own, baseline[at]));
   const megabytes = Math.round(statSync(file).size / 1e6);

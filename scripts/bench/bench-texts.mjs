@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 
 const faq = (language) => [
-  language === 'en' ? 'debian-faq' : `debian-faq-${language}`,
+  `debian-faq-${language}`,
   `usr/share/doc/debian/FAQ/debian-faq.${language}.txt.gz`,
 ];
 const reference = (language) => [
@@ -21,7 +21,7 @@ const cpp = (header) => ['libstdc++-12-dev', `usr/include/c++/12/bits/${header}`
 const SOURCES = {
   report: {
     code: [python('tarfile'), cpp('deque.tcc'), python('pdb'), perl('Getopt/Long')],
-    manuals: ['de', 'fr', 'ru', 'ja', 'zh-cn', 'en'].map(faq),
+    manuals: ['de', 'fr', 'ru', 'ja'].map(faq),
   },
   tuning: {
     English: [reference('en')],
