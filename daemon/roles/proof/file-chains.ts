@@ -30,6 +30,7 @@ import {
 import { digestOf } from '../../core/plan/plan.ts';
 import type { FragmentStore, Network, PieceDigests } from '../../ports/index.ts';
 import { Semaphore } from '../../util/semaphore.ts';
+import { runFaults } from '../shared/faults.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import {
   type ChainLink,
@@ -152,7 +153,7 @@ export class FileChains {
     if (this.#isEnded) return;
     this.#isEnded = true;
     const { records, store, run, dropMade } = this.#parts;
-    this.#stop.abort(new Error('the run is over'));
+    this.#stop.abort(new FaultError(runFaults.interrupted));
     await Promise.allSettled([...(this.#walks ?? []), ...this.#mine.values()]);
     if (isSealed || this.isWorthless) {
       // The sums go first: only the records say from which bytes they were made.
