@@ -38,7 +38,7 @@ test.each([
   ['probes before it deletes the source', simulateStreamedMeasure, 1000023],
   ['repairs a bad write on the worker that has its source', simulateStreamedMeasure, 1000199],
   ['deletes what workers hold of a pass with a bad chunk', simulateStreamedMeasure, 1000148],
-  ['takes windows of one layer from a slow coordinator', simulateStreamedMeasure, 1000175],
+  ['moves one-layer windows off a slow coordinator', simulateStreamedMeasure, 1000175],
   ['redoes blocks from before a crash when it catches a machine', simulateStream, 1001101],
 ])('a stream %s', { tags: 'long' }, async (_, simulate, seed) => {
   expect((await simulate(seed)).violation).toBeUndefined();
@@ -57,6 +57,7 @@ const lineOf = ({ trace }: Outcome, text: string): number =>
 test('bad writes are repaired without another download', async () => {
   const badDisk = { badWrites: 0.05, calmFromMs: 600_000 };
   const scenario = { ...caughtLate, ...badDisk, damaged: undefined, repeats: 0 };
+  // Every third seed has its outputs on workers, which read them back only at the end.
   for (const seed of [1, 2, 4, 5]) {
     const outcome = await simulateStream(seed, { scenario, traced: true });
     expect(outcome, `seed ${seed}`).toMatchObject({ violation: undefined, faults: [] });

@@ -26,7 +26,7 @@ interface Pace {
   /** Its latest leases. */
   ran: readonly Ran[];
   factor: number;
-  /** Its speed by its offer, once it has been judged. */
+  /** Its offered speed, once it has been judged. */
   offered?: number;
 }
 
