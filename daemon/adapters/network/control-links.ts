@@ -32,7 +32,7 @@ const HELLO_MS_MAX = 10_000;
 /** Time for a non-member to make its request. */
 const STRANGER_MS_MAX = 60_000;
 
-/** Time for our hello to reach a refused peer, which learns the reason from it. */
+/** Time for our last message to reach a refused or removed peer: a reset discards what it has not read. */
 const REFUSAL_MS = 500;
 
 const OPEN_MS_MAX = 5000;
@@ -60,6 +60,7 @@ export class ControlLinks {
   readonly #connected = new Map<PeerId, ConnectedPeer>();
   readonly #listeners = new Set<{ readonly listener: NetworkListener }>();
   readonly #opening = new Set<PeerId>();
+  readonly #closing = new WeakSet<Connection>();
   /** When something last arrived from a peer. */
   readonly #heard = new Map<PeerId, number>();
   readonly #waiting = new Waiters();
@@ -210,7 +211,7 @@ export class ControlLinks {
       heard: nothing,
       ended: nothing,
     });
-    setTimeout(() => connection.abort(new Error('duplicate identity')), REFUSAL_MS).unref();
+    this.#closeSoon(connection, 'duplicate identity');
     this.#options.twin(present.peer, hostOf(connection));
   }
 
@@ -237,7 +238,7 @@ export class ControlLinks {
     const why = whyNot(this.#options.hello, hello);
     if (role === undefined || why !== undefined) {
       if (why !== undefined) this.#options.refused(link.peer, why, hello.version);
-      setTimeout(() => link.connection.abort(new Error('refused')), REFUSAL_MS).unref();
+      this.#closeSoon(link.connection, 'refused');
       return false;
     }
     if (this.#links.get(link.peer) !== link) return false;
@@ -261,7 +262,7 @@ export class ControlLinks {
     if (peer === undefined || this.#links.get(link.peer) !== link) return;
     const role = this.#options.gate.roleOf(link.peer);
     if (role === undefined) {
-      link.connection.abort(new Error('it left the cluster'));
+      this.#closeSoon(link.connection, 'it left the cluster');
       return;
     }
     this.#notify((listener) => listener.message?.({ ...peer, role }, message));
@@ -276,6 +277,12 @@ export class ControlLinks {
     this.#links.delete(link.peer);
     this.#heard.delete(link.peer);
     this.#disconnect(link.peer);
+  }
+
+  #closeSoon(connection: Connection, why: string): void {
+    if (this.#closing.has(connection)) return;
+    this.#closing.add(connection);
+    setTimeout(() => connection.abort(new Error(why)), REFUSAL_MS).unref();
   }
 
   #disconnect(peer: PeerId): void {
@@ -319,7 +326,8 @@ export class ControlLinks {
     const age = Date.now() - connection.timeline.open;
     const member = gate.roleOf(peer) !== undefined;
     const tooOld = member ? !this.#links.has(peer) && age > HELLO_MS_MAX : age > STRANGER_MS_MAX;
-    if (!gate.admits(peer) || tooOld) connection.abort(new Error('the peer is not authorized'));
+    if (tooOld) connection.abort(new Error('the peer is not authorized'));
+    else if (!gate.admits(peer)) this.#closeSoon(connection, 'the peer is not authorized');
     else this.#tryOpen(connection);
   }
 }

@@ -1,3 +1,4 @@
+import { setTimeout as delay } from 'node:timers/promises';
 import { afterEach, describe, expect, test } from 'vitest';
 import {
   connected,
@@ -125,6 +126,30 @@ describe('a stranger', () => {
     const ask = asker.ask({ peer: other.peer, addresses }, JOIN, bytes('x'), soon());
     await expect(ask).rejects.toThrow('QD-8122');
   });
+});
+
+test('a member gets the response to the request that removes it, even if it keeps sending', async () => {
+  const [a, b] = await madeIdentities(2);
+  if (!a || !b) throw new Error('two identities');
+  const members = new Set([a.peer, b.peer]);
+  const target = await loopbackNode(b, [], {
+    roleOf: (peer) => (members.has(peer) ? 'worker' : undefined),
+  });
+  const asker = await loopbackNode(a, [a, b]);
+  cleanups.push(
+    () => target.stop(),
+    () => asker.stop(),
+  );
+  target.answer(INSIDE, 'members', async (from) => {
+    members.delete(from);
+    asker.network.send(b.peer, { kind: 'release', id: 0 });
+    await delay(20);
+    return bytes('goodbye');
+  });
+  asker.keep(b.peer, target.addresses());
+  await Promise.all([connected(asker, b.peer), connected(target, a.peer)]);
+  expect(text(await asker.ask(at(target), INSIDE, bytes('x'), soon()))).toBe('goodbye');
+  await until(() => target.network.peers().length === 0);
 });
 
 describe('questions', () => {
