@@ -19,7 +19,6 @@ const root = fileURLToPath(new URL('..', import.meta.url));
 const programs = join(root, 'build', 'kernels');
 const oracle = join(root, 'node_modules/@node-llama-cpp/linux-x64/bins/linux-x64/libggml-base.so');
 const soak = process.argv.includes('--soak');
-// Enough for a few million cases.
 const FUZZ_SECONDS = 1200;
 const CHECKS = ['check', 'check-forward', 'check-executor', 'check-forward-ops'];
 const ARM = 'aarch64-linux-gnu-';

@@ -24,6 +24,7 @@ import { optionsOf } from '../../daemon/roles/inputs/output-options.ts';
 import { ALL_CORRECTIONS } from '../../proto/corrections.ts';
 import { type Method, quantizeRequest } from '../../proto/requests/requests.ts';
 import { openModel } from '../score/open-model.ts';
+import { atOnce } from '../support/at-once.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 
 const RARE = 'blk.1.ffn_gate_up_exps.weight';
@@ -71,7 +72,7 @@ test.each([
 ] as const)(
   'at the size of %s experts that were hardly seen keep %s, others may get %s',
   (type, safe, least) => {
-    const [target] = targetsOf([{ type }], mixingOf());
+    const [target] = atOnce(targetsOf([{ type }], mixingOf()));
     const smallestOf = (name: string) =>
       target?.free.find(({ tensor }) => tensor.name === name)?.types[0] ?? 'F32';
     expect(bitsOf(smallestOf(RARE))).toBe(bitsOf(safe));
@@ -84,7 +85,7 @@ test.each([undefined, { limit: { of: 'bytes', most: 400_000 }, above: 0 } as con
   (parts) => {
     const mixing = mixingOf(parts);
     for (let bytes = 2_500_000; bytes < 5_300_000; bytes += 233_333) {
-      const sizes = targetsOf([{ bytes }], mixing).map((target) =>
+      const sizes = atOnce(targetsOf([{ bytes }], mixing)).map((target) =>
         bytesOf(mixing.plan(unmeasuredMix(target, mixing))),
       );
       expect(sizes[0]).toBeLessThanOrEqual(bytes);
@@ -127,7 +128,7 @@ test.each(['Q2_K', 'Q4_K_M'])('method 2 keeps the size and nearly the speed of %
       .flatMap(({ types }) => [...types])
       .reduce((sum, [name, own]) => sum + (active.get(name) ?? 0) * timeOf(own), 0);
   const plain = tokenTime({ name: type, ftype: parseFtype(type), options: defaultOptions });
-  const targets = targetsOf([{ type }, { type, method: 2, refine: true }], mixing);
+  const targets = atOnce(targetsOf([{ type }, { type, method: 2, refine: true }], mixing));
   const hurried = targets.slice(1).map((target) => ({ ...target, timeMax: 0 }));
   const [first, second, fastest] = [...targets, ...hurried].map((target) => {
     const measured = measurementsOf(target, (_, at) => 1 + (at % 4));
@@ -145,7 +146,7 @@ test.each(['Q2_K', 'Q4_K_M'])('method 2 keeps the size and nearly the speed of %
 /** The types that a method chooses if all tensors are equally sensitive. */
 function chosenTypes(type: string, method: Method): readonly TensorType[] {
   const mixing = mixingOf();
-  return targetsOf([{ type, method }], mixing).flatMap((target) => {
+  return atOnce(targetsOf([{ type, method }], mixing)).flatMap((target) => {
     const measured = measurementsOf(target, ({ tensors }) => tensors.length);
     return finalistsOf(target, measured, mixing)[0]?.output.options.tensorTypes ?? [];
   });
@@ -179,4 +180,16 @@ test('an exact giant column does not hide the error of the others', () => {
     weighingOf(importance, 256),
   );
   expect(sums.error).toBeCloseTo((0.25 * 255) / (255 + 64) / 2, 5);
+});
+
+test('finding targets yields to the event loop after every layout', () => {
+  const mixing = mixingOf();
+  let layouts = 0;
+  const plan: Mixing['plan'] = (output) => {
+    layouts++;
+    return mixing.plan(output);
+  };
+  const pauses = [...targetsOf([{ type: 'Q4_K_M' }], { ...mixing, plan })];
+  expect(layouts).toBeGreaterThan(10);
+  expect(pauses.length).toBeGreaterThanOrEqual(layouts);
 });

@@ -7,6 +7,7 @@
 import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { atOnce } from '../../../cluster-tests/support/at-once.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
 import { layoutGguf } from '../gguf/layout.ts';
 import type { ModelTensor } from '../models/family.ts';
@@ -16,13 +17,6 @@ import { estimateFaults, faultsOf, RESERVE_BYTES, withRemedy } from './fit.ts';
 import { placeWork } from './place-work.ts';
 import { type EstimateOffer, type EstimateRequest, withoutOutputs } from './request.ts';
 import { stageTimes } from './times.ts';
-
-function atOnce<Result>(steps: Generator<void, Result>): Result {
-  for (;;) {
-    const { done, value } = steps.next();
-    if (done) return value;
-  }
-}
 
 const estimateRun = (request: EstimateRequest) => atOnce(estimating(request));
 

@@ -95,10 +95,21 @@ const BARE_NUMBER_MAX = 100_000;
 /** The share of its size that a mix may leave unused. */
 export const SLACK = 0.005;
 
-/** @throws FaultError if a size is out of reach, or two have one name */
-export function targetsOf(sizes: readonly MixSize[], mixing: Mixing): Target[] {
-  const ordinary = NAMES.split(' ').map((name) => ordinaryOf(name, mixing));
-  const targets = sizes.map((size) => targetOf(size, ordinary, mixing));
+/**
+ * For `inTurns`: with a large vocabulary, laying out all ordinary types takes seconds.
+ * @throws FaultError if a size is out of reach, or two have one name
+ */
+export function* targetsOf(sizes: readonly MixSize[], mixing: Mixing): Generator<void, Target[]> {
+  const ordinary: Ordinary[] = [];
+  for (const name of NAMES.split(' ')) {
+    ordinary.push(ordinaryOf(name, mixing));
+    yield;
+  }
+  const targets: Target[] = [];
+  for (const size of sizes) {
+    targets.push(targetOf(size, ordinary, mixing));
+    yield;
+  }
   const twice = targets.find(
     ({ name, refine }, at) =>
       targets.findIndex((one) => one.name === name && one.refine === refine) < at,

@@ -110,11 +110,11 @@ export interface MixTargets {
  * Undefined if the request has no sizes.
  * @throws FaultError if no mix can be searched for, none has a size of the request, or nothing can be refined
  */
-export function findTargets(
+export function* findTargets(
   outputs: Outputs,
   { model, whole, corrections, loadForward }: SourceModel,
   importance: Importance | undefined,
-): MixTargets | undefined {
+): Generator<void, MixTargets | undefined> {
   const { request } = outputs;
   if (request.kind !== 'quantize' || request.sizes === undefined) return undefined;
   assert(importance !== undefined, 'a request with sizes has a matrix');
@@ -124,7 +124,7 @@ export function findTargets(
   const plan: Mixing['plan'] = (output) => outputs.planTrial(importance, output);
   const mixing = { model, forward: loadForward(), importance, corrections, plan };
   const sizes = request.sizes.map((size) => ({ method: request.method, ...size }));
-  const targets = targetsOf(sizes, mixing);
+  const targets = yield* targetsOf(sizes, mixing);
   if (request.refine && !outputs.plan(importance).some(({ isRefined }) => isRefined))
     checkRefinable(targets.map((target) => unmeasuredMix(target, mixing)));
   return { mixing, targets };
@@ -149,18 +149,21 @@ export interface ExpectedOutputs {
 }
 
 /** @param importance may be blank. @throws FaultError as findTargets, or if an output cannot be made */
-export function expectOutputs(
+export function* expectOutputs(
   outputs: Outputs,
   source: SourceModel,
   importance: Importance | undefined,
-): ExpectedOutputs {
+): Generator<void, ExpectedOutputs> {
   const { request } = outputs;
-  const search = findTargets(outputs, source, importance);
+  const search = yield* findTargets(outputs, source, importance);
+  yield;
   const named = outputs.plan(importance);
   const files: OutputFileName[] = named.map(({ file }) => ({ file }));
   if (search === undefined || request.kind !== 'quantize') return { named, mixes: [], files };
   const { mixing, targets } = search;
-  const mixes = targets.map((target, index) => {
+  const mixes: OutputPlan[][] = [];
+  for (const [index, target] of targets.entries()) {
+    yield;
     const mix = unmeasuredMix(target, mixing);
     // The size of a type follows from the header, which a later run may change.
     const mixBytes = 'type' in (request.sizes?.[index] ?? {}) ? undefined : target.bytes;
@@ -171,8 +174,8 @@ export function expectOutputs(
       const parts = own.filter((other) => other.name === name);
       if (parts[0]?.file === file) files.push({ file, mixBytes, parts: parts.length });
     }
-    return own;
-  });
+    mixes.push(own);
+  }
   return { named, mixes, files, search };
 }
 
@@ -180,14 +183,15 @@ export function expectOutputs(
  * The files with the sizes that a later run compares, which it must know before it has read any text.
  * The header has the text's name, so the size that `--fits` aims at depends on it by a few bytes.
  */
-export function listOutputFiles(
+export function* listOutputFiles(
   outputs: Outputs,
   source: SourceModel,
   importance: Importance | undefined,
-): readonly OutputFileName[] {
+): Generator<void, readonly OutputFileName[]> {
   const { request } = outputs;
   const isBlank = request.kind === 'quantize' && request.calibration !== undefined;
   const unnamed =
     importance && isBlank ? { ...importance, dataset: undefined, chunks: 0 } : importance;
-  return expectOutputs(outputs, source, unnamed).files;
+  const { files } = yield* expectOutputs(outputs, source, unnamed);
+  return files;
 }

@@ -53,13 +53,13 @@ interface RunInputs extends Pick<RunSpec, 'source' | 'outputs' | 'importance'> {
 }
 
 /** @throws FaultError if the model does not allow what the request asks for */
-export function resolveRun(inputs: RunInputs): RunSpec {
+export function* resolveRun(inputs: RunInputs): Generator<void, RunSpec> {
   const { source, outputs, importance, destination, calibrationChunks } = inputs;
   const { request } = outputs;
   const quantize = request.kind === 'quantize' ? request : undefined;
   const isScored = destination.isRelease || quantize?.best === true;
   const method = methodSpec(outputs.method);
-  const expected = expectOutputs(outputs, source, importance);
+  const expected = yield* expectOutputs(outputs, source, importance);
   const scoreChunks = isScored ? quantize?.scoreChunks : undefined;
   // A release has a plain type of its own.
   const isCompared = method.scoresPlainType && scoreChunks !== undefined && !destination.isRelease;

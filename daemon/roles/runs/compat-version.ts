@@ -15,6 +15,7 @@ import {
   type OutputFileName,
   type OutputsRequest,
 } from '../../core/run/outputs.ts';
+import { inTurns } from '../../util/in-turns.ts';
 import { type DescribedSource, describeSource } from '../inputs/describe-source.ts';
 import { expectImportance } from './imatrix/run-imatrix.ts';
 import type { NamedDestination } from './output-paths.ts';
@@ -138,7 +139,7 @@ async function listFiles(
   try {
     const { described, model, outputs } = await selecting;
     const importance = await expectImportance(outputs.request, undefined, described, ports);
-    return listOutputFiles(outputs, model, importance);
+    return await inTurns(listOutputFiles(outputs, model, importance), ports.clock);
   } catch (error) {
     if (error instanceof FaultError) return [];
     throw error;

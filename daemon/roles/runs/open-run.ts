@@ -6,6 +6,7 @@
 
 import { type RunSpec, resolveRun } from '../../core/run/run-spec.ts';
 import type { Source } from '../../ports/index.ts';
+import { inTurns } from '../../util/in-turns.ts';
 import { once } from '../../util/once.ts';
 import { type DescribedSource, modelRead } from '../inputs/describe-source.ts';
 import { fingerprint } from '../inputs/fingerprint.ts';
@@ -66,7 +67,8 @@ export async function openRun(
     (knownText ?? (await openCalibration(calibration, described.whole, ports, options)));
   const importance = await expectImportance(request, text, described, ports);
   const calibrationChunks = text?.calibration.chunks.length ?? 0;
-  const spec = resolveRun({ source: model, outputs, importance, destination, calibrationChunks });
+  const inputs = { source: model, outputs, importance, destination, calibrationChunks };
+  const spec = await inTurns(resolveRun(inputs), ports.clock);
   const { disk, windows } = await planDisk({ ...session, spec, described, head: release.head });
   const report = windows.filter(session.report);
   const progress = new Progress(ports.clock, report);

@@ -11,6 +11,7 @@ import { compatVersionOf } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { listOutputFiles, type OutputFileName } from '../../core/run/outputs.ts';
 import type { RunSpec } from '../../core/run/run-spec.ts';
+import { inTurns } from '../../util/in-turns.ts';
 import { hasOtherTensors } from '../outputs/find-previous.ts';
 import { outputFaults } from '../shared/faults.ts';
 import { allocatedBytes, requireSpace } from './disk-space.ts';
@@ -26,7 +27,10 @@ export async function preflight({ spec, disk, ports }: Run): Promise<void> {
   // The calibration checks its own space, but only after such a search.
   if (spec.searchesFirst && (await allocatedBytes(spec.outDir, expected.mixes.flat(), ports)) === 0)
     requireSpace([...disk.required, ...disk.calibration]);
-  const files = sizes.length > 0 ? listOutputFiles(outputs, source, importance) : expected.files;
+  const files =
+    sizes.length > 0
+      ? await inTurns(listOutputFiles(outputs, source, importance), ports.clock)
+      : expected.files;
   const claim = { ...spec, expected: { ...expected, files } };
   await claimOutputs(claim, ports);
   const { calibration } = spec.passes;

@@ -41,6 +41,7 @@ import { withRefined } from '../../../core/recipe/refined.ts';
 import { renderRecipe } from '../../../core/recipe/render-recipe.ts';
 import { findTargets, type MixTargets, type Outputs } from '../../../core/run/outputs.ts';
 import { assert } from '../../../util/assert.ts';
+import { inTurns } from '../../../util/in-turns.ts';
 import { channelsOf } from '../../inputs/describe-source.ts';
 import { openCalibration } from '../../inputs/open-calibration.ts';
 import { dropChecked, findChecked, keepChecked } from '../../measure/finished-matrices.ts';
@@ -96,10 +97,13 @@ export async function beginSearch(
 }
 
 export async function findMixes(run: Run, importance: Importance | undefined): Promise<Outputs> {
-  const { spec, described, windows, report } = run;
-  const found = reportTargets(run, importance);
+  const { spec, described, windows, report, ports } = run;
+  const found =
+    importance === spec.importance
+      ? spec.expected.search
+      : await inTurns(findTargets(spec.outputs, spec.source, importance), ports.clock);
   assert(found !== undefined, 'the run has sizes');
-  const { mixing, targets } = found;
+  const { mixing, targets } = reportTargets(run, found);
   const search = await openSearch(run, mixing);
   await windows.sweepAhead(() => search.tasks(targets));
   const mixes = await search.find(targets);
@@ -112,10 +116,10 @@ export async function findMixes(run: Run, importance: Importance | undefined): P
 
 /** As `chooseTypes` without a search: the mixes have the right sizes, but not the best types. */
 export function guessTypes(run: Run): Outputs {
-  const { outputs, importance } = run.spec;
-  const found = reportTargets(run, importance);
-  if (found === undefined) return outputs;
-  return outputs.withMixes(found.targets.map((target) => unmeasuredMix(target, found.mixing)));
+  const { outputs, expected } = run.spec;
+  if (expected.search === undefined) return outputs;
+  const { mixing, targets } = reportTargets(run, expected.search);
+  return outputs.withMixes(targets.map((target) => unmeasuredMix(target, mixing)));
 }
 
 /** What a search needs of the source before it has finalists; the values of the importance do not matter. */
@@ -124,16 +128,9 @@ export async function searchTasks(run: Run): Promise<WindowTask[]> {
   return search ? await (await openSearch(run, search.mixing)).tasks(search.targets) : [];
 }
 
-function reportTargets(
-  { spec, report }: Run,
-  importance: Importance | undefined,
-): MixTargets | undefined {
-  const { outputs, source, expected } = spec;
-  const found =
-    importance === spec.importance ? expected.search : findTargets(outputs, source, importance);
-  if (found === undefined) return undefined;
+function reportTargets({ spec, report }: Run, found: MixTargets): MixTargets {
   const { mixing } = found;
-  const targets = source.corrections.has('f16-overflow')
+  const targets = spec.source.corrections.has('f16-overflow')
     ? found.targets.map((target) => avoidOverflow(target, mixing.importance))
     : found.targets;
   for (const text of targets.flatMap(({ notices }) => notices)) report({ type: 'notice', text });
