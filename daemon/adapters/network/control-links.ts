@@ -326,9 +326,9 @@ export class ControlLinks {
     const age = Date.now() - connection.timeline.open;
     const member = gate.roleOf(peer) !== undefined;
     const tooOld = member ? !this.#links.has(peer) && age > HELLO_MS_MAX : age > STRANGER_MS_MAX;
-    if (tooOld) connection.abort(new Error('the peer is not authorized'));
-    else if (!gate.admits(peer)) this.#closeSoon(connection, 'the peer is not authorized');
-    else this.#tryOpen(connection);
+    if (gate.admits(peer) && !tooOld) this.#tryOpen(connection);
+    else if (this.#links.has(peer)) this.#closeSoon(connection, 'it left the cluster');
+    else connection.abort(new Error('the peer is not authorized'));
   }
 }
 
