@@ -8,14 +8,14 @@
  * Only their owner can read them. Each is replaced as a whole: after a crash it is the old or the new one.
  */
 
-import { randomBytes, randomUUID } from 'node:crypto';
+import { randomBytes } from 'node:crypto';
 import { readFile, rename, rm, stat } from 'node:fs/promises';
-import { basename, dirname, join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { exitCodes, FaultError, type FaultKind, inArea, reasonOf } from '../../../proto/fault.ts';
 import { codeOf } from '../../../proto/system-faults.ts';
 import type { ClusterStore, Identity } from '../../ports/index.ts';
 import { identityOf, SEED_BYTES } from './cryptography.ts';
-import { replaceFile, syncDirectory } from './whole-file.ts';
+import { replaceFile, syncDirectory, temporaryPath } from './whole-file.ts';
 
 // Enough for thousands of members; quantd never writes a larger file.
 const CLUSTER_BYTES_MAX = 32 * 1024 * 1024;
@@ -101,7 +101,7 @@ async function readAtMost(
 }
 
 async function keep(path: string, bytes: Uint8Array): Promise<void> {
-  const partial = join(dirname(path), `.${basename(path)}.${randomUUID()}.tmp`);
+  const partial = temporaryPath(dirname(path));
   try {
     await replaceFile(path, bytes, { mode: 0o600, partial });
   } catch (error) {

@@ -3,18 +3,21 @@
 import {
   chmodSync,
   chownSync,
+  existsSync,
   mkdirSync,
   mkdtempSync,
+  readdirSync,
   readFileSync,
   rmSync,
   statSync,
   writeFileSync,
 } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { constants, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { requireOrSkip, whyNoRoot } from '../../../cluster-tests/support/privileges.ts';
 import { openDataDirectory } from './data-directory.ts';
+import { temporaryPath } from './whole-file.ts';
 
 const scratch = mkdtempSync(join(tmpdir(), 'quantd-data-'));
 afterAll(() => rmSync(scratch, { recursive: true }));
@@ -54,6 +57,19 @@ test('the directory of 0.1.0 has format 1, and that of a later version is refuse
   await expect(noticesOf(path)).rejects.toThrow(/QD-6107.*format "2"/);
   writeFileSync(join(path, 'version'), '1\n');
   await noticesOf(path);
+});
+
+test("a killed daemon's temporary files are deleted, but not the user's or those of a running daemon", async () => {
+  const kept = ['notes.tmp', 'version', 'weights-backup'];
+  const path = makeDirectory(0o700, ...kept);
+  const temporary = temporaryPath(path);
+  writeFileSync(temporary, 'key');
+  await expect(openDataDirectory(path, () => constants.errno.EWOULDBLOCK)).rejects.toThrow(
+    'QD-6103',
+  );
+  expect(existsSync(temporary)).toBe(true);
+  await noticesOf(path);
+  expect(readdirSync(path).sort()).toEqual(kept);
 });
 
 const why = whyNoRoot();

@@ -8,7 +8,7 @@
  * 1.
  */
 
-import { chmod, readdir, readFile, stat } from 'node:fs/promises';
+import { chmod, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { UPGRADE } from '../../../proto/build.ts';
 import { exitCodes, FaultError, inArea } from '../../../proto/fault.ts';
@@ -17,7 +17,7 @@ import { ifThere } from './file-access.ts';
 import { type Lock, type LockDescriptor, takeLock } from './lock-file.ts';
 import { makeFolder } from './make-folder.ts';
 import { diskFault, diskFaults } from './output-faults.ts';
-import { replaceFile } from './whole-file.ts';
+import { isTemporaryName, replaceFile } from './whole-file.ts';
 
 const FORMAT = 1;
 const OTHERS_MAY = 0o077;
@@ -30,6 +30,7 @@ const OURS = new Set([
   ...['source-digests.json', 'leaves', 'measurements', 'matrices', 'placements', 'outputs', 'hub'],
   ...['runs', 'daemon.err', 'page', 'name', 'guests', 'agreed', 'assignments'],
 ]);
+// Also those of earlier versions.
 const TEMPORARY = /^weights-|\.tmp$/;
 const OWN = 'choose one of your own: --data DIR, or QUANTD_DATA';
 
@@ -75,6 +76,7 @@ export async function openDataDirectory(
       await lock.release();
       throw error;
     });
+    await removeTemporaryFiles(path, names);
     return { lock, notices: notice === undefined ? [] : [notice] };
   } catch (error) {
     throw dataFault(error, path);
@@ -145,6 +147,11 @@ async function lockOf(path: string, lockDescriptor: LockDescriptor): Promise<Loc
     const hint = `each daemon needs one of its own: --data DIR, or QUANTD_DATA`;
     throw new FaultError(diskFaults.locked, { ...error.detail, hint }, { cause: error });
   }
+}
+
+/** A killed daemon leaves them, and some contain keys. Needs the lock; a failure is left to the next daemon. */
+async function removeTemporaryFiles(path: string, names: readonly string[]): Promise<void> {
+  await Promise.allSettled(names.filter(isTemporaryName).map((name) => rm(join(path, name))));
 }
 
 async function checkFormat(path: string): Promise<void> {

@@ -6,11 +6,11 @@
  * It can be deleted at any time; a damaged cache counts as empty.
  */
 
-import { randomUUID } from 'node:crypto';
 import { readFile, stat } from 'node:fs/promises';
+import { dirname } from 'node:path';
 import { Mutex } from '../../util/mutex.ts';
 import type { FileIdentity } from './file-identity.ts';
-import { replaceFile } from './whole-file.ts';
+import { replaceFile, temporaryPath } from './whole-file.ts';
 
 type Entries = Map<string, string>;
 type Identity = Omit<FileIdentity, 'ctimeNs'>;
@@ -56,8 +56,8 @@ export class DigestCache {
     entries.delete(key);
     entries.set(key, digest);
     const lines = [...entries].slice(-ENTRIES_MAX).map((entry) => JSON.stringify(entry));
-    // Two daemons may write at the same time.
-    const partial = `${this.#file}.${randomUUID()}.tmp`;
+    // Two runs may write at the same time.
+    const partial = temporaryPath(dirname(this.#file));
     await replaceFile(this.#file, `[${lines.join(',\n')}]\n`, { mode: 0o600, partial });
   }
 }

@@ -1,7 +1,7 @@
 /** A temporary file with synthetic weights, since the kernels read weights from files. */
 
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { rm, writeFile } from 'node:fs/promises';
+import { temporaryPath } from './whole-file.ts';
 
 /** @param use gets the path of a file with the bytes */
 export async function withWeights<Result>(
@@ -9,12 +9,11 @@ export async function withWeights<Result>(
   bytes: Uint8Array,
   use: (path: string) => Promise<Result>,
 ): Promise<Result> {
-  const place = await mkdtemp(join(directory, 'weights-'));
+  const path = temporaryPath(directory);
   try {
-    const path = join(place, 'weights');
     await writeFile(path, bytes);
     return await use(path);
   } finally {
-    await rm(place, { recursive: true, force: true });
+    await rm(path, { force: true });
   }
 }

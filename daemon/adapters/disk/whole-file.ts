@@ -4,8 +4,9 @@
  *   path, bytes ──▶ replaceFile ──▶ written to a temporary file, synced, renamed, the directory synced
  */
 
+import { randomUUID } from 'node:crypto';
 import { open, rename, rm } from 'node:fs/promises';
-import { dirname } from 'node:path';
+import { dirname, join } from 'node:path';
 
 interface ReplaceOptions {
   /** Permissions, reduced by the umask; by default for everybody. */
@@ -38,6 +39,16 @@ export async function replaceFile(
     throw error;
   }
   await syncDirectory(dirname(path));
+}
+
+/** A path in `directory` that no other writer uses. */
+export function temporaryPath(directory: string): string {
+  return join(directory, `.quantd-${randomUUID()}.tmp`);
+}
+
+/** Whether `temporaryPath` made this name. A user may keep other files in the same directory. */
+export function isTemporaryName(name: string): boolean {
+  return /^\.quantd-[0-9a-f-]{36}\.tmp$/.test(name);
 }
 
 /** Makes the names in the directory durable. */
