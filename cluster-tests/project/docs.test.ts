@@ -132,7 +132,7 @@ test('the pages have every fault code of the program, and no other', () => {
 test('the manual stays short', () => {
   const generated = ['docs/errors.md', COMMANDS];
   const manual = pages.filter((page) => dirname(page) === 'docs' && !generated.includes(page));
-  expect(Buffer.byteLength(manual.map(read).join(''))).toBeLessThanOrEqual(110_000);
+  expect(Buffer.byteLength(manual.map(read).join(''))).toBeLessThanOrEqual(90_000);
 });
 
 test('pages that the code names exist, and so do those that released versions print', () => {
