@@ -7,11 +7,11 @@
  */
 
 /** The versions whose results differ from the next one's. 0.3.0 also stands for those before it. */
-export const COMPAT_VERSIONS = ['0.3.0', '0.4.0'] as const;
+export const COMPAT_VERSIONS = ['0.3.0', '0.4.0', '0.5.0'] as const;
 export type CompatVersion = (typeof COMPAT_VERSIONS)[number];
 
 /** The first version with today's results. With the next correction it joins the list above. */
-export const LAST_CORRECTED_VERSION = '0.5.0';
+export const LAST_CORRECTED_VERSION = '0.6.0';
 
 interface CorrectionEntry {
   /** The last version without the correction. */
@@ -69,6 +69,30 @@ const CORRECTIONS = {
   'method-3': {
     after: '0.4.0',
     change: 'makes the best file with method 3, which takes less time and disk space',
+  },
+  'prompt-eos': {
+    after: '0.5.0',
+    change: 'does not append EOS to the prompts of a model that generates text',
+  },
+  'end-of-turn': {
+    after: '0.5.0',
+    change: "marks the token that ends a fine-tune's answers, so that llama.cpp stops there",
+  },
+  'adapter-files': {
+    after: '0.5.0',
+    change: 'applies the config, pooling and tokenizer that were saved with an adapter',
+  },
+  'base-lookup': {
+    after: '0.5.0',
+    change: "looks for an adapter's base model in the working directory first",
+  },
+  'training-data': {
+    after: '0.5.0',
+    change: 'reads more forms of training data, including reasoning, tools and context',
+  },
+  'formatted-texts': {
+    after: '0.5.0',
+    change: 'parses the control tokens of samples that already have the chat template',
   },
 } as const satisfies Record<string, CorrectionEntry>;
 

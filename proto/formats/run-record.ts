@@ -17,8 +17,8 @@ import type { RunRequest } from '../requests/requests.ts';
 export const RUNS_FOLDER = 'runs';
 export const LAST_RUN_FILE = 'last';
 
-/** Versions 2 and 3 added optional fields, so an earlier record reads as it is. */
-export const RECORD_VERSION = 3;
+/** Versions 2 to 4 added optional fields, so an earlier record reads as it is. */
+export const RECORD_VERSION = 4;
 
 /** Dry runs are numbered apart, so that the user's runs have consecutive numbers. */
 export const DRY_RUNS_FROM = 1_000_000_000;
@@ -30,7 +30,7 @@ export const DRY_RUNS_FROM = 1_000_000_000;
 export type RunState = 'waits' | 'runs' | 'paused' | 'stopped' | 'done' | 'failed';
 
 export interface RunRecord {
-  readonly v: 1 | 2 | typeof RECORD_VERSION;
+  readonly v: 1 | 2 | 3 | typeof RECORD_VERSION;
   /** Never used again in the same data directory. */
   readonly run: number;
   readonly state: RunState;
@@ -92,7 +92,8 @@ export function parseRecord(text: string): RunRecord | undefined {
   try {
     const record = JSON.parse(text) as Partial<RunRecord> | null;
     const isWhole =
-      (record?.v === 1 || record?.v === 2 || record?.v === RECORD_VERSION) &&
+      record?.v !== undefined &&
+      [1, 2, 3, RECORD_VERSION].includes(record.v) &&
       typeof record.run === 'number' &&
       typeof record.state === 'string' &&
       typeof record.request?.kind === 'string';

@@ -25,7 +25,10 @@ export interface RebuildPaths {
 /** The options of a release, with those that make this version act as the one that made it. */
 export function lockedOptions({ wishes: options, quantd }: PureLock): PureLock['wishes'] {
   if (/^0\.[123]\./.test(quantd)) return { ...options, compatVersion: '0.3.0' };
-  return quantd.startsWith('0.4.') ? { ...options, compatVersion: '0.4.0' } : options;
+  if (quantd.startsWith('0.4.')) return { ...options, compatVersion: '0.4.0' };
+  // 0.5.0 names the version itself if it has continued an earlier one's release.
+  const { compatVersion = '0.5.0' } = options;
+  return quantd.startsWith('0.5.') ? { ...options, compatVersion } : options;
 }
 
 export function requestFromLock(lock: PureLock, paths: RebuildPaths): ReleaseRequest {

@@ -139,7 +139,8 @@ test('a release of 0.2.0 ends with its default text, and without scores', async 
 test.each([
   [1, '0.3.0'],
   [2, '0.4.0'],
-  [3, undefined],
+  [3, '0.5.0'],
+  [4, undefined],
 ] as const)(
   'a run with a record of format %i, and its plan, keep the results of %s',
   async (v, version) => {

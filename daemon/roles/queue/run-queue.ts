@@ -367,6 +367,7 @@ function stopping({ progress }: RunRecord): RunProgress {
 const WRITERS: ReadonlyMap<number, CompatVersion> = new Map([
   [1, '0.3.0'],
   [2, '0.4.0'],
+  [3, '0.5.0'],
 ]);
 
 /** The record of a run that continues, without the fault and the time of its last end. */

@@ -4,7 +4,6 @@
  *   calibration text ──▶ a pass on all machines ──▶ the imatrix file, and the Gram matrices  (read next: search-mixes.ts)
  */
 
-import { compatVersionOf } from '../../../proto/corrections.ts';
 import type { Calibration } from '../../core/calibration/chunks.ts';
 import { matrixName } from '../../core/importance/text-names.ts';
 import type { Outputs } from '../../core/run/outputs.ts';
@@ -75,8 +74,8 @@ function imatrixFile({ spec, described, ports }: Run): ImatrixPlace {
   // A run that starts again finds its own file, which may have withdrawn sums.
   const hasOwnFile = (ports.offloading?.matrices.size ?? 0) > 0;
   if (spec.request.overwrite || hasOwnFile) return { ...file, onConflict: 'replace' };
-  // A release has a single matrix, and so had the folders of earlier versions.
-  const hasOne = spec.isRelease || compatVersionOf(described.corrections) !== undefined;
+  // A release has a single matrix, and so had the folders of versions before 0.5.0.
+  const hasOne = spec.isRelease || !described.corrections.has('method-3');
   return { ...file, onConflict: hasOne ? 'refuse' : 'keep-both' };
 }
 

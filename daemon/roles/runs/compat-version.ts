@@ -30,7 +30,7 @@ import type { RunPorts } from './run-ports.ts';
 import { type Selection, selectCommand } from './select-outputs.ts';
 import type { Session } from './session.ts';
 
-const NEWEST_FIRST = [undefined, '0.4.0', '0.3.0'] as const;
+const NEWEST_FIRST = [undefined, '0.5.0', '0.4.0', '0.3.0'] as const;
 // A mix of a tiny model may end this far below its size, since each tensor is a large step.
 const MIX_SHARE_MIN = 0.95;
 
@@ -118,7 +118,8 @@ function isMadeBy(
 ): boolean {
   if (record !== undefined)
     return recordedVersion(record) === version && !hasOtherSize(record, { mixBytes });
-  if (version === undefined) return false;
+  // These versions record every file.
+  if (version === undefined || version === '0.5.0') return false;
   // Without a record, only the size of a mix tells which version's memory estimate it was made for.
   const isSized = mixBytes !== undefined && parts === 1;
   return !isSized || (bytes <= mixBytes && bytes >= MIX_SHARE_MIN * mixBytes);
