@@ -82,7 +82,7 @@ const makers = z.strictObject({
 /** What the coordinator needs to resume a spread run, or to repeat a finished one. */
 export const spreadState = z.strictObject({
   v: z.literal(1),
-  /** The id of the assignment. */
+  /** The id of the assignment, without its `compatVersion`. */
   run: z.string(),
   /** By peer id: how far that machine has got, 0 to 1. */
   shares: z.record(z.string(), z.number().min(0).max(1)),

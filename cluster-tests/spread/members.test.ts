@@ -72,7 +72,7 @@ test('one run is taken over from a member that vanishes, and one resumes after t
   await mustRunQuantd([...reproduce, '--calibration', 'fixtures/evaluation.txt']);
 }, 600_000);
 
-test('a member that comes back resumes its run, without downloading the source again', async () => {
+test('a member that comes back resumes its run without a second download, and --overwrite repeats it', async () => {
   const { at, hub, release } = queue;
   const coordinator = await queue.startCoordinator('desk');
   const member = await joinHeld(coordinator, 'attic');
@@ -93,5 +93,14 @@ test('a member that comes back resumes its run, without downloading the source a
     0,
   );
   expect(servedBytes() - before).toBeLessThan(sourceBytes / 2);
+  await queue.expectSame('resumed', 'a');
+
+  writeFileSync(at('resumed', 'a-GGUF', 'a-Q4_0.gguf'), 'damaged');
+  const again = startRun(
+    [...release('resumed', ['a']), '--spread', '--overwrite'],
+    coordinator.data,
+  );
+  await again.until((event) => event.type === 'assigned' && event.machines.includes('attic'));
+  await again.done;
   await queue.expectSame('resumed', 'a');
 }, 600_000);

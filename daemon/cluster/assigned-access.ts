@@ -8,6 +8,7 @@ import { allocatedBytes } from '../adapters/disk/file-access.ts';
 import { outputFreeSpace } from '../adapters/disk/output-files.ts';
 import { transportFor, withoutToken } from '../adapters/hub/hub-origin.ts';
 import type { Pace } from '../adapters/hub/open-hub.ts';
+import { pinnedSource } from '../core/spread/assignment.ts';
 import type { Source } from '../ports/index.ts';
 import type { SourceOptions } from '../roles/runs/run-ports.ts';
 import type { Calls } from '../roles/spread/builder.ts';
@@ -25,8 +26,20 @@ interface AccessParts {
 
 export function assignedAccess(parts: AccessParts): Calls['accessTo'] {
   const { settings, hello, guest, isBusy, open } = parts;
-  return (origin, source) => {
+  const unusedBytes = async (): Promise<number> => {
+    const taken = await allocatedBytes(join(settings.dataDirectory, ASSIGNMENTS_FOLDER)).catch(
+      () => 0,
+    );
+    return Math.max(0, hello.diskBytes - taken);
+  };
+  return async (origin, { file, texts }) => {
     if (isBusy()) throw new Error('it has a run of its own');
+    if (guest.isGuest && texts.length > 0) throw new Error('a guest takes no calibration texts');
+    // They are stored before the run checks its disk.
+    const textBytes = texts.reduce((sum, { bytes }) => sum + bytes, 0);
+    if (textBytes > (await unusedBytes()))
+      throw new Error(`the calibration texts have ${textBytes} bytes, more than its --disk leaves`);
+    const source = pinnedSource(origin, file);
     const hub = guest.isGuest ? withoutToken(settings.hub) : settings.hub;
     transportFor(origin, hub);
     const pace: Pace | undefined = guest.isGuest
@@ -41,11 +54,7 @@ export function assignedAccess(parts: AccessParts): Calls['accessTo'] {
         },
         freeSpaceOf: async (directory, files) => {
           const space = await outputFreeSpace(directory, files);
-          const taken = await allocatedBytes(
-            join(settings.dataDirectory, ASSIGNMENTS_FOLDER),
-          ).catch(() => 0);
-          const offered = Math.max(0, hello.diskBytes - taken);
-          return space && { ...space, freeBytes: Math.min(space.freeBytes, offered) };
+          return space && { ...space, freeBytes: Math.min(space.freeBytes, await unusedBytes()) };
         },
       },
     };

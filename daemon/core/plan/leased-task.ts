@@ -127,7 +127,7 @@ const GRAM_BYTES_MAX = 2 ** 30;
 // The kernels read a row that has a form whole.
 const FORM_COLUMNS_MAX = 2 ** 20;
 
-// Their factors are pulled whole.
+// Their factors and weights are pulled whole.
 const CHANNELS_MAX = 2 ** 20;
 
 /** An invalid lease; its sender is broken or hostile. */
@@ -184,6 +184,7 @@ export function readLease(lease: Lease, sha256: Sha256): Task {
   };
   const factors = factorsOf(lease);
   demand(!factors || Math.max(columns, rowsPerSlice) <= CHANNELS_MAX, 'too many scaled channels');
+  demand(!lease.importance || columns <= CHANNELS_MAX, 'too many weighted columns');
   demand(!factors || !blockTypes[element].quantized, 'quantized blocks that are scaled');
   const extents = extentsOf(lease, tensor, sha256);
   demand(extents.length > 0, 'no extents');

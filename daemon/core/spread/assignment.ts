@@ -5,8 +5,15 @@
  */
 
 import { type Assignment, assignment } from '../../../proto/assignment.ts';
+import { fromHex } from '../../../proto/encoding/bytes.ts';
 import { HUB_PREFIX } from '../../../proto/hub-name.ts';
-import type { Assign, MadeUnit, RunId, SourceOrigin } from '../../../proto/peer/peer-messages.ts';
+import type {
+  Assign,
+  AssignResult,
+  MadeUnit,
+  RunId,
+  SourceOrigin,
+} from '../../../proto/peer/peer-messages.ts';
 import type { HubAccess, ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { hex, runId, type Sha256 } from '../ids/unit-id.ts';
 import { parseStrictly } from '../release/read-lock.ts';
@@ -71,9 +78,21 @@ export function requestOf(
   };
 }
 
-/** A delivery as one unit, so that it is signed and compared like any other result. */
-export function signedDelivery(run: RunId, digest: Uint8Array, sha256: Sha256): MadeUnit[] {
-  return [{ unit: hex(sha256(new TextEncoder().encode(`delivery of run ${run}`))), digest }];
+/**
+ * The digest that machines sign and compare. It covers the length, since a sender that is asked for too few bytes of
+ * a delivery would seem to lie.
+ */
+export function hashResult(
+  { delivery, deliveryBytes }: Pick<AssignResult, 'delivery' | 'deliveryBytes'>,
+  sha256: Sha256,
+): string {
+  return hex(sha256(encodeJson([delivery, deliveryBytes])));
+}
+
+/** A result as one unit, so that it is signed and compared like any other. */
+export function signedDelivery(run: RunId, digest: string, sha256: Sha256): MadeUnit[] {
+  const unit = hex(sha256(new TextEncoder().encode(`delivery of run ${run}`)));
+  return [{ unit, digest: fromHex(digest) }];
 }
 
 export const encodeJson = (value: unknown): Uint8Array =>

@@ -15,6 +15,8 @@ export interface SoloWork {
   readonly outputBytes: number;
   /** The part of those that is quick to make: see quick-blocks.ts. */
   readonly quickBytes: number;
+  /** In all outputs together. */
+  readonly extents: number;
   readonly diskBytes: number;
   readonly ramBytes: number;
 }
@@ -37,7 +39,7 @@ export function computeSeconds(
 ): number {
   const scaled = stages.map(({ stage, seconds }) => {
     const speed = PASSES.has(stage) ? 'multiplicationsPerSecond' : 'bytesPerSecond';
-    return (seconds * speeds[speed]) / machine[speed];
+    return (seconds * speeds[speed]) / Math.max(1, machine[speed]);
   });
   return sum(scaled) + sourceBytes / machine.line.toBytesPerSecond;
 }

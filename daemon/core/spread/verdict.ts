@@ -3,7 +3,7 @@
 export interface Reported {
   /** The invite of a guest; undefined for a trusted machine. */
   readonly owner: string | undefined;
-  /** SHA-256 of its delivery, which has the digests of all files. */
+  /** Covers its delivery, which has the digests of all files. */
   readonly digest: string;
 }
 

@@ -34,14 +34,14 @@ export interface GuestNetwork {
 /** 100 Mbit/s down and 40 up, unless the link is measured or the guest's user has set less. */
 export const DEFAULT_BANDWIDTH: LinkSpeed = { toBytesPerSecond: 12e6, fromBytesPerSecond: 5e6 };
 
-/** A guest's internet bandwidth. */
+/** A guest's internet bandwidth. Estimates divide by it, so a claim of zero counts as one byte a second. */
 export function guestLine(
   { isFar, link }: ConnectedPeer,
   { upload = Infinity, download = Infinity }: Pick<Agreed, 'upload' | 'download'>,
 ): LinkSpeed {
   const { fromBytesPerSecond } = isFar ? link() : DEFAULT_BANDWIDTH;
   return {
-    toBytesPerSecond: Math.min(DEFAULT_BANDWIDTH.toBytesPerSecond, download),
-    fromBytesPerSecond: Math.min(fromBytesPerSecond, upload),
+    toBytesPerSecond: Math.min(DEFAULT_BANDWIDTH.toBytesPerSecond, Math.max(1, download)),
+    fromBytesPerSecond: Math.min(fromBytesPerSecond, Math.max(1, upload)),
   };
 }

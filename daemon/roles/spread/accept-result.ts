@@ -4,24 +4,31 @@
  *   the parties' results + the verdict ──▶ a Comparison for each guest ──▶ the ledger, and the release
  */
 
-import { base64, fromHex } from '../../../proto/encoding/bytes.ts';
+import { base64 } from '../../../proto/encoding/bytes.ts';
 import type { Report } from '../../../proto/events/events.ts';
 import type { AssignResult, PeerId, RunId } from '../../../proto/peer/peer-messages.ts';
 import type { Comparison, Signed } from '../../../proto/reports/guests.ts';
 import { attestedBytes } from '../../core/plan/attestation.ts';
-import { signedDelivery } from '../../core/spread/assignment.ts';
+import { hashResult, signedDelivery } from '../../core/spread/assignment.ts';
+import { maxReportBytes } from '../../core/spread/size-limits.ts';
+import type { SoloWork } from '../../core/spread/solo-work.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
 import type { PartyResult, SpreadJob } from './spread-job.ts';
 
 type Ports = Pick<RunPorts, 'guestAccess' | 'sha256' | 'isSigned'>;
 
-export function isSignedResult(
-  run: RunId,
+/** @throws Error if a guest has not signed its result, or announces more bytes than the run can have */
+export function checkGuestResult(
+  { id, work }: { readonly id: RunId; readonly work: Pick<SoloWork, 'extents'> },
   peer: PeerId,
-  { delivery, signature }: AssignResult,
+  result: AssignResult,
   { sha256, isSigned }: Ports,
-): boolean {
-  return isSigned(peer, attestedBytes(signedDelivery(run, fromHex(delivery), sha256)), signature);
+): void {
+  const signed = attestedBytes(signedDelivery(id, hashResult(result, sha256), sha256));
+  if (!isSigned(peer, signed, result.signature)) throw new Error('its signature is wrong');
+  const bytes = Math.max(result.deliveryBytes, result.attestationsBytes);
+  const limit = maxReportBytes(work.extents);
+  if (bytes > limit) throw new Error(`its report has ${bytes} bytes, and the limit is ${limit}`);
 }
 
 /**
@@ -85,7 +92,7 @@ function toSigned(
   { peer, owner, credit, digest, result }: PartyResult,
   { sha256, guestAccess }: Ports,
 ): Signed {
-  const made = signedDelivery(run, fromHex(digest), sha256);
+  const made = signedDelivery(run, digest, sha256);
   const units = made.map(({ unit }): [string, string] => [unit, digest]);
   const own = owner === undefined ? guestAccess?.guestNetwork : undefined;
   if (own === undefined)

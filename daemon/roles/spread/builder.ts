@@ -25,7 +25,7 @@ import { attestedBytes } from '../../core/plan/attestation.ts';
 import {
   assignmentId,
   encodeJson,
-  pinnedSource,
+  hashResult,
   readAssignment,
   requestOf,
   signedDelivery,
@@ -69,13 +69,15 @@ interface Order extends Access {
 
 export interface Calls {
   readonly links: Pick<Links, 'pull'>;
-  /** @throws if this machine takes no run from that repository now */
-  readonly accessTo: (origin: SourceOrigin, source: string) => Access;
+  /** @throws if this machine does not take that run now */
+  readonly accessTo: (origin: SourceOrigin, assignment: Assignment) => Promise<Access>;
 }
+
+type UnsignedResult = Omit<AssignResult, 'signature'>;
 
 /** What a finished assignment has on the disk. */
 interface Finished {
-  readonly result: AssignResult;
+  readonly result: UnsignedResult;
   /** The path of each file that may be pulled, by its SHA-256. */
   readonly files: Readonly<Record<string, string>>;
 }
@@ -160,8 +162,14 @@ export class Builder {
 
   /** Resolves at once if an earlier call has finished it. */
   async build(order: Order): Promise<AssignResult> {
-    const run = assignmentId(order.assign, this.#ports.sha256);
-    const id = this.#folderOf(order.caller, run);
+    const { sha256, identity } = this.#ports;
+    const run = assignmentId(order.assign, sha256);
+    const result = await this.#findOrMake(this.#folderOf(order.caller, run), order);
+    const signed = signedDelivery(run, hashResult(result, sha256), sha256);
+    return { ...result, signature: (await identity()).sign(attestedBytes(signed)) };
+  }
+
+  async #findOrMake(id: string, order: Order): Promise<UnsignedResult> {
     const finished = await this.#finished(id);
     if (finished !== undefined) return finished.result;
     order.signal.throwIfAborted();
@@ -169,9 +177,7 @@ export class Builder {
     this.#current = order;
     const unpin = this.#ports.assignments.pin(id);
     try {
-      return await this.#folders.take(id, () =>
-        this.#computing.run(() => this.#make(id, run, order)),
-      );
+      return await this.#folders.take(id, () => this.#computing.run(() => this.#make(id, order)));
     } finally {
       unpin();
       if (this.#current === order) this.#current = undefined;
@@ -181,9 +187,11 @@ export class Builder {
   async #answer(work: Work<Assign>, { links, accessTo }: Calls): Promise<void> {
     const { caller, request: assign, signal } = work;
     const run = assignmentId(assign, this.#ports.sha256);
-    const source = pinnedSource(assign.origin, readAssignment(assign).file);
     const result = await this.build({
-      ...{ ...accessTo(assign.origin, source), caller, assign, signal },
+      ...(await accessTo(assign.origin, readAssignment(assign))),
+      caller,
+      assign,
+      signal,
       readText: ({ bytes, sha256 }) => {
         const blob = { kind: 'assigned', run, bytes, fileDigest: sha256, offset: 0 } as const;
         const ports = { ...this.#ports, network: links };
@@ -194,8 +202,8 @@ export class Builder {
     await work.answer({ kind: 'assign', result });
   }
 
-  async #make(id: string, run: RunId, order: Order): Promise<AssignResult> {
-    const { assignments, clock, sha256, identity } = this.#ports;
+  async #make(id: string, order: Order): Promise<UnsignedResult> {
+    const { assignments, clock, sha256 } = this.#ports;
     const { assign, hub, signal: drain } = order;
     drain.throwIfAborted();
     const startMs = clock.now();
@@ -225,14 +233,12 @@ export class Builder {
     const result = {
       delivery: hex(digest),
       deliveryBytes: bytes.length,
-      signature: (await identity()).sign(attestedBytes(signedDelivery(run, digest, sha256))),
       attestations: made.attestations.sha256,
       attestationsBytes: made.attestations.bytes,
       seconds: (clock.now() - startMs) / 1000,
     };
     const files = { ...made.files, [result.delivery]: assignments.path(id, DELIVERY_FILE) };
-    const stored = { result: { ...result, signature: hex(result.signature) }, files };
-    await folder.write(FINISHED_FILE, encodeJson(stored));
+    await folder.write(FINISHED_FILE, encodeJson({ result, files }));
     return result;
   }
 
@@ -251,9 +257,7 @@ export class Builder {
   async #finished(id: string): Promise<Finished | undefined> {
     const bytes = await (await this.#ports.assignments.open(id)).read(FINISHED_FILE);
     if (bytes === undefined) return undefined;
-    return JSON.parse(new TextDecoder().decode(bytes), (key, value) =>
-      key === 'signature' ? fromHex(value) : value,
-    ) as Finished;
+    return JSON.parse(new TextDecoder().decode(bytes)) as Finished;
   }
 
   #folderOf(caller: PeerId, run: RunId): string {

@@ -18,6 +18,7 @@ import { bytesOf } from '../../core/mix/targets.ts';
 import { type Plan, planning } from '../../core/plan/plan.ts';
 import { refinedName } from '../../core/recipe/refined.ts';
 import type { Outputs } from '../../core/run/outputs.ts';
+import { maxImatrixBytes } from '../../core/spread/size-limits.ts';
 import type { OutputDirectory } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { inTurns } from '../../util/in-turns.ts';
@@ -59,7 +60,6 @@ export async function collectOutputs(
   const { spec, source, ports, report, progress, drain } = run;
   const imatrix = await collectMatrix(run, delivery, senders);
   const blocks = await planDelivered(run, delivery, imatrix.importance);
-  report(planEvent(run, blocks));
   await recordOutputs(spec.outDir, spec.expected.files, spec.request, ports);
   const directory = await ports.openOutputs(spec.outDir);
   const outputs: CollectedOutput[] = [];
@@ -72,6 +72,8 @@ export async function collectOutputs(
         assembler: await openAssembler(run, planned, delivered, directory),
       });
     }
+    // After this event the queue resumes the run without `--overwrite`.
+    report(planEvent(run, blocks));
     // Each byte is fetched and then verified.
     const bytes = bytesOf(blocks.outputs);
     const missing = new MissingBlocks(outputs, progress);
@@ -111,6 +113,8 @@ async function collectMatrix(run: Run, delivery: Delivery, senders: Senders): Pr
     return { importance: undefined, events: [] };
   const { imatrix, coverage, perplexity } = delivery;
   if (imatrix === undefined) throw new Rejected('it has no imatrix');
+  if (imatrix.bytes > maxImatrixBytes(described.model.tensors))
+    throw new Rejected(`its imatrix has ${imatrix.bytes} bytes, too many for this model`);
   const file = matrixName(described.name);
   const there = await ports.openFolder(outDir).read(file);
   const isThere = there && hex(await ports.kernels.sha256(there)) === imatrix.sha256;
@@ -203,15 +207,15 @@ async function sealOutput(
   await assembler.seal();
 }
 
-/** Replaces what a rejected delivery has left: the folder had no outputs when the run began. */
+/** Replaces what a rejected delivery has left, and with `--overwrite` any finished file. */
 async function openAssembler(
-  { ports: { sha256 } }: Run,
+  { spec, ports: { sha256 } }: Run,
   planned: PlannedOutput,
   delivered: DeliveredOutput,
   directory: OutputDirectory,
 ): Promise<Assembler> {
   try {
-    const found = await Assembler.open(planned, false, { directory, sha256 });
+    const found = await Assembler.open(planned, spec.request.overwrite, { directory, sha256 });
     const isRight = [...planned.extents.keys()].every((extent) =>
       holdsExtent({ assembler: found, delivered }, extent),
     );

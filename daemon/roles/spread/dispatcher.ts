@@ -11,6 +11,7 @@ import { RefusedError } from '../../../proto/peer/peer-faults.ts';
 import type { AssignResult, PeerId } from '../../../proto/peer/peer-messages.ts';
 import { cleanName } from '../../core/membership/names.ts';
 import type { MachineRun } from '../../core/overview/machine-lines.ts';
+import { hashResult } from '../../core/spread/assignment.ts';
 import { nextStep } from '../../core/spread/choose-parties.ts';
 import { Paces } from '../../core/spread/paces.ts';
 import { type Verdict, verdictOf } from '../../core/spread/verdict.ts';
@@ -21,7 +22,7 @@ import type { RunPorts } from '../runs/run-ports.ts';
 import type { Timings } from '../shared/benchmark-types.ts';
 import { every } from '../shared/interval.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
-import { isSignedResult } from './accept-result.ts';
+import { checkGuestResult } from './accept-result.ts';
 import { type Builder, Busy } from './builder.ts';
 import { type Machine, Pool } from './pool.ts';
 import type { Attempt, PartyResult, SpreadJob } from './spread-job.ts';
@@ -281,16 +282,19 @@ export class Dispatcher {
     result: AssignResult,
   ): void {
     const { peer, owner, name } = machine;
-    if (owner !== undefined && !isSignedResult(job.parts.id, peer, result, this.#ports))
-      throw new Error('its signature is wrong');
+    if (owner !== undefined) checkGuestResult(job.parts, peer, result, this.#ports);
     const credit = job.agreed.get(machine)?.credit;
     const party = { peer, owner, name, credit: credit && cleanName(credit) };
     const wasOpen = job.takesGuests;
     const finishedMs = this.#ports.clock.now();
+    const elapsed = (finishedMs - startMs) / 1000;
+    // The time goes into the lockfile, so a guest cannot claim more than has passed.
+    const seconds = owner === undefined ? result.seconds : Math.min(result.seconds, elapsed);
     // A machine that has the result from an earlier call answers at once.
-    const seconds = Math.max(result.seconds, (finishedMs - startMs) / 1000);
-    if (!isResumed) this.#paces.record(machine, seconds / job.estimateSeconds(machine));
-    job.results.set(peer, { ...party, result, digest: result.delivery, finishedMs });
+    const pace = Math.max(result.seconds, elapsed) / job.estimateSeconds(machine);
+    if (!isResumed) this.#paces.record(machine, pace);
+    const digest = hashResult(result, this.#ports.sha256);
+    job.results.set(peer, { ...party, result: { ...result, seconds }, digest, finishedMs });
     job.parts.shares.set(peer, 1);
     job.parts.onShare(1);
     if (!wasOpen || job.takesGuests) return;

@@ -11,6 +11,7 @@ import {
   type SpreadState,
   spreadState,
 } from '../../../proto/assignment.ts';
+import { compatVersionOf } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { HUB_PREFIX } from '../../../proto/hub-name.ts';
 import type { Ask, Assign, RunId } from '../../../proto/peer/peer-messages.ts';
@@ -74,7 +75,7 @@ export async function planSpread(
   const asked = { ...request, dryRun: true, replaceTypes: true } as const;
   const context = { report: () => undefined, drain };
   return await withRelease(asked, withoutMachines(request, ports), context, async (release) => {
-    const { spec, source, text } = release.run;
+    const { spec, source, described, text } = release.run;
     const { remote, named: file, merged } = source;
     if (merged !== undefined || remote === undefined)
       return { kind: 'ordinary', why: 'its source is an adapter' };
@@ -83,13 +84,23 @@ export async function planSpread(
       const { bytes = 0, sha256 = '' } = text?.files[at] ?? {};
       return { ...options, name: ports.splitPath(path).file, bytes, sha256 };
     });
-    const description = encodeJson(assignmentOf(release.request, { file, texts }));
-    if (description.length > ASSIGNMENT_BYTES_MAX)
-      return { kind: 'ordinary', why: `its recipe takes more than ${ASSIGNMENT_BYTES_MAX} bytes` };
     const { hubUrl, repository, commit } = remote;
-    const assign = { kind: 'assign', origin: { hubUrl, repository, commit }, description } as const;
+    const describe = (wanted: ReleaseRequest): Assign => ({
+      kind: 'assign',
+      origin: { hubUrl, repository, commit },
+      description: encodeJson(assignmentOf(wanted, { file, texts })),
+    });
+    // A builder cannot see which version began the folder's files, and an upgrade must not orphan the state.
+    const compatVersion = compatVersionOf(described.corrections);
+    const assign = describe({ ...release.request, compatVersion });
+    const stateId = assignmentId(
+      describe({ ...release.request, compatVersion: undefined }),
+      ports.sha256,
+    );
+    if (assign.description.length > ASSIGNMENT_BYTES_MAX)
+      return { kind: 'ordinary', why: `its recipe takes more than ${ASSIGNMENT_BYTES_MAX} bytes` };
     const id = assignmentId(assign, ports.sha256);
-    const state = await readState(release, id, ports);
+    const state = await readState(release, stateId, ports);
     if (state === undefined)
       return { kind: 'ordinary', why: 'its folder has outputs of another run' };
     if (!request.dryRun) await requireOutputSpace(release.run, ports);
@@ -186,6 +197,7 @@ async function estimateWork(run: Run, timings: Timings): Promise<SoloWork> {
     sourceBytes,
     outputBytes,
     quickBytes: countQuickBytes(outputs),
+    extents: plan.outputs.reduce((sum, { extents }) => sum + extents.length, 0),
     diskBytes: temporary.reduce((sum, { bytes }) => sum + bytes, sourceBytes + outputBytes),
     ramBytes: estimate.peers[0]?.ramBytes ?? 0,
   };

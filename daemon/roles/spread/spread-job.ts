@@ -180,8 +180,8 @@ export class SpreadJob {
     if (this.senders !== undefined) return;
     if ([...this.attempts.keys()].some((other) => (shares.get(other) ?? 0) < share)) return;
     const bytesDone = Math.min(done, total);
-    const stageSecondsLeft =
-      perSecond > 0 ? Math.round((total - bytesDone) / perSecond) : undefined;
+    const seconds = Math.round((total - bytesDone) / perSecond);
+    const stageSecondsLeft = Number.isSafeInteger(seconds) ? seconds : undefined;
     const figures = { bytesDone, bytesTotal: total, bytesPerSecond: perSecond, stageSecondsLeft };
     report({ type: 'progress', stage, ...figures });
   }

@@ -131,7 +131,7 @@ class SpreadRun {
   /** Finishes a release whose outputs are here already. @returns false if there is none, or a file is missing */
   async #repeat(): Promise<boolean> {
     const { ports, drain } = this.#context;
-    if (this.#collected === undefined) return false;
+    if (this.#collected === undefined || this.#request.overwrite) return false;
     const { delivery, makers } = this.#collected;
     this.#job.reportMachines([{ name: ports.machine }]);
     try {
@@ -143,11 +143,23 @@ class SpreadRun {
         onCollected: async () => makers,
       };
       await collectRelease(this.#request, parts, this.#context);
+      this.#warnIfBanned(makers);
       return true;
     } catch (error) {
       if (error instanceof Undelivered) return false;
       throw error;
     }
+  }
+
+  #warnIfBanned({ comparisons }: Makers): void {
+    const { ports, report } = this.#context;
+    const isSuspect = comparisons
+      .filter(({ second }) => second.invite !== undefined)
+      .flatMap(({ first, second }) => [first.invite, second.invite])
+      .some((invite) => ports.guestAccess?.ledger.isOut(invite));
+    const text =
+      'a guest that made this release has since been banned: rebuild it with --overwrite';
+    if (isSuspect) report({ type: 'notice', text });
   }
 
   async #make(): Promise<boolean> {
@@ -277,12 +289,16 @@ class SpreadRun {
 
   #writeState(): Promise<void> {
     const { clock, openFolder } = this.#context.ports;
-    const { shares, id: run } = this.#job.parts;
+    const { shares } = this.#job.parts;
     // The first progress is written at once.
     if ([...shares.values()].some((share) => share > 0)) this.#writtenMs = clock.now();
     return this.#writing.run(() => {
       const collected = this.#collected;
-      const state: SpreadState = { v: 1, run, shares: Object.fromEntries(shares), collected };
+      const state: SpreadState = {
+        ...this.#plan.state,
+        shares: Object.fromEntries(shares),
+        collected,
+      };
       return openFolder(this.#plan.outDir).write(SPREAD_STATE_FILE, encodeJson(state));
     });
   }

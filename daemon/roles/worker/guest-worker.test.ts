@@ -160,3 +160,16 @@ test('bytes that it downloads again count too, and then its user is asked again'
   expect(await asked()).toBe('answered');
   await read();
 });
+
+test('it refuses a lease with a Gram matrix', async () => {
+  const { guest, call } = await guestWith();
+  await guest.agree({ ...origin, bytes: 1000 });
+  expect(await call({ ...lease, moments: new Uint8Array(32) })()).toMatch(/no Gram matrices/);
+});
+
+test('it pulls no weights from the coordinator', async () => {
+  const { guest } = await guestWith();
+  const blob = { kind: 'source', run: '', fileDigest: '', offset: 0, bytes: 1 } as const;
+  const pulled = guest.links({} as Links).pull([], blob, new Uint8Array(1), new AbortController());
+  await expect(pulled).rejects.toThrow('only from the hub');
+});

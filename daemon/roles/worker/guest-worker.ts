@@ -138,6 +138,9 @@ export class GuestWorker {
       meet: (peer, addresses) => isGuest() || links.meet(peer, addresses),
       hint: (message) => isGuest() || links.hint(message),
       pull: async (sources, blob, into, options) => {
+        // These would bypass the download that its user has agreed to.
+        if (isGuest() && blob.kind === 'source')
+          throw new Error('a guest takes weights only from the hub');
         if (isGuest()) await this.#down.pass(blob.bytes, options?.signal);
         await links.pull(sources, blob, into, options);
       },
@@ -226,6 +229,9 @@ export class GuestWorker {
     if (request.origin === undefined || !this.#agreed.has(keyOf(request.origin))) {
       throw new Error('its user has not agreed to this model');
     }
+    // Each may take a gigabyte beyond the offered memory, and no honest coordinator sends one.
+    if (request.kind === 'lease' && request.moments)
+      throw new Error('a guest takes no Gram matrices');
     if (this.#pause !== undefined) throw new Error(`it is paused ${this.#pause}`);
     const paused = new Deferred<void>();
     const look = (): void => {

@@ -32,12 +32,15 @@ export interface LeasesOfRun {
   readonly over: AbortController;
   readonly home: Home;
   /** Weights of columns and factors of channels, by their digest. */
-  readonly weights: Map<string, Promise<Float32Array>>;
+  readonly weights: Map<string, { bytes: number; values: Promise<Float32Array> }>;
   moments?: GramCache;
   /** The extents that wait to be pulled, by their unit. */
   readonly made: Map<Work<Lease>, ReadonlyMap<string, Uint8Array>>;
   sourceBytes: number;
 }
+
+// The coordinator decides how many weights a run has. This holds those of a few hundred matrices.
+const CACHED_BYTES_MAX = 8 * 1024 * 1024;
 
 export async function runLease(
   work: Work<Lease>,
@@ -119,8 +122,12 @@ function numbersOf(
   } as const;
   const pull = async () =>
     new Float32Array((await pullChecked(ports, sources, blob, digest, over.signal)).buffer);
-  const values = weights.get(hex(digest)) ?? pull();
-  weights.set(hex(digest), values);
+  const known = weights.get(hex(digest));
+  if (known !== undefined) return known.values;
+  const cached = [...weights.values()].reduce((sum, { bytes }) => sum + bytes, 0);
+  if (cached > CACHED_BYTES_MAX) weights.clear();
+  const values = pull();
+  weights.set(hex(digest), { bytes: blob.bytes, values });
   values.catch(() => weights.delete(hex(digest)));
   return values;
 }
