@@ -26,7 +26,7 @@ export const handledFaults = {
     code: 'QD-8432',
     exit: exitCodes.input,
     what: 'the chat template of SOURCE cannot be parsed',
-    hint: 'omit --chat, or fix chat_template in tokenizer_config.json',
+    hint: 'fix the template (chat_template.jinja if there is one, else chat_template in tokenizer_config.json), or calibrate on plain text: --calibration default-1',
   },
   refusedMessages: {
     code: 'QD-8433',

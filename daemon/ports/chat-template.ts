@@ -7,7 +7,7 @@ export interface ChatTemplate {
   /** @throws FaultError if the template refuses the messages, or takes too much time or memory */
   render(
     messages: readonly { readonly role: string; readonly content: unknown }[],
-    tools?: unknown,
+    variables?: Readonly<Record<string, unknown>>,
     corrections?: Corrections,
   ): string;
 }

@@ -12,7 +12,7 @@ export interface Table {
   readonly bytes: number;
   /** Returns a new buffer, which is shorter at the end of the file. */
   readonly read: (offset: number, bytes: number) => Promise<Uint8Array>;
-  /** Other columns need not be read. */
+  /** Some other columns of text are read too, so that a notice can name them. */
   readonly isWanted: (column: string) => boolean;
 }
 

@@ -36,11 +36,11 @@ export function openChatTemplate(template: string, options: ChatTemplateOptions)
     textFaults.badTemplate,
   );
   return {
-    render(messages, tools, corrections = ALL_CORRECTIONS) {
+    render(messages, given, corrections = ALL_CORRECTIONS) {
       const Evaluator = corrections.has('template-inputs') ? PythonInterpreter : Interpreter;
       const run = (functions: object): { readonly value: unknown } => {
-        const variables = { ...options.namedTexts, ...functions, messages };
-        return new Evaluator(environment(variables, tools)).run(program);
+        const variables = { ...given, ...options.namedTexts, ...functions, messages };
+        return new Evaluator(environment(variables)).run(program);
       };
       const { value } = bounded(() => {
         try {
@@ -102,7 +102,7 @@ class PythonInterpreter extends Interpreter {
 }
 
 /** The variables and functions that a template may use. */
-function environment(variables: object, tools: unknown): InstanceType<typeof Environment> {
+function environment(variables: object): InstanceType<typeof Environment> {
   const values = {
     true: true,
     True: true,
@@ -114,9 +114,8 @@ function environment(variables: object, tools: unknown): InstanceType<typeof Env
     raise_exception: (why: unknown) => {
       throw new Error(String(why));
     },
-    ...variables,
-    ...(tools !== undefined && { tools }),
     add_generation_prompt: false,
+    ...variables,
   };
   const made = new Environment();
   for (const [name, value] of Object.entries(values)) made.set(name, value);

@@ -34,6 +34,10 @@ const ROW_GROUP_VALUES_MAX = 2 ** 24;
 // Each row becomes an object of about 100 bytes, however well it was compressed.
 const BATCH_ROWS = 2 ** 18;
 
+// Columns that are not wanted are read only where that is cheap.
+const OTHER_COLUMNS_MAX = 16;
+const OTHER_COLUMN_BYTES_MAX = 32 * 1024 * 1024;
+
 const EXPORT_HINT = 'export its text as JSON lines: {"text":"..."}';
 const QUOTE_HINT =
   'put double quotes around each field that contains a delimiter or a line break, and double the quotes inside it';
@@ -87,7 +91,9 @@ async function* csvRows(table: Table, delimiter: string): AsyncGenerator<TableRo
       }
       if (header === undefined) {
         header = fields.map((name) => name.trim().toLowerCase());
-        wanted = header.flatMap((name, index) => (table.isWanted(name) ? [[name, index]] : []));
+        wanted = header.flatMap((name, index) =>
+          table.isWanted(name) || index < OTHER_COLUMNS_MAX ? [[name, index]] : [],
+        );
         continue;
       }
       checkFields(fields, header.length, ++row);
@@ -145,13 +151,23 @@ async function* parquetRows({ bytes, read, isWanted }: Table): AsyncGenerator<Ta
     (await read(start, end - start)).buffer as ArrayBuffer;
   const file = { byteLength: bytes, slice };
   const metadata = await parquetMetadataAsync(file);
-  const names = parquetSchema(metadata).children.map(({ element }) => element.name);
-  const columns = names.filter((name) => isWanted(name.toLowerCase()));
-  if (columns.length === 0)
+  const elements = parquetSchema(metadata).children.map(({ element }) => element);
+  const names = elements.map(({ name }) => name);
+  const wanted = names.filter((name) => isWanted(name.toLowerCase()));
+  const others = elements
+    .slice(0, OTHER_COLUMNS_MAX)
+    .filter(({ name, converted_type }) => converted_type === 'UTF8' && !wanted.includes(name))
+    .map(({ name }) => name);
+  if (wanted.length === 0)
     throw new UnusableTable(`it has no text column, only ${names.join(', ')}`);
   let rowStart = 0;
   for (const group of metadata.row_groups) {
-    checkSize(group, columns);
+    checkSize(group, wanted);
+    const small = others.filter((name) => {
+      const { bytes, values } = measure(group, [name]);
+      return bytes <= OTHER_COLUMN_BYTES_MAX && values <= BATCH_ROWS;
+    });
+    const columns = [...wanted, ...small];
     const groupEnd = rowStart + Number(group.num_rows);
     while (rowStart < groupEnd) {
       const rowEnd = Math.min(groupEnd, rowStart + BATCH_ROWS);
@@ -174,13 +190,18 @@ function toJson(value: unknown): Json {
   return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, toJson(each)]));
 }
 
-function checkSize(group: RowGroup, columns: readonly string[]): void {
+function measure(group: RowGroup, columns: readonly string[]): { bytes: number; values: number } {
   let [bytes, values] = [0, Number(group.num_rows)];
   for (const { meta_data: chunk } of group.columns) {
     if (chunk === undefined || !columns.includes(chunk.path_in_schema[0] ?? '')) continue;
     bytes += Number(chunk.total_uncompressed_size);
     values = Math.max(values, Number(chunk.num_values));
   }
+  return { bytes, values };
+}
+
+function checkSize(group: RowGroup, columns: readonly string[]): void {
+  const { bytes, values } = measure(group, columns);
   if (bytes > ROW_GROUP_BYTES_MAX || values > ROW_GROUP_VALUES_MAX) {
     throw new UnusableTable(
       `a row group has more than 1 GiB of text or ${ROW_GROUP_VALUES_MAX} values`,

@@ -16,12 +16,12 @@ export const textFaults = {
     code: 'QD-8434',
     exit: exitCodes.input,
     what: 'the chat template of SOURCE takes too long',
-    hint: 'it is damaged or hostile: omit --chat',
+    hint: handledFaults.badTemplate.hint,
   },
   renderedTooLong: {
     code: 'QD-8435',
     exit: exitCodes.input,
     what: 'the chat template of SOURCE produces too much text for one conversation',
-    hint: 'it is damaged or hostile: omit --chat, or use shorter conversations',
+    hint: `use shorter conversations, or ${handledFaults.badTemplate.hint}`,
   },
 } as const satisfies Record<string, FaultKind>;

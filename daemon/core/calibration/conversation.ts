@@ -1,10 +1,11 @@
 /**
- * Parses one sample of a data set into messages, in any of the common formats.
+ * Parses one sample of a data set into messages, in the basic formats.
  *
  *   JSON ──▶ conversationsOf ──▶ ChatMessage[] of each sample, or a text
  *
  * Data sets have `messages` (OpenAI), `conversations` with `from` and `value` (ShareGPT), an instruction with
- * its output (Alpaca), a prompt with its answer, or only a text. Read next: chat-exports.ts, samples.ts.
+ * its output (Alpaca), a prompt with its answer, or only a text. Runs without the correction `training-data`
+ * read nothing else. Read next: chat-exports.ts, training-row.ts.
  */
 
 import { isJsonObject } from '../checkpoint/config.ts';
@@ -12,7 +13,10 @@ import type { Json, JsonObject } from '../checkpoint/json.ts';
 import { exportedChat } from './chat-exports.ts';
 import type { Fail } from './json-parts.ts';
 
-export interface ChatMessage {
+export const REASONING_KEYS = ['reasoning_content', 'reasoning', 'thinking'] as const;
+export type Reasoning = Partial<Record<(typeof REASONING_KEYS)[number], string>>;
+
+export interface ChatMessage extends Readonly<Reasoning> {
   readonly role: string;
   readonly content: string;
   /** The content as the file has it, if that is a list of parts. */
@@ -34,7 +38,7 @@ const MESSAGES_MAX = 4096;
 const ROLE_LENGTH_MAX = 64;
 
 /** ShareGPT's names for the speakers. */
-const speakers: Readonly<Record<string, string>> = {
+export const SPEAKERS: Readonly<Record<string, string>> = {
   human: 'user',
   gpt: 'assistant',
   chatgpt: 'assistant',
@@ -58,6 +62,8 @@ const texts = [
   'sentence',
   'code',
 ];
+
+export const BASIC_KEYS = { questions, answers, lists, texts } as const;
 
 const sampleColumns = new Set([...texts, ...lists, ...questions, ...answers, 'system', 'input']);
 
@@ -96,14 +102,18 @@ export function conversationsOf(value: Json, fail: Fail): Content[] {
 export function isIncomplete(row: Json): boolean {
   if (Array.isArray(row)) return row.length === 0 || row.some(lacksContent);
   if (!isJsonObject(row)) return false;
-  // A shortcut for spreadsheets, which may end with a million blank rows.
-  if (Object.values(row).every(isBlank)) return Object.keys(row).some(isSampleColumn);
+  if (isBlankRow(row)) return Object.keys(row).some(isSampleColumn);
   if (exportedChat(row) !== undefined) return false;
   const list = firstOf(row, lists);
   if (list !== undefined) return list === '' || (Array.isArray(list) && isIncomplete(list));
   const has = (keys: readonly string[]): boolean => firstOf(row, keys) !== undefined;
   if (has(texts) || (has(questions) && has(answers))) return false;
   return Object.keys(row).some(isSampleColumn);
+}
+
+/** A shortcut for spreadsheets, which may end with a million blank rows. */
+export function isBlankRow(row: Json): boolean {
+  return isJsonObject(row) && Object.values(row).every(isBlank);
 }
 
 function isBlank(value: Json): boolean {
@@ -163,7 +173,7 @@ export function messagesOf(list: Json, fail: Fail): ChatMessage[] {
 
 function messageOf(message: JsonObject, fail: Fail): ChatMessage {
   const { from, tool_calls: calls } = message;
-  const role = message['role'] ?? (typeof from === 'string' ? (speakers[from] ?? from) : undefined);
+  const role = message['role'] ?? (typeof from === 'string' ? (SPEAKERS[from] ?? from) : undefined);
   if (typeof role !== 'string' || role === '' || role.length > ROLE_LENGTH_MAX) {
     return fail('has no role');
   }
@@ -206,6 +216,6 @@ export function plainText(messages: readonly ChatMessage[]): string {
 }
 
 /** An unpaired surrogate is not valid text, but some programs truncate strings there. */
-function whole(text: string): string {
+export function whole(text: string): string {
   return text.replace(/\p{Surrogate}/gu, '\ufffd');
 }

@@ -1,63 +1,139 @@
-/** Skips and counts the empty and incomplete rows of a data set. */
+/** Turns the rows of a data set into samples, and reports what it skips or leaves out. */
 
-import { type Corrections, uncorrectedNotice } from '../../../proto/corrections.ts';
+import {
+  type Correction,
+  type Corrections,
+  uncorrectedNotice,
+} from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { Json } from '../checkpoint/json.ts';
-import { type Content, conversationsOf, isIncomplete } from './conversation.ts';
+import type { ControlTokens } from './control-tokens.ts';
+import { type Content, conversationsOf, isBlankRow, isIncomplete } from './conversation.ts';
 import { calibrationFaults as faults } from './faults.ts';
 import type { Fail } from './json-parts.ts';
+import { explainKeys, quoteKeys, readTrainingRow, type TrainingSample } from './training-row.ts';
+import { UnusedFields } from './unused-fields.ts';
 
 // The rows of a spreadsheet, all of which Excel may export. Skipping them takes a few seconds.
 const SKIPPED_ROWS_MAX = 2 ** 20;
 
+export interface RowSample extends TrainingSample {
+  /** Reads only the basic fields of its row, for a template that cannot format the others. */
+  readonly simplify?: () => Content | undefined;
+}
+
 export class RowFilter {
   readonly #file: string;
-  readonly #isCorrected: boolean;
-  #hasSamples = false;
-  #hasKeptEmptyRows = false;
-  #skipped = 0;
-  #firstSkipped = '';
+  readonly #corrections: Corrections;
+  readonly #tokens: ControlTokens | undefined;
+  /** The missing corrections that would have changed a sample. */
+  readonly #uncorrected = new Set<Correction>();
+  readonly #unused = new UnusedFields();
+  readonly #counts = { samples: 0, prompts: 0, formatted: 0, media: 0, skipped: 0 };
+  #firstSkipped: { readonly place: string; readonly keys: string } | undefined;
 
-  /** @param file as the user wrote it */
-  constructor(file: string, corrections: Corrections) {
+  /**
+   * @param file as the user wrote it
+   * @param tokens undefined if no text counts as formatted
+   */
+  constructor(file: string, corrections: Corrections, tokens?: ControlTokens) {
     this.#file = file;
-    this.#isCorrected = corrections.has('data-set-rows');
+    this.#corrections = corrections;
+    this.#tokens = tokens;
   }
 
   /** The samples in a row. @throws FaultError QD-8409 through `fail`, QD-8410 after too many empty rows */
-  read(row: Json, place: string, fail: Fail): Content[] {
-    const found = this.#isCorrected && isIncomplete(row) ? [] : conversationsOf(row, fail);
-    const filled = found.filter((content) => !isEmpty(content));
-    if (!this.#isCorrected) this.#hasKeptEmptyRows ||= filled.length < found.length;
-    else if (filled.length === 0) this.#skip(place);
-    const kept = this.#isCorrected ? filled : found;
-    this.#hasSamples ||= kept.length > 0;
-    return kept;
+  read(row: Json, place: string, fail: Fail): readonly RowSample[] {
+    const samples = this.#corrections.has('training-data')
+      ? this.#readWhole(row, fail)
+      : this.#readBasic(row, fail);
+    if (samples.length === 0 && this.#corrections.has('data-set-rows')) this.#skip(row, place);
+    this.#counts.samples += samples.length;
+    return samples;
   }
 
   /** @throws FaultError QD-8409 if every row was skipped */
   end(): void {
-    if (this.#hasSamples || this.#skipped === 0) return;
-    const why = 'every row is empty, or lacks its prompt or its answer';
+    if (this.#counts.samples > 0 || this.#firstSkipped === undefined) return;
+    const { place, keys } = this.#firstSkipped;
+    const why = `every row is empty or incomplete; ${place}: ${keys}`;
     throw new FaultError(faults.badMessages, { file: this.#file, why });
   }
 
   get notices(): string[] {
-    if (this.#hasKeptEmptyRows) return [uncorrectedNotice('data-set-rows')];
-    if (this.#skipped === 0) return [];
-    const rows = this.#skipped === 1 ? 'row' : 'rows';
-    const where = `${this.#skipped === 1 ? '' : 'the first is '}${this.#firstSkipped}`;
-    return [`skipped ${this.#skipped} empty or incomplete ${rows} of ${this.#file} (${where})`];
+    const file = this.#file;
+    const { prompts, formatted, media, skipped } = this.#counts;
+    const rows = (count: number, kind = '') =>
+      `${count} ${kind}${count === 1 ? 'row' : 'rows'} of ${file}`;
+    const where = `${skipped === 1 ? '' : 'the first is '}${this.#firstSkipped?.place}`;
+    const unused = quoteKeys(this.#unused.names);
+    return [
+      skipped > 0 && `skipped ${rows(skipped, 'empty or incomplete ')} (${where})`,
+      prompts > 0 && `found no answer in ${rows(prompts)}, and used the prompt alone`,
+      formatted > 0 &&
+        `parsed the model's control tokens in ${rows(formatted, 'already formatted ')}`,
+      media > 0 && `left out the images, video and audio in ${rows(media)}`,
+      unused !== '' &&
+        `the text in ${unused} of ${file} is not used; docs/calibration.md lists the keys that are`,
+      ...[...this.#uncorrected].map(uncorrectedNotice),
+    ].filter((text) => text !== false);
   }
 
-  #skip(place: string): void {
-    this.#firstSkipped ||= place;
-    if (++this.#skipped <= SKIPPED_ROWS_MAX) return;
+  #readWhole(row: Json, fail: Fail): readonly RowSample[] {
+    if (isBlankRow(row)) return [];
+    const counts = this.#counts;
+    const tokens = this.#corrections.has('formatted-texts') ? this.#tokens : undefined;
+    const found = readTrainingRow(row, tokens, fail);
+    // Among rows with answers, a prompt alone is an incomplete row.
+    const hasAnswers = counts.samples > counts.prompts;
+    const samples = found.samples.filter(
+      ({ content, isPrompt }) => !isEmpty(content) && !(isPrompt && hasAnswers),
+    );
+    const [first] = samples;
+    if (first === undefined) return [];
+    this.#unused.add(found);
+    counts.prompts += samples.filter(({ isPrompt }) => isPrompt).length;
+    if (first.isFormatted) counts.formatted++;
+    if (found.hasMedia) counts.media++;
+    const simplify = () => unlessRefused(() => conversationsOf(row, fail))?.[0];
+    return found.samples.length === 1 ? [{ ...first, simplify }] : samples;
+  }
+
+  /** Reads a row as 0.5.0 did, or an earlier version. */
+  #readBasic(row: Json, fail: Fail): readonly RowSample[] {
+    const skipsRows = this.#corrections.has('data-set-rows');
+    const found = (skipsRows && isIncomplete(row) ? [] : conversationsOf(row, fail)).map(
+      (content) => ({ content }),
+    );
+    const filled = found.filter(({ content }) => !isEmpty(content));
+    if (!skipsRows && filled.length < found.length) this.#uncorrected.add('data-set-rows');
+    const corrected = unlessRefused(() => readTrainingRow(row, this.#tokens, fail))?.samples ?? [];
+    if (corrected.some(({ isFormatted }) => isFormatted)) this.#uncorrected.add('formatted-texts');
+    else if (
+      JSON.stringify(corrected.filter(({ content }) => !isEmpty(content))) !==
+      JSON.stringify(filled)
+    )
+      this.#uncorrected.add('training-data');
+    return skipsRows ? filled : found;
+  }
+
+  #skip(row: Json, place: string): void {
+    this.#firstSkipped ??= { place, keys: explainKeys(row) };
+    if (++this.#counts.skipped <= SKIPPED_ROWS_MAX) return;
     throw new FaultError(faults.noSamples, {
       file: this.#file,
       why: `it has more empty or incomplete rows than the limit of ${SKIPPED_ROWS_MAX}`,
       hint: 'remove those rows',
     });
+  }
+}
+
+function unlessRefused<Result>(read: () => Result): Result | undefined {
+  try {
+    return read();
+  } catch (error) {
+    if (error instanceof FaultError) return undefined;
+    throw error;
   }
 }
 

@@ -4,22 +4,22 @@
  *   blocks of bytes ──▶ SampleReader ──▶ Sample[] ──▶ a chat template (adapters/text/chat-template.ts)
  *
  * JSON, CSV and Parquet are detected from the first bytes. Any other file is plain text, in which each
- * paragraph is one user message. Read next: conversation.ts.
+ * paragraph is one user message. Read next: row-filter.ts.
  */
 
+import { ALL_CORRECTIONS } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { type Json, type JsonObject, parseJson } from '../checkpoint/json.ts';
-import { type Content, isMessage, isSampleColumn } from './conversation.ts';
+import { isMessage, isSampleColumn } from './conversation.ts';
 import { calibrationFaults as faults } from './faults.ts';
 import { type Fail, JsonParts } from './json-parts.ts';
-import type { RowFilter } from './row-filter.ts';
+import type { RowFilter, RowSample } from './row-filter.ts';
 import { type Label, labelOf } from './text-blend.ts';
+import { hasQuestionAndAnswer } from './training-row.ts';
 
-export interface Sample {
+export interface Sample extends RowSample {
   /** For messages: `line 3`, or `sample 3` of a list; undefined for a whole file. */
   readonly place?: string;
-  /** At least one message, or a text. */
-  readonly content: Content;
   readonly label?: Label;
 }
 
@@ -32,14 +32,22 @@ export type SampleFormat = TableFormat | { readonly name: 'JSON' };
  * The format of a file that starts with these bytes; undefined for plain text. The file name is ignored, so
  * that a release can be reproduced with a renamed copy.
  */
-export function sampleFormatOf(head: Uint8Array): SampleFormat | undefined {
+export function sampleFormatOf(
+  head: Uint8Array,
+  corrections = ALL_CORRECTIONS,
+): SampleFormat | undefined {
   const text = new TextDecoder().decode(head);
   if (text.startsWith('PAR1') && head.includes(0)) return { name: 'Parquet' };
   if (/^\s*[{[]/.test(text)) return { name: 'JSON' };
   const [, named, header = ''] = /^(?:sep=(.)[\r\n]+)?(.*)/.exec(text) ?? [];
   const delimiter = named ?? /[,;\t]/.exec(header)?.[0] ?? ',';
-  const columns = header.split(delimiter).map((name) => name.trim().replace(/^"(.*)"$/, '$1'));
-  const hasText = columns.some((name) => isSampleColumn(name.toLowerCase()));
+  const columns = header
+    .toLowerCase()
+    .split(delimiter)
+    .map((name) => name.trim().replace(/^"(.*)"$/, '$1'));
+  const hasText =
+    columns.some(isSampleColumn) ||
+    (corrections.has('training-data') && hasQuestionAndAnswer(columns));
   return hasText ? { name: 'CSV', delimiter } : undefined;
 }
 
@@ -54,7 +62,7 @@ export function samplesOfRow(
   const fail: Fail = (why) => {
     throw new FaultError(faults.badMessages, { file, why: `${place}: ${why}` });
   };
-  return filter.read(row, place, fail).map((content) => ({ place, content }));
+  return filter.read(row, place, fail).map((sample) => ({ ...sample, place }));
 }
 
 /** A streaming reader of JSON samples that retains nothing it has read. */
@@ -79,9 +87,9 @@ export class SampleReader {
     for (const { text, place } of this.#parts.push(block)) {
       const fail: Fail = (why) => this.#refuse(`${place}: ${why}`);
       const value = parse(text, fail);
-      for (const content of this.#filter.read(value, place, fail)) {
+      for (const sample of this.#filter.read(value, place, fail)) {
         this.#count++;
-        yield { place, content, label: labelOf(value) };
+        yield { ...sample, place, label: labelOf(value) };
       }
     }
   }

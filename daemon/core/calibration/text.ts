@@ -25,11 +25,19 @@ const archives = [
   { mark: [0x28, 0xb5, 0x2f, 0xfd], name: 'compressed with zstd', command: 'unzstd FILE' },
 ] as const;
 
+/** A stream, as `save_to_disk` writes it, and a file. */
+const ARROW_MARKS = [[0xff, 0xff, 0xff, 0xff], [...new TextEncoder().encode('ARROW1\0')]];
+export const ARROW_HINT =
+  "export one split in Python: datasets.load_from_disk(DIR).to_json('train.jsonl'), or to_parquet";
+
 /**
  * @param head the first bytes of a file of any size
  * @throws FaultError QD-8405 with the command that converts it to text
  */
 export function checkHead(file: string, head: Uint8Array): void {
+  if (ARROW_MARKS.some((mark) => mark.every((byte, at) => head[at] === byte))) {
+    throw new FaultError(faults.binary, { file, why: 'it is an Arrow file', hint: ARROW_HINT });
+  }
   const found = archives.find(({ mark }) => mark.every((byte, at) => head[at] === byte));
   if (found === undefined) return;
   const command = found.command.replace('FILE', () => shellWord(file));

@@ -21,9 +21,9 @@ function open(template: string, corrections = ALL_CORRECTIONS): ChatFormatter {
 
 test('strftime_now has a fixed date; without the correction the fallback is reported', () => {
   const template = "{{ strftime_now('%A, %B %d, %Y') }}";
-  expect(open(template).format([question], label).text).toBe('Thursday, January 15, 2026');
+  expect(open(template).format([question], { label }).text).toBe('Thursday, January 15, 2026');
   const old = open(template, OLD);
-  expect(old.format([question], label)).toEqual({ text: 'sum?', isFramed: false });
+  expect(old.format([question], { label })).toEqual({ text: 'sum?', isFramed: false });
   expect(old.notices('f')).toEqual([
     expect.stringMatching(/rejects 1 of 1 conversations.*not a function/),
     uncorrectedNotice('template-date'),
@@ -74,5 +74,7 @@ test.each([
     { role: 'assistant', content: '', tool_calls: ['call'] },
     { role: 'tool', content: '3' },
   ];
-  expect(open(template).format(messages, { kind: 'tools', tools: ['add'] }).text).toBe(text);
+  expect(open(template).format(messages, { label: { kind: 'tools', tools: ['add'] } }).text).toBe(
+    text,
+  );
 });

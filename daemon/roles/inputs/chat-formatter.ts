@@ -9,10 +9,17 @@ import { FaultError } from '../../../proto/fault.ts';
 import { handledFaults } from '../../../proto/handled-faults.ts';
 import { type ChatMessage, plainText } from '../../core/calibration/conversation.ts';
 import { basicForm, messageForms } from '../../core/calibration/message-forms.ts';
+import {
+  type OptionalPart,
+  removeParts,
+  type TemplateInput,
+} from '../../core/calibration/optional-parts.ts';
+import type { Sample } from '../../core/calibration/samples.ts';
 import { type Label, plainTurns } from '../../core/calibration/text-blend.ts';
 import type { ChatTemplate } from '../../ports/index.ts';
 
 type Messages = readonly ChatMessage[];
+type SampleDetails = Pick<Sample, 'label' | 'variables' | 'simplify'>;
 /** The text, or the template's refusal (QD-8433). */
 type Rendering = string | FaultError;
 
@@ -29,6 +36,9 @@ export class ChatFormatter {
   readonly #corrections: Corrections;
   /** The missing corrections that would have changed a text. */
   readonly #uncorrected = new Set<Correction>();
+  readonly #printed = new Set<OptionalPart>();
+  readonly #omitted = new Set<OptionalPart>();
+  #whySimplified: string | undefined;
   #conversations = 0;
   #unframed = 0;
   #firstRefusal: FaultError | undefined;
@@ -40,14 +50,17 @@ export class ChatFormatter {
   }
 
   /**
-   * @param label of a sample of a blended text, which has to suit every model and so falls back to plain text
+   * A sample with a label belongs to a blended text, which has to suit every model and so falls back to plain text.
    * @throws FaultError QD-8433 if the template rejects any other conversation
    */
-  format(messages: Messages, label?: Label): Formatted {
+  format(messages: Messages, sample: SampleDetails = {}): Formatted {
+    const { label } = sample;
     this.#conversations++;
     const template = this.#openTemplate();
     if (template !== undefined) {
-      const text = this.#render(template, messages, label);
+      const text = label
+        ? this.#render(template, messages, sample)
+        : this.#renderOwn(template, messages, sample);
       if (typeof text === 'string') return { text, isFramed: true };
       if (label === undefined) {
         const accepts = (probe: Messages): boolean =>
@@ -63,19 +76,55 @@ export class ChatFormatter {
 
   /** @param file what to call the text */
   notices(file: string): string[] {
-    const uncorrected = [...this.#uncorrected].map(uncorrectedNotice);
-    if (this.#unframed === 0) return uncorrected;
+    const omitted = [...this.#omitted].filter((part) => !this.#printed.has(part));
     const fallback = this.#firstRefusal
       ? `the chat template rejects ${this.#unframed} of ${this.#conversations} conversations in ${file}, so they are used as plain text (${this.#firstRefusal.detail.why})`
       : `the model has no chat template: only the message texts of ${file} are used`;
-    return [fallback, ...uncorrected];
+    return [
+      this.#unframed > 0 && fallback,
+      omitted.length > 0 && `the chat template leaves out the ${omitted.join(' and ')} of ${file}`,
+      this.#whySimplified !== undefined &&
+        `the chat template cannot format every field of ${file}, so only the plain messages of such rows are used (${this.#whySimplified})`,
+      ...[...this.#uncorrected].map(uncorrectedNotice),
+    ].filter((text) => text !== false);
   }
 
-  #render(template: ChatTemplate, messages: Messages, label: Label | undefined): Rendering {
+  /** Falls back to the basic fields of a row if the template rejects the others, or has no place for tool calls. */
+  #renderOwn(template: ChatTemplate, messages: Messages, sample: SampleDetails): Rendering {
+    const { variables, simplify } = sample;
+    const text = this.#render(template, messages, sample);
+    const omitted =
+      typeof text === 'string' ? this.#findOmitted(template, { messages, variables }, text) : [];
+    const needsBasic = typeof text !== 'string' || omitted.includes('tool calls');
+    const basic = needsBasic ? simplify?.() : undefined;
+    const simpler = typeof basic === 'object' ? this.#render(template, basic, {}) : text;
+    if (typeof simpler === 'string' && simpler !== text) {
+      this.#whySimplified ??= typeof text === 'string' ? 'it omits tool calls' : text.detail.why;
+      return simpler;
+    }
+    for (const part of omitted) this.#omitted.add(part);
+    return text;
+  }
+
+  /** The parts without which the text is the same. A part that the template has printed once is not tried again. */
+  #findOmitted(template: ChatTemplate, input: TemplateInput, text: string): OptionalPart[] {
+    return removeParts(input).flatMap(([part, { messages, variables }]) => {
+      if (this.#printed.has(part)) return [];
+      if (render(template, this.#corrections, messages, variables) === text) return part;
+      this.#printed.add(part);
+      return [];
+    });
+  }
+
+  #render(
+    template: ChatTemplate,
+    messages: Messages,
+    { label, variables }: SampleDetails,
+  ): Rendering {
     const renderWith = (corrections: Corrections): Rendering =>
       label
         ? renderBlended(template, corrections, messages, label)
-        : render(template, corrections, messages);
+        : render(template, corrections, messages, variables);
     const text = renderWith(this.#corrections);
     for (const name of TEMPLATE_CORRECTIONS) {
       if (this.#corrections.has(name) || this.#uncorrected.has(name)) continue;
@@ -91,13 +140,13 @@ function render(
   template: ChatTemplate,
   corrections: Corrections,
   messages: Messages,
-  tools?: unknown,
+  variables?: TemplateInput['variables'],
 ): Rendering {
   const forms = corrections.has('template-inputs') ? messageForms(messages) : [basicForm(messages)];
   let refusal: FaultError | undefined;
   for (const form of forms) {
     try {
-      return template.render(form, tools, corrections);
+      return template.render(form, variables, corrections);
     } catch (error) {
       // A template that is too slow is still an error: the chunks must not depend on the machine.
       if (!(error instanceof FaultError) || error.kind !== handledFaults.refusedMessages)
@@ -115,7 +164,7 @@ function renderBlended(
   messages: Messages,
   { tools }: Label,
 ): Rendering {
-  const text = render(template, corrections, messages, tools);
+  const text = render(template, corrections, messages, tools === undefined ? {} : { tools });
   const withoutCalls = messages.map(({ tool_calls, ...message }) => message);
   const isComplete =
     typeof text === 'string' &&

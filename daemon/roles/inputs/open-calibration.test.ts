@@ -490,3 +490,101 @@ describe('data sets', () => {
     expect(fault.includes('hf download --repo-type dataset org/set ')).toBe(isDataSet);
   });
 });
+
+describe('training data', () => {
+  const TEMPLATE = `{{ tools | tojson if tools }}{% for m in messages %}<|turn>{{ m.reasoning_content }}{{ m.content }}{% endfor %}{{ '<|turn>' if add_generation_prompt }}`;
+  const user = { role: 'user', content: whale };
+  const reply = { role: 'assistant', content: 'Yes.' };
+  const plain = `<|turn>${whale}<|turn>Yes.`;
+  const openRow = (row: object, version?: '0.5.0', template = TEMPLATE) => {
+    const files = [{ path: at(write('row.jsonl', JSON.stringify(row))), given: 'row.jsonl' }];
+    const request = calibrationRequest.parse({ files, ctx: 16, recognize: true });
+    return openCalibration(request, withTemplate(template), ports, {
+      corrections: correctionsOf(version),
+    });
+  };
+  const expectText = async (opened: OpenedCalibration, text: string, parseSpecial = true) => {
+    const { calibration, files } = await open([write('wanted.txt', text)], { parseSpecial });
+    expect(opened.calibration.chunks).toEqual(calibration.chunks);
+    expect(opened.files[0]?.tokens).toBe(files[0]?.tokens);
+  };
+
+  test.each([
+    [
+      'reasoning',
+      { messages: [user, { ...reply, reasoning_content: 'So. ' }] },
+      `<|turn>${whale}<|turn>So. Yes.`,
+      plain,
+    ],
+    [
+      'tools',
+      { messages: [user, reply], tools: [{ name: 'f' }] },
+      `[{"name": "f"}]${plain}`,
+      plain,
+    ],
+    [
+      'lone prompts',
+      { prompt: whale },
+      `<|turn>${whale}<|turn>`,
+      JSON.stringify({ prompt: whale }),
+    ],
+  ])('the template gets %s, except in a run of 0.5.0', async (_, row, text, oldText) => {
+    await expectText(await openRow(row), text);
+    const old = await openRow(row, '0.5.0');
+    await expectText(old, oldText);
+    expect(old.notices).toContain(uncorrectedNotice('training-data'));
+  });
+
+  test('a run of 0.5.0 gets no notice if its samples are the same', async () => {
+    const row = { system: 'Be brief.', instruction: whale, input: 'Well?', output: 'Yes.' };
+    expect(await openRow(row, '0.5.0')).toEqual(await openRow(row));
+  });
+
+  test('a formatted row has its control tokens and one BOS; a plain text gets advice', async () => {
+    const text = `<bos>${plain}`;
+    await expectText(await openRow({ text }), plain);
+    const old = await openRow({ text }, '0.5.0');
+    await expectText(old, text, false);
+    expect(old.notices).toContain(uncorrectedNotice('formatted-texts'));
+    expect((await open([write('turns.txt', text)])).notices.join()).toContain('--parse-special');
+  });
+
+  test('names the parts that the template leaves out', async () => {
+    const row = { messages: [user, { ...reply, thinking: 'So.' }], tools: [{ name: 'f' }] };
+    expect((await openRow(row)).notices).toContain(
+      'the chat template leaves out the reasoning of row.jsonl',
+    );
+  });
+
+  test('uses the plain messages if the template rejects tools or omits calls', async () => {
+    const row = { messages: [user, reply], tools: [{ name: 'f' }] };
+    const strict = await openRow(
+      row,
+      undefined,
+      `{{ raise_exception('no tools') if tools }}${TEMPLATE}`,
+    );
+    await expectText(strict, plain);
+    expect(strict.notices.join()).toContain('(no tools)');
+    const call = { role: 'tool_call', content: '{"name":"f"}' };
+    await expectText(
+      await openRow({ messages: [user, call] }),
+      `<|turn>${whale}<|turn>${call.content}`,
+    );
+  });
+
+  test('names a column of a table that is not used', async () => {
+    const name = write('math.csv', `Problem,Solution,Proof\n"${whale}",Yes.,"So: ${whale}"\n`);
+    const opened = await open([name], { recognize: true }, withTemplate(TEMPLATE));
+    await expectText(opened, plain);
+    expect(opened.notices.join()).toContain('the text in "proof"');
+  });
+
+  test('says how to export what save_to_disk has written', async () => {
+    mkdirSync(at('saved'));
+    write('saved/state.json', '{}');
+    for (const name of ['saved', write('saved/data.arrow', Buffer.from('ffffffff7801', 'hex'))])
+      expect(await faultOf(open([name]))).toMatchObject({
+        hint: expect.stringContaining('to_json'),
+      });
+  });
+});

@@ -21,11 +21,17 @@ import {
   cutCalibration,
   type FileTokens,
 } from '../../core/calibration/chunks.ts';
+import { ControlTokens } from '../../core/calibration/control-tokens.ts';
 import { excerptChunks } from '../../core/calibration/excerpts.ts';
 import { calibrationFaults as faults } from '../../core/calibration/faults.ts';
 import { RowFilter } from '../../core/calibration/row-filter.ts';
 import { paragraphsOf, type Sample, sampleFormatOf } from '../../core/calibration/samples.ts';
-import { CALIBRATION_BYTES_MAX, calibrationText, checkHead } from '../../core/calibration/text.ts';
+import {
+  ARROW_HINT,
+  CALIBRATION_BYTES_MAX,
+  calibrationText,
+  checkHead,
+} from '../../core/calibration/text.ts';
 import { type Vocabulary, vocabularyOf } from '../../core/calibration/vocabulary.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { defaultDataset } from '../../core/importance/text-names.ts';
@@ -36,8 +42,10 @@ import { ChatFormatter } from './chat-formatter.ts';
 import { readBytes } from './read-file.ts';
 import { type OpenFile, openGiven, readGivenFile } from './read-given-file.ts';
 import {
+  type DataSet,
   explainPlainText,
   type FirstSample,
+  findMissedCorrection,
   firstSample,
   jsonSamples,
   type ReadTable,
@@ -191,6 +199,7 @@ class Reading {
   readonly #ports: CalibrationPorts;
   readonly #signal: AbortSignal | undefined;
   readonly #corrections: Corrections;
+  readonly #controlTokens: ControlTokens;
   readonly #tokenizers = new Map<boolean, TextTokenizer>();
   #openedTemplate: ChatTemplate | undefined;
 
@@ -202,6 +211,7 @@ class Reading {
   ) {
     this.#request = request;
     this.#vocabulary = vocabulary;
+    this.#controlTokens = new ControlTokens(vocabulary);
     this.#ports = ports;
     this.#signal = signal;
     this.#corrections = corrections;
@@ -210,13 +220,14 @@ class Reading {
   /** @param idsMax the ids that count: what follows them is not read */
   async read(file: TextFile, idsMax: number): Promise<ReadFile> {
     const { path, given, name } = file;
-    const reader = await openGiven({ path, given, faults: faultsFor(given) }, this.#ports.openFile);
+    const reader = await openCalibrationFile(file, this.#ports.openFile);
     try {
       const head = await readBytes(reader, 0, HEAD_BYTES);
       checkHead(given, head);
-      const format = sampleFormatOf(head);
+      const format = sampleFormatOf(head, this.#corrections);
       const { readTable } = this.#ports;
-      const dataSet = format && { file: given, format, reader, readTable, signal: this.#signal };
+      const opened = { file: given, reader, readTable, signal: this.#signal };
+      const dataSet = format && { ...opened, format };
       // Parquet cannot be read as plain text.
       const isAsked = format?.name === 'Parquet' || (file.chat ?? this.#request.chat);
       const isSought = this.#request.recognize === true && !isAsked;
@@ -224,12 +235,13 @@ class Reading {
       const whyNot =
         (isSought || isAsked) && !dataSet ? explainPlainText(given, head) : found.whyNot;
       const chat = isAsked || found.sample !== undefined;
-      // An incomplete first row used to turn a data set into plain text.
-      const isMisread =
-        isSought && dataSet && !chat && (await firstSample(dataSet, ALL_CORRECTIONS)).sample;
-      const filter = new RowFilter(given, this.#corrections);
+      const missed =
+        isSought && !chat && (await findMissedCorrection(opened, head, this.#corrections));
+      const filter = new RowFilter(given, this.#corrections, this.#controlTokens);
       const formatter = new ChatFormatter(() => this.#template, this.#corrections);
-      const samples = chat && dataSet ? samplesIn(dataSet, filter) : await this.#textOf(file, chat);
+      const plain = chat ? undefined : await this.#readText(file);
+      const samples =
+        plain === undefined ? await this.#readSamples(file, dataSet, filter) : [{ content: plain }];
       const most = { ids: idsMax, characters: this.#charactersMax(reader.bytes, file) };
       const { ids, isCut } = await this.#idsOf(samples, formatter, given, most);
       return {
@@ -241,7 +253,8 @@ class Reading {
         sha256: hex(await this.#ports.kernels.sha256File(path, this.#signal)),
         notices: [
           ...noticesOf(given, { ...found, whyNot, format: format?.name, isCut }),
-          ...(isMisread ? [uncorrectedNotice('data-set-rows')] : filter.notices),
+          ...(missed ? [uncorrectedNotice(missed)] : filter.notices),
+          ...this.#suggestParsing(given, plain),
           ...formatter.notices(given),
         ],
       };
@@ -291,19 +304,33 @@ class Reading {
     }
   }
 
+  /** A plain text is tokenized as llama-imatrix does it, so its control tokens count only on request. */
+  #suggestParsing(file: string, text: string | undefined): string[] {
+    const token = !this.#request.parseSpecial && this.#controlTokens.findFirst(text ?? '');
+    return token
+      ? [
+          `${file} contains ${token} as ordinary text; to calibrate on it as a control token, add --parse-special`,
+        ]
+      : [];
+  }
+
   /** A file too large to read whole is read as far as the user asks, or up to a sensible default. */
   #charactersMax(bytes: number, { tokens }: TextFile): number {
     if (bytes <= CALIBRATION_BYTES_MAX || tokens !== undefined) return Number.POSITIVE_INFINITY;
     return this.#request.chunks === undefined ? CHARACTERS_PLENTY : CALIBRATION_BYTES_MAX;
   }
 
-  /** A plain text as one sample, or its paragraphs. */
-  async #textOf({ path, given }: TextFile, chat: boolean): Promise<Iterable<Sample>> {
-    if (chat && this.#template === undefined) throw new FaultError(faults.noTemplate);
+  /** The rows of a data set, or the paragraphs of a plain text. */
+  async #readSamples(file: TextFile, dataSet: DataSet | undefined, filter: RowFilter) {
+    if (dataSet !== undefined) return samplesIn(dataSet, filter);
+    if (this.#template === undefined) throw new FaultError(faults.noTemplate);
+    return paragraphsOf(file.given, await this.#readText(file));
+  }
+
+  async #readText({ path, given }: TextFile): Promise<string> {
     const bytesMax = CALIBRATION_BYTES_MAX;
     const bytes = await readGivenFile({ path, given, bytesMax, faults }, this.#ports.openFile);
-    const text = calibrationText(given, bytes);
-    return chat ? paragraphsOf(given, text) : [{ content: text }];
+    return calibrationText(given, bytes);
   }
 
   async #idsOf(
@@ -315,9 +342,9 @@ class Reading {
     const joined: Int32Array[] = [];
     let recent: Int32Array[] = [];
     let [count, characters] = [0, 0];
-    for await (const { place, content } of samples) {
+    for await (const { place, label, ...sample } of samples) {
       const { text, ids } = await inFile(file, place, () =>
-        this.#encode({ content }, formatter, most.ids - count),
+        this.#encode(sample, formatter, most.ids - count),
       );
       recent.push(ids);
       count += ids.length;
@@ -333,15 +360,15 @@ class Reading {
 
   /** The ids with one BOS in front, if the vocabulary adds it and a template has not. */
   async #encode(
-    { content, label }: Sample,
+    { content, isFormatted = false, ...details }: Sample,
     formatter: ChatFormatter,
     idsMax: number,
   ): Promise<{ text: string; ids: Int32Array }> {
     const { bos } = this.#vocabulary;
     const { text, isFramed } =
       typeof content === 'string'
-        ? { text: content, isFramed: false }
-        : formatter.format(content, label);
+        ? { text: content, isFramed: isFormatted }
+        : formatter.format(content, details);
     // Names of special tokens that a template prints stand for those tokens.
     const tokenizer = this.#tokenizer(this.#request.parseSpecial || isFramed);
     const ids = await tokenizer.encode(text, this.#signal, idsMax);
@@ -379,6 +406,25 @@ function noticesOf(file: string, { sample, whyNot, format, isCut }: Done): strin
     whyNot && `${file} is read as plain text: it has no conversations (${whyNot})`,
     isCut && `${file} is long, so only its beginning is used`,
   ].filter((text) => typeof text === 'string');
+}
+
+/** @throws FaultError QD-8401, with advice for a data set in place of its file */
+async function openCalibrationFile(
+  { path, given }: TextFile,
+  openFile: OpenFile,
+): ReturnType<OpenFile> {
+  try {
+    return await openGiven({ path, given, faults: faultsFor(given) }, openFile);
+  } catch (cause) {
+    for (const name of ['state.json', 'dataset_dict.json']) {
+      const marker = await openFile(`${path}/${name}`).catch(() => undefined);
+      if (marker === undefined) continue;
+      await marker.close();
+      const why = 'it is a folder of Arrow files, written by save_to_disk';
+      throw new FaultError(faults.fileMissing, { file: given, why, hint: ARROW_HINT }, { cause });
+    }
+    throw cause;
+  }
 }
 
 /** A missing file that is named like a data set on a hub gets its own hint. */

@@ -1,23 +1,24 @@
 /** Reads the samples of a data set in JSON, CSV or Parquet without holding the whole file in memory. */
 
-import type { Corrections } from '../../../proto/corrections.ts';
+import type { Correction, Corrections } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { isSampleColumn } from '../../core/calibration/conversation.ts';
 import { calibrationFaults as faults } from '../../core/calibration/faults.ts';
 import { RowFilter } from '../../core/calibration/row-filter.ts';
 import {
   type Sample,
   type SampleFormat,
   SampleReader,
+  sampleFormatOf,
   samplesOfRow,
 } from '../../core/calibration/samples.ts';
 import { CALIBRATION_BYTES_MAX } from '../../core/calibration/text.ts';
+import { isTrainingColumn } from '../../core/calibration/training-row.ts';
 import type { Table, TableRow } from '../../ports/index.ts';
 import { type FileReader, readBytes } from './read-file.ts';
 
 export type ReadTable = (table: Table) => AsyncIterable<readonly TableRow[]>;
 
-interface DataSet {
+export interface DataSet {
   /** The path as the user typed it. */
   readonly file: string;
   readonly format: SampleFormat;
@@ -49,7 +50,7 @@ export async function* samplesIn(dataSet: DataSet, filter: RowFilter): AsyncGene
   const { file, format, reader, readTable, signal } = dataSet;
   if (format.name === 'JSON') return yield* jsonSamples(file, reader, filter, signal);
   const read = (offset: number, bytes: number) => readBytes(reader, offset, bytes);
-  const table = { format, file, faults, bytes: reader.bytes, read, isWanted: isSampleColumn };
+  const table = { format, file, faults, bytes: reader.bytes, read, isWanted: isTrainingColumn };
   let rows = 0;
   for await (const batch of readTable(table)) {
     for (const row of batch) {
@@ -77,7 +78,9 @@ export function explainPlainText(file: string, head: Uint8Array): string | undef
     return 'its JSON is inside a Markdown code fence; remove the lines with ```';
   }
   if (JSON_NAME.test(file)) return 'it does not start with { or [; remove what precedes the JSON';
-  return CSV_NAME.test(file) ? 'its first line has no column such as text or content' : undefined;
+  return CSV_NAME.test(file)
+    ? 'its first line has no column such as text, or prompt and completion'
+    : undefined;
 }
 
 /** Finds out whether a file is a data set, if the user has not said. */
@@ -98,4 +101,21 @@ export async function firstSample(
     if (isNamedCsv || JSON_NAME.test(file)) return { whyNot: error.detail.why };
   }
   return {};
+}
+
+/** For a file that a run reads as plain text: the missing correction that would make it a data set. */
+export async function findMissedCorrection(
+  file: Omit<DataSet, 'format'>,
+  head: Uint8Array,
+  corrections: Corrections,
+): Promise<Correction | undefined> {
+  for (const name of ['data-set-rows', 'training-data'] as const) {
+    const more = new Set([...corrections, 'data-set-rows', name] as const);
+    const format = sampleFormatOf(head, more);
+    if (corrections.has(name) || format === undefined) continue;
+    // Only a notice depends on it.
+    const found = await firstSample({ ...file, format }, more).catch(() => undefined);
+    if (found?.sample) return name;
+  }
+  return undefined;
 }
