@@ -59,6 +59,11 @@ export async function openTarget(
 }
 
 function ollamaName(text: string): string {
+  if (/:(local|(.*-)?cloud)$/i.test(text)) {
+    throw new InvalidArgumentError(
+      'Ollama reserves the tags local, cloud and *-cloud. Choose another tag.',
+    );
+  }
   if (/^(\w[\w-]{0,79}\/)?\w[\w.-]{0,79}(:\w[\w.-]{0,79})?$/.test(text)) return text;
   throw new InvalidArgumentError(
     'Use NAME, NAME:TAG or USER/NAME:TAG, each of up to 80 letters, digits, _, - and dots.',

@@ -37,12 +37,12 @@ export const importFaults = {
     code: 'QD-1406',
     exit: exitCodes.environment,
     what: "this Ollama cannot follow the model's chat template",
-    hint: "upgrade to Ollama 0.30 or newer, which uses the file's own template",
+    hint: "use a program that runs the file's own template: llama.cpp, or LM Studio with --lm-studio",
   },
   failed: {
     code: 'QD-1407',
     exit: exitCodes.environment,
     what: 'the import failed',
-    hint: 'check that there is disk space for a copy of the model, and run the same command again',
+    hint: 'check that there is disk space for a copy of the model (two for Ollama 0.30 and newer), and run the same command again',
   },
 } as const satisfies Record<string, FaultKind>;

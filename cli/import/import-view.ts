@@ -36,9 +36,9 @@ export function textView({ out, err }: ImportScreen, bar: Bar | undefined): Impo
 }
 
 const formatTexts = {
-  jinja: "the file's own template",
+  jinja: "chosen by Ollama from the file's template",
   renderer: "Ollama's own, which matches the file's template",
-  template: "translated from the file's template, without tools; those need Ollama 0.30",
+  template: "translated from the file's template, without tools",
   none: 'none',
 } as const;
 

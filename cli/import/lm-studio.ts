@@ -10,8 +10,11 @@ import { modelName } from '../gguf-names.ts';
 import { importFaults } from './faults.ts';
 import { hashFile, readChunks } from './read-chunks.ts';
 import type { ImportContext, Imported, ImportSource, Target } from './target.ts';
+import { findWindowsProfile, isWsl, toLinuxPath } from './wsl.ts';
 
 const PUBLISHER = 'quantd';
+const WSL_HINT =
+  'start LM Studio once in Windows, or link its folder: ln -s /mnt/c/Users/NAME/.lmstudio ~/.lmstudio';
 
 /** @throws FaultError if LM Studio has never run for this user */
 export function openLmStudio(overwrite: boolean): Target {
@@ -28,13 +31,24 @@ export function openLmStudio(overwrite: boolean): Target {
   };
 }
 
+function findHome(userHome: string | undefined): string | undefined {
+  if (userHome === undefined) return undefined;
+  const pointer = toLinuxPath(readIfThere(join(userHome, '.lmstudio-home-pointer')).trim());
+  if (pointer && !existsSync(pointer))
+    throw new FaultError(importFaults.noLmStudio, { file: pointer });
+  // LM Studio keeps to its former home if that exists.
+  return (
+    pointer ||
+    ['.cache/lm-studio', '.lmstudio'].map((at) => join(userHome, at)).find((at) => existsSync(at))
+  );
+}
+
 function findModelsFolder(userHome: string): string {
-  const pointer = readIfThere(join(userHome, '.lmstudio-home-pointer')).trim();
-  const homes = pointer
-    ? [pointer]
-    : ['.lmstudio', '.cache/lm-studio'].map((at) => join(userHome, at));
-  const home = homes.find((folder) => existsSync(folder));
-  if (home === undefined) throw new FaultError(importFaults.noLmStudio, { file: homes[0] });
+  const home = findHome(userHome) ?? findHome(findWindowsProfile());
+  if (home === undefined) {
+    const hint = isWsl() ? WSL_HINT : undefined;
+    throw new FaultError(importFaults.noLmStudio, { file: join(userHome, '.lmstudio'), hint });
+  }
   const chosen = readDownloadsFolder(join(home, 'settings.json'));
   if (chosen === undefined) return join(home, 'models');
   if (isAbsolute(chosen) && existsSync(chosen)) return chosen;
@@ -45,7 +59,9 @@ function findModelsFolder(userHome: string): string {
 function readDownloadsFolder(file: string): string | undefined {
   try {
     const { downloadsFolder } = JSON.parse(readIfThere(file) || '{}');
-    return typeof downloadsFolder === 'string' && downloadsFolder ? downloadsFolder : undefined;
+    return typeof downloadsFolder === 'string' && downloadsFolder
+      ? toLinuxPath(downloadsFolder)
+      : undefined;
   } catch {
     throw new FaultError(importFaults.noLmStudio, { file, why: 'its settings are unreadable' });
   }

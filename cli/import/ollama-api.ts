@@ -7,6 +7,7 @@ import { pipeline } from 'node:stream/promises';
 import { FaultError, reasonOf } from '../../proto/fault.ts';
 import type { ChatMessage } from '../../proto/reports/gguf-model.ts';
 import { importFaults } from './faults.ts';
+import { isWsl } from './wsl.ts';
 
 const DEFAULT_PORT = 11434;
 // Only for the first request: loading a large model takes minutes.
@@ -15,6 +16,17 @@ const VERSION_TIMEOUT_MS = 10_000;
 const ANSWER_BYTES_MAX = 32 * 1024 * 1024;
 // The default context may need more memory than the weights.
 const TRIAL = { stream: false, options: { num_ctx: 2048, num_predict: 1 } };
+const MARK = 'Imported by quantd from sha256:';
+const WSL_HINT =
+  'start Ollama. To reach one in Windows from WSL, set networkingMode=mirrored in .wslconfig; or expose Ollama to the network in its settings, and set OLLAMA_HOST to the address of Windows (ip route show default)';
+
+/** The digests of a model's GGUF files. */
+interface ModelFiles {
+  /** As they were uploaded. */
+  readonly given: readonly string[];
+  /** Ollama 0.30 to at least 0.33 rewrites each file, which may change its digest. */
+  readonly stored: readonly string[];
+}
 
 /** Ollama has answered with an error. */
 export class OllamaError extends Error {}
@@ -58,14 +70,16 @@ export class OllamaApi {
     throw new FaultError(importFaults.noOllama, { why: `${url.origin} is another program` });
   }
 
-  /** The digests of a model's GGUF files; undefined if there is no such model. */
-  async listFiles(model: string): Promise<string[] | undefined> {
+  /** Undefined if there is no such model. */
+  async listFiles(model: string): Promise<ModelFiles | undefined> {
     const answer = await this.#send('POST', 'show', { model });
     if (answer.status === 404) return undefined;
-    const modelfile = String(checked(answer)['modelfile']);
-    return [...modelfile.matchAll(/^FROM .*sha256[-:]([0-9a-f]{64})$/gm)].map(
-      ([, hex = '']) => hex,
-    );
+    const { modelfile, license } = checked(answer);
+    const find = (text: unknown, pattern: RegExp): string[] =>
+      [...String(text).matchAll(pattern)].map(([, hex = '']) => hex);
+    const stored = find(modelfile, /^FROM .*sha256[-:]([0-9a-f]{64})$/gm);
+    const marked = find(license, new RegExp(`^${MARK}([0-9a-f]{64})$`, 'gm'));
+    return { stored, given: marked.length > 0 ? marked : stored };
   }
 
   async hasBlob(sha256: string): Promise<boolean> {
@@ -77,15 +91,33 @@ export class OllamaApi {
     checked(await this.#exchange('POST', `blobs/sha256:${sha256}`, bytes));
   }
 
-  /** Replaces any model of that name. */
-  async create(model: string, digests: readonly string[], settings: ModelSettings): Promise<void> {
+  /**
+   * Replaces any model of that name.
+   * @param isMarked whether to record the digests in its license, the only free text that changes no answer
+   */
+  create(model: string, digests: readonly string[], isMarked: boolean): Promise<void> {
     const files = Object.fromEntries(digests.map((hex, at) => [`${at}.gguf`, `sha256:${hex}`]));
-    const answer = await this.#send('POST', 'create', { model, files, ...settings, stream: false });
+    const license = isMarked ? digests.map((hex) => MARK + hex).join('\n') : undefined;
+    return this.#create({ model, files, license });
+  }
+
+  /** The same from another model, whose files it shares and whose settings it inherits. */
+  derive(model: string, from: string, settings: ModelSettings): Promise<void> {
+    return this.#create({ model, from, ...settings });
+  }
+
+  async #create(request: object): Promise<void> {
+    const answer = await this.#send('POST', 'create', { ...request, stream: false });
     if (checked(answer)['status'] !== 'success') throw new OllamaError('it did not report success');
   }
 
   async copy(source: string, destination: string): Promise<void> {
     checked(await this.#send('POST', 'copy', { source, destination }));
+  }
+
+  async copyIfThere(source: string, destination: string): Promise<void> {
+    const answer = await this.#send('POST', 'copy', { source, destination });
+    if (answer.status !== 404) checked(answer);
   }
 
   /** Also unloads the model, and deletes the files that no other model uses. */
@@ -104,7 +136,7 @@ export class OllamaApi {
   async renderPrompt(
     model: string,
     messages: readonly ChatMessage[],
-    think: boolean,
+    think?: false,
   ): Promise<string | undefined> {
     const request = { model, messages, think, _debug_render_only: true, ...TRIAL };
     const debug = checked(await this.#send('POST', 'chat', request))['_debug_info'];
@@ -135,7 +167,10 @@ export class OllamaApi {
     } catch (error) {
       const isTimeout = this.#signal?.reason?.name === 'TimeoutError';
       const reason = isTimeout ? `no answer in ${VERSION_TIMEOUT_MS / 1000} s` : reasonOf(error);
-      throw new FaultError(importFaults.noOllama, { why: `${url.origin}: ${reason}` });
+      throw new FaultError(importFaults.noOllama, {
+        why: `${url.origin}: ${reason}`,
+        hint: isWsl() ? WSL_HINT : undefined,
+      });
     }
   }
 }

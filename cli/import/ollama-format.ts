@@ -5,7 +5,11 @@
  */
 
 import { FaultError } from '../../proto/fault.ts';
-import type { ChatDelimiters, ChatFormat } from '../../proto/reports/gguf-model.ts';
+import type {
+  ChatDelimiters,
+  ChatFormat,
+  GgufModelReport,
+} from '../../proto/reports/gguf-model.ts';
 import { importFaults } from './faults.ts';
 import { type ModelSettings, type OllamaApi, OllamaError } from './ollama-api.ts';
 
@@ -33,48 +37,92 @@ export function goTemplate(delimiters: ChatDelimiters): string {
   ].join('\n');
 }
 
-/** `unknown`: this version does not show its prompts. `bare`: they are the messages alone. */
-type Comparison = 'same' | 'same-if-thinking' | 'different' | 'bare' | 'unknown';
+/** `unknown`: this version does not show its prompts. */
+type Comparison = 'same' | 'same-without-thinking' | 'different' | 'unknown';
+
+const DATE_PARTS =
+  /\d+|\b(?:[AP]M|(?:Jan|Feb|Ma[ry]|Apr|Ju[nl]|Aug|Sep|Oct|Nov|Dec|Mon|Tue|Wed|Thu|Fri|Sat|Sun)[a-z]*)\b/g;
 
 export async function comparePrompts(
   api: OllamaApi,
   name: string,
-  { samples, bos }: ChatFormat,
+  { samples, bos, hasDate }: ChatFormat,
 ): Promise<Comparison> {
-  const compare = async (think: boolean): Promise<Comparison> => {
+  // Ollama may be in another time zone, and a Go template has the date of its import.
+  const mask = (text: string): string => (hasDate ? text.replace(DATE_PARTS, '#') : text);
+  const compare = async (think?: false): Promise<Comparison> => {
     for (const { messages, prompt } of samples) {
       const theirs = await api.renderPrompt(name, messages, think);
       if (theirs === undefined) return 'unknown';
-      if (theirs === prompt || theirs === bos + prompt) continue;
-      return theirs === messages.map(({ content }) => content).join('') ? 'bare' : 'different';
+      if (![prompt, bos + prompt].map(mask).includes(mask(theirs))) return 'different';
     }
-    return think ? 'same-if-thinking' : 'same';
+    return think === false ? 'same-without-thinking' : 'same';
   };
-  // Ollama refuses a renderer that it lacks, and thinking where the format has none.
+  // Ollama refuses a renderer that it lacks.
   const refused = (error: unknown): Comparison => {
     if (error instanceof OllamaError) return 'different';
     throw error;
   };
-  const plain = await compare(false).catch(refused);
-  return plain === 'different' ? await compare(true).catch(refused) : plain;
+  const byDefault = await compare().catch(refused);
+  return byDefault === 'different' ? await compare(false).catch(refused) : byDefault;
 }
 
-/** For an Ollama without Jinja. Its own guess is often wrong, or lacks the default system prompt. */
+interface Candidate {
+  readonly format: 'jinja' | 'renderer' | 'template';
+  readonly settings: ModelSettings;
+}
+
+export interface ChosenFormat extends Candidate {
+  readonly comparison: Comparison;
+}
+
+/**
+ * Even an Ollama with Jinja often prefers a Go template that it has guessed, so every candidate is compared.
+ * @throws FaultError if none gives the template's prompts
+ */
 export async function chooseFormat(
+  { architecture, chat, templateError }: GgufModelReport,
+  hasJinja: boolean,
+  tryFormat: (settings: ModelSettings) => Promise<Comparison>,
+): Promise<ChosenFormat> {
+  // It always gets a renderer, and unless we name one, the model's name decides which.
+  const isForced = architecture === 'gemma4';
+  const mayUseJinja = hasJinja && !isForced;
+  const refuse = (why: string): never => {
+    const upgrade = `try Ollama 0.30 or newer, or ${importFaults.noChatFormat.hint}`;
+    throw new FaultError(importFaults.noChatFormat, {
+      why,
+      hint: hasJinja || isForced ? undefined : upgrade,
+    });
+  };
+  if (chat === undefined) {
+    if (!mayUseJinja)
+      return refuse(`quantd cannot run the template to translate it: ${templateError}`);
+    return { format: 'jinja', settings: {}, comparison: await tryFormat({}) };
+  }
+  for (const candidate of listCandidates(architecture, chat, mayUseJinja)) {
+    const comparison = await tryFormat(candidate.settings);
+    // Only our own template is known to be right without a comparison.
+    const isTrusted = comparison === 'unknown' && candidate.format === 'template' && !isForced;
+    if (comparison.startsWith('same') || isTrusted) return { ...candidate, comparison };
+  }
+  return refuse(
+    chat.delimiters === undefined
+      ? 'it writes other prompts, and the template is too complex to translate'
+      : `it insists on its own format for ${architecture}, which writes other prompts`,
+  );
+}
+
+function* listCandidates(
   architecture: string,
   { delimiters, stops }: ChatFormat,
-  tryFormat: (settings: ModelSettings) => Promise<Comparison>,
-): Promise<'renderer' | 'template'> {
+  mayUseJinja: boolean,
+): Generator<Candidate> {
   const parameters = { stop: stops };
-  for (const renderer of renderers.get(architecture) ?? []) {
-    if ((await tryFormat({ ...renderer, parameters })).startsWith('same')) return 'renderer';
-  }
-  if (delimiters === undefined) {
-    const why = 'the template does more than put fixed text between messages';
-    throw new FaultError(importFaults.noChatFormat, { why });
-  }
-  const comparison = await tryFormat({ template: goTemplate(delimiters), parameters });
-  if (comparison === 'same' || comparison === 'unknown') return 'template';
-  const why = `it insists on its own format for ${architecture}, which writes other prompts`;
-  throw new FaultError(importFaults.noChatFormat, { why });
+  // A template or a parser would turn Jinja off.
+  if (mayUseJinja) yield { format: 'jinja', settings: { parameters } };
+  for (const renderer of renderers.get(architecture) ?? [])
+    yield { format: 'renderer', settings: { ...renderer, parameters } };
+  if (delimiters)
+    yield { format: 'template', settings: { template: goTemplate(delimiters), parameters } };
 }

@@ -14,18 +14,19 @@ import { FaultError } from '../../proto/fault.ts';
 import type { GgufModelReport } from '../../proto/reports/gguf-model.ts';
 import { commandFaults } from '../faults.ts';
 import { importFaults } from './faults.ts';
-import { type ModelSettings, OllamaApi, OllamaError, parseOllamaHost } from './ollama-api.ts';
-import { chooseFormat, comparePrompts } from './ollama-format.ts';
+import { OllamaApi, OllamaError, parseOllamaHost } from './ollama-api.ts';
+import { type ChosenFormat, chooseFormat, comparePrompts } from './ollama-format.ts';
 import { hashFile, readChunks } from './read-chunks.ts';
 import type { ImportContext, Imported, ImportSource, PlannedModels, Target } from './target.ts';
 
 // The oldest that was tried; much older ones have another API for creating models.
 const OLDEST = '0.5.12';
-// From here on Ollama runs files as llama.cpp does, with their Jinja templates.
+// From here on Ollama runs files as llama.cpp does, can use their Jinja templates, and may rewrite them.
 const WITH_JINJA = '0.30.0';
 // Before that, it takes the MTP layers of these architectures for ordinary ones.
 const FAILS_WITH_MTP = ['qwen35', 'qwen35moe', 'deepseek2'];
 const MTP_HINT = 'make the file with --no-mtp, or upgrade to Ollama 0.30 or newer';
+const DISK_ERROR = /no space|not enough space|quota|iostream|permission denied|read-only/i;
 
 interface Ollama {
   readonly url: URL;
@@ -102,11 +103,12 @@ async function add(
 
 /** @param path the whole model in one file */
 async function addFile(
-  { url, version, name, overwrite }: Ollama,
+  ollama: Ollama,
   path: string,
   source: ImportSource,
   context: ImportContext,
 ): Promise<Imported> {
+  const { url, version, name, overwrite } = ollama;
   const { model, mmproj } = source;
   const api = new OllamaApi(url, context.signal);
   const files = [];
@@ -121,7 +123,7 @@ async function addFile(
     mmproj: kept.length > 1 ? mmproj?.path : undefined,
     version,
   });
-  const existing = overwrite ? undefined : await api.listFiles(name);
+  const existing = overwrite ? undefined : (await api.listFiles(name))?.given;
   if (existing !== undefined) {
     await checkExisting({ api, version, name }, existing, digests, source, context);
     return { ...describe(existing), changed: false };
@@ -129,20 +131,44 @@ async function addFile(
   for (const { file, sha256 } of files) {
     if (!(await api.hasBlob(sha256))) await api.putBlob(sha256, readChunks(file, 'copy', context));
   }
-  const trial = { api, version, name: `quantd-import-${randomBytes(4).toString('hex')}` };
+  const { loaded, chatFormat } = await createModel(ollama, digests, source, context);
+  return { ...describe(loaded), chatFormat, changed: true };
+}
+
+/** Tries the uploaded files under temporary names, and then gives the model its own. */
+async function createModel(
+  { url, version, name, overwrite }: Ollama,
+  digests: readonly string[],
+  source: ImportSource,
+  context: ImportContext,
+): Promise<{ loaded: readonly string[]; chatFormat: Imported['chatFormat'] }> {
+  const { model } = source;
+  const api = new OllamaApi(url, context.signal);
+  const prefix = `quantd-import-${randomBytes(4).toString('hex')}`;
+  const names = { plain: prefix, trial: `${prefix}-chat`, replaced: `${prefix}-old` };
   try {
     context.view.step(`loading the model in Ollama ${version}`);
-    const loaded = await load(trial, digests, source, context);
-    const chatFormat = await setChatFormat(trial, loaded, model, context);
-    await api.copy(trial.name, name);
-    return { ...describe(loaded), chatFormat, changed: true };
+    const plain = { api, version, name: names.plain };
+    const loaded = await load(plain, digests, source, context);
+    const chosen =
+      model.use === 'chat' ? await findChatFormat(plain, names.trial, model, context) : undefined;
+    // `copy` leaves the files of the model that it replaces, but `delete` removes them.
+    if (overwrite) await api.copyIfThere(name, names.replaced);
+    await api.copy(chosen ? names.trial : names.plain, name);
+    // Otherwise its parent would be a model that is about to be deleted.
+    if (chosen) await api.derive(name, name, chosen.settings);
+    const { stored = loaded } = (await api.listFiles(name)) ?? {};
+    if (loaded.some((digest) => !stored.includes(digest)))
+      context.view.note('Ollama has rewritten the file; restart it to delete the unused upload');
+    return { loaded, chatFormat: chosen?.format ?? 'none' };
   } finally {
     // Also after Ctrl-C. If Ollama is gone, the error that says so is already on its way.
-    await new OllamaApi(url).delete(trial.name).catch(() => undefined);
+    for (const temporary of Object.values(names))
+      await new OllamaApi(url).delete(temporary).catch(() => undefined);
   }
 }
 
-/** @throws FaultError unless the model that has the name was made from these files */
+/** @throws FaultError unless the model that has the name was made from these files, and follows their template */
 async function checkExisting(
   { api, name }: OllamaModel,
   existing: readonly string[],
@@ -156,9 +182,10 @@ async function checkExisting(
   if (chat === undefined) return;
   // The user may have created it from the same file, without a chat format.
   view.step(`checking the chat format of ${name}`);
-  const comparison = await comparePrompts(api, name, chat);
-  if (comparison !== 'bare' && comparison !== 'different') return;
-  view.note(`${name} does not follow the file's chat template; --overwrite imports it again`);
+  if ((await comparePrompts(api, name, chat)) !== 'different') return;
+  throw new FaultError(importFaults.nameTaken, {
+    why: `Ollama has ${name} from these files, but its prompts differ from the chat template's`,
+  });
 }
 
 interface OllamaModel {
@@ -176,12 +203,12 @@ async function load(
 ): Promise<readonly string[]> {
   const task = model.use === 'embedding' || model.use === 'reranker' ? 'embed' : 'generate';
   const findError = async (files: readonly string[]): Promise<string | undefined> => {
-    await api.create(name, files, {});
     try {
+      await api.create(name, files, !isOlder(version, WITH_JINJA));
       await api.tryOut(name, task);
       return undefined;
     } catch (error) {
-      if (error instanceof OllamaError) return error.message;
+      if (error instanceof OllamaError && !DISK_ERROR.test(error.message)) return error.message;
       throw error;
     }
   };
@@ -211,36 +238,20 @@ function suggestFix(error: string, version: string, model: GgufModelReport): str
   return `upgrade Ollama, which may be too old for ${model.architecture}; its server log has the details`;
 }
 
-async function setChatFormat(
+/** Leaves a model with the chosen format under the name `trial`. */
+async function findChatFormat(
   { api, version, name }: OllamaModel,
-  digests: readonly string[],
-  { architecture, use, chat, templateError }: GgufModelReport,
+  trial: string,
+  model: GgufModelReport,
   { view }: ImportContext,
-): Promise<Imported['chatFormat']> {
-  if (use !== 'chat') return 'none';
-  const tryFormat = async (settings: ModelSettings) => {
-    await api.create(name, digests, settings);
-    return chat === undefined ? 'unknown' : await comparePrompts(api, name, chat);
-  };
-  if (!isOlder(version, WITH_JINJA)) {
-    // A template or a parser would turn Jinja off.
-    const comparison = await tryFormat(chat ? { parameters: { stop: chat.stops } } : {});
-    if (comparison === 'bare') {
-      const why = `Ollama ${version} passes on the bare messages`;
-      const hint = "upgrade Ollama, or replace the file's template: quantd retouch --chat-template";
-      throw new FaultError(importFaults.noChatFormat, { why, hint });
-    }
-    if (comparison === 'different') view.note("Ollama's prompts differ from the file's template");
-    if (chat === undefined) view.note(`the chat template was not checked: ${templateError}`);
-    return 'jinja';
-  }
-  if (chat === undefined) {
-    const why = `quantd cannot run the template to translate it: ${templateError}`;
-    throw new FaultError(importFaults.noChatFormat, { why });
-  }
-  const format = await chooseFormat(architecture, chat, tryFormat);
-  if (format === 'renderer' && (await comparePrompts(api, name, chat)) === 'same') {
+): Promise<ChosenFormat> {
+  const { chat, templateError = `Ollama ${version} does not show them` } = model;
+  const chosen = await chooseFormat(model, !isOlder(version, WITH_JINJA), async (settings) => {
+    await api.derive(trial, name, settings);
+    return chat === undefined ? 'unknown' : await comparePrompts(api, trial, chat);
+  });
+  if (chosen.comparison === 'unknown') view.note(`the prompts were not checked: ${templateError}`);
+  if (chosen.comparison === 'same-without-thinking')
     view.note('Ollama turns thinking on, unlike the chat template; --think=false turns it off');
-  }
-  return format;
+  return chosen;
 }

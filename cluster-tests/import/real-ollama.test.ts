@@ -5,7 +5,7 @@
  * @module-tag long
  */
 
-import { readdirSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { findDaemon } from '../../cli/client/daemon.ts';
@@ -122,6 +122,7 @@ describe.skipIf(isWithoutOllama(NEWEST))(`Ollama ${NEWEST}`, () => {
     expect(run).toMatchObject(succeeded);
     expect(parseEvents(run).at(-1)).toMatchObject({ type: 'imported', chatFormat: 'renderer' });
     expect(run.stdout).toContain('only without its mmproj');
+    expect(run.stdout).toContain('--think=false');
     expect(await renderPrompt('parts')).toMatch(/<\|turn>model\n<\|channel>thought\n<channel\|>$/);
     const files = readdirSync(at('parts')).sort();
     expect(files).toHaveLength(4);
@@ -137,7 +138,7 @@ describe.skipIf(isWithoutOllama(NEWEST))(`Ollama ${NEWEST}`, () => {
     await quantize('gemma4-dense', '--out', 'own.gguf');
     await quantd('retouch', 'own.gguf', '--chat-template', 'own.jinja', '--in-place');
     const run = await quantd('import', 'own.gguf', '--ollama', 'own');
-    expect(run.stderr).toMatch(/QD-1406.*Ollama 0\.30/s);
+    expect(run.stderr).toMatch(/QD-1406.*--lm-studio/s);
   });
 
   test.each(['qwen35', 'glm4-moe-lite'])('%s needs --no-mtp, and is told so', async (family) => {
@@ -163,7 +164,12 @@ describe.skipIf(isWithoutOllama(NEWEST))(`Ollama ${NEWEST}`, () => {
     await quantize('phi4', '--out', 'second.gguf');
     expect((await quantd('import', 'second.gguf', '--ollama', 'mine')).stderr).toContain('QD-1403');
     expect(await listModels()).toEqual(before);
+    const { modelfile } = await ollama.ask<{ modelfile: string }>('show', { model: 'mine' });
+    const [, weights = ''] = /^FROM (.*)$/m.exec(modelfile) ?? [];
+    expect(existsSync(weights)).toBe(true);
     await quantd('import', 'second.gguf', '--ollama', 'mine', '--overwrite');
+    expect(existsSync(weights)).toBe(false);
+    expect(Object.keys(await listModels()).sort()).toEqual(Object.keys(before).sort());
     expect((await listModels())['mine:latest']).not.toBe(before['mine:latest']);
   });
 });

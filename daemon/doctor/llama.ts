@@ -9,8 +9,10 @@ const START_MS_MAX = 6000;
 const INSTALL = 'brew install llama.cpp, or a release from https://github.com/ggml-org/llama.cpp';
 
 export async function* checkLlama(): AsyncIterable<Finding> {
-  for (const program of ['llama-cli', 'llama-server']) {
-    const { error, status, signal, output } = spawnSync(program, ['--version'], {
+  // llama.cpp's installer gives one program with subcommands.
+  for (const program of ['llama-cli', 'llama-server', 'llama cli']) {
+    const [name = '', ...args] = program.split(' ');
+    const { error, status, signal, output } = spawnSync(name, [...args, '--version'], {
       encoding: 'utf8',
       timeout: START_MS_MAX,
       killSignal: 'SIGKILL',
@@ -27,7 +29,11 @@ export async function* checkLlama(): AsyncIterable<Finding> {
     }
     return;
   }
-  yield found('llama-missing', 'llama-cli is not in PATH; quantd itself does not need it', {
-    hint: `to try a result here, install it: ${INSTALL}`,
-  });
+  yield found(
+    'llama-missing',
+    'neither llama-cli nor llama is in PATH; quantd itself does not need them',
+    {
+      hint: `to try a result here, install it: ${INSTALL}`,
+    },
+  );
 }

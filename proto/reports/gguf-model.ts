@@ -30,6 +30,8 @@ export interface ChatFormat {
   readonly bos: string;
   /** The texts of the tokens that end an answer. */
   readonly stops: readonly string[];
+  /** Whether the template asks for the date. */
+  readonly hasDate?: boolean;
 }
 
 export interface GgufModelReport {
@@ -38,6 +40,8 @@ export interface GgufModelReport {
   readonly architecture: string;
   readonly use: 'chat' | 'completion' | 'embedding' | 'reranker' | 'mmproj' | 'adapter' | 'imatrix';
   readonly mtpLayers: number;
+  /** Whether its tokenizer appends EOS to every text. */
+  readonly addsEos: boolean;
   /** Undefined if the file has no chat template, or one that fails. */
   readonly chat?: ChatFormat;
   /** Why its chat template fails. */

@@ -52,3 +52,10 @@ test('a template that does not end is ended', () => {
   const loop = (inner: string): string => `{% for i in range(100000) %}${inner}{% endfor %}`;
   expect(() => render(loop(loop(loop(''))))).toThrow('QD-8434');
 });
+
+test("a template with a clock gets today's date in place of its own", () => {
+  const template = "{{ strftime_now('%FT%T') if strftime_now is defined else '2024-07-26' }}";
+  const text = openChatTemplate(template, { namedTexts, hasClock: true }).render(messages);
+  // The hour that daylight saving repeats is ambiguous.
+  expect(Math.abs(Date.parse(text) - Date.now())).toBeLessThan(2 * 3_600_000);
+});

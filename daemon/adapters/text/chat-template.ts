@@ -12,7 +12,7 @@ import { Environment, Interpreter, parse, tokenize } from '@huggingface/jinja';
 import { ALL_CORRECTIONS } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { ChatTemplate } from '../../ports/index.ts';
-import { strftimeNow } from './strftime.ts';
+import { FIXED_TIME, localTime, strftime } from './strftime.ts';
 import { textFaults } from './text-faults.ts';
 
 // Published templates take a few milliseconds; the rest is for busy machines.
@@ -27,7 +27,11 @@ const ERROR_CHARACTERS_MAX = 200;
 interface ChatTemplateOptions {
   /** The texts of `bos_token` and the like. */
   readonly namedTexts: Readonly<Record<string, string>>;
+  /** Gives the template today's date, as a program that chats does. No output may depend on it. */
+  readonly hasClock?: boolean;
 }
+
+const clockAt = (time: Date) => ({ strftime_now: (format: unknown) => strftime(format, time) });
 
 /** @throws FaultError QD-8432 if the text is not a template */
 export function openChatTemplate(template: string, options: ChatTemplateOptions): ChatTemplate {
@@ -35,6 +39,7 @@ export function openChatTemplate(template: string, options: ChatTemplateOptions)
     () => parse(tokenize(template, { lstrip_blocks: true, trim_blocks: true })),
     textFaults.badTemplate,
   );
+  const clock = options.hasClock ? clockAt(localTime()) : {};
   return {
     render(messages, given, corrections = ALL_CORRECTIONS) {
       const Evaluator = corrections.has('template-inputs') ? PythonInterpreter : Interpreter;
@@ -45,10 +50,10 @@ export function openChatTemplate(template: string, options: ChatTemplateOptions)
       const { value } = bounded(() => {
         try {
           // A template that tests for strftime_now has a date of its own, and keeps it.
-          return run({});
+          return run(clock);
         } catch (error) {
           if (!corrections.has('template-date') || !template.includes('strftime_now')) throw error;
-          return run({ strftime_now: strftimeNow });
+          return run(clockAt(FIXED_TIME));
         }
       }, textFaults.refusedMessages);
       if (typeof value !== 'string') throw new FaultError(textFaults.badTemplate);

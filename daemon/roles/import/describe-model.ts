@@ -52,15 +52,16 @@ function describeMetadata(
   const mtpLayers = Number(values.get(`${architecture}.nextn_predict_layers`)?.value ?? 0);
   const type = architecture === 'clip' ? 'mmproj' : String(values.get('general.type')?.value);
   const use = type === 'mmproj' || type === 'adapter' || type === 'imatrix' ? type : useOf(keys);
-  const model = { architecture, use, mtpLayers } as const;
+  const addsEos = values.get('tokenizer.ggml.add_eos_token')?.value === true;
+  const model = { architecture, use, mtpLayers, addsEos } as const;
   if (use !== 'chat') return model;
   try {
-    const { chatTemplate, namedTexts } = templateOf(keys);
-    const render: RenderChat = (messages, addGenerationPrompt) => {
-      const template = `{% set add_generation_prompt = ${addGenerationPrompt} %}${chatTemplate}`;
-      return openTemplate(template, { namedTexts }).render(messages);
-    };
-    return { ...model, chat: inferChatFormat(render, readChatTokens(values)) };
+    const { chatTemplate = '', namedTexts } = templateOf(keys);
+    const template = openTemplate(chatTemplate, { namedTexts, hasClock: true });
+    const render: RenderChat = (messages, add_generation_prompt) =>
+      template.render(messages, { add_generation_prompt });
+    const hasDate = chatTemplate.includes('strftime_now');
+    return { ...model, chat: { ...inferChatFormat(render, readChatTokens(values)), hasDate } };
   } catch (error) {
     if (!(error instanceof FaultError)) throw error;
     return { ...model, templateError: error.detail.why ?? error.kind.what };

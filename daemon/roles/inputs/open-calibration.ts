@@ -63,7 +63,7 @@ export interface CalibrationPorts {
   ) => TextTokenizer;
   readonly openTemplate: (
     template: string,
-    options: { readonly namedTexts: Readonly<Record<string, string>> },
+    options: { readonly namedTexts: Readonly<Record<string, string>>; readonly hasClock?: boolean },
   ) => ChatTemplate;
   readonly readTable: ReadTable;
   /** Absolute path of the folder of the texts that come with quantd. */

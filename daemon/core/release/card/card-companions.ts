@@ -37,7 +37,10 @@ interface ModelArgs {
   readonly mtmd: string;
 }
 
-function mmprojSection(encoders: readonly LockedOutput[], { remote, mtmd }: ModelArgs): string {
+function mmprojSection(
+  encoders: readonly LockedOutput[],
+  { remote, local, mtmd }: ModelArgs,
+): string {
   const [first] = encoders;
   if (first === undefined) return '';
   const has = (tensor: string): boolean => first.tensors.some(([name]) => name === tensor);
@@ -60,6 +63,8 @@ function mmprojSection(encoders: readonly LockedOutput[], { remote, mtmd }: Mode
           `llama-mtmd-cli ${mtmd} --mmproj ${file} --jinja ${option} -p "Describe this."`,
       ),
     ]),
+    'The single program `llama` has no `mtmd-cli`, so use its server:',
+    codeBlock('sh', [`llama serve ${local} --mmproj ${file}`]),
   ].join('\n\n');
 }
 

@@ -41,6 +41,7 @@ export function runSection(rows: readonly CardRow[], use: ModelUse, model: Sized
     `These commands use ${row.name}${why}.${othersText(rows, row)}`,
     '[llama.cpp](https://github.com/ggml-org/llama.cpp) downloads the file and runs it:',
     codeBlock('sh', [llamaLine(use, remoteArgs(row, rows), options)]),
+    'If your llama.cpp is a single program, write `llama cli` for `llama-cli`, `llama serve` for `llama-server`, and `llama completion` for `llama-completion`.',
     gpuText(row, model),
     ...(use === 'chat' || use === 'completion' ? ollamaLines(row, rows, model) : []),
     'In [LM Studio](https://lmstudio.ai), search for the name of this repository, or open this address:',

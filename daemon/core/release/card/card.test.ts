@@ -193,7 +193,7 @@ test('by the rules of llama.cpp and of the hub, each line leads to the file that
 });
 
 test.each([
-  ['chat', /llama-cli -hf .* -p "Why/],
+  ['chat', /llama-cli -hf .* -p "Why[\s\S]*`llama cli`/],
   ['completion', /llama-completion -hf .* -p "Once/],
   ['embedding', /feature-extraction.*llama-server -hf .* --embeddings/s],
 ] as const)('a model for %s is tried as such', (use, line) => {

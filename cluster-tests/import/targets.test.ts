@@ -1,0 +1,159 @@
+/**
+ * Goal: an import into a newer Ollama gives the template's prompts or fails, and WSL finds Windows' programs.
+ * Method: the targets in this process, with mocks of Ollama, cmd.exe and wslpath.
+ */
+
+import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { afterAll, afterEach, describe, expect, test, vi } from 'vitest';
+import { openLmStudio } from '../../cli/import/lm-studio.ts';
+import { openOllama } from '../../cli/import/ollama.ts';
+import type { Target } from '../../cli/import/target.ts';
+import { inferChatFormat } from '../../daemon/core/chat/chat-format.ts';
+import { type Format, MockOllama, renderGemma4 } from './mock-ollama.ts';
+
+const folder = mkdtempSync(join(tmpdir(), 'quantd-targets-'));
+const mock = new MockOllama();
+const host = await mock.listen();
+afterEach(() => vi.unstubAllEnvs());
+afterAll(() => {
+  mock.close();
+  rmSync(folder, { recursive: true });
+});
+
+function write(name: string, content: string | Buffer = ''): string {
+  const path = join(folder, name);
+  mkdirSync(dirname(path), { recursive: true });
+  writeFileSync(path, content, { mode: 0o755 });
+  return path;
+}
+
+const HELLO = [{ role: 'user', content: 'Hello' }] as const;
+const plain: Format = (messages) =>
+  `${messages.map(({ role, content }) => `<${role}>${content}<end>`).join('')}<assistant>`;
+const prefixed =
+  (start: string): Format =>
+  (messages) =>
+    start + plain(messages);
+const numbered: Format = (messages) => messages.length + plain(messages);
+
+async function add(
+  target: Target,
+  template = plain,
+  { architecture = 'llama', weights = 'first', hasDate = false } = {},
+) {
+  const tokens = { bos: '', ends: ['<end>'], specials: [] };
+  const chat = { ...inferChatFormat((messages) => template(messages), tokens), hasDate };
+  const paths = [write('m.gguf', weights)];
+  const notes: string[] = [];
+  const view = { note: (text: string) => notes.push(text), progress: vi.fn(), step: vi.fn() };
+  const imported = await target.add(
+    { model: { paths, architecture, use: 'chat', mtpLayers: 0, addsEos: false, chat } },
+    { view, merge: vi.fn(), signal: new AbortController().signal },
+  );
+  return { ...imported, notes: notes.join('\n') };
+}
+
+describe('Ollama 0.30 to 0.33', () => {
+  const open = (name = 'm', overwrite = false): Promise<Target> => {
+    vi.stubEnv('OLLAMA_HOST', host);
+    return openOllama(name, overwrite);
+  };
+
+  test('keeps a Jinja template that it follows, and says when it turns thinking on', async () => {
+    mock.reset({
+      jinja: (messages, think) => plain(messages) + (think ? '<think>' : ''),
+      hasToolsOrThinking: true,
+    });
+    expect(await add(await open())).toMatchObject({
+      chatFormat: 'jinja',
+      notes: expect.stringContaining('--think=false'),
+    });
+    const { template, parser, parameters } = mock.models.get('m') ?? {};
+    expect({ template, parser, parameters }).toEqual({ parameters: { stop: ['<end>'] } });
+  });
+
+  test('gets a translation where its guess loses the default system prompt', async () => {
+    const jinja = prefixed('Be kind.');
+    mock.reset({ jinja, guess: plain });
+    expect((await add(await open(), jinja)).chatFormat).toBe('template');
+    expect(mock.render('m', HELLO)).toBe(jinja(HELLO));
+    expect([[...mock.models.keys()], mock.rewrites]).toEqual([['m'], 1]);
+  });
+
+  test('the name of a Gemma 4 does not change its format', async () => {
+    mock.reset({ isGemma4: true });
+    const small: Format = (messages) => renderGemma4(messages, false);
+    await add(await open('from-31b'), small, { architecture: 'gemma4' });
+    expect(mock.render('from-31b', HELLO, false)).toBe(small(HELLO));
+  });
+
+  test.each([
+    ['a wrong guess without a translation', { jinja: numbered, guess: plain }, numbered, 'llama'],
+    ['bare messages', { hasToolsOrThinking: true }, plain, 'llama'],
+    ['a changed template of Gemma 4', { isGemma4: true }, plain, 'gemma4'],
+  ])('refuses %s, and keeps no model', async (_, behavior, template, architecture) => {
+    mock.reset(behavior);
+    await expect(add(await open(), template, { architecture })).rejects.toThrow('QD-1406');
+    expect(mock.models.size).toBe(0);
+  });
+
+  test('a date from another time zone is no difference', async () => {
+    mock.reset({ jinja: prefixed('Friday, 1 Jan 2027'), hasToolsOrThinking: true });
+    const imported = await add(await open(), prefixed('Thursday, 31 Dec 2026'), { hasDate: true });
+    expect(imported.chatFormat).toBe('jinja');
+  });
+
+  test('recognizes a rewritten file, but not with other weights or prompts', async () => {
+    mock.reset({ jinja: plain });
+    expect((await add(await open())).notes).toContain('unused upload');
+    expect((await add(await open())).changed).toBe(false);
+    await expect(add(await open(), plain, { weights: 'second' })).rejects.toThrow(
+      'from other files',
+    );
+    mock.behavior = { guess: numbered };
+    await expect(add(await open())).rejects.toThrow('its prompts differ');
+    expect((await add(await open('m', true))).chatFormat).toBe('template');
+  });
+
+  test.each([
+    ['unknown model architecture', 'QD-1405'],
+    ['no space left on device', 'QD-1407'],
+  ])('reports "%s" in create as %s', async (createError, code) => {
+    mock.reset({ createError });
+    await expect(add(await open())).rejects.toThrow(code);
+  });
+});
+
+test("LM Studio's former home wins if both exist", async () => {
+  for (const home of ['.lmstudio', '.cache/lm-studio']) write(`both/${home}/settings.json`);
+  vi.stubEnv('HOME', join(folder, 'both'));
+  expect((await add(openLmStudio(false))).folder).toContain('both/.cache/lm-studio/models');
+});
+
+describe('WSL', () => {
+  test("follows LM Studio's pointer and settings in the Windows profile", async () => {
+    const profile = write('profile', Buffer.from('C:\\Users\\Zoë B\r\n', 'utf16le'));
+    write('bin/cmd.exe', `#!/bin/sh\ncat '${profile}'`);
+    write('bin/wslpath', `#!/bin/sh\nprintf '%s' '${folder}/'"$2" | tr -d : | tr '\\\\' /`);
+    write('C/Users/Zoë B/.lmstudio-home-pointer', 'C:\\studio');
+    write('C/studio/settings.json', JSON.stringify({ downloadsFolder: 'D:\\models' }));
+    write('D/models/other');
+    vi.stubEnv('PATH', `${folder}/bin:${process.env['PATH']}`);
+    vi.stubEnv('HOME', folder);
+    vi.stubEnv('WSL_DISTRO_NAME', 'Ubuntu');
+    await add(openLmStudio(false));
+    expect(existsSync(join(folder, 'D/models/quantd/m/m.gguf'))).toBe(true);
+  });
+
+  test('says how to reach an Ollama in Windows', async () => {
+    const stopped = new MockOllama();
+    vi.stubEnv('OLLAMA_HOST', await stopped.listen());
+    vi.stubEnv('WSL_DISTRO_NAME', 'Ubuntu');
+    stopped.close();
+    await expect(openOllama('m', false)).rejects.toMatchObject({
+      detail: { hint: expect.stringContaining('mirrored') },
+    });
+  });
+});
