@@ -3,8 +3,9 @@
  *
  *   kernels/*.cpp ──▶ build/kernels/objects ──▶ build/kernels/quantd.node, tested, then renamed
  *
- *   node kernels/build.mjs                  the addon, for the instruction sets of this CPU
- *     --isa=native|all|avx2,avx512          which instruction sets (scalar is always built)
+ *   node kernels/build.mjs                  the addon, for the best instruction set of this CPU, the one
+ *                                           in QUANTD_ISA, and those that the addon already has
+ *     --isa=native|all|avx2,avx512          these sets instead of the best; native: all of this CPU
  *     --check  --bench                      also build/kernels/check, build/kernels/bench, and
  *                                           the same of the forward pass, check-forward …
  *     --sanitize                            only check-sanitize, … (ASan and UBSan)
@@ -29,7 +30,7 @@ import * as toolchain from './toolchain.mjs';
 const { kernelsDirectory, rootDirectory } = toolchain;
 const { values: options } = parseArgs({
   options: {
-    isa: { type: 'string', default: 'native' },
+    isa: { type: 'string' },
     target: { type: 'string' },
     check: { type: 'boolean', default: false },
     bench: { type: 'boolean', default: false },
@@ -44,10 +45,10 @@ const objectsDirectory = path.join(outDirectory, 'objects');
 const addonFile = path.join(outDirectory, 'quantd.node');
 const stampFile = path.join(outDirectory, 'quantd.json');
 const EXIT_ENVIRONMENT = 3;
-// Of one core, for what is compiled for an instruction set, and for all else: a first guess.
-const SECONDS_EACH = { '-O3': 7.5, '-O2': 0.2 };
+// A first guess of the CPU seconds per object, on a slow machine.
+const SECONDS_EACH = { '-O3': 5, '-O2': 1.5 };
 
-/** Something the reader of the terminal can mend. */
+/** A failure that the user can fix. */
 class BuildError extends Error {
   exit = 1;
   constructor(message, exit = 1) {
@@ -186,13 +187,13 @@ function selfTest(file) {
   throw new BuildError(fault);
 }
 
-/** Whether what stands in build/kernels was made from exactly this, and is whole. */
-function isCurrent(digest) {
+/** The record of the last build, if its addon is intact. */
+function readStamp() {
   try {
     const stamp = JSON.parse(readFileSync(stampFile, 'utf8'));
-    return stamp.digest === digest && stamp.addon === digestOf(readFileSync(addonFile));
+    return stamp.addon === digestOf(readFileSync(addonFile)) ? stamp : undefined;
   } catch {
-    return false; // No stamp, a broken one, or no addon: build.
+    return undefined;
   }
 }
 
@@ -222,7 +223,7 @@ async function buildAddon(plan) {
   const parts = toolchain.addonSources;
   const objects = nameObjects(toolchain.planObjects({ ...plan, parts }), plan);
   const digest = digestOf(...objects.flatMap((object) => [object.name, object.digest]));
-  if (isCurrent(digest)) {
+  if (readStamp()?.digest === digest) {
     console.log(`kernels: ${path.relative(rootDirectory, addonFile)} is up to date`);
     return;
   }
@@ -232,7 +233,10 @@ async function buildAddon(plan) {
   const addon = digestOf(readFileSync(made));
   renameSync(made, addonFile);
   writeStamp({
-    ...{ digest, addon, compiler: compiler.version.split('\n')[0] },
+    digest,
+    addon,
+    architecture: plan.architecture,
+    compiler: compiler.version.split('\n')[0],
     sets: toolchain.quantizingSets(sets, plan.architecture),
   });
   const seconds = ((performance.now() - started) / 1000).toFixed(1);
@@ -284,15 +288,28 @@ function chooseCompiler(clang) {
   );
 }
 
+function chooseSets({ compiler, architecture, cross, sanitize }) {
+  const native = toolchain.detectSets(architecture, compiler);
+  const isPortable = cross || options.prebuilt;
+  const wanted = (options.isa ?? (isPortable ? 'all' : 'best')).split(',');
+  // The programs compare every set with the scalar one.
+  if (options.check || options.bench || sanitize) wanted.push('scalar');
+  if (!isPortable && !sanitize) {
+    wanted.push(...native.filter((set) => set === process.env.QUANTD_ISA));
+    // Tests, or other machines that share this folder, still need the sets of the last build.
+    const last = readStamp();
+    if (last?.architecture === architecture) wanted.push(...last.sets);
+  }
+  return toolchain.chooseSets(wanted, architecture, native);
+}
+
 async function main() {
   const compiler = chooseCompiler(options.fuzz);
   const architecture = toolchain.architectureOf(options.target);
   const cross = architecture !== toolchain.architectureOf(undefined);
-  const isNative = options.isa === 'native' && !cross && !options.prebuilt;
-  const isa = options.isa === 'native' && !isNative ? 'all' : options.isa;
-  const sets = toolchain.chooseSets(isa, architecture, compiler);
   const { fuzz } = options;
   const sanitize = options.sanitize || fuzz;
+  const sets = chooseSets({ compiler, architecture, cross, sanitize });
   const plan = { compiler, architecture, sets, cross, sanitize, fuzz };
 
   mkdirSync(outDirectory, { recursive: true });

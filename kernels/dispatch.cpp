@@ -133,24 +133,19 @@ bool IsFeignedLack(const char* set) {
   return false;
 }
 
-struct Row {
-  const Kernels* kernels;
-  bool (*supported)();
-};
-
-[[maybe_unused]] bool Always() { return true; }
-
-const Row kFastestFirst[] = {
+const Kernels* const kFastestFirst[] = {
 #if defined(QUANTD_HAVE_AVX512)
-    {&avx512::kKernels, [] { return Cpu().avx512; }},
+    &avx512::kKernels,
 #endif
 #if defined(QUANTD_HAVE_AVX2)
-    {&avx2::kKernels, [] { return Cpu().avx2; }},
+    &avx2::kKernels,
 #endif
 #if defined(QUANTD_HAVE_NEON)
-    {&neon::kKernels, Always},
+    &neon::kKernels,
 #endif
-    {&scalar::kKernels, Always},
+#if defined(QUANTD_HAVE_SCALAR)
+    &scalar::kKernels,
+#endif
 };
 
 constexpr size_t kRows = sizeof kFastestFirst / sizeof kFastestFirst[0];
@@ -161,11 +156,7 @@ struct Sets {
   Sets() {
     const Kernels** run = runnable;
     const Kernels** lack = lacking;
-    for (const Row& row : kFastestFirst) {
-      const bool runs = row.supported() && !IsFeignedLack(row.kernels->isa);
-      // The scalar kernels are what the others are compared with.
-      *(runs || row.kernels == &scalar::kKernels ? run : lack)++ = row.kernels;
-    }
+    for (const Kernels* row : kFastestFirst) *(CpuRuns(row->isa) ? run : lack)++ = row;
   }
 };
 

@@ -22,17 +22,17 @@ const kernelSources = [
   'refine/coordinate-descent',
   'lora/add-update',
 ];
-/** The forward pass: likewise, and for the sets that differ in it alone. */
+/** The forward pass is also compiled once per instruction set. */
 const forwardSources = within('forward', [
-  'matmul',
   'row-ops',
   'activations',
   'attention',
   'linear-attention',
   'decode',
-  'forward-table',
 ]);
-/** Likewise, and for the sets that differ in integer matmuls alone. */
+/** The bfloat16 extensions compile only these again. */
+const matmulSources = within('forward', ['matmul', 'forward-table']);
+/** The integer extensions compile only these again. */
 const integerSources = ['forward/integer-matmul'];
 /** Compiled once, for every CPU of the architecture. */
 const commonSources = [
@@ -47,6 +47,8 @@ const commonSources = [
     'fixed-point',
   ]),
 ];
+/** Only these know which sets were built, so adding a set recompiles nothing else. */
+const dispatchSources = ['dispatch', 'forward/forward-dispatch'];
 /** The forward pass over a layer, for the addon and whatever measures it. */
 const executorSources = within('executor', [
   ...['thread-team', 'mapped-file', 'layer', 'weights'],
@@ -57,7 +59,7 @@ export const addonSources = [
   ...executorSources,
   ...within('addon', ['thread-pool', 'addon']),
 ];
-/** Besides, for an addon that other systems load. */
+/** An addon for other systems also needs these. */
 export const portableSources = process.platform === 'linux' ? ['addon/glibc-compat'] : [];
 export const programs = {
   check: ['checks/check'],
@@ -106,13 +108,13 @@ const architectures = {
         macros: [...avx512Macros, '__AVX512VNNI__'],
       },
       avx512bf16: {
-        only: forwardSources,
+        only: matmulSources,
         needs: 'avx512',
         flags: [...avx512Flags, '-mavx512bf16'],
         macros: [...avx512Macros, '__AVX512BF16__'],
       },
       amx: {
-        only: forwardSources,
+        only: matmulSources,
         needs: 'avx512',
         flags: [...avx512Flags, '-mavx512bf16', '-mamx-tile', '-mamx-bf16'],
         macros: [...avx512Macros, '__AVX512BF16__', '__AMX_TILE__', '__AMX_BF16__'],
@@ -227,18 +229,26 @@ export function architectureOf(target) {
   return name;
 }
 
-/** `native`, `all` or a list, to names of instruction sets; scalar is always among them. */
-export function chooseSets(wanted, architecture, compiler) {
+/**
+ * Resolves a list of instruction sets, which may contain `all`, `native` (those that this CPU supports) and `best`
+ * (the fastest of those). Each set comes with the extensions of it that this CPU supports.
+ */
+export function chooseSets(wanted, architecture, native) {
+  const { sets } = architectures[architecture];
+  const all = Object.keys(sets);
+  const groups = { all, native, best: quantizingSets(native, architecture).slice(-1) };
+  const named = wanted.flatMap((name) => groups[name] ?? name);
+  const unknown = named.find((name) => !all.includes(name));
+  if (unknown !== undefined) throw new Error(`--isa knows ${all.join(', ')}, not ${unknown}`);
+  const bases = named.map((name) => sets[name].needs ?? name);
+  const extensions = native.filter((name) => bases.includes(sets[name].needs));
+  return all.filter((name) => [...named, ...bases, ...extensions].includes(name));
+}
+
+/** The instruction sets that this CPU supports, slowest first. */
+export function detectSets(architecture, compiler) {
   const { sets } = architectures[architecture];
   const names = Object.keys(sets);
-  if (wanted === 'all') return names;
-  if (wanted !== 'native') {
-    const list = wanted.split(',');
-    const unknown = list.find((name) => !names.includes(name));
-    if (unknown !== undefined) throw new Error(`--isa knows ${names.join(', ')}, not ${unknown}`);
-    const needed = list.map((name) => sets[name].needs);
-    return names.filter((name) => ['scalar', ...list, ...needed].includes(name));
-  }
   const asked = spawnSync(compiler.command, ['-march=native', '-dM', '-E', '-x', 'c++', '-'], {
     encoding: 'utf8',
     input: '',
@@ -305,21 +315,26 @@ export function planObjects({ architecture, sets, parts, sanitize, fuzz }) {
       ...((!sanitize && tunings[`${path.basename(source)}-${set}`]) || []),
     ],
   });
-  const everything = [...kernelSources, ...forwardSources, ...integerSources];
+  const everything = [...matmulSources, ...integerSources, ...kernelSources, ...forwardSources];
   const kernels = sets.flatMap((set) => (known[set].only ?? everything).map(compiledFor(set)));
   const have = sets.map((set) => `-DQUANTD_HAVE_${set.toUpperCase()}`);
   const plain = [...commonSources, ...parts].map((source) => ({
     name: path.basename(source),
     source,
-    flags: [...base, '-O2', ...have, ...(source === 'addon/addon' ? addonFlags() : [])],
+    flags: [
+      ...base,
+      '-O2',
+      ...(dispatchSources.includes(source) ? have : []),
+      ...(source === 'addon/addon' ? addonFlags() : []),
+    ],
   }));
   const special = Object.entries(extra).map(([source, flags]) => ({
     name: path.basename(source),
     source,
     flags: [...base, '-O3', ...flags],
   }));
-  // The longest first, so that no core waits for it alone at the end.
-  return [...plain.reverse(), ...kernels, ...special];
+  // The small objects come last, so that all cores finish at about the same time.
+  return [...kernels, ...plain.reverse(), ...special];
 }
 
 /** Below `directory`, by the names that prebuildify gives: prebuilds/linux-x64/quantd.node. */

@@ -1,5 +1,5 @@
 // Set-up: packages, kernels and bundles, each only when it is needed.
-//   node scripts/setup.mjs [--dev]      --dev also installs what the tests need
+//   node scripts/setup.mjs [--dev]      --dev also installs the packages and compiles the instruction sets that tests need
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import {
@@ -154,7 +154,7 @@ export async function bundle(
 }
 
 /** Does what is missing and prints a line for each part. */
-export async function setup({ dev = false, isas = 'native' } = {}) {
+export async function setup({ dev = false, isas = dev ? 'native' : 'best' } = {}) {
   checkNode();
   const say = (part, seconds) => console.log(`setup  ${part.padEnd(10)} ${seconds} s`);
   say('packages', await timed(() => installPackages(dev)));

@@ -1,7 +1,7 @@
 // Quick tests: those of some folders or files, in seconds and without a build.
 //   npm run test:quick -- daemon/core/gguf [-t NAME]     without a folder: all that need no build
 // Where there is a build, tests that need it run too, and it is brought up to date for them.
-import { existsSync, readFileSync, statSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
 import { join, normalize } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { setup } from './setup.mjs';
@@ -28,10 +28,7 @@ if (files.length === 0) {
 const needing = files.filter((file) => !isLong(file) && needsBuild(file));
 const stampPath = join(root, 'build', 'kernels', 'quantd.json');
 const isBuilt = existsSync(stampPath);
-if (needing.length > 0 && isBuilt) {
-  const { sets } = JSON.parse(readFileSync(stampPath, 'utf8'));
-  await setup({ isas: sets.join() });
-}
+if (needing.length > 0 && isBuilt) await setup({ isas: 'native' });
 /** Why the file is not run, and what would run it. */
 function whyNot(file) {
   if (isLong(file)) return 'it is long (npx vitest run FILE)';

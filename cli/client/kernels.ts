@@ -6,7 +6,7 @@
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { accessSync, constants, existsSync, mkdirSync } from 'node:fs';
+import { accessSync, constants, existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -18,6 +18,7 @@ import { commandFaults } from '../faults.ts';
 declare const QUANTD_BUILD: Build;
 
 const ADDON = 'quantd.node';
+const CPU_INFO = '/proc/cpuinfo';
 
 /** Tells the user a sentence. */
 export type Notify = (text: string) => void;
@@ -30,14 +31,14 @@ export async function provideKernels(
 ): Promise<string> {
   const addon = kernelsPath(buildDirectory, cache);
   const script = join(buildDirectory, '../kernels/build.mjs');
-  if (!existsSync(addon)) await build(script, dirname(addon), notify);
+  if (needsBuild(addon)) await build(script, dirname(addon), notify);
   return addon;
 }
 
 /** Where the addon is, or is to be built. */
 export function kernelsPath(buildDirectory: string, cache: string | undefined): string {
   const own = join(buildDirectory, 'kernels');
-  if (existsSync(join(own, ADDON))) return join(own, ADDON);
+  if (!needsBuild(join(own, ADDON))) return join(own, ADDON);
   const home = dirname(buildDirectory);
   const platform = `${process.platform}-${process.arch}`;
   const packaged = join(home, 'prebuilds', platform, ADDON);
@@ -46,6 +47,38 @@ export function kernelsPath(buildDirectory: string, cache: string | undefined): 
   const users = ['kernels', version, commit, platform].join('-');
   const into = cache === undefined || canWrite(home) ? own : join(cache, users);
   return join(into, ADDON);
+}
+
+/**
+ * Whether the addon is missing, lacks the instruction set in QUANTD_ISA, or has none for this CPU. It is not loaded
+ * here, because `quantd doctor` must survive one that crashes.
+ */
+export function needsBuild(addon: string): boolean {
+  if (!existsSync(addon)) return true;
+  const built = readBuiltSets(addon);
+  if (built === undefined) return false;
+  const forced = process.env['QUANTD_ISA'];
+  const usable = detectSets().filter((set) => !forced || set === forced);
+  // The daemon reports a set that this CPU lacks.
+  return usable.length > 0 && !usable.some((set) => built.includes(set));
+}
+
+/** Reads the record of kernels/build.mjs. A packaged addon has every set, and no record. */
+function readBuiltSets(addon: string): readonly string[] | undefined {
+  try {
+    return JSON.parse(readFileSync(join(dirname(addon), 'quantd.json'), 'utf8')).sets;
+  } catch {
+    return undefined;
+  }
+}
+
+/** The instruction sets that this CPU may support. The build and the addon check more precisely. */
+function detectSets(): string[] {
+  if (process.arch === 'arm64') return ['scalar', 'neon'];
+  const sets = ['scalar', 'avx2', 'avx512'];
+  if (!existsSync(CPU_INFO)) return sets;
+  const flags = readFileSync(CPU_INFO, 'utf8');
+  return sets.filter((set) => set === 'scalar' || flags.includes(` ${set}`));
 }
 
 function canLoad(addon: string): boolean {

@@ -14,7 +14,7 @@ import { type FaultMessage, reasonOf } from '../../proto/fault.ts';
 import { type Area, type DoctorRequest, type Finding, found } from '../../proto/reports/doctor.ts';
 import type { RunRequest } from '../../proto/requests/requests.ts';
 import { bundledDaemon, cacheDirectory, isFound } from '../client/daemon.ts';
-import { kernelsPath } from '../client/kernels.ts';
+import { kernelsPath, needsBuild } from '../client/kernels.ts';
 import { readRuns } from '../client/run-files.ts';
 import { writeLines } from '../format.ts';
 
@@ -31,10 +31,12 @@ export async function examine(
 ): Promise<AreaFinding[]> {
   const { dataDirectory } = places;
   const build = dirname(bundledDaemon());
+  const addonPath = kernelsPath(build, cacheDirectory);
   const request: DoctorRequest = {
     ...places,
     dataOption: isFound(dataDirectory) ? '' : ` --data ${shellWord(dataDirectory)}`,
-    addonPath: kernelsPath(build, cacheDirectory),
+    addonPath,
+    needsBuild: needsBuild(addonPath),
     runs: readRuns(dataDirectory),
   };
   const all = areas.map(async (area) => {

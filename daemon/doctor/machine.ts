@@ -1,6 +1,5 @@
 /** Checks settings, CPU and kernels, memory, the open file limit, and the running daemon. */
 
-import { existsSync } from 'node:fs';
 import { availableParallelism, freemem } from 'node:os';
 import { dirname } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
@@ -34,7 +33,7 @@ export async function* checkMachine(request: DoctorRequest): AsyncIterable<Findi
     yield ofFault('bad-setting', error);
   }
   yield fine(`quantd ${buildText(QUANTD_BUILD)}`);
-  yield existsSync(addonPath) ? checkKernels(addonPath) : await checkCompiler(request);
+  yield request.needsBuild ? await checkCompiler(request) : checkKernels(addonPath);
   yield checkMemory();
   const files = Number(/^Max open files +(\d+)/m.exec(await textOf('/proc/self/limits'))?.[1]);
   if (files < OPEN_FILES_MIN) {
@@ -85,7 +84,7 @@ async function checkCompiler({ addonPath }: DoctorRequest): Promise<Finding> {
   }
   const build = [process.execPath, fileURLToPath(new URL('build.mjs', file))];
   return found('kernels-missing', text, {
-    hint: 'the first run compiles them in a few minutes, or you can compile them now',
+    hint: 'the first run compiles them in a minute or two, or you can compile them now',
     command: [...build, `--into=${dirname(addonPath)}`].map(shellWord).join(' '),
   });
 }

@@ -280,7 +280,8 @@ class ForwardBorder : public Promising<ForwardBorder> {
     std::string isa;
     if (!ReadOptions(call[0], threads, isa)) return;
     tools_.kernels = PickKernels(nullptr);
-    tools_.forward = isa.empty() ? PickForward(tools_.kernels->isa) : PickForward(isa.c_str());
+    if (isa.empty() && tools_.kernels != nullptr) isa = tools_.kernels->isa;
+    tools_.forward = PickForward(isa.c_str());
     if (tools_.forward == nullptr) {
       ThrowUnavailable(env, isa);
       return;

@@ -32,7 +32,9 @@ const ForwardKernels* const kFastestFirst[] = {
 #if defined(QUANTD_HAVE_NEON)
     &neon::kForward,
 #endif
+#if defined(QUANTD_HAVE_SCALAR)
     &scalar::kForward,
+#endif
 };
 
 // Integer kernels that replace those of another set.

@@ -7,12 +7,13 @@
 
 namespace quantd::QUANTD_ISA {
 
+using namespace QUANTD_BASE_ISA;
+
 // Constant, so that no code of this instruction set runs before it is asked for.
 constinit const ForwardKernels kForward = {
     .isa = QUANTD_TEXT(QUANTD_ISA),
-    .matmuls = {&QUANTD_MODE_A_ISA::kF32Matmuls, &QUANTD_MODE_A_ISA::kF16Matmuls,
-                 &kBf16Matmuls},
-    .integers = &QUANTD_MODE_A_ISA::kIntegers,
+    .matmuls = {&kF32Matmuls, &kF16Matmuls, &kBf16Matmuls},
+    .integers = &QUANTD_BASE_ISA::kIntegers,
     .needs_flush = NeedsFlush,
     .flush = Flush,
     .largest_half = LargestHalf,

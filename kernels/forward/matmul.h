@@ -10,26 +10,27 @@
 
 #include "forward/forward.h"
 
-namespace quantd::QUANTD_ISA {
+// The sets that extend avx512 have their own bfloat16 matmul, and share all its other kernels.
+#if defined(__AVX512BF16__)
+#define QUANTD_BASE_ISA avx512
+#else
+#define QUANTD_BASE_ISA QUANTD_ISA
+#endif
+
+namespace quantd::QUANTD_BASE_ISA {
 
 extern const MatmulKernel kF32Matmuls;
 extern const MatmulKernel kF16Matmuls;
+
+}  // namespace quantd::QUANTD_BASE_ISA
+
+namespace quantd::QUANTD_ISA {
+
 extern const MatmulKernel kBf16Matmuls;
 
 bool NeedsFlush(const uint8_t* weights, size_t count);
 void Flush(const uint8_t* weights, size_t count, uint8_t* into);
 
 }  // namespace quantd::QUANTD_ISA
-
-// The sets that go beyond avx512 have the last of the three alone, and for mode A those of avx512.
-#if defined(__AVX512BF16__)
-#define QUANTD_MODE_A_ISA avx512
-namespace quantd::avx512 {
-extern const MatmulKernel kF32Matmuls;
-extern const MatmulKernel kF16Matmuls;
-}  // namespace quantd::avx512
-#else
-#define QUANTD_MODE_A_ISA QUANTD_ISA
-#endif
 
 #endif

@@ -4,8 +4,9 @@
 #define QUANTD_FORWARD_OPS_H_
 
 #include "forward/forward.h"
+#include "forward/matmul.h"
 
-namespace quantd::QUANTD_ISA {
+namespace quantd::QUANTD_BASE_ISA {
 
 // row-ops.cpp
 void Norm(const float* from, size_t from_stride, size_t rows, size_t width, const float* weight,
@@ -48,6 +49,6 @@ void Narrow(const float* values, size_t count, uint16_t* into);
 size_t AttentionScratch(size_t keys, size_t width);
 void Attention(const AttentionHead& head, size_t first, size_t count, float* scratch);
 
-}  // namespace quantd::QUANTD_ISA
+}  // namespace quantd::QUANTD_BASE_ISA
 
 #endif

@@ -18,6 +18,8 @@ export interface DoctorRequest {
   readonly out: string | undefined;
   /** Where the kernels are, or will be compiled to. */
   readonly addonPath: string;
+  /** Whether the next command would compile kernels. */
+  readonly needsBuild: boolean;
   readonly hub: HubAccess;
   readonly runs: readonly RunRecord[];
 }

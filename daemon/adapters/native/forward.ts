@@ -33,6 +33,7 @@ import {
   construct,
   fromAddon,
   type KernelOptions,
+  selfTestOnce,
   systemError,
   type Ticketed,
 } from './kernels.ts';
@@ -69,11 +70,7 @@ export interface ForwardAddon extends ForwardKernels {
 export function loadForward({ planRegisters, ...options }: ForwardOptions): ForwardAddon {
   const native = construct<NativeForward>('ForwardKernels', options);
   const { isa, isas, threads } = native.info;
-  const wrong = native.selfTest();
-  if (wrong !== undefined) {
-    native.close();
-    throw new FaultError(kernelFaults.selfTestFailed, { why: `${isa} ${wrong}` });
-  }
+  selfTestOnce(native);
   const openMemoryFile = fromAddon(options.addonPath, 'openMemoryFile') as OpenMemoryFile;
   const loading = { openMemoryFile, threads };
   return {

@@ -15,7 +15,7 @@ export const kernelFaults = {
     areas: ['machine'],
     exit: exitCodes.environment,
     what: 'the requested instruction set is not built, or this CPU lacks it',
-    hint: 'unset QUANTD_ISA, or build every set: node kernels/build.mjs --isa=all',
+    hint: 'unset QUANTD_ISA, or set it to one that this CPU has: avx512, avx2, neon or scalar',
   },
   selfTestFailed: {
     code: 'QD-5104',

@@ -89,11 +89,7 @@ type NativeConstructor<Native> = new (options: { threads: number; isa?: string }
  */
 export function loadKernels(options: KernelOptions): Addon {
   const native = construct<NativeKernels>('Kernels', options);
-  const wrong = native.selfTest();
-  if (wrong !== undefined) {
-    native.close();
-    throw new FaultError(kernelFaults.selfTestFailed, { why: `${native.info.isa} ${wrong}` });
-  }
+  selfTestOnce(native);
   // Other machines wait for these digests, so they must not queue behind the kernels.
   const threads = Math.min(options.threads, HASH_THREADS_MAX);
   const hasher = construct<NativeKernels>('Kernels', { ...options, threads });
@@ -136,6 +132,24 @@ function followed<Result>(
 ): Ticketed<Result> {
   const timer = onDone && setInterval(() => onDone(native.bytesDone(ticket)), LOOK_MS);
   return { ticket, promise: promise.finally(() => clearInterval(timer)) };
+}
+
+/** The instruction sets that have passed their self-test in this process, by class of the addon. */
+const tested = new Map<unknown, readonly string[]>();
+
+/** A self-test takes longer than a small run, and each stage opens its own threads. @throws FaultError `selfTestFailed` */
+export function selfTestOnce(
+  native: Pick<NativeKernels, 'selfTest' | 'close'> & { readonly info: { readonly isa: string } },
+): void {
+  const { isa } = native.info;
+  const passed = tested.get(native.constructor) ?? [];
+  if (passed.includes(isa)) return;
+  const wrong = native.selfTest();
+  if (wrong !== undefined) {
+    native.close();
+    throw new FaultError(kernelFaults.selfTestFailed, { why: `${isa} ${wrong}` });
+  }
+  tested.set(native.constructor, [...passed, isa]);
 }
 
 /** Locks a file for this process; needs no threads. */
