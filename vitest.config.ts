@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { configDefaults, defineConfig, type ViteUserConfig } from 'vitest/config';
 
-// The types and limits of what peers say, which the tests of most rooms import.
+// The types and limits of what peers say, which the tests of most modules import.
 execFileSync(process.execPath, ['scripts/generate-proto.mjs']);
 
 const soakTests: string[] = [];
@@ -25,11 +25,16 @@ if (process.env['QUANTD_SOAK'] === undefined) {
   soakTests.push('cluster-tests/simulator/seeds-{2,3,4}.test.ts');
 }
 
+// These spend much of their time waiting for timers: see scripts/run-tests.mjs. Each has its own process.
+const networkTests = [
+  'daemon/adapters/{network,wan}/**/*.test.ts',
+  'cluster-tests/{cluster,doctor}/**/*.test.ts',
+  'cluster-tests/download/outage.test.ts',
+];
 // These mock modules, timers or the environment, or watch their process, so each needs its own. The
 // others share one, because loading the daemon's modules takes longer than most test files.
 const isolatedTests = [
-  'daemon/adapters/{disk,native,network,wan}/**/*.test.ts',
-  'cluster-tests/{cluster,doctor}/**/*.test.ts',
+  'daemon/adapters/{disk,native}/**/*.test.ts',
   'cluster-tests/oracle/left-out-sets.test.ts',
 ];
 // These download from a hub or a registry.
@@ -41,7 +46,10 @@ const exclude = [...configDefaults.exclude, ...soakTests];
 const config: ViteUserConfig = defineConfig({
   test: {
     // On a test, or for all of a file in its first comment: `@module-tag long`. See CONTRIBUTING.md.
-    tags: [{ name: 'long', description: 'run by npm run test:long', timeout: 600_000 }],
+    tags: [
+      { name: 'long', description: 'run by npm run test:long', timeout: 600_000 },
+      { name: 'soak', description: 'run by npm run soak' },
+    ],
     // No test asks the public DHT: those of the internet make one of their own.
     // Releases are scored only where a test asks for it.
     env: { QUANTD_DHT: 'none', QUANTD_SCORE_CHUNKS: '0' },
@@ -50,16 +58,16 @@ const config: ViteUserConfig = defineConfig({
     testTimeout: 120_000,
     hookTimeout: 120_000,
     pool: 'forks',
-    maxWorkers: 2,
     projects: [
       { extends: true, test: { name: 'online', include: onlineTests, exclude } },
+      { extends: true, test: { name: 'network', include: networkTests, exclude, env } },
       { extends: true, test: { name: 'isolated', include: isolatedTests, exclude, env } },
       {
         extends: true,
         test: {
           name: 'shared',
           include: ['{proto,cli,daemon,cluster-tests}/**/*.test.ts'],
-          exclude: [...exclude, ...onlineTests, ...isolatedTests],
+          exclude: [...exclude, ...onlineTests, ...networkTests, ...isolatedTests],
           env,
           isolate: false,
         },

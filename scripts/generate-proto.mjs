@@ -1,6 +1,6 @@
 // Makes the types of peer.proto's messages, and the table that proto/peer/peer-codec.ts reads and checks them by.
 //   node scripts/generate-proto.mjs      writes build/proto/peer.js and peer.d.ts
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import protobuf from 'protobufjs';
 
@@ -98,15 +98,20 @@ export function generateProto() {
   });
   mkdirSync(at('build/proto'), { recursive: true });
   const head = '// Made from proto/peer.proto by scripts/generate-proto.mjs.\n';
-  writeFileSync(
+  writeIfChanged(
     at('build/proto/peer.js'),
     `${head}export const tables = ${JSON.stringify(tables, undefined, 1)};\n`,
   );
   const declared = 'export declare const tables: Record<string, unknown>;\n';
-  writeFileSync(
+  writeIfChanged(
     at('build/proto/peer.d.ts'),
     [head + declared, ...interfaces, ...unions].join('\n'),
   );
+}
+
+/** Another test process may be reading the file. */
+function writeIfChanged(path, text) {
+  if (!existsSync(path) || readFileSync(path, 'utf8') !== text) writeFileSync(path, text);
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) generateProto();

@@ -1,17 +1,14 @@
 // Kernel checks: what the kernels promise, where vitest cannot look.
-//   node scripts/kernel-checks.mjs           the quick form, as in `npm run test:long`, unless build/ says that it has passed
-//   node scripts/kernel-checks.mjs --force   even then
+//   node scripts/kernel-checks.mjs           the quick form, as in `npm run test:long`
 //   node scripts/kernel-checks.mjs --soak    all rows, every instruction set under sanitizers, and a fuzzer
 // Both compare each instruction set with the scalar one, run Arm in an emulator, and smoke-test the benchmark.
 // Missing compilers are installed on CI. Elsewhere the quick form leaves out what needs them, and the soak fails.
 import { execFile, spawnSync } from 'node:child_process';
-import { createHash } from 'node:crypto';
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { findCompiler } from '../kernels/toolchain.mjs';
 import { provide } from './debian-packages.mjs';
 import { runOrExit, timed } from './setup.mjs';
 
@@ -23,32 +20,11 @@ const FUZZ_SECONDS = 1200;
 const CHECKS = ['check', 'check-forward', 'check-executor', 'check-forward-ops'];
 const ARM = 'aarch64-linux-gnu-';
 const clang = process.env.CXX ?? 'clang++-14';
-const cacheFile = join(programs, 'passed-checks');
-let isComplete = true;
-
-/** A digest of all that decides the outcome: the code, the compilers and the emulator, and what this CPU can run. */
-function cacheKey() {
-  const hash = createHash('sha256');
-  const sources = readdirSync(join(root, 'kernels'), { recursive: true })
-    .filter((name) => /\.(cpp|h|inc|mjs)$/.test(name))
-    .map((name) => `kernels/${name}`);
-  for (const file of [...sources.sort(), 'scripts/kernel-checks.mjs']) {
-    hash.update(`${file}\n`).update(readFileSync(join(root, file)));
-  }
-  const compiler = findCompiler(process.env)?.command ?? 'g++';
-  const tools = [compiler, clang, `${ARM}g++`, 'qemu-aarch64'].map((tool) => [tool, '--version']);
-  const features = [compiler, '-march=native', '-dM', '-E', '-x', 'c++', '-'];
-  for (const [command, ...args] of [...tools, features]) {
-    hash.update(`${command}\n${spawnSync(command, args, { input: '' }).stdout}`);
-  }
-  return `${hash.digest('hex')}\n`;
-}
 
 /** Whether a part's compilers are there; a soak that leaves something out has not passed. */
 function provideCompilers(commands, packages) {
   const provided = provide(commands, packages);
   if (!provided && soak) process.exit(3);
-  isComplete &&= provided;
   return provided;
 }
 
@@ -172,15 +148,7 @@ function checkLeftOut() {
   }
 }
 
-const hasPassed = existsSync(cacheFile) && readFileSync(cacheFile, 'utf8') === cacheKey();
-if (hasPassed && !soak && !process.argv.includes('--force')) {
-  console.log('kernel checks: skipped, because this code has passed them here; --force runs them');
-  process.exit(0);
-}
-rmSync(cacheFile, { force: true });
 const sanitize = soak ? checkAllSanitized : checkScalarSanitized;
 for (const work of [checkNative, smokeBench, checkLeftOut, checkArm, sanitize]) {
   console.log(`${work.name} took ${await timed(work)} s`);
 }
-// With the compilers that were installed on the way.
-if (isComplete) writeFileSync(cacheFile, cacheKey());

@@ -152,6 +152,9 @@ if (unknown !== undefined) {
 await setup({ dev: true, isas: 'all' });
 // The image is built without Docker.
 provide(['debootstrap'], ['debootstrap']);
+// The whole package has kernels for Arm, which run emulated.
+if (process.arch !== 'arm64')
+  provide(['aarch64-linux-gnu-g++', 'qemu-aarch64'], ['g++-aarch64-linux-gnu', 'qemu-user']);
 const git = spawnSync('git', ['rev-parse', '--short', 'HEAD'], { cwd: root, encoding: 'utf8' });
 const commit = git.stdout.trim();
 const machine = `${cpus()[0]?.model ?? 'unknown CPU'}, ${cpus().length} cores`;
@@ -162,7 +165,12 @@ for (const [index, [name, ...command]] of parts.entries()) {
   if (chosen.length > 0 && !chosen.includes(index + 1)) continue;
   let status;
   const seconds = await timed(() => {
-    const env = { ...process.env, QUANTD_SOAK: '1', QUANTD_TEST_SEED: seed };
+    const env = {
+      ...process.env,
+      QUANTD_SOAK: '1',
+      QUANTD_TEST_SEED: seed,
+      VITEST_MAX_WORKERS: '2',
+    };
     status = spawnSync(process.execPath, command, { cwd: root, stdio: 'inherit', env }).status;
   });
   if (status !== 0) failed++;

@@ -4,8 +4,9 @@
 import { existsSync, statSync } from 'node:fs';
 import { join, normalize } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { runTests } from './run-tests.mjs';
 import { setup } from './setup.mjs';
-import { isLong, needsBuild, runVitest, testFiles } from './test-files.mjs';
+import { isLong, needsBuild, testFiles } from './test-files.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const args = process.argv.slice(2);
@@ -36,4 +37,5 @@ function whyNot(file) {
 }
 for (const file of files.filter(whyNot)) console.log(`left out, ${whyNot(file)}: ${file}`);
 const running = files.filter((file) => !whyNot(file));
-process.exit(running.length === 0 ? 0 : runVitest(running, '!long', options));
+const { hasPassed } = await runTests(running, '!long', options);
+process.exitCode = hasPassed ? 0 : 1;

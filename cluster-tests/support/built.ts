@@ -19,6 +19,7 @@ export const stampPath: string = join(root, 'build', 'kernels', 'quantd.json');
 /** What `npm run package` puts into the package for a platform such as linux-arm64. */
 export const packagedAddon = (platform: string): string =>
   join(root, 'build/package/prebuilds', platform, 'quantd.node');
+export const cliScript: string = join(root, 'build', 'cli.mjs');
 export const daemonScript: string = join(root, 'build', 'daemon.mjs');
 export const libraryScript: string = join(root, 'build', 'library.mjs');
 /** What a user starts; QUANTD_LAUNCHER names another build to test, such as an installed one. */

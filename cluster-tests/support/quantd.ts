@@ -1,9 +1,7 @@
 /**
- * Quantd: runs the program as a user does, from its launcher, and catches what it says.
+ * Runs a command of the built program, and captures its output.
  *
- *   arguments ──▶ node cli/quantd ──▶ exit code, stdout, stderr, events of --json
- *
- * The tests see nothing of the program but this, its files and its exit code.
+ *   arguments ──▶ node cli/quantd, or in-process.ts ──▶ exit code, stdout, stderr, events of --json
  */
 
 import { spawn } from 'node:child_process';
@@ -14,6 +12,7 @@ import process from 'node:process';
 import { type Connection, connectOwn, findDaemon, isBusy } from '../../cli/client/daemon.ts';
 import { daemonScript, launcher, root } from './built.ts';
 import { DAEMON_POOL } from './daemon-pool.ts';
+import { runInProcess } from './in-process.ts';
 
 /** Longer than any run of the tests; a run that hangs must not hold up the others for ever. */
 const RUN_MS_MAX = 110_000;
@@ -77,11 +76,26 @@ async function runInPool(pool: string, args: readonly string[], options: RunOpti
   }
 }
 
-function run(args: readonly string[], data: string, options: RunOptions): Promise<Run> {
+const OWN_PROCESS = /^(up|join|service|dashboard|logs|import|doctor|bugreport|--solo)$/;
+
+/** Whether the command may depend on its process: on signals, its directory, or what its children inherit. */
+function needsProcess(
+  args: readonly string[],
+  { directory, environment, signal }: RunOptions,
+): boolean {
+  const { QUANTD_LAUNCHER, QUANTD_SOAK } = process.env;
+  const reason = directory ?? environment ?? signal ?? QUANTD_LAUNCHER ?? QUANTD_SOAK;
+  return reason !== undefined || args.some((word) => OWN_PROCESS.test(word));
+}
+
+async function run(args: readonly string[], data: string, options: RunOptions): Promise<Run> {
   const { directory = root, environment = {}, signal, timeoutMs = RUN_MS_MAX } = options;
+  const env = { ...process.env, NO_COLOR: '1', QUANTD_DATA: data, ...environment };
+  if (!needsProcess(args, options))
+    return { ...(await runInProcess(args, env, timeoutMs)), signal: null };
   const quantd = spawn(process.execPath, [launcher, ...args], {
     cwd: directory,
-    env: { ...process.env, NO_COLOR: '1', QUANTD_DATA: data, ...environment },
+    env,
     stdio: ['ignore', 'pipe', 'pipe'],
     timeout: timeoutMs,
     ...(signal !== undefined && { signal }),

@@ -20,5 +20,6 @@ export function isLeftToSoak(what: string): boolean {
 
 /** A test that only the soak runs. */
 export function soakTest(title: string, body: TestFunction, timeoutMs?: number): void {
-  test.skipIf(isLeftToSoak(title))(title, body, timeoutMs);
+  const limit = timeoutMs === undefined ? {} : { timeout: timeoutMs };
+  test.skipIf(isLeftToSoak(title))(title, { tags: 'soak', ...limit }, body);
 }

@@ -1,0 +1,83 @@
+// Runs test files in two vitest processes at once, and reports their times.
+//   files ──▶ runTests ──▶ a summary, and build/test-times.tsv or build/long-test-times.tsv
+// @ts-check
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+
+/** @typedef {import('./test-report.mjs').FileResult} FileResult */
+
+const root = fileURLToPath(new URL('..', import.meta.url));
+const vitest = join(root, 'node_modules', 'vitest', 'vitest.mjs');
+const SLOW_FILE_SECONDS = 5;
+const SLOW_TEST_SECONDS = 1;
+// The network tests mostly wait for timers, so they get a worker beside the two that keep the cores busy.
+const LANES = [
+  ['--project=network', '--maxWorkers=1'],
+  ['--project=!network', '--maxWorkers=2'],
+];
+
+/** @param {string[]} files @param {'long' | '!long'} tags @param {string[]} options more options for vitest */
+export async function runTests(files, tags, options = []) {
+  if (!existsSync(vitest)) {
+    console.error('packages are missing; install them: npm ci');
+    process.exit(3);
+  }
+  // Without a file, vitest would run all of them.
+  if (files.length === 0) return { hasPassed: true, results: [] };
+  const args = [`--tags-filter=${tags}`, ...options, ...files];
+  const lanes = await Promise.all(LANES.map((lane, index) => runLane([...lane, ...args], index)));
+  const results = lanes.flatMap((lane) => lane.results).sort((a, b) => b.seconds - a.seconds);
+  writeTimes(results, tags === 'long' ? 'long-test-times.tsv' : 'test-times.tsv');
+  printSummary(results);
+  return { hasPassed: results.length > 0 && lanes.every(({ status }) => status === 0), results };
+}
+
+/** @param {string[]} args @param {number} index */
+async function runLane(args, index) {
+  const report = join(root, 'build', `test-report-${process.pid}-${index}.json`);
+  const reporters = ['--reporter=default', '--reporter=./scripts/test-report.mjs'];
+  const child = spawn(
+    process.execPath,
+    [vitest, 'run', '--passWithNoTests', ...reporters, ...args],
+    {
+      cwd: root,
+      // On a terminal, each process would redraw the other's lines.
+      stdio: ['ignore', 'pipe', 'inherit'],
+      // npm's warnings would hide the failures.
+      env: { ...process.env, npm_config_loglevel: 'error', QUANTD_TEST_REPORT: report },
+    },
+  );
+  child.stdout.pipe(process.stdout);
+  const [status] = await once(child, 'close');
+  /** @type {FileResult[]} */
+  const results = existsSync(report) ? JSON.parse(readFileSync(report, 'utf8')) : [];
+  rmSync(report, { force: true });
+  return { status, results };
+}
+
+/** @param {FileResult[]} results @param {string} table */
+function writeTimes(results, table) {
+  const lines = results.flatMap(({ file, seconds, tests }) =>
+    [{ name: '', seconds }, ...tests.filter((test) => test.seconds >= SLOW_TEST_SECONDS)].map(
+      (row) => `${row.seconds.toFixed(1)}\t${file}\t${row.name}\n`,
+    ),
+  );
+  writeFileSync(join(root, 'build', table), lines.join(''));
+}
+
+/** @param {FileResult[]} results */
+function printSummary(results) {
+  for (const { file, seconds } of results) {
+    if (seconds >= SLOW_FILE_SECONDS)
+      console.log(`slow  ${seconds.toFixed(1).padStart(6)} s  ${file}`);
+  }
+  for (const { file, outcome } of results) if (outcome === 'failed') console.log(`FAILED  ${file}`);
+  const tests = results.flatMap((result) => result.tests);
+  const counts = ['passed', 'failed', 'skipped'].map(
+    (state) => `${tests.filter((test) => test.state === state).length} ${state}`,
+  );
+  console.log(counts.join(', '));
+}

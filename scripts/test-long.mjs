@@ -1,0 +1,72 @@
+// Long tests: runs the tests that are tagged `long`, and the gated checks whose inputs have changed.
+//   npm run test:long
+//   npm run test:long -- --all            also the checks that have passed with these inputs
+//   npm run test:long -- browser nat      only these checks
+// @ts-check
+import { spawnSync } from 'node:child_process';
+import { parseArgs } from 'node:util';
+import { provide } from './debian-packages.mjs';
+import { digestInputs, gatedChecks, RECORD, readPasses, recordResult } from './gated-checks.mjs';
+import { runTests } from './run-tests.mjs';
+import { setup } from './setup.mjs';
+import { hasLong, testFiles } from './test-files.mjs';
+
+const { values, positionals: named } = parseArgs({
+  options: { all: { type: 'boolean' } },
+  allowPositionals: true,
+});
+const names = gatedChecks.map(({ name }) => name);
+if (!named.every((name) => names.includes(name))) {
+  console.error(`test:long: the checks are ${names.join(', ')}`);
+  process.exit(2);
+}
+
+/** @param {{ name: string, digest: string }} check */
+function isDue({ name, digest }) {
+  if (named.length > 0) return named.includes(name);
+  if (values.all || readPasses()[name] !== digest) return true;
+  console.log(`check ${name}: skipped, because ${RECORD} records a pass with the same inputs`);
+  return false;
+}
+
+/** @param {import('./gated-checks.mjs').Check} check @returns {import('./test-report.mjs').Outcome} */
+function installAndRunScript({ script, tools = {} }) {
+  const hasTools = provide(Object.keys(tools), Object.values(tools).flat());
+  if (script && spawnSync(process.execPath, [script], { stdio: 'inherit' }).status !== 0)
+    return 'failed';
+  return hasTools ? 'passed' : 'incomplete';
+}
+
+// The digests come first, so that an edit during the run is not recorded as tested.
+const due = gatedChecks.map((check) => ({ ...check, digest: digestInputs(check) })).filter(isDue);
+await setup({ dev: true });
+provide(['ip', 'nft'], ['iproute2', 'nftables']);
+provide(['tmux', 'zsh', 'fish'], ['tmux', 'zsh', 'fish']);
+// exFAT is a file system without sockets.
+provide(['mount.exfat-fuse', 'mkfs.exfat'], ['exfat-fuse', 'exfatprogs']);
+const scripts = due.map(installAndRunScript);
+
+const gated = gatedChecks.flatMap(({ tests }) => tests);
+const ungated =
+  named.length > 0 ? [] : testFiles().filter((file) => hasLong(file) && !gated.includes(file));
+const { hasPassed, results } = await runTests(
+  [...ungated, ...due.flatMap(({ tests }) => tests)],
+  'long',
+);
+
+for (const [index, { name, tests, digest }] of due.entries()) {
+  const outcomes = [
+    scripts[index],
+    ...tests.map((test) => results.find(({ file }) => file === test)?.outcome),
+  ];
+  if (outcomes.includes('failed')) {
+    recordResult(name, undefined);
+    console.log(`check ${name}: failed`);
+  } else if (outcomes.every((outcome) => outcome === 'passed')) {
+    recordResult(name, digest);
+    console.log(`check ${name}: passed; commit ${RECORD}`);
+  } else {
+    console.log(`check ${name}: no pass is recorded, because it did not run completely`);
+  }
+}
+process.exitCode = hasPassed && !scripts.includes('failed') ? 0 : 1;
