@@ -25,7 +25,7 @@ if (process.env['QUANTD_SOAK'] === undefined) {
   soakTests.push('cluster-tests/simulator/seeds-{2,3,4}.test.ts');
 }
 
-// These spend much of their time waiting for timers: see scripts/run-tests.mjs. Each has its own process.
+// These spend much of their time waiting for timers: see scripts/testing/run-tests.mjs. Each has its own process.
 const networkTests = [
   'daemon/adapters/{network,wan}/**/*.test.ts',
   'cluster-tests/{cluster,doctor}/**/*.test.ts',

@@ -1,12 +1,10 @@
 // Commands: writes docs/commands.md from what the built program says to --help.
 //   node scripts/commands.mjs            writes it
 //   node scripts/commands.mjs --print    shows it; a test compares
-import { execFile } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
-import { promisify } from 'node:util';
+import { load, root } from './load.mjs';
 
-const root = fileURLToPath(new URL('..', import.meta.url));
+const { runInProcess } = await load('support/in-process.ts');
 const HEAD = `# Commands
 
 Every command with its options, as \`quantd COMMAND --help\` says them. Options of several commands stand once, at the
@@ -14,11 +12,13 @@ end. This file is made by \`node scripts/commands.mjs\` after \`npm run setup\`.
 `;
 
 async function helpOf(argv) {
-  const args = ['build/cli.mjs', ...argv, '--help'];
-  const env = { ...process.env, NO_COLOR: '1' };
-  // What a variable sets would stand there as the default.
-  delete env.QUANTD_DATA;
-  const { stdout } = await promisify(execFile)(process.execPath, args, { cwd: root, env });
+  // The environment is empty, since the help shows a variable's value as the default.
+  const { code, stdout, stderr } = await runInProcess(
+    `${root}build/cli.mjs`,
+    [...argv, '--help'],
+    {},
+  );
+  if (code !== 0) throw new Error(stderr);
   // The program names the pages where they lie.
   return stdout.trimEnd().replaceAll(`${root}docs/`, 'docs/');
 }

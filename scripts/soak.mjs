@@ -9,7 +9,7 @@ import { cpus } from 'node:os';
 import { fileURLToPath } from 'node:url';
 import { provide } from './debian-packages.mjs';
 import { setup, timed } from './setup.mjs';
-import { testFiles } from './test-files.mjs';
+import { testFiles } from './testing/test-files.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 /** @param {string} text */

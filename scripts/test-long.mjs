@@ -6,10 +6,16 @@
 import { spawnSync } from 'node:child_process';
 import { parseArgs } from 'node:util';
 import { provide } from './debian-packages.mjs';
-import { digestInputs, gatedChecks, RECORD, readPasses, recordResult } from './gated-checks.mjs';
-import { runTests } from './run-tests.mjs';
+import {
+  digestInputs,
+  gatedChecks,
+  RECORD,
+  readPasses,
+  recordResult,
+} from './testing/gated-checks.mjs';
+import { runTests } from './testing/run-tests.mjs';
 import { setup } from './setup.mjs';
-import { hasLong, testFiles } from './test-files.mjs';
+import { hasLong, testFiles } from './testing/test-files.mjs';
 
 const { values, positionals: named } = parseArgs({
   options: { all: { type: 'boolean' } },
@@ -29,7 +35,7 @@ function isDue({ name, digest }) {
   return false;
 }
 
-/** @param {import('./gated-checks.mjs').Check} check @returns {import('./test-report.mjs').Outcome} */
+/** @param {import('./testing/gated-checks.mjs').Check} check @returns {import('./test-report.mjs').Outcome} */
 function installAndRunScript({ script, tools = {} }) {
   const hasTools = provide(Object.keys(tools), Object.values(tools).flat());
   if (script && spawnSync(process.execPath, [script], { stdio: 'inherit' }).status !== 0)

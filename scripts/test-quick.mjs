@@ -4,9 +4,9 @@
 import { existsSync, statSync } from 'node:fs';
 import { join, normalize } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { runTests } from './run-tests.mjs';
+import { runTests } from './testing/run-tests.mjs';
 import { setup } from './setup.mjs';
-import { isLong, needsBuild, testFiles } from './test-files.mjs';
+import { isLong, needsBuild, testFiles } from './testing/test-files.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const args = process.argv.slice(2);

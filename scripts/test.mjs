@@ -2,9 +2,9 @@
 //   npm test
 // @ts-check
 import { provide } from './debian-packages.mjs';
-import { runTests } from './run-tests.mjs';
+import { runTests } from './testing/run-tests.mjs';
 import { setup } from './setup.mjs';
-import { isLong, testFiles } from './test-files.mjs';
+import { isLong, testFiles } from './testing/test-files.mjs';
 
 await setup({ dev: true });
 provide(['ip'], ['iproute2']);

@@ -7,20 +7,23 @@
 
 import { spawnSync } from 'node:child_process';
 import { cpSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, relative } from 'node:path';
 import process from 'node:process';
 import { expect, onTestFinished, test } from 'vitest';
 import { kernelInfo } from '../oracle/quantizer-samples.ts';
-import { root } from '../support/built.ts';
+import { cliScript, daemonScript, root } from '../support/built.ts';
 import { makeScratch } from '../support/quantd.ts';
 
 test('compiles the best instruction set first, and another when QUANTD_ISA asks for it', async () => {
   const scratch = await makeScratch('isa');
   onTestFinished(scratch.remove);
   const at = (name: string): string => join(scratch.path, name);
-  const built = ['cli.mjs', 'daemon.mjs', 'chunks', 'kernels/objects'].map(
-    (name) => `build/${name}`,
-  );
+  const built = [
+    relative(root, cliScript),
+    relative(root, daemonScript),
+    'build/chunks',
+    'build/kernels/objects',
+  ];
   for (const part of ['cli/quantd', 'package.json', 'kernels', ...built]) {
     cpSync(join(root, part), at(part), { recursive: true });
   }

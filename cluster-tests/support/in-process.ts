@@ -14,14 +14,14 @@ import { PassThrough, Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { pathToFileURL } from 'node:url';
 import { runInThisContext } from 'node:vm';
-import { once } from '../../daemon/util/once.ts';
-import { cliScript, launcher } from './built.ts';
 
 type Main = (process: object, loadBuiltin: (name: string) => unknown) => Promise<void>;
 
 const requireBuiltin = createRequire(import.meta.url);
 
-const compileMain = once(async (): Promise<Main> => {
+const compiled = new Map<string, Promise<Main>>();
+
+async function compileMain(cliScript: string): Promise<Main> {
   const { build } = await import('esbuild');
   const { outputFiles } = await build({
     entryPoints: [cliScript],
@@ -47,15 +47,18 @@ const compileMain = once(async (): Promise<Main> => {
   });
   const source = `async (process, loadBuiltin) => { 'use strict'; ${outputFiles[0]?.text} }`;
   return runInThisContext(source, { filename: 'cli-in-process.js' });
-});
+}
 
 /** The command has no terminal, an empty standard input, and the test's working directory. */
 export async function runInProcess(
+  cliScript: string,
   args: readonly string[],
   env: NodeJS.ProcessEnv,
-  timeoutMs: number,
+  timeoutMs = 60_000,
 ): Promise<{ code: number; stdout: string; stderr: string }> {
-  const main = await compileMain();
+  const compiling = compiled.get(cliScript) ?? compileMain(cliScript);
+  compiled.set(cliScript, compiling);
+  const main = await compiling;
   const { platform, arch, versions, execPath, cwd, getuid } = process;
   const own = Object.assign(new EventEmitter(), {
     platform,
@@ -65,7 +68,7 @@ export async function runInProcess(
     cwd,
     getuid,
     env,
-    argv: [execPath, launcher, ...args],
+    argv: [execPath, cliScript, ...args],
     exitCode: 0,
     stdin: Readable.from([]),
     stdout: new PassThrough(),

@@ -10,7 +10,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import process from 'node:process';
 import { type Connection, connectOwn, findDaemon, isBusy } from '../../cli/client/daemon.ts';
-import { daemonScript, launcher, root } from './built.ts';
+import { cliScript, daemonScript, launcher, root } from './built.ts';
 import { DAEMON_POOL } from './daemon-pool.ts';
 import { runInProcess } from './in-process.ts';
 
@@ -92,7 +92,7 @@ async function run(args: readonly string[], data: string, options: RunOptions): 
   const { directory = root, environment = {}, signal, timeoutMs = RUN_MS_MAX } = options;
   const env = { ...process.env, NO_COLOR: '1', QUANTD_DATA: data, ...environment };
   if (!needsProcess(args, options))
-    return { ...(await runInProcess(args, env, timeoutMs)), signal: null };
+    return { ...(await runInProcess(cliScript, args, env, timeoutMs)), signal: null };
   const quantd = spawn(process.execPath, [launcher, ...args], {
     cwd: directory,
     env,

@@ -16,7 +16,7 @@ import { listImports } from './test-files.mjs';
  * @property {Record<string, string[]>} [tools] The Debian packages for each command that it needs.
  */
 
-const root = fileURLToPath(new URL('..', import.meta.url));
+const root = fileURLToPath(new URL('../..', import.meta.url));
 export const RECORD = '.ci/passed.json';
 
 const tinyModels = readdirSync(join(root, 'fixtures'))

@@ -9,7 +9,7 @@ import { fileURLToPath } from 'node:url';
 
 /** @typedef {import('./test-report.mjs').FileResult} FileResult */
 
-const root = fileURLToPath(new URL('..', import.meta.url));
+const root = fileURLToPath(new URL('../..', import.meta.url));
 const vitest = join(root, 'node_modules', 'vitest', 'vitest.mjs');
 const SLOW_FILE_SECONDS = 5;
 const SLOW_TEST_SECONDS = 1;
@@ -38,7 +38,7 @@ export async function runTests(files, tags, options = []) {
 /** @param {string[]} args @param {number} index */
 async function runLane(args, index) {
   const report = join(root, 'build', `test-report-${process.pid}-${index}.json`);
-  const reporters = ['--reporter=default', '--reporter=./scripts/test-report.mjs'];
+  const reporters = ['--reporter=default', '--reporter=./scripts/testing/test-report.mjs'];
   const child = spawn(
     process.execPath,
     [vitest, 'run', '--passWithNoTests', ...reporters, ...args],

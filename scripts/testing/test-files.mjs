@@ -4,7 +4,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-const root = fileURLToPath(new URL('..', import.meta.url));
+const root = fileURLToPath(new URL('../..', import.meta.url));
 const FOLDERS = ['proto', 'cli', 'daemon', 'cluster-tests'];
 // This module names the files of the build, so a test that imports it needs them.
 const BUILT = 'cluster-tests/support/built.ts';
