@@ -121,7 +121,15 @@ export function addConvertCommand(program: Command): void {
   const convert = program
     .command('convert')
     .description('convert a checkpoint to an unquantized GGUF')
-    .requiredOption('--type <type>', 'BF16, F16 or F32');
+    .requiredOption('--type <type>', 'BF16, F16 or F32')
+    .addOption(
+      new Option(
+        '--adapter-only',
+        "write a LoRA adapter alone, for llama.cpp's --lora (default type: F32)",
+      )
+        .implies({ type: 'F32' })
+        .conflicts('metadata'),
+    );
   addConversion(convert, undefined);
   const mmproj = program
     .command('mmproj')
@@ -130,7 +138,10 @@ export function addConvertCommand(program: Command): void {
   addConversion(mmproj, true);
 }
 
-function addConversion(typed: Command<[], { type: string }>, mmproj: true | undefined): void {
+function addConversion(
+  typed: Command<[], { type: string; adapterOnly?: true }>,
+  mmproj: true | undefined,
+): void {
   const command = typed
     .argument('<source>', 'checkpoint directory, or org/name[@revision] on a hub')
     .requiredOption('-o, --out <file>', 'output file')
@@ -142,6 +153,7 @@ function addConversion(typed: Command<[], { type: string }>, mmproj: true | unde
     submit(options, {
       kind: 'convert',
       mmproj,
+      adapterOnly: options.adapterOnly,
       ...sourceFields(source, options),
       type: options.type,
       out: resolve(options.out),

@@ -128,7 +128,13 @@ export function sourceFields(
   text: string,
   options: SourceOptions,
   files: readonly { readonly path: string }[] = [],
-): { source: string; base?: string; hub: HubAccess | undefined; keepSource: boolean | undefined } {
+): {
+  source: string;
+  base?: string;
+  workingDirectory?: string;
+  hub: HubAccess | undefined;
+  keepSource: boolean | undefined;
+} {
   const source = sourceOf(text);
   const paths = [source, ...files.map(({ path }) => path)];
   // The base model of an adapter may be on the hub.
@@ -136,7 +142,11 @@ export function sourceFields(
   const isAdapter = existsSync(join(folder, 'adapter_config.json'));
   const usesHub = isAdapter || paths.some((path) => path.startsWith(HUB_PREFIX));
   const hub = usesHub ? hubOf(options) : undefined;
-  return { source, ...baseField(options), hub, keepSource: options.keepSource };
+  const base =
+    isAdapter && options.base === undefined
+      ? { workingDirectory: process.cwd() }
+      : baseField(options);
+  return { source, ...base, hub, keepSource: options.keepSource };
 }
 
 export function baseField({ base }: Pick<SourceOptions, 'base'>): { base?: string } {

@@ -1,7 +1,7 @@
 /** The adapters that PEFT and MLX-LM have written for the models of fixtures/published/, and edited copies of them. */
 
-import { cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { cpSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import {
   rewriteSafetensors,
@@ -30,5 +30,26 @@ export function copyAdapter(name: string, folder: string, { config, tensors }: E
     readdirSync(folder).find((file) => /^adapter.*\.safetensors$/.test(file)) ?? '',
   );
   if (tensors) writeFileSync(weights, rewriteSafetensors(readFileSync(weights), tensors));
+  return folder;
+}
+
+export const readJsonFile = (folder: string, file: string) =>
+  JSON.parse(readFileSync(join(folder, file), 'utf8'));
+
+/** Writes texts as they are, and other values as JSON. @returns the folder */
+export function writeFiles(folder: string, files: Readonly<Record<string, unknown>>): string {
+  for (const [file, content] of Object.entries(files)) {
+    mkdirSync(dirname(join(folder, file)), { recursive: true });
+    writeFileSync(
+      join(folder, file),
+      typeof content === 'string' ? content : JSON.stringify(content),
+    );
+  }
+  return folder;
+}
+
+/** @returns the folder */
+export function copyModel(name: string, folder: string): string {
+  cpSync(join(published, name), folder, { recursive: true });
   return folder;
 }

@@ -1,93 +1,23 @@
 /** Goal: an adapter is merged as it was trained, or refused when it is opened. Method: edited fixtures, in process. */
 
-import { createHash } from 'node:crypto';
 import { cpSync, mkdirSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, test } from 'vitest';
-import { openSource } from '../../daemon/adapters/disk/source-directory.ts';
-import { loadKernels } from '../../daemon/adapters/native/kernels.ts';
-import { parseYaml } from '../../daemon/adapters/text/yaml.ts';
+import { expect, test } from 'vitest';
 import { AdapterConfig } from '../../daemon/core/lora/adapter-config.ts';
 import { listBaseCandidates } from '../../daemon/core/lora/base-name.ts';
 import { planMerge } from '../../daemon/core/lora/plan-merge.ts';
 import type { Source } from '../../daemon/ports/index.ts';
-import { describeSource } from '../../daemon/roles/inputs/describe-source.ts';
-import { withEncoders } from '../../daemon/roles/inputs/open-encoders.ts';
 import { readSmall } from '../../daemon/roles/inputs/read-file.ts';
-import { openModelSource } from '../../daemon/roles/lora/open-adapter.ts';
-import { quantizeRequest } from '../../proto/requests/requests.ts';
-import { addonPath } from '../support/built.ts';
 import {
-  readSafetensors,
   rewriteSafetensors,
   type StoredTensor,
 } from '../support/checkpoints/rewrite-safetensors.ts';
-import { makeScratch } from '../support/quantd.ts';
 import { adapters, copyAdapter, type Edit, published } from './fixtures.ts';
+import { byName, digest, drop, mapTensors, rename, setUpAdapters, WEIGHTS } from './in-process.ts';
 import { readValues, writeMerged } from './plain-merge.ts';
 
-const kernels = loadKernels({ addonPath, threads: 1 });
-const { signal } = new AbortController();
-let scratch: Awaited<ReturnType<typeof makeScratch>>;
-let folders = 0;
-beforeAll(async () => {
-  scratch = await makeScratch('adapter-opening');
-});
-afterAll(async () => {
-  kernels.close();
-  await scratch.remove();
-});
+const { signal, newFolder, copy, use, describe, merge } = setUpAdapters();
 
-const newFolder = (): string => join(scratch.path, `${folders++}`, 'my-adapter');
-const copy = (name: string, edit?: Edit): string => copyAdapter(name, newFolder(), edit);
-
-async function use<Result>(
-  folder: string,
-  base: string | undefined,
-  work: (source: Source) => Promise<Result>,
-) {
-  const source = await openModelSource(
-    folder,
-    { base },
-    {
-      kernels,
-      sha256: (bytes) => createHash('sha256').update(bytes).digest(),
-      open: (path) => openSource(path, { hashFile: kernels.sha256File }),
-    },
-  );
-  return await work(source).finally(() => source.close());
-}
-
-function describe(folder: string, fields: { base?: string; mmproj?: string[] } = {}) {
-  const request = quantizeRequest.parse({ kind: 'quantize', source: folder, out: '/', ...fields });
-  return use(folder, fields.base, async (source) => {
-    const described = await describeSource(
-      source,
-      request,
-      { parseYaml: async (text) => parseYaml(text) },
-      signal,
-    );
-    return await withEncoders(described, request, source, signal);
-  });
-}
-
-const WEIGHTS = 'model.safetensors';
-const byName = (file: Uint8Array = new Uint8Array(0)) =>
-  new Map(readSafetensors(Buffer.from(file)).tensors.map((tensor) => [tensor.name, tensor]));
-const merge = (folder: string, base?: string) =>
-  use(folder, base, async (source) => byName(await readSmall(source, WEIGHTS, 1e8, signal)));
-const digest = (tensors: ReadonlyMap<string, StoredTensor>) =>
-  Object.fromEntries(
-    [...tensors].map(([name, { bytes }]) => [name, createHash('sha1').update(bytes).digest('hex')]),
-  );
-
-const mapTensors = (change: (tensor: StoredTensor) => StoredTensor | StoredTensor[]): Edit => ({
-  tensors: (all) => all.flatMap(change),
-});
-const rename = (from: string | RegExp, to: string): Edit =>
-  mapTensors((tensor) => ({ ...tensor, name: tensor.name.replace(from, to) }));
-const drop = (part: string): Edit =>
-  mapTensors((tensor) => (tensor.name.includes(part) ? [] : tensor));
 const zeroFactors = mapTensors((tensor) =>
   tensor.name.includes('lora_B') ? { ...tensor, bytes: Buffer.alloc(tensor.bytes.length) } : tensor,
 );
@@ -109,7 +39,7 @@ test.each([
   'qwen35-dora',
   'qwen2-bias',
 ])('it makes no difference how %s is cut into reads', (name) =>
-  use(join(adapters, name), undefined, async (source) => {
+  use(join(adapters, name), {}, async (source) => {
     const whole = Buffer.from((await readSmall(source, WEIGHTS, 1e8, signal)) ?? []);
     const parts = new Uint8Array(whole.length);
     for (let at = 0; at < parts.length; at += 7919) {
@@ -271,8 +201,64 @@ const refused: readonly (readonly [string, string, Edit, string, string])[] = [
     'magnitude',
   ],
   ['an unknown module', 'llama-lora', rename(Q, 'pooler'), 'QD-2235', 'pooler.lora_A'],
-  ['an unknown suffix', 'llama-lora', rename(/lora_(.)\./, 'lora_$1.other.'), 'QD-2235', '.other.'],
-  ['a classifier', 'llama-saved', rename('lm_head', 'score'), 'QD-2235', 'score.weight'],
+  [
+    'an unknown suffix',
+    'llama-lora',
+    rename(/lora_(.)\./, 'lora_$1_other.'),
+    'QD-2227',
+    'form of name',
+  ],
+  [
+    'two adapters',
+    'llama-lora',
+    rename(/(\d)(.*lora_.)/, '$1$2.task$1'),
+    'QD-2227',
+    '"task0" and "task1"',
+  ],
+  [
+    'a frozen table alone',
+    'llama-saved',
+    rename('lm_head', 'lm_head.original_module'),
+    'QD-2227',
+    'frozen',
+  ],
+  [
+    "Unsloth's 4-bit experts",
+    'llama-lora',
+    rename(Q, 'layers.0.mlp.experts.down_projs.0'),
+    'QD-2227',
+    'gpt-oss',
+  ],
+  ['an alpha of 0', 'llama-lora', { config: { lora_alpha: 0 } }, 'QD-2227', 'key lora_alpha'],
+  [
+    'a scale of 0',
+    'llama-mlx',
+    { config: { lora_parameters: { scale: 0 } } },
+    'QD-2227',
+    'lora_parameters.scale',
+  ],
+  [
+    'too many patterns',
+    'llama-lora',
+    { config: { rank_pattern: { ...new Array(10_001).fill(2) } } },
+    'QD-2206',
+    'the limit is 10000',
+  ],
+  [
+    'a long base name',
+    'llama-lora',
+    { config: { base_model_name_or_path: `/models--${'a--'.repeat(300_000)}` } },
+    'QD-2206',
+    'the limit is 4096',
+  ],
+  [
+    'a large config',
+    'llama-lora',
+    { config: { note: 'x'.repeat(1e7) } },
+    'QD-2202',
+    'the limit is 10000000',
+  ],
+  ['a classifier', 'llama-saved', rename('lm_head', 'score'), 'QD-2227', 'classifier'],
   ['more layers', 'llama-lora', rename('layers.1.', 'layers.2.'), 'QD-2235', 'layers.2.'],
   ['fewer layers', 'llama-lora', drop('layers.1.'), 'QD-2235', 'a layer 1'],
   [
@@ -465,7 +451,7 @@ test('reads a base in the files of PyTorch', async () => {
   expect(model.tensors.length).toBe(Object.keys(expected).length);
   const read = (source: Source) =>
     Promise.all(files.map(({ file }) => readSmall(source, file, 1e8, signal)));
-  const merged = (await use(folder, base, read)).flatMap((file) => [...byName(file)]);
+  const merged = (await use(folder, { base }, read)).flatMap((file) => [...byName(file)]);
   expect(digest(new Map(merged))).toMatchObject(expected);
 });
 

@@ -63,12 +63,20 @@ test('a calibrated run with a local base', async () => {
   expect(results).toEqual((await quantize(at('merged'), options)).results);
 });
 
+test('names the key of a revision that does not exist', async () => {
+  const config = { base_model_name_or_path: 'test-org/base', revision: 'unsloth' };
+  const adapter = copyAdapter('qwen35-lora', at('pinned'), { config });
+  const { stderr } = await runQuantd(['plan', adapter, '--type', 'Q8_0', '--hub-url', hub.url]);
+  expect(stderr).toMatch(/key revision of adapter_config.json.* --base test-org\/base\./);
+});
+
 test('--best, with the adapter and its base on a hub; also streamed', long, async () => {
   const { results } = await quantize(at('merged'), BEST);
   expect(Object.keys(results).join()).toContain('score of');
   const streamed = await quantize('test-org/tuned', [...BEST, '--stream']);
   expect(streamed.events.some(streamedPast(1))).toBe(true);
   expect(streamed.results).toEqual(results);
+  expect(JSON.stringify(streamed.events)).not.toContain('merge the adapter first');
   expect((await quantize('test-org/tuned', BEST)).results).toEqual(results);
 });
 

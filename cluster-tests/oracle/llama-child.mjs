@@ -49,7 +49,7 @@ const contextWord = {
 const ggmlF32 = 0;
 const ggmlF16 = 1;
 
-const tasks = { quantize, tokenize, logits, metadata };
+const tasks = { quantize, tokenize, logits, metadata, endTokens };
 const llama = bind();
 checkDefaults();
 
@@ -71,6 +71,11 @@ function bind() {
   return {
     ...bindInference(lib),
     quantizeDefaults: lib.func('QuantizeParams llama_model_quantize_default_params()'),
+    isEnd: lib.func('bool llama_vocab_is_eog(void *vocabulary, int32 token)'),
+    loadAdapter: lib.func('void *llama_adapter_lora_init(void *model, const char *path)'),
+    setAdapters: lib.func(
+      'int32 llama_set_adapters_lora(void *context, void **adapters, size_t count, float *scales)',
+    ),
     metaCount: lib.func('int32 llama_model_meta_count(void *model)'),
     metaKey: lib.func(
       'int32 llama_model_meta_key_by_index(void *model, int32 index, _Out_ uint8 *text, size_t bytes)',
@@ -190,15 +195,25 @@ function tokenize({ model: file, texts, parseSpecial, addBos }) {
   });
 }
 
-function logits({ model: file, sequences, positions }) {
+function endTokens({ model: file }) {
+  return withModel(file, (model) => {
+    const vocabulary = llama.vocabulary(model);
+    const ids = Array.from({ length: llama.vocabularySize(vocabulary) }, (_, id) => id);
+    return ids.filter((id) => llama.isEnd(vocabulary, id));
+  });
+}
+
+function logits({ model: file, sequences, positions, lora }) {
   return withModel(file, (model) => {
     const vocabulary = llama.vocabularySize(llama.vocabulary(model));
-    return sequences.map((ids) => decodeOnce(model, vocabulary, ids, positions));
+    const adapter = lora && llama.loadAdapter(model, lora);
+    if (adapter === null) throw new Error('llama.cpp refuses to load the adapter');
+    return sequences.map((ids) => decodeOnce(model, vocabulary, ids, positions, adapter));
   });
 }
 
 /** A fresh context for each sequence, so that none sees the cache of another. */
-function decodeOnce(model, vocabulary, ids, positions) {
+function decodeOnce(model, vocabulary, ids, positions, adapter) {
   const params = llama.contextDefaults();
   params.words[contextWord.contextTokens] = Math.max(64, ids.length);
   params.words[contextWord.batchTokens] = Math.max(64, ids.length);
@@ -211,6 +226,7 @@ function decodeOnce(model, vocabulary, ids, positions) {
   // Its threads wait by spinning, which is slow where others compute too.
   llama.setThreads(context, 1, 1);
   try {
+    if (adapter) llama.setAdapters(context, [adapter], 1, Float32Array.of(1));
     const code = llama.decode(context, {
       tokenCount: ids.length,
       tokens: Int32Array.from(ids),

@@ -91,8 +91,14 @@ export interface Oracle {
   tokenize(model: string, texts: readonly string[], options?: TokenizeOptions): Promise<number[][]>;
   /** For each sequence of token ids the logits of its last position; F32 cache, no flash attention. */
   logits(model: string, sequences: readonly (readonly number[])[]): Promise<Float32Array[]>;
-  /** As `logits`, for every position. */
-  allLogits(model: string, sequences: readonly (readonly number[])[]): Promise<Float32Array[][]>;
+  /** As `logits`, for every position. @param lora an adapter's GGUF, applied as by `--lora` */
+  allLogits(
+    model: string,
+    sequences: readonly (readonly number[])[],
+    lora?: string,
+  ): Promise<Float32Array[][]>;
+  /** The tokens at which llama.cpp stops generating. */
+  endTokens(model: string): Promise<number[]>;
   /** The scalar metadata as llama.cpp prints it, in the file's order; arrays are abridged. */
   metadata(model: string): Promise<[string, string][]>;
   close(): Promise<void>;
@@ -136,8 +142,16 @@ export function openOracle({ threads = 2 }: { readonly threads?: number } = {}):
       const all = await call('logits', { model, sequences, positions: 'last' });
       return (all as Float32Array[][]).map((rows) => rows[0] ?? new Float32Array());
     },
-    async allLogits(model, sequences) {
-      return (await call('logits', { model, sequences, positions: 'all' })) as Float32Array[][];
+    async allLogits(model, sequences, lora) {
+      return (await call('logits', {
+        model,
+        sequences,
+        positions: 'all',
+        lora,
+      })) as Float32Array[][];
+    },
+    async endTokens(model) {
+      return (await call('endTokens', { model })) as number[];
     },
     async metadata(model) {
       return (await call('metadata', { model })) as [string, string][];

@@ -8,6 +8,7 @@
 
 import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import { openChatTemplate } from '../../daemon/adapters/text/chat-template.ts';
 import type { Model } from '../../daemon/core/models/family.ts';
 import type { Source } from '../../daemon/ports/source.ts';
 import { describeSource } from '../../daemon/roles/inputs/describe-source.ts';
@@ -109,7 +110,10 @@ export class Edited {
       overwrite: false,
       ...options,
     } as const;
-    const ports = { parseYaml: async (text: string) => JSON.parse(text) as unknown };
+    const ports = {
+      openTemplate: openChatTemplate,
+      parseYaml: async (text: string) => JSON.parse(text) as unknown,
+    };
     const { signal } = new AbortController();
     const { model, notices } = await describeSource(source, request, ports, signal);
     const all = [...model.general, ...model.parameters, ...model.vocabulary];

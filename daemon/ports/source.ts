@@ -1,6 +1,7 @@
 /** The port for reading the files of a model. Re-exported by index.ts. */
 
 import type { Checkpoint, SourceRange, SourceTensor } from '../core/checkpoint/checkpoint.ts';
+import type { MergedTensor } from '../core/lora/merged-tensor.ts';
 import type { WeightPiece } from './weight-piece.ts';
 
 /** A directory, a repository, or the files of one GGUF, read-only. */
@@ -38,9 +39,13 @@ export interface Source {
 /** What a merged source is computed from. */
 export interface MergedParts {
   readonly base: Source;
+  /** Its path or repository, for messages. */
+  readonly baseName: string;
   readonly adapter: Source;
+  /** Whether 0.5.0 took another base, tokenizer or config for this adapter. */
+  readonly isCorrected: boolean;
   /** As the files of the base have them. */
-  readonly baseTensors: Pick<Checkpoint, 'tensors' | 'unusable' | 'files'>;
+  readonly baseTensors: Pick<Checkpoint, 'tensors' | 'unusable' | 'files' | 'config'>;
   /** The adapter's file with tensors. */
   readonly weightsFile: string;
   readonly changes: readonly AdapterChange[];
@@ -54,6 +59,7 @@ export interface MergedParts {
 export interface AdapterChange {
   readonly name: string;
   readonly range: SourceRange;
+  readonly tensor: MergedTensor;
   /** One of the adapter's tensors for it; undefined if they leave it as it is. */
   findTrained(signal: AbortSignal): Promise<SourceTensor | undefined>;
 }

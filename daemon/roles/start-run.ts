@@ -5,6 +5,8 @@ import { FaultError } from '../../proto/fault.ts';
 import type { RunRequest } from '../../proto/requests/requests.ts';
 import { type GuestPorts, Offloading } from './guests/offloading.ts';
 import { fetchMatrices } from './inputs/fetch-matrices.ts';
+import { keepEarlierReading } from './keep-earlier-reading.ts';
+import { convertAdapter } from './lora/convert-adapter.ts';
 import { type PublishPorts, publish } from './release/publish.ts';
 import { type ReleasePorts, release } from './release/release.ts';
 import { type ReproducePorts, reproduce } from './release/reproduce.ts';
@@ -35,12 +37,16 @@ export async function startRun(
   const onNotice = (text: string): void => report({ type: 'notice', text });
   try {
     const progress = new Progress(own.clock, report);
-    const { request, openFile } = await fetchMatrices(asked, own, progress, drain);
+    // Only the opening of sources gets it, so that it becomes part of no key or file.
+    const { workingDirectory, ...wanted } = { workingDirectory: undefined, ...asked };
+    const { request, openFile } = await fetchMatrices(wanted, own, progress, drain);
     const openSource: StartPorts['openSource'] = (source, options) =>
-      own.openSource(source, { signal: drain, ...options, notify: onNotice });
+      own.openSource(source, { signal: drain, ...options, workingDirectory, notify: onNotice });
     const ports = { ...own, openFile, openSource };
     const start = (used: StartPorts): Promise<void> =>
-      keepPlainText(request, report, (tried, tell) => carryOut(tried, used, tell, drain));
+      keepPlainText(request, report, (tried, tell) =>
+        keepEarlierReading(tried, used, drain, (...read) => carryOut(...read, tell, drain)),
+      );
     if (guestAccess !== undefined && WITH_GUESTS.includes(request.kind)) {
       const offloading = new Offloading({ ...ports, guestAccess, onNotice });
       await offloading.carry(() => start({ ...ports, offloading }));
@@ -62,5 +68,7 @@ async function carryOut(
   else if (request.kind === 'score')
     await scoreRun(request, { ...ports, network: ports.network() }, report, drain);
   else if (isGgufRequest(request)) await rewriteGguf(request, ports, report, drain);
+  else if (request.kind === 'convert' && request.adapterOnly)
+    await convertAdapter(request, ports, report, drain);
   else await runCommand(request, ports, report, drain);
 }

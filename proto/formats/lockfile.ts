@@ -49,6 +49,7 @@ export const wishes = quantizeRequest
     kind: true,
     source: true,
     base: true,
+    workingDirectory: true,
     hub: true,
     keepSource: true,
     keepMoments: true,

@@ -20,6 +20,7 @@ export const recipeCheckRequest = z.strictObject({
   /** With a source, as a run names it, the report has the type of every tensor. */
   source: text.optional(),
   base: text.optional(),
+  workingDirectory: text.optional(),
   hub: hubAccess.optional(),
 });
 export const recipeShowRequest = z.strictObject({
@@ -31,6 +32,7 @@ export const recipeFromRequest = z.strictObject({ source: text, hub: hubAccess.o
 export const chooseRequest = z.strictObject({
   source: text,
   base: text.optional(),
+  workingDirectory: text.optional(),
   hub: hubAccess.optional(),
   /** Free memory of the machine that will run the model, and the tokens of context that must fit too. */
   fitsBytes: z.number().int().min(1),

@@ -18,6 +18,7 @@ const SEED_MAX = 2 ** 32 - 1;
 const source = {
   source: text.optional(),
   base: text.optional(),
+  workingDirectory: text.optional(),
   hub: hubAccess.optional(),
   keepSource: z.boolean().optional(),
 };

@@ -54,6 +54,8 @@ const common = {
   source: text,
   /** If `source` is an adapter: its base model, in place of the one that it names. */
   base: text.optional(),
+  /** The user's directory, where the relative path of an adapter's base model may start. */
+  workingDirectory: text.optional(),
   hub: hubAccess.optional(),
   /** Whether downloaded files of a repository stay in the data directory after the run. */
   keepSource: z.boolean().optional(),
@@ -250,6 +252,8 @@ const convertRequest = z.strictObject({
   kind: z.literal('convert'),
   /** Whether to convert the vision and audio encoders instead of the model. */
   mmproj: z.literal(true).optional(),
+  /** Whether to write an adapter alone, for llama.cpp's `--lora`, instead of merging it. */
+  adapterOnly: z.literal(true).optional(),
   type: text,
   /** Absolute path of the output file. */
   out: text,
@@ -287,6 +291,7 @@ const scoreRequest = z.strictObject({
   source: common.source,
   hub: common.hub,
   base: common.base,
+  workingDirectory: common.workingDirectory,
   keepSource: common.keepSource,
   /** `path` is written as `source` is. */
   files: z.array(namedFile).min(1).max(FILES_MAX),
@@ -334,7 +339,7 @@ export type CalledModel = z.infer<typeof calledModel>;
 export type GivenMetadata = NonNullable<QuantizeRequest['metadata']>;
 export type QuantizeRequest = z.infer<typeof quantizeRequest>;
 export type ReleaseRequest = z.infer<typeof releaseRequest>;
-type ConvertRequest = z.infer<typeof convertRequest>;
+export type ConvertRequest = z.infer<typeof convertRequest>;
 export type ScoreRequest = z.infer<typeof scoreRequest>;
 export type CalibrationRequest = z.infer<typeof calibrationRequest>;
 export type MakeImatrixRequest = z.infer<typeof makeImatrixRequest>;

@@ -24,18 +24,19 @@ const INDEX_BYTES_MAX = 32_000_000;
 // Files that a checkpoint or a release of it needs. The templates are those that
 // `transformers` knows by name.
 const USUAL_FILES = [
-  ...['config.json', 'generation_config.json', 'model.safetensors', INDEX_FILE],
+  ...[
+    'config.json',
+    'adapter_config.json',
+    'generation_config.json',
+    'model.safetensors',
+    INDEX_FILE,
+  ],
   ...['tokenizer.json', 'tokenizer_config.json', 'special_tokens_map.json', 'added_tokens.json'],
   ...['tokenizer.model', 'vocab.json', 'merges.txt', 'chat_template.jinja', 'chat_template.json'],
   ...['additional_chat_templates/tool_use.jinja', 'additional_chat_templates/rag.jinja'],
   ...['preprocessor_config.json', 'processor_config.json', 'tiktoken.model', 'tekken.json'],
   ...['modules.json', '1_Pooling/config.json', '1_LogitScore/config.json'],
-  ...[
-    'adapter_config.json',
-    'adapter_model.safetensors',
-    'adapter_model.bin',
-    'adapters.safetensors',
-  ],
+  ...['adapter_model.safetensors', 'adapter_model.bin', 'adapters.safetensors'],
   ...['README.md', 'LICENSE', 'LICENSE.txt', 'LICENSE.md', 'COPYING'],
 ];
 const PYTORCH_INDEX = 'pytorch_model.bin.index.json';

@@ -102,6 +102,12 @@ describe('a proxy that passes on files and no API', () => {
     expect(Object.fromEntries(found.files)).toEqual(Object.fromEntries(files));
   });
 
+  test('an adapter is found, although it has no config.json', async () => {
+    const files = { 'adapter_config.json': '{}', 'adapter_model.safetensors': 'factors' };
+    hub.serve(memoryRepository(files, { name: 'a/tuned' }));
+    expect([...(await open('a/tuned')).files.keys()]).toEqual(Object.keys(files));
+  });
+
   test('the parts of a GGUF are found by their names', async () => {
     const parts = { 'q8/m-00001-of-00002.gguf': 'one', 'q8/m-00002-of-00002.gguf': 'two' };
     const many = 'q8/n-00001-of-99999.gguf';

@@ -28,8 +28,8 @@ interface CachedOptions {
   readonly why?: FaultError;
 }
 
-// Every checkpoint has one.
-const CONFIG_FILE = 'config.json';
+// Every checkpoint or adapter has one of these.
+const CONFIG_FILES = ['config.json', 'adapter_config.json'];
 // Then the API has the reason, since the response to a HEAD has no text.
 const UNSAID: ReadonlySet<FaultKind> = new Set([
   ...[hubFaults.fileMissing, hubFaults.unexpectedReply, hubFaults.forbidden],
@@ -53,8 +53,12 @@ export async function openHubRepository(
   const fetch = fetchOf(transport, signal);
   const commit = COMMIT.test(revision)
     ? revision
-    : ((await commitOfFiles(transport, revision, file ?? CONFIG_FILE, signal)) ??
-      (await commitByApi(transport, revision, fetch)));
+    : ((await commitOfFiles(
+        transport,
+        revision,
+        file === undefined ? CONFIG_FILES : [file],
+        signal,
+      )) ?? (await commitByApi(transport, revision, fetch)));
   try {
     const files = await understood(() => listByApi(transport, commit, fetch));
     return new HubRepository(transport, commit, files);
@@ -105,21 +109,23 @@ function fetchOf(transport: HubTransport, signal: AbortSignal | undefined): type
   return (input, init) => transport.fetch(input, signal === undefined ? init : { ...init, signal });
 }
 
-/** Undefined if the hub does not have the file, or does not name its commit. */
+/** Undefined if the hub has none of the files, or does not name its commit. */
 async function commitOfFiles(
   transport: HubTransport,
   revision: string,
-  file: string,
+  files: readonly string[],
   signal: AbortSignal | undefined,
 ): Promise<string | undefined> {
-  try {
-    const { headers } = await transport.head(revision, file, signal);
-    const commit = firstHeader(headers, 'x-repo-commit') ?? '';
-    return COMMIT.test(commit) ? commit : undefined;
-  } catch (error) {
-    if (isOneOf(error, UNSAID)) return undefined;
-    throw error;
+  for (const file of files) {
+    try {
+      const { headers } = await transport.head(revision, file, signal);
+      const commit = firstHeader(headers, 'x-repo-commit') ?? '';
+      return COMMIT.test(commit) ? commit : undefined;
+    } catch (error) {
+      if (!isOneOf(error, UNSAID)) throw error;
+    }
   }
+  return undefined;
 }
 
 async function commitByApi(

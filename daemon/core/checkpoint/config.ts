@@ -49,12 +49,16 @@ export function parseJsonFile(file: string, bytes: Uint8Array): JsonObject {
  * may be a link to something private.
  */
 export function parseJsonValue(file: string, bytes: Uint8Array): Json {
-  return parseJson(parseTextFile(file, bytes), {
+  const text = parseTextFile(file, bytes);
+  return parseJson(text, {
     depthMax: DEPTH_MAX,
     fail: ({ reason, why, byte }) => {
       const kind =
         reason === 'key-twice' ? checkpointFaults.duplicateKey : checkpointFaults.notJson;
-      throw new FaultError(kind, { file, byte, why });
+      const before = Buffer.from(text).subarray(0, byte);
+      const line = before.reduce((lines, each) => lines + Number(each === 0x0a), 1);
+      const hint = `fix the JSON at or just before line ${line}; if nobody has edited it, ${kind.hint}`;
+      throw new FaultError(kind, { file, line, byte, why, hint });
     },
   });
 }

@@ -101,6 +101,10 @@ export function chooseTensorFiles(names: readonly string[], listed?: ShardIndex)
   const stale = `${indexFile} belongs to an earlier save: ${shown(first)} is used`;
   const candidates = names
     .filter((name) => there.has(name) || name.endsWith('.safetensors'))
+    // A complete adapter gets a notice of its own.
+    .filter(
+      (name) => !(/^adapter(?:s|_model)\./.test(name) && names.includes('adapter_config.json')),
+    )
     .sort();
   return { files, index, notices: [...(isStale ? [stale] : []), ...notRead(candidates, files)] };
 }

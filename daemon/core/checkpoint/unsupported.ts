@@ -12,7 +12,6 @@ import { isJsonObject } from './config.ts';
 import { checkpointFaults as faults } from './faults.ts';
 import type { JsonObject } from './json.ts';
 import { SCALES } from './normalize/large-mixtures.ts';
-import { isModelFile } from './shard-index.ts';
 
 /** By method: the names of tensors that only a checkpoint quantized with it has. */
 const packed: readonly (readonly [method: string, name: RegExp])[] = [
@@ -116,9 +115,3 @@ export function refuseUnfinished({ tensors, unusable }: Tensors): void {
 }
 
 export const ADAPTER_FILE = 'adapter_config.json';
-
-/** A merged model may still have the adapter's config beside it. @param files all of a source */
-export function isAdapter(files: readonly string[]): boolean {
-  const hasModel = files.some((file) => !file.includes('/') && isModelFile(file));
-  return files.includes(ADAPTER_FILE) && !(hasModel && files.includes('config.json'));
-}

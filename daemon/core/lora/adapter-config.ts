@@ -14,6 +14,8 @@ import { ModulePatterns } from './module-patterns.ts';
 
 // Published adapters have up to 1,024.
 const RANK_MAX = 16_384;
+// The longest path on Linux.
+const NAME_LENGTH_MAX = 4096;
 const SCALE = { min: -1e30, max: 1e30 };
 
 export class AdapterConfig {
@@ -24,11 +26,13 @@ export class AdapterConfig {
   readonly #alphas: ModulePatterns;
 
   /** @throws FaultError QD-2227 with the setting that cannot be merged */
-  constructor(values: JsonObject) {
+  constructor(values: JsonObject, weightsFile = '') {
     this.values = values;
     this.#reader = new ConfigReader(ADAPTER_FILE, values);
     const isMlx = ['lora_parameters', 'fine_tune_type'].some((key) => this.#reader.has(key));
-    this.format = isMlx && !this.#reader.has('peft_type') ? 'mlx' : 'peft';
+    // On a Mac, Unsloth writes MLX-LM's weights with the keys of both programs.
+    const isPeft = this.#reader.has('peft_type') && !weightsFile.endsWith('adapters.safetensors');
+    this.format = isMlx && !isPeft ? 'mlx' : 'peft';
     if (this.format === 'peft') refuseVariants(values);
     else if (!['lora', 'dora', 'full'].includes(this.#mlxType)) {
       refuseSetting('fine_tune_type', 'only lora, dora and full are supported');
@@ -37,21 +41,19 @@ export class AdapterConfig {
     this.#alphas = new ModulePatterns(this.#reader, 'alpha_pattern');
   }
 
-  /** The files that may have its tensors, the preferred one first. */
-  get weightFiles(): readonly string[] {
-    return this.format === 'mlx'
-      ? ['adapters.safetensors']
-      : ['adapter_model.safetensors', 'adapter_model.bin'];
-  }
-
   /** The base model as the trainer named it; empty if it did not. */
   get base(): string {
-    const key = this.format === 'mlx' ? 'model' : 'base_model_name_or_path';
-    return this.#reader.string(key, { default: '' });
+    const isOfMlx = this.format === 'mlx' && this.#reader.has('model');
+    return this.#readName(isOfMlx ? 'model' : 'base_model_name_or_path');
+  }
+
+  get revisionKey(): string {
+    const isOfUnsloth = this.format === 'mlx' && this.#reader.has('peft_type');
+    return isOfUnsloth ? 'base_model_commit_hash' : 'revision';
   }
 
   get revision(): string {
-    return this.#reader.string('revision', { default: '' });
+    return this.#readName(this.revisionKey);
   }
 
   get isDora(): boolean {
@@ -60,7 +62,7 @@ export class AdapterConfig {
 
   /** Recorded since PEFT 0.18.0. */
   get peftVersion(): string {
-    return this.#reader.string('peft_version', { default: '' });
+    return this.#readName('peft_version');
   }
 
   /** Whether a module is adapted in all layers or in none. */
@@ -116,6 +118,15 @@ export class AdapterConfig {
     return this.#reader.string('fine_tune_type', { default: 'lora' });
   }
 
+  #readName(key: string): string {
+    const name = this.#reader.string(key, { default: '' });
+    if (name.length <= NAME_LENGTH_MAX) return name;
+    return this.#reader.wrong(
+      key,
+      `it has ${name.length} characters, the limit is ${NAME_LENGTH_MAX}`,
+    );
+  }
+
   #isSet(key: string): boolean {
     return this.#reader.boolean(key, { default: false });
   }
@@ -126,7 +137,7 @@ const VARIANT = /^use_|_config$|^(?:alora_invocation_tokens|layer_replication)$/
 /** The supported variants, and the settings that matter only before training. */
 const HARMLESS = /^use_(?:dora|rslora)$|^(?:eva|loftq|corda|astra|lora_ga|megatron)_config$/;
 /** Initializations that leave the base model as it is. */
-const PLAIN_INITS: readonly Json[] = [true, false, null, 'gaussian', 'eva', 'orthogonal'];
+const PLAIN_INITS: readonly Json[] = [true, false, null, 'gaussian', 'eva', 'orthogonal', 'mica'];
 
 function refuseVariants(values: JsonObject): void {
   const { peft_type: type, init_lora_weights: init = true } = values;
@@ -149,5 +160,5 @@ function refuseVariants(values: JsonObject): void {
 const show = (value: Json | undefined): string => JSON.stringify(value)?.slice(0, 60) ?? 'missing';
 
 function refuseSetting(key: string, why: string): never {
-  throw new FaultError(loraFaults.unsupported, { file: ADAPTER_FILE, key, why });
+  throw new FaultError(loraFaults.unsupported, { file: ADAPTER_FILE, key: key.slice(0, 60), why });
 }

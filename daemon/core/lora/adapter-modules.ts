@@ -8,6 +8,7 @@ import type { SourceTensor, UnusableTensor } from '../checkpoint/checkpoint.ts';
 import { isUsable } from '../checkpoint/safetensors.ts';
 import type { AdapterConfig } from './adapter-config.ts';
 import { unsupported } from './faults.ts';
+import { dropSpareCopies, normalizeName, refuseSeveralAdapters } from './tensor-names.ts';
 
 export interface LoraModule {
   readonly path: string;
@@ -54,12 +55,13 @@ export function groupTensors(
   const saved = new Map<string, SourceTensor>();
   const tokens = new Map<string, SourceTensor>();
   const parts = new Map<string, Map<Part, SourceTensor>>();
-  for (const tensor of tensors) {
+  refuseSeveralAdapters(tensors);
+  for (const tensor of dropSpareCopies(tensors)) {
     if (!isUsable(tensor)) throw unsupported(tensor, `its dtype is ${tensor.dtype}`);
     if (tensor.bytes === 0) {
       throw unsupported(tensor, 'it is empty, as when a sharded trainer has not gathered it');
     }
-    const name = tensor.name.replace(/^base_model\.model\./, '');
+    const name = normalizeName(tensor.name);
     const [part, suffix] = suffixes[config.format].find(([, end]) => end.test(name)) ?? [];
     if (part !== undefined && suffix !== undefined) {
       const path = name.replace(suffix, '');
@@ -91,8 +93,9 @@ function checkModule(
   if (isDora && magnitudes === undefined) throw unsupported(a, 'its DoRA magnitudes are missing');
   if (!isDora && magnitudes !== undefined) throw unsupported(magnitudes, 'the adapter is not DoRA');
   if (isDora && bias !== undefined) throw unsupported(bias, 'DoRA has no bias of its own');
-  const isEmbedding = format === 'mlx' ? /embed_tokens\w*$/.test(path) : a.name.endsWith('_A');
-  if (format === 'peft' && isEmbedding !== b.name.endsWith('_B')) {
+  const isEmbedding =
+    format === 'mlx' ? /embed_tokens\w*$/.test(path) : a.name.includes('.lora_embedding_');
+  if (format === 'peft' && isEmbedding !== b.name.includes('.lora_embedding_')) {
     throw unsupported(b, `it does not belong to ${a.name}`);
   }
   return { path, a, b, isEmbedding, magnitudes, bias };

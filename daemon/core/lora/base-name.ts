@@ -36,6 +36,19 @@ function listPaths(stated: string, folder: string): string[] {
   return ['..', '../..'].map((up) => withoutDots(`${folder}/${up}/${stated}`));
 }
 
+/** Every folder that a relative path may mean: PEFT starts in the working directory, often a parent of its output. */
+export function listBaseFolders(
+  { base }: AdapterConfig,
+  folder: string | undefined,
+  workingDirectory: string | undefined,
+): string[] {
+  const isRelative = base !== '' && !base.startsWith('/') && !base.includes('\0');
+  if (folder === undefined || !isRelative || FOUR_BITS.test(base)) return [];
+  const parents = folder.split('/').map((_, depth) => `${folder}${'/..'.repeat(depth + 1)}`);
+  const starts = workingDirectory === undefined ? parents : [workingDirectory, ...parents];
+  return [...new Set(starts.map((start) => withoutDots(`${start}/${base}`)))];
+}
+
 function withoutDots(path: string): string {
   const parts: string[] = [];
   for (const part of path.split('/')) {

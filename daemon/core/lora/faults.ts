@@ -26,14 +26,46 @@ export const loraFaults = {
     what: 'the adapter changes a tensor that no output would contain',
     hint: 'check that the base model is the one that it was trained on',
   },
+  needsMerge: {
+    code: 'QD-2237',
+    exit,
+    what: 'llama.cpp cannot load this adapter as a file of its own',
+    hint: 'merge it instead: quantd convert ADAPTER --type BF16 --out FILE',
+  },
 } as const satisfies Record<string, FaultKind>;
 
 type Named = Pick<UnusableTensor, 'file' | 'name'>;
 
-export function unsupported({ file, name }: Named, why: string): FaultError {
-  return new FaultError(loraFaults.unsupported, { file, tensor: name, why });
+export function unsupported({ file, name }: Named, why: string, hint?: string): FaultError {
+  return new FaultError(loraFaults.unsupported, { file, tensor: name, why, hint });
 }
 
 export function mismatch({ file, name }: Named, why: string): FaultError {
   return new FaultError(loraFaults.mismatch, { file, tensor: name, why });
+}
+
+/** For a tensor without a target. The base model is blamed only if another one could have that target. */
+export function missingTarget(tensor: Named, target: string): FaultError {
+  if (/^(?:score|classifier|qa_outputs|v_head)\./.test(target)) {
+    const why = 'it is the head of a classifier or reward model, which quantd does not convert';
+    return unsupported(tensor, why, 'run this model with transformers');
+  }
+  if (/\.experts\.(?:gate_up|down)_projs\./.test(target)) {
+    const hint = 'merge it with save_pretrained_merged of Unsloth, and pass that folder';
+    return unsupported(tensor, "it belongs to the experts of Unsloth's 4-bit gpt-oss", hint);
+  }
+  if (/lora|adapter|modules_to_save|\._/i.test(target))
+    return unsupported(tensor, 'quantd does not know this form of name');
+  const hint = `${loraFaults.mismatch.hint}. If this is that model, ${loraFaults.unsupported.hint}`;
+  const why = `the base model has no ${target}`;
+  return new FaultError(loraFaults.mismatch, { file: tensor.file, tensor: tensor.name, why, hint });
+}
+
+/** Refuses a source that 0.5.0 may have accepted. If that version began the outputs, its run is repeated instead. */
+export class NewRefusal extends FaultError {
+  static from(error: unknown): unknown {
+    return error instanceof FaultError
+      ? new NewRefusal(error.kind, error.detail, { cause: error })
+      : error;
+  }
 }

@@ -121,7 +121,9 @@ const TOKENIZER = /^(?:(?:tokenizer_config|special_tokens_map|added_tokens)\.jso
 const OTHERS = /^(?:(?:generation|(?:pre)?processor)_config\.json|README\.md|LICENSE.*|COPYING)$/;
 const WEIGHTS = /\.(?:safetensors|bin)(?:\.index\.json)?$|^adapter_config\.json$/;
 
-const isTokenizer = (file: string): boolean => VOCABULARY.test(file) || TOKENIZER.test(file);
+export const isPooling = (file: string): boolean =>
+  /^(?:modules|\d+_\w+\/config)\.json$/.test(file);
+export const isTokenizer = (file: string): boolean => VOCABULARY.test(file) || TOKENIZER.test(file);
 export const isTemplate = (file: string): boolean =>
   isTemplateFile(file) || file === 'chat_template.json';
 

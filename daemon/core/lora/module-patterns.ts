@@ -3,6 +3,8 @@
 import type { ConfigReader } from '../checkpoint/config.ts';
 import { PatternSearch } from '../recipe/pattern-search.ts';
 
+// A pattern for each of a third as many modules already takes too many steps.
+const PATTERNS_MAX = 10_000;
 const PATTERN_LENGTH_MAX = 1024;
 // For all patterns and modules together; about a second. A pattern for each of 1,000 modules takes a fifth.
 const STEPS_MAX = 50_000_000;
@@ -27,6 +29,8 @@ export class ModulePatterns {
     this.#config = config;
     this.#name = name;
     const keys = config.has(name) ? config.object(name).keys() : [];
+    if (keys.length > PATTERNS_MAX)
+      config.wrong(name, `it has ${keys.length} patterns, the limit is ${PATTERNS_MAX}`);
     this.#rules = keys.map((key) => this.#compile(key));
   }
 

@@ -13,7 +13,7 @@ import type { AdapterConfig } from './adapter-config.ts';
 import { groupTensors, type LoraModule, WRAPPERS } from './adapter-modules.ts';
 import { type BaseModel, BaseTensors, moduleKey, type Target } from './base-tensors.ts';
 import { expertUpdates, findMlxExperts, type MatrixUpdate } from './expert-factors.ts';
-import { mismatch, unsupported } from './faults.ts';
+import { mismatch, missingTarget, unsupported } from './faults.ts';
 import {
   countColumns,
   countElements,
@@ -21,6 +21,7 @@ import {
   type Replacement,
   type Update,
 } from './merged-tensor.ts';
+import { normalizeName } from './tensor-names.ts';
 
 const EMBEDDING = 'model.embed_tokens.weight';
 const HEAD = 'lm_head.weight';
@@ -231,12 +232,15 @@ class Merge {
   }
 
   #isCopy({ saved }: Draft): boolean {
-    return saved !== undefined && this.#config.isSavedCopy(saved.name.replace(/\.weight$/, ''));
+    return (
+      saved !== undefined &&
+      this.#config.isSavedCopy(normalizeName(saved.name).replace(/\.weight$/, ''))
+    );
   }
 
   #find(name: string, tensor: SourceTensor): Target {
     const target = this.base.find(name);
-    if (target === undefined) throw mismatch(tensor, `the base model has no ${name}`);
+    if (target === undefined) throw missingTarget(tensor, name);
     if (target.obstacle !== undefined) throw unsupported(tensor, target.obstacle);
     return target;
   }

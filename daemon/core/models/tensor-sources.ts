@@ -34,13 +34,18 @@ export interface Held {
  * has only the inner model.
  */
 export function plainName(name: string): string {
-  const inner = name
+  const inner = withoutTorchWrappers(name)
     .replaceAll('language_model.', '')
-    .replace(/^(?:(?:_orig_mod|module|base_model\.model|pretrained_model)\.)+/, '')
+    .replace(/^(?:(?:module|base_model\.model|pretrained_model)\.)+/, '')
     .replace(/^model\.mtp\./, 'mtp.');
   return /^(?:embed_tokens|layers\.|norm\.|per_layer_|hyper_connection_mixer\.)/.test(inner)
     ? `model.${inner}`
     : inner;
+}
+
+/** Compilation, activation checkpointing and FSDP wrap a model or its layers in these. */
+export function withoutTorchWrappers(name: string): string {
+  return name.replace(/\b_(?:orig_mod|(?:checkpoint|fsdp)_wrapped_module)\./g, '');
 }
 
 export function plainSource({ name }: Wanted, held: readonly Held[]): ModelTensor['source'] {

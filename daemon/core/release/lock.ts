@@ -132,6 +132,7 @@ export function requestedOptionsOf(
     kind,
     source,
     base,
+    workingDirectory,
     hub,
     keepSource,
     keepMoments,

@@ -4,11 +4,15 @@ import { FaultError } from '../../../proto/fault.ts';
 import type { ModelRequest } from '../../../proto/requests/requests.ts';
 import type { SourceRange } from '../../core/checkpoint/checkpoint.ts';
 import { loraFaults } from '../../core/lora/faults.ts';
+import { isTokenizer } from '../../core/lora/merged-files.ts';
 import type { Model } from '../../core/models/family.ts';
 import { otherEncoders, tiedHead } from '../../core/models/tensor-table.ts';
+import { tokenTypes } from '../../core/models/vocabulary/token-table.ts';
 import type { AdapterChange, MergedParts } from '../../ports/index.ts';
 
 const KEPT_MIN = 0.9;
+// Trainers pad an embedding to a multiple of at least this.
+const PADDING_MULTIPLE = 8;
 
 const isInEncoder = ({ name }: AdapterChange): boolean => otherEncoders.pattern.test(name);
 
@@ -36,6 +40,28 @@ export async function checkTextApplied(
   }
   for (const { findTrained } of changes) if (await findTrained(signal)) return [];
   return ['the adapter changes nothing: it was saved before training, or without its weights'];
+}
+
+/** Notices about rows of the embedding that were added or trained for tokens that the tokenizer lacks. */
+export async function noteMissingTokens(
+  { changes, adapter }: MergedParts,
+  { vocabulary }: Model,
+): Promise<string[]> {
+  const embedding = changes.find(({ name }) => name.endsWith('embed_tokens.weight'))?.tensor;
+  const types = vocabulary.find(({ key }) => key === 'tokenizer.ggml.token_type')?.value;
+  if (embedding === undefined || types?.type !== 'array') return [];
+  const [rows = 0] = embedding.shape;
+  const hasTokenizer = (await adapter.list()).some(({ file }) => isTokenizer(file));
+  const isPadded = hasTokenizer && rows % PADDING_MULTIPLE === 0;
+  const last = rows === embedding.base.shape[0] || isPadded ? [] : [rows - 1];
+  const typeById = [...types.value];
+  const missing = [...embedding.replacements.map(({ firstRow }) => firstRow), ...last].find(
+    (id) => typeById[id] === tokenTypes.unused,
+  );
+  if (missing === undefined) return [];
+  return [
+    `the adapter has rows for tokens that the tokenizer lacks, such as ${missing}: save the tokenizer from training into the adapter's folder (tokenizer.save_pretrained)`,
+  ];
 }
 
 /** @param encoders undefined if no mmproj file is made. @throws FaultError QD-2236 */

@@ -9,13 +9,16 @@ import { shellWord } from '../../../proto/encoding/escape.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type { MmprojType } from '../../../proto/requests/mmproj-types.ts';
 import type { CalledModel, ModelRequest } from '../../../proto/requests/requests.ts';
+import { templateOf } from '../../core/calibration/vocabulary.ts';
+import { correctEndTokens } from '../../core/chat/end-tokens.ts';
 import type { Checkpoint, SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import { parseTextFile } from '../../core/checkpoint/config.ts';
 import { checkpointFaults } from '../../core/checkpoint/faults.ts';
 import type { StoredTensor } from '../../core/checkpoint/zero-run.ts';
 import type { KeyValue } from '../../core/gguf/metadata.ts';
-import { loraFaults } from '../../core/lora/faults.ts';
+import { loraFaults, NewRefusal } from '../../core/lora/faults.ts';
 import { inheritCard } from '../../core/lora/inherit-card.ts';
+import { TrainerFolder } from '../../core/lora/trainer-folder.ts';
 import { describeModel, forwardOf } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
 import { modelFaults } from '../../core/models/faults.ts';
@@ -31,16 +34,21 @@ import { pruneLayers } from '../../core/models/from-gguf/prune.ts';
 import { withAliases } from '../../core/models/fused-tensors.ts';
 import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
 import { fileStemOf, findName, type ModelName } from '../../core/models/metadata/model-name.ts';
-import { isVlReranker, purposeNotices } from '../../core/models/metadata/model-task.ts';
+import {
+  generatesText,
+  isVlReranker,
+  purposeNotices,
+} from '../../core/models/metadata/model-task.ts';
 import { withPhi3Name } from '../../core/models/metadata/phi3-name.ts';
 import { checkVocabulary } from '../../core/models/vocabulary/check-vocabulary.ts';
 import { parseKeyOverride } from '../../core/plan/key-overrides.ts';
 import { cardHead, isPublic, withoutPlaces } from '../../core/release/card/source-card.ts';
-import type { Source } from '../../ports/index.ts';
-import { runFaults } from '../shared/faults.ts';
+import type { ChatTemplate, Source } from '../../ports/index.ts';
+import { outputFaults, runFaults } from '../shared/faults.ts';
 import type { Progress } from '../shared/progress.ts';
-import { checkTextApplied } from './check-adapter.ts';
+import { checkTextApplied, noteMissingTokens } from './check-adapter.ts';
 import { checkArrived, storedInCheckpoint, storedInGguf, zerosNotice } from './check-arrived.ts';
+import type { CalibrationPorts } from './open-calibration.ts';
 import { openCheckpoint } from './open-checkpoint.ts';
 import { openGguf } from './open-gguf.ts';
 import { readSmall } from './read-file.ts';
@@ -88,7 +96,7 @@ type Found = Omit<DescribedSource, 'whole' | 'corrections'> & {
   readonly stored: readonly StoredTensor[];
 };
 
-export interface DescribePorts {
+export interface DescribePorts extends Pick<CalibrationPorts, 'openTemplate'> {
   readonly parseYaml: (text: string) => Promise<unknown>;
   /** Whether to skip the search for parts of the weights that were never downloaded. */
   readonly skipsWeights?: boolean;
@@ -103,30 +111,40 @@ export async function describeSource(
   ports: DescribePorts,
   signal: AbortSignal,
 ): Promise<DescribedSource> {
-  if (request.base !== undefined && source.merged === undefined) {
-    const hint = 'leave out --base, or pass the folder that has adapter_config.json';
-    throw new FaultError(loraFaults.base, { why: 'SOURCE is not an adapter', hint });
+  const { merged } = source;
+  const corrections = correctionsOf(request.compatVersion);
+  if (merged?.isCorrected && !corrections.has('adapter-files')) {
+    throw new NewRefusal(outputFaults.otherPlan, {
+      why: 'an earlier version read this adapter differently',
+    });
   }
   const found =
     source.named === undefined
       ? await describeDirectory(source, request, ports, signal).catch((error: unknown) => {
-          throw withConversionHint(error, source, request);
+          const hinted = withConversionHint(error, source, request);
+          throw merged?.isCorrected ? NewRefusal.from(hinted) : hinted;
         })
       : await describeFile(source, source.named, request, signal);
-  const corrections = correctionsOf(request.compatVersion);
+  if (request.base !== undefined && merged === undefined) {
+    const hint =
+      'leave out --base, or pass the folder that has adapter_config.json and its weights';
+    throw new FaultError(loraFaults.base, { why: 'SOURCE is not an adapter', hint });
+  }
   const { whole, layers, notices: ofMtp } = selectLayers(found.model, request, corrections);
   const { model: pruned, perLayerKeys } = pruneLayers(whole, layers);
   const model = corrections.has('fused-names')
     ? { ...pruned, tensors: withAliases(pruned.tensors) }
     : pruned;
   // Files on a hub are compared with their digests instead.
-  const { merged } = source;
   const weights = merged?.base ?? source;
   const inFiles = merged ? storedInCheckpoint(merged.baseTensors) : found.stored;
   const isChecked = weights.remote === undefined && !ports.skipsWeights;
   const zero = isChecked ? await checkArrived(weights, inFiles, signal) : [];
   const notices = [
     ...(source.notices ?? []),
+    ...(merged
+      ? [`merging the adapter into ${merged.baseName}`, ...(await noteMissingTokens(merged, model))]
+      : new TrainerFolder(request.source, await source.list()).noteUnappliedAdapter()),
     ...found.notices,
     ...(merged ? await checkTextApplied(merged, found.model, signal) : []),
     ...ofMtp,
@@ -190,14 +208,17 @@ async function describeDirectory(
     preTokenizer: statedPreTokenizer(request),
   });
   const isTyped = from === 'option' || request.metadata?.['general.name'] !== undefined;
-  const { model, notices: ofName } = withPhi3Name(described, checkpoint, { isTyped, corrections });
+  const named = withPhi3Name(described, checkpoint, { isTyped, corrections });
+  const { model, notices: ofEnds } = generatesText(checkpoint, { name: id, card: card.head })
+    ? correctEndTokens(named.model, checkpoint, openRenderer(described, ports), corrections)
+    : { model: named.model, notices: [] };
   const leftOut = model.leftOut.map(leftOutNotice);
   const { files } = checkpoint;
   const found = source.remote?.notices ?? [];
   const guess = `the model has no name of its own: using ${id} (set one with --name)`;
   const unnamed = isGuess === true && request.kind !== 'imatrix' ? [guess] : [];
   const allNotices = [
-    ...[...found, ...notices, ...card.notices, ...unnamed, ...ofName],
+    ...[...found, ...notices, ...card.notices, ...unnamed, ...named.notices, ...ofEnds],
     ...(isKeptAsChat ? [uncorrectedNotice('vl-reranker')] : []),
     ...[...purposeNotices(model, checkpoint), ...leftOut],
   ];
@@ -212,6 +233,14 @@ async function describeDirectory(
     notices: allNotices,
     stored: storedInCheckpoint(stored),
   };
+}
+
+function openRenderer(model: Model, { openTemplate }: DescribePorts) {
+  const { chatTemplate, namedTexts } = templateOf(model);
+  if (chatTemplate === undefined) return undefined;
+  const render: ChatTemplate['render'] = (messages) =>
+    openTemplate(chatTemplate, { namedTexts }).render(messages);
+  return render;
 }
 
 /** Gives the fault of an unsupported model the command that converts this source. */
@@ -253,6 +282,16 @@ async function describeFile(
     });
   }
   const parts = await openGguf(source, named, signal);
+  const isAdapter = parts[0]?.gguf.metadata.some(
+    ({ key, value }) => key === 'general.type' && value.value === 'adapter',
+  );
+  if (isAdapter && correctionsOf(request.compatVersion).has('adapter-files')) {
+    throw new NewRefusal(ggufModelFaults.noModel, {
+      file: named,
+      why: 'it is a LoRA adapter in GGUF form (general.type is adapter)',
+      hint: 'pass the folder from which it was made, which has adapter_config.json',
+    });
+  }
   const whole = describeGguf(parts);
   const isAsked = request.kind === 'quantize' && request.compat !== undefined;
   const hidden = isAsked ? [] : whole.general.filter(hasPath);

@@ -4,6 +4,10 @@
  *   Source, file ──▶ fileIn ──▶ FileReader ──▶ readBytes, readSafetensorsHeader
  */
 
+import { FaultError } from '../../../proto/fault.ts';
+import { CONFIG_BYTES_MAX, parseJsonFile } from '../../core/checkpoint/config.ts';
+import { checkpointFaults } from '../../core/checkpoint/faults.ts';
+import type { JsonObject } from '../../core/checkpoint/json.ts';
 import { HEADER_LENGTH_BYTES, readHeaderLength } from '../../core/checkpoint/safetensors.ts';
 import type { Source } from '../../ports/index.ts';
 
@@ -50,4 +54,20 @@ export async function readSmall(
   const entry = (await source.list()).find((each) => each.file === file);
   if (entry === undefined || entry.bytes > bytesMax) return undefined;
   return await readBytes(fileIn(source, file, entry.bytes, signal), 0, entry.bytes);
+}
+
+/** Undefined if the file is missing. @throws FaultError if it is too large, or not a JSON object */
+export async function readJson(
+  source: Pick<Source, 'list' | 'read'>,
+  file: string,
+  signal: AbortSignal,
+  bytesMax: number = CONFIG_BYTES_MAX,
+): Promise<JsonObject | undefined> {
+  const { bytes } = (await source.list()).find((each) => each.file === file) ?? {};
+  if (bytes === undefined) return undefined;
+  if (bytes > bytesMax) {
+    const why = `${bytes} bytes, the limit is ${bytesMax}`;
+    throw new FaultError(checkpointFaults.fileTooLarge, { file, why });
+  }
+  return parseJsonFile(file, await readBytes(fileIn(source, file, bytes, signal), 0, bytes));
 }

@@ -89,15 +89,9 @@ export class MergedRows {
     }
     // DoRA's magnitudes get no gradient where its factors get none.
     if (saved === undefined) return replacements[0]?.from;
-    if (`${saved.shape}` !== `${tensor.base.shape}` || replacements.length > 0) return saved;
-    for (const span of scan(tensor, base, signal)) {
-      const before = { dtype: span.dtype, bytes: new Uint8Array(span.bytes.length) };
-      const origin = { tensor: tensor.base, firstRow: span.firstRow };
-      await readConverted(base, origin, before, this.#kernels, signal);
-      await this.#fill(span);
-      if (Buffer.compare(before.bytes, span.bytes) !== 0) return saved;
-    }
-    return undefined;
+    if (replacements.length > 0) return saved;
+    const sources = { base, adapter: this.#adapter };
+    return (await isSavedUnchanged(tensor, sources, this.#kernels, signal)) ? undefined : saved;
   }
 
   /**
@@ -220,6 +214,24 @@ export class MergedRows {
     factors.catch(() => this.#columnFactors.delete(update));
     return factors;
   }
+}
+
+/** Whether the adapter has saved the whole tensor, with the values of the base model. */
+export async function isSavedUnchanged(
+  tensor: MergedTensor,
+  { base, adapter }: Record<'base' | 'adapter', Reader>,
+  kernels: Pick<Kernels, 'quantize'>,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const { saved } = tensor;
+  if (saved === undefined || `${saved.shape}` !== `${tensor.base.shape}`) return false;
+  for (const { dtype, bytes, firstRow } of scan(tensor, base, signal)) {
+    const before = { dtype, bytes: new Uint8Array(bytes.length) };
+    await readConverted(base, { tensor: tensor.base, firstRow }, before, kernels, signal);
+    await readConverted(adapter, { tensor: saved, firstRow }, { dtype, bytes }, kernels, signal);
+    if (Buffer.compare(before.bytes, bytes) !== 0) return false;
+  }
+  return true;
 }
 
 function intersect(span: RowSpan, range: RowRange): RowSpan | undefined {

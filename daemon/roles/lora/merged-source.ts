@@ -33,7 +33,7 @@ export interface MergedPorts {
   readonly sha256: Sha256;
 }
 
-interface Inputs extends Pick<MergedParts, 'base' | 'adapter' | 'baseTensors' | 'weightsFile'> {
+interface Inputs extends Omit<MergedParts, 'changes' | 'estimateKept' | 'locate'> {
   readonly files: readonly MergedFile[];
   /** The other files that each contributes. */
   readonly small: { readonly base: readonly string[]; readonly adapter: readonly string[] };
@@ -54,7 +54,8 @@ export class MergedSource implements Source {
   #sharedDigests: Promise<readonly string[]> | undefined;
 
   constructor(inputs: Inputs, { kernels, sha256 }: MergedPorts) {
-    const { base, adapter, baseTensors, weightsFile, files, generated, notices } = inputs;
+    const { files, small, generated, notices, ...parts } = inputs;
+    const { base, adapter } = parts;
     const values = new AdapterValues(adapter, kernels);
     this.notices = [...(adapter.notices ?? []), ...(base.notices ?? []), ...notices];
     this.place = adapter.place;
@@ -66,6 +67,7 @@ export class MergedSource implements Source {
     const changes = files.flatMap(({ file, tensors }) =>
       tensors.filter(isChanged).map((tensor) => ({
         name: tensor.name,
+        tensor,
         range: { file, offset: tensor.offset, bytes: tensor.bytes },
         findTrained: (signal: AbortSignal) => this.#rows.findTrained(tensor, base, signal),
       })),
@@ -73,7 +75,7 @@ export class MergedSource implements Source {
     const locate = this.#locate.bind(this);
     const all = files.flatMap(({ tensors }) => tensors);
     const estimateKept = (signal: AbortSignal) => this.#rows.estimateKept(all, base, signal);
-    this.merged = { base, adapter, baseTensors, weightsFile, changes, locate, estimateKept };
+    this.merged = { ...parts, changes, locate, estimateKept };
     this.remote = this.#joinRemotes();
   }
 

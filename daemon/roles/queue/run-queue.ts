@@ -437,9 +437,11 @@ function wantedOf({ request, compatVersion, hasReplaced = false }: RunRecord): R
   }
 }
 
-/** Token and proxy may differ, since the user may have new ones. The schema sorts all fields. */
+/** Token, proxy and working directory may differ. The schema sorts all fields. */
 function isSame(one: RunRequest, other: RunRequest): boolean {
-  return JSON.stringify(withoutSecrets(one)) === JSON.stringify(withoutSecrets(other));
+  const encode = (request: RunRequest): string =>
+    JSON.stringify({ ...withoutSecrets(request), workingDirectory: undefined });
+  return encode(one) === encode(other);
 }
 
 /** The address of a proxy may hold a password. */

@@ -50,6 +50,7 @@ async function verify(
   const ports: VerifyPorts = {
     openRelease: async () => memoryFolder(files, named),
     openSource: unused,
+    openTemplate: unused,
     openFile: unused,
     measurements: { open: unused, path: unused, list: unused, rename: unused },
     splitPath: unused,

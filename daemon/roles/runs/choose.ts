@@ -32,12 +32,21 @@ const DEFAULT_TEXT = { default: true, mixed: true, recognize: true } as const;
 
 /** @throws FaultError if the source cannot be read or quantized */
 export async function choose(
-  { source, base, hub, out = source, scoreChunks, ...memory }: ChooseRequest,
+  { source, base, workingDirectory, hub, out = source, scoreChunks, ...memory }: ChooseRequest,
   ports: RunPorts,
   drain: AbortSignal,
 ): Promise<ChoiceReport> {
   const requestWith = (fields: Partial<Record<keyof QuantizeRequest, unknown>>): QuantizeRequest =>
-    quantizeRequest.parse({ kind: 'quantize', source, base, hub, out, dryRun: true, ...fields });
+    quantizeRequest.parse({
+      kind: 'quantize',
+      source,
+      base,
+      workingDirectory,
+      hub,
+      out,
+      dryRun: true,
+      ...fields,
+    });
   const calibrated = requestWith({ types: ['Q4_K_M'], calibration: DEFAULT_TEXT });
   return await withSession(calibrated, { ports, report: () => {}, drain }, async (session) => {
     try {

@@ -11,6 +11,7 @@ import { fileURLToPath } from 'node:url';
 import { afterAll, expect, test } from 'vitest';
 import { quantizeRequest } from '../../../proto/requests/requests.ts';
 import { openSource, openSourceFile } from '../../adapters/disk/source-directory.ts';
+import { openChatTemplate } from '../../adapters/text/chat-template.ts';
 import { parseToml } from '../../adapters/text/toml.ts';
 import { parseYaml } from '../../adapters/text/yaml.ts';
 import { hex } from '../../core/ids/unit-id.ts';
@@ -31,6 +32,7 @@ afterAll(() => rmSync(scratch, { recursive: true }));
 
 const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
 const ports: RecipesPorts = {
+  openTemplate: openChatTemplate,
   openFile: openSourceFile,
   openSource: (path) =>
     openSource(path, {

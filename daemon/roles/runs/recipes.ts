@@ -17,11 +17,7 @@ import type {
   RecipeCheckRequest,
   RecipeFromRequest,
 } from '../../../proto/requests/recipe-requests.ts';
-import {
-  calibrationRequest,
-  type HubAccess,
-  quantizeRequest,
-} from '../../../proto/requests/requests.ts';
+import { calibrationRequest, quantizeRequest } from '../../../proto/requests/requests.ts';
 import { typeAdvice, typicalBits } from '../../core/advice/type-advice.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import { parseCompat } from '../../core/importance/importance-keys.ts';
@@ -41,10 +37,13 @@ import { totalsOf } from '../inputs/inspect.ts';
 import { useMatrix } from '../inputs/open-imatrix.ts';
 import { readNamed } from '../inputs/open-recipe.ts';
 import { unmeasuredMatrix } from '../measure/measure-source.ts';
-import type { RunPorts } from './run-ports.ts';
+import type { RunPorts, SourceOptions } from './run-ports.ts';
 
 export interface RecipesPorts
-  extends Pick<RunPorts, 'openFile' | 'parseToml' | 'parseYaml' | 'openSource' | 'sha256'> {
+  extends Pick<
+    RunPorts,
+    'openFile' | 'parseToml' | 'parseYaml' | 'openSource' | 'openTemplate' | 'sha256'
+  > {
   readonly kernels: Pick<Kernels, 'sha256'>;
 }
 
@@ -86,7 +85,7 @@ export async function recipeOfFile(
  * @throws FaultError if the source cannot be read
  */
 export async function checkRecipe(
-  { recipe: named, source, base, hub }: RecipeCheckRequest,
+  { recipe: named, source, base, workingDirectory, hub }: RecipeCheckRequest,
   ports: RecipesPorts,
   signal: AbortSignal,
 ): Promise<RecipeReport> {
@@ -107,7 +106,7 @@ export async function checkRecipe(
       ? recipe.outputs.map((output) => outputReport(output))
       : await planAll(
           recipe,
-          await describe({ source, base, hub }, ports, signal),
+          await describe({ source, base, workingDirectory, hub }, ports, signal),
           ports,
           findings,
         );
@@ -148,15 +147,17 @@ async function planAll(
 
 /** Reads only headers and small files. */
 async function describe(
-  {
-    source: path,
-    base,
-    hub,
-  }: { readonly source: string; readonly base?: string; readonly hub?: HubAccess },
+  { source: path, base, workingDirectory, hub }: SourceOptions & { readonly source: string },
   ports: RecipesPorts,
   signal: AbortSignal,
 ): Promise<DescribedSource> {
-  const source = await ports.openSource(path, { base, hub, signal, dryRun: true });
+  const source = await ports.openSource(path, {
+    base,
+    workingDirectory,
+    hub,
+    signal,
+    dryRun: true,
+  });
   try {
     // There are no outputs, so their directory does not matter.
     const requested = { kind: 'quantize', source: path, base, out: path, dryRun: true };

@@ -1,5 +1,6 @@
 /** Defines the ports that a run needs, and what it plans for its disks. */
 
+import type { CompatVersion } from '../../../proto/corrections.ts';
 import type { RunEstimate } from '../../../proto/events/estimate.ts';
 import type { EventOf, Report } from '../../../proto/events/events.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
@@ -42,6 +43,10 @@ export interface RunContext {
 export interface SourceOptions {
   /** The base model, if the source is an adapter. */
   readonly base?: string;
+  /** The user's, where the relative path of a base model may start. */
+  readonly workingDirectory?: string;
+  /** Reads an adapter as that version did. */
+  readonly compatVersion?: CompatVersion;
   readonly hub?: HubAccess;
   readonly keepSource?: boolean;
   /** Only headers and small files will be read, so another run may have the source open. */

@@ -78,6 +78,17 @@ export function isVlReranker(checkpoint: Checkpoint, known: Known): boolean {
   );
 }
 
+/** An embedding model without modules.json has no pooling, but its class, name or card reveals it. */
+export function generatesText(checkpoint: Checkpoint, known: Known): boolean {
+  const { pipeline_tag: task }: Record<string, unknown> = Object(known.card);
+  const isEmbedder =
+    classOf(checkpoint.config).endsWith('Model') ||
+    /embed(?!ded)/i.test(known.name) ||
+    task === 'feature-extraction' ||
+    task === 'sentence-similarity';
+  return !isEmbedder && purposeOf(checkpoint, known) === undefined;
+}
+
 function refuse(why: string): never {
   throw new FaultError(modelFaults.unsupportedConfig, { file: MODULES, why });
 }

@@ -16,14 +16,14 @@ const BITS_ENOUGH = 6;
 const TOKENS = 70 * 512;
 
 export function scalingNotices(
-  { spec: { request }, described }: Run,
+  { spec: { request }, described, source }: Run,
   outputs: readonly OutputPlan[],
 ): string[] {
   const names = outputs.filter(({ method }) => method !== undefined).map(({ name }) => name);
   const isScaled = names.length > 0 && channelsOf(described).length > 0;
   const hasGivenMatrix = request.kind === 'quantize' && request.imatrix !== undefined;
   return [
-    ...adapterNotices(isScaled ? names : []),
+    ...adapterNotices(isScaled && source.merged === undefined ? names : []),
     ...(hasGivenMatrix ? givenMatrixNotices(described.model) : []),
   ];
 }

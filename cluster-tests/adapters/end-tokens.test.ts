@@ -1,0 +1,99 @@
+/** Goal: a fine-tune's prompts get no EOS, and llama.cpp stops where its answers end. Method: edited tokenizers. */
+
+import { existsSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { KNOWN_END_TOKENS } from '../../daemon/core/chat/end-tokens.ts';
+import { openOracle, whyNoOracle } from '../oracle/llama.ts';
+import { type Edited, openPublished } from '../published/edited.ts';
+import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { published } from './fixtures.ts';
+
+const ADD_EOS = 'tokenizer.ggml.add_eos_token';
+const EOT = 'tokenizer.ggml.eot_token_id';
+const EARLIER = { compatVersion: '0.5.0' };
+const END_ID = 393;
+const readKey = async (model: Edited, key: string, options = {}) =>
+  (await model.describe(options)).keys.get(key);
+
+function replaceInTokenizer(model: Edited, from: string, to: string): void {
+  model.text('tokenizer.json', JSON.stringify(model.json('tokenizer.json')).replaceAll(from, to));
+}
+
+/** @param turn the template of one message */
+async function openWithEnd(end: string, turn = `{{ m.content }}${end}`): Promise<Edited> {
+  const model = await openPublished('llama3');
+  replaceInTokenizer(model, end, '<|spare|>');
+  replaceInTokenizer(model, end === '<|eot_id|>' ? '<|spare|>' : '<|eot_id|>', end);
+  model.edit('tokenizer_config.json', (values) => ({ ...values, eos_token: '<|begin_of_text|>' }));
+  model.text('generation_config.json', `{"eos_token_id": [384, ${END_ID}]}`);
+  model.text('chat_template.jinja', `{% for m in messages %}${turn}{% endfor %}`);
+  return model;
+}
+
+test('only embedding models keep add_eos_token', async () => {
+  const model = await openPublished('llama3');
+  const single = [{ Sequence: { id: 'A' } }, { SpecialToken: { id: '<|eot_id|>' } }];
+  model.edit('tokenizer.json', (values) => ({
+    ...values,
+    post_processor: { type: 'TemplateProcessing', single },
+  }));
+  expect(await readKey(model, ADD_EOS)).toBe(false);
+  expect((await model.describe()).notices.join()).toContain('add_eos_token is set to false');
+  expect(await readKey(model, ADD_EOS, EARLIER)).toBe(true);
+  expect(await readKey(model, ADD_EOS, { name: 'Tiny-Embedding' })).toBe(true);
+  model.text('modules.json', '[{"type": "Pooling"}]');
+  expect(await readKey(model, ADD_EOS)).toBe(true);
+});
+
+test.each([
+  ['{{ m.content }}<|done|>', END_ID],
+  ['{{ m.content }} <|end_header_id|><|done|>\n', END_ID],
+  ['{{ m.content }}<|done|><|end_of_text|>', undefined],
+  ['<|done|>{{ m.content }}', undefined],
+  ['{% if %}', undefined],
+])('turns of %j get the end token %s', async (turn, id) => {
+  const model = await openWithEnd('<|done|>', turn);
+  expect(await readKey(model, EOT)).toBe(id);
+  expect(await readKey(model, EOT, EARLIER)).toBeUndefined();
+});
+
+test('without a template, names the option for an end token of generation_config.json', async () => {
+  const model = await openWithEnd('<|done|>');
+  model.files.delete('chat_template.jinja');
+  expect((await model.describe()).notices.join()).toContain(`--override-kv ${EOT}=int:${END_ID}`);
+});
+
+test('published models keep their keys', async () => {
+  for (const name of readdirSync(published)) {
+    if (!existsSync(join(published, name, 'model.safetensors'))) continue;
+    const { notices } = await (await openPublished(name)).describe(EARLIER);
+    expect(notices.join(), name).not.toMatch(/keeping the result|may not stop/);
+  }
+});
+
+test.skipIf(whyNoOracle() !== undefined)(
+  'llama.cpp stops at known tokens, and at a marked one',
+  { tags: 'long' },
+  async () => {
+    const [oracle, scratch] = [openOracle(), await makeScratch('end-tokens')];
+    onTestFinished(() => oracle.close().finally(scratch.remove));
+    const out = join(scratch.path, 'model.gguf');
+    const findEnds = async (model: Edited): Promise<number[]> => {
+      await mustRunQuantd([
+        'convert',
+        await model.write(scratch.path),
+        '--type',
+        'BF16',
+        '--out',
+        out,
+        '--overwrite',
+      ]);
+      return await oracle.endTokens(out);
+    };
+    for (const end of [...KNOWN_END_TOKENS, '<|done|>']) {
+      expect(await findEnds(await openWithEnd(end)), end).toContain(END_ID);
+    }
+    expect(await findEnds(await openWithEnd('<|done|>', ''))).not.toContain(END_ID);
+  },
+);

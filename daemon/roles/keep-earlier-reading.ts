@@ -1,0 +1,77 @@
+/**
+ * Repeats a command of 0.5.0 whose source is now read differently, or refused.
+ *
+ * A run learns which version began its outputs only after it has read its source. So it first reads the source as
+ * of today, and starts again if that ends in a `NewRefusal` and the outputs are an earlier version's.
+ */
+
+import { ALL_CORRECTIONS, type CompatVersion, compatVersionOf } from '../../proto/corrections.ts';
+import { FaultError } from '../../proto/fault.ts';
+import type { RunRequest } from '../../proto/requests/requests.ts';
+import { NewRefusal } from '../core/lora/faults.ts';
+import { type ExistingPorts, existingCompatVersion } from './release/existing-release.ts';
+import { compatVersionOfFile, keepEarlierResults } from './runs/compat-version.ts';
+import { findDestination, releaseDestination } from './runs/output-paths.ts';
+import type { RunPorts } from './runs/run-ports.ts';
+import { readHeaders, withSession } from './runs/session.ts';
+
+type VersionPorts = RunPorts & ExistingPorts;
+
+export async function keepEarlierReading<Ports extends VersionPorts>(
+  request: RunRequest,
+  ports: Ports,
+  drain: AbortSignal,
+  run: (request: RunRequest, ports: Ports) => Promise<void>,
+): Promise<void> {
+  try {
+    await run(request, ports);
+  } catch (refusal) {
+    if (!(refusal instanceof NewRefusal)) throw refusal;
+    const compatVersion = await findEarlierVersion(request, ports, drain).catch(
+      (error: unknown) => {
+        throw error instanceof FaultError && !drain.aborted ? refusal : error;
+      },
+    );
+    if (compatVersion === undefined) throw refusal;
+    const openSource: RunPorts['openSource'] = (source, options) =>
+      ports.openSource(source, { ...options, compatVersion });
+    const earlier = { ...request, compatVersion };
+    await run(earlier, { ...ports, openSource });
+  }
+}
+
+async function findEarlierVersion(
+  request: RunRequest,
+  ports: VersionPorts,
+  drain: AbortSignal,
+): Promise<CompatVersion | undefined> {
+  const { kind } = request;
+  if (kind === 'verify' || kind === 'reproduce')
+    return await existingCompatVersion(request.release, ports);
+  if ((kind === 'convert' || kind === 'imatrix') && request.out !== undefined) {
+    const { directory, file } = ports.splitPath(request.out);
+    return await compatVersionOfFile({ request, outDir: directory, ports }, file);
+  }
+  if ((kind !== 'quantize' && kind !== 'release') || request.overwrite) return undefined;
+
+  // The names of the outputs depend on the model.
+  const command = { ...request, kind: 'quantize', dryRun: true } as const;
+  const silent = { ports, report: () => undefined, drain };
+  return await withSession({ ...command, compatVersion: '0.5.0' }, silent, async (session) => {
+    const headers = await readHeaders(session);
+    const own = findDestination(command, headers, session.source, ports);
+    const destination =
+      kind === 'release' ? releaseDestination(request.out, headers.name, own.previousNames) : own;
+    const locked =
+      kind === 'release' ? await existingCompatVersion(destination.outDir, ports) : undefined;
+    const latest = { ...headers, corrections: ALL_CORRECTIONS };
+    const kept = await keepEarlierResults(
+      { ...session, request: command },
+      command,
+      latest,
+      destination,
+      locked,
+    );
+    return compatVersionOf(kept.corrections);
+  });
+}
