@@ -33,7 +33,15 @@ export const assignment = z.strictObject({
   file: z.string().max(1024).optional(),
   options: releaseRequest
     .omit({
-      ...{ kind: true, source: true, base: true, hub: true, out: true, file: true },
+      ...{
+        kind: true,
+        source: true,
+        base: true,
+        workingDirectory: true,
+        hub: true,
+        out: true,
+        file: true,
+      },
       ...{ imatrix: true, calibration: true, mtp: true, card: true, addRebuilt: true },
       ...{ keepSource: true, keepMoments: true, stream: true, assembly: true, called: true },
       ...{ overwrite: true, replaceTypes: true, dryRun: true, isStrict: true },

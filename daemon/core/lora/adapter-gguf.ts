@@ -12,6 +12,7 @@ import { normalize } from '../checkpoint/normalize/normalize.ts';
 import { familyOf } from '../models/families.ts';
 import type { ModelTensor } from '../models/family.ts';
 import { correctConfig, endsOf, saysTied } from '../models/infer-config.ts';
+import { textConfig } from '../models/kit/hparams.ts';
 import { tensorRows } from '../models/row-groups.ts';
 import { formOf } from '../models/stored-form.ts';
 import type { BaseModel } from './base-tensors.ts';
@@ -29,7 +30,7 @@ const EMBEDDING = 'token_embd.weight';
 const ELEMENTS_MAX = 2 ** 28;
 
 /** By architecture: the tensors whose factors llama.cpp loads, but does not apply. Found by comparing logits. */
-const IGNORED: Readonly<Record<string, RegExp>> = {};
+const IGNORED: Readonly<Record<string, RegExp>> = { gemma4: /^per_layer_token_embd/ };
 
 /** Rows of a GGUF tensor, before its heads are interleaved, that get consecutive rows of an update. */
 interface Span {
@@ -95,7 +96,13 @@ function describeBase(base: BaseModel) {
     chatTemplates: [],
   };
   const family = familyOf(checkpoint);
-  return { architecture: family.architecture, tensors: family.tensors(checkpoint) };
+  // llama.cpp does not load MTP layers for plain generation, and then refuses their factors.
+  const layers = Number(textConfig(config)['num_hidden_layers']);
+  const isMtp = ({ name }: ModelTensor) => Number(/^blk\.(\d+)/.exec(name)?.[1]) >= layers;
+  return {
+    architecture: family.architecture,
+    tensors: family.tensors(checkpoint).filter((tensor) => !isMtp(tensor)),
+  };
 }
 
 function checkPlainLora(

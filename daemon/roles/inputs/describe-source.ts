@@ -98,7 +98,7 @@ type Found = Omit<DescribedSource, 'whole' | 'corrections'> & {
 
 export interface DescribePorts extends Pick<CalibrationPorts, 'openTemplate'> {
   readonly parseYaml: (text: string) => Promise<unknown>;
-  /** Whether to skip the search for parts of the weights that were never downloaded. */
+  /** Whether to skip or sample the checks that read weights. */
   readonly skipsWeights?: boolean;
   /** Reports progress when a hub must send some weights for the description. */
   readonly progress?: Pick<Progress, 'begin' | 'add'>;
@@ -191,7 +191,7 @@ async function describeDirectory(
   const corrections = correctionsOf(request.compatVersion);
   const { checkpoint, stored, notices } = await openCheckpoint(source, signal, {
     corrections,
-    isSampled: request.kind === 'quantize' && request.dryRun,
+    isSampled: ports.skipsWeights || (request.kind === 'quantize' && request.dryRun),
     onBegin: (bytes) => progress?.begin('fetch', bytes),
     onBytes: (bytes) => progress?.add(bytes),
   });

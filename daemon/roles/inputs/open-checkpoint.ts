@@ -124,12 +124,7 @@ export async function openCheckpoint(
   const isTied = await isTiedInstead(source, config, ends, { signal, ...comparing });
   const hasAnswers = small.modules?.some(({ type }) => type === 'Pooling') !== true;
   const corrected = correctConfig(config, ends, { isTied, hasAnswers });
-  const hashes = await Promise.all(
-    hashTensors(large.parts.unusable).map(async (each) => ({
-      ...each,
-      values: await files.beginning(each),
-    })),
-  );
+  const hashes = await readHashes(files, large.parts);
   const checkpoint = { ...small, ...parts, config: withHashes(corrected.config, hashes) };
   const notices = [
     ...unreadable,
@@ -161,7 +156,17 @@ export async function openWeights(source: Source, signal: AbortSignal) {
   const { parts, notices: ofTensors } = await readTensors(files, chosen.files, chosen.index);
   refuseStrayFile(files.names, [...parts.tensors.values()]);
   refuseQuantized(config, withoutMtp(normalize(parts, config)));
-  return { ...parts, config, notices: [...notices, ...chosen.notices, ...ofTensors] };
+  return {
+    ...parts,
+    config: withHashes(config, await readHashes(files, parts)),
+    notices: [...notices, ...chosen.notices, ...ofTensors],
+  };
+}
+
+function readHashes(files: TopFiles, { unusable }: Pick<Checkpoint, 'unusable'>) {
+  return Promise.all(
+    hashTensors(unusable).map(async (each) => ({ ...each, values: await files.beginning(each) })),
+  );
 }
 
 /** Whether the head is the embedding, where config.json says otherwise; undefined where it is right. */

@@ -16,7 +16,7 @@ const BITS_ENOUGH = 6;
 const TOKENS = 70 * 512;
 
 export function scalingNotices(
-  { spec: { request }, described, source }: Run,
+  { spec: { request }, described, source }: Pick<Run, 'spec' | 'source' | 'described'>,
   outputs: readonly OutputPlan[],
 ): string[] {
   const names = outputs.filter(({ method }) => method !== undefined).map(({ name }) => name);
