@@ -59,3 +59,12 @@ test("a template with a clock gets today's date in place of its own", () => {
   // The hour that daylight saving repeats is ambiguous.
   expect(Math.abs(Date.parse(text) - Date.now())).toBeLessThan(2 * 3_600_000);
 });
+
+test.each([
+  [`{{ {'a': [true, none, "it's", 1.5]} | string }}`, `{'a': [True, None, "it's", 1.5]}`],
+  ["{{ ['a', 'b'] | reject('in', ['a']) | join }}", 'b'],
+  ["{% set d = {'a': 1} %}{{ [dict(d, b=2), d] | tojson }}", '[{"a": 1, "b": 2}, {"a": 1}]'],
+  ['{% if true %}\r\na\r\nb{% endif %}', 'a\nb'],
+])('renders %j as Python does', (template, text) => {
+  expect(render(template)).toBe(text);
+});

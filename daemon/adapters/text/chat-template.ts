@@ -12,6 +12,7 @@ import { Environment, Interpreter, parse, tokenize } from '@huggingface/jinja';
 import { ALL_CORRECTIONS } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { ChatTemplate } from '../../ports/index.ts';
+import { PythonInterpreter, ToolsInterpreter } from './python-jinja.ts';
 import { FIXED_TIME, localTime, strftime } from './strftime.ts';
 import { textFaults } from './text-faults.ts';
 
@@ -35,14 +36,20 @@ const clockAt = (time: Date) => ({ strftime_now: (format: unknown) => strftime(f
 
 /** @throws FaultError QD-8432 if the text is not a template */
 export function openChatTemplate(template: string, options: ChatTemplateOptions): ChatTemplate {
-  const program = bounded(
-    () => parse(tokenize(template, { lstrip_blocks: true, trim_blocks: true })),
-    textFaults.badTemplate,
-  );
+  const compile = (text: string) =>
+    bounded(
+      () => parse(tokenize(text, { lstrip_blocks: true, trim_blocks: true })),
+      textFaults.badTemplate,
+    );
+  const verbatim = compile(template);
+  // Python's Jinja reads every line break as LF, so a template saved on Windows gives the same text.
+  const normalized = template.includes('\r') ? compile(template.replace(/\r\n?/g, '\n')) : verbatim;
   const clock = options.hasClock ? clockAt(localTime()) : {};
   return {
     render(messages, given, corrections = ALL_CORRECTIONS) {
-      const Evaluator = corrections.has('template-inputs') ? PythonInterpreter : Interpreter;
+      const [Evaluator, program] = corrections.has('training-data')
+        ? [ToolsInterpreter, normalized]
+        : [corrections.has('template-inputs') ? PythonInterpreter : Interpreter, verbatim];
       const run = (functions: object): { readonly value: unknown } => {
         const variables = { ...given, ...options.namedTexts, ...functions, messages };
         return new Evaluator(environment(variables)).run(program);
@@ -65,45 +72,6 @@ export function openChatTemplate(template: string, options: ChatTemplateOptions)
       return Buffer.from(value).toString();
     },
   };
-}
-
-interface JinjaValue {
-  readonly type: string;
-  readonly value: unknown;
-}
-
-interface JinjaNode {
-  readonly type: string;
-  readonly value?: unknown;
-  readonly operator?: { readonly value: string };
-}
-
-const pythonNames = new Map<unknown, string>([
-  [true, 'True'],
-  [false, 'False'],
-]);
-
-/** Follows Python's Jinja where the library would print the arguments of a tool call differently. */
-class PythonInterpreter extends Interpreter {
-  evaluate(node: JinjaNode | undefined, scope: unknown): JinjaValue {
-    const result: JinjaValue = super.evaluate(node, scope);
-    const name = pythonNames.get(result.value);
-    if (name !== undefined) result.toString = () => name;
-    // Where Python refuses to add a mapping to a string, the library appends this.
-    if (node?.operator?.value === '+' && typeof result.value === 'string') {
-      if (result.value.endsWith('[object Map]'))
-        throw new Error('cannot add a mapping to a string');
-    }
-    return result;
-  }
-
-  applyFilter(operand: JinjaValue, filter: JinjaNode, scope: unknown): JinjaValue {
-    const name = operand.type === 'NullValue' ? 'None' : pythonNames.get(operand.value);
-    if (filter.value !== 'string' || name === undefined) {
-      return super.applyFilter(operand, filter, scope);
-    }
-    return super.evaluate({ type: 'StringLiteral', value: name }, scope);
-  }
 }
 
 /** The variables and functions that a template may use. */

@@ -23,6 +23,10 @@ export interface ChatMessage extends Readonly<Reasoning> {
   readonly parts?: Json;
   /** An assistant's tool calls. */
   readonly tool_calls?: Json;
+  /** The same as text, if the file has them so, for a template without tool calls. */
+  readonly callText?: string | undefined;
+  /** Whether the template gets null as the content. */
+  readonly isNull?: boolean;
   /** The name of the tool that answers. */
   readonly name?: string;
   /** The call that it answers. */

@@ -26,9 +26,9 @@ export function* messageForms(messages: readonly ChatMessage[]): Generator<Templ
   const hasCalls = messages.some(({ tool_calls }) => tool_calls);
   for (const toContent of contentForms) {
     for (const toArguments of hasCalls ? [toObject, toJsonString] : [toObject]) {
-      yield messages.map(({ parts, ...message }) => ({
+      yield messages.map(({ parts, callText, isNull, ...message }) => ({
         ...message,
-        content: toContent(message.content, parts),
+        content: isNull ? null : toContent(message.content, parts),
         ...(message.tool_calls && { tool_calls: mapArguments(message.tool_calls, toArguments) }),
       }));
     }

@@ -80,3 +80,7 @@ export function listStrings(value: Json): string[] {
     ? Object.values(value).flatMap(listStrings)
     : [];
 }
+
+export function asString(value: Json): string | undefined {
+  return typeof value === 'string' ? value : undefined;
+}

@@ -14,7 +14,14 @@ import {
   SPEAKERS,
 } from './conversation.ts';
 import type { Fail } from './json-parts.ts';
-import { type Field, listStrings, parseEmbedded, RowFields, toList } from './row-fields.ts';
+import {
+  asString,
+  type Field,
+  listStrings,
+  parseEmbedded,
+  RowFields,
+  toList,
+} from './row-fields.ts';
 
 const ROLES = new Map([
   ...Object.entries(SPEAKERS),
@@ -34,8 +41,8 @@ interface Draft {
   readonly calls: Json[];
   readonly ids: JsonObject;
   readonly reasoning: Reasoning;
-  /** Whether it belongs to the assistant's message before it. */
-  readonly continues: boolean;
+  /** Set for a role whose content is a call. It belongs to the assistant's message before it. */
+  callText: string | undefined;
 }
 
 /** Reads the lists of one row. */
@@ -55,8 +62,8 @@ export class MessageReader {
     for (const message of list.flatMap(splitExchange)) {
       const draft = this.#readMessage(new RowFields(isJsonObject(message) ? message : {}));
       const last = drafts.at(-1);
-      if (!draft.continues || last?.role !== 'assistant') drafts.push(draft);
-      else for (const call of draft.calls) last.calls.push(call);
+      if (!draft.callText || last?.role !== 'assistant') drafts.push(draft);
+      else joinCalls(last, draft);
     }
     const isBlank = ({ role, content, calls }: Draft) =>
       role && content === null && calls.length === 0;
@@ -70,6 +77,7 @@ export class MessageReader {
     return messagesOf(plain, this.#fail).map((message, at) => ({
       ...message,
       ...drafts[at]?.reasoning,
+      callText: drafts[at]?.callText,
     }));
   }
 
@@ -83,11 +91,7 @@ export class MessageReader {
       fields.takeIf(['tool_calls'], readList) ??
       fields.takeIf(['function_call'], readFunctions);
     const { content, thought } = this.#readParts(spoken ? '' : body);
-    const reasoning = toReasoning(thought);
-    for (const key of REASONING_KEYS) {
-      const text = fields.takeIf([key], (value) => (typeof value === 'string' ? value : undefined));
-      if (text !== undefined) reasoning[key] = text;
-    }
+    const reasoning = { ...toReasoning(thought), ...takeReasoning(fields) };
     const ids = {
       name: fields.take(['name']) ?? null,
       tool_call_id: fields.take(['tool_call_id']) ?? null,
@@ -100,7 +104,7 @@ export class MessageReader {
       calls: [...(calls ?? [])],
       ids,
       reasoning,
-      continues: spoken !== undefined,
+      callText: spoken && (typeof body === 'string' ? body : JSON.stringify(body)),
     };
   }
 
@@ -116,6 +120,16 @@ export class MessageReader {
     }
     return { content: parts, thought };
   }
+}
+
+function takeReasoning(fields: RowFields): Reasoning {
+  const entries = REASONING_KEYS.map((key) => [key, fields.takeIf([key], asString)]);
+  return Object.fromEntries(entries.filter(([, text]) => text !== undefined));
+}
+
+function joinCalls(message: Draft, { calls, callText }: Draft): void {
+  for (const call of calls) message.calls.push(call);
+  message.callText = message.callText ? `${message.callText}\n${callText}` : callText;
 }
 
 /** For reasoning that has no key in its message: templates look for it under either name. */

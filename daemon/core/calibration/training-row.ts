@@ -19,7 +19,14 @@ import {
   whole,
 } from './conversation.ts';
 import type { Fail } from './json-parts.ts';
-import { type Field, listStrings, parseEmbedded, RowFields, toList } from './row-fields.ts';
+import {
+  asString,
+  type Field,
+  listStrings,
+  parseEmbedded,
+  RowFields,
+  toList,
+} from './row-fields.ts';
 import {
   MessageReader,
   readFunctions,
@@ -270,8 +277,4 @@ function joinSegments(value: Json): string | undefined {
 function toText(value: Json): string {
   const lines = toList(value);
   return lines.every((line) => typeof line === 'string') ? lines.join('\n') : JSON.stringify(value);
-}
-
-function asString(value: Json): string | undefined {
-  return typeof value === 'string' ? value : undefined;
 }

@@ -78,3 +78,17 @@ test.each([
     text,
   );
 });
+
+test('a template that prints calls only without content gets null', () => {
+  const template = `{{ ${ARGUMENTS} | tojson if messages[0].content is none }}`;
+  expect(open(template).format([call({ a: true })]).text).toBe('{"a": true}');
+});
+
+test("only the user's own data is rendered as transformers does it", () => {
+  const template = '{{ tools is none }}\r\n.';
+  expect(open(template).format([question]).text).toBe('True\n.');
+  expect(open(template).format([question], { label }).text).toBe('False\r\n.');
+  const old = open(template, correctionsOf('0.5.0'));
+  expect(old.format([question]).text).toBe('False\r\n.');
+  expect(old.notices('f')).toEqual([uncorrectedNotice('training-data')]);
+});

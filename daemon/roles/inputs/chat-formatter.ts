@@ -29,7 +29,7 @@ export interface Formatted {
   readonly isFramed: boolean;
 }
 
-const TEMPLATE_CORRECTIONS = ['template-date', 'template-inputs'] as const;
+const TEMPLATE_CORRECTIONS = ['template-date', 'template-inputs', 'training-data'] as const;
 
 export class ChatFormatter {
   readonly #openTemplate: () => ChatTemplate | undefined;
@@ -89,21 +89,46 @@ export class ChatFormatter {
     ].filter((text) => text !== false);
   }
 
-  /** Falls back to the basic fields of a row if the template rejects the others, or has no place for tool calls. */
-  #renderOwn(template: ChatTemplate, messages: Messages, sample: SampleDetails): Rendering {
-    const { variables, simplify } = sample;
-    const text = this.#render(template, messages, sample);
-    const omitted =
-      typeof text === 'string' ? this.#findOmitted(template, { messages, variables }, text) : [];
-    const needsBasic = typeof text !== 'string' || omitted.includes('tool calls');
-    const basic = needsBasic ? simplify?.() : undefined;
-    const simpler = typeof basic === 'object' ? this.#render(template, basic, {}) : text;
-    if (typeof simpler === 'string' && simpler !== text) {
-      this.#whySimplified ??= typeof text === 'string' ? 'it omits tool calls' : text.detail.why;
-      return simpler;
+  /** Falls back to the basic fields of a row if the template rejects the others. */
+  #renderOwn(
+    template: ChatTemplate,
+    messages: Messages,
+    { variables, simplify }: SampleDetails,
+  ): Rendering {
+    const text = this.#render(template, messages, { variables });
+    if (typeof text !== 'string') {
+      const basic = simplify?.();
+      this.#whySimplified ??= text.detail.why;
+      return typeof basic === 'object' ? this.#render(template, basic, {}) : text;
     }
-    for (const part of omitted) this.#omitted.add(part);
-    return text;
+    const omitted = this.#findOmitted(template, { messages, variables }, text);
+    const restored =
+      omitted.includes('tool calls') && this.#corrections.has('training-data')
+        ? this.#restoreCalls(template, { messages, variables })
+        : undefined;
+    for (const part of omitted) if (part !== 'tool calls' || !restored) this.#omitted.add(part);
+    return restored ?? text;
+  }
+
+  /** For a template that has omitted the tool calls: a text with them, if some form gives one. */
+  #restoreCalls(
+    template: ChatTemplate,
+    { messages, variables }: TemplateInput,
+  ): string | undefined {
+    const attempt = (form: Messages) => render(template, this.#corrections, form, variables);
+    // DeepSeek's templates print the calls only of a message whose content is null.
+    const nulled = messages.map((message) => ({ ...message, isNull: !message.content }));
+    const text = attempt(nulled);
+    if (typeof text === 'string' && text !== attempt(nulled.map(({ tool_calls, ...rest }) => rest)))
+      return text;
+    if (!messages.some(({ callText }) => callText)) return undefined;
+    const spoken = attempt(
+      messages.map(({ tool_calls, parts, callText, ...rest }) => ({
+        ...rest,
+        content: [rest.content, callText].filter(Boolean).join('\n'),
+      })),
+    );
+    return typeof spoken === 'string' ? spoken : undefined;
   }
 
   /** The parts without which the text is the same. A part that the template has printed once is not tried again. */
@@ -143,10 +168,12 @@ function render(
   variables?: TemplateInput['variables'],
 ): Rendering {
   const forms = corrections.has('template-inputs') ? messageForms(messages) : [basicForm(messages)];
+  // transformers defines these even without a value, and some templates tell the difference.
+  const unset = corrections.has('training-data') && { tools: null, documents: null };
   let refusal: FaultError | undefined;
   for (const form of forms) {
     try {
-      return template.render(form, variables, corrections);
+      return template.render(form, { ...unset, ...variables }, corrections);
     } catch (error) {
       // A template that is too slow is still an error: the chunks must not depend on the machine.
       if (!(error instanceof FaultError) || error.kind !== handledFaults.refusedMessages)
@@ -160,10 +187,12 @@ function render(
 /** Falls back to plain turns if the template rejects the conversation or omits its tool calls. */
 function renderBlended(
   template: ChatTemplate,
-  corrections: Corrections,
+  given: Corrections,
   messages: Messages,
   { tools }: Label,
 ): Rendering {
+  // The bundled texts keep their tokens, so that scores stay comparable.
+  const corrections = new Set([...given].filter((name) => name !== 'training-data'));
   const text = render(template, corrections, messages, tools === undefined ? {} : { tools });
   const withoutCalls = messages.map(({ tool_calls, ...message }) => message);
   const isComplete =
