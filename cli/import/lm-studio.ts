@@ -14,7 +14,7 @@ import { findWindowsProfile, isWsl, toLinuxPath } from './wsl.ts';
 
 const PUBLISHER = 'quantd';
 const WSL_HINT =
-  'start LM Studio once in Windows, or link its folder: ln -s /mnt/c/Users/NAME/.lmstudio ~/.lmstudio';
+  'start LM Studio once in Windows, or link its folder: ln -s WINDOWS_PROFILE/.lmstudio ~/.lmstudio';
 
 /** @throws FaultError if LM Studio has never run for this user */
 export function openLmStudio(overwrite: boolean): Target {

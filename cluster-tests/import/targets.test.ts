@@ -134,10 +134,10 @@ test("LM Studio's former home wins if both exist", async () => {
 
 describe('WSL', () => {
   test("follows LM Studio's pointer and settings in the Windows profile", async () => {
-    const profile = write('profile', Buffer.from('C:\\Users\\Zoë B\r\n', 'utf16le'));
+    const profile = write('profile', Buffer.from('C:\\Profiles\\Zoë B\r\n', 'utf16le'));
     write('bin/cmd.exe', `#!/bin/sh\ncat '${profile}'`);
     write('bin/wslpath', `#!/bin/sh\nprintf '%s' '${folder}/'"$2" | tr -d : | tr '\\\\' /`);
-    write('C/Users/Zoë B/.lmstudio-home-pointer', 'C:\\studio');
+    write('C/Profiles/Zoë B/.lmstudio-home-pointer', 'C:\\studio');
     write('C/studio/settings.json', JSON.stringify({ downloadsFolder: 'D:\\models' }));
     write('D/models/other');
     vi.stubEnv('PATH', `${folder}/bin:${process.env['PATH']}`);
