@@ -84,6 +84,7 @@ if (checkout === undefined) {
   process.exit(2);
 }
 const program = resolve(checkout, 'cli/quantd');
+const { version } = JSON.parse(readFileSync(resolve(checkout, 'package.json'), 'utf8'));
 if (process.env[INSIDE] === undefined) enter();
 else await record();
 
@@ -176,14 +177,14 @@ async function releaseBest() {
 async function leaveCorrected() {
   const { CORRECTED_COMMANDS, writeCorrectedSources } = await load('released/corrected.ts');
   writeCorrectedSources(join(root, 'fixtures'), '/srv');
-  for (const { args } of CORRECTED_COMMANDS)
-    await mustQuantd('porch', [...args, '--out', 'finished']);
+  const commands = CORRECTED_COMMANDS[version];
+  for (const { args } of commands) await mustQuantd('porch', [...args, '--out', 'finished']);
   process.env.QUANTD_ISA = 'scalar';
-  await killPast('cellar', 'measure', 0, [...CORRECTED_COMMANDS.at(-1).args, '--out', 'begun']);
+  await killPast('cellar', 'measure', 0, [...commands.at(-1).args, '--out', 'begun']);
   delete process.env.QUANTD_ISA;
 }
 
-/** A measurement, and an output whose measurement is complete, both killed on their way. */
+/** Kills a measurement, a run of `--best`, and an output whose measurement is complete. */
 async function leaveUnfinished() {
   // The slowest kernels, so that there is a middle to be killed in.
   process.env.QUANTD_ISA = 'scalar';
@@ -195,6 +196,14 @@ async function leaveUnfinished() {
     ...text,
     '--out',
     'unfinished/matrix.gguf',
+  ]);
+  const { INTERRUPTED_BEST } = await load('released/streams.ts');
+  await killPast('shed', 'measure', 0.5, [
+    'quantize',
+    MIX_SOURCE,
+    ...INTERRUPTED_BEST,
+    '--out',
+    'unfinished/best',
   ]);
   const quantize = ['quantize', SOURCE, ...MEASURED, '--out', 'unfinished', '--threads', '1'];
   // What is under way when a run is told to end is durable; what a killed one wrote since is not.
@@ -216,7 +225,6 @@ async function record() {
   await leaveCorrected();
   await leaveUnfinished();
 
-  const { version } = JSON.parse(readFileSync(resolve(checkout, 'package.json'), 'utf8'));
   const folder = join(root, 'fixtures/released', version);
   mkdirSync(folder, { recursive: true });
   const archive = join(folder, 'data.tar.gz');
@@ -229,6 +237,8 @@ async function record() {
     'cellar',
     'releases',
     'finished',
+    'begun',
+    'shed',
     'unfinished',
   ];
   const kept = [...folders, 'token', 'text.txt', ...Object.keys(recipes)];

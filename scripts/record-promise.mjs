@@ -18,4 +18,7 @@ const { version } = JSON.parse(readFileSync(`${root}/package.json`, 'utf8'));
 const folder = at(`../fixtures/released/${version}`);
 mkdirSync(folder, { recursive: true });
 writeFileSync(`${folder}/promise.json`, `${JSON.stringify(await promiseOf(root), undefined, 1)}\n`);
-console.log(`${folder}/promise.json`);
+const { listPrintedFields } = await load('released/printed-fields.ts');
+const fields = await listPrintedFields(`${root}/cli/quantd`, at('../fixtures'));
+writeFileSync(`${folder}/fields.json`, `${JSON.stringify(fields, undefined, 1)}\n`);
+console.log(folder);

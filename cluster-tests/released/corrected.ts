@@ -1,25 +1,65 @@
-/** Commands whose results were corrected after 0.4.0. scripts/record-data.mjs runs them, and data.test.ts repeats them. */
+/** Commands whose results were corrected after a release. scripts/record-data.mjs runs them, and data.test.ts repeats them. */
 
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Correction } from '../../proto/corrections.ts';
 
+interface CorrectedCommand {
+  readonly correction: Correction;
+  readonly args: readonly string[];
+}
+
 const CALIBRATION = '--calibration default --ctx 64 --chunks 4';
 
-export const CORRECTED_COMMANDS: readonly { correction: Correction; args: string[] }[] = (
-  [
-    ['phi3-name', 'Phi-3.5-mini-instruct --type Q2_K'],
-    ['template-date', `dated --type Q2_K ${CALIBRATION}`],
-    ['unused-memory', `latent --fits 124.12MB ${CALIBRATION}`],
-  ] as const
-).map(([correction, args]) => ({ correction, args: ['quantize', ...args.split(' ')] }));
+function quantize(correction: Correction, args: string): CorrectedCommand {
+  return { correction, args: ['quantize', ...args.split(' ')] };
+}
 
-/** Writes the checkpoints that the commands name into `directory`. */
+/** By the last version without the correction. The last command of each is also recorded as interrupted. */
+export const CORRECTED_COMMANDS: Readonly<Record<string, readonly CorrectedCommand[]>> = {
+  '0.4.0': [
+    quantize('phi3-name', 'Phi-3.5-mini-instruct --type Q2_K'),
+    quantize('template-date', `dated --type Q2_K ${CALIBRATION}`),
+    quantize('unused-memory', `latent --fits 124.12MB ${CALIBRATION}`),
+  ],
+  '0.5.0': [
+    quantize('prompt-eos', 'appends-eos --base llama --type Q2_K'),
+    quantize('training-data', 'llama --size Q2_K --calibration context.jsonl --ctx 64 --chunks 8'),
+  ],
+};
+
+/** Writes the checkpoints and texts that the commands name into `directory`. */
 export function writeCorrectedSources(fixtures: string, directory: string): void {
-  const copies = { 'Phi-3.5-mini-instruct': 'phi3', dated: 'smollm', latent: 'deepseek3' };
+  const copies = {
+    'Phi-3.5-mini-instruct': 'published/phi3',
+    dated: 'published/smollm',
+    latent: 'published/deepseek3',
+    llama: 'published/llama3',
+    'appends-eos': 'adapters/llama-lora',
+  };
   for (const [name, fixture] of Object.entries(copies)) {
-    cpSync(join(fixtures, 'published', fixture), join(directory, name), { recursive: true });
+    cpSync(join(fixtures, fixture), join(directory, name), { recursive: true });
   }
   const template = join(directory, 'dated', 'chat_template.jinja');
   writeFileSync(template, `{{ strftime_now("%Y-%m-%d") }}${readFileSync(template, 'utf8')}`);
+  writeTokenizerWithEos(join(directory, 'llama'), join(directory, 'appends-eos'));
+  const rows = Array.from({ length: 24 }, (_, count) => ({
+    instruction: 'How many files does the folder have?',
+    context: `The listing of the folder has ${count} lines.`,
+    response: `It has ${count} files.`,
+  }));
+  const lines = rows.map((row) => `${JSON.stringify(row)}\n`);
+  writeFileSync(join(directory, 'context.jsonl'), lines.join(''));
+}
+
+/** Saves the base's tokenizer as transformers does after `add_eos_token=True`. */
+function writeTokenizerWithEos(base: string, adapter: string): void {
+  for (const file of ['tokenizer_config.json', 'chat_template.jinja'])
+    cpSync(join(base, file), join(adapter, file));
+  const tokenizer = JSON.parse(readFileSync(join(base, 'tokenizer.json'), 'utf8'));
+  const processor = tokenizer.post_processor.processors[1];
+  const id = '<|eot_id|>';
+  processor.single.push({ SpecialToken: { id, type_id: 0 } });
+  processor.special_tokens[id] = { id, ids: [393], tokens: [id] };
+  writeFileSync(join(adapter, 'tokenizer.json'), JSON.stringify(tokenizer));
 }

@@ -40,6 +40,7 @@ import { digestsOf } from '../support/cluster-run.ts';
 import { makeNetwork, type TestNetwork, whyNoNamespaces } from '../support/network/namespaces.ts';
 import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
 import { CORRECTED_COMMANDS, writeCorrectedSources } from './corrected.ts';
+import { INTERRUPTED_BEST } from './streams.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const SOURCE = join(root, 'fixtures', 'tiny-gemma4-e');
@@ -214,51 +215,76 @@ describe.each(versions)('data of %s', (version) => {
   });
 
   // `--best` and method 2 came with 0.4.0.
-  describe.skipIf(isBefore030 || version === '0.3.0')(
-    'results of method 2, and corrected ones',
-    () => {
-      const noticesOf = (events: Awaited<ReturnType<typeof run>>): string[] =>
-        events('notice').map(({ text }) => text);
+  describe.skipIf(isBefore030 || version === '0.3.0')('best files and corrected results', () => {
+    const noticesOf = (events: Awaited<ReturnType<typeof run>>): string[] =>
+      events('notice').map(({ text }) => text);
 
-      test('a best release is reproduced', async () => {
-        const text = 'quantd-default-2.jsonl';
-        cpSync(
-          join(root, 'daemon', 'texts', text),
-          at('releases', 'Best-GGUF', 'calibration', text),
-        );
-        const source = join(root, 'fixtures', 'published', 'qwen3');
-        const lock = at('releases', 'Best-GGUF', LOCK_FILE);
-        const made = await run('studio', 'reproduce', lock, '--source', source);
-        expect(made('reproduced')).toMatchObject([{ isSame: true, differences: 0 }]);
-      });
+    const corrected = CORRECTED_COMMANDS[version] ?? [];
 
-      test.each(CORRECTED_COMMANDS)(
-        'repeating a command keeps its files despite $correction, until --overwrite',
-        async ({ args, correction }) => {
-          const command = [...args, '--out', 'finished'];
-          const before = digestsOf(at('finished'));
-          expect(noticesOf(await run('desk', ...command))).toContain(uncorrectedNotice(correction));
-          expect(digestsOf(at('finished'))).toEqual(before);
-          cpSync(at('finished'), at(correction), { recursive: true });
-          await run('desk', ...args, '--out', correction, '--overwrite');
-          const corrected = digestsOf(at(correction));
-          expect(corrected).not.toEqual(before);
-          const again = await run('desk', ...args, '--out', correction);
-          expect(noticesOf(again)).not.toContain(uncorrectedNotice(correction));
-          expect(digestsOf(at(correction))).toEqual(corrected);
-        },
-      );
+    test('a best release is reproduced', async () => {
+      const text = 'quantd-default-2.jsonl';
+      cpSync(join(root, 'daemon', 'texts', text), at('releases', 'Best-GGUF', 'calibration', text));
+      const source = join(root, 'fixtures', 'published', 'qwen3');
+      const lock = at('releases', 'Best-GGUF', LOCK_FILE);
+      const made = await run('studio', 'reproduce', lock, '--source', source);
+      expect(made('reproduced')).toMatchObject([{ isSame: true, differences: 0 }]);
+    });
 
-      test('a --fits run that was killed while calibrating keeps its size', async () => {
-        const record = at('cellar', 'runs', '1.json');
-        writeFileSync(record, readFileSync(record, 'utf8').replaceAll('/srv', scratch.path));
-        await run('cellar', 'attach', '1');
-        const resumed = [...digestsOf(at('begun'))];
-        expect(resumed.some(([file]) => file.endsWith('_MIX.gguf'))).toBe(true);
-        expect([...digestsOf(at('finished'))]).toEqual(expect.arrayContaining(resumed));
-      });
-    },
-  );
+    test.each(corrected)(
+      'repeating a command keeps its files despite $correction, until --overwrite',
+      async ({ args, correction }) => {
+        const command = [...args, '--out', 'finished'];
+        const before = digestsOf(at('finished'));
+        expect(noticesOf(await run('desk', ...command))).toContain(uncorrectedNotice(correction));
+        expect(digestsOf(at('finished'))).toEqual(before);
+        cpSync(at('finished'), at(correction), { recursive: true });
+        await run('desk', ...args, '--out', correction, '--overwrite');
+        const remade = digestsOf(at(correction));
+        expect(remade).not.toEqual(before);
+        const again = await run('desk', ...args, '--out', correction);
+        expect(noticesOf(again)).not.toContain(uncorrectedNotice(correction));
+        expect(digestsOf(at(correction))).toEqual(remade);
+      },
+    );
+
+    test('a --solo run that was killed before its first output keeps its results', async () => {
+      // Such a run leaves no run record. 0.4.0 has written its imatrix, and later versions their outputs' record.
+      const [folder, ...files] =
+        version === '0.4.0'
+          ? (['finished', 'latent-imatrix.gguf', '.quantd/latent-imatrix.gguf.runs'] as const)
+          : (['begun', '.quantd/outputs.json'] as const);
+      for (const file of files) cpSync(at(folder, file), at('solo', file));
+      await run('new-solo', ...(corrected.at(-1)?.args ?? []), '--out', 'solo', '--solo');
+      const resumed = [...digestsOf(at('solo'))];
+      expect(resumed.some(([file]) => file.endsWith('_MIX.gguf'))).toBe(true);
+      expect([...digestsOf(at('finished'))]).toEqual(expect.arrayContaining(resumed));
+    });
+
+    test('attach prints the summary of a finished --best run', async () => {
+      const printed = await mustRunQuantd(['attach', '2'], { data: at('studio') });
+      expect(printed).toMatch(/^use +Q2_K_MIXR/m);
+    });
+
+    test('a run that was killed while calibrating keeps its results', async () => {
+      const record = at('cellar', 'runs', '1.json');
+      writeFileSync(record, readFileSync(record, 'utf8').replaceAll('/srv', scratch.path));
+      await run('cellar', 'attach', '1');
+      const resumed = [...digestsOf(at('begun'))];
+      expect(resumed.some(([file]) => file.endsWith('_MIX.gguf'))).toBe(true);
+      expect([...digestsOf(at('finished'))]).toEqual(expect.arrayContaining(resumed));
+    });
+  });
+
+  // Method 3 came with 0.5.0.
+  if (!isBefore030 && !['0.3.0', '0.4.0'].includes(version)) {
+    test('a --best run that was killed between two layers resumes with the same bytes', async () => {
+      const args = ['quantize', join(root, 'fixtures/published/qwen3'), ...INTERRUPTED_BEST];
+      const [resumed] = (await run('shed', ...args, '--out', 'unfinished/best'))('done');
+      const [fresh] = (await run('new-shed', ...args, '--method', '3', '--out', 'best'))('done');
+      expect(digestsOf(at('unfinished', 'best'))).toEqual(digestsOf(at('best')));
+      expect(resumed?.unitsMade).toBeLessThan(fresh?.unitsMade ?? 0);
+    });
+  }
 
   test('a release with all of its files is verified against its source', async () => {
     const [{ file } = { file: '' }] = lockOf('Pruned-GGUF').lock.outputs;

@@ -63,11 +63,26 @@ export class DeclaredShapes {
 
   /** The type that `name` stands for in one of the checkout's files. */
   named(file: string, name: string): Shape {
-    const source = this.#project.program.getSourceFile(join(this.#root, file));
-    const module = source && this.#project.checker.getSymbolAtLocation(source);
-    const found = module && [...module.getExports().values()].find((each) => each.name === name);
+    const found = this.#exportedSymbols(file).find((each) => each.name === name);
     if (found === undefined) throw new Error(`${file} exports no ${name}`);
     return this.#shapeOf([this.#project.checker.getDeclaredTypeOfSymbol(found)]);
+  }
+
+  /** The types that a file exports, and the signatures of its functions. */
+  exported(file: string): [name: string, shape: Shape][] {
+    const { checker } = this.#project;
+    return this.#exportedSymbols(file).map((symbol) => {
+      const isFunction = (symbol.flags & SymbolFlags.Function) !== 0;
+      const signature = isFunction ? checker.getTypeOfSymbol(symbol) : undefined;
+      const shape = signature ? checker.typeToString(signature) : this.named(file, symbol.name);
+      return [symbol.name, shape];
+    });
+  }
+
+  #exportedSymbols(file: string) {
+    const source = this.#project.program.getSourceFile(join(this.#root, file));
+    const module = source && this.#project.checker.getSymbolAtLocation(source);
+    return [...(module?.getExports().values() ?? [])].sort((a, b) => (a.name < b.name ? -1 : 1));
   }
 
   /** What a process ends with, by the code of the fault. */
@@ -121,15 +136,16 @@ export class DeclaredShapes {
 
   #shapeOf(types: readonly Type[]): Shape {
     const kinds = types.flatMap(alternativesOf).filter((type) => nameOf(type) !== 'undefined');
-    const objects = kinds.filter((type) => type.isObjectType() || type.isIntersectionType());
-    if (objects.length === 0) return kindsText(kinds);
-    const { checker } = this.#project;
+    const objects: Type[] = kinds.filter(
+      (type) => type.isObjectType() || type.isIntersectionType(),
+    );
     const [first] = objects;
-    if (objects.length < kinds.length || first === undefined) {
-      throw new Error(
-        `${kinds.map((type) => checker.typeToString(type)).join(' | ')} has no shape`,
-      );
-    }
+    if (first === undefined) return kindsText(kinds);
+    const primitives = kinds.filter((type) => !objects.includes(type));
+    if (primitives.length > 0) return { either: kindsText(primitives), or: this.#shapeOf(objects) };
+    const { checker } = this.#project;
+    // Its fields depend on the version of Node.
+    if (checker.typeToString(first) === 'AbortSignal') return 'AbortSignal';
     if (checker.isTupleType(first))
       return this.#entriesOf(first).map((own) => this.#shapeOf([own]));
     if (!checker.isArrayType(first)) return this.#fieldsOf(objects);

@@ -107,3 +107,13 @@ describe('a later version', () => {
     expect(brokenWith(from, to)).toEqual([]);
   });
 });
+
+test.each([
+  ['"overwrite?"', 'libraryOptions.QuantizeOptions.overwrite is gone'],
+  ['"problems"', 'library.Plan.problems is gone'],
+])('detects that the library has lost %s', (field, reported) => {
+  const promised = recordOf('0.5.0');
+  const { library, libraryOptions } = promised;
+  const changed = JSON.stringify({ library, libraryOptions }).replace(field, '"renamed"');
+  expect(brokenBy({ ...promised, ...JSON.parse(changed) }, promised)).toEqual([reported]);
+});

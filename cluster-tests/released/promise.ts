@@ -21,18 +21,25 @@ const uses = {
   faults: 'written',
   /** Files beside the outputs. */
   release: 'written',
+  /** The options of the library, and all else that it exports. */
+  libraryOptions: 'read',
+  library: 'written',
 } as const satisfies Record<string, Use>;
 
 type Part = keyof typeof uses;
-export type Promised = { readonly [Each in Part]: Shape };
+/** Versions before 0.5.0 have no library. */
+export type Promised = { readonly [Each in Part]?: Shape };
 
 /** @param root of a checkout that is set up */
 export async function promiseOf(root: string): Promise<Promised> {
   const commands = await commandsOf(join(root, 'cli', 'quantd'));
   const shapes = new DeclaredShapes(root);
   try {
+    const library = shapes.exported('cli/library/api.d.ts');
     return {
       commands,
+      libraryOptions: Object.fromEntries(library.filter(([name]) => name.endsWith('Options'))),
+      library: Object.fromEntries(library.filter(([name]) => !name.endsWith('Options'))),
       recipe: shapes.named('proto/formats/recipe-file.ts', 'RecipeFile'),
       lines: shapes.printed(),
       faults: shapes.exits(),
@@ -62,7 +69,7 @@ interface Numbered {
 /** Files of a release that have other fields than those of a released version with the same number. */
 export function unnumbered(own: Numbered, released: Numbered): string[] {
   if (own.number !== released.number) return [];
-  const textOf = ({ promised: { release } }: Numbered, file: string): string =>
+  const textOf = ({ promised: { release = {} } }: Numbered, file: string): string =>
     JSON.stringify(new Map(Object.entries(release)).get(file));
   return NUMBERED.filter((file) => textOf(own, file) !== textOf(released, file));
 }
@@ -70,6 +77,6 @@ export function unnumbered(own: Numbered, released: Numbered): string[] {
 /** What of `promised` a later version does not keep, a line each. */
 export function brokenBy(later: Promised, promised: Promised): string[] {
   return (Object.keys(uses) as Part[]).flatMap((part) =>
-    lossesOf(promised[part], later[part], uses[part], part),
+    lossesOf(promised[part] ?? {}, later[part], uses[part], part),
   );
 }

@@ -1,12 +1,12 @@
 /**
- * Goal: a streamed run that 0.4.0 was killed in resumes, and ends with the files of an uninterrupted one.
+ * Goal: a streamed run that a released version was killed in resumes, and ends with the files of an uninterrupted one.
  * Method: the data of scripts/record-streams.mjs, and the loopback hub.
  *
  * @module-tag long
  */
 
 import { execFileSync } from 'node:child_process';
-import { renameSync } from 'node:fs';
+import { mkdirSync, readFileSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { runId } from '../../daemon/core/ids/unit-id.ts';
@@ -18,14 +18,23 @@ import { type LoopbackHub, startHub } from '../support/hub/loopback-hub.ts';
 import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
 import { RECORDED_IN, STREAMED_MODEL, STREAMS, streamedRepository } from './streams.ts';
 
+// With the method that --best used.
+const VERSIONS = [
+  { version: '0.4.0', method: '2' },
+  { version: '0.5.0', method: '3' },
+];
+const cases = VERSIONS.flatMap((release) => STREAMS.map((stream) => ({ ...release, ...stream })));
 const repository = streamedRepository(join(root, 'fixtures'));
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let hub: LoopbackHub;
 
 beforeAll(async () => {
   scratch = await makeScratch('released-streams');
-  const archive = join(root, 'fixtures/released/0.4.0/streams.tar.gz');
-  execFileSync('tar', ['-xzf', archive, '-C', scratch.path]);
+  for (const { version } of VERSIONS) {
+    const archive = join(root, 'fixtures/released', version, 'streams.tar.gz');
+    mkdirSync(join(scratch.path, version));
+    execFileSync('tar', ['-xzf', archive, '-C', join(scratch.path, version)]);
+  }
   hub = await startHub(repository);
 });
 afterAll(async () => {
@@ -44,20 +53,37 @@ async function quantize(name: string, options: readonly string[]) {
   return { starts, units: Number(events.at(-1)?.['unitsMade']), digests: digestsOf(out) };
 }
 
-test.each(STREAMS)('a killed stream resumes: $name', async ({ name, download, options }) => {
-  const stateIn = (folder: string): string => {
-    const fields = ['stream', STREAMED_MODEL, repository.commit, join(folder, `${name}-out`)];
-    return join(scratch.path, name, 'measurements', runId(sha256, fields));
+/** Renames a stream's state after the folder that it was unpacked in. */
+function moveState(folder: string, name: string): void {
+  const locate = (parent: string): string => {
+    const fields = ['stream', STREAMED_MODEL, repository.commit, join(parent, `${name}-out`)];
+    return join(folder, name, 'measurements', runId(sha256, fields));
   };
-  renameSync(stateIn(RECORDED_IN), stateIn(scratch.path));
+  renameSync(locate(RECORDED_IN), locate(folder));
+}
+
+test.each(cases)('a killed stream of $version resumes: $name', async (stream) => {
+  const { version, method, name, download, options } = stream;
+  moveState(join(scratch.path, version), name);
   // Without --stream: the stored state alone must make it stream.
-  const resumed = await quantize(name, options);
-  const method = options.includes('--best') ? ['--method', '2'] : [];
-  const fresh = await quantize(`${name}-fresh`, [...options, ...method, '--stream']);
+  const resumed = await quantize(`${version}/${name}`, options);
+  const pinned = options.includes('--best') ? ['--method', method] : [];
+  const fresh = await quantize(`${version}/${name}-fresh`, [...options, ...pinned, '--stream']);
   expect(resumed.starts).toBeGreaterThan(0);
   expect(fresh.digests.size).toBeGreaterThan(0);
   expect(resumed.digests).toEqual(fresh.digests);
   // The blocks of a mix are made in its last download, so what it saves is the first.
   if (download > 1) expect(resumed.starts).toBeLessThan(fresh.starts);
   else expect(resumed.units).toBeLessThan(fresh.units);
+});
+
+test('a stream that 0.4.0 was killed in before it wrote any file keeps its method', async () => {
+  const folder = join(scratch.path, 'first-pass');
+  mkdirSync(join(folder, 'best-out', '.quantd'), { recursive: true });
+  const archive = join(root, 'fixtures/released/0.4.0/streams.tar.gz');
+  execFileSync('tar', ['-xzf', archive, '-C', folder, './best']);
+  moveState(folder, 'best');
+  await quantize('first-pass/best', STREAMS.find(({ name }) => name === 'best')?.options ?? []);
+  const recipe = readFileSync(join(folder, 'best-out', 'streamed-Q2_K_MIXR.toml'), 'utf8');
+  expect(recipe).toContain('method = 2');
 });
