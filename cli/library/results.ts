@@ -24,13 +24,18 @@ function plannedFileOf({ file, ftype, bytes, bitsPerWeight }: OutputSummary): Pl
   return { file, type: ftype, bytes, bitsPerWeight };
 }
 
+/** A run that restarts reports its finished files again. */
+function lastOfEachFile(outputs: readonly EventOf<'output'>[]): EventOf<'output'>[] {
+  return [...new Map(outputs.map((output) => [output.file, output])).values()];
+}
+
 /** In the order of the plan, whichever was finished first. */
 export function filesOf(events: Events): OutputFile[] {
   const scores = new Map(scoresOf(events).map((score) => [score.file, score]));
   const planned = eventsOfType(events, 'plan').flatMap(({ outputs }) => outputs);
   const position = ({ file }: OutputSummary): number =>
     planned.findLastIndex((output) => output.file === file);
-  return eventsOfType(events, 'output')
+  return lastOfEachFile(eventsOfType(events, 'output'))
     .sort((a, b) => position(a) - position(b))
     .map((output) => ({
       ...plannedFileOf(output),

@@ -45,7 +45,9 @@ export function renderTwins(files: readonly string[]): string[] {
 export function renderGpu({
   onGpu,
   expertsOnCpu,
-}: Pick<Recommendation, 'onGpu' | 'expertsOnCpu'>): string[] {
+}: Partial<Pick<Recommendation, 'onGpu' | 'expertsOnCpu'>>): string[] {
+  // The events that 0.4.0 has stored lack it.
+  if (onGpu === undefined) return [];
   const whole = `gpu      add -ngl 999: about ${splitText(onGpu)}`;
   if (expertsOnCpu === undefined) return [whole];
   return [whole, `         with --cpu-moe too (experts on the CPU): ${splitText(expertsOnCpu)}`];

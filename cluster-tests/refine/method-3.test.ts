@@ -77,6 +77,13 @@ test('types are chosen first, and only the outputs are reported and left', () =>
   expect(left.sort()).toEqual([FILE, 'm-Q4_K_M_MIXR.toml', 'm-imatrix.gguf']);
 });
 
+test('the only finalist has an estimated divergence of the right magnitude', () => {
+  const [finalist] = eventsOf(alone, 'mix')[0]?.finalists ?? [];
+  expect(finalist?.isEstimate).toBe(true);
+  const ratio = Number(finalist?.kld?.value) / Number(eventsOf(alone, 'score')[0]?.all.kld.value);
+  expect(Math.abs(Math.log10(ratio))).toBeLessThan(1);
+});
+
 test.skipIf(whyNoOracle() !== undefined)(
   "its score and that of the plain type are llama.cpp's",
   async () => {

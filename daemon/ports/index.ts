@@ -433,6 +433,8 @@ export interface HeldData {
 
 /** The same kind of files in a folder of the user. If the disk refuses, they throw a FaultError. */
 export interface FolderFiles extends Pick<DurableFiles, 'read' | 'write' | 'remove'> {
+  /** The names in the folder; undefined if it does not exist. */
+  list(): Promise<readonly string[] | undefined>;
   /** Appends to a file, which is created if it does not exist; a crash may lose or tear the end. */
   append(name: string, bytes: Uint8Array): Promise<void>;
   /** Bytes that the folder takes of the disk. */

@@ -313,8 +313,12 @@ export type RunEvent =
       readonly bytesAsked: number;
       /** The KL divergence of the source with one group of tensors in Q4_0. */
       readonly probes: readonly { readonly label: string; readonly kld: number }[];
-      /** A single one is not scored. */
-      readonly finalists: readonly { readonly way: string; readonly kld?: Figure }[];
+      /** A single one is not scored: its `kld` is the search's estimate before refining, with an `error` of 0. */
+      readonly finalists: readonly {
+        readonly way: string;
+        readonly kld?: Figure;
+        readonly isEstimate?: true;
+      }[];
       /** That of the best. */
       readonly way: string;
       /** The path of its recipe; a release has one for all outputs. */

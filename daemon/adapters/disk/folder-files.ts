@@ -4,7 +4,7 @@
  *   DIR/<name>      written to a temporary file, synced, renamed, the folder synced
  */
 
-import { appendFile, readFile, rm } from 'node:fs/promises';
+import { appendFile, readdir, readFile, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { FolderFiles } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
@@ -37,6 +37,7 @@ export function openFolderFiles(directory: string): FolderFiles {
       }),
     read: (name) => at(name, (path) => ifThere(readFile(path))),
     remove: (name) => at(name, (path) => rm(path, { force: true })),
+    list: () => ifThere(readdir(directory)),
     allocatedBytes: () => allocatedBytes(directory),
   };
 }

@@ -52,6 +52,8 @@ export interface Finalist {
   /** How it interprets the measurements. */
   readonly way: string;
   readonly output: RecipeOutput;
+  /** The KL divergence that the probes predict for it, before refining. */
+  readonly estimatedKld: number;
 }
 
 interface Totals {
@@ -75,11 +77,19 @@ const slopes: Readonly<Record<Way, Slope>> = {
 export function finalistsOf(target: Target, measured: Measurements, mixing: Mixing): Finalist[] {
   const byTypes = new Map<string, Finalist>();
   for (const way of methodSpec(target.method).ways) {
-    const output = mixOf(target, costsOf(target, measured, slopes[way]), mixing);
+    const costs = costsOf(target, measured, slopes[way]);
+    const output = mixOf(target, costs, mixing);
     const key = output.options.tensorTypes.map(({ type }) => type).join();
-    if (!byTypes.has(key)) byTypes.set(key, { way, output });
+    if (!byTypes.has(key)) byTypes.set(key, { way, output, estimatedKld: sumCosts(output, costs) });
   }
   return [...byTypes.values()];
+}
+
+function sumCosts({ options: { tensorTypes } }: RecipeOutput, costs: readonly Costs[]): number {
+  return costs.reduce((sum, { choices }, at) => {
+    const chosen = choices.find(({ type }) => type === tensorTypes[at]?.type);
+    return sum + (chosen?.cost ?? 0);
+  }, 0);
 }
 
 /** A mix of the right size for a plan: all weights count equally, each bit quarters the error, and none takes time. */

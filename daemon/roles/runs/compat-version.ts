@@ -6,6 +6,7 @@
  * Such a run keeps that version's results (proto/corrections.ts), unless it has `--overwrite`.
  */
 
+import { SPREAD_STATE_FILE } from '../../../proto/assignment.ts';
 import { type CompatVersion, correctionsOf } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { matrixName } from '../../core/importance/text-names.ts';
@@ -17,13 +18,14 @@ import {
 } from '../../core/run/outputs.ts';
 import { inTurns } from '../../util/in-turns.ts';
 import { type DescribedSource, describeSource } from '../inputs/describe-source.ts';
+import { hasBegunStream } from './disk-plan.ts';
 import { expectImportance } from './imatrix/run-imatrix.ts';
 import type { NamedDestination } from './output-paths.ts';
 import {
   type ExistingFile,
   findExisting,
   hasOtherSize,
-  hasRecords,
+  readRecords,
   recordedVersion,
 } from './output-records.ts';
 import type { RunPorts } from './run-ports.ts';
@@ -33,6 +35,9 @@ import type { Session } from './session.ts';
 const NEWEST_FIRST = [undefined, '0.5.0', '0.4.0', '0.3.0'] as const;
 // A mix of a tiny model may end this far below its size, since each tensor is a large step.
 const MIX_SHARE_MIN = 0.95;
+
+const STARTS_OVER =
+  'if quantd 0.4.0 or older was interrupted in this folder, its calibration starts over; --best --method 2 resumes one of --best';
 
 interface Command {
   readonly request: Pick<OutputsRequest, 'overwrite' | 'compatVersion'>;
@@ -58,7 +63,7 @@ export async function keepEarlierResults(
   const { outDir, isRelease } = destination;
   const silent = { ...session, report: () => undefined };
   const compatVersion = await findCompatVersion(
-    { request, outDir, ports, locked, isRelease },
+    { request, outDir, ports, locked, isRelease, source, report: session.report },
     latest,
     (described) => selectCommand(silent, command, described, destination),
   );
@@ -68,13 +73,18 @@ export async function keepEarlierResults(
 
 /** @param select the outputs' names and sizes depend on the source's corrections */
 async function findCompatVersion(
-  command: Command,
+  command: Command & Pick<Session, 'source' | 'report'>,
   source: DescribedSource,
   select: (source: DescribedSource) => Promise<Selection>,
 ): Promise<CompatVersion | undefined> {
   const { request, outDir, ports, locked } = command;
   if (request.compatVersion !== undefined || request.overwrite) return request.compatVersion;
-  if (!(await hasJournals(outDir, ports))) return locked;
+  const journals = await listJournals(outDir, ports);
+  if (journals === undefined) return locked;
+  const records = await readRecords(outDir, ports);
+  // These versions have claimed an output, and were stopped before they opened it.
+  const claimants: (CompatVersion | undefined)[] = [];
+  let hasMix = false;
   for (const version of NEWEST_FIRST) {
     const wanted = await listFiles(
       select({ ...source, corrections: correctionsOf(version) }),
@@ -87,18 +97,32 @@ async function findCompatVersion(
     });
     // The lockfile is out of date if this version has begun to replace the release.
     if (isBegun) return version && (locked ?? version);
+    const isClaimed = wanted.some((file) => {
+      const record = journals.includes(file.file) ? undefined : records.get(file.file);
+      return record !== undefined && isMadeBy(version, file, { record, bytes: 0 });
+    });
+    if (isClaimed) claimants.push(version);
+    hasMix ||= wanted.some(({ mixBytes }) => mixBytes !== undefined);
   }
-  return locked ?? ((await hasEarlierLeftovers(command, source.name)) ? '0.4.0' : undefined);
+  if (locked !== undefined || records.size > 0) return locked ?? claimants[0];
+  return await inferUnrecorded(command, source.name, { journals, hasMix });
 }
 
-/** A run that was stopped before its first output has left a search's scratch file, or a release's imatrix. */
-async function hasEarlierLeftovers(
-  { outDir, isRelease, ports }: Command,
+/** Versions before 0.5.0 recorded nothing, so only their files show a run that was stopped before its first output. */
+async function inferUnrecorded(
+  { outDir, isRelease, source, ports, report }: Command & Pick<Session, 'source' | 'report'>,
   model: string,
-): Promise<boolean> {
-  if (await hasRecords(outDir, ports)) return false;
-  const files = [...finalistFiles(model), ...(isRelease ? [{ file: matrixName(model) }] : [])];
-  return (await findExisting(outDir, files, ports)).size > 0;
+  { journals, hasMix }: { readonly journals: readonly string[]; readonly hasMix: boolean },
+): Promise<CompatVersion | undefined> {
+  const matrix = matrixName(model);
+  // The imatrix of a finished command has its outputs beside it.
+  const isOwnMatrix = isRelease || (hasMix && journals.every((file) => file === matrix));
+  const files = [...finalistFiles(model), ...(isOwnMatrix ? [{ file: matrix }] : [])];
+  if ((await findExisting(outDir, files, ports)).size > 0) return '0.4.0';
+  if (await hasBegunStream(source, outDir, ports)) return '0.4.0';
+  const isSpread = (await ports.openFolder(outDir).read(SPREAD_STATE_FILE)) !== undefined;
+  if (hasMix && !isSpread) report({ type: 'notice', text: STARTS_OVER });
+  return undefined;
 }
 
 /** The same for a command that writes a single file whose name the user has chosen. */
@@ -125,11 +149,15 @@ function isMadeBy(
   return !isSized || (bytes <= mixBytes && bytes >= MIX_SHARE_MIN * mixBytes);
 }
 
-async function hasJournals(outDir: string, { openFolder }: RunPorts): Promise<boolean> {
-  const bytes = await openFolder(`${outDir}/.quantd`)
-    .allocatedBytes()
-    .catch(() => 0);
-  return bytes > 0;
+/** The files that have a journal; undefined if no run has used the folder. */
+async function listJournals(
+  outDir: string,
+  { openFolder }: RunPorts,
+): Promise<string[] | undefined> {
+  const names = await openFolder(`${outDir}/.quantd`)
+    .list()
+    .catch(() => undefined);
+  return names?.flatMap((name) => /^(.*)\.runs$/.exec(name)?.[1] ?? []);
 }
 
 /** None if that version would have refused the command; the run itself reports today's refusal. */

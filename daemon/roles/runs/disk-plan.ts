@@ -33,7 +33,7 @@ import {
   peakBytes,
   smallestWindows,
 } from '../../core/run/windows.ts';
-import type { RemoteFiles } from '../../ports/index.ts';
+import type { RemoteFiles, Source } from '../../ports/index.ts';
 import { once } from '../../util/once.ts';
 import { modelRead } from '../inputs/describe-source.ts';
 import { wantedFiles } from '../inputs/fingerprint.ts';
@@ -54,7 +54,7 @@ import {
   unwrittenBytes,
   workersDownload,
 } from './disk-space.ts';
-import type { DiskPlan, DiskRun } from './run-ports.ts';
+import type { DiskPlan, DiskRun, RunPorts } from './run-ports.ts';
 
 interface Disks {
   /** Those of the data directory and of the outputs. */
@@ -99,7 +99,7 @@ export async function planDisk(run: DiskRun): Promise<DiskWindows> {
   const why = whyNotStreamed(run);
   if (why && isAsked) report({ type: 'notice', text: `the source is not streamed: ${why}` });
   if (why || remote === undefined) return whole;
-  const state = await CheckedFiles.open([remote.repository, remote.commit, spec.outDir], ports);
+  const state = await openStreamState(remote, spec.outDir, ports);
   const isForced = isAsked || state.has(PREFETCHES);
   if (!isForced && (disks.missing === 0 || (await fitsWhole(run, disks, whole.disk)))) return whole;
   const smallest = cutLayers(run);
@@ -107,6 +107,18 @@ export async function planDisk(run: DiskRun): Promise<DiskWindows> {
   const shared = workersDownload(spec.request, source, ports) ? disks.missing : 0;
   if (!isForced && least >= total(whole.disk.temporary) + shared) return whole;
   return await planStream(run, disks, { remote, smallest, state });
+}
+
+function openStreamState({ repository, commit }: RemoteFiles, outDir: string, ports: RunPorts) {
+  return CheckedFiles.open([repository, commit, outDir], ports);
+}
+
+export async function hasBegunStream(
+  { remote }: Source,
+  outDir: string,
+  ports: RunPorts,
+): Promise<boolean> {
+  return remote !== undefined && (await openStreamState(remote, outDir, ports)).has(PREFETCHES);
 }
 
 /** Method 3 deletes each Gram matrix once it is used. A cluster is faster in one window, if that fits. */

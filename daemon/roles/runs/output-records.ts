@@ -28,7 +28,7 @@ export interface ExistingFile {
   readonly record: OutputRecord | undefined;
 }
 
-async function readRecords(
+export async function readRecords(
   outDir: string,
   { openFolder }: RecordPorts,
 ): Promise<Map<string, OutputRecord>> {
@@ -41,10 +41,6 @@ async function readRecords(
     // The journals still decide whether a file is this run's, and opening them reports a faulty disk.
     return new Map();
   }
-}
-
-export async function hasRecords(outDir: string, ports: RecordPorts): Promise<boolean> {
-  return (await readRecords(outDir, ports)).size > 0;
 }
 
 /** Those of the files that exist, finished or not. */

@@ -248,7 +248,10 @@ class Search {
       const figures = together
         ? finalists.flatMap((each) => together[rivals.indexOf(each)] ?? [])
         : await this.#score(finalists, tokens);
-      const scored = finalists.map(({ way }, at) => ({ way, kld: figures[at] }));
+      const scored = finalists.map(({ way, estimatedKld }, at) => {
+        const estimate = { kld: { value: estimatedKld, error: 0 }, isEstimate: true } as const;
+        return figures[at] ? { way, kld: figures[at] } : { way, ...estimate };
+      });
       const least = Math.min(...figures.map(({ value }) => value));
       const best =
         finalists[
