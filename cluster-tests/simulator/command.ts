@@ -8,7 +8,8 @@ import { withCalls } from '../../daemon/adapters/network/calls.ts';
 import type { Plan } from '../../daemon/core/plan/plan.ts';
 import type { Guests, Offloading } from '../../daemon/roles/guests/offloading.ts';
 import { Homes } from '../../daemon/roles/measure/homes.ts';
-import { Provenance, TaintedPasses } from '../../daemon/roles/shared/provenance.ts';
+import { attempt } from '../../daemon/roles/runs/session.ts';
+import { Provenance } from '../../daemon/roles/shared/provenance.ts';
 import { singleWindow } from '../../daemon/roles/windows/windows.ts';
 import type { RunEvent } from '../../proto/events/events.ts';
 import type { PeerId } from '../../proto/peer/peer-messages.ts';
@@ -56,15 +57,9 @@ export async function runCommand(life: Life, command: Command): Promise<void> {
   const provenance = new Provenance();
   for (;;) {
     const homes = new Homes({ ...ports, network, offer: offerOf(offer) }, report, provenance);
-    try {
-      return await runStages(life, command, ports, homes);
-    } catch (error) {
-      if (!(error instanceof TaintedPasses)) throw error;
-      report({ type: 'notice', text: error.message });
-    } finally {
-      homes.close(provenance.hasTaintedPasses);
-      await provenance.discardTaintedPasses();
-    }
+    const outcome = await attempt(homes, () => runStages(life, command, ports, homes));
+    if (outcome.kind === 'done') return;
+    report({ type: 'notice', text: outcome.reason });
   }
 }
 
@@ -74,21 +69,23 @@ async function runStages(life: Life, command: Command, ports: CoordinatorPorts, 
   const { world } = process;
   // It may begin again, and measure after it has quantized.
   command.leases.clear();
-  const windows = (await streaming?.open(life, { ...ports, homes, drain })) ?? singleWindow;
+  const windows = streaming?.open(life, drain) ?? singleWindow;
   const found = await measuring?.measure(life, { ...ports, offloading }, { homes, windows, drain });
   const model = found?.model ?? command.model;
   if (model.outputs.length > 0) {
     const isOlder = build.salt !== 0;
-    // As in runs/quantize.ts: a second matrix replaces what was made with withdrawn sums.
-    if (found) offloading?.matrices.add(model.plan.outputs.map(({ id }) => id).join());
+    // As in runs/seal.ts: a second matrix replaces what was made with withdrawn sums.
+    const isReplaced =
+      found?.model && offloading?.noteImatrix(model.plan.outputs.map(({ id }) => id).join());
     const pool = command.openPool();
     const guests = await command.openGuests?.();
     const source = fakeSource(process, world.rng, model.files);
     await coordinate(life, {
       ...{ ...ports, drain, plant, pool, guests, homes, windows },
-      overwrite: (offloading?.matrices.size ?? 0) > 1 || homes.provenance.hasStaleOutputs,
+      overwrite: isReplaced || homes.provenance.hasStaleOutputs,
       model: isOlder ? { ...model, plan: olderPlan(model.plan) } : model,
       measured: found?.measured,
+      calibrator: found?.calibrator,
       source: streaming?.watch(source) ?? source,
       onSealed: (output, digest) => account.seeDigest(output, digest, isOlder),
       onNotice: (text) => world.tell(() => `${process.name} says: ${text}`),
@@ -106,7 +103,7 @@ async function runStages(life: Life, command: Command, ports: CoordinatorPorts, 
     });
   }
   homes.close(true);
-  await windows.drop();
+  await found?.calibrator.drop();
 }
 
 /** The same ids, and blocks that other kernels make. */

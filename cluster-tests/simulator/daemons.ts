@@ -34,9 +34,12 @@ import { SourceProof } from '../../daemon/roles/proof/source-proof.ts';
 import { Coordinator, type RunCoordination } from '../../daemon/roles/quantize/coordinator.ts';
 import type { RecheckOptions } from '../../daemon/roles/quantize/rechecks.ts';
 import { TaskRunner } from '../../daemon/roles/quantize/task-runner.ts';
+import { quantizeRest } from '../../daemon/roles/runs/run.ts';
 import type { Offer } from '../../daemon/roles/shared/offers.ts';
 import { Progress } from '../../daemon/roles/shared/progress.ts';
-import type { Windows } from '../../daemon/roles/windows/windows.ts';
+import type { Calibrator } from '../../daemon/roles/windows/calibrator.ts';
+import { deletedSource } from '../../daemon/roles/windows/window-blocks.ts';
+import { isSingle, type Windows } from '../../daemon/roles/windows/windows.ts';
 import { Worker, type WorkerParts } from '../../daemon/roles/worker/worker.ts';
 import type { WorldBuild } from './builds.ts';
 import type { FakeDisk } from './fakes/disk.ts';
@@ -97,6 +100,7 @@ interface QuantizeParts extends CoordinatorPorts {
   readonly model: GeneratedModel;
   readonly homes: Homes;
   readonly windows: Windows;
+  readonly calibrator?: Calibrator | undefined;
   readonly source: Source;
   readonly drain: AbortSignal;
   readonly repeats: RecheckOptions;
@@ -169,7 +173,6 @@ export async function coordinate(
     const request = {
       source,
       tensors: { tensors, fileDigests: plan.fileDigests, sha256 },
-      imatrix: { importance: { tensors: importance } },
       outputs: model.outputs,
       mapped: plan.outputs,
       assemblers,
@@ -177,11 +180,12 @@ export async function coordinate(
       homes,
       drain,
     };
-    const inputs = await windows.makeBlocks(request, async () => []);
+    const imatrix = { importance: { tensors: importance } };
+    await quantizeRest({ windows, homes }, request, imatrix, ports.calibrator, []);
     const coordinator = new Coordinator({
       ...coordination,
       plan,
-      source: inputs.source,
+      source: isSingle(windows) ? source : deletedSource(assemblers, clock),
       assemblers,
       progress,
       onSealed,

@@ -10,8 +10,11 @@ import { LAYER_SHARE } from '../../daemon/core/schedule/homes.ts';
 import type { GuestPorts } from '../../daemon/roles/guests/offloading.ts';
 import { openCalibration } from '../../daemon/roles/inputs/open-calibration.ts';
 import type { Homes } from '../../daemon/roles/measure/homes.ts';
+import { openMeasurement } from '../../daemon/roles/measure/measure.ts';
 import type { MeasurePorts } from '../../daemon/roles/measure/prepare-measure.ts';
+import { calibrate } from '../../daemon/roles/runs/run.ts';
 import { Progress } from '../../daemon/roles/shared/progress.ts';
+import { openCalibrator } from '../../daemon/roles/windows/windowed-calibrator.ts';
 import type { Windows } from '../../daemon/roles/windows/windows.ts';
 import { assert } from '../../daemon/util/assert.ts';
 import type { RunEvent } from '../../proto/events/events.ts';
@@ -192,12 +195,13 @@ export class Measuring {
       return this.#scratch;
     };
     const context = { report, progress, drain, homes, windows };
-    const measured = await windows.measure(
-      { ...request, ...wanted },
-      ports,
-      { ...context, resumes: quantizes },
-      (_, sweep) => sweep([], async () => []),
-    );
+    const opened = await openMeasurement({ ...request, ...wanted }, ports, {
+      ...context,
+      resumes: quantizes,
+    });
+    const calibration = await openCalibrator(opened, windows);
+    const { calibrator } = calibration;
+    const measured = await calibrate(calibration, []);
     this.#world.tell(() => `${process.name} has measured all`);
     this.measuredMs = this.#world.nowMs;
     assert(measured.measuredAt === undefined, 'nothing was finished before');
@@ -209,8 +213,8 @@ export class Measuring {
     const { entries, chunkCount } = measured.matrix;
     const gram = String(measured.moments?.entries.flatMap(({ digests }) => digests) ?? '');
     this.#matrix = { spelled: spell([...entries], chunkCount), gram, salt: build.salt };
-    if (!quantizes) return undefined;
-    return { measured, model: await modelWith(this.#model, entries, chunkCount) };
+    if (!quantizes) return { calibrator };
+    return { calibrator, measured, model: await modelWith(this.#model, entries, chunkCount) };
   }
 
   /** @throws Violation unless the matrix is that of the chunks, and each bad one was named */

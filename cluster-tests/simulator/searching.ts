@@ -10,15 +10,17 @@ import { planOutputs } from '../../daemon/core/plan/outputs.ts';
 import { planRun } from '../../daemon/core/plan/plan.ts';
 import { parseFtype } from '../../daemon/core/recipe/ftypes.ts';
 import { defaultOptions } from '../../daemon/core/recipe/type-rules.ts';
-import type { LayerWindow } from '../../daemon/core/run/windows.ts';
 import type { Source } from '../../daemon/ports/index.ts';
 import type { MeasurePorts } from '../../daemon/roles/measure/prepare-measure.ts';
-import { FinalistBlocks, scratchBytes } from '../../daemon/roles/quantize/finalist-blocks.ts';
 import type { Scored, Scoring } from '../../daemon/roles/score/pass.ts';
 import { probeSource, probeTasks } from '../../daemon/roles/score/probe.ts';
 import { scoreFiles } from '../../daemon/roles/score/score-files.ts';
+import { scratchBytes } from '../../daemon/roles/score/scratch-blocks.ts';
+import { openTrials } from '../../daemon/roles/score/trials.ts';
 import { Progress } from '../../daemon/roles/shared/progress.ts';
+import { runTasks } from '../../daemon/roles/windows/sweep.ts';
 import { ALL_CORRECTIONS } from '../../proto/corrections.ts';
+import { isSigned } from './daemons.ts';
 import { CHUNK_TOKENS, calibrationIds, type WorldModel } from './measured-model.ts';
 import { sha256 } from './sha256.ts';
 
@@ -62,26 +64,31 @@ export async function search({
     context,
     steps,
   } as const;
-  await context.windows.sweepAhead(() => probeTasks({ ...known, source }, PROBES, scoring));
+  if (context.windows.deletesFiles)
+    await runTasks(context, await probeTasks({ ...known, source }, PROBES, scoring));
   const divergences = await probeSource({ ...known, source }, PROBES, scoring);
-  const plan = planOf(world);
+  const request = describeTrials(world);
+  const plan = planRun(request);
   const bytes = allocate(scratchBytes(plan));
   const scratch = {
     path: SCRATCH,
     read: async (at: number, into: Uint8Array) => into.set(bytes.subarray(at, at + into.length)),
     write: async (at: number, blocks: Uint8Array) => bytes.set(blocks, at),
   };
-  const blocks = new FinalistBlocks({ ...ports, ...context, plan, source, scratch });
-  const quiet = {
-    repeats: { share, draw: () => 0.5 },
-    onDone: () => undefined,
+  const { network } = ports;
+  const { files, close } = openTrials({
+    ...ports,
+    ...context,
+    request,
+    plan,
+    source,
+    scratch,
+    forward,
+    provenance: context.homes.provenance,
+    cluster: network && { network, run: 'f'.repeat(32), isSigned },
+    repeats: { share, draw: () => 0.5, onMismatch: () => undefined },
+    checkSource: () => source.checkUnchanged(),
     onNotice: () => undefined,
-  };
-  const building = { ...ports, ...context, ...quiet, forward, run: 'f'.repeat(32) };
-  const build = (window: LayerWindow) => blocks.build({ ...building, window });
-  const files = plan.outputs.map((output): Scored => {
-    const { source: file, ...found } = blocks.open(output);
-    return { ...found, build, name: output.file, use: (work) => work(file) };
   });
   // The second group of each file is short.
   const calibration = textOf(world, 19);
@@ -95,11 +102,11 @@ export async function search({
     arithmetic: { precision: 'BF16' },
     corrections: ALL_CORRECTIONS,
   } as const;
-  const scores = await scoreFiles(options, ports, context).finally(() => blocks.settled());
+  const scores = await scoreFiles(options, ports, context).finally(close);
   return JSON.stringify([divergences, scores]);
 }
 
-function planOf({ model, fileDigests }: WorldModel) {
+function describeTrials({ model, fileDigests }: WorldModel) {
   const wanted = ['Q4_0', 'Q5_1', 'Q8_0'].map((name) => {
     return { name, ftype: parseFtype(name), options: defaultOptions };
   });
@@ -109,7 +116,7 @@ function planOf({ model, fileDigests }: WorldModel) {
     importance: undefined,
     compat: parseCompat(undefined),
   });
-  return planRun({ tensors: model.tensors, outputs, fileDigests, sha256 });
+  return { tensors: model.tensors, outputs, fileDigests, sha256 };
 }
 
 function textOf({ model }: WorldModel, count: number): Scoring['calibration'] {

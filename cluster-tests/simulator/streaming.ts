@@ -10,17 +10,13 @@ import { weightBytes } from '../../daemon/core/plan/layer-source.ts';
 import { joinWindows, type LayerWindow, smallestWindows } from '../../daemon/core/run/windows.ts';
 import type { RunWork } from '../../daemon/core/schedule/homes.ts';
 import { layerCosts } from '../../daemon/core/schedule/layer-costs.ts';
-import type { Kernels, Source } from '../../daemon/ports/index.ts';
-import type { Homes } from '../../daemon/roles/measure/homes.ts';
-import { CheckedFiles } from '../../daemon/roles/windows/checked-files.ts';
+import type { Source } from '../../daemon/ports/index.ts';
 import { StreamedSource } from '../../daemon/roles/windows/streamed-source.ts';
 import type { Windows } from '../../daemon/roles/windows/windows.ts';
 import type { Life } from './daemons.ts';
-import { KeptMeasurements } from './fakes/durable-files.ts';
 import { CHUNK_TOKENS, type WorldModel } from './measured-model.ts';
 import type { GeneratedModel } from './model.ts';
 import type { StreamScenario } from './scenario.ts';
-import { sha256 } from './sha256.ts';
 import { Violation } from './violation.ts';
 import type { World } from './world.ts';
 
@@ -34,7 +30,6 @@ export class Streaming {
   readonly #layers: Pick<RunWork, 'layers' | 'mayCut'>;
   /** What the coordinator's disk holds, over all its lives. */
   readonly #fetched = new Set<string>();
-  readonly #state = new KeptMeasurements(false);
   #hasBadBlocks = false;
   /** Whether tasks are repeated yet. */
   isChecked: boolean;
@@ -70,11 +65,7 @@ export class Streaming {
     return { ...source, read };
   }
 
-  async open(
-    { process, build }: Life,
-    { homes, kernels, drain }: { homes: Homes; kernels: Kernels; drain: AbortSignal },
-  ): Promise<Windows> {
-    const measurements = this.#state.openFor(process, build);
+  open({ process }: Life, drain: AbortSignal): Windows {
     const fetch = async (files: readonly string[], _: unknown, signal: AbortSignal) => {
       for (const file of files.filter((each) => !this.#fetched.has(each))) {
         signal.throwIfAborted();
@@ -87,17 +78,13 @@ export class Streaming {
         for (const file of files.keys()) this.#fetched.delete(file);
         if (this.#hasBadBlocks) this.isChecked = true;
       });
-    const read = () => Promise.reject(new Violation('no simulated run samples rows'));
     return new StreamedSource({
-      remote: { fetch, evict, read },
+      remote: { fetch, evict },
       files: [...this.#files].map(([file, { length }]) => ({ file, bytes: length })),
-      windows: this.#windows,
+      all: this.#windows,
       prefetches: this.#scenario.prefetches,
       layers: this.#layers,
-      state: await CheckedFiles.open([], { measurements, kernels, sha256 }),
-      homes,
       clock: process.clock,
-      sha256,
       report: () => undefined,
       drain,
       start: async () => this.#world.tell(() => `${process.name} begins a download`),

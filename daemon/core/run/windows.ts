@@ -84,7 +84,7 @@ export function joinWindows(smallest: readonly LayerWindow[], count: number): La
 
 /** The layer that measures the importance of a tensor; tied embeddings belong to the head. */
 function layerInPass(name: string, { layers, head }: Forward): number | undefined {
-  if (namesOf(head.weights).includes(name)) return layers.length;
+  if (listTensorNames(head.weights).includes(name)) return layers.length;
   const layer = layerOf(name);
   return layer !== undefined && layer < layers.length ? layer : undefined;
 }
@@ -99,7 +99,7 @@ function windowsOfLayers({ forward, tensors }: RunnableModel): GrowingWindow[] {
     if (to < layers.length && boundaries[to] === undefined) continue;
     const readsTokens = from === 0 || forward.layers.slice(from, to).some(hasInputs);
     const own = layers.slice(from, to).flatMap(({ weights }) => weights);
-    const names = namesOf(readsTokens ? [...ofTokens, ...own] : own);
+    const names = listTensorNames(readsTokens ? [...ofTokens, ...own] : own);
     const read = names.flatMap((name) => byName.get(name) ?? []);
     filesOf(read, addWindow(windows, from, to).files);
     from = to;
@@ -111,7 +111,7 @@ const hasInputs = ({ inputs }: Forward['head']): boolean => inputs.length > 0;
 
 const compareText = (a: string, b: string): number => (a < b ? -1 : Number(a > b));
 
-function namesOf(weights: readonly Weight[]): string[] {
+export function listTensorNames(weights: readonly Weight[]): string[] {
   return weights.flatMap(({ tensor, joined }) => (joined ? [tensor, joined] : tensor));
 }
 

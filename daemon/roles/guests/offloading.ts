@@ -42,8 +42,8 @@ export class Withdrawn extends Error {}
 
 export class Offloading {
   readonly ports: OffloadingPorts;
-  /** The digests of the imatrix file, which is written each time this run starts. */
-  readonly matrices: Set<string> = new Set();
+  /** The SHA-256 of the imatrix file that the run has last written. It outlasts a restart. */
+  lastImatrix: string | undefined;
   /** The ids of this run's measurements and units. */
   readonly #own = new Set<string>();
   readonly #kept = new Map<string, Comparison>();
@@ -72,6 +72,13 @@ export class Offloading {
     this.#reportWork();
     await this.forget(this.comparisons);
     if (this.#files && (await this.#files.list()).length === 0) await this.#files.drop();
+  }
+
+  /** @returns whether the run had another imatrix before it restarted */
+  noteImatrix(sha256: string): boolean {
+    const before = this.lastImatrix ?? sha256;
+    this.lastImatrix = sha256;
+    return before !== sha256;
   }
 
   #reportWork(): void {

@@ -54,13 +54,11 @@ export class Homes {
   #layerBytes: readonly number[] = [];
   /** What workers keep besides the weights, for each byte of them. */
   #keptShare = 0;
-  /** Set before the first pass of a run. Without it, layers are placed for that pass alone. */
-  work: RunWork | undefined;
-  /** Takes the place of `work` while one of several windows runs. */
+  #work: RunWork | undefined;
+  /** Takes the place of `#work` while one of several windows runs. */
   #window: WindowWork | undefined;
   readonly provenance: Provenance;
-  /** Set after a stage in which the homes have downloaded their weights themselves. */
-  downloads: FileChains | undefined;
+  #downloads: FileChains | undefined;
 
   constructor(ports: HomesPorts, report: Report, provenance = new Provenance()) {
     this.provenance = provenance;
@@ -106,24 +104,32 @@ export class Homes {
     this.#keptShare = 0;
   }
 
-  /** Gives the layers of a window homes of their own, for as long as `use` runs. */
-  async inWindow(window: WindowWork, use: () => Promise<void>): Promise<void> {
+  /** Places layers for all this work from now on. Otherwise they are placed for each pass alone. */
+  planFor(work: RunWork | undefined): void {
+    this.#work = work;
+  }
+
+  /** Gives the layers of a window homes of their own, until `leaveWindow`. */
+  enterWindow(window: WindowWork): void {
     this.close(true);
     this.#window = window;
     this.#placed = undefined;
-    try {
-      await use();
-      this.close(true);
-    } finally {
-      this.#window = undefined;
-      this.#placed = undefined;
-    }
+  }
+
+  leaveWindow(): void {
+    this.#window = undefined;
+    this.#placed = undefined;
+  }
+
+  /** Has `end` also end these downloads, which later stages may still read. */
+  endLater(downloads: FileChains | undefined): void {
+    this.#downloads = downloads ?? this.#downloads;
   }
 
   /** Closes the homes when the run is over, and ends their downloads. */
   async end(isSealed: boolean): Promise<void> {
     this.close(isSealed);
-    await this.downloads?.end(isSealed);
+    await this.#downloads?.end(isSealed);
   }
 
   /** The digests of a source, computed once for all stages. */
@@ -153,7 +159,7 @@ export class Homes {
       const holds = (layer: number): boolean => this.#holds.get(peer)?.has(layer) === true;
       return { ...offer, peer, speed: speed * (this.#paces.get(peer) ?? 1), holds };
     });
-    if (stage === 'measure' && this.work) this.work = { ...this.work, measureTokens: 0 };
+    if (stage === 'measure' && this.#work) this.#work = { ...this.#work, measureTokens: 0 };
     const among = String(peers.map(({ peer, speed }) => `${peer} ${speed}`).sort());
     if (this.#placed?.among !== among) {
       const own = { ...pass, peers, byteSeconds: byteSeconds(this.#ports.offer.bytesPerSecond) };
@@ -168,8 +174,8 @@ export class Homes {
 
   /** Gives every layer a home before its weights are quantized, if passes follow. */
   settle(stage: 'search' | 'quantize', isFetchedApart: boolean): void {
-    const work = this.#window ?? this.work;
-    const laterTokens = this.#window?.tokens ?? this.work?.scoreTokens;
+    const work = this.#window ?? this.#work;
+    const laterTokens = this.#window?.tokens ?? this.#work?.scoreTokens;
     if (work === undefined || (stage === 'quantize' && laterTokens === 0)) return;
     const pass = { ...work, left: { groups: 1, tokens: 0 }, isFetchedApart };
     for (const { from, to, peers } of this.place(stage, pass) ?? []) {
@@ -224,7 +230,7 @@ export class Homes {
       return withWindowAhead(pass, this.#window, multiplicationsPerSecond / bytesPerSecond);
     // A pass may resume at a later layer, but the next one needs them all.
     const whole = { ...pass, firstLayer: 0 };
-    return this.work ? withWorkAhead(whole, this.work, stage) : whole;
+    return this.#work ? withWorkAhead(whole, this.#work, stage) : whole;
   }
 
   get #workers(): ConnectedPeer[] {

@@ -100,12 +100,15 @@ export function nameTexts({
   return { ...text.calibration, datasets: datasetsOf(text.files, isNamed || calibration.default) };
 }
 
+export type OpenedMeasurement = Awaited<ReturnType<typeof openMeasurement>>;
+
 /** Reports the texts, and names the measurement. */
 export async function openMeasurement(
   request: MeasureRequest,
-  ports: MeasurePorts,
-  { report }: Pick<MeasureContext, 'report'>,
+  ports: MeasurePorts & GuestPorts,
+  context: MeasureContext,
 ) {
+  const { report } = context;
   const calibration = nameTexts(request);
   const events: RunEvent[] = [];
   const noting = (event: RunEvent): void => {
@@ -115,38 +118,35 @@ export async function openMeasurement(
   reportCalibration(request.text, noting);
   const prepared = await prepare(request, calibration, ports, report);
   const name = finishedId(ports.sha256, prepared.id, request.calibration);
-  return { calibration, prepared, name, events, noting };
+  const openGuests = once(() => guestsOf(request, prepared.id, ports));
+  return { request, ports, context, calibration, prepared, name, events, noting, openGuests };
 }
 
-/** @throws FaultError if the measurement cannot finish; the same request resumes it */
-export async function measure(
-  request: MeasureRequest,
-  ports: MeasurePorts & GuestPorts,
-  context: MeasureContext,
-): Promise<Measured | Reused> {
-  const { report, drain } = context;
-  const { calibration, prepared, name, events, noting } = await openMeasurement(
-    request,
-    ports,
-    context,
-  );
-  const { datasets } = calibration;
-  const folder = request.calibration.moments && gramId(ports.sha256, name);
+/** The cached matrix, if it has the Gram matrices that are needed and no banned guest has made it. */
+export async function findMeasured(opened: OpenedMeasurement): Promise<Reused | undefined> {
+  const { request, ports, calibration, prepared, name, events, noting } = opened;
+  const needsGram = request.calibration.moments;
   const finished = await findFinished(name, ports);
-  const moments = folder === undefined ? undefined : await findGram(folder, ports);
+  const moments = needsGram && (await findGram(gramId(ports.sha256, name), ports));
+  await opened.openGuests();
+  if (finished === undefined || (needsGram && !moments)) return undefined;
+  if (ports.offloading?.restsOn(finished.offloaded ?? []) === false) return undefined;
+  await prepared.files.drop();
+  await ports.offloading?.dropSums(prepared.id, async () => undefined);
+  for (const event of finished.events) noting(event);
+  await request.source.checkUnchanged();
+  const matrix = { ...finished.matrix, datasets: calibration.datasets };
+  return { matrix, measuredAt: finished.measuredAt, moments, events };
+}
+
+/** Runs all layers whose sums are not stored yet. @throws FaultError; the same request resumes it */
+export async function measure(opened: OpenedMeasurement): Promise<Measured> {
+  const { request, ports, context, calibration, prepared, name, events, noting } = opened;
+  const { report, drain } = context;
   const { offloading } = ports;
-  const guests = await guestsOf(request, prepared.id, ports);
-  const isWhole = finished !== undefined && (folder === undefined || moments !== undefined);
-  if (isWhole && offloading?.restsOn(finished.offloaded ?? []) !== false) {
-    await prepared.files.drop();
-    await offloading?.dropSums(prepared.id, async () => undefined);
-    for (const event of finished.events) noting(event);
-    await request.source.checkUnchanged();
-    const { measuredAt } = finished;
-    return { matrix: { ...finished.matrix, datasets }, measuredAt, moments, events };
-  }
+  const folder = request.calibration.moments && gramId(ports.sha256, name);
+  const guests = await opened.openGuests();
   const others = ports.network?.peers().length ?? 0;
-  await request.onBegin?.();
   context.homes.provenance.noteResult(async () => {
     await dropChecked(name, ports);
     if (folder !== undefined) await (await ports.measurements.open(folder)).drop();

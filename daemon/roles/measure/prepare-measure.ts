@@ -95,8 +95,6 @@ export interface MeasureRequest {
   readonly purpose: string;
   /** Whether the matrix contains the names of the user's texts. */
   readonly isNamed: boolean;
-  /** Called before anything is downloaded or measured; an error aborts the measurement. */
-  readonly onBegin?: (() => Promise<void>) | undefined;
 }
 
 export interface MeasureContext {

@@ -33,7 +33,7 @@ export interface CoordinatorParts extends Watched {
   /** One for each output of the plan, in its order; replaced when the output moves. */
   readonly assemblers: readonly OutputAssembler[];
   readonly provenance: Provenance;
-  readonly progress: Progress;
+  readonly progress: Pick<Progress, 'begin' | 'add' | 'addEarlier'>;
   readonly clock: Clock;
   /** Layers whose weights each peer stores, because it has measured them. */
   readonly holds?: ReadonlyMap<PeerId, ReadonlySet<number>>;

@@ -24,7 +24,7 @@ import { outputFaults, runFaults } from '../shared/faults.ts';
 import { every } from '../shared/interval.ts';
 import { Machines } from '../shared/machines.ts';
 import { LOCAL_PEER, localOffer, offerOf, plannedShares } from '../shared/offers.ts';
-import type { BlocksShare } from '../shared/provenance.ts';
+import type { BlocksShare, BlocksWork } from '../shared/provenance.ts';
 import type { CoordinatorParts } from './coordinator-parts.ts';
 import { OffloadedTasks } from './offloaded-tasks.ts';
 import { QuantizeSnapshot } from './quantize-snapshot.ts';
@@ -122,7 +122,7 @@ export class Coordinator {
    * Resolves when every output is sealed. `drain` ends the run early: running tasks are finished
    * and kept, and the run throws the fault `interrupted`.
    */
-  async run(drain: AbortSignal): Promise<void> {
+  async run(drain: AbortSignal): Promise<BlocksWork> {
     const { plan, assemblers, progress, proof, clock, watch } = this.#parts;
     const isSealed = (): boolean => assemblers.every((assembler) => assembler.isSealed);
     const onDrain = (): void => this.#feed({ kind: 'drain' });
@@ -158,8 +158,8 @@ export class Coordinator {
       // Scores may still need the downloads.
       if (!isSealed()) await proof?.chains.end(false);
     }
-    this.#parts.provenance.noteWork(this.#shares(), this.#unitsMade);
-    if (isSealed()) return;
+    const hasExpelled = this.#repeats?.hasExpelled === true;
+    if (isSealed()) return { shares: this.#shares(), units: this.#unitsMade, hasExpelled };
     throw new FaultError(runFaults.interrupted, { why: `${plan.outputs.length} outputs wanted` });
   }
 

@@ -75,6 +75,7 @@ export class Rechecks {
   /** By output: bad extents that the journal no longer counts as stored. */
   readonly #invalidated: readonly Set<OutputExtentIndex>[];
   readonly #checks = new TaskGroup((error) => this.#ports.stop.abort(error));
+  hasExpelled = false;
 
   constructor(ports: RepeatPorts) {
     this.#ports = ports;
@@ -173,6 +174,7 @@ export class Rechecks {
     const { onMismatch, machines, assemblers, provenance, onNotice } = this.#ports;
     if (provenance.expelled.has(peer)) return;
     provenance.expel(peer);
+    this.hasExpelled = true;
     const { name } = machines.share(peer);
     const { name: tensor } = this.#task(task).tensor;
     machines.drop(peer);

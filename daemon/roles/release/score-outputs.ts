@@ -17,8 +17,8 @@ import { scoreFaults } from '../../core/score/faults.ts';
 import type { Source } from '../../ports/index.ts';
 import { Mutex } from '../../util/mutex.ts';
 import type { Run } from '../runs/open-run.ts';
-import type { RunResult } from '../runs/quantize.ts';
 import { scoreRunFiles } from '../runs/score-stage.ts';
+import type { RunResult } from '../runs/seal.ts';
 import { type Scored, sealedSource } from '../score/score-files.ts';
 import { RemoteOutputReader } from './remote-output-reader.ts';
 
@@ -90,7 +90,7 @@ async function findScores(
   }
   if (files.length === 0) return byFile;
   try {
-    const scores = await scoreRunFiles(run, files);
+    const scores = await scoreRunFiles(run, files, result.files.downloads);
     for (const [at, { name }] of files.entries()) byFile.set(name, scores[at]);
     return byFile;
   } catch (error) {

@@ -40,12 +40,10 @@ import { wantedFiles } from '../inputs/fingerprint.ts';
 import { measuredOf } from '../measure/measure-source.ts';
 import { isWorking } from '../shared/offers.ts';
 import { CheckedFiles } from '../windows/checked-files.ts';
-import { Download } from '../windows/download.ts';
-import type { WindowParts } from '../windows/layer-windows.ts';
-import { oneWindow } from '../windows/one-window.ts';
-import { StoredSource } from '../windows/stored-source.ts';
+import { EarlyWindows, storedWindows } from '../windows/download.ts';
 import { StreamedSource } from '../windows/streamed-source.ts';
-import type { Windows } from '../windows/windows.ts';
+import { WindowState } from '../windows/window-state.ts';
+import { singleWindow, type Windows } from '../windows/windows.ts';
 import {
   allocatedBytes,
   findDisk,
@@ -57,7 +55,7 @@ import {
 import type { DiskPlan, DiskRun, RunPorts } from './run-ports.ts';
 
 interface Disks {
-  /** Those of the data directory and of the outputs. */
+  /** The disks of the data directory and of the outputs. */
   readonly data: WrittenPart['disk'];
   readonly out: WrittenPart['disk'];
   /** What is still to be written of the outputs, mixes included. */
@@ -72,6 +70,7 @@ interface Disks {
 interface DiskWindows {
   readonly disk: DiskPlan;
   readonly windows: Windows;
+  readonly state?: WindowState;
 }
 
 interface WindowSize {
@@ -123,17 +122,16 @@ export async function hasBegunStream(
 
 /** Method 3 deletes each Gram matrix once it is used. A cluster is faster in one window, if that fits. */
 async function planStored(run: DiskRun, disks: Disks): Promise<DiskWindows> {
-  const { spec, homes, ports, drain } = run;
+  const { spec, ports } = run;
   const whole = await planOneWindow(run, disks);
-  const one = {
-    disk: withOverlap(run, disks, whole),
-    windows: oneWindow(planDownload(run, disks, whole)),
-  };
+  const openEarly = () => new EarlyWindows(describeDownload(run, cutLayers(run)));
+  const inOneWindow = () =>
+    withOverlap(run, disks, { disk: whole, windows: singleWindow }, openEarly);
   const isRefined = spec.method.choosesTypesFirst && spec.calibration?.moments;
-  if (!isRefined || whyOneWindow(run) !== undefined) return one;
+  if (!isRefined || whyOneWindow(run) !== undefined) return inOneWindow();
   const state = await CheckedFiles.open([spec.request.source, spec.outDir], ports);
   const fits = missingSpace([...whole.required, ...whole.calibration]) === undefined;
-  if (ports.network() !== undefined && fits && !state.has(WINDOW_LAYERS)) return one;
+  if (ports.network() !== undefined && fits && !state.has(WINDOW_LAYERS)) return inOneWindow();
   const smallest = cutLayers(run);
   const download = { name: 'SOURCE', bytes: disks.missing, disk: disks.data };
   const partsWith = (layers: number): WrittenPart[] =>
@@ -147,52 +145,51 @@ async function planStored(run: DiskRun, disks: Disks): Promise<DiskWindows> {
     // What a resumed run has stored is no longer free, and must not count twice.
     calibration: state.has(WINDOW_LAYERS) ? [] : partsWith(layers),
     pagesSums: pagesSums(run, windows),
-    batchesFinalists: false,
-    scoresPlainTypes: true,
     windowed: { downloads: 1 },
   };
   const start = once(() => state.writeJson(WINDOW_LAYERS, layers));
-  const parts = { ...ports, windows, layers: layersOf(run), state, homes, drain, start };
-  return {
-    disk: withOverlap(run, disks, disk),
-    windows: new StoredSource(parts, planDownload(run, disks, disk, windows)),
+  const parts = { ...describeDownload(run, windows), start };
+  const stored = {
+    disk,
+    windows: storedWindows(parts),
+    state: new WindowState(state, ports.sha256),
   };
+  return withOverlap(run, disks, stored, () => new EarlyWindows(parts));
 }
 
-/** In a cluster, computing during the download would send each layer to its home twice. */
-function canOverlap(run: DiskRun, { data }: Disks, { required, calibration }: DiskPlan): boolean {
-  const activations = { name: 'sums', bytes: overlapBytes(run.spec), disk: data };
-  const fits = missingSpace([...required, ...calibration, activations]) === undefined;
-  return fits && run.ports.network() === undefined && whyOneWindow(run) === undefined;
-}
-
-/** Activations stored during the download use the space of the unwritten outputs, so only the excess counts. */
-function withOverlap(run: DiskRun, disks: Disks, plan: DiskPlan): DiskPlan {
-  const { data, out, outputs, missing } = disks;
-  const hasShards = missing > 0 && run.described.files.length > 1;
-  const bytes = overlapBytes(run.spec) - (data?.id === out?.id ? outputs.bytes : 0);
-  if (bytes <= 0 || !hasShards || !canOverlap(run, disks, plan)) return plan;
-  return { ...plan, temporary: [...plan.temporary, { name: 'sums', bytes, disk: data }] };
-}
-
-function planDownload(
+/** Lets a single machine compute during the download. A cluster would send each layer to its home twice. */
+function withOverlap(
   run: DiskRun,
-  disks: Disks,
-  plan: DiskPlan,
-  windows?: readonly LayerWindow[],
-): Download {
-  const { source, described, homes, ports, report, drain } = run;
-  const overlaps = canOverlap(run, disks, plan);
-  return new Download({
-    remote: source.remote,
-    listFiles: () => wantedFiles(modelRead(described), described.files).map(({ file }) => file),
-    cutLayers: () => (overlaps ? (windows ?? cutLayers(run)) : []),
+  { data, out, outputs, missing }: Disks,
+  plan: DiskWindows,
+  openEarly: () => Windows,
+): DiskWindows {
+  const { disk, windows } = plan;
+  const activations = { name: 'sums', bytes: overlapBytes(run.spec), disk: data };
+  const fits = missingSpace([...disk.required, ...disk.calibration, activations]) === undefined;
+  const hasShards = missing > 0 && run.described.files.length > 1;
+  if (!fits || !hasShards || run.ports.network() || whyOneWindow(run)) return plan;
+  // The activations use the space of the unwritten outputs, so only the excess counts.
+  const bytes = Math.max(0, activations.bytes - (data?.id === out?.id ? outputs.bytes : 0));
+  const temporary = [...disk.temporary, { ...activations, bytes }];
+  // Cutting the largest models takes seconds, which a plan can save.
+  const isPlan = run.spec.request.kind === 'quantize' && run.spec.request.dryRun;
+  const early = isPlan ? undefined : openEarly();
+  return { ...plan, disk: { ...disk, temporary }, windows: { ...windows, early } };
+}
+
+function describeDownload(run: DiskRun, all: readonly LayerWindow[]) {
+  const { source, described, ports, report, drain } = run;
+  const files = wantedFiles(modelRead(described), described.files);
+  return {
+    all,
     layers: layersOf(run),
-    homes,
+    remote: source.remote,
+    files,
     clock: ports.clock,
     report,
     drain,
-  });
+  };
 }
 
 /** The calibration's sums are deleted before the files are scored, so the score counts only as far as it needs more. */
@@ -246,8 +243,6 @@ async function planOneWindow(run: DiskRun, disks: Disks): Promise<DiskPlan> {
     required: [outputs, download, ...headParts(run, disks), finalists],
     calibration: [{ name: 'sums', bytes: sums, disk: data }, matrix],
     pagesSums: false,
-    batchesFinalists: false,
-    scoresPlainTypes: true,
   };
 }
 
@@ -261,7 +256,7 @@ async function extraFinalistsBytes({ spec, ports }: DiskRun): Promise<number> {
   return Math.max(0, Math.max(extra, plainTypesBytes(spec)) - begun);
 }
 
-/** On the disk of the outputs, and on that of downloads. */
+/** The head takes space on the disk of the outputs, and on the disk of downloads. */
 function headParts({ head }: DiskRun, { data, out }: Disks): WrittenPart[] {
   if (head === undefined) return [];
   const disks = out?.id === data?.id ? [out] : [out, data];
@@ -337,7 +332,7 @@ function pagesSums({ spec: { passes }, ports }: DiskRun, windows: readonly Layer
   return !!calibration && pagedSumsBytes(calibration.model, windows, memoryLimits(ports)) > 0;
 }
 
-function layersOf({ spec }: DiskRun): WindowParts['layers'] {
+function layersOf({ spec }: DiskRun): Windows['layers'] {
   const pass = longestPass(spec);
   const mayCut = (boundary: number): boolean => pass?.model.boundaries[boundary] !== undefined;
   return { layers: pass?.layers ?? [], mayCut };
@@ -388,7 +383,7 @@ interface Stream {
 }
 
 async function planStream(run: DiskRun, disks: Disks, { remote, smallest, state }: Stream) {
-  const { spec, described, homes, ports, report, drain } = run;
+  const { spec, ports, report } = run;
   const isResumed = state.has(PREFETCHES);
   const { layers, prefetches } = isResumed
     ? {
@@ -415,25 +410,15 @@ async function planStream(run: DiskRun, disks: Disks, { remote, smallest, state 
     required: [disks.outputs, ...headParts(run, disks)],
     calibration: [],
     pagesSums: pagesSums(run, windows),
-    batchesFinalists: true,
-    scoresPlainTypes: false,
     windowed: { downloads },
     stream,
     reservedBytes: total(temporary.filter((part) => part.disk?.id === disks.out?.id)),
   };
-  const source = new StreamedSource({
+  const streamed = new StreamedSource({
+    ...describeDownload(run, windows),
     remote,
-    files: wantedFiles(modelRead(described), described.files),
-    windows,
     prefetches,
-    layers: layersOf(run),
-    state,
-    homes,
-    clock: ports.clock,
-    sha256: ports.sha256,
-    report,
-    drain,
     start,
   });
-  return { disk, windows: source };
+  return { disk, windows: streamed, state: new WindowState(state, ports.sha256) };
 }

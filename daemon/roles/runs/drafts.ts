@@ -12,62 +12,48 @@ import { METHOD_3 } from '../../core/importance/channel-scales.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import { draftOf } from '../../core/plan/draft-output.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
-import type { PlannedOutput } from '../../core/plan/plan.ts';
 import type { Outputs } from '../../core/run/outputs.ts';
 import type { LayerWindow } from '../../core/run/windows.ts';
-import type { OutputDirectory } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { modelRead } from '../inputs/describe-source.ts';
 import { useMatrix } from '../inputs/open-imatrix.ts';
-import { findPrevious } from '../outputs/find-previous.ts';
-import type { OpenedAssemblers } from '../outputs/open-assemblers.ts';
 import { WindowBlocks, type WindowImatrix } from '../windows/window-blocks.ts';
-import { ChunksLeftOut } from '../windows/windowed-measurement.ts';
-import type { PartialImatrix, Sweep } from '../windows/windows.ts';
+import type { WindowedCalibrator } from '../windows/windowed-calibrator.ts';
 import type { Imatrix } from './imatrix/run-imatrix.ts';
-import { blocksRequest, openOutputs, poolOf } from './open-outputs.ts';
+import { findForeign, type OpenOutputs, type OutputInputs, openOutputs } from './open-outputs.ts';
 import type { Run } from './open-run.ts';
 import type { OutputsPlan } from './plan-blocks.ts';
-import { referenceTasks } from './score-stage.ts';
 
-/** Opens the drafts, and calls `sweep` with the tasks that write them. */
-export async function withDraftTasks(
-  run: Run,
-  outputs: Outputs,
-  imatrix: PartialImatrix,
-  sweep: Sweep,
-): Promise<void> {
-  const { spec, windows, homes, ports } = run;
-  assert(spec.importance !== undefined, 'a run that calibrates has a blank importance');
-  const blank = { ...spec.importance, chunks: imatrix.chunks };
-  const overwrite = spec.request.overwrite || homes.provenance.hasStaleOutputs;
-  const directory = await ports.openOutputs(spec.outDir);
-  let opened: OpenedAssemblers | undefined;
-  try {
-    const drafts = await planDrafts(
-      run,
-      outputs.plan(blank),
-      imatrix.id,
-      overwrite ? undefined : directory,
-    );
-    opened = await openOutputs(run, drafts, directory, overwrite);
-    await windows.beginOutputs(drafts.outputs, poolOf(run, drafts.plan).release);
-    const request = blocksRequest(run, drafts, opened);
-    const blocks = new WindowBlocks(request, (window) => readWindow(run, imatrix, blank, window));
-    await sweep([blocks], async () => (drafts.outputs.length > 0 ? referenceTasks(run) : []));
-  } catch (error) {
-    const hasWrongSums = error instanceof ChunksLeftOut || homes.provenance.hasTaintedPasses;
-    if (hasWrongSums && opened !== undefined) await erase(opened, directory);
-    throw error;
-  } finally {
-    await opened?.close();
-    await directory.close();
-  }
+type DraftInputs = OutputInputs & Pick<Run, 'digests'>;
+
+export interface Drafts {
+  readonly blocks: WindowBlocks;
+  /** @param isWrong whether they were made with sums that no longer count, and must be deleted */
+  close(isWrong: boolean): Promise<void>;
 }
 
-/** The same plan, whose outputs know their drafts. */
+/** Undefined if other files have the names of all outputs. */
+export async function openDrafts(
+  run: DraftInputs,
+  outputs: Outputs,
+  calibrator: WindowedCalibrator,
+): Promise<Drafts | undefined> {
+  const { spec, homes } = run;
+  assert(spec.importance !== undefined, 'a run that calibrates has a blank importance');
+  const blank = { ...spec.importance, chunks: calibrator.chunks };
+  const overwrite = spec.request.overwrite || homes.provenance.hasStaleOutputs;
+  const drafts = await planDrafts(run, outputs.plan(blank), calibrator.id, overwrite);
+  if (drafts.outputs.length === 0) return undefined;
+  const open = await openOutputs(run, drafts, overwrite);
+  return {
+    blocks: new WindowBlocks(open.request, (window) => readWindow(run, calibrator, blank, window)),
+    close: (isWrong) => (isWrong ? erase(open).finally(open.close) : open.close()),
+  };
+}
+
+/** Tells the outputs of a plan which drafts they can take over. */
 export function withDrafts(
-  run: Run,
+  run: DraftInputs,
   { plan, outputs }: OutputsPlan,
   { draftId }: Imatrix,
 ): OutputsPlan {
@@ -78,30 +64,31 @@ export function withDrafts(
   return { outputs, plan: { ...plan, outputs: known } };
 }
 
-/** @param directory if given, outputs whose names other files have there get no draft */
+/** An existing file gets no draft: it may turn out to be the output, once the imatrix is known. */
 async function planDrafts(
-  run: Run,
+  run: DraftInputs,
   planned: readonly OutputPlan[],
   draftId: string,
-  directory: OutputDirectory | undefined,
+  overwrite: boolean,
 ): Promise<OutputsPlan> {
-  const { described, ports } = run;
+  const { spec, described, ports } = run;
   const tensors = new Map(modelRead(described).tensors.map((tensor) => [tensor.name, tensor]));
-  const outputs: OutputPlan[] = [];
-  const drafts: PlannedOutput[] = [];
-  for (const output of planned) {
-    const draft = draftOf(output, tensors, draftSeed(run, draftId, output), ports.sha256);
-    if (directory !== undefined && (await isTaken(draft, directory, run))) continue;
-    outputs.push(output);
-    drafts.push(draft);
-  }
+  const all = planned.map((one) =>
+    draftOf(one, tensors, draftSeed(run, draftId, one), ports.sha256),
+  );
+  const directory = await ports.openOutputs(spec.outDir);
+  const taken = await findForeign(overwrite ? [] : all, directory, ports).finally(() =>
+    directory.close(),
+  );
+  const outputs = planned.filter(({ file }) => !taken.has(file));
+  const drafts = all.filter(({ file }) => !taken.has(file));
   const fileDigests = await run.digests();
   return { outputs, plan: { tasks: [], outputs: drafts, sourceBytes: 0, fileDigests } };
 }
 
 /** Covers all that decides the blocks of an output, as its unit ids do once it has been measured. */
 function draftSeed(
-  { spec, ports }: Run,
+  { spec, ports }: DraftInputs,
   draftId: string,
   { layout, tied, method }: OutputPlan,
 ): Uint8Array {
@@ -114,19 +101,7 @@ function draftSeed(
   return digestFields(ports.sha256, ['draft', draftId, inputs, layout.header]);
 }
 
-/** Another file of that name may turn out to be this output, once the importance is known. */
-async function isTaken(
-  draft: PlannedOutput,
-  directory: OutputDirectory,
-  { ports }: Run,
-): Promise<boolean> {
-  const there = await directory.open(draft.file, 0, { overwrite: false });
-  await there.close();
-  if (there.state === 'new') return false;
-  return (await findPrevious(draft, { directory, file: draft.file }, ports.sha256)) === undefined;
-}
-
-async function erase(opened: OpenedAssemblers, directory: OutputDirectory): Promise<void> {
+async function erase({ opened, directory }: OpenOutputs): Promise<void> {
   for (const { remote } of opened.remotes()) await remote.end(true);
   for (const { output } of opened.assemblers.filter(({ isLocal }) => isLocal)) {
     await (await directory.open(output.file, 0, { overwrite: true })).close();
@@ -135,12 +110,12 @@ async function erase(opened: OpenedAssemblers, directory: OutputDirectory): Prom
 
 /** @param blank says which tensors the filters of the request leave an entry */
 async function readWindow(
-  { described, ports }: Run,
-  imatrix: PartialImatrix,
+  { described, ports }: DraftInputs,
+  calibrator: WindowedCalibrator,
   blank: Importance,
   window: LayerWindow,
 ): Promise<WindowImatrix> {
-  const { entries, moments } = await imatrix.read(window);
+  const { entries, moments } = await calibrator.read(window);
   if (entries.length === 0) return { importance: undefined, moments };
   const matrix = { entries, datasets: [], chunkCount: 0, chunkSize: 0 };
   const unfiltered = { ...blank, filters: { include: [], exclude: [] } };

@@ -196,7 +196,7 @@ async function estimateRequest(
     names: outputs.map(({ name }) => name),
     scored: [
       ...outputs.filter(({ file }) => !isCompanion(file, described.name)),
-      ...(disk.scoresPlainTypes ? spec.plainTypes.values() : []),
+      ...(run.windows.deletesFiles ? [] : spec.plainTypes.values()),
     ].map(({ name }) => name),
     peers,
     costs,

@@ -1,4 +1,4 @@
-/** Computes the `quantd plan` estimate, which is a real run's initial time remaining, and decides its homes. */
+/** Computes the `quantd plan` estimate, which is a real run's initial time remaining. */
 
 import { estimating, wholeSeconds } from '../../core/estimate/estimate-run.ts';
 import { runWorkOf, taskSeconds } from '../../core/estimate/request.ts';
@@ -6,6 +6,7 @@ import { type ExpectedStage, stagesOfRun } from '../../core/estimate/time-left.t
 import { planning } from '../../core/plan/plan.ts';
 import type { Passes } from '../../core/run/passes.ts';
 import { describedWork } from '../../core/run/run-work.ts';
+import type { RunWork } from '../../core/schedule/homes.ts';
 import { inTurns } from '../../util/in-turns.ts';
 import { benchmarkRun, expectedGram } from './estimate.ts';
 import type { Run } from './open-run.ts';
@@ -16,15 +17,17 @@ const SOURCE_BYTES_MIN = 32 * 1024 * 1024;
 // With this much calibration text, a small source takes long too.
 const TOKENS_MIN = 8192;
 
-/** Only the first call of a run counts. @param passes those that are still to run */
-export async function forecast(run: Run, passes: Passes): Promise<void> {
-  const { spec, described, windows, homes, ports } = run;
+/** @param passes those that are still to run. @returns the work that layers are placed for */
+export async function forecast(run: Run, passes: Passes): Promise<RunWork | undefined> {
+  const { spec, described, windows, ports } = run;
   const { watch, clock } = ports;
   const sourceBytes = described.files.reduce((sum, { bytes }) => sum + bytes, 0);
-  if (!windows.reportsStages) return;
-  homes.work ??= describedWork(spec, passes);
-  if (watch === undefined || watch.forecast !== undefined) return;
-  if (sourceBytes < SOURCE_BYTES_MIN && (passes.calibration?.tokens ?? 0) < TOKENS_MIN) return;
+  // Each download of a stream has a time remaining of its own.
+  if (windows.deletesFiles) return undefined;
+  const untimed = describedWork(spec, passes);
+  if (watch === undefined || watch.forecast !== undefined) return untimed;
+  if (sourceBytes < SOURCE_BYTES_MIN && (passes.calibration?.tokens ?? 0) < TOKENS_MIN)
+    return untimed;
   const outputs = [...spec.expected.named, ...spec.expected.mixes.flat()];
   const unhashed = planRequest(run, outputs, spec.importance, expectedGram(spec));
   // Scaling channels takes no time worth counting.
@@ -34,9 +37,8 @@ export async function forecast(run: Run, passes: Passes): Promise<void> {
   );
   // Benchmarking needs a file. A full disk only loses the time remaining; the run continues.
   const timed = await benchmarkRun(run, { outputs, plan }, passes).catch(() => undefined);
-  if (timed === undefined) return;
+  if (timed === undefined) return untimed;
   const { request, crowding } = timed;
-  homes.work = runWorkOf(request);
   const estimate = await inTurns(estimating(request), clock);
   watch.expect({
     estimate,
@@ -44,6 +46,7 @@ export async function forecast(run: Run, passes: Passes): Promise<void> {
     secondsOf: (task) => taskSeconds(task, request.costs),
     crowding: Math.max(1, crowding),
   });
+  return runWorkOf(request);
 }
 
 /** A search may come first, and several windows quantize while they calibrate. */

@@ -23,7 +23,13 @@ import { fingerprint } from '../inputs/fingerprint.ts';
 import { openCalibration } from '../inputs/open-calibration.ts';
 import { readMatrix } from '../inputs/read-imatrix.ts';
 import { Homes } from '../measure/homes.ts';
-import { type Measured, measure, nameTexts, type Reused } from '../measure/measure.ts';
+import {
+  findMeasured,
+  type Measured,
+  measure,
+  openMeasurement,
+  type Reused,
+} from '../measure/measure.ts';
 import { measuredOf, measureRequestOf } from '../measure/measure-source.ts';
 import type { MeasureContext } from '../measure/prepare-measure.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
@@ -106,9 +112,11 @@ async function measureAlone(
   requireMemory(pass, false, ports);
   const digests = await fingerprint(source, model, files, progress, drain);
   const job = measureRequestOf(request, text, described, digests, source);
-  const onBegin = async (): Promise<void> => {
+  const opened = await openMeasurement(job, { ...ports, network: ports.network() }, context);
+  const cached = await findMeasured(opened);
+  if (cached === undefined) {
     const into = { directory, file, onConflict: onConflict(request) };
-    if (request.inFiles.length === 0) await checkImatrixPlace(into, nameTexts(job), ports);
+    if (request.inFiles.length === 0) await checkImatrixPlace(into, opened.calibration, ports);
     const [data, out] = [
       await findDisk(ports.dataDirectory, ports),
       await findDisk(directory, ports),
@@ -124,12 +132,8 @@ async function measureAlone(
       { name: 'sums', bytes: calibrationBytes(pass, workers, ALL_LAYERS), disk: data },
       { name: 'matrix', bytes: matrixBytes(pass), disk: out },
     ]);
-  };
-  const measured = await measure(
-    { ...job, onBegin },
-    { ...ports, network: ports.network() },
-    context,
-  );
+  }
+  const measured = cached ?? (await measure(opened));
   const outputs = await ports.openOutputs(directory);
   await recordOutputs(directory, [{ file }], { ...request, compatVersion }, ports).finally(() =>
     outputs.close(),

@@ -1,9 +1,10 @@
 /** Opens the outputs of a plan, each on the machine that has space for it. */
 
 import { runId } from '../../core/ids/unit-id.ts';
-import type { Plan } from '../../core/plan/plan.ts';
+import type { Plan, PlannedOutput } from '../../core/plan/plan.ts';
 import type { OutputDirectory } from '../../ports/index.ts';
 import { channelsOf, modelRead } from '../inputs/describe-source.ts';
+import { findPrevious } from '../outputs/find-previous.ts';
 import {
   type OpenedAssemblers,
   openAssemblers,
@@ -17,26 +18,83 @@ import type { Run } from './open-run.ts';
 import { findDirsInUse } from './output-paths.ts';
 import type { OutputsPlan } from './plan-blocks.ts';
 
+export type CoordinationInputs = Pick<Run, 'source' | 'homes' | 'ports' | 'report'>;
+export type OutputInputs = CoordinationInputs &
+  Pick<Run, 'spec' | 'described' | 'disk' | 'state' | 'onAttested' | 'progress' | 'drain'>;
+
+export interface OpenOutputs {
+  readonly directory: OutputDirectory;
+  readonly opened: OpenedAssemblers;
+  readonly request: BlocksRequest;
+  close(): Promise<void>;
+}
+
 /** `release` is the same for every run of the same outputs, so that machines recognize one that resumes. */
-export function poolOf({ homes, ports }: Run, plan: Plan) {
+export function openPool({ homes, ports }: CoordinationInputs, plan: Plan) {
   const ids = plan.outputs.map(({ id }) => id);
   const release = runId(ports.sha256, ids);
   return { network: ports.network(), release, run: homes.open(release) };
 }
 
-/** Chooses a machine for each output, if there are several, and opens the output there. */
+/** Locks the directory until `close`. */
 export async function openOutputs(
-  run: Run,
+  run: OutputInputs,
+  planned: OutputsPlan,
+  mayOverwrite: boolean,
+): Promise<OpenOutputs> {
+  const { spec, state, homes, ports } = run;
+  const directory = await ports.openOutputs(spec.outDir);
+  let opened: OpenedAssemblers | undefined;
+  const close = async (): Promise<void> => {
+    await opened?.close();
+    await directory.close();
+  };
+  try {
+    // A run must not delete the drafts that it has written itself.
+    const isOwn =
+      mayOverwrite &&
+      state?.hasBegun(planned.outputs) &&
+      (await findForeign(planned.plan.outputs, directory, ports)).size === 0;
+    opened = await placeOutputs(run, planned, directory, mayOverwrite && !isOwn);
+    const { release } = openPool(run, planned.plan);
+    const before = (await state?.begin(planned.outputs, release, homes.provenance)) ?? release;
+    if (before !== release && planned.plan.outputs.some(({ draft }) => draft))
+      await (await ports.placements.open(before)).drop();
+    return { directory, opened, request: describeBlocks(run, planned, opened), close };
+  } catch (error) {
+    await close();
+    throw error;
+  }
+}
+
+/** The names of the outputs under which the directory has files that were made from other inputs. */
+export async function findForeign(
+  outputs: readonly PlannedOutput[],
+  directory: OutputDirectory,
+  { sha256 }: Run['ports'],
+): Promise<Set<string>> {
+  const foreign = new Set<string>();
+  for (const output of outputs) {
+    const { file } = output;
+    const there = await directory.open(file, 0, { overwrite: false });
+    await there.close();
+    if (there.state !== 'new' && !(await findPrevious(output, { directory, file }, sha256)))
+      foreign.add(file);
+  }
+  return foreign;
+}
+
+/** Chooses a machine for each output, if there are several, and opens the output there. */
+async function placeOutputs(
+  run: OutputInputs,
   { plan, outputs }: OutputsPlan,
   directory: OutputDirectory,
-  mayOverwrite: boolean,
+  overwrite: boolean,
 ): Promise<OpenedAssemblers> {
-  const { spec, disk, windows, ports, report, progress, drain } = run;
+  const { spec, disk, ports, report, progress, drain } = run;
   const { request, outDir } = spec;
   const { sha256, clock, offer, placements } = ports;
-  const { network, run: id, release } = poolOf(run, plan);
-  // Otherwise the run would delete the drafts that it has written itself.
-  const overwrite = mayOverwrite && !windows.hasBegun(outputs);
+  const { network, run: id, release } = openPool(run, plan);
   const onNotice = (text: string): void => report({ type: 'notice', text });
   const onTaken: TakingOver['onTaken'] = ({ extents: runs, ...taken }) => {
     // A draft is not an earlier output for the user.
@@ -69,31 +127,34 @@ export async function openOutputs(
   }
 }
 
-/** What every coordinator needs that makes blocks of these outputs. */
-export function blocksRequest(
-  run: Run,
-  { plan, outputs }: OutputsPlan,
-  { assemblers, outputBytes }: OpenedAssemblers,
-): Omit<BlocksRequest, 'imatrix'> {
-  const { source, described, homes, onAttested, ports, report, drain } = run;
-  const { offer, kernels, clock, sha256, isSigned, repeats } = ports;
-  const { network, run: id } = poolOf(run, plan);
-  const coordination: RunCoordination = {
+/** The parts that all coordinators of a plan share. */
+export function coordinate(run: CoordinationInputs, plan: Plan): RunCoordination {
+  const { source, homes, ports, report } = run;
+  const { offer, kernels, clock, isSigned, repeats } = ports;
+  const { network, run: id } = openPool(run, plan);
+  return {
     offer,
     kernels,
     clock,
     provenance: homes.provenance,
     cluster: network && { network, run: id, isSigned },
     repeats: repeats && { ...repeats, onMismatch: (found) => report(mismatchEvent(found)) },
-    outputBytes,
-    onAttested,
     checkSource: () => source.checkUnchanged(),
     onNotice: (text, kind) => report({ type: 'notice', text, kind }),
   };
+}
+
+function describeBlocks(
+  run: OutputInputs,
+  { plan, outputs }: OutputsPlan,
+  { assemblers, outputBytes }: OpenedAssemblers,
+): BlocksRequest {
+  const { source, described, homes, onAttested, ports, drain } = run;
+  const coordination = { ...coordinate(run, plan), outputBytes, onAttested };
   const tensors = {
     tensors: modelRead(described).tensors,
     fileDigests: plan.fileDigests,
-    sha256,
+    sha256: ports.sha256,
     channels: () => channelsOf(described),
   };
   return { source, tensors, outputs, mapped: plan.outputs, assemblers, coordination, homes, drain };

@@ -15,6 +15,7 @@ import type { Homes } from '../measure/homes.ts';
 import { checkRunnable } from '../measure/measure-source.ts';
 import type { CoordinatorParts } from '../quantize/coordinator.ts';
 import { Progress } from '../shared/progress.ts';
+import type { WindowState } from '../windows/window-state.ts';
 import type { Windows } from '../windows/windows.ts';
 import { planDisk } from './disk-plan.ts';
 import { expectImportance } from './imatrix/run-imatrix.ts';
@@ -33,10 +34,16 @@ export interface Run extends RunContext, ReleaseParts {
   readonly digests: () => Promise<ReadonlyMap<string, string>>;
   readonly disk: DiskPlan;
   readonly windows: Windows;
+  /** A run in one window has no such state. */
+  readonly state?: WindowState | undefined;
   readonly homes: Homes;
   readonly ports: RunPorts;
   readonly startMs: number;
 }
+
+/** What a stage reads to run passes through the source. */
+export type PassInputs = RunContext &
+  Pick<Run, 'spec' | 'source' | 'described' | 'digests' | 'windows' | 'homes' | 'ports'>;
 
 interface ReleaseParts {
   /** The MTP head of a release. */
@@ -69,11 +76,20 @@ export async function openRun(
   const calibrationChunks = text?.calibration.chunks.length ?? 0;
   const inputs = { source: model, outputs, importance, destination, calibrationChunks };
   const spec = await inTurns(resolveRun(inputs), ports.clock);
-  const { disk, windows } = await planDisk({ ...session, spec, described, head: release.head });
-  const report = windows.filter(session.report);
+  const { disk, windows, state } = await planDisk({
+    ...session,
+    spec,
+    described,
+    head: release.head,
+  });
+  const report: Run['report'] = (event) => {
+    // A download has one progress bar for all the work that is done meanwhile.
+    if (event.type !== 'progress' || !(windows.early ?? windows).isDownloading)
+      session.report(event);
+  };
   const progress = new Progress(ports.clock, report);
   const read = modelRead({ ...described, model: calibration ? described.whole : described.model });
   const digests = once(() => fingerprint(source, read, described.files, progress, drain));
   const context = { report, progress, drain, homes, ports, startMs };
-  return { ...context, ...release, spec, source, described, text, digests, disk, windows };
+  return { ...context, ...release, spec, source, described, text, digests, disk, windows, state };
 }

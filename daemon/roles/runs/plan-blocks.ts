@@ -1,7 +1,7 @@
 /**
  * Lays out the outputs with their final types, and cuts them into tasks.
  *
- *   Outputs + imatrix + digests of the source ──▶ planBlocks ──▶ BlockPlan  (read next: quantize.ts)
+ *   Outputs + imatrix + digests of the source ──▶ planBlocks ──▶ BlockPlan  (read next: seal.ts)
  */
 
 import type { RunEvent } from '../../../proto/events/events.ts';
@@ -24,6 +24,11 @@ import { allocatedBytes } from './disk-space.ts';
 import type { Imatrix } from './imatrix/run-imatrix.ts';
 import type { Run } from './open-run.ts';
 
+type PlanInputs = Pick<
+  Run,
+  'spec' | 'source' | 'described' | 'digests' | 'head' | 'ports' | 'report'
+>;
+
 export interface OutputsPlan {
   readonly outputs: readonly OutputPlan[];
   readonly plan: Plan;
@@ -40,7 +45,7 @@ export interface BlockPlan extends OutputsPlan {
 const AHEAD_AFTER_MS = 200;
 
 export async function planBlocks(
-  run: Run,
+  run: PlanInputs,
   chosen: Outputs,
   { importance, moments }: Imatrix,
 ): Promise<BlockPlan> {
@@ -59,7 +64,7 @@ export async function planBlocks(
 
 /** Also reports what the user should know about the outputs. */
 export function layOut(
-  run: Run,
+  run: PlanInputs,
   chosen: Outputs,
   importance: Importance | undefined,
 ): readonly OutputPlan[] {
@@ -80,7 +85,7 @@ export function layOut(
 
 /** The source is not hashed yet, so the ids of this request's plan are not those of the outputs. */
 export function planRequest(
-  { source, described, ports }: Run,
+  { source, described, ports }: PlanInputs,
   outputs: readonly OutputPlan[],
   importance: Importance | undefined,
   grams: readonly LockedGram[],
@@ -104,7 +109,7 @@ export function planRequest(
  * quantizes the hashed bytes if the source does not change, which is checked before sealing.
  */
 async function whileHashing(
-  { spec, source, digests, ports }: Run,
+  { spec, source, digests, ports }: PlanInputs,
   outputs: readonly OutputPlan[],
   work: (stop: AbortSignal) => Promise<void>,
 ): Promise<void> {
@@ -131,7 +136,7 @@ export function summarize({ file, ftype, layout, bitsPerWeight }: OutputPlan) {
 
 /** @param bytesDone by output */
 export function planEvent(
-  { described, ports, head }: Run,
+  { described, ports, head }: PlanInputs,
   { plan, outputs }: OutputsPlan,
   bytesDone: readonly number[] = [],
 ): RunEvent {

@@ -21,7 +21,11 @@ import { findExisting, hasOtherSize, recordOutputs } from './output-records.ts';
 import type { RunPorts } from './run-ports.ts';
 
 /** @throws FaultError notEnoughDisk, notEnoughMemory, foreignFile, otherPlan, or a fault of the disk */
-export async function preflight({ spec, disk, ports }: Run): Promise<void> {
+export async function preflight({
+  spec,
+  disk,
+  ports,
+}: Pick<Run, 'spec' | 'disk' | 'ports'>): Promise<void> {
   requireSpace(disk.required);
   const { outputs, source, importance, expected, sizes } = spec;
   // The calibration checks its own space, but only after such a search.

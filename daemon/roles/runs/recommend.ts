@@ -4,16 +4,14 @@ import type { CheckedScore, Recommendation } from '../../../proto/events/score.t
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import type { MixSize } from '../../../proto/requests/requests.ts';
 import { adviceOn, noGainWarning } from '../../core/advice/best-file.ts';
-import { runId } from '../../core/ids/unit-id.ts';
-import type { Importance } from '../../core/importance/importance.ts';
 import { findOverflows, mergeOverflows } from '../../core/importance/overflow.ts';
 import { shortIds } from '../../core/plan/kept-blocks.ts';
 import { isCompanion, mmprojFile } from '../../core/plan/mmproj.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
 import { type Scored, sealedSource } from '../score/score-files.ts';
-import type { Run } from './open-run.ts';
-import type { RunResult } from './quantize.ts';
+import type { PassInputs } from './open-run.ts';
 import { scoreRunFiles } from './score-stage.ts';
+import type { RunResult } from './seal.ts';
 import { planTrials, withTrials } from './search/trial-files.ts';
 
 interface Scores {
@@ -28,10 +26,8 @@ type PlainScore = NonNullable<Recommendation['plain']>;
 const NO_SCORES: Scores = { outputs: new Map() };
 
 /** None if the files are on other machines, or the model cannot be scored: they are finished all the same. */
-export async function scoreOutputs(
-  run: Run,
-  { imatrix, blocks, files }: RunResult,
-): Promise<Scores> {
+export async function scoreOutputs(run: PassInputs, result: RunResult): Promise<Scores> {
+  const { blocks, files } = result;
   const { spec, ports, report } = run;
   if (spec.scoreChunks === undefined || files.left.outputs.length > 0) return NO_SCORES;
   const scored = groupParts(run, blocks.outputs).map(({ file: name, parts }): Scored => {
@@ -45,7 +41,7 @@ export async function scoreOutputs(
     return { name, outputIds, use: (work) => work(sealedSource(entries, spec.outDir, ports)) };
   });
   try {
-    return await scoreWithPlainTypes(run, scored, imatrix.importance);
+    return await scoreWithPlainTypes(run, scored, result);
   } catch (error) {
     if (!(error instanceof FaultError) || error.kind.exit !== exitCodes.input) throw error;
     const { what, why } = error.toMessage();
@@ -55,23 +51,23 @@ export async function scoreOutputs(
 }
 
 async function scoreWithPlainTypes(
-  run: Run,
+  run: PassInputs,
   files: readonly Scored[],
-  importance: Importance | undefined,
+  result: RunResult,
 ): Promise<Scores> {
-  const { spec, disk, ports } = run;
+  const { spec, windows } = run;
+  const { importance } = result.imatrix;
+  const scoreWith = (trials: readonly Scored[]) =>
+    scoreRunFiles(run, [...files, ...trials], result.files.downloads);
   const byFile = (scores: readonly CheckedScore[]) =>
     new Map(files.map(({ name }, at) => [name, scores[at]]));
   const plain = [...new Map([...spec.plainTypes.values()].map((one) => [one.name, one])).values()];
-  if (plain.length === 0 || !disk.scoresPlainTypes || importance === undefined)
-    return { outputs: byFile(await scoreRunFiles(run, files)) };
-  const plan = planTrials(run, plain, importance, await run.digests());
-  const id = runId(ports.sha256, ['plain types', ...plan.outputs.map((output) => output.id)]);
-  const scores = await withTrials(run, { plan, id, onDone: () => undefined }, (trials) =>
-    scoreRunFiles(run, [...files, ...trials]),
-  );
+  if (plain.length === 0 || windows.deletesFiles || importance === undefined)
+    return { outputs: byFile(await scoreWith([])) };
+  const trials = planTrials(run, plain, importance, await run.digests());
+  const scores = await withTrials(run, trials, scoreWith);
   const plainTypes = plain.flatMap(({ name }, at) => {
-    const [score, output] = [scores[files.length + at], plan.outputs[at]];
+    const [score, output] = [scores[files.length + at], trials.plan.outputs[at]];
     return score && output ? { name, bytes: output.layout.fileBytes, kld: score.all.kld } : [];
   });
   return { outputs: byFile(scores), plainTypes };
@@ -79,7 +75,7 @@ async function scoreWithPlainTypes(
 
 /** @param sizes of the command, before `--best` was expanded */
 export function recommend(
-  run: Run,
+  run: PassInputs,
   result: RunResult,
   scores: Scores,
   sizes: readonly MixSize[] = [],
@@ -119,11 +115,11 @@ export function recommend(
     report({ type: 'recommendation', ...advice, plain: plainOf(advice.name) });
 }
 
-function outputPath({ spec }: Run, { files: { left } }: RunResult, file: string): string {
+function outputPath({ spec }: PassInputs, { files: { left } }: RunResult, file: string): string {
   return left.outputs.find((output) => output.file === file)?.path ?? `${spec.outDir}/${file}`;
 }
 
-function firstMmproj(run: Run, result: RunResult): Recommendation['mmproj'] {
+function firstMmproj(run: PassInputs, result: RunResult): Recommendation['mmproj'] {
   const { encoders, name } = run.described;
   const [type] = encoders?.types ?? [];
   const output = type && result.blocks.outputs.find(({ file }) => file === mmprojFile(name, type));
@@ -131,7 +127,7 @@ function firstMmproj(run: Run, result: RunResult): Recommendation['mmproj'] {
 }
 
 /** The first file of each output, with all its parts. */
-function groupParts({ described }: Run, outputs: readonly OutputPlan[]) {
+function groupParts({ described }: PassInputs, outputs: readonly OutputPlan[]) {
   const models = outputs.filter(({ file }) => !isCompanion(file, described.name));
   return models.flatMap((first) => {
     const parts = models.filter(({ name }) => name === first.name);

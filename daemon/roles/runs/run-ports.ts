@@ -24,7 +24,6 @@ import type { DescribedSource, DescribePorts } from '../inputs/describe-source.t
 import type { CalibrationPorts } from '../inputs/open-calibration.ts';
 import type { ImportancePorts } from '../inputs/open-imatrix.ts';
 import type { RecipePorts } from '../inputs/open-recipe.ts';
-import type { Homes } from '../measure/homes.ts';
 import type { MeasureTools } from '../measure/prepare-measure.ts';
 import type { PieceHasher } from '../proof/origin-pieces.ts';
 import type { RecheckOptions } from '../quantize/rechecks.ts';
@@ -127,10 +126,6 @@ export interface DiskPlan {
   readonly calibration: readonly WrittenPart[];
   /** Whether a layer's sums are kept in mapped files instead of memory. */
   readonly pagesSums: boolean;
-  /** Whether there is space for the finalists of all sizes in one sweep. */
-  readonly batchesFinalists: boolean;
-  /** Whether the source is still there when the outputs are scored, to make their plain types from it. */
-  readonly scoresPlainTypes: boolean;
   /** For a run in windows, each of which has homes of its own: how often it downloads the source. */
   readonly windowed?: { readonly downloads: number };
   /** What the plan shows of a source that does not stay. */
@@ -145,6 +140,5 @@ export interface DiskRun extends Pick<RunContext, 'report' | 'drain'> {
   readonly source: Source;
   readonly described: DescribedSource;
   readonly head: LaterOutput | undefined;
-  readonly homes: Homes;
   readonly ports: RunPorts;
 }

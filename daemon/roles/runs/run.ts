@@ -1,32 +1,51 @@
 /**
  * The stages of a run, from its source to its scored files. A release calls the same ones.
  *
- *   open the source ──▶ resolve the request ──▶ calibrate ──▶ choose types ──▶ quantize ──▶ score
+ *   choose types ──▶ for each window: calibrate, quantize ──▶ seal ──▶ score
  *
- * Method 3 chooses the types before it calibrates.
+ * Methods 1 and 2 need the whole imatrix to choose types, so they calibrate, choose, and then quantize.
  */
 
 import type { Report } from '../../../proto/events/events.ts';
+import { FaultError } from '../../../proto/fault.ts';
 import type { ModelRequest } from '../../../proto/requests/requests.ts';
+import type { Outputs } from '../../core/run/outputs.ts';
+import type { Measured, Reused } from '../measure/measure.ts';
 import { doneEvent } from '../shared/progress.ts';
+import type { BadChunks, Calibrator } from '../windows/calibrator.ts';
+import { runTasks, type SweepContext, sweep, type WindowTask } from '../windows/sweep.ts';
+import {
+  type BlocksRequest,
+  blocksLost,
+  WindowBlocks,
+  type WindowImatrix,
+} from '../windows/window-blocks.ts';
+import { type OpenCalibration, WindowedCalibrator } from '../windows/windowed-calibrator.ts';
+import { isSingle } from '../windows/windows.ts';
 import { adviseGrid } from './advice/grid-advice.ts';
 import { adviseMatrix } from './advice/matrix-advice.ts';
-import { calibrate } from './calibrate.ts';
+import { beginCalibration, saveImatrix } from './calibrate.ts';
 import { keepEarlierResults } from './compat-version.ts';
+import { openDrafts } from './drafts.ts';
 import { reportPlan } from './estimate.ts';
 import { forecast } from './forecast.ts';
+import type { Imatrix } from './imatrix/run-imatrix.ts';
 import { makeImatrix } from './make-imatrix.ts';
 import { openRun, type Run } from './open-run.ts';
 import { findDestination } from './output-paths.ts';
 import { planBlocks } from './plan-blocks.ts';
 import { preflight } from './preflight.ts';
-import { quantize, type RunResult } from './quantize.ts';
 import { recommend, scoreOutputs } from './recommend.ts';
 import type { RunPorts } from './run-ports.ts';
-import { chooseTypes } from './search/search-mixes.ts';
-import { chooseTypesFirst } from './search/short-pass.ts';
+import { referenceTasks } from './score-stage.ts';
+import { openFinalOutputs, type RunResult, seal } from './seal.ts';
+import { beginSearch, chooseTypes, downloadForSearch, searchTasks } from './search/search-mixes.ts';
+import { beginShortPass } from './search/short-pass.ts';
 import { checkRequest, selectCommand } from './select-outputs.ts';
 import { readHeaders, withSession } from './session.ts';
+
+// A machine may lose an output while later windows run, which takes one more sweep.
+const SWEEPS_MAX = 3;
 
 /**
  * Executes the request; resolves when every output is sealed.
@@ -58,28 +77,158 @@ export async function runCommand(
 
 /** @param onPlanned called before the first block of a final output is written */
 export async function makeOutputs(run: Run, onPlanned?: () => Promise<void>): Promise<RunResult> {
+  const { spec, windows, homes } = run;
+  const searches = spec.expected.search !== undefined;
+  const searchesLater = searches && !spec.searchesFirst;
+  // Such a run can be timed only once it knows whether its imatrix is cached.
+  const calibratesFirst = spec.calibration !== undefined && !spec.searchesFirst;
+  const calibrators: Calibrator[] = [];
+  let { outputs } = spec;
   await preflight(run);
-  if (run.spec.searchesFirst) await forecast(run, run.spec.passes);
-  const known = await chooseTypesFirst(run);
-  const imatrix = await calibrate(run, known);
-  await forecast(run, { ...run.spec.passes, calibration: undefined });
-  const outputs = await chooseTypes(run, known, imatrix.importance);
+
+  if (!calibratesFirst) homes.planFor(await forecast(run, spec.passes));
+  if (searches) await downloadForSearch(run);
+  // A stream probes during its first pass, which saves a download.
+  const probes = windows.deletesFiles ? await searchTasks(run) : [];
+  if (searches && spec.searchesFirst) {
+    const shortPass = await beginShortPass(run, (await beginSearch(run)).shortPass);
+    calibrators.push(shortPass.calibrator);
+    const importance = await shortPass.estimateImportance(await calibrate(shortPass, probes));
+    outputs = await chooseTypes(run, importance);
+  }
+
+  const calibration = await beginCalibration(run);
+  const passes = calibration?.cached ? { ...spec.passes, calibration: undefined } : spec.passes;
+  if (calibratesFirst) homes.planFor(await forecast(run, passes));
+  let imatrix: Imatrix = { importance: spec.importance, events: [] };
+  if (calibration !== undefined) {
+    calibrators.push(calibration.calibrator);
+    const measured = searchesLater
+      ? await calibrate(calibration, probes)
+      : await calibrateAndQuantize(run, calibration, outputs);
+    imatrix = await saveImatrix(run, measured);
+  }
+
+  if (searchesLater) {
+    // The finalists need the space of the sums.
+    await imatrix.measured?.cache();
+    await beginSearch(run);
+    outputs = await chooseTypes(run, imatrix.importance);
+  }
+
   const blocks = await planBlocks(run, outputs, imatrix);
   await onPlanned?.();
-  const files = await quantize(run, blocks, imatrix);
-  return { imatrix, blocks, files };
+  const open = await openFinalOutputs(run, blocks, imatrix);
+  try {
+    await quantizeRest(
+      run,
+      open.request,
+      imatrix,
+      calibration?.calibrator,
+      await referenceTasks(run),
+    );
+    return { imatrix, blocks, calibrators, files: await seal(run, blocks, imatrix, open) };
+  } finally {
+    await open.close();
+  }
+}
+
+interface WindowWork {
+  readonly calibrator?: Calibrator | undefined;
+  readonly blocks?: WindowBlocks | undefined;
+  /** The passes of later stages, which a stream runs while it has the files. */
+  readonly ahead: readonly WindowTask[];
+}
+
+/** The loop of every run. @returns the reason if it has to restart */
+async function runWindows(
+  context: SweepContext,
+  { calibrator, blocks, ahead }: WindowWork,
+): Promise<BadChunks | undefined> {
+  const firstRefined = context.windows.all.find((window) => blocks?.needsGram(window));
+  const calibration = await calibrator?.createTask(firstRefined);
+  const tasks = [calibration, blocks, ...ahead].filter((task) => task !== undefined);
+  for await (const { window, due } of sweep(context, tasks)) {
+    if (calibration && due.includes(calibration)) {
+      const bad = await calibration.run(window);
+      if (bad !== undefined) return bad;
+    }
+    if (blocks && due.includes(blocks)) await blocks.run(window);
+    for (const task of ahead.filter((each) => due.includes(each))) await task.run(window);
+  }
+  return undefined;
+}
+
+export async function calibrate(
+  calibration: OpenCalibration,
+  ahead: readonly WindowTask[],
+): Promise<Measured | Reused> {
+  const { calibrator, cached } = calibration;
+  while (cached === undefined && !calibrator.isFinished) {
+    const bad = await runWindows(calibration, { calibrator, ahead });
+    if (bad !== undefined) await calibrator.restart(bad);
+  }
+  return cached ?? (await calibrator.finish());
+}
+
+/** Quantizes each window into drafts before its Gram matrices and files are deleted. A single window deletes nothing. */
+async function calibrateAndQuantize(
+  run: Run,
+  calibration: OpenCalibration,
+  outputs: Outputs,
+): Promise<Measured | Reused> {
+  const { calibrator, cached } = calibration;
+  if (cached || !(calibrator instanceof WindowedCalibrator))
+    return await calibrate(calibration, []);
+  while (!calibrator.isFinished) {
+    const drafts = await openDrafts(run, outputs, calibrator);
+    let bad: BadChunks | undefined;
+    try {
+      const ahead = drafts ? await referenceTasks(run) : [];
+      bad = await runWindows(run, { calibrator, blocks: drafts?.blocks, ahead });
+    } finally {
+      await drafts?.close(bad !== undefined || run.homes.provenance.hasTaintedPasses);
+    }
+    if (bad !== undefined) await calibrator.restart(bad);
+  }
+  return await calibrator.finish();
+}
+
+/** Quantizes the windows that no draft has. A single window is quantized by `seal`, which names each output as it ends. */
+export async function quantizeRest(
+  { windows, homes }: SweepContext,
+  request: BlocksRequest,
+  imatrix: WindowImatrix,
+  calibrator: Calibrator | undefined,
+  ahead: readonly WindowTask[],
+): Promise<void> {
+  const { early } = windows;
+  if (isSingle(windows) && !early) return;
+  const blocks = new WindowBlocks(request, async () => imatrix);
+  if (isSingle(windows) && early) return await runTasks({ windows: early, homes }, [blocks]);
+  for (let sweeps = 0; windows.all.some((window) => blocks.needs(window)); ) {
+    if (sweeps === SWEEPS_MAX) throw new FaultError(blocksLost);
+    // Gram matrices that have been deleted are computed again.
+    const lacksGram = !calibrator?.hasAllGram && windows.all.some((each) => blocks.needsGram(each));
+    const work = { calibrator: lacksGram ? calibrator : undefined, blocks, ahead };
+    const bad = await runWindows({ windows, homes }, work);
+    if (bad === undefined) sweeps++;
+    else await calibrator?.restart(bad);
+  }
 }
 
 /** Once the outputs are sealed and scored, nothing that would resume the run is needed again. */
-export async function finishRun(run: Run, { imatrix, blocks, files }: RunResult): Promise<void> {
-  const { spec, source, homes, windows, head, ports, report, startMs } = run;
+export async function finishRun(run: Run, result: RunResult): Promise<void> {
+  const { imatrix, blocks, files, calibrators = [] } = result;
+  const { spec, source, homes, state, head, ports, report, startMs } = run;
   const { request } = spec;
   await adviseMatrix(run, blocks.outputs);
   await adviseGrid(run, blocks.outputs);
   await homes.end(true);
   await imatrix.measured?.forget();
   await imatrix.moments?.forget(request.kind === 'quantize' && request.keepMoments === true);
-  await windows.drop();
+  for (const calibrator of calibrators) await calibrator.drop();
+  await state?.drop();
   await source.remote?.forget(false);
   const { unitsMade, peers } = files;
   report({

@@ -5,17 +5,21 @@ import { scoredChunks } from '../../core/run/passes.ts';
 import { referenceAhead } from '../score/reference-ahead.ts';
 import { knownOf, type Scored, type ScoreOptions, scoreFiles } from '../score/score-files.ts';
 import { Progress } from '../shared/progress.ts';
-import type { WindowTask } from '../windows/windows.ts';
-import type { Run } from './open-run.ts';
+import type { WindowTask } from '../windows/sweep.ts';
+import type { PassInputs } from './open-run.ts';
 
 /** @throws FaultError if the model or a file cannot be scored, or the run cannot finish */
-export async function scoreRunFiles(run: Run, files: readonly Scored[]): Promise<CheckedScore[]> {
+export async function scoreRunFiles(
+  run: PassInputs,
+  files: readonly Scored[],
+  downloads: ScoreOptions['source']['downloads'],
+): Promise<CheckedScore[]> {
   const { spec, source, described, windows, homes, ports, report, drain } = run;
   const context = { report, drain, homes, windows, progress: new Progress(ports.clock, report) };
   const model: Scored = { name: described.name, use: (work) => work(source) };
   const known = await knownOf(model.name, source, described, context);
   const options: ScoreOptions = {
-    source: { ...model, ...known, keepSource: spec.request.keepSource === true },
+    source: { ...model, ...known, downloads, keepSource: spec.request.keepSource === true },
     files,
     ...scoreOptions(run),
     corrections: described.corrections,
@@ -25,14 +29,14 @@ export async function scoreRunFiles(run: Run, files: readonly Scored[]): Promise
   return await scoreFiles(options, { ...ports, network: ports.network() }, context);
 }
 
-/** The source's pass of the scores, which would otherwise take a download of its own. */
-export async function referenceTasks(run: Run): Promise<WindowTask[]> {
-  const { spec, ports } = run;
-  if (spec.scoreChunks === undefined) return [];
+/** A stream runs the score's pass through the source early, which saves a download. */
+export async function referenceTasks(run: PassInputs): Promise<WindowTask[]> {
+  const { spec, windows, ports } = run;
+  if (spec.scoreChunks === undefined || !windows.deletesFiles) return [];
   return await referenceAhead(run, scoreOptions(run), { ...ports, network: ports.network() }, run);
 }
 
-function scoreOptions({ spec }: Run): Pick<ScoreOptions, 'text' | 'stage' | 'arithmetic'> {
+function scoreOptions({ spec }: PassInputs): Pick<ScoreOptions, 'text' | 'stage' | 'arithmetic'> {
   const { request, method, isRelease, scoreChunks } = spec;
   const namesMethod = isRelease && request.kind === 'quantize' && request.method !== undefined;
   const text = {

@@ -30,18 +30,33 @@ export async function withSession<Result>(
   try {
     for (;;) {
       const homes = new Homes({ ...ports, network: ports.network() }, report, provenance);
-      try {
-        return await use({ request, ports, report, drain, source, progress, homes, startMs });
-      } catch (error) {
-        if (!(error instanceof TaintedPasses)) throw error;
-        report({ type: 'notice', text: error.message });
-      } finally {
-        await homes.end(provenance.hasTaintedPasses);
-        await provenance.discardTaintedPasses();
-      }
+      const session = { request, ports, report, drain, source, progress, homes, startMs };
+      const outcome = await attempt(homes, () => use(session));
+      if (outcome.kind === 'done') return outcome.result;
+      report({ type: 'notice', text: outcome.reason });
     }
   } finally {
     await source.close();
+  }
+}
+
+type Outcome<Result> =
+  | { readonly kind: 'done'; readonly result: Result }
+  | { readonly kind: 'restart'; readonly reason: string };
+
+/** Runs the stages once. Before a restart, it deletes all results of their passes. */
+export async function attempt<Result>(
+  homes: Homes,
+  runStages: () => Promise<Result>,
+): Promise<Outcome<Result>> {
+  try {
+    return { kind: 'done', result: await runStages() };
+  } catch (error) {
+    if (error instanceof TaintedPasses) return { kind: 'restart', reason: error.message };
+    throw error;
+  } finally {
+    await homes.end(homes.provenance.hasTaintedPasses);
+    await homes.provenance.discardTaintedPasses();
   }
 }
 

@@ -16,6 +16,7 @@ import { fetchSource } from '../inputs/fetch-source.ts';
 import { openSums, type PassedModel, type Prepared } from '../measure/prepare-measure.ts';
 import type { SumsStore } from '../measure/sums-store.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
+import { runTasks } from '../windows/sweep.ts';
 import { singleWindow } from '../windows/windows.ts';
 import { createScoringTask, type Known, listsOf, type Scored, type Scoring } from './pass.ts';
 import type { Reference } from './reference.ts';
@@ -76,7 +77,10 @@ export async function compare<File extends ComparedFile>(
       const task = await createScoringTask(pass, { ...scoring, context: { ...context, windows } });
       const builds = new Set(files.flatMap(({ scored }) => scored.build ?? []));
       const building = [...builds].map((build) => ({ ...task, tokens: 0, run: build }));
-      return await windows.sweep([...building, { ...task, readsSource: false }]);
+      return await runTasks({ ...context, windows }, [
+        ...building,
+        { ...task, readsSource: false },
+      ]);
     }
     await file.scored.use(async (own) => {
       await fetchSource(own, file.described, context.progress, context.drain);

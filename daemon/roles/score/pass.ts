@@ -8,7 +8,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import { type Calibration, GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
 import type { Checkpoint } from '../../core/checkpoint/checkpoint.ts';
 import type { PassKind, ScoreArithmetic } from '../../core/models/forward/description.ts';
-import type { LayerWindow } from '../../core/run/windows.ts';
+import { ALL_LAYERS, type LayerWindow } from '../../core/run/windows.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
 import { listOf, passOf, resultLayers } from '../../core/score/passes.ts';
 import type { Source } from '../../ports/index.ts';
@@ -24,8 +24,8 @@ import {
   type Prepared,
   preparePass,
 } from '../measure/prepare-measure.ts';
+import type { SweepContext, WindowTask } from '../windows/sweep.ts';
 import { WindowedPass } from '../windows/windowed-pass.ts';
-import type { Windows, WindowTask } from '../windows/windows.ts';
 
 /** The source or a file. */
 export interface Scored {
@@ -58,7 +58,7 @@ export interface Scoring {
   readonly arithmetic: ScoreArithmetic;
   readonly calibration: Calibration;
   readonly ports: MeasurePorts;
-  readonly context: Omit<MeasureContext, 'resumes'> & { readonly windows: Windows };
+  readonly context: Omit<MeasureContext, 'resumes'> & SweepContext;
   /** Counts the steps of all passes; downloads are reported separately. */
   readonly steps: MeasureContext['progress'];
 }
@@ -91,10 +91,7 @@ export async function createScoringTask(
   const badChunks = ([chunk = 0]: readonly number[]): FaultError =>
     new FaultError(scoreFaults.notFinite, { file: names[chunkOf(measuring, chunk).variant] });
   const measuring: Measuring = { ...pass, stage, calibration, badChunks, options: { replicas: 1 } };
-  // The same table of machines for each pass would hide the scores.
-  const report: MeasureContext['report'] = (event) =>
-    event.type === 'layers' || context.report(event);
-  const own = { ...context, report, progress: steps, resumes: false };
+  const own = { ...context, progress: steps, resumes: false };
   const windowed = await WindowedPass.open(measuring, context.windows.all, ports, own);
   // The last window stores the results, which may have been deleted since.
   if (windowed.isFinished) await windowed.drop();
@@ -104,7 +101,7 @@ export async function createScoringTask(
     needs: (window) => windowed.needs(window) && !isListed(measuring),
     run: async (window) => {
       const result = await windowed.run(window);
-      for (const event of sharesEvents([result])) report(event);
+      if (window === ALL_LAYERS) for (const event of sharesEvents([result])) context.report(event);
       if (window.to < pass.model.layers.length) await windowed.advance(window);
       else await windowed.drop();
     },

@@ -10,7 +10,8 @@ import { scoreOf } from '../../core/score/figures.ts';
 import type { Source } from '../../ports/index.ts';
 import { dropChecked, findChecked, keepChecked } from '../measure/finished-matrices.ts';
 import { localFetching, type Prepared } from '../measure/prepare-measure.ts';
-import { singleWindow, type WindowTask } from '../windows/windows.ts';
+import { runTasks, type WindowTask } from '../windows/sweep.ts';
+import { singleWindow } from '../windows/windows.ts';
 import { createScoringTask, type Known, listsOf, prepareScored, type Scoring } from './pass.ts';
 
 type Probed = Known & { readonly name: string; readonly source: Source };
@@ -73,7 +74,7 @@ export async function probeSource(
     steps.begin('score', (1 + probes.length) * GROUP_CHUNKS * plain.model.layers.length);
     const { tasks, listOf } = await createTasks(source, prepared, scoring);
     // They may have run during the download, through some layers or all.
-    await singleWindow.sweep(tasks);
+    await runTasks({ ...context, windows: singleWindow }, tasks);
     for (const group of probes.keys()) {
       const compared = [];
       for (const chunk of calibration.chunks.keys()) {

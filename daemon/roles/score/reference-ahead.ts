@@ -5,7 +5,7 @@ import type { Source } from '../../ports/index.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import type { MeasurePorts } from '../measure/prepare-measure.ts';
 import { Progress } from '../shared/progress.ts';
-import type { WindowTask } from '../windows/windows.ts';
+import type { WindowTask } from '../windows/sweep.ts';
 import { prepareScored, type Scoring } from './pass.ts';
 import { referenceTasks } from './reference.ts';
 import { knownOf, openText, type ScoreOptions } from './score-files.ts';

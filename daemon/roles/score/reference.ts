@@ -19,9 +19,10 @@ import {
   openSums,
   type Prepared,
 } from '../measure/prepare-measure.ts';
+import type { FileChains } from '../proof/file-chains.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
 import { copyRanges } from '../windows/copy-ranges.ts';
-import type { WindowTask } from '../windows/windows.ts';
+import { runTasks, type WindowTask } from '../windows/sweep.ts';
 import {
   createScoringTask,
   isListed,
@@ -34,6 +35,8 @@ import {
 export interface ScoredSource extends Scored, Known {
   /** Whether all of a repository comes to this machine, and stays. */
   readonly keepSource: boolean;
+  /** The weights that machines have downloaded for an earlier stage. */
+  readonly downloads?: FileChains | undefined;
 }
 
 export interface Reference {
@@ -97,7 +100,7 @@ async function storeReference(
   // Even with all results stored, the pass has to prove or delete the downloads.
   const run = async (fetching: Fetching): Promise<void> =>
     await (await createScoringTask({ ...pass, ...fetching }, scoring)).run(ALL_LAYERS);
-  const chains = scoring.stage === 'score' ? context.homes.downloads : undefined;
+  const chains = of.downloads;
   const needed = [...prepared.weights.flat(), ...prepared.front].flatMap((each) => each.pieces);
   if (chains?.isClosed && needed.every((piece) => chains.has(piece))) {
     // The pass deletes the downloads when it ends.
@@ -120,7 +123,8 @@ export async function openReference(
 ): Promise<Reference> {
   const { ports, context } = scoring;
   await of.use(async (source) => {
-    await context.windows.sweepAhead(() => referenceTasks({ ...of, source }, prepared, scoring));
+    if (context.windows.deletesFiles)
+      await runTasks(context, await referenceTasks({ ...of, source }, prepared, scoring));
     await storeReference(of, source, prepared, scoring);
   }, true);
   const { pieces, nameOf, folder, copy } = await openCopy(prepared, scoring);

@@ -24,6 +24,13 @@ interface OpenOutput {
 
 export type BlocksShare = Share & Record<'tasks' | 'units' | 'resultBytes', number>;
 
+export interface BlocksWork {
+  readonly shares: readonly BlocksShare[];
+  readonly units: number;
+  /** Whether a machine was caught miscomputing. */
+  readonly hasExpelled: boolean;
+}
+
 /** An expelled machine has run layers in this run, which must therefore restart. */
 export class TaintedPasses extends Error {
   override readonly name = 'TaintedPasses';
@@ -93,7 +100,7 @@ export class Provenance {
     for (const positions of this.#resumed.values()) positions.clear();
   }
 
-  noteWork(shares: readonly BlocksShare[], units: number): void {
+  noteWork({ shares, units }: BlocksWork): void {
     this.#shares = addShares([...this.#shares, ...shares]);
     this.unitsMade += units;
   }

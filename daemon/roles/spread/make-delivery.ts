@@ -8,7 +8,7 @@ import { ATTESTATIONS_FILE } from '../../core/release/attestations.ts';
 import { assert } from '../../util/assert.ts';
 import type { OpenRelease } from '../release/release.ts';
 import type { Run } from '../runs/open-run.ts';
-import { findEvent } from '../runs/quantize.ts';
+import { findEvent } from '../runs/seal.ts';
 
 interface MadeDelivery {
   readonly delivery: Delivery;

@@ -3,7 +3,7 @@
 import type { SourceRange } from '../../core/checkpoint/checkpoint.ts';
 import type { LayerWindow } from '../../core/run/windows.ts';
 import type { Source } from '../../ports/index.ts';
-import type { WindowTask } from './window-task.ts';
+import type { WindowTask } from './sweep.ts';
 
 /** @param ranges those that have no copy yet; each is copied in the last window that reads its file */
 export function copyRanges<Range extends SourceRange>(

@@ -26,7 +26,7 @@ import { Coordinator, type RunCoordination } from '../quantize/coordinator.ts';
 import { TaskRunner } from '../quantize/task-runner.ts';
 import { Progress } from '../shared/progress.ts';
 import { OutputPart } from './output-part.ts';
-import type { WindowTask } from './window-task.ts';
+import type { WindowTask } from './sweep.ts';
 
 /** What blocks depend on, besides the source. */
 export interface WindowImatrix {
@@ -37,7 +37,6 @@ export interface WindowImatrix {
 export interface BlocksRequest {
   readonly source: Pick<Source, 'read'>;
   readonly tensors: Pick<PlanRequest, 'tensors' | 'fileDigests' | 'channels' | 'sha256'>;
-  readonly imatrix: WindowImatrix;
   readonly outputs: readonly OutputRequest[];
   /** These two have the order of `outputs`. An assembler is replaced when its output moves. */
   readonly mapped: readonly MappedOutput[];
@@ -60,15 +59,15 @@ const POLL_MS = 100;
 export class WindowBlocks implements WindowTask {
   readonly tokens = 0;
   readonly readsSource = true;
-  readonly #request: Omit<BlocksRequest, 'imatrix'>;
+  readonly #request: BlocksRequest;
   readonly #readImatrix: (window: LayerWindow) => Promise<WindowImatrix>;
-  /** Of the window in progress, by output. */
+  /** The current window's part of each output. */
   readonly #current = new Map<number, OutputPart>();
   readonly #notices = new Set<string>();
   #failure: { readonly error: unknown } | undefined;
 
   constructor(
-    request: Omit<BlocksRequest, 'imatrix'>,
+    request: BlocksRequest,
     readImatrix: (window: LayerWindow) => Promise<WindowImatrix>,
   ) {
     this.#request = request;
@@ -81,6 +80,7 @@ export class WindowBlocks implements WindowTask {
     return this.#lacking(window).length > 0;
   }
 
+  /** Whether it has yet to refine anything in this window. */
   needsGram(window: LayerWindow): boolean {
     return this.#lacking(window).some((output) => this.#request.outputs[output]?.isRefined);
   }
@@ -133,7 +133,7 @@ export class WindowBlocks implements WindowTask {
         this.#notices.add(text);
       },
     });
-    await coordinator.run(drain).finally(() => this.#current.clear());
+    homes.provenance.noteWork(await coordinator.run(drain).finally(() => this.#current.clear()));
   }
 
   async #plan(window: LayerWindow, { importance, moments }: WindowImatrix): Promise<Plan> {
@@ -157,7 +157,7 @@ export class WindowBlocks implements WindowTask {
     return plan;
   }
 
-  /** Those of earlier windows, which the next sweep makes again. The coordinator sees to this window's. */
+  /** The next sweep remakes the bad blocks of earlier windows. The coordinator remakes this window's. */
   async #forgetBadBlocks(): Promise<void> {
     const { assemblers, coordination } = this.#request;
     for (const assembler of assemblers) await assembler.distrust?.();

@@ -6,6 +6,7 @@
  * Each group meets the same kernels however the layers are cut, so the results have the same bytes.
  */
 
+import type { Report } from '../../../proto/events/events.ts';
 import { GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import { ALL_LAYERS, type LayerWindow } from '../../core/run/windows.ts';
@@ -21,7 +22,7 @@ import { CheckedFiles } from './checked-files.ts';
 const BOUNDARY = 'boundary';
 
 export class WindowedPass {
-  readonly #pass: Measuring;
+  readonly pass: Measuring;
   readonly #activations: CheckedFiles;
   readonly #ports: MeasurePorts;
   readonly #context: MeasureContext;
@@ -34,7 +35,7 @@ export class WindowedPass {
     ports: MeasurePorts,
     context: MeasureContext,
   ) {
-    this.#pass = pass;
+    this.pass = pass;
     this.#activations = activations;
     this.#ports = ports;
     this.#context = context;
@@ -57,12 +58,19 @@ export class WindowedPass {
   }
 
   get isFinished(): boolean {
-    return this.boundary === this.#pass.model.layers.length;
+    return this.boundary === this.pass.model.layers.length;
   }
 
   get tokens(): number {
-    const { variants, calibration } = this.#pass;
+    const { variants, calibration } = this.pass;
     return variants.length * calibration.chunks.length * calibration.chunkTokens;
+  }
+
+  /** Starts the progress bar of a calibration. */
+  beginProgress(): void {
+    const { calibration, model } = this.pass;
+    this.#context.progress.begin('measure', calibration.chunks.length * model.layers.length);
+    this.#context.progress.addEarlier(calibration.chunks.length * this.boundary);
   }
 
   needs(window: LayerWindow): boolean {
@@ -73,10 +81,13 @@ export class WindowedPass {
   /** Its results are in the pass's store. They count once `advance` has been called. */
   async run(layers: LayerWindow): Promise<PassResult> {
     const window = this.#passWindow(layers);
-    const { run: whole, variants } = this.#pass;
+    const { run: whole, variants } = this.pass;
     const run = window ? runId(this.#ports.sha256, [whole, window.from, window.to]) : whole;
     this.#context.homes.provenance.noteResult(() => this.drop());
-    const result = await runPass({ ...this.#pass, run, window }, this.#ports, this.#context);
+    // A table of the machines for each window would hide all else.
+    const report: Report = (event) => event.type === 'layers' || this.#context.report(event);
+    const context = { ...this.#context, report, resumes: false };
+    const result = await runPass({ ...this.pass, run, window }, this.#ports, context);
     await this.#ports.store.drop(run);
     for (const variant of variants) await variant.release?.();
     return result;
@@ -87,7 +98,7 @@ export class WindowedPass {
     const to = this.#endOf(window);
     await this.#activations.writeJson(BOUNDARY, to);
     this.boundary = to;
-    const states = chunkNumbers(this.#pass).map((chunk) => `${to}/${chunk}`);
+    const states = chunkNumbers(this.pass).map((chunk) => `${to}/${chunk}`);
     await this.#activations.keepOnly([BOUNDARY, ...states]);
   }
 
@@ -102,12 +113,12 @@ export class WindowedPass {
   }
 
   #endOf({ to }: LayerWindow): number {
-    return Math.min(to, this.#pass.model.layers.length);
+    return Math.min(to, this.pass.model.layers.length);
   }
 
   #passWindow(window: LayerWindow): PassWindow | undefined {
     const [from, to] = [this.#startOf(window), this.#endOf(window)];
-    if (from === 0 && to === this.#pass.model.layers.length) return undefined;
+    if (from === 0 && to === this.pass.model.layers.length) return undefined;
     const activations = this.#activations;
     return {
       from,

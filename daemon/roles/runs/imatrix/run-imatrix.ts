@@ -22,6 +22,8 @@ export interface Imatrix {
   readonly measured?: Measured | undefined;
   /** Set if outputs were written as drafts while it was computed. */
   readonly draftId?: string | undefined;
+  /** Whether the run has restarted, and had another imatrix before. */
+  readonly replacesEarlier?: boolean;
   /** What was reported about the calibration and its matrix, for the card of a release. */
   readonly events: readonly RunEvent[];
 }

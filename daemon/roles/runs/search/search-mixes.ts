@@ -43,6 +43,7 @@ import { findTargets, type MixTargets, type Outputs } from '../../../core/run/ou
 import { assert } from '../../../util/assert.ts';
 import { inTurns } from '../../../util/in-turns.ts';
 import { channelsOf } from '../../inputs/describe-source.ts';
+import { fetchSource } from '../../inputs/fetch-source.ts';
 import { openCalibration } from '../../inputs/open-calibration.ts';
 import { dropChecked, findChecked, keepChecked } from '../../measure/finished-matrices.ts';
 import { sampleErrors } from '../../quantize/sample-errors.ts';
@@ -52,43 +53,31 @@ import { referenceAhead } from '../../score/reference-ahead.ts';
 import { knownOf, type Scored, scoreFiles } from '../../score/score-files.ts';
 import { runFaults } from '../../shared/faults.ts';
 import { Progress } from '../../shared/progress.ts';
-import type { WindowTask } from '../../windows/windows.ts';
-import type { Run } from '../open-run.ts';
-import { inSearch } from './search-part.ts';
+import { runTasks, type WindowTask } from '../../windows/sweep.ts';
+import type { PassInputs, Run } from '../open-run.ts';
+import { beginPart } from './search-part.ts';
 import { planTrials, removeTrials, withTrials } from './trial-files.ts';
 
-// With a given matrix: two rounds of the default text's kinds.
+// A run with a given imatrix searches on two rounds of the default text's kinds.
 const DEFAULT_CHUNKS = 20;
 
-/**
- * The outputs with a mix for each size that has none yet.
- * @throws FaultError if the search cannot end
- */
-export async function chooseTypes(
-  run: Run,
-  outputs: Outputs,
-  importance: Importance | undefined,
-): Promise<Outputs> {
-  const { spec } = run;
-  const { search } = spec.expected;
-  if (search === undefined || outputs !== spec.outputs) return outputs;
-  await downloadForSearch(run);
-  await beginSearch(run, search.targets);
-  return await findMixes(run, importance);
-}
+type SearchInputs = PassInputs & Pick<Run, 'text' | 'state'>;
 
-/** The probes need no imatrix, so they start during the download, which has the progress bar. */
-export async function downloadForSearch(run: Run): Promise<void> {
-  const progress = new Progress(run.ports.clock, () => undefined);
-  await run.windows.download(() => searchTasks({ ...run, progress }));
+/** A search reads all layers on this machine. Its probes need no imatrix, so they start during the download. */
+export async function downloadForSearch(run: SearchInputs): Promise<void> {
+  const { source, described, windows, homes, progress, drain } = run;
+  if (windows.early) await runTasks({ windows: windows.early, homes }, await searchTasks(run));
+  if (!windows.deletesFiles) await fetchSource(source, described, progress, drain);
 }
 
 /** Starts the progress bar. */
-export async function beginSearch(
-  { spec, digests, progress }: Run,
-  targets: readonly Target[],
-): Promise<SearchTokens> {
+export async function beginSearch({
+  spec,
+  digests,
+  progress,
+}: SearchInputs): Promise<SearchTokens> {
   await digests();
+  const targets = spec.expected.search?.targets ?? [];
   const tokens = searchTokens(probesFor(targets).length, spec.method);
   const { shortPass, probes, building, finalists } = tokens;
   const first = spec.searchesFirst ? shortPass : 0;
@@ -96,7 +85,11 @@ export async function beginSearch(
   return tokens;
 }
 
-export async function findMixes(run: Run, importance: Importance | undefined): Promise<Outputs> {
+/** Returns the outputs with a mix for each size. @throws FaultError if the search cannot end */
+export async function chooseTypes(
+  run: SearchInputs,
+  importance: Importance | undefined,
+): Promise<Outputs> {
   const { spec, described, windows, report, ports } = run;
   const found =
     importance === spec.importance
@@ -105,7 +98,7 @@ export async function findMixes(run: Run, importance: Importance | undefined): P
   assert(found !== undefined, 'the run has sizes');
   const { mixing, targets } = reportTargets(run, found);
   const search = await openSearch(run, mixing);
-  await windows.sweepAhead(() => search.tasks(targets));
+  if (windows.deletesFiles) await runTasks(run, await search.tasks(targets));
   const mixes = await search.find(targets);
   const isCorrected = described.corrections.has('f16-overflow');
   const types = isCorrected ? [] : mixes.flatMap(mixing.plan).flatMap((file) => [...file.types]);
@@ -114,8 +107,8 @@ export async function findMixes(run: Run, importance: Importance | undefined): P
   return spec.outputs.withMixes(mixes);
 }
 
-/** As `chooseTypes` without a search: the mixes have the right sizes, but not the best types. */
-export function guessTypes(run: Run): Outputs {
+/** Skips the search: these mixes have the right sizes, but not the best types. */
+export function guessTypes(run: SearchInputs): Outputs {
   const { outputs, expected } = run.spec;
   if (expected.search === undefined) return outputs;
   const { mixing, targets } = reportTargets(run, expected.search);
@@ -123,12 +116,12 @@ export function guessTypes(run: Run): Outputs {
 }
 
 /** What a search needs of the source before it has finalists; the values of the importance do not matter. */
-export async function searchTasks(run: Run): Promise<WindowTask[]> {
+export async function searchTasks(run: SearchInputs): Promise<WindowTask[]> {
   const { search } = run.spec.expected;
   return search ? await (await openSearch(run, search.mixing)).tasks(search.targets) : [];
 }
 
-function reportTargets({ spec, report }: Run, found: MixTargets): MixTargets {
+function reportTargets({ spec, report }: SearchInputs, found: MixTargets): MixTargets {
   const { mixing } = found;
   const targets = spec.source.corrections.has('f16-overflow')
     ? found.targets.map((target) => avoidOverflow(target, mixing.importance))
@@ -137,7 +130,7 @@ function reportTargets({ spec, report }: Run, found: MixTargets): MixTargets {
   return { mixing, targets };
 }
 
-async function openSearch(run: Run, mixing: Mixing): Promise<Search> {
+async function openSearch(run: SearchInputs, mixing: Mixing): Promise<Search> {
   const { spec, source, described, ports, drain } = run;
   assert(spec.request.kind === 'quantize', 'only a quantization has sizes');
   const defaultText = calibrationRequest.parse({
@@ -164,14 +157,14 @@ function probesFor(targets: readonly Target[]): Probe[] {
 type Probed = Parameters<typeof probeSource>[0];
 
 class Search {
-  readonly #run: Run;
+  readonly #run: SearchInputs;
   readonly #request: QuantizeRequest;
   readonly #mixing: Mixing;
   readonly #source: Probed;
   readonly #text: Calibration;
 
   constructor(
-    run: Run,
+    run: SearchInputs,
     request: QuantizeRequest,
     mixing: Mixing,
     source: Probed,
@@ -186,8 +179,10 @@ class Search {
 
   /** The probes, the source's pass for the finalists, and the sampled rows. */
   async tasks(targets: readonly Target[]): Promise<WindowTask[]> {
-    const { spec, source, windows } = this.#run;
-    const scoring = this.#probing(this.#run);
+    const { spec, windows, ports } = this.#run;
+    // The download has the progress bar.
+    const progress = new Progress(ports.clock, () => undefined);
+    const scoring = this.#probing({ ...this.#run, progress });
     const probes = probesFor(targets).map(({ tensors }) => tensors);
     const probing = await probeTasks(this.#source, probes, scoring);
     if (probing.length === 0) return [];
@@ -197,7 +192,12 @@ class Search {
         : [];
     const sampled = new Set(targets.flatMap(({ free }) => free.map(({ tensor }) => tensor)));
     const ranges = [...sampled].flatMap(sampleOf).flatMap((group) => group.ranges);
-    return [...probing, ...reference, ...windows.keepRanges(ranges, source)];
+    const copying = this.#streamState?.keepRanges(this.#source, ranges, windows.all) ?? [];
+    return [probing, reference, copying].flat();
+  }
+
+  get #streamState(): Run['state'] {
+    return this.#run.windows.deletesFiles ? this.#run.state : undefined;
   }
 
   #probing(context: Scoring['context']): Scoring {
@@ -221,17 +221,17 @@ class Search {
   }
 
   async find(targets: readonly Target[]): Promise<RecipeOutput[]> {
-    const { spec, disk, report } = this.#run;
+    const { spec, windows, report } = this.#run;
     const probes = probesFor(targets);
     const tokens = searchTokens(probes.length, spec.method);
     const rounded = probes.map(({ tensors }) => tensors);
-    const probing = inSearch(this.#run, tokens.probes, (context) =>
-      probeSource(this.#source, rounded, this.#probing(context)),
-    );
+    const part = beginPart(this.#run, tokens.probes);
+    const probing = probeSource(this.#source, rounded, this.#probing(part.context));
     // This machine samples the errors while it waits for the others' layers.
     const sampling = this.#errorsByMethod(targets);
     await Promise.allSettled([probing, sampling]);
     const divergences = await probing;
+    part.end();
     const measured = {
       probes: probes.map((probe, at) => ({ ...probe, divergence: divergences[at] ?? 0 })),
     };
@@ -243,7 +243,7 @@ class Search {
     });
     // One sweep for the finalists of all sizes saves downloads.
     const rivals = rounds.flatMap(({ finalists }) => (finalists.length > 1 ? finalists : []));
-    const together = disk.batchesFinalists && (await this.#score(rivals, tokens));
+    const together = windows.deletesFiles && (await this.#score(rivals, tokens));
     for (const { target, finalists } of rounds) {
       const figures = together
         ? finalists.flatMap((each) => together[rivals.indexOf(each)] ?? [])
@@ -313,8 +313,8 @@ class Search {
     free: Target['free'],
     method: Target['method'],
   ): Promise<Map<string, TensorErrors>> {
-    const { described, windows, ports, drain } = this.#run;
-    const source = windows.keptRanges(this.#run.source);
+    const { described, ports, drain } = this.#run;
+    const source = this.#streamState?.openRanges(this.#source) ?? this.#run.source;
     const scales = new ChannelScales({
       channels: method ? channelsOf(described) : [],
       tensors: described.model.tensors,
@@ -343,7 +343,7 @@ class Search {
     return errors;
   }
 
-  /** The KL divergence of each; not computed if there is only one. All are made from one read of the source. */
+  /** Computes each finalist's KL divergence, unless there is only one. All are made from one read of the source. */
   async #score(finalists: readonly Finalist[], tokens: SearchTokens): Promise<Figure[]> {
     const { ports, progress } = this.#run;
     if (finalists.length <= 1) return await this.#skipScores([], tokens);
@@ -352,25 +352,32 @@ class Search {
       name: `finalist-${at + 1}`,
       refine: undefined,
     }));
-    const plan = planTrials(this.#run, trials, this.#mixing.importance, this.#source.fileDigests);
+    const planned = planTrials(
+      this.#run,
+      trials,
+      this.#mixing.importance,
+      this.#source.fileDigests,
+    );
     const id = runId(ports.sha256, [
       'finalists',
       this.#finalistText.calibration.digest,
-      ...plan.outputs.map((each) => hex(each.id)),
+      ...planned.plan.outputs.map((each) => hex(each.id)),
     ]);
     const earlier = await findChecked(id, ports);
     if (earlier !== undefined)
       return await this.#skipScores(JSON.parse(new TextDecoder().decode(earlier.bytes)), tokens);
-    let done = 0;
-    const onDone = (share: number): void => {
-      const more = Math.floor(tokens.building * Math.min(1, share)) - done;
-      done += more;
-      progress.add(more);
+    const { sourceBytes } = planned.plan;
+    let stepsLeft = tokens.building;
+    let bytesLeft = sourceBytes;
+    const count = (bytes: number): void => {
+      bytesLeft = Math.max(0, bytesLeft - bytes);
+      const steps = stepsLeft - Math.ceil((tokens.building * bytesLeft) / sourceBytes);
+      stepsLeft -= steps;
+      progress.add(steps);
     };
-    const scores = await withTrials(this.#run, { plan, id, onDone }, (files) =>
-      this.#scoreFiles(files, tokens.finalists),
-    );
-    onDone(1);
+    const score = (files: readonly Scored[]) => this.#scoreFiles(files, tokens.finalists);
+    const scores = await withTrials(this.#run, planned, score, count);
+    count(bytesLeft);
     const figures = scores.map(({ all }) => all.kld);
     this.#run.homes.provenance.noteResult(() => dropChecked(id, ports));
     await keepChecked(id, new TextEncoder().encode(JSON.stringify(figures)), ports);
@@ -383,14 +390,15 @@ class Search {
     return known;
   }
 
-  #scoreFiles(files: readonly Scored[], steps: number): Promise<FileScore[]> {
+  async #scoreFiles(files: readonly Scored[], steps: number): Promise<FileScore[]> {
     const { source: open, described, ports } = this.#run;
     const use: Scored['use'] = (work) => work(open);
     const source = { ...this.#source, use, keepSource: true };
     const options = { ...this.#finalistOptions, source, files, corrections: described.corrections };
-    return inSearch(this.#run, steps, (context) =>
-      scoreFiles(options, { ...ports, network: ports.network() }, context),
-    );
+    const { context, end } = beginPart(this.#run, steps);
+    const scores = await scoreFiles(options, { ...ports, network: ports.network() }, context);
+    end();
+    return scores;
   }
 
   /** @returns the path of the recipe; undefined if another one, which its user may have edited, is in the way */

@@ -3,14 +3,19 @@
 import type { Report } from '../../../../proto/events/events.ts';
 import type { Scoring } from '../../score/pass.ts';
 import { Progress } from '../../shared/progress.ts';
-import type { Run } from '../open-run.ts';
+import type { PassInputs } from '../open-run.ts';
 
-/** Counts the passes of `work` as that many steps of the search, and hides their results. */
-export async function inSearch<Result>(
-  { ports, report, progress, drain, homes, windows }: Run,
+interface SearchPart {
+  readonly context: Scoring['context'];
+  /** Counts the steps that no pass has reported. */
+  end(): void;
+}
+
+/** Counts the passes that get its context as that many steps of the search, and hides their results. */
+export function beginPart(
+  { ports, report, progress, drain, homes, windows }: PassInputs,
   steps: number,
-  work: (context: Scoring['context']) => Promise<Result>,
-): Promise<Result> {
+): SearchPart {
   let done = 0;
   const own: Report = (event) => {
     if (event.type === 'notice') report(event);
@@ -24,7 +29,5 @@ export async function inSearch<Result>(
     else progress.addEarlier(more);
   };
   const context = { report: own, progress: new Progress(ports.clock, own), drain, homes, windows };
-  const result = await work(context);
-  progress.addEarlier(steps - done);
-  return result;
+  return { context, end: () => progress.addEarlier(steps - done) };
 }

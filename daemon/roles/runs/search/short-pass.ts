@@ -1,34 +1,27 @@
-/** Searches before the calibration, with an importance that a short pass estimates from excerpts of its text. */
+/** Estimates the importance from excerpts of the calibration text, so that the search can come first. */
 
 import { GROUP_CHUNKS } from '../../../core/calibration/chunks.ts';
 import type { Importance, TensorImportance } from '../../../core/importance/importance.ts';
 import { excerptOf, SHORT_PASS_TOKENS } from '../../../core/mix/probes.ts';
-import type { Outputs } from '../../../core/run/outputs.ts';
 import { assert } from '../../../util/assert.ts';
+import { type Measured, openMeasurement, type Reused } from '../../measure/measure.ts';
 import { measureRequestOf } from '../../measure/measure-source.ts';
-import type { Scoring } from '../../score/pass.ts';
+import { type OpenCalibration, openCalibrator } from '../../windows/windowed-calibrator.ts';
+import { singleWindow } from '../../windows/windows.ts';
 import { toImportance } from '../imatrix/run-imatrix.ts';
-import type { Run } from '../open-run.ts';
-import { beginSearch, downloadForSearch, findMixes, searchTasks } from './search-mixes.ts';
-import { inSearch } from './search-part.ts';
+import type { PassInputs, Run } from '../open-run.ts';
+import { beginPart } from './search-part.ts';
 
-/**
- * The run's outputs; with their mixes if its method searches before it calibrates.
- * @throws FaultError if the search cannot end
- */
-export async function chooseTypesFirst(run: Run): Promise<Outputs> {
-  const { searchesFirst, expected, outputs } = run.spec;
-  if (!searchesFirst || expected.search === undefined) return outputs;
-  await downloadForSearch(run);
-  const { shortPass } = await beginSearch(run, expected.search.targets);
-  // The short pass alone would not be worth sending any weights.
-  run.homes.settle('search', false);
-  const importance = await inSearch(run, shortPass, (context) => estimateImportance(run, context));
-  return await findMixes(run, importance);
+interface ShortPass extends OpenCalibration {
+  estimateImportance(result: Measured | Reused): Promise<Importance>;
 }
 
-async function estimateImportance(run: Run, context: Scoring['context']): Promise<Importance> {
-  const { spec, source, described, text, windows, ports } = run;
+/** @param steps its share of the search's progress bar */
+export async function beginShortPass(
+  run: PassInputs & Pick<Run, 'text'>,
+  steps: number,
+): Promise<ShortPass> {
+  const { spec, source, described, text, windows, homes, ports } = run;
   const { request } = spec;
   assert(
     request.kind === 'quantize' && spec.calibration !== undefined && text !== undefined,
@@ -42,7 +35,10 @@ async function estimateImportance(run: Run, context: Scoring['context']): Promis
     moments: undefined,
     minExpertTokens: undefined,
   };
-  const result = await windows.measure(
+  // The short pass alone would not be worth sending any weights.
+  homes.settle('search', false);
+  const { context, end } = beginPart(run, steps);
+  const opened = await openMeasurement(
     measureRequestOf(
       { ...request, calibration },
       { ...text, calibration: excerpt, notices: [] },
@@ -53,15 +49,21 @@ async function estimateImportance(run: Run, context: Scoring['context']): Promis
     // Guests could only delay so short a pass.
     { ...ports, network: ports.network(), offloading: undefined },
     { ...context, resumes: false },
-    (_, sweep) => sweep([], () => searchTasks(run)),
   );
-  if (result.measuredAt === undefined) await result.forget();
-  const importance = await toImportance(result.matrix, request, described, ports);
   // Experts get their blocks from the whole text, in which they see more tokens.
   const { chunks, chunkTokens } = text.calibration;
   const times = (chunks.length * chunkTokens) / (GROUP_CHUNKS * excerpt.chunkTokens);
   const scale = (entry: TensorImportance): TensorImportance =>
     entry.tokensMin === undefined ? entry : { ...entry, tokensMin: entry.tokensMin * times };
-  const tensors = new Map([...importance.tensors].map(([name, entry]) => [name, scale(entry)]));
-  return { ...importance, tensors };
+  return {
+    // A pass without Gram matrices stores less in one window.
+    ...(await openCalibrator(opened, windows.deletesFiles ? windows : singleWindow)),
+    estimateImportance: async (result) => {
+      end();
+      if (result.measuredAt === undefined) await result.forget();
+      const importance = await toImportance(result.matrix, request, described, ports);
+      const tensors = new Map([...importance.tensors].map(([name, entry]) => [name, scale(entry)]));
+      return { ...importance, tensors };
+    },
+  };
 }

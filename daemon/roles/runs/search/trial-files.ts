@@ -7,27 +7,33 @@
 import type { Importance } from '../../../core/importance/importance.ts';
 import { finalistFiles } from '../../../core/mix/probes.ts';
 import { planOutputs } from '../../../core/plan/outputs.ts';
-import { type Plan, planRun } from '../../../core/plan/plan.ts';
+import { type Plan, type PlanRequest, planRun } from '../../../core/plan/plan.ts';
 import type { RecipeOutput } from '../../../core/recipe/recipe.ts';
-import type { LayerWindow } from '../../../core/run/windows.ts';
 import type { OutputFile } from '../../../ports/index.ts';
 import { assert } from '../../../util/assert.ts';
 import { channelsOf } from '../../inputs/describe-source.ts';
 import { optionsOf } from '../../inputs/output-options.ts';
-import { FinalistBlocks, scratchBytes } from '../../quantize/finalist-blocks.ts';
+import type { Mismatch } from '../../quantize/rechecks.ts';
 import type { Scored } from '../../score/score-files.ts';
+import { scratchBytes } from '../../score/scratch-blocks.ts';
+import { openTrials } from '../../score/trials.ts';
+import { type CoordinationInputs, coordinate } from '../open-outputs.ts';
 import type { Run } from '../open-run.ts';
 
+type TrialInputs = CoordinationInputs & Pick<Run, 'spec' | 'described' | 'drain'>;
+
+const ignore = (): void => undefined;
+
 export function planTrials(
-  { spec: { request }, described, ports }: Run,
+  { spec: { request }, described, ports }: TrialInputs,
   trials: readonly RecipeOutput[],
   importance: Importance,
   fileDigests: ReadonlyMap<string, string>,
-): Plan {
+): Trials {
   assert(request.kind === 'quantize', 'only a quantization has trials');
   const { model, name } = described;
   const whole = { stem: undefined, parts: undefined, keepSplit: false, overrides: [] };
-  return planRun({
+  const planned: PlanRequest = {
     tensors: model.tensors,
     outputs: planOutputs(model, name, trials, { ...optionsOf(request), ...whole, importance }),
     importance: importance.tensors,
@@ -35,52 +41,49 @@ export function planTrials(
     fileDigests,
     sha256: ports.sha256,
     selfTests: ports.selfTests,
-  });
+  };
+  return { request: planned, plan: planRun(planned) };
 }
 
 interface Trials {
+  readonly request: PlanRequest;
   readonly plan: Plan;
-  /** Names the workers' folder, if no earlier stage has. */
-  readonly id: string;
-  /** Called with the share of the source that is quantized. */
-  readonly onDone: (share: number) => void;
 }
 
-/** The blocks are made while `score` reads the files, and deleted afterwards. */
+/**
+ * The blocks are made while `score` reads the files, and deleted afterwards.
+ * @param onBytes counts the source bytes that are quantized
+ */
 export function withTrials<Result>(
-  run: Run,
-  { plan, id, onDone }: Trials,
+  run: TrialInputs,
+  { request, plan }: Trials,
   score: (files: readonly Scored[]) => Promise<Result>,
+  onBytes: (bytes: number) => void = ignore,
 ): Promise<Result> {
-  const { spec, ports, homes, report } = run;
+  const { spec, source, ports, homes, drain } = run;
+  const coordination = coordinate(run, plan);
+  // A mismatch event names blocks of an output, which a trial is not.
+  const onMismatch = ({ name }: Mismatch): void =>
+    coordination.onNotice(
+      `${name} computed wrong blocks and gets no more work in this run: check its memory`,
+    );
+  const repeats = ports.repeats && { ...ports.repeats, onMismatch };
+  const progress = { begin: ignore, addEarlier: ignore, add: onBytes };
+  const parts = { ...coordination, repeats, progress, request, plan, source, homes, drain };
   return withScratch(run, scratchBytes(plan), (scratch) => {
-    const blocks = new FinalistBlocks({ ...run, ...ports, plan, scratch });
-    const building = {
-      forward: spec.source.loadForward(),
-      homes,
-      network: ports.network(),
-      run: id,
-      repeats: ports.repeats,
-      onDone,
-      onNotice: (text: string): void => report({ type: 'notice', text }),
-    };
-    const build = (window: LayerWindow) => blocks.build({ ...building, window });
-    const files = plan.outputs.map((output): Scored => {
-      const { source, ...found } = blocks.open(output);
-      return { ...found, build, name: output.file, use: (work) => work(source) };
-    });
-    return score(files).finally(() => blocks.settled());
+    const { files, close } = openTrials({ ...parts, scratch, forward: spec.source.loadForward() });
+    return score(files).finally(close);
   });
 }
 
 /** Deletes the scratch file of a run that crashed. */
-export function removeTrials(run: Run): Promise<void> {
+export function removeTrials(run: TrialInputs): Promise<void> {
   return withScratch(run, 0, async () => undefined);
 }
 
 /** An unfinished file beside the outputs, whose disk has the space. */
 async function withScratch<Result>(
-  { ports, described, spec: { outDir } }: Run,
+  { ports, described, spec: { outDir } }: TrialInputs,
   bytes: number,
   use: (scratch: Pick<OutputFile, 'read' | 'write'> & { path: string }) => Promise<Result>,
 ): Promise<Result> {

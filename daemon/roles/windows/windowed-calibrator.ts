@@ -32,49 +32,53 @@ import {
 import {
   type Measured,
   matrixOf,
-  openMeasurement,
+  type OpenedMeasurement,
   type PassResult,
   type Reused,
   sharesEvents,
 } from '../measure/measure.ts';
 import { measureFaults } from '../measure/measure-faults.ts';
 import { PagedSums } from '../measure/paged-sums.ts';
-import {
-  localFetching,
-  type MeasureContext,
-  type MeasurePorts,
-  type MeasureRequest,
-} from '../measure/prepare-measure.ts';
 import { addShares } from '../shared/machines.ts';
+import {
+  type BadChunks,
+  type CalibrationTask,
+  type Calibrator,
+  catchBadChunks,
+  prepareLocalPass,
+  WholeCalibrator,
+} from './calibrator.ts';
 import { CheckedFiles } from './checked-files.ts';
-import type { WindowTask } from './window-task.ts';
+import type { SweepContext } from './sweep.ts';
 import { WindowedPass } from './windowed-pass.ts';
-
-type Measurement = Awaited<ReturnType<typeof openMeasurement>>;
-
-interface MeasurementParts {
-  readonly request: MeasureRequest;
-  readonly windows: readonly LayerWindow[];
-  readonly ports: MeasurePorts;
-  readonly context: MeasureContext;
-}
-
-/** Earlier windows have been measured with these chunks, so the measurement starts again without them. */
-export class ChunksLeftOut extends Error {
-  override readonly name = 'ChunksLeftOut';
-  readonly chunks: readonly number[];
-
-  constructor(chunks: readonly number[]) {
-    super(`chunk ${chunks.join(', ')} produces NaN or infinity and is left out`);
-    this.chunks = chunks;
-  }
-}
+import { isSingle, type Windows } from './windows.ts';
 
 const LEFT_OUT = 'left out';
 
-export class WindowedMeasurement {
-  readonly #parts: MeasurementParts;
-  readonly #measurement: Measurement;
+export interface OpenCalibration extends SweepContext {
+  readonly calibrator: Calibrator;
+  /** The result of an earlier run with the same inputs. */
+  readonly cached: Reused | undefined;
+}
+
+export async function openCalibrator(
+  opened: OpenedMeasurement,
+  windows: Windows,
+): Promise<OpenCalibration> {
+  const calibrator = isSingle(windows)
+    ? await WholeCalibrator.open(opened)
+    : await WindowedCalibrator.open(opened, windows.all);
+  return {
+    calibrator,
+    cached: await calibrator.findCached(),
+    windows,
+    homes: opened.context.homes,
+  };
+}
+
+export class WindowedCalibrator implements Calibrator {
+  readonly #opened: OpenedMeasurement;
+  readonly #windows: readonly LayerWindow[];
   /** The sums of each finished layer, and the digests of its Gram matrices. */
   readonly #layers: CheckedFiles;
   readonly #gramFolder: string;
@@ -84,43 +88,46 @@ export class WindowedMeasurement {
   /** Whether a run with `--keep-moments` has left the Gram matrices of all layers. */
   hasAllGram = false;
 
-  private constructor(parts: MeasurementParts, measurement: Measurement, layers: CheckedFiles) {
-    const { sha256, offer, memoryBytesMax, pageOut } = parts.ports;
-    const { model } = measurement.prepared;
-    this.#parts = parts;
-    this.#measurement = measurement;
+  private constructor(
+    opened: OpenedMeasurement,
+    windows: readonly LayerWindow[],
+    layers: CheckedFiles,
+  ) {
+    const { sha256, offer, memoryBytesMax, pageOut } = opened.ports;
+    const { model } = opened.prepared;
+    this.#opened = opened;
+    this.#windows = windows;
     this.#layers = layers;
-    this.#gramFolder = runId(sha256, ['streamed moments', measurement.name]);
+    this.#gramFolder = runId(sha256, ['streamed moments', opened.name]);
     const memory = { memoryBytes: offer.memoryBytes, memoryBytesMax };
-    const bytes = pagedSumsBytes(model, parts.windows, memory);
-    const isInPlace = addsInPlace(model, parts.windows, memory);
+    const bytes = pagedSumsBytes(model, windows, memory);
+    const isInPlace = addsInPlace(model, windows, memory);
     this.#paged = isInPlace ? new PagedSums(model, bytes, pageOut) : undefined;
   }
 
-  static async open(parts: MeasurementParts): Promise<WindowedMeasurement> {
-    const measurement = await openMeasurement(parts.request, parts.ports, parts.context);
-    const layers = await CheckedFiles.open(['sums', measurement.name], parts.ports);
-    const opened = new WindowedMeasurement(parts, measurement, layers);
-    opened.#leftOut = await layers.readJson(LEFT_OUT, []);
-    return opened;
+  static async open(opened: OpenedMeasurement, windows: readonly LayerWindow[]) {
+    const layers = await CheckedFiles.open(['sums', opened.name], opened.ports);
+    const calibrator = new WindowedCalibrator(opened, windows, layers);
+    calibrator.#leftOut = await layers.readJson(LEFT_OUT, []);
+    return calibrator;
   }
 
+  /** The id covers all inputs of the calibration. */
   get id(): string {
-    return this.#measurement.name;
+    return this.#opened.name;
   }
 
   get chunks(): number {
-    return this.#measurement.calibration.chunks.length - this.#leftOut.length;
+    return this.#opened.calibration.chunks.length - this.#leftOut.length;
   }
 
   get isFinished(): boolean {
     return this.#layers.has(`gram/${this.#statistics.length - 1}`);
   }
 
-  /** What an earlier run has measured; unless they were kept, the Gram matrices have only their digests. */
-  async findEarlier(): Promise<Reused | undefined> {
-    const { request, ports } = this.#parts;
-    const { name, calibration, events, noting } = this.#measurement;
+  /** Unless `--keep-moments` has kept the Gram matrices, the cache has only their digests. */
+  async findCached(): Promise<Reused | undefined> {
+    const { request, ports, name, calibration, events, noting } = this.#opened;
     const finished = await findFinished(name, ports);
     const index = await findChecked(this.#gramFolder, ports);
     const { moments: isRefined } = request.calibration;
@@ -135,39 +142,34 @@ export class WindowedMeasurement {
     return { matrix, measuredAt: finished.measuredAt, events, moments, draftId: name };
   }
 
-  /** @param refined the first window whose Gram matrices are needed; if they are gone, it measures from the start */
-  async createTask(refined: LayerWindow | undefined): Promise<WindowTask> {
-    const { ports, context } = this.#parts;
-    const { pass, store } = await this.#openPass();
-    const isLost = pass.boundary > 0 && !this.#layers.has(`gram/${pass.boundary - 1}`);
-    if (isLost || (refined !== undefined && pass.boundary > refined.to)) await pass.drop();
+  async createTask(refined?: LayerWindow): Promise<CalibrationTask> {
+    const { ports, context } = this.#opened;
+    const windowed = await this.#openPass();
+    const { boundary, tokens } = windowed;
+    const isLost = boundary > 0 && !this.#layers.has(`gram/${boundary - 1}`);
+    if (isLost || (refined !== undefined && boundary > refined.to)) await windowed.drop();
     context.homes.provenance.noteResult(() => this.#discard());
-    const { calibration, prepared } = this.#measurement;
-    const beginProgress = once(async () => {
-      context.progress.begin('measure', calibration.chunks.length * prepared.model.layers.length);
-      context.progress.addEarlier(calibration.chunks.length * pass.boundary);
-    });
+    const beginProgress = once(async () => windowed.beginProgress());
+    const run = async (window: LayerWindow): Promise<undefined> => {
+      await beginProgress();
+      await (await ports.measurements.open(this.#gramFolder)).drop();
+      this.#paged?.start(window.from);
+      const { shares, stateBytes, sumsOf } = await windowed.run(window);
+      this.#results.push({ shares, stateBytes });
+      for (const layer of this.#listLayers(window)) await this.#keep(layer, await sumsOf(layer));
+      await windowed.advance(window);
+      await windowed.pass.store.clear();
+    };
     return {
-      tokens: pass.tokens,
+      tokens,
       readsSource: true,
-      needs: (window) => pass.needs(window),
-      run: async (window) => {
-        await beginProgress();
-        await (await ports.measurements.open(this.#gramFolder)).drop();
-        this.#paged?.start(window.from);
-        const { shares, stateBytes, sumsOf } = await pass.run(window);
-        this.#results.push({ shares, stateBytes });
-        for (const layer of this.#layersOf(window)) await this.#keep(layer, await sumsOf(layer));
-        await pass.advance(window);
-        await store.clear();
-      },
+      needs: (window) => windowed.needs(window),
+      run: (window) => run(window).catch(catchBadChunks),
     };
   }
 
-  /** @throws FaultError if no chunk is left */
-  async leaveOut({ chunks, message }: ChunksLeftOut): Promise<void> {
-    const text = `${message}: the calibration starts again at the first layer`;
-    this.#parts.context.report({ type: 'notice', text });
+  async restart({ chunks, message }: BadChunks): Promise<void> {
+    this.#opened.context.report({ type: 'notice', text: message });
     if (chunks.length >= this.chunks) throw new FaultError(measureFaults.nothingLeft);
     await this.drop();
     this.#leftOut = [...this.#leftOut, ...chunks].sort((a, b) => a - b);
@@ -178,7 +180,7 @@ export class WindowedMeasurement {
   async read(window: LayerWindow): Promise<{ entries: MatrixEntry[]; moments?: GramStore }> {
     const entries: MatrixEntry[] = [];
     const gram: LockedGram[] = [];
-    for (const layer of this.#layersOf(window)) {
+    for (const layer of this.#listLayers(window)) {
       const bytes = await this.#layers.read(`sums/${layer}`);
       entries.push(...layerEntries({ statistics: this.#statistics[layer] ?? [], bytes }));
       gram.push(...(await this.#layers.readJson(`gram/${layer}`, [])));
@@ -186,10 +188,8 @@ export class WindowedMeasurement {
     return { entries, moments: await this.#openGram(gram) };
   }
 
-  /** Once all windows are measured. */
   async finish(): Promise<Measured> {
-    const { request, ports, context } = this.#parts;
-    const { prepared, calibration, name, events, noting } = this.#measurement;
+    const { request, ports, context, prepared, calibration, name, events, noting } = this.#opened;
     const statistics = this.#statistics;
     const matrix = await matrixOf(
       { chunks: this.chunks, sumsOf: (layer) => this.#layers.read(`sums/${layer}`) },
@@ -211,58 +211,45 @@ export class WindowedMeasurement {
     return { matrix, events, moments, shares, chains: undefined, ...stored };
   }
 
-  /** Deletes everything that would resume it. */
   async drop(): Promise<void> {
-    const { pass, files } = await this.#openPass();
-    await pass.drop();
-    await files.drop();
+    const windowed = await this.#openPass();
+    await windowed.drop();
+    await windowed.pass.files.drop();
     await this.#layers.drop();
   }
 
   async #discard(): Promise<void> {
     await this.drop();
-    await dropChecked(this.#measurement.name, this.#parts.ports);
+    await dropChecked(this.#opened.name, this.#opened.ports);
   }
 
-  /** As they are stored: without their Gram matrices. */
+  /** The statistics are stored without their Gram matrices. */
   get #statistics(): Statistic[][] {
-    return this.#measurement.prepared.model.statistics.map((layer) =>
+    return this.#opened.prepared.model.statistics.map((layer) =>
       layer.map((each) => (each.moments ? { ...each, moments: undefined } : each)),
     );
   }
 
-  #layersOf({ from, to }: LayerWindow): number[] {
-    return [...this.#measurement.prepared.model.layers.keys()].slice(from, to);
+  #listLayers({ from, to }: LayerWindow): number[] {
+    return [...this.#opened.prepared.model.layers.keys()].slice(from, to);
   }
 
-  async #openPass() {
-    const { request, windows, ports, context } = this.#parts;
-    const { calibration, name } = this.#measurement;
+  async #openPass(): Promise<WindowedPass> {
+    const { ports, context, name } = this.#opened;
     const leftOut = this.#leftOut;
     // The measurement's own folder may have sums from a run in one window, whose weights are not proven yet.
     const files = await ports.measurements.open(runId(ports.sha256, ['window', name, ...leftOut]));
-    const { fields, ...layers } = this.#measurement.prepared;
+    const { fields, ...layers } = this.#opened.prepared;
     const prepared = { ...layers, fields: [...fields, ...leftOut], files };
-    const fetching = await localFetching(prepared, ports);
-    const measuring = {
-      ...prepared,
-      ...fetching,
-      stage: 'measure',
-      variants: [{ ...prepared, source: request.source }],
-      calibration,
-      options: request.calibration,
-      paged: this.#paged,
-      leftOut,
-      badChunks: (chunks: readonly number[]) => new ChunksLeftOut(chunks),
-    } as const;
-    const own = this.#paged ? { ...ports, network: undefined } : ports;
-    const pass = await WindowedPass.open(measuring, windows, own, { ...context, resumes: false });
-    return { pass, files, store: fetching.store };
+    const pass = await prepareLocalPass(this.#opened, prepared);
+    const paged = this.#paged;
+    const own = paged ? { ...ports, network: undefined } : ports;
+    return await WindowedPass.open({ ...pass, paged, leftOut }, this.#windows, own, context);
   }
 
   async #keep(layer: number, bytes: Uint8Array): Promise<void> {
-    const { ports, context } = this.#parts;
-    const statistics = this.#measurement.prepared.model.statistics[layer] ?? [];
+    const { ports, context } = this.#opened;
+    const statistics = this.#opened.prepared.model.statistics[layer] ?? [];
     const writer = new GramWriter(this.#gramFolder, ports, context.drain);
     await writer.add({ statistics, bytes });
     await this.#layers.write(`sums/${layer}`, bytes.subarray(0, gramOffset(statistics)));
@@ -270,7 +257,7 @@ export class WindowedMeasurement {
   }
 
   async #openGram(entries: readonly LockedGram[]): Promise<GramStore | undefined> {
-    const { request, ports } = this.#parts;
+    const { request, ports } = this.#opened;
     if (!request.calibration.moments) return undefined;
     const files = await ports.measurements.open(this.#gramFolder);
     return gramStoreOf(this.#gramFolder, files, entries, ports);

@@ -1,30 +1,32 @@
 /**
- * Opens the outputs of a plan, has their missing blocks computed, and seals them.
+ * Completes and seals the open outputs of a run.
  *
- *   BlockPlan ──▶ an assembler for each output ──▶ Coordinator ──▶ sealed; collected, or left where they are
+ *   Coordinator: makes the blocks that no window has made, verifies, seals ──▶ collected, or left where they are
  */
 
 import type { EventOf, PeerWork, RunEvent } from '../../../proto/events/events.ts';
 import type { RemoteOutputsRecord } from '../../../proto/formats/remote-outputs-record.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import type { Plan } from '../../core/plan/plan.ts';
-import type { OutputDirectory } from '../../ports/index.ts';
 import type { Guests } from '../guests/offloading.ts';
 import type { Measured } from '../measure/measure.ts';
 import { finishOutputs } from '../outputs/collect-outputs.ts';
 import type { OpenedAssemblers } from '../outputs/open-assemblers.ts';
 import { isWhole, type OutputAssembler, storedBytes } from '../outputs/output-assembler.ts';
 import { PlacementRecord } from '../outputs/placement-record.ts';
+import type { FileChains } from '../proof/file-chains.ts';
 import { provideSource } from '../proof/open-proof.ts';
 import { Coordinator } from '../quantize/coordinator.ts';
 import { placesIn } from '../quantize/task-runner.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
+import type { Calibrator } from '../windows/calibrator.ts';
+import { deletedSource } from '../windows/window-blocks.ts';
+import { isSingle } from '../windows/windows.ts';
 import { withDrafts } from './drafts.ts';
 import type { Imatrix } from './imatrix/run-imatrix.ts';
-import { blocksRequest, openOutputs, poolOf } from './open-outputs.ts';
+import { type OpenOutputs, type OutputInputs, openOutputs, openPool } from './open-outputs.ts';
 import type { Run } from './open-run.ts';
 import { type BlockPlan, planEvent, summarize } from './plan-blocks.ts';
-import { referenceTasks } from './score-stage.ts';
 
 export interface SealedOutputs {
   readonly unitsMade: number;
@@ -33,6 +35,8 @@ export interface SealedOutputs {
   readonly sealed: ReadonlyMap<string, string>;
   /** Outputs that stay on other machines, with the name of their folder there. */
   readonly left: Omit<RemoteOutputsRecord, 'schema'>;
+  /** The weights that machines have downloaded themselves, which the score can use. */
+  readonly downloads?: FileChains | undefined;
 }
 
 /** What the stages have made. */
@@ -40,17 +44,35 @@ export interface RunResult {
   readonly imatrix: Imatrix;
   readonly blocks: BlockPlan;
   readonly files: SealedOutputs;
+  /** They keep what would resume them until the run is finished. */
+  readonly calibrators?: readonly Calibrator[];
 }
 
 type OnOutput = (index: number, sha256: string, machine?: string, path?: string) => void;
 
-/** @throws FaultError if an output cannot be finished; the same request resumes it */
-export async function quantize(
-  run: Run,
+type SealInputs = OutputInputs & Pick<Run, 'windows' | 'digests' | 'head'>;
+
+/** The outputs take over their drafts. */
+export async function openFinalOutputs(
+  run: SealInputs,
   blocks: BlockPlan,
   imatrix: Imatrix,
+): Promise<OpenOutputs> {
+  const open = await openOutputs(run, withDrafts(run, blocks, imatrix), overwrites(run, imatrix));
+  run.homes.provenance.noteOutputs();
+  run.report(planEvent(run, blocks, open.opened.assemblers.map(storedBytes)));
+  return open;
+}
+
+/** @throws FaultError if an output cannot be finished; the same request resumes it */
+export async function seal(
+  run: SealInputs,
+  blocks: BlockPlan,
+  imatrix: Imatrix,
+  open: OpenOutputs,
 ): Promise<SealedOutputs> {
-  const { spec, homes, ports, report } = run;
+  const { spec, homes, ports, report, progress, drain } = run;
+  const { opened, directory } = open;
   const sealed = new Map<string, string>();
   const onOutput: OnOutput = (index, sha256, machine, remotePath) => {
     const output = blocks.outputs[index];
@@ -59,53 +81,44 @@ export async function quantize(
     sealed.set(output.file, sha256);
     report({ type: 'output', ...summarize(output), sha256, path, machine });
   };
-  const directory = await ports.openOutputs(spec.outDir);
-  let opened: OpenedAssemblers | undefined;
-  try {
-    opened = await openOutputs(run, withDrafts(run, blocks, imatrix), directory, overwrites(run));
-    homes.provenance.noteOutputs();
-    report(planEvent(run, blocks, opened.assemblers.map(storedBytes)));
-    await makeBlocks(run, blocks, imatrix, opened, onOutput);
-    await collectOutputs(run, blocks.plan, { opened, directory }, onOutput);
-    const { release } = poolOf(run, blocks.plan);
-    const left = { release, outputs: spec.keepsOutputsRemote ? listRemote(opened) : [] };
-    const { unitsMade } = homes.provenance;
-    return { unitsMade, peers: peerWork(run, imatrix.measured), sealed, left };
-  } finally {
-    await opened?.close();
-    await directory.close();
+  const downloads = await completeOutputs(run, blocks, imatrix, open, onOutput);
+  const { network, run: id, release } = openPool(run, blocks.plan);
+  if (network !== undefined) {
+    const record = new PlacementRecord(await ports.placements.open(release));
+    const overwrite = overwrites(run, imatrix);
+    const parts = { ...ports, network, run: id, directory, overwrite, record, progress, drain };
+    const { onNotice } = open.request.coordination;
+    await finishOutputs(opened, spec.keepsOutputsRemote, parts, { onOutput, onNotice });
   }
+  const left = { release, outputs: spec.keepsOutputsRemote ? listRemote(opened) : [] };
+  const { unitsMade } = homes.provenance;
+  return { unitsMade, peers: peerWork(run, imatrix.measured), sealed, left, downloads };
 }
 
-async function makeBlocks(
-  run: Run,
-  blocks: BlockPlan,
+async function completeOutputs(
+  run: SealInputs,
+  { plan, runner }: BlockPlan,
   imatrix: Imatrix,
-  opened: OpenedAssemblers,
+  { opened, request }: OpenOutputs,
   onOutput: OnOutput,
-): Promise<void> {
+): Promise<FileChains | undefined> {
   const { spec, source, described, windows, homes, ports, report, progress, drain } = run;
-  const { plan, outputs, runner } = blocks;
   const { assemblers } = opened;
-  const pool = poolOf(run, plan);
-  const ofDrafts = await windows.beginOutputs(outputs, pool.release);
-  if (ofDrafts !== pool.release) await (await ports.placements.open(ofDrafts)).drop();
-  const request = { ...blocksRequest(run, blocks, opened), imatrix };
-  const inputs = await windows.makeBlocks(request, () => referenceTasks(run));
-  const isMade = inputs.isMade || assemblers.every(isMadeAlready);
+  const pool = openPool(run, plan);
+  const hasInputs = isSingle(windows);
+  const isMade = !hasInputs || assemblers.every(isMadeAlready);
   const chains = imatrix.measured?.chains;
   const proven = { ...pool, request: spec.request, plan, described, source, assemblers, chains };
   const proof = await provideSource({ ...proven, isMade }, ports, run);
   if (opened.remotes().length > 0) report(assemblyEvent(opened));
   runner.placeOf = placesIn(plan);
   if (!isMade) homes.settle('quantize', proof !== undefined);
-  const expelledBefore = homes.provenance.expelled.size;
   const coordinator = new Coordinator({
     ...request.coordination,
     ...atHomes(run, plan, chains !== undefined),
     plan,
-    source: inputs.source,
-    moments: inputs.moments,
+    source: hasInputs ? source : deletedSource(assemblers, ports.clock),
+    moments: hasInputs ? imatrix.moments : undefined,
     runner,
     assemblers,
     progress,
@@ -119,33 +132,18 @@ async function makeBlocks(
       if (assemblers[index]?.isLocal === true) onOutput(index, sha256);
     },
   });
-  await coordinator.run(drain);
-  homes.downloads = proof?.chains ?? homes.downloads;
-  if (spec.scoreChunks === undefined) await homes.downloads?.end(true);
+  const work = await coordinator.run(drain);
+  homes.provenance.noteWork(work);
+  const downloads = proof?.chains ?? chains;
+  homes.endLater(downloads);
+  if (spec.scoreChunks === undefined) await downloads?.end(true);
   // No score may come from the blocks that a faulty machine has kept.
-  if (homes.provenance.expelled.size > expelledBefore) homes.close(true);
-}
-
-async function collectOutputs(
-  run: Run,
-  plan: Plan,
-  { opened, directory }: { opened: OpenedAssemblers; directory: OutputDirectory },
-  onOutput: OnOutput,
-): Promise<void> {
-  const { spec, ports, report, progress, drain } = run;
-  const { network, run: id, release } = poolOf(run, plan);
-  if (network === undefined) return;
-  const record = new PlacementRecord(await ports.placements.open(release));
-  const overwrite = overwrites(run);
-  const parts = { ...ports, network, run: id, directory, overwrite, record, progress, drain };
-  await finishOutputs(opened, spec.keepsOutputsRemote, parts, {
-    onOutput,
-    onNotice: (text) => report({ type: 'notice', text }),
-  });
+  if (work.hasExpelled) homes.close(true);
+  return downloads;
 }
 
 /** If no other machine has layers, the schedule is free to use them where it can. */
-function atHomes({ spec, source, homes }: Run, plan: Plan, workersDownload: boolean) {
+function atHomes({ spec, source, homes }: SealInputs, plan: Plan, workersDownload: boolean) {
   const extents = plan.tasks.flatMap((task) => [...task.extents]);
   const blocks = extents.reduce((sum, { bytes }) => sum + bytes, 0);
   return {
@@ -156,20 +154,19 @@ function atHomes({ spec, source, homes }: Run, plan: Plan, workersDownload: bool
 }
 
 async function openGuests(
-  { source, described, ports }: Run,
+  { source, described, ports }: SealInputs,
   plan: Plan,
 ): Promise<Guests | undefined> {
   const units = plan.tasks.flatMap(({ extents }) => extents.map(({ unit }) => unit));
   return await ports.offloading?.open(source, described.files, units);
 }
 
-/** Also after a restart: what this run has made with wrong sums is in the way. */
-function overwrites({ spec, homes, ports }: Run): boolean {
-  const hasNewMatrix = spec.calibration !== undefined && (ports.offloading?.matrices.size ?? 0) > 1;
-  return spec.request.overwrite || homes.provenance.hasStaleOutputs || hasNewMatrix;
+/** After a restart, the files that this run has made with wrong sums are in the way. */
+function overwrites({ spec, homes }: SealInputs, { replacesEarlier = false }: Imatrix): boolean {
+  return spec.request.overwrite || homes.provenance.hasStaleOutputs || replacesEarlier;
 }
 
-function peerWork({ homes }: Run, measured: Measured | undefined): PeerWork[] {
+function peerWork({ homes }: SealInputs, measured: Measured | undefined): PeerWork[] {
   const pulled = new Map(measured?.shares.map(({ peer, sourceBytes }) => [peer, sourceBytes]));
   // A machine quantizes with the weights that it got for measuring.
   return homes.provenance.shares.map(({ peer, sourceBytes, ...work }) => ({
