@@ -145,7 +145,12 @@ export function release(
 export async function withRelease<Result>(
   asked: ReleaseRequest,
   ports: ReleasePorts,
-  { report, drain, previous }: Pick<Making, 'report' | 'drain' | 'previous'>,
+  {
+    report,
+    drain,
+    previous,
+    execution,
+  }: Pick<Making, 'report' | 'drain' | 'previous'> & Partial<Pick<Session, 'execution'>>,
   use: (opened: OpenRelease) => Promise<Result>,
 ): Promise<Result> {
   const request = await inlineRecipe(asked, ports);
@@ -165,7 +170,7 @@ export async function withRelease<Result>(
   });
   const { request: quantize, quantization } = await checkRequest(producer.quantize, ports, false);
   assert(quantize.kind === 'quantize', 'a release quantizes');
-  return await withSession(quantize, { ports, report, drain }, async (session) =>
+  return await withSession(quantize, { ports, report, drain, execution }, async (session) =>
     use(await producer.open(session, quantization?.recipe)),
   );
 }

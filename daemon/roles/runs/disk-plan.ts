@@ -93,6 +93,9 @@ export async function planDisk(run: DiskRun): Promise<DiskWindows> {
   const { spec, source, ports, report } = run;
   const { remote } = source;
   const disks = await measureDisks(run);
+  // The builder is chosen later, among those whose disks have space for this plan.
+  if (run.execution === 'delegated')
+    return await planStored(run, { ...disks, data: undefined, out: undefined });
   const whole = await planStored(run, disks);
   const isAsked = spec.request.kind === 'quantize' && spec.request.stream === true;
   const why = whyNotStreamed(run);

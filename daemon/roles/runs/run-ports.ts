@@ -134,11 +134,15 @@ export interface DiskPlan {
   readonly reservedBytes?: number;
 }
 
+/** Another machine makes a delegated run (roles/spread). This one reads the source's headers, and stores only outputs. */
+export type Execution = 'local' | 'delegated';
+
 /** What a DiskPlan follows from. */
 export interface DiskRun extends Pick<RunContext, 'report' | 'drain'> {
   readonly spec: RunSpec;
   readonly source: Source;
   readonly described: DescribedSource;
   readonly head: LaterOutput | undefined;
+  readonly execution: Execution;
   readonly ports: RunPorts;
 }

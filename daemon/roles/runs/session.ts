@@ -7,7 +7,7 @@ import { reportRepository } from '../inputs/fetch-source.ts';
 import { Homes } from '../measure/homes.ts';
 import { Progress } from '../shared/progress.ts';
 import { Provenance, TaintedPasses } from '../shared/provenance.ts';
-import type { RunContext, RunPorts } from './run-ports.ts';
+import type { Execution, RunContext, RunPorts } from './run-ports.ts';
 
 export interface Session extends RunContext {
   /** Completed with its recipe, but not yet with what depends on the model. */
@@ -15,22 +15,41 @@ export interface Session extends RunContext {
   readonly ports: RunPorts;
   readonly source: Source;
   readonly homes: Homes;
+  readonly execution: Execution;
   readonly startMs: number;
 }
+
+type SessionContext = Pick<Session, 'ports' | 'report' | 'drain'> &
+  Partial<Pick<Session, 'execution'>>;
 
 /** If `use` does not finish the run, the machines keep what the same request needs. */
 export async function withSession<Result>(
   request: OutputsRequest,
-  { ports, report, drain }: Pick<Session, 'ports' | 'report' | 'drain'>,
+  { ports, report, drain, execution = 'local' }: SessionContext,
   use: (session: Session) => Promise<Result>,
 ): Promise<Result> {
   const [startMs, progress] = [ports.clock.now(), new Progress(ports.clock, report)];
-  const source = await ports.openSource(request.source, { ...request, signal: drain });
+  const headersOnly = execution === 'delegated' && { dryRun: true, isLongLived: true };
+  const source = await ports.openSource(request.source, {
+    ...request,
+    ...headersOnly,
+    signal: drain,
+  });
   const provenance = new Provenance();
   try {
     for (;;) {
       const homes = new Homes({ ...ports, network: ports.network() }, report, provenance);
-      const session = { request, ports, report, drain, source, progress, homes, startMs };
+      const session = {
+        request,
+        ports,
+        report,
+        drain,
+        source,
+        progress,
+        homes,
+        execution,
+        startMs,
+      };
       const outcome = await attempt(homes, () => use(session));
       if (outcome.kind === 'done') return outcome.result;
       report({ type: 'notice', text: outcome.reason });

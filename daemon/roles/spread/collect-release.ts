@@ -15,7 +15,6 @@ import { decodeBase64, SIGNATURE_BYTES, type Verify } from '../../core/release/s
 import { type ReleasePorts, withRelease } from '../release/release.ts';
 import type { Run } from '../runs/open-run.ts';
 import { type Collection, collectOutputs } from './collect-delivery.ts';
-import { withoutMachines } from './plan-spread.ts';
 
 interface CollectParts extends Collection {
   /** The attestations.ndjson of one sender. Absent if the folder has its lines already. */
@@ -40,8 +39,9 @@ export function collectRelease(
   // The folder has no types but those of this delivery.
   const asked = { ...request, replaceTypes: true } as const;
   // An MTP head is built here, with this machine's own threads.
-  const own = { ...withoutMachines(request, ports), ...(request.mtp && { offer: ports.offer }) };
-  return withRelease(asked, own, { report, drain }, async ({ run, finish }) => {
+  const own = { ...ports, network: () => undefined, watch: undefined };
+  const context = { report, drain, execution: 'delegated' } as const;
+  return withRelease(asked, own, context, async ({ run, finish }) => {
     const { imatrix, blocks } = await collectOutputs(run, collection);
     const lines = new TextDecoder().decode(await readAttestations?.());
     keepAttestations(lines, { run, plan: blocks.plan, delivery }, ports.verify);

@@ -72,9 +72,12 @@ export async function planSpread(
 ): Promise<SpreadPlan | Unspread> {
   const why = whyOnlyHere(request);
   if (why !== undefined) return { kind: 'ordinary', why };
-  const asked = { ...request, dryRun: true, replaceTypes: true } as const;
-  const context = { report: () => undefined, drain };
-  return await withRelease(asked, withoutMachines(request, ports), context, async (release) => {
+  const asked = { ...request, replaceTypes: true } as const;
+  const context = { report: () => undefined, drain, execution: 'delegated' } as const;
+  // The estimate is for one machine like this one, which can time its kernels even without threads.
+  const offer = { ...ports.offer, bytesPerSecond: 1, multiplicationsPerSecond: 1 };
+  const alone = { ...ports, offer, network: () => undefined, skipsWeights: true };
+  return await withRelease(asked, alone, context, async (release) => {
     const { spec, source, described, text } = release.run;
     const { remote, named: file, merged } = source;
     if (merged !== undefined || remote === undefined)
@@ -105,7 +108,11 @@ export async function planSpread(
       return { kind: 'ordinary', why: 'its folder has outputs of another run' };
     if (!request.dryRun) await requireOutputSpace(release.run, ports);
     return {
-      ...{ kind: 'spread', id, assign, state, outDir: spec.outDir },
+      kind: 'spread',
+      id,
+      assign,
+      state,
+      outDir: spec.outDir,
       source: pinnedSource(assign.origin, file),
       texts: new Map(texts.map(({ sha256 }, at) => [sha256, given[at]?.path ?? ''])),
       work: await estimateWork(release.run, timings),
@@ -121,26 +128,6 @@ function whyOnlyHere(request: ReleaseRequest): string | undefined {
   if (imatrix !== undefined) return 'it is given an imatrix';
   const isPlaced = assembly !== undefined || keepSource || keepMoments || stream;
   return isPlaced ? 'its options say where files are kept' : undefined;
-}
-
-/** Ports for a run that reads only the headers of its source, so that neither its disk nor its threads matter. */
-export function withoutMachines({ source }: ReleaseRequest, ports: ReleasePorts): ReleasePorts {
-  return {
-    ...ports,
-    network: () => undefined,
-    watch: undefined,
-    // A machine without threads can still time its kernels.
-    offer: { ...ports.offer, bytesPerSecond: 1, multiplicationsPerSecond: 1 },
-    freeSpaceOf: async (...asked) => {
-      const space = await ports.freeSpaceOf(...asked);
-      return space && { ...space, freeBytes: Number.MAX_SAFE_INTEGER };
-    },
-    openSource: (name, options) =>
-      ports.openSource(
-        name,
-        name === source ? { ...options, dryRun: true, isLongLived: true } : options,
-      ),
-  };
 }
 
 async function requireOutputSpace({ spec }: Run, ports: ReleasePorts): Promise<void> {
