@@ -4,6 +4,12 @@ import type { MemorySplit, Recommendation } from '../../proto/events/score.ts';
 import { bytesText, wrappedCommand } from '../format.ts';
 import { figureText } from './score-view.ts';
 
+/** llama.cpp's installer provides `llama cli` and `llama serve` in place of separate programs. */
+function toSubcommand(command: string): string {
+  const [program = ''] = command.split(' ');
+  return program === 'llama-server' ? 'llama serve' : program.replace('-', ' ');
+}
+
 export function renderRecommendation(file: Recommendation, columns?: number): string[] {
   const { name, bytes, memoryBytes, context, kld, verdict, mmproj, run } = file;
   const memory = `${bytesText(memoryBytes)} of memory with a context of ${context} tokens`;
@@ -13,6 +19,7 @@ export function renderRecommendation(file: Recommendation, columns?: number): st
     ...(kld ? [`score    KL divergence ${figureText(kld)} · ${verdict}`] : []),
     ...renderGain(file),
     ...wrappedCommand('run      ', run, columns),
+    `         if llama.cpp is a single program, start with: ${toSubcommand(run)}`,
     ...(mmproj
       ? [`         --mmproj needs ${bytesText(mmproj.bytes)} more memory; omit it for text only`]
       : []),

@@ -27,7 +27,7 @@ const UNSTABLE = /^(progress|notice)\.|slowdown/;
 /** @param program the `cli/quantd` of some version */
 export async function listPrintedFields(program: string, fixtures: string): Promise<PrintedFields> {
   const cwd = await mkdtemp(join(tmpdir(), 'quantd-fields-'));
-  const env = { ...process.env, QUANTD_DATA: join(cwd, 'data') };
+  const env = { ...process.env, QUANTD_DATA: join(cwd, 'data'), QUANTD_SCORE_CHUNKS: undefined };
   const model = join(fixtures, 'published', 'qwen3');
   const fields: Record<string, string[]> = {};
   try {

@@ -44,10 +44,11 @@ export function fakeBlocks(
 
 /** FNV-1a, so that each bit decides. */
 function mixOf({ buffer, byteOffset, byteLength }: Uint8Array | Float32Array): number {
-  let state = 0x811c_9dc5;
-  for (const byte of new Uint8Array(buffer, byteOffset, byteLength)) {
-    state = Math.imul(state ^ byte, 0x0100_0193);
-  }
+  const bytes = new Uint8Array(buffer, byteOffset, byteLength);
+  let state = 0x811c_9dc5 | 0;
+  // This is the simulator's hottest loop, and an iterator would slow it down.
+  for (let at = 0; at < bytes.length; at++)
+    state = Math.imul(state ^ (bytes[at] ?? 0), 0x0100_0193);
   return state;
 }
 
