@@ -4,27 +4,22 @@
  *   quantd … --help ──▶ number of arguments, flags and what they take; the same of each subcommand
  */
 
-import { execFile } from 'node:child_process';
-import process from 'node:process';
-import { promisify } from 'node:util';
+import { runInProcess } from '../support/in-process.ts';
 import type { Shape } from './shape.ts';
 
-const run = promisify(execFile);
-
-/** Every command of the program that `launcher` starts, by its words. */
+/** Every command of the program in the bundle `cliScript`, by its words. */
 export async function commandsOf(
-  launcher: string,
+  cliScript: string,
   args: readonly string[] = ['quantd'],
 ): Promise<{ readonly [args: string]: Shape }> {
-  const { stdout } = await run(process.execPath, [launcher, ...args.slice(1), '--help']);
+  const { stdout } = await runInProcess(cliScript, [...args.slice(1), '--help'], {});
   const flags = entriesOf(stdout, 'Options').flatMap(({ head, text }) => flagsOf(head, text));
   const commands = {
     [args.join(' ')]: { arguments: countOf(stdout), ...Object.fromEntries(flags) },
   };
-  // One after the other: a test has no more than its share of the machine.
   for (const { head } of entriesOf(stdout, 'Commands')) {
     const [name = ''] = head.split(' ');
-    if (name !== 'help') Object.assign(commands, await commandsOf(launcher, [...args, name]));
+    if (name !== 'help') Object.assign(commands, await commandsOf(cliScript, [...args, name]));
   }
   return commands;
 }

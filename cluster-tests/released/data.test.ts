@@ -262,7 +262,7 @@ describe.each(versions)('data of %s', (version) => {
 
     test('attach prints the summary of a finished --best run', async () => {
       const printed = await mustRunQuantd(['attach', '2'], { data: at('studio') });
-      expect(printed).toMatch(/^use +Q2_K_MIXR/m);
+      expect(printed.stdout).toMatch(/^use +Q2_K_MIXR/m);
     });
 
     test('a run that was killed while calibrating keeps its results', async () => {

@@ -32,7 +32,7 @@ export type Promised = { readonly [Each in Part]?: Shape };
 
 /** @param root of a checkout that is set up */
 export async function promiseOf(root: string): Promise<Promised> {
-  const commands = await commandsOf(join(root, 'cli', 'quantd'));
+  const commands = await commandsOf(join(root, 'build', 'cli.mjs'));
   const shapes = new DeclaredShapes(root);
   try {
     const library = shapes.exported('cli/library/api.d.ts');
@@ -77,6 +77,6 @@ export function unnumbered(own: Numbered, released: Numbered): string[] {
 /** What of `promised` a later version does not keep, a line each. */
 export function brokenBy(later: Promised, promised: Promised): string[] {
   return (Object.keys(uses) as Part[]).flatMap((part) =>
-    lossesOf(promised[part] ?? {}, later[part], uses[part], part),
+    lossesOf(promised[part] ?? {}, later[part] ?? {}, uses[part], part),
   );
 }
