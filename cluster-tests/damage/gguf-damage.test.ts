@@ -37,9 +37,9 @@ test('there are cases of every kind, each with a name of its own', () => {
 test.each(ggufDamage.map((damage) => [damage.name, damage] as const))('%s', (_, damage) => {
   const bytes = damage.damage(smallGguf());
   const before = startOfPeak();
-  const start = performance.now();
+  const start = process.cpuUsage();
   expect(codeOf(bytes)).toBe(damage.code);
-  expect(performance.now() - start).toBeLessThan(MILLISECONDS_MAX);
+  expect(process.cpuUsage(start).user / 1000).toBeLessThan(MILLISECONDS_MAX);
   expect(peakBytes() - before).toBeLessThan(EXTRA_BYTES_MAX);
 });
 

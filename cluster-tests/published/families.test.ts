@@ -124,7 +124,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama_model_quantize'
 
 /** SHA-256 of the matrix that one machine measures. */
 async function measuredAlone(measuring: Measuring): Promise<string> {
-  await run([...imatrixArgs(scratch.path, 'alone', measuring), '--overwrite', '--solo']);
+  await mustRunQuantd([...imatrixArgs(scratch.path, 'alone', measuring), '--overwrite']);
   return matrixDigest(scratch.path, 'alone');
 }
 
@@ -153,7 +153,7 @@ describe('the matrix of a GGUF is that of its checkpoint', () => {
     const outputs = ['checkpoint', 'gguf'].map((name) => join(scratch.path, `weighed-${name}`));
     const sources = [join(published, 'qwen3'), await ggufOf('qwen3')];
     for (const [index, source] of sources.entries()) {
-      await run([
+      await mustRunQuantd([
         'quantize',
         source,
         ...choice,
@@ -161,7 +161,6 @@ describe('the matrix of a GGUF is that of its checkpoint', () => {
         outputs[index] ?? '',
         '--name',
         'qwen3',
-        '--solo',
       ]);
     }
     const [ours, theirs] = await Promise.all(
@@ -222,7 +221,7 @@ test('a cluster matches one machine across model families', async () => {
         return ['quantize', join(published, name), '--type', 'Q8_0', '--out', file, '--json'];
       };
       await startRun(args('together'), coordinator.data).done;
-      await run([...args('alone'), '--solo']);
+      await mustRunQuantd(args('alone'));
       expect(matrixDigest(scratch.path, `${name}-together`)).toBe(
         matrixDigest(scratch.path, `${name}-alone`),
       );

@@ -81,7 +81,7 @@ function widen(bytes: Uint8Array, dtype: SourceDtype): Float32Array {
   if (dtype === 'F32') return new Float32Array(bytes.buffer);
   const codes = new Uint16Array(bytes.buffer);
   if (dtype === 'F16') return Float32Array.from(codes, widenF16);
-  return new Float32Array(Uint32Array.from(codes, (code) => code << 16).buffer);
+  return new Float32Array(new Uint32Array(codes).map((code) => code << 16).buffer);
 }
 
 function widenF16(code: number): number {

@@ -10,7 +10,7 @@ import { finishGram, isRefinable, squareBytes } from '../../daemon/core/importan
 import { spansOf } from '../../daemon/core/models/forward/with-gram.ts';
 import type { QuantizeJob } from '../../daemon/ports/index.ts';
 import { joinBytes } from '../../proto/encoding/bytes.ts';
-import { ggmlNumbers, openGgml, whyNoGgml } from '../oracle/ggml.ts';
+import { ggmlNumbers, whyNoGgml } from '../oracle/ggml.ts';
 import { printLeftOut } from '../oracle/left-out-sets.ts';
 import { Random } from '../oracle/sample-rows.ts';
 import { addonPath } from '../support/built.ts';
@@ -21,11 +21,12 @@ const types = (Object.keys(blockTypes) as BlockTypeName[]).filter((type) => isRe
 const random = new Random(44);
 const bells = (length: number, size = 1): Float32Array =>
   Float32Array.from({ length }, () => size * random.bell());
-const dot = (a: ArrayLike<number>, b: ArrayLike<number>): number => {
+const dot = (a: Float32Array, b: Float32Array): number => {
   let sum = 0;
   for (let i = 0; i < a.length; i++) sum += (a[i] ?? 0) * (b[i] ?? 0);
   return sum;
 };
+const sumSquares = (values: readonly number[]): number => values.reduce((sum, x) => sum + x * x, 0);
 const cut = (all: Float32Array, width: number): Float32Array[] =>
   Array.from({ length: all.length / width }, (_, at) => all.subarray(at * width, (at + 1) * width));
 
@@ -113,13 +114,8 @@ describe.each(types)('%s', (type) => {
           unseen.reduce((sum, x) => sum + dot(row, x) ** 2, 0),
         );
       };
-      const theirs = new Uint8Array(ROWS * rowBytes(type, COLUMNS));
-      openGgml()(
-        blockTypes[type].id,
-        { values: weights, rows: ROWS, columns: COLUMNS, importance: importanceOf(type) },
-        theirs,
-      );
-      const before = errorsOf(theirs);
+      // oracle/quantizers*.test.ts shows that the plain blocks are llama.cpp's.
+      const before = errorsOf(await make(type, undefined));
       const left = errorsOf(await make(type, moments)).map(
         (error, row) => error / (before[row] ?? 0),
       );
@@ -168,7 +164,7 @@ describe.each(['IQ2_XXS', 'IQ2_XS', 'IQ2_S', 'IQ3_XXS', 'IQ3_S'] as const)(
       expect(Math.abs(dot(third, weights) / dot(second, weights))).toBeLessThan(0.8);
       const outputError = (errors: Float32Array): number => {
         const outputs = unseen.flatMap((x) => cut(errors, COLUMNS).map((row) => dot(row, x)));
-        return dot(outputs, outputs);
+        return sumSquares(outputs);
       };
       expect(outputError(third) / outputError(plain)).toBeLessThan(0.85);
     });
@@ -229,7 +225,7 @@ describe('scaled channels', () => {
         const outputs = unseen
           .map(inverse)
           .flatMap((x) => cut(errors, COLUMNS).map((row) => dot(row, x)));
-        return dot(outputs, outputs);
+        return sumSquares(outputs);
       };
       const direct = errorOf(await make('Q4_K', gramOf(measured.map(inverse)), { values: scaled }));
       const made = await make('Q4_K', moments, { job: { channelFactors } });

@@ -53,9 +53,9 @@ export async function measureAlone(
   scratch: string,
   out: string,
   measuring: Measuring,
-  environment: Readonly<Record<string, string>> = {},
+  environment?: Readonly<Record<string, string>>,
 ): Promise<{ digest: string; events: Record<string, unknown>[] }> {
-  const args = [...imatrixArgs(scratch, out, measuring), '--solo'];
+  const args = imatrixArgs(scratch, out, measuring);
   const run = await mustRunQuantd(args, { environment });
   return { digest: matrixDigest(scratch, out), events: parseEvents(run) };
 }

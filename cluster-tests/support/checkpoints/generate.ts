@@ -127,17 +127,14 @@ const DRAWN_WEIGHTS = 4_194_301;
 
 function repeatedWeights(seed: number): (tensor: TensorSpec) => Iterable<Uint8Array> {
   const random = seededRandom(seed);
-  const drawn = Float32Array.from({ length: DRAWN_WEIGHTS }, () => random.normal());
+  const drawn = new Float32Array(DRAWN_WEIGHTS);
+  for (let at = 0; at < drawn.length; at++) drawn[at] = random.normal();
   const encoded = new Map<string, Uint8Array>();
   return function* (tensor) {
-    const { mean, deviation, dtype } = tensor;
-    const key = JSON.stringify([mean, deviation, dtype]);
-    const bytes =
-      encoded.get(key) ??
-      encodeWeights(
-        drawn.map((weight) => mean + deviation * weight),
-        dtype,
-      );
+    const { mean, deviation, dtype, shape } = tensor;
+    const needed = drawn.subarray(0, shape.reduce((product, size) => product * size, 1));
+    const key = JSON.stringify([mean, deviation, dtype, needed.length]);
+    const bytes = encoded.get(key) ?? encodeWeights(needed.map((weight) => mean + deviation * weight), dtype);
     encoded.set(key, bytes);
     for (let left = tensorBytes(tensor); left > 0; left -= bytes.length) {
       yield bytes.subarray(0, Math.min(left, bytes.length));

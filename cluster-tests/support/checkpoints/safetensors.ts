@@ -136,7 +136,9 @@ export function encodeWeights(weights: Float32Array, dtype: Dtype): Uint8Array {
   const bits = new Uint32Array(weights.buffer, weights.byteOffset, weights.length);
   if (dtype === 'F32') return new Uint8Array(bits.buffer, bits.byteOffset, bits.byteLength);
   const encode = dtype === 'BF16' ? bf16 : f16;
-  return new Uint8Array(Uint16Array.from(bits, encode).buffer);
+  const halves = new Uint16Array(bits.length);
+  for (let at = 0; at < bits.length; at++) halves[at] = encode(bits[at] ?? 0);
+  return new Uint8Array(halves.buffer);
 }
 
 function bf16(bits: number): number {
