@@ -55,8 +55,8 @@ const config: ViteUserConfig = defineConfig({
     env: { QUANTD_DHT: 'none', QUANTD_SCORE_CHUNKS: '0' },
     globalSetup: ['./cluster-tests/support/daemon-pool.ts'],
     setupFiles: ['./daemon/polyfill.ts', './cluster-tests/support/property-seed.ts'],
-    testTimeout: 120_000,
-    hookTimeout: 120_000,
+    testTimeout: 240_000,
+    hookTimeout: 240_000,
     pool: 'forks',
     projects: [
       { extends: true, test: { name: 'online', include: onlineTests, exclude } },

@@ -57,7 +57,7 @@ class BuildError extends Error {
   }
 }
 
-const digestOf = (...parts) => {
+const hashParts = (...parts) => {
   const hash = createHash('sha256');
   for (const part of parts) hash.update(`${part.length}:`).update(part);
   return hash.digest('hex');
@@ -71,7 +71,7 @@ function digestSource(source) {
     const includes = String(readKernelFile(name)).matchAll(/^\s*#\s*include\s*"([^"]+)"/gm);
     for (const [, included] of includes) names.add(included);
   }
-  return digestOf(...[...names].flatMap((name) => [name, readKernelFile(name)]));
+  return hashParts(...[...names].flatMap((name) => [name, readKernelFile(name)]));
 }
 
 function run(command, args) {
@@ -100,9 +100,9 @@ function nameObjects(objects, { compiler, architecture, sanitize, fuzz }) {
   const shared = [compiler.command, compiler.version];
   const versions = toolchain.packageVersions().join();
   return objects.map((object) => {
-    // Include paths are this machine's; versions say the same.
+    // Include paths differ between machines, so the package versions stand in for them.
     const flags = object.flags.filter((flag) => !path.isAbsolute(flag)).join(' ');
-    const digest = digestOf(...shared, versions, flags, digestSource(object.source)).slice(0, 16);
+    const digest = hashParts(...shared, versions, flags, digestSource(object.source)).slice(0, 16);
     const checked = fuzz ? '-fuzz' : '-sanitize';
     const kind = `${architecture}${sanitize ? checked : ''}`;
     return {
@@ -127,18 +127,18 @@ const timeText = (seconds) =>
     ? `${Math.max(1, Math.ceil(seconds / 10))}0 seconds`
     : `${Math.round(seconds / 60)} minutes`;
 
-/** Says how long it takes; in a terminal also how far it is. @returns what to call after each object */
+/** Prints an estimate, and on a terminal the progress. @returns a callback for each finished object */
 function showProgress(objects) {
   const { stdout } = process;
-  const workOf = ({ flags }) => SECONDS_EACH[flags.includes('-O3') ? '-O3' : '-O2'];
-  const total = objects.reduce((sum, object) => sum + workOf(object), 0);
+  const estimateSeconds = ({ flags }) => SECONDS_EACH[flags.includes('-O3') ? '-O3' : '-O2'];
+  const total = objects.reduce((sum, object) => sum + estimateSeconds(object), 0);
   const guess = total / Math.min(objects.length, os.availableParallelism());
   stdout.write(`compiling the kernels, up to ${timeText(guess)} on an idle machine\n`);
   const started = performance.now();
   let [made, done] = [0, 0];
   return (object) => {
     made += 1;
-    done += workOf(object);
+    done += estimateSeconds(object);
     if (!stdout.isTTY) return;
     const left = (((performance.now() - started) / 1000) * (total - done)) / done;
     // The first few objects say little about the rest.
@@ -162,7 +162,7 @@ async function compile(objects, compiler) {
     const input = path.join(kernelsDirectory, `${source}.cpp`);
     await run(compiler.command, [...flags, '-c', input, '-o', temporary]);
     renameSync(temporary, file);
-    // Older objects of the same name are of no use to anyone.
+    // Older objects of the same name are stale.
     for (const old of present) {
       if (old.length === name.length + 19 && old.startsWith(`${name}-`)) {
         rmSync(path.join(directory, old), { force: true });
@@ -191,7 +191,7 @@ function selfTest(file) {
 function readStamp() {
   try {
     const stamp = JSON.parse(readFileSync(stampFile, 'utf8'));
-    return stamp.addon === digestOf(readFileSync(addonFile)) ? stamp : undefined;
+    return stamp.addon === hashParts(readFileSync(addonFile)) ? stamp : undefined;
   } catch {
     return undefined;
   }
@@ -203,7 +203,7 @@ function writeStamp(stamp) {
   renameSync(temporary, stampFile);
 }
 
-/** The addon for machines that need not be like this one; each lets it test itself. */
+/** Builds the addon for other machines, which run its self-test when they load it. */
 async function buildPrebuilt(plan) {
   const { compiler, architecture, cross } = plan;
   const parts = [...toolchain.addonSources, ...toolchain.portableSources];
@@ -222,7 +222,7 @@ async function buildAddon(plan) {
   const { compiler, sets } = plan;
   const parts = toolchain.addonSources;
   const objects = nameObjects(toolchain.planObjects({ ...plan, parts }), plan);
-  const digest = digestOf(...objects.flatMap((object) => [object.name, object.digest]));
+  const digest = hashParts(...objects.flatMap((object) => [object.name, object.digest]));
   if (readStamp()?.digest === digest) {
     console.log(`kernels: ${path.relative(rootDirectory, addonFile)} is up to date`);
     return;
@@ -230,7 +230,7 @@ async function buildAddon(plan) {
   await compile(objects, compiler);
   const made = await link(objects, compiler, { into: addonFile, shared: true });
   selfTest(made);
-  const addon = digestOf(readFileSync(made));
+  const addon = hashParts(readFileSync(made));
   renameSync(made, addonFile);
   writeStamp({
     digest,

@@ -4,8 +4,8 @@
 import { existsSync, statSync } from 'node:fs';
 import { join, normalize } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { runTests } from './testing/run-tests.mjs';
 import { setup } from './setup.mjs';
+import { runTests } from './testing/run-tests.mjs';
 import { isLong, needsBuild, testFiles } from './testing/test-files.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
@@ -37,5 +37,5 @@ function whyNot(file) {
 }
 for (const file of files.filter(whyNot)) console.log(`left out, ${whyNot(file)}: ${file}`);
 const running = files.filter((file) => !whyNot(file));
-const { hasPassed } = await runTests(running, '!long', options);
+const { hasPassed } = await runTests(running, '!long', [options]);
 process.exitCode = hasPassed ? 0 : 1;

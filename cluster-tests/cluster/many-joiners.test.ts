@@ -1,6 +1,8 @@
 /**
  * Goal: machines that ask to join at the same moment all get in, although the coordinator takes few at a time.
  * Method: one daemon, and 32 joiners in this process; a daemon for each would take minutes of CPU.
+ *
+ * @module-tag long
  */
 
 import { mkdir } from 'node:fs/promises';

@@ -41,7 +41,7 @@ let daemons = 0;
 beforeAll(async () => {
   scratch = await makeScratch('pool');
   await writeImportance();
-  await mustRunQuantd([...quantizeArgs('alone'), '--solo']);
+  await mustRunQuantd(quantizeArgs('alone'));
   reference = digestsIn('alone');
   expect(reference.size).toBe(TYPES.split(',').length);
 });

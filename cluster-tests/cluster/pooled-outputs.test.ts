@@ -39,7 +39,7 @@ const workers = new Map<string, Daemon>();
 beforeAll(async () => {
   scratch = await makeScratch('pooled');
   hub = await startHub();
-  await mustRunQuantd([...args('alone'), '--solo']);
+  await mustRunQuantd(args('alone'));
   reference = digestsOf(join(scratch.path, 'alone'));
   expect(reference.size).toBe(OUTPUTS);
   const up = ['up', '--name', 'nas', '--threads', '0', '--listen', '127.0.0.1:0'];

@@ -56,7 +56,7 @@ test.skipIf(requireOrSkip('a link that goes down', whyNoNamespaces()))(
       far.linkUp();
       const done = await run.done;
 
-      await mustRunQuantd([...quantizeArgs('alone'), '--solo']);
+      await mustRunQuantd(quantizeArgs('alone'));
       expect(digestsOf(join(scratch.path, 'cut'))).toEqual(digestsOf(join(scratch.path, 'alone')));
       expect(done.peers.find(({ name }) => name === 'tower')?.tasks).toBeGreaterThan(100);
     } finally {

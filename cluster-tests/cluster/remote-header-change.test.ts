@@ -47,7 +47,7 @@ async function changeTemplate(args: string): Promise<ReadonlyMap<string, string>
   writeFileSync(path, JSON.stringify(config));
   const out = at('alone', args);
   const made = ['quantize', at('model'), '--type', TYPES, '--name', 'tiny', '--out', out];
-  await mustRunQuantd([...made, '--solo']);
+  await mustRunQuantd(made);
   return digestsOf(out);
 }
 

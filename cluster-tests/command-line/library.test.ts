@@ -66,7 +66,7 @@ test('inspect and score describe a file', async () => {
   });
 });
 
-test('a best release has scores, and verifies', async () => {
+test('a best release has scores, and verifies', { tags: 'long' }, async () => {
   const options = { types: ['Q4_K_M'], best: true, chunks: 2, scoreChunks: 2 };
   const { path, files } = await release(SOURCE, { ...options, out: at('release'), data });
   const best = files.find(({ file }) => file.endsWith('_MIXR.gguf'));

@@ -22,7 +22,7 @@ import { openOracle, whyNoOracle } from '../oracle/llama.ts';
 import { writeCheckpoint } from '../support/checkpoints/generate.ts';
 import { type Random, seededRandom } from '../support/checkpoints/random.ts';
 import { checkpointSpecs } from '../support/checkpoints/spec.ts';
-import { connectQuantd, makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 import { measuredEntries } from './measured-entries.ts';
 import { imatrixDat, imatrixGguf, meansOf } from './write-imatrix.ts';
 
@@ -236,20 +236,16 @@ function expectClose(found: Float32Array, wanted: Float32Array): void {
 describe.skipIf(whyNoOracle() !== undefined)('llama.cpp and our file', () => {
   const oracle = openOracle();
   let scratch: Awaited<ReturnType<typeof makeScratch>>;
-  let daemon: Awaited<ReturnType<typeof connectQuantd>>;
   beforeAll(async () => {
     scratch = await makeScratch('imatrix-oracle');
-    daemon = await connectQuantd(join(scratch.path, 'data'));
   });
   afterAll(async () => {
     await oracle.close();
-    await daemon.close();
     await scratch.remove();
   });
 
   test('make the same tensors', async () => {
     const directory = scratch.path;
-    const data = join(directory, 'data');
     const spec = checkpointSpecs(1).find(({ name }) => name === 'moe');
     if (spec === undefined) throw new Error('there is a mixture of experts among the checkpoints');
     const source = join(directory, 'checkpoint');
@@ -257,7 +253,7 @@ describe.skipIf(whyNoOracle() !== undefined)('llama.cpp and our file', () => {
     await writeCheckpoint(source, spec);
     const converted = join(directory, 'converted.gguf');
     const args = ['convert', source, '--type', spec.dtype, '--out', converted, '--name', 'm'];
-    await mustRunQuantd(args, { data });
+    await mustRunQuantd(args);
     const statistics = (await readGguf(converted)).tensors
       .filter(({ name, shape }) => shape.length > 1 && categoryOf(name) !== 'embedding')
       .map(({ name, shape: [columns = 1, , matrices = 1] }) => ({
@@ -275,7 +271,7 @@ describe.skipIf(whyNoOracle() !== undefined)('llama.cpp and our file', () => {
     const outputs = join(directory, 'outputs');
     const types = ['Q4_K_M', 'Q3_K_M'] as const;
     const ask = ['quantize', source, '--type', types.join(), '--out', outputs, '--name', 'm'];
-    await mustRunQuantd([...ask, '--imatrix', file, '--share-calibration'], { data });
+    await mustRunQuantd([...ask, '--imatrix', file, '--share-calibration']);
     for (const ftype of types) {
       const output = join(directory, `${ftype}.gguf`);
       await oracle.quantize({

@@ -11,7 +11,7 @@ import { type KeyOverride, openOracle, whyNoOracle } from '../oracle/llama.ts';
 import { writeCheckpoint } from '../support/checkpoints/generate.ts';
 import { seededRandom } from '../support/checkpoints/random.ts';
 import { type CheckpointSpec, checkpointSpecs } from '../support/checkpoints/spec.ts';
-import { connectQuantd, makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 import {
   datMeansOf,
   drawEntry,
@@ -59,16 +59,12 @@ interface Choice {
 describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama-quantize --imatrix', () => {
   const oracle = openOracle();
   let scratch: Awaited<ReturnType<typeof makeScratch>>;
-  let daemon: Awaited<ReturnType<typeof connectQuantd>>;
-  const data = (): string => join(scratch.path, 'data');
   beforeAll(async () => {
     scratch = await makeScratch('importance-bytes');
-    daemon = await connectQuantd(data());
     console.log(`ftypes compared: ${makeable.map(({ name }) => name).join(' ')}`);
   });
   afterAll(async () => {
     await oracle.close();
-    await daemon.close();
     await scratch.remove();
   });
 
@@ -132,9 +128,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama-quantize --imat
     const source = await model.source(join(directory, 'source'));
     const converted = join(directory, 'converted', 'model.gguf');
     const named = ['--name', model.name];
-    await mustRunQuantd(['convert', source, '--type', model.dtype, '--out', converted, ...named], {
-      data: data(),
-    });
+    await mustRunQuantd(['convert', source, '--type', model.dtype, '--out', converted, ...named]);
     const imatrix = drawImatrix(await readGguf(converted), kind);
     // A path with a folder: with --compat it stands in the file as it was given.
     const given = `./imatrix of ${kind}.${form}`;
@@ -148,7 +142,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama-quantize --imat
     const list = chosen[types].map(({ name }) => name).join(',');
     await mustRunQuantd(
       [...ask, '--type', list, '--compat', 'llama-quantize', ...args(overrides)],
-      { data: data(), directory },
+      { directory },
     );
     const differences: string[] = [];
     for (const { name, id } of chosen[types]) {

@@ -2,13 +2,7 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { GGMLQuantizationType, GGUFValueType, gguf } from '@huggingface/gguf';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import {
-  connectQuantd,
-  makeScratch,
-  mustRunQuantd,
-  parseEvents,
-  type Run,
-} from '../support/quantd.ts';
+import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
 import { openOracle, whyNoOracle } from './llama.ts';
 
 const fixtures = fileURLToPath(new URL('../../fixtures', import.meta.url));
@@ -31,17 +25,12 @@ interface Reading {
 
 describe('a reader that is not ours', () => {
   let scratch: Awaited<ReturnType<typeof makeScratch>>;
-  let daemon: Awaited<ReturnType<typeof connectQuantd>>;
   beforeAll(async () => {
     scratch = await makeScratch('reader');
-    daemon = await connectQuantd(data());
   });
   afterAll(async () => {
-    await daemon.close();
     await scratch.remove();
   });
-  const data = (): string => join(scratch.path, 'data');
-  const run = (args: readonly string[]): Promise<Run> => mustRunQuantd(args, { data: data() });
 
   // Goal: our files say what we believe they say. Method: Hugging Face's reader and our `inspect`
   // read the same converted and quantized files.
@@ -53,8 +42,17 @@ describe('a reader that is not ours', () => {
       const outputs = join(scratch.path, name);
       const checkpoint = join(fixtures, name);
       const types = ['Q2_K', 'Q4_K_M', 'Q5_1', 'Q8_0'];
-      await run(['convert', checkpoint, '--type', 'BF16', '--out', converted]);
-      await run(['quantize', checkpoint, '--type', types.join(), '--out', outputs, '--name', name]);
+      await mustRunQuantd(['convert', checkpoint, '--type', 'BF16', '--out', converted]);
+      await mustRunQuantd([
+        'quantize',
+        checkpoint,
+        '--type',
+        types.join(),
+        '--out',
+        outputs,
+        '--name',
+        name,
+      ]);
       const files = [converted, ...types.map((type) => join(outputs, `${name}-${type}.gguf`))];
       for (const file of files) {
         const reading = await readByHuggingFace(file);
@@ -73,10 +71,10 @@ describe('a reader that is not ours', () => {
       const input = join(scratch.path, 'source', 'tiny.gguf');
       const theirs = join(scratch.path, 'theirs.gguf');
       const named = ['--name', 'tiny'];
-      await run(['convert', checkpoint, '--type', 'BF16', '--out', input, ...named]);
+      await mustRunQuantd(['convert', checkpoint, '--type', 'BF16', '--out', input, ...named]);
       await oracle.quantize({ input, output: theirs, ftype: 'Q4_K_M' });
       const args = ['--type', 'Q4_K_M', '--out', join(dirname(input), 'outputs'), ...named];
-      await run(['quantize', checkpoint, ...args]);
+      await mustRunQuantd(['quantize', checkpoint, ...args]);
       const ours = join(dirname(input), 'outputs', 'tiny-Q4_K_M.gguf');
       const reading = await inspect(theirs);
       expect(reading).toEqual(await readByHuggingFace(theirs));
@@ -87,7 +85,7 @@ describe('a reader that is not ours', () => {
   });
 
   async function inspect(file: string): Promise<Reading> {
-    return readReport(parseEvents(await run(['inspect', '--json', file]))[0]);
+    return readReport(parseEvents(await mustRunQuantd(['inspect', '--json', file]))[0]);
   }
 });
 

@@ -47,7 +47,7 @@ describe.skipIf(why !== undefined)('against ggml_quantize_chunk', () => {
   // or order shows, at every row length from 1 to 32 blocks, with and without importance, and an
   // overflow is reported where its validation would find it. Method: all types of some rows in
   // one job of each instruction set, against the oracle.
-  test('every kind of row, in every instruction set', { timeout: 600_000 }, async () => {
+  test('every kind of row, in every instruction set', { tags: 'long' }, async () => {
     const comparison = compareIn(isas);
     let seed = 0;
     for (const sample of everyKindOfRow(7)) {

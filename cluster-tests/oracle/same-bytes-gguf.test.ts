@@ -9,7 +9,7 @@ import { type Ftype, ftypes, parseFtype } from '../../daemon/core/recipe/ftypes.
 import { requirementsOf } from '../../daemon/core/recipe/requirements.ts';
 import { drawEntry, imatrixGguf, meansOf } from '../imatrix/write-imatrix.ts';
 import { seededRandom } from '../support/checkpoints/random.ts';
-import { connectQuantd, makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 import { compareGguf } from './compare-gguf.ts';
 import { readGguf } from './gguf-file.ts';
 import { openOracle, type QuantizeOptions, whyNoOracle } from './llama.ts';
@@ -35,15 +35,11 @@ interface Choice {
 describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp, from a GGUF', () => {
   const oracle = openOracle();
   let scratch: Awaited<ReturnType<typeof makeScratch>>;
-  let daemon: Awaited<ReturnType<typeof connectQuantd>>;
-  const data = (): string => join(scratch.path, 'data');
   beforeAll(async () => {
     scratch = await makeScratch('same-bytes-gguf');
-    daemon = await connectQuantd(data());
   });
   afterAll(async () => {
     await oracle.close();
-    await daemon.close();
     await scratch.remove();
   });
   let places = 0;
@@ -62,7 +58,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp, from a GGU
       '--out',
       out,
     ];
-    await mustRunQuantd([...ask, '--name', 'ours', ...args], { data: data() });
+    await mustRunQuantd([...ask, '--name', 'ours', ...args]);
     const differences: string[] = [];
     for (const { name, id } of types) {
       const theirs = place('theirs');
@@ -111,7 +107,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp, from a GGU
     for (const dtype of ['BF16', 'F16', 'F32']) {
       const input = join(place('converted'), 'model.gguf');
       const ask = ['convert', `fixtures/${name}`, '--type', dtype, '--out', input];
-      await mustRunQuantd(ask, { data: data() });
+      await mustRunQuantd(ask);
       // Rows of these models are no whole blocks of Q1_0, which alone has no fallback.
       const every = makeable.filter((ftype) => ftype.name !== 'Q1_0');
       // All of them on each model are a part of the soak, which sets the variable.
@@ -189,7 +185,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp, from a GGU
     for (const other of others) {
       const out = place('out');
       const ask = ['quantize', other, '--type', 'Q8_0', '--out', out, '--name', 'ours'];
-      await mustRunQuantd(ask, { data: data() });
+      await mustRunQuantd(ask);
       const theirs = place('theirs');
       await oracle.quantize({ input: first, output: theirs, ftype: 'Q8_0' });
       expect(await readFile(join(out, 'ours-Q8_0.gguf'))).toEqual(await readFile(theirs));
@@ -266,7 +262,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp, from a GGU
     await writeMadeGguf(input, { ...rest, metadata: [...metadata, stated] }, 'F16');
     const out = place('out');
     const ask = ['quantize', input, '--type', 'Q4_K_M', '--out', out, '--name', 'ours'];
-    await mustRunQuantd(ask, { data: data() });
+    await mustRunQuantd(ask);
     const usual = place('usual.gguf');
     await writeMadeGguf(usual, { ...rest, metadata }, 'F16');
     const theirs = place('theirs');
@@ -279,7 +275,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp, from a GGU
     expect(ours.metadata.filter((entry) => entry.key === key).map(({ value }) => value)).toEqual(
       kept,
     );
-    await mustRunQuantd(['inspect', join(out, 'ours-Q4_K_M.gguf')], { data: data() });
+    await mustRunQuantd(['inspect', join(out, 'ours-Q4_K_M.gguf')]);
   });
 
   test('from numbers of eight bits', async () => {

@@ -3,7 +3,7 @@ import process from 'node:process';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { writeCheckpoint } from '../support/checkpoints/generate.ts';
 import { type CheckpointSpec, checkpointSpecs } from '../support/checkpoints/spec.ts';
-import { connectQuantd, makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 import { compareGguf } from './compare-gguf.ts';
 import { readGguf } from './gguf-file.ts';
 import { type Ftype, ftypes, openOracle, type QuantizeOptions, whyNoOracle } from './llama.ts';
@@ -18,16 +18,11 @@ const everyType = Object.keys(ftypes) as Ftype[];
 describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp', () => {
   const oracle = openOracle();
   let scratch: Awaited<ReturnType<typeof makeScratch>>;
-  const data = (): string => join(scratch.path, 'data');
-  let daemon: Awaited<ReturnType<typeof connectQuantd>>;
   beforeAll(async () => {
     scratch = await makeScratch('same-bytes');
-    // One daemon for all of it: a start for each of the runs would take most of the time.
-    daemon = await connectQuantd(data());
   });
   afterAll(async () => {
     await oracle.close();
-    await daemon.close();
     await scratch.remove();
   });
 
@@ -92,10 +87,8 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp', () => {
     await writeCheckpoint(checkpoint, spec);
     const ask = ['quantize', checkpoint, '--type', types.join(','), '--out', outputs];
     await Promise.all([
-      mustRunQuantd(['convert', checkpoint, '--type', spec.dtype, '--out', converted, ...named], {
-        data: data(),
-      }),
-      mustRunQuantd([...ask, ...named, ...args], { data: data() }),
+      mustRunQuantd(['convert', checkpoint, '--type', spec.dtype, '--out', converted, ...named]),
+      mustRunQuantd([...ask, ...named, ...args]),
     ]);
     const differences: string[] = [];
     for (const type of types) {

@@ -10,35 +10,24 @@ import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { GGUFValueType, gguf } from '@huggingface/gguf';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import {
-  connectQuantd,
-  makeScratch,
-  mustRunQuantd,
-  parseEvents,
-  type Run,
-  runQuantd,
-} from '../support/quantd.ts';
+import { makeScratch, mustRunQuantd, parseEvents, type Run, runQuantd } from '../support/quantd.ts';
 import { readGguf } from './gguf-file.ts';
 import { openOracle, whyNoOracle } from './llama.ts';
 import { madeModels, writeMadeGguf } from './made-gguf.ts';
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
-let daemon: Awaited<ReturnType<typeof connectQuantd>>;
 /** A model that llama.cpp runs, as the file that its parts are made of. */
 let whole: string;
 beforeAll(async () => {
   scratch = await makeScratch('split');
-  daemon = await connectQuantd(data());
   whole = at('whole.gguf');
   await run('convert', 'fixtures/tiny-gemma4', '--type', 'BF16', '--out', whole);
 });
 afterAll(async () => {
-  await daemon.close();
   await scratch.remove();
 });
 const at = (...names: string[]): string => join(scratch.path, ...names);
-const data = (): string => at('data');
-const run = (...args: string[]): Promise<Run> => mustRunQuantd(args, { data: data() });
+const run = (...args: string[]): Promise<Run> => mustRunQuantd(args);
 const isSame = (a: string, b: string): boolean => readFileSync(a).equals(readFileSync(b));
 const partsIn = (folder: string): string[] =>
   readdirSync(at(folder))
@@ -188,7 +177,7 @@ test.each<readonly [string, () => string[], string]>([
   ['no place to go', () => ['retouch', whole, '--name', 'a'], '--in-place'],
   ['nothing to do', () => ['retouch', whole, '--in-place'], 'QD-3412'],
 ])('%s is refused', async (_, args, output) => {
-  const { code, stdout, stderr } = await runQuantd(args(), { data: data() });
+  const { code, stdout, stderr } = await runQuantd(args());
   expect(stdout + stderr).toContain(output);
   expect(code).toBe(2);
 });

@@ -52,9 +52,11 @@ async function shell(command: string): Promise<void> {
   });
 }
 
-/** Fills in the placeholders, and shortens the calibration. */
+/** Fills in the placeholders, and shortens the calibration and the scored text. */
 function runnable(command: string): string {
-  const calibrates = /--(best|refine|size|calibration)\b|_R\b|imatrix SOURCE/.test(command);
+  const calibrates = /--(best|refine|size|calibration)\b|_R\b|imatrix SOURCE|^quantd score /.test(
+    command,
+  );
   return (command + (calibrates ? ' --chunks 4 --ctx 64' : ''))
     .replace('15GiB', `${statSync(at('files/FILE.gguf')).size}`)
     .replace(/<Model>|(?<=publish )DIR(?= )|(?<=verify )DIR/, (name) =>

@@ -3,7 +3,7 @@ import { copyFile, mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { openOracle, whyNoOracle } from '../oracle/llama.ts';
-import { connectQuantd, makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 import { eightBitNames, models, type Prompt, promptsOf, published } from './families.ts';
 import { joinExperts } from './join-experts.ts';
 import { differences, type Listing, listGguf } from './listing.ts';
@@ -78,15 +78,10 @@ const forms: readonly Form[] = [
 ];
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
-let daemon: Awaited<ReturnType<typeof connectQuantd>>;
-const data = (): string => join(scratch.path, 'data');
 beforeAll(async () => {
   scratch = await makeScratch('published');
-  // One for all: a start for each of the runs would take most of the time.
-  daemon = await connectQuantd(data());
 });
 afterAll(async () => {
-  await daemon.close();
   await scratch.remove();
 });
 
@@ -105,7 +100,7 @@ async function withEightBits(ours: Listing, official: Listing, source: string): 
   const names = official.tensors.filter(({ type }) => type === 'Q8_0').map(({ name }) => name);
   if (names.length === 0) return ours;
   const out = join(scratch.path, 'eight-bits.gguf');
-  await mustRunQuantd(['quantize', source, '--type', 'MXFP4_MOE', '--out', out], { data: data() });
+  await mustRunQuantd(['quantize', source, '--type', 'MXFP4_MOE', '--out', out]);
   const quantized = (await listGguf(out)).tensors.filter(({ name }) => names.includes(name));
   const others = ours.tensors.filter(({ name }) => !names.includes(name));
   return { ...ours, tensors: [...others, ...quantized] };
@@ -118,7 +113,7 @@ test.each(forms)('$name, saved by $by, is converted as by llama.cpp', async (for
   for (const [type, listing] of Object.entries(form.official)) {
     const out = join(scratch.path, `${form.name}-${type}.gguf`);
     const args = ['convert', source, '--type', type, '--out', out, '--overwrite'];
-    await mustRunQuantd(args, { data: data() });
+    await mustRunQuantd(args);
     const official = JSON.parse(
       await readFile(join(published, form.name, listing), 'utf8'),
     ) as Listing;
@@ -139,7 +134,7 @@ test('experts that are stored together become the same tensors', async () => {
   const weights = join(source, 'model.safetensors');
   await writeFile(weights, joinExperts(await readFile(weights)));
   const out = join(scratch.path, 'joined.gguf');
-  await mustRunQuantd(['convert', source, '--type', 'BF16', '--out', out], { data: data() });
+  await mustRunQuantd(['convert', source, '--type', 'BF16', '--out', out]);
   const text = await readFile(join(published, form.name, 'official.json'), 'utf8');
   expect(differences(await listGguf(out), JSON.parse(text) as Listing)).toEqual([]);
 });
@@ -172,7 +167,7 @@ describe.skipIf(whyNoOracle() !== undefined)('in llama.cpp', () => {
   test.each(names)('%s as F32 gives the golden ids and logits', { tags: 'long' }, async (name) => {
     const out = join(scratch.path, `${name}-F32.gguf`);
     const args = ['convert', join(published, name), '--type', 'F32', '--out', out];
-    await mustRunQuantd(args, { data: data() });
+    await mustRunQuantd(args);
     const golden = await goldenOf(name);
     expect(golden.length).toBeGreaterThan(2);
     const tolerance = name.startsWith('gemma') ? 1e-2 : 1e-3;

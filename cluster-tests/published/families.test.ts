@@ -19,7 +19,7 @@ import {
   startCoordinator,
   startWorkers,
 } from '../support/imatrix-run.ts';
-import { connectQuantd, makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 import { sampleCases } from '../support/soak.ts';
 import { addBiases } from './add-biases.ts';
 import { eightBitNames, models, promptsOf, published } from './families.ts';
@@ -34,19 +34,12 @@ const types = {
 } as const;
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
-let daemon: Awaited<ReturnType<typeof connectQuantd>>;
-const data = (): string => join(scratch.path, 'data');
 beforeAll(async () => {
   scratch = await makeScratch('families');
-  // One for all: a start for each of the runs would take most of the time.
-  daemon = await connectQuantd(data());
 });
 afterAll(async () => {
-  await daemon.close();
   await scratch.remove();
 });
-
-const run = (args: readonly string[]): Promise<unknown> => mustRunQuantd(args, { data: data() });
 
 const converted = new Map<string, Promise<string>>();
 /** The lossless conversion, which conversion.test.ts compares with llama.cpp's. */
@@ -54,7 +47,7 @@ function ggufOf(name: string): Promise<string> {
   const made = async (): Promise<string> => {
     const gguf = join(scratch.path, `${name}.gguf`);
     const source = join(published, name);
-    await run(['convert', source, '--type', 'BF16', '--out', gguf, '--name', name]);
+    await mustRunQuantd(['convert', source, '--type', 'BF16', '--out', gguf, '--name', name]);
     return gguf;
   };
   const known = converted.get(name) ?? made();
@@ -82,7 +75,7 @@ test.skipIf(whyNoOracle() !== undefined).each(['Phi-3-mini', 'phi3', 'Phi 3 Mini
   'white space behind the special tokens of %s',
   async (name) => {
     const [source, gguf] = [join(published, 'phi3'), join(scratch.path, `named-${name}.gguf`)];
-    await run(['convert', source, '--type', 'BF16', '--out', gguf, '--name', name]);
+    await mustRunQuantd(['convert', source, '--type', 'BF16', '--out', gguf, '--name', name]);
     const vocabulary = vocabularyOf(describeModel(await readCheckpoint(source), name));
     const tokenizer = openTextTokenizer(vocabulary, { parseSpecial: true });
     const texts = ['<unk>', '<s>', '</s>', '<|endoftext|>', '<|end|>'].flatMap((token) =>
@@ -104,7 +97,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama_model_quantize'
   const isTheirs = async (name: string): Promise<void> => {
     const outputs = join(scratch.path, name);
     const ask = ['--type', Object.keys(types).join(','), '--out', outputs, '--name', name];
-    await run(['quantize', join(published, name), ...ask]);
+    await mustRunQuantd(['quantize', join(published, name), ...ask]);
     for (const [type, ftype] of Object.entries(types)) {
       const output = join(scratch.path, `${name}-theirs.gguf`);
       // It refuses experts in MXFP4, unless it is told to leave them.
@@ -142,7 +135,7 @@ describe('the matrix of a GGUF is that of its checkpoint', () => {
     const source = join(scratch.path, 'llama3-biases');
     await addBiases(join(published, 'llama3'), source, ['q_proj', 'k_proj', 'v_proj', 'o_proj']);
     const gguf = join(scratch.path, 'biases.gguf');
-    await run(['convert', source, '--type', 'BF16', '--out', gguf]);
+    await mustRunQuantd(['convert', source, '--type', 'BF16', '--out', gguf]);
     const choice = { chunks: 2, ctx: 32 };
     expect(await measuredAlone({ ...choice, source: gguf })).toBe(
       await measuredAlone({ ...choice, source }),
@@ -182,7 +175,7 @@ test('experts in FP8 give what a BF16 copy of them gives', async () => {
   const made = await Promise.all(
     [eight, wide].map(async (source) => {
       const out = `${source}.gguf`;
-      await run(['convert', source, '--type', 'BF16', '--out', out, '--name', 'x']);
+      await mustRunQuantd(['convert', source, '--type', 'BF16', '--out', out, '--name', 'x']);
       return await readGguf(out);
     }),
   );

@@ -18,7 +18,7 @@ import { compareGguf } from '../oracle/compare-gguf.ts';
 import { readGguf } from '../oracle/gguf-file.ts';
 import { openOracle, whyNoOracle } from '../oracle/llama.ts';
 import { writeLayout } from '../oracle/made-gguf.ts';
-import { connectQuantd, makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
+import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
 import { published } from './families.ts';
 import type { Listing } from './listing.ts';
 
@@ -37,14 +37,11 @@ const context = /^(?:qwen35-moe|gpt-oss)|mmproj/;
 describe.skipIf(whyNoOracle() !== undefined)('the GGUF of another program as SOURCE', () => {
   const oracle = openOracle();
   let scratch: Awaited<ReturnType<typeof makeScratch>>;
-  let daemon: Awaited<ReturnType<typeof connectQuantd>>;
   beforeAll(async () => {
     scratch = await makeScratch('official');
-    daemon = await connectQuantd(join(scratch.path, 'data'));
   });
   afterAll(async () => {
     await oracle.close();
-    await daemon.close();
     await scratch.remove();
   });
 
@@ -58,9 +55,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the GGUF of another program as SOU
     const types = isEightBit ? { MXFP4_MOE: 38 } : usual;
     const out = `${input}-out`;
     const ask = ['quantize', input, '--type', Object.keys(types).join(','), '--name', 'ours'];
-    const run = await mustRunQuantd([...ask, '--out', out, '--json'], {
-      data: join(scratch.path, 'data'),
-    });
+    const run = await mustRunQuantd([...ask, '--out', out, '--json']);
     const notice = `${packed} expert tensors are already MXFP4 and are kept`;
     const reported = parseEvents(run).some(({ text }) => String(text).includes(notice));
     expect(reported).toBe(packed > 0 && !isEightBit);

@@ -14,7 +14,7 @@ import { startRun } from '../support/cluster-run.ts';
 import { startHub } from '../support/hub/loopback-hub.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
 import { startCoordinator, startWorkers } from '../support/imatrix-run.ts';
-import { connectQuantd, makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
+import { makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
 import { type Edited, openPublished, type Stored } from './edited.ts';
 import { published } from './families.ts';
 import { differences, listGguf } from './listing.ts';
@@ -23,16 +23,12 @@ import { unpackExperts } from './unpack-experts.ts';
 const savedBy = (program: string): string => join(published, '../saved-by', program);
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
-let daemon: Awaited<ReturnType<typeof connectQuantd>>;
 let count = 0;
 const fresh = (ending = ''): string => join(scratch.path, `${count++}${ending}`);
-const data = (): string => join(scratch.path, 'data');
 beforeAll(async () => {
   scratch = await makeScratch('programs');
-  daemon = await connectQuantd(data());
 });
 afterAll(async () => {
-  await daemon.close();
   await scratch.remove();
 });
 
@@ -49,7 +45,7 @@ const IMATRIX = [
 
 async function made(source: string, command: readonly string[]): Promise<string> {
   const out = fresh('.gguf');
-  await mustRunQuantd([...command, source, '--out', out], { data: data() });
+  await mustRunQuantd([...command, source, '--out', out]);
   return out;
 }
 
@@ -382,9 +378,7 @@ test.each(['Qwen3ForSequenceClassification', 'FSDPMambaForCausalLM'])(
   '%s is not guessed from model_type: it gets the known families and a command',
   async (name) => {
     const source = await folderOf(await withConfig('qwen3', { architectures: [name] }));
-    const { code, stderr } = await runQuantd([...CONVERT, source, '--out', fresh('.gguf')], {
-      data: data(),
-    });
+    const { code, stderr } = await runQuantd([...CONVERT, source, '--out', fresh('.gguf')]);
     expect(code).toBe(4);
     expect(stderr).toMatch(/QD-2301.*supported: .*Llama, .*Qwen3, .*--imatrix FILE/s);
     expect(stderr).toContain(

@@ -11,7 +11,7 @@ import { compareGguf } from '../oracle/compare-gguf.ts';
 import { readGguf } from '../oracle/gguf-file.ts';
 import { numbersOf } from '../reference/small-layer.ts';
 import { encodeWeights } from '../support/checkpoints/safetensors.ts';
-import { connectQuantd, makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 import { type Edited, openPublished, type Stored, type Values } from './edited.ts';
 import { published } from './families.ts';
 import { writeEightBits } from './fp8.ts';
@@ -140,14 +140,11 @@ test.each(['qwen35', 'gpt-oss', 'deepseek3-fp8', 'kimi-k2', 'deepseek4', 'qwen4-
 
 describe('whole runs', { tags: 'long' }, () => {
   let scratch: Awaited<ReturnType<typeof makeScratch>>;
-  let daemon: Awaited<ReturnType<typeof connectQuantd>>;
   const at = (name: string): string => join(scratch.path, name);
   beforeAll(async () => {
     scratch = await makeScratch('forms');
-    daemon = await connectQuantd(at('data'));
   });
   afterAll(async () => {
-    await daemon.close();
     await scratch.remove();
   });
 
@@ -155,7 +152,7 @@ describe('whole runs', { tags: 'long' }, () => {
   /** The file that a command writes. */
   const made = async (...args: readonly string[]): Promise<string> => {
     const out = at(`${outputs++}.gguf`);
-    await mustRunQuantd([...args, '--out', out], { data: at('data') });
+    await mustRunQuantd([...args, '--out', out]);
     return out;
   };
   const calibration = [

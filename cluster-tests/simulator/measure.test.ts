@@ -25,7 +25,7 @@ const AGAIN = 'npm run simulate -- --measure --seed';
 testSeeds(WHAT, { from: 1, to: 4 }, simulateMeasure, AGAIN);
 testSeeds(WHAT, { from: 5, to: 40, tags: 'long' }, simulateMeasure, AGAIN);
 // A late layer finds a bad chunk after the Gram matrices of earlier ones have been added up and collected.
-testSeeds(WHAT, { from: 1000218, to: 1000218 }, simulateMeasure, AGAIN);
+testSeeds(WHAT, { from: 1000218, to: 1000218, tags: 'long' }, simulateMeasure, AGAIN);
 // The run fails while the coordinator relays a download.
 testSeeds(WHAT, { from: 1000268, to: 1000268 }, simulateMeasure, AGAIN);
 // The only chunk of the last group turns out bad after a worker has kept its Gram matrices.

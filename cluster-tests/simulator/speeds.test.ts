@@ -1,6 +1,8 @@
 /**
  * Goal: no cluster quantizes more slowly than its coordinator alone, and a slow type gains.
  * Method: the real roles on machines and links that take virtual time (speeds.ts).
+ *
+ * @module-tag long
  */
 
 import { expect, test } from 'vitest';

@@ -14,11 +14,11 @@ import { cliScript, daemonScript, launcher, root } from './built.ts';
 import { DAEMON_POOL } from './daemon-pool.ts';
 import { runInProcess } from './in-process.ts';
 
-/** Longer than any run of the tests; a run that hangs must not hold up the others for ever. */
-const RUN_MS_MAX = 110_000;
+/** Ends a run that hangs. It is generous, because three test files share two cores. */
+const RUN_MS_MAX = 220_000;
 
 export interface Run {
-  /** What a shell would say: null where a signal ended the process. */
+  /** The exit code, or null if a signal ended the process. */
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
   readonly stdout: string;
@@ -31,7 +31,7 @@ interface RunOptions {
   readonly directory?: string;
   readonly environment?: Readonly<Record<string, string>>;
   readonly signal?: AbortSignal;
-  /** After which it is ended; longer than most runs of the tests by default. */
+  /** Replaces the default time limit. */
   readonly timeoutMs?: number;
 }
 
@@ -114,7 +114,7 @@ async function run(args: readonly string[], data: string, options: RunOptions): 
   });
 }
 
-/** As `runQuantd`, for runs that must succeed: anything else is an error with all that was said. */
+/** As `runQuantd`, for runs that must succeed: anything else is an error that includes the output. */
 export async function mustRunQuantd(
   args: readonly string[],
   options: RunOptions = {},
@@ -133,7 +133,7 @@ export function parseEvents({ stdout }: Run): Record<string, unknown>[] {
     .map((line) => JSON.parse(line) as Record<string, unknown>);
 }
 
-/** A directory of the test's own, with a way to be rid of it. */
+/** Creates a temporary directory. */
 export async function makeScratch(
   name: string,
 ): Promise<{ readonly path: string; remove(): Promise<void> }> {

@@ -13,26 +13,30 @@ const root = fileURLToPath(new URL('../..', import.meta.url));
 const vitest = join(root, 'node_modules', 'vitest', 'vitest.mjs');
 const SLOW_FILE_SECONDS = 5;
 const SLOW_TEST_SECONDS = 1;
-// The network tests mostly wait for timers, so they get a worker beside the two that keep the cores busy.
+// The network tests often wait for timers, so they get a worker beside the two that keep the cores busy.
 const LANES = [
   ['--project=network', '--maxWorkers=1'],
   ['--project=!network', '--maxWorkers=2'],
 ];
 
-/** @param {string[]} files @param {'long' | '!long'} tags @param {string[]} options more options for vitest */
-export async function runTests(files, tags, options = []) {
+/**
+ * @param {string[]} files
+ * @param {'long' | '!long'} tags
+ * @param {string[][]} lanes the options of each vitest process
+ */
+export async function runTests(files, tags, lanes = LANES) {
   if (!existsSync(vitest)) {
     console.error('packages are missing; install them: npm ci');
     process.exit(3);
   }
   // Without a file, vitest would run all of them.
   if (files.length === 0) return { hasPassed: true, results: [] };
-  const args = [`--tags-filter=${tags}`, ...options, ...files];
-  const lanes = await Promise.all(LANES.map((lane, index) => runLane([...lane, ...args], index)));
-  const results = lanes.flatMap((lane) => lane.results).sort((a, b) => b.seconds - a.seconds);
+  const args = [`--tags-filter=${tags}`, ...files];
+  const runs = await Promise.all(lanes.map((lane, index) => runLane([...lane, ...args], index)));
+  const results = runs.flatMap((run) => run.results).sort((a, b) => b.seconds - a.seconds);
   writeTimes(results, tags === 'long' ? 'long-test-times.tsv' : 'test-times.tsv');
   printSummary(results);
-  return { hasPassed: results.length > 0 && lanes.every(({ status }) => status === 0), results };
+  return { hasPassed: results.length > 0 && runs.every(({ status }) => status === 0), results };
 }
 
 /** @param {string[]} args @param {number} index */

@@ -1,4 +1,4 @@
-// Test files: which there are, which hold long tests, and which need the build.
+// Lists the test files, and finds out which have long tests and which need the build.
 //   npm test, test:long, test:quick ──▶ testFiles ──▶ the files that vitest is given
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';

@@ -132,9 +132,17 @@ function repeatedWeights(seed: number): (tensor: TensorSpec) => Iterable<Uint8Ar
   const encoded = new Map<string, Uint8Array>();
   return function* (tensor) {
     const { mean, deviation, dtype, shape } = tensor;
-    const needed = drawn.subarray(0, shape.reduce((product, size) => product * size, 1));
+    const needed = drawn.subarray(
+      0,
+      shape.reduce((product, size) => product * size, 1),
+    );
     const key = JSON.stringify([mean, deviation, dtype, needed.length]);
-    const bytes = encoded.get(key) ?? encodeWeights(needed.map((weight) => mean + deviation * weight), dtype);
+    const bytes =
+      encoded.get(key) ??
+      encodeWeights(
+        needed.map((weight) => mean + deviation * weight),
+        dtype,
+      );
     encoded.set(key, bytes);
     for (let left = tensorBytes(tensor); left > 0; left -= bytes.length) {
       yield bytes.subarray(0, Math.min(left, bytes.length));

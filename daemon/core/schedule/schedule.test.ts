@@ -429,7 +429,9 @@ test('pinned tasks leave only a home that is far behind, and go to the coordinat
   expect([local > 53, a]).toEqual([true, 50]);
 });
 
-test('the 282,000 tasks of a model of 1 T take steps in proportion to their number', () => {
+test('the 282,000 tasks of a model of 1 T take steps in proportion to their number', {
+  tags: 'long',
+}, () => {
   const readsFor = (count: number): number => {
     const sample = samplePlan(2);
     let reads = 0;
