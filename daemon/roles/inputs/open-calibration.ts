@@ -309,7 +309,7 @@ class Reading {
     const token = !this.#request.parseSpecial && this.#controlTokens.findFirst(text ?? '');
     return token
       ? [
-          `${file} contains ${token} as ordinary text; to calibrate on it as a control token, add --parse-special`,
+          `${file} contains ${token} as ordinary text; it counts as a control token in rows of {"text":"..."}, or in a calibration with --parse-special`,
         ]
       : [];
   }
