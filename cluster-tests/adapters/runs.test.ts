@@ -8,14 +8,14 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { lockFile } from '../../proto/formats/lockfile.ts';
 import { resultsOf, streamedPast } from '../download/streamed.ts';
-import { readSafetensors } from '../support/checkpoints/rewrite-safetensors.ts';
+import { readSafetensors, rewriteSafetensors } from '../support/checkpoints/rewrite-safetensors.ts';
 import { connectedNames, endDaemons, startDaemon, untilCluster } from '../support/cluster.ts';
 import { startRun } from '../support/cluster-run.ts';
 import { type LoopbackHub, startHub } from '../support/hub/loopback-hub.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
 import { reshardedRepository } from '../support/hub/resharded.ts';
 import { makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
-import { adapters, copyAdapter, published } from './fixtures.ts';
+import { adapters, copyAdapter, copyModel, published } from './fixtures.ts';
 import { writeMerged } from './plain-merge.ts';
 
 const CALIBRATED = ['--calibration', 'default', '--chunks', '18', '--ctx', '16'];
@@ -68,6 +68,35 @@ test('names the key of a revision that does not exist', async () => {
   const adapter = copyAdapter('qwen35-lora', at('pinned'), { config });
   const { stderr } = await runQuantd(['plan', adapter, '--type', 'Q8_0', '--hub-url', hub.url]);
   expect(stderr).toMatch(/key revision of adapter_config.json.* --base test-org\/base\./);
+});
+
+test('--adapter-only downloads little of the base', async () => {
+  const adapter = copyAdapter('qwen35-lora', at('separate'), {
+    config: { base_model_name_or_path: 'test-org/whole' },
+  });
+  // A small file would arrive whole with its header.
+  const [base, weights] = [copyModel('qwen35-moe', at('whole')), 'model.safetensors'];
+  const large = {
+    name: 'model.visual.large',
+    dtype: 'F32',
+    shape: [2 ** 23],
+    bytes: Buffer.alloc(2 ** 25),
+  };
+  writeFileSync(
+    join(base, weights),
+    rewriteSafetensors(readFileSync(join(base, weights)), (all) => [...all, large]),
+  );
+  hub.serve(await directoryRepository(base, { name: 'test-org/whole' }));
+  await mustRunQuantd([
+    'convert',
+    adapter,
+    '--adapter-only',
+    '--out',
+    at('lora.gguf'),
+    '--hub-url',
+    hub.url,
+  ]);
+  expect(hub.served.get(weights)).toBeLessThan(large.bytes.length / 4);
 });
 
 test('--best, with the adapter and its base on a hub; also streamed', long, async () => {

@@ -29,8 +29,18 @@ const EMBEDDING = 'token_embd.weight';
 // A factor is built in memory, as F32.
 const ELEMENTS_MAX = 2 ** 28;
 
-/** By architecture: the tensors whose factors llama.cpp loads, but does not apply. Found by comparing logits. */
-const IGNORED: Readonly<Record<string, RegExp>> = { gemma4: /^per_layer_token_embd/ };
+const LATENT = /^output|\.attn_(?:q_[ab]|kv_a_mqa|[kv]_b)\.|\.indexer\./;
+/**
+ * By architecture: the tensors whose factors llama.cpp ignores, rejects or misapplies, as found by comparing
+ * logits. The last two architectures could be compared only in part.
+ */
+const NOT_APPLIED: Readonly<Record<string, RegExp>> = {
+  gemma4: /^per_layer_|\.ffn_down_exps\./,
+  deepseek2: LATENT,
+  'glm-dsa': LATENT,
+  deepseek4: /./,
+  qwen4exp: /./,
+};
 
 /** Rows of a GGUF tensor, before its heads are interleaved, that get consecutive rows of an update. */
 interface Span {
@@ -134,8 +144,8 @@ function planPair(
   if (Object.keys(otherSteps).length > 0) {
     throw needsMerge(factor, `quantd cannot rearrange factors for ${target.name}`);
   }
-  if (IGNORED[architecture]?.test(target.name)) {
-    throw needsMerge(factor, `llama.cpp would ignore factors for ${target.name}`);
+  if (NOT_APPLIED[architecture]?.test(target.name)) {
+    throw needsMerge(factor, `llama.cpp may not apply factors for ${target.name} correctly`);
   }
   const { columns, rowsPerSlice, slices } = tensorRows(target.shape);
   const ranks = new Array<number>(slices).fill(0);

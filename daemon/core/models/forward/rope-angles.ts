@@ -132,7 +132,7 @@ function exp(high: number, low: number): number {
 /** Cosine and sine of a non-negative angle, in radians. */
 function turn(angle: number): { cos: number; sin: number } {
   const quarters = angle * QUARTER_INVERSE + ROUNDER - ROUNDER;
-  assert(quarters < QUARTERS_MAX, `an angle of ${angle} is more than the parts of π / 2 allow`);
+  assert(quarters < QUARTERS_MAX, 'an angle is within what the parts of π / 2 allow');
   const { high, low } = withoutQuarters(angle, quarters);
   const cos = cosineOf(high, low);
   const sin = sineOf(high, low);

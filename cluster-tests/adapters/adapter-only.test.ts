@@ -1,0 +1,115 @@
+/** Goal: on a BF16 base, an adapter's own GGUF gives the logits of the merged file, or is refused. Method: llama.cpp. */
+
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { openOracle, whyNoOracle } from '../oracle/llama.ts';
+import { makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
+import { adapters, copyAdapter, readJsonFile } from './fixtures.ts';
+import { drop } from './in-process.ts';
+
+// Rounding the merged weights to BF16 moves the logits by up to 0.02 of their length.
+const DISTANCE_MAX = 0.03;
+const withoutDown = drop('experts.lora_');
+
+let scratch: Awaited<ReturnType<typeof makeScratch>>;
+const at = (name: string): string => join(scratch.path, name);
+beforeAll(async () => {
+  scratch = await makeScratch('adapter-only');
+  return scratch.remove;
+});
+
+const convertAlone = (folder: string, out: string, ...options: string[]) =>
+  runQuantd(['convert', folder, '--adapter-only', '--out', out, ...options]);
+
+describe.skipIf(whyNoOracle() !== undefined)('in llama.cpp', () => {
+  const oracle = openOracle();
+  afterAll(() => oracle.close());
+
+  async function compare(name: string, type: string): Promise<void> {
+    const folder = copyAdapter(name, at(name), name === 'gemma4-experts' ? withoutDown : {});
+    const { model, base_model_name_or_path: source = model } = readJsonFile(
+      folder,
+      'adapter_config.json',
+    );
+    const [base, merged, lora] = [`${folder}-base.gguf`, `${folder}.gguf`, `${folder}-lora.gguf`];
+    await mustRunQuantd(['convert', source, '--type', 'BF16', '--out', base]);
+    await mustRunQuantd(['convert', folder, '--type', 'BF16', '--out', merged]);
+    expect(await convertAlone(folder, lora, '--type', type)).toMatchObject({
+      code: 0,
+      stderr: expect.not.stringContaining('error'),
+    });
+    const { tokens } = readJsonFile(folder, 'logits.json');
+    const compute = async (file: string, adapter?: string) => [
+      ...((await oracle.allLogits(file, [tokens], adapter))[0]?.at(-1) ?? []),
+    ];
+    const expected = await compute(merged);
+    const measure = (logits: number[]): number =>
+      Math.hypot(...expected.map((logit, id) => logit - (logits[id] ?? Number.NaN))) /
+      Math.hypot(...expected);
+    expect(measure(await compute(base, lora))).toBeLessThan(DISTANCE_MAX);
+    expect(measure(await compute(base))).toBeGreaterThan(2 * DISTANCE_MAX);
+  }
+
+  const title = '%s in %s has the logits of the merged file';
+  test.each([
+    ['llama-lora', 'F32'],
+    ['gemma4-lora', 'F32'],
+    ['qwen35-lora', 'F32'],
+  ])(title, compare);
+  test.each([
+    ['llama-embedding', 'F32'],
+    ['llama-patterns', 'F16'],
+    ['llama-rslora', 'BF16'],
+    ['gemma4-experts', 'F32'],
+    ['qwen35-experts', 'F32'],
+    ['qwen35-mlx', 'F16'],
+    ['mixtral-experts', 'F32'],
+    ['granite-experts', 'F32'],
+  ])(title, { tags: 'long' }, compare);
+});
+
+test.each([
+  ['llama-dora', 'DoRA'],
+  ['llama-saved', 'saved modules'],
+  ['llama-added', 'saved modules'],
+  ['llama-tokens', 'trained tokens'],
+  ['qwen2-bias', 'cannot hold'],
+  ['gemma4-embedding', 'one tensor'],
+  ['gemma4-vision', 'text model'],
+  ['gemma4-experts', 'ffn_down_exps'],
+  ['deepseek3-latent', 'factors for'],
+])('refuses %s, with a command that merges it', async (name, why) => {
+  const { stderr } = await convertAlone(join(adapters, name), at(`${name}.gguf`));
+  expect(stderr).toMatch(new RegExp(`QD-2237.*${why}`, 's'));
+  expect(existsSync(at(`${name}.gguf`))).toBe(false);
+  const [, command = ''] = /merge it instead: quantd (.*)/.exec(stderr) ?? [];
+  await mustRunQuantd(command.split(' '));
+  expect(existsSync(at(`${name}-merged.gguf`))).toBe(true);
+});
+
+test('a repeated command succeeds, and a changed adapter needs --overwrite', async () => {
+  const folder = copyAdapter('llama-lora', at('repeated'));
+  const repeat = (...options: string[]) =>
+    convertAlone(folder, join(folder, 'lora.gguf'), ...options);
+  expect([await repeat(), await repeat()]).toMatchObject([{ code: 0 }, { code: 0 }]);
+  copyAdapter('llama-lora', folder, { config: { lora_alpha: 1 } });
+  expect((await repeat()).stderr).toContain('--overwrite');
+  expect(await repeat('--overwrite')).toMatchObject({ code: 0 });
+});
+
+test("quantize refuses an adapter's GGUF, also with --base", async () => {
+  await convertAlone(join(adapters, 'llama-lora'), at('lora.gguf'));
+  for (const base of [[], ['--base', adapters]]) {
+    const { stderr } = await runQuantd([
+      'quantize',
+      at('lora.gguf'),
+      ...base,
+      '--type',
+      'Q8_0',
+      '--out',
+      at('out'),
+    ]);
+    expect(stderr).toMatch(/LoRA adapter in GGUF form.*folder from which it was made/s);
+  }
+});
