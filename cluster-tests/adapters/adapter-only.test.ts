@@ -32,7 +32,11 @@ describe.skipIf(whyNoOracle() !== undefined)('in llama.cpp', () => {
       folder,
       'adapter_config.json',
     );
-    const [base, merged, lora] = [`${folder}-base.gguf`, `${folder}.gguf`, `${folder}-lora.gguf`];
+    const [base, merged, lora] = [
+      `${folder}-base.gguf`,
+      `${folder}-whole.gguf`,
+      `${folder}-lora.gguf`,
+    ];
     await mustRunQuantd(['convert', source, '--type', 'BF16', '--out', base]);
     await mustRunQuantd(['convert', folder, '--type', 'BF16', '--out', merged]);
     expect(await convertAlone(folder, lora, '--type', type)).toMatchObject({

@@ -4,7 +4,7 @@ import { cpSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, test } from 'vitest';
 import { uncorrectedNotice } from '../../proto/corrections.ts';
-import { quantizeRequest } from '../../proto/requests/requests.ts';
+import { runRequest } from '../../proto/requests/requests.ts';
 import { connectQuantd, mustRunQuantd, runQuantd } from '../support/quantd.ts';
 import {
   adapters,
@@ -218,7 +218,7 @@ test('a finished command of 0.5.0 keeps its file, though its adapter is now read
     zero: [copy('llama-lora', { config: { lora_alpha: 0 } }), 'the training is lost'],
   } as const;
   const run = async (name: keyof typeof sources, fields: object = {}): Promise<string> => {
-    const request = quantizeRequest.parse({
+    const request = runRequest.parse({
       kind: 'quantize',
       source: sources[name][0],
       name,
@@ -241,6 +241,8 @@ test('a finished command of 0.5.0 keeps its file, though its adapter is now read
     }
     expect(await run('zero', { types: ['Q4_0'] })).toContain('QD-2227');
     expect(await run('longer', { overwrite: true })).toContain('using the RoPE settings');
+    await run('longer', { kind: 'release', compatVersion: '0.5.0' });
+    await mustRunQuantd(['verify', join(out, 'longer-GGUF'), '--source', sources.longer[0]]);
   } finally {
     await daemon.close();
   }

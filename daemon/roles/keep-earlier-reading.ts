@@ -23,20 +23,26 @@ export async function keepEarlierReading<Ports extends VersionPorts>(
   drain: AbortSignal,
   run: (request: RunRequest, ports: Ports) => Promise<void>,
 ): Promise<void> {
+  const findVersion = () =>
+    findEarlierVersion(request, ports, drain).catch((error: unknown) => {
+      if (error instanceof FaultError && !drain.aborted) return undefined;
+      throw error;
+    });
+  const readAs = (compatVersion: CompatVersion | undefined): Ports => ({
+    ...ports,
+    openSource: (source, options) => ports.openSource(source, { compatVersion, ...options }),
+  });
+  // A lockfile names its version, so nothing has to be tried.
+  if (request.kind === 'reproduce' || (request.kind === 'verify' && request.source !== undefined)) {
+    return await run(request, readAs(await findVersion()));
+  }
   try {
     await run(request, ports);
-  } catch (refusal) {
-    if (!(refusal instanceof NewRefusal)) throw refusal;
-    const compatVersion = await findEarlierVersion(request, ports, drain).catch(
-      (error: unknown) => {
-        throw error instanceof FaultError && !drain.aborted ? refusal : error;
-      },
-    );
-    if (compatVersion === undefined) throw refusal;
-    const openSource: RunPorts['openSource'] = (source, options) =>
-      ports.openSource(source, { ...options, compatVersion });
+  } catch (error) {
+    const compatVersion = error instanceof NewRefusal ? await findVersion() : undefined;
+    if (compatVersion === undefined) throw error;
     const earlier = { ...request, compatVersion };
-    await run(earlier, { ...ports, openSource });
+    await run(earlier, readAs(compatVersion));
   }
 }
 
