@@ -168,7 +168,7 @@ async function createModel(
   }
 }
 
-/** @throws FaultError unless the model that has the name was made from these files, and follows their template */
+/** @throws FaultError unless the model that has the name was made from these files */
 async function checkExisting(
   { api, name }: OllamaModel,
   existing: readonly string[],
@@ -183,9 +183,8 @@ async function checkExisting(
   // The user may have created it from the same file, without a chat format.
   view.step(`checking the chat format of ${name}`);
   if ((await comparePrompts(api, name, chat)) !== 'different') return;
-  throw new FaultError(importFaults.nameTaken, {
-    why: `Ollama has ${name} from these files, but its prompts differ from the chat template's`,
-  });
+  // Nothing is imported, and repeating a finished command must succeed.
+  view.note(`${name} does not follow the file's chat template; --overwrite imports it again`);
 }
 
 interface OllamaModel {

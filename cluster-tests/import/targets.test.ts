@@ -105,7 +105,7 @@ describe('Ollama 0.30 to 0.33', () => {
     expect(imported.chatFormat).toBe('jinja');
   });
 
-  test('recognizes a rewritten file, but not with other weights or prompts', async () => {
+  test('recognizes a rewritten file, and reports other weights or prompts', async () => {
     mock.reset({ jinja: plain });
     expect((await add(await open())).notes).toContain('unused upload');
     expect((await add(await open())).changed).toBe(false);
@@ -113,7 +113,9 @@ describe('Ollama 0.30 to 0.33', () => {
       'from other files',
     );
     mock.behavior = { guess: numbered };
-    await expect(add(await open())).rejects.toThrow('its prompts differ');
+    const repeated = await add(await open());
+    expect(repeated.notes).toContain("does not follow the file's chat template");
+    expect(repeated.chatFormat).toBeUndefined();
     expect((await add(await open('m', true))).chatFormat).toBe('template');
   });
 
