@@ -184,11 +184,6 @@ export class Homes {
     }
   }
 
-  /** The machines that run a layer. The head, and all that is not placed, is with the last layer. */
-  peersOf(layer: number): readonly PeerId[] {
-    return this.#placed?.stages.findLast(({ from }) => from <= layer)?.peers ?? [LOCAL_PEER];
-  }
-
   /** @param pace the part of its offered speed that the machine has reached */
   learn(peer: PeerId, layers: Iterable<number>, pace = 1): void {
     this.#holds.set(peer, new Set([...(this.#holds.get(peer) ?? []), ...layers]));

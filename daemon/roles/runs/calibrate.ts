@@ -18,14 +18,11 @@ import type { PassInputs, Run } from './open-run.ts';
 
 type CalibrationInputs = PassInputs & Pick<Run, 'text' | 'disk'>;
 
-/** Undefined if the run is given an imatrix, or needs none. @throws FaultError if the calibration could not finish */
-export async function beginCalibration(
-  run: CalibrationInputs,
-): Promise<OpenCalibration | undefined> {
+/** @throws FaultError if the calibration could not finish */
+export async function beginCalibration(run: CalibrationInputs): Promise<OpenCalibration> {
   const { spec, source, described, text, windows, homes, ports, report, progress, drain } = run;
   const { request, calibration } = spec;
-  if (request.kind !== 'quantize' || calibration === undefined || text === undefined)
-    return undefined;
+  assert(request.kind === 'quantize' && !!calibration && !!text, 'the run calibrates');
   const digests = await run.digests();
   const opened = await openMeasurement(
     measureRequestOf({ ...request, calibration }, text, described, digests, source),

@@ -15,15 +15,13 @@ import {
 import { chooseType } from '../../core/advice/choose-type.ts';
 import { excerptChunks } from '../../core/calibration/excerpts.ts';
 import { uncut } from '../../core/models/row-groups.ts';
-import { planRun } from '../../core/plan/plan.ts';
 import { once } from '../../util/once.ts';
 import { describeSource } from '../inputs/describe-source.ts';
 import { type OpenedCalibration, openCalibration } from '../inputs/open-calibration.ts';
-import { estimate, expectedGram } from './estimate.ts';
+import { estimate, planExpected } from './estimate.ts';
 import { expectImportance } from './imatrix/run-imatrix.ts';
 import { openRun, type Run } from './open-run.ts';
 import { findDestination } from './output-paths.ts';
-import { planRequest } from './plan-blocks.ts';
 import type { RunPorts } from './run-ports.ts';
 import { type Selection, selectCommand } from './select-outputs.ts';
 import { withSession } from './session.ts';
@@ -101,12 +99,8 @@ function firstChunks(
 
 /** As a plan estimates it, but with one task for each tensor: the largest models would have a million. */
 async function estimateSeconds(run: Run): Promise<number | undefined> {
-  const { spec, ports } = run;
-  const outputs = [...spec.expected.named, ...spec.expected.mixes.flat()];
-  const request = planRequest(run, outputs, spec.importance, expectedGram(spec));
-  // Scaling channels takes no time worth counting.
-  const plan = planRun({ ...request, cut: uncut, channels: undefined });
-  return (await estimate(run, { outputs, plan }, ports.clock.now())).seconds ?? undefined;
+  const planned = await planExpected(run, { cut: uncut });
+  return (await estimate(run, planned, run.ports.clock.now())).seconds ?? undefined;
 }
 
 /** Undefined if this model does not allow the command; a fault of the network is still reported. */

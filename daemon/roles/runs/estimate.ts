@@ -26,7 +26,7 @@ import { FINALISTS_MAX } from '../../core/mix/probes.ts';
 import type { Forward, Weight } from '../../core/models/forward.ts';
 import { weightSources } from '../../core/plan/layer-source.ts';
 import { isCompanion } from '../../core/plan/mmproj.ts';
-import { type Plan, planning } from '../../core/plan/plan.ts';
+import { type Plan, type PlanRequest, planning } from '../../core/plan/plan.ts';
 import type { Passes, PassSpec } from '../../core/run/passes.ts';
 import type { RunSpec } from '../../core/run/run-spec.ts';
 import { LAYER_SHARE } from '../../core/schedule/homes.ts';
@@ -68,8 +68,17 @@ export async function reportPlan(run: Run): Promise<void> {
   report({ ...doneEvent(ports.clock, startMs), sourceBytes: plan.sourceBytes });
 }
 
+/** Plans the expected outputs only to time them. Scaling channels takes no time worth counting. */
+export async function planExpected(run: Run, options?: Partial<PlanRequest>): Promise<OutputsPlan> {
+  const { spec, ports } = run;
+  const outputs = [...spec.expected.named, ...spec.expected.mixes.flat()];
+  const request = planRequest(run, outputs, spec.importance, expectedGram(spec));
+  const steps = planning({ ...request, ...options, channels: undefined });
+  return { outputs, plan: await inTurns(steps, ports.clock) };
+}
+
 /** The Gram matrices that the run will measure. */
-export function expectedGram({ passes }: RunSpec): LockedGram[] {
+function expectedGram({ passes }: RunSpec): LockedGram[] {
   return unmeasuredGram(passes.calibration?.model.statistics.flat() ?? []);
 }
 

@@ -3,14 +3,12 @@
 import { estimating, wholeSeconds } from '../../core/estimate/estimate-run.ts';
 import { runWorkOf, taskSeconds } from '../../core/estimate/request.ts';
 import { type ExpectedStage, stagesOfRun } from '../../core/estimate/time-left.ts';
-import { planning } from '../../core/plan/plan.ts';
 import type { Passes } from '../../core/run/passes.ts';
 import { describedWork } from '../../core/run/run-work.ts';
 import type { RunWork } from '../../core/schedule/homes.ts';
 import { inTurns } from '../../util/in-turns.ts';
-import { benchmarkRun, expectedGram } from './estimate.ts';
+import { benchmarkRun, planExpected } from './estimate.ts';
 import type { Run } from './open-run.ts';
-import { planRequest } from './plan-blocks.ts';
 
 // Benchmarking the machine takes longer than quantizing a smaller source.
 const SOURCE_BYTES_MIN = 32 * 1024 * 1024;
@@ -28,15 +26,9 @@ export async function forecast(run: Run, passes: Passes): Promise<RunWork | unde
   if (watch === undefined || watch.forecast !== undefined) return untimed;
   if (sourceBytes < SOURCE_BYTES_MIN && (passes.calibration?.tokens ?? 0) < TOKENS_MIN)
     return untimed;
-  const outputs = [...spec.expected.named, ...spec.expected.mixes.flat()];
-  const unhashed = planRequest(run, outputs, spec.importance, expectedGram(spec));
-  // Scaling channels takes no time worth counting.
-  const plan = await inTurns(
-    planning({ ...unhashed, order: 'source', channels: undefined }),
-    clock,
-  );
+  const planned = await planExpected(run, { order: 'source' });
   // Benchmarking needs a file. A full disk only loses the time remaining; the run continues.
-  const timed = await benchmarkRun(run, { outputs, plan }, passes).catch(() => undefined);
+  const timed = await benchmarkRun(run, planned, passes).catch(() => undefined);
   if (timed === undefined) return untimed;
   const { request, crowding } = timed;
   const estimate = await inTurns(estimating(request), clock);

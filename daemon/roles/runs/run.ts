@@ -39,7 +39,7 @@ import { recommend, scoreOutputs } from './recommend.ts';
 import type { RunPorts } from './run-ports.ts';
 import { referenceTasks } from './score-stage.ts';
 import { openFinalOutputs, type RunResult, seal } from './seal.ts';
-import { beginSearch, chooseTypes, downloadForSearch, searchTasks } from './search/search-mixes.ts';
+import { beginSearch, chooseTypes, fetchForSearch } from './search/search-mixes.ts';
 import { beginShortPass } from './search/short-pass.ts';
 import { checkRequest, selectCommand } from './select-outputs.ts';
 import { readHeaders, withSession } from './session.ts';
@@ -77,60 +77,54 @@ export async function runCommand(
 
 /** @param onPlanned called before the first block of a final output is written */
 export async function makeOutputs(run: Run, onPlanned?: () => Promise<void>): Promise<RunResult> {
-  const { spec, windows, homes } = run;
-  const searches = spec.expected.search !== undefined;
-  const searchesLater = searches && !spec.searchesFirst;
-  // Such a run can be timed only once it knows whether its imatrix is cached.
-  const calibratesFirst = spec.calibration !== undefined && !spec.searchesFirst;
-  const calibrators: Calibrator[] = [];
-  let { outputs } = spec;
   await preflight(run);
-
-  if (!calibratesFirst) homes.planFor(await forecast(run, spec.passes));
-  if (searches) await downloadForSearch(run);
-  // A stream probes during its first pass, which saves a download.
-  const probes = windows.deletesFiles ? await searchTasks(run) : [];
-  if (searches && spec.searchesFirst) {
-    const shortPass = await beginShortPass(run, (await beginSearch(run)).shortPass);
-    calibrators.push(shortPass.calibrator);
-    const importance = await shortPass.estimateImportance(await calibrate(shortPass, probes));
-    outputs = await chooseTypes(run, importance);
-  }
-
-  const calibration = await beginCalibration(run);
-  const passes = calibration?.cached ? { ...spec.passes, calibration: undefined } : spec.passes;
-  if (calibratesFirst) homes.planFor(await forecast(run, passes));
-  let imatrix: Imatrix = { importance: spec.importance, events: [] };
-  if (calibration !== undefined) {
-    calibrators.push(calibration.calibrator);
-    const measured = searchesLater
-      ? await calibrate(calibration, probes)
-      : await calibrateAndQuantize(run, calibration, outputs);
-    imatrix = await saveImatrix(run, measured);
-  }
-
-  if (searchesLater) {
-    // The finalists need the space of the sums.
-    await imatrix.measured?.cache();
-    await beginSearch(run);
-    outputs = await chooseTypes(run, imatrix.importance);
-  }
-
+  const { outputs, imatrix, calibrators } = run.spec.searchesFirst
+    ? await chooseThenCalibrate(run)
+    : await calibrateThenChoose(run);
   const blocks = await planBlocks(run, outputs, imatrix);
   await onPlanned?.();
   const open = await openFinalOutputs(run, blocks, imatrix);
   try {
-    await quantizeRest(
-      run,
-      open.request,
-      imatrix,
-      calibration?.calibrator,
-      await referenceTasks(run),
-    );
+    await quantizeRest(run, open.request, imatrix, calibrators.at(-1), await referenceTasks(run));
     return { imatrix, blocks, calibrators, files: await seal(run, blocks, imatrix, open) };
   } finally {
     await open.close();
   }
+}
+
+/** `--best` knows its types before it calibrates, so it quantizes each window at once. */
+async function chooseThenCalibrate(run: Run) {
+  run.homes.planFor(await forecast(run, run.spec.passes));
+  const probes = await fetchForSearch(run);
+  const shortPass = await beginShortPass(run, (await beginSearch(run)).shortPass);
+  const importance = await shortPass.estimateImportance(await calibrate(shortPass, probes));
+  const outputs = await chooseTypes(run, importance);
+  const calibration = await beginCalibration(run);
+  const imatrix = await saveImatrix(run, await calibrateAndQuantize(run, calibration, outputs));
+  return { outputs, imatrix, calibrators: [shortPass.calibrator, calibration.calibrator] };
+}
+
+/** All other runs calibrate if they have a text, and then search if they have sizes. */
+async function calibrateThenChoose(run: Run) {
+  const { spec, homes } = run;
+  const searches = spec.expected.search !== undefined;
+  const probes = searches ? await fetchForSearch(run) : [];
+  const calibration = spec.calibration && (await beginCalibration(run));
+  const passes = calibration?.cached ? { ...spec.passes, calibration: undefined } : spec.passes;
+  homes.planFor(await forecast(run, passes));
+  let imatrix: Imatrix = { importance: spec.importance, events: [] };
+  if (calibration !== undefined) {
+    const measured = searches
+      ? await calibrate(calibration, probes)
+      : await calibrateAndQuantize(run, calibration, spec.outputs);
+    imatrix = await saveImatrix(run, measured);
+  }
+  const calibrators = calibration ? [calibration.calibrator] : [];
+  if (!searches) return { outputs: spec.outputs, imatrix, calibrators };
+  // The finalists need the space of the sums.
+  await imatrix.measured?.cache();
+  await beginSearch(run);
+  return { outputs: await chooseTypes(run, imatrix.importance), imatrix, calibrators };
 }
 
 interface WindowWork {

@@ -2,8 +2,13 @@
 
 import type { CheckedScore } from '../../../proto/events/score.ts';
 import { scoredChunks } from '../../core/run/passes.ts';
-import { referenceAhead } from '../score/reference-ahead.ts';
-import { knownOf, type Scored, type ScoreOptions, scoreFiles } from '../score/score-files.ts';
+import {
+  knownOf,
+  referenceAhead,
+  type Scored,
+  type ScoreOptions,
+  scoreFiles,
+} from '../score/score-files.ts';
 import { Progress } from '../shared/progress.ts';
 import type { WindowTask } from '../windows/sweep.ts';
 import type { PassInputs } from './open-run.ts';

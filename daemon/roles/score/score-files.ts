@@ -6,7 +6,7 @@
 
 import type { Corrections } from '../../../proto/corrections.ts';
 import { type CheckedScore, checkedScore } from '../../../proto/events/score.ts';
-import { FaultError } from '../../../proto/fault.ts';
+import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import type { CalibrationRequest } from '../../../proto/requests/requests.ts';
 import { calibrationRequest } from '../../../proto/requests/requests.ts';
 import type { GgufPart } from '../../core/gguf/reader.ts';
@@ -27,9 +27,10 @@ import { openGguf } from '../inputs/open-gguf.ts';
 import { findChecked, keepChecked } from '../measure/finished-matrices.ts';
 import type { MeasurePorts } from '../measure/prepare-measure.ts';
 import { Progress } from '../shared/progress.ts';
+import type { WindowTask } from '../windows/sweep.ts';
 import { type ComparedFile, compare, inPasses } from './compare.ts';
 import { type Known, prepareScored, type Scored, type Scoring } from './pass.ts';
-import { openReference, type ScoredSource } from './reference.ts';
+import { openReference, referenceTasks, type ScoredSource } from './reference.ts';
 
 export type { Scored } from './pass.ts';
 
@@ -70,26 +71,14 @@ const FORMAT = 1;
  * @throws FaultError if a file cannot be scored, or the run cannot finish; the same options resume it
  */
 export async function scoreFiles(
-  {
-    source,
-    files,
-    text,
-    stage,
-    arithmetic,
-    corrections,
-    needsCheck,
-    roundsActivations,
-  }: ScoreOptions,
+  options: ScoreOptions,
   ports: MeasurePorts,
   context: Context,
 ): Promise<CheckedScore[]> {
   const { report, drain } = context;
-  const { calibration, kinds, notices } = await openText(
-    { text, corrections },
-    source.described.model,
-    ports,
-    drain,
-  );
+  const { source, files, stage, arithmetic, needsCheck, roundsActivations } = options;
+  const { model } = source.described;
+  const { calibration, kinds, notices } = await openText(options, model, ports, drain);
   for (const notice of notices) report({ type: 'notice', text: notice });
   const steps = new Progress(ports.clock, report);
   const scoring = { stage, arithmetic, calibration, ports, steps, context };
@@ -119,7 +108,7 @@ export async function scoreFiles(
       const whole = scored.name.replace(/-\d{5}(?=-of-\d{5}\.gguf)/, '');
       if (parts.length > 1 && splitFiles.has(whole)) return;
       splitFiles.add(whole);
-      const known = await readFile(scored.name, parts, open, source.described.model, context);
+      const known = await readFile(scored.name, parts, open, model, context);
       const prepared = await prepareScored({ ...known, source: open }, scoring, pass, first);
       const id = runId(ports.sha256, ['score', FORMAT, first.id, prepared.id, ...kinds]);
       const earlier = await findStored(id, scored.name, scoring, needsCheck);
@@ -149,6 +138,30 @@ export async function scoreFiles(
   }
   for (const each of [first, ...checked.map(({ prepared }) => prepared)]) await each.files.drop();
   return scores.inOrder;
+}
+
+/** Lets the source's pass join an earlier sweep. `scoreFiles` with the same options finds its results. */
+export async function referenceAhead(
+  { source, described }: { readonly source: Source; readonly described: DescribedSource },
+  { text, stage, arithmetic }: Pick<ScoreOptions, 'text' | 'stage' | 'arithmetic'>,
+  ports: MeasurePorts,
+  { report, drain, homes, windows }: Omit<Scoring['context'], 'progress'>,
+): Promise<WindowTask[]> {
+  const steps = new Progress(ports.clock, () => undefined);
+  const context = { report, drain, homes, windows, progress: steps };
+  try {
+    const known = { ...(await knownOf(described.name, source, described, context)), source };
+    const { name, whole, corrections } = described;
+    const { calibration } = await openText({ text, corrections }, whole, ports, drain);
+    const scoring = { stage, arithmetic, calibration, ports, steps, context };
+    const pass = { kind: 'reference', ...arithmetic } as const;
+    const prepared = await prepareScored(known, scoring, pass);
+    return await referenceTasks({ name, source }, prepared, scoring);
+  } catch (error) {
+    // The score will meet the same fault, and report it.
+    if (error instanceof FaultError && error.kind.exit === exitCodes.input) return [];
+    throw error;
+  }
 }
 
 async function findStored(

@@ -19,7 +19,6 @@ import type { ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { estimating } from '../../core/estimate/estimate-run.ts';
 import { bytesOf } from '../../core/mix/targets.ts';
 import { headFile } from '../../core/plan/mmproj.ts';
-import { planning } from '../../core/plan/plan.ts';
 import {
   assignmentId,
   assignmentOf,
@@ -31,10 +30,9 @@ import type { SoloWork } from '../../core/spread/solo-work.ts';
 import { inTurns } from '../../util/in-turns.ts';
 import { type OpenRelease, type ReleasePorts, withRelease } from '../release/release.ts';
 import { findDisk, requireSpace, unwrittenBytes } from '../runs/disk-space.ts';
-import { benchmarkRun, expectedGram } from '../runs/estimate.ts';
+import { benchmarkRun, planExpected } from '../runs/estimate.ts';
 import { inRunOrder } from '../runs/forecast.ts';
 import type { Run } from '../runs/open-run.ts';
-import { planRequest } from '../runs/plan-blocks.ts';
 import type { Timings } from '../shared/benchmark-types.ts';
 
 export interface SpreadPlan {
@@ -167,9 +165,7 @@ function parseState(bytes: Uint8Array): SpreadState | undefined {
 /** The estimate of `quantd plan` for this machine alone, without its present load. */
 async function estimateWork(run: Run, timings: Timings): Promise<SoloWork> {
   const { spec, described, disk, ports } = run;
-  const outputs = [...spec.expected.named, ...spec.expected.mixes.flat()];
-  const unhashed = planRequest(run, outputs, spec.importance, expectedGram(spec));
-  const plan = await inTurns(planning({ ...unhashed, channels: undefined }), ports.clock);
+  const { outputs, plan } = await planExpected(run);
   const { request } = await benchmarkRun(run, { outputs, plan }, spec.passes, timings);
   const estimate = await inTurns(estimating({ ...request, slowdown: undefined }), ports.clock);
   const [{ speed = 0, multiplicationsPerSecond = 0 } = {}] = request.peers;

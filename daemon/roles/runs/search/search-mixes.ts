@@ -49,8 +49,7 @@ import { dropChecked, findChecked, keepChecked } from '../../measure/finished-ma
 import { sampleErrors } from '../../quantize/sample-errors.ts';
 import type { Scoring } from '../../score/pass.ts';
 import { probeSource, probeTasks } from '../../score/probe.ts';
-import { referenceAhead } from '../../score/reference-ahead.ts';
-import { knownOf, type Scored, scoreFiles } from '../../score/score-files.ts';
+import { knownOf, referenceAhead, type Scored, scoreFiles } from '../../score/score-files.ts';
 import { runFaults } from '../../shared/faults.ts';
 import { Progress } from '../../shared/progress.ts';
 import { runTasks, type WindowTask } from '../../windows/sweep.ts';
@@ -63,11 +62,16 @@ const DEFAULT_CHUNKS = 20;
 
 type SearchInputs = PassInputs & Pick<Run, 'text' | 'state'>;
 
-/** A search reads all layers on this machine. Its probes need no imatrix, so they start during the download. */
-export async function downloadForSearch(run: SearchInputs): Promise<void> {
+/**
+ * A search reads all layers on this machine. Its probes need no imatrix, so they run during the download.
+ * @returns the tasks that must join the first sweep of a stream
+ */
+export async function fetchForSearch(run: SearchInputs): Promise<WindowTask[]> {
   const { source, described, windows, homes, progress, drain } = run;
+  if (windows.deletesFiles) return await searchTasks(run);
   if (windows.early) await runTasks({ windows: windows.early, homes }, await searchTasks(run));
-  if (!windows.deletesFiles) await fetchSource(source, described, progress, drain);
+  await fetchSource(source, described, progress, drain);
+  return [];
 }
 
 /** Starts the progress bar. */
@@ -116,7 +120,7 @@ export function guessTypes(run: SearchInputs): Outputs {
 }
 
 /** What a search needs of the source before it has finalists; the values of the importance do not matter. */
-export async function searchTasks(run: SearchInputs): Promise<WindowTask[]> {
+async function searchTasks(run: SearchInputs): Promise<WindowTask[]> {
   const { search } = run.spec.expected;
   return search ? await (await openSearch(run, search.mixing)).tasks(search.targets) : [];
 }
@@ -235,6 +239,7 @@ class Search {
     const measured = {
       probes: probes.map((probe, at) => ({ ...probe, divergence: divergences[at] ?? 0 })),
     };
+    const sensitivities = probes.map(({ label }, at) => ({ label, kld: divergences[at] ?? 0 }));
     const byMethod = await sampling;
     const found: RecipeOutput[] = [];
     const rounds = targets.map((target) => {
@@ -253,22 +258,12 @@ class Search {
         return figures[at] ? { way, kld: figures[at] } : { way, ...estimate };
       });
       const least = Math.min(...figures.map(({ value }) => value));
-      const best =
-        finalists[
-          Math.max(
-            0,
-            figures.findIndex(({ value }) => value === least),
-          )
-        ];
+      const best = finalists.find((_, at) => figures[at]?.value === least) ?? finalists[0];
       assert(best !== undefined, 'a size has a finalist');
       const { output, way } = best;
       const bytes = bytesOf(this.#mixing.plan(output));
       // A release has one recipe for all its outputs.
       const recipe = spec.isRelease ? undefined : await this.#keep(output);
-      const sensitivities = measured.probes.map(({ label, divergence }) => ({
-        label,
-        kld: divergence,
-      }));
       const { name } = output;
       report({
         type: 'mix',
@@ -403,13 +398,8 @@ class Search {
 
   /** @returns the path of the recipe; undefined if another one, which its user may have edited, is in the way */
   async #keep(output: RecipeOutput): Promise<string | undefined> {
-    const {
-      spec: { outDir },
-      described,
-      homes,
-      ports,
-      report,
-    } = this.#run;
+    const { spec, described, homes, ports, report } = this.#run;
+    const { outDir } = spec;
     const { calibration, overwrite } = this.#request;
     const recipe = {
       // A file that the user has named is the refined twin alone.
