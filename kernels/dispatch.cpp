@@ -15,6 +15,9 @@
 #elif defined(__aarch64__) && defined(__linux__)
 #include <sys/auxv.h>
 #endif
+#if defined(__APPLE__)
+#include <sys/sysctl.h>
+#endif
 
 namespace quantd {
 namespace {
@@ -28,6 +31,7 @@ struct Features {
   bool avx512vnni;
   bool avx512bf16;
   bool amx;  // Its tiles and those of bfloat16, and a process that may use them.
+  bool amxint8;
   bool sha;
   bool crc;
 };
@@ -75,12 +79,14 @@ Features AskCpu() {
   // XCR0: 17 the shapes of tiles, 18 the tiles.
   constexpr uint32_t kAmx = 1 << 22 | 1 << 24;
   const bool amx = avx512 && bf16 && Has(leaf7d, kAmx) && Has(saved, 0x60000) && AskForTiles();
+  constexpr uint32_t kAmxInt8 = 1 << 25;
   return {.avx2 = avx2,
           .avx512 = avx512,
           .avxvnni = avx2 && Has(subleaf1, kAvxVnni),
           .avx512vnni = avx512 && Has(leaf7c, bit_AVX512VNNI),
           .avx512bf16 = avx512 && bf16,
           .amx = amx,
+          .amxint8 = amx && Has(leaf7d, kAmxInt8),
           .sha = sha,
           .crc = Has(leaf1, bit_SSE4_2)};
 }
@@ -107,6 +113,17 @@ bool HasDotProduct() {
   return (getauxval(AT_HWCAP) & kHwcapDotProduct) != 0;
 #else
   return true;  // Likewise.
+#endif
+}
+
+bool HasI8mm() {
+#if defined(__linux__)
+  constexpr unsigned long kHwcap2I8mm = 1 << 13;
+  return (getauxval(AT_HWCAP2) & kHwcap2I8mm) != 0;
+#else
+  int has = 0;
+  size_t bytes = sizeof has;
+  return sysctlbyname("hw.optional.arm.FEAT_I8MM", &has, &bytes, nullptr, 0) == 0 && has != 0;
 #endif
 }
 
@@ -227,9 +244,10 @@ bool CpuRuns(const char* set) {
 #if defined(__x86_64__)
   return (is("avx2") && Cpu().avx2) || (is("avx512") && Cpu().avx512) ||
          (is("avxvnni") && Cpu().avxvnni) || (is("avx512vnni") && Cpu().avx512vnni) ||
-         (is("avx512bf16") && Cpu().avx512bf16) || (is("amx") && Cpu().amx);
+         (is("avx512bf16") && Cpu().avx512bf16) || (is("amx") && Cpu().amx) ||
+         (is("amxint8") && Cpu().amxint8);
 #else
-  return is("neon") || (is("neondot") && HasDotProduct());
+  return is("neon") || (is("neondot") && HasDotProduct()) || (is("neoni8mm") && HasI8mm());
 #endif
 }
 

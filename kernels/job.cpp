@@ -195,8 +195,10 @@ void ReadSpan(const Kernels& kernels, const QuantizeRequest& request, const Span
   const float* const of_columns = request.channel_factors + span.start % request.columns;
   const float* const of_rows =
       request.channel_factors + request.columns + span.start / request.columns;
+  const ForwardKernels& forward = *FindForward(kernels.isa);
   for (size_t r = 0; r < span.rows; ++r, values += span.columns) {
-    for (size_t c = 0; c < span.columns; ++c) values[c] = values[c] * of_columns[c] * of_rows[r];
+    forward.multiply(of_columns, span.columns, values);
+    forward.scale(of_rows[r], span.columns, values);
   }
 }
 

@@ -76,6 +76,9 @@ struct Kernels {
   DequantizeBlocks dequantize[kFormatCount];
   FindNonFinite find_non_finite[kPlainCount];
   void (*descend)(const DescentRequest& request);
+  // into[c] = from[c] · (factor · factors[c]), from and to bfloat16.
+  void (*scale_gram_row)(const uint8_t* from, float factor, const float* factors, size_t count,
+                         uint16_t* into);
   void (*add_update)(const UpdateTile& tile);
 };
 

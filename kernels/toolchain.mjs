@@ -33,7 +33,7 @@ const forwardSources = within('forward', [
 /** The bfloat16 extensions compile only these again. */
 const matmulSources = within('forward', ['matmul', 'forward-table']);
 /** The integer extensions compile only these again. */
-const integerSources = ['forward/integer-matmul'];
+const integerSources = ['forward/integer/integer-matmul'];
 /** Compiled once, for every CPU of the architecture. */
 const commonSources = [
   ...['dispatch', 'samples', 'self-test', 'job', 'hash/sha256', 'hash/crc32c'],
@@ -119,6 +119,12 @@ const architectures = {
         flags: [...avx512Flags, '-mavx512bf16', '-mamx-tile', '-mamx-bf16'],
         macros: [...avx512Macros, '__AVX512BF16__', '__AMX_TILE__', '__AMX_BF16__'],
       },
+      amxint8: {
+        only: integerSources,
+        needs: 'avx512',
+        flags: [...avx512Flags, '-mamx-tile', '-mamx-int8'],
+        macros: [...avx512Macros, '__AMX_TILE__', '__AMX_INT8__'],
+      },
     },
     extra: { 'hash/sha256-x86': ['-msse4.1', '-msha'], 'hash/crc32c-x86': ['-msse4.2'] },
     fused: /\bvfn?m(add|sub)/,
@@ -132,6 +138,12 @@ const architectures = {
         needs: 'neon',
         flags: ['-march=armv8.2-a+dotprod'],
         macros: ['__ARM_FEATURE_DOTPROD'],
+      },
+      neoni8mm: {
+        only: integerSources,
+        needs: 'neon',
+        flags: ['-march=armv8.2-a+dotprod+i8mm'],
+        macros: ['__ARM_FEATURE_DOTPROD', '__ARM_FEATURE_MATMUL_INT8'],
       },
     },
     extra: {

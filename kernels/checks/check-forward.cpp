@@ -268,7 +268,7 @@ void CheckIntegers(const IntegerKernels& kernels, size_t step) {
 void CheckAllIntegers(size_t step) {
   for (const ForwardKernels* const* set = RunnableForward(); *set != nullptr; ++set) {
     if (strcmp((*set)->integers->isa, (*set)->isa) == 0) CheckIntegers(*(*set)->integers, step);
-    if (const IntegerKernels* better = FindIntegerUpgrade((*set)->isa)) CheckIntegers(*better, step);
+    for (const IntegerKernels* better : ListIntegerUpgrades((*set)->isa)) CheckIntegers(*better, step);
   }
 }
 

@@ -46,11 +46,17 @@ const Upgrade kUpgrades[] = {
 #if defined(QUANTD_HAVE_AVX512VNNI)
     {"avx512", &avx512vnni::kIntegers},
 #endif
+#if defined(QUANTD_HAVE_AMXINT8)
+    {"avx512", &amxint8::kIntegers},
+#endif
 #if defined(QUANTD_HAVE_AVXVNNI)
     {"avx2", &avxvnni::kIntegers},
 #endif
 #if defined(QUANTD_HAVE_NEONDOT)
     {"neon", &neondot::kIntegers},
+#endif
+#if defined(QUANTD_HAVE_NEONI8MM)
+    {"neon", &neoni8mm::kIntegers},
 #endif
     {"", nullptr},  // An array cannot be empty.
 };
@@ -82,33 +88,31 @@ struct Aligned {
   void operator()(uint8_t* bytes) const { operator delete[](bytes, std::align_val_t{64}); }
 };
 
-// Seconds that each of two tables takes for the same small mode B matmul: the minimum over
+// Seconds that each of two kernels takes for the same small bfloat16 weights: the minimum over
 // alternating rounds. Takes a few milliseconds, whatever the load.
 struct Race {
   double first = 1e9;
   double second = 1e9;
 };
 
-Race RaceMatmuls(const ForwardKernels& first, const ForwardKernels& second) {
+Race RaceMatmuls(const MatmulKernel& first, const MatmulKernel& second, size_t tokens) {
   constexpr size_t kColumns = 512;
   constexpr size_t kRows = 96;
-  constexpr size_t kTokens = 64;
   constexpr int kWorkItems = 7;
   const FpEnvironment controlled;
-  std::vector<float> x(kTokens * kColumns, 1.0f);
+  std::vector<float> x(tokens * kColumns, 1.0f);
   std::vector<float> w(kRows * kColumns, 1.0f);
   std::vector<uint8_t> weights(w.size() * 2);
   StoreWeights(WeightType::kBF16, w.data(), w.size(), weights.data());
   std::vector<const float*> rows;
-  for (size_t t = 0; t < kTokens; ++t) rows.push_back(x.data() + t * kColumns);
-  std::vector<float> into(kTokens * kRows);
-  const auto measure = [&](const ForwardKernels& kernels) {
-    const MatmulKernel& matmuls = kernels.MatmulFor(WeightType::kBF16);
-    const size_t bytes = matmuls.packed_bytes(kTokens, kColumns);
+  for (size_t t = 0; t < tokens; ++t) rows.push_back(x.data() + t * kColumns);
+  std::vector<float> into(tokens * kRows);
+  const auto measure = [&](const MatmulKernel& matmuls) {
+    const size_t bytes = matmuls.packed_bytes(tokens, kColumns);
     const std::unique_ptr<uint8_t[], Aligned> packed(new (std::align_val_t{64}) uint8_t[bytes]);
-    matmuls.pack(rows.data(), kTokens, kColumns, packed.get());
+    matmuls.pack(rows.data(), tokens, kColumns, packed.get());
     const CpuStopwatch watch;
-    matmuls.multiply(packed.get(), kTokens, kColumns, weights.data(), kColumns * 2, kRows,
+    matmuls.multiply(packed.get(), tokens, kColumns, weights.data(), kColumns * 2, kRows,
                       into.data(), kRows);
     return watch.Seconds();
   };
@@ -125,8 +129,25 @@ Race RaceMatmuls(const ForwardKernels& first, const ForwardKernels& second) {
 const ForwardKernels* ChooseMatmuls(const ForwardKernels* plain, const ForwardKernels* better) {
   if (plain == nullptr || better == nullptr) return plain;
   if (RunMatmulSelfTest(*better) != nullptr) return plain;
-  const Race race = RaceMatmuls(*plain, *better);
+  const Race race =
+      RaceMatmuls(plain->MatmulFor(WeightType::kBF16), better->MatmulFor(WeightType::kBF16), 64);
   return race.second < race.first ? better : plain;
+}
+
+// Matrix instructions are not faster than dot products on every core either.
+const IntegerKernels* ChooseIntegers(const IntegerKernels* plain, const char* isa) {
+  // With fewer tokens, rounding the weights would take most of the time.
+  constexpr size_t kRaceTokens = 288;
+  constexpr auto kType = static_cast<uint32_t>(WeightType::kBF16);
+  const IntegerKernels* best = plain;
+  for (const IntegerKernels* upgrade : ListIntegerUpgrades(isa)) {
+    if (best != plain) {
+      const Race race = RaceMatmuls(best->i8.matmuls[kType], upgrade->i8.matmuls[kType], kRaceTokens);
+      if (race.first <= race.second) continue;
+    }
+    if (RunIntegerSelfTest(*upgrade) == nullptr) best = upgrade;
+  }
+  return best;
 }
 
 // The table of the fastest set of this CPU, with all that the CPU has beyond it.
@@ -136,19 +157,19 @@ ForwardKernels ChooseBest(const char* isa) {
     plain = ChooseMatmuls(ChooseMatmuls(plain, FindForward("avx512bf16")), FindForward("amx"));
   }
   ForwardKernels best = *plain;
-  const IntegerKernels* const better = FindIntegerUpgrade(isa);
-  if (better != nullptr && RunIntegerSelfTest(*better) == nullptr) best.integers = better;
+  best.integers = ChooseIntegers(best.integers, isa);
   return best;
 }
 
 }  // namespace
 
-const IntegerKernels* FindIntegerUpgrade(const char* isa) {
+std::vector<const IntegerKernels*> ListIntegerUpgrades(const char* isa) {
+  std::vector<const IntegerKernels*> upgrades;
   for (const Upgrade& row : kUpgrades) {
     if (row.integers == nullptr || strcmp(isa, row.of) != 0) continue;
-    if (CpuRuns(row.integers->isa)) return row.integers;
+    if (CpuRuns(row.integers->isa)) upgrades.push_back(row.integers);
   }
-  return nullptr;
+  return upgrades;
 }
 
 const ForwardKernels* const* RunnableForward() { return ForwardSets().runnable; }

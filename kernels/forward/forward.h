@@ -224,7 +224,7 @@ struct ForwardKernels {
 };
 
 // One namespace per instruction set. avx512bf16 and amx differ from avx512 only in the mode B
-// matmul; avxvnni, avx512vnni and neondot have only integer kernels.
+// matmul; avxvnni, avx512vnni, amxint8, neondot and neoni8mm have only integer kernels.
 namespace scalar {
 extern const ForwardKernels kForward;
 extern const IntegerKernels kIntegers;
@@ -249,8 +249,14 @@ extern const ForwardKernels kForward;
 namespace amx {
 extern const ForwardKernels kForward;
 }
+namespace amxint8 {
+extern const IntegerKernels kIntegers;
+}
 namespace neon {
 extern const ForwardKernels kForward;
+extern const IntegerKernels kIntegers;
+}
+namespace neoni8mm {
 extern const IntegerKernels kIntegers;
 }
 namespace neondot {

@@ -11,15 +11,12 @@
 #include <stddef.h>
 #include <string.h>
 
+#include "forward/amx-tiles.h"
 #include "forward/matmul-packing.h"
 
 namespace quantd {
 namespace {
 
-constexpr size_t kSide = 16;         // Rows or tokens of a tile.
-constexpr size_t kLineBytes = 64;    // Of a tile: one row of a block, or the tokens of a pair.
-constexpr size_t kTileBytes = kSide * kLineBytes;
-constexpr size_t kTileWords = kTileBytes / sizeof(float);
 // Rows that are laid out together, and tokens of a panel: two tiles of each make four of sums.
 constexpr size_t kPairedRows = 2 * kSide;
 constexpr size_t kPairedTokens = 2 * kSide;
@@ -29,29 +26,6 @@ static_assert(kPairedTokens == kSide * TileShape<kSide>::kVectors,
 constexpr size_t kSharingTokens = 256;
 // Laid out together, of two tiles each.
 constexpr size_t kLaidBlocks = 48;
-
-// What ldtilecfg reads: all eight tiles are whole ones. A constant, because GCC's header declares
-// only the first eight bytes as read, so the rest of a variable would be optimized away.
-struct TileShapes {
-  uint8_t palette;
-  uint8_t reserved[15];
-  uint16_t line_bytes[16];
-  uint8_t lines[16];
-};
-static_assert(sizeof(TileShapes) == 64);
-constexpr uint16_t kB = kLineBytes;
-constexpr uint8_t kL = kSide;
-alignas(64) constexpr TileShapes kWholeTiles = {
-    1, {}, {kB, kB, kB, kB, kB, kB, kB, kB}, {kL, kL, kL, kL, kL, kL, kL, kL}};
-
-// The tiles of the thread, shaped for blocks for as long as this lives.
-class TileRegisters {
- public:
-  TileRegisters() { _tile_loadconfig(&kWholeTiles); }
-  ~TileRegisters() { _tile_release(); }
-  TileRegisters(const TileRegisters&) = delete;
-  TileRegisters& operator=(const TileRegisters&) = delete;
-};
 
 // Cache lines that are prefetched into the L2 cache while blocks are multiplied: the rows that are
 // laid out next.

@@ -72,6 +72,7 @@ const Kernels kKernels = {
     },
     {FindNonFiniteF32, FindNonFiniteF16, FindNonFiniteBF16},
     Descend,
+    ScaleGramRow,
     AddUpdate,
 };
 

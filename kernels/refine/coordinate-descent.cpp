@@ -304,4 +304,12 @@ void Descend(const DescentRequest& request) {
   for (size_t first = 0; first < request.rows; first += W) descent.Run(first);
 }
 
+void ScaleGramRow(const uint8_t* __restrict from, float factor, const float* __restrict factors,
+                  size_t count, uint16_t* __restrict into) {
+  for (size_t c = 0; c < count; ++c) {
+    const float value = FloatOf(uint32_t{LoadU16(from + 2 * c)} << 16);
+    into[c] = Bfloat16FromFloat(value * (factor * factors[c]));
+  }
+}
+
 }  // namespace quantd::QUANTD_ISA

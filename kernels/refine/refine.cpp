@@ -84,7 +84,8 @@ void RefineRows(const Kernels& kernels, const ForwardKernels& forward, const Ref
       float* const row = errors.data() + r * span;
       const float* const values = given.values + r * given.columns + first;
       kernels.dequantize[given.format](blocks + r * row_bytes, width, row);
-      for (size_t c = 0; c < width; ++c) row[c] = values[c] - row[c];
+      forward.scale(-1.0f, width, row);
+      forward.add(values, row, width, row);
     }
     pack(width, 0, width);
     std::optional<ScaledGram> scaled;
@@ -96,7 +97,8 @@ void RefineRows(const Kernels& kernels, const ForwardKernels& forward, const Ref
       for (size_t at = 0; at < width; at += kRun) {
         if (!goes_on()) return;
         const size_t count = std::min(kRun, width - at);
-        const uint8_t* const lines = scaled ? scaled->Lines(at, count) : gram + 2 * at * width;
+        const uint8_t* const lines =
+            scaled ? scaled->Lines(kernels, at, count) : gram + 2 * at * width;
         matmuls.multiply(packed[0].bytes, rows, width, lines, 2 * width, count, slopes.data(),
                          kRun);
         if (is_low_bit) OffsetShrinkage(given, first + at, scaled->damping(), slopes.data());

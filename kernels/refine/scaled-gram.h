@@ -10,6 +10,7 @@
 #include <algorithm>
 #include <vector>
 
+#include "kernels.h"
 #include "simd/rounding.h"
 
 namespace quantd {
@@ -17,7 +18,7 @@ namespace {
 
 class ScaledGram {
  public:
-  // `width` is a multiple of kStep. Without `factors`, only the damping changes.
+  // Without `factors`, only the damping changes.
   ScaledGram(const uint8_t* square, size_t width, const float* factors, float damping_factor)
       : square_(square), width_(width), inverses_(width), diagonal_(width) {
     const auto count = static_cast<double>(width);
@@ -40,31 +41,20 @@ class ScaledGram {
   float damping() const { return damping_; }
 
   // These rows in bfloat16, valid until the next call.
-  const uint8_t* Lines(size_t first, size_t count) {
+  const uint8_t* Lines(const Kernels& kernels, size_t first, size_t count) {
     lines_.resize(count * width_);
     for (size_t row = first; row < first + count; ++row) {
       uint16_t* const line = &lines_[(row - first) * width_];
-      for (size_t at = 0; at < width_; at += kStep) {
-        Scale(square_ + 2 * (row * width_ + at), inverses_[row], &inverses_[at], line + at);
-      }
+      kernels.scale_gram_row(square_ + 2 * row * width_, inverses_[row], inverses_.data(), width_,
+                             line);
       line[row] = Bfloat16FromFloat(diagonal_[row]);
     }
     return reinterpret_cast<const uint8_t*>(lines_.data());
   }
 
  private:
-  // A loop of a fixed length is vectorized at any level of optimization.
-  static constexpr size_t kStep = 32;
-
   static float At(const uint8_t* halves, size_t index) {
     return FloatOf(uint32_t{LoadU16(halves + 2 * index)} << 16);
-  }
-
-  static void Scale(const uint8_t* __restrict from, float inverse, const float* __restrict inverses,
-                    uint16_t* __restrict into) {
-    for (size_t c = 0; c < kStep; ++c) {
-      into[c] = Bfloat16FromFloat(At(from, c) * (inverse * inverses[c]));
-    }
   }
 
   const uint8_t* const square_;

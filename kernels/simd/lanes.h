@@ -133,8 +133,10 @@ namespace {
 #define QUANTD_WIDTH_OF_avx512vnni 16
 #define QUANTD_WIDTH_OF_avx512bf16 16
 #define QUANTD_WIDTH_OF_amx 16
+#define QUANTD_WIDTH_OF_amxint8 16
 #define QUANTD_WIDTH_OF_neon 4
 #define QUANTD_WIDTH_OF_neondot 4
+#define QUANTD_WIDTH_OF_neoni8mm 4
 #define QUANTD_WIDTH_JOIN(isa) QUANTD_WIDTH_OF_##isa
 #define QUANTD_WIDTH(isa) QUANTD_WIDTH_JOIN(isa)
 #ifdef QUANTD_ISA

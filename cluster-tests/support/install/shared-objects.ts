@@ -17,7 +17,7 @@ import { join } from 'node:path';
 const OBJECTS = 'build/kernels/objects';
 const ARCHITECTURES: Readonly<Record<string, string>> = { x64: 'x86_64', arm64: 'aarch64' };
 // As in affine-avx512-0123456789abcdef.o.
-const KERNEL = /^[\w-]+-(scalar|avx\w+|amx|neon|neondot)-[\da-f]{16}\.o$/;
+const KERNEL = /^[\w-]+-(scalar|avx\w+|amx\w*|neon\w*)-[\da-f]{16}\.o$/;
 
 const objectsOf = (project: string): string =>
   join(project, OBJECTS, ARCHITECTURES[process.arch] ?? process.arch);

@@ -23,9 +23,8 @@ const POINTER_BYTES = 8;
 // Tokens that are packed together, and those of the widest panel.
 const SPAN_TOKENS = 256;
 const PANEL_TOKENS_MAX = 32;
-// In integers: the tokens of a span and of a panel, and the bytes of a block of 256 columns.
-const INTEGER_SPAN_TOKENS = 240;
-const INTEGER_PANEL_TOKENS = 24;
+// In integers: the tokens of a span without and with AMX, and the bytes of a block of 256 columns.
+const INTEGER_SPAN_TOKENS = [240, 256];
 const INTEGER_BLOCK_BYTES = { I8: 320, I12: 576 };
 // Queries of a block of attention, the tiles beside them, and the numbers after each of its rows.
 const QUERIES = 64;
@@ -111,8 +110,7 @@ function operationBytes(operation: Operation, layer: Layer, size: UbatchSize): P
 
 /** How the input of a weight is packed. */
 interface Packing {
-  readonly spanTokens: number;
-  readonly panelTokens: number;
+  readonly spanTokens: readonly number[];
   readonly bytes: (tokens: number) => number;
 }
 
@@ -121,18 +119,18 @@ function packingOf(layer: Layer, tensor: string): Packing {
   if (layer.precision !== undefined && !isKeptF32) {
     const tokenBytes = Math.ceil(columns / 256) * INTEGER_BLOCK_BYTES[layer.precision];
     const bytes = (tokens: number): number => tokens * tokenBytes;
-    return { spanTokens: INTEGER_SPAN_TOKENS, panelTokens: INTEGER_PANEL_TOKENS, bytes };
+    return { spanTokens: INTEGER_SPAN_TOKENS, bytes };
   }
   // A number takes four bytes where it is multiplied in binary32.
   const bytes = (tokens: number): number =>
     FLOAT_BYTES * Math.ceil(tokens / PANEL_TOKENS_MAX) * PANEL_TOKENS_MAX * (columns + 2);
-  return { spanTokens: SPAN_TOKENS, panelTokens: PANEL_TOKENS_MAX, bytes };
+  return { spanTokens: [SPAN_TOKENS], bytes };
 }
 
 /** Whole spans. */
 function packedBytes(tokens: number, { spanTokens, bytes }: Packing): number {
-  const span = Math.min(spanTokens, tokens);
-  return Math.ceil(tokens / span) * bytes(span);
+  const spans = spanTokens.map((span) => Math.min(span, tokens));
+  return Math.max(...spans.map((span) => Math.ceil(tokens / span) * bytes(span)));
 }
 
 function expertsBytes(
@@ -146,7 +144,7 @@ function expertsBytes(
   const short = Math.min(SHORT_PANELS, experts);
   const packed = (tensor: string): number => {
     const packing = packingOf(layer, tensor);
-    return packedBytes(rows, packing) + short * packing.bytes(packing.panelTokens);
+    return packedBytes(rows, packing) + short * packing.bytes(PANEL_TOKENS_MAX);
   };
   const numbers = rows * (3 * inner + hidden);
   // Token and row of each, cells of experts and chunks, pairs and segments of a batch.

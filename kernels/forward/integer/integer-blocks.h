@@ -9,7 +9,7 @@
 
 #include "forward/forward-lanes.h"
 #include "forward/forward.h"
-#include "forward/integer-steps.h"
+#include "forward/integer/integer-steps.h"
 #include "forward/matmul-tile.h"
 
 namespace quantd {
@@ -223,17 +223,28 @@ struct RoundedBlock {
   QUANTD_LANE static Words RoundRun(const Floats* y, Floats inverse, Words* into) {
     // The lowest 22 bits of these are the integers in two's complement.
     const auto round = [&](size_t i) { return Bits(Fma(y[i], inverse, Floats::Set(12582912.0f))); };
+    const auto pair = [](Words a, Words b) { return (a & Words::Set(0xFFFF)) | ShiftLeft<16>(b); };
+    const auto low_bytes = [](Words even, Words odd) {
+      const Words bytes = Words::Set(0x00FF00FF);
+      return (even & bytes) | ShiftLeft<8>(odd & bytes);
+    };
+    if constexpr (Step::kIsSplit) {
+      for (size_t word = 0; word < kRunWords / 2; ++word, y += 4) {
+        const Words even = pair(round(0), round(2));
+        const Words odd = pair(round(1), round(3));
+        into[word] = low_bytes(even, odd);
+        into[word + kRunWords / 2] = low_bytes(ShiftRight<8>(even), ShiftRight<8>(odd));
+      }
+      return Words::Set(0);
+    }
     Words low = Words::Set(0);
     Words high = Words::Set(0);
     for (size_t word = 0; word < kRunWords; ++word, y += Precision::kWordColumns) {
       if constexpr (Precision::kWordColumns == 2) {
-        into[word] = (round(0) & Words::Set(0xFFFF)) | ShiftLeft<16>(round(1));
+        into[word] = pair(round(0), round(1));
       } else {
         const Words q[] = {round(0), round(1), round(2), round(3)};
-        const Words even = (q[0] & Words::Set(0xFFFF)) | ShiftLeft<16>(q[2]);
-        const Words odd = (q[1] & Words::Set(0xFFFF)) | ShiftLeft<16>(q[3]);
-        const Words bytes = Words::Set(0x00FF00FF);
-        into[word] = (even & bytes) | ShiftLeft<8>(odd & bytes);
+        into[word] = low_bytes(pair(q[0], q[2]), pair(q[1], q[3]));
         low = low + (q[0] + q[1]);
         high = high + (q[2] + q[3]);
       }
@@ -242,9 +253,43 @@ struct RoundedBlock {
     // The upper bits of 32 numbers, times 128, add up to a multiple of 2^32.
     low = Words::Set(0) - ShiftLeft<7>(low);
     high = Words::Set(0) - ShiftLeft<7>(high);
-    return Step::kIsNarrow ? (low & Words::Set(0xFFFF)) | ShiftLeft<16>(high) : low + high;
+    return Step::kIsNarrow ? pair(low, high) : low + high;
   }
 };
+
+// One block of one token.
+template <typename Precision>
+struct alignas(64) PackedToken {
+  int32_t header[kHeaderWords];
+  int32_t words[RoundedBlock<Precision>::kWordsMax];
+};
+
+// One block of a panel of rows.
+template <typename Precision>
+struct alignas(64) PackedRows {
+  Floats scales[kTileVectors];
+  Words words[RoundedBlock<Precision>::kWordsMax][kTileVectors];
+};
+
+// The cache lines that a tile prefetches for later ones.
+struct Prefetch {
+  uintptr_t at;
+  size_t lines;
+};
+
+template <int T, typename Visit>
+QUANTD_LANE void ForTile(const Visit& visit) {
+#pragma GCC unroll 6
+  for (int t = 0; t < T; ++t) {
+#pragma GCC unroll 4
+    for (int v = 0; v < kTileVectors; ++v) visit(t, v);
+  }
+}
+
+// Adds the exact sums of a token and a vector of rows, times the scales of both, to `into`.
+QUANTD_LANE void AddScaled(Words total, int32_t token_scale, Floats row_scales, float* into) {
+  Fma(ToFloat(total), FromBits(Words::Set(token_scale)) * row_scales, Floats::Load(into)).Store(into);
+}
 
 }  // namespace
 }  // namespace quantd

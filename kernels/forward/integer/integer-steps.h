@@ -8,6 +8,9 @@
 #define QUANTD_FORWARD_INTEGER_STEPS_H_
 
 #include "simd/lanes.h"
+#if defined(__AMX_INT8__)
+#include "forward/amx-tiles.h"
+#endif
 
 namespace quantd {
 namespace {
@@ -15,7 +18,14 @@ namespace {
 using Words = Int<kWidth>;
 
 // A tile is as many tokens by vectors of rows as leave registers for the operands.
+// One block of a panel of tokens and their sums with kIntegerRows rows stay in the L1 cache.
+#if defined(__AMX_INT8__)
+constexpr int kTileTokens = 2 * kSide;
+constexpr size_t kPanelTokens = kTileTokens;
+#else
 constexpr int kTileTokens = 6;
+constexpr size_t kPanelTokens = 4 * kTileTokens;
+#endif
 constexpr int kTileVectors = kWidth == 16 ? 4 : 2;
 
 // What a step has unless it says otherwise.
@@ -26,6 +36,10 @@ struct WideStep {
   // Whether weights are stored plus 128, for an instruction with one unsigned operand. Sums then
   // start at -128 times the sum of the token's numbers.
   static constexpr bool kIsUnsigned = false;
+  // Whether 64 columns of I12 are stored as their low bytes, followed by their high bytes.
+  static constexpr bool kIsSplit = false;
+  // A thread holds this while it multiplies.
+  struct Registers {};
   QUANTD_LANE static Sum Start(Words start) { return start; }
   QUANTD_LANE static Words Finish(Sum sum) { return sum; }
 };
@@ -45,6 +59,17 @@ struct ScalarStep : WideStep {
 };
 using ByteStep = ScalarStep<int8_t>;
 using ShortStep = ScalarStep<int16_t>;
+
+#elif defined(__AMX_INT8__)
+
+// integer-tile-amx.h has the instructions.
+struct ByteStep : WideStep {
+  using Registers = TileRegisters;
+};
+
+struct ShortStep : ByteStep {
+  static constexpr bool kIsSplit = true;
+};
 
 #elif defined(__AVX2__)
 

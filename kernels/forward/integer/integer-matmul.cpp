@@ -5,7 +5,13 @@
 //
 // Weights are rounded while they are multiplied, a few rows at a time. That takes as long as
 // multiplying them by some tens of tokens, and a rounded copy of all layers would not fit in memory.
-#include "forward/integer-blocks.h"
+#if defined(__AMX_INT8__)
+#include "forward/integer/integer-tile-amx.h"
+#elif defined(__ARM_FEATURE_MATMUL_INT8)
+#include "forward/integer/integer-tile-i8mm.h"
+#else
+#include "forward/integer/integer-tile.h"
+#endif
 
 #define QUANTD_TEXT_OF(name) #name
 #define QUANTD_TEXT(name) QUANTD_TEXT_OF(name)
@@ -14,8 +20,6 @@ namespace quantd::QUANTD_ISA {
 namespace {
 
 constexpr size_t W = kWidth;
-// One block of a panel of tokens and their sums with kIntegerRows rows stay in the L1 cache.
-constexpr size_t kPanelTokens = 4 * kTileTokens;
 constexpr size_t kPanelRows = kTileVectors * W;
 constexpr size_t kRowPanels = kIntegerRows / kPanelRows;
 // Of each of kIntegerRows rows, this many words stay in the L2 cache.
@@ -34,16 +38,8 @@ struct Matmul {
   using Rounded = RoundedBlock<Precision>;
   static constexpr size_t kSliceBlocks = kSliceWords / Rounded::kWordsMax;
 
-  // One block of one token.
-  struct alignas(64) TokenBlock {
-    int32_t header[kHeaderWords];
-    int32_t words[Rounded::kWordsMax];
-  };
-  // One block of a panel of rows.
-  struct alignas(64) RowPanel {
-    Floats scales[kTileVectors];
-    Words words[Rounded::kWordsMax][kTileVectors];
-  };
+  using TokenBlock = PackedToken<Precision>;
+  using RowPanel = PackedRows<Precision>;
   using RowBlock = RowPanel[kRowPanels];
 
   // Packed tokens. The last panel is not padded.
@@ -113,66 +109,12 @@ struct Matmul {
     }
   }
 
-  // Adds one block of T tokens times a panel of rows to `sums`, which has rows of kIntegerRows.
-  template <int T>
-  __attribute__((noinline)) static void RunTile(const TokenBlock* tokens, const RowPanel& panel,
-                                                size_t length, float* sums) {
-    const size_t words = length / Precision::kWordColumns;
-    const size_t run_words = Step::kIsNarrow ? Rounded::kRunWords : words;
-    Words totals[T][kTileVectors];
-    for (size_t word = 0, run = 0;; ++run) {
-      typename Step::Sum partial[T][kTileVectors];
-      ForTile<T>([&](int t, int v) {
-        partial[t][v] = Step::Start(Words::Set(tokens[t].header[1 + run]));
-      });
-      const size_t end = word + run_words;
-      do {
-#pragma GCC unroll 4
-        for (size_t k = word; k < word + 4; ++k) {
-          Words weights[kTileVectors];
-          ForTile<1>([&](int, int v) { weights[v] = panel.words[k][v]; });
-          ForTile<T>([&](int t, int v) {
-            partial[t][v] = Step::Add(partial[t][v], weights[v], Words::Set(tokens[t].words[k]));
-          });
-        }
-        word += 4;
-      } while (word < end);
-      const auto total = [&](int t, int v) {
-        const Words own = Step::Finish(partial[t][v]);
-        return Step::kIsNarrow && run > 0 ? totals[t][v] + own : own;
-      };
-      if (Step::kIsNarrow && word < words) {
-        ForTile<T>([&](int t, int v) { totals[t][v] = total(t, v); });
-        // They stay in memory: the registers are for the partial sums.
-        __asm__ volatile("" : "+m"(totals));
-        continue;
-      }
-      ForTile<T>([&](int t, int v) {
-        float* const sum = sums + t * kIntegerRows + v * W;
-        const Floats scale = FromBits(Words::Set(tokens[t].header[0])) * panel.scales[v];
-        Fma(ToFloat(total(t, v)), scale, Floats::Load(sum)).Store(sum);
-      });
-      return;
-    }
-  }
-
-  template <int T, typename Visit>
-  QUANTD_LANE static void ForTile(const Visit& visit) {
-#pragma GCC unroll 6
-    for (int t = 0; t < T; ++t) {
-#pragma GCC unroll 4
-      for (int v = 0; v < kTileVectors; ++v) visit(t, v);
-    }
-  }
-
   // Adds the blocks [begin, end) of the panel of tokens at `first`, times `rows` rows, to `sums`.
   // `weights` starts at block `begin`. target(token) is where a token's sums will go.
   template <typename Target>
   static void MultiplyPanel(const Tokens<const TokenBlock>& tokens, size_t first,
                             const RowBlock* weights, size_t rows, size_t begin, size_t end,
                             Sums& sums, const Target& target) {
-    static constexpr decltype(&RunTile<1>) kTiles[kTileTokens] = {
-        RunTile<1>, RunTile<2>, RunTile<3>, RunTile<4>, RunTile<5>, RunTile<6>};
     const size_t count = tokens.InPanel(first);
     // Each tile prefetches a part of the tokens that come next.
     constexpr size_t kLines = CeilDivide(kTileTokens * sizeof(TokenBlock) / kLine, kRowPanels);
@@ -185,13 +127,13 @@ struct Matmul {
       for (size_t row = 0; row < rows; row += kPanelRows) {
         for (size_t t = 0; t < count; t += kTileTokens, next += kLines * kLine) {
           const size_t some = Least(kTileTokens, count - t);
-          Fetch(next, kLines);
           for (size_t i = 0; i < some && block == begin; ++i) {
             Fetch(reinterpret_cast<uintptr_t>(target(first + t + i)) + (row + kPanelRows - 1) * 4 -
                       (CeilDivide(kPanelRows * 4, kLine) - 1) * kLine,
                   CeilDivide(kPanelRows * 4, kLine));
           }
-          kTiles[some - 1](own + t, weights[block - begin][row / kPanelRows], length, &sums[t][row]);
+          AddTile(own + t, some, weights[block - begin][row / kPanelRows], length, &sums[t][row],
+                  Prefetch{next, kLines});
         }
       }
     }
@@ -224,6 +166,7 @@ struct Matmul {
                                              columns};
     const size_t blocks = CeilDivide(columns, kBlockColumns);
     const size_t slice = CeilDivide(blocks, CeilDivide(blocks, kSliceBlocks));
+    [[maybe_unused]] const typename Step::Registers registers;
     RowBlock rounded[kSliceBlocks];
     alignas(64) Sums sums;
     for (size_t row = 0; row < all_rows; row += kIntegerRows) {
@@ -300,6 +243,7 @@ struct Matmul {
     const size_t left = strip * kIntegerRows;
     const auto target = [&](size_t line) { return triangle + line * (line + 1) / 2 + left; };
     alignas(64) Sums sums;
+    [[maybe_unused]] const typename Step::Registers registers;
     const size_t diagonal = left - left % kPanelTokens;
     for (size_t first = top < diagonal ? diagonal : top; first < bottom; first += kPanelTokens) {
       const size_t end = first + lines.InPanel(first);
