@@ -54,7 +54,7 @@ export const commandFaults = {
   badOptions: {
     code: 'QD-1009',
     exit: exitCodes.usage,
-    what: 'invalid options in a call of the library',
+    what: 'invalid library options',
     hint: 'see docs/library.md for the options',
   },
   noReport: {

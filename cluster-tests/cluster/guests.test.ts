@@ -195,7 +195,7 @@ test('guests cannot help with a gated model, and are not even told its name', as
   await mustRunQuantd(['cancel', String(accepted?.run)], { data: nas.data });
 });
 
-test('the limits of a guest are refused with an invite that would not keep them', async () => {
+test('rejects guest limits on a member invite', async () => {
   const { code, stderr } = await runQuantd([
     'join',
     nas.token,

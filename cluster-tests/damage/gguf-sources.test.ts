@@ -99,7 +99,7 @@ const halves = [half, model.tensors.length - half];
 const first = 'model-00001-of-00002.gguf';
 const second = 'model-00002-of-00002.gguf';
 
-test('the undamaged files are taken', async () => {
+test('accepts intact files', async () => {
   await writeMadeParts(at('model'), model, 'F16', halves);
   expect(await codeOf(at(first))).toBeUndefined();
   expect(finished()).toEqual(['Made-many-experts-Q4_K_M.gguf']);

@@ -90,11 +90,11 @@ test.each(cases)('$name, $mode: bits are those of the interpreter', async ({ nam
   const model = mode === 'as it is' ? source : changed[mode](source);
   const others = mode === 'in F32' ? [`${directory}-f32`] : [];
   for (const other of others) await widenCheckpoint(directory, other);
-  const { vocabulary, front, layers, head } = model.forward;
+  const { vocabulary, embedding, layers, head } = model.forward;
   const chunks = drawChunks(vocabulary, { count: 2, tokens: POSITIONS });
   const runs = chunks.map((ids) => runChunk(model, ids));
-  const all = [front.layer, ...layers, head];
-  const partOf = (run: ChunkRun): readonly LayerRun[] => [run.front, ...run.layers, run.head];
+  const all = [embedding.layer, ...layers, head];
+  const partOf = (run: ChunkRun): readonly LayerRun[] => [run.embedding, ...run.layers, run.head];
   const expected = all.map((layer, n) => {
     const ofLayer = runs.map((run) => partOf(run)[n]);
     return expectedDigests(
@@ -114,7 +114,7 @@ test.each(cases)('$name, $mode: bits are those of the interpreter', async ({ nam
       const native: NativeModel = { ...opened, forward: model.forward };
       for (const waveChunks of [2, 1]) {
         const run = await runNative(native, chunks, waveChunks);
-        const ours = [run.front, ...run.layers, run.head];
+        const ours = [run.embedding, ...run.layers, run.head];
         const found = all.map((layer, n) =>
           digestsOf(layer, ours[n] ?? { registers: new Map(), sums: new Uint8Array() }),
         );

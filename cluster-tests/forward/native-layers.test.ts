@@ -24,8 +24,8 @@ async function byLayers(
   ids: Int32Array,
   theirs: ForwardResult,
 ): Promise<LayerFigures[]> {
-  const front = await compareEmbeddings(native(model), ids, theirs);
-  return [front, ...(await compareLayers(native(model), theirs))];
+  const embedding = await compareEmbeddings(native(model), ids, theirs);
+  return [embedding, ...(await compareLayers(native(model), theirs))];
 }
 
 describe.skipIf(whyNoOracle() !== undefined)('the kernels against llama.cpp', () => {

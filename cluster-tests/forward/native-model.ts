@@ -84,10 +84,10 @@ async function placeWeights(
     const { checkpoint } = await openCheckpoint(source);
     const tensors = describeModel(checkpoint, 'model').tensors;
     const forward = forwardOf(checkpoint);
-    const { front, layers, head } = forward;
+    const { embedding, layers, head } = forward;
     const weights = [
-      ...front.lookups.map(({ table }) => table),
-      ...[front.layer, ...layers, head].flatMap((layer) => layer.weights),
+      ...embedding.lookups.map(({ table }) => table),
+      ...[embedding.layer, ...layers, head].flatMap((layer) => layer.weights),
     ];
     const byName = new Map(tensors.map((tensor) => [tensor.name, tensor]));
     const digests = new Map(checkpoint.files.map(({ file }) => [file, '0'.repeat(64)]));
@@ -121,13 +121,13 @@ export interface UbatchRun {
   readonly sums: Uint8Array;
 }
 
-/** Rows of the front's tables, in the registers that the front reads. */
+/** Rows of the embedding's tables, in the registers that the embedding reads. */
 export async function lookUp(
   model: NativeModel,
   ...chunks: readonly Int32Array[]
 ): Promise<Map<Register, Float32Array>> {
   const given = new Map<Register, Float32Array>();
-  for (const lookup of model.forward.front.lookups) {
+  for (const lookup of model.forward.embedding.lookups) {
     const { into, table, factor } = lookup;
     const ids = Int32Array.from(chunks.flatMap((chunk) => [...rowsOf(lookup, chunk)]));
     const rows = new Float32Array(ids.length * (table.shape[0] ?? 0));

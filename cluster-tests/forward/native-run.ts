@@ -26,12 +26,12 @@ import {
 
 /** The model, carried out by the kernels, one chunk at a time. */
 export function native(model: NativeModel): Runnable {
-  const { front } = model.forward;
+  const { embedding } = model.forward;
   return {
     forward: model.forward,
     runEmbeddings: async (ids) => {
       const ubatch = { chunks: 1, positions: ids.length };
-      return observe(model, front.layer, ubatch, await lookUp(model, ids));
+      return observe(model, embedding.layer, ubatch, await lookUp(model, ids));
     },
     runLayer: (layer, given) => {
       const [hidden] = layer.reads;
@@ -44,7 +44,7 @@ export function native(model: NativeModel): Runnable {
 
 /** All that a run needs to go through its layers. */
 interface Pass<Run> {
-  readonly front: Run;
+  readonly embedding: Run;
   readonly layers: readonly Run[];
   readonly head: Run;
 }
@@ -89,9 +89,9 @@ export async function runNative(
     });
     return joinUbatches(runs, layer);
   };
-  const { front, layers, head } = model.forward;
+  const { embedding, layers, head } = model.forward;
   return {
-    front: joined((done) => done.front, front.layer),
+    embedding: joined((done) => done.embedding, embedding.layer),
     layers: layers.map((layer, n) => joined((done) => done.layers[n], layer)),
     head: joined((done) => done.head, head),
   };
@@ -119,15 +119,15 @@ async function pass<Run extends { readonly registers: Registers }>(
   chunks: readonly Int32Array[],
   run: (layer: Layer, ubatch: Ubatch, given: Registers) => Promise<Run>,
 ): Promise<Pass<Run>> {
-  const { front, layers, head } = model.forward;
+  const { embedding, layers, head } = model.forward;
   const positions = chunks[0]?.length ?? 0;
   assert(
     chunks.every(({ length }) => length === positions),
     'chunks of a wave have one length',
   );
   const ubatch = { chunks: chunks.length, positions };
-  const begun = await run(front.layer, ubatch, await lookUp(model, ...chunks));
-  const state = new Map(leavesOf(front.layer.leaves, begun.registers));
+  const begun = await run(embedding.layer, ubatch, await lookUp(model, ...chunks));
+  const state = new Map(leavesOf(embedding.layer.leaves, begun.registers));
   const done: Run[] = [];
   for (const [n, layer] of layers.entries()) {
     giveSlices(model.forward, n, state);
@@ -139,18 +139,18 @@ async function pass<Run extends { readonly registers: Registers }>(
   }
   const targets = chunks.flatMap((chunk) => Array.from(chunk, (_, at) => chunk[at + 1] ?? 0));
   state.set('targets', Float32Array.from(targets));
-  return { front: begun, layers: done, head: await run(head, ubatch, state) };
+  return { embedding: begun, layers: done, head: await run(head, ubatch, state) };
 }
 
 /** Per-layer inputs of layer n, where there are any. */
 function giveSlices(
-  { front: { slices }, layers }: Forward,
+  { embedding: { slices }, layers }: Forward,
   n: number,
   state: Map<Register, Float32Array>,
 ): void {
   if (slices === undefined) return;
   const numbers = state.get(slices.from);
-  assert(numbers !== undefined, 'the front leaves the inputs of every layer');
+  assert(numbers !== undefined, 'the embedding leaves the inputs of every layer');
   const held = { first: 0, end: layers.length };
   state.set(slices.into, cutSlices({ ...slices, numbers, held }, { first: n, end: n + 1 }));
 }

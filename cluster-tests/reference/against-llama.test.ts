@@ -46,8 +46,8 @@ async function byLayers(
   theirs: ForwardResult,
 ): Promise<LayerFigures[]> {
   const runnable = interpreted(model);
-  const front = await compareEmbeddings(runnable, ids, theirs);
-  return [front, ...(await compareLayers(runnable, theirs))];
+  const embedding = await compareEmbeddings(runnable, ids, theirs);
+  return [embedding, ...(await compareLayers(runnable, theirs))];
 }
 
 describe.skipIf(whyNoOracle() !== undefined)('against llama.cpp', () => {

@@ -89,13 +89,13 @@ export async function compareEmbeddings(
   ids: Int32Array,
   theirs: ForwardResult,
 ): Promise<LayerFigures> {
-  const front = await model.runEmbeddings(ids);
-  const hidden = relativeRms(must(front.registers.get('hidden')), must(theirs.embedding[0]));
-  const { layers, front: described } = model.forward;
+  const embedding = await model.runEmbeddings(ids);
+  const hidden = relativeRms(must(embedding.registers.get('hidden')), must(theirs.embedding[0]));
+  const { layers, embedding: described } = model.forward;
   const { slices } = described;
   const inputs = layers.map((_, first) => {
     if (slices === undefined) return 0;
-    const numbers = must(front.registers.get(slices.from));
+    const numbers = must(embedding.registers.get(slices.from));
     const held = { first: 0, end: layers.length };
     const ours = cutSlices({ ...slices, numbers, held }, { first, end: first + 1 });
     return relativeRms(ours, perLayerInputs(theirs, first, ours.length));

@@ -27,7 +27,7 @@ const limitedFigures = Object.keys(layerLimits.A) as readonly LimitedFigure[];
 /** Routings may differ where two router logits are closer than this. */
 const TIE = 1e-3;
 
-const whereOf = (index: number): string => (index === 0 ? 'front' : `layer ${index - 1}`);
+const whereOf = (index: number): string => (index === 0 ? 'embedding' : `layer ${index - 1}`);
 
 /** What is further from llama.cpp than it may be, in words; none where all is well. */
 export function excesses(figures: readonly LayerFigures[], mode: Mode): string[] {

@@ -82,10 +82,10 @@ function isKeys(operation: object): boolean {
 }
 
 function mapLayers<Model extends Listed>(model: Model, change: (layer: Layer) => Layer): Model {
-  const { front, layers, head } = model.forward;
+  const { embedding, layers, head } = model.forward;
   const forward: Forward = {
     ...model.forward,
-    front: { ...front, layer: change(front.layer) },
+    embedding: { ...embedding, layer: change(embedding.layer) },
     layers: layers.map(change),
     head: change(head),
   };

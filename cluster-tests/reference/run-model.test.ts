@@ -127,7 +127,7 @@ test('a model that is cut anywhere computes the same', async () => {
   const whole = runChunk(model, ids);
   const sums = (runs: readonly LayerRun[]) => runs.map(({ statistics }) => statistics);
   for (let cut = 0; cut < layers.length; cut++) {
-    const before = runStage(model, { first: 0, end: cut }, whole.front.registers);
+    const before = runStage(model, { first: 0, end: cut }, whole.embedding.registers);
     for (const { register, width } of boundaries[cut] ?? []) {
       expect(before.leaves.get(register)?.length).toBe(ids.length * width);
     }

@@ -20,7 +20,7 @@ export type Registers = LayerRun['registers'];
 
 export interface ChunkRun {
   /** What goes into layer 0. */
-  readonly front: LayerRun;
+  readonly embedding: LayerRun;
   readonly layers: readonly LayerRun[];
   readonly head: LayerRun;
 }
@@ -28,11 +28,11 @@ export interface ChunkRun {
 /** @param ids one chunk; the target of its last token is token 0 */
 export function runChunk(model: Model, ids: Int32Array): ChunkRun {
   const { layers, head } = model.forward;
-  const front = runEmbeddings(model, ids);
-  const { runs, leaves } = runStage(model, { first: 0, end: layers.length }, front.registers);
+  const embedding = runEmbeddings(model, ids);
+  const { runs, leaves } = runStage(model, { first: 0, end: layers.length }, embedding.registers);
   const targets = Float32Array.from(ids, (_, token) => ids[token + 1] ?? 0);
   const last = runLayer(model, head, new Map([...leaves, ['targets', targets]]));
-  return { front, layers: runs, head: last };
+  return { embedding, layers: runs, head: last };
 }
 
 /** The layers from `first` to before `end`. */
@@ -50,11 +50,11 @@ export function runStage(
   stage: Range,
   given: Registers,
 ): { readonly runs: readonly LayerRun[]; readonly leaves: Registers } {
-  const { boundaries, layers, front } = model.forward;
+  const { boundaries, layers, embedding } = model.forward;
   const state = new Map(pick(given, must(boundaries, stage.first)));
-  const slices = front.slices && {
-    ...front.slices,
-    numbers: must(state, front.slices.from),
+  const slices = embedding.slices && {
+    ...embedding.slices,
+    numbers: must(state, embedding.slices.from),
     held: { first: stage.first, end: layers.length },
   };
   const runs = layers.slice(stage.first, stage.end).map((layer, index) => {
@@ -97,7 +97,7 @@ export function cutSlices({ numbers, held, width }: Slices, { first, end }: Rang
 
 /** Embeddings, and what is made of them before the first layer. */
 export function runEmbeddings(model: Model, ids: Int32Array): LayerRun {
-  const { lookups, layer } = model.forward.front;
+  const { lookups, layer } = model.forward.embedding;
   const given = new Map<Register, Float32Array>();
   for (const lookup of lookups) {
     const { into, table, factor } = lookup;

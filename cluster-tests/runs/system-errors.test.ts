@@ -119,7 +119,7 @@ describe.skipIf(requireOrSkip('disks and limits', whyNoRoot()))('disks and limit
   });
 });
 
-test('a pipe that is closed ends it without a word', () => {
+test('exits silently on EPIPE', () => {
   const command = 'node cli/quantd inspect "$0" 2>&1 | true; echo "$PIPESTATUS"';
   const file = join(root, 'fixtures/tiny-gemma4/model-00001-of-00002.safetensors');
   const env = { ...process.env, QUANTD_DATA: at('data-pipe') };

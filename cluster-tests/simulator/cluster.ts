@@ -249,7 +249,7 @@ export class Cluster {
     const { outputs } = this.#scenario;
     if (outputs === undefined) return undefined;
     const record = keptFiles(this.#record, stepOf(process, 'record', 10));
-    return { record, isLeft: outputs === 'left' };
+    return { record, keepsOutputsRemote: outputs === 'left' };
   }
 
   /** Room for all outputs beside what is offered for the source. */

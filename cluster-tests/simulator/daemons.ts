@@ -93,7 +93,7 @@ export const nothingPlanted: Plant = {
 export interface Pool {
   /** Which machine has what, on the coordinator's disk. */
   readonly record: DurableFiles;
-  readonly isLeft: boolean;
+  readonly keepsOutputsRemote: boolean;
 }
 
 interface QuantizeParts extends CoordinatorPorts {
@@ -145,7 +145,7 @@ export async function coordinate(
   const record = pool && new PlacementRecord(pool.record);
   const spread = pool &&
     record && {
-      ...{ network, run, clock, record, onNotice, isLeft: pool.isLeft },
+      ...{ network, run, clock, record, onNotice, keepsOutputsRemote: pool.keepsOutputsRemote },
       release: runIdOf(plan),
       placedBefore: [],
       isWanted: true,
@@ -200,7 +200,7 @@ export async function coordinate(
     if (pool === undefined || record === undefined) return;
     await finishOutputs(
       opened,
-      pool.isLeft,
+      pool.keepsOutputsRemote,
       { ...outputs, network, kernels, clock, progress, drain, record },
       { onOutput: onSealed, onNotice },
     );

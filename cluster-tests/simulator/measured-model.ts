@@ -207,7 +207,7 @@ export function spell(entries: ReturnType<typeof measuredEntries>, chunks: numbe
 }
 
 function inputStageOf(world: WorldModel, tokens: Int32Array): Map<string, Float32Array> {
-  const { lookups, layer } = world.forward.front;
+  const { lookups, layer } = world.forward.embedding;
   const state = new Map<string, Float32Array>();
   const space = (register: string, width: number): Float32Array => {
     const numbers = state.get(register) ?? new Float32Array(tokens.length * width);
@@ -218,8 +218,8 @@ function inputStageOf(world: WorldModel, tokens: Int32Array): Map<string, Float3
   for (const { into, table } of lookups) {
     embedRows(weightsOf(world, [table]), tokens, state.get(into) ?? new Float32Array(0));
   }
-  const front = { layer, weights: weightsOf(world, layer.weights) };
-  if (layer.operations.length > 0) passLayer(front, state, tokens.length, undefined);
+  const embedding = { layer, weights: weightsOf(world, layer.weights) };
+  if (layer.operations.length > 0) passLayer(embedding, state, tokens.length, undefined);
   for (const { register, width } of world.forward.layers.flatMap((each) => each.leaves)) {
     space(register, width);
   }
@@ -233,10 +233,10 @@ function takeInputs(
   index: number,
   state: Map<string, Float32Array>,
 ): void {
-  const { slices } = forward.front;
+  const { slices } = forward.embedding;
   if (slices === undefined || layer.inputs.length === 0) return;
   const whole = state.get(slices.from);
-  assert(whole !== undefined, 'the front leaves the per-layer inputs');
+  assert(whole !== undefined, 'the embedding leaves the per-layer inputs');
   const stride = whole.length / CHUNK_TOKENS;
   const slice = new Float32Array(CHUNK_TOKENS * slices.width);
   for (let token = 0; token < CHUNK_TOKENS; token++) {

@@ -88,7 +88,7 @@ export class Meeting {
         await this.close();
         await this.#options.joined();
       },
-      failed: (error) => void this.#ringAgain(error, words),
+      failed: (error) => void this.#retryPairing(error, words),
     });
     const lobby = new Lobby({
       name: hello.name,
@@ -104,12 +104,12 @@ export class Meeting {
     const startNode = key === undefined ? this.#options.startNode : this.#options.startMember;
     const options = { startNode, basis, sha256, key };
     const node = await reach.open((listen) => openLobby(options, listen, lobby));
-    const place =
+    const address =
       node
         .addresses()
         .map(plainAddress)
         .find((each) => each && isDhtAddress(each)) ?? '';
-    const endMeeting = key && internet.meet(key, { self: node.self, place });
+    const endMeeting = key && internet.meet(key, { self: node.self, address });
     this.#waiting = {
       words,
       lobby,
@@ -202,7 +202,7 @@ export class Meeting {
   }
 
   /** Continues to wait after a failure: the owner may approve again. */
-  async #ringAgain(error: unknown, words: string | undefined): Promise<void> {
+  async #retryPairing(error: unknown, words: string | undefined): Promise<void> {
     this.#options.onTrouble(error);
     await this.close();
     await this.wait(words).catch(this.#options.onTrouble);

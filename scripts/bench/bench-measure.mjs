@@ -44,7 +44,7 @@ const scratch = new Uint8Array(scratchBytes).fill(1);
 const sums = forward.layers.map(({ statistics }) => new Uint8Array(large.sumsBytes(statistics)));
 
 async function ubatch() {
-  const [{ table, factor }] = forward.front.lookups;
+  const [{ table, factor }] = forward.embedding.lookups;
   await kernels.embed(placed(table), tokens, factor, state.get('hidden'));
   for (const [n, layer] of layers.entries()) {
     const { bad } = await layer.run({ chunks: count, positions, state, scratch, sums: sums[n] });

@@ -347,7 +347,7 @@ test('a port that is taken is a fault with its address', async () => {
   await expect(second).rejects.toMatchObject({ detail: { why } });
 });
 
-test('an identity that is none is a fault', async () => {
+test('rejects an invalid identity', async () => {
   const [a] = await pair();
   await expect(loopbackNode({ ...a, identity: new Uint8Array(5) }, [])).rejects.toThrow('QD-8125');
 });

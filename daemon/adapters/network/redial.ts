@@ -55,7 +55,7 @@ export class Redial {
     this.#race = race;
     libp2p.addEventListener('peer:disconnect', (event) => {
       const kept = this.#kept.get(event.detail.toString());
-      if (kept !== undefined) this.#soon(event.detail.toString(), kept);
+      if (kept !== undefined) this.#redialSoon(event.detail.toString(), kept);
     });
   }
 
@@ -97,7 +97,7 @@ export class Redial {
     const addresses = readable(peer, told);
     const news = addresses.some((address) => !kept.heard.includes(address));
     kept.heard = newestFirst(addresses, kept.heard, HEARD_MAX);
-    if (news) this.#soon(peer, kept);
+    if (news) this.#redialSoon(peer, kept);
   }
 
   refused(peer: PeerId): void {
@@ -110,7 +110,7 @@ export class Redial {
     for (const { timer } of this.#kept.values()) clearTimeout(timer);
   }
 
-  #soon(peer: PeerId, kept: Kept): void {
+  #redialSoon(peer: PeerId, kept: Kept): void {
     kept.failures = 0;
     this.#schedule(peer, kept, this.#turn(peer) + jittered(PAUSE_MS_MIN));
   }

@@ -41,11 +41,11 @@ export interface InternetOptions {
 
 interface Waiting {
   readonly self: string;
-  readonly place: string;
+  readonly address: string;
 }
 
 interface Expecting {
-  readonly found: (peer: string, place: string) => void;
+  readonly found: (peer: string, address: string) => void;
 }
 
 interface Open extends DhtPackages {
@@ -121,10 +121,10 @@ export class Internet {
           },
         }),
     });
-    const place = dhtAddressOf(own.publicKey, nodes[0]).toString();
+    const address = dhtAddressOf(own.publicKey, nodes[0]).toString();
     return {
       ...options,
-      listen: options.listen.length > 0 ? [...options.listen, place] : [],
+      listen: options.listen.length > 0 ? [...options.listen, address] : [],
       transports: [
         ({ logger }) =>
           new DhtTransport(
@@ -157,7 +157,7 @@ export class Internet {
     const parts = { hyperdht, hyperswarm, directory: openDht(hyperdht, nodes), key };
     return 'found' in side
       ? expectOthers(parts, side.found)
-      : announceAddress(parts, side.self, side.place);
+      : announceAddress(parts, side.self, side.address);
   }
 
   async close(): Promise<void> {

@@ -31,7 +31,7 @@ export type EndMeeting = () => Promise<void>;
 /** For the machine that shows the words: reports each machine that waits with them. */
 export function expectOthers(
   { hyperdht, hyperswarm, directory: dht, key }: MeetingParts,
-  found: (peer: string, place: string) => void,
+  found: (peer: string, address: string) => void,
 ): EndMeeting {
   const { publicKey } = hyperdht.keyPair(callerSeed(key));
   const keyPair = hyperdht.keyPair(hostSeed(key));
@@ -41,8 +41,8 @@ export function expectOthers(
     socket.on('error', () => undefined);
     socket.on('data', (data: Uint8Array) => {
       text += Buffer.from(data).toString('latin1');
-      const [, peer, place] = LINE.exec(text) ?? [];
-      if (peer !== undefined && place !== undefined) found(peer, place);
+      const [, peer, address] = LINE.exec(text) ?? [];
+      if (peer !== undefined && address !== undefined) found(peer, address);
       else if (text.length > LINE_CHARACTERS_MAX) socket.destroy();
     });
   });
@@ -54,7 +54,7 @@ export function expectOthers(
 export function announceAddress(
   { hyperdht, hyperswarm, directory: dht, key }: MeetingParts,
   self: string,
-  place: string,
+  address: string,
 ): EndMeeting {
   const { publicKey } = hyperdht.keyPair(hostSeed(key));
   const keyPair = hyperdht.keyPair(callerSeed(key));
@@ -67,7 +67,7 @@ export function announceAddress(
   }, LOOK_AGAIN_MS);
   swarm.on('connection', (socket: DhtSocket) => {
     socket.on('error', () => undefined);
-    socket.write(Buffer.from(`${self} ${place}\n`));
+    socket.write(Buffer.from(`${self} ${address}\n`));
   });
   return () => {
     clearInterval(timer);

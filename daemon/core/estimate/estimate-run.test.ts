@@ -359,7 +359,7 @@ test('if each machine downloads its own part from a hub, the largest part decide
   const two = requestOf({ ...one, chunks: 0, layerRows, offers: [alike, alike] });
   const request = { ...two, downloadBytes: 22e6 };
   const together = estimateRun(request);
-  const apart = estimateRun({ ...request, isFetchedApart: true });
+  const apart = estimateRun({ ...request, workersDownload: true });
   const largest = Math.max(...apart.peers.map(({ share }) => share));
   expect(largest).toBeLessThan(0.9);
   expect(apart.stages[0]).toEqual({ stage: 'download', seconds: expect.closeTo(2 * largest, 4) });
@@ -372,7 +372,7 @@ test('if each machine downloads its own part from a hub, the largest part decide
     ...requestOf({ ...one, chunks: 32, layerRows, offers: [alike, alike] }),
     downloadBytes: 22e6,
   };
-  const measured = estimateRun({ ...measuring, isFetchedApart: true });
+  const measured = estimateRun({ ...measuring, workersDownload: true });
   expect(measured.peers.reduce((sum, { fetchBytes }) => sum + fetchBytes, 0)).toBe(
     measured.sourceBytes,
   );

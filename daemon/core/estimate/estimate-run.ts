@@ -51,7 +51,7 @@ export function* estimating(request: EstimateRequest): Generator<void, RunEstima
     sourceBytes: plan.sourceBytes,
     outputBytes: allBytes,
     downloadBytes: request.downloadBytes,
-    fetchBytes: request.isFetchedApart === true ? 0 : sum(peers.map((each) => each.fetchBytes)),
+    fetchBytes: request.workersDownload === true ? 0 : sum(peers.map((each) => each.fetchBytes)),
     peers,
     weak: [
       ...placed.weak.map((weak) => ({ name: weak.offer.name, why: whyWeak(weak) })),
@@ -141,14 +141,14 @@ function named({ peers }: EstimateRequest, remedy: FitRemedy): Remedy {
   return { ...rest, name: peers.find((offer) => offer.peer === peer)?.name ?? peer };
 }
 
-function basisOf({ peers, downloadBytes, isFetchedApart }: EstimateRequest): string[] {
+function basisOf({ peers, downloadBytes, workersDownload }: EstimateRequest): string[] {
   const others = peers.filter(({ isLocal }) => !isLocal);
   const all = [
     others.length === 0
       ? 'with the speed that this machine has just measured'
       : 'with the speeds that the machines measured when they started',
     ...others.map(linkText),
-    downloadBytes === 0 ? '' : `from the hub at 100 Mbit/s${isFetchedApart ? ' each' : ''}`,
+    downloadBytes === 0 ? '' : `from the hub at 100 Mbit/s${workersDownload ? ' each' : ''}`,
     'if the disks are fast enough',
   ];
   return all.filter((sentence) => sentence !== '');

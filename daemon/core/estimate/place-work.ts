@@ -131,7 +131,7 @@ function stagesOf(
   workers: readonly EstimateOffer[],
   strong: (from: readonly EstimateOffer[], part: WeakPeer['for']) => EstimateOffer[],
 ): Pick<PlacedWork, 'stages' | 'whole' | 'unplaced' | 'homes' | 'linkBound'> {
-  const { measuring, searching, isFetchedApart } = request;
+  const { measuring, searching, workersDownload } = request;
   const work = runWorkOf(request);
   if (work === undefined) return { stages: [], whole: [], unplaced: undefined, linkBound: [] };
   const peers = strong(workers, 'layer').map(({ peer, diskBytes, isLocal, ...offer }) => ({
@@ -144,7 +144,7 @@ function stagesOf(
   }));
   const { layers, replicas, chunks = 0, positions = 0 } = { ...work, ...measuring };
   const left = { groups: Math.ceil(chunks / GROUP_CHUNKS), tokens: chunks * positions };
-  const sending = { isFetchedApart, byteSeconds: byteSeconds(workers[0]?.speed ?? 0) };
+  const sending = { workersDownload, byteSeconds: byteSeconds(workers[0]?.speed ?? 0) };
   const first = { ...sending, layers, mayCut: work.mayCut, peers, replicas, left };
   const asked = withWorkAhead(
     first,
@@ -169,11 +169,11 @@ function heldLayers(stages: readonly Stage[], local: PeerId | undefined): Placed
 
 /** The tasks of each machine. */
 function sharesOf(
-  { plan, isFetchedApart }: EstimateRequest,
+  { plan, workersDownload }: EstimateRequest,
   workers: readonly EstimateOffer[],
   held: PlacedWork['held'],
 ): { shares: ReadonlyMap<PeerId, readonly number[]>; limit: Limit | undefined } {
-  const schedule = new Schedule(plan, isFetchedApart);
+  const schedule = new Schedule(plan, workersDownload);
   for (const [peer, layers] of held)
     schedule.step({ kind: 'layers-held', peer, layers: [...layers] }, 0);
   schedule.step({ kind: 'peers-joined', peers: workers }, 0);
@@ -209,14 +209,14 @@ function workOf(
  * coordinator stores everything outside of layers for all.
  */
 function heldBytes(
-  { plan: { tasks }, measuring, isFetchedApart }: EstimateRequest,
+  { plan: { tasks }, measuring, workersDownload }: EstimateRequest,
   { isLocal }: EstimateOffer,
   own: ReadonlySet<number>,
   stage: Stage | undefined,
 ): number {
-  if (isLocal && isFetchedApart !== true) return 0;
+  if (isLocal && workersDownload !== true) return 0;
   const layers = stage === undefined ? new Set<number>() : layersOf(stage);
-  const isKeptForAll = isFetchedApart === true && measuring !== undefined;
+  const isKeptForAll = workersDownload === true && measuring !== undefined;
   const isKept = ({ tensor }: Task, index: number): boolean => {
     const layer = layerOf(tensor.name);
     if (layer === undefined && isKeptForAll) return isLocal;

@@ -99,7 +99,7 @@ export interface EstimateRequest {
   /** Bytes of the source that a hub still has to send. */
   readonly downloadBytes: number;
   /** Whether each machine downloads its own part, so that nothing is forwarded. */
-  readonly isFetchedApart?: boolean;
+  readonly workersDownload?: boolean;
   readonly windowed?: WindowedWork | undefined;
   /** As in load.ts. Default: 1. */
   readonly slowdown?: number;

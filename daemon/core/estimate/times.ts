@@ -79,8 +79,8 @@ function waitingSeconds(
   quantizing: number | null,
 ): number {
   const { homes, peers } = placed;
-  const { measuring, searching, isFetchedApart } = request;
-  if (homes === undefined || isFetchedApart) return 0;
+  const { measuring, searching, workersDownload } = request;
+  if (homes === undefined || workersDownload) return 0;
   const near = arrivalSeconds(homes.request, homes.stages);
   const arrivals = homes.stages.map((stage, at) => {
     const far = peers.map((peer) => fetchSeconds(homes.request, stage, peer));
@@ -132,9 +132,9 @@ export function scoreSeconds(
 }
 
 /** The largest share of the download that one machine has. */
-function downloadShare({ plan, isFetchedApart }: EstimateRequest, { peers }: PlacedWork): number {
+function downloadShare({ plan, workersDownload }: EstimateRequest, { peers }: PlacedWork): number {
   const sourceBytes = sum(plan.tasks.filter(hasSource).map(({ group }) => group.sourceBytes));
-  if (isFetchedApart !== true || sourceBytes === 0) return 1;
+  if (workersDownload !== true || sourceBytes === 0) return 1;
   return Math.max(...peers.map(({ heldBytes }) => heldBytes)) / sourceBytes;
 }
 
@@ -249,9 +249,9 @@ function stageSum(
 
 /** The time until all tasks are done; null if they never end. */
 function quantizingSeconds(request: EstimateRequest, { peers, held }: PlacedWork): number | null {
-  const { plan, costs, isFetchedApart } = request;
+  const { plan, costs, workersDownload } = request;
   const seconds = quantizeSeconds({
-    ...{ tasks: plan.tasks, held, isFetchedApart },
+    ...{ tasks: plan.tasks, held, workersDownload },
     offers: peers.map(({ offer }) => offer),
     workOf: (task) => (taskSeconds(task, costs) * costs.speed) / KERNELS_SHARE,
   });

@@ -258,9 +258,9 @@ function tensorsOf(
   mixing: Mixing,
 ): Pick<Target, 'free' | 'fixed'> {
   const { model, forward, importance: matrix } = mixing;
-  const { front, layers, head } = forward;
+  const { embedding, layers, head } = forward;
   const weights = [
-    ...front.lookups.map(({ table }) => table),
+    ...embedding.lookups.map(({ table }) => table),
     ...[...layers, head].flatMap((layer) => layer.weights),
   ];
   const passed = new Set(weights.flatMap(({ tensor, joined }) => [tensor, joined]));

@@ -35,7 +35,7 @@ import { smollm3 } from './families/smollm3.ts';
 import type { Described, DescribeOptions, Model, ModelFamily, ModelTensor } from './family.ts';
 import { modelFaults } from './faults.ts';
 import type { Forward } from './forward.ts';
-import { GgufFacts } from './gguf-facts.ts';
+import { GgufMetadata } from './gguf-facts.ts';
 import { isReleased } from './kit/released-families.ts';
 import { generalKeys } from './metadata/general-keys.ts';
 import { purposeOf, withPurpose, withQuestion } from './metadata/model-task.ts';
@@ -175,7 +175,7 @@ export function tensorsOf(checkpoint: Checkpoint): readonly ModelTensor[] {
 }
 
 /** The family of a GGUF's architecture; `facts` decide between several. */
-export function familyNamed(architecture: string, facts?: GgufFacts): ModelFamily | undefined {
+export function familyNamed(architecture: string, facts?: GgufMetadata): ModelFamily | undefined {
   const named = families.filter((family) => family.architecture === architecture);
   return (
     named.find(({ claims }) => facts && claims?.(facts)) ?? named.find(({ claims }) => !claims)
@@ -184,7 +184,7 @@ export function familyNamed(architecture: string, facts?: GgufFacts): ModelFamil
 
 /** Undefined for a GGUF that quantd can quantize, but not run. */
 export function familyOfGguf(model: Model): ModelFamily | undefined {
-  return familyNamed(model.shape.architecture, new GgufFacts(model));
+  return familyNamed(model.shape.architecture, new GgufMetadata(model));
 }
 
 export function findFamily({

@@ -18,7 +18,7 @@ import type { JsonObject } from '../checkpoint/json.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
 import type { KeyValue } from '../gguf/metadata.ts';
 import type { Forward, Scaling, StoredForm, Weight } from './forward.ts';
-import type { GgufFacts } from './gguf-facts.ts';
+import type { GgufMetadata } from './gguf-facts.ts';
 
 /** The source of a tensor's elements. */
 type TensorSource =
@@ -111,7 +111,7 @@ export interface ModelFamily {
   /** The entries of config.json's `architectures` that this file understands. */
   readonly classes: readonly string[];
   /** Set if other models have the same architecture: whether a GGUF is of this one. */
-  readonly claims?: (facts: GgufFacts) => boolean;
+  readonly claims?: (facts: GgufMetadata) => boolean;
   /** RoPE settings of config.json that only this family reads, so that no notice calls them ignored. */
   readonly ropeSettings?: readonly string[];
   /** What llama.cpp computes differently than config.json says, where no GGUF can change that. */
@@ -129,7 +129,7 @@ export interface ModelFamily {
    * Turns the metadata of a GGUF into the values of config.json that a forward pass needs.
    * @throws FaultError QD-3302 if a value is missing or of another kind
    */
-  configOf(facts: GgufFacts): JsonObject;
+  configOf(facts: GgufMetadata): JsonObject;
   /**
    * Only the tensors, for a checkpoint whose vocabulary is not here.
    * @throws FaultError as `describe` does

@@ -415,7 +415,7 @@ export interface Forward {
   readonly hiddenWidth: number;
   /** Rows of the embedding: every token id is below it. */
   readonly vocabulary: number;
-  readonly front: InputStage;
+  readonly embedding: InputStage;
   readonly layers: readonly Layer[];
   /**
    * The output head, for perplexity and the statistic of the output matrix: norm, collect, loss. Its one input

@@ -1,7 +1,7 @@
 /**
  * Reads a model's hyperparameters from the metadata and tensors of a GGUF.
  *
- *   Model (gguf-model.ts) ──▶ GgufFacts ──▶ ModelFamily.configOf ──▶ config.json values
+ *   Model (gguf-model.ts) ──▶ GgufMetadata ──▶ ModelFamily.configOf ──▶ config.json values
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -18,7 +18,7 @@ interface ReadModel {
   readonly tensors: readonly { readonly name: string; readonly shape: readonly number[] }[];
 }
 
-export class GgufFacts {
+export class GgufMetadata {
   /** The divisors of the RoPE frequencies, where a tensor holds them. */
   readonly factors: readonly number[] | undefined;
   readonly #architecture: string;

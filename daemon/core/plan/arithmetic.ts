@@ -26,10 +26,11 @@ export function arithmeticOf(
   model: Pick<MeasuredModel, 'layers' | 'positions'>,
   operations: Digests,
 ): string {
-  const { front, tables } = forward;
+  const { embedding, tables } = forward;
   const used = digestsOf(operations, usedOperations(forward, model.layers));
   const steps = canonicalJson({
-    front: { ...front, layer: stepsOf(front.layer) },
+    // This key is hashed into stored sums.
+    front: { ...embedding, layer: stepsOf(embedding.layer) },
     layers: model.layers.map(stepsOf),
   });
   const ropeAngles = tables.flatMap((table) => {

@@ -31,6 +31,6 @@ export const planFaults = {
     code: 'QD-4342',
     exit: exitCodes.usage,
     what: 'a metadata override would contradict the tensors of the file',
-    hint: 'leave this key as it is: it follows from the model',
+    hint: 'this key is derived from the model and cannot be set',
   },
 } as const satisfies Record<string, FaultKind>;

@@ -98,7 +98,7 @@ export interface Task {
   readonly columns: number;
   /** How much each column counts; only where one of the extents depends on it. */
   readonly importance?: Digested;
-  /** Of the matrix that the rows belong to, if its channels are scaled. */
+  /** The channel scales of this matrix, if it has any. */
   readonly factors?: ChannelFactors;
   /** Only where an extent is refined. They are large: whoever runs the task gets their values. */
   readonly moments?: { readonly digest: Uint8Array; readonly values?: Uint8Array };

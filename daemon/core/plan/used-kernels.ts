@@ -80,8 +80,8 @@ export function programDigest(sha256: Sha256, { types, operations }: SelfTests):
  * The self-tested operations that a measurement carries out.
  * @param layers that are run, with the head if it is measured: MeasuredModel.layers
  */
-export function usedOperations({ front }: Forward, layers: readonly Layer[]): Set<string> {
-  const names = [front.layer, ...layers].flatMap(({ operations, weights, precision }) => {
+export function usedOperations({ embedding }: Forward, layers: readonly Layer[]): Set<string> {
+  const names = [embedding.layer, ...layers].flatMap(({ operations, weights, precision }) => {
     const byName = new Map(weights.map((weight) => [weight.tensor, weight]));
     return operations.flatMap((operation) => testsOf(operation, byName, precision));
   });

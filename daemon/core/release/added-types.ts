@@ -19,7 +19,7 @@ import { lockedMmproj, releaseCommand } from './release-command.ts';
 interface Existing {
   readonly lock: PureLock;
   /** Its folder. */
-  readonly place: string;
+  readonly outDir: string;
   /** Files in the folder or left on other machines. An output that its publisher has deleted leaves the release. */
   readonly files: ReadonlySet<string>;
 }
@@ -31,9 +31,9 @@ interface Existing {
  */
 export function withKept(
   given: QuantizeRequest,
-  { lock, place, files }: Existing,
+  { lock, outDir, files }: Existing,
 ): { readonly request: QuantizeRequest; readonly kept: readonly string[] } {
-  const encoders = encodersOf(given, { lock, place, files });
+  const encoders = encodersOf(given, { lock, outDir, files });
   const asked = { ...given, mmproj: encoders.mmproj };
   const plain =
     asked.recipe && 'plain' in asked.recipe ? recipeFile.parse(asked.recipe.plain) : undefined;
@@ -64,7 +64,7 @@ export function withKept(
   const command = releaseCommand(
     { ...lock, wishes: { ...options, types } },
     {
-      at: (file) => `${place}/${file}`,
+      at: (file) => `${outDir}/${file}`,
       out: asked.out,
       isNamed: options.shareCalibration === true,
     },

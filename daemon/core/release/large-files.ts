@@ -30,6 +30,6 @@ function matcher(pattern: string): RegExp {
     if (mark === '?') return '[^/]';
     return mark.startsWith('*') ? '[^/]*' : `\\${mark}`;
   });
-  // Without a slash it is about the file's own name, in whatever folder.
+  // A pattern without a slash matches the basename.
   return new RegExp(pattern.includes('/') ? `^${text}$` : `(^|/)${text}$`);
 }

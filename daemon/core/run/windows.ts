@@ -91,8 +91,8 @@ function layerInPass(name: string, { layers, head }: Forward): number | undefine
 
 function windowsOfLayers({ forward, tensors }: RunnableModel): GrowingWindow[] {
   const byName = new Map(tensors.map((tensor) => [tensor.name, tensor]));
-  const { front, boundaries } = forward;
-  const ofTokens = [...front.lookups.map(({ table }) => table), ...front.layer.weights];
+  const { embedding, boundaries } = forward;
+  const ofTokens = [...embedding.lookups.map(({ table }) => table), ...embedding.layer.weights];
   const layers = [...forward.layers, forward.head];
   const windows: GrowingWindow[] = [];
   for (let from = 0, to = 1; to <= layers.length; to++) {

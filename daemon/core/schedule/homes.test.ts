@@ -135,7 +135,7 @@ test.each([
 );
 
 test('machines that download their own weights get equal shares', () => {
-  const request = { ...requestOf([GIGABIT, GIGABIT, GIGABIT], 8000), isFetchedApart: true };
+  const request = { ...requestOf([GIGABIT, GIGABIT, GIGABIT], 8000), workersDownload: true };
   expect(sharesOf(request)).toEqual([6, 6, 6, 6]);
 });
 

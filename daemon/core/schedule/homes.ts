@@ -39,7 +39,7 @@ export interface HomesRequest extends StageRequest {
   /** The layers before this one belong to earlier windows, and are not placed. Default: 0. */
   readonly firstLayer?: number;
   /** Whether each machine downloads its weights from a hub, so that the coordinator sends none. */
-  readonly isFetchedApart?: boolean;
+  readonly workersDownload?: boolean;
   /** The time that sending or receiving a byte takes from computing. Default: none. */
   readonly byteSeconds?: number;
   /** How many times slower than they offer the machines are taken to compute. Default: 1. */
@@ -119,7 +119,7 @@ function placeLayers(asked: HomesRequest): HomesPlacement {
     .map(timed)
     .reduce((best, each) => (each.seconds < best.seconds ? each : best), unordered);
   // Machines that download their own weights also gain by that, which the model leaves out.
-  const gainMin = request.isFetchedApart ? 0 : GAIN_MIN;
+  const gainMin = request.workersDownload ? 0 : GAIN_MIN;
   const stages = moveLayers(request, shared.placement.stages, (each) => runSeconds(request, each));
   const isGain = runSeconds(request, stages) <= (1 - gainMin) * alone.seconds;
   const placement = isGain ? { ...shared.placement, stages } : alone.placement;
@@ -159,18 +159,18 @@ function skewed(request: HomesRequest, peers: readonly StagePeer[], skew: number
   });
 }
 
-type Sending = Pick<HomesRequest, 'layers' | 'peers' | 'isFetchedApart' | 'byteSeconds'> &
+type Sending = Pick<HomesRequest, 'layers' | 'peers' | 'workersDownload' | 'byteSeconds'> &
   Pick<StageRequest, 'left'>;
 
 /** The seconds after which the machine of each stage has its weights, if none are across the internet. */
 export function arrivalSeconds(
-  { layers, peers, isFetchedApart, left }: Sending,
+  { layers, peers, workersDownload, left }: Sending,
   stages: readonly Stage[],
 ): number[] {
   let [sent, states] = [0, 0];
   return stages.map(({ from, to, peers: ids }) => {
     const before = sent;
-    for (const { lan, holds } of isFetchedApart
+    for (const { lan, holds } of workersDownload
       ? []
       : peers.filter(({ peer }) => ids.includes(peer))) {
       const lacking = layers.slice(from, to).filter((_, at) => !holds(from + at));

@@ -12,7 +12,6 @@
 
 import { assert } from '../../util/assert.ts';
 import { activationInputs, GroupProgress, type LayerRange, type Lease } from './group-progress.ts';
-import { LostWork } from './lost-work.ts';
 import type {
   MeasurementEffect,
   MeasurementEvent,
@@ -22,6 +21,7 @@ import type {
 } from './measurement-events.ts';
 import { freest, isUsable, type Peer } from './measuring-peer.ts';
 import { withOutputLayer, withoutOutputLayer } from './output-layer.ts';
+import { PeerBackoff } from './peer-backoff.ts';
 import { Placing } from './placing.ts';
 import { isSamePlacement, type Stage } from './stages.ts';
 import { Throughputs } from './throughput.ts';
@@ -53,7 +53,7 @@ export class Measurement {
   readonly #leases: Lease[] = [];
   readonly #touched = new Set<number>();
   readonly #paces: Throughputs;
-  readonly #lostWork = new LostWork();
+  readonly #backoff = new PeerBackoff();
   readonly #placing: Placing;
   #effects: MeasurementEffect[] = [];
   #offloaded: readonly number[] = [];
@@ -191,7 +191,7 @@ export class Measurement {
     this.#dropPeer(offer.peer);
     this.#away.delete(offer.peer);
     this.#placing.drop(offer.peer);
-    this.#peers.set(offer.peer, this.#lostWork.welcome(offer, this.#nowMs));
+    this.#peers.set(offer.peer, this.#backoff.onRejoin(offer, this.#nowMs));
     const held = this.#held.get(offer.peer) ?? new Set();
     for (const layer of offer.holds ?? []) held.add(layer);
     this.#held.set(offer.peer, held);
@@ -209,7 +209,7 @@ export class Measurement {
   #leave(id: PeerId): void {
     const peer = this.#peers.get(id);
     if (peer === undefined) return;
-    const isBroken = this.#lostWork.left(peer);
+    const isBroken = this.#backoff.left(peer);
     if (isBroken) this.#effects.push({ kind: 'broken', peer: id });
     this.#dropPeer(id);
     this.#away.set(id, { peer, untilMs: this.#nowMs + (isBroken ? 0 : AWAY_MS) });
@@ -276,7 +276,7 @@ export class Measurement {
     if (lease.phase === 'over') group.leases.push(lease);
     this.#close(lease, 'done');
     this.#hasBegun = true;
-    this.#lostWork.brought(id);
+    this.#backoff.onSuccess(id);
     const peer = this.#peers.get(id);
     if (peer === undefined) return;
     // It may have declined another lease meanwhile, and lost its stage by that.
@@ -313,7 +313,7 @@ export class Measurement {
   #openAgain(): void {
     let hasReturned = false;
     for (const peer of this.#peers.values()) {
-      if (!this.#lostWork.mayReturn(peer, this.#nowMs, this.#peers.values())) continue;
+      if (!this.#backoff.mayReturn(peer, this.#nowMs, this.#peers.values())) continue;
       hasReturned ||= !isUsable(peer);
       peer.closedUntilMs = 0;
     }

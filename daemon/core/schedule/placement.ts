@@ -46,7 +46,7 @@ export function levelSpeeds(speeds: readonly number[]): number[] {
 export class TaskInputs {
   readonly tasks: readonly Task[];
   /** Whether each machine downloads its source bytes, so that they do not pass the coordinator. */
-  readonly isFetchedApart: boolean;
+  readonly workersDownload: boolean;
   readonly #work: readonly number[];
   readonly #layers: readonly (number | 'head' | undefined)[];
   readonly #lastLayer: number;
@@ -55,9 +55,9 @@ export class TaskInputs {
   /** By peer, also if it left: tasks whose source bytes it has, and their sum. */
   readonly #stored = new Map<PeerId, { readonly tasks: Set<number>; bytes: number }>();
 
-  constructor(tasks: readonly Task[], isFetchedApart: boolean, workOf = taskWork) {
+  constructor(tasks: readonly Task[], workersDownload: boolean, workOf = taskWork) {
     this.tasks = tasks;
-    this.isFetchedApart = isFetchedApart;
+    this.workersDownload = workersDownload;
     this.#work = tasks.map(workOf);
     const nameOf = ({ tensor }: Task): string => tensor.originalName ?? tensor.name;
     const names = [...new Set(tasks.map(nameOf))];
@@ -124,7 +124,7 @@ export class TaskInputs {
     const [task, work = 0] = [this.tasks[index], this.#work[index]];
     if (task === undefined || !this.hasSource(index)) return noLoad();
     if (offer?.isLocal) return { ...noLoad(), tasks: 1, work };
-    return loadOf(task, work, this.isFetchedApart || (!!offer && this.has(offer.peer, index)));
+    return loadOf(task, work, this.workersDownload || (!!offer && this.has(offer.peer, index)));
   }
 }
 
@@ -150,7 +150,7 @@ export function placeTasks(
   const speeds = levelSpeeds(working.map(({ speed }) => speed));
   const levelled = working.map((offer, at) => ({ ...offer, speed: speeds[at] ?? 0 }));
   const { shares, free, load } = placeAtHomes(inputs, waiting, levelled);
-  const { parts, limit } = balance(shares, load, !inputs.isFetchedApart);
+  const { parts, limit } = balance(shares, load, !inputs.workersDownload);
   const unplaced = cut(
     inputs,
     free,
@@ -242,15 +242,15 @@ export interface QuantizeStage {
   readonly offers: readonly PeerOffer[];
   /** The layers of each home, as in the event `layers-held`. */
   readonly held?: ReadonlyMap<PeerId, Iterable<number>>;
-  readonly isFetchedApart?: boolean;
+  readonly workersDownload?: boolean;
   /** The work of a task, if it was measured; see task-costs.ts. */
   readonly workOf?: (task: Task) => number;
 }
 
 /** Predicts the seconds of the stage; infinite if the machines have no space for it. */
 export function quantizeSeconds(stage: QuantizeStage): number {
-  const { tasks, held = [], isFetchedApart = false, workOf } = stage;
-  const inputs = new TaskInputs(tasks, isFetchedApart, workOf);
+  const { tasks, held = [], workersDownload = false, workOf } = stage;
+  const inputs = new TaskInputs(tasks, workersDownload, workOf);
   for (const [peer, layers] of held) inputs.hold(peer, layers);
   const offers = stage.offers.filter(({ speed }) => speed > 0);
   const { shares, load } = placeAtHomes(inputs, [...tasks.keys()], offers);

@@ -94,15 +94,15 @@ export class Schedule {
   #ended = false;
   #nowMs = 0;
 
-  /** @param isFetchedApart whether each machine downloads the source bytes of its tasks */
-  constructor(plan: Plan, isFetchedApart = false) {
+  /** @param workersDownload whether each machine downloads the source bytes of its tasks */
+  constructor(plan: Plan, workersDownload = false) {
     this.#plan = plan;
     this.#stored = plan.outputs.map((output) => new Uint8Array(output.extents.length));
     this.#missing = plan.outputs.map((output) => output.extents.length);
     this.#outputState = plan.outputs.map(() => 'open');
     this.#holders = new Uint8Array(plan.tasks.length);
     this.#unassigned = plan.tasks.length;
-    this.#inputs = new TaskInputs(plan.tasks, isFetchedApart);
+    this.#inputs = new TaskInputs(plan.tasks, workersDownload);
   }
 
   /** @param nowMs milliseconds of a monotonic clock */

@@ -69,7 +69,7 @@ function leasedTask(idle: Backlog, owner: Backlog, stage: Stage): number | undef
 }
 
 function needsSource({ offer }: Backlog, task: number, { inputs }: Stage): boolean {
-  return (!offer.isLocal || inputs.isFetchedApart) && !inputs.has(offer.peer, task);
+  return (!offer.isLocal || inputs.workersDownload) && !inputs.has(offer.peer, task);
 }
 
 /** When `idle` would have answered the task; infinite if it cannot, or would hold up the coordinator. */
@@ -81,7 +81,7 @@ function finishSeconds(idle: Backlog, owner: Backlog, task: number, stage: Stage
     needsSource(idle, task, stage) && inputs.sourceBytes(task) > inputs.spaceOf(offer);
   if (!inputs.hasSource(task) || isTooLarge) return Number.POSITIVE_INFINITY;
   const seconds = idle.secondsWith(load, nowMs);
-  if (offer.isLocal || inputs.isFetchedApart) return seconds;
+  if (offer.isLocal || inputs.workersDownload) return seconds;
   // Between two workers the coordinator's part stays the same, but its link may be what delays the owner.
   if (owner.offer.isLocal && !isWorthSending(owner.offer.speed, offer, load))
     return Number.POSITIVE_INFINITY;

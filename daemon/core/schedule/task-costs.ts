@@ -106,7 +106,7 @@ function movingSeconds(
   [sending, receiving]: readonly [number, number],
 ): number {
   if (link === undefined || speed === 0) return 0;
-  // The speed of a link was measured with the processors' part in it.
+  // The link speed includes the CPU overhead.
   const least = 1 / Math.max(link.toBytesPerSecond, link.fromBytesPerSecond);
   return (
     (sending + tasks * LEASE_BYTES) * Math.min(least, SENDING_WORK / speed) +

@@ -36,7 +36,7 @@ const SLOW_TIMES = 4;
 const FAST_AGAIN_TIMES = 2;
 // Shorter delays come from the machine's other work.
 const SLOW_MS_MIN = 10_000;
-// A single pause makes no peer slow, and old leases no longer count.
+// One stall does not mark a peer as slow, and old leases no longer count.
 const LEASES_OBSERVED = 4;
 
 export class Throughputs {

@@ -102,17 +102,17 @@ function probingPass(
   const matrix = tensors.get(weight);
   if (matrix !== undefined) tensors.set(`${OF_SOURCE}${weight}`, matrix);
   const scored = scoredModel(forward, { positions }, forward);
-  const probeStarts = probes.map((probe) => probeStart(new Set(probe), forward.front, scored));
+  const probeStarts = probes.map((probe) => probeStart(new Set(probe), forward.embedding, scored));
   return { ...source, model: { ...scored, probes, probeStarts }, tensors };
 }
 
 function probeStart(
   probe: ReadonlySet<TensorName>,
-  front: Forward['front'],
+  embedding: Forward['embedding'],
   { layers, boundaries }: MeasuredModel,
 ): number {
   const isRounded = ({ tensor }: Weight): boolean => probe.has(tensor);
-  if ([...front.lookups.map(({ table }) => table), ...front.layer.weights].some(isRounded))
+  if ([...embedding.lookups.map(({ table }) => table), ...embedding.layer.weights].some(isRounded))
     return 0;
   const first = layers.findIndex(({ weights }) => weights.some(isRounded));
   return Math.max(0, boundaries.slice(0, first + 1).findLastIndex(Boolean));
@@ -213,8 +213,8 @@ function countedAs(type: Weight['type'], weight: Weight): Weight {
 
 function withWeights(forward: Forward, change: (weight: Weight) => Weight): Forward {
   const of = (layer: Layer): Layer => ({ ...layer, weights: layer.weights.map(change) });
-  const front = { ...forward.front, layer: of(forward.front.layer) };
-  return { ...forward, front, layers: forward.layers.map(of), head: of(forward.head) };
+  const embedding = { ...forward.embedding, layer: of(forward.embedding.layer) };
+  return { ...forward, embedding, layers: forward.layers.map(of), head: of(forward.head) };
 }
 
 /** The head as far as the input of its output matrix. */

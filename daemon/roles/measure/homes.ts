@@ -49,13 +49,13 @@ export class Homes {
   readonly #fragments = new WeakMap<object, FragmentDigests>();
   readonly #noticed = new Set<PeerId>();
   #folder: { readonly run: RunId; readonly close: (isSealed: boolean) => void } | undefined;
-  /** With the machines and speeds that they were chosen for. */
+  /** The stages, and the machines and speeds that they were chosen for. */
   #placed: { readonly stages: readonly Stage[]; readonly among: string } | undefined;
   #layerBytes: readonly number[] = [];
   /** What workers keep besides the weights, for each byte of them. */
   #keptShare = 0;
   #work: RunWork | undefined;
-  /** Takes the place of `#work` while one of several windows runs. */
+  /** This replaces `#work` while one of several windows runs. */
   #window: WindowWork | undefined;
   readonly provenance: Provenance;
   #downloads: FileChains | undefined;
@@ -173,11 +173,11 @@ export class Homes {
   }
 
   /** Gives every layer a home before its weights are quantized, if passes follow. */
-  settle(stage: 'search' | 'quantize', isFetchedApart: boolean): void {
+  settle(stage: 'search' | 'quantize', workersDownload: boolean): void {
     const work = this.#window ?? this.#work;
     const laterTokens = this.#window?.tokens ?? this.#work?.scoreTokens;
     if (work === undefined || (stage === 'quantize' && laterTokens === 0)) return;
-    const pass = { ...work, left: { groups: 1, tokens: 0 }, isFetchedApart };
+    const pass = { ...work, left: { groups: 1, tokens: 0 }, workersDownload };
     for (const { from, to, peers } of this.place(stage, pass) ?? []) {
       const layers = Array.from({ length: to - from }, (_, at) => from + at);
       for (const peer of peers) this.learn(peer, layers);
@@ -204,7 +204,7 @@ export class Homes {
     return new Set(fitting.map(({ peer }) => peer));
   }
 
-  /** As `withSpaceFor`, for what stays until the run ends. */
+  /** Reserves space until the run ends, and returns the workers that have it. */
   reserve(share: number): Set<PeerId> {
     const keepers = this.withSpaceFor(share);
     if (keepers.size > 0) this.#keptShare += share;

@@ -7,18 +7,18 @@ import { InputEmbeddings, type InputEmbeddingsParts } from './input-embeddings.t
 test('a chunk that fails while others take its space fails once, and is begun anew', async () => {
   const width = 20 * 1024 * 1024;
   const reads: { resolve: () => void; reject: (error: Error) => void }[] = [];
-  const place = () =>
+  const locate = () =>
     new Promise((resolve, reject) => reads.push({ resolve: () => resolve({}), reject }));
   const hidden = { register: 'hidden', width };
   const layer = { reads: [hidden], leaves: [], operations: [] };
   const lookups = [{ into: 'hidden', table: { tensor: 'embedding' }, factor: 1 }];
-  const front = new InputEmbeddings({
+  const embedding = new InputEmbeddings({
     ...{ model, tokens: () => Int32Array.of(1), kernels: { embed: async () => undefined } },
-    frontOf: () => ({ front: { lookups, layer }, place }),
+    findEmbedding: () => ({ embedding: { lookups, layer }, locate }),
   } as unknown as InputEmbeddingsParts);
 
-  const first = front.state(0);
-  const second = front.state(1);
+  const first = embedding.state(0);
+  const second = embedding.state(1);
   reads[1]?.resolve();
   expect(await second).toHaveLength(1);
   reads[0]?.reject(new Error('the disk is gone'));
@@ -26,7 +26,7 @@ test('a chunk that fails while others take its space fails once, and is begun an
   // A promise that nobody has heard would end the process, and here the test.
   await new Promise((resolve) => setImmediate(resolve));
 
-  const again = front.state(0);
+  const again = embedding.state(0);
   expect(reads).toHaveLength(3);
   reads[2]?.resolve();
   expect(await again).toHaveLength(1);

@@ -19,16 +19,16 @@ export interface InputEmbeddingsParts {
   /** The token ids of a chunk. */
   readonly tokens: (chunk: number) => Int32Array;
   /** The embeddings of a chunk: in a pass through several files, those of its file. */
-  readonly frontOf: (chunk: number) => FrontWeights;
+  readonly findEmbedding: (chunk: number) => EmbeddingWeights;
   readonly kernels: ForwardKernels;
   /** If a file is scored: what the source's pass has listed for a chunk. */
   readonly reference?: ((chunk: number) => Promise<Float32Array>) | undefined;
 }
 
-export interface FrontWeights {
-  readonly front: Forward['front'];
+export interface EmbeddingWeights {
+  readonly embedding: Forward['embedding'];
   /** Resolves when a weight is on this machine, with its location. */
-  readonly place: (tensor: string) => Promise<PlacedWeight>;
+  readonly locate: (tensor: string) => Promise<PlacedWeight>;
 }
 
 type Registers = ReadonlyMap<Register, Float32Array>;
@@ -45,7 +45,7 @@ const CACHE_BYTES = 64 * 1024 * 1024;
 export class InputEmbeddings {
   readonly #parts: InputEmbeddingsParts;
   readonly #begun = new Map<number, Begun>();
-  readonly #layers = new Map<Forward['front'], Promise<PreparedLayer>>();
+  readonly #layers = new Map<Forward['embedding'], Promise<PreparedLayer>>();
   #bytes = 0;
 
   constructor(parts: InputEmbeddingsParts) {
@@ -58,7 +58,7 @@ export class InputEmbeddings {
     const cut = this.#parts.model.boundaries[0] ?? [];
     return cut.map(({ register }) => {
       const numbers = registers.get(register);
-      assert(numbers !== undefined, `the front leaves ${register}`);
+      assert(numbers !== undefined, `the embedding leaves ${register}`);
       return numbers;
     });
   }
@@ -75,13 +75,13 @@ export class InputEmbeddings {
         ),
       );
     }
-    const { slices } = forward.front;
+    const { slices } = forward.embedding;
     if (inputs.length === 0) return [];
     const registers = await this.#begin(chunk);
     return inputs.map(({ register, width }) => {
       const isSlice = register === slices?.into;
       const whole = registers.get(isSlice ? slices.from : register);
-      assert(whole !== undefined, `the front leaves ${register}`);
+      assert(whole !== undefined, `the embedding leaves ${register}`);
       return isSlice ? cutSlice(whole, width, layer, model.positions) : whole;
     });
   }
@@ -131,9 +131,9 @@ export class InputEmbeddings {
   }
 
   async #make(chunk: number): Promise<Registers> {
-    const { model, kernels, tokens, frontOf } = this.#parts;
-    const { front, place } = frontOf(chunk);
-    const { lookups, layer } = front;
+    const { model, kernels, tokens, findEmbedding } = this.#parts;
+    const { embedding, locate } = findEmbedding(chunk);
+    const { lookups, layer } = embedding;
     const ids = tokens(chunk);
     const positions = ids.length;
     const registers = new Map<Register, Float32Array>();
@@ -143,27 +143,27 @@ export class InputEmbeddings {
     for (const lookup of lookups) {
       const { into, table, factor } = lookup;
       const rows = registers.get(into);
-      assert(rows !== undefined, `the front reads ${into}`);
+      assert(rows !== undefined, `the embedding reads ${into}`);
       const isRounded = roundedOf(model, chunk, [table]).length > 0;
-      await kernels.embed(await place(table.tensor), rowsOf(lookup, ids), factor, rows, isRounded);
+      await kernels.embed(await locate(table.tensor), rowsOf(lookup, ids), factor, rows, isRounded);
       checkRows(lookup, ids, rows);
     }
     if (layer.operations.length > 0) {
-      const prepared = await this.#prepare({ front, place });
+      const prepared = await this.#prepare({ embedding, locate });
       const scratch = new Uint8Array(prepared.scratchBytes(1, positions));
       await prepared.run({ chunks: 1, positions, state: registers, scratch });
     }
     return registers;
   }
 
-  #prepare({ front, place }: FrontWeights): Promise<PreparedLayer> {
-    const { layer } = front;
+  #prepare({ embedding, locate }: EmbeddingWeights): Promise<PreparedLayer> {
+    const { layer } = embedding;
     const prepared =
-      this.#layers.get(front) ??
-      Promise.all(layer.weights.map((weight) => place(weight.tensor))).then((placed) =>
+      this.#layers.get(embedding) ??
+      Promise.all(layer.weights.map((weight) => locate(weight.tensor))).then((placed) =>
         this.#parts.kernels.prepareLayer(layer, placed, []),
       );
-    this.#layers.set(front, prepared);
+    this.#layers.set(embedding, prepared);
     return prepared;
   }
 }

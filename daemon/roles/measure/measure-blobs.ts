@@ -15,7 +15,7 @@ import type { PassLeases } from './pass-leases.ts';
 import { chunkOf, type Measuring } from './prepare-measure.ts';
 import { gather } from './stage-io.ts';
 
-interface MeasureBlobsParts extends Pick<OwnStage, 'front' | 'input' | 'kept'> {
+interface MeasureBlobsParts extends Pick<OwnStage, 'embedding' | 'input' | 'kept'> {
   readonly of: Measuring;
   readonly network: Network;
   readonly homes: Pick<Homes, 'fragmentsOf'>;
@@ -31,7 +31,7 @@ const INPUTS_CACHED = 8;
 export function measureBlobs(
   parts: MeasureBlobsParts,
 ): BlobProvider & Pick<LayerFragments, 'allow'> {
-  const { of, network, front, input, kept, sourcesFor } = parts;
+  const { of, network, embedding, input, kept, sourcesFor } = parts;
   const { model, calibration, variants } = of;
   const fragments = new LayerFragments({ ...of, ...parts });
   const relay = new ActivationRelay(network, parts.stop.signal);
@@ -47,7 +47,7 @@ export function measureBlobs(
   const whole = async (peer: PeerId, blob: BlobName): Promise<Uint8Array | undefined> => {
     if (blob.kind === 'description') return parts.leases.descriptionOf(blob.digest);
     if (blob.kind === 'layer-fragments') return await fragments.of(peer, blob.layer, blob.variant);
-    if (blob.kind === 'layer-inputs') return gather(await front.inputs(blob.layer, blob.chunk));
+    if (blob.kind === 'layer-inputs') return gather(await embedding.inputs(blob.layer, blob.chunk));
     if (blob.kind !== 'state') return undefined;
     if (stateBytes(model.boundaries[blob.boundary] ?? [], model.positions) !== blob.bytes)
       return undefined;

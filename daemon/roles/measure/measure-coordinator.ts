@@ -125,12 +125,12 @@ export class MeasureCoordinator {
           })
         : undefined;
     this.own = openOwnStage(of, ports);
-    const { stage, front, input, kept } = this.own;
-    const served = { of, homes, leases, front, input, kept, stop: this.stop };
+    const { stage, embedding, input, kept } = this.own;
+    const served = { of, homes, leases, embedding, input, kept, stop: this.stop };
     this.#blobs =
       network && measureBlobs({ ...served, network, sourcesFor: this.#sourcesFor.bind(this) });
     const keepSums = this.#keepOwnSums.bind(this);
-    const atHand = { front, input, keepSums, pagedSums: of.paged?.allocate };
+    const atHand = { embedding, input, keepSums, pagedSums: of.paged?.allocate };
     this.machines = new Machines<StageLease, typeof COUNTS>({
       cluster: network && { network, run },
       expelled: homes.provenance.expelled,

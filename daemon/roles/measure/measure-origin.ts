@@ -38,7 +38,7 @@ interface MeasuredPieces {
   /** The pieces of each layer, with the head if it is measured. */
   readonly layers: readonly (readonly FilePiece[])[];
   /** The pieces of the embeddings. */
-  readonly front: readonly FilePiece[];
+  readonly embedding: readonly FilePiece[];
   /** All pieces that outputs need, if there are outputs; those of layers and embeddings included. */
   readonly all: readonly FilePiece[];
   /** The sums that are measured already. */
@@ -53,9 +53,9 @@ export async function openMeasuredChains(
   wanted: MeasuredPieces,
   ports: MeasureOriginPorts,
 ): Promise<FileChains | undefined> {
-  const { source, keepSource, layers, front, all, files, fileDigests } = wanted;
+  const { source, keepSource, layers, embedding, all, files, fileDigests } = wanted;
   const { sha256, clock, kernels } = ports;
-  const pieces = piecesByFile([...layers.flat(), ...front, ...all]);
+  const pieces = piecesByFile([...layers.flat(), ...embedding, ...all]);
   const sharing = { request: { keepSource }, source, network: ports.network, store: ports.store };
   const shared = await sharedOf(sharing, [...pieces.keys()]);
   const segments = segmentsOf(pieces, files);
@@ -72,7 +72,7 @@ export async function openMeasuredChains(
     run: runId(sha256, [...wanted.fields, recorded.name]),
     records: recorded.records,
     pieces: ownPieces(shared, { sha256, clock, kernels }),
-    own: new Set([...front.map(pieceKey), ...others]),
+    own: new Set([...embedding.map(pieceKey), ...others]),
     dropMade: () => wanted.store.clear(),
   });
 }
@@ -99,11 +99,11 @@ export function isRunOn({ records }: FileChains, { layers }: MeasuredPieces): bo
 }
 
 /** The pieces behind the stored sums: all layers up to theirs, and the embeddings. */
-function usedFor({ store, layers, front }: MeasuredPieces): FilePiece[] {
+function usedFor({ store, layers, embedding }: MeasuredPieces): FilePiece[] {
   const stored = store.list();
   if (stored.length === 0) return [];
   const last = stored.reduce((most, { layer }) => Math.max(most, layer), 0);
-  return [...front, ...layers.slice(0, last + 1).flat()];
+  return [...embedding, ...layers.slice(0, last + 1).flat()];
 }
 
 interface Recorded {

@@ -58,10 +58,10 @@ import {
 export interface Reused {
   readonly matrix: ImportanceMatrix;
   readonly measuredAt: Date;
-  /** Those that describe the calibration and the matrix. */
+  /** The events that describe the calibration and the matrix. */
   readonly events: readonly RunEvent[];
   readonly moments?: GramStore;
-  /** Set if outputs were written as drafts meanwhile: it covers all inputs of the measurement. */
+  /** The id of the drafts, if any were written. It covers all inputs of the measurement. */
   readonly draftId?: string;
 }
 
@@ -78,7 +78,7 @@ export interface Measured extends Omit<Reused, 'measuredAt'> {
 
 /** What a pass has left. */
 export interface PassResult extends Pick<Measured, 'shares' | 'chains'> {
-  /** Without those that were left out. */
+  /** The number of chunks, excluding those that were left out. */
   readonly chunks: number;
   readonly sumsOf: (layer: number) => Promise<Uint8Array>;
   /** Bytes of activations that have passed between machines. */
@@ -271,7 +271,7 @@ export async function matrixOf(
   return { entries: sortedByName(entries), datasets, chunkCount: chunks, chunkSize };
 }
 
-/** Not if all sums were stored already and made from a complete local source. */
+/** No proof is needed if all sums are stored, and were made from a complete local source. */
 function needsChains({ model, calibration, store, isRunOn }: Measuring): boolean {
   const groups = [...groupSizes(calibration.chunks.length).keys()];
   return (

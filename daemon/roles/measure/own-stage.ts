@@ -15,7 +15,7 @@ import { type PassInput, Stage, type Variant } from './stage.ts';
 import { gather } from './stage-io.ts';
 
 export interface OwnStage {
-  readonly front: InputEmbeddings;
+  readonly embedding: InputEmbeddings;
   readonly input: PassInput;
   readonly stage: Stage;
   readonly kept: BlobStore;
@@ -26,7 +26,7 @@ export interface OwnStage {
 const EMBEDDING_THREADS = 1;
 
 export function openOwnStage(of: Measuring, ports: MeasurePorts): OwnStage {
-  const { front, variantOf, close: closeWeights } = openOwnWeights(of, ports);
+  const { embedding, variantOf, close: closeWeights } = openOwnWeights(of, ports);
   const kept = new BlobStore({ ...ports, memoryBytes: ports.offer.memoryBytes });
   const stage = new Stage(
     { ...ports, kept, memoryBytes: ports.offer.memoryBytes },
@@ -36,25 +36,25 @@ export function openOwnStage(of: Measuring, ports: MeasurePorts): OwnStage {
     stage.close();
     closeWeights();
   };
-  return { front, input: inputOf(of, front), stage, kept, close };
+  return { embedding, input: inputOf(of, embedding), stage, kept, close };
 }
 
-function inputOf({ window }: Measuring, front: InputEmbeddings): PassInput {
+function inputOf({ window }: Measuring, embedding: InputEmbeddings): PassInput {
   if (window !== undefined && window.from > 0)
     return { boundary: window.from, read: (chunk) => window.readInput(chunk) };
-  return { boundary: 0, read: async (chunk) => gather(await front.state(chunk)) };
+  return { boundary: 0, read: async (chunk) => gather(await embedding.state(chunk)) };
 }
 
 function openOwnWeights(of: Measuring, ports: MeasurePorts) {
   const { reference, forward, model, chains, calibration } = of;
   const embeddingKernels = ports.openForward(EMBEDDING_THREADS);
-  const locate = (
+  const locatePieces = (
     wanted: readonly WeightSource[],
     passed: PassedModel,
   ): Promise<WeightPiece[][]> =>
     chains === undefined ? placesOf(wanted, passed) : fetchedPlaces(wanted, chains);
   const all = [...calibration.chunks, ...calibration.reserve];
-  const front = new InputEmbeddings({
+  const embedding = new InputEmbeddings({
     forward,
     model,
     reference: reference && ((chunk) => reference(chunkOf(of, chunk).chunk)),
@@ -64,26 +64,30 @@ function openOwnWeights(of: Measuring, ports: MeasurePorts) {
       assert(tokens !== undefined, `the calibration has a chunk ${chunk}`);
       return tokens;
     },
-    frontOf: (chunk) => {
+    findEmbedding: (chunk) => {
       const passed = of.variants[chunkOf(of, chunk).variant];
       assert(passed !== undefined, `the pass has a chunk ${chunk}`);
-      const place = async (tensor: string) => {
+      const locate = async (tensor: string) => {
         const wanted = passed.sourceOf(tensor);
-        const [pieces = []] = await locate([wanted], passed);
+        const [pieces = []] = await locatePieces([wanted], passed);
         return { weight: wanted.weight, pieces };
       };
-      return { front: passed.forward.front, place };
+      return { embedding: passed.forward.embedding, locate };
     },
   });
   const variantOf = (index = 0): Variant => {
     const passed = of.variants[index];
     assert(passed !== undefined, `the pass has a file ${index}`);
-    return { ...passed, index, weights: { locate: (_, wanted) => locate(wanted, passed) } };
+    return {
+      ...passed,
+      index,
+      weights: { locate: (_, wanted) => locatePieces(wanted, passed) },
+    };
   };
   const close = (): void => {
-    for (const each of [front, embeddingKernels]) each.close();
+    for (const each of [embedding, embeddingKernels]) each.close();
   };
-  return { front, variantOf, close };
+  return { embedding, variantOf, close };
 }
 
 /** The locations of each weight's pieces on this machine, once they are downloaded. */
@@ -105,10 +109,10 @@ async function fetchedPlaces(
   return located;
 }
 
-/** One piece after the other, since `place` may have it in memory. */
+/** One piece after the other, since `locate` may have it in memory. */
 async function placesOf(
   wanted: readonly WeightSource[],
-  { source, place }: PassedModel,
+  { source, locate }: PassedModel,
 ): Promise<WeightPiece[][]> {
   const all: WeightPiece[][] = [];
   for (const { pieces } of wanted) {
@@ -116,7 +120,7 @@ async function placesOf(
     for (const piece of pieces) {
       const path = source.path?.(piece.file);
       const own = path === undefined ? source.merged?.locate(piece) : { ...piece, path };
-      const found = place === undefined ? own && [own] : await place(piece);
+      const found = locate === undefined ? own && [own] : await locate(piece);
       assert(found !== undefined, 'a checkpoint lies in files');
       placed.push(...found);
     }

@@ -57,7 +57,7 @@ export class PassLeases {
       positions: model.positions,
       results: resultLayers(model).filter((layer) => from <= layer && layer < to),
       replicas: options.replicas,
-      isFetchedApart: chains !== undefined,
+      workersDownload: chains !== undefined,
       firstLayer: from,
       layers: layerCosts(model, weights.map(sourceBytesOf)).slice(0, to),
       storesOutput: to < model.layers.length,

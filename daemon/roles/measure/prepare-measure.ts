@@ -111,7 +111,7 @@ export interface Prepared extends Pass {
   readonly weights: readonly (readonly WeightSource[])[];
   /** The source of a weight by name, embeddings included. */
   readonly sourceOf: (tensor: string) => WeightSource;
-  readonly front: readonly WeightSource[];
+  readonly embedding: readonly WeightSource[];
   /** The folder of the sums. */
   readonly id: string;
   /** The inputs of the run's id. */
@@ -135,8 +135,8 @@ export interface Fetching {
 export interface PassedModel extends Prepared {
   readonly source: Pick<Source, 'read' | 'path' | 'merged'>;
   /** The location of a piece on this machine, if the source has no paths. */
-  readonly place?: (piece: LayerPiece) => Promise<WeightPiece[]>;
-  /** Frees what `place` has stored; it is called after each window. */
+  readonly locate?: (piece: LayerPiece) => Promise<WeightPiece[]>;
+  /** Frees what `locate` has stored; it is called after each window. */
   readonly release?: (() => Promise<void>) | undefined;
   /** As in StageLease. */
   readonly outputs?: readonly string[] | undefined;
@@ -275,9 +275,12 @@ export async function preparePass(
   const { forward, model, tensors, fileDigests, purpose } = pass;
   const sources = (weights: Parameters<typeof weightSources>[0]): WeightSource[] =>
     weightSources(weights, tensors, fileDigests);
-  const { front } = forward;
-  const fronts = sources([...front.lookups.map(({ table }) => table), ...front.layer.weights]);
-  const named = new Map(fronts.map((each) => [each.weight.tensor, each]));
+  const { embedding } = forward;
+  const embeddings = sources([
+    ...embedding.lookups.map(({ table }) => table),
+    ...embedding.layer.weights,
+  ]);
+  const named = new Map(embeddings.map((each) => [each.weight.tensor, each]));
   const { sha256, measurements } = ports;
   const names = namesOf(pass, calibration, ports);
   await settleEarlierSums(names, { measurements, sha256 }, report);
@@ -287,10 +290,10 @@ export async function preparePass(
     weights: model.layers.map((layer) => sources(layer.weights)),
     sourceOf: (tensor) => {
       const found = named.get(tensor);
-      assert(found !== undefined, `the front has a weight ${tensor}`);
+      assert(found !== undefined, `the embedding has a weight ${tensor}`);
       return found;
     },
-    front: fronts,
+    embedding: embeddings,
     id,
     fields: [...names.fields, names.arithmetic, purpose],
     files: await measurements.open(id),
@@ -316,7 +319,7 @@ export async function localFetching(
 /** Downloads the whole source, or prepares the download of each machine's own part. */
 export async function openFetching(
   request: Pick<MeasureRequest, 'source' | 'described' | 'fileDigests' | 'keepSource'>,
-  { id, fields, files, weights, front, model }: Prepared,
+  { id, fields, files, weights, embedding, model }: Prepared,
   ports: MeasurePorts,
   { progress, drain, resumes }: Pick<MeasureContext, 'progress' | 'drain'> & { resumes?: boolean },
 ): Promise<Fetching> {
@@ -330,7 +333,7 @@ export async function openFetching(
     keepSource,
     files: described.files,
     layers: weights.map((layer) => layer.flatMap(({ pieces }) => pieces)),
-    front: front.flatMap(({ pieces }) => pieces),
+    embedding: embedding.flatMap(({ pieces }) => pieces),
     all: resumes ? tensorPieces(modelRead(described).tensors, fileDigests) : [],
     store,
   };

@@ -85,7 +85,7 @@ export interface PassInput {
 
 /** What a lease need not exchange with the coordinator. */
 interface AtHand {
-  readonly front?: Pick<InputEmbeddings, 'inputs'>;
+  readonly embedding?: Pick<InputEmbeddings, 'inputs'>;
   /** The activations before the first layer that runs. */
   readonly input?: PassInput;
   readonly pagedSums?: StageIo['pagedSums'];
@@ -234,7 +234,7 @@ export class Stage {
 
   #reading(
     work: Work<StageLease>,
-    { front, input }: AtHand,
+    { embedding, input }: AtHand,
   ): Pick<StageIo, 'readState' | 'readInputs'> {
     const { run } = this.#of;
     const { boundaries, layers, positions } = this.model;
@@ -245,7 +245,7 @@ export class Stage {
         await this.#fill(work, { kind: 'state', run, boundary, chunk, bytes }, into, signal);
       },
       readInputs: async (layer, chunk, into, signal) => {
-        if (front) return scatter(gather(await front.inputs(layer, chunk)), into);
+        if (embedding) return scatter(gather(await embedding.inputs(layer, chunk)), into);
         const { period } = work.request;
         // Other layers than the head take their inputs from embeddings, which differ between the repeats.
         const key = period && layer === layers.length - 1 ? chunk % period : undefined;

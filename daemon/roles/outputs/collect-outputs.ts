@@ -147,7 +147,7 @@ interface FinishEvents {
  */
 export async function finishOutputs(
   opened: OpenedAssemblers,
-  isLeft: boolean,
+  keepsOutputsRemote: boolean,
   parts: FinishParts,
   { onOutput, onNotice }: FinishEvents,
 ): Promise<void> {
@@ -158,13 +158,13 @@ export async function finishOutputs(
     if (await remote.end(true)) await record.remove(remote.output);
     else onNotice(`${remote.name} may still have a copy of ${file}, which is now on this machine`);
   };
-  if (!isLeft && remotes.length > 0) {
+  if (!keepsOutputsRemote && remotes.length > 0) {
     // Each byte is fetched and then verified.
     const bytes = remotes.reduce((sum, { remote }) => sum + remote.output.layout.fileBytes, 0);
     progress.begin('collect', 2 * bytes);
   }
   for (const { index, remote } of remotes) {
-    if (isLeft) {
+    if (keepsOutputsRemote) {
       onOutput(index, remote.sha256, remote.name, remote.path);
       await remote.end(false);
       continue;

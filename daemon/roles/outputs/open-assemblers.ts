@@ -67,7 +67,7 @@ interface SpreadParts {
   /** Whether new outputs go to all machines; otherwise to this one. */
   readonly isWanted: boolean;
   /** Whether sealed outputs stay on their machines; then this one needs no space for them. */
-  readonly isLeft: boolean;
+  readonly keepsOutputsRemote: boolean;
   readonly offer: Offer;
   /** Set if the source is streamed: the space that this machine needs for it. The others store none of it. */
   readonly workBytes?: number | undefined;
@@ -334,7 +334,7 @@ class Opening {
         }),
       );
     }
-    await this.#checkSpace(spread?.isLeft === true);
+    await this.#checkSpace(spread?.keepsOutputsRemote === true);
   }
 
   async #placesOf(waiting: readonly PlannedOutput[]): Promise<readonly string[]> {
@@ -383,10 +383,10 @@ class Opening {
   }
 
   /** If outputs are collected, this machine needs space for all of them in the end. */
-  async #checkSpace(isLeft: boolean): Promise<void> {
+  async #checkSpace(keepsOutputsRemote: boolean): Promise<void> {
     const { directory } = this.#parts;
     const collected = [...this.#remotes.values()].reduce(
-      (sum, { output }) => sum + (isLeft ? 0 : output.layout.fileBytes),
+      (sum, { output }) => sum + (keepsOutputsRemote ? 0 : output.layout.fileBytes),
       0,
     );
     const needed = this.#bytesToWriteHere() + collected;

@@ -46,7 +46,7 @@ export interface PlannedHead extends LaterOutput {
 
 interface ReleaseFolder {
   readonly described: DescribedSource;
-  readonly place: string;
+  readonly outDir: string;
 }
 
 export interface LockedHead {
@@ -60,13 +60,13 @@ export interface LockedHead {
  */
 export async function planHead(
   { mtp, hub, keepSource, overwrite, dryRun }: ReleaseRequest,
-  { described, place }: ReleaseFolder,
+  { described, outDir }: ReleaseFolder,
   ports: RunPorts,
   { drain }: Pick<RunContext, 'drain'>,
 ): Promise<PlannedHead | undefined> {
   if (mtp === undefined) return undefined;
   const request = quantizeRequest.parse({
-    ...{ kind: 'quantize', source: mtp, hub, keepSource, overwrite, out: place },
+    ...{ kind: 'quantize', source: mtp, hub, keepSource, overwrite, out: outDir },
     // A worse head proposes worse tokens, and this one is small beside its model.
     types: ['Q8_0'],
     // Neither depends on where the head's source is.
@@ -81,12 +81,12 @@ export async function planHead(
     const outputs = planOutputs(head.model, head.name, recipe.outputs, options);
     const [plan] = outputs;
     assert(plan !== undefined, 'a type has its output');
-    const needs = await needsOf({ source, described: head, place, ports }, plan);
+    const needs = await needsOf({ source, described: head, outDir, ports }, plan);
     if (!dryRun) {
-      const disk = await findDisk(place, ports);
+      const disk = await findDisk(outDir, ports);
       requireSpace([{ name: 'outputs', bytes: needs.bytesOn(), disk }]);
       const expected = { named: outputs, files: [{ file: plan.file }] };
-      await claimOutputs({ request, source: head, outDir: place, expected }, ports);
+      await claimOutputs({ request, source: head, outDir, expected }, ports);
     }
     const { file, ftype, layout, bitsPerWeight } = plan;
     const sizes = { bytes: layout.fileBytes, bitsPerWeight, bytesDone: 0, fallbacks: 0 };
@@ -96,13 +96,13 @@ export async function planHead(
 }
 
 async function needsOf(
-  { source, described, place, ports }: ReleaseFolder & Pick<Run, 'source' | 'ports'>,
+  { source, described, outDir, ports }: ReleaseFolder & Pick<Run, 'source' | 'ports'>,
   output: OutputPlan,
 ): Promise<Omit<PlannedHead, 'request' | 'output'>> {
   const files = wantedFiles(described.model, described.files);
   const sourceBytes = files.reduce((sum, { bytes }) => sum + bytes, 0);
   const downloadBytes = (await source.remote?.missingBytes(files.map(({ file }) => file))) ?? 0;
-  const space = await ports.freeSpaceOf(place, filesOf([output]));
+  const space = await ports.freeSpaceOf(outDir, filesOf([output]));
   const data = await ports.freeSpaceOf(ports.dataDirectory, []);
   const missing = Math.max(0, output.layout.fileBytes - (space?.allocatedBytes ?? 0));
   const bytesOn = (disk = space?.disk): number =>
@@ -177,14 +177,14 @@ export async function makeHead(
  */
 export async function keptHead(
   lock: PureLock,
-  { described, place }: ReleaseFolder,
+  { described, outDir }: ReleaseFolder,
   ports: RunPorts & ExistingPorts,
   signal: AbortSignal,
 ): Promise<LockedHead | undefined> {
   const file = headFile(lock.model.name);
   const output = lock.outputs.find((each) => each.file === file);
   if (lock.mtp === undefined || output === undefined) return undefined;
-  const folder = await ports.openRelease(place);
+  const folder = await ports.openRelease(outDir);
   if (!(await folder.list()).some((entry) => entry.file === file)) {
     throw new FaultError(makeFaults.keptHead, { file: `${file}.part`, why: 'it is unfinished' });
   }
@@ -196,7 +196,7 @@ export async function keptHead(
     throw new FaultError(makeFaults.keptHead, { file, why: 'it does not match the lockfile' });
   }
   // With --overwrite the model may be another one.
-  const source = await ports.openSource(`${place}/${file}`, { signal });
+  const source = await ports.openSource(`${outDir}/${file}`, { signal });
   try {
     checkHead(describeGguf(await openGguf(source, file, signal)), described.model);
   } catch (cause) {

@@ -25,21 +25,21 @@ export interface ExistingPorts {
 
 /** The earlier version whose results the release in this folder has, if any. */
 export async function existingCompatVersion(
-  place: string,
+  outDir: string,
   { openRelease }: ExistingPorts,
 ): Promise<CompatVersion | undefined> {
-  const folder = await asFinding([], () => openRelease(place));
+  const folder = await asFinding([], () => openRelease(outDir));
   const found = folder && (await readExistingLock(folder));
   return found && lockedOptions(found.lock).compatVersion;
 }
 
 /** Method 3 would replace the imatrix of a release that was calibrated without it, so `--best` keeps to method 2. */
 export async function existingMethod(
-  place: string,
+  outDir: string,
   { overwrite }: QuantizeRequest,
   { openRelease }: ExistingPorts,
 ): Promise<Method | undefined> {
-  const folder = overwrite ? undefined : await asFinding([], () => openRelease(place));
+  const folder = overwrite ? undefined : await asFinding([], () => openRelease(outDir));
   const calibration = folder && (await readExistingLock(folder))?.lock.calibration;
   return calibration && calibration.options.precision === undefined ? 2 : undefined;
 }
@@ -52,7 +52,7 @@ async function readExistingLock(folder: ReleaseFolder): Promise<LockFile | undef
 /** @throws FaultError otherOptions */
 export async function joinExisting(
   asked: QuantizeRequest,
-  { place, replaceTypes }: { readonly place: string; readonly replaceTypes?: boolean },
+  { outDir, replaceTypes }: { readonly outDir: string; readonly replaceTypes?: boolean },
   { openRelease, clock }: ExistingPorts,
   report: Report,
 ): Promise<{
@@ -60,7 +60,7 @@ export async function joinExisting(
   readonly lock?: PureLock;
   readonly files?: ReadonlySet<string>;
 }> {
-  const folder = await asFinding([], () => openRelease(place));
+  const folder = await asFinding([], () => openRelease(outDir));
   if (folder === undefined) return { request: withLayout(asked, []) };
   const here = await folder.list();
   const found = await readExistingLock(folder);
@@ -72,7 +72,7 @@ export async function joinExisting(
   const files = new Set(all.map(({ file }) => file.replace(/\.part$/, '')));
   const { lock } = found;
   const staying = replaceTypes ? new Set<string>() : files;
-  const { request, kept } = withKept(withLayout(asked, all), { lock, place, files: staying });
+  const { request, kept } = withKept(withLayout(asked, all), { lock, outDir, files: staying });
   if (kept.length > 0) {
     const text = `the release keeps ${kept.join(', ')}; to remove a type, delete its file first`;
     report({ type: 'notice', text });

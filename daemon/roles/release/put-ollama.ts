@@ -14,7 +14,7 @@ import type { InputPorts } from './release-inputs.ts';
 
 interface OllamaPlace {
   readonly folder: DigestedFolder;
-  readonly place: string;
+  readonly outDir: string;
   /** The release that was there before. */
   readonly existing: PureLock | undefined;
   readonly report: Report;
@@ -23,7 +23,7 @@ interface OllamaPlace {
 /** A file of the same name that quantd has not written is moved next to the folder. */
 export async function putOllama(
   model: Model,
-  { folder, place, existing, report }: OllamaPlace,
+  { folder, outDir, existing, report }: OllamaPlace,
   { openTemplate, openFolder, sha256 }: Pick<RunPorts, 'openTemplate' | 'sha256'> & InputPorts,
 ): Promise<void> {
   if (model.shape.architecture !== 'gemma4' || useOf(model) !== 'chat') return;
@@ -42,8 +42,11 @@ export async function putOllama(
     const there = await folder.raw.read(file);
     const ours = [hex(sha256(encoded(text))), ...(existing?.files ?? []).map((old) => old.sha256)];
     if (there !== undefined && !ours.includes(hex(sha256(there)))) {
-      await openFolder(`${place}.private`).write(file, there);
-      report({ type: 'notice', text: `replaced ${file}: your version is now in ${place}.private` });
+      await openFolder(`${outDir}.private`).write(file, there);
+      report({
+        type: 'notice',
+        text: `replaced ${file}: your version is now in ${outDir}.private`,
+      });
     }
     await folder.put(file, text);
   }

@@ -119,7 +119,7 @@ export async function readSourceCard(
 
 interface CardPlace {
   readonly folder: DigestedFolder;
-  readonly place: string;
+  readonly outDir: string;
   /** The release that was there before. */
   readonly existing: PureLock | undefined;
   readonly own: CardParts | undefined;
@@ -166,7 +166,7 @@ export async function putCard(
 
 /** The card in the folder. If any of its text will be lost, a copy is saved next to the folder. */
 async function editedCard(
-  { folder, place, existing, own, report }: CardPlace,
+  { folder, outDir, existing, own, report }: CardPlace,
   { openFolder, sha256 }: CardPorts,
 ): Promise<CardParts | undefined> {
   const bytes = await folder.raw.read(CARD_FILE);
@@ -180,8 +180,8 @@ async function editedCard(
   const isReplaced = own !== undefined && !own.above.includes(above.replace(/^# .*\n*/, ''));
   if (!isIntact || isReplaced) {
     const file = `README-${digest.slice(0, 8)}.md`;
-    await openFolder(`${place}.private`).write(file, bytes);
-    const text = `replaced text in ${CARD_FILE}: the old card is in ${place}.private/${file}`;
+    await openFolder(`${outDir}.private`).write(file, bytes);
+    const text = `replaced text in ${CARD_FILE}: the old card is in ${outDir}.private/${file}`;
     report({ type: 'notice', text });
   }
   // Without markers, the publisher's text cannot be told from old tables.

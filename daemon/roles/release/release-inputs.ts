@@ -189,18 +189,18 @@ export class ReleaseInputs {
   }
 
   /** Texts and matrices in the folder that an earlier run has put there, or the user. */
-  previous(place: string, previous: PureLock | undefined): string[] {
+  previous(outDir: string, previous: PureLock | undefined): string[] {
     const { calibration, imatrix } = this.#request;
     const given = [...(calibration?.files ?? []), ...(imatrix ? [imatrix] : [])]
-      .filter(({ path }) => path.startsWith(`${place}/`))
-      .map(({ path }) => path.slice(place.length + 1));
+      .filter(({ path }) => path.startsWith(`${outDir}/`))
+      .map(({ path }) => path.slice(outDir.length + 1));
     return [...textFilesOf(previous ?? {}), ...given];
   }
 
   /** Moves files that are not part of the release next to its folder: they may be the only copies. */
-  async setAside(previous: readonly string[], lock: PureLock, place: string): Promise<void> {
+  async setAside(previous: readonly string[], lock: PureLock, outDir: string): Promise<void> {
     const { openFolder } = this.#ports;
-    const [folder, aside] = [openFolder(place), openFolder(`${place}.private`)];
+    const [folder, aside] = [openFolder(outDir), openFolder(`${outDir}.private`)];
     const kept = new Set(textFilesOf(lock));
     for (const file of new Set(previous)) {
       const bytes = kept.has(file) ? undefined : await folder.read(file);
@@ -208,7 +208,7 @@ export class ReleaseInputs {
       const { file: name } = this.#ports.splitPath(file);
       await aside.write(name, bytes);
       await folder.remove(file);
-      const text = `${file} does not belong to the release: moved it to ${place}.private`;
+      const text = `${file} does not belong to the release: moved it to ${outDir}.private`;
       this.#report({ type: 'notice', text });
     }
   }

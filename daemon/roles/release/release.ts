@@ -45,7 +45,7 @@ import { finishRun, makeOutputs } from '../runs/run.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
 import { findEvent, type RunResult, type SealedOutputs } from '../runs/seal.ts';
 import { checkRequest, selectOutputs, withBest } from '../runs/select-outputs.ts';
-import { readHeaders, type Session, withSession } from '../runs/session.ts';
+import { readHeaders, type Session, type SessionContext, withSession } from '../runs/session.ts';
 import { Progress } from '../shared/progress.ts';
 import { AttestationLog } from './attestation-log.ts';
 import { digestTensors } from './digest-tensors.ts';
@@ -141,16 +141,13 @@ export function release(
   });
 }
 
+type ReleaseContext = Omit<SessionContext, 'ports'> & Pick<Making, 'previous'>;
+
 /** Calls `use` again if the run restarts. */
 export async function withRelease<Result>(
   asked: ReleaseRequest,
   ports: ReleasePorts,
-  {
-    report,
-    drain,
-    previous,
-    execution,
-  }: Pick<Making, 'report' | 'drain' | 'previous'> & Partial<Pick<Session, 'execution'>>,
+  { report, drain, previous, execution }: ReleaseContext,
   use: (opened: OpenRelease) => Promise<Result>,
 ): Promise<Result> {
   const request = await inlineRecipe(asked, ports);
@@ -159,15 +156,8 @@ export async function withRelease<Result>(
   const key = await ports.identity();
   const given = await readGiven(request, ports);
   const own = await readOwnCard(request, ports);
-  const producer = new ReleaseProducer(request, ports, {
-    report,
-    drain,
-    key,
-    previous,
-    isNamed,
-    given,
-    own,
-  });
+  const making = { report, drain, key, previous, isNamed, given, own };
+  const producer = new ReleaseProducer(request, ports, making);
   const { request: quantize, quantization } = await checkRequest(producer.quantize, ports, false);
   assert(quantize.kind === 'quantize', 'a release quantizes');
   return await withSession(quantize, { ports, report, drain, execution }, async (session) =>
@@ -269,19 +259,19 @@ class ReleaseProducer {
   }
 
   /** Adds what the folder has already. A release that is reproduced has all it needs in its lockfile. */
-  async #complete(place: string, described: DescribedSource): Promise<QuantizeRequest> {
+  async #complete(outDir: string, described: DescribedSource): Promise<QuantizeRequest> {
     const { previous, report, drain } = this.#making;
-    this.#head = await planHead(this.#request, { described, place }, this.#ports, this.#making);
+    this.#head = await planHead(this.#request, { described, outDir }, this.#ports, this.#making);
     if (previous !== undefined) return this.quantize;
-    const into = { place, replaceTypes: this.#request.replaceTypes };
+    const into = { outDir, replaceTypes: this.#request.replaceTypes };
     // The other files of the release may need the calibration.
     const { calibration } = this.quantize;
-    const method = await existingMethod(place, this.quantize, this.#ports);
+    const method = await existingMethod(outDir, this.quantize, this.#ports);
     const wanted = { ...withBest(this.quantize, described, report, method), calibration };
     const { request, lock, files } = await joinExisting(wanted, into, this.#ports, report);
     this.#existing = lock;
     if (this.#head === undefined && lock !== undefined && files?.has(headFile(lock.model.name))) {
-      this.#kept = await keptHead(lock, { described, place }, this.#ports, drain);
+      this.#kept = await keptHead(lock, { described, outDir }, this.#ports, drain);
     }
     return { ...request, mmproj: request.mmproj ?? 'auto' };
   }
@@ -293,11 +283,11 @@ class ReleaseProducer {
     delivered: Delivered | undefined,
   ): Promise<readonly LockedOutput[]> {
     const { spec, described, source, report } = run;
-    const place = spec.outDir;
+    const { outDir } = spec;
     const { request, plan } = result.blocks;
     assert(request.kind === 'quantize', 'a release quantizes');
     const { openFolder, kernels, build, selfTests, sha256, clock } = this.#ports;
-    const folder = new DigestedFolder(openFolder(place), kernels);
+    const folder = new DigestedFolder(openFolder(outDir), kernels);
     const calibration = await this.#inputs.putTexts(
       request.calibration,
       findEvent(result, 'calibration'),
@@ -307,7 +297,7 @@ class ReleaseProducer {
       report({ type: 'notice', text: PRIVATE_TEXT_NOTICE });
     const written = findEvent(result, 'imatrix');
     const imatrix = await this.#inputs.putMatrix(written, described.name, folder);
-    const previous = this.#inputs.previous(place, this.#existing);
+    const previous = this.#inputs.previous(outDir, this.#existing);
     const licenseFile = await this.#inputs.putLicense(folder);
     const head = await this.#makeHead();
     const outputs = [...(await this.#digestTensors(run, result)), ...(head?.outputs ?? [])];
@@ -341,7 +331,7 @@ class ReleaseProducer {
     this.#offloaded = await gatherComparisons(plan, compared, [this.#existing, lock], folder.raw);
     const card = await this.#putCard(lock, licenseFile, run, result, folder);
     if (this.#making.previous?.hasOllama !== false) {
-      const where = { folder, place, existing: this.#existing, report: this.#making.report };
+      const where = { folder, outDir, existing: this.#existing, report: this.#making.report };
       await putOllama(described.model, where, this.#ports);
     }
     await folder.put('.gitattributes', GIT_ATTRIBUTES);
@@ -357,8 +347,8 @@ class ReleaseProducer {
       peers: result.files.peers,
     };
     await writeLock(whole, signing, folder.raw, this.#ports);
-    await this.#inputs.setAside(previous, whole, place);
-    this.#reportRelease(whole, place, result.files, rebuilt.text !== '');
+    await this.#inputs.setAside(previous, whole, outDir);
+    this.#reportRelease(whole, outDir, result.files, rebuilt.text !== '');
     // The release is complete, without that line.
     if (rebuilt.refused !== undefined) throw rebuilt.refused;
     return lock.outputs;
@@ -383,13 +373,13 @@ class ReleaseProducer {
 
   #reportRelease(
     whole: PureLock,
-    place: string,
+    outDir: string,
     { left }: SealedOutputs,
     isRebuilt: boolean,
   ): void {
     const others = RUN_FILES + (isRebuilt ? 1 : 0) + (this.#offloaded.length === 0 ? 0 : 1);
     const count = pureFiles(whole).length + others - left.outputs.length;
-    this.#making.report({ type: 'release', path: place, files: count, peer: this.#self });
+    this.#making.report({ type: 'release', path: outDir, files: count, peer: this.#self });
   }
 
   /** The head that was asked for, else the one that the folder has already. */
@@ -412,7 +402,7 @@ class ReleaseProducer {
   async #putCard(
     lock: Omit<PureLock, 'files'>,
     licenseFile: string | undefined,
-    { described, source, spec: { outDir: place } }: Run,
+    { described, source, spec: { outDir } }: Run,
     result: RunResult,
     folder: DigestedFolder,
   ): Promise<string> {
@@ -425,7 +415,14 @@ class ReleaseProducer {
       coverage: findEvent(result, 'coverage'),
       perplexity: findEvent(result, 'perplexity'),
     };
-    const where = { folder, place, existing: this.#existing, own, report, guests: this.#offloaded };
+    const where = {
+      folder,
+      outDir,
+      existing: this.#existing,
+      own,
+      report,
+      guests: this.#offloaded,
+    };
     return await putCard(facts, where, this.#ports);
   }
 

@@ -160,7 +160,7 @@ async function listJournals(
   return names?.flatMap((name) => /^(.*)\.runs$/.exec(name)?.[1] ?? []);
 }
 
-/** None if that version would have refused the command; the run itself reports today's refusal. */
+/** The list is empty if that version would have refused the command; the run itself reports today's refusal. */
 async function listFiles(
   selecting: Promise<Selection>,
   ports: RunPorts,

@@ -32,7 +32,7 @@ export interface Drafts {
   close(isWrong: boolean): Promise<void>;
 }
 
-/** Undefined if other files have the names of all outputs. */
+/** Returns undefined if other files have the names of all outputs. */
 export async function openDrafts(
   run: DraftInputs,
   outputs: Outputs,

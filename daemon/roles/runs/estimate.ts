@@ -221,7 +221,7 @@ async function estimateRequest(
     // `--best` scores its files as a release does.
     isRelease: spec.isRelease || (spec.request.kind === 'quantize' && spec.request.best === true),
     downloadBytes,
-    isFetchedApart: isShared && downloadBytes > 0,
+    workersDownload: isShared && downloadBytes > 0,
     windowed,
     isSpread: spec.keepsOutputsRemote,
     space: space && {
@@ -281,7 +281,7 @@ async function timePass(
   { forward, model, layers, chunks, replicas }: PassSpec,
 ): Promise<MeasuringWork> {
   const tensors = new Map(described.whole.tensors.map((tensor) => [tensor.name, tensor]));
-  const place = (weight: Weight): PlacedWeight => {
+  const locate = (weight: Weight): PlacedWeight => {
     const pieces = weightSources([weight], tensors, fileDigests).flatMap((found) => found.pieces);
     return {
       weight,
@@ -297,7 +297,7 @@ async function timePass(
     mayCut: (boundary) => model.boundaries[boundary] !== undefined,
     stageRam: (from, to, threads) => stageMemory(inMemory, { from, to, chunks, threads }),
     // Where the weights are not here yet, synthetic ones give nearly the same result.
-    multiplicationsPerSecond: (await matmulSpeed(forward, place, ports)) ?? LAYER_SHARE * speed,
+    multiplicationsPerSecond: (await matmulSpeed(forward, locate, ports)) ?? LAYER_SHARE * speed,
     speed,
     gramBytes: gramBytes(model.statistics.flat()),
     replicas,
@@ -308,12 +308,12 @@ async function timePass(
 
 async function matmulSpeed(
   forward: Forward,
-  place: (weight: Weight) => PlacedWeight,
+  locate: (weight: Weight) => PlacedWeight,
   ports: RunPorts,
 ): Promise<number | undefined> {
   const kernels = ports.openForward();
   try {
-    return await benchmarkMatmul(forward, place, kernels, busyClock(ports, 'process'));
+    return await benchmarkMatmul(forward, locate, kernels, busyClock(ports, 'process'));
   } catch (error) {
     // The weights are still on the hub. If something else is wrong with them, the run reports it.
     if (error instanceof FaultError) return undefined;

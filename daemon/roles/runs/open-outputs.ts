@@ -109,7 +109,7 @@ async function placeOutputs(
     record: new PlacementRecord(await placements.open(release), outDir),
     placedBefore: await placedBefore(placements, release, outDir),
     isWanted: request.kind === 'quantize' && request.assembly !== undefined,
-    isLeft: spec.keepsOutputsRemote,
+    keepsOutputsRemote: spec.keepsOutputsRemote,
     workBytes: disk.reservedBytes,
     onNotice,
   };

@@ -35,9 +35,9 @@ export interface OutputsPlan {
 }
 
 export interface BlockPlan extends OutputsPlan {
-  /** With the mixes that were found in its recipe. */
+  /** The request's recipe includes the mixes that were found. */
   readonly request: OutputsRequest;
-  /** May have made some blocks already. */
+  /** The runner may have made some blocks already. */
   readonly runner: TaskRunner;
 }
 

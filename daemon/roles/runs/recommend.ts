@@ -15,9 +15,9 @@ import type { RunResult } from './seal.ts';
 import { planTrials, withTrials } from './search/trial-files.ts';
 
 interface Scores {
-  /** By the first file of each output. */
+  /** The key is the first file of each output. */
   readonly outputs: ReadonlyMap<string, CheckedScore | undefined>;
-  /** Those of the plain types that were made only to be scored. */
+  /** The scores of the plain types that were made only for comparison. */
   readonly plainTypes?: readonly PlainScore[];
 }
 
@@ -25,7 +25,7 @@ type PlainScore = NonNullable<Recommendation['plain']>;
 
 const NO_SCORES: Scores = { outputs: new Map() };
 
-/** None if the files are on other machines, or the model cannot be scored: they are finished all the same. */
+/** The run ends without scores if its files are on other machines, or if the model cannot be scored. */
 export async function scoreOutputs(run: PassInputs, result: RunResult): Promise<Scores> {
   const { blocks, files } = result;
   const { spec, ports, report } = run;

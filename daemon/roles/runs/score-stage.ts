@@ -3,7 +3,7 @@
 import type { CheckedScore } from '../../../proto/events/score.ts';
 import { scoredChunks } from '../../core/run/passes.ts';
 import {
-  knownOf,
+  readModelInfo,
   referenceAhead,
   type Scored,
   type ScoreOptions,
@@ -22,7 +22,7 @@ export async function scoreRunFiles(
   const { spec, source, described, windows, homes, ports, report, drain } = run;
   const context = { report, drain, homes, windows, progress: new Progress(ports.clock, report) };
   const model: Scored = { name: described.name, use: (work) => work(source) };
-  const known = await knownOf(model.name, source, described, context);
+  const known = await readModelInfo(model.name, source, described, context);
   const options: ScoreOptions = {
     source: { ...model, ...known, downloads, keepSource: spec.request.keepSource === true },
     files,

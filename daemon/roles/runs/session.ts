@@ -10,7 +10,7 @@ import { Provenance, TaintedPasses } from '../shared/provenance.ts';
 import type { Execution, RunContext, RunPorts } from './run-ports.ts';
 
 export interface Session extends RunContext {
-  /** Completed with its recipe, but not yet with what depends on the model. */
+  /** The request includes its recipe, but nothing that depends on the model. */
   readonly request: OutputsRequest;
   readonly ports: RunPorts;
   readonly source: Source;
@@ -19,7 +19,7 @@ export interface Session extends RunContext {
   readonly startMs: number;
 }
 
-type SessionContext = Pick<Session, 'ports' | 'report' | 'drain'> &
+export type SessionContext = Pick<Session, 'ports' | 'report' | 'drain'> &
   Partial<Pick<Session, 'execution'>>;
 
 /** If `use` does not finish the run, the machines keep what the same request needs. */

@@ -18,12 +18,12 @@ import type { SumsStore } from '../measure/sums-store.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
 import { runTasks } from '../windows/sweep.ts';
 import { singleWindow } from '../windows/windows.ts';
-import { createScoringTask, type Known, listsOf, type Scored, type Scoring } from './pass.ts';
+import { createScoringTask, listsOf, type ModelInfo, type Scored, type Scoring } from './pass.ts';
 import type { Reference } from './reference.ts';
 
 export interface ComparedFile {
   readonly scored: Scored;
-  readonly described: Known['described'];
+  readonly described: ModelInfo['described'];
   readonly prepared: Prepared;
 }
 
@@ -133,10 +133,10 @@ function variantOf(
     await own.read(piece.file, piece.offset, bytes, context.drain);
     await ports.store.put(run, key, bytes);
   };
-  const place = async (piece: LayerPiece): Promise<WeightPiece[]> => {
+  const locate = async (piece: LayerPiece): Promise<WeightPiece[]> => {
     const { file, offset, rows } = piece;
     if (file.startsWith(OF_SOURCE)) return [{ path: reference.pathOf(piece), offset: 0, rows }];
-    if (scored.place !== undefined) return await scored.place(piece);
+    if (scored.locate !== undefined) return await scored.locate(piece);
     if (own.path !== undefined) return [{ path: own.path(file), offset, rows }];
     // The file is on another machine: this one stores what its own layers need.
     const key = fragmentKey(ports.sha256, piece);
@@ -148,7 +148,7 @@ function variantOf(
     copies.clear();
     await ports.store.drop(run);
   };
-  const release = scored.place ? scored.release : own.path ? undefined : dropCopies;
+  const release = scored.locate ? scored.release : own.path ? undefined : dropCopies;
   const ids = [...prepared.fileDigests.keys()].flatMap((file) => scored.outputIds?.get(file) ?? []);
-  return { ...prepared, source: { read }, place, release, outputs: ids.slice(0, PARTS_MAX) };
+  return { ...prepared, source: { read }, locate, release, outputs: ids.slice(0, PARTS_MAX) };
 }

@@ -29,7 +29,7 @@ import { WindowedPass } from '../windows/windowed-pass.ts';
 
 /** The source or a file. */
 export interface Scored {
-  /** For the user. */
+  /** The name that the user sees. */
   readonly name: string;
   /** @param isLast whether downloads may be deleted afterwards */
   use<Result>(work: (source: Source) => Promise<Result>, isLast: boolean): Promise<Result>;
@@ -38,15 +38,15 @@ export interface Scored {
    * beside the others, unlike a repository.
    */
   readonly outputIds?: ReadonlyMap<string, string>;
-  /** Set if it is not a file. */
-  readonly place?: PassedModel['place'];
+  /** A trial has no file, so it locates its own weights. */
+  readonly locate?: PassedModel['locate'];
   readonly release?: PassedModel['release'];
-  /** Set for a finalist: makes the blocks of a window from the source. Files that share it are built once. */
+  /** Quantizes one window of a trial. Trials that share this function are built once. */
   readonly build?: (window: LayerWindow) => Promise<void>;
 }
 
 /** What the headers of a source or file say. */
-export interface Known {
+export interface ModelInfo {
   readonly described: Pick<DescribedSource, 'model' | 'files'>;
   readonly checkpoint: Checkpoint;
   readonly fileDigests: ReadonlyMap<string, string>;
@@ -64,7 +64,7 @@ export interface Scoring {
 }
 
 export async function prepareScored(
-  known: Known & { readonly source: Source },
+  known: ModelInfo & { readonly source: Source },
   { calibration, ports, context }: Scoring,
   pass: PassKind,
   reference?: Prepared,

@@ -12,9 +12,9 @@ import { dropChecked, findChecked, keepChecked } from '../measure/finished-matri
 import { localFetching, type Prepared } from '../measure/prepare-measure.ts';
 import { runTasks, type WindowTask } from '../windows/sweep.ts';
 import { singleWindow } from '../windows/windows.ts';
-import { createScoringTask, type Known, listsOf, prepareScored, type Scoring } from './pass.ts';
+import { createScoringTask, listsOf, type ModelInfo, prepareScored, type Scoring } from './pass.ts';
 
-type Probed = Known & { readonly name: string; readonly source: Source };
+type Probed = ModelInfo & { readonly name: string; readonly source: Source };
 /** The names of the tensors that each probe rounds. */
 type Probes = readonly (readonly string[])[];
 

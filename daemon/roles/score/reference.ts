@@ -26,13 +26,13 @@ import { runTasks, type WindowTask } from '../windows/sweep.ts';
 import {
   createScoringTask,
   isListed,
-  type Known,
   listsOf,
+  type ModelInfo,
   type Scored,
   type Scoring,
 } from './pass.ts';
 
-export interface ScoredSource extends Scored, Known {
+export interface ScoredSource extends Scored, ModelInfo {
   /** Whether all of a repository comes to this machine, and stays. */
   readonly keepSource: boolean;
   /** The weights that machines have downloaded for an earlier stage. */
@@ -101,7 +101,7 @@ async function storeReference(
   const run = async (fetching: Fetching): Promise<void> =>
     await (await createScoringTask({ ...pass, ...fetching }, scoring)).run(ALL_LAYERS);
   const chains = of.downloads;
-  const needed = [...prepared.weights.flat(), ...prepared.front].flatMap((each) => each.pieces);
+  const needed = [...prepared.weights.flat(), ...prepared.embedding].flatMap((each) => each.pieces);
   if (chains?.isClosed && needed.every((piece) => chains.has(piece))) {
     // The pass deletes the downloads when it ends.
     for (const piece of pieces) await chains.keep(piece);

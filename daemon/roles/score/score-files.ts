@@ -29,7 +29,7 @@ import type { MeasurePorts } from '../measure/prepare-measure.ts';
 import { Progress } from '../shared/progress.ts';
 import type { WindowTask } from '../windows/sweep.ts';
 import { type ComparedFile, compare, inPasses } from './compare.ts';
-import { type Known, prepareScored, type Scored, type Scoring } from './pass.ts';
+import { type ModelInfo, prepareScored, type Scored, type Scoring } from './pass.ts';
 import { openReference, referenceTasks, type ScoredSource } from './reference.ts';
 
 export type { Scored } from './pass.ts';
@@ -43,12 +43,12 @@ export interface ScoreOptions {
   readonly files: readonly Scored[];
   readonly stage: Scoring['stage'];
   readonly arithmetic: Scoring['arithmetic'];
-  /** Those of the run, so that an earlier version's release is scored on the same tokens. */
+  /** The run's corrections apply, so that an earlier version's release is scored on the same tokens. */
   readonly corrections: Corrections;
-  /** Set if a stored score that was not checked for overflow must be computed again. */
+  /** Whether a stored score that was not checked for overflow must be computed again. */
   readonly needsCheck?: true;
   readonly roundsActivations?: true | undefined;
-  /** Without files, a text that comes with quantd: model-written or human-written. */
+  /** The default is one of the bundled texts: model-written or human-written. */
   readonly text:
     | (Partial<Pick<CalibrationRequest, 'files' | 'chunks' | 'ctx' | 'mixed'>> & {
         readonly isHuman?: boolean;
@@ -59,7 +59,7 @@ export interface ScoreOptions {
 interface CheckedFile extends ComparedFile {
   /** The name of its finished score. */
   readonly id: string;
-  /** Without `overflows` if a version before 0.5.0 stored it. */
+  /** A score that a version before 0.5.0 stored has no `overflows`. */
   readonly earlier: CheckedScore | undefined;
 }
 
@@ -150,7 +150,7 @@ export async function referenceAhead(
   const steps = new Progress(ports.clock, () => undefined);
   const context = { report, drain, homes, windows, progress: steps };
   try {
-    const known = { ...(await knownOf(described.name, source, described, context)), source };
+    const known = { ...(await readModelInfo(described.name, source, described, context)), source };
     const { name, whole, corrections } = described;
     const { calibration } = await openText({ text, corrections }, whole, ports, drain);
     const scoring = { stage, arithmetic, calibration, ports, steps, context };
@@ -243,10 +243,10 @@ export async function openText(
 /** The parts of one output in a directory, whose digests are known. */
 export function sealedSource(
   parts: readonly (SourceEntry & { readonly sha256: string })[],
-  place: string,
+  outDir: string,
   { openFile }: Pick<MeasurePorts, 'openFile'>,
 ): Source {
-  const path = (file: string): string => `${place}/${file}`;
+  const path = (file: string): string => `${outDir}/${file}`;
   return {
     named: parts[0]?.file,
     path,
@@ -262,12 +262,12 @@ export function sealedSource(
 }
 
 /** @throws FaultError QD-5311 */
-export async function knownOf(
+export async function readModelInfo(
   file: string,
   source: Source,
   { whole: model, files, checkpoint }: Pick<DescribedSource, 'whole' | 'files' | 'checkpoint'>,
   { progress, drain }: Pick<Context, 'progress' | 'drain'>,
-): Promise<Known> {
+): Promise<ModelInfo> {
   const why = whyNotScored(model);
   if (why !== undefined) throw new FaultError(scoreFaults.unscorable, { file, why });
   return {
@@ -294,11 +294,11 @@ async function readFile(
   source: Source,
   of: Model,
   context: Context,
-): Promise<Known> {
+): Promise<ModelInfo> {
   const whole = describeGguf(parts);
   checkSameModel(file, whole, of);
   // An incomplete download would look like a bad file.
   if (source.isAt !== undefined) await checkArrived(source, storedInGguf(parts), context.drain);
   const files = parts.map((part) => ({ file: part.file, bytes: part.gguf.fileBytes }));
-  return await knownOf(file, source, { whole, files }, context);
+  return await readModelInfo(file, source, { whole, files }, context);
 }

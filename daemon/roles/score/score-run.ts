@@ -12,7 +12,7 @@ import { Homes } from '../measure/homes.ts';
 import type { MeasurePorts } from '../measure/prepare-measure.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
 import { singleWindow } from '../windows/windows.ts';
-import { knownOf, type Scored, scoreFiles } from './score-files.ts';
+import { readModelInfo, type Scored, scoreFiles } from './score-files.ts';
 
 interface ScorePorts extends MeasurePorts, DescribePorts {
   readonly openSource: (
@@ -53,7 +53,7 @@ export async function scoreRun(
       const described = await describeSource(source, plain, ports, drain);
       reportRepository(source, report);
       for (const text of described.notices) report({ type: 'notice', text });
-      return await knownOf(model.name, source, described, context);
+      return await readModelInfo(model.name, source, described, context);
     }, false);
     const source = {
       ...known,

@@ -39,7 +39,7 @@ export function openTrials(parts: TrialParts): { files: Scored[]; close: () => P
   const release = () => blocks.clear();
   const files = outputs.map((output): Scored => {
     const source = toSource(output, blocks, parts);
-    const place: Scored['place'] = async (piece) => {
+    const locate: Scored['locate'] = async (piece) => {
       // A pass asks for one piece after the other, which would leave all threads but one idle.
       const task = tasks[partsOf(output.extents, piece)?.[0]?.extent.task ?? 0];
       if (task !== undefined && !blocks.has(task))
@@ -47,7 +47,7 @@ export function openTrials(parts: TrialParts): { files: Scored[]; close: () => P
       return await blocks.locate(output, piece);
     };
     const outputIds = new Map([[output.file, shortId(output)]]);
-    return { name: output.file, outputIds, build, place, release, use: (work) => work(source) };
+    return { name: output.file, outputIds, build, locate, release, use: (work) => work(source) };
   });
   return { files, close: release };
 }
@@ -80,7 +80,7 @@ async function quantizeWindow(parts: TrialParts, blocks: ScratchBlocks, { from, 
     await blocks.clear();
   }
   // Only this machine looks up tokens, so tied embeddings may be made twice.
-  const tables = from === 0 ? forward.front.lookups.map(({ table }) => table.tensor) : [];
+  const tables = from === 0 ? forward.embedding.lookups.map(({ table }) => table.tensor) : [];
   await blocks.make(whole.tasks.filter(({ tensor }) => tables.includes(tensor.name)));
 }
 

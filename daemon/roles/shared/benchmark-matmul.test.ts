@@ -88,12 +88,12 @@ test('times the first rows of a large matrix, not a tiny matrix beside it', asyn
   });
   const operations = weights.map(({ tensor }) => ({ kind: 'product', weight: tensor }));
   const forward = { layers: [{ weights, operations }] } as unknown as Forward;
-  const place = (weight: Weight): PlacedWeight => {
+  const locate = (weight: Weight): PlacedWeight => {
     const length = (weight.shape[1] ?? 0) / 16;
     return { weight, pieces: Array.from({ length }, () => ({ path: 'a', offset: 0, rows: 16 })) };
   };
   const { kernels, clock, placed } = kernelsOf([300, 300]);
-  await benchmarkMatmul(forward, place, kernels, clock);
+  await benchmarkMatmul(forward, locate, kernels, clock);
   expect(placed).toMatchObject([{ weight: { tensor: 'rows-17408', shape: [5120, 816] } }]);
   expect(placed[0]?.pieces).toHaveLength(816 / 16);
 });

@@ -27,12 +27,12 @@ const WEIGHT_BYTES_MAX: number = 16 * 1024 * 1024;
 /** Times the largest matrix of the first layer, or its first rows. Undefined if it is too large and cannot be cut. */
 export async function benchmarkMatmul(
   { layers }: Forward,
-  place: (weight: Weight) => PlacedWeight,
+  locate: (weight: Weight) => PlacedWeight,
   kernels: ForwardKernels,
   clock: BusyClock,
 ): Promise<number | undefined> {
   const weight = layers.map(largestMatmul).find((found) => found !== undefined);
-  const placed = weight && firstRows(place(weight));
+  const placed = weight && firstRows(locate(weight));
   if (placed === undefined) return undefined;
   const matmul = {
     placed,

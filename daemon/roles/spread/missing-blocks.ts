@@ -91,7 +91,7 @@ export class MissingBlocks {
   /** Makes the quick blocks while it pulls the others. Those that it fails to make stay missing. @throws Undelivered */
   async pullAndRemake(senders: Senders, remake: Remake): Promise<void> {
     const extents = remake.tasks.flatMap((task) => [...task.extents]);
-    const quick = new Set(extents.map((extent) => this.#findQuick(extent)));
+    const quick = new Set(extents.map((extent) => this.#findCheapPart(extent)));
     const others = [...this.#parts.values()].filter((part) => !quick.has(part));
     const failed = new AbortController();
     const signal = AbortSignal.any([remake.drain, failed.signal]);
@@ -114,7 +114,7 @@ export class MissingBlocks {
   async #remake(task: Task, { runner, source }: Remake, signal: AbortSignal): Promise<void> {
     signal.throwIfAborted();
     const wanted = [...task.extents.entries()].flatMap(([at, extent]) =>
-      this.#findQuick(extent) ? [at] : [],
+      this.#findCheapPart(extent) ? [at] : [],
     );
     if (wanted.length === 0) return;
     await runner.run(task, wanted, source, signal, async (made) => {
@@ -125,7 +125,7 @@ export class MissingBlocks {
     });
   }
 
-  #findQuick(extent: Extent): MissingPart | undefined {
+  #findCheapPart(extent: Extent): MissingPart | undefined {
     const [place] = extent.placements;
     if (place === undefined || !isQuick(extent)) return undefined;
     const sha256 = this.#outputs[place.output]?.delivered.extents[place.extent];

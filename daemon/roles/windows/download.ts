@@ -16,7 +16,7 @@ import { Progress } from '../shared/progress.ts';
 import { singleWindow, type Windows } from './windows.ts';
 
 export interface DownloadParts extends Pick<Windows, 'all' | 'layers'> {
-  /** Undefined for a local source. */
+  /** A local source has no remote files. */
   readonly remote: RemoteFiles | undefined;
   /** The files that the outputs need. */
   readonly files: readonly SourceFile[];

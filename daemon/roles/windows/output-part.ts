@@ -20,7 +20,7 @@ export class OutputPart implements OutputAssembler {
   readonly output: MappedOutput;
   isSealed = false;
   readonly #whole: () => OutputAssembler;
-  /** By index in the part: the same extent of the whole. */
+  /** Maps each extent of the part to the same extent of the whole output. */
   readonly #inWhole: readonly { readonly index: OutputExtentIndex; readonly unit: string }[];
   readonly #inPart: ReadonlyMap<OutputExtentIndex, OutputExtentIndex>;
   #events: AssemblyEvents | undefined;

@@ -3,7 +3,7 @@
 import type { ConfigReader } from '../../checkpoint/config.ts';
 import { MTP_TENSOR } from '../../checkpoint/mtp.ts';
 import type { Register } from '../forward.ts';
-import type { GgufFacts } from '../gguf-facts.ts';
+import type { GgufMetadata } from '../gguf-facts.ts';
 import { bool } from '../key-values.ts';
 import { decoder, sizes } from '../kit/decoder-hparams.ts';
 import { defineFamily, tokenizerKeys } from '../kit/define-family.ts';
@@ -59,7 +59,7 @@ export function latentNotices(config: ConfigReader): string[] {
 }
 
 /** Older files, and those of DeepSeek V2 and other models, have another attention or router. */
-export function isLatentGguf(facts: GgufFacts): boolean {
+export function isLatentGguf(facts: GgufMetadata): boolean {
   // llama.cpp knows the router of GLM-4.7-Flash by the model's size, so its files may lack the key.
   const isFlash = [47, 48].includes(facts.number('block_count', 0)) && facts.vocabulary === 154_880;
   const gating = facts.number('expert_gating_func', isFlash ? gatingFunctions.sigmoid : 0);

@@ -81,9 +81,9 @@ function walk({ reads, inputs, leaves, registers, operations }: Layer): void {
 
 // Goal: a list can be carried out. Method: walk it, and see that everything was there when read.
 test.each(publishedNames)('%s reads nothing that is not there', (name) => {
-  const { front, layers, head } = forwardNamed(name);
-  const left = front.layer.reads.map(({ register }) => register);
-  for (const layer of [front.layer, ...layers, head]) {
+  const { embedding, layers, head } = forwardNamed(name);
+  const left = embedding.layer.reads.map(({ register }) => register);
+  for (const layer of [embedding.layer, ...layers, head]) {
     const { reads, leaves, weights, statistics, operations } = layer;
     expect(left).toEqual(expect.arrayContaining(reads.map(({ register }) => register)));
     walk(layer);
@@ -100,9 +100,9 @@ test.each(publishedNames)('%s reads nothing that is not there', (name) => {
 test.each(publishedNames)('%s uses every tensor of its model', (name) => {
   const forward = forwardNamed(name);
   const used = new Set(
-    [forward.front.layer, ...forward.layers, forward.head]
+    [forward.embedding.layer, ...forward.layers, forward.head]
       .flatMap(({ weights }) => weights)
-      .concat(forward.front.lookups.map(({ table }) => table))
+      .concat(forward.embedding.lookups.map(({ table }) => table))
       .map(({ tensor }) => tensor),
   );
   const unused = describeModel(checkpointOf(name), 'x').tensors.flatMap((tensor) =>
@@ -179,7 +179,7 @@ describe('26B-A4B', () => {
     expect(layerOf(forward, 5).multiplications).toBe(49_020_928 + dense + experts);
     expect(total(forward)).toBe(25 * 34_603_008 + 5 * 49_020_928 + 30 * (dense + experts));
     expect(forward.head.multiplications).toBe(262_144 * 2816);
-    expect(forward.front.layer.multiplications).toBe(0);
+    expect(forward.embedding.layer.multiplications).toBe(0);
   });
 
   test('keeps the router in F32 and rotates a quarter of the pairs of full layers', () => {
@@ -220,7 +220,7 @@ describe('E2B', () => {
     const full = ['keys.14', 'values.14'].map((register) => ({ register, width: 512 }));
     const inputs = (layers: number) => ({ register: 'all_inputs', width: layers * 256 });
     expect(forward.boundaries.length).toBe(36);
-    expect(forward.boundaries[0]).toEqual(forward.front.layer.leaves);
+    expect(forward.boundaries[0]).toEqual(forward.embedding.layer.leaves);
     expect(forward.boundaries[13]).toEqual([hidden, inputs(22)]);
     expect(forward.boundaries[14]).toEqual([hidden, ...sliding, inputs(21)]);
     expect(forward.boundaries[15]).toEqual([hidden, ...sliding, ...full, inputs(20)]);
@@ -234,7 +234,7 @@ describe('E2B', () => {
   });
 
   test('gives every layer its slice of what comes from the token', () => {
-    const { lookups, layer, slices } = forward.front;
+    const { lookups, layer, slices } = forward.embedding;
     expect(lookups.map(({ into, factor }) => [into, factor])).toEqual([
       ['hidden', Math.fround(Math.sqrt(1536))],
       ['token_inputs', 16],

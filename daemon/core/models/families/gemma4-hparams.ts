@@ -6,7 +6,7 @@
 
 import type { ConfigReader } from '../../checkpoint/config.ts';
 import type { RopeTable } from '../forward.ts';
-import type { GgufFacts } from '../gguf-facts.ts';
+import type { GgufMetadata } from '../gguf-facts.ts';
 import { bools, f32, i32s, u32 } from '../key-values.ts';
 import {
   expertCounts,
@@ -46,8 +46,8 @@ interface Others extends ValuesOf<Pick<typeof sizes, 'layers' | 'heads' | 'kvHea
   readonly fullHeadDim: number;
 }
 
-const patternOf = (facts: GgufFacts) => facts.flags(PATTERN, facts.number('block_count'));
-const perLayerOf = (facts: GgufFacts, key: string) =>
+const patternOf = (facts: GgufMetadata) => facts.flags(PATTERN, facts.number('block_count'));
+const perLayerOf = (facts: GgufMetadata, key: string) =>
   facts.numbers(key, facts.number('block_count'));
 
 /** True where a layer uses sliding-window attention. Default: every sixth and the last are full. */

@@ -3,7 +3,7 @@
 import type { ConfigReader } from '../../checkpoint/config.ts';
 import type { JsonObject } from '../../checkpoint/json.ts';
 import { ln } from '../forward/rope-angles.ts';
-import type { GgufFacts } from '../gguf-facts.ts';
+import type { GgufMetadata } from '../gguf-facts.ts';
 import { f32, u32 } from '../key-values.ts';
 import { attend } from '../kit/attention.ts';
 import { type Decoder, decoder, epsilon, headDim } from '../kit/decoder-hparams.ts';
@@ -60,7 +60,7 @@ const rope: Hparam<LongRope, Pick<Decoder, 'headDim' | 'context'>> = {
   }),
 };
 
-function scalingOf(facts: GgufFacts): JsonObject {
+function scalingOf(facts: GgufMetadata): JsonObject {
   const { factors } = facts;
   const type = facts.text('rope.scaling.type') ?? 'none';
   const rope_type = type === 'none' ? (factors ? 'longrope' : 'default') : type;

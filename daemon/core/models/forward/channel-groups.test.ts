@@ -37,7 +37,7 @@ function producersOf(
   };
   const forward: Forward = {
     ...{ hiddenWidth: 8, vocabulary: 1, tables: [], boundaries: [] },
-    ...{ front: { lookups: [], layer: empty }, layers: Array(layers).fill(layer), head: empty },
+    ...{ embedding: { lookups: [], layer: empty }, layers: Array(layers).fill(layer), head: empty },
   };
   return channelGroupsOf(forward, tensors).map(({ producer }) => producer.tensor.slice(6));
 }

@@ -45,19 +45,19 @@ const LINEAR_IN_UP = new Set(['gelu', 'silu', 'sigmoid']);
 
 /** @param tensors all of the model */
 export function channelGroupsOf(
-  { front, layers, head }: Forward,
+  { embedding, layers, head }: Forward,
   tensors: readonly TensorName[],
 ): ChannelGroup[] {
   const uses = new Map<string, number>();
-  const named = [front.layer, ...layers, head].flatMap(({ operations }) =>
+  const named = [embedding.layer, ...layers, head].flatMap(({ operations }) =>
     operations.flatMap((operation) => Object.values(operation)),
   );
-  for (const name of [...named, ...front.lookups.map(({ table }) => table.tensor)]) {
+  for (const name of [...named, ...embedding.lookups.map(({ table }) => table.tensor)]) {
     if (typeof name === 'string') uses.set(name, (uses.get(name) ?? 0) + 1);
   }
   // llama.cpp may give a norm's output to a tensor that the forward pass leaves out, such as an indexer's.
   const passed = new Set(
-    [front.layer, ...layers].flatMap(({ weights }) => weights.flatMap(tensorsOf)),
+    [embedding.layer, ...layers].flatMap(({ weights }) => weights.flatMap(tensorsOf)),
   );
   const partial = new Set(tensors.filter((name) => !passed.has(name)).map(layerOf));
   return layers

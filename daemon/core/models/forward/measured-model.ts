@@ -148,10 +148,10 @@ export function measuredModel(
 
 /** Each stage gets token-derived inputs from the machine that has the tokens. */
 function withoutInputs(
-  { front }: Forward,
+  { embedding }: Forward,
   cut: readonly ActivationRegister[] | undefined,
 ): readonly ActivationRegister[] | undefined {
-  return cut?.filter(({ register }) => register !== front.slices?.from);
+  return cut?.filter(({ register }) => register !== embedding.slices?.from);
 }
 
 /** The head without unneeded operations; undefined if none is needed. */

@@ -10,7 +10,7 @@
 import type { KeyValue, MetadataValue } from '../../gguf/metadata.ts';
 import { layerOf } from '../categories.ts';
 import type { Model } from '../family.ts';
-import { GgufFacts } from '../gguf-facts.ts';
+import { GgufMetadata } from '../gguf-facts.ts';
 import { str, u32 } from '../key-values.ts';
 import { sizeLabel } from '../metadata/size-label.ts';
 
@@ -25,7 +25,7 @@ export function mtpLayerNumbers({ tensors }: Model): number[] {
 /** Undefined if the model has no MTP layer, or is only a draft head. */
 export function dropMtp(model: Model): Model | undefined {
   const { shape } = model;
-  const stated = new GgufFacts(model).number(COUNT_KEY, 0);
+  const stated = new GgufMetadata(model).number(COUNT_KEY, 0);
   if (stated === 0 || stated >= shape.layers) return undefined;
   // The tensors decide: llama-quantize --prune-layers removes the layer but keeps the key.
   const dropped = new Set<number | undefined>(mtpLayerNumbers(model));

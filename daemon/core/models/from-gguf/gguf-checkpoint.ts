@@ -19,7 +19,7 @@ import { isOfExperts } from '../categories.ts';
 import { familyNamed, familyOfGguf } from '../families.ts';
 import type { Model, ModelTensor } from '../family.ts';
 import { modelFaults } from '../faults.ts';
-import { GgufFacts } from '../gguf-facts.ts';
+import { GgufMetadata } from '../gguf-facts.ts';
 import { ggufModelFaults } from '../gguf-faults.ts';
 
 /** As ModelFamily.ropeTensors. */
@@ -52,7 +52,7 @@ export function ggufCheckpoint(
   factors: Float32Array | undefined,
 ): Checkpoint {
   checkForm(model);
-  const facts = new GgufFacts(model, factors);
+  const facts = new GgufMetadata(model, factors);
   const config = familyNamed(model.shape.architecture, facts)?.configOf(facts);
   const derived = ropeTensorsOf(model);
   const stored = model.tensors.filter(({ name }) => !derived.includes(name)).flatMap(storedTensor);

@@ -5,7 +5,7 @@
  */
 
 import { ConfigReader } from '../../checkpoint/config.ts';
-import type { GgufFacts } from '../gguf-facts.ts';
+import type { GgufMetadata } from '../gguf-facts.ts';
 import { u32 } from '../key-values.ts';
 import {
   allButEvery,
@@ -113,7 +113,7 @@ const feedForward: Hparam<number> = {
   }),
 };
 
-export const hasExperts = (facts: GgufFacts): boolean => facts.number('expert_count', 0) > 0;
+export const hasExperts = (facts: GgufMetadata): boolean => facts.number('expert_count', 0) > 0;
 
 /** The rows that even an unusual model has. */
 export const sizes = {

@@ -183,9 +183,9 @@ function startLayer(build: Build, h: Sizes, prefixes?: Prefixes): LayerBuilder {
 }
 
 function run<H extends Sizes>(family: FamilyDefinition<H>, h: H, build: Build): Forward {
-  const front = new LayerBuilder(build);
-  (family.embed ?? embedding)(front, h);
-  const { lookups, slices } = front;
+  const input = new LayerBuilder(build);
+  (family.embed ?? embedding)(input, h);
+  const { lookups, slices } = input;
   const head = startLayer(build, h);
   (family.head ?? logits)(head, h);
   const layers = Array.from({ length: h.layers }, (_, n) => {
@@ -197,7 +197,7 @@ function run<H extends Sizes>(family: FamilyDefinition<H>, h: H, build: Build): 
   return {
     hiddenWidth: stateWidth(h),
     vocabulary: h.vocabulary,
-    front: { lookups, layer: front.ops.finish(), ...(slices && { slices }) },
+    embedding: { lookups, layer: input.ops.finish(), ...(slices && { slices }) },
     layers,
     head: head.ops.finish(),
     tables: build.tables,

@@ -14,7 +14,7 @@ import type { JsonObject } from '../../checkpoint/json.ts';
 import type { KeyValue } from '../../gguf/metadata.ts';
 import type { ModelTensor } from '../family.ts';
 import { modelFaults } from '../faults.ts';
-import type { GgufFacts } from '../gguf-facts.ts';
+import type { GgufMetadata } from '../gguf-facts.ts';
 import { f32, u32 } from '../key-values.ts';
 
 /** `Others` are the values of other rows that this one needs; the rows may be in any order. */
@@ -23,7 +23,7 @@ export interface Hparam<Value, Others = unknown> {
   /** GGUF keys, without the architecture in front. */
   readonly write?: (value: Value, h: Others, config: ConfigReader) => readonly KeyValue[];
   /** The entries of config.json from which `read` gets the value that a GGUF has. */
-  readonly readBack?: (facts: GgufFacts) => JsonObject;
+  readonly readBack?: (facts: GgufMetadata) => JsonObject;
   /** Tensors that are computed from the value. */
   readonly tensors?: (value: Value, h: Others) => readonly ModelTensor[];
 }
@@ -165,7 +165,7 @@ export function generatedTensors<H>(rows: Hparams<H>, h: H): ModelTensor[] {
 }
 
 /** @throws FaultError QD-3302 if a value is missing or of another kind */
-export function readBack<H>(rows: Hparams<H>, facts: GgufFacts): JsonObject {
+export function readBack<H>(rows: Hparams<H>, facts: GgufMetadata): JsonObject {
   return Object.assign({}, ...namesOf(rows).map((name) => rows[name].readBack?.(facts)));
 }
 

@@ -5,7 +5,7 @@
  */
 
 import { countMtp } from '../../checkpoint/mtp.ts';
-import type { GgufFacts } from '../gguf-facts.ts';
+import type { GgufMetadata } from '../gguf-facts.ts';
 import { u32 } from '../key-values.ts';
 import type { LeaveOut } from '../tensor-table.ts';
 import { decoder } from './decoder-hparams.ts';
@@ -17,7 +17,7 @@ export interface LayerCounts {
   readonly mtpLayers: number;
 }
 
-export const textLayersOf = (facts: GgufFacts): number =>
+export const textLayersOf = (facts: GgufMetadata): number =>
   facts.number('block_count') - facts.number('nextn_predict_layers', 0);
 
 export const layers: Hparam<number, LayerCounts> = {

@@ -8,7 +8,7 @@ import type { JsonObject } from '../../checkpoint/json.ts';
 import type { KeyValue } from '../../gguf/metadata.ts';
 import type { ModelTensor } from '../family.ts';
 import type { RopeTable } from '../forward.ts';
-import type { GgufFacts } from '../gguf-facts.ts';
+import type { GgufMetadata } from '../gguf-facts.ts';
 import { bool, f32, i32s, str, u32 } from '../key-values.ts';
 import { derived, type Hparam, refuse, WIDTH_MAX } from './hparams.ts';
 import { holderOf, type Rope, type RopeDefaults, readRope, STORED } from './rope-config.ts';
@@ -70,7 +70,7 @@ function scalingKeys({ scaling }: Rope): KeyValue[] {
   ];
 }
 
-export function parametersOf(facts: GgufFacts): JsonObject {
+export function parametersOf(facts: GgufMetadata): JsonObject {
   const rope_theta = facts.number('rope.freq_base', 10_000);
   if (facts.factors !== undefined) {
     return { rope_theta, rope_type: STORED, factors: facts.factors };

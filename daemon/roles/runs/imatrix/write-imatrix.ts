@@ -50,17 +50,17 @@ interface WritePorts extends Pick<ImportancePorts, 'openFile'> {
  */
 export async function writeImatrix(
   matrix: ImportanceMatrix,
-  { directory: place, file: wanted, format, onConflict }: ImatrixPlace,
+  { directory: outDir, file: wanted, format, onConflict }: ImatrixPlace,
   { openOutputs, openFile, startDigest }: WritePorts,
   measuredAt?: Date,
 ): Promise<EventOf<'imatrix'>> {
   const { bytes, sha256 } = digestOf(imatrixPieces(matrix, format), startDigest());
-  const directory = await openOutputs(place);
+  const directory = await openOutputs(outDir);
   let name = wanted;
   try {
     let found = await existingDigest(directory, name, bytes);
     if (found !== undefined && found !== sha256 && onConflict !== 'replace') {
-      const there = await asThere(matrix, { path: `${place}/${name}`, file: name }, openFile);
+      const there = await asThere(matrix, { path: `${outDir}/${name}`, file: name }, openFile);
       const isSame =
         there && digestOf(imatrixPieces(there, format), startDigest()).sha256 === found;
       if (!isSame) {
@@ -85,7 +85,7 @@ export async function writeImatrix(
     await directory.close();
   }
   const { entries, chunkCount: chunks } = matrix;
-  const path = `${place}/${name}`;
+  const path = `${outDir}/${name}`;
   return {
     type: 'imatrix',
     path,
@@ -149,16 +149,16 @@ async function asThere(
  * @throws FaultError if the existing file certainly differs, or a fault of the disk
  */
 export async function checkImatrixPlace(
-  { directory: place, file, onConflict }: Omit<ImatrixPlace, 'format'>,
+  { directory: outDir, file, onConflict }: Omit<ImatrixPlace, 'format'>,
   calibration: Calibration,
   { openOutputs, openFile }: Pick<WritePorts, 'openOutputs'> & Pick<ImportancePorts, 'openFile'>,
 ): Promise<void> {
-  const directory = await openOutputs(place);
+  const directory = await openOutputs(outDir);
   try {
     const there = await directory.open(file, 0, { overwrite: false });
     await there.close();
     if (onConflict !== 'refuse' || there.state === 'new' || there.state === 'partial') return;
-    const at = { path: `${place}/${file}`, file };
+    const at = { path: `${outDir}/${file}`, file };
     const index = await withMatrix(openFile, at, async (matrix) => matrix.index);
     requireCalibration(file, index, calibration);
   } finally {
@@ -171,12 +171,12 @@ export async function checkImatrixPlace(
  * @throws FaultError otherPlan
  */
 export async function checkCalibratedOutputs(
-  place: string,
+  outDir: string,
   files: readonly string[],
   calibration: Calibration,
   { openOutputs }: Pick<WritePorts, 'openOutputs'>,
 ): Promise<void> {
-  const directory = await openOutputs(place);
+  const directory = await openOutputs(outDir);
   try {
     for (const file of files) {
       const there = await directory.open(file, 0, { overwrite: false });

@@ -49,7 +49,7 @@ import { dropChecked, findChecked, keepChecked } from '../../measure/finished-ma
 import { sampleErrors } from '../../quantize/sample-errors.ts';
 import type { Scoring } from '../../score/pass.ts';
 import { probeSource, probeTasks } from '../../score/probe.ts';
-import { knownOf, referenceAhead, type Scored, scoreFiles } from '../../score/score-files.ts';
+import { readModelInfo, referenceAhead, type Scored, scoreFiles } from '../../score/score-files.ts';
 import { runFaults } from '../../shared/faults.ts';
 import { Progress } from '../../shared/progress.ts';
 import { runTasks, type WindowTask } from '../../windows/sweep.ts';
@@ -147,7 +147,7 @@ async function openSearch(run: SearchInputs, mixing: Mixing): Promise<Search> {
     run.text ?? (await openCalibration(defaultText, described.model, ports, options));
   // The digests are known by now, and must not interrupt the search's progress bar.
   const silent = { drain, progress: new Progress(ports.clock, () => undefined) };
-  const known = await knownOf(described.name, source, described, silent);
+  const known = await readModelInfo(described.name, source, described, silent);
   const probed = { ...known, name: described.name, source };
   return new Search(run, spec.request, mixing, probed, calibration);
 }

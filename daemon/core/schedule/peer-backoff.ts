@@ -14,7 +14,7 @@ const LOSSES_MAX = 3;
 const PAUSE_MS = 60_000;
 const PAUSE_MS_MAX = 600_000;
 
-export class LostWork {
+export class PeerBackoff {
   /** How many times in a row a peer left with all that it was given. */
   readonly #losses = new Map<PeerId, number>();
 
@@ -26,12 +26,12 @@ export class LostWork {
   }
 
   /** The peer has delivered something. */
-  brought(peer: PeerId): void {
+  onSuccess(peer: PeerId): void {
     this.#losses.delete(peer);
   }
 
   /** The returning peer, closed for a while if it delivered nothing before. */
-  welcome(offer: MeasuringPeer, nowMs: number): Peer {
+  onRejoin(offer: MeasuringPeer, nowMs: number): Peer {
     const peer = freshPeer(offer);
     const pauseMs = this.#pauseMs(offer.peer);
     if (pauseMs > 0) closePeer(peer, nowMs + pauseMs);
