@@ -6,6 +6,7 @@
 import { spawnSync } from 'node:child_process';
 import { parseArgs } from 'node:util';
 import { provide } from './debian-packages.mjs';
+import { setup } from './setup.mjs';
 import {
   digestInputs,
   gatedChecks,
@@ -14,7 +15,6 @@ import {
   recordResult,
 } from './testing/gated-checks.mjs';
 import { runTests } from './testing/run-tests.mjs';
-import { setup } from './setup.mjs';
 import { hasLong, testFiles } from './testing/test-files.mjs';
 
 const { values, positionals: named } = parseArgs({

@@ -2,8 +2,8 @@
 //   npm test
 // @ts-check
 import { provide } from './debian-packages.mjs';
-import { runTests } from './testing/run-tests.mjs';
 import { setup } from './setup.mjs';
+import { runTests } from './testing/run-tests.mjs';
 import { isLong, testFiles } from './testing/test-files.mjs';
 
 await setup({ dev: true });
