@@ -11,7 +11,7 @@ import process from 'node:process';
 import koffi from 'koffi';
 import { bindInference, GGML_TYPE_COUNT, openLibraries } from './llama-libraries.mjs';
 
-const [directory, threadsText] = process.argv.slice(2);
+const [directory, threadsText, cpu] = process.argv.slice(2);
 const threads = Number(threadsText);
 
 const TensorType = koffi.struct('TensorType', { pattern: 'const char *', type: 'int32' });
@@ -66,7 +66,9 @@ process.send({ ready: true });
 
 function bind() {
   const { ggml, llama: lib } = openLibraries(directory);
-  ggml.func('void ggml_backend_load_all_from_path(const char *directory)')(directory);
+  if (cpu)
+    ggml.func('void *ggml_backend_load(const char *file)')(`${directory}/libggml-cpu-${cpu}.so`);
+  else ggml.func('void ggml_backend_load_all_from_path(const char *directory)')(directory);
   lib.func('void llama_backend_init()')();
   return {
     ...bindInference(lib),

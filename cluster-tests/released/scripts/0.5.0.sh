@@ -28,7 +28,7 @@ const planned = await plan(source, options);
 const [file] = (await quantize(source, options)).files;
 assert.equal(file.bytes, planned.files[0].bytes);
 assert.equal((await inspect(file.path)).metadata['general.architecture'], 'llama');
-const [{ kld }] = await score(source, { base, files: [file.path], chunks: 1 });
+const [{ kld }] = await score(source, { base, files: [file.path], chunks: 2 });
 assert.ok(kld.value > 0);
 assert.match((await release(source, { ...options, scoreChunks: 0 })).path, /b\/M-GGUF$/);
 await assert.rejects(inspect('./missing.gguf'), (error) => error instanceof QuantdError && /^QD-/.test(error.code));
