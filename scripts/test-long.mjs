@@ -35,7 +35,7 @@ function isDue({ name, digest }) {
   return false;
 }
 
-/** @param {import('./testing/gated-checks.mjs').Check} check @returns {import('./test-report.mjs').Outcome} */
+/** @param {import('./testing/gated-checks.mjs').Check} check @returns {import('./testing/test-report.mjs').Outcome} */
 function installAndRunScript({ script, tools = {} }) {
   const hasTools = provide(Object.keys(tools), Object.values(tools).flat());
   if (script && spawnSync(process.execPath, [script], { stdio: 'inherit' }).status !== 0)
