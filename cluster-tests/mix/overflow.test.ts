@@ -22,8 +22,7 @@ const TOKENS = Array.from({ length: 16 }, (_, at) => 40 + 7 * at);
 const BF16_MANTISSA_BITS = 7;
 
 describe.skipIf(whyNoOracle() !== undefined)('activations beyond F16', () => {
-  // With AMX, llama.cpp runs the dense F16 file without overflow.
-  const oracle = openOracle({ threads: 1, cpu: 'haswell' });
+  const oracle = openOracle({ threads: 1 });
   let scratch: Awaited<ReturnType<typeof makeScratch>>;
   const at = (...parts: string[]): string => join(scratch.path, ...parts);
   beforeAll(async () => {

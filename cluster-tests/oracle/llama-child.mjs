@@ -7,11 +7,12 @@
  * found by experiment on the release inside @node-llama-cpp/linux-x64; `checkDefaults` refuses a binary that lays them out otherwise.
  */
 
+import { readFileSync } from 'node:fs';
 import process from 'node:process';
 import koffi from 'koffi';
 import { bindInference, GGML_TYPE_COUNT, openLibraries } from './llama-libraries.mjs';
 
-const [directory, threadsText, cpu] = process.argv.slice(2);
+const [directory, threadsText] = process.argv.slice(2);
 const threads = Number(threadsText);
 
 const TensorType = koffi.struct('TensorType', { pattern: 'const char *', type: 'int32' });
@@ -66,9 +67,12 @@ process.send({ ready: true });
 
 function bind() {
   const { ggml, llama: lib } = openLibraries(directory);
-  if (cpu)
-    ggml.func('void *ggml_backend_load(const char *file)')(`${directory}/libggml-cpu-${cpu}.so`);
-  else ggml.func('void ggml_backend_load_all_from_path(const char *directory)')(directory);
+  // The AMX backend is no oracle: its logits for one DeepSeek file vary from run to run, and are often NaN.
+  if (readFileSync('/proc/cpuinfo', 'utf8').includes('amx_tile')) {
+    ggml.func('void *ggml_backend_load(const char *file)')(`${directory}/libggml-cpu-zen4.so`);
+  } else {
+    ggml.func('void ggml_backend_load_all_from_path(const char *directory)')(directory);
+  }
   lib.func('void llama_backend_init()')();
   return {
     ...bindInference(lib),

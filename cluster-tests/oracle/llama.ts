@@ -117,17 +117,11 @@ export function whyNoOracle(): string | undefined {
   return reason;
 }
 
-interface OracleOptions {
-  /** The threads for quantizing, which change no byte. */
-  readonly threads?: number;
-  /** The CPU backend to load, such as `haswell`. By default llama.cpp takes the best. */
-  readonly cpu?: string;
-}
-
-export function openOracle(options: OracleOptions = {}): Oracle {
+/** @param threads what quantizing may use; it never changes bytes */
+export function openOracle({ threads = 2 }: { readonly threads?: number } = {}): Oracle {
   let running: Promise<Running> | undefined;
   const call = async (task: string, request: object): Promise<unknown> => {
-    running ??= start(options);
+    running ??= start(threads);
     const current = await running;
     // It never rejects.
     void current.died.then(() => {
@@ -183,9 +177,9 @@ type Answer =
   | { readonly id: number; readonly ok: true; readonly value: unknown }
   | { readonly id: number; readonly ok: false; readonly error: string };
 
-async function start({ threads = 2, cpu = '' }: OracleOptions): Promise<Running> {
+async function start(threads: number): Promise<Running> {
   const spoken = openSpoken();
-  const llama = fork(child, [libraries, String(threads), cpu], {
+  const llama = fork(child, [libraries, String(threads)], {
     execArgv: [],
     serialization: 'advanced',
     stdio: ['ignore', 'ignore', spoken.descriptor, 'ipc'],
