@@ -37,7 +37,7 @@ const NEWEST_FIRST = [undefined, '0.5.0', '0.4.0', '0.3.0'] as const;
 const MIX_SHARE_MIN = 0.95;
 
 const STARTS_OVER =
-  'if quantd 0.4.0 or older was interrupted in this folder, its calibration starts over; --best --method 2 resumes one of --best';
+  'if a run of quantd 0.4.0 or older was interrupted in this folder, its calibration starts over; to resume a --best run, add --method 2';
 
 interface Command {
   readonly request: Pick<OutputsRequest, 'overwrite' | 'compatVersion'>;

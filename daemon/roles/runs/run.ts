@@ -188,7 +188,7 @@ async function calibrateAndQuantize(
   return await calibrator.finish();
 }
 
-/** Quantizes the windows that no draft has. A single window is quantized by `seal`, which names each output as it ends. */
+/** Quantizes the windows that the drafts lack. `seal` quantizes a single window, so that each output is sealed as soon as it is complete. */
 export async function quantizeRest(
   { windows, homes }: SweepContext,
   request: BlocksRequest,
