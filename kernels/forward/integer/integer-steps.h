@@ -79,13 +79,13 @@ struct ShortStep : ByteStep {
 #define QUANTD_X86(name) _mm256_##name
 #endif
 
+#if defined(__AVX512VNNI__) || defined(__AVXVNNI__)
+
 // Keeps the compiler from regrouping integer additions, for which it would run out of registers.
 QUANTD_LANE Words Pinned(Words sum) {
   __asm__ volatile("" : "+v"(sum.v));
   return sum;
 }
-
-#if defined(__AVX512VNNI__) || defined(__AVXVNNI__)
 
 #if defined(__AVX512VNNI__)
 #define QUANTD_VNNI(name) _mm512_##name##_epi32
@@ -108,13 +108,17 @@ struct ShortStep : WideStep {
 
 #else
 
+// The additions are in assembly, which keeps each sum in its register: a tile needs all 16.
+//
 // §18 bounds each pair of a token, so vpmaddubsw never saturates. The sums may wrap on the way,
 // but §18 also bounds the norms of their 32 columns, so the finished ones fit.
 struct ByteStep : WideStep {
   static constexpr bool kIsNarrow = true;
   static constexpr bool kIsUnsigned = true;
   QUANTD_LANE static Sum Add(Sum sum, Words weights, Words token) {
-    return Pinned({QUANTD_X86(add_epi16)(sum.v, QUANTD_X86(maddubs_epi16)(weights.v, token.v))});
+    const auto product = QUANTD_X86(maddubs_epi16)(weights.v, token.v);
+    __asm__ volatile("vpaddw %1, %0, %0" : "+v"(sum.v) : "v"(product));
+    return sum;
   }
   QUANTD_LANE static Words Finish(Sum sum) {
     return {QUANTD_X86(madd_epi16)(sum.v, QUANTD_X86(set1_epi16)(1))};
@@ -123,7 +127,9 @@ struct ByteStep : WideStep {
 
 struct ShortStep : WideStep {
   QUANTD_LANE static Sum Add(Sum sum, Words weights, Words token) {
-    return Pinned(sum + Words{QUANTD_X86(madd_epi16)(weights.v, token.v)});
+    const auto product = QUANTD_X86(madd_epi16)(weights.v, token.v);
+    __asm__ volatile("vpaddd %1, %0, %0" : "+v"(sum.v) : "v"(product));
+    return sum;
   }
 };
 

@@ -7,46 +7,58 @@
 namespace quantd {
 namespace {
 
+// Adds 64 columns. The trip count is a constant: with any other, GCC keeps some sums in memory.
+template <int T, typename Precision, typename Step = typename Precision::Step>
+QUANTD_LANE void AddRun(const PackedToken<Precision>* tokens, const PackedRows<Precision>& panel,
+                        size_t run, typename Step::Sum (&sums)[T][kTileVectors]) {
+  constexpr size_t kWords = RoundedBlock<Precision>::kRunWords;
+  const auto* const rows = panel.words + run * kWords;
+#pragma GCC unroll 4
+  for (size_t k = 0; k < kWords; ++k) {
+    Words weights[kTileVectors];
+    ForTile<1>([&](int, int v) { weights[v] = rows[k][v]; });
+    ForTile<T>([&](int t, int v) {
+      const Words token = Words::Set((tokens[t].words + run * kWords)[k]);
+      sums[t][v] = Step::Add(sums[t][v], weights[v], token);
+    });
+  }
+}
+
 template <int T, typename Precision>
 __attribute__((noinline)) void RunTile(const PackedToken<Precision>* tokens,
                                        const PackedRows<Precision>& panel, size_t length,
                                        float* sums) {
   using Step = typename Precision::Step;
-  const size_t words = length / Precision::kWordColumns;
-  const size_t run_words = Step::kIsNarrow ? RoundedBlock<Precision>::kRunWords : words;
+  typename Step::Sum partial[T][kTileVectors];
   Words totals[T][kTileVectors];
-  for (size_t word = 0, run = 0;; ++run) {
-    typename Step::Sum partial[T][kTileVectors];
-    ForTile<T>([&](int t, int v) {
-      partial[t][v] = Step::Start(Words::Set(tokens[t].header[1 + run]));
-    });
-    const size_t end = word + run_words;
-    do {
-#pragma GCC unroll 4
-      for (size_t k = word; k < word + 4; ++k) {
-        Words weights[kTileVectors];
-        ForTile<1>([&](int, int v) { weights[v] = panel.words[k][v]; });
-        ForTile<T>([&](int t, int v) {
-          partial[t][v] = Step::Add(partial[t][v], weights[v], Words::Set(tokens[t].words[k]));
-        });
+  for (size_t run = 0;; ++run) {
+    if (Step::kIsNarrow || run == 0) {
+      ForTile<T>([&](int t, int v) {
+        partial[t][v] = Step::Start(Words::Set(tokens[t].header[1 + run]));
+      });
+    }
+    AddRun(tokens, panel, run, partial);
+    if ((run + 1) * kRunColumns == length) break;
+    if constexpr (Step::kIsNarrow) {
+      if (run == 0) {
+        ForTile<T>([&](int t, int v) { totals[t][v] = Step::Finish(partial[t][v]); });
+      } else {
+        ForTile<T>([&](int t, int v) { totals[t][v] = totals[t][v] + Step::Finish(partial[t][v]); });
       }
-      word += 4;
-    } while (word < end);
-    const auto total = [&](int t, int v) {
-      const Words own = Step::Finish(partial[t][v]);
-      return Step::kIsNarrow && run > 0 ? totals[t][v] + own : own;
-    };
-    if (Step::kIsNarrow && word < words) {
-      ForTile<T>([&](int t, int v) { totals[t][v] = total(t, v); });
       // They stay in memory: the registers are for the partial sums.
       __asm__ volatile("" : "+m"(totals));
-      continue;
     }
+  }
+  const auto store = [&](auto total) {
     ForTile<T>([&](int t, int v) {
       AddScaled(total(t, v), tokens[t].header[0], panel.scales[v],
                 sums + t * kIntegerRows + v * kWidth);
     });
-    return;
+  };
+  if (Step::kIsNarrow && length > kRunColumns) {
+    store([&](int t, int v) { return totals[t][v] + Step::Finish(partial[t][v]); });
+  } else {
+    store([&](int t, int v) { return Step::Finish(partial[t][v]); });
   }
 }
 
