@@ -164,6 +164,12 @@ void ReadEightBit(const QuantizeRequest& request, size_t element, size_t count, 
   }
 }
 
+size_t SourceRow(const QuantizeRequest& request, size_t row) {
+  if (request.head_rows == 0) return row;
+  const size_t in_head = row % request.head_rows;
+  return row - in_head + in_head % 2 * (request.head_rows / 2) + in_head / 2;
+}
+
 // The elements of a span as they are wanted, whatever the order in which their rows are stored.
 void ReadSource(const Kernels& kernels, const QuantizeRequest& request, const Span& span,
                 float* values) {
@@ -181,9 +187,7 @@ void ReadSource(const Kernels& kernels, const QuantizeRequest& request, const Sp
   const size_t first = span.start / request.columns;
   const size_t column = span.start % request.columns;
   for (size_t r = 0; r < span.rows; ++r) {
-    const size_t in_head = (first + r) % request.head_rows;
-    const size_t half = in_head % 2 * (request.head_rows / 2);
-    const size_t row = first + r - in_head + half + in_head / 2;
+    const size_t row = SourceRow(request, first + r);
     read(row * request.columns + column, span.columns, values + r * span.columns);
   }
 }
@@ -207,15 +211,59 @@ void Refine(const Kernels& kernels, const QuantizeRequest& request, const Target
             const std::function<bool()>& goes_on) {
   const Format& format = kFormats[target.format];
   const size_t row_bytes = request.columns / format.block_elements * format.block_bytes;
-  std::vector<float> values(std::min(kRefinedRows, request.rows) * request.columns);
-  for (size_t first = 0; first < request.rows && goes_on(); first += kRefinedRows) {
-    const size_t rows = std::min(kRefinedRows, request.rows - first);
+  const size_t most = RefinedRowsMax(request.columns);
+  std::vector<float> values(std::min(most, request.rows) * request.columns);
+  for (size_t first = 0; first < request.rows && goes_on(); first += most) {
+    const size_t rows = std::min(most, request.rows - first);
     ReadSpan(kernels, request, {first * request.columns, rows, request.columns}, values.data());
     RefineRows(kernels, *PickForward(kernels.isa),
                {target.format, rows, request.columns, request.gram, values.data(),
-                target.into + first * row_bytes, request.channel_factors, target.has_fast_descent},
+                target.into + first * row_bytes, request.channel_factors, target.descent},
                goes_on);
   }
+}
+
+// Makes plain blocks. Returns false if the format cannot hold the values.
+bool MakeRows(const Kernels& kernels, const QuantizeRequest& request, const Target& target,
+              const float* values, size_t rows, uint8_t* into) {
+  const size_t count = rows * request.columns;
+  const auto* const bytes = reinterpret_cast<const uint8_t*>(values);
+  if (kernels.find_non_finite[kF32](bytes, count) < count) return false;
+  const QuantizeRows make = FindQuantizer(kernels, target.format, request.importance != nullptr);
+  if (make(values, rows, request.columns, request.importance, into) < count) return false;
+  const size_t blocks = count / kFormats[target.format].block_elements;
+  return FindBadBlock(kernels, target.format, into, blocks) == blocks;
+}
+
+// Replaces the finished blocks of queries or keys.
+void RefineByHeads(const Kernels& kernels, const QuantizeRequest& request, const Target& target,
+                   const std::function<bool()>& goes_on) {
+  const ForwardKernels& forward = *PickForward(kernels.isa);
+  const size_t columns = request.columns;
+  const size_t row_bytes = FindMade(target, {0, 1, columns}).size;
+  std::vector<float> source(request.rows * columns);
+  ReadSpan(kernels, request, {0, request.rows, columns}, source.data());
+  std::vector<size_t> places(request.rows);
+  for (size_t r = 0; r < request.rows; ++r) places[r] = request.head_row + SourceRow(request, r);
+  const auto round = [&](const std::vector<size_t>& rows, float* values) {
+    if (!goes_on()) return;
+    std::vector<uint8_t> blocks(rows.size() * row_bytes);
+    // A grid is lost with the slightest feedback, so the descent starts from the source's blocks.
+    if (target.keeps_grid || !MakeRows(kernels, request, target, values, rows.size(), blocks.data())) {
+      for (size_t at = 0; at < rows.size(); ++at) {
+        std::copy_n(target.into + rows[at] * row_bytes, row_bytes, &blocks[at * row_bytes]);
+      }
+    }
+    RefineRows(kernels, forward,
+               {target.format, rows.size(), columns, request.gram, values, blocks.data(),
+                request.channel_factors, target.descent},
+               goes_on);
+    kernels.dequantize[target.format](blocks.data(), rows.size() * columns, values);
+    for (size_t at = 0; at < rows.size(); ++at) {
+      std::copy_n(&blocks[at * row_bytes], row_bytes, target.into + rows[at] * row_bytes);
+    }
+  };
+  RoundByHeads(forward, request.head_gram, places, columns, source.data(), round);
 }
 
 }  // namespace
@@ -288,7 +336,12 @@ QuantizeReply RunQuantize(const Kernels& kernels, const DigestCodes& codes,
   if (failed) return fail(failure.outcome, failure.element, failure.target);
   if (request.gram != nullptr) {
     for (const Target& target : request.targets) {
-      if (target.is_refined) Refine(kernels, request, target, goes_on);
+      if (!target.is_refined) continue;
+      if (target.descent == Descent::kRefit && request.head_gram.squares != nullptr) {
+        RefineByHeads(kernels, request, target, goes_on);
+      } else {
+        Refine(kernels, request, target, goes_on);
+      }
     }
     if (!goes_on()) return fail(Outcome::kStopped, 0, 0);
     digest({0, request.rows, request.columns});

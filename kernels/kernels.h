@@ -36,6 +36,13 @@ inline constexpr size_t kRefinedStride = kBlockElementsMax + 16;
 // Which of d and m take a step in a block of kBlockElementsMax columns.
 enum class BlockSteps { kNone, kScale, kScaleAndMinimum };
 
+// How the descent goes through the sub-blocks of a run.
+enum class Sweep {
+  kTwice,       // With BlockSteps in between.
+  kRefit,       // Once, and searches the scales of each sub-block.
+  kFirstRefit,  // The same, but the slopes lack the run's own errors, which count as it reaches them.
+};
+
 // A run of at most kBlockElementsMax columns of some rows, whose blocks are refined (refine.h).
 struct DescentRequest {
   uint32_t format;
@@ -43,10 +50,10 @@ struct DescentRequest {
   size_t columns;
   const float* gram;  // (columns, kRefinedStride): of these columns with each other.
   const float* slopes;   // (rows, kBlockElementsMax): the errors of whole rows times G.
-  float* errors;         // (rows, error_stride); they follow the blocks.
-  size_t error_stride;
+  float* errors;         // (rows, kBlockElementsMax); they follow the blocks.
   uint8_t* blocks;
   size_t row_bytes;
+  Sweep sweep;
   BlockSteps block_steps;
 };
 

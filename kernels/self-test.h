@@ -35,6 +35,11 @@ inline constexpr char kMethod3[] = "method 3";
 // SHA-256 of what method 3 adds: blocks that are refined by the fast descent.
 void HashMethod3(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]);
 
+inline constexpr char kMethod4[] = "method 4";
+
+// SHA-256 of blocks that are refined by the refitting descent.
+void HashMethod4(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]);
+
 // SHA-256 of the floats that random blocks of a format stand for.
 void HashDequantizer(DequantizeBlocks dequantize, uint32_t format,
                      char hash[2 * kSha256Bytes + 1]);

@@ -38,7 +38,7 @@ const integerSources = ['forward/integer/integer-matmul'];
 const commonSources = [
   ...['dispatch', 'samples', 'self-test', 'job', 'hash/sha256', 'hash/crc32c'],
   ...['quantize/iq/codebooks', 'dequantize/stored-rows', 'refine/refine', 'refine/keep-grid'],
-  'lora/merge',
+  ...['refine/head-feedback', 'lora/merge'],
   ...within('forward', [
     'forward-dispatch',
     'forward-self-test',
@@ -52,7 +52,7 @@ const dispatchSources = ['dispatch', 'forward/forward-dispatch'];
 /** The forward pass over a layer, for the addon and whatever measures it. */
 const executorSources = within('executor', [
   ...['thread-team', 'mapped-file', 'layer', 'weights'],
-  ...['executor', 'linear', 'moe', 'compare-logits', 'gram'],
+  ...['executor', 'linear', 'moe', 'compare-logits', 'gram', 'head-gram'],
 ]);
 export const addonSources = [
   ...within('hash', ['read-ahead', 'piece-hash', 'file-hash']),

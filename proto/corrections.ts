@@ -68,7 +68,7 @@ const CORRECTIONS = {
   },
   'method-3': {
     after: '0.4.0',
-    change: 'makes the best file with method 3, which takes less time and disk space',
+    change: 'makes the best file with a newer method, which takes less time and disk space',
   },
   'prompt-eos': {
     after: '0.5.0',
@@ -93,6 +93,10 @@ const CORRECTIONS = {
   'formatted-texts': {
     after: '0.5.0',
     change: 'parses the control tokens of samples that already have the chat template',
+  },
+  'method-4': {
+    after: '0.5.0',
+    change: 'makes the best file with method 4, which takes less time',
   },
 } as const satisfies Record<string, CorrectionEntry>;
 

@@ -198,8 +198,8 @@ function withRefineOptions(command: Command) {
     .addOption(
       new Option(
         '--method <n>',
-        'how --refine, --size and --fits work: 2 also scales channels and refines IQ2, for less error; 3 does so in less time and disk space (default: 1, and 3 with --best)',
-      ).choices(['1', '2', '3']),
+        'how --refine, --size and --fits work: 2 also scales channels and refines IQ2, for less error; 3 and 4 do so in less time and disk space (default: 1, and 4 with --best)',
+      ).choices(['1', '2', '3', '4']),
     )
     .option('--keep-moments', 'keep the Gram matrices of --refine for later runs');
 }
@@ -298,10 +298,10 @@ function methodOf(
   }
   if (method === '1' && (best || type.some((name) => /_MIXR$/i.test(name)))) {
     command.error(
-      'error: --best and _MIXR types use method 2 or 3; for method 1, use --size with --refine',
+      'error: --best and _MIXR types need method 2 or later; for method 1, use --size with --refine',
     );
   }
-  return ([2, 3] as const).find((number) => String(number) === method);
+  return ([2, 3, 4] as const).find((number) => String(number) === method);
 }
 
 /** The fields of a request that `withRecipeOptions` describes. */

@@ -15,7 +15,7 @@ import { encodeWeights } from '../support/checkpoints/safetensors.ts';
 import type { Listed, Mixture } from './large-mixtures.ts';
 
 export { measuredModel } from '../../daemon/core/models/forward/measured-model.ts';
-export { inPrecision } from '../../daemon/core/score/passes.ts';
+export { inPrecision } from '../../daemon/core/score/precision.ts';
 export { mixtures } from './large-mixtures.ts';
 
 interface Stored {

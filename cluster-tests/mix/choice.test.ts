@@ -170,6 +170,22 @@ test('method 3 gives fewer of those 2-bit types than method 2, and leaves larger
   expect(largeTypes(3)).toEqual(largeTypes(2));
 });
 
+test('a mix gives fewer bits to tensors that it will round by heads', () => {
+  const mixing = mixingOf();
+  const names = mixing.model.tensors.map(({ name }) => name);
+  const withHeadGram = new Set(names.filter((name) => name.includes('.attn_q.')));
+  const queryBits = (method: Method): number => {
+    const [target = expect.unreachable()] = atOnce(
+      targetsOf([{ type: 'Q4_K_M', method, refine: true }], mixing),
+    );
+    const measured = { ...measurementsOf(target, ({ tensors }) => tensors.length), withHeadGram };
+    const types = finalistsOf(target, measured, mixing)[0]?.output.options.tensorTypes ?? [];
+    const queries = types.filter(({ pattern }) => pattern.includes('attn_q'));
+    return queries.reduce((sum, { type }) => sum + bitsOf(type), 0);
+  };
+  expect(queryBits(4)).toBeLessThan(queryBits(3));
+});
+
 test('an exact giant column does not hide the error of the others', () => {
   const importance = new Float32Array(256).fill(1).fill(1e9, 0, 1);
   const sums = new ErrorSums();

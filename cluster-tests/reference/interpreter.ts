@@ -31,7 +31,9 @@ export interface InterpretedLayer {
 type Of<Kind extends Operation['kind']> = Extract<Operation, { kind: Kind }>;
 type OfOneToken = Exclude<
   Operation,
-  Of<'collect' | 'moments' | 'attention' | 'experts' | 'convolve' | 'delta' | 'pool'>
+  Of<
+    'collect' | 'moments' | 'head moments' | 'attention' | 'experts' | 'convolve' | 'delta' | 'pool'
+  >
 >;
 
 const at = (numbers: ArrayLike<number>, index: number): number => numbers[index] ?? Number.NaN;
@@ -133,7 +135,8 @@ class LayerInterpreter implements LayerRun {
 
   step(operation: Operation): void {
     if (operation.kind === 'collect') this.#collect(operation);
-    else if (operation.kind === 'moments') throw new Error('refine/gram.test.ts has these');
+    else if (operation.kind === 'moments' || operation.kind === 'head moments')
+      throw new Error('refine/gram.test.ts has these');
     else if (operation.kind === 'attention') this.#attend(operation);
     else if (operation.kind === 'experts') this.#experts(operation);
     else if (operation.kind === 'convolve') this.#convolve(operation);

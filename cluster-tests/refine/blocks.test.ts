@@ -6,7 +6,12 @@
 import { afterAll, describe, expect, test } from 'vitest';
 import { loadKernels } from '../../daemon/adapters/native/kernels.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../../daemon/core/gguf/block-types.ts';
-import { finishGram, isRefinable, squareBytes } from '../../daemon/core/importance/gram.ts';
+import {
+  type Descent,
+  finishGram,
+  isRefinable,
+  squareBytes,
+} from '../../daemon/core/importance/gram.ts';
 import { spansOf } from '../../daemon/core/models/forward/with-gram.ts';
 import type { QuantizeJob } from '../../daemon/ports/index.ts';
 import { joinBytes } from '../../proto/encoding/bytes.ts';
@@ -76,14 +81,14 @@ async function make(
     kernels = fastest,
     job = {} as Partial<QuantizeJob>,
     keepsGrid = false,
-    hasFastDescent = false,
+    descent = undefined as Descent | undefined,
   } = {},
 ): Promise<Buffer> {
   const rows = values.length / columns;
   const into = Buffer.alloc(rows * rowBytes(type, columns));
   const source = new Uint8Array(values.slice().buffer);
   const targets = [
-    { type: blockTypes[type].id, isRefined: given !== undefined, keepsGrid, hasFastDescent, into },
+    { type: blockTypes[type].id, isRefined: given !== undefined, keepsGrid, descent, into },
   ];
   const result = await kernels.quantize({
     source,
@@ -102,7 +107,10 @@ async function make(
 const why = whyNoGgml();
 if (why !== undefined) console.warn(`The comparison with llama.cpp is left out: ${why}.`);
 
-describe.each(types)('%s', (type) => {
+const descents = [undefined, 'refit'] as const;
+const cases = types.flatMap((type) => descents.map((descent) => ({ type, descent })));
+
+describe.each(cases)('$type with descent $descent', ({ type, descent }) => {
   test.skipIf(why !== undefined)(
     'every row errs less on tokens that were not measured',
     async () => {
@@ -116,7 +124,7 @@ describe.each(types)('%s', (type) => {
       };
       // oracle/quantizers*.test.ts shows that the plain blocks are llama.cpp's.
       const before = errorsOf(await make(type, undefined));
-      const left = errorsOf(await make(type, moments)).map(
+      const left = errorsOf(await make(type, moments, { descent })).map(
         (error, row) => error / (before[row] ?? 0),
       );
       expect(Math.max(...left)).toBeLessThan(0.85);
@@ -124,18 +132,18 @@ describe.each(types)('%s', (type) => {
   );
 
   test('instruction sets and the cut of rows change no byte', async () => {
-    const whole = await make(type, moments);
+    const whole = await make(type, moments, { descent });
     for (const kernels of opened) {
       const parts = [weights.subarray(0, 2 * COLUMNS), weights.subarray(2 * COLUMNS)];
       const made = await Promise.all(
-        parts.map((values) => make(type, moments, { values, kernels })),
+        parts.map((values) => make(type, moments, { values, kernels, descent })),
       );
       expect(Buffer.concat(made).equals(whole), kernels.info.isa).toBe(true);
     }
   });
 
   test('Gram matrices of zeros leave every bit of the plain blocks', async () => {
-    const made = await make(type, new Uint8Array(moments.length));
+    const made = await make(type, new Uint8Array(moments.length), { descent });
     expect(made.equals(await make(type, undefined))).toBe(true);
   });
 
@@ -143,6 +151,7 @@ describe.each(types)('%s', (type) => {
     const source = await make(
       type,
       moments.map(() => random.bits()),
+      { descent },
     );
     const targets = [{ type: blockTypes.F32.id, into: new Uint8Array(weights.byteLength) }];
     const job = { source, element: type, rows: ROWS, columns: COLUMNS, targets };
@@ -154,11 +163,9 @@ describe.each(['IQ2_XXS', 'IQ2_XS', 'IQ2_S', 'IQ3_XXS', 'IQ3_S'] as const)(
   '%s in method 3',
   (type) => {
     test.skipIf(why !== undefined)('overfits and shrinks less than in method 2', async () => {
-      const errorsOf = (blocks: Uint8Array): Float32Array =>
-        ggmlNumbers(type, blocks, weights.length).map((x, i) => x - (weights[i] ?? 0));
-      const plain = errorsOf(await make(type, undefined));
-      const second = errorsOf(await make(type, moments));
-      const third = errorsOf(await make(type, moments, { hasFastDescent: true }));
+      const plain = errorsIn(type, await make(type, undefined));
+      const second = errorsIn(type, await make(type, moments));
+      const third = errorsIn(type, await make(type, moments, { descent: 'fast' }));
       // The error of the weights is that of tokens that have nothing in common with the calibration.
       expect(dot(third, third) / dot(second, second)).toBeLessThan(0.98);
       expect(Math.abs(dot(third, weights) / dot(second, weights))).toBeLessThan(0.8);
@@ -170,16 +177,121 @@ describe.each(['IQ2_XXS', 'IQ2_XS', 'IQ2_S', 'IQ3_XXS', 'IQ3_S'] as const)(
     });
 
     test('every instruction set gives the same bytes', async () => {
-      const expected = await make(type, moments, { hasFastDescent: true });
+      const expected = await make(type, moments, { descent: 'fast' });
       for (const kernels of opened) {
-        const made = await make(type, moments, { kernels, hasFastDescent: true });
+        const made = await make(type, moments, { kernels, descent: 'fast' });
         expect(made.equals(expected), kernels.info.isa).toBe(true);
       }
     });
   },
 );
 
-test('a wide row is refined span by span, to its last short run', async () => {
+const errorsIn = (type: BlockTypeName, blocks: Uint8Array, values = weights): Float32Array =>
+  ggmlNumbers(type, blocks, values.length).map((x, at) => x - (values[at] ?? 0));
+
+/** Squares of bfloat16, one below the other. */
+function createSquares(
+  rows: number,
+  width: number,
+  entry: (row: number, column: number) => number,
+) {
+  const numbers = Float32Array.from({ length: rows * width }, (_, at) =>
+    entry(Math.floor(at / width), at % width),
+  );
+  return new Uint8Array(Uint16Array.from(new Uint32Array(numbers.buffer), (x) => x >>> 16).buffer);
+}
+
+const identity = createSquares(COLUMNS, COLUMNS, (row, column) => Number(row === column));
+
+test.skipIf(why !== undefined).each(['Q2_K', 'Q4_K', 'Q5_K', 'Q6_K', 'IQ4_XS', 'Q4_1'] as const)(
+  'refitting %s finds scales that single steps miss',
+  async (type) => {
+    const stepped = errorsIn(type, await make(type, identity, { descent: 'fast' }));
+    const refitted = errorsIn(type, await make(type, identity, { descent: 'refit' }));
+    expect(dot(refitted, refitted) / dot(stepped, stepped)).toBeLessThan(0.995);
+  },
+);
+
+describe('rounding by heads', () => {
+  const [HEADS, WIDTH, RANK] = [2, 32, 3];
+  const values = bells(HEADS * WIDTH * COLUMNS, 0.02);
+  // What each row is multiplied with: the outputs of a head count in only a few directions.
+  const partners = cut(bells(HEADS * WIDTH * RANK), RANK);
+  const entry = (row: number, column: number): number => {
+    const [own, other] = [partners[row], partners[row - (row % WIDTH) + column]];
+    return own && other ? dot(own, other) / RANK : 0;
+  };
+  const damped = (row: number, column: number) =>
+    entry(row, column) + (row % WIDTH === column ? 0.3 : 0);
+  const headGram = {
+    values: createSquares(HEADS * WIDTH, WIDTH, damped),
+    width: WIDTH,
+    firstRow: 0,
+  };
+  const round = (type: BlockTypeName, job: Partial<QuantizeJob>, more = {}): Promise<Buffer> =>
+    make(type, identity, { values, descent: 'refit', job, ...more });
+
+  function productError(type: BlockTypeName, blocks: Uint8Array): number {
+    const errors = cut(errorsIn(type, blocks, values), COLUMNS);
+    const terms = errors.flatMap((own, row) => {
+      const head = errors.slice(row - (row % WIDTH)).slice(0, WIDTH);
+      return head.map((other, column) => entry(row, column) * dot(own, other));
+    });
+    return terms.reduce((sum, term) => sum + term);
+  }
+
+  test.skipIf(why !== undefined).each(['Q4_K', 'IQ4_NL', 'IQ2_S'] as const)(
+    'more than halves the error of the product in %s, even if a head is cut',
+    async (type) => {
+      const alone = productError(type, await round(type, {}));
+      expect(productError(type, await round(type, { headGram })) / alone).toBeLessThan(0.5);
+      const parts = await Promise.all([
+        round(type, { headGram }, { values: values.subarray(0, 45 * COLUMNS) }),
+        round(
+          type,
+          { headGram: { ...headGram, firstRow: 45 } },
+          { values: values.subarray(45 * COLUMNS) },
+        ),
+      ]);
+      expect(productError(type, joinBytes(parts)) / alone).toBeLessThan(0.5);
+    },
+  );
+
+  test('gives each row the same blocks with any instruction set, and when rows are interleaved', async () => {
+    const [blocks, bytes] = [await round('Q4_K', { headGram }), rowBytes('Q4_K', COLUMNS)];
+    const interleaved = partners.map((_, row) => {
+      const source = row - (row % WIDTH) + (row % 2) * (WIDTH / 2) + ((row % WIDTH) >> 1);
+      return blocks.subarray(source * bytes, (source + 1) * bytes);
+    });
+    for (const kernels of opened) {
+      const made = await round('Q4_K', { headGram, headRows: WIDTH }, { kernels });
+      expect(made.equals(joinBytes(interleaved)), kernels.info.isa).toBe(true);
+    }
+  });
+
+  test('changes nothing with Gram matrices of zeros, or in method 3', async () => {
+    const zeros = { ...headGram, values: headGram.values.map(() => 0) };
+    expect(await round('Q4_K', { headGram: zeros })).toEqual(await round('Q4_K', {}));
+    const fast = { descent: 'fast' };
+    expect(await round('Q4_K', { headGram }, fast)).toEqual(await round('Q4_K', {}, fast));
+  });
+
+  test.each(types)('makes valid %s from any bytes', async (type) => {
+    const garbage = { ...headGram, values: headGram.values.map(() => random.bits()) };
+    const source = await round(type, { headGram: garbage });
+    const targets = [{ type: blockTypes.F32.id, into: new Uint8Array(values.byteLength) }];
+    const job = { source, element: type, rows: HEADS * WIDTH, columns: COLUMNS, targets };
+    expect((await fastest.quantize(job)).ok).toBe(true);
+  });
+
+  test('refuses rows beyond the last head', async () => {
+    await expect(round('Q4_K', { headGram: { ...headGram, firstRow: 1 } })).rejects.toThrow(
+      'too short',
+    );
+  });
+});
+
+test.each(descents)('descent %s refines a wide row span by span', async (descent) => {
   const columns = 8192 + 96;
   const spans = spansOf(columns);
   expect(spans).toEqual([4352, 3936]);
@@ -191,9 +303,9 @@ test('a wide row is refined span by span, to its last short run', async () => {
     return new Uint8Array(square.buffer);
   });
   const parts = [values.subarray(0, spans[0]), values.subarray(spans[0])].map((part, at) =>
-    make('Q4_0', squares[at], { values: part, columns: part.length }),
+    make('Q4_0', squares[at], { values: part, columns: part.length, descent }),
   );
-  const whole = await make('Q4_0', joinBytes(squares), { values, columns });
+  const whole = await make('Q4_0', joinBytes(squares), { values, columns, descent });
   expect(whole.equals(Buffer.concat(await Promise.all(parts)))).toBe(true);
   expect(whole.equals(await make('Q4_0', undefined, { values, columns }))).toBe(false);
 });

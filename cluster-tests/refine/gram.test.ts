@@ -12,7 +12,9 @@ import {
   sumsBytes,
   viewStatistics,
 } from '../../daemon/core/importance/statistics.ts';
+import { withAttentionGram } from '../../daemon/core/models/forward/attention-gram.ts';
 import { planRegisters } from '../../daemon/core/models/forward/registers.ts';
+import { ropeAnglesOf } from '../../daemon/core/models/forward/rope-angles.ts';
 import { spansOf, triangle, withGram } from '../../daemon/core/models/forward/with-gram.ts';
 import type { Layer } from '../../daemon/core/models/forward.ts';
 import { openLayers } from '../forward/large-layers.ts';
@@ -35,12 +37,13 @@ async function sumsOf(
     threads = 1,
     ubatch = CHUNKS,
     model,
-  }: { isa?: string; threads?: number; ubatch?: number; model?: Opened },
+    angles = model?.angles ?? [],
+  }: { isa?: string; threads?: number; ubatch?: number; model?: Opened; angles?: Opened['angles'] },
 ): Promise<Buffer> {
   const kernels = loadForward({ addonPath, threads, isa, planRegisters });
   try {
     const weights = model === undefined ? [] : layer.weights.map(model.placed);
-    const prepared = await kernels.prepareLayer(layer, weights, model?.angles ?? []);
+    const prepared = await kernels.prepareLayer(layer, weights, angles);
     const scratch = new Uint8Array(prepared.scratchBytes(ubatch, POSITIONS)).fill(0xff);
     const sums = Buffer.alloc(sumsBytes(layer.statistics));
     for (let chunk = 0; chunk < CHUNKS; chunk += ubatch) {
@@ -213,4 +216,93 @@ test('experts that are too large for a Gram matrix each keep the one that they s
   const shared = ['blk.0.ffn_gate_exps.weight', 'blk.0.ffn_up_exps.weight'];
   expect(refined(128)).toEqual([...shared, 'blk.0.ffn_down_exps.weight']);
   expect(refined(256)).toEqual(shared);
+});
+
+test.each([
+  { size: 0.5, energy: 25 },
+  { size: 1000, energy: 100 },
+])('a first token of size $size counts as $energy of 512 others', async ({ size, energy }) => {
+  const x = Float32Array.from({ length: TOKENS * 32 }, (_, at) =>
+    (at >> 5) % POSITIONS ? 1 : size,
+  );
+  const operations = [{ kind: 'moments', from: 'x', statistic: 0 } as const];
+  const layer = withAttentionGram({ ...layerOf(32), operations });
+  const found = gramIn(layer, await sumsOf(layer, { x, hidden: bells(TOKENS * 2) }, {}));
+  expect(Number(found[1]) / CHUNKS).toBeCloseTo((energy * POSITIONS) / 512 + POSITIONS - 1, 1);
+});
+
+test.each([false, true])(
+  'heads get what they are multiplied with, before RoPE (paired: %s)',
+  async (isPaired) => {
+    // All queries and keys are equal before RoPE, and a query sees two keys. So every sample is the same.
+    const [query, key, base] = [[0.1, 0.2, -0.3, 0.4], [0.5, -0.2, 0.3, 0.7], 4];
+    const rotate = (
+      [a = 0, b = 0, c = 0, d = 0]: readonly number[],
+      position: number,
+    ): number[] => {
+      const [fast, slow] = [position, position / Math.sqrt(base)];
+      const { cos, sin } = Math;
+      return [
+        a * cos(fast) - c * sin(fast),
+        b * cos(slow) - d * sin(slow),
+        c * cos(fast) + a * sin(fast),
+        d * cos(slow) + b * sin(slow),
+      ];
+    };
+    const rowsOf = (row: readonly number[]): Float32Array =>
+      Float32Array.from(
+        Array.from({ length: TOKENS }, (_, at) => rotate(row, at % POSITIONS)).flat(),
+      );
+    const statistics = layerOf(4).statistics.map((each) => ({ ...each, headWidth: 4 }));
+    const attention = {
+      queries: 'q',
+      keys: 'k',
+      width: 4,
+      window: 2,
+      scale: 1,
+      table: 0,
+      isPaired,
+    };
+    const layer: Layer = {
+      ...layerOf(4),
+      operations: [{ kind: 'head moments', ...attention, queryStatistic: 0, keyStatistic: 1 }],
+      statistics: [...statistics, ...statistics],
+      reads: ['q', 'k'].map((register) => ({ register, width: 4 })),
+    };
+    const angles = [ropeAnglesOf({ width: 4, base }, POSITIONS)];
+    const found = gramIn(
+      layer,
+      await sumsOf(layer, { q: rowsOf(query), k: rowsOf(key) }, { angles }),
+    );
+    const difference = rotate(key, -1).map((earlier, at) => (key[at] ?? 0) - earlier);
+    for (const [side, halves] of [difference, query].entries()) {
+      const sample = isPaired ? [0, 2, 1, 3].map((at) => halves[at] ?? 0) : halves;
+      const products = sample.flatMap((a, row) => sample.slice(0, row + 1).map((b) => a * b));
+      const sums = [...found.subarray(side * (1 + triangle(4)) + 1).subarray(0, triangle(4))];
+      const samples = Math.round((sums[0] ?? 0) / (products[0] ?? 0));
+      expect(samples).toBeGreaterThan(CHUNKS);
+      expect(sums).toEqual(products.map((product) => expect.closeTo(samples * product, 4)));
+    }
+  },
+);
+
+test('Gram matrices of heads have the same bits everywhere', async () => {
+  const model = await openLayers(`${root}/fixtures/published/llama3`, POSITIONS);
+  const layer = withAttentionGram(withGram(model.forward.layers[0] ?? expect.unreachable()));
+  const state = { hidden: bells(TOKENS * model.forward.hiddenWidth) };
+  const sums = await sumsOf(layer, state, { model });
+  expect(gramIn(layer, sums).at(-1)).toBeGreaterThan(0);
+  const again = await sumsOf(layer, state, { model, isa: 'scalar', threads: 3, ubatch: 1 });
+  expect(again.equals(sums)).toBe(true);
+});
+
+test.each(sources)('%s: heads have Gram matrices unless they have a norm', async (name) => {
+  const { forward } = await openLayers(`${root}/fixtures/${name}`, POSITIONS);
+  for (const [at, layer] of forward.layers.entries()) {
+    const hasNorm = layer.weights.some(({ tensor }) => tensor.includes('attn_q_norm'));
+    const found = withAttentionGram(layer).statistics.flatMap(
+      ({ moments }) => moments?.tensors ?? [],
+    );
+    expect(found).toEqual(hasNorm ? [] : [`blk.${at}.attn_q.weight`, `blk.${at}.attn_k.weight`]);
+  }
 });

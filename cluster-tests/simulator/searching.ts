@@ -66,7 +66,7 @@ export async function search({
   } as const;
   if (context.windows.deletesFiles)
     await runTasks(context, await probeTasks({ ...known, source }, PROBES, scoring));
-  const divergences = await probeSource({ ...known, source }, PROBES, scoring);
+  const divergences = await probeSource({ ...known, source }, PROBES, scoring, 0);
   const request = describeTrials(world);
   const plan = planRun(request);
   const bytes = allocate(scratchBytes(plan));

@@ -17,6 +17,7 @@ import type { CleanReport, CleanRequest, HeldItem } from '../../proto/reports/he
 import type { InspectReport } from '../../proto/reports/inspect.ts';
 import type { HubAccess } from '../../proto/requests/requests.ts';
 import type { TextRule } from '../core/calibration/text-rules.ts';
+import type { Descent } from '../core/importance/gram.ts';
 import type { RegisterPlan } from '../core/models/forward/registers.ts';
 import type { Layer, Scaling, StoredForm, Weight } from '../core/models/forward.ts';
 import type { LinkSpeed } from '../core/schedule/transfer-time.ts';
@@ -66,6 +67,12 @@ export interface QuantizeJob {
   readonly importance?: Float32Array;
   /** For refined targets: the finished Gram matrix of the rows' input (core/importance/gram.ts). */
   readonly moments?: Uint8Array;
+  /** With this, the descent `refit` rounds by heads. `firstRow` counts through all heads. */
+  readonly headGram?: {
+    readonly values: Uint8Array;
+    readonly width: number;
+    readonly firstRow: number;
+  };
   /**
    * A factor > 0 for each column, then for each row, by which the elements are multiplied. `importance` is that of
    * the results, `moments` that of the source.
@@ -75,8 +82,7 @@ export interface QuantizeJob {
   readonly targets: readonly {
     readonly type: number;
     readonly isRefined?: boolean;
-    /** Whether refining is that of method 3. */
-    readonly hasFastDescent?: boolean;
+    readonly descent?: Descent;
     /** Only for Q4_0: blocks whose weights are on a grid of 16 values keep it. */
     readonly keepsGrid?: boolean;
     readonly into: Uint8Array;

@@ -24,6 +24,7 @@
 #include "addon/quantize-tasks.h"
 #include "dispatch.h"
 #include "self-test.h"
+#include "huge-pages.h"
 
 namespace quantd {
 namespace {
@@ -111,10 +112,8 @@ class Border : public Promising<Border> {
       Napi::Error::New(env, "no memory").ThrowAsJavaScriptException();
       return env.Undefined();
     }
-#ifdef MADV_HUGEPAGE
-    // Fewer page faults, and fewer segments per disk request. Only a hint.
-    madvise(memory, size, MADV_HUGEPAGE);
-#endif
+    // This also means fewer segments per disk request.
+    AdviseHugePages(memory, size);
     return Napi::ArrayBuffer::New(env, memory, size,
                                   [size](Napi::Env, void* data) { munmap(data, size); });
   }

@@ -179,6 +179,8 @@ bool ReadWeight(const Napi::Value& value, WeightSpec& spec) {
   spec.rows = fields.Integer("rows", kRowsMax);
   spec.matrices = fields.Integer("matrices", kWidthMax);
   if (fields.Has("inputBlock")) spec.input_block = fields.Integer("inputBlock", kWidthMax);
+  if (fields.Has("precision")) spec.precision = fields.IntegerPrecision("precision");
+  spec.probe_gain = fields.CountOrOne("probeGain");
   if (fields.Has("scaling") && !ReadScaling(fields.Get("scaling"), spec)) return false;
   if (fields.Has("blocks") && !ReadElement(fields.Get("blocks"), spec.blocks)) return false;
   if (fields.Has("form") && !ReadForm(fields.Get("form"), spec.form)) return false;
@@ -248,7 +250,11 @@ bool ReadStep(const Napi::Value& value, Step& step) {
   } else if (kind == "collect") {
     step = CollectStep{f.At("from"), f.At("statistic")};
   } else if (kind == "moments") {
-    step = GramStep{f.At("from"), f.At("statistic"), f.AtOrNone("hidden")};
+    step = GramStep{f.At("from"), f.At("statistic"), f.AtOrNone("hidden"), f.Flag("weighsFirst")};
+  } else if (kind == "head moments") {
+    step = HeadGramStep{f.At("queries"), f.At("keys"), f.Integer("width", kWidthMax),
+                        f.Integer("window"), f.Real("scale"), f.At("queryStatistic"),
+                        f.At("keyStatistic"), f.AtOrNone("table"), f.Flag("isPaired")};
   } else if (kind == "rotate") {
     step = RopeStep{f.At("into"), f.Integer("width", kWidthMax), f.At("table"),
                     f.OneOf<Pairing>("pairing", {"", "neighbours", "neighbours back"})};
@@ -321,6 +327,7 @@ bool ReadStatistic(const Napi::Value& value, StatisticSpec& spec) {
   Fields fields(value);
   spec = {fields.Integer("matrices", kWidthMax), fields.Integer("columns", kWidthMax)};
   if (fields.Has("moments")) spec.gram = fields.Integer("moments", kWidthMax);
+  spec.head_width = fields.CountOrZero("headWidth");
   spec.is_signed = fields.Has("signed") && fields.Integer("signed", 1) == 1;
   return fields.fits;
 }

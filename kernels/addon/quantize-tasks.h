@@ -93,6 +93,8 @@ class QuantizeTask : public Promised {
     if (!weightless.empty()) return "importance " + weightless;
     const std::string gram_error = ReadGram(job.Get("moments"), taken);
     if (!gram_error.empty()) return "moments " + gram_error;
+    const std::string head_error = ReadHeadGram(job.Get("headGram"), taken);
+    if (!head_error.empty()) return "headGram " + head_error;
     const std::string factor_error = ReadChannelFactors(job.Get("channelFactors"), taken);
     if (!factor_error.empty()) return "channelFactors " + factor_error;
     return ReadTargets(job.Get("targets"), taken);
@@ -210,6 +212,23 @@ class QuantizeTask : public Promised {
     return "";
   }
 
+  std::string ReadHeadGram(const Napi::Value& value, std::vector<Bytes>& taken) {
+    if (value.IsUndefined()) return "";
+    Fields fields(value);
+    const size_t width = fields.Integer("width", kHeadWidthMax);
+    request_.head_row = fields.Integer("firstRow", kElementsMax);
+    if (!fields.fits || width == 0) return "has no valid width or first row";
+    const Napi::Value array = fields.Get("values");
+    Bytes squares = {};
+    const std::string wrong = ReadBytes(array, squares);
+    if (!wrong.empty()) return wrong;
+    if (squares.size < 2 * (request_.head_row + request_.rows) * width) return "is too short";
+    request_.head_gram = {squares.data, width};
+    taken.push_back(squares);
+    Keep(array, squares);
+    return "";
+  }
+
   std::string ReadChannelFactors(const Napi::Value& value, std::vector<Bytes>& taken) {
     if (value.IsUndefined()) return "";
     Bytes factors = {};
@@ -255,7 +274,9 @@ class QuantizeTask : public Promised {
     target.is_refined = Fields(value).Flag("isRefined");
     if (target.is_refined && request_.gram == nullptr) return "is refined without moments";
     if (target.is_refined && !IsRefinable(target.format)) return "type cannot be refined";
-    target.has_fast_descent = Fields(value).Flag("hasFastDescent");
+    Fields fields(value);
+    target.descent = fields.OneOf<Descent>("descent", {"", "fast", "refit"});
+    if (!fields.fits) return "descent is unknown";
     target.keeps_grid = Fields(value).Flag("keepsGrid");
     if (target.keeps_grid && target.format != kQ4_0) return "type cannot keep a grid";
     Bytes into = {};

@@ -289,6 +289,8 @@ void PrintHashes() {
   PrintHash(kMethod2, true, hash);
   HashMethod3(scalar::kKernels, hash);
   PrintHash(kMethod3, true, hash);
+  HashMethod4(scalar::kKernels, hash);
+  PrintHash(kMethod4, true, hash);
 }
 
 void PrintFloatHashes() {

@@ -7,10 +7,12 @@
 #include "executor/compare-logits.h"
 #include "executor/moe.h"
 #include "executor/gram.h"
+#include "executor/head-gram.h"
 #include "executor/linear.h"
 #include "forward/fixed-point.h"
 #include "executor/micro-batch.h"
 #include "executor/token-steps.h"
+#include "huge-pages.h"
 
 namespace quantd {
 namespace {
@@ -140,6 +142,8 @@ class LayerRun {
   }
 
   void operator()(const GramStep& step) { memory_.gram.Run(ubatch_, step); }
+
+  void operator()(const HeadGramStep& step) { AddHeadGram(ubatch_, step); }
 
   void operator()(const RopeStep& step) {
     const TableSpec& table = ubatch_.layer.spec.tables[step.table];
@@ -467,6 +471,8 @@ UbatchReply RunLayer(const PreparedLayer& layer, const Kernels& kernels,
   const Ubatch ubatch = UbatchOf(layer, forward, team.size(), request.chunks, request.positions);
   Arena arena(AlignUp(request.scratch));
   UbatchMemory memory(arena, ubatch);
+  AdviseHugePages(request.scratch, arena.used());
+  if (request.sums != nullptr) AdviseHugePages(request.sums, SumsBytes(layer.spec));
   RunningUbatch running{ubatch, team, stop, {}, request.sums, {}};
   running.is_bad.resize(ubatch.chunks);
   PlaceRegisters(running, request, memory.registers);

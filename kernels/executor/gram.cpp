@@ -13,13 +13,24 @@ constexpr size_t kStrip = 128;
 constexpr size_t kWorkItemColumns = 960;
 // Keeps the weight of a hidden state of zeros finite.
 constexpr double kEpsilon = 0x1p-20;
+// The first token is the attention sink, which all others read. It counts as this share of its chunk.
+constexpr float kFirstTokenShare = 100.0f / 512;
+
+// A first token that is larger than the average counts less, or it would set the damping.
+float FirstTokenFactor(const Ubatch& ubatch, const float* rows, size_t width) {
+  const float first = ubatch.forward.dot(rows, rows, width);
+  const float others = ubatch.forward.dot(rows + width, rows + width, (ubatch.positions - 1) * width);
+  const float mean = others / static_cast<float>(ubatch.positions - 1);
+  const float factor = __builtin_sqrtf(kFirstTokenShare * static_cast<float>(ubatch.positions));
+  return first > mean ? factor * __builtin_sqrtf(mean / first) : factor;
+}
 
 }  // namespace
 
 GramSteps::GramSteps(Arena& arena, const Ubatch& ubatch) {
   size_t widest = 0;
   for (const StatisticSpec& spec : ubatch.layer.spec.statistics) {
-    if (spec.gram > 0) widest = std::max(widest, GramSpan(spec.columns));
+    if (spec.gram > 0 && spec.head_width == 0) widest = std::max(widest, GramSpan(spec.columns));
   }
   if (widest == 0) return;
   weights_ = arena.Take<float>(ubatch.positions);
@@ -53,6 +64,7 @@ void GramSteps::Run(RunningUbatch& ubatch, const GramStep& step) {
   for (size_t first = 0; first < ubatch.tokens; first += ubatch.positions) {
     const float* const rows = ubatch.Rows(step.from) + first * ubatch.Width(step.from);
     Add(ubatch, step.statistic, 0, rows, ubatch.positions, [&](size_t row) {
+      if (row == 0 && step.weighs_first) return FirstTokenFactor(ubatch, rows, ubatch.Width(step.from));
       if (step.hidden == kNone) return 1.0f;
       const size_t width = ubatch.Width(step.hidden);
       return Weight(ubatch.Rows(step.hidden) + (first + row) * width, width);
@@ -64,12 +76,7 @@ void GramSteps::AddWeighted(RunningUbatch& ubatch, Index statistic, size_t matri
                             const float* rows, size_t count) {
   const LayerSpec& layer = ubatch.layer.spec;
   const StatisticSpec& spec = layer.statistics[statistic];
-  // The Gram matrices follow the sums, in the order of their statistics.
-  float* into = reinterpret_cast<float*>(ubatch.sums + SumsBytes(layer));
-  for (Index i = statistic; i < layer.statistics.size(); ++i) {
-    into -= GramNumbers(layer.statistics[i]);
-  }
-  into += matrix * (GramNumbers(spec) / spec.gram);
+  float* into = FindGram(layer, statistic, ubatch.sums) + matrix * (GramNumbers(spec) / spec.gram);
   *into++ += static_cast<float>(count);
   const size_t span = GramSpan(spec.columns);
   for (size_t first = 0; first < spec.columns; first += span) {

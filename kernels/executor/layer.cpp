@@ -65,7 +65,24 @@ class StepCheck {
     if (step.hidden != kNone && !HasRegisters({step.hidden})) return kBadRegister;
     if (step.statistic >= layer_.statistics.size()) return kBadStatistic;
     const StatisticSpec& spec = layer_.statistics[step.statistic];
-    return spec.gram == 1 && spec.columns == Width(step.from) ? nullptr : kBadStatistic;
+    const bool fits = spec.gram == 1 && spec.head_width == 0 && spec.columns == Width(step.from);
+    return fits ? nullptr : kBadStatistic;
+  }
+  const char* operator()(const HeadGramStep& step) const {
+    if (!HasRegisters({step.queries, step.keys})) return kBadRegister;
+    if (!IsCount(step.width) || step.width % 2 != 0) return kBadWidth;
+    if (Width(step.keys) % step.width != 0 || Width(step.queries) % Width(step.keys) != 0) {
+      return kBadWidth;
+    }
+    const auto fits = [&](Index statistic, Index from) {
+      if (statistic >= layer_.statistics.size()) return false;
+      const StatisticSpec& spec = layer_.statistics[statistic];
+      return spec.gram == 1 && spec.head_width == step.width && spec.columns == Width(from);
+    };
+    if (!fits(step.query_statistic, step.queries) || !fits(step.key_statistic, step.keys)) {
+      return kBadStatistic;
+    }
+    return step.table == kNone ? nullptr : (*this)(RopeStep{step.keys, step.width, step.table});
   }
   const char* operator()(const RopeStep& step) const {
     if (!HasRegisters({step.into})) return kBadRegister;
@@ -229,7 +246,8 @@ class StepCheck {
     if (second != nullptr || step.hidden == kNone) return second;
     if (!HasRegisters({step.hidden})) return kBadRegister;
     if (Width(step.hidden) % hidden != 0) return kBadWidth;
-    return layer_.statistics[step.statistics[1]].gram == experts ? nullptr : kBadStatistic;
+    const StatisticSpec& gated = layer_.statistics[step.statistics[1]];
+    return gated.gram == experts && gated.head_width == 0 ? nullptr : kBadStatistic;
   }
   const char* operator()(const AddStep& step) const {
     if (!HasRegisters({step.into, step.left, step.right})) return kBadRegister;
@@ -428,17 +446,14 @@ std::string CheckUbatch(const LayerSpec& layer, size_t chunks, size_t positions)
   if (!IsBetween(chunks, 1, kTokensMax) || !IsBetween(positions, 1, kTokensMax / chunks)) {
     return "chunks or positions does not fit";
   }
-  for (const Step& step : layer.steps) {
-    const auto* const rope = std::get_if<RopeStep>(&step);
-    if (rope != nullptr && layer.tables[rope->table].positions < positions) {
-      return "positions has more than a table";
-    }
+  for (const TableSpec& table : layer.tables) {
+    if (table.positions < positions) return "positions has more than a table";
   }
   return "";
 }
 
 size_t GramNumbers(const StatisticSpec& spec) {
-  const size_t span = GramSpan(spec.columns);
+  const size_t span = spec.head_width == 0 ? GramSpan(spec.columns) : spec.head_width;
   return spec.gram * (1 + spec.columns / span * Triangle(span) + Triangle(spec.columns % span));
 }
 
@@ -449,6 +464,13 @@ size_t SumsBytes(const LayerSpec& layer) {
     bytes += GramNumbers(spec) * sizeof(float);
   }
   return bytes;
+}
+
+float* FindGram(const LayerSpec& layer, Index statistic, uint8_t* sums) {
+  // The Gram matrices follow the sums, in the order of their statistics.
+  float* gram = reinterpret_cast<float*>(sums + SumsBytes(layer));
+  for (Index i = statistic; i < layer.statistics.size(); ++i) gram -= GramNumbers(layer.statistics[i]);
+  return gram;
 }
 
 bool IsWidened(const LayerSpec& layer, Index weight) {

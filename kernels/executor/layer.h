@@ -11,6 +11,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include <optional>
 #include <string>
 #include <variant>
 #include <vector>
@@ -86,6 +87,10 @@ struct WeightSpec {
   size_t start = 0;
   // If not 0, what it multiplies is rounded to 8 bits, in blocks of this many columns.
   size_t input_block = 0;
+  // Replaces the precision of its layer.
+  std::optional<Precision> precision = {};
+  // Where a probe rounds it, the error is multiplied by this.
+  size_t probe_gain = 1;
 
   bool IsEightBit() const { return block_rows != 0; }
   // Of one matrix.
@@ -108,6 +113,7 @@ struct StatisticSpec {
   size_t columns;
   size_t gram = 0;  // Number of Gram matrices: none, one for all, or each.
   bool is_signed = false;  // Whether as many sums of x follow those of its squares.
+  size_t head_width = 0;   // If not 0, each head is a span of the Gram matrix.
 
   size_t Sums() const { return (is_signed ? 2 : 1) * matrices * columns; }
 };
@@ -155,6 +161,19 @@ struct GramStep {
   Index from;
   Index statistic;
   Index hidden;
+  bool weighs_first = false;  // Whether the first token of a chunk counts more.
+};
+// Adds what queries and keys are multiplied with to a Gram matrix for each of their heads.
+struct HeadGramStep {
+  Index queries;
+  Index keys;
+  size_t width;
+  size_t window;
+  float scale;
+  Index query_statistic;
+  Index key_statistic;
+  Index table;     // Of their RoPE, or kNone.
+  bool is_paired;  // Whether they have passed an UnpairStep.
 };
 enum class Pairing : uint32_t { kHalves, kNeighbours, kNeighboursBack };
 // Neighbours are put on the stack. Models have 32.
@@ -327,7 +346,7 @@ using Step = std::variant<NormStep, ScaleStep, MultiplyStep, BiasStep, MatmulSte
                           RopeStep, UnpairStep, AttentionStep, GateStep, RouteStep, ExpertsStep,
                           TakeStep, ConvolveStep, DeltaStep, AddStep, LossStep, CompareStep,
                           GramStep, PutStep, ChooseStep, ApplyStep, DotStep, MixStep, ConnectStep,
-                          PoolStep>;
+                          PoolStep, HeadGramStep>;
 
 struct LayerSpec {
   std::vector<RegisterSpec> registers;
@@ -353,6 +372,9 @@ std::string CheckUbatch(const LayerSpec& layer, size_t chunks, size_t positions)
 // Size of a statistic's Gram matrices: for each matrix its tokens, and the lower triangle of each
 // span.
 size_t GramNumbers(const StatisticSpec& spec);
+
+// Where the Gram matrices of a statistic are in the sums of its layer.
+float* FindGram(const LayerSpec& layer, Index statistic, uint8_t* sums);
 
 // Only then must its sums be aligned, as binary32 numbers are.
 inline bool HasGram(const LayerSpec& layer) {

@@ -65,13 +65,19 @@ void WidenRows(const Kernels& kernels, const ForwardKernels& forward, const Stor
 }
 
 // To Q4_0 and back, DET-1.md §11. Rows that are not whole blocks are unchanged.
-void Round(const Kernels& kernels, size_t rows, size_t columns, float* values) {
+void Round(const Kernels& kernels, const ForwardKernels& forward, size_t gain, size_t rows,
+           size_t columns, float* values) {
   const auto& format = kFormats[kQ4_0];
   if (columns % format.block_elements != 0) return;
   thread_local std::vector<uint8_t> blocks;
   blocks.resize(rows * columns / format.block_elements * format.block_bytes);
   kernels.make[kQ4_0].plain(values, rows, columns, nullptr, blocks.data());
-  kernels.dequantize[kQ4_0](blocks.data(), rows * columns, values);
+  if (gain == 1) return kernels.dequantize[kQ4_0](blocks.data(), rows * columns, values);
+  thread_local std::vector<float> rounded;
+  rounded.resize(rows * columns);
+  kernels.dequantize[kQ4_0](blocks.data(), rounded.size(), rounded.data());
+  forward.scale(1 - static_cast<float>(gain), rounded.size(), values);
+  forward.add_weighted(rounded.data(), static_cast<float>(gain), rounded.size(), values);
 }
 
 // How many factors the rows have.
@@ -178,7 +184,7 @@ const uint8_t* LoadedWeight::Decode(const StoredRows& stored, size_t first, size
   for (size_t done = 0; done < count; done += part) {
     const size_t rows = std::min(part, count - done);
     WidenRows(*kernels_, *forward_, stored, first + done, rows, wide.data());
-    if (is_rounded) Round(*kernels_, rows, columns, wide.data());
+    if (is_rounded) Round(*kernels_, *forward_, probe_gain_, rows, columns, wide.data());
     if (narrows) forward_->narrow(wide.data(), rows * columns, narrow.data() + done * columns);
   }
   if (narrows) return reinterpret_cast<const uint8_t*>(narrow.data());
@@ -224,7 +230,8 @@ class WeightLoader {
     const bool widens = IsWidened(layer_, static_cast<Index>(index));
     const bool is_f32 = widens || (spec.IsCoded() && spec.type != WeightType::kBF16);
     loaded.type = is_f32 ? WeightType::kF32 : spec.type;
-    loaded.precision = spec.is_kept_f32 ? Precision::kFloat : layer_.precision;
+    loaded.precision = spec.is_kept_f32 ? Precision::kFloat : spec.precision.value_or(layer_.precision);
+    loaded.probe_gain_ = spec.probe_gain;
     loaded.columns = spec.columns;
     loaded.input_block = spec.input_block;
     loaded.row_bytes = spec.columns * kFormats[FormatOf(loaded.type)].block_bytes;
@@ -399,7 +406,7 @@ LoadReply Embed(const EmbedRequest& request, const Kernels& kernels, const Forwa
       if (!reply.not_finite || element < reply.element) reply.element = element;
       reply.not_finite = true;
     } else if (request.is_rounded) {
-      Round(kernels, 1, columns, into);
+      Round(kernels, forward, table.probe_gain, 1, columns, into);
     }
     forward.scale(request.factor, columns, into);
   };

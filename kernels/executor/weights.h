@@ -72,6 +72,7 @@ class LoadedWeight {
   std::vector<float> values_;  // Of a weight that was widened.
   std::vector<StoredRows> stored_;
   std::vector<FactorGrid> grids_;  // Of eight bits; stored_ points into it.
+  size_t probe_gain_ = 1;
   const Kernels* kernels_ = nullptr;
   const ForwardKernels* forward_ = nullptr;
   std::vector<std::unique_ptr<uint8_t[]>> flushed_;

@@ -8,39 +8,24 @@
 #include <initializer_list>
 
 #include "quantize/quantizers.h"
-#include "refine/refine-lanes.h"
+#include "refine/refit.h"
 
 namespace quantd::QUANTD_ISA {
 namespace {
 
 constexpr int W = kWidth;
-using F = Float<W>;
 using I = Int<W>;
 constexpr int kRun = kBlockElementsMax;
-constexpr int kSubBlockMax = 32;
 // Columns whose codes are chosen before the slopes of later columns are updated.
 constexpr int kCodesTogether = 8;
 // Sums that stay in registers.
 constexpr int kTile = W == 16 ? 16 : 8;
 
-QUANTD_LANE F Zero() { return F::Set(0.0f); }
-
-// The nearest of low, low + 1, … high; `low` for NaN.
-QUANTD_LANE F NearestStep(F value, float low, float high) {
-  const F steps = Min(Max(value - F::Set(low), Zero()), F::Set(high - low));
-  return (steps + F::Set(12582912.0f)) - F::Set(12582912.0f) + F::Set(low);
-}
-
+// Ties go down, so this looks up the next smaller float. Zero is no tie, and NaN is the lowest level.
 QUANTD_LANE F NearestOnCurve(F value) {
-  F level = F::Set(kCurveLevels[0]);
-  for (int k = 1; k < 16; ++k) {
-    const F middle = F::Set(0.5f * static_cast<float>(kCurveLevels[k - 1] + kCurveLevels[k]));
-    level = Select(value > middle, F::Set(kCurveLevels[k]), level);
-  }
-  return level;
+  const F within = Min(Max(value, F::Set(kNonlinear[0])), F::Set(kNonlinear[15]));
+  return NearestLevel<W>(FromBits(Bits(within) + Select(within > Zero(), I::Set(-1), I::Set(1))));
 }
-
-F NearestHalf(F value) { return FloatOfHalf(HalfBits(value)); }
 
 // sums[c] += u[k] · G[k][c], k ascending.
 void AddProduct(const float* gram, const F* u, int count, int columns, F* sums) {
@@ -73,26 +58,31 @@ struct Stretch {
   }
 };
 
-class Descent {
+class RunDescent {
  public:
-  explicit Descent(const DescentRequest& request)
+  explicit RunDescent(const DescentRequest& request)
       : request_(request), columns_(static_cast<int>(request.columns)), p_(request.format) {}
 
   // Lanes without a row repeat the last one.
   void Run(size_t first) {
     const int rows = request_.rows - first < W ? static_cast<int>(request_.rows - first) : W;
     const float* slopes[W];
+    const float* errors[W];
     for (int l = 0; l < W; ++l) {
       const size_t row = first + static_cast<size_t>(l < rows ? l : rows - 1);
       p_.Read(request_.blocks + row * request_.row_bytes, columns_, l, rows_.of[l]);
       slopes[l] = request_.slopes + row * kRun;
+      errors[l] = request_.errors + row * kRun;
     }
     rows_.Load(columns_, p_.level);
     LoadElements<W>(slopes, 0, columns_, slopes_);
     for (int c = 0; c < columns_; ++c) added_[c] = Zero();
     const int sub = p_.ranges.sub_block;
-    for (int at = 0; at < columns_; at += sub) StepSubBlock(at, 0);
-    if (p_.block == kRun) StepBlock({kRun, request_.gram, slopes_, added_}, 0, request_.block_steps);
+    if (request_.sweep == Sweep::kFirstRefit) LoadElements<W>(errors, 0, columns_, errors_);
+    if (request_.sweep == Sweep::kTwice) {
+      for (int at = 0; at < columns_; at += sub) StepSubBlock(at, 0);
+      if (p_.block == kRun) StepBlock({kRun, request_.gram, slopes_, added_}, 0, request_.block_steps);
+    }
     for (int at = 0; at < columns_; at += sub) StepSubBlock(at, at + sub);
     rows_.Store(p_.level, columns_);
     for (int l = 0; l < rows; ++l) {
@@ -100,9 +90,9 @@ class Descent {
     }
     rows_.Store(added_, columns_);
     for (int l = 0; l < rows; ++l) {
-      float* const errors = request_.errors + (first + l) * request_.error_stride;
+      float* const row = request_.errors + (first + l) * kRun;
       for (int c = 0; c < columns_; c += W) {
-        (F::Load(errors + c) + F::Load(rows_.of[l] + c)).Store(errors + c);
+        (F::Load(row + c) + F::Load(rows_.of[l] + c)).Store(row + c);
       }
     }
   }
@@ -121,9 +111,13 @@ class Descent {
     }
     const Stretch stretch = {count, gram + at, slopes, added};
     F& scale = p_.scale[at / count];
+    const bool adds_errors = request_.sweep == Sweep::kFirstRefit;
+    if (adds_errors) AddProduct(stretch.gram, errors_ + at, count, count, slopes);
+    const bool refits = request_.sweep != Sweep::kTwice && r.levels != Levels::kGrid;
+    if (refits) RefitSubBlock(stretch, at);
     if (p_.block == count) {
       StepBlock(stretch, at, BlockSteps::kScaleAndMinimum);
-    } else {
+    } else if (!refits) {
       for (int j = 0; j < count; ++j) u_[j] = p_.d[0] * p_.level[at + j];
       Step(stretch, scale, [&](F to) { return NearestStep(to, r.scale_low, r.scale_high); });
       if (p_.has_m) {
@@ -140,8 +134,64 @@ class Descent {
     } else {
       for (int j = 0; j < count; j += kCodesTogether) StepCodes(stretch, j, factor, p_.level + at);
     }
-    AddProduct(gram + needed, added, count, columns_ - needed, slopes_ + needed);
     for (int j = 0; j < count; ++j) added_[at + j] = added_[at + j] + added[j];
+    for (int j = 0; j < count && adds_errors; ++j) added[j] = added[j] + errors_[at + j];
+    AddProduct(gram + needed, added, count, columns_ - needed, slopes_ + needed);
+  }
+
+  // Quantizes the weights that the slopes ask for, and keeps the result if it lowers the error.
+  void RefitSubBlock(const Stretch& s, int at) {
+    F& d = p_.d[at / p_.block];
+    F& m = p_.m[at / p_.block];
+    F& scale = p_.scale[at / s.count];
+    F& minimum = p_.minimum[at / s.count];
+    F* const levels = p_.level + at;
+    const Fit from = {d, scale, m, minimum};
+    F current[kSubBlockMax];
+    F wanted[kSubBlockMax];
+    F importance[kSubBlockMax];
+    FindFreeSteps(s, wanted);
+    for (int j = 0; j < s.count; ++j) {
+      current[j] = from.Factor() * levels[j] + from.Offset();
+      wanted[j] = current[j] + wanted[j];
+      importance[j] = s.Gram(j, j);
+    }
+    F found[kSubBlockMax];
+    const Fit to = p_.ranges.levels == Levels::kCurve
+                       ? Refit<Levels::kCurve>(p_, wanted, importance).Search(from, found)
+                       : Refit<Levels::kEven>(p_, wanted, importance).Search(from, found);
+    for (int j = 0; j < s.count; ++j) {
+      u_[j] = to.Factor() * found[j] + to.Offset() - current[j];
+      y_[j] = Zero();
+    }
+    AddProduct(s.gram, u_, s.count, s.count, y_);
+    F gain = Zero();
+    for (int j = 0; j < s.count; ++j) gain = gain + u_[j] * (s.slopes[j] + s.slopes[j] - y_[j]);
+    const Mask<W> gains = gain > Zero();
+    d = Select(gains, to.d, d);
+    m = Select(gains, to.m, m);
+    scale = Select(gains, to.scale, scale);
+    minimum = Select(gains, to.minimum, minimum);
+    for (int j = 0; j < s.count; ++j) {
+      levels[j] = Select(gains, found[j], levels[j]);
+      s.slopes[j] = s.slopes[j] - Select(gains, y_[j], Zero());
+      s.added[j] = s.added[j] - Select(gains, u_[j], Zero());
+    }
+  }
+
+  // The steps that the weights would take if they could have any value: one sweep of Gauss-Seidel.
+  static void FindFreeSteps(const Stretch& s, F* steps) {
+    for (int first = 0; first < s.count; first += kTile) {
+      F taken[kTile] = {};
+      AddProduct(s.gram + first, steps, first, kTile, taken);
+#pragma GCC unroll 16
+      for (int i = 0; i < kTile; ++i) {
+        const int j = first + i;
+        steps[j] = (s.slopes[j] - taken[i]) * (F::Set(1.0f) / s.Gram(j, j));
+#pragma GCC unroll 16
+        for (int k = i + 1; k < kTile; ++k) taken[k] = taken[k] + steps[j] * s.Gram(j, first + k);
+      }
+    }
   }
 
   // Of the block that starts at `at`.
@@ -292,6 +342,7 @@ class Descent {
   Parts<W> p_;
   Rows<W> rows_;
   F slopes_[kRun];
+  F errors_[kRun];  // Before the sweep.
   F added_[kRun];
   F u_[kRun];
   F y_[kRun];
@@ -300,7 +351,7 @@ class Descent {
 }  // namespace
 
 void Descend(const DescentRequest& request) {
-  Descent descent(request);
+  RunDescent descent(request);
   for (size_t first = 0; first < request.rows; first += W) descent.Run(first);
 }
 

@@ -1,5 +1,7 @@
 #include "refine/refine.h"
 
+#include <string.h>
+
 #include <algorithm>
 #include <optional>
 #include <vector>
@@ -13,16 +15,14 @@ namespace {
 // Over all columns.
 constexpr int kPasses = 2;
 constexpr size_t kRun = kBlockElementsMax;
-// With the stored damping, IQ2 and IQ3 overfit the calibration text: docs/internals/tuning.md.
-constexpr float kLowBitDamping = 3.0f;
 
 struct alignas(64) Line {
   uint8_t bytes[64];
 };
 
 // These steps take half of the multiplications within a run, and give little of the gain.
-BlockSteps BlockStepsOf(bool is_fast, int pass) {
-  if (!is_fast) return BlockSteps::kScaleAndMinimum;
+BlockSteps BlockStepsOf(Descent descent, int pass) {
+  if (descent == Descent::kFull) return BlockSteps::kScaleAndMinimum;
   return pass + 1 == kPasses ? BlockSteps::kScale : BlockSteps::kNone;
 }
 
@@ -38,81 +38,207 @@ constexpr float ShrinkageOf(uint32_t format) {
   }
 }
 
-// Shrinkage is a bias, so it adds up over the layers. This lets the damping pull a run towards
-// larger weights, which hardly moves the directions that the Gram matrix dominates.
-void OffsetShrinkage(const RefinedRows& given, size_t column, float damping, float* slopes) {
-  const float pull = damping * ShrinkageOf(given.format);
-  for (size_t r = 0; r < given.rows; ++r, slopes += kRun) {
-    const float* const values = given.values + r * given.columns + column;
-    for (size_t c = 0; c < kRun; ++c) slopes[c] = slopes[c] + pull * values[c];
-  }
+// With the stored damping, blocks overfit the calibration text: docs/internals/tuning.md.
+std::optional<Damping> ExtraDamping(Descent descent, uint32_t format) {
+  if (descent == Descent::kRefit) return Damping{1.5f, 1.5f};
+  if (descent == Descent::kFast && IsIq2OrIq3(format)) return Damping{3, 0};
+  return std::nullopt;
 }
+
+// Below 4.5 bits a refit finds less, and further passes more.
+int RefitPasses(const Format& format) {
+  return 16 * format.block_bytes < 9 * format.block_elements ? 2 * kPasses : kPasses;
+}
+
+// Refines the columns that have one Gram matrix. Columns count from the start of that span.
+class SpanRefiner {
+ public:
+  SpanRefiner(const Kernels& kernels, const ForwardKernels& forward, const RefinedRows& given,
+              Columns span, const uint8_t* gram)
+      : kernels_(kernels),
+        forward_(forward),
+        matmuls_(forward.MatmulFor(WeightType::kBF16, given.descent == Descent::kFull
+                                                          ? Precision::kFloat
+                                                          : Precision::kI8)),
+        given_(given),
+        span_(span),
+        gram_(gram),
+        slopes_(given.rows * kRun),
+        square_(kRun * kRefinedStride),
+        packed_(matmuls_.packed_bytes(given.rows, span.size()) / sizeof(Line)) {
+    for (size_t at = 0; at < span.size(); at += kRun) {
+      runs_.push_back({at, std::min(at + kRun, span.size())});
+    }
+    const float* const factors = given.factors == nullptr ? nullptr : given.factors + span.begin;
+    const std::optional<Damping> damping = ExtraDamping(given.descent, given.format);
+    if (factors != nullptr || damping) {
+      scaled_.emplace(gram, span.size(), factors, damping.value_or(Damping{}));
+    }
+  }
+
+  // Methods 1 to 3: every run sees the errors of all others.
+  void Descend(const std::function<bool()>& goes_on) {
+    std::vector<float> errors(runs_.size() * slopes_.size());
+    const auto errors_of = [&](Columns run) { return &errors[run.begin * given_.rows]; };
+    for (const Columns run : runs_) {
+      FindErrors(run, errors_of(run));
+      Pack(run, errors_of(run));
+    }
+    const Columns all = {0, span_.size()};
+    for (int pass = 0; pass < kPasses; ++pass) {
+      for (const Columns run : runs_) {
+        if (!goes_on()) return;
+        Multiply(LoadLines(run, all), run, all, slopes_.data());
+        Step(run, errors_of(run), Sweep::kTwice, BlockStepsOf(given_.descent, pass));
+      }
+    }
+  }
+
+  // Method 4 goes back and forth. The slopes from the runs ahead are still those that the last pass
+  // found, so each pass needs half of the Gram matrix. The first ignores the errors ahead.
+  void Refit(const std::function<bool()>& goes_on) {
+    const size_t count = slopes_.size();
+    std::vector<float> errors(count);
+    std::vector<float> from_other_runs(runs_.size() * count);
+    for (int pass = 0; pass < RefitPasses(kFormats[given_.format]); ++pass) {
+      const bool is_forward = pass % 2 == 0;
+      for (const Columns run : runs_) {
+        if (!goes_on()) return;
+        const Columns behind = is_forward ? Columns{0, run.begin} : Columns{run.end, span_.size()};
+        const uint8_t* const lines =
+            LoadLines(run, is_forward ? Columns{0, run.end} : Columns{run.begin, span_.size()});
+        float* const others = &from_other_runs[run.begin * given_.rows];
+        Multiply(lines, run, pass == 0 ? Columns{} : run, slopes_.data());
+        if (pass > 0) forward_.add(others, slopes_.data(), count, slopes_.data());
+        Multiply(lines, run, behind, others);
+        forward_.add(others, slopes_.data(), count, slopes_.data());
+        FindErrors(run, errors.data());
+        Step(run, errors.data(), pass == 0 ? Sweep::kFirstRefit : Sweep::kRefit);
+      }
+      std::reverse(runs_.begin(), runs_.end());
+    }
+  }
+
+ private:
+  size_t BytesOf(size_t elements) const {
+    const Format& format = kFormats[given_.format];
+    return elements / format.block_elements * format.block_bytes;
+  }
+  size_t ElementAt(size_t row, Columns run) const {
+    return row * given_.columns + span_.begin + run.begin;
+  }
+
+  // Errors and slopes of a run are (rows, kRun).
+  void FindErrors(Columns run, float* errors) const {
+    for (size_t r = 0; r < given_.rows; ++r, errors += kRun) {
+      const size_t at = ElementAt(r, run);
+      // The processor does not foresee the jump to the next row.
+      for (size_t c = 0; c < run.size() && r + 1 < given_.rows; c += sizeof(Line) / sizeof(float)) {
+        __builtin_prefetch(given_.values + at + given_.columns + c);
+      }
+      kernels_.dequantize[given_.format](given_.blocks + BytesOf(at), run.size(), errors);
+      forward_.scale(-1.0f, run.size(), errors);
+      forward_.add(given_.values + at, errors, run.size(), errors);
+    }
+  }
+
+  // visit(first row, rows, where `column` is packed). A panel has its columns in order.
+  template <typename Visit>
+  void ForPanels(size_t column, const Visit& visit) {
+    for (size_t first = 0; first < given_.rows; first += matmuls_.panel_tokens) {
+      const size_t rows = std::min(matmuls_.panel_tokens, given_.rows - first);
+      const size_t offset =
+          matmuls_.packed_bytes(first, span_.size()) + matmuls_.packed_bytes(rows, column);
+      visit(first, rows, reinterpret_cast<uint8_t*>(packed_.data()) + offset);
+    }
+  }
+
+  void Pack(Columns run, const float* errors) {
+    std::vector<const float*> panel(matmuls_.panel_tokens);
+    ForPanels(run.begin, [&](size_t first, size_t rows, uint8_t* into) {
+      for (size_t r = 0; r < rows; ++r) panel[r] = errors + (first + r) * kRun;
+      matmuls_.pack(panel.data(), rows, run.size(), into);
+    });
+  }
+
+  // The packed errors of these columns alone.
+  const uint8_t* SelectPacked(Columns columns) {
+    if (columns.size() == span_.size()) return reinterpret_cast<uint8_t*>(packed_.data());
+    selected_.resize(packed_.size());
+    auto* const into = reinterpret_cast<uint8_t*>(selected_.data());
+    ForPanels(columns.begin, [&](size_t first, size_t rows, const uint8_t* from) {
+      memcpy(into + matmuls_.packed_bytes(first, columns.size()), from,
+             matmuls_.packed_bytes(rows, columns.size()));
+    });
+    return into;
+  }
+
+  // Returns the run's rows of the Gram matrix, and keeps their square. `needed` includes the run.
+  const uint8_t* LoadLines(Columns run, Columns needed) {
+    const size_t width = span_.size();
+    const uint8_t* const lines =
+        scaled_ ? scaled_->Lines(kernels_, run, needed) : gram_ + 2 * run.begin * width;
+    for (size_t c = 0; c < run.size(); ++c) {
+      kernels_.dequantize[kBF16](lines + 2 * (c * width + run.begin), run.size(),
+                                 &square_[c * kRefinedStride]);
+    }
+    return lines;
+  }
+
+  // The slopes that the errors of `columns` cause in the run.
+  void Multiply(const uint8_t* lines, Columns run, Columns columns, float* slopes) {
+    if (columns.size() == 0) return std::fill(slopes, slopes + slopes_.size(), 0.0f);
+    matmuls_.multiply(SelectPacked(columns), given_.rows, columns.size(), lines + 2 * columns.begin,
+                      2 * span_.size(), run.size(), slopes, kRun);
+  }
+
+  void Step(Columns run, float* errors, Sweep sweep, BlockSteps steps = BlockSteps::kNone) {
+    if (given_.descent != Descent::kFull && IsIq2OrIq3(given_.format)) OffsetShrinkage(run);
+    kernels_.descend({given_.format, given_.rows, run.size(), square_.data(), slopes_.data(), errors,
+                      given_.blocks + BytesOf(ElementAt(0, run)), BytesOf(given_.columns), sweep,
+                      steps});
+    Pack(run, errors);
+  }
+
+  // Shrinkage is a bias, so it adds up over the layers. This lets the damping pull a run towards
+  // larger weights, which hardly moves the directions that the Gram matrix dominates.
+  void OffsetShrinkage(Columns run) {
+    const float shrinkage = ShrinkageOf(given_.format);
+    const float* const damping = scaled_->damping() + run.begin;
+    for (size_t r = 0; r < given_.rows; ++r) {
+      const float* const values = given_.values + ElementAt(r, run);
+      float* const slopes = &slopes_[r * kRun];
+      for (size_t c = 0; c < kRun; ++c) slopes[c] = slopes[c] + damping[c] * shrinkage * values[c];
+    }
+  }
+
+  const Kernels& kernels_;
+  const ForwardKernels& forward_;
+  const MatmulKernel& matmuls_;
+  const RefinedRows& given_;
+  const Columns span_;
+  const uint8_t* const gram_;
+  std::vector<Columns> runs_;
+  std::optional<ScaledGram> scaled_;
+  std::vector<float> slopes_;
+  std::vector<float> square_;
+  std::vector<Line> packed_;
+  std::vector<Line> selected_;
+};
 
 }  // namespace
 
 void RefineRows(const Kernels& kernels, const ForwardKernels& forward, const RefinedRows& given,
                 const std::function<bool()>& goes_on) {
-  const Format& format = kFormats[given.format];
-  const MatmulKernel& matmuls =
-      forward.MatmulFor(WeightType::kBF16, given.is_fast ? Precision::kI8 : Precision::kFloat);
-  const auto bytes_of = [&](size_t count) {
-    return count / format.block_elements * format.block_bytes;
-  };
-  const size_t rows = given.rows;
-  const size_t span = std::min(GramSpan(given.columns), given.columns);
-  const size_t row_bytes = bytes_of(given.columns);
-  std::vector<float> errors(rows * span);
-  std::vector<float> slopes(rows * kRun);
-  std::vector<float> square(kRun * kRefinedStride);
-  std::vector<Line> packed(matmuls.packed_bytes(rows, span) / sizeof(Line));
-  std::vector<const float*> error_rows(matmuls.panel_tokens);
-  // A panel has its columns in order, so those that have changed can be packed alone.
-  const auto pack = [&](size_t width, size_t at, size_t count) {
-    for (size_t first = 0; first < rows; first += matmuls.panel_tokens) {
-      const size_t some = std::min(matmuls.panel_tokens, rows - first);
-      for (size_t r = 0; r < some; ++r) error_rows[r] = &errors[(first + r) * span + at];
-      const size_t offset = matmuls.packed_bytes(first, width) + matmuls.packed_bytes(some, at);
-      matmuls.pack(error_rows.data(), some, count, reinterpret_cast<uint8_t*>(&packed[0]) + offset);
+  const size_t width = GramSpan(given.columns);
+  for (size_t first = 0; first < given.columns && goes_on(); first += width) {
+    const Columns span = {first, std::min(first + width, given.columns)};
+    SpanRefiner refiner(kernels, forward, given, span, given.gram + 2 * first * width);
+    if (given.descent == Descent::kRefit) {
+      refiner.Refit(goes_on);
+    } else {
+      refiner.Descend(goes_on);
     }
-  };
-  const bool is_low_bit = given.is_fast && IsIq2OrIq3(given.format);
-  const uint8_t* gram = given.gram;
-  for (size_t first = 0; first < given.columns; first += span) {
-    const size_t width = std::min(span, given.columns - first);
-    uint8_t* const blocks = given.blocks + bytes_of(first);
-    for (size_t r = 0; r < rows; ++r) {
-      float* const row = errors.data() + r * span;
-      const float* const values = given.values + r * given.columns + first;
-      kernels.dequantize[given.format](blocks + r * row_bytes, width, row);
-      forward.scale(-1.0f, width, row);
-      forward.add(values, row, width, row);
-    }
-    pack(width, 0, width);
-    std::optional<ScaledGram> scaled;
-    const float* const factors = given.factors == nullptr ? nullptr : given.factors + first;
-    if (factors != nullptr || is_low_bit) {
-      scaled.emplace(gram, width, factors, is_low_bit ? kLowBitDamping : 1.0f);
-    }
-    for (int pass = 0; pass < kPasses; ++pass) {
-      for (size_t at = 0; at < width; at += kRun) {
-        if (!goes_on()) return;
-        const size_t count = std::min(kRun, width - at);
-        const uint8_t* const lines =
-            scaled ? scaled->Lines(kernels, at, count) : gram + 2 * at * width;
-        matmuls.multiply(packed[0].bytes, rows, width, lines, 2 * width, count, slopes.data(),
-                         kRun);
-        if (is_low_bit) OffsetShrinkage(given, first + at, scaled->damping(), slopes.data());
-        for (size_t c = 0; c < count; ++c) {
-          kernels.dequantize[kBF16](lines + 2 * (c * width + at), count,
-                                    &square[c * kRefinedStride]);
-        }
-        kernels.descend({given.format, rows, count, square.data(), slopes.data(),
-                         errors.data() + at, span, blocks + bytes_of(at), row_bytes,
-                         BlockStepsOf(given.is_fast, pass)});
-        pack(width, at, count);
-      }
-    }
-    gram += 2 * width * width;
   }
 }
 

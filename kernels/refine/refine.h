@@ -46,8 +46,20 @@ constexpr bool IsRefinable(uint32_t format) {
   return format == kIQ4_NL || format == kIQ4_XS;
 }
 
-// Rows that a caller should take at a time: the Gram matrices come from memory once for them all.
-inline constexpr size_t kRefinedRows = 256;
+// Rows that a caller should take at a time: the Gram matrix is scaled and rounded once for them all.
+constexpr size_t RefinedRowsMax(size_t columns) {
+  return columns <= kGramSpanMax / 2 ? 1024 : columns <= kGramSpanMax ? 512 : 256;
+}
+
+enum class Descent : uint32_t {
+  // Methods 1 and 2.
+  kFull,
+  // Method 3: slopes in I8, and one step of d for a block of 256 columns, in the last pass.
+  // IQ2 and IQ3 also get more damping, and a correction of their shrinkage.
+  kFast,
+  // Method 4: passes in both directions, which refit every sub-block. All types get more damping.
+  kRefit,
+};
 
 struct RefinedRows {
   uint32_t format;  // IsRefinable.
@@ -58,9 +70,7 @@ struct RefinedRows {
   uint8_t* blocks;         // Of the same rows, none of them bad.
   // (columns), or null: what the columns of `values` were multiplied by since `gram` was measured.
   const float* factors = nullptr;
-  // Method 3: slopes in I8, and one step of d for a block of 256 columns, in the last pass.
-  // IQ2 and IQ3 also get more damping, and a correction of their shrinkage.
-  bool is_fast = false;
+  Descent descent = Descent::kFull;
 };
 
 // `goes_on` is called every few milliseconds; once it returns false, the blocks are invalid.

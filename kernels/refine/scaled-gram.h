@@ -16,11 +16,23 @@
 namespace quantd {
 namespace {
 
+// Multiples of the stored damping: towards the mean of the diagonal, and towards each of its entries.
+struct Damping {
+  float mean = 1;
+  float own = 0;
+};
+
+struct Columns {
+  size_t begin;
+  size_t end;
+  size_t size() const { return end - begin; }
+};
+
 class ScaledGram {
  public:
   // Without `factors`, only the damping changes.
-  ScaledGram(const uint8_t* square, size_t width, const float* factors, float damping_factor)
-      : square_(square), width_(width), inverses_(width), diagonal_(width) {
+  ScaledGram(const uint8_t* square, size_t width, const float* factors, Damping times)
+      : square_(square), width_(width), inverses_(width), diagonal_(width), damping_(width) {
     const auto count = static_cast<double>(width);
     double trace = 0;
     for (size_t c = 0; c < width; ++c) trace += At(square, c * width + c);
@@ -33,20 +45,23 @@ class ScaledGram {
       diagonal_[c] = undamped * (inverses_[c] * inverses_[c]);
       trace += diagonal_[c];
     }
-    damping_ = damping_factor * damping * static_cast<float>(trace / count);
-    for (float& value : diagonal_) value = value + damping_;
+    const float common = times.mean * damping * static_cast<float>(trace / count);
+    for (size_t c = 0; c < width; ++c) {
+      damping_[c] = common + times.own * damping * diagonal_[c];
+      diagonal_[c] = diagonal_[c] + damping_[c];
+    }
   }
 
-  // What was added to the diagonal.
-  float damping() const { return damping_; }
+  // What was added to each entry of the diagonal.
+  const float* damping() const { return damping_.data(); }
 
-  // These rows in bfloat16, valid until the next call.
-  const uint8_t* Lines(const Kernels& kernels, size_t first, size_t count) {
-    lines_.resize(count * width_);
-    for (size_t row = first; row < first + count; ++row) {
-      uint16_t* const line = &lines_[(row - first) * width_];
-      kernels.scale_gram_row(square_ + 2 * row * width_, inverses_[row], inverses_.data(), width_,
-                             line);
+  // These rows in bfloat16, of which only `columns` are filled in; valid until the next call.
+  const uint8_t* Lines(const Kernels& kernels, Columns rows, Columns columns) {
+    lines_.resize(rows.size() * width_);
+    for (size_t row = rows.begin; row < rows.end; ++row) {
+      uint16_t* const line = &lines_[(row - rows.begin) * width_];
+      kernels.scale_gram_row(square_ + 2 * (row * width_ + columns.begin), inverses_[row],
+                             &inverses_[columns.begin], columns.size(), line + columns.begin);
       line[row] = Bfloat16FromFloat(diagonal_[row]);
     }
     return reinterpret_cast<const uint8_t*>(lines_.data());
@@ -59,9 +74,9 @@ class ScaledGram {
 
   const uint8_t* const square_;
   const size_t width_;
-  float damping_;
   std::vector<float> inverses_;
   std::vector<float> diagonal_;
+  std::vector<float> damping_;
   std::vector<uint16_t> lines_;
 };
 

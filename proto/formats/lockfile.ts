@@ -107,6 +107,8 @@ const lockedGram = z.strictObject({
   /** Those that read this input, by their names before any layer is pruned. */
   tensors: z.array(text),
   columns: count,
+  /** Set if it is not of their input but of their rows, with a square for each head. */
+  headWidth: count.optional(),
   /** One for all, or one for each expert: null if no token has reached it. */
   digests: z.array(sha256.nullable()),
 });

@@ -8,7 +8,7 @@ import * as z from 'zod';
 import { calibrationRequest, method, PATTERNS_MAX } from '../requests/requests.ts';
 
 /** The supported schema versions. Add one with a new field, or when a field or the rules behind the ftypes change. */
-export const RECIPE_SCHEMAS = [1, 2, 3, 4] as const;
+export const RECIPE_SCHEMAS = [1, 2, 3, 4, 5] as const;
 /** Enough for several mixes of the largest models, with a line for each tensor. */
 export const RECIPE_BYTES_MAX: number = 1024 * 1024;
 

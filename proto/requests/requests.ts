@@ -112,10 +112,12 @@ export const calibrationRequest = z.strictObject({
   tiedOutput: z.literal(true).optional(),
   /** Whether to collect the Gram matrices that refined outputs need; the daemon sets it for those. */
   moments: z.literal(true).optional(),
-  /** Matmuls in integers (kernels/DET-1.md §18); the daemon sets it for method 3. */
+  /** Matmuls in integers (kernels/DET-1.md §18). The daemon sets this and the next two by the method. */
   precision: z.literal('I8').optional(),
-  /** Whether a mixed text gives excerpts of all its samples; the daemon sets it for method 3. */
-  excerpts: z.literal(true).optional(),
+  /** Whether a mixed text gives excerpts of all its samples; `half` halves the default number of chunks. */
+  excerpts: z.literal([true, 'half']).optional(),
+  /** Whether Gram matrices weight the attention sink, and heads of queries and keys get their own. */
+  attentionGram: z.literal(true).optional(),
   /** Whether the imatrix has `.in_sum` and `.stats`; if absent it has, unless it was started without them. */
   signed: z.boolean().optional(),
   /** Whether to report the perplexity of the text. */
@@ -138,8 +140,9 @@ const shareCalibration = z.boolean().optional();
 const outputFile = z.string().regex(/^[^/\\\p{Cc}]{1,230}\.gguf$/u);
 
 const byteCount = z.number().int().min(1).max(Number.MAX_SAFE_INTEGER);
+export const METHOD_NUMBERS = [2, 3, 4] as const;
 /** How mixes and refined outputs are made (docs/quantize.md); if absent, by method 1. */
-export const method = z.literal([2, 3]).optional();
+export const method = z.literal(METHOD_NUMBERS).optional();
 export type Method = NonNullable<z.infer<typeof method>>;
 const mix = z.strictObject({
   method,

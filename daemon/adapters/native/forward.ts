@@ -195,8 +195,8 @@ function specOf(
     precision: layer.precision,
     leaves: layer.leaves.map(({ register }) => named.register(register)),
     weights: weights.map(weightSpec),
-    statistics: layer.statistics.map(({ matrices, columns, moments, isSigned }) => {
-      return { matrices, columns, moments: moments?.matrices, signed: isSigned && 1 };
+    statistics: layer.statistics.map(({ matrices, columns, moments, isSigned, headWidth }) => {
+      return { matrices, columns, moments: moments?.matrices, signed: isSigned && 1, headWidth };
     }),
     ...numberTables(layer.operations, tables, named),
   };
@@ -214,7 +214,7 @@ function numberTables(
   const tables: (RopeAngles & { readonly pairs: number })[] = [];
   const numbered = operations.map((operation) => {
     const fields = numberOperation(operation, named);
-    if (operation.kind !== 'rotate') return fields;
+    if (!('table' in operation) || operation.table === undefined) return fields;
     const table = angles[operation.table];
     if (table === undefined) throw new TypeError(`there is no table ${operation.table}`);
     const pairs = (operation.rotated ?? operation.width) / 2;
@@ -254,6 +254,8 @@ function weightSpec({ weight, pieces }: MappedWeight): object {
     blocks,
     form,
     inputBlock,
+    precision: weight.precision,
+    probeGain: weight.probeGain,
     joined: weight.joined && (joinedBlocks ?? blocks ?? type),
   };
 }

@@ -16,6 +16,6 @@ export function givenMatrixNotices({ general }: Pick<Model, 'general'>): string[
   const isScaled = general.some(({ key, value }) => key === 'quantd.method' && value.value !== 1);
   if (!isScaled) return [];
   return [
-    "SOURCE has scaled channels (method 2 or 3), so the original model's imatrix does not fit it: quantize the original instead, unless --imatrix was computed from this file",
+    "SOURCE has scaled channels (method 2 or later), so the original model's imatrix does not fit it: quantize the original instead, unless --imatrix was computed from this file",
   ];
 }

@@ -61,7 +61,9 @@ export function scratchBytesMost(layer: Layer, size: UbatchSize): number {
 
 /** A chunk of the widest span, packed and rounded; and the strips of 128 columns that threads work on. */
 function gramScratch({ statistics, precision }: Layer, { positions, threads }: UbatchSize): number {
-  const spans = statistics.flatMap(({ moments, columns }) => (moments ? spansOf(columns) : []));
+  const spans = statistics.flatMap(({ moments, columns, headWidth }) =>
+    moments ? spansOf(columns, headWidth) : [],
+  );
   if (spans.length === 0) return 0;
   if (precision !== undefined) {
     const blocks = Math.max(...spans) * Math.ceil(positions / 256);

@@ -5,7 +5,7 @@
  */
 
 import type { BlockTypeName } from '../gguf/block-types.ts';
-import { squareBytes } from '../importance/gram.ts';
+import { type Descent, squareBytes } from '../importance/gram.ts';
 import type { ModelTensor } from '../models/family.ts';
 import { sourceType } from '../models/row-groups.ts';
 import { taskExtents } from '../plan/extent-list.ts';
@@ -31,6 +31,7 @@ export interface Making {
   readonly isWeighted: boolean;
   /** Set if the blocks are refined: the Gram matrix entries per column. */
   readonly moments?: number | undefined;
+  readonly descent?: Descent | undefined;
 }
 
 /** The time of quantizing on the machine that was measured, with all its threads. */
@@ -132,10 +133,10 @@ export function outputBytes({ plan }: Pick<EstimateRequest, 'plan'>): number {
 /** The pair of types for each extent of a task. */
 export function makingsOf({ tensor, extents, importance, columns }: Task): Making[] {
   const element = sourceType(tensor);
-  return extents.map(({ type, isRefined }) => {
+  return extents.map(({ type, isRefined, descent }) => {
     const isWeighted = importance !== undefined && isMadeWithImportance(type, element);
     const moments = isRefined ? squareBytes(columns) / 2 / columns : undefined;
-    return { element, type, isWeighted, moments };
+    return { element, type, isWeighted, moments, descent };
   });
 }
 

@@ -15,10 +15,6 @@ import { type RowGroup, sourceType, tensorRows } from '../models/row-groups.ts';
 import type { TensorImportance } from './importance.ts';
 import { numberBytes } from './weights.ts';
 
-/** The name of the self-test of all that method 2 adds, beside those of the types. */
-export const METHOD_2 = 'method 2';
-/** That of the descent with slopes in integers. */
-export const METHOD_3 = 'method 3';
 /** Its blocks keep a grid that the weights were trained for, which scaling would destroy. */
 export const GRID_TYPE = 'Q4_0';
 

@@ -7,6 +7,7 @@
  * docs/internals/refine.md defines the numbers.
  */
 
+import { fromHex } from '../../../proto/encoding/bytes.ts';
 import type { LockedGram } from '../../../proto/formats/lockfile.ts';
 import type { Method } from '../../../proto/requests/requests.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
@@ -18,6 +19,9 @@ import type { Statistic } from '../models/forward.ts';
 export const REFINING = { method: 'descent', version: 1 } as const;
 /** The name of its self-test, beside those of the types. */
 export const REFINED = 'refined';
+
+/** The variants of methods 3 and 4: see kernels/refine/refine.h. */
+export type Descent = 'fast' | 'refit';
 
 const refinable: ReadonlySet<BlockTypeName> = new Set([
   ...(['Q4_0', 'Q4_1', 'Q5_0', 'Q5_1', 'Q2_K', 'Q3_K', 'Q4_K', 'Q5_K', 'Q6_K'] as const),
@@ -52,17 +56,17 @@ const NUMBER_BYTES = 4;
 const DAMPING_MIN = 0.3;
 
 /** Bytes of the finished Gram matrix of one input. */
-export function squareBytes(columns: number): number {
-  const span = spanOf(columns);
+export function squareBytes(columns: number, span: number = spanOf(columns)): number {
   return 2 * (Math.floor(columns / span) * span * span + (columns % span) ** 2);
 }
 
-const matrixBytes = (columns: number): number => NUMBER_BYTES * (1 + triangleNumbers(columns));
+const matrixBytes = ({ columns, headWidth }: Statistic): number =>
+  NUMBER_BYTES * (1 + triangleNumbers(columns, headWidth));
 
 /** Bytes that end the sums of a layer: for each matrix with a Gram matrix its tokens, then its triangles. */
 export function gramBytes(statistics: readonly Statistic[]): number {
-  return statistics.reduce((sum, { moments, columns }) => {
-    return moments === undefined ? sum : sum + moments.matrices * matrixBytes(columns);
+  return statistics.reduce((sum, statistic) => {
+    return statistic.moments ? sum + statistic.moments.matrices * matrixBytes(statistic) : sum;
   }, 0);
 }
 
@@ -84,22 +88,23 @@ interface FinishedGram extends Omit<LockedGram, 'digests'> {
 
 /** @param sums of a layer, over all groups */
 export function finishGram(statistics: readonly Statistic[], sums: Uint8Array): FinishedGram[] {
-  return statistics.flatMap(({ moments, columns }, index) => {
+  return statistics.flatMap((statistic, index) => {
+    const { moments, columns, headWidth } = statistic;
     if (moments === undefined) return [];
     const own = sums.subarray(sums.length - gramBytes(statistics.slice(index)));
     const matrices = Array.from({ length: moments.matrices }, (_, matrix) => {
-      return () => squaresOf(viewOf(own.subarray(matrix * matrixBytes(columns))), columns);
+      return () => squaresOf(viewOf(own.subarray(matrix * matrixBytes(statistic))), statistic);
     });
-    return { tensors: [...moments.tensors], columns, matrices };
+    return { tensors: [...moments.tensors], columns, ...(headWidth && { headWidth }), matrices };
   });
 }
 
-function squaresOf(numbers: DataView, columns: number): Uint8Array | undefined {
+function squaresOf(numbers: DataView, { columns, headWidth }: Statistic): Uint8Array | undefined {
   const tokens = numbers.getFloat32(0, true);
   if (!(tokens > 0)) return undefined;
-  const squares = new Uint16Array(squareBytes(columns) / 2);
+  const squares = new Uint16Array(squareBytes(columns, headWidth) / 2);
   let [from, to] = [NUMBER_BYTES, 0];
-  for (const span of spansOf(columns)) {
+  for (const span of spansOf(columns, headWidth)) {
     const lower = new DataView(numbers.buffer, numbers.byteOffset + from);
     writeSquare(lower, span, tokens, squares.subarray(to));
     from += NUMBER_BYTES * triangle(span);
@@ -122,8 +127,10 @@ function writeSquare(lower: DataView, span: number, tokens: number, square: Uint
     const end = Math.min(top + TILE, span);
     for (let left = 0; left <= top; left += TILE) {
       for (let row = top; row < end; row++) {
-        for (let column = left; column < Math.min(left + TILE, row); column++) {
-          const half = bfloat16Of(at(row, column) * factor);
+        const start = NUMBER_BYTES * triangle(row);
+        const right = Math.min(left + TILE, row);
+        for (let column = left; column < right; column++) {
+          const half = bfloat16Of(lower.getFloat32(start + NUMBER_BYTES * column, true) * factor);
           square[row * span + column] = half;
           square[column * span + row] = half;
         }
@@ -148,21 +155,41 @@ function bfloat16Of(value: number): number {
   return (word + 0x7fff + ((word >>> 16) & 1)) >>> 16;
 }
 
-/** Finds the digest of a tensor's Gram matrix, in hex. */
-export type GramOf = (tensor: string, columns: number, matrix: number) => string | undefined;
+/** A Gram matrix for each head of a tensor's rows. */
+export interface HeadGram {
+  readonly digest: Uint8Array;
+  readonly width: number;
+}
+
+/** Finds the Gram matrix of a matrix's input, and those of its heads. */
+export type GramOf = (
+  tensor: string,
+  columns: number,
+  matrix: number,
+) => { readonly digest: Uint8Array; readonly heads: HeadGram | undefined } | undefined;
 
 export function gramOf(entries: readonly LockedGram[]): GramOf {
-  const byName = new Map(entries.flatMap((entry) => entry.tensors.map((name) => [name, entry])));
+  const inputs = new Map<string, LockedGram>();
+  const heads = new Map<string, HeadGram>();
+  for (const entry of entries) {
+    const [digest] = entry.digests;
+    for (const name of entry.tensors) {
+      if (entry.headWidth === undefined) inputs.set(name, entry);
+      else if (digest) heads.set(name, { digest: fromHex(digest), width: entry.headWidth });
+    }
+  }
   return (tensor, columns, matrix) => {
-    const entry = byName.get(tensor);
+    const entry = inputs.get(tensor);
     if (entry?.columns !== columns) return undefined;
-    return entry.digests[entry.digests.length === 1 ? 0 : matrix] ?? undefined;
+    const digest = entry.digests[entry.digests.length === 1 ? 0 : matrix];
+    return digest ? { digest: fromHex(digest), heads: heads.get(tensor) } : undefined;
   };
 }
 
 /** Entries of the right size without measured values, for a plan. */
 export function unmeasuredGram(statistics: readonly Statistic[]): LockedGram[] {
-  return statistics.flatMap(({ moments, columns }) => {
-    return moments ? { tensors: [...moments.tensors], columns, digests: ['0'.repeat(64)] } : [];
+  return statistics.flatMap(({ moments, columns, headWidth }) => {
+    const digests = ['0'.repeat(64)];
+    return moments ? { tensors: [...moments.tensors], columns, headWidth, digests } : [];
   });
 }

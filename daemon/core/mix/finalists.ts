@@ -46,7 +46,12 @@ export interface Measurements {
   readonly probes: readonly MeasuredProbe[];
   /** By tensor name. */
   readonly errors: ReadonlyMap<string, TensorErrors>;
+  /** The queries and keys whose heads have Gram matrices. */
+  readonly withHeadGram?: ReadonlySet<string>;
 }
+
+// Rounding by heads halves their error, but they matter more in a long context than in a probe.
+const BY_HEADS_SHARE = 0.6;
 
 export interface Finalist {
   /** How it interprets the measurements. */
@@ -111,8 +116,8 @@ interface Costs {
 
 /** A tensor costs its error times what a unit of error has cost in its probe. */
 function costsOf(
-  { free, method }: Target,
-  { probes, errors }: Measurements,
+  { free, method, refine }: Target,
+  { probes, errors, withHeadGram }: Measurements,
   slopeOf: Slope,
 ): Costs[] {
   const sizes = new Map(free.map(({ tensor }) => [tensor.name, elementsOf(tensor.shape)]));
@@ -139,7 +144,7 @@ function costsOf(
       return probe.tensors.map((name) => [name, { slope, label: probe.label }] as const);
     }),
   );
-  const { twoBitPenalty } = methodSpec(method);
+  const { twoBitPenalty, descent } = methodSpec(method);
   const underrated = underratedTensors([...sizes.keys()]);
   return free.map(({ tensor, types: allowed, active, overflowsGrid }) => {
     const { slope = 0, label = '' } = known.get(tensor.name) ?? {};
@@ -152,6 +157,8 @@ function costsOf(
     const errorOf = (type: BlockTypeName): number =>
       (hasGrid && type === GRID_TYPE ? own.grid : own?.types.get(type)) ?? 0;
     const able = types.filter((type) => Number.isFinite(errorOf(type)));
+    const isByHeads = refine && descent === 'refit' && withHeadGram?.has(tensor.name);
+    const share = isByHeads ? BY_HEADS_SHARE : 1;
     // If no type can represent it, quantizing will report the value that is too large.
     const choices = (able.length > 0 ? able : types).map((type) => {
       const time = active * timeOf(type);
@@ -159,7 +166,7 @@ function costsOf(
       return {
         type,
         bytes: tensorBytes(tensor, type),
-        cost: penalty * slope * errorOf(type),
+        cost: share * penalty * slope * errorOf(type),
         time,
       };
     });

@@ -17,11 +17,10 @@ export interface Probe {
   readonly tensors: readonly string[];
 }
 
-/** Tokens of each of the 16 chunks on which a probe, and a finalist, is compared with the source. */
-export const PROBE_TOKENS = 64;
+/** Tokens of each of the 16 chunks on which a finalist is compared with the source. */
 export const FINALIST_TOKENS = 128;
 /** And of those from which a search estimates the importance, if it comes before the calibration. */
-export const SHORT_PASS_TOKENS = 256;
+export const shortPassTokens = ({ probeTokens }: MethodSpec): number => 4 * probeTokens;
 // In the layers. With more, the search would take longer than computing the imatrix on the default text.
 const PROBES_MAX = 15;
 const BANDS_MAX = 3;
@@ -133,14 +132,12 @@ export function excerptOf(
 export type SearchTokens = Record<'shortPass' | 'probes' | 'building' | 'finalists', number>;
 
 /** The parts of a search in tokens that pass the model: one pass for the source, and one for each that is compared. */
-export function searchTokens(
-  probes: number,
-  { choosesTypesFirst, ways }: MethodSpec,
-): SearchTokens {
+export function searchTokens(probes: number, method: MethodSpec): SearchTokens {
+  const { choosesTypesFirst, probeTokens, ways } = method;
   const hasFinalists = ways.length > 1;
   return {
-    shortPass: choosesTypesFirst ? GROUP_CHUNKS * SHORT_PASS_TOKENS : 0,
-    probes: (1 + probes) * GROUP_CHUNKS * PROBE_TOKENS,
+    shortPass: choosesTypesFirst ? GROUP_CHUNKS * shortPassTokens(method) : 0,
+    probes: (1 + probes) * GROUP_CHUNKS * probeTokens,
     building: hasFinalists ? BUILDING_TOKENS : 0,
     finalists: hasFinalists ? (1 + ways.length) * GROUP_CHUNKS * FINALIST_TOKENS : 0,
   };

@@ -49,6 +49,23 @@ export type Operation =
       readonly from: Register;
       readonly statistic: number;
       readonly hidden?: Register;
+      /** Set if the first token of a chunk counts more. */
+      readonly weighsFirst?: true;
+    }
+  /** What queries and keys are multiplied with in `attention` goes to a Gram matrix for each of their heads. */
+  | {
+      readonly kind: 'head moments';
+      readonly queries: Register;
+      readonly keys: Register;
+      readonly width: number;
+      readonly window: number;
+      readonly scale: number;
+      readonly queryStatistic: number;
+      readonly keyStatistic: number;
+      /** These describe the `rotate` and the `unpair` that both have passed, if any. */
+      readonly table?: number;
+      readonly rotated?: number;
+      readonly isPaired: boolean;
     }
   /** RoPE, in place, on each head of `width` values, from a table of angles. §7 */
   | {
@@ -266,6 +283,8 @@ export interface Statistic {
   readonly isList?: true;
   /** Set if Gram matrices are accumulated too: for these tensors, and for each matrix or one for all. */
   readonly moments?: { readonly tensors: readonly TensorName[]; readonly matrices: number };
+  /** Set if its columns are the rows of a tensor, with a span of the Gram matrix for each head. Its sums stay 0. */
+  readonly headWidth?: number;
 }
 
 export interface Growth {
@@ -341,6 +360,10 @@ export interface Weight {
   readonly form?: StoredForm;
   /** Set if what it multiplies is rounded to 8 bits, in blocks of this many columns. §6 */
   readonly inputBlock?: number;
+  /** Replaces the precision of its layer. */
+  readonly precision?: IntegerPrecision;
+  /** Where a probe rounds it, the error is multiplied by this. §11 */
+  readonly probeGain?: number;
   /** Set if it is stored as FP8. */
   readonly scaling?: Scaling;
   /** A BF16 GGUF holds it in F32, so that it is multiplied in mode A whatever `type` is. */

@@ -20,7 +20,7 @@ import { isSourceDtype } from '../checkpoint/checkpoint.ts';
 import { type BlockTypeName, blockTypes, isBlockType, rowBytes } from '../gguf/block-types.ts';
 import type { Sha256, UnitId } from '../ids/unit-id.ts';
 import { type ChannelFactors, GRID_TYPE } from '../importance/channel-scales.ts';
-import { isRefinable, squareBytes } from '../importance/gram.ts';
+import { type Descent, isRefinable, squareBytes } from '../importance/gram.ts';
 import type { ModelTensor } from '../models/family.ts';
 import type { StoredForm } from '../models/forward.ts';
 import {
@@ -37,16 +37,8 @@ import {
 } from '../models/row-groups.ts';
 import { formOf } from '../models/stored-form.ts';
 import { type TaskExtentIndex, taskExtents } from './extent-list.ts';
-import {
-  digestOf,
-  type Extent,
-  factorFields,
-  isMadeWithImportance,
-  type Plan,
-  quantizeUnit,
-  sourceFields,
-  type Task,
-} from './plan.ts';
+import { digestOf, type Extent, isMadeWithImportance, type Plan, type Task } from './plan.ts';
+import { factorFields, quantizeUnit, sourceFields } from './quantize-unit.ts';
 
 /** Everything of a lease that does not follow from the plan. */
 interface LeaseTerms {
@@ -80,13 +72,14 @@ export function leaseOf(
             type: blocks.type,
             bytes: blocks.bytes,
             isRefined: blocks.isRefined,
-            hasFastDescent: blocks.hasFastDescent,
+            descent: blocks.descent,
             keepsGrid: blocks.keepsGrid,
           },
         ];
   });
   const scaling = scalingOf(tensor);
   const isWeighted = leased.some(({ type }) => isMadeWithImportance(type, sourceType(tensor)));
+  const isRefined = leased.some((extent) => extent.isRefined);
   return {
     kind: 'lease',
     run,
@@ -112,7 +105,8 @@ export function leaseOf(
     assemblers: assemblers.slice(0, mostOf('Lease', 'assemblers')),
     origin,
     ...(importance === undefined || !isWeighted ? {} : { importance: importance.digest }),
-    moments: leased.some(({ isRefined }) => isRefined) ? task.moments?.digest : undefined,
+    moments: isRefined ? task.moments?.digest : undefined,
+    headGram: isRefined ? task.headGram : undefined,
     columnFactors: task.factors?.columns?.digest,
     rowFactors: task.factors?.rows?.digest,
   };
@@ -203,6 +197,7 @@ export function readLease(lease: Lease, sha256: Sha256): Task {
     ...importance,
     ...(factors && { factors }),
     moments: lease.moments && { digest: lease.moments },
+    ...(lease.headGram && { headGram: lease.headGram }),
   };
 }
 
@@ -215,12 +210,18 @@ function factorsOf({ columnFactors, rowFactors }: Lease): ChannelFactors | undef
 
 function extentsOf(lease: Lease, tensor: ModelTensor, sha256: Sha256): Extent[] {
   const inputs = [...sourceFields(tensor, lease.pieces), ...factorFields(factorsOf(lease))];
-  const { moments, headRows } = lease;
-  const { columns } = tensorRows(lease.shape, headRows);
+  const { moments, headGram, headRows } = lease;
+  const { columns, rowsPerSlice, slices } = tensorRows(lease.shape, headRows);
   const element = sourceType(tensor);
   demand(!moments || squareBytes(columns) <= GRAM_BYTES_MAX, 'too many bytes of Gram matrices');
+  if (headGram !== undefined) {
+    const isMatrix = slices === 1 && rowsPerSlice <= CHANNELS_MAX;
+    demand(isMatrix && rowsPerSlice % headGram.width === 0, 'heads that do not fit the rows');
+  }
   return lease.extents.map((extent) => {
-    const { isRefined, hasFastDescent, keepsGrid } = extent;
+    const { isRefined, keepsGrid } = extent;
+    // peer.proto lets only the known values through.
+    const descent = extent.descent as Descent | undefined;
     const type = blockTypeOf(extent.type);
     demand(
       !isRefined || (moments !== undefined && isRefinable(type, 2)),
@@ -237,7 +238,8 @@ function extentsOf(lease: Lease, tensor: ModelTensor, sha256: Sha256): Extent[] 
       headRows,
       ...(isWeighted ? { importance: lease.importance } : {}),
       moments: isRefined ? moments : undefined,
-      hasFastDescent,
+      headGram,
+      descent,
       keepsGrid,
     });
     checkExtent(extent, unit, lease.rows * rowBytes(type, columns), columns, type);
@@ -245,7 +247,7 @@ function extentsOf(lease: Lease, tensor: ModelTensor, sha256: Sha256): Extent[] 
       unit,
       type,
       isRefined,
-      ...(hasFastDescent && { hasFastDescent }),
+      ...(descent && { descent }),
       ...(keepsGrid && { keepsGrid }),
       bytes: extent.bytes,
       placements: [],

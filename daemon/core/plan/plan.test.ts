@@ -222,7 +222,8 @@ test('method 2 alone leaves the down projection of an expert with massive activa
       isRefined: true,
     };
     const { tasks, outputs } = planRun({
-      ...{ sha256, fileDigests: new Map([['m', 'aa']]), gramOf: () => 'ab'.repeat(32) },
+      ...{ sha256, fileDigests: new Map([['m', 'aa']]) },
+      gramOf: () => ({ digest: new Uint8Array(32), heads: undefined }),
       tensors: [{ name, shape, keepF32: false, source }],
       importance: new Map([[name, { weights, digests }]]),
       outputs: [

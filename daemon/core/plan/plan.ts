@@ -7,14 +7,12 @@
  * unit's result; outputs that want the same type of a tensor share the extent.
  */
 
-import { fromHex } from '../../../proto/encoding/bytes.ts';
 import type { Method } from '../../../proto/requests/requests.ts';
 import type { SelfTests } from '../../../proto/self-tests.ts';
 import { assert } from '../../util/assert.ts';
-import { type BlockTypeName, blockTypes, rowBytes } from '../gguf/block-types.ts';
+import { type BlockTypeName, rowBytes } from '../gguf/block-types.ts';
 import type { GgufLayout } from '../gguf/layout.ts';
-import { canonicalJson } from '../ids/canonical.ts';
-import { type Field, outputId, type Sha256, type UnitId, unitId } from '../ids/unit-id.ts';
+import { type Field, outputId, type Sha256, type UnitId } from '../ids/unit-id.ts';
 import {
   type ChannelFactors,
   ChannelScales,
@@ -23,25 +21,19 @@ import {
   type TensorScaling,
 } from '../importance/channel-scales.ts';
 import {
+  type Descent,
   type GramOf,
+  type HeadGram,
   hasMassiveInput,
   isRefinable,
   REFINED,
-  REFINING,
 } from '../importance/gram.ts';
 import { sliceOf, type TensorImportance, usesImportance } from '../importance/importance.ts';
 import { numberBytes } from '../importance/weights.ts';
 import { tokenEmbedding } from '../models/categories.ts';
 import type { ModelTensor } from '../models/family.ts';
 import type { ChannelGroup } from '../models/forward/channel-groups.ts';
-import {
-  cutRowGroups,
-  type RowGroup,
-  scalingOf,
-  sourceType,
-  tensorRows,
-} from '../models/row-groups.ts';
-import { formOf } from '../models/stored-form.ts';
+import { cutRowGroups, type RowGroup, sourceType, tensorRows } from '../models/row-groups.ts';
 import { methodSpec } from '../recipe/methods.ts';
 import {
   type OutputExtentIndex,
@@ -51,6 +43,7 @@ import {
   type TaskExtents,
   taskExtents,
 } from './extent-list.ts';
+import { factorFields, quantizeUnit, sourceFields } from './quantize-unit.ts';
 import { byPlace, bySource } from './task-order.ts';
 import {
   affineTypes,
@@ -86,7 +79,7 @@ export interface Extent {
   readonly unit: UnitId;
   readonly type: BlockTypeName;
   readonly isRefined?: boolean;
-  readonly hasFastDescent?: boolean;
+  readonly descent?: Descent;
   readonly keepsGrid?: boolean;
   readonly bytes: number;
   readonly placements: readonly Placement[];
@@ -102,6 +95,8 @@ export interface Task {
   readonly factors?: ChannelFactors;
   /** Only where an extent is refined. They are large: whoever runs the task gets their values. */
   readonly moments?: { readonly digest: Uint8Array; readonly values?: Uint8Array };
+  /** The same for queries and keys that are rounded by heads. */
+  readonly headGram?: HeadGram & { readonly values?: Uint8Array };
   readonly extents: TaskExtents<Extent>;
   /** Source and result bytes that are in memory while the task runs. */
   readonly memoryBytes: number;
@@ -151,7 +146,7 @@ export interface PlanRequest {
   /** By tensor name; tensors without an entry have no importance. */
   readonly importance?: ReadonlyMap<string, TensorImportance>;
   readonly gramOf?: GramOf;
-  /** Called only if an output has method 2 or 3. */
+  /** Called only if an output has method 2 or later. */
   readonly channels?: () => readonly ChannelGroup[];
   readonly sha256: Sha256;
   /** Of this program; needed to continue outputs. */
@@ -263,8 +258,8 @@ function drafting(
   const { columns } = tensorRows(tensor.shape, tensor.headRows);
   const factors = request.scaling?.of(matrix);
   const slice = sliceOf(request.importance?.get(tensor.name), matrix);
-  const named = request.gramOf?.(tensor.originalName ?? tensor.name, columns, matrix);
-  const digest = named === undefined ? undefined : fromHex(named);
+  const { digest, heads } =
+    request.gramOf?.(tensor.originalName ?? tensor.name, columns, matrix) ?? {};
   // The weights do not change copied or rounded blocks, so they must not change their ids.
   const weightsOf = ({ type }: Blocks): Uint8Array | undefined =>
     isMadeWithImportance(type, sourceType(tensor)) ? slice?.digest : undefined;
@@ -282,11 +277,12 @@ function drafting(
   const importance =
     slice && wanted.some(weightsOf) ? { values: slice.weights, digest: slice.digest } : undefined;
   const moments = digest && wanted.some(({ isRefined }) => isRefined) ? { digest } : undefined;
+  const headGram = moments && heads;
   const isFaint = importance !== undefined && hasFaintColumns(importance.values);
   return (group) => {
     const inputs = [...inputFields(tensor, group, request), ...factorFields(factors)];
     const extents = wanted.map((blocks) => {
-      const { type, isRefined, hasFastDescent, keepsGrid } = blocks;
+      const { type, isRefined, descent, keepsGrid } = blocks;
       const unit = quantizeUnit(sha256, {
         tensor: tensor.name,
         group,
@@ -296,7 +292,8 @@ function drafting(
         headRows: tensor.headRows,
         importance: weightsOf(blocks),
         moments: isRefined ? digest : undefined,
-        hasFastDescent,
+        headGram,
+        descent,
         keepsGrid,
       });
       const bytes = group.rows * rowBytes(type, columns);
@@ -306,7 +303,7 @@ function drafting(
         isRefined,
         bytes,
         placements: UNPLACED,
-        ...(hasFastDescent && { hasFastDescent }),
+        ...(descent && { descent }),
         ...(keepsGrid && { keepsGrid }),
       };
     });
@@ -322,18 +319,19 @@ function drafting(
       taken,
       isFaint,
       ...(factors && { factors }),
+      ...(headGram && { headGram }),
     };
   };
 }
 
 const UNPLACED: readonly Placement[] = [];
 
-type Blocks = Pick<Extent, 'type' | 'isRefined' | 'hasFastDescent' | 'keepsGrid'>;
+type Blocks = Pick<Extent, 'type' | 'isRefined' | 'descent' | 'keepsGrid'>;
 
 const isAlike = (a: Blocks, b: Blocks): boolean =>
   a.type === b.type &&
   a.isRefined === b.isRefined &&
-  a.hasFastDescent === b.hasFastDescent &&
+  a.descent === b.descent &&
   a.keepsGrid === b.keepsGrid;
 
 /** What an output wants of a tensor. Blocks that are copied stay as they are. */
@@ -346,11 +344,11 @@ function blocksOf(
   if (type === undefined) return undefined;
   if (type === sourceType(tensor)) return { type };
   const isRefined = mayRefine && output.isRefined && isRefinable(type, output.method);
-  const { hasFastDescent } = methodSpec(output.method);
+  const { descent } = methodSpec(output.method);
   const keepsGrid = output.method !== undefined && type === GRID_TYPE;
   return {
     type,
-    ...(isRefined && { isRefined, ...(hasFastDescent && { hasFastDescent }) }),
+    ...(isRefined && { isRefined, ...(descent && { descent }) }),
     ...(keepsGrid && { keepsGrid }),
   };
 }
@@ -372,69 +370,11 @@ function inputFields(tensor: ModelTensor, group: RowGroup, request: PlanRequest)
   return sourceFields(tensor, pieces);
 }
 
-/** The input fields of scaled channels. */
-export function factorFields({ columns, rows }: ChannelFactors = {}): Field[] {
-  return [
-    ...(columns === undefined ? [] : ['column-factors', columns.digest]),
-    ...(rows === undefined ? [] : ['row-factors', rows.digest]),
-  ];
-}
-
 /** The digest of a file that a plan needs. */
 export function digestOf(digests: ReadonlyMap<string, string>, file: string): string {
   const digest = digests.get(file);
   assert(digest !== undefined, `no digest of ${file}`);
   return digest;
-}
-
-/** The input fields of elements in source files. */
-export function sourceFields(
-  tensor: ModelTensor,
-  pieces: readonly { fileDigest: string; offset: number; bytes: number }[],
-): Field[] {
-  const scaling = scalingOf(tensor);
-  const form = formOf(tensor);
-  return [
-    sourceType(tensor),
-    ...(form === undefined ? [] : ['form', canonicalJson(form)]),
-    ...(scaling?.partRows === undefined ? [] : ['part-rows', scaling.partRows]),
-    ...(scaling?.stride === undefined ? [] : ['cut-out', scaling.start ?? 0, scaling.stride]),
-    ...(scaling === undefined ? [] : ['eight-bit', scaling.type, scaling.rows, scaling.columns]),
-    ...pieces.flatMap(({ fileDigest, offset, bytes }) => [fileDigest, offset, bytes]),
-  ];
-}
-
-/** The id of the unit that makes blocks of `type` from a row group. */
-export function quantizeUnit(
-  sha256: Sha256,
-  unit: {
-    readonly tensor: string;
-    readonly group: Pick<RowGroup, 'rowStart' | 'rows'>;
-    readonly columns: number;
-    readonly type: BlockTypeName;
-    readonly inputs: readonly Field[];
-    readonly headRows?: number;
-    /** Digest of the weights, where the blocks depend on them. */
-    readonly importance?: Uint8Array;
-    /** Digest of the Gram matrices, if the blocks are refined. */
-    readonly moments?: Uint8Array;
-    readonly hasFastDescent?: boolean;
-    readonly keepsGrid?: boolean;
-  },
-): UnitId {
-  return unitId(sha256, 'quantize', [
-    unit.tensor,
-    unit.group.rowStart,
-    unit.group.rows,
-    unit.columns,
-    blockTypes[unit.type].id,
-    ...unit.inputs,
-    ...(unit.headRows === undefined ? [] : ['head-rows', unit.headRows]),
-    ...(unit.importance === undefined ? [] : ['importance', unit.importance]),
-    ...(unit.moments === undefined ? [] : [REFINING.method, REFINING.version, unit.moments]),
-    ...(unit.hasFastDescent ? ['fast-descent'] : []),
-    ...(unit.keepsGrid ? ['keep-grid'] : []),
-  ]);
 }
 
 interface TakenExtent {

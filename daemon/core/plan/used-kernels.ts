@@ -8,10 +8,9 @@
  */
 
 import { joinBytes } from '../../../proto/encoding/bytes.ts';
-import type { Method } from '../../../proto/requests/requests.ts';
+import { METHOD_NUMBERS, type Method } from '../../../proto/requests/requests.ts';
 import type { Digests, SelfTests } from '../../../proto/self-tests.ts';
 import { digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
-import { METHOD_2, METHOD_3 } from '../importance/channel-scales.ts';
 import type { Forward, Layer, Operation, TensorName, Weight } from '../models/forward.ts';
 import { releasedTypes } from './earlier-kernels.ts';
 
@@ -33,10 +32,12 @@ export function digestOver(sha256: Sha256, digests: Digests): Uint8Array {
 /** The self-test for outliers with negligible importance. Only for these does 0.1.0 compute different blocks. */
 export const FAR_VALUES = 'far values';
 
+export const methodSelfTest = (method: Method): string => `method ${method}`;
+
 /** The self-tests of what a method adds to method 1. */
 export function methodSelfTests(method: Method | undefined): string[] {
   if (method === undefined) return [];
-  return method === 2 ? [METHOD_2] : [METHOD_2, METHOD_3];
+  return METHOD_NUMBERS.filter((each) => each <= method).map(methodSelfTest);
 }
 
 // The types that have them, with importance.
@@ -96,7 +97,7 @@ function testsOf(
 ): string[] {
   const matmul = (tensor: TensorName): string => {
     const weight = weights.get(tensor);
-    return `product ${weight === undefined || weight.isKeptF32 ? 'F32' : (precision ?? weight.type)}`;
+    return `product ${weight === undefined || weight.isKeptF32 ? 'F32' : (weight.precision ?? precision ?? weight.type)}`;
   };
   switch (operation.kind) {
     case 'norm':
@@ -128,8 +129,12 @@ function testsOf(
       return [matmul(operation.weight)];
     case 'collect':
       return ['squares'];
-    case 'moments':
-      return precision ? [`gram ${precision}`] : ['product BF16', 'elements'];
+    case 'moments': {
+      const gram = precision ? [`gram ${precision}`] : ['product BF16', 'elements'];
+      return operation.weighsFirst ? [...gram, 'dot'] : gram;
+    }
+    case 'head moments':
+      return ['dot', 'exp', 'rotate', 'elements'];
     case 'gate':
       return [operation.limit ? 'limited' : operation.activation];
     case 'experts': {

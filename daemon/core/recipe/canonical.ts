@@ -28,7 +28,7 @@ import {
 
 const encoder = new TextEncoder();
 /** The first schema that has each method. */
-const METHOD_SCHEMAS = { 2: 3, 3: 4 } as const;
+const METHOD_SCHEMAS = { 2: 3, 3: 4, 4: 5 } as const;
 
 /** The recipe as the plain values of its file; `readRecipe` turns them back into the same recipe. */
 export function plainRecipe({ name, outputs, calibration }: Recipe): RecipeFile {

@@ -254,7 +254,7 @@ test('if two outputs have one name, the fault names the later one, however its t
 
 test.each([
   ['', 'QD-5405 undefined recipe,QD-5405 undefined output'],
-  ['recipe = 5\nwhatever = 3', 'QD-5406 1 recipe'],
+  ['recipe = 6\nwhatever = 3', 'QD-5406 1 recipe'],
   ['recipe = "1"', 'QD-5406 1 recipe'],
   ['recipe = 1\noutput = []', 'QD-5404 2 output'],
   ['recipe = 1\noutput = 3', 'QD-5404 2 output'],

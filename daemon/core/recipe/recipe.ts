@@ -42,6 +42,7 @@ export type RecipeCalibration = Omit<
   | 'moments'
   | 'precision'
   | 'excerpts'
+  | 'attentionGram'
   | 'signed'
   | 'replicas'
   | 'waveChunks'
@@ -79,7 +80,7 @@ export const calibrationFields = Object.keys(
 export function recipeCalibration(request: CalibrationRequest): RecipeCalibration {
   const { files, recognize, ppl, signed, replicas, waveChunks, ...options } = request;
   // These follow from the outputs.
-  const { moments, precision, excerpts, ...calibration } = options;
+  const { moments, precision, excerpts, attentionGram, ...calibration } = options;
   return calibration;
 }
 

@@ -25,7 +25,7 @@ import type { MethodSpec } from '../recipe/methods.ts';
 import { layerCosts } from '../schedule/layer-costs.ts';
 import type { LayerCost } from '../schedule/stages.ts';
 import { whyNotScored } from '../score/comparable.ts';
-import { inIntegers, inPrecision } from '../score/passes.ts';
+import { inIntegers, inPrecision } from '../score/precision.ts';
 import type { SourceModel } from './outputs.ts';
 
 export interface PassSpec {
@@ -88,7 +88,8 @@ function planSearch(
   sizes: number,
 ): Passes['search'] {
   const text = calibrationRequest.parse({ ppl: true, ctx: FINALIST_TOKENS });
-  const pass = planPass(inPrecision(method.search, loadForward()), whole, text, GROUP_CHUNKS);
+  const forward = inPrecision(method.search.precision, loadForward());
+  const pass = planPass(forward, whole, text, GROUP_CHUNKS);
   const { architecture } = model.shape;
   const matrices = model.tensors.filter((one) => mayBeQuantized(one.name, one.shape, architecture));
   const names = matrices.map(({ name }) => name);

@@ -4,7 +4,7 @@
  */
 
 import { expect, test } from 'vitest';
-import { scoreOf } from './figures.ts';
+import { scoreOf, trimmedDivergence } from './figures.ts';
 
 let state = 1;
 function draw(): number {
@@ -28,4 +28,12 @@ test.each(['kld', 'kldMedian', 'kld99', 'sameTop', 'lnPplRatio'] as const)('%s',
   const spread = Math.sqrt(mean(values.map((value) => (value - mean(values)) ** 2)));
   const ratio = mean(scores.map((score) => score[name].error)) / spread;
   expect(Math.abs(Math.log(ratio))).toBeLessThan(0.25);
+});
+
+test('a trimmed divergence ignores the outliers, and is the mean without trimming', () => {
+  const numbers = Float32Array.from(
+    [3, 900, 1, 2, 4].flatMap((divergence) => [1, divergence, 0, 0]),
+  );
+  expect(trimmedDivergence([{ kind: '', numbers }], 0.2)).toBe(2.5);
+  expect(trimmedDivergence([{ kind: '', numbers }], 0)).toBe(182);
 });

@@ -31,7 +31,17 @@ export function scoreOf(chunks: readonly ComparedChunk[]): FileScore {
   };
 }
 
-function figuresOf(chunks: readonly ComparedChunk[]): Figures {
+/** The mean KL divergence without this share of the tokens, those with the largest. */
+export function trimmedDivergence(chunks: readonly ComparedChunk[], share: number): number {
+  const { divergences } = readTokens(chunks);
+  const limit =
+    Float64Array.from(divergences)
+      .sort()
+      .at(-1 - Math.floor(share * divergences.length)) ?? 0;
+  return rounded(meanOf(divergences.filter((each) => each <= limit))).value;
+}
+
+function readTokens(chunks: readonly ComparedChunk[]) {
   const [divergences, losses, sames]: [number[], number[], number[]] = [[], [], []];
   for (const { numbers } of chunks) {
     for (let at = 0; at < numbers.length; at += COMPARE_NUMBERS) {
@@ -42,6 +52,11 @@ function figuresOf(chunks: readonly ComparedChunk[]): Figures {
       sames.push(same);
     }
   }
+  return { divergences, losses, sames };
+}
+
+function figuresOf(chunks: readonly ComparedChunk[]): Figures {
+  const { divergences, losses, sames } = readTokens(chunks);
   return {
     tokens: divergences.length,
     kld: rounded(meanOf(divergences)),

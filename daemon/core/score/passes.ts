@@ -8,23 +8,23 @@
 import { FaultError } from '../../../proto/fault.ts';
 import { assert } from '../../util/assert.ts';
 import { GROUP_CHUNKS } from '../calibration/chunks.ts';
-import { blockTypes } from '../gguf/block-types.ts';
 import { SUM_BYTES } from '../importance/statistics.ts';
 import { forwardOf, tensorsOf } from '../models/families.ts';
 import type { ModelTensor } from '../models/family.ts';
 import { modelFaults } from '../models/faults.ts';
-import { decodeDescription, type Precision } from '../models/forward/description.ts';
+import { decodeDescription } from '../models/forward/description.ts';
 import { countedOf, type MeasuredModel, measuredModel } from '../models/forward/measured-model.ts';
-import type {
-  Forward,
-  IntegerPrecision,
-  Layer,
-  Operation,
-  TensorName,
-  Weight,
-} from '../models/forward.ts';
+import type { Forward, Layer, Operation, TensorName, Weight } from '../models/forward.ts';
 import { COMPARE_NUMBERS } from './figures.ts';
 import { peakList } from './peaks.ts';
+import {
+  inPrecision,
+  probeGainOf,
+  roundingInput,
+  withLowBitPrecision,
+  withProbeGain,
+  withWeights,
+} from './precision.ts';
 
 /**
  * In a file's pass, the prefix of the names of the source's tensor and files. No path inside a source starts
@@ -57,17 +57,22 @@ export function passOf(description: Uint8Array, referenceOf = sourcePassOf): Pas
     const model = measuredModel(plain, positions, pass.head);
     return { forward: plain, model, tensors, fileDigests };
   }
-  if (pass.kind === 'probe') {
-    const forward = inPrecision(pass.precision, plain);
-    return probingPass({ forward, tensors, fileDigests }, positions, pass.probes);
-  }
-  const rounds = pass.kind === 'comparison' && pass.roundsActivations;
-  const forward = inPrecision(pass.precision, rounds ? withWeights(plain, roundingInput) : plain);
   const chunk = { positions, firstScored: pass.firstScored };
+  if (pass.kind === 'probe') {
+    const forward = withProbeGain(probeGainOf(pass.precision), inPrecision(pass.precision, plain));
+    return probingPass({ forward, tensors, fileDigests }, chunk, pass.probes);
+  }
   if (pass.kind === 'reference') {
+    const forward = inPrecision(pass.precision, plain);
     return { forward, model: scoredModel(forward, chunk), tensors, fileDigests };
   }
   const { forward: other, ...source } = referenceOf(pass.against);
+  const { precision, lowBitPrecision, roundsActivations } = pass;
+  const file = inPrecision(
+    precision,
+    roundsActivations ? withWeights(plain, roundingInput) : plain,
+  );
+  const forward = lowBitPrecision ? withLowBitPrecision(lowBitPrecision, file, other) : file;
   const { weight } = lossOf(other.head);
   const matrix = source.tensors.get(weight);
   if (matrix !== undefined) tensors.set(`${OF_SOURCE}${weight}`, ofSource(matrix));
@@ -93,7 +98,7 @@ export function sourcePassOf(description: Uint8Array): Pass {
 /** The source against itself. */
 function probingPass(
   source: Omit<Pass, 'model'>,
-  positions: number,
+  chunk: Pick<MeasuredModel, 'positions' | 'firstScored'>,
   probes: NonNullable<MeasuredModel['probes']>,
 ): Pass {
   const { forward } = source;
@@ -101,7 +106,7 @@ function probingPass(
   const { weight } = lossOf(forward.head);
   const matrix = tensors.get(weight);
   if (matrix !== undefined) tensors.set(`${OF_SOURCE}${weight}`, matrix);
-  const scored = scoredModel(forward, { positions }, forward);
+  const scored = scoredModel(forward, chunk, forward);
   const probeStarts = probes.map((probe) => probeStart(new Set(probe), forward.embedding, scored));
   return { ...source, model: { ...scored, probes, probeStarts }, tensors };
 }
@@ -170,27 +175,6 @@ export function listOf(model: MeasuredModel, sums: Uint8Array, chunk: number): F
   return new Float32Array(sums.buffer, sums.byteOffset + at, count);
 }
 
-/** Matmuls with BF16 round their inputs, and those with blocks do not: so a pass computes all in one way. */
-export function inPrecision(precision: Precision, forward: Forward): Forward {
-  if (precision === 'I12') {
-    // A probe can round only weights that count as F32 or BF16.
-    const widened = withWeights(forward, (weight) =>
-      weight.type === 'F16' ? countedAs('F32', weight) : weight,
-    );
-    return inIntegers(precision, widened);
-  }
-  const isChanged = ({ type, isKeptF32, shape }: Weight): boolean =>
-    precision === 'F32' ? type === 'BF16' : type !== 'BF16' && !isKeptF32 && shape.length >= 2;
-  return withWeights(forward, (weight) =>
-    isChanged(weight) ? countedAs(precision, weight) : weight,
-  );
-}
-
-export function inIntegers(precision: IntegerPrecision, forward: Forward): Forward {
-  const layers = forward.layers.map((layer) => ({ ...layer, precision }));
-  return { ...forward, layers, head: { ...forward.head, precision } };
-}
-
 /** Whether every layer returns something, not only the head. */
 export function hasLayerResults({ listed, listsPeaks }: MeasuredModel): boolean {
   return listed === undefined || listsPeaks === true;
@@ -199,22 +183,6 @@ export function hasLayerResults({ listed, listsPeaks }: MeasuredModel): boolean 
 /** The layers of a pass that return something; the others only pass their activations on. */
 export function resultLayers(model: MeasuredModel): number[] {
   return hasLayerResults(model) ? [...model.layers.keys()] : [model.layers.length - 1];
-}
-
-/** llama.cpp multiplies blocks of 256 weights by Q8_K, and other blocks by Q8_0 or Q8_1. */
-export function roundingInput(weight: Weight): Weight {
-  const { quantized, blockElements } = blockTypes[weight.blocks ?? weight.type];
-  return quantized ? { ...weight, inputBlock: blockElements === 256 ? 256 : 32 } : weight;
-}
-
-function countedAs(type: Weight['type'], weight: Weight): Weight {
-  return { ...weight, type, blocks: weight.blocks ?? weight.type };
-}
-
-function withWeights(forward: Forward, change: (weight: Weight) => Weight): Forward {
-  const of = (layer: Layer): Layer => ({ ...layer, weights: layer.weights.map(change) });
-  const embedding = { ...forward.embedding, layer: of(forward.embedding.layer) };
-  return { ...forward, embedding, layers: forward.layers.map(of), head: of(forward.head) };
 }
 
 /** The head as far as the input of its output matrix. */

@@ -267,8 +267,8 @@ class Reading {
   async mix({ path, given, name }: TextFile, idsMax: number): Promise<ReadFile> {
     const { ctx, fromChunk, excerpts, minExpertTokens } = this.#request;
     // A reserve for rare experts needs all of the text.
-    const isShortened = excerpts === true && minExpertTokens === undefined;
-    const { chunks = isShortened ? excerptChunks(ctx) : undefined } = this.#request;
+    const isShortened = excerpts !== undefined && minExpertTokens === undefined;
+    const { chunks = isShortened ? excerptChunks(this.#request) : undefined } = this.#request;
     const shortened = isShortened ? fromChunk + Math.max(CHUNKS_MIN, chunks ?? 0) : undefined;
     const reader = await openGiven({ path, given, faults }, this.#ports.openFile);
     try {

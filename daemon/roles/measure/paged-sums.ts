@@ -35,14 +35,19 @@ export class PagedSums {
 
   /** Gives zeros for the sums of one group; undefined if those count against the offered memory. */
   get allocate(): ((layer: number, bytes: number) => Promise<Uint8Array>) | undefined {
-    return this.#pageOut && ((layer, bytes) => this.#zeros('group', layer, bytes));
+    const pageOut = this.#pageOut;
+    return (
+      pageOut && (async (layer, bytes) => (await this.#map(pageOut, 'group', layer, bytes)).fill(0))
+    );
   }
 
-  /** In the order of the groups. */
+  /** In the order of the groups. Sums in memory belong to this object from then on. */
   async add(layer: number, sums: Uint8Array): Promise<void> {
-    const total = this.#totals.get(layer) ?? (await this.#zeros('total', layer, sums.length));
-    addSums(this.#statistics[layer] ?? [], total, sums);
-    this.#totals.set(layer, total);
+    const total = this.#totals.get(layer);
+    if (total !== undefined) return addSums(this.#statistics[layer] ?? [], total, sums);
+    const copy = this.#pageOut && (await this.#map(this.#pageOut, 'total', layer, sums.length));
+    copy?.set(sums);
+    this.#totals.set(layer, copy ?? sums);
   }
 
   total(layer: number): Uint8Array {
@@ -51,13 +56,12 @@ export class PagedSums {
     return total;
   }
 
-  async #zeros(copy: string, layer: number, bytes: number): Promise<Uint8Array> {
-    if (this.#pageOut === undefined) return new Uint8Array(bytes);
+  async #map(pageOut: PageOut, copy: string, layer: number, bytes: number): Promise<Uint8Array> {
     const name = `${copy} ${layer - this.#firstLayer}`;
     const file =
       this.#files.get(name) ??
-      this.#pageOut(new Float32Array(this.#bytes / Float32Array.BYTES_PER_ELEMENT));
+      pageOut(new Float32Array(this.#bytes / Float32Array.BYTES_PER_ELEMENT));
     this.#files.set(name, file);
-    return new Uint8Array((await file).buffer, 0, bytes).fill(0);
+    return new Uint8Array((await file).buffer, 0, bytes);
   }
 }

@@ -104,6 +104,9 @@ function isSame(one: MappedOutput, other: MappedOutput): boolean {
   return hex(one.id) === hex(other.id);
 }
 
+// Each needs a buffer for direct I/O. More than are kept for reuse would keep the garbage collector busy.
+const COPIES_AT_A_TIME = 8;
+
 class Succession {
   readonly #output: MappedOutput;
   readonly #previous: FoundPrevious | undefined;
@@ -152,7 +155,11 @@ class Succession {
     try {
       for (const batch of batchesFromEnd(missing, batchBytes)) {
         this.#checkDrain();
-        await Promise.all(batch.map((extent) => this.#copy(extent, file, successor)));
+        const waiting = batch.values();
+        const copyAll = async (): Promise<void> => {
+          for (const extent of waiting) await this.#copy(extent, file, successor);
+        };
+        await Promise.all(Array.from({ length: COPIES_AT_A_TIME }, copyAll));
         await successor.commit();
         // Of this last batch, the successor may have everything already.
         const first = batch.at(-1);

@@ -212,8 +212,9 @@ export class TaskRunner {
       importance: task.importance?.values,
       ...(task.factors && scaledJob(task.factors, task, task.importance?.values)),
       moments: task.moments?.values,
-      targets: targets.map(({ extent: { type, isRefined, hasFastDescent, keepsGrid }, into }) => {
-        return { type: blockTypes[type].id, isRefined, hasFastDescent, keepsGrid, into };
+      headGram: headGramOf(task),
+      targets: targets.map(({ extent: { type, isRefined, descent, keepsGrid }, into }) => {
+        return { type: blockTypes[type].id, isRefined, descent, keepsGrid, into };
       }),
     });
     if (!result.ok) throw numberFault(task, result, targets[result.target ?? -1]?.extent.type);
@@ -247,6 +248,11 @@ export class TaskRunner {
     }
     this.sourceBytesRead += at;
   }
+}
+
+function headGramOf({ headGram, group }: Task): QuantizeJob['headGram'] {
+  if (headGram?.values === undefined) return undefined;
+  return { values: headGram.values, width: headGram.width, firstRow: group.rowStart };
 }
 
 /** How the kernels read the source. */

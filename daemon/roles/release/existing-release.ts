@@ -9,6 +9,7 @@ import {
   type PureLock,
 } from '../../../proto/formats/lockfile.ts';
 import type { Method, QuantizeRequest } from '../../../proto/requests/requests.ts';
+import { methodOfCalibration } from '../../core/recipe/methods.ts';
 import { withKept } from '../../core/release/added-types.ts';
 import { isFlatPart } from '../../core/release/card/card-rows.ts';
 import { readLock } from '../../core/release/read-lock.ts';
@@ -33,7 +34,7 @@ export async function existingCompatVersion(
   return found && lockedOptions(found.lock).compatVersion;
 }
 
-/** Method 3 would replace the imatrix of a release that was calibrated without it, so `--best` keeps to method 2. */
+/** `--best` keeps to the method of a release's calibration, since another would replace its imatrix. */
 export async function existingMethod(
   outDir: string,
   { overwrite }: QuantizeRequest,
@@ -41,7 +42,7 @@ export async function existingMethod(
 ): Promise<Method | undefined> {
   const folder = overwrite ? undefined : await asFinding([], () => openRelease(outDir));
   const calibration = folder && (await readExistingLock(folder))?.lock.calibration;
-  return calibration && calibration.options.precision === undefined ? 2 : undefined;
+  return calibration && methodOfCalibration(calibration.options);
 }
 
 async function readExistingLock(folder: ReleaseFolder): Promise<LockFile | undefined> {

@@ -15,6 +15,7 @@ import {
 import { chooseType } from '../../core/advice/choose-type.ts';
 import { excerptChunks } from '../../core/calibration/excerpts.ts';
 import { uncut } from '../../core/models/row-groups.ts';
+import { bestMethod, methodSpec } from '../../core/recipe/methods.ts';
 import { once } from '../../util/once.ts';
 import { describeSource } from '../inputs/describe-source.ts';
 import { type OpenedCalibration, openCalibration } from '../inputs/open-calibration.ts';
@@ -78,7 +79,9 @@ export async function choose(
         time(requestWith({ types: [report.best.ftype], calibration }), report.quickChunks),
       );
       const best = requestWith({ sizes: [memory], best: true, calibration, scoreChunks });
-      const mix = calibration && (await unlessRefused(time(best, excerptChunks(calibration.ctx))));
+      const { excerpts } = methodSpec(bestMethod(described.corrections)).calibration;
+      const chunks = calibration && excerptChunks({ ...calibration, excerpts });
+      const mix = calibration && (await unlessRefused(time(best, chunks)));
       return { ...report, best: { ...report.best, seconds: quick?.seconds }, mix };
     } finally {
       // Deletes what was downloaded.

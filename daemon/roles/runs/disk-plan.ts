@@ -123,7 +123,7 @@ export async function hasBegunStream(
   return remote !== undefined && (await openStreamState(remote, outDir, ports)).has(PREFETCHES);
 }
 
-/** Method 3 deletes each Gram matrix once it is used. A cluster is faster in one window, if that fits. */
+/** Methods 3 and 4 delete each Gram matrix once it is used. A cluster is faster in one window, if that fits. */
 async function planStored(run: DiskRun, disks: Disks): Promise<DiskWindows> {
   const { spec, ports } = run;
   const whole = await planOneWindow(run, disks);

@@ -6,12 +6,13 @@
  * Read next: core/plan/draft-output.ts.
  */
 
+import { METHOD_NUMBERS } from '../../../proto/requests/requests.ts';
 import { canonicalJson } from '../../core/ids/canonical.ts';
 import { digestFields } from '../../core/ids/unit-id.ts';
-import { METHOD_3 } from '../../core/importance/channel-scales.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import { draftOf } from '../../core/plan/draft-output.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
+import { methodSelfTest } from '../../core/plan/used-kernels.ts';
 import type { Outputs } from '../../core/run/outputs.ts';
 import type { LayerWindow } from '../../core/run/windows.ts';
 import { assert } from '../../util/assert.ts';
@@ -95,9 +96,10 @@ function draftSeed(
   assert(spec.request.kind === 'quantize', 'only a quantization calibrates');
   const { pruneLayers, includeWeights, excludeWeights } = spec.request;
   const options = [pruneLayers, includeWeights, excludeWeights, tied !== undefined];
-  // The drafts that 0.4.0 has begun know nothing of this self-test.
-  const { [METHOD_3]: _, ...released } = ports.selfTests.types;
-  const inputs = canonicalJson([options, method === 3 ? { ...ports.selfTests.types } : released]);
+  // The drafts that an earlier version has begun know nothing of the self-tests of later methods.
+  const later = METHOD_NUMBERS.filter((each) => each > (method ?? 2)).map(methodSelfTest);
+  const known = Object.entries(ports.selfTests.types).filter(([name]) => !later.includes(name));
+  const inputs = canonicalJson([options, Object.fromEntries(known)]);
   return digestFields(ports.sha256, ['draft', draftId, inputs, layout.header]);
 }
 

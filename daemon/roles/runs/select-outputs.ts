@@ -14,6 +14,7 @@ import { forwardOf } from '../../core/models/families.ts';
 import type { Forward } from '../../core/models/forward.ts';
 import { idleOptions } from '../../core/plan/unused-options.ts';
 import { expandBest } from '../../core/recipe/best.ts';
+import { bestMethod } from '../../core/recipe/methods.ts';
 import type { Recipe } from '../../core/recipe/recipe.ts';
 import { checkRefined } from '../../core/recipe/refined.ts';
 import {
@@ -78,10 +79,10 @@ export function withBest(
 ): QuantizeRequest {
   // `--refine` has its own error for such a source.
   if (measured === undefined && !command.best) return command;
-  const method = keptMethod ?? (corrections.has('method-3') ? 3 : 2);
+  const method = keptMethod ?? bestMethod(corrections);
   const { request, notices } = expandBest(command, modelSizes(model, name, corrections), method);
-  if (command.best && request.sizes && command.method === undefined && method === 2)
-    report({ type: 'notice', text: uncorrectedNotice('method-3') });
+  if (command.best && request.sizes && command.method === undefined && method < 4)
+    report({ type: 'notice', text: uncorrectedNotice(method === 2 ? 'method-3' : 'method-4') });
   for (const text of notices) report({ type: 'notice', text });
   return request;
 }

@@ -6,7 +6,8 @@
 
 import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import { runId } from '../../core/ids/unit-id.ts';
-import { scoreOf } from '../../core/score/figures.ts';
+import { trimmedDivergence } from '../../core/score/figures.ts';
+import { probeGainOf } from '../../core/score/precision.ts';
 import type { Source } from '../../ports/index.ts';
 import { dropChecked, findChecked, keepChecked } from '../measure/finished-matrices.ts';
 import { localFetching, type Prepared } from '../measure/prepare-measure.ts';
@@ -65,7 +66,9 @@ export async function probeSource(
   source: Probed,
   probes: Probes,
   scoring: Scoring,
+  trimmedShare: number,
 ): Promise<number[]> {
+  const gain = probeGainOf(scoring.arithmetic.precision);
   const { calibration, ports, context, steps } = scoring;
   const prepared = await prepareProbes(source, probes, scoring);
   const { plain, probed, id, found } = prepared;
@@ -80,7 +83,7 @@ export async function probeSource(
       for (const chunk of calibration.chunks.keys()) {
         compared.push({ kind: '', numbers: await listOf(group * GROUP_CHUNKS + chunk) });
       }
-      divergences.push(scoreOf(compared).all.kld.value);
+      divergences.push(trimmedDivergence(compared, trimmedShare) / gain ** 2);
     }
     await source.source.checkUnchanged();
     context.homes.provenance.noteResult(() => dropChecked(id, ports));

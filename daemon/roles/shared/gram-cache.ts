@@ -2,6 +2,7 @@
 
 import { hex } from '../../core/ids/unit-id.ts';
 import { squareBytes } from '../../core/importance/gram.ts';
+import { tensorRows } from '../../core/models/row-groups.ts';
 import type { Task } from '../../core/plan/plan.ts';
 
 type Load = (digest: Uint8Array, bytes: number) => Promise<Uint8Array>;
@@ -20,9 +21,21 @@ export class GramCache {
 
   /** The task with the values of its Gram matrices. */
   async fill(task: Task): Promise<Task> {
-    if (task.moments === undefined) return task;
-    const { digest } = task.moments;
-    const [key, bytes] = [hex(digest), squareBytes(task.columns)];
+    const { tensor, columns, moments, headGram } = task;
+    if (moments === undefined) return task;
+    const values = await this.#get(moments.digest, squareBytes(columns));
+    const filled = { ...task, moments: { ...moments, values } };
+    if (headGram === undefined) return filled;
+    // These are small, and would evict a large matrix that the next task needs.
+    const bytes = squareBytes(tensorRows(tensor.shape).rowsPerSlice, headGram.width);
+    return {
+      ...filled,
+      headGram: { ...headGram, values: await this.#load(headGram.digest, bytes) },
+    };
+  }
+
+  #get(digest: Uint8Array, bytes: number): Promise<Uint8Array> {
+    const key = hex(digest);
     const values = this.#known.get(key)?.values ?? this.#load(digest, bytes);
     this.#known.delete(key);
     let others = 0;
@@ -32,6 +45,6 @@ export class GramCache {
     }
     this.#known.set(key, { bytes, values });
     values.catch(() => this.#known.delete(key));
-    return { ...task, moments: { digest, values: await values } };
+    return values;
   }
 }

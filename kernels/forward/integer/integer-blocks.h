@@ -100,41 +100,42 @@ void LoadBlock(const uint8_t* const* rows, size_t first, size_t count, Floats* b
 // The Rudin-Shapiro sequence. Without it a constant row would become one large number.
 constexpr bool IsNegated(size_t column) { return __builtin_parityll(column & column >> 1) != 0; }
 
-template <size_t N>
+template <size_t N, size_t kHalf = 1>
 QUANTD_LANE void Butterflies(Floats (&y)[N]) {
-#pragma GCC unroll 3
-  for (size_t half = 1; half < N; half *= 2) {
-#pragma GCC unroll 8
-    for (size_t i = 0; i < N; ++i) {
-      if ((i & half) != 0) continue;
-      const Floats sum = y[i] + y[i + half];
-      y[i + half] = y[i] - y[i + half];
-      y[i] = sum;
-    }
+#pragma GCC unroll 4
+  for (size_t pair = 0; pair < N / 2; ++pair) {
+    const size_t i = pair / kHalf * 2 * kHalf + pair % kHalf;
+    const Floats sum = y[i] + y[i + kHalf];
+    y[i + kHalf] = y[i] - y[i + kHalf];
+    y[i] = sum;
   }
+  if constexpr (2 * kHalf < N) Butterflies<N, 2 * kHalf>(y);
 }
 
-// The stages that combine N numbers which are kApart from each other, in registers.
+// The stages that combine N numbers which are kApart from each other, in registers. With a copy of
+// the struct in place of `v`, GCC would keep them on the stack.
 template <size_t N, size_t kApart>
 QUANTD_LANE void TransformStages(Floats* block, size_t length) {
   struct Signs {
-    int32_t bits[kBlockColumns] = {};
+    float of[kBlockColumns] = {};
     constexpr Signs() {
-      for (size_t i = 0; i < kBlockColumns; ++i) bits[i] = IsNegated(i) ? INT32_MIN : 0;
+      for (size_t i = 0; i < kBlockColumns; ++i) of[i] = IsNegated(i) ? -0.0f : 0.0f;
     }
   };
   static constexpr Signs kSigns;
   for (size_t first = 0; first < length; first += N * kApart) {
-    for (size_t at = first; at < first + kApart; ++at) {
+#pragma GCC unroll 1
+    for (size_t offset = 0; offset < kApart; ++offset) {
+      Floats* const at = block + first + offset;
       Floats y[N];
 #pragma GCC unroll 8
       for (size_t i = 0; i < N; ++i) {
-        y[i] = block[at + i * kApart];
-        if constexpr (kApart == 1) y[i] = FromBits(Bits(y[i]) ^ Words::Set(kSigns.bits[at + i]));
+        y[i].v = at[i * kApart].v;
+        if constexpr (kApart == 1) y[i] = FromBits(Bits(y[i]) ^ Bits(Floats::Set(kSigns.of[first + i])));
       }
       Butterflies(y);
 #pragma GCC unroll 8
-      for (size_t i = 0; i < N; ++i) block[at + i * kApart] = y[i];
+      for (size_t i = 0; i < N; ++i) at[i * kApart].v = y[i].v;
     }
   }
 }

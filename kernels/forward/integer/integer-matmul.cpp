@@ -156,7 +156,11 @@ struct Matmul {
   }
 
   static void Copy(const float* from, size_t count, float* into) {
-    ForColumns(count, [=]<int V>(Width<V>, size_t i) { Float<V>::Load(from + i).Store(into + i); });
+    ForColumns(count, [=]<int V>(Width<V>, size_t i) {
+      Float<V>::Load(from + i).Store(into + i);
+      // Otherwise GCC turns the loop into `rep movs`, which is slow for so few bytes.
+      __asm__ volatile("" ::: "memory");
+    });
   }
 
   template <typename Rows>

@@ -16,6 +16,7 @@ import { parseTensorHeader } from '../../checkpoint/safetensors.ts';
 import { mergeShards } from '../../checkpoint/shard-index.ts';
 import { blockTypes, isBlockType, rowBytes } from '../../gguf/block-types.ts';
 import { modelFaults } from '../faults.ts';
+import type { IntegerPrecision } from '../forward.ts';
 import type { HeadOptions } from './measured-model.ts';
 
 interface DescribedFile extends SourceFile {
@@ -26,13 +27,19 @@ interface DescribedFile extends SourceFile {
 }
 
 /** The inputs of matmuls. Methods 1 and 2 score in F32 and search in BF16; I12 is faster, and as good as F32. */
-export type Precision = 'F32' | 'BF16' | 'I12';
+export type Precision = 'F32' | 'BF16' | IntegerPrecision;
+
+export function isIntegerPrecision(value: unknown): value is IntegerPrecision {
+  return value === 'I8' || value === 'I12';
+}
 
 /** What a reference and its comparisons must agree on. */
 export interface ScoreArithmetic {
   readonly precision: Precision;
   /** The first position of a chunk that counts, if it comes before the middle. */
   readonly firstScored?: number | undefined;
+  /** Replaces `precision` in those matrices of a file whose own error is far larger. */
+  readonly lowBitPrecision?: 'I8' | undefined;
 }
 
 /** The purpose of a pass through a model. */
@@ -48,11 +55,7 @@ export type PassKind =
       readonly roundsActivations?: true | undefined;
     })
   /** Through a source, compared with itself: each group of chunks rounds other tensors. */
-  | {
-      readonly kind: 'probe';
-      readonly precision: Precision;
-      readonly probes: readonly (readonly string[])[];
-    };
+  | (ScoreArithmetic & { readonly kind: 'probe'; readonly probes: readonly (readonly string[])[] });
 
 export interface PassOptions {
   /** Tokens of a chunk. */
@@ -90,9 +93,11 @@ export function encodeDescription(description: Description): Uint8Array {
   const probes = pass.kind === 'probe' ? pass.probes : isBf16 ? [] : undefined;
   const rounds = pass.kind === 'comparison' ? pass.roundsActivations : undefined;
   const model = { config: text(config), files: listed };
-  const integers = 'precision' in pass && pass.precision === 'I12' ? pass.precision : undefined;
+  const integers =
+    'precision' in pass && isIntegerPrecision(pass.precision) ? pass.precision : undefined;
   const first = 'firstScored' in pass ? pass.firstScored : undefined;
-  const scoring = { against, probes, rounds, integers, first };
+  const lowBit = pass.kind === 'comparison' ? pass.lowBitPrecision : undefined;
+  const scoring = { against, probes, rounds, integers, first, lowBit };
   return encoder.encode(JSON.stringify({ positions, head, ...model, ...scoring }));
 }
 
@@ -137,15 +142,16 @@ export function decodeDescription(bytes: Uint8Array): DescribedCheckpoint {
 }
 
 function readScoring(fields: Record<string, unknown>): PassKind {
-  const { against, probes: listed, rounds, integers, first } = fields;
+  const { against, probes: listed, rounds, integers, first, lowBit } = fields;
   const probes = listed === undefined ? undefined : readProbes(listed);
   const floats = probes === undefined ? 'F32' : 'BF16';
-  const precision = integers === 'I12' ? integers : floats;
-  if (probes?.length) return { kind: 'probe', precision, probes };
+  const precision = isIntegerPrecision(integers) ? integers : floats;
   const arithmetic: ScoreArithmetic = {
     precision,
     ...(first !== undefined && { firstScored: readFirst(first) }),
+    ...(lowBit === 'I8' && { lowBitPrecision: lowBit }),
   };
+  if (probes?.length) return { kind: 'probe', ...arithmetic, probes };
   if (typeof against !== 'string') return { kind: 'reference', ...arithmetic };
   const rounding = rounds === true && ({ roundsActivations: true } as const);
   return { kind: 'comparison', ...arithmetic, against: encoder.encode(against), ...rounding };
@@ -174,7 +180,8 @@ function readHead(value: unknown): HeadOptions {
   const [perplexity, output] = [value['perplexity'] === true, value['output'] === true];
   const signed = value['signed'] === true || undefined;
   const precision = value['precision'] === 'I8' ? 'I8' : undefined;
-  return { perplexity, output, tied, moments, signed, precision };
+  const attentionGram = value['attentionGram'] === true || undefined;
+  return { perplexity, output, tied, moments, signed, precision, attentionGram };
 }
 
 const empty: JsonObject = {};

@@ -20,6 +20,7 @@ import type {
   Statistic,
   TensorName,
 } from '../forward.ts';
+import { withAttentionGram } from './attention-gram.ts';
 import { withGram } from './with-gram.ts';
 
 export interface MeasuredModel {
@@ -69,6 +70,8 @@ export interface HeadOptions {
   readonly signed?: true;
   /** Of the matmuls and Gram matrices in every layer. */
   readonly precision?: IntegerPrecision;
+  /** Only with `moments`: see attention-gram.ts. */
+  readonly attentionGram?: true;
 }
 
 export function headOptionsOf(
@@ -79,9 +82,10 @@ export function headOptionsOf(
     moments,
     signed = true,
     precision,
+    attentionGram,
   }: Pick<
     CalibrationRequest,
-    'ppl' | 'processOutput' | 'tiedOutput' | 'moments' | 'signed' | 'precision'
+    'ppl' | 'processOutput' | 'tiedOutput' | 'moments' | 'signed' | 'precision' | 'attentionGram'
   >,
   { head }: Forward,
 ): HeadOptions {
@@ -94,6 +98,7 @@ export function headOptionsOf(
     moments,
     signed: signed || undefined,
     precision,
+    attentionGram: moments && attentionGram,
   };
 }
 
@@ -127,7 +132,10 @@ export function measuredModel(
     return options.moments ? withGram(summed) : summed;
   };
   const head = headOf(measured(forward.head), options);
-  const layers = [...forward.layers.map(measured), ...(head === undefined ? [] : [head])];
+  const body = forward.layers
+    .map(measured)
+    .map((layer) => (options.attentionGram ? withAttentionGram(layer) : layer));
+  const layers = [...body, ...(head === undefined ? [] : [head])];
   const own = layers.map(({ statistics }) => statistics);
   const hasLoss = head !== undefined && options.perplexity;
   const [register] = forward.head.leaves;

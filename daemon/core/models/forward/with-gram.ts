@@ -27,8 +27,7 @@ const tooLarge = {
 } as const satisfies FaultKind;
 
 /** The widths of the runs of columns that each get a Gram matrix. */
-export function spansOf(columns: number): number[] {
-  const span = spanOf(columns);
+export function spansOf(columns: number, span: number = spanOf(columns)): number[] {
   const length = Math.ceil(columns / span);
   return Array.from({ length }, (_, at) => Math.min(span, columns - at * span));
 }
@@ -41,8 +40,8 @@ export function spanOf(columns: number): number {
 export const triangle = (rows: number): number => (rows * (rows + 1)) / 2;
 
 /** The numbers in the triangles of one input, and so the multiplications of a token. */
-export function triangleNumbers(columns: number): number {
-  return spansOf(columns).reduce((sum, span) => sum + triangle(span), 0);
+export function triangleNumbers(columns: number, span?: number): number {
+  return spansOf(columns, span).reduce((sum, width) => sum + triangle(width), 0);
 }
 
 /**

@@ -27,13 +27,13 @@ import {
 import {
   excerptOf,
   FINALIST_TOKENS,
-  PROBE_TOKENS,
   type Probe,
   probesOf,
   type SearchTokens,
   searchTokens,
 } from '../../../core/mix/probes.ts';
 import { bytesOf, type Mixing, SLACK, type Target } from '../../../core/mix/targets.ts';
+import { listHeadTensors } from '../../../core/models/forward/attention-gram.ts';
 import { plainRecipe } from '../../../core/recipe/canonical.ts';
 import { methodSpec, newestMethod } from '../../../core/recipe/methods.ts';
 import { type RecipeOutput, recipeCalibration } from '../../../core/recipe/recipe.ts';
@@ -206,13 +206,13 @@ class Search {
 
   #probing(context: Scoring['context']): Scoring {
     const ports = { ...this.#run.ports, network: this.#run.ports.network() };
-    const calibration = this.#excerpt(PROBE_TOKENS);
+    const calibration = this.#excerpt(this.#run.spec.method.probeTokens);
     const { stage, arithmetic } = this.#finalistOptions;
     return { stage, arithmetic, calibration, context, ports, steps: context.progress };
   }
 
   get #finalistOptions() {
-    const arithmetic = { precision: this.#run.spec.method.search };
+    const arithmetic = this.#run.spec.method.search;
     return { text: this.#finalistText, stage: 'search', arithmetic } as const;
   }
 
@@ -220,7 +220,8 @@ class Search {
     const excerpt = this.#excerpt(FINALIST_TOKENS);
     // With short chunks the probes have the same text, and would delete the source's pass for the finalists.
     const own = digestFields(this.#run.ports.sha256, ['finalists', excerpt.digest]);
-    const calibration = excerpt.chunkTokens > PROBE_TOKENS ? excerpt : { ...excerpt, digest: own };
+    const { probeTokens } = this.#run.spec.method;
+    const calibration = excerpt.chunkTokens > probeTokens ? excerpt : { ...excerpt, digest: own };
     return { calibration, kinds: calibration.chunks.map(() => 'calibration'), notices: [] };
   }
 
@@ -230,7 +231,8 @@ class Search {
     const tokens = searchTokens(probes.length, spec.method);
     const rounded = probes.map(({ tensors }) => tensors);
     const part = beginPart(this.#run, tokens.probes);
-    const probing = probeSource(this.#source, rounded, this.#probing(part.context));
+    const scoring = this.#probing(part.context);
+    const probing = probeSource(this.#source, rounded, scoring, spec.method.trimmedShare);
     // This machine samples the errors while it waits for the others' layers.
     const sampling = this.#errorsByMethod(targets);
     await Promise.allSettled([probing, sampling]);
@@ -238,6 +240,7 @@ class Search {
     part.end();
     const measured = {
       probes: probes.map((probe, at) => ({ ...probe, divergence: divergences[at] ?? 0 })),
+      withHeadGram: listHeadTensors(spec.passes.calibration?.model.layers ?? []),
     };
     const sensitivities = probes.map(({ label }, at) => ({ label, kld: divergences[at] ?? 0 }));
     const byMethod = await sampling;

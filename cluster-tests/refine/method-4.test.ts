@@ -1,6 +1,6 @@
 /**
- * Goal: method 3 gives the same bytes in any windows, on any machines and after a crash; its scores are llama.cpp's;
- * and what method 2 has made stays as it is.
+ * Goal: method 4 gives the same bytes in any windows, on any machines and after a crash; its scores are llama.cpp's;
+ * and what methods 2 and 3 have made stays as it is.
  * Method: whole processes on a small trained model.
  *
  * @module-tag long
@@ -31,6 +31,7 @@ const FILE = 'm-Q4_K_M_MIXR.gguf';
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let alone: RunEvent[];
+let three: RunEvent[];
 const at = (...names: string[]): string => join(scratch.path, ...names);
 const args = (command: string, out: string, ...more: string[]): string[] => [
   ...[command, SOURCE, '--name', 'm', '--json', '--out', at(out), ...more],
@@ -45,17 +46,26 @@ function eventsOf<Type extends RunEvent['type']>(events: readonly RunEvent[], ty
 }
 
 beforeAll(async () => {
-  scratch = await makeScratch('method-3');
+  scratch = await makeScratch('method-4');
   alone = await run(args('quantize', 'alone', ...BEST, '--score-chunks', '8'));
+  three = await run(args('quantize', 'three', ...BEST, '--score-chunks', '8', '--method', '3'));
 });
 afterEach(endDaemons);
 afterAll(() => scratch.remove());
 
-test('the file has the bytes that lockfiles of method 3 depend on', () => {
+test('the file has the bytes that lockfiles of method 4 depend on', () => {
   expect(digestsOf(at('alone')).get(FILE)).toBe(
-    '49a5ca65ea2522ed3bf16bda2ee877d4ec16c5cf385ee4386b3b7531eeacc45d',
+    '853f4935ff069075c4fd9b6e4770be8d78eb65414928b1e3e37fba05f1629710',
   );
   const recipe = readFileSync(at('alone', 'm-Q4_K_M_MIXR.toml'), 'utf8');
+  expect(recipe).toMatch(/^recipe = 5$.*^method = 4$/ms);
+});
+
+test('--method 3 gives the bytes of 0.5.0', () => {
+  expect(digestsOf(at('three')).get(FILE)).toBe(
+    '49a5ca65ea2522ed3bf16bda2ee877d4ec16c5cf385ee4386b3b7531eeacc45d',
+  );
+  const recipe = readFileSync(at('three', 'm-Q4_K_M_MIXR.toml'), 'utf8');
   expect(recipe).toMatch(/^recipe = 4$.*^method = 3$/ms);
 });
 
@@ -84,31 +94,34 @@ test('the only finalist has an estimated divergence of the right magnitude', () 
   expect(Math.abs(Math.log10(ratio))).toBeLessThan(1);
 });
 
-test.skipIf(whyNoOracle() !== undefined)(
-  "its score and that of the plain type are llama.cpp's",
-  async () => {
-    await run(args('quantize', 'plain', '--type', 'BF16'));
-    await run(
-      args('quantize', 'plain', '--type', 'Q4_K_M', '--imatrix', at('alone/m-imatrix.gguf')),
-    );
-    const [score] = eventsOf(alone, 'score');
-    const plain = eventsOf(alone, 'recommendation')[0]?.plain;
-    if (score === undefined || plain === undefined) throw new Error('a score is missing');
-    expect(plain.name).toBe('Q4_K_M');
-    const scores = [
-      { ...score, file: at('alone', FILE) },
-      { ...score, file: at('plain/m-Q4_K_M.gguf'), all: { ...score.all, kld: plain.kld } },
-    ];
-    const text = { chunks: 4, ctx: 512, first: 32, name: 'human' } as const;
-    const figures = await besideLlama(at('plain/m-BF16.gguf'), scores, text);
-    const divergences = figures.filter(({ what }) => what.endsWith('all kld'));
-    expect(divergences).toHaveLength(2);
-    // Twelve bits send a few tokens to other experts than floats do.
-    for (const { ours, theirs, error } of divergences)
-      expect(Math.abs(ours - theirs)).toBeLessThan(error / 2);
-    expect(score.all.kld.value).toBeLessThan(plain.kld.value / 2);
-  },
-);
+// Eight bits add noise of their own to the score of method 4.
+test.skipIf(whyNoOracle() !== undefined).each([
+  { method: 3, out: 'three', excess: 0 },
+  { method: 4, out: 'alone', excess: 0.03 },
+])("the scores of method $method are llama.cpp's", async ({ method, out, excess }) => {
+  const [events, folder] = [method === 3 ? three : alone, `plain-${method}`];
+  await run(
+    args('quantize', folder, '--type', 'BF16,Q4_K_M', '--imatrix', at(out, 'm-imatrix.gguf')),
+  );
+  const [score] = eventsOf(events, 'score');
+  const plain = eventsOf(events, 'recommendation')[0]?.plain;
+  if (score === undefined || plain === undefined) throw new Error('a score is missing');
+  expect(plain.name).toBe('Q4_K_M');
+  const scores = [
+    { ...score, file: at(out, FILE) },
+    { ...score, file: at(folder, 'm-Q4_K_M.gguf'), all: { ...score.all, kld: plain.kld } },
+  ];
+  const text = { chunks: 4, ctx: 512, first: 32, name: 'human' } as const;
+  const figures = await besideLlama(at(folder, 'm-BF16.gguf'), scores, text);
+  const divergences = figures.filter(({ what }) => what.endsWith('all kld'));
+  expect(divergences).toHaveLength(2);
+  // Twelve bits send a few tokens to other experts than floats do.
+  for (const { ours, theirs, error } of divergences) {
+    expect(ours).toBeGreaterThan(theirs - error / 2);
+    expect(ours).toBeLessThan((1 + excess) * theirs + error / 2);
+  }
+  expect(score.all.kld.value).toBeLessThan(plain.kld.value / 2);
+});
 
 test('a cluster makes the same file in one window, and its release reproduces', async () => {
   const coordinator = await startCoordinator(scratch.path);
@@ -119,7 +132,7 @@ test('a cluster makes the same file in one window, and its release reproduces', 
   const { lock } = lockFile.parse(
     JSON.parse(readFileSync(join(folder, 'quantd.lock.json'), 'utf8')),
   );
-  expect(lock.contracts.types).toHaveProperty(['method 3']);
+  expect(lock.contracts.types).toHaveProperty(['method 4']);
   expect(lock.contracts.measuring.operations).toHaveProperty(['gram I8']);
   await run(['verify', folder, '--source', SOURCE, '--json']);
   const again = await run(['reproduce', folder, '--source', SOURCE, '--json'], 'other');
@@ -163,14 +176,41 @@ test('a streamed source is downloaded twice', async () => {
   }
 });
 
-test('a type that is added to a release of method 2 gets method 2', async () => {
-  const small = ['--best', '--chunks', '2', '--ctx', '16'];
-  await run(args('release', 'older', '--type', 'Q4_K_M', ...small, '--method', '2'));
-  const before = digestsOf(at('older', 'm-GGUF'));
-  const events = await run(args('release', 'older', '--type', 'Q5_K_M', ...small));
-  expect(eventsOf(events, 'notice').map(({ text }) => text)).toContain(
-    uncorrectedNotice('method-3'),
+test('heads that are rounded together have the same bytes on a cluster, and their release verifies', async () => {
+  const source = 'fixtures/published/llama3';
+  const release = (out: string): string[] =>
+    args('release', out, ...BEST, '--keep-moments').with(1, source);
+  await run(release('heads'), 'heads-data');
+  const folder = at('heads', 'm-GGUF');
+  expect(digestsOf(folder).get(FILE)).toBe(
+    '4ef365f2faa7dde46690bfb2f7ad7dc19da1da66da1d399a4b8d38852edb0e63',
   );
-  expect([...digestsOf(at('older', 'm-GGUF'))]).toEqual(expect.arrayContaining([...before]));
-  expect(readFileSync(at('older', 'm-GGUF', 'recipe.toml'), 'utf8')).not.toContain('method = 3');
+  expect(readFileSync(join(folder, 'quantd.lock.json'), 'utf8')).toContain('"headWidth"');
+  await run(['verify', folder, '--source', source, '--spot', '1000', '--json'], 'heads-data');
+  // The coordinator computes nothing, so every Gram matrix has to reach a worker.
+  const coordinator = await startCoordinator(at('heads-cluster'));
+  await startWorkers(at('heads-cluster'), coordinator, [
+    { name: 'a' },
+    { name: 'b', isa: 'scalar' },
+  ]);
+  await startRun(release('shared-heads'), coordinator.data).done;
+  expect(digestsOf(at('shared-heads', 'm-GGUF'))).toEqual(digestsOf(folder));
 });
+
+test.each([
+  ['2', 'method-3'],
+  ['3', 'method-4'],
+] as const)(
+  'a type that is added to a release of method %s gets that method',
+  async (method, missed) => {
+    const small = ['--best', '--chunks', '2', '--ctx', '16'];
+    const folder = at(missed, 'm-GGUF');
+    await run(args('release', missed, '--type', 'Q4_K_M', ...small, '--method', method));
+    const before = digestsOf(folder);
+    const events = await run(args('release', missed, '--type', 'Q5_K_M', ...small));
+    expect(eventsOf(events, 'notice').map(({ text }) => text)).toContain(uncorrectedNotice(missed));
+    expect([...digestsOf(folder)]).toEqual(expect.arrayContaining([...before]));
+    const methods = readFileSync(join(folder, 'recipe.toml'), 'utf8').match(/^method = \d$/gm);
+    expect(methods).toEqual([`method = ${method}`, `method = ${method}`]);
+  },
+);
