@@ -170,20 +170,18 @@ test('method 3 gives fewer of those 2-bit types than method 2, and leaves larger
   expect(largeTypes(3)).toEqual(largeTypes(2));
 });
 
-test('a mix gives fewer bits to tensors that it will round by heads', () => {
+test('a mix expects less error of tensors that it will round by heads', () => {
   const mixing = mixingOf();
-  const names = mixing.model.tensors.map(({ name }) => name);
-  const withHeadGram = new Set(names.filter((name) => name.includes('.attn_q.')));
-  const queryBits = (method: Method): number => {
+  const withHeadGram = new Set(mixing.model.tensors.map(({ name }) => name));
+  const estimate = (method: Method, refine?: true): number => {
     const [target = expect.unreachable()] = atOnce(
-      targetsOf([{ type: 'Q4_K_M', method, refine: true }], mixing),
+      targetsOf([{ type: 'Q4_K_M', method, refine }], mixing),
     );
     const measured = { ...measurementsOf(target, ({ tensors }) => tensors.length), withHeadGram };
-    const types = finalistsOf(target, measured, mixing)[0]?.output.options.tensorTypes ?? [];
-    const queries = types.filter(({ pattern }) => pattern.includes('attn_q'));
-    return queries.reduce((sum, { type }) => sum + bitsOf(type), 0);
+    return Number(finalistsOf(target, measured, mixing)[0]?.estimatedKld);
   };
-  expect(queryBits(4)).toBeLessThan(queryBits(3));
+  expect(estimate(4, true) / estimate(3, true)).toBeCloseTo(0.6);
+  expect(estimate(4)).toBe(estimate(3));
 });
 
 test('an exact giant column does not hide the error of the others', () => {

@@ -112,10 +112,12 @@ export const calibrationRequest = z.strictObject({
   tiedOutput: z.literal(true).optional(),
   /** Whether to collect the Gram matrices that refined outputs need; the daemon sets it for those. */
   moments: z.literal(true).optional(),
-  /** Matmuls in integers (kernels/DET-1.md §18). The daemon sets this and the next two by the method. */
+  /** Matmuls in integers (kernels/DET-1.md §18). The daemon sets this and the next three by the method. */
   precision: z.literal('I8').optional(),
-  /** Whether a mixed text gives excerpts of all its samples; `half` halves the default number of chunks. */
-  excerpts: z.literal([true, 'half']).optional(),
+  /** Whether a mixed text gives excerpts of all its samples. */
+  excerpts: z.literal(true).optional(),
+  /** Their total length unless `chunks` is given; that of method 3 if absent. */
+  excerptTokens: count.optional(),
   /** Whether Gram matrices weight the attention sink, and heads of queries and keys get their own. */
   attentionGram: z.literal(true).optional(),
   /** Whether the imatrix has `.in_sum` and `.stats`; if absent it has, unless it was started without them. */

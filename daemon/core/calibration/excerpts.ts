@@ -1,6 +1,5 @@
 /** Shortens samples evenly, so that a few chunks have some of each. docs/internals/tokenization.md has the rules. */
 
-import type { CalibrationRequest } from '../../../proto/requests/requests.ts';
 import { CHUNKS_MIN } from './chunks.ts';
 
 const DEFAULT_TOKENS = 48 * 512;
@@ -10,12 +9,8 @@ const EXCERPT_TOKENS_MIN = 96;
 const [PLACE_STEP, PLACES] = [5, 8];
 
 /** The number of chunks that a text of excerpts has by default. */
-export function excerptChunks({
-  ctx,
-  excerpts,
-}: Pick<CalibrationRequest, 'ctx' | 'excerpts'>): number {
-  const tokens = excerpts === 'half' ? DEFAULT_TOKENS / 2 : DEFAULT_TOKENS;
-  return Math.max(CHUNKS_MIN, Math.ceil(tokens / ctx));
+export function excerptChunks(chunkTokens: number, tokens: number = DEFAULT_TOKENS): number {
+  return Math.max(CHUNKS_MIN, Math.ceil(tokens / chunkTokens));
 }
 
 /** Excerpts with at least `tokens` ids together, unless the samples have fewer; then they stay whole. */

@@ -28,6 +28,7 @@ test('every type that can be made has a digest of its own', () => {
     'refined',
     'method 2',
     'method 3',
+    'method 4',
   ];
   expect(Object.keys(own.types).sort()).toEqual(names.sort());
   const digests = [...Object.values(own.types), ...Object.values(own.operations)];

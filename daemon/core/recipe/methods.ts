@@ -18,7 +18,10 @@ export type Way = 'as measured' | 'layers alike' | 'halfway to even' | 'halfway 
 
 export interface MethodSpec {
   /** What it adds to the calibration of the whole run. */
-  readonly calibration: Pick<CalibrationRequest, 'precision' | 'excerpts' | 'attentionGram'>;
+  readonly calibration: Pick<
+    CalibrationRequest,
+    'precision' | 'excerpts' | 'excerptTokens' | 'attentionGram'
+  >;
   /** Whether a short pass decides the types, so that each Gram matrix can be used as soon as it is complete. */
   readonly choosesTypesFirst: boolean;
   readonly search: ScoreArithmetic;
@@ -74,7 +77,7 @@ const METHODS: Readonly<Record<Method, MethodSpec>> = {
   3: METHOD_3,
   4: {
     ...METHOD_3,
-    calibration: { precision: 'I8', excerpts: 'half', attentionGram: true },
+    calibration: { ...METHOD_3.calibration, excerptTokens: 24 * 512, attentionGram: true },
     search: { precision: 'I8', firstScored: 8 },
     probeTokens: 32,
     trimmedShare: 0.2,
@@ -102,6 +105,9 @@ export function bestMethod(corrections: Corrections): Method {
 }
 
 /** The newest method that calibrates with these options. */
-export function methodOfCalibration({ excerpts }: MethodSpec['calibration']): Method | undefined {
-  return METHOD_NUMBERS.findLast((method) => METHODS[method].calibration.excerpts === excerpts);
+export function methodOfCalibration(options: MethodSpec['calibration']): Method | undefined {
+  return METHOD_NUMBERS.findLast((method) => {
+    const { precision, attentionGram } = METHODS[method].calibration;
+    return precision === options.precision && attentionGram === options.attentionGram;
+  });
 }

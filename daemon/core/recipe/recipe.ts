@@ -42,6 +42,7 @@ export type RecipeCalibration = Omit<
   | 'moments'
   | 'precision'
   | 'excerpts'
+  | 'excerptTokens'
   | 'attentionGram'
   | 'signed'
   | 'replicas'
@@ -80,7 +81,7 @@ export const calibrationFields = Object.keys(
 export function recipeCalibration(request: CalibrationRequest): RecipeCalibration {
   const { files, recognize, ppl, signed, replicas, waveChunks, ...options } = request;
   // These follow from the outputs.
-  const { moments, precision, excerpts, attentionGram, ...calibration } = options;
+  const { moments, precision, excerpts, excerptTokens, attentionGram, ...calibration } = options;
   return calibration;
 }
 

@@ -79,8 +79,8 @@ export async function choose(
         time(requestWith({ types: [report.best.ftype], calibration }), report.quickChunks),
       );
       const best = requestWith({ sizes: [memory], best: true, calibration, scoreChunks });
-      const { excerpts } = methodSpec(bestMethod(described.corrections)).calibration;
-      const chunks = calibration && excerptChunks({ ...calibration, excerpts });
+      const { excerptTokens } = methodSpec(bestMethod(described.corrections)).calibration;
+      const chunks = calibration && excerptChunks(calibration.ctx, excerptTokens);
       const mix = calibration && (await unlessRefused(time(best, chunks)));
       return { ...report, best: { ...report.best, seconds: quick?.seconds }, mix };
     } finally {
