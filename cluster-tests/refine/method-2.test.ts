@@ -136,7 +136,7 @@ test('a cluster makes the same release, which is scored on human text and reprod
 
 test.each([
   ['--type Q4_K_M --method 2', '--method needs --refine'],
-  ['--type Q4_K_M --best --method 1', 'use method 2'],
+  ['--type Q4_K_M --best --method 1', 'need method 2'],
 ])('%s is refused', async (options, message) => {
   const { stdout, stderr } = await runQuantd([
     'quantize',
