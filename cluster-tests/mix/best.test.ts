@@ -44,7 +44,7 @@ test('one scored file, which its name makes again in a release that is reproduce
     expertsOnCpu: { gpuBytes: expect.any(Number) },
   });
   expect(JSON.stringify(events)).toContain('LoRA adapters of the original model do not fit');
-  await run('release', 'named', '--type', 'q5_k_m_mixr,Q4_0_R', '--method', '3', '--no-score');
+  await run('release', 'named', '--type', 'q5_k_m_mixr,Q4_0_R', '--method', '4', '--no-score');
   expect(filesIn('named/m-GGUF').sort()).toEqual(['m-Q4_0_R.gguf', file]);
   const bytes = readFileSync(at(`named/m-GGUF/${file}`));
   expect(bytes.equals(readFileSync(at(`best/${file}`)))).toBe(true);
