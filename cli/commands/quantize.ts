@@ -8,7 +8,7 @@ import { statSync } from 'node:fs';
 import { basename, dirname, resolve } from 'node:path';
 import { type Command, Option } from 'commander';
 import { MMPROJ_TYPES } from '../../proto/requests/mmproj-types.ts';
-import type { QuantizeRequest } from '../../proto/requests/requests.ts';
+import { METHOD_NUMBERS, type QuantizeRequest } from '../../proto/requests/requests.ts';
 import { runAndImport } from '../import/import-outputs.ts';
 import { calibrationOf, withCalibrationOptions } from '../options/calibration-options.ts';
 import { noMtpOption } from '../options/mtp-option.ts';
@@ -301,7 +301,7 @@ function methodOf(
       'error: --best and _MIXR types need method 2 or later; for method 1, use --size with --refine',
     );
   }
-  return ([2, 3, 4] as const).find((number) => String(number) === method);
+  return METHOD_NUMBERS.find((number) => String(number) === method);
 }
 
 /** The fields of a request that `withRecipeOptions` describes. */

@@ -94,11 +94,10 @@ test('the only finalist has an estimated divergence of the right magnitude', () 
   expect(Math.abs(Math.log10(ratio))).toBeLessThan(1);
 });
 
-// Eight bits add noise of their own to the score of method 4.
 test.skipIf(whyNoOracle() !== undefined).each([
-  { method: 3, out: 'three', excess: 0 },
-  { method: 4, out: 'alone', excess: 0.03 },
-])("the scores of method $method are llama.cpp's", async ({ method, out, excess }) => {
+  { method: 3, out: 'three' },
+  { method: 4, out: 'alone' },
+])("the scores of method $method are llama.cpp's", async ({ method, out }) => {
   const [events, folder] = [method === 3 ? three : alone, `plain-${method}`];
   await run(
     args('quantize', folder, '--type', 'BF16,Q4_K_M', '--imatrix', at(out, 'm-imatrix.gguf')),
@@ -117,8 +116,7 @@ test.skipIf(whyNoOracle() !== undefined).each([
   expect(divergences).toHaveLength(2);
   // Twelve bits send a few tokens to other experts than floats do.
   for (const { ours, theirs, error } of divergences) {
-    expect(ours).toBeGreaterThan(theirs - error / 2);
-    expect(ours).toBeLessThan((1 + excess) * theirs + error / 2);
+    expect(Math.abs(ours - theirs)).toBeLessThan(error / 2);
   }
   expect(score.all.kld.value).toBeLessThan(plain.kld.value / 2);
 });

@@ -179,7 +179,6 @@ bool ReadWeight(const Napi::Value& value, WeightSpec& spec) {
   spec.rows = fields.Integer("rows", kRowsMax);
   spec.matrices = fields.Integer("matrices", kWidthMax);
   if (fields.Has("inputBlock")) spec.input_block = fields.Integer("inputBlock", kWidthMax);
-  if (fields.Has("precision")) spec.precision = fields.IntegerPrecision("precision");
   spec.probe_gain = fields.CountOrOne("probeGain");
   if (fields.Has("scaling") && !ReadScaling(fields.Get("scaling"), spec)) return false;
   if (fields.Has("blocks") && !ReadElement(fields.Get("blocks"), spec.blocks)) return false;

@@ -11,7 +11,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include <optional>
 #include <string>
 #include <variant>
 #include <vector>
@@ -87,8 +86,6 @@ struct WeightSpec {
   size_t start = 0;
   // If not 0, what it multiplies is rounded to 8 bits, in blocks of this many columns.
   size_t input_block = 0;
-  // Replaces the precision of its layer.
-  std::optional<Precision> precision = {};
   // Where a probe rounds it, the error is multiplied by this.
   size_t probe_gain = 1;
 

@@ -230,7 +230,7 @@ class WeightLoader {
     const bool widens = IsWidened(layer_, static_cast<Index>(index));
     const bool is_f32 = widens || (spec.IsCoded() && spec.type != WeightType::kBF16);
     loaded.type = is_f32 ? WeightType::kF32 : spec.type;
-    loaded.precision = spec.is_kept_f32 ? Precision::kFloat : spec.precision.value_or(layer_.precision);
+    loaded.precision = spec.is_kept_f32 ? Precision::kFloat : layer_.precision;
     loaded.probe_gain_ = spec.probe_gain;
     loaded.columns = spec.columns;
     loaded.input_block = spec.input_block;

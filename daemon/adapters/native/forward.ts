@@ -254,7 +254,6 @@ function weightSpec({ weight, pieces }: MappedWeight): object {
     blocks,
     form,
     inputBlock,
-    precision: weight.precision,
     probeGain: weight.probeGain,
     joined: weight.joined && (joinedBlocks ?? blocks ?? type),
   };

@@ -360,8 +360,6 @@ export interface Weight {
   readonly form?: StoredForm;
   /** Set if what it multiplies is rounded to 8 bits, in blocks of this many columns. §6 */
   readonly inputBlock?: number;
-  /** Replaces the precision of its layer. */
-  readonly precision?: IntegerPrecision;
   /** Where a probe rounds it, the error is multiplied by this. §11 */
   readonly probeGain?: number;
   /** Set if it is stored as FP8. */

@@ -97,7 +97,7 @@ function testsOf(
 ): string[] {
   const matmul = (tensor: TensorName): string => {
     const weight = weights.get(tensor);
-    return `product ${weight === undefined || weight.isKeptF32 ? 'F32' : (weight.precision ?? precision ?? weight.type)}`;
+    return `product ${weight === undefined || weight.isKeptF32 ? 'F32' : (precision ?? weight.type)}`;
   };
   switch (operation.kind) {
     case 'norm':

@@ -82,7 +82,8 @@ const METHODS: Readonly<Record<Method, MethodSpec>> = {
     probeTokens: 32,
     trimmedShare: 0.2,
     descent: 'refit',
-    score: { ...METHOD_3.score, lowBitPrecision: 'I8' },
+    // I12 can move the score of a mixture of experts by more than half a standard error.
+    score: { ...METHOD_3.score, precision: 'F32' },
   },
 };
 

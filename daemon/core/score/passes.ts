@@ -21,7 +21,6 @@ import {
   inPrecision,
   probeGainOf,
   roundingInput,
-  withLowBitPrecision,
   withProbeGain,
   withWeights,
 } from './precision.ts';
@@ -67,12 +66,11 @@ export function passOf(description: Uint8Array, referenceOf = sourcePassOf): Pas
     return { forward, model: scoredModel(forward, chunk), tensors, fileDigests };
   }
   const { forward: other, ...source } = referenceOf(pass.against);
-  const { precision, lowBitPrecision, roundsActivations } = pass;
-  const file = inPrecision(
+  const { precision, roundsActivations } = pass;
+  const forward = inPrecision(
     precision,
     roundsActivations ? withWeights(plain, roundingInput) : plain,
   );
-  const forward = lowBitPrecision ? withLowBitPrecision(lowBitPrecision, file, other) : file;
   const { weight } = lossOf(other.head);
   const matrix = source.tensors.get(weight);
   if (matrix !== undefined) tensors.set(`${OF_SOURCE}${weight}`, ofSource(matrix));

@@ -1,14 +1,8 @@
 /** Sets the arithmetic of the matmuls in the passes of a search or a score. */
 
-import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
+import { blockTypes } from '../gguf/block-types.ts';
 import { isIntegerPrecision, type Precision } from '../models/forward/description.ts';
 import type { Forward, IntegerPrecision, Layer, Weight } from '../models/forward.ts';
-
-// Their error is at least 20 times that of I8. Types that can hold a trained grid exactly are not among them.
-const LOW_BIT_TYPES: ReadonlySet<BlockTypeName> = new Set([
-  ...(['IQ1_S', 'IQ1_M', 'IQ2_XXS', 'IQ2_XS', 'IQ2_S', 'IQ3_XXS', 'IQ3_S'] as const),
-  ...(['Q2_K', 'Q3_K', 'IQ4_XS', 'IQ4_NL', 'Q4_K'] as const),
-]);
 
 /** Matmuls with BF16 round their inputs, and those with blocks do not: so a pass computes all in one way. */
 export function inPrecision(precision: Precision, forward: Forward): Forward {
@@ -29,20 +23,6 @@ export function inPrecision(precision: Precision, forward: Forward): Forward {
 export function inIntegers(precision: IntegerPrecision, forward: Forward): Forward {
   const layers = forward.layers.map((layer) => ({ ...layer, precision }));
   return { ...forward, layers, head: { ...forward.head, precision } };
-}
-
-/** The layers of a file multiply in this precision where quantizing has added a far larger error. */
-export function withLowBitPrecision(
-  precision: IntegerPrecision,
-  file: Forward,
-  source: Forward,
-): Forward {
-  const isLowBit = ({ type, blocks = type, joinedBlocks = blocks }: Weight): boolean =>
-    LOW_BIT_TYPES.has(blocks) && LOW_BIT_TYPES.has(joinedBlocks);
-  // A file may have copied the blocks of such a source.
-  if (source.layers.some(({ weights }) => weights.some(isLowBit))) return file;
-  const change = (weight: Weight): Weight => (isLowBit(weight) ? { ...weight, precision } : weight);
-  return { ...file, layers: withWeights(file, change).layers };
 }
 
 /** A probe multiplies its rounding errors by this, so that the noise of I8 does not drown them. */

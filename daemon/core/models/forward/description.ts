@@ -26,7 +26,7 @@ interface DescribedFile extends SourceFile {
   readonly header: Uint8Array | readonly UnusableTensor[];
 }
 
-/** The inputs of matmuls. Methods 1 and 2 score in F32 and search in BF16; I12 is faster, and as good as F32. */
+/** The inputs of matmuls. I12 is faster than F32, and nearly as accurate. */
 export type Precision = 'F32' | 'BF16' | IntegerPrecision;
 
 export function isIntegerPrecision(value: unknown): value is IntegerPrecision {
@@ -38,8 +38,6 @@ export interface ScoreArithmetic {
   readonly precision: Precision;
   /** The first position of a chunk that counts, if it comes before the middle. */
   readonly firstScored?: number | undefined;
-  /** Replaces `precision` in those matrices of a file whose own error is far larger. */
-  readonly lowBitPrecision?: 'I8' | undefined;
 }
 
 /** The purpose of a pass through a model. */
@@ -96,8 +94,7 @@ export function encodeDescription(description: Description): Uint8Array {
   const integers =
     'precision' in pass && isIntegerPrecision(pass.precision) ? pass.precision : undefined;
   const first = 'firstScored' in pass ? pass.firstScored : undefined;
-  const lowBit = pass.kind === 'comparison' ? pass.lowBitPrecision : undefined;
-  const scoring = { against, probes, rounds, integers, first, lowBit };
+  const scoring = { against, probes, rounds, integers, first };
   return encoder.encode(JSON.stringify({ positions, head, ...model, ...scoring }));
 }
 
@@ -142,14 +139,13 @@ export function decodeDescription(bytes: Uint8Array): DescribedCheckpoint {
 }
 
 function readScoring(fields: Record<string, unknown>): PassKind {
-  const { against, probes: listed, rounds, integers, first, lowBit } = fields;
+  const { against, probes: listed, rounds, integers, first } = fields;
   const probes = listed === undefined ? undefined : readProbes(listed);
   const floats = probes === undefined ? 'F32' : 'BF16';
   const precision = isIntegerPrecision(integers) ? integers : floats;
   const arithmetic: ScoreArithmetic = {
     precision,
     ...(first !== undefined && { firstScored: readFirst(first) }),
-    ...(lowBit === 'I8' && { lowBitPrecision: lowBit }),
   };
   if (probes?.length) return { kind: 'probe', ...arithmetic, probes };
   if (typeof against !== 'string') return { kind: 'reference', ...arithmetic };
