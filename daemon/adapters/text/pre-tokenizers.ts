@@ -43,13 +43,23 @@ const gpt4o = [
   ...cased.map((word) => `${word}(?:${ending})?`),
   ...[`${digits}{1,3}`, `${signs}[\\r\\n\\/]*`, ...gaps],
 ];
-const deepseek = [
+const deepseekWords = [
   '[\\x21-\\x2f\\x3a-\\x40\\x5b-\\x60\\x7b-\\x7e][A-Za-z]+',
-  ...[`[^\\r\\n${letters}${symbols}]?[${letters}${marks}]+`, ` ?${symbols}+[\\r\\n]*`, ...gaps],
+  `[^\\r\\n${letters}${symbols}]?[${letters}${marks}]+`,
 ];
+const deepseek = [...deepseekWords, ` ?${symbols}+[\\r\\n]*`, ...gaps];
+const spark = [...deepseekWords, ` ?${symbols}+`, '[\\r\\n]', ...gaps.slice(1)];
+// The checkpoint ends a word before a capital; llama.cpp does not.
+const flint = [`${front}${letters}+(?:${ending})?`, ` ?${symbols}+[\\r\\n]*`, ...gaps];
 // The blocks of ideographs that llama.cpp takes for Han.
 const han =
   '[\\u3400-\\u4dbf\\u4e00-\\u9fff\\uf900-\\ufaff\\u{20000}-\\u{2a6df}\\u{2a700}-\\u{2ebef}\\u{2f800}-\\u{2fa1f}]';
+
+/** Numbers, and runs of Han and kana, are cut out first. What lies between two matches is a word too. */
+function afterNumbers(words: readonly string[], number: string): PreTokenizer {
+  const first = new RegExp(`(${number}|[\\u3040-\\u30ff\\u4e00-\\u9fa5]+)`, 'v');
+  return rule([...words, `(?:(?!${words.join('|')})[\\s\\S])+`], { ...merged, first });
+}
 
 function visible(but = ''): string {
   return `[^${blanks}${but}]`;
@@ -72,11 +82,10 @@ export const preTokenizers: Readonly<Record<Exclude<TextRule, 'gemma4' | 'llama'
     ),
     'gpt-4o': rule(gpt4o, merged),
     glm4: rule(llama, whole),
-    // What lies between two matches is a word too.
-    'deepseek-v3': rule([...deepseek, `(?:(?!${deepseek.join('|')})[\\s\\S])+`], {
-      ...merged,
-      first: new RegExp(`(${digits}{1,3}|[\\u3040-\\u30ff\\u4e00-\\u9fa5]+)`, 'v'),
-    }),
+    inkling2: rule(gpt4o, whole),
+    'deepseek-v3': afterNumbers(deepseek, `${digits}{1,3}`),
+    flint: afterNumbers(flint, `${digits}{1,3}`),
+    spark2_5: afterNumbers(spark, digits),
     'kimi-k2': rule(
       [
         ...[`${han}+`, `${front}[${letters}--${han}]+(?:${ending})?`, `${digits}{1,3}`],

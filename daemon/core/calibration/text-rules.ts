@@ -9,28 +9,34 @@ export type TextRule =
   | 'gemma4'
   | 'llama'
   | 'deepseek-v3'
+  | 'flint'
   | 'glm4'
   | 'gpt-2'
   | 'gpt-4o'
+  | 'inkling2'
   | 'kimi-k2'
   | 'llama-bpe'
   | 'qwen2'
   | 'qwen35'
   | 'smaug-bpe'
   | 'smollm'
+  | 'spark2_5'
   | 'tekken';
 
 /** By `tokenizer.ggml.pre` of a byte-level vocabulary: the rule that llama.cpp uses. */
 export const byteRules: ReadonlyMap<string, TextRule> = new Map([
   ['deepseek-v3', 'deepseek-v3'],
+  ['flint', 'flint'],
   ['glm4', 'glm4'],
   ['gpt-2', 'gpt-2'],
   ['gpt-4o', 'gpt-4o'],
   ['llama4', 'gpt-4o'],
   ['minimax-m2', 'gpt-4o'],
+  ['inkling2', 'inkling2'],
   ['kimi-k2', 'kimi-k2'],
   ['llama-bpe', 'llama-bpe'],
   ['falcon3', 'llama-bpe'],
+  ['lfm2', 'llama-bpe'],
   ['llama3', 'llama-bpe'],
   ['llama-v3', 'llama-bpe'],
   ['midm-2.0', 'llama-bpe'],
@@ -43,6 +49,7 @@ export const byteRules: ReadonlyMap<string, TextRule> = new Map([
   ['smollm', 'smollm'],
   ['refact', 'smollm'],
   ['starcoder', 'smollm'],
+  ['spark2_5', 'spark2_5'],
   ['tekken', 'tekken'],
   ['pixtral', 'tekken'],
 ]);

@@ -1,10 +1,9 @@
 /** Granite 3 and 4.1, dense and with experts: a Llama with factors on the embedding, scores, branches and logits. */
 
 import type { Register } from '../forward.ts';
-import { str } from '../key-values.ts';
 import { attention } from '../kit/attention.ts';
 import { expertCounts, headDim, llamaDecoder } from '../kit/decoder-hparams.ts';
-import { defineFamily, type FamilyDefinition } from '../kit/define-family.ts';
+import { defineFamily, type FamilyDefinition, withRuleName } from '../kit/define-family.ts';
 import { embedding, logits } from '../kit/ends.ts';
 import { type ExpertNames, mlp, moe } from '../kit/feed-forward.ts';
 import { factor, type ValuesOf } from '../kit/hparams.ts';
@@ -36,12 +35,7 @@ function common<H extends Dense>(feedForward: (l: LayerBuilder, x: Register, h: 
     },
     head: (l, h) => logits(l, h, { scale: 1 / h.logitDivisor }),
     // The vocabulary of Granite 3 has the rule of GPT-2, but llama.cpp's converter names it `refact`.
-    vocabulary: (checkpoint, rows, options) =>
-      llamaVocabulary(checkpoint, rows, options).map((entry) =>
-        entry.key === 'tokenizer.ggml.pre' && entry.value.value === 'gpt-2'
-          ? str(entry.key, options.preTokenizer ?? 'refact')
-          : entry,
-      ),
+    vocabulary: withRuleName('gpt-2', 'refact', llamaVocabulary),
   } satisfies Partial<FamilyDefinition<H>>;
 }
 

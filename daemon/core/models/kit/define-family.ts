@@ -13,6 +13,7 @@ import type { KeyValue } from '../../gguf/metadata.ts';
 import type { DescribeOptions, ModelFamily, ModelShape } from '../family.ts';
 import { weightsOf } from '../forward/layer-writer.ts';
 import type { ActivationRegister, Forward, InputStage, Layer, RopeTable } from '../forward.ts';
+import { str } from '../key-values.ts';
 import {
   type Expected,
   foreignMtp,
@@ -86,6 +87,20 @@ export function tokenizerKeys(
   return isSentencePiece(checkpoint)
     ? describeSentencePiece(checkpoint, rows, asIn030)
     : describeByteLevel(checkpoint, rows, preTokenizer);
+}
+
+/** For a vocabulary whose rule llama.cpp's converter gives another name than quantd does. */
+export function withRuleName(
+  rule: string,
+  name: string,
+  keysOf = tokenizerKeys,
+): typeof tokenizerKeys {
+  return (checkpoint, rows, options) =>
+    keysOf(checkpoint, rows, options).map((entry) =>
+      entry.key === 'tokenizer.ggml.pre' && entry.value.value === rule
+        ? str(entry.key, options.preTokenizer ?? name)
+        : entry,
+    );
 }
 
 export function defineFamily<H extends Sizes>(family: FamilyDefinition<H>): ModelFamily {

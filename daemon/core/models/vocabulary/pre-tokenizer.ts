@@ -21,7 +21,7 @@ interface Rule {
   readonly expression?: string;
   /** The expressions of Splits that come before that one. */
   readonly earlier?: readonly string[];
-  /** Digits are split off first, one at a time. */
+  /** Digits are split off one at a time, just before ByteLevel. */
   readonly digits?: boolean;
   /** The Split keeps the matches and removes the rest, which cuts the same. */
   readonly inverted?: boolean;
@@ -33,6 +33,8 @@ interface Rule {
 interface KnownRule extends Rule {
   /** An added token that identifies the vocabulary. */
   readonly mark?: RegExp;
+  /** An added token that the vocabulary must have, where unrelated ones have the same steps. */
+  readonly needs?: string;
 }
 
 const contraction = "(?i:'s|'t|'re|'ve|'m|'ll|'d)";
@@ -43,11 +45,13 @@ const others = ' ?[^\\s\\p{L}\\p{N}]+[\\r\\n]*';
 const blanks = '\\s*[\\r\\n]+|\\s+(?!\\S)|\\s+';
 
 const llama3Words = `${contraction}|${before}\\p{L}+|\\p{N}{1,3}|${others}|${blanks}`;
-const gpt4oWords = [
+// LFM2.5 8B spells the same rule otherwise.
+const lfmWords = `'(?i:[sdmt]|ll|ve|re)|${before}\\p{L}+|\\p{N}{1,3}|${others}|\\s*[\\r\\n]|\\s+(?!\\S)|\\s`;
+const casedWords = [
   `${before}${capital}*${small}+${contraction}?`,
   `${before}${capital}+${small}*${contraction}?`,
-  `\\p{N}{1,3}| ?[^\\s\\p{L}\\p{N}]+[\\r\\n/]*|${blanks}`,
 ].join('|');
+const gpt4oWords = `${casedWords}|\\p{N}{1,3}| ?[^\\s\\p{L}\\p{N}]+[\\r\\n/]*|${blanks}`;
 const withoutHan = (letters: string): string => `${letters.slice(0, -1)}&&[^\\p{Han}]]`;
 const kimiWords = [
   '[\\p{Han}]+',
@@ -56,11 +60,13 @@ const kimiWords = [
   `\\p{N}{1,3}|${others}|${blanks}`,
 ].join('|');
 // Its file has the line breaks themselves, not their escapes.
-const deepseekWords = [
+const deepseekLetters = [
   '[!"#$%&\'()*+,\\-./:;<=>?@\\[\\\\\\]^_`{|}~][A-Za-z]+',
-  '[^\r\n\\p{L}\\p{P}\\p{S}]?[\\p{L}\\p{M}]+| ?[\\p{P}\\p{S}]+[\r\n]*',
-  '\\s*[\r\n]+|\\s+(?!\\S)|\\s+',
+  '[^\r\n\\p{L}\\p{P}\\p{S}]?[\\p{L}\\p{M}]+',
 ].join('|');
+const deepseekWords = `${deepseekLetters}| ?[\\p{P}\\p{S}]+[\r\n]*|\\s*[\r\n]+|\\s+(?!\\S)|\\s+`;
+const sparkWords = `${deepseekLetters}| ?[\\p{P}\\p{S}]+|[\r\n]|\\s+(?!\\S)|\\s+`;
+const numbersAndHan = ['\\p{N}{1,3}', '[\u4e00-\u9fa5\u3040-\u309f\u30a0-\u30ff]+'];
 
 /** As published tokenizer.json files have them. */
 const rules: readonly KnownRule[] = [
@@ -99,11 +105,15 @@ const rules: readonly KnownRule[] = [
   { type: 'gpt-4o', expression: gpt4oWords, inverted: true },
   { type: 'dbrx', expression: llama3Words, inverted: true },
   { type: 'minimax-m2', expression: gpt4oWords, inverted: true, nfc: true },
+  { type: 'deepseek-v3', earlier: numbersAndHan, expression: deepseekWords },
+  { type: 'spark2_5', earlier: numbersAndHan, expression: sparkWords, digits: true },
   {
-    type: 'deepseek-v3',
-    earlier: ['\\p{N}{1,3}', '[\u4e00-\u9fa5\u3040-\u309f\u30a0-\u30ff]+'],
-    expression: deepseekWords,
+    type: 'flint',
+    earlier: numbersAndHan,
+    expression: `${casedWords}| ?[\\p{P}\\p{S}]+[\\r\\n]*|${blanks}`,
   },
+  { type: 'lfm2', expression: llama3Words, needs: '<|startoftext|>' },
+  { type: 'lfm2', expression: lfmWords, wholeWords: true },
   { type: 'kimi-k2', expression: kimiWords, wholeWords: true },
   { type: 'smollm', digits: true },
   { type: 'gpt-2' },
@@ -175,8 +185,8 @@ export function stepsOfRule(
     ...(invert ? { behavior: 'Removed', invert } : { behavior: 'Isolated' }),
   }));
   const bytes = { type: 'ByteLevel', use_regex: expression === undefined };
-  const first = digits ? [{ type: 'Digits', individual_digits: true }] : [];
-  const pretokenizers = expression === undefined ? [...first, bytes] : [...splits, bytes];
+  const single = digits ? [{ type: 'Digits', individual_digits: true }] : [];
+  const pretokenizers = [...(expression === undefined ? [] : splits), ...single, bytes];
   return {
     wholeWords,
     normalizer: nfc ? { type: 'NFC' } : null,
@@ -194,9 +204,12 @@ interface Types {
 function typesOf(tokenizer: ConfigReader): Types {
   const found = readRule(tokenizer);
   if (found === undefined) return {};
-  const written = rules.find((rule) => isSame(rule, found))?.type;
   const { added_tokens: list } = tokenizer.values;
   const added = Array.isArray(list) ? list.filter(isJsonObject) : [];
+  const has = (token: string): boolean => added.some(({ content }) => content === token);
+  const written = rules.find(
+    ({ needs, ...rule }) => isSame(rule, found) && (!needs || has(needs)),
+  )?.type;
   // The first tokens of its vocabularies are always the same.
   const isMistral = added.some(({ content, id }) => content === '[INST]' && id === 3);
   if (isMistral) return { written, own: written && MISTRAL };
@@ -225,23 +238,22 @@ function readRule(tokenizer: ConfigReader): Omit<Rule, 'type'> | undefined {
   const steps = stepsOf(outer, 'pretokenizers');
   const normalizers = stepsOf(normalizer, 'normalizers');
   const last = steps.at(-1);
-  const first = steps.at(-2);
-  const earlier = steps
-    .slice(0, -2)
-    .map((step) => (step['invert'] ? undefined : splitBy(step)?.expression));
-  if (last?.['type'] !== 'ByteLevel' || !earlier.every((each) => each !== undefined))
-    return undefined;
   const isNfc = normalizers.length === 1 && normalizers[0]?.['type'] === 'NFC';
-  if (normalizers.length > 0 && !isNfc) return undefined;
+  if (last?.['type'] !== 'ByteLevel' || (normalizers.length > 0 && !isNfc)) return undefined;
+  const digits =
+    steps.at(-2)?.['type'] === 'Digits' && steps.at(-2)?.['individual_digits'] === true;
+  const splits = steps.slice(0, digits ? -2 : -1);
   const wholeWords = tokenizer.object('model').boolean('ignore_merges', { default: false });
-  const common = { nfc: isNfc, wholeWords, earlier };
+  const common = { nfc: isNfc, wholeWords, digits };
+  const words = splits.at(-1);
   const hasOwnRule = last['use_regex'] !== false;
-  if (first === undefined) return hasOwnRule ? common : undefined;
-  if (first['type'] === 'Digits' && first['individual_digits'] === true && hasOwnRule) {
-    return { ...common, digits: true };
-  }
-  const split = first['type'] === 'Split' && !hasOwnRule ? splitBy(first) : undefined;
-  return split && { ...common, ...split };
+  if (words === undefined) return hasOwnRule ? common : undefined;
+  const earlier = splits
+    .slice(0, -1)
+    .map((step) => (step['invert'] ? undefined : splitBy(step)?.expression));
+  if (hasOwnRule || !earlier.every((each) => each !== undefined)) return undefined;
+  const split = words['type'] === 'Split' ? splitBy(words) : undefined;
+  return split && { ...common, earlier, ...split };
 }
 
 function splitBy({ pattern, behavior, invert }: JsonObject): Omit<Rule, 'type'> | undefined {
