@@ -7,6 +7,7 @@
 import { createHash } from 'node:crypto';
 import { add, fma, multiply, toBits } from './binary32.ts';
 import * as det1 from './operations.ts';
+import { convolve, delta } from './recurrences.ts';
 import { SampleSource, type Spread } from './samples.ts';
 
 type Add = (numbers: ArrayBufferView) => void;
@@ -130,7 +131,7 @@ const hashConvolve: Operation = (samples, hash) => {
   for (const taps of [1, 4, 8]) {
     for (const columns of counts) {
       const numbers = samples.numbers(6 * (columns + 2), usual);
-      det1.convolve(rowsOf(numbers, columns + 2, columns), samples.numbers(columns * taps, usual));
+      convolve(rowsOf(numbers, columns + 2, columns), samples.numbers(columns * taps, usual));
       hash(numbers);
     }
   }
@@ -144,7 +145,7 @@ const hashDelta: Operation = (samples, hash) => {
       const keys = samples.numbers(positions * (width + 1), { lowest: 120, count: 6 });
       const values = samples.numbers(positions * (width + 3), usual);
       const gates = samples.numbers(positions * 2, aroundOne);
-      det1.delta({
+      delta({
         queries: rowsOf(queries, width + 1, width),
         keys: rowsOf(keys, width + 1, width),
         values: rowsOf(values, width + 3, width),
@@ -269,7 +270,8 @@ const hashLimited: Operation = (samples, hash) => {
 };
 
 const hashApply: Operation = (samples, hash) => {
-  for (const applied of Object.values(det1.functions)) {
+  const { sigmoid, sqrtsoftplus, 'signed root': signedRoot } = det1.functions;
+  for (const applied of [sigmoid, sqrtsoftplus, signedRoot]) {
     for (const spread of [usual, aroundOne, finite]) hash(samples.numbers(70, spread).map(applied));
   }
 };

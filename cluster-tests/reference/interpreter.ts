@@ -10,6 +10,7 @@
 import type { Layer, Operation, Register, TensorName } from '../../daemon/core/models/forward.ts';
 import { assert } from '../../daemon/util/assert.ts';
 import { add, fma, multiply, round } from './binary32.ts';
+import { type ChunkOperation, interpretChunk, runsOf } from './chunk-operations.ts';
 import { dotWith } from './matmul.ts';
 import * as det1 from './operations.ts';
 
@@ -31,10 +32,9 @@ export interface InterpretedLayer {
 type Of<Kind extends Operation['kind']> = Extract<Operation, { kind: Kind }>;
 type OfOneToken = Exclude<
   Operation,
-  Of<
-    'collect' | 'moments' | 'head moments' | 'attention' | 'experts' | 'convolve' | 'delta' | 'pool'
-  >
+  ChunkOperation | Of<'collect' | 'moments' | 'head moments' | 'experts' | 'pool'>
 >;
+type InPlace = Of<'scale' | 'log scale' | 'clip' | 'multiply' | 'bias' | 'apply'>;
 
 const at = (numbers: ArrayLike<number>, index: number): number => numbers[index] ?? Number.NaN;
 
@@ -82,18 +82,21 @@ export function inRuns(
   return made;
 }
 
-function runsOf(numbers: Float32Array, width: number): Float32Array[] {
-  const length = numbers.length / width;
-  return Array.from({ length }, (_, run) => numbers.subarray(run * width, (run + 1) * width));
-}
-
+/** `gate` may have one number for each run of `up`. */
 function gated(
-  { activation, limit }: Of<'gate' | 'experts'>,
+  operation: Of<'gate' | 'experts'>,
   gate: Float32Array,
   up: Float32Array,
 ): Float32Array {
-  const each = limit ? det1.limitedGate(round(limit)) : det1.gates[activation];
-  return up.map((u, i) => each(at(gate, gate.length === 1 ? 0 : i), u));
+  const each = gateFunction(operation);
+  return up.map((u, i) => each(at(gate, Math.floor((i * gate.length) / up.length)), u));
+}
+
+function gateFunction(operation: Of<'gate' | 'experts'>): (g: number, u: number) => number {
+  const { activation, limit } = operation;
+  if (activation === 'relu2') return (_, u) => det1.functions.relu2(u);
+  if (activation !== 'situ') return limit ? det1.limitedGate(round(limit)) : det1.gates[activation];
+  return det1.situGate(round(operation.gateCap ?? 0), round(operation.upCap ?? 0));
 }
 
 class LayerInterpreter implements LayerRun {
@@ -134,19 +137,27 @@ class LayerInterpreter implements LayerRun {
   }
 
   step(operation: Operation): void {
-    if (operation.kind === 'collect') this.#collect(operation);
-    else if (operation.kind === 'moments' || operation.kind === 'head moments')
-      throw new Error('refine/gram.test.ts has these');
-    else if (operation.kind === 'attention') this.#attend(operation);
-    else if (operation.kind === 'experts') this.#experts(operation);
-    else if (operation.kind === 'convolve') this.#convolve(operation);
-    else if (operation.kind === 'delta') this.#delta(operation);
-    else if (operation.kind === 'pool') this.#pool(operation);
-    else {
-      this.#each((token) => {
-        const made = this.#rowOf(operation, token);
-        this.#row(operation.into, token).set(made);
-      });
+    switch (operation.kind) {
+      case 'moments':
+      case 'head moments':
+        throw new Error('refine/gram.test.ts has these');
+      case 'attention':
+      case 'convolve':
+      case 'delta':
+      case 'scan':
+        this.#alongChunks(operation);
+        break;
+      case 'collect':
+        this.#collect(operation);
+        break;
+      case 'experts':
+        this.#experts(operation);
+        break;
+      case 'pool':
+        this.#pool(operation);
+        break;
+      default:
+        this.#each((token) => this.#row(operation.into, token).set(this.#rowOf(operation, token)));
     }
   }
 
@@ -165,16 +176,6 @@ class LayerInterpreter implements LayerRun {
           det1.norm(run, numbers, epsilon),
         );
       }
-      case 'scale':
-        return into.map((x) => multiply(x, round(operation.factor)));
-      case 'multiply': {
-        const weight = this.#numbers(operation.weight);
-        return into.map((x, i) => multiply(x, at(weight, Math.min(i, weight.length - 1))));
-      }
-      case 'bias': {
-        const bias = this.#numbers(operation.weight);
-        return into.map((x, i) => add(x, at(bias, i)));
-      }
       case 'product': {
         const { weight, runs = 1 } = operation;
         const from = this.#row(operation.from, token);
@@ -188,8 +189,6 @@ class LayerInterpreter implements LayerRun {
         for (const [index, part] of parts.entries()) into.set(part, index * run + first);
         return into;
       }
-      case 'apply':
-        return into.map(det1.functions[operation.function]);
       case 'choose':
         return this.#choose(operation, token);
       case 'mix':
@@ -235,6 +234,36 @@ class LayerInterpreter implements LayerRun {
         throw new Error('no model has a comparison: score.test.ts checks it');
       case 'loss':
         return this.#loss(operation, token);
+      case 'depth attention': {
+        const query = this.#numbers(operation.weight).subarray(operation.row * into.length);
+        const states = runsOf(this.#row(operation.from, token), into.length);
+        return det1.depthAttention(states, query.subarray(0, into.length));
+      }
+      default:
+        return this.#changed(operation, into, token % this.#ubatch.positions);
+    }
+  }
+
+  #changed(operation: InPlace, into: Float32Array, position: number): Float32Array {
+    switch (operation.kind) {
+      case 'scale':
+        return into.map((x) => multiply(x, round(operation.factor)));
+      case 'multiply': {
+        const weight = this.#numbers(operation.weight);
+        return into.map((x, i) => multiply(x, at(weight, Math.min(i, weight.length - 1))));
+      }
+      case 'bias': {
+        const bias = this.#numbers(operation.weight);
+        return into.map((x, i) => add(x, at(bias, i)));
+      }
+      case 'apply':
+        return into.map(det1.functions[operation.function]);
+      case 'log scale': {
+        const factor = det1.logScale(position, round(operation.rate), operation.floor);
+        return into.map((x) => multiply(x, factor));
+      }
+      case 'clip':
+        return inRuns(into, operation.width, (run) => det1.clip(run, round(operation.limit)));
     }
   }
 
@@ -301,61 +330,16 @@ class LayerInterpreter implements LayerRun {
     return Array.from({ length: positions }, (_, p) => this.#row(register, chunk * positions + p));
   }
 
-  #convolve({ into, weight, dilation }: Of<'convolve'>): void {
-    for (let chunk = 0; chunk < this.#ubatch.chunks; chunk++) {
-      det1.convolve(this.#chunk(into, chunk), this.#numbers(weight), dilation);
-    }
-  }
-
-  #delta({ into, queries, keys, decays, strengths, weight, width }: Of<'delta'>): void {
-    const keyHeads = this.#row(keys, 0).length / width;
-    for (let chunk = 0; chunk < this.#ubatch.chunks; chunk++) {
-      const headOf = (register: Register, head: number): Float32Array[] =>
-        this.#chunk(register, chunk).map((row) => row.subarray(head * width, (head + 1) * width));
-      for (const [head, rate] of this.#numbers(weight).entries()) {
-        det1.delta({
-          queries: headOf(queries, head % keyHeads),
-          keys: headOf(keys, head % keyHeads),
-          values: headOf(into, head),
-          decays: this.#chunk(decays, chunk).map((row) => at(row, head)),
-          strengths: this.#chunk(strengths, chunk).map((row) => at(row, head)),
-          rate,
-        });
-      }
-    }
-  }
-
   /** With the expert's row of a bias, if there is one. */
   #biased(numbers: Float32Array, bias: TensorName | undefined, expert: number): Float32Array {
     if (bias === undefined) return numbers;
     return numbers.map((x, i) => add(x, at(this.#numbers(bias), expert * numbers.length + i)));
   }
 
-  #attend(operation: Of<'attention'>): void {
-    const { heads, keyHeads, width, window, scale, summaries, ratio = 1 } = operation;
-    const { chunks, positions } = this.#ubatch;
-    for (let chunk = 0; chunk < chunks; chunk++) {
-      const headOf = (register: Register, head: number): Float32Array[] =>
-        Array.from({ length: positions }, (_, position) =>
-          this.#row(register, chunk * positions + position).slice(head * width, (head + 1) * width),
-        );
-      for (let head = 0; head < heads; head++) {
-        const keyHead = Math.floor(head / (heads / keyHeads));
-        const task: det1.Head = {
-          queries: headOf(operation.queries, head),
-          keys: headOf(operation.keys, keyHead),
-          values: headOf(operation.values, keyHead),
-          window,
-          scale: round(scale),
-          sink: this.#numbers(operation.sinks ?? '')[head],
-          summaries:
-            summaries === undefined ? undefined : { rows: headOf(summaries, keyHead), ratio },
-        };
-        for (let position = 0; position < positions; position++) {
-          const into = this.#row(operation.into, chunk * positions + position);
-          into.set(det1.attention(task, position), head * width);
-        }
-      }
+  #alongChunks(operation: ChunkOperation): void {
+    const numbers = (tensor: TensorName): Float32Array => this.#numbers(tensor);
+    for (let chunk = 0; chunk < this.#ubatch.chunks; chunk++) {
+      interpretChunk({ rows: (register) => this.#chunk(register, chunk), numbers }, operation);
     }
   }
 
@@ -383,7 +367,7 @@ class LayerInterpreter implements LayerRun {
           expert,
         );
         const up = this.#biased(
-          scaled(both.subarray(inner), operation.upScale),
+          scaled(both.subarray(-inner), operation.upScale),
           operation.upBias,
           expert,
         );

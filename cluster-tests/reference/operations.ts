@@ -69,13 +69,30 @@ export function gelu(x: number): number {
 /** §3. */
 export const silu = (x: number): number => divide(x, add(1, exp(-x)));
 
-const sigmoid = (x: number): number => divide(1, add(1, exp(-x)));
+export const sigmoid = (x: number): number => divide(1, add(1, exp(-x)));
+
+/** §3. */
+export function tanh(x: number): number {
+  if (!(Math.abs(x) < 0.25)) return softcap(x, 1);
+  let p = divide(62, 2835);
+  for (const c of [divide(-17, 315), divide(2, 15), divide(-1, 3), 1])
+    p = fma(p, multiply(x, x), c);
+  return multiply(p, x);
+}
+
+/** §3, situ. */
+export function situGate(gateCap: number, upCap: number): (g: number, u: number) => number {
+  const cap = (x: number, c: number): number => multiply(c, tanh(divide(x, c)));
+  return (g, u) => multiply(multiply(cap(g, gateCap), sigmoid(g)), cap(u, upCap));
+}
 
 /** §3, of g and u. */
 export const gates: Readonly<Record<Activation, (g: number, u: number) => number>> = {
   gelu: (g, u) => multiply(gelu(g), u),
   silu: (g, u) => multiply(silu(g), u),
   sigmoid: (g, u) => multiply(sigmoid(g), u),
+  tanh: (g, u) => multiply(tanh(g), u),
+  identity: multiply,
   clamped: (gate, up) => {
     const g = Math.min(gate, 7);
     const u = Math.max(-7, Math.min(up, 7));
@@ -94,6 +111,8 @@ export const functions: Readonly<Record<UnaryFunction, (x: number) => number>> =
   sigmoid,
   sqrtsoftplus: (x) => squareRoot(softplus(x)),
   'signed root': (x) => Math.sign(x) * squareRoot(Math.max(Math.abs(x), round(1e-6))),
+  silu,
+  relu2: (x) => (x < 0 ? 0 : multiply(x, x)),
 };
 
 /** §5, one run of numbers. */
@@ -108,6 +127,12 @@ export function norm(
     const scaled = multiply(value, factor);
     return weight === undefined ? scaled : multiply(scaled, at(weight, i));
   });
+}
+
+/** §5, one run of numbers. */
+export function clip(x: Float32Array, limit: number): Float32Array {
+  const factor = divide(limit, add(squareRoot(dot(x, x)), round(1e-6)));
+  return x.map((value) => multiply(value, factor < 1 ? factor : 1));
 }
 
 /** §6, mode A: one output. */
@@ -200,14 +225,18 @@ export interface Head {
   readonly values: readonly Float32Array[];
   readonly window: number;
   readonly scale: number;
-  readonly sink?: number | undefined;
+  /** One for all positions, or one for each. */
+  readonly sink?: number | readonly number[] | undefined;
+  /** A query for each position, and the rows of the table. */
+  readonly relative?: Readonly<Record<'queries' | 'distances', readonly Float32Array[]>>;
   /** Also a row for each position: that of a block is at its first. */
   readonly summaries?: { readonly rows: readonly Float32Array[]; readonly ratio: number };
 }
 
 /** §8, one position. */
 export function attention(head: Head, position: number): Float32Array {
-  const { window, scale, sink } = head;
+  const { window, scale, relative } = head;
+  const sink = typeof head.sink === 'object' ? head.sink[position] : head.sink;
   const query = head.queries[position] ?? [];
   const isVisible = ({ j }: { j: number }): boolean =>
     j <= position && (window === 0 || j > position - window);
@@ -219,9 +248,11 @@ export function attention(head: Head, position: number): Float32Array {
     ...head.keys.map((key, j) => ({ j, key, value: head.values[j] ?? [] })).filter(isVisible),
     ...blocks.map((key, b) => ({ j: first + b, key, value: key })),
   ];
-  const scores = visible.map(({ key }) => {
-    const score = dotA(key, query);
-    return scale === 1 ? score : multiply(score, scale);
+  const scores = visible.map(({ j, key }) => {
+    const score = multiply(dotA(key, query), scale);
+    const r = relative?.queries[position];
+    if (r === undefined) return score;
+    return add(score, dotA(relative?.distances[position - j] ?? r.map(() => 0), r));
   });
   const most = largest(sink === undefined ? scores : [sink, ...scores]);
   const e = new Float32Array(first + blocks.length);
@@ -307,6 +338,16 @@ export function softcap(z: number, c: number): number {
   return multiply(c, subtract(1, fraction));
 }
 
+/** §11: the factor of a log scale. */
+export function logScale(position: number, rate: number, floor: number): number {
+  if (position < floor) return 1;
+  let [t, n, s] = [(position + 1) / floor, 0, 0];
+  for (; t >= 2; n++) t /= 2;
+  const z = (t - 1) / (t + 1);
+  for (let k = 39; k >= 1; k -= 2) s = 1 / k + s * (z * z);
+  return round(1 + rate * (n * Math.LN2 + 2 * z * s));
+}
+
 /** §11: of one block of logits. */
 export function logSum(logits: Float32Array): { readonly largest: number; readonly sum: number } {
   const most = largest(logits);
@@ -350,50 +391,13 @@ export function fixedPoint(q: number): bigint | undefined {
   return isUp ? whole + 1n : whole;
 }
 
-/** §13, one chunk in place. `weights` has the taps of one column after those of another. */
-export function convolve(rows: readonly Float32Array[], weights: Float32Array, dilation = 1): void {
-  const before = rows.map((row) => row.slice());
-  for (const [p, row] of rows.entries()) {
-    const taps = weights.length / row.length;
-    for (const c of row.keys()) {
-      let a = 0;
-      for (let j = 0; j < taps; j++) {
-        const x = before[p - (taps - 1 - j) * dilation];
-        if (x !== undefined) a = fma(at(weights, c * taps + j), at(x, c), a);
-      }
-      row[c] = silu(a);
-    }
-  }
-}
-
-function softplus(x: number): number {
+/** §13. */
+export function softplus(x: number): number {
   const e = exp(x > 0 ? -x : x);
   const s = divide(e, add(2, e));
   let r = divide(2, 15);
   for (const c of [13, 11, 9, 7, 5, 3, 1]) r = fma(r, multiply(s, s), divide(2, c));
   return fma(r, s, larger(x, 0));
-}
-
-interface DeltaHead extends Pick<Head, 'queries' | 'keys' | 'values'> {
-  readonly decays: ArrayLike<number>;
-  readonly strengths: ArrayLike<number>;
-  readonly rate: number;
-}
-
-/** §13, one head of one chunk: its values become its outputs. */
-export function delta({ queries, keys, values, decays, strengths, rate }: DeltaHead): void {
-  const d = values[0]?.length ?? 0;
-  const columns = Array.from({ length: d }, () => new Float32Array(d));
-  for (const [p, v] of values.entries()) {
-    const [q = [], k = []] = [queries[p], keys[p]];
-    const gamma = exp(multiply(rate, softplus(at(decays, p))));
-    const beta = sigmoid(at(strengths, p));
-    for (const [c, state] of columns.entries()) {
-      const u = multiply(beta, fma(-gamma, dotA(state, k), at(v, c)));
-      state.set(state.map((s, i) => fma(at(k, i), u, multiply(gamma, s))));
-      v[c] = dotA(state, q);
-    }
-  }
 }
 
 /** §15, of a matrix of n × n logits. */
@@ -433,6 +437,15 @@ export function connect(
 /** §15. */
 export function dot(left: Float32Array, right: Float32Array): number {
   return overLanes([...left.keys()], 0, (lane, i) => fma(at(left, i), at(right, i), lane), add);
+}
+
+/** §15, one token. */
+export function depthAttention(states: readonly Float32Array[], query: Float32Array): Float32Array {
+  const z = states.map((state) => divide(dot(state, query), squareRoot(query.length)));
+  const e = z.map((each) => exp(subtract(each, largest(z))));
+  const shares = e.map((each) => divide(each, inOrder(e)));
+  const column = (c: number): number[] => states.map((state) => at(state, c));
+  return query.map((_, c) => dotA(shares, column(c)));
 }
 
 export type PooledRow = Readonly<Record<'values' | 'gates' | 'bias', Float32Array>>;

@@ -90,6 +90,28 @@ export function usedOperations({ embedding }: Forward, layers: readonly Layer[])
   return new Set(['elements', ...names]);
 }
 
+function variantTest(
+  operation: Extract<Operation, { kind: 'convolve' | 'delta' | 'apply' }>,
+): string {
+  switch (operation.kind) {
+    case 'convolve':
+      return operation.isLinear || operation.tokenTaps ? 'linear convolve' : 'convolve';
+    case 'delta':
+      return operation.lowerBound === undefined ? 'delta' : 'channel delta';
+    case 'apply':
+      return ['silu', 'relu2'].includes(operation.function) ? 'activate' : 'apply';
+  }
+}
+
+function attentionTests(operation: Extract<Operation, { kind: 'attention' }>): string[] {
+  const { summaries, sinks, tokenSinks, relative } = operation;
+  const names = ['attention'];
+  if (summaries ?? sinks) names.push('sinks');
+  if (summaries) names.push('summaries');
+  if (tokenSinks ?? relative) names.push('relative attention');
+  return names;
+}
+
 function testsOf(
   operation: Operation,
   weights: ReadonlyMap<TensorName, Weight>,
@@ -103,23 +125,29 @@ function testsOf(
     case 'norm':
     case 'rotate':
     case 'route':
+    case 'dot':
+    case 'pool':
+    case 'scan':
+      return [operation.kind];
     case 'convolve':
     case 'delta':
     case 'apply':
-    case 'dot':
-    case 'pool':
-      return [operation.kind];
+      return [variantTest(operation)];
+    case 'depth attention':
+      return ['dot', 'exp', 'elements'];
+    case 'clip':
+      return ['dot', 'elements'];
     case 'choose':
       return ['apply', 'choose'];
     case 'connect':
       return ['apply', 'sinkhorn'];
     case 'attention':
-      if (operation.summaries !== undefined) return ['attention', 'sinks', 'summaries'];
-      return operation.sinks === undefined ? ['attention'] : ['attention', 'sinks'];
+      return attentionTests(operation);
     case 'take':
     case 'put':
     case 'mix':
     case 'scale':
+    case 'log scale':
     case 'multiply':
     case 'bias':
     case 'add':
@@ -139,7 +167,8 @@ function testsOf(
       return [operation.limit ? 'limited' : operation.activation];
     case 'experts': {
       const { activation, limit, gateUp, down } = operation;
-      return [matmul(gateUp), matmul(down), limit ? 'limited' : activation, 'squares', 'elements'];
+      const gate = activation === 'relu2' ? 'activate' : activation;
+      return [matmul(gateUp), matmul(down), limit ? 'limited' : gate, 'squares', 'elements'];
     }
     case 'compare':
       return [matmul(operation.weight), matmul(operation.sourceWeight), 'log-sum', 'exp'];

@@ -36,12 +36,12 @@ const LINEAR_FIELDS: Partial<Record<Operation['kind'], string>> = {
   take: 'run first width',
   gate: 'gate up activation',
   experts:
-    'routing used gateUp down activation statistics gateBias upBias downBias gateScale upScale',
+    'routing used gateUp down activation statistics gateBias upBias downBias gateScale upScale gateCap upCap',
 };
 // All others may also read `into`.
 const OVERWRITING = new Set(['norm', 'product', 'take', 'gate', 'experts', 'add', 'attention']);
-// `clamped` also limits the up projection.
-const LINEAR_IN_UP = new Set(['gelu', 'silu', 'sigmoid']);
+// `clamped` and `situ` also limit the up projection, and `relu2` squares it.
+const LINEAR_IN_UP = new Set(['gelu', 'silu', 'sigmoid', 'identity', 'tanh']);
 
 /** @param tensors all of the model */
 export function channelGroupsOf(

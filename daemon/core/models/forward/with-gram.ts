@@ -117,6 +117,7 @@ function extend(layer: Layer, hasOnePerExpert: boolean): Layer {
  */
 function isRaw(operation: Operation): boolean {
   const { kind } = operation;
+  if (kind === 'apply') return operation.function === 'relu2';
   return kind === 'attention' || kind === 'gate' || (kind === 'product' && 'runs' in operation);
 }
 
