@@ -5,31 +5,27 @@
  */
 
 import { createHash } from 'node:crypto';
+import type { UnaryFunction } from '../../daemon/core/models/forward.ts';
 import { add, fma, multiply, toBits } from './binary32.ts';
+import {
+  type Add,
+  aroundOne,
+  blunt,
+  counts,
+  even,
+  finite,
+  huge,
+  type Operation,
+  rowsOf,
+  sharp,
+  small,
+  subnormal,
+  tiny,
+  usual,
+} from './hash-samples.ts';
 import * as det1 from './operations.ts';
-import { convolve, delta } from './recurrences.ts';
 import { SampleSource, type Spread } from './samples.ts';
-
-type Add = (numbers: ArrayBufferView) => void;
-type Operation = (samples: SampleSource, add: Add) => void;
-
-const counts = [1, 7, 16, 37, 70];
-const usual: Spread = { lowest: 118, count: 12 };
-const finite: Spread = { lowest: 0, count: 255 };
-const aroundOne: Spread = { lowest: 120, count: 14 };
-const subnormal: Spread = { lowest: 0, count: 3 };
-const even: Spread = { lowest: 126, count: 2 };
-const small: Spread = { lowest: 90, count: 20 };
-const blunt: Spread = { lowest: 122, count: 6 };
-const sharp: Spread = { lowest: 126, count: 6 };
-const huge: Spread = { lowest: 200, count: 40 };
-const tiny: Spread = { lowest: 62, count: 20 };
-
-/** Rows of `width` numbers that begin `stride` numbers apart. */
-const rowsOf = (numbers: Float32Array, stride: number, width: number): Float32Array[] =>
-  Array.from({ length: numbers.length / stride }, (_, row) =>
-    numbers.subarray(row * stride, row * stride + width),
-  );
+import * as sequences from './sequence-hashes.ts';
 
 const hashExp: Operation = (samples, hash) => {
   const edges = Uint32Array.of(
@@ -124,37 +120,6 @@ const hashSinks: Operation = (samples, hash) => {
   for (const sink of [-100, -1.5, 0.25, 3, 100]) {
     hashHead({ positions: 19, width: 6, window: 0, scale: 0.5, sink }, blunt, usual);
     hashHead({ positions: 67, width: 6, window: 3, scale: 0.5, sink }, sharp, usual);
-  }
-};
-
-const hashConvolve: Operation = (samples, hash) => {
-  for (const taps of [1, 4, 8]) {
-    for (const columns of counts) {
-      const numbers = samples.numbers(6 * (columns + 2), usual);
-      convolve(rowsOf(numbers, columns + 2, columns), samples.numbers(columns * taps, usual));
-      hash(numbers);
-    }
-  }
-};
-
-const hashDelta: Operation = (samples, hash) => {
-  for (const rate of [-0.03125, -1.5]) {
-    for (const width of [1, 7, 37, 85]) {
-      const positions = width < 8 ? 100 : 4;
-      const queries = samples.numbers(positions * (width + 1), blunt);
-      const keys = samples.numbers(positions * (width + 1), { lowest: 120, count: 6 });
-      const values = samples.numbers(positions * (width + 3), usual);
-      const gates = samples.numbers(positions * 2, aroundOne);
-      delta({
-        queries: rowsOf(queries, width + 1, width),
-        keys: rowsOf(keys, width + 1, width),
-        values: rowsOf(values, width + 3, width),
-        decays: gates.filter((_, i) => i % 2 === 0),
-        strengths: gates.filter((_, i) => i % 2 === 1),
-        rate,
-      });
-      hash(values);
-    }
   }
 };
 
@@ -269,12 +234,23 @@ const hashLimited: Operation = (samples, hash) => {
   }
 };
 
-const hashApply: Operation = (samples, hash) => {
-  const { sigmoid, sqrtsoftplus, 'signed root': signedRoot } = det1.functions;
-  for (const applied of [sigmoid, sqrtsoftplus, signedRoot]) {
-    for (const spread of [usual, aroundOne, finite]) hash(samples.numbers(70, spread).map(applied));
+const hashSitu: Operation = (samples, hash) => {
+  for (const spread of [usual, aroundOne, finite]) {
+    const gate = samples.numbers(70, spread);
+    const up = samples.numbers(70, spread);
+    hash(gate.map((g, i) => det1.situGate(4, 25)(g, up[i] ?? 0)));
   }
 };
+
+const hashApply =
+  (...names: readonly UnaryFunction[]): Operation =>
+  (samples, hash) => {
+    for (const name of names) {
+      for (const spread of [usual, aroundOne, finite]) {
+        hash(samples.numbers(70, spread).map(det1.functions[name]));
+      }
+    }
+  };
 
 const hashChoose: Operation = (samples, hash) => {
   for (const ties of [false, true]) {
@@ -389,16 +365,24 @@ export const operations: ReadonlyMap<string, Operation> = new Map<string, Operat
   ['sigmoid', hashGate(det1.gates.sigmoid)],
   ['clamped', hashGate(det1.gates.clamped)],
   ['sinks', hashSinks],
-  ['convolve', hashConvolve],
-  ['delta', hashDelta],
+  ['convolve', sequences.hashConvolve],
+  ['delta', sequences.hashDelta],
   ['limited', hashLimited],
-  ['apply', hashApply],
+  ['apply', hashApply('sigmoid', 'sqrtsoftplus', 'signed root')],
   ['choose', hashChoose],
   ['sinkhorn', hashSinkhorn],
   ['dot', hashDot],
   ['pool', hashPool],
   ['summaries', hashSummaries],
   ['decode', hashDecode],
+  ['identity', hashGate(det1.gates.identity)],
+  ['tanh', hashGate(det1.gates.tanh)],
+  ['situ', hashSitu],
+  ['activate', hashApply('silu', 'relu2')],
+  ['linear convolve', sequences.hashLinearConvolve],
+  ['channel delta', sequences.hashChannelDelta],
+  ['scan', sequences.hashScan],
+  ['relative attention', sequences.hashRelativeAttention],
 ]);
 
 /** The SHA-256 of what an operation makes, in hexadecimal. */

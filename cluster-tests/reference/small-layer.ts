@@ -86,6 +86,61 @@ const streamOperations: Operation[] = [
   { kind: 'put', into: 'kept', from: 'routing', run: HEAD, first: 5, width: 1 },
 ];
 
+const onHeads = { into: 'heads', width: HEAD } as const;
+const recurrent = { ...onHeads, queries: 'values', keys: 'keys', weight: 'rates' } as const;
+const mixing = {
+  kind: 'experts',
+  into: 'mixture',
+  from: 'normed',
+  routing: 'routing',
+  used: USED,
+} as const;
+
+/** Those of convolutional and state-space layers, and of attention by distance. All end in `hidden`. */
+const hybridOperations: Operation[] = [
+  { kind: 'product', into: 'heads', from: 'normed', weight: 'q' },
+  { kind: 'multiply', into: 'heads', weight: 'head_scales' },
+  { kind: 'clip', ...onHeads, limit: 0.75 },
+  { kind: 'log scale', into: 'heads', rate: 0.1, floor: 20 },
+  { kind: 'take', into: 'decays', from: 'queries', run: HEAD, first: 2, width: 1 },
+  {
+    ...{ kind: 'attention', ...onHeads, queries: 'heads', keys: 'keys', values: 'values' },
+    ...{ heads: HEADS, keyHeads: KEY_HEADS, window: 80, scale: 0.5 },
+    ...{ tokenSinks: 'decays', relative: 'summaries', distances: 'distances' },
+  },
+  { kind: 'convolve', into: 'heads', weight: 'taps', isLinear: true, tokenTaps: 'shares' },
+  { kind: 'convolve', into: 'heads', weight: 'taps', dilation: 2, tokenTaps: 'shares' },
+  { kind: 'apply', into: 'heads', function: 'silu' },
+  { kind: 'scan', ...recurrent, steps: 'decays', skip: 'skips' },
+  { kind: 'delta', ...recurrent, decays: 'decays', strengths: 'decays', isGrouped: true },
+  { kind: 'delta', ...recurrent, decays: 'queries', strengths: 'decays', lowerBound: -5 },
+  { kind: 'gate', into: 'queries', gate: 'decays', up: 'heads', activation: 'tanh' },
+  { kind: 'depth attention', into: 'ranked', from: 'queries', weight: 'depth_queries', row: 1 },
+  { kind: 'gate', into: 'heads', gate: 'ranked', up: 'queries', activation: 'identity' },
+  { kind: 'add', into: 'heads', left: 'heads', right: 'queries' },
+  { kind: 'norm', into: 'heads', from: 'heads', width: ALL_HEADS, epsilon: 1e-6 },
+  { kind: 'product', into: 'branch', from: 'heads', weight: 'o' },
+  { kind: 'add', into: 'hidden', left: 'hidden', right: 'branch' },
+  { kind: 'apply', into: 'branch', function: 'relu2' },
+  { kind: 'norm', into: 'normed', from: 'branch', width: HIDDEN, epsilon: 1e-6 },
+  { kind: 'product', into: 'logits', from: 'normed', weight: 'router' },
+  { kind: 'route', into: 'routing', logits: 'logits', used: USED },
+  {
+    ...mixing,
+    gateUp: 'up_exps',
+    down: 'down_exps',
+    activation: 'relu2',
+    statistics: [3, 2],
+    upBias: 'up_bias',
+  },
+  { kind: 'add', into: 'hidden', left: 'hidden', right: 'mixture' },
+  {
+    ...{ ...mixing, gateUp: 'gate_up_exps', down: 'down_exps', statistics: [3, 2] },
+    ...{ activation: 'situ', gateCap: 4, upCap: 25 },
+  },
+  { kind: 'add', into: 'hidden', left: 'hidden', right: 'mixture' },
+];
+
 const operations: Operation[] = [
   { kind: 'norm', into: 'normed', from: 'hidden', width: HIDDEN, weight: 'norm', epsilon: 1e-6 },
   { kind: 'collect', from: 'normed', statistic: 0 },
@@ -147,6 +202,7 @@ const operations: Operation[] = [
     softcap: 30,
   },
   ...streamOperations,
+  ...hybridOperations,
 ];
 
 const weight = (
@@ -185,6 +241,11 @@ const weights: Weight[] = [
   weight('share_scales', 'F32', [3]),
   weight('share_bias', 'F32', [SHARES]),
   weight('rank_bias', 'F32', [RANKED]),
+  weight('head_scales', 'BF16', [HEAD, HEADS]),
+  weight('distances', 'F32', [ALL_KEYS / HEADS, 71]),
+  weight('skips', 'BF16', [1, HEADS]),
+  weight('depth_queries', 'BF16', [RANKED, 3]),
+  weight('up_exps', 'BF16', [HIDDEN, INNER, EXPERTS]),
 ];
 
 export const smallLayer: Layer = {

@@ -67,13 +67,14 @@ class Fields {
   }
   size_t CountOrOne(const char* name) { return Has(name) ? Integer(name, kWidthMax) : 1; }
   size_t CountOrZero(const char* name) { return Has(name) ? Integer(name, kWidthMax) : 0; }
-  float Limit() { return Has("limit") ? Real("limit") : 0.0f; }
+  float RealOrZero(const char* name) { return Has(name) ? Real(name) : 0.0f; }
   Function Applied(const char* name) {
-    return OneOf<Function>(name, {"sigmoid", "sqrtsoftplus", "signed root"});
+    return OneOf<Function>(name, {"sigmoid", "sqrtsoftplus", "signed root", "silu", "relu2"});
   }
   Precision IntegerPrecision(const char* name) { return OneOf<Precision>(name, {"", "I8", "I12"}); }
   Activation Gate() {
-    return OneOf<Activation>("activation", {"gelu", "silu", "sigmoid", "clamped"});
+    return OneOf<Activation>("activation",
+                             {"gelu", "silu", "sigmoid", "clamped", "identity", "tanh"});
   }
 
   bool fits;
@@ -213,14 +214,19 @@ bool ReadExperts(Fields& fields, ExpertsStep& step) {
   step.used = fields.Integer("used", kUsedMax);
   step.gate_up = fields.At("gateUp");
   step.down = fields.At("down");
-  step.activation = fields.Gate();
+  const std::string activation = fields.Text("activation");
+  if (activation == "situ") step.form = ExpertForm::kSitu;
+  if (activation == "relu2") step.form = ExpertForm::kRelu2;
+  if (step.form == ExpertForm::kGated) step.activation = fields.Gate();
+  step.gate_cap = fields.RealOrZero("gateCap");
+  step.up_cap = fields.RealOrZero("upCap");
   step.gate_scale = fields.AtOrNone("gateScale");
   step.up_scale = fields.AtOrNone("upScale");
   step.gate_bias = fields.AtOrNone("gateBias");
   step.up_bias = fields.AtOrNone("upBias");
   step.down_bias = fields.AtOrNone("downBias");
   step.hidden = fields.AtOrNone("hidden");
-  step.limit = fields.Limit();
+  step.limit = fields.RealOrZero("limit");
   size_t count = 0;
   return ReadList(fields.Get("statistics"), [&](const Napi::Value& entry) {
            size_t index = 0;
@@ -240,6 +246,10 @@ bool ReadStep(const Napi::Value& value, Step& step) {
                     f.Real("epsilon")};
   } else if (kind == "scale") {
     step = ScaleStep{f.At("into"), f.Real("factor")};
+  } else if (kind == "log scale") {
+    step = LogScaleStep{f.At("into"), f.Real("rate"), f.Integer("floor")};
+  } else if (kind == "clip") {
+    step = ClipStep{f.At("into"), f.Integer("width", kWidthMax), f.Real("limit")};
   } else if (kind == "multiply") {
     step = MultiplyStep{f.At("into"), f.At("weight")};
   } else if (kind == "bias") {
@@ -263,18 +273,24 @@ bool ReadStep(const Napi::Value& value, Step& step) {
     step = AttentionStep{f.At("into"), f.At("queries"), f.At("keys"), f.At("values"),
                          f.Integer("heads", kWidthMax), f.Integer("keyHeads", kWidthMax),
                          f.Integer("width", kWidthMax), f.Integer("window"), f.Real("scale"),
-                         f.AtOrNone("sinks"), f.AtOrNone("summaries"), f.CountOrOne("ratio")};
+                         f.AtOrNone("sinks"), f.AtOrNone("summaries"), f.CountOrOne("ratio"),
+                         f.AtOrNone("tokenSinks"), f.AtOrNone("relative"), f.AtOrNone("distances")};
   } else if (kind == "take" || kind == "put") {
     const TakeStep take = {f.At("into"), f.At("from"), f.Integer("run", kWidthMax),
                            f.Integer("first", kWidthMax), f.Integer("width", kWidthMax)};
     step = kind == "take" ? Step(take) : Step(PutStep{take});
   } else if (kind == "convolve") {
-    step = ConvolveStep{f.At("into"), f.At("weight"), f.CountOrOne("dilation")};
+    step = ConvolveStep{f.At("into"), f.At("weight"), f.CountOrOne("dilation"), f.Flag("isLinear"),
+                        f.AtOrNone("tokenTaps")};
   } else if (kind == "delta") {
     step = DeltaStep{f.At("into"), f.At("queries"), f.At("keys"), f.At("decays"),
-                     f.At("strengths"), f.At("weight"), f.Integer("width", kWidthMax)};
+                     f.At("strengths"), f.At("weight"), f.Integer("width", kWidthMax),
+                     f.Flag("isGrouped"), f.RealOrZero("lowerBound")};
+  } else if (kind == "scan") {
+    step = ScanStep{f.At("into"), f.At("queries"), f.At("keys"), f.At("steps"), f.At("weight"),
+                    f.At("skip"), f.Integer("width", kWidthMax)};
   } else if (kind == "gate") {
-    step = GateStep{f.At("into"), f.At("gate"), f.At("up"), f.Gate(), f.Limit()};
+    step = GateStep{f.At("into"), f.At("gate"), f.At("up"), f.Gate(), f.RealOrZero("limit")};
   } else if (kind == "choose") {
     step = ChooseStep{f.At("into"), f.At("logits"), f.Integer("used", kUsedMax),
                       f.Applied("scoring"), f.AtOrNone("bias"), f.AtOrNone("chosen"),
@@ -286,6 +302,8 @@ bool ReadStep(const Napi::Value& value, Step& step) {
     step = DotStep{f.At("into"), f.At("left"), f.At("right")};
   } else if (kind == "mix") {
     step = MixStep{f.At("into"), f.At("from"), f.AtOrNone("shares"), f.Integer("width", kWidthMax)};
+  } else if (kind == "depth attention") {
+    step = DepthAttentionStep{f.At("into"), f.At("from"), f.At("weight"), f.Integer("row")};
   } else if (kind == "connect") {
     step = ConnectStep{f.At("into"), f.At("scales"), f.At("bias"), f.Integer("streams", kWidthMax),
                        f.Integer("iterations", kWidthMax), f.Real("epsilon")};

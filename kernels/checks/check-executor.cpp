@@ -40,7 +40,8 @@ enum Register : Index {
 };
 enum Tensor : Index {
   kNorm, kQ, kK, kV, kO, kGateUp, kDown, kRouter, kGateUpExperts, kDownExperts, kOutput,
-  kRates, kTaps, kInnerBias, kDownBias, kPerHead, kPlaces, kShareScales, kShareBias
+  kRates, kTaps, kInnerBias, kDownBias, kPerHead, kPlaces, kShareScales, kShareBias,
+  kDistances, kDepthQueries, kUpExperts
 };
 
 [[noreturn]] void Fail(const char* what) {
@@ -116,6 +117,16 @@ void AddSteps(LayerSpec& layer) {
       TakeStep{kRanked, kHeadsOut, kHeads, 0, 1},
       ChooseStep{kRouting, kRanked, kUsed, Function::kRootSoftplus, kNone, kNone, 3, 1, true, 2.5f},
       PutStep{{kQueries, kRouting, kHead, 0, 1}},
+      ClipStep{kQueries, kHead, 0.75f},
+      LogScaleStep{kQueries, 0.1f, 20},
+      AttentionStep{kQueries, kQueries, kKeys, kKeys, kHeads, kKeyHeads, kHead, 0, 0.5f, kNone,
+                    kNone, 1, kDecays, kValues, kDistances},
+      ConvolveStep{kQueries, kTaps, 2, true, kShares},
+      ScanStep{kQueries, kKeys, kKeys, kDecays, kRates, kRates, kHead},
+      DeltaStep{kQueries, kKeys, kKeys, kHeadsOut, kDecays, kRates, kHead, true, -5.0f},
+      DepthAttentionStep{kValues, kQueries, kDepthQueries, 1},
+      GateStep{kHeadsOut, kValues, kQueries, Activation::kTanh},
+      AddStep{kQueries, kQueries, kHeadsOut},
       MatmulStep{kBranch, kQueries, kO},
       AddStep{kState, kState, kBranch},
       MatmulStep{kGate, kState, kGateUp},
@@ -130,6 +141,10 @@ void AddSteps(LayerSpec& layer) {
       TakeStep{kOne, kBranch, kHidden, 0, 1},
       GateStep{kNormed, kOne, kMixture, Activation::kSigmoid},
       AddStep{kState, kState, kNormed},
+      ExpertsStep{.into = kMixture, .from = kBranch, .routing = kRouting, .used = kUsed,
+                  .gate_up = kUpExperts, .down = kDownExperts, .activation = {},
+                  .statistics = {1, 2}, .form = ExpertForm::kRelu2},
+      AddStep{kState, kState, kMixture},
       LossStep{kLoss, kBranch, kOutput, kTargets, 30.0f},
   };
 }
@@ -173,6 +188,9 @@ LayerSpec MakeLayer(const std::string& path) {
   AddWeight(layer, file, path, kB, kHeads * kHead, kRatio);
   AddWeight(layer, file, path, WeightType::kF32, 3, 1);
   AddWeight(layer, file, path, WeightType::kF32, 8, 1);
+  AddWeight(layer, file, path, kB, kKeyHeads * kHead / kHeads, 31);
+  AddWeight(layer, file, path, kB, kKeyHeads * kHead, 2);
+  AddWeight(layer, file, path, kB, kHidden, kInner, kExperts);
   fclose(file);
   AddSteps(layer);
   const std::string wrong = CheckLayer(layer);

@@ -57,7 +57,7 @@ Floats Attend(const ForwardKernels& kernels, const Shape& shape, uint64_t seed,
   const Floats keys = samples.Numbers(count, spread);
   const Floats values = samples.Numbers(count, kUsual);
   Floats into(count, 0.0f);
-  Floats scratch(kernels.attention_scratch(shape.positions, shape.width),
+  Floats scratch(kernels.attention_scratch(shape.positions, shape.width, 0),
                  __builtin_nanf(""));
   const AttentionHead head = {queries.data(), shape.width,     keys.data(), values.data(),
                               shape.width,    into.data(),     shape.width, shape.positions,

@@ -11,6 +11,7 @@
 #include "executor/linear.h"
 #include "forward/fixed-point.h"
 #include "executor/micro-batch.h"
+#include "executor/sequence-steps.h"
 #include "executor/token-steps.h"
 #include "huge-pages.h"
 
@@ -48,8 +49,10 @@ struct UbatchMemory {
       const auto* attention = std::get_if<AttentionStep>(&step);
       if (attention == nullptr) continue;
       const size_t summaries = attention->summaries == kNone ? 0 : ubatch.positions / attention->ratio;
+      const size_t relative =
+          attention->relative == kNone ? 0 : ubatch.Width(attention->relative) / attention->heads;
       const size_t numbers =
-          ubatch.forward.attention_scratch(ubatch.positions + summaries, attention->width);
+          ubatch.forward.attention_scratch(ubatch.positions + summaries, attention->width, relative);
       if (numbers > most) most = numbers;
     }
     // Whole cache lines, so that no two threads share one.
@@ -79,7 +82,8 @@ class LayerRun {
 
   void operator()(const MultiplyStep& step) {
     const LoadedWeight& weight = ubatch_.Weight(step.weight);
-    if (weight.columns == 1) return Scale(step.into, weight.Values()[0]);
+    const WeightSpec& spec = ubatch_.layer.spec.weights[step.weight];
+    if (spec.columns * spec.rows * spec.matrices == 1) return Scale(step.into, weight.Values()[0]);
     const size_t width = ubatch_.Width(step.into);
     float* const into = ubatch_.Rows(step.into);
     ubatch_.ForTokens(width, [&](size_t first, size_t count) {
@@ -203,7 +207,7 @@ class LayerRun {
     Written(step.into);
   }
 
-  // Those of token-steps.h.
+  // Those of sequence-steps.h and token-steps.h.
   template <typename TokenStep>
   void operator()(const TokenStep& step) {
     RunStep(ubatch_, step);
@@ -216,61 +220,19 @@ class LayerRun {
     Written(step.into);
   }
 
-  void operator()(const ConvolveStep& step) {
-    const LoadedWeight& weight = ubatch_.Weight(step.weight);
-    const size_t taps = weight.columns;
-    const size_t width = ubatch_.Width(step.into);
-    const size_t blocks = CeilDivide(width, kConvolvedColumns);
-    ubatch_.ForEach(ubatch_.chunks * blocks, [&](size_t index, size_t) {
-      const size_t column = index % blocks * kConvolvedColumns;
-      float* const chunk = ubatch_.Rows(step.into) + index / blocks * ubatch_.positions * width;
-      // Positions that are a multiple of the dilation apart form a sequence of their own.
-      for (size_t first = 0; first < std::min(step.dilation, ubatch_.positions); ++first) {
-        ubatch_.forward.convolve(weight.Values() + column * taps, taps,
-                                 CeilDivide(ubatch_.positions - first, step.dilation),
-                                 std::min(kConvolvedColumns, width - column),
-                                 chunk + first * width + column, step.dilation * width);
-      }
-    });
-    Written(step.into);
-  }
-
-  void operator()(const DeltaStep& step) {
-    const size_t heads = ubatch_.Width(step.decays);
-    const size_t key_stride = ubatch_.Width(step.keys);
-    ubatch_.ForEach(ubatch_.chunks * heads, [&](size_t index, size_t) {
-      const size_t head = index % heads;
-      const size_t token = index / heads * ubatch_.positions;
-      const size_t key_at = token * key_stride + head * step.width % key_stride;
-      const size_t at = token * heads + head;
-      ubatch_.forward.delta({
-          .queries = ubatch_.Rows(step.queries) + key_at,
-          .keys = ubatch_.Rows(step.keys) + key_at,
-          .key_stride = key_stride,
-          .values = ubatch_.Rows(step.into) + at * step.width,
-          .value_stride = heads * step.width,
-          .decays = ubatch_.Rows(step.decays) + at,
-          .strengths = ubatch_.Rows(step.strengths) + at,
-          .gate_stride = heads,
-          .positions = ubatch_.positions,
-          .width = step.width,
-          .rate = ubatch_.Weight(step.weight).Values()[head],
-      });
-    });
-    Written(step.into);
-  }
-
   void operator()(const GateStep& step) {
     const size_t width = ubatch_.Width(step.into);
+    const size_t runs = ubatch_.Width(step.gate);
     const float* const gate = ubatch_.Rows(step.gate);
     const float* const up = ubatch_.Rows(step.up);
     float* const into = ubatch_.Rows(step.into);
     ubatch_.ForTokens(width, [&](size_t first, size_t count) {
       const size_t at = first * width;
       const float* gates = gate;
-      if (ubatch_.Width(step.gate) != width) {
-        for (size_t t = first; t < first + count; ++t)
-          std::fill_n(into + t * width, width, gate[t]);
+      if (runs != width) {
+        for (size_t run = first * runs; run < (first + count) * runs; ++run) {
+          std::fill_n(into + run * (width / runs), width / runs, gate[run]);
+        }
         gates = into;
       }
       ubatch_.Gate(step.activation, step.limit, gates + at, up + at, count * width, into + at);
@@ -366,6 +328,21 @@ class LayerRun {
         .sink = step.sinks == kNone ? -__builtin_inff() : ubatch_.Weight(step.sinks).Values()[head],
         .summaries = step.summaries == kNone ? nullptr : ubatch_.Rows(step.summaries) + key_at,
         .ratio = step.ratio,
+        .sinks = step.token_sinks == kNone ? nullptr : RowOf(ubatch_, step.token_sinks, token) + head,
+        .sink_stride = step.heads,
+        .relative = FindRelativeBias(step, head, token),
+    };
+  }
+
+  RelativeBias FindRelativeBias(const AttentionStep& step, size_t head, size_t token) const {
+    if (step.relative == kNone) return {};
+    const WeightSpec& table = ubatch_.layer.spec.weights[step.distances];
+    return {
+        .width = table.columns,
+        .queries = RowOf(ubatch_, step.relative, token) + head * table.columns,
+        .stride = ubatch_.Width(step.relative),
+        .table = ubatch_.Weight(step.distances).Values(),
+        .rows = table.rows,
     };
   }
 

@@ -133,6 +133,16 @@ struct ScaleStep {
   Index into;
   float factor;
 };
+struct LogScaleStep {
+  Index into;
+  float rate;
+  size_t floor;
+};
+struct ClipStep {
+  Index into;
+  size_t width;
+  float limit;
+};
 struct MultiplyStep {
   Index into;
   Index weight;
@@ -188,6 +198,8 @@ struct UnpairStep {
   Index from;
   size_t width;
 };
+// Of a relative query. Models have 16.
+inline constexpr size_t kRelativeWidthMax = 64;
 struct AttentionStep {
   Index into;
   Index queries;
@@ -202,6 +214,10 @@ struct AttentionStep {
   // As a PoolStep leaves them.
   Index summaries = kNone;
   size_t ratio = 1;
+  Index token_sinks = kNone;  // A register, in place of `sinks`.
+  // Both or neither: a register of short queries, and a weight with a row for each distance.
+  Index relative = kNone;
+  Index distances = kNone;
 };
 // Of each `run` numbers those from `first` on, `width` of them.
 struct TakeStep {
@@ -217,6 +233,8 @@ struct ConvolveStep {
   Index into;
   Index weight;
   size_t dilation = 1;
+  bool is_linear = false;
+  Index token_taps = kNone;  // A register of (heads, taps).
 };
 // `into` holds the values before.
 struct DeltaStep {
@@ -227,8 +245,20 @@ struct DeltaStep {
   Index strengths;
   Index weight;
   size_t width;
+  bool is_grouped = false;
+  float lower_bound = 0;  // If not 0, `decays` is as wide as `into`.
 };
-// `gate` may have one number for a whole token.
+// `into` holds the input before.
+struct ScanStep {
+  Index into;
+  Index queries;
+  Index keys;
+  Index steps;
+  Index weight;
+  Index skip;
+  size_t width;
+};
+// `gate` may have one number for each run of `up`.
 struct GateStep {
   Index into;
   Index gate;
@@ -274,6 +304,15 @@ struct MixStep {
   Index shares;
   size_t width;
 };
+// Shares are put on the stack. Models have up to 5 states.
+inline constexpr size_t kDepthMax = 64;
+// `from` has runs as wide as `into`.
+struct DepthAttentionStep {
+  Index into;
+  Index from;
+  Index weight;
+  size_t row;
+};
 // In place on `streams` numbers a token, or on streams + streams + streams * streams.
 struct ConnectStep {
   Index into;
@@ -291,6 +330,8 @@ struct PoolStep {
   Index gate;
   Index weight;
 };
+// What an expert does between its matmuls: a gate with an Activation, situ, or relu2 without a gate.
+enum class ExpertForm : uint32_t { kGated, kSitu, kRelu2 };
 struct ExpertsStep {
   Index into;
   Index from;
@@ -311,6 +352,13 @@ struct ExpertsStep {
   // added.
   Index hidden = kNone;
   float limit = 0;  // As that of a GateStep.
+  ExpertForm form = ExpertForm::kGated;
+  // The softcaps of situ.
+  float gate_cap = 0;
+  float up_cap = 0;
+
+  // Matrices that `gate_up` has for each expert.
+  size_t Parts() const { return form == ExpertForm::kRelu2 ? 1 : 2; }
 };
 struct AddStep {
   Index into;
@@ -343,7 +391,8 @@ using Step = std::variant<NormStep, ScaleStep, MultiplyStep, BiasStep, MatmulSte
                           RopeStep, UnpairStep, AttentionStep, GateStep, RouteStep, ExpertsStep,
                           TakeStep, ConvolveStep, DeltaStep, AddStep, LossStep, CompareStep,
                           GramStep, PutStep, ChooseStep, ApplyStep, DotStep, MixStep, ConnectStep,
-                          PoolStep, HeadGramStep>;
+                          PoolStep, HeadGramStep, LogScaleStep, ClipStep, ScanStep,
+                          DepthAttentionStep>;
 
 struct LayerSpec {
   std::vector<RegisterSpec> registers;

@@ -26,6 +26,19 @@ void Scale(const Ubatch& ubatch, Index scale, size_t expert, size_t count, float
   if (scale != kNone) ubatch.forward.scale(ubatch.Weight(scale).Values()[expert], count, row);
 }
 
+void Activate(const Ubatch& ubatch, const ExpertsStep& step, const float* gate, const float* up,
+              size_t count, float* into) {
+  switch (step.form) {
+    case ExpertForm::kGated:
+      return ubatch.Gate(step.activation, step.limit, gate, up, count, into);
+    case ExpertForm::kSitu:
+      return ubatch.forward.situ_gate(step.gate_cap, step.up_cap, gate, up, count, into);
+    case ExpertForm::kRelu2:
+      memcpy(into, up, count * sizeof(float));
+      return ubatch.forward.apply(Function::kRelu2, count, into);
+  }
+}
+
 }  // namespace
 
 ExpertSteps::Shape ExpertSteps::ShapeOf(const Ubatch& ubatch, const ExpertsStep& step) {
@@ -71,7 +84,7 @@ void ExpertSteps::Reserve(const Ubatch& ubatch, const ExpertsStep& step) {
   Raise(sizes_.segments, segments);
   Raise(sizes_.spans, CeilDivide(shape.batch_rows, shape.span) + segments);
   Raise(sizes_.span_tokens, shape.span);
-  Raise(sizes_.both_numbers, shape.batch_rows * 2 * shape.inner);
+  Raise(sizes_.both_numbers, shape.batch_rows * step.Parts() * shape.inner);
   Raise(sizes_.gated_numbers, shape.batch_rows * shape.inner);
   Raise(sizes_.out_numbers, shape.batch_rows * shape.hidden);
   Raise(sizes_.up_bytes, shape.up_bytes);
@@ -214,7 +227,7 @@ void ExpertSteps::RunBatch(RunningUbatch& ubatch, const ExpertsStep& step, const
   const float* const from = ubatch.Rows(step.from);
   Collect(ubatch, step.statistics[0], shape.hidden,
           [&](size_t row) { return from + token_of_[first_row_ + row] * shape.hidden; });
-  Multiply(ubatch, shape, ubatch.Weight(step.gate_up), 2 * shape.inner, &Span::up, both_);
+  Multiply(ubatch, shape, ubatch.Weight(step.gate_up), step.Parts() * shape.inner, &Span::up, both_);
   GateAndPack(ubatch, step, shape);
   Collect(ubatch, step.statistics[1], shape.inner,
           [&](size_t row) { return gated_ + row * shape.inner; });
@@ -246,12 +259,13 @@ void ExpertSteps::GateAndPack(RunningUbatch& ubatch, const ExpertsStep& step, co
     const float** const rows = rows_ + member * sizes_.span_tokens;
     for (size_t t = 0; t < span.count; ++t) {
       const size_t row = span.first + t;
-      float* const gate = both_ + row * 2 * inner;
+      float* const gate = both_ + row * step.Parts() * inner;
+      float* const up = gate + (step.Parts() - 1) * inner;
       Scale(ubatch, step.gate_scale, span.segment->expert, inner, gate);
-      Scale(ubatch, step.up_scale, span.segment->expert, inner, gate + inner);
+      Scale(ubatch, step.up_scale, span.segment->expert, inner, up);
       AddBias(ubatch, step.gate_bias, span.segment->expert, gate);
-      AddBias(ubatch, step.up_bias, span.segment->expert, gate + inner);
-      ubatch.Gate(step.activation, step.limit, gate, gate + inner, inner, gated_ + row * inner);
+      AddBias(ubatch, step.up_bias, span.segment->expert, up);
+      Activate(ubatch, step, gate, up, inner, gated_ + row * inner);
       rows[t] = gated_ + row * inner;
     }
     PackInput(*shape.down, ubatch.Weight(step.down), rows, span.count, span.down);

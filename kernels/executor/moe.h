@@ -101,7 +101,7 @@ class ExpertSteps {
   Segment* segments_ = nullptr;
   Span* spans_ = nullptr;
   const float** rows_ = nullptr;  // (members, span_tokens)
-  float* both_ = nullptr;         // (batch_rows, 2 * inner)
+  float* both_ = nullptr;         // (batch_rows, parts * inner)
   float* gated_ = nullptr;        // (batch_rows, inner)
   float* out_ = nullptr;          // (batch_rows, hidden)
   uint8_t* packed_up_ = nullptr;

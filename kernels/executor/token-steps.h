@@ -1,5 +1,5 @@
 // Runs the steps that need no scratch memory and combine the numbers of a token or of a block of
-// tokens: routing by scores, residual streams and pooling. DET-1.md §9, §15 and §16.
+// tokens: clipping, routing by scores, residual streams and pooling. DET-1.md §5, §9, §11, §15 and §16.
 //
 // Part of executor.cpp, split out for length.
 #ifndef QUANTD_EXECUTOR_TOKEN_STEPS_H_
@@ -44,6 +44,40 @@ void RunStep(RunningUbatch& ubatch, const PutStep& step) {
   ForEachToken(ubatch, ubatch.Width(step.from), [&](size_t token) {
     for (size_t run = token * runs; run < (token + 1) * runs; ++run) {
       std::copy_n(from + run * step.width, step.width, into + run * step.run);
+    }
+  });
+}
+
+// The natural logarithm of t >= 1, as the log scale of §11 takes it.
+double Logarithm(double t) {
+  double halvings = 0;
+  for (; t >= 2; t /= 2) ++halvings;
+  const double z = (t - 1) / (t + 1);
+  double sum = 0;
+  for (int k = 39; k >= 1; k -= 2) sum = 1.0 / k + sum * (z * z);
+  return halvings * 0x1.62e42fefa39efp-1 + 2 * z * sum;
+}
+
+void RunStep(RunningUbatch& ubatch, const LogScaleStep& step) {
+  if (ubatch.positions <= step.floor) return;
+  const size_t width = ubatch.Width(step.into);
+  ForEachToken(ubatch, width, [&](size_t token) {
+    const size_t position = token % ubatch.positions;
+    if (position < step.floor) return;
+    const double ratio = static_cast<double>(position + 1) / static_cast<double>(step.floor);
+    const double factor = 1 + static_cast<double>(step.rate) * Logarithm(ratio);
+    ubatch.forward.scale(static_cast<float>(factor), width, RowOf(ubatch, step.into, token));
+  });
+}
+
+void RunStep(RunningUbatch& ubatch, const ClipStep& step) {
+  const size_t width = ubatch.Width(step.into);
+  ForEachToken(ubatch, width, [&](size_t token) {
+    float* const row = RowOf(ubatch, step.into, token);
+    for (float* run = row; run < row + width; run += step.width) {
+      const float length = __builtin_sqrtf(ubatch.forward.dot(run, run, step.width));
+      const float factor = step.limit / (length + 1e-6f);
+      if (factor < 1) ubatch.forward.scale(factor, step.width, run);
     }
   });
 }
@@ -108,6 +142,33 @@ void RunStep(RunningUbatch& ubatch, const MixStep& step) {
         const float share = shares == nullptr ? 1.0f : shares[i * results + j];
         ubatch.forward.add_weighted(from + i * step.width, share, step.width, sum);
       }
+    }
+  });
+}
+
+void RunStep(RunningUbatch& ubatch, const DepthAttentionStep& step) {
+  const ForwardKernels& forward = ubatch.forward;
+  const size_t width = ubatch.Width(step.into);
+  const size_t count = ubatch.Width(step.from) / width;
+  const float* const query = ubatch.Weight(step.weight).Values() + step.row * width;
+  const float root = __builtin_sqrtf(static_cast<float>(width));
+  ForEachToken(ubatch, count * width, [&](size_t token) {
+    const float* const states = RowOf(ubatch, step.from, token);
+    float shares[kDepthMax];
+    float most = -__builtin_inff();
+    for (size_t i = 0; i < count; ++i) {
+      shares[i] = forward.dot(states + i * width, query, width) / root;
+      most = most > shares[i] ? most : shares[i];
+    }
+    float total = 0.0f;
+    for (size_t i = 0; i < count; ++i) {
+      shares[i] = forward.exp(shares[i] - most);
+      total += shares[i];
+    }
+    float* const sum = RowOf(ubatch, step.into, token);
+    std::fill_n(sum, width, 0.0f);
+    for (size_t i = 0; i < count; ++i) {
+      forward.add_weighted(states + i * width, shares[i] / total, width, sum);
     }
   });
 }

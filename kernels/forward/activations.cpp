@@ -24,6 +24,26 @@ QUANTD_LANE Float<W> Clamped(Float<W> gate, Float<W> up) {
   return g / (one + Exp(F::Set(-1.702f) * g)) * (u + one);
 }
 
+// Near 0 the quotient would lose its digits, so a series takes its place.
+template <int W>
+QUANTD_LANE Float<W> Tanh(Float<W> x) {
+  using F = Float<W>;
+  const F one = F::Set(1.0f);
+  const F two = F::Set(2.0f);
+  const F square = x * x;
+  F p = Fma(F::Set(62.0f / 2835.0f), square, F::Set(-17.0f / 315.0f));
+  p = Fma(p, square, F::Set(2.0f / 15.0f));
+  p = Fma(p, square, F::Set(-1.0f / 3.0f));
+  p = Fma(p, square, one);
+  return Select(Magnitude(x) < F::Set(0.25f), p * x, one - two / (one + Exp(two * x)));
+}
+
+template <int W>
+QUANTD_LANE Float<W> Relu2(Float<W> x) {
+  const Float<W> zero = Float<W>::Set(0.0f);
+  return Select(x < zero, zero, x * x);
+}
+
 // A NaN stays a NaN.
 template <int W>
 QUANTD_LANE Float<W> SignedRoot(Float<W> x) {
@@ -115,6 +135,10 @@ void Gate(Activation activation, const float* gate, const float* up, size_t coun
       return each([](auto g, auto u) { return Sigmoid(g) * u; });
     case Activation::kClamped:
       return each([](auto g, auto u) { return Clamped(g, u); });
+    case Activation::kIdentity:
+      return each([](auto g, auto u) { return g * u; });
+    case Activation::kTanh:
+      return each([](auto g, auto u) { return Tanh(g) * u; });
   }
 }
 
@@ -153,6 +177,17 @@ void LimitedGate(float limit, const float* gate, const float* up, size_t count, 
   });
 }
 
+void SituGate(float gate_cap, float up_cap, const float* gate, const float* up, size_t count,
+              float* into) {
+  ForColumns(count, [=]<int W>(Width<W>, size_t i) {
+    using F = Float<W>;
+    const F g = F::Load(gate + i);
+    const F capped_gate = F::Set(gate_cap) * Tanh(g / F::Set(gate_cap));
+    const F capped_up = F::Set(up_cap) * Tanh(F::Load(up + i) / F::Set(up_cap));
+    (capped_gate * Sigmoid(g) * capped_up).Store(into + i);
+  });
+}
+
 void Apply(Function function, size_t count, float* values) {
   const auto each = [=](auto applied) {
     ForColumns(count, [=]<int W>(Width<W>, size_t i) {
@@ -166,6 +201,10 @@ void Apply(Function function, size_t count, float* values) {
       return each([](auto x) { return Sqrt(Softplus(x)); });
     case Function::kSignedRoot:
       return each([](auto x) { return SignedRoot(x); });
+    case Function::kSilu:
+      return each([](auto x) { return Silu(x); });
+    case Function::kRelu2:
+      return each([](auto x) { return Relu2(x); });
   }
 }
 

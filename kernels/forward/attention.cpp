@@ -158,6 +158,55 @@ QUANTD_LANE void ScoreBlock(const Block& block) {
   }
 }
 
+// The relative bias of a block, with queries and distances along the lanes.
+class Distances {
+ public:
+  static size_t Floats(size_t keys, size_t width) { return width * (kQueries + Stride(keys)); }
+
+  QUANTD_LANE Distances(const Block& block, float* scratch)
+      : block_(block),
+        width_(block.head.relative.width),
+        stride_(Stride(block.head.positions)),
+        queries_(scratch),
+        table_(scratch + width_ * kQueries) {
+    const RelativeBias& bias = block.head.relative;
+    // Lanes reach less than W past the distances that their block sees, on either side.
+    const size_t end = block.first + block.count - block.keys.start + 2 * W;
+    for (size_t c = 0; c < width_; ++c) {
+      for (size_t q = 0; q < kQueries; ++q) {
+        const size_t position = block.first + Smaller(q, block.count - 1);
+        queries_[c * kQueries + q] = bias.queries[position * bias.stride + c];
+      }
+      for (size_t at = 0; at < end; ++at) {
+        const bool has_row = at >= W && at - W < bias.rows;
+        table_[c * stride_ + at] = has_row ? bias.table[(at - W) * width_ + c] : 0.0f;
+      }
+    }
+  }
+
+  QUANTD_LANE bool IsEmpty() const { return width_ == 0; }
+
+  // Of W queries, from `start` in their block.
+  QUANTD_LANE Float<W> Bias(size_t start, size_t key) const {
+    const float* const row = table_ + (W + block_.first + start - key);
+    Float<W> sum = Float<W>::Set(0.0f);
+    for (size_t c = 0; c < width_; ++c) {
+      const Float<W> query = Float<W>::Load(queries_ + c * kQueries + start);
+      sum = Fma(Float<W>::Load(row + c * stride_), query, sum);
+    }
+    return sum;
+  }
+
+ private:
+  static size_t Stride(size_t keys) { return keys + 2 * W; }
+
+  const Block& block_;
+  const size_t width_;
+  const size_t stride_;
+  float* const queries_;  // (width, kQueries)
+  float* const table_;    // (width, stride); distance n is at W + n.
+};
+
 // Which of W queries, the first of which is `query`, see a key.
 struct Sight {
   Int<W> newest;  // The last key that each one sees; -1 if none.
@@ -186,18 +235,23 @@ class Scores {
  public:
   QUANTD_LANE Scores(const Block& block, size_t start)
       : block_(block),
+        start_(start),
         sight_(block.first + start, block.set),
         keys_(KeysOf(block.set, block.first + start,
                      block.first + Smaller(start + W, block.count) - 1)),
         scores_(block.scores + start) {}
 
   // Returns the largest of `most` and the visible ones.
-  QUANTD_LANE Float<W> Scale(Float<W> most) const {
+  QUANTD_LANE Float<W> Scale(Float<W> most, const Distances& distances) const {
     const float scale = block_.head.scale;
     for (size_t key = keys_.start; key < keys_.end; ++key) {
       Float<W> score = Float<W>::Load(At(key));
       if (scale != 1.0f) {
         score = score * Float<W>::Set(scale);
+        score.Store(At(key));
+      }
+      if (!distances.IsEmpty()) {
+        score = score + distances.Bias(start_, key);
         score.Store(At(key));
       }
       most = Select(sight_.Hides(key), most, Max(most, score));
@@ -221,17 +275,29 @@ class Scores {
   QUANTD_LANE float* At(size_t key) const { return scores_ + (key - first_key_) * kScoreStride; }
 
   const Block& block_;
+  const size_t start_;
   const Sight sight_;
   const Range keys_;
   float* const scores_;
   const size_t first_key_ = block_.keys.start;
 };
 
+QUANTD_LANE Float<W> LoadSinks(const Block& block, size_t start) {
+  const AttentionHead& head = block.head;
+  if (head.sinks == nullptr) return Float<W>::Set(head.sink);
+  float sinks[W];
+  for (size_t l = 0; l < W; ++l) {
+    sinks[l] = head.sinks[(block.first + Smaller(start + l, block.count - 1)) * head.sink_stride];
+  }
+  return Float<W>::Load(sinks);
+}
+
 // Scores of W queries become e; `sums` gets S.
-QUANTD_LANE void SoftmaxLanes(const Block* blocks, size_t sets, size_t start, float* sums) {
-  const Float<W> sink = Float<W>::Set(blocks->head.sink);
+QUANTD_LANE void SoftmaxLanes(const Block* blocks, size_t sets, const Distances& distances,
+                              size_t start, float* sums) {
+  const Float<W> sink = LoadSinks(*blocks, start);
   Float<W> most = sink;
-  for (size_t s = 0; s < sets; ++s) most = Scores(blocks[s], start).Scale(most);
+  for (size_t s = 0; s < sets; ++s) most = Scores(blocks[s], start).Scale(most, distances);
   Float<W> lanes[kSumLanes];
   for (int l = 0; l < kSumLanes; ++l) lanes[l] = Float<W>::Set(0.0f);
   for (size_t s = 0; s < sets; ++s) Scores(blocks[s], start).Exponentiate(most, lanes);
@@ -330,17 +396,18 @@ size_t ScoreFloats(size_t keys) { return (keys + kScoreKeys) * kScoreStride; }
 
 }  // namespace
 
-size_t AttentionScratch(size_t keys, size_t width) {
+size_t AttentionScratch(size_t keys, size_t width, size_t relative_width) {
   // Each set of keys may end in a part of a tile.
   return PanelFloats(width) + kTileFloats + kValueFloats + kOutputFloats + ScoreFloats(keys) +
-         ScoreFloats(0);
+         ScoreFloats(0) + Distances::Floats(keys, relative_width);
 }
 
 void Attention(const AttentionHead& head, size_t first, size_t count, float* scratch) {
   float* const tile = scratch + PanelFloats(head.width);
   float* const values = tile + kTileFloats;
   float* const outputs = values + kValueFloats;
-  float* const scores = outputs + kOutputFloats;
+  float* const relative = outputs + kOutputFloats;
+  float* const scores = relative + Distances::Floats(head.positions, head.relative.width);
   const KeySet own = {head.keys, head.values, head.key_stride, head.window, 1};
   const KeySet summaries = {head.summaries, head.summaries, head.ratio * head.key_stride, 0,
                             head.ratio};
@@ -358,7 +425,10 @@ void Attention(const AttentionHead& head, size_t first, size_t count, float* scr
     alignas(64) float sums[kQueries];
     // A copy, which stores of numbers cannot alias.
     for (size_t s = 0; s < sets; ++s) ScoreBlock(Block(blocks[s]));
-    for (size_t lanes = 0; lanes < queries; lanes += W) SoftmaxLanes(blocks, sets, lanes, sums);
+    const Distances distances(*blocks, relative);
+    for (size_t lanes = 0; lanes < queries; lanes += W) {
+      SoftmaxLanes(blocks, sets, distances, lanes, sums);
+    }
     AddValues(blocks, sets, sums);
   }
 }

@@ -9,6 +9,7 @@
 #include "simd/fp-environment.h"
 #include "forward/forward-digest.h"
 #include "forward/forward-samples.h"
+#include "forward/sequence-self-test.h"
 
 namespace quantd {
 namespace {
@@ -23,22 +24,7 @@ const Stored kStored[] = {
 #include "forward-hashes.inc"
 };
 
-using Floats = std::vector<float>;
 using Hash = void (*)(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest);
-
-// Whole vectors of every width, and what is left over.
-constexpr size_t kCounts[] = {1, 7, 16, 37, 70};
-
-constexpr Spread kAroundOne = {120, 14};
-constexpr Spread kSubnormal = {0, 3};
-// So near each other that the order of a sum shows.
-constexpr Spread kEven = {126, 2};
-// The squares of these reach below the last bit of a fixed point.
-constexpr Spread kSmall = {90, 20};
-// Squares of these are infinite.
-constexpr Spread kHuge = {200, 40};
-// Below and above the 2^-55 of mode B.
-constexpr Spread kTiny = {62, 20};
 
 void HashExp(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
   const uint32_t kEdges[] = {0,          0x80000000, 0xC2AE0000, 0xC2AE0001, 0x42B00000,
@@ -104,10 +90,6 @@ struct Shape {
   size_t ratio = 0;  // Of summaries, if there are any.
 };
 
-// Of queries and keys: scores of about the same size, of which many count; or one counts alone.
-constexpr Spread kBlunt = {122, 6};
-constexpr Spread kSharp = {126, 6};
-
 void HashHead(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest,
               const Shape& shape, const Spread& spread, const Spread& of_values) {
   // Jobs of attention begin at multiples of this.
@@ -119,7 +101,8 @@ void HashHead(const ForwardKernels& kernels, ForwardSamples& samples, Digest& di
   const Floats keys = samples.Numbers(positions * stride, spread);
   const Floats values = samples.Numbers(positions * stride, of_values);
   const Floats summaries = samples.Numbers(ratio == 0 ? 0 : positions * stride, spread);
-  Floats scratch(kernels.attention_scratch(positions + (ratio == 0 ? 0 : positions / ratio), width));
+  const size_t blocks = ratio == 0 ? 0 : positions / ratio;
+  Floats scratch(kernels.attention_scratch(positions + blocks, width, 0));
   AttentionHead head = {queries.data(), stride,    keys.data(), values.data(), stride, queries.data(),
                         stride,         positions, width,       window,        scale,  sink};
   if (ratio != 0) {
@@ -155,34 +138,6 @@ void HashSinks(const ForwardKernels& kernels, ForwardSamples& samples, Digest& d
   for (const float sink : {-100.0f, -1.5f, 0.25f, 3.0f, 100.0f}) {
     HashHead(kernels, samples, digest, {19, 6, 0, 0.5f, sink}, kBlunt, kUsual);
     HashHead(kernels, samples, digest, {67, 6, 3, 0.5f, sink}, kSharp, kUsual);
-  }
-}
-
-void HashConvolve(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
-  constexpr size_t kPositions = 6;
-  for (const size_t taps : {1, 4, 8}) {
-    for (const size_t columns : kCounts) {
-      Floats rows = samples.Numbers(kPositions * (columns + 2), kUsual);
-      const Floats weights = samples.Numbers(columns * taps, kUsual);
-      kernels.convolve(weights.data(), taps, kPositions, columns, rows.data(), columns + 2);
-      digest.Add(rows);
-    }
-  }
-}
-
-void HashDelta(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
-  for (const float rate : {-0.03125f, -1.5f}) {
-    // The widest has whole tiles, a vector and single columns in every instruction set.
-    for (const size_t width : {1, 7, 37, 85}) {
-      const size_t positions = width < 8 ? 100 : 4;
-      const Floats queries = samples.Numbers(positions * (width + 1), kBlunt);
-      const Floats keys = samples.Numbers(positions * (width + 1), {120, 6});
-      Floats values = samples.Numbers(positions * (width + 3), kUsual);
-      const Floats gates = samples.Numbers(positions * 2, kAroundOne);
-      kernels.delta({queries.data(), keys.data(), width + 1, values.data(), width + 3, gates.data(),
-                     gates.data() + 1, 2, positions, width, rate});
-      digest.Add(values);
-    }
   }
 }
 
@@ -318,9 +273,18 @@ void HashLimited(const ForwardKernels& kernels, ForwardSamples& samples, Digest&
   }
 }
 
+void HashSitu(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
+  for (const Spread& spread : {kUsual, kAroundOne, kFinite}) {
+    Floats gate = samples.Numbers(70, spread);
+    const Floats up = samples.Numbers(70, spread);
+    kernels.situ_gate(4.0f, 25.0f, gate.data(), up.data(), gate.size(), gate.data());
+    digest.Add(gate);
+  }
+}
+
+template <Function... functions>
 void HashApply(const ForwardKernels& kernels, ForwardSamples& samples, Digest& digest) {
-  for (const Function function :
-       {Function::kSigmoid, Function::kRootSoftplus, Function::kSignedRoot}) {
+  for (const Function function : {functions...}) {
     for (const Spread& spread : {kUsual, kAroundOne, kFinite}) {
       Floats values = samples.Numbers(70, spread);
       kernels.apply(function, values.size(), values.data());
@@ -444,13 +408,21 @@ const Operation kOperations[] = {
     {"convolve", HashConvolve},
     {"delta", HashDelta},
     {"limited", HashLimited},
-    {"apply", HashApply},
+    {"apply", HashApply<Function::kSigmoid, Function::kRootSoftplus, Function::kSignedRoot>},
     {"choose", HashChoose},
     {"sinkhorn", HashSinkhorn},
     {"dot", HashDot},
     {"pool", HashPool},
     {"summaries", HashSummaries},
     {"decode", HashDecode},
+    {"identity", HashGate<Activation::kIdentity>},
+    {"tanh", HashGate<Activation::kTanh>},
+    {"situ", HashSitu},
+    {"activate", HashApply<Function::kSilu, Function::kRelu2>},
+    {"linear convolve", HashLinearConvolve},
+    {"channel delta", HashChannelDelta},
+    {"scan", HashScan},
+    {"relative attention", HashRelativeAttention},
 };
 
 constexpr uint32_t kOperationCount = sizeof kOperations / sizeof kOperations[0];

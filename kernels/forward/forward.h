@@ -79,7 +79,16 @@ struct IntegerKernels {
 // What four bits stand for: −8 to 7, or twice a number of E2M1.
 enum class Nibbles : uint32_t { kInt4, kE2M1 };
 
-enum class Activation : uint32_t { kGelu, kSilu, kSigmoid, kClamped };
+enum class Activation : uint32_t { kGelu, kSilu, kSigmoid, kClamped, kIdentity, kTanh };
+
+// The bias of a score by the distance of its key, §8.
+struct RelativeBias {
+  size_t width = 0;  // 0: there is no bias.
+  const float* queries = nullptr;
+  size_t stride = 0;
+  const float* table = nullptr;  // (rows, width)
+  size_t rows = 0;
+};
 
 // What attention over one head of one chunk needs, §8.
 struct AttentionHead {
@@ -99,9 +108,13 @@ struct AttentionHead {
   // b * ratio * key_stride.
   const float* summaries = nullptr;
   size_t ratio = 1;
+  // If not null: the sink of each position, in place of `sink`.
+  const float* sinks = nullptr;
+  size_t sink_stride = 0;
+  RelativeBias relative = {};
 };
 
-enum class Function : uint32_t { kSigmoid, kRootSoftplus, kSignedRoot };
+enum class Function : uint32_t { kSigmoid, kRootSoftplus, kSignedRoot, kSilu, kRelu2 };
 
 // These are put on the stack. Models have up to 512 experts, 4 streams and blocks of 128.
 inline constexpr size_t kRankedMax = 4096;
@@ -131,6 +144,20 @@ inline constexpr size_t kTapsMax = 8;
 inline constexpr size_t kConvolvedColumns = 512;
 inline constexpr size_t kDeltaWidthMax = 256;
 
+// At most kConvolvedColumns columns of one chunk, convolved in place, §13.
+struct Convolution {
+  const float* weights;  // (columns, taps)
+  size_t taps;
+  size_t positions;
+  size_t columns;
+  float* rows;
+  size_t stride;
+  bool is_linear = false;
+  // If not null: taps of each position, which all of these columns share.
+  const float* token_taps = nullptr;
+  size_t token_stride = 0;
+};
+
 // What the recurrence over one head of one chunk needs, §13.
 struct DeltaHead {
   const float* queries;
@@ -144,6 +171,24 @@ struct DeltaHead {
   size_t positions;
   size_t width;
   float rate;
+  // If not 0, a position has `width` decays, and those of the next are `value_stride` apart.
+  float lower_bound = 0;
+};
+
+// What the selective scan over one head of one chunk needs, §13.
+struct ScanHead {
+  const float* queries;  // C
+  const float* keys;     // B
+  size_t key_stride;     // Of both.
+  float* values;         // They become the outputs.
+  size_t value_stride;
+  const float* steps;  // One number a position.
+  size_t step_stride;
+  size_t positions;
+  size_t width;  // Of keys and queries: at most kDeltaWidthMax.
+  size_t columns;
+  float rate;
+  float skip;
 };
 
 struct ForwardKernels {
@@ -179,18 +224,21 @@ struct ForwardKernels {
   // 2.
   void (*rope)(float* row, size_t heads, size_t width, const float* cosine, const float* sine);
   // Floats of scratch that attention over this many keys wants, summaries included.
-  size_t (*attention_scratch)(size_t keys, size_t width);
+  size_t (*attention_scratch)(size_t keys, size_t width, size_t relative_width);
   // §8, queries [first, first + count) of one head; first is a multiple of 64.
   void (*attention)(const AttentionHead& head, size_t first, size_t count, float* scratch);
-  // §13, in place on at most kConvolvedColumns columns of one chunk; weights (columns, taps).
-  void (*convolve)(const float* weights, size_t taps, size_t positions, size_t columns, float* rows,
-                   size_t stride);
+  // §13.
+  void (*convolve)(const Convolution& convolution);
   void (*delta)(const DeltaHead& head);
+  void (*scan)(const ScanHead& head);
   // §3, element by element; into may be either.
   void (*gate)(Activation activation, const float* gate, const float* up, size_t count,
                float* into);
   // §3, silu with a limit.
   void (*limited_gate)(float limit, const float* gate, const float* up, size_t count, float* into);
+  // §3, situ.
+  void (*situ_gate)(float gate_cap, float up_cap, const float* gate, const float* up, size_t count,
+                    float* into);
   // §3, in place.
   void (*apply)(Function function, size_t count, float* values);
   // §9, one token: the experts with the best scores, ascending; and the weights of any experts.

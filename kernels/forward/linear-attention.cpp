@@ -1,6 +1,6 @@
-// Linear attention: the convolution and recurrence along a chunk, DET-1.md §13.
+// Linear attention: the convolution and the recurrences along a chunk, DET-1.md §13.
 //
-// Lanes are columns in both operations, and no column sees another.
+// Lanes are columns in all of them, and no column sees another.
 #include "forward/forward-lanes.h"
 #include "forward/ops.h"
 
@@ -12,6 +12,25 @@ namespace {
 constexpr int kTileVectors = 4;
 constexpr size_t kLineFloats = 16;
 
+// Row i of the state decays by kept(i) and gets key[i] times `news`; `sums` is what the query reads.
+template <int W, int kVectors, typename Kept>
+QUANTD_LANE void UpdateTile(const float* key, const float* query, size_t width,
+                            const Float<W>* news, Float<W>* state, Float<W>* sums, Kept kept) {
+  using F = Float<W>;
+  for (int v = 0; v < kVectors; ++v) sums[v] = F::Set(0.0f);
+  for (size_t i = 0; i < width; ++i) {
+    const F k = F::Set(key[i]);
+    const F q = F::Set(query[i]);
+    const F decay = F::Set(kept(i));
+#pragma GCC unroll 4
+    for (int v = 0; v < kVectors; ++v) {
+      const F next = Fma(k, news[v], decay * state[i * kVectors + v]);
+      state[i * kVectors + v] = next;
+      sums[v] = Fma(next, q, sums[v]);
+    }
+  }
+}
+
 // One position: `state` is (width, kVectors), and its values become its outputs.
 template <int W, int kVectors>
 QUANTD_LANE void StepTile(const DeltaHead& head, size_t position, Float<W>* state, float* values) {
@@ -20,7 +39,7 @@ QUANTD_LANE void StepTile(const DeltaHead& head, size_t position, Float<W>* stat
   const float* const query = head.queries + position * head.key_stride;
   const float* const key = head.keys + position * head.key_stride;
   const size_t at = position * head.gate_stride;
-  const F kept = F::Set(Exp(Float<1>{head.rate} * Softplus(Float<1>{head.decays[at]})).v);
+  const float kept = Exp(Float<1>{head.rate} * Softplus(Float<1>{head.decays[at]})).v;
   const F strength = F::Set(Sigmoid(Float<1>{head.strengths[at]}).v);
   F sums[kVectors];
   F news[kVectors];
@@ -30,26 +49,65 @@ QUANTD_LANE void StepTile(const DeltaHead& head, size_t position, Float<W>* stat
     for (int v = 0; v < kVectors; ++v) sums[v] = Fma(state[i * kVectors + v], k, sums[v]);
   }
   for (int v = 0; v < kVectors; ++v) {
-    news[v] = strength * Fma(Negate(kept), sums[v], F::Load(values + v * W));
-    sums[v] = F::Set(0.0f);
+    news[v] = strength * Fma(F::Set(-kept), sums[v], F::Load(values + v * W));
   }
-  for (size_t i = 0; i < width; ++i) {
-    const F k = F::Set(key[i]);
-    const F q = F::Set(query[i]);
-    for (int v = 0; v < kVectors; ++v) {
-      const F next = Fma(k, news[v], kept * state[i * kVectors + v]);
-      state[i * kVectors + v] = next;
-      sums[v] = Fma(next, q, sums[v]);
-    }
-  }
+  UpdateTile<W, kVectors>(key, query, width, news, state, sums, [=](size_t) { return kept; });
   for (int v = 0; v < kVectors; ++v) sums[v].Store(values + v * W);
 }
 
-// As many whole tiles as there are from `column` on; returns the column after them.
+// A head with a decay for each row of its state.
+struct ChannelDeltaHead : DeltaHead {};
+
 template <int W, int kVectors>
-size_t RunTiles(const DeltaHead& head, size_t column) {
+QUANTD_LANE void StepTile(const ChannelDeltaHead& head, size_t position, Float<W>* state,
+                          float* values) {
+  using F = Float<W>;
+  const size_t width = head.width;
+  const float* const query = head.queries + position * head.key_stride;
+  const float* const key = head.keys + position * head.key_stride;
+  const float* const decays = head.decays + position * head.value_stride;
+  float kept[kDeltaWidthMax];
+  ForColumns(width, [&]<int V>(Width<V>, size_t i) {
+    const Float<V> share = Sigmoid(Float<V>::Set(-head.rate) * Float<V>::Load(decays + i));
+    Exp(Float<V>::Set(head.lower_bound) * share).Store(kept + i);
+  });
+  const F strength = F::Set(Sigmoid(Float<1>{head.strengths[position * head.gate_stride]}).v);
+  F sums[kVectors];
+  F news[kVectors];
+  for (int v = 0; v < kVectors; ++v) sums[v] = F::Set(0.0f);
+  for (size_t i = 0; i < width; ++i) {
+    const F k = F::Set(key[i]);
+    const F decay = F::Set(kept[i]);
+    for (int v = 0; v < kVectors; ++v) sums[v] = Fma(decay * state[i * kVectors + v], k, sums[v]);
+  }
+  for (int v = 0; v < kVectors; ++v) {
+    news[v] = strength * (F::Load(values + v * W) - sums[v]);
+  }
+  UpdateTile<W, kVectors>(key, query, width, news, state, sums, [&](size_t i) { return kept[i]; });
+  for (int v = 0; v < kVectors; ++v) sums[v].Store(values + v * W);
+}
+
+template <int W, int kVectors>
+QUANTD_LANE void StepTile(const ScanHead& head, size_t position, Float<W>* state, float* values) {
+  using F = Float<W>;
+  const Float<1> step = Softplus(Float<1>{head.steps[position * head.step_stride]});
+  const float kept = Exp(Float<1>{head.rate} * step).v;
+  F sums[kVectors];
+  F news[kVectors];
+  for (int v = 0; v < kVectors; ++v) news[v] = F::Set(step.v) * F::Load(values + v * W);
+  const size_t at = position * head.key_stride;
+  UpdateTile<W, kVectors>(head.keys + at, head.queries + at, head.width, news, state, sums,
+                          [=](size_t) { return kept; });
+  for (int v = 0; v < kVectors; ++v) {
+    Fma(F::Set(head.skip), F::Load(values + v * W), sums[v]).Store(values + v * W);
+  }
+}
+
+// As many whole tiles as there are in [column, end); returns the column after them.
+template <int W, int kVectors, typename Head>
+size_t RunTiles(const Head& head, size_t column, size_t end) {
   Float<W> state[kDeltaWidthMax * kVectors];
-  for (; column + W * kVectors <= head.width; column += W * kVectors) {
+  for (; column + W * kVectors <= end; column += W * kVectors) {
     for (size_t i = 0; i < head.width * kVectors; ++i) state[i] = Float<W>::Set(0.0f);
     for (size_t p = 0; p < head.positions; ++p) {
       // Positions are pages apart, where hardware prefetchers do not follow.
@@ -58,37 +116,54 @@ size_t RunTiles(const DeltaHead& head, size_t column) {
         __builtin_prefetch(head.keys + next * head.key_stride + i);
         __builtin_prefetch(head.queries + next * head.key_stride + i);
       }
-      __builtin_prefetch(head.values + next * head.value_stride + column);
+      for (size_t i = 0; i < W * kVectors; i += kLineFloats) {
+        __builtin_prefetch(head.values + next * head.value_stride + column + i);
+      }
       StepTile<W, kVectors>(head, p, state, head.values + p * head.value_stride + column);
     }
   }
   return column;
 }
 
+template <typename Head>
+void RunHead(const Head& head, size_t columns) {
+  const size_t tiled = RunTiles<kWidth, kTileVectors>(head, 0, columns);
+  RunTiles<1, 1>(head, RunTiles<kWidth, 1>(head, tiled, columns), columns);
+}
+
 }  // namespace
 
-void Convolve(const float* weights, size_t taps, size_t positions, size_t columns, float* rows,
-              size_t stride) {
+void Convolve(const Convolution& convolution) {
+  const size_t taps = convolution.taps;
+  const size_t stride = convolution.stride;
+  const bool is_linear = convolution.is_linear;
+  float* const rows = convolution.rows;
   float by_tap[kTapsMax][kConvolvedColumns];
-  for (size_t c = 0; c < columns; ++c) {
-    for (size_t j = 0; j < taps; ++j) by_tap[j][c] = weights[c * taps + j];
+  for (size_t c = 0; c < convolution.columns; ++c) {
+    for (size_t j = 0; j < taps; ++j) by_tap[j][c] = convolution.weights[c * taps + j];
   }
   // From the last position, so that none is overwritten before all have read it.
-  for (size_t end = positions; end > 0; --end) {
-    ForColumns(columns, [&]<int W>(Width<W>, size_t c) {
+  for (size_t end = convolution.positions; end > 0; --end) {
+    const float* own = convolution.token_taps;
+    if (own != nullptr) own += (end - 1) * convolution.token_stride;
+    ForColumns(convolution.columns, [&]<int W>(Width<W>, size_t c) {
       using F = Float<W>;
       F sum = F::Set(0.0f);
       for (size_t j = end < taps ? taps - end : 0; j < taps; ++j) {
-        sum = Fma(F::Load(by_tap[j] + c), F::Load(rows + (end + j - taps) * stride + c), sum);
+        F tap = F::Load(by_tap[j] + c);
+        if (own != nullptr) tap = tap + F::Set(own[taps - 1 - j]);
+        sum = Fma(tap, F::Load(rows + (end + j - taps) * stride + c), sum);
       }
-      Silu(sum).Store(rows + (end - 1) * stride + c);
+      (is_linear ? sum : Silu(sum)).Store(rows + (end - 1) * stride + c);
     });
   }
 }
 
 void Delta(const DeltaHead& head) {
-  const size_t tiled = RunTiles<kWidth, kTileVectors>(head, 0);
-  RunTiles<1, 1>(head, RunTiles<kWidth, 1>(head, tiled));
+  if (head.lower_bound == 0) return RunHead(head, head.width);
+  RunHead(ChannelDeltaHead{head}, head.width);
 }
+
+void Scan(const ScanHead& head) { RunHead(head, head.columns); }
 
 }  // namespace quantd::QUANTD_ISA

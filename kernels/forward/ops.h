@@ -27,6 +27,8 @@ void LogSumBlock(float* logits, size_t count, float softcap, float* largest, flo
 float ExpOne(float x);
 void ExpBlock(const float* logits, size_t count, float largest, float* into);
 void LimitedGate(float limit, const float* gate, const float* up, size_t count, float* into);
+void SituGate(float gate_cap, float up_cap, const float* gate, const float* up, size_t count,
+              float* into);
 void Apply(Function function, size_t count, float* values);
 void Choose(const Router& router, const float* scores, uint32_t* chosen);
 void Weigh(const Router& router, const float* scores, const uint32_t* chosen, float* weights);
@@ -34,9 +36,9 @@ void Sinkhorn(size_t streams, size_t iterations, float epsilon, float* matrix);
 void Pool(const PooledRow* rows, size_t count, size_t columns, float* into);
 
 // linear-attention.cpp
-void Convolve(const float* weights, size_t taps, size_t positions, size_t columns, float* rows,
-              size_t stride);
+void Convolve(const Convolution& convolution);
 void Delta(const DeltaHead& head);
+void Scan(const ScanHead& head);
 
 // decode.cpp
 uint16_t LargestHalf(const uint8_t* weights, size_t count);
@@ -46,7 +48,7 @@ void WidenFourBits(Nibbles nibbles, const uint8_t* codes, const float* scales, s
 void Narrow(const float* values, size_t count, uint16_t* into);
 
 // attention.cpp
-size_t AttentionScratch(size_t keys, size_t width);
+size_t AttentionScratch(size_t keys, size_t width, size_t relative_width);
 void Attention(const AttentionHead& head, size_t first, size_t count, float* scratch);
 
 }  // namespace quantd::QUANTD_BASE_ISA

@@ -291,6 +291,8 @@ function spoiledOperations(): [string, unknown[]][] {
     ...['rotate rotated undefined', 'take into targets', 'gate gate targets'],
     ...['apply into targets', 'dot into targets', 'connect epsilon -1', 'choose factor -1'],
     ...['convolve dilation undefined', 'attention ratio undefined', 'gate limit undefined'],
+    ...['log scale into targets', 'log scale rate -1', 'convolve isLinear undefined'],
+    ...['delta isGrouped undefined', 'delta lowerBound -1'],
   ];
   return smallLayer.operations.flatMap((operation, index) =>
     Object.entries(operation).flatMap(([field, value]) =>

@@ -100,7 +100,10 @@ function operationBytes(operation: Operation, layer: Layer, size: UbatchSize): P
     }
     case 'attention': {
       const scores = (size.positions + SPARE_KEYS) * SCORE_STRIDE;
-      const attention = FLOAT_BYTES * (QUERIES * operation.width + scores + ATTENTION_TILES);
+      const [relativeWidth = 0] = weightOf(layer, operation.distances ?? '')?.shape ?? [];
+      const distances = relativeWidth * (size.positions + 2 * QUERIES);
+      const attention =
+        FLOAT_BYTES * (QUERIES * operation.width + scores + distances + ATTENTION_TILES);
       return { ...nothing, attention };
     }
     case 'experts':
@@ -148,7 +151,8 @@ function expertsBytes(
     const packing = packingOf(layer, tensor);
     return packedBytes(rows, packing) + short * packing.bytes(PANEL_TOKENS_MAX);
   };
-  const numbers = rows * (3 * inner + hidden);
+  const [, gateUpRows = 0] = weightOf(layer, gateUp)?.shape ?? [];
+  const numbers = rows * (gateUpRows + inner + hidden);
   // Token and row of each, cells of experts and chunks, pairs and segments of a batch.
   const places = 8 * assignments + 64 * (experts * chunks + rows);
   return FLOAT_BYTES * numbers + packed(gateUp) + packed(down) + places;
