@@ -11,6 +11,8 @@ import { chainB, dotA, flush, inputB } from './operations.ts';
 interface Block {
   readonly scale: number;
   readonly integers: Float32Array;
+  /** What the transform multiplies the product of two blocks by. */
+  readonly gain: number;
 }
 
 const at = (numbers: ArrayLike<number>, index: number): number => numbers[index] ?? 0;
@@ -37,6 +39,11 @@ function transform(x: Float32Array): Float32Array {
 
 function scaleOf(y: Float32Array, precision: IntegerPrecision): number {
   if (precision === 'I12') return divide(Math.max(...y.map(Math.abs)), 2047);
+  if (precision === 'I16') {
+    const s = new Float32Array(4);
+    for (const [i, value] of y.entries()) s[i % 4] = fma(value, value, at(s, i % 4));
+    return divide(squareRoot(add(add(at(s, 0), at(s, 1)), add(at(s, 2), at(s, 3)))), 32750);
+  }
   let [pairs, squares] = [0, 0];
   for (let i = 0; i < y.length; i += 2) {
     pairs = Math.max(pairs, add(Math.abs(at(y, i)), Math.abs(at(y, i + 1))));
@@ -51,20 +58,22 @@ function scaleOf(y: Float32Array, precision: IntegerPrecision): number {
 
 export function inIntegers(row: Float32Array, precision: IntegerPrecision): Block[] {
   return Array.from({ length: Math.ceil(row.length / 256) }, (_, block) => {
-    const y = transform(row.subarray(256 * block, 256 * (block + 1)));
+    const x = row.subarray(256 * block, 256 * (block + 1));
+    const y = precision === 'I16' ? x : transform(x);
+    const gain = precision === 'I16' ? 1 : y.length;
     const scale = scaleOf(y, precision);
     const inverse = scale < 2 ** -60 ? 0 : divide(1, scale);
     const integers = y.map((value) => subtract(fma(value, inverse, 12582912), 12582912));
-    return { scale: Number.isFinite(scale) ? scale : Number.NaN, integers };
+    return { scale: Number.isFinite(scale) ? scale : Number.NaN, integers, gain };
   });
 }
 
 export function dotIntegers(weights: readonly Block[], x: readonly Block[]): number {
-  return weights.reduce((a, { scale, integers }, block) => {
+  return weights.reduce((a, { scale, integers, gain }, block) => {
     const other = x[block] ?? { scale: Number.NaN, integers };
     let sum = 0;
     for (let i = 0; i < integers.length; i++) sum += (integers[i] ?? 0) * (other.integers[i] ?? 0);
-    return fma(Math.fround(sum), multiply(other.scale, divide(scale, integers.length)), a);
+    return fma(Math.fround(sum), multiply(other.scale, divide(scale, gain)), a);
   }, 0);
 }
 

@@ -114,7 +114,7 @@ test.skipIf(whyNoOracle() !== undefined).each([
   const figures = await besideLlama(at(folder, 'm-BF16.gguf'), scores, text);
   const divergences = figures.filter(({ what }) => what.endsWith('all kld'));
   expect(divergences).toHaveLength(2);
-  // Twelve bits send a few tokens to other experts than floats do.
+  // Integers send a few tokens to other experts than floats do.
   for (const { ours, theirs, error } of divergences) {
     expect(Math.abs(ours - theirs)).toBeLessThan(error / 2);
   }

@@ -71,7 +71,9 @@ class Fields {
   Function Applied(const char* name) {
     return OneOf<Function>(name, {"sigmoid", "sqrtsoftplus", "signed root", "silu", "relu2"});
   }
-  Precision IntegerPrecision(const char* name) { return OneOf<Precision>(name, {"", "I8", "I12"}); }
+  Precision IntegerPrecision(const char* name) {
+    return OneOf<Precision>(name, {"", "I8", "I12", "I16"});
+  }
   Activation Gate() {
     return OneOf<Activation>("activation",
                              {"gelu", "silu", "sigmoid", "clamped", "identity", "tanh"});

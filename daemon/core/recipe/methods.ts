@@ -83,7 +83,7 @@ const METHODS: Readonly<Record<Method, MethodSpec>> = {
     trimmedShare: 0.2,
     descent: 'refit',
     // I12 can move the score of a mixture of experts by more than half a standard error.
-    score: { ...METHOD_3.score, precision: 'F32' },
+    score: { ...METHOD_3.score, precision: 'I16' },
   },
 };
 

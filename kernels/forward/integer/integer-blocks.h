@@ -147,7 +147,7 @@ void Transform(Floats* block, size_t length) {
   if (length == 4 * kRunColumns) TransformStages<4, kRunColumns>(block, length);
 }
 
-// ---- the two precisions ----
+// ---- the precisions ----
 
 // By their bits, so that a NaN wins wherever it stands.
 QUANTD_LANE Floats Larger(Floats a, Floats b) { return FromBits(Max(Bits(a), Bits(b))); }
@@ -155,6 +155,7 @@ QUANTD_LANE Floats Larger(Floats a, Floats b) { return FromBits(Max(Bits(a), Bit
 struct I8 {
   using Step = ByteStep;
   static constexpr size_t kWordColumns = 4;
+  static constexpr bool kIsTransformed = true;
 
   static Floats Scale(const Floats* y, size_t length) {
     Floats pairs = Floats::Set(0.0f);
@@ -176,6 +177,7 @@ struct I8 {
 struct I12 {
   using Step = ShortStep;
   static constexpr size_t kWordColumns = 2;
+  static constexpr bool kIsTransformed = true;
 
   static Floats Scale(const Floats* y, size_t length) {
     Floats most = Floats::Set(0.0f);
@@ -183,6 +185,22 @@ struct I12 {
       most = Larger(most, Larger(Magnitude(y[i]), Magnitude(y[i + 1])));
     }
     return most / Floats::Set(2047.0f);
+  }
+};
+
+// The norm bounds the integers and their sums. The transform would not change it.
+struct I16 {
+  using Step = ShortStep;
+  static constexpr size_t kWordColumns = 2;
+  static constexpr bool kIsTransformed = false;
+
+  static Floats Scale(const Floats* y, size_t length) {
+    Floats s[4] = {};
+    for (const Floats* four = y; four < y + length; four += 4) {
+#pragma GCC unroll 4
+      for (int i = 0; i < 4; ++i) s[i] = Fma(four[i], four[i], s[i]);
+    }
+    return Sqrt((s[0] + s[1]) + (s[2] + s[3])) / Floats::Set(32750.0f);
   }
 };
 
@@ -201,11 +219,16 @@ struct RoundedBlock {
   Words words[kWordsMax];
 
   size_t WordCount() const { return length / Precision::kWordColumns; }
-  Floats Scale() const { return FromBits(header[0]); }
+
+  // The scale of a row of weights also undoes what the transform multiplies a product by.
+  Floats RowScale() const {
+    const float gain = Precision::kIsTransformed ? static_cast<float>(length) : 1.0f;
+    return FromBits(header[0]) / Floats::Set(gain);
+  }
 
   // Overwrites the block, which has `count` columns and its padding.
   RoundedBlock(Floats* block, size_t count) : length(BlockLength(count)), header{} {
-    Transform(block, length);
+    if constexpr (Precision::kIsTransformed) Transform(block, length);
     const Floats scale = Precision::Scale(block, length);
     const Floats zero = Floats::Set(0.0f);
     const Floats inverse =

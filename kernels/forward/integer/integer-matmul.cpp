@@ -86,7 +86,7 @@ struct Matmul {
   static void StoreRows(const Rounded& rounded, size_t first, RowBlock& block) {
     RowPanel& panel = block[first / kPanelRows];
     const size_t vector = first % kPanelRows / W;
-    panel.scales[vector] = rounded.Scale() / Floats::Set(static_cast<float>(rounded.length));
+    panel.scales[vector] = rounded.RowScale();
     const Words offset = Words::Set(Step::kIsUnsigned ? static_cast<int32_t>(0x80808080u) : 0);
     for (size_t word = 0; word < rounded.WordCount(); ++word) {
       panel.words[word][vector] = rounded.words[word] ^ offset;
@@ -276,6 +276,6 @@ static_assert(kGramLines % kPanelTokens == 0);
 }  // namespace
 
 constinit const IntegerKernels kIntegers = {QUANTD_TEXT(QUANTD_ISA), Matmul<I8>::kKernels,
-                                            Matmul<I12>::kKernels};
+                                            Matmul<I12>::kKernels, Matmul<I16>::kKernels};
 
 }  // namespace quantd::QUANTD_ISA

@@ -2,7 +2,7 @@
 //
 //   Start(word) ──▶ Add(sum, weights, token), word after word ──▶ Finish ──▶ 32 bits a lane
 //
-// A word is 32 bits: four columns in I8, two in I12. A lane is a row of the weight, and a token's
+// A word is 32 bits: four columns in I8, otherwise two. A lane is a row of the weight, and a token's
 // word is broadcast. Every step gives the exact sum, so the choice changes no bit.
 #ifndef QUANTD_FORWARD_INTEGER_STEPS_H_
 #define QUANTD_FORWARD_INTEGER_STEPS_H_
@@ -36,7 +36,7 @@ struct WideStep {
   // Whether weights are stored plus 128, for an instruction with one unsigned operand. Sums then
   // start at -128 times the sum of the token's numbers.
   static constexpr bool kIsUnsigned = false;
-  // Whether 64 columns of I12 are stored as their low bytes, followed by their high bytes.
+  // Whether 64 columns of 16-bit numbers are stored as their low bytes, followed by their high bytes.
   static constexpr bool kIsSplit = false;
   // A thread holds this while it multiplies.
   struct Registers {};

@@ -1,7 +1,7 @@
 // The inner loop of the integer matmul on AMX tiles, DET-1.md §18. One instruction multiplies 16
 // tokens by 16 rows over 64 columns of bytes.
 //
-// A number of I12 is 256 times a signed byte plus an unsigned one, so it takes four products.
+// A 16-bit number is 256 times a signed byte plus an unsigned one, so it takes four products.
 #ifndef QUANTD_FORWARD_INTEGER_TILE_AMX_H_
 #define QUANTD_FORWARD_INTEGER_TILE_AMX_H_
 
@@ -68,12 +68,14 @@ QUANTD_LANE void RunTile(const PackedToken<I8>* tokens, size_t count, const Pack
 }
 
 // The two bytes of one tile of tokens times those of one tile of rows at a time.
-QUANTD_LANE void RunTile(const PackedToken<I12>* tokens, size_t count, const PackedRows<I12>& panel,
-                         size_t length, float* sums, Prefetch next) {
+template <typename Precision>
+QUANTD_LANE void RunTile(const PackedToken<Precision>* tokens, size_t count,
+                         const PackedRows<Precision>& panel, size_t length, float* sums,
+                         Prefetch next) {
   for (size_t v = 0; v < kTileVectors; ++v) {
     for (size_t first = 0; first < count; first += kSide) {
       ZeroSums();
-      for (size_t k = 0; k < length / I12::kWordColumns; k += 2 * kSide) {
+      for (size_t k = 0; k < length / Precision::kWordColumns; k += 2 * kSide) {
         _tile_loadd(4, &tokens[first].words[k], sizeof tokens[0]);
         _tile_loadd(6, &panel.words[k][v], sizeof panel.words[0]);
         _tile_dpbuud(0, 4, 6);

@@ -26,11 +26,11 @@ interface DescribedFile extends SourceFile {
   readonly header: Uint8Array | readonly UnusableTensor[];
 }
 
-/** The inputs of matmuls. I12 is faster than F32, and nearly as accurate. */
+/** The inputs of matmuls. I16 is faster than F32, and nearly as accurate. */
 export type Precision = 'F32' | 'BF16' | IntegerPrecision;
 
 export function isIntegerPrecision(value: unknown): value is IntegerPrecision {
-  return value === 'I8' || value === 'I12';
+  return value === 'I8' || value === 'I12' || value === 'I16';
 }
 
 /** What a reference and its comparisons must agree on. */
