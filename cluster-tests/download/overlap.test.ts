@@ -23,6 +23,7 @@ import { resultsOf } from './streamed.ts';
 
 // The first MiB of a shard comes with its header, so each must be larger.
 const HEADER_BYTES = 2 ** 20;
+const SHARDS = 3;
 const SPEC: CheckpointSpec = {
   name: 'overlap',
   seed: 5,
@@ -61,7 +62,7 @@ afterAll(async () => {
 
 function makeRepository(change?: (tensor: StoredTensor) => void): Repository {
   const name = `test-org/model${repositories++}`;
-  return reshardedRepository(join(scratch.path, 'source'), { name, shards: 3, change });
+  return reshardedRepository(join(scratch.path, 'source'), { name, shards: SHARDS, change });
 }
 
 function quantize({ name }: Repository, folder: string, options: string[]): RunningCommand {
@@ -144,13 +145,15 @@ test('the plan has space for the activations that wait for a shard', async () =>
   const options = [...PLAIN, '--calibration', 'default', '--chunks', '64', '--ctx', '128'];
   const { folder, run, untilResults, send } = startHeldBack(repository, options);
   await untilResults();
+  // This may still include the activations before the window.
   const usedBytes = allocatedBytes(folder);
   send();
   await run.done;
   const plan = quantize(repository, `${folder}-plan`, [...options, '--dry-run']);
   await plan.done;
   const estimate = plan.events.find((event) => event.type === 'estimate');
-  expect(estimate?.peers[0]?.diskBytes).toBeGreaterThan(usedBytes);
+  // The headers are on the disk before the plan is made, so it does not count them.
+  expect(estimate?.peers[0]?.diskBytes).toBeGreaterThan(usedBytes - SHARDS * HEADER_BYTES);
 });
 
 test('resumes a calibration that was killed during the download', async () => {

@@ -17,7 +17,8 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import { Client } from '../../cli/client/client.ts';
 import { launcher, root } from '../support/built.ts';
 import { endDaemons, startDaemon } from '../support/cluster.ts';
 import { type LoopbackHub, startHub, TOKEN } from '../support/hub/loopback-hub.ts';
@@ -50,6 +51,13 @@ async function shell(command: string): Promise<void> {
     cwd: at('work'),
     env: { ...process.env, ...environment, HF_HOME: at('hf') },
   });
+}
+
+/** A detached run would still be writing when the next test deletes its folder. */
+async function untilIdle(): Promise<void> {
+  const client = new Client(at('data/api.sock'));
+  const expectIdle = async () => expect((await client.status()).runs).toEqual([]);
+  await vi.waitFor(expectIdle, { timeout: 120_000, interval: 100 });
 }
 
 /** Fills in the placeholders, and shortens the calibration and the scored text. */
@@ -119,5 +127,6 @@ describe.each(pages)('%s', (page) => {
       rmSync(at('work/DIR'), { recursive: true, force: true });
     else if (!existsSync(at('work/DIR'))) await shell(runnable('quantd release SOURCE …'));
     await shell(runnable(command));
+    await untilIdle();
   });
 });

@@ -13,6 +13,8 @@ const root = fileURLToPath(new URL('../..', import.meta.url));
 const vitest = join(root, 'node_modules', 'vitest', 'vitest.mjs');
 const SLOW_FILE_SECONDS = 5;
 const SLOW_TEST_SECONDS = 1;
+const ERRORS_MAX = 3;
+const ERROR_CHARACTERS_MAX = 600;
 // The network tests often wait for timers, so they get a worker beside the two that keep the cores busy.
 const LANES = [
   ['--project=network', '--maxWorkers=1'],
@@ -78,7 +80,12 @@ function printSummary(results) {
     if (seconds >= SLOW_FILE_SECONDS)
       console.log(`slow  ${seconds.toFixed(1).padStart(6)} s  ${file}`);
   }
-  for (const { file, outcome } of results) if (outcome === 'failed') console.log(`FAILED  ${file}`);
+  // A CI service may keep only the end of the log, so the errors are repeated here.
+  for (const { file, errors } of results.filter(({ outcome }) => outcome === 'failed')) {
+    console.log(`FAILED  ${file}`);
+    for (const error of errors.slice(0, ERRORS_MAX))
+      console.log(`        ${error.slice(0, ERROR_CHARACTERS_MAX)}`);
+  }
   const tests = results.flatMap((result) => result.tests);
   const counts = ['passed', 'failed', 'skipped'].map(
     (state) => `${tests.filter((test) => test.state === state).length} ${state}`,

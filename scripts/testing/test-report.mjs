@@ -5,7 +5,7 @@ import { writeFileSync } from 'node:fs';
 /**
  * @typedef {'passed' | 'failed' | 'incomplete'} Outcome
  * @typedef {{ name: string, state: string, seconds: number }} TestResult
- * @typedef {{ file: string, outcome: Outcome, seconds: number, tests: TestResult[] }} FileResult
+ * @typedef {{ file: string, outcome: Outcome, seconds: number, tests: TestResult[], errors: string[] }} FileResult
  * @typedef {import('vitest/node').TestModule} TestModule
  */
 
@@ -44,6 +44,18 @@ export default class TestReport {
         state: test.result().state,
         seconds: (test.diagnostic()?.duration ?? 0) / 1000,
       })),
+      errors: listErrors(module),
     };
   }
+}
+
+/** The errors of a file's hooks and tests. @param {TestModule} module */
+function listErrors(module) {
+  const suites = [module, ...module.children.allSuites()].flatMap((suite) =>
+    suite.errors().map(({ message }) => `hook: ${message}`),
+  );
+  const tests = [...module.children.allTests()].flatMap((test) =>
+    (test.result().errors ?? []).map(({ message }) => `${test.fullName}: ${message}`),
+  );
+  return [...suites, ...tests];
 }
