@@ -21,7 +21,7 @@ const sources = models
   .filter(({ name }) => !REPEATED.includes(name))
   .map(({ name }) => join(published, name))
   .concat('fixtures/tiny-gemma4-e');
-const usual = ['llama3', 'gemma3', 'qwen35-moe', 'gpt-oss', 'deepseek3']
+const usual = ['llama3', 'gemma3', 'qwen35-moe', 'gpt-oss', 'deepseek3', 'lfm2', 'nemotron3']
   .map((name) => join(published, name))
   .concat('fixtures/tiny-gemma4-e');
 // Below this, the rounding of logits in binary32 is all that differs.
@@ -48,8 +48,11 @@ describe.skipIf(whyNoOracle() !== undefined)('the best file in llama.cpp', () =>
       const best = file('Q4_K_M_MIXR');
       const [logits = []] = await oracle.allLogits(best, [[5, 6, 7, 8, 9, 10, 11, 12]]);
       expect(logits.map((row) => row.every(Number.isFinite))).toEqual(Array(8).fill(true));
-      const scored = await mustRunQuantd(['score', source, best, ...SHORT, '--json']);
-      const figures = await besideLlama(file('BF16'), scoresOf(parseEvents(scored)), TEXT);
+      // One token that gets other experts outweighs all others of the short text.
+      const text = name === 'glm5-next' ? { chunks: 8, ctx: 128 } : TEXT;
+      const length = [`--chunks=${text.chunks}`, `--ctx=${text.ctx}`];
+      const scored = await mustRunQuantd(['score', source, best, ...length, '--json']);
+      const figures = await besideLlama(file('BF16'), scoresOf(parseEvents(scored)), text);
       const divergences = figures.filter(({ what }) => what.endsWith('all kld'));
       expect(divergences).toHaveLength(1);
       const far = divergences.filter(isFar);

@@ -19,9 +19,12 @@ const { SEED = '1' } = process.env;
 const published = fileURLToPath(new URL('../../fixtures/published', import.meta.url));
 
 /** One of each type, and one of SentencePiece; their vocabularies are the first pieces of the real ones. */
-const models = ['smollm', 'llama3', 'qwen3', 'qwen35', 'gpt-oss', 'ministral3', 'mistral'];
+const models = [
+  ...['smollm', 'llama3', 'qwen3', 'qwen35', 'gpt-oss', 'ministral3'],
+  ...['lfm2', 'spark25', 'flint', 'mistral'],
+];
 /** llama.cpp itself dies of a word of 9000 letters with the rules of these. */
-const hasNoLongWords = new Set(['gpt-oss', 'ministral3']);
+const hasNoLongWords = new Set(['gpt-oss', 'ministral3', 'spark25', 'flint']);
 
 // Goal: text is measured with the ids that llama-imatrix would measure it with, for byte-level
 // vocabularies. Method: libllama and our tokenizer cut the same texts by the keys that llama.cpp's

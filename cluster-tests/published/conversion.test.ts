@@ -170,7 +170,8 @@ describe.skipIf(whyNoOracle() !== undefined)('in llama.cpp', () => {
     await mustRunQuantd(args);
     const golden = await goldenOf(name);
     expect(golden.length).toBeGreaterThan(2);
-    const tolerance = name.startsWith('gemma') ? 1e-2 : 1e-3;
+    // llama.cpp has a coarser GELU than these checkpoints.
+    const tolerance = /^(?:gemma|spark)/.test(name) ? 1e-2 : 1e-3;
     for (const { text, add_special_tokens: addBos, ids, textIds = ids, logits } of golden) {
       expect(await oracle.tokenize(out, [text], { addBos }), text).toEqual([textIds]);
       const [ours = new Float32Array()] = await oracle.logits(out, [ids]);

@@ -34,6 +34,7 @@ export interface PublishedModel {
 }
 
 const addsBos = (value: boolean) => ({ 'tokenizer.ggml.add_bos_token': { type: 'bool', value } });
+const tekken = { 'tokenizer.ggml.pre': { type: 'str', value: 'tekken' } };
 
 /** The large mixtures of experts. */
 export const mixtures: readonly PublishedModel[] = [
@@ -46,6 +47,15 @@ export const mixtures: readonly PublishedModel[] = [
   { name: 'kimi-k2', ownKeys: addsBos(false) },
   { name: 'deepseek4' },
   { name: 'qwen4-exp', listing: 'official-apart.json' },
+].map((model) => ({ ...model, isAsPublished: true, hasOwnKeyOrder: true }));
+
+/** Those with convolutions, Mamba-2 or linear attention in most layers, and other recent ones. */
+export const recent: readonly PublishedModel[] = [
+  ...['lfm2', 'lfm2-moe', 'lfm3'].map((name) => ({ name })),
+  ...['nemotron3', 'nemotron35'].map((name) => ({ name, ownKeys: tekken })),
+  ...['granite4', 'granite4-h', 'granite4-h-dense'].map((name) => ({ name })),
+  ...['muse-glimmer', 'spark25', 'flint', 'glm5-next'].map((name) => ({ name })),
+  ...['qwen25-vl', 'qwen3-vl-moe', 'qwen3-next'].map((name) => ({ name })),
 ].map((model) => ({ ...model, isAsPublished: true, hasOwnKeyOrder: true }));
 
 export const models: readonly PublishedModel[] = [
@@ -68,6 +78,7 @@ export const models: readonly PublishedModel[] = [
   { name: 'phi3', isAsPublished: true, hasOwnKeyOrder: true },
   { name: 'phi4', isAsPublished: true, hasOwnKeyOrder: true },
   ...mixtures,
+  ...recent,
 ];
 
 /** Two of them in FP8: Qwen has a factor for each block of a matrix, Mistral one for all of it. */

@@ -387,13 +387,13 @@ test.each(['Qwen3ForSequenceClassification', 'FSDPMambaForCausalLM'])(
   },
 );
 
-test.each([
-  ['Glm5NextForConditionalGeneration', 'GLM-5.3-Flash'],
-  ['DeepseekV32ForCausalLM', 'DeepSeek V3.2'],
-])('the error for %s names the model', async (architecture, name) => {
-  const model = await withConfig('qwen3', { architectures: [architecture] });
-  await expect(model.describe()).rejects.toThrow(new RegExp(`QD-2301.* is ${name}`));
-});
+test.each([['DeepseekV32ForCausalLM', 'DeepSeek V3.2']])(
+  'the error for %s names the model',
+  async (architecture, name) => {
+    const model = await withConfig('qwen3', { architectures: [architecture] });
+    await expect(model.describe()).rejects.toThrow(new RegExp(`QD-2301.* is ${name}`));
+  },
+);
 
 test('an unknown family is not told to download a tokenizer.json that it does not have', async () => {
   const model = await withConfig('qwen3', { architectures: ['QWenLMHeadModel'] });

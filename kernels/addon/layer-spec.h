@@ -124,7 +124,7 @@ bool ReadElement(const Napi::Value& value, uint32_t& format) {
 bool ReadForm(const Napi::Value& value, StoredForm& form) {
   if (value.IsUndefined()) return true;
   Fields fields(value);
-  form.alternating = fields.OneOf<Alternating>("alternating", {"", "rows", "columns"});
+  form.alternating = fields.OneOf<Alternating>("alternating", {"", "rows", "columns", "halves"});
   form.is_odd = fields.Flag("isOdd");
   form.is_transposed = fields.Flag("isTransposed");
   form.has_halves_apart = fields.Flag("hasHalvesApart");

@@ -42,8 +42,9 @@ void GatherElements(const StoredRows& stored, size_t first, size_t count, uint8_
   const size_t row_step = form.alternating == Alternating::kRows ? 2 : 1;
   const size_t column_step = form.alternating == Alternating::kColumns ? 2 : 1;
   const size_t down = kBytes * (form.is_transposed ? 1 : columns * column_step);
-  const size_t across = kBytes * (form.is_transposed ? stored.rows * row_step : 1);
-  const size_t odd = form.is_odd ? (row_step - 1) * down + (column_step - 1) * across : 0;
+  const size_t skipped = form.alternating == Alternating::kHalves ? stored.rows : 0;
+  const size_t across = kBytes * (form.is_transposed ? stored.rows * row_step + skipped : 1);
+  const size_t odd = form.is_odd ? (row_step - 1 + skipped) * down + (column_step - 1) * across : 0;
   for (size_t c = 0; c < columns; ++c) {
     const uint8_t* const column = stored.bytes + odd + c * column_step * across;
     for (size_t r = 0; r < count; ++r) {
@@ -152,6 +153,7 @@ void Regroup(const StoredForm& form, size_t columns, float* row) {
 bool RowCoding::IsValid() const {
   if (columns % kFormats[format].block_elements != 0) return false;
   if (form.is_odd && Shares(form) == 1) return false;
+  if (form.alternating == Alternating::kHalves && !form.is_transposed) return false;
   if (form.integers != Integers::kNone) {
     const bool is_i4 = form.integers == Integers::kI4;
     return form == StoredForm{.has_scales_apart = is_i4, .integers = form.integers} &&

@@ -11,14 +11,15 @@
 
 namespace quantd {
 
-enum class Alternating : uint32_t { kNothing, kRows, kColumns };
+enum class Alternating : uint32_t { kNothing, kRows, kColumns, kHalves };
 enum class Change : uint32_t { kNone, kPlusOne, kNegativeExp, kSoftplus };
 enum class Integers : uint32_t { kNone, kI4, kI32, kI64 };
 // kE8M0 is a byte b that stands for 2^(b − 127).
 enum class FactorType : uint32_t { kF32, kF16, kBF16, kE8M0 };
 
 struct StoredForm {
-  // The source has twice the rows or columns: the even ones count, or the odd ones.
+  // The source has twice the rows or columns: the even ones count, or the odd ones. With kHalves it
+  // is transposed, and the first half of its rows counts, or the second.
   Alternating alternating = Alternating::kNothing;
   bool is_odd = false;
   // Column-major.

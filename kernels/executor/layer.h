@@ -100,7 +100,8 @@ struct WeightSpec {
     RowCoding coding = {blocks != kNone ? blocks : FormatOf(type), IsEightBit(), columns, form};
     if (joined == kNone || !IsCoded() || 2 * (row % rows) < rows) return coding;
     coding.format = joined;
-    coding.form.is_odd = form.alternating == Alternating::kRows;
+    coding.form.is_odd =
+        form.alternating == Alternating::kRows || form.alternating == Alternating::kHalves;
     return coding;
   }
 };

@@ -34,6 +34,14 @@ const PROGRAM_BYTES = 100 * 1024 ** 2;
 // llama.cpp's default is 32. With two it can still go back to before its last answer.
 const CHECKPOINTS = 2;
 
+/** A model with one of these has a window or a recurrent state. */
+const CHECKPOINTED_KEYS = [
+  'attention.sliding_window',
+  'ssm.state_size',
+  'shortconv.l_cache',
+  'kda.head_dim',
+];
+
 export const PER_LAYER_TABLE = 'per_layer_token_embd.weight';
 // llama.cpp's `--lazy-mode auto`.
 const LAZY_ABOVE_BYTES = 4 * 1024 ** 3;
@@ -143,9 +151,7 @@ function isLatent(model: Sized): boolean {
  */
 export function memoryOptions(model: Sized, context: number): MemoryOptions {
   const other = `-c ${context}`;
-  const hasCheckpoints = ['attention.sliding_window', 'ssm.state_size'].some((key) =>
-    numberAt(model, key),
-  );
+  const hasCheckpoints = CHECKPOINTED_KEYS.some((key) => numberAt(model, key));
   if (!hasCheckpoints) return { cli: other, server: other, other };
   // The prompt cache would hold up to 8 GiB, and each of the server's four slots has its own window.
   const cli = `${other} --ctx-checkpoints ${CHECKPOINTS} --cache-ram 0`;
@@ -160,13 +166,28 @@ export function checkpointBytes(model: Sized, context: number): number {
 
 /** The convolution inputs and states of recurrent layers, in binary32; they do not grow with the context. */
 function recurrentBytes(model: Sized): number {
-  const at = (name: string): number => numberAt(model, `ssm.${name}`) ?? 0;
-  const channels = at('inner_size') + 2 * at('group_count') * at('state_size');
-  const numbers = (at('conv_kernel') - 1) * channels + at('inner_size') * at('state_size');
   const blocks =
     (numberAt(model, 'block_count') ?? 0) - (numberAt(model, 'nextn_predict_layers') ?? 0);
   const layers = Array.from({ length: Math.min(blocks, LAYERS_MAX) }, (_, layer) => layer);
-  return 4 * numbers * layers.filter((layer) => !hasAttention(model, layer)).length;
+  return 4 * stateNumbers(model) * layers.filter((layer) => isRecurrent(model, layer)).length;
+}
+
+/** Of one layer: LFM's convolution, GLM's linear attention, or else Mamba's and Qwen's. */
+function stateNumbers(model: Sized): number {
+  const at = (name: string): number => numberAt(model, name) ?? 0;
+  if (at('shortconv.l_cache') > 0) return (at('shortconv.l_cache') - 1) * hiddenOf(model);
+  const earlier = at('ssm.conv_kernel') - 1;
+  const width = at('kda.head_dim');
+  if (width > 0) return at('attention.head_count') * width * (3 * earlier + width);
+  const [inner, state] = [at('ssm.inner_size'), at('ssm.state_size')];
+  return earlier * (inner + 2 * at('ssm.group_count') * state) + inner * state;
+}
+
+/** A layer of Nemotron with a feed-forward block has nothing else. */
+function isRecurrent(model: Sized, layer: number): boolean {
+  const isSingle = model.shape.architecture.startsWith('nemotron_h');
+  if (isSingle && numberAt(model, 'feed_forward_length', layer)) return false;
+  return !hasAttention(model, layer);
 }
 
 function hasAttention(model: Sized, layer: number): boolean {

@@ -1,7 +1,7 @@
 /**
  * Finds the model family that handles a checkpoint.
  *
- *   config.json's architectures[0] ──▶ describeModel ──▶ Model  (read next: families/qwen3.ts)
+ *   config.json's architectures[0] ──▶ describeModel ──▶ Model  (read next: families/qwen/qwen3.ts)
  *
  * Adding a family is one file and one entry of the list below.
  */
@@ -13,25 +13,34 @@ import type { ConfigReader } from '../checkpoint/config.ts';
 import { classStem } from './class-name.ts';
 import { deepseek3 } from './families/deepseek3.ts';
 import { deepseek4 } from './families/deepseek4.ts';
+import { flint } from './families/flint.ts';
 import { gemma3 } from './families/gemma3.ts';
 import { gemma4 } from './families/gemma4.ts';
 import { gemma4Assistant } from './families/gemma4-assistant.ts';
 import { glm4Moe } from './families/glm4-moe.ts';
 import { glm4MoeLite, glmDsa } from './families/glm5.ts';
+import { glm5Next } from './families/glm5-next.ts';
 import { gptOss } from './families/gpt-oss.ts';
 import { granite, graniteMoe } from './families/granite.ts';
+import { granite4 } from './families/granite4.ts';
+import { lfm2, lfm2Moe } from './families/lfm2.ts';
+import { lfm3 } from './families/lfm3.ts';
 import { llama } from './families/llama.ts';
 import { minimaxM2 } from './families/minimax-m2.ts';
 import { mistral3 } from './families/mistral3.ts';
 import { mixtral } from './families/mixtral.ts';
+import { museGlimmer } from './families/muse-glimmer.ts';
+import { nemotronH } from './families/nemotron-h.ts';
 import { phi3 } from './families/phi3.ts';
-import { qwen2 } from './families/qwen2.ts';
-import { qwen3 } from './families/qwen3.ts';
-import { qwen3Moe } from './families/qwen3-moe.ts';
-import { qwen3Vl } from './families/qwen3-vl.ts';
-import { qwen4Exp } from './families/qwen4-exp.ts';
-import { qwen35, qwen35Moe } from './families/qwen35.ts';
+import { qwen2, qwen25Vl } from './families/qwen/qwen2.ts';
+import { qwen3 } from './families/qwen/qwen3.ts';
+import { qwen3Moe } from './families/qwen/qwen3-moe.ts';
+import { qwen3Next } from './families/qwen/qwen3-next.ts';
+import { qwen3Vl, qwen3VlMoe } from './families/qwen/qwen3-vl.ts';
+import { qwen4Exp } from './families/qwen/qwen4-exp.ts';
+import { qwen35, qwen35Moe } from './families/qwen/qwen35.ts';
 import { smollm3 } from './families/smollm3.ts';
+import { spark } from './families/spark.ts';
 import type { Described, DescribeOptions, Model, ModelFamily, ModelTensor } from './family.ts';
 import { modelFaults } from './faults.ts';
 import type { Forward } from './forward.ts';
@@ -46,25 +55,37 @@ import { otherEncoders } from './tensor-table.ts';
 const families: readonly ModelFamily[] = [
   deepseek3,
   deepseek4,
+  flint,
   gemma3,
   gemma4,
   gemma4Assistant,
   glm4Moe,
   glm4MoeLite,
   glmDsa,
+  glm5Next,
   gptOss,
   granite,
   graniteMoe,
+  ...granite4,
+  lfm2,
+  lfm2Moe,
+  lfm3,
   llama,
   minimaxM2,
   mistral3,
   mixtral,
+  museGlimmer,
+  nemotronH,
   phi3,
   smollm3,
+  spark,
   qwen2,
+  qwen25Vl,
   qwen3,
   qwen3Moe,
+  qwen3Next,
   qwen3Vl,
+  qwen3VlMoe,
   qwen35,
   qwen35Moe,
   qwen4Exp,
@@ -187,16 +208,16 @@ export function familyOfGguf(model: Model): ModelFamily | undefined {
   return familyNamed(model.shape.architecture, new GgufMetadata(model));
 }
 
-export function findFamily({
-  config: { architectures },
-}: Pick<Checkpoint, 'config'>): ModelFamily | undefined {
+export function findFamily({ config }: Pick<Checkpoint, 'config'>): ModelFamily | undefined {
+  const { architectures } = config;
   const [name] = Array.isArray(architectures) ? architectures : [];
-  return families.find(({ classes }) => classes.includes(name));
+  return families.find(
+    ({ classes, accepts }) => classes.includes(name) && (accepts?.(config) ?? true),
+  );
 }
 
 /** Models whose names suggest a supported family, by the stem of their class. */
 const LOOKALIKES: ReadonlyMap<string, string> = new Map([
-  ['Glm5Next', 'GLM-5.3-Flash, which differs from the other GLMs'],
   ['DeepseekV32', 'DeepSeek V3.2, which differs from V3 and V4'],
 ]);
 

@@ -55,7 +55,7 @@ export interface ModelTensor {
   readonly parts?: Weight['parts'];
   /** Elements per dimension, fastest first, 1 to 4 of them. */
   readonly shape: readonly number[];
-  /** The shape in the file, if its rows are not those that are read. Only encoders have one. */
+  /** The shape in the file, if its rows are not those that are read. */
   readonly writtenShape?: readonly number[];
   /** Whether converted files always have it as F32 (norms, router, scales). */
   readonly keepF32: boolean;
@@ -110,6 +110,8 @@ export interface ModelFamily {
   readonly architecture: string;
   /** The entries of config.json's `architectures` that this file understands. */
   readonly classes: readonly string[];
+  /** Set if a class has several architectures: whether a checkpoint is of this one. */
+  readonly accepts?: (config: JsonObject) => boolean;
   /** Set if other models have the same architecture: whether a GGUF is of this one. */
   readonly claims?: (facts: GgufMetadata) => boolean;
   /** RoPE settings of config.json that only this family reads, so that no notice calls them ignored. */

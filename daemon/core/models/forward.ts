@@ -71,8 +71,11 @@ export interface Scaling {
 
 /** How the rows in a checkpoint differ from those of the GGUF; see stored-form.ts. */
 export interface StoredForm {
-  /** The source has twice the rows or columns: the even ones count, or the odd ones. */
-  readonly alternating?: 'rows' | 'columns';
+  /**
+   * The source has twice the rows or columns: the even ones count, or the odd ones. With `halves` it is
+   * transposed, and the first half of its rows counts, or the second.
+   */
+  readonly alternating?: 'rows' | 'columns' | 'halves';
   readonly isOdd?: boolean;
   /** Each matrix is stored column-major. */
   readonly isTransposed?: boolean;

@@ -23,13 +23,17 @@ export function endsOf({ tensors, unusable }: Pick<Checkpoint, 'tensors' | 'unus
   return { embedding: named('model.embed_tokens.weight'), head: named('lm_head.weight') };
 }
 
+/** In LFM it overrides `tie_word_embeddings`. */
+const LFM_TIED = 'tie_embedding';
+
 /** Whether config.json says that the embedding is the output head, too. */
 export function saysTied(config: JsonObject): boolean {
   const { architectures, text_config: text, tie_word_embeddings: outer } = config;
-  const isGemma = Array.isArray(architectures) && String(architectures[0]).startsWith('Gemma');
+  const name = Array.isArray(architectures) ? String(architectures[0]) : '';
   const inner = isJsonObject(text) ? text['tie_word_embeddings'] : undefined;
-  const flags = isGemma ? [outer, inner] : [inner, outer];
-  return flags.find((word) => typeof word === 'boolean') ?? isGemma;
+  const own = name.startsWith('Lfm') ? config[LFM_TIED] : undefined;
+  const flags = /^(?:Gemma|Qwen3VLMoe)/.test(name) ? [outer, inner] : [own, inner, outer];
+  return flags.find((word) => typeof word === 'boolean') ?? /^(?:Gemma|Lfm)/.test(name);
 }
 
 interface Corrected {
@@ -56,6 +60,7 @@ export function correctConfig(
   const changes: Record<string, Json> = {
     ...(isResized && { vocab_size: rows }),
     ...(isTied !== undefined && { tie_word_embeddings: isTied }),
+    ...(isTied !== undefined && LFM_TIED in config && { [LFM_TIED]: isTied }),
   };
   if (Object.keys(changes).length === 0) return { config, notices: [] };
   return {

@@ -77,22 +77,28 @@ export function cutOut(
  * A matrix whose rows are cut into equal runs and taken in another order. That needs no form: each run is
  * a part of its own.
  * @param order the source run for each position
+ * @param runs of the source, if `order` takes only some of them
  * @returns undefined if it is FP8, and a block crosses from one run into the next
  */
-export function withRuns(tensor: ModelTensor, order: readonly number[]): ModelTensor | undefined {
+export function withRuns(
+  tensor: ModelTensor,
+  order: readonly number[],
+  runs = order.length,
+): ModelTensor | undefined {
   const { source } = tensor;
   assert(source.kind === 'checkpoint', `${tensor.name} is not of a checkpoint`);
   const cut = <Range extends SourceRange>(whole: Range): Range[] => {
-    const bytes = whole.bytes / order.length;
+    const bytes = whole.bytes / runs;
     return order.map((run) => ({ ...whole, offset: whole.offset + run * bytes, bytes }));
   };
   const parts = source.parts.flatMap(cut);
   const [, rows = 1] = tensor.shape;
+  const partRows = rows / runs;
+  const shape = tensor.shape.with(1, partRows * order.length);
   if (source.scaling === undefined || source.scaling.rows >= rows) {
-    return { ...tensor, source: { ...source, parts } };
+    return { ...tensor, shape, source: { ...source, parts } };
   }
-  const partRows = rows / order.length;
   if (partRows % source.scaling.rows !== 0) return undefined;
   const scaling = { ...source.scaling, partRows, factors: source.scaling.factors.flatMap(cut) };
-  return { ...tensor, source: { ...source, parts, scaling } };
+  return { ...tensor, shape, source: { ...source, parts, scaling } };
 }

@@ -37,7 +37,10 @@ export function plainName(name: string): string {
   const inner = withoutTorchWrappers(name)
     .replaceAll('language_model.', '')
     .replace(/^(?:(?:module|base_model\.model|pretrained_model)\.)+/, '')
-    .replace(/^model\.mtp\./, 'mtp.');
+    .replace(/^model\.mtp\./, 'mtp.')
+    // Nemotron's name for the inner model, and its and Spark's for the embedding.
+    .replace(/^backbone\./, 'model.')
+    .replace(/^model\.embeddings?\./, 'model.embed_tokens.');
   return /^(?:embed_tokens|layers\.|norm\.|per_layer_|hyper_connection_mixer\.)/.test(inner)
     ? `model.${inner}`
     : inner;

@@ -295,16 +295,24 @@ function hasValidStride({ scaling, form }: Lease, columns: number, rowsPerSlice:
 function hasValidForm(lease: Lease, columns: number, rowsPerSlice: number): boolean {
   const { form, element } = lease;
   if (form === undefined) return true;
-  const { alternating, isOdd, isTransposed, groups, run = 0, change } = form;
+  const { alternating, isTransposed, groups, run = 0, change } = form;
   if (lease.headRows !== undefined || columns > FORM_COLUMNS_MAX) return false;
-  if ((isOdd && !alternating) || (isReadWhole(form as StoredForm) && lease.rows !== rowsPerSlice))
-    return false;
+  if (!hasValidAlternation(form)) return false;
+  if (isReadWhole(form as StoredForm) && lease.rows !== rowsPerSlice) return false;
   if (form.hasHalvesApart || form.integers) return isValidAlone(lease, columns);
   if (form.hasScalesApart) {
     return element === 'MXFP4' && alternating !== 'columns' && !isTransposed && !groups && !change;
   }
   if (lease.scaling !== undefined && alternating) return false;
   return isSourceDtype(element) && (groups === undefined || columns % (groups * run) === 0);
+}
+
+function hasValidAlternation({
+  alternating,
+  isOdd,
+  isTransposed,
+}: NonNullable<Lease['form']>): boolean {
+  return alternating ? alternating !== 'halves' || isTransposed === true : !isOdd;
 }
 
 /** Halves and INT4 combine with no other step. */

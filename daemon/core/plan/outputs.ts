@@ -17,6 +17,7 @@ import { checkSizes, type Importance } from '../importance/importance.ts';
 import { type Compat, importanceKeys } from '../importance/importance-keys.ts';
 import { type TypeAssignment, tokenEmbedding } from '../models/categories.ts';
 import type { Model, ModelTensor } from '../models/family.ts';
+import { mtpLayerNumbers } from '../models/from-gguf/drop-mtp.ts';
 import { checkSources, leavePackedExperts } from '../models/from-gguf/gguf-source.ts';
 import { estimateData } from '../recipe/estimate.ts';
 import { type Ftype, parseFtype } from '../recipe/ftypes.ts';
@@ -88,10 +89,7 @@ export function planOutputs(
   if (keepSplit && model.shards === undefined) throw new FaultError(planFaults.nothingSplit);
   checkNames(outputs, options);
   const native = nativeType(model.tensors);
-  const tensors = (keepSplit ? model.tensors : quantizedOrder(model.tensors)).map((tensor) => ({
-    ...tensor,
-    shape: withoutLastOnes(tensor.shape),
-  }));
+  const tensors = (keepSplit ? model.tensors : quantizedOrder(model.tensors)).map(trimShapes);
   const recipeTensors = tensors.map((tensor) => ({
     name: tensor.name,
     aliases: tensor.aliases,
@@ -159,6 +157,12 @@ export function planOutputs(
     const parts = partsOf(whole, metadata, options);
     return parts.length > 1 ? cutBy(stem, tensors, metadata, parts).map(partOf) : [whole];
   });
+}
+
+function trimShapes(tensor: ModelTensor): ModelTensor {
+  const { shape, writtenShape } = tensor;
+  const written = writtenShape && { writtenShape: withoutLastOnes(writtenShape) };
+  return { ...tensor, shape: withoutLastOnes(shape), ...written };
 }
 
 function needsOf(missing: ReturnType<typeof missingImportance>): string[] {
@@ -255,9 +259,11 @@ function isInteger({ source }: ModelTensor): boolean {
 
 /** The type the model's matrices have in a conversion that loses nothing. */
 function nativeType(tensors: readonly ModelTensor[]): BlockTypeName {
+  // Nemotron has the router of its MTP layer in F32, and llama.cpp's converter rounds it to the type of the others.
+  const drafting = mtpLayerNumbers({ tensors }).map((layer) => `blk.${layer}.ffn_gate_inp.weight`);
   const dtypes = new Set(
-    tensors.flatMap(({ keepF32, source }) =>
-      keepF32 || source.kind !== 'checkpoint' ? [] : [source.dtype],
+    tensors.flatMap(({ name, keepF32, source }) =>
+      keepF32 || drafting.includes(name) || source.kind !== 'checkpoint' ? [] : [source.dtype],
     ),
   );
   for (const own of ['MXFP4', 'I32', 'I64'] as const) dtypes.delete(own);
@@ -302,10 +308,10 @@ function outputPlan(
   metadata: readonly KeyValue[],
 ): OutputPlan {
   const types = new Map<string, BlockTypeName>();
-  const placed = tensors.map(({ name, shape }, index) => {
+  const placed = tensors.map(({ name, shape, writtenShape = shape }, index) => {
     const type = assignments[index]?.type ?? ftype.type;
     types.set(name, type);
-    return { name, shape, type };
+    return { name, shape: writtenShape, type };
   });
   return {
     file,

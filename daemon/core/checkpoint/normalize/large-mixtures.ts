@@ -18,9 +18,10 @@ const namesOf = (tensors: readonly Tensor[]) => new Map(tensors.map((each) => [e
 
 /** GLM and DeepSeek V3 store their MTP layer as one more layer. */
 export const lastLayerAsMtp: Normalizer = (tensors, config) => {
-  const layer = `model.layers.${textOf(config)['num_hidden_layers']}.`;
+  const model = classOf(config).startsWith('Glm5Next') ? 'model.language_model' : 'model';
+  const layer = `${model}.layers.${textOf(config)['num_hidden_layers']}.`;
   const hasMtp =
-    /^(?:Glm4Moe|GlmMoeDsa|DeepseekV3)/.test(classOf(config)) &&
+    /^(?:Glm4Moe|GlmMoeDsa|Glm5Next|DeepseekV3)/.test(classOf(config)) &&
     tensors.some(({ name }) => name === `${layer}eh_proj.weight`);
   if (!hasMtp) return tensors;
   return tensors.map((tensor) =>

@@ -7,7 +7,7 @@
 
 import { MTP_TENSOR } from '../../checkpoint/mtp.ts';
 import type { Register } from '../forward.ts';
-import { f32, f32s, i32s } from '../key-values.ts';
+import { f32, i32s } from '../key-values.ts';
 import { compressedAttention } from '../kit/compressed-attention.ts';
 import { decoder, headDim, sizes } from '../kit/decoder-hparams.ts';
 import { defineFamily } from '../kit/define-family.ts';
@@ -15,7 +15,6 @@ import { embeddingRows, logits } from '../kit/ends.ts';
 import { experts, mlp, scoredRouter } from '../kit/feed-forward.ts';
 import {
   derived,
-  factor,
   fixed,
   type Hparam,
   integer,
@@ -23,13 +22,18 @@ import {
   refuse,
   type ValuesOf,
 } from '../kit/hparams.ts';
-import { sinkhornConnection, sinkhornHead, spreadStreams } from '../kit/hyper-connections.ts';
+import {
+  sinkhornConnection,
+  sinkhornHead,
+  sinkhornHparams,
+  spreadStreams,
+} from '../kit/hyper-connections.ts';
 import { indexerHparams, measured } from '../kit/indexer.ts';
 import { ropeDim } from '../kit/latent-hparams.ts';
 import type { LayerBuilder } from '../kit/layer-builder.ts';
 import { type Rope, readAngles, readBase, readRope, ropeType } from '../kit/rope-config.ts';
 import { rope } from '../kit/rope-hparams.ts';
-import { routedExperts, scoring } from '../kit/scored-experts.ts';
+import { routedExperts, scoring, swigluLimit } from '../kit/scored-experts.ts';
 import { chosenExperts, lookUpExperts } from '../kit/token-inputs.ts';
 
 type Widths = Readonly<Record<'layers' | 'hidden' | 'streams' | 'headDim' | 'ropeDim', number>>;
@@ -86,18 +90,6 @@ const compressedRope: Hparam<Rope, Widths> = {
   readBack: (facts) => ({ compress_rope_theta: facts.number(COMPRESSED_BASE) }),
 };
 
-const CLAMPS = ['swiglu_clamp_exp', 'swiglu_clamp_shexp'];
-
-const limit: Hparam<number, Widths> = {
-  read: factor('swiglu_limit', '', { default: 10 }).read,
-  write: (value, h) => CLAMPS.map((key) => f32s(key, new Array(h.layers).fill(value))),
-  readBack: (facts) => {
-    const values = [...new Set(CLAMPS.flatMap((key) => facts.list(key)).map(Number))];
-    // Several different values are refused as a list.
-    return { swiglu_limit: values.length === 1 ? (values[0] ?? 0) : values };
-  },
-};
-
 const outputGroups: Hparam<number, { readonly heads: number }> = {
   ...integer('o_groups', 'attention.output_group_count'),
   read: (config, { heads }) => {
@@ -115,7 +107,7 @@ const hparams = {
   ...others,
   ...routedExperts(1.5),
   ...indexerHparams(),
-  ...{ ropeDim, rope: statedRope, compressedRope, ratios, limit, outputGroups },
+  ...{ ropeDim, rope: statedRope, compressedRope, ratios, limit: swigluLimit, outputGroups },
   kvHeads: integer('num_key_value_heads', 'attention.head_count_kv', { max: 1, default: 1 }),
   headDim: headDim({ default: 512 }),
   queryRank: integer('q_lora_rank', 'attention.q_lora_rank'),
@@ -124,16 +116,7 @@ const hparams = {
   scoring: scoring('sqrtsoftplus'),
   groups: fixed('n_group', 1, 'llama.cpp has no groups of experts here'),
   hashLayers: integer('num_hash_layers', 'hash_layer_count', { min: 0, max: LAYERS_MAX }),
-  streams: integer('hc_mult', 'hyper_connection.count', { min: 4, max: 4, default: 4 }),
-  sinkhornIterations: integer('hc_sinkhorn_iters', 'hyper_connection.sinkhorn_iterations', {
-    max: 100,
-    default: 20,
-  }),
-  streamEpsilon: factor('hc_eps', 'hyper_connection.epsilon', {
-    min: 1e-12,
-    max: 0.1,
-    default: 1e-6,
-  }),
+  ...sinkhornHparams,
   stateWidth: derived('embedding_length_out', (h: Widths) => h.streams * h.hidden),
 };
 type V4 = ValuesOf<typeof hparams>;

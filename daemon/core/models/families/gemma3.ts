@@ -1,14 +1,13 @@
 /** Gemma 3, 270M to 27B; the text part. Five of six layers have a sliding window, and a RoPE base of their own. */
 
-import { ConfigReader, isJsonObject } from '../../checkpoint/config.ts';
-import { bool, f32 } from '../key-values.ts';
+import { bool } from '../key-values.ts';
 import { attention } from '../kit/attention.ts';
 import { type Decoder, gemmaTied, headDim, sizes, slidingLayers } from '../kit/decoder-hparams.ts';
 import { defineFamily, tokenizerKeys } from '../kit/define-family.ts';
 import { embedding } from '../kit/ends.ts';
 import { mlp } from '../kit/feed-forward.ts';
 import { CONTEXT_MAX, fixed, type Hparam, integer, refuse, textConfig } from '../kit/hparams.ts';
-import { type Rope, readBase } from '../kit/rope-config.ts';
+import { localRope, withFlatRope } from '../kit/layer-kinds.ts';
 import { rope } from '../kit/rope-hparams.ts';
 
 /** What the published files leave out. */
@@ -18,26 +17,6 @@ const defaults = {
   num_attention_heads: 8,
   num_key_value_heads: 4,
   sliding_window: 4096,
-};
-
-/** transformers 5 has an object of RoPE settings for each kind of layer; they get the names of transformers 4. */
-function flatConfig(root: ConfigReader): ConfigReader {
-  const text = new ConfigReader(root.file, { ...defaults, ...textConfig(root.values) });
-  const { rope_parameters: kinds } = text.values;
-  if (!isJsonObject(kinds) || !('full_attention' in kinds)) return text;
-  const local = text.object('rope_parameters').object('sliding_attention');
-  if (local.string('rope_type', { default: 'default' }) !== 'default') {
-    refuse(text, 'rope_parameters', 'llama.cpp does not scale RoPE in layers with a window');
-  }
-  const rope_parameters = text.object('rope_parameters').object('full_attention').values;
-  const rope_local_base_freq = readBase(local);
-  return new ConfigReader(root.file, { ...text.values, rope_parameters, rope_local_base_freq });
-}
-
-const localRope: Hparam<Rope> = {
-  read: (config) => ({ base: readBase(config, 10_000, 'rope_local_base_freq') }),
-  write: ({ base }) => [f32('rope.freq_base_swa', base)],
-  readBack: (facts) => ({ rope_local_base_freq: facts.number('rope.freq_base_swa', 10_000) }),
 };
 
 /** No key holds it: llama.cpp divides scores by √headDim, but with the 62 layers of the 27B by √(hidden / heads). */
@@ -55,7 +34,7 @@ const noSoftcap = 'Gemma 3 is supported without soft-capping';
 export const gemma3 = defineFamily({
   architecture: 'gemma3',
   classes: ['Gemma3ForCausalLM', 'Gemma3ForConditionalGeneration'],
-  config: flatConfig,
+  config: ({ file, values }) => withFlatRope(file, { ...defaults, ...textConfig(values) }),
   ropeSettings: ['rope_local_base_freq'],
   hparams: {
     activation: fixed('hidden_activation', 'gelu_pytorch_tanh', 'it must be gelu_pytorch_tanh'),

@@ -1,9 +1,13 @@
 /** GLM-4.5 to 4.7, and what the later GLMs share with them: the vocabulary and the MTP layer. */
 
-import { str, u32 } from '../key-values.ts';
 import { attention } from '../kit/attention.ts';
 import { decoder, epsilon } from '../kit/decoder-hparams.ts';
-import { defineFamily, type FamilyDefinition, tokenizerKeys } from '../kit/define-family.ts';
+import {
+  defineFamily,
+  type FamilyDefinition,
+  withRuleName,
+  withTokenIds,
+} from '../kit/define-family.ts';
 import type { EndSizes } from '../kit/ends.ts';
 import type { Hparam, ValuesOf } from '../kit/hparams.ts';
 import { type LayerCounts, layers, mtpLayers, withMtpLayer } from '../kit/mtp-layer.ts';
@@ -18,21 +22,7 @@ const SPECIAL_TOKENS = {
   eom: '<|observation|>',
 };
 
-const vocabulary: typeof tokenizerKeys = (checkpoint, rows, options) => {
-  const keys = tokenizerKeys(checkpoint, rows, options);
-  const tokens = keys.find(({ key }) => key === 'tokenizer.ggml.tokens')?.value;
-  const texts: readonly unknown[] = tokens?.type === 'array' ? [...tokens.value] : [];
-  const ids = Object.entries(SPECIAL_TOKENS)
-    .filter(([, text]) => texts.includes(text))
-    .map(([name, text]) => u32(`tokenizer.ggml.${name}_token_id`, texts.indexOf(text)));
-  // The rule is that of Llama 3, under a name of its own.
-  const named = keys.map((entry) =>
-    entry.key === 'tokenizer.ggml.pre' && entry.value.value === 'llama-bpe'
-      ? str(entry.key, options.preTokenizer ?? 'glm4')
-      : entry,
-  );
-  return [...named.filter(({ key }) => ids.every((id) => id.key !== key)), ...ids];
-};
+const vocabulary = withTokenIds(SPECIAL_TOKENS, withRuleName('llama-bpe', 'glm4'));
 
 /** The fields of a GLM with this layer. */
 export function glm<H extends EndSizes & LayerCounts>(layer: FamilyDefinition<H>['layer']) {

@@ -54,7 +54,12 @@ const sparse = {
 };
 type Sparse = ValuesOf<typeof sparse>;
 
-function indexer(l: LayerBuilder, h: Sparse, x: Register, queries: Register): void {
+export function indexer(
+  l: LayerBuilder,
+  h: ValuesOf<ReturnType<typeof indexerHparams>>,
+  x: Register,
+  queries: Register,
+): void {
   const names = (source: string, name: string) =>
     [`self_attn.indexer.${source}`, `indexer.${name}`] as const;
   measured(l, queries, names('wq_b', 'attn_q_b'), h.indexerHeads * h.indexerDim);

@@ -12,7 +12,7 @@ import { llamaVocabulary } from './llama.ts';
 
 const multiplier = (name: string, key: string) => factor(name, key, { default: 1 });
 
-const dense = {
+export const graniteHparams = {
   ...llamaDecoder,
   headDim: headDim({ isImplicit: true }),
   attentionScale: multiplier('attention_multiplier', 'attention.scale'),
@@ -20,11 +20,17 @@ const dense = {
   residualScale: multiplier('residual_multiplier', 'residual_scale'),
   logitDivisor: multiplier('logits_scaling', 'logit_scale'),
 };
-type Dense = ValuesOf<typeof dense>;
+type Dense = ValuesOf<typeof graniteHparams>;
+
+/** The fields that Granite 4.0 has too. */
+export const graniteEnds = {
+  embed: (l, h) => embedding(l, h, h.embeddingScale),
+  head: (l, h) => logits(l, h, { scale: 1 / h.logitDivisor }),
+} satisfies Partial<FamilyDefinition<Dense>>;
 
 function common<H extends Dense>(feedForward: (l: LayerBuilder, x: Register, h: H) => Register) {
   return {
-    embed: (l, h) => embedding(l, h, h.embeddingScale),
+    ...graniteEnds,
     layer(l, h) {
       const x = l.norm('input_layernorm', 'attn_norm');
       const scale = h.attentionScale;
@@ -33,7 +39,6 @@ function common<H extends Dense>(feedForward: (l: LayerBuilder, x: Register, h: 
       const y = l.norm('post_attention_layernorm', 'ffn_norm');
       l.residual(feedForward(l, y, h), h.residualScale);
     },
-    head: (l, h) => logits(l, h, { scale: 1 / h.logitDivisor }),
     // The vocabulary of Granite 3 has the rule of GPT-2, but llama.cpp's converter names it `refact`.
     vocabulary: withRuleName('gpt-2', 'refact', llamaVocabulary),
   } satisfies Partial<FamilyDefinition<H>>;
@@ -42,13 +47,13 @@ function common<H extends Dense>(feedForward: (l: LayerBuilder, x: Register, h: 
 export const granite = defineFamily({
   architecture: 'granite',
   classes: ['GraniteForCausalLM'],
-  hparams: dense,
+  hparams: graniteHparams,
   ...common<Dense>((l, x, h) => mlp(l, x, h.feedForward, { bias: 'optional' })),
 });
 
-const sparse = { ...dense, ...expertCounts('num_local_experts') };
+const sparse = { ...graniteHparams, ...expertCounts('num_local_experts') };
 
-const names: ExpertNames = {
+export const graniteExpertNames: ExpertNames = {
   router: 'block_sparse_moe.router.layer',
   gateUp: 'block_sparse_moe.input_linear.weight',
   gate: { each: 'block_sparse_moe.experts.{E}.gate_proj.weight' },
@@ -63,5 +68,5 @@ export const graniteMoe = defineFamily({
   architecture: 'granitemoe',
   classes: ['GraniteMoeForCausalLM'],
   hparams: sparse,
-  ...common<ValuesOf<typeof sparse>>((l, x, h) => moe(l, x, h, h.feedForward, names)),
+  ...common<ValuesOf<typeof sparse>>((l, x, h) => moe(l, x, h, h.feedForward, graniteExpertNames)),
 });

@@ -17,7 +17,7 @@ import { sizeLabel } from '../metadata/size-label.ts';
 const COUNT_KEY = 'nextn_predict_layers';
 
 /** The numbers of the layers that have the tensors of an MTP layer. */
-export function mtpLayerNumbers({ tensors }: Model): number[] {
+export function mtpLayerNumbers({ tensors }: Pick<Model, 'tensors'>): number[] {
   const names = tensors.map(({ name }) => name).filter((name) => name.includes('.nextn.'));
   return [...new Set(names.flatMap((name) => layerOf(name) ?? []))];
 }

@@ -30,7 +30,7 @@ export function describeGguf(files: readonly GgufPart[]): Model {
     gguf.tensors.map(({ name, shape, type, offset, bytes }): ModelTensor => {
       const range: SourceRange = { file, offset, bytes };
       const source = { kind: 'gguf' as const, dtype: type, parts: [range], shard };
-      return { name, shape, keepF32: false, source };
+      return { name, ...shapesOf(name, shape), keepF32: false, source };
     }),
   );
   const fileType = first.gguf.metadata.find(({ key }) => key === 'general.file_type');
@@ -44,6 +44,16 @@ export function describeGguf(files: readonly GgufPart[]): Model {
     leftOut: [],
     shards: parts.length,
   };
+}
+
+/** A convolution with the shape (taps, 1, channels) is read as one matrix, not as thousands with a single row. */
+function shapesOf(
+  name: string,
+  shape: readonly number[],
+): Pick<ModelTensor, 'shape' | 'writtenShape'> {
+  const [taps = 1, rows, channels = 1, more = 1] = shape;
+  const isSpread = name.includes('.ssm_conv1d_') && rows === 1 && channels > 1 && more === 1;
+  return isSpread ? { shape: [taps, channels], writtenShape: shape } : { shape };
 }
 
 function inOrder(files: readonly GgufPart[]): readonly GgufPart[] {

@@ -19,7 +19,17 @@ interface Heads {
   readonly rope: Rope;
 }
 
+/** Names in the checkpoint, where they are not the usual ones. */
+interface Names {
+  readonly module?: string;
+  /** What follows `q_` and `k_`. */
+  readonly norm?: string;
+  readonly output?: string;
+  readonly sinks?: string;
+}
+
 interface AttendOptions {
+  readonly names?: Names;
   /** Whether q and k are normalized before RoPE: each head, or all heads together. */
   readonly qkNorm?: boolean | 'whole';
   /** In place of the model's; false for a layer without RoPE. */
@@ -31,6 +41,8 @@ interface AttendOptions {
   readonly sinks?: boolean;
   /** In q, the rows of each head are followed by as many rows for its output gate. */
   readonly gated?: boolean;
+  /** Output gates from a matrix of their own (`outputGates`). */
+  readonly gates?: Register;
   readonly outputBias?: Bias;
 }
 
@@ -50,11 +62,27 @@ export function attention(
   h: Heads,
   options: AttentionOptions = {},
 ): Register {
-  const { interleaved, gated, bias = 'optional' } = options;
+  projectHeads(l, x, h, options);
+  return attend(l, h, options);
+}
+
+/** @param rows one for each head, or for each of its numbers */
+export function outputGates(l: LayerBuilder, x: Register, source: string, rows: number): Register {
+  return l.linear(x, `self_attn.${source}`, 'attn_gate', { into: 'gates', rows });
+}
+
+/** Fills the registers `queries`, `keys` and `values`. */
+export function projectHeads(
+  l: LayerBuilder,
+  x: Register,
+  h: Heads,
+  options: AttentionOptions,
+): void {
+  const { interleaved, gated, bias = 'optional', names: { module = 'self_attn' } = {} } = options;
   const { heads, kvHeads, headDim } = h;
   const project = (part: string, into: Register, count: number, headRows?: number): Register => {
     const shape = { into, rows: count * headDim, bias, headRows };
-    return l.linear(x, `self_attn.${part}_proj`, `attn_${part}`, shape);
+    return l.linear(x, `${module}.${part}_proj`, `attn_${part}`, shape);
   };
   const projectForRope = (part: string, into: Register, count: number): void => {
     // The kernels rotate halves.
@@ -67,16 +95,21 @@ export function attention(
   } else projectForRope('q', 'queries', heads);
   projectForRope('k', 'keys', kvHeads);
   project('v', 'values', kvHeads);
-  return attend(l, h, options);
 }
 
 /** Everything after the projections, which are in the registers `queries`, `keys` and `values`. */
 export function attend(l: LayerBuilder, h: Heads, options: AttendOptions = {}): Register {
   const { headDim: width } = h;
   const { rope = h.rope, window = 0, scale = 1 / Math.sqrt(width) } = options;
+  const {
+    module = 'self_attn',
+    norm = 'norm',
+    output = 'o_proj',
+    sinks: sinkName = 'sinks',
+  } = options.names ?? {};
   const position = (part: string, from: 'queries' | 'keys'): void => {
     const normed = options.qkNorm === 'whole' ? { from } : { from, width };
-    if (options.qkNorm) l.norm(`self_attn.${part}_norm`, `attn_${part}_norm`, normed);
+    if (options.qkNorm) l.norm(`${module}.${part}_${norm}`, `attn_${part}_norm`, normed);
     if (rope === false) return;
     const tables = ropeTables(rope, width);
     const numbers = { keys: l.table(tables.keys), queries: l.table(tables.queries) };
@@ -85,11 +118,12 @@ export function attend(l: LayerBuilder, h: Heads, options: AttendOptions = {}): 
   position('q', 'queries');
   position('k', 'keys');
   const sinks = options.sinks
-    ? l.tensor('self_attn.sinks', 'attn_sinks.weight', [h.heads])
+    ? l.tensor(`${module}.${sinkName}`, 'attn_sinks.weight', [h.heads])
     : undefined;
   const registers = { into: 'queries', queries: 'queries', keys: 'keys', values: 'values' };
   l.ops.attention({ ...registers, width, window, scale, sinks });
   if (options.gated) l.ops.gate('queries', 'gates', 'queries', 'sigmoid');
-  const output = { into: BRANCH, rows: h.hidden, bias: options.outputBias };
-  return l.linear('queries', 'self_attn.o_proj', 'attn_output', output);
+  if (options.gates) l.ops.gate('gated', options.gates, 'queries', 'sigmoid');
+  const shape = { into: BRANCH, rows: h.hidden, bias: options.outputBias };
+  return l.linear(options.gates ? 'gated' : 'queries', `${module}.${output}`, 'attn_output', shape);
 }

@@ -6,6 +6,7 @@
 
 import { ConfigReader } from '../../checkpoint/config.ts';
 import type { GgufMetadata } from '../gguf-facts.ts';
+import { saysTied } from '../infer-config.ts';
 import { u32 } from '../key-values.ts';
 import {
   allButEvery,
@@ -78,10 +79,10 @@ export function headDim(
   };
 }
 
-export function epsilon(otherwise = 1e-6): Hparam<number> {
+export function epsilon(otherwise = 1e-6, name = 'rms_norm_eps'): Hparam<number> {
   // A larger value would hide the mean square; 0 could divide by zero.
   const range = { min: 1e-12, max: 0.1, default: otherwise };
-  return float('rms_norm_eps', 'attention.layer_norm_rms_epsilon', range);
+  return float(name, 'attention.layer_norm_rms_epsilon', range);
 }
 
 const vocabulary: Hparam<number> = {
@@ -103,6 +104,12 @@ export const gemmaTied: Hparam<boolean> = {
     const root = new ConfigReader(config.file, checkpoint.config);
     return root.boolean('tie_word_embeddings', { default: inText });
   },
+};
+
+/** For a class with a default or a name of its own for this setting. */
+export const tiedByClass: Hparam<boolean> = {
+  ...tied,
+  read: (_config, _h, { config }) => saysTied(config),
 };
 
 const feedForward: Hparam<number> = {
@@ -145,8 +152,8 @@ export type Decoder = ValuesOf<typeof decoder>;
 /** With the two keys that llama.cpp's converter adds for Llama and the families derived from it. */
 export const llamaDecoder = {
   ...decoder,
-  vocabularyKey: derived('vocab_size', (h: Decoder) => h.vocabulary),
-  rotatedKey: derived('rope.dimension_count', (h: Decoder) => h.headDim),
+  vocabularyKey: derived('vocab_size', (h: Pick<Decoder, 'vocabulary'>) => h.vocabulary),
+  rotatedKey: derived('rope.dimension_count', (h: Pick<Decoder, 'headDim'>) => h.headDim),
 };
 
 /** Whether each layer has a sliding window, where llama.cpp assumes one in all but the last of every `interval`. */
@@ -170,12 +177,16 @@ export function slidingLayers(interval: number): Hparam<boolean[], { readonly la
   };
 }
 
-/** The number of experts, and of those that each token uses. */
-export function expertCounts(name: Names, usedName = 'num_experts_per_tok') {
-  const experts = integer(name, 'expert_count', { max: EXPERTS_MAX });
+/** The number of experts, and of those that each token uses. @param min 0 if a model may have none */
+export function expertCounts(name: Names, usedName = 'num_experts_per_tok', min = 1) {
+  const ggufDefault = min === 0 ? 0 : undefined;
+  const experts = integer(name, 'expert_count', { min, max: EXPERTS_MAX, ggufDefault });
   const expertsUsed: Hparam<number, { readonly experts: number }> = {
-    ...integer(usedName, 'expert_used_count'),
-    read: (config, h) => config.integer(usedName, { min: 1, max: Math.min(h.experts, USED_MAX) }),
+    ...integer(usedName, 'expert_used_count', { ggufDefault }),
+    read: (config, h) =>
+      h.experts === 0
+        ? 0
+        : config.integer(usedName, { min: 1, max: Math.min(h.experts, USED_MAX) }),
   };
   return { experts, expertsUsed };
 }

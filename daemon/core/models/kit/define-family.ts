@@ -3,7 +3,7 @@
  *
  *   hparams (hparams.ts) + layer (layer-builder.ts) ──▶ defineFamily ──▶ ModelFamily
  *
- * docs/internals/adding-a-family.md is the guide, and families/qwen3.ts the shortest example.
+ * docs/internals/adding-a-family.md is the guide, and families/qwen/qwen3.ts the shortest example.
  */
 
 import type { Checkpoint } from '../../checkpoint/checkpoint.ts';
@@ -13,7 +13,7 @@ import type { KeyValue } from '../../gguf/metadata.ts';
 import type { DescribeOptions, ModelFamily, ModelShape } from '../family.ts';
 import { weightsOf } from '../forward/layer-writer.ts';
 import type { ActivationRegister, Forward, InputStage, Layer, RopeTable } from '../forward.ts';
-import { str } from '../key-values.ts';
+import { str, u32 } from '../key-values.ts';
 import {
   type Expected,
   foreignMtp,
@@ -50,7 +50,14 @@ interface Sizes extends EndSizes {
 export interface FamilyDefinition<H>
   extends Pick<
     ModelFamily,
-    'architecture' | 'classes' | 'claims' | 'ropeSettings' | 'ropeTensors' | 'encoders' | 'notices'
+    | 'architecture'
+    | 'classes'
+    | 'accepts'
+    | 'claims'
+    | 'ropeSettings'
+    | 'ropeTensors'
+    | 'encoders'
+    | 'notices'
   > {
   readonly hparams: Hparams<H>;
   /** The part of config.json that the rows read; by default the root, with `text_config` on top. */
@@ -103,12 +110,37 @@ export function withRuleName(
     );
 }
 
+/** Adds the ids of special tokens that no file of the checkpoint names. @param texts by the name in their keys */
+export function withTokenIds(
+  texts: Readonly<Record<string, string>>,
+  keysOf = tokenizerKeys,
+): typeof tokenizerKeys {
+  return (checkpoint, rows, options) => {
+    const keys = keysOf(checkpoint, rows, options);
+    const list = keys.find(({ key }) => key === 'tokenizer.ggml.tokens')?.value;
+    const tokens: readonly unknown[] = list?.type === 'array' ? [...list.value] : [];
+    const ids = Object.entries(texts)
+      .filter(([, text]) => tokens.includes(text))
+      .map(([name, text]) => u32(`tokenizer.ggml.${name}_token_id`, tokens.indexOf(text)));
+    return [...keys.filter(({ key }) => ids.every((id) => id.key !== key)), ...ids];
+  };
+}
+
 export function defineFamily<H extends Sizes>(family: FamilyDefinition<H>): ModelFamily {
-  const { architecture, classes, claims, ropeSettings, ropeTensors, encoders, notices, hparams } =
-    family;
+  const {
+    architecture,
+    classes,
+    accepts,
+    claims,
+    ropeSettings,
+    ropeTensors,
+    encoders,
+    notices,
+    hparams,
+  } = family;
   const [firstClass = ''] = classes;
   return {
-    ...{ architecture, classes, claims, ropeSettings, ropeTensors, encoders, notices },
+    ...{ architecture, classes, accepts, claims, ropeSettings, ropeTensors, encoders, notices },
     describe: (checkpoint, options = {}) => {
       const { h, config, tensors, leftOut } = open(family, checkpoint);
       const { layers, heads, kvHeads, experts = 0 } = h;

@@ -7,19 +7,21 @@
  */
 
 import type { Activation, Register, Scoring } from '../forward.ts';
-import { type Bias, BRANCH, type LayerBuilder } from './layer-builder.ts';
+import { cutOut } from '../stored-form.ts';
+import { type Bias, BRANCH, type LayerBuilder, type TensorOptions } from './layer-builder.ts';
 
 type Part = 'gate' | 'up' | 'down';
 
 interface MlpOptions {
-  readonly activation?: Activation;
+  /** With relu2 there is no gate matrix. */
+  readonly activation?: Activation | 'relu2';
   /** Of silu: what gate and up are clamped to. */
   readonly limit?: number;
   readonly bias?: Bias;
   /** The module in the checkpoint. */
   readonly source?: string;
-  /** Its matrices, if they are not named `gate_proj` and so on. */
-  readonly parts?: Readonly<Record<Part, string>>;
+  /** Its matrices, if they are not named `gate_proj` and so on; `gateUp` has the rows of gate, then of up. */
+  readonly parts?: Readonly<Partial<Record<Part | 'gateUp', string>>>;
   /** Of the names in the GGUF, such as `_shexp`. */
   readonly suffix?: string;
   readonly into?: Register;
@@ -28,13 +30,35 @@ interface MlpOptions {
 /** down(activation(gate · x) ⊙ up · x) */
 export function mlp(l: LayerBuilder, x: Register, width: number, options: MlpOptions = {}) {
   const { activation = 'silu', bias, source = 'mlp', suffix = '', into = BRANCH } = options;
+  const hidden = l.ops.width(x);
+  const { parts = {} } = options;
   const linear = (from: Register, part: Part, to: Register, rows: number): Register => {
-    const matrix = options.parts?.[part] ?? `${part}_proj`;
-    return l.linear(from, `${source}.${matrix}`, `ffn_${part}${suffix}`, { into: to, rows, bias });
+    const name = `ffn_${part}${suffix}`;
+    const shape = { into: to, rows, bias };
+    if (parts.gateUp === undefined || part === 'down') {
+      return l.linear(from, `${source}.${parts[part] ?? `${part}_proj`}`, name, shape);
+    }
+    const both = part === 'gate' ? `${source}.${parts.gateUp}` : undefined;
+    return l.linear(from, both, name, { ...shape, ...gateAndUp(width, hidden) });
   };
+  if (activation === 'relu2') {
+    l.ops.apply(linear(x, 'up', 'up', width), activation);
+    return linear('up', 'down', into, hidden);
+  }
   const gate = linear(x, 'gate', 'gate', width);
   l.ops.gate(gate, gate, linear(x, 'up', 'up', width), activation, options.limit);
-  return linear(gate, 'down', into, l.ops.width(x));
+  return linear(gate, 'down', into, hidden);
+}
+
+function gateAndUp(rows: number, columns: number): TensorOptions {
+  return {
+    sourceShape: [2 * rows, columns],
+    convert: (both) =>
+      ['gate', 'up'].map((part, half) => ({
+        ...cutOut(both, { start: half * rows, rows, stride: 2 * rows }),
+        name: both.name.replace('gate', part),
+      })),
+  };
 }
 
 export interface ExpertCounts {
@@ -135,8 +159,11 @@ export function moe(
 
 interface ExpertsOptions {
   readonly names?: Omit<ExpertNames, 'router'>;
+  /** With relu2 there is no gate matrix. */
+  readonly activation?: 'silu' | 'relu2';
   /** What gate and up are clamped to. */
   readonly limit?: number;
+  readonly into?: Register;
 }
 
 /** @param width of each expert */
@@ -146,7 +173,7 @@ export function experts(
   routing: Register,
   h: ExpertCounts,
   width: number,
-  { names = usualNames, limit }: ExpertsOptions = {},
+  { names = usualNames, activation = 'silu', limit, into = BRANCH }: ExpertsOptions = {},
 ): Register {
   const hidden = l.ops.width(x);
   const declare = (part: Part, shape: number[], half?: number): void => {
@@ -159,9 +186,9 @@ export function experts(
       joined,
     });
   };
-  declare('gate', [width, hidden], 0);
+  if (activation !== 'relu2') declare('gate', [width, hidden], 0);
   declare('up', [width, hidden], 1);
   declare('down', [hidden, width]);
-  l.ops.experts({ into: BRANCH, from: x, routing, used: h.expertsUsed, activation: 'silu', limit });
-  return BRANCH;
+  l.ops.experts({ into, from: x, routing, used: h.expertsUsed, activation, limit });
+  return into;
 }

@@ -8,6 +8,7 @@
  */
 
 import type { Register } from '../forward.ts';
+import { factor, integer } from './hparams.ts';
 import { HIDDEN, type LayerBuilder, NORMED } from './layer-builder.ts';
 
 export interface Streams {
@@ -39,6 +40,25 @@ export function normStreams(
   l.ops.multiply(into, l.normWeight(source, name, h.streams * h.hidden));
   return into;
 }
+
+export function meanOfStreams(l: LayerBuilder, h: Streams): Register {
+  l.ops.mix(NORMED, HIDDEN, h.hidden);
+  l.ops.scale(NORMED, 1 / h.streams);
+  return NORMED;
+}
+
+export const sinkhornHparams = {
+  streams: integer('hc_mult', 'hyper_connection.count', { min: 4, max: 4, default: 4 }),
+  sinkhornIterations: integer('hc_sinkhorn_iters', 'hyper_connection.sinkhorn_iterations', {
+    max: 100,
+    default: 20,
+  }),
+  streamEpsilon: factor('hc_eps', 'hyper_connection.epsilon', {
+    min: 1e-12,
+    max: 0.1,
+    default: 1e-6,
+  }),
+};
 
 export interface SinkhornStreams extends Streams {
   readonly sinkhornIterations: number;

@@ -19,7 +19,8 @@ export interface LatentHeads {
   readonly nopeDim: number;
   readonly ropeDim: number;
   readonly valueDim: number;
-  readonly rope: Rope;
+  /** Absent if `ropeDim` is 0. */
+  readonly rope?: Rope;
 }
 
 interface LatentOptions {
@@ -47,23 +48,31 @@ export function latentAttention(
   l.norm('self_attn.q_a_layernorm', 'attn_q_a_norm', { from: latent });
   const projected = linear(latent, 'q_b_proj', 'attn_q_b', heads * (nopeDim + ropeDim));
   indexer?.(latent);
-  ops.split(projected, { 'plain queries': nopeDim, 'rotary queries': ropeDim });
-  ops.matmulRuns('absorbed queries', 'plain queries', keyUp);
-  ops.join('queries', ['absorbed queries', 'rotary queries'], heads);
-
   const width = kvRank + ropeDim;
-  const compressed = linear(x, 'kv_a_proj_with_mqa', 'attn_kv_a_mqa', width);
-  ops.split(compressed, { latent: kvRank, 'rotary key': ropeDim });
-  l.norm('self_attn.kv_a_layernorm', 'attn_kv_a_norm', { from: 'latent' });
-  ops.join('keys', ['latent', 'rotary key']);
-  const table = l.table(ropeTables(h.rope, ropeDim).keys);
-  for (const into of ['queries', 'keys']) {
-    ops.ropeLast({ into, width, table, rotated: ropeDim, pairing: 'neighbours' });
+  const compress = (): Register => linear(x, 'kv_a_proj_with_mqa', 'attn_kv_a_mqa', width);
+  const normalize = (from: Register): Register =>
+    l.norm('self_attn.kv_a_layernorm', 'attn_kv_a_norm', { from });
+  // The values are the start of the keys.
+  const attend = (keys: Register): void => {
+    const registers = { into: 'queries', queries: 'queries', keys, values: keys };
+    ops.attention({ ...registers, width, window: 0, scale: Math.fround(scale) });
+  };
+  if (h.rope === undefined) {
+    ops.matmulRuns('queries', projected, keyUp);
+    attend(normalize(compress()));
+  } else {
+    ops.split(projected, { 'plain queries': nopeDim, 'rotary queries': ropeDim });
+    ops.matmulRuns('absorbed queries', 'plain queries', keyUp);
+    ops.join('queries', ['absorbed queries', 'rotary queries'], heads);
+    ops.split(compress(), { latent: kvRank, 'rotary key': ropeDim });
+    ops.join('keys', [normalize('latent'), 'rotary key']);
+    const table = l.table(ropeTables(h.rope, ropeDim).keys);
+    for (const into of ['queries', 'keys']) {
+      ops.ropeLast({ into, width, table, rotated: ropeDim, pairing: 'neighbours' });
+    }
+    attend('keys');
   }
-
-  // The values are the start of the keys: what attention makes of the rest is dropped.
-  const registers = { into: 'queries', queries: 'queries', keys: 'keys', values: 'keys' };
-  ops.attention({ ...registers, width, window: 0, scale: Math.fround(scale) });
+  // What attention makes of the rotated numbers is dropped.
   ops.truncate('attended', 'queries', width, kvRank);
   ops.matmulRuns('values', 'attended', valueUp);
   return l.linear('values', 'self_attn.o_proj', 'attn_output', { into: BRANCH, rows: h.hidden });

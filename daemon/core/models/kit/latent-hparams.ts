@@ -108,7 +108,10 @@ export function scoreScale({ rope: { scaling }, nopeDim: plain, ropeDim: turned 
 }
 
 /** `kv_b_proj` has the key rows of each head, then its value rows. A GGUF has them apart, the keys transposed. */
-export function headMatrices(l: LayerBuilder, h: Latent): Record<'keyUp' | 'valueUp', TensorName> {
+export function headMatrices(
+  l: LayerBuilder,
+  h: Pick<Latent, 'heads' | 'kvRank' | 'nopeDim' | 'valueDim'>,
+): Record<'keyUp' | 'valueUp', TensorName> {
   const { heads, kvRank, nopeDim: keys, valueDim: values } = h;
   const stride = keys + values;
   const keyUp = l.tensor('self_attn.kv_b_proj.weight', 'attn_k_b.weight', [heads, kvRank, keys], {

@@ -8,6 +8,7 @@
  */
 
 import { assert } from '../../../util/assert.ts';
+import type { ModelTensor } from '../family.ts';
 import { LayerWriter } from '../forward/layer-writer.ts';
 import type { InputStage, Register, RopeTable, TensorName, Weight } from '../forward.ts';
 import { withForm } from '../stored-form.ts';
@@ -51,6 +52,8 @@ interface NormOptions {
   readonly into?: Register;
   /** Of each run that is normalized on its own, such as a head; the whole register by default. */
   readonly width?: number;
+  /** In place of the model's. */
+  readonly epsilon?: number;
 }
 
 /** What the layers of a model share during one run. */
@@ -138,15 +141,35 @@ export class LayerBuilder {
     const { from = HIDDEN, into = from === HIDDEN ? NORMED : from } = options;
     const width = options.width ?? this.ops.width(from);
     const weight = this.normWeight(source, name, width);
-    this.ops.norm(into, from, { width, weight, epsilon: this.epsilon });
+    this.ops.norm(into, from, { width, weight, epsilon: options.epsilon ?? this.epsilon });
     return into;
   }
 
-  /** A matmul with its bias. Its input is collected for the importance matrix. */
-  linear(from: Register, source: string, name: string, options: LinearOptions): Register {
+  /** Declares the taps of a convolution, which a checkpoint has as (channels, 1, taps). */
+  kernel(
+    source: string,
+    name: string,
+    channels: number,
+    taps: number,
+    convert = (tensor: ModelTensor) => tensor,
+  ): TensorName {
+    return this.tensor(`${source}.weight`, `${name}.weight`, [channels, taps], {
+      keepF32: true,
+      sourceShape: [channels, 1, taps],
+      convert: (tensor) => convert({ ...tensor, shape: [taps, channels] }),
+    });
+  }
+
+  /** A matmul with its bias. Its input is collected for the importance matrix. @param source as in `tensor` */
+  linear(
+    from: Register,
+    source: string | undefined,
+    name: string,
+    options: LinearOptions,
+  ): Register {
     const { into, rows, bias = false, headRows } = options;
     const shape = [rows, this.ops.width(from)];
-    const weight = this.tensor(`${source}.weight`, `${name}.weight`, shape, options);
+    const weight = this.tensor(source && `${source}.weight`, `${name}.weight`, shape, options);
     this.ops.collect(from, weight);
     this.ops.matmul(into, from, weight);
     if (bias === false) return into;

@@ -1,10 +1,10 @@
 /**
- * The block of linear attention (gated delta rule), kernels/DET-1.md §13.
+ * The blocks of linear attention (gated delta rule), kernels/DET-1.md §13.
  *
  *   matmuls ──▶ convolution ──▶ q, k, v ──▶ gated delta recurrence ──▶ norm, gate ──▶ matmul
  *
  * A checkpoint has the value heads of one key head side by side. A GGUF has the first of each key head, then
- * the second of each, and so on.
+ * the second of each, and so on; only that of Qwen3-Next keeps the checkpoint's order.
  */
 
 import type { ModelTensor } from '../family.ts';
@@ -19,8 +19,9 @@ import { BRANCH, type LayerBuilder } from './layer-builder.ts';
 const KEY_HEADS_MAX = 48;
 const VALUE_HEADS_MAX = 128;
 // The limits of the kernels; published models use 128 and 4.
-const WIDTHS = { min: 1, max: 256, default: 128 };
-const TAPS = { min: 2, max: 8, default: 4 };
+export const STATE_MAX = 256;
+const WIDTHS = { min: 1, max: STATE_MAX, default: 128 };
+export const TAPS = { min: 2, max: 8, default: 4 };
 
 const VALUE_HEADS = 'linear_num_value_heads';
 const VALUE_WIDTH = 'linear_value_head_dim';
@@ -62,41 +63,83 @@ export function linearAttention(
   h: Heads,
   activation: Activation = 'silu',
 ): Register {
-  const { ops, epsilon } = l;
-  const { taps, keyHeads, valueHeads: heads, stateSize: width, innerSize: values } = h;
-  const keys = keyHeads * width;
-  const channels = 2 * keys + values;
+  const { keyHeads, valueHeads: heads, stateSize: width, innerSize: values } = h;
   // Each register is named after its tensor.
   const project = (part: string, name: string, rows: number, before = 0): Register => {
     const convert = (tensor: ModelTensor) => moveRows(tensor, h, before);
     return l.linear(x, `linear_attn.in_proj_${part}`, name, { into: name, rows, convert });
   };
-  const qkv = project('qkv', 'attn_qkv', channels, 2 * keyHeads);
+  const qkv = project('qkv', 'attn_qkv', 2 * keyHeads * width + values, 2 * keyHeads);
   const gate = project('z', 'attn_gate', values);
   const strengths = project('b', 'ssm_beta', heads);
   const decays = project('a', 'ssm_alpha', heads);
+  return gatedDelta(l, x, h, { qkv, gate, strengths, decays, activation });
+}
 
-  const kernel = l.tensor('linear_attn.conv1d.weight', 'ssm_conv1d.weight', [channels, taps], {
-    keepF32: true,
-    sourceShape: [channels, 1, taps],
-    convert: (tensor) => moveRows({ ...tensor, shape: [taps, channels] }, h, 2 * keyHeads),
+/** Qwen3-Next's form: one matrix has q, k, v and z of each key head in turn, and another has b and a. */
+export function groupedLinearAttention(l: LayerBuilder, x: Register, h: Heads): Register {
+  const { keyHeads, valueHeads: heads, stateSize: width, innerSize: values } = h;
+  const each = heads / keyHeads;
+  const stride = 2 + 2 * each;
+  const headsAt = (first: number, count: number): number[] =>
+    Array.from(
+      { length: keyHeads * count },
+      (_, n) => Math.floor(n / count) * stride + first + (n % count),
+    );
+  const gather = (tensor: ModelTensor, order: number[]) =>
+    reordered(tensor, order, keyHeads * stride);
+  const qkv = l.linear(x, 'linear_attn.in_proj_qkvz', 'attn_qkv', {
+    into: 'attn_qkv',
+    rows: 2 * keyHeads * width + values,
+    sourceShape: [keyHeads * stride * width, l.ops.width(x)],
+    convert: (all) => [
+      gather(all, [...headsAt(0, 1), ...headsAt(1, 1), ...headsAt(2, each)]),
+      gather({ ...all, name: all.name.replace('qkv', 'gate') }, headsAt(2 + each, each)),
+    ],
   });
+  const gate = l.linear(x, undefined, 'attn_gate', { into: 'attn_gate', rows: values });
+  const both = l.linear(x, 'linear_attn.in_proj_ba', 'ssm_ba', { into: 'ssm_ba', rows: 2 * heads });
+  l.ops.split(both, { strengths: each, decays: each });
+  return gatedDelta(l, x, h, {
+    qkv,
+    gate,
+    strengths: 'strengths',
+    decays: 'decays',
+    activation: 'silu',
+    isGrouped: true,
+  });
+}
+
+interface Projected extends Readonly<Record<'qkv' | 'gate' | 'strengths' | 'decays', Register>> {
+  readonly activation: Activation;
+  /** Set if the value heads keep the checkpoint's order. */
+  readonly isGrouped?: true;
+}
+
+/** Everything after the projections. */
+function gatedDelta(l: LayerBuilder, x: Register, h: Heads, projected: Projected): Register {
+  const { ops, epsilon } = l;
+  const { qkv, gate, strengths, decays, activation, isGrouped } = projected;
+  const { taps, keyHeads, valueHeads: heads, stateSize: width, innerSize: values } = h;
+  const keys = keyHeads * width;
+  const moved = (tensor: ModelTensor, run: number) =>
+    isGrouped ? tensor : moveColumns(tensor, h, run);
+  const kernel = l.kernel('linear_attn.conv1d', 'ssm_conv1d', 2 * keys + values, taps, (tensor) =>
+    isGrouped ? tensor : moveRows(tensor, h, 2 * keyHeads),
+  );
   ops.convolve(qkv, kernel);
   ops.split(qkv, { queries: keys, keys, values });
-  // Normalizes heads to length 1, and query heads to 1 / √width.
-  for (const [register, divisor] of Object.entries({ queries: width, keys: Math.sqrt(width) })) {
-    ops.norm(register, register, { width, epsilon: Math.fround(epsilon) / width });
-    ops.scale(register, 1 / divisor);
-  }
+  normalizeHeads(l, width, epsilon);
 
   const bias = l.tensor('linear_attn.dt_bias', 'ssm_dt.bias', [heads], {
-    convert: (tensor) => moveColumns(tensor, h, 1),
+    convert: (tensor) => moved(tensor, 1),
   });
   ops.bias(decays, bias);
   const weight = l.tensor('linear_attn.A_log', 'ssm_a', [heads], {
-    convert: (tensor) => withForm(moveColumns(tensor, h, 1), { change: 'negative-exp' }),
+    convert: (tensor) => withForm(moved(tensor, 1), { change: 'negative-exp' }),
   });
-  ops.delta({ into: 'values', queries: 'queries', keys: 'keys', decays, strengths, weight, width });
+  const registers = { into: 'values', queries: 'queries', keys: 'keys', decays, strengths };
+  ops.delta({ ...registers, weight, width, ...(isGrouped && { isGrouped }) });
 
   // Unlike the other norms, this one is never zero-centered.
   const norm = l.tensor('linear_attn.norm.weight', 'ssm_norm.weight', [width]);
@@ -105,8 +148,63 @@ export function linearAttention(
   return l.linear('values', 'linear_attn.out_proj', 'ssm_out', {
     into: BRANCH,
     rows: ops.width(x),
-    convert: (tensor) => moveColumns(tensor, h, width),
+    convert: (tensor) => moved(tensor, width),
   });
+}
+
+/** Normalizes key heads to length 1, and query heads to 1 / √width. */
+function normalizeHeads({ ops }: LayerBuilder, width: number, epsilon: number): void {
+  for (const [register, divisor] of Object.entries({ queries: width, keys: Math.sqrt(width) })) {
+    ops.norm(register, register, { width, epsilon: Math.fround(epsilon) / width });
+    ops.scale(register, 1 / divisor);
+  }
+}
+
+type ChannelHeads = Readonly<
+  Record<'heads' | 'stateSize' | 'taps' | 'lowerBound' | 'innerEpsilon', number>
+>;
+
+/** GLM's form: each number of a key has a decay of its own, and decays and gates have a low rank. */
+export function channelDeltaAttention(l: LayerBuilder, x: Register, h: ChannelHeads): Register {
+  const { ops } = l;
+  const { heads, stateSize: width, taps, lowerBound } = h;
+  const channels = heads * width;
+  const linear = (
+    from: Register,
+    part: string,
+    name: string,
+    rows: number,
+    into = name,
+  ): Register => l.linear(from, `self_attn.${part}_proj`, name, { into, rows });
+  const lowRank = (part: string): Register =>
+    linear(linear(x, `${part}_a`, `ssm_${part}_a`, width), `${part}_b`, `ssm_${part}_b`, channels);
+  const written = (tensor: ModelTensor) => ({ ...tensor, writtenShape: [taps, 1, channels, 1] });
+  for (const [part, into] of Object.entries({ q: 'queries', k: 'keys', v: 'values' })) {
+    linear(x, part, `attn_${part}`, channels, into);
+    ops.convolve(
+      into,
+      l.kernel(`self_attn.${part}_conv1d`, `ssm_conv1d_${part}`, channels, taps, written),
+    );
+  }
+  normalizeHeads(l, width, h.innerEpsilon);
+  const [decays, gate, strengths] = [lowRank('f'), lowRank('g'), linear(x, 'b', 'ssm_beta', heads)];
+  ops.bias(decays, l.tensor('self_attn.dt_bias', 'ssm_dt.bias', [channels]));
+  const weight = l.tensor('self_attn.A_log', 'ssm_a', [heads], {
+    convert: (tensor) => withForm(tensor, { change: 'negative-exp' }),
+  });
+  ops.delta({
+    into: 'values',
+    queries: 'queries',
+    keys: 'keys',
+    decays,
+    strengths,
+    weight,
+    width,
+    lowerBound,
+  });
+  l.norm('self_attn.o_norm', 'ssm_norm', { from: 'values', width });
+  ops.gate('values', gate, 'values', 'sigmoid');
+  return linear('values', 'o', 'attn_output', ops.width(x), BRANCH);
 }
 
 function moveColumns(tensor: ModelTensor, h: Heads, run: number): ModelTensor {
@@ -122,6 +220,10 @@ function moveRows(tensor: ModelTensor, h: Heads, before: number): ModelTensor {
     if (head < 0) return place;
     return before + (head % keyHeads) * (heads / keyHeads) + Math.floor(head / keyHeads);
   });
+  return reordered(tensor, order);
+}
+
+function reordered(tensor: ModelTensor, order: readonly number[], runs?: number): ModelTensor {
   const why = 'in FP8 a head must have whole blocks of rows';
-  return withRuns(tensor, order) ?? refuse({ file: 'config.json' }, VALUE_WIDTH, why);
+  return withRuns(tensor, order, runs) ?? refuse({ file: 'config.json' }, VALUE_WIDTH, why);
 }

@@ -61,10 +61,11 @@ function partsOf(config: ConfigReader): readonly ConfigReader[] {
     .filter((part) => part.keys().length > 0);
 }
 
-/** Older files call it `type`. */
+/** Older files call it `type`. For text, M-RoPE is the default kind. */
 function typeOf(part: ConfigReader | undefined): string {
   const type = part?.string('type', { default: 'default' }) ?? 'default';
-  return part?.string('rope_type', { default: type }) ?? type;
+  const stated = part?.string('rope_type', { default: type }) ?? type;
+  return stated === 'mrope' ? 'default' : stated;
 }
 
 export const ropeType = (config: ConfigReader): string => typeOf(partsOf(config)[0]);
@@ -89,8 +90,12 @@ export function readRope(config: ConfigReader, headDim: number, usual: RopeDefau
 }
 
 /** As Rope.width. */
-export function readRotated(config: ConfigReader, headDim: number, usualShare?: number) {
-  const key = 'partial_rotary_factor';
+export function readRotated(
+  config: ConfigReader,
+  headDim: number,
+  usualShare?: number,
+  key = 'partial_rotary_factor',
+) {
   const share = holderOf(config, key).number(key, { default: usualShare ?? 1 });
   if (share === 1) return undefined;
   if (usualShare === undefined) refuse(config, key, 'partial RoPE');

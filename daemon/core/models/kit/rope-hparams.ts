@@ -11,7 +11,14 @@ import type { RopeTable } from '../forward.ts';
 import type { GgufMetadata } from '../gguf-facts.ts';
 import { bool, f32, i32s, str, u32 } from '../key-values.ts';
 import { derived, type Hparam, refuse, WIDTH_MAX } from './hparams.ts';
-import { holderOf, type Rope, type RopeDefaults, readRope, STORED } from './rope-config.ts';
+import {
+  holderOf,
+  type Rope,
+  type RopeDefaults,
+  readRope,
+  ropeType,
+  STORED,
+} from './rope-config.ts';
 
 interface RopeOptions extends RopeDefaults {
   /** Set if llama.cpp ignores rope_freqs.weight with this architecture. */
@@ -33,6 +40,17 @@ export function rope(options: RopeOptions = {}): Hparam<Rope, { readonly headDim
       const factors = storedFactors(found);
       return factors === undefined ? [] : [generated('rope_freqs.weight', factors)];
     },
+  };
+}
+
+/** For a family whose layers with a window rotate, since llama.cpp does not scale RoPE in those. */
+export function unscaledRope(options: RopeDefaults = {}): ReturnType<typeof rope> {
+  return {
+    ...rope(),
+    read: (config, { headDim }) =>
+      ropeType(config) === 'default'
+        ? readRope(config, headDim, options)
+        : refuse(config, 'rope_type', 'this family supports only default'),
   };
 }
 

@@ -5,7 +5,7 @@
  */
 
 import type { Register } from '../forward.ts';
-import { bool, u32 } from '../key-values.ts';
+import { bool, f32s, u32 } from '../key-values.ts';
 import { expertCounts } from './decoder-hparams.ts';
 import { experts, mlp, scoredRouter } from './feed-forward.ts';
 import {
@@ -30,7 +30,7 @@ export function scoring(name: keyof typeof gatingFunctions): Hparam<void> {
   };
 }
 
-const normalizesWeights: Hparam<boolean> = {
+export const normalizesWeights: Hparam<boolean> = {
   read: (config) => config.boolean('norm_topk_prob', { default: true }),
   write: (isSet) => [bool('expert_weights_norm', isSet)],
   readBack: (facts) => ({ norm_topk_prob: facts.flag('expert_weights_norm', false) }),
@@ -60,7 +60,7 @@ interface Defaults {
 
 type Counts = { readonly experts: number; readonly expertsUsed: number };
 
-function groups([usual, usualUsed]: readonly [number, number]): Hparam<
+export function expertGroups([usual, usualUsed]: readonly [number, number]): Hparam<
   readonly [number, number],
   Counts
 > {
@@ -112,24 +112,43 @@ export function scoredExperts(usual: Defaults) {
   return {
     ...routedExperts(usual.scale),
     scoring: scoring('sigmoid'),
-    groups: groups(usual.groups ?? [1, 1]),
+    groups: expertGroups(usual.groups ?? [1, 1]),
     denseLayers: denseLayers(usual.dense),
     frequency: fixed('moe_layer_freq', 1, 'only the first layers may be dense'),
   };
 }
 
+const CLAMPS = ['swiglu_clamp_exp', 'swiglu_clamp_shexp'];
+
+/** What gate and up are clamped to. A GGUF has it for each layer. */
+export const swigluLimit: Hparam<number, { readonly layers: number; readonly mtpLayers?: number }> =
+  {
+    read: factor('swiglu_limit', '', { default: 10 }).read,
+    write: (value, { layers, mtpLayers = 0 }) =>
+      CLAMPS.map((key) => f32s(key, new Array(layers + mtpLayers).fill(value))),
+    readBack: (facts) => {
+      const values = [...new Set(CLAMPS.flatMap((key) => facts.list(key)).map(Number))];
+      // Several different values are refused as a list.
+      return { swiglu_limit: values.length === 1 ? (values[0] ?? 0) : values };
+    },
+  };
+
 export type ScoredExperts = ValuesOf<ReturnType<typeof scoredExperts>> & {
   readonly feedForward: number;
+  readonly limit?: number;
 };
 
 /** The feed-forward block of layer n. */
 export function scoredMoe(l: LayerBuilder, x: Register, h: ScoredExperts, n: number): Register {
-  if (n < h.denseLayers) return mlp(l, x, h.feedForward);
-  const [expertGroups, expertGroupsUsed] = h.groups;
+  const {
+    limit,
+    groups: [count, used],
+  } = h;
+  if (n < h.denseLayers) return mlp(l, x, h.feedForward, { limit });
   const names = { source: 'mlp.gate', bias: 'mlp.gate.e_score_correction_bias' };
-  const routing = scoredRouter(l, x, { ...h, expertGroups, expertGroupsUsed }, names);
-  const routed = experts(l, x, routing, h, h.expertWidth);
-  const shared = { source: 'mlp.shared_experts', suffix: '_shexp', into: 'shared' };
+  const routing = scoredRouter(l, x, { ...h, expertGroups: count, expertGroupsUsed: used }, names);
+  const routed = experts(l, x, routing, h, h.expertWidth, { limit });
+  const shared = { source: 'mlp.shared_experts', suffix: '_shexp', into: 'shared', limit };
   l.ops.add(routed, routed, mlp(l, x, h.sharedExperts * h.expertWidth, shared));
   return routed;
 }

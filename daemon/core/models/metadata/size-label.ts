@@ -6,6 +6,7 @@
  * It is `general.size_label` of a GGUF, a heuristic for people; nothing is computed from it.
  */
 
+import { layerOf } from '../categories.ts';
 import type { ModelTensor } from '../family.ts';
 
 const units = [
@@ -15,14 +16,17 @@ const units = [
   { letter: 'K', elements: 1e3 },
 ] as const;
 
+/** Weights, but not the factors of RoPE. */
+const isCounted = ({ name, source }: ModelTensor): boolean =>
+  source.kind !== 'generated' || layerOf(name) !== undefined;
+
 /**
- * The elements that come from the checkpoint, rounded to two digits at least; with experts it is
+ * The number of weights, rounded to two digits at least; with experts it is
  * `<experts>x<size>`, the size being that of the model with one expert in each layer.
  */
 export function sizeLabel(tensors: readonly ModelTensor[], experts: number): string {
   let elements = 0;
-  for (const { name, shape, source } of tensors) {
-    if (source.kind === 'generated') continue;
+  for (const { name, shape } of tensors.filter(isCounted)) {
     const count = elementsOf(shape);
     // llama.cpp's converter counts the biases of all experts.
     const isOfEach = name.includes('_exps.') && !name.endsWith('.bias');
@@ -31,12 +35,9 @@ export function sizeLabel(tensors: readonly ModelTensor[], experts: number): str
   return experts > 1 ? `${experts}x${rounded(elements)}` : rounded(elements);
 }
 
-/** Elements of all tensors that come from the checkpoint. */
+/** The number of weights. */
 export function countElements(tensors: readonly ModelTensor[]): number {
-  return tensors.reduce(
-    (sum, { shape, source }) => sum + (source.kind === 'generated' ? 0 : elementsOf(shape)),
-    0,
-  );
+  return tensors.filter(isCounted).reduce((sum, { shape }) => sum + elementsOf(shape), 0);
 }
 
 /** Number of elements of a tensor. */

@@ -5,22 +5,29 @@
  * adds rows of a table of n-grams, which is more than a quarter of the model.
  */
 
-import type { ConfigReader } from '../../checkpoint/config.ts';
-import { HASH_VALUES_MAX, HASHES } from '../../checkpoint/ngram-hashes.ts';
-import { describeQwenEncoder } from '../encoders/qwen.ts';
-import type { Register } from '../forward.ts';
-import { i32s, u32, u64s } from '../key-values.ts';
-import { attention } from '../kit/attention.ts';
-import { defineFamily } from '../kit/define-family.ts';
-import { embeddingRows, logits } from '../kit/ends.ts';
-import { fixed, type Hparam, integer, LAYERS_MAX, refuse, type ValuesOf } from '../kit/hparams.ts';
-import { gatedConnection, gatedHead, spreadStreams } from '../kit/hyper-connections.ts';
-import { indexerHparams } from '../kit/indexer.ts';
-import type { LayerBuilder } from '../kit/layer-builder.ts';
-import { linearAttention } from '../kit/linear-attention.ts';
-import { type LayerCounts, withMtpLayer } from '../kit/mtp-layer.ts';
-import { addNgrams, lookUpNgrams } from '../kit/token-inputs.ts';
-import { cutOut } from '../stored-form.ts';
+import type { ConfigReader } from '../../../checkpoint/config.ts';
+import { HASH_VALUES_MAX, HASHES } from '../../../checkpoint/ngram-hashes.ts';
+import { describeQwenEncoder } from '../../encoders/qwen.ts';
+import type { Register } from '../../forward.ts';
+import { i32s, u32, u64s } from '../../key-values.ts';
+import { attention } from '../../kit/attention.ts';
+import { defineFamily } from '../../kit/define-family.ts';
+import { embeddingRows, logits } from '../../kit/ends.ts';
+import {
+  fixed,
+  type Hparam,
+  integer,
+  LAYERS_MAX,
+  refuse,
+  type ValuesOf,
+} from '../../kit/hparams.ts';
+import { gatedConnection, gatedHead, spreadStreams } from '../../kit/hyper-connections.ts';
+import { indexerHparams } from '../../kit/indexer.ts';
+import type { LayerBuilder } from '../../kit/layer-builder.ts';
+import { linearAttention } from '../../kit/linear-attention.ts';
+import { type LayerCounts, withMtpLayer } from '../../kit/mtp-layer.ts';
+import { addNgrams, lookUpNgrams } from '../../kit/token-inputs.ts';
+import { cutOut } from '../../stored-form.ts';
 import { linearLayers, sharedMoe, sparse } from './qwen35.ts';
 
 const ID = { min: 0, max: 2 ** 22 };

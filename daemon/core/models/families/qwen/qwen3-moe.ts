@@ -1,9 +1,9 @@
 /** Qwen3 with experts: 30B-A3B, 235B-A22B, and their fine-tunes. */
 
-import { attention } from '../kit/attention.ts';
-import { decoder, headDim, qwenExperts } from '../kit/decoder-hparams.ts';
-import { defineFamily } from '../kit/define-family.ts';
-import { moe } from '../kit/feed-forward.ts';
+import { attention } from '../../kit/attention.ts';
+import { decoder, headDim, qwenExperts } from '../../kit/decoder-hparams.ts';
+import { defineFamily } from '../../kit/define-family.ts';
+import { moe } from '../../kit/feed-forward.ts';
 
 export const qwen3Moe = defineFamily({
   architecture: 'qwen3moe',

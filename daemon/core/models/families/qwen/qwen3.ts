@@ -1,9 +1,9 @@
 /** Qwen3: the dense models, 0.6B to 32B, and their fine-tunes. */
 
-import { attention } from '../kit/attention.ts';
-import { decoder, headDim } from '../kit/decoder-hparams.ts';
-import { defineFamily } from '../kit/define-family.ts';
-import { mlp } from '../kit/feed-forward.ts';
+import { attention } from '../../kit/attention.ts';
+import { decoder, headDim } from '../../kit/decoder-hparams.ts';
+import { defineFamily } from '../../kit/define-family.ts';
+import { mlp } from '../../kit/feed-forward.ts';
 
 export const qwen3 = defineFamily({
   architecture: 'qwen3',

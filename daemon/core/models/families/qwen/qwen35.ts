@@ -4,14 +4,14 @@
  * Most layers have linear attention; in the others RoPE applies to part of each head, and a gate follows.
  */
 
-import type { ConfigReader } from '../../checkpoint/config.ts';
-import { describeQwenEncoder } from '../encoders/qwen.ts';
-import type { Register } from '../forward.ts';
-import { bools, u32 } from '../key-values.ts';
-import { attention } from '../kit/attention.ts';
-import { decoder, headDim, qwenExperts } from '../kit/decoder-hparams.ts';
-import { defineFamily, type FamilyDefinition } from '../kit/define-family.ts';
-import { mlp, moe } from '../kit/feed-forward.ts';
+import type { ConfigReader } from '../../../checkpoint/config.ts';
+import { describeQwenEncoder } from '../../encoders/qwen.ts';
+import type { Register } from '../../forward.ts';
+import { bools, u32 } from '../../key-values.ts';
+import { attention } from '../../kit/attention.ts';
+import { decoder, headDim, qwenExperts } from '../../kit/decoder-hparams.ts';
+import { defineFamily, type FamilyDefinition } from '../../kit/define-family.ts';
+import { mlp, moe } from '../../kit/feed-forward.ts';
 import {
   allButEvery,
   fixed,
@@ -21,17 +21,17 @@ import {
   refuse,
   type ValuesOf,
   WIDTH_MAX,
-} from '../kit/hparams.ts';
-import type { LayerBuilder } from '../kit/layer-builder.ts';
-import { linearAttention, linearHparams } from '../kit/linear-attention.ts';
+} from '../../kit/hparams.ts';
+import type { LayerBuilder } from '../../kit/layer-builder.ts';
+import { linearAttention, linearHparams } from '../../kit/linear-attention.ts';
 import {
   type LayerCounts,
   layers,
   mtpLayers,
   textLayersOf,
   withMtpLayer,
-} from '../kit/mtp-layer.ts';
-import { mropeSections, rope, rotated } from '../kit/rope-hparams.ts';
+} from '../../kit/mtp-layer.ts';
+import { mropeSections, rope, rotated } from '../../kit/rope-hparams.ts';
 
 /** Every fourth layer has full attention. */
 const USUAL_INTERVAL = 4;
@@ -87,7 +87,7 @@ const dense = {
   isLinear: linearLayers(),
   rotated,
 };
-type Dense = ValuesOf<typeof dense>;
+type Dense = Omit<ValuesOf<typeof dense>, 'sections'>;
 
 export const sparse = {
   ...qwenExperts(true),
@@ -97,19 +97,20 @@ export const sparse = {
   feedForward: { read: () => 0, readBack: decoder.feedForward.readBack },
 };
 
-type FeedForward<H> = (l: LayerBuilder, x: Register, h: H) => Register;
+type Block<H> = (l: LayerBuilder, x: Register, h: H) => Register;
 
-function common<H extends Dense>(feedForward: FeedForward<H>) {
+/** The fields that Qwen3-Next has too. */
+export function hybridLayers<H extends Dense>(
+  feedForward: Block<H>,
+  linear: Block<H> = linearAttention,
+) {
   const layer = (l: LayerBuilder, h: H, n: number): void => {
     const x = l.norm('input_layernorm', 'attn_norm');
-    l.residual(
-      h.isLinear[n] ? linearAttention(l, x, h) : attention(l, x, h, { qkNorm: true, gated: true }),
-    );
+    l.residual(h.isLinear[n] ? linear(l, x, h) : attention(l, x, h, { qkNorm: true, gated: true }));
     l.residual(feedForward(l, l.norm('post_attention_layernorm', 'post_attention_norm'), h));
   };
   return {
     hasZeroCenteredNorms: true,
-    encoders: describeQwenEncoder,
     layer,
     mtp(builderAt, h) {
       if (h.mtpLayers === 0) return;
@@ -128,18 +129,24 @@ export const qwen35 = defineFamily({
   architecture: 'qwen35',
   classes: ['Qwen3_5ForConditionalGeneration', 'Qwen3_5ForCausalLM'],
   hparams: dense,
-  ...common<Dense>((l, x, h) => mlp(l, x, h.feedForward)),
+  encoders: describeQwenEncoder,
+  ...hybridLayers<ValuesOf<typeof dense>>((l, x, h) => mlp(l, x, h.feedForward)),
 });
 
 export const qwen35Moe = defineFamily({
   architecture: 'qwen35moe',
   classes: ['Qwen3_5MoeForConditionalGeneration', 'Qwen3_5MoeForCausalLM'],
   hparams: sparse,
-  ...common(sharedMoe),
+  encoders: describeQwenEncoder,
+  ...hybridLayers<ValuesOf<typeof sparse>>(sharedMoe),
 });
 
 /** Routed experts, and a shared one behind a gate. */
-export function sharedMoe(l: LayerBuilder, x: Register, h: ValuesOf<typeof sparse>): Register {
+export function sharedMoe(
+  l: LayerBuilder,
+  x: Register,
+  h: Omit<ValuesOf<typeof sparse>, 'sections'>,
+): Register {
   const routed = moe(l, x, h, h.expertWidth);
   const share = l.linear(x, 'mlp.shared_expert_gate', 'ffn_gate_inp_shexp', {
     ...{ into: 'share', rows: 1, keepF32: true },

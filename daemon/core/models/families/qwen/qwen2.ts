@@ -1,0 +1,36 @@
+/** Qwen2: Qwen2 and Qwen2.5, 0.5B to 72B, the models that DeepSeek R1 was distilled into, and the text part of Qwen2.5-VL. */
+
+import { attention } from '../../kit/attention.ts';
+import { type Decoder, decoder, epsilon, headDim } from '../../kit/decoder-hparams.ts';
+import { defineFamily } from '../../kit/define-family.ts';
+import { mlp } from '../../kit/feed-forward.ts';
+import type { LayerBuilder } from '../../kit/layer-builder.ts';
+import { mropeSections, rope } from '../../kit/rope-hparams.ts';
+
+const hparams = { ...decoder, headDim: headDim({ isImplicit: true }) };
+
+function layer(l: LayerBuilder, h: Decoder): void {
+  const x = l.norm('input_layernorm', 'attn_norm');
+  l.residual(attention(l, x, h, { bias: true }));
+  const y = l.norm('post_attention_layernorm', 'ffn_norm');
+  l.residual(mlp(l, y, h.feedForward));
+}
+
+export const qwen2 = defineFamily({
+  architecture: 'qwen2',
+  classes: ['Qwen2ForCausalLM', 'Qwen2Model'],
+  hparams,
+  layer,
+});
+
+export const qwen25Vl = defineFamily({
+  architecture: 'qwen2vl',
+  classes: ['Qwen2_5_VLForConditionalGeneration'],
+  hparams: {
+    ...hparams,
+    epsilon: epsilon(1e-5),
+    rope: rope({ base: 1e6, lacksFactors: true }),
+    sections: mropeSections([16, 24, 24]),
+  },
+  layer,
+});
