@@ -1,7 +1,7 @@
 /**
- * Family layers: two layers of the published shapes of Qwen3.6 35B-A3B and of gpt-oss 20b.
+ * Writes two layers of the published widths of Qwen3.6 35B-A3B, gpt-oss 20b, LFM2 1.2B and Nemotron 3 Nano.
  *
- *   tiny fixture ──▶ writeEnlarged ──▶ checkpoint with random weights  (for scripts/bench/bench-families.mjs)
+ *   tiny fixture ──▶ writeEnlarged ──▶ checkpoint with random weights  (for bench-families.mjs and hybrid-widths.test.ts)
  */
 
 import { writeFile } from 'node:fs/promises';
@@ -75,6 +75,61 @@ const models = {
       norm: [2880],
     },
   },
+  lfm2: {
+    config: {
+      hidden_size: 2048,
+      block_ff_dim: 12288,
+      block_ffn_dim_multiplier: 1,
+      block_multiple_of: 256,
+      num_attention_heads: 32,
+      num_key_value_heads: 8,
+      num_hidden_layers: 2,
+      layer_types: ['conv', 'full_attention'],
+    },
+    shapes: {
+      embed_tokens: [384, 2048],
+      'conv.conv': [2048, 1, 3],
+      in_proj: [6144, 2048],
+      'w[13]': [8192, 2048],
+      w2: [2048, 8192],
+      '[kv]_proj': [512, 2048],
+      _proj: [2048, 2048],
+      '[qk]_layernorm': [64],
+      norm: [2048],
+    },
+  },
+  // A token uses six experts, as published, but there are only those six instead of 128.
+  nemotron3: {
+    config: {
+      hidden_size: 2688,
+      head_dim: 128,
+      num_attention_heads: 32,
+      mamba_num_heads: 64,
+      mamba_head_dim: 64,
+      n_groups: 8,
+      ssm_state_size: 128,
+      intermediate_size: 1856,
+      moe_intermediate_size: 1856,
+      moe_shared_expert_intermediate_size: 3712,
+      num_experts_per_tok: 6,
+      num_hidden_layers: 2,
+      hybrid_override_pattern: 'ME',
+    },
+    shapes: {
+      'lm_head|embeddings': [384, 2688],
+      'A_log|dt_bias|\\.D$': [64],
+      conv1d: [6144, 1, 4],
+      in_proj: [10304, 2688],
+      out_proj: [2688, 4096],
+      'mixer.norm': [4096],
+      'mixer.gate': [6, 2688],
+      'shared_experts.up': [3712, 2688],
+      'shared_experts.down': [2688, 3712],
+      up_proj: [1856, 2688],
+      down_proj: [2688, 1856],
+      norm: [2688],
+    },
+  },
 } satisfies Record<string, Enlarged>;
 
 /** @returns the checkpoint's folder in the directory */
@@ -82,10 +137,13 @@ export async function writeEnlarged(name: keyof typeof models, directory: string
   const { config, shapes }: Enlarged = models[name];
   const model = await openPublished(name);
   model.edit('config.json', (all) => void Object.assign(all['text_config'] ?? all, config));
-  const tensors = [...model.tensors].filter(([tensor]) => !/^mtp|visual/.test(tensor));
+  const tensors = [...model.tensors].filter(
+    ([tensor]) => !/^mtp|visual|layers\.[2-9]/.test(tensor),
+  );
   model.tensors.clear();
   const folder = await model.write(directory);
-  for (const [index, [tensor, { dtype, shape: small }]] of tensors.entries()) {
+  for (const [index, [tensor, { dtype: stored, shape: small }]] of tensors.entries()) {
+    const dtype = stored === 'U8' ? stored : 'BF16';
     const [, large = []] = Object.entries(shapes).find(([pattern]) => tensor.match(pattern)) ?? [];
     const shape = large.slice(0, small.length);
     const size = shape.reduce((product, each) => product * each, dtype === 'U8' ? 1 : 2);
@@ -102,7 +160,7 @@ function drawn(tensor: string, seed: number): Uint8Array {
   const numbers = numbersOf(seed, 100_003);
   if (tensor.endsWith('_blocks')) return Uint8Array.from(numbers, (x) => 128 * (x + 1));
   if (tensor.endsWith('_scales')) return Uint8Array.from(numbers, (x) => 119 + 2 * x);
-  const spread = /norm|conv1d/.test(tensor) ? 1 : 0.03;
+  const spread = /norm|conv1d|conv\.conv/.test(tensor) ? 1 : 0.03;
   return encodeWeights(
     numbers.map((x) => spread * x),
     'BF16',

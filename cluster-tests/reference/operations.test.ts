@@ -7,11 +7,13 @@ import {
   dotB,
   exp,
   gelu,
+  logScale,
   logSumOfRow,
   norm,
   route,
   silu,
   softcap,
+  tanh,
   toBfloat16,
 } from './operations.ts';
 
@@ -101,6 +103,19 @@ describe('near the functions', () => {
         expect(Math.abs(silu(x) - exactSilu)).toBeLessThan(1e-6 * (1 + Math.abs(x)));
       }),
     );
+  });
+
+  test('tanh, also near 0', () => {
+    const near = [1e-20, -1e-4, 0.1, 0.2499, 0.25, -0.3, 1, -5, 50, -200].map(Math.fround);
+    for (const x of near) expect(Math.abs(tanh(x) / Math.tanh(x) - 1)).toBeLessThan(2 ** -20);
+    expect([tanh(0), tanh(Infinity), tanh(Number.NaN)]).toEqual([0, 1, Number.NaN]);
+  });
+
+  test('the log scale', () => {
+    for (const position of [0, 31, 32, 62, 63, 1000, 2 ** 20]) {
+      const exact = 1 + 0.125 * Math.log(Math.max(1, (position + 1) / 32));
+      expect(logScale(position, 0.125, 32)).toBe(Math.fround(exact));
+    }
   });
 
   test('the cap and the sum of a row of logits', () => {

@@ -65,6 +65,12 @@ test('neurons are left alone behind a bias or a limit', () => {
   expect(producersOf(ffn.with(3, { ...gate, activation: 'clamped' }))).toEqual(['norm']);
 });
 
+test('a plain product is linear in its channels, and a square is not', () => {
+  expect(producersOf(ffn.with(3, { ...gate, activation: 'identity' }))).toEqual(['norm', 'up']);
+  const squared: Operation = { kind: 'apply', into: 'u', function: 'relu2' };
+  expect(producersOf([norm, up, squared, { ...down, from: 'u' }])).toEqual(['norm']);
+});
+
 test('tensors that layers share are left alone', () => {
   expect(producersOf(ffn, { layers: 2 })).toEqual([]);
 });
