@@ -1,5 +1,5 @@
 /**
- * The fields of an operation (daemon/core/models/forward/operations.ts) that name a register or a weight.
+ * The fields of an operation (daemon/core/models/operations.ts) that name a register or a weight.
  *
  * The core plans memory by them, and the adapter replaces them with the indexes that the addon takes.
  */
