@@ -1,5 +1,5 @@
 /**
- * Writes two layers of the published widths of Qwen3.6 35B-A3B, gpt-oss 20b, LFM2 1.2B and Nemotron 3 Nano.
+ * Writes the first layers of the published widths of Qwen3.6 35B-A3B, gpt-oss 20b, LFM2 1.2B and Nemotron 3 Nano.
  *
  *   tiny fixture ──▶ writeEnlarged ──▶ checkpoint with random weights  (for bench-families.mjs and hybrid-widths.test.ts)
  */
@@ -112,15 +112,18 @@ const models = {
       moe_intermediate_size: 1856,
       moe_shared_expert_intermediate_size: 3712,
       num_experts_per_tok: 6,
-      num_hidden_layers: 2,
-      hybrid_override_pattern: 'ME',
+      // llama.cpp cannot run a model without attention.
+      num_hidden_layers: 4,
+      hybrid_override_pattern: 'MEM*',
     },
     shapes: {
       'lm_head|embeddings': [384, 2688],
       'A_log|dt_bias|\\.D$': [64],
       conv1d: [6144, 1, 4],
       in_proj: [10304, 2688],
-      out_proj: [2688, 4096],
+      'o(ut)?_proj': [2688, 4096],
+      q_proj: [4096, 2688],
+      '[kv]_proj': [256, 2688],
       'mixer.norm': [4096],
       'mixer.gate': [6, 2688],
       'shared_experts.up': [3712, 2688],
@@ -137,9 +140,10 @@ export async function writeEnlarged(name: keyof typeof models, directory: string
   const { config, shapes }: Enlarged = models[name];
   const model = await openPublished(name);
   model.edit('config.json', (all) => void Object.assign(all['text_config'] ?? all, config));
-  const tensors = [...model.tensors].filter(
-    ([tensor]) => !/^mtp|visual|layers\.[2-9]/.test(tensor),
-  );
+  const isLeftOut = (tensor: string): boolean =>
+    /^mtp|visual/.test(tensor) ||
+    Number(/layers\.(\d+)/.exec(tensor)?.[1]) >= config['num_hidden_layers'];
+  const tensors = [...model.tensors].filter(([tensor]) => !isLeftOut(tensor));
   model.tensors.clear();
   const folder = await model.write(directory);
   for (const [index, [tensor, { dtype: stored, shape: small }]] of tensors.entries()) {

@@ -1,6 +1,6 @@
 /**
  * Goal: `--best` runs on convolutional and Mamba-2 layers of published width, and llama.cpp can use its file.
- * Method: two generated layers with a small vocabulary. Each takes minutes, so only the soak runs them.
+ * Method: a few generated layers with a small vocabulary. Each takes minutes, so only the soak runs them.
  */
 
 import { join } from 'node:path';
@@ -15,7 +15,7 @@ const BEST = ['--type', 'Q4_K_M', '--best', '--chunks', '4', '--score-chunks', '
 
 for (const model of ['lfm2', 'nemotron3'] as const) {
   soakTest(
-    `llama.cpp computes finite logits from the best file of two layers of ${model}`,
+    `llama.cpp computes finite logits from the best file of wide layers of ${model}`,
     async ({ skip }) => {
       const why = whyNoOracle();
       if (why !== undefined) skip(why);

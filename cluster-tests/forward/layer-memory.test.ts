@@ -35,6 +35,7 @@ test.each(isas)('the estimate covers what a layer takes on %s, and little more',
       'published/qwen35-moe',
       'published/gpt-oss',
       'published/deepseek4',
+      'published/nemotron3',
     ]) {
       const model = await openNative(kernels, fixture(name));
       const { layers, head } = model.forward;
