@@ -99,7 +99,9 @@ function extend(layer: Layer, hasOnePerExpert: boolean): Layer {
       const [gateUp, down] = operation.statistics;
       collect(operation.from, gateUp);
       const each = { matrices: statistics[down]?.matrices, tokens: operation.used };
-      operations.push(hasOnePerExpert && add(down, each) ? { ...operation, hidden } : operation);
+      operations.push(
+        hasOnePerExpert && add(down, each) ? withHidden(layer, operation) : operation,
+      );
     } else operations.push(operation);
     if (!('into' in operation)) continue;
     const { kind, into } = operation;
@@ -109,6 +111,16 @@ function extend(layer: Layer, hasOnePerExpert: boolean): Layer {
   }
   assert(waiting.length === 0, 'every branch is added to the hidden state');
   return { ...layer, operations, statistics, multiplications };
+}
+
+/** Experts behind a matmul work in a latent space. Their input then stands in for the hidden state. */
+function withHidden(
+  { operations, reads }: Layer,
+  experts: Extract<Operation, { kind: 'experts' }>,
+): Operation {
+  const before = operations.slice(0, operations.indexOf(experts));
+  const writer = before.findLast((each) => 'into' in each && each.into === experts.from);
+  return { ...experts, hidden: writer?.kind === 'product' ? experts.from : reads[0]?.register };
 }
 
 /**
