@@ -22,7 +22,7 @@ import {
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 import { sampleCases } from '../support/soak.ts';
 import { addBiases } from './add-biases.ts';
-import { eightBitNames, models, promptsOf, published } from './families.ts';
+import { eightBitNames, models, promptsOf, published, recent } from './families.ts';
 import { writeEightBits } from './fp8.ts';
 
 // Conversion, logits and the forward pass: conversion.test.ts, forward/native-whole.test.ts.
@@ -193,7 +193,7 @@ test('a cluster matches one machine across model families', async () => {
   // forward/mixtures.test.ts runs these on a cluster.
   const elsewhere = ['glm-dsa', 'deepseek4', 'qwen4-exp'];
   const all = [...names, ...eightBitNames].filter((name) => !elsewhere.includes(name));
-  const usual = ['qwen35-moe', 'gpt-oss', 'qwen3-fp8'];
+  const usual = ['qwen35-moe', 'gpt-oss', 'qwen3-fp8', 'nemotron3'];
   const coordinator = await startCoordinator(scratch.path);
   await startWorkers(scratch.path, coordinator, [{ name: 'a' }, { name: 'b' }]);
   try {
@@ -208,7 +208,11 @@ test('a cluster matches one machine across model families', async () => {
       expect(together, source).toBe(await measuredAlone(measuring));
     }
     // Their leases have forms that no other family has.
-    for (const name of ['deepseek3-fp8', 'kimi-k2']) {
+    const leased = ['deepseek3-fp8', 'kimi-k2', 'qwen3-vl-moe'];
+    for (const name of sampleCases(
+      [...new Set([...leased, ...recent.map((model) => model.name)])],
+      leased,
+    )) {
       const args = (out: string): string[] => {
         const file = join(scratch.path, `${name}-${out}.gguf`);
         return ['quantize', join(published, name), '--type', 'Q8_0', '--out', file, '--json'];

@@ -23,6 +23,7 @@ const Q4_K_M_SIZES: Readonly<Record<string, number>> = {
   'DeepSeek-V4-Flash': 152,
   'Devstral-Small-2-24B': 14.33,
   'Devstral-Small-2507': 14.33,
+  'Flint-40B-A2.5B': 24.16,
   'gemma-3-1b-it': 0.81,
   'gemma-3-27b-it': 16.55,
   'gemma-4-26B-A4B-it': 16.8, // ggml-org
@@ -31,23 +32,34 @@ const Q4_K_M_SIZES: Readonly<Record<string, number>> = {
   'GLM-4.7-Flash': 18.9,
   'GLM-5.1': 455,
   'GLM-5.2-FP8': 455,
+  'GLM-5.3-Flash': 194,
   'gpt-oss-20b': 11.6,
+  'granite-4.0-h-tiny': 4.23,
   'Kimi-K2-Instruct': 621,
   'Kimi-K2.5': 621,
+  'LFM2-1.2B': 0.73,
+  'LFM2-8B-A1B': 5.04,
+  'LFM3-1.7B': 1.094,
   'Llama-3.1-70B': 42.5,
   'Llama-3.1-8B': 4.92, // bartowski
   'Llama-3.2-3B': 2.01,
   'MiniMax-M2.7': 138,
+  'Nemotron-3-Nano-30B-A3B': 24.5,
+  'Nemotron-3.5-Lightning-30B-A3B': 25.4,
   'phi-4': 9.06,
   'Phi-4-mini-reasoning': 2.49,
   'Qwen2.5-7B-Instruct': 4.68, // Qwen
+  'Qwen2.5-VL-3B-Instruct': 1.927,
   'Qwen3-32B': 19.76, // Qwen
   'Qwen3-8B': 5.03, // Qwen
   'Qwen3-Coder-480B-A35B-Instruct': 290,
+  'Qwen3-Next-80B-A3B-Instruct': 49.6,
+  'Qwen3-VL-30B-A3B-Instruct': 18.55,
   'Qwen3-VL-8B-Instruct': 5.03,
   'Qwen3.5-35B-A3B': 21.7,
   'Qwen3.6-27B': 16.82,
   'Qwen3.8-Flash-Next': 121,
+  'Spark-X2.5-4B': 2.6,
 };
 const WIDE_MODEL = 'Qwen3-32B';
 // One of each kind: dense, wide, mixture of experts, hybrid, already quantized.

@@ -10,6 +10,7 @@ import {
   contextOf,
   expertsOnCpu,
   memoryBytes,
+  memoryOptions,
   onGpu,
   type Sized,
   type SizedFile,
@@ -108,6 +109,36 @@ test('a checkpoint holds the cache of the sliding layers, or the recurrent state
   expect(checkpointBytes(gemma, 8192) / MIB).toBe(0.75);
   expect(checkpointBytes(qwen, 8192) / MIB).toBeCloseTo(0.205, 3);
   expect(checkpointBytes(models['SmolLM2 135M'], 8192)).toBe(0);
+});
+
+// One sequence of the published models, in binary32: the earlier inputs of each convolution, and the states.
+test('layers without attention have a recurrent state in place of a KV cache', () => {
+  const numbers = (keys: Record<string, number>) =>
+    Object.entries(keys).map(([key, value]) => u32(key, value));
+  const kvHeads = (...counts: number[]) => i32s('attention.head_count_kv', counts);
+  const lfm = modelOf('lfm2', 512, [
+    ...sizes(3, 2048, 32),
+    kvHeads(0, 8, 0),
+    u32('shortconv.l_cache', 3),
+  ]);
+  const nemotron = modelOf('nemotron_h_moe', 512, [
+    ...[...sizes(3, 2688, 32), ...widths(128), kvHeads(0, 0, 2)],
+    i32s('feed_forward_length', [0, 1856, 0]),
+    ...numbers({
+      'ssm.conv_kernel': 4,
+      'ssm.state_size': 128,
+      'ssm.group_count': 8,
+      'ssm.inner_size': 4096,
+    }),
+  ]);
+  const glm = modelOf('glm5-next', 512, [
+    ...[...sizes(2, 4096, 64), ...widths(512), kvHeads(0, 1)],
+    ...numbers({ 'ssm.conv_kernel': 4, 'kda.head_dim': 128, 'attention.key_length_mla': 256 }),
+  ]);
+  const all = [lfm, nemotron, glm];
+  expect(all.map((model) => cacheBytes(model, 4096) / MIB)).toEqual([8, 4, 4]);
+  expect(all.map((model) => checkpointBytes(model, 4096) / 1024)).toEqual([32, 2120, 4384]);
+  for (const model of all) expect(memoryOptions(model, 4096).cli).toContain('--ctx-checkpoints');
 });
 
 test('no context is longer than the model knows, and one without attention has no cache', () => {

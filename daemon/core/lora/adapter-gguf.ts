@@ -38,6 +38,7 @@ const NOT_APPLIED: Readonly<Record<string, RegExp>> = {
   gemma4: /^per_layer_|\.ffn_down_exps\./,
   deepseek2: LATENT,
   'glm-dsa': LATENT,
+  'glm5-next': /^output|\.(?:attn|ssm)_|\.indexer\./,
   deepseek4: /./,
   qwen4exp: /./,
 };

@@ -94,6 +94,9 @@ function mixture(l: LayerBuilder, x: Register, h: ValuesOf<typeof hparams>): Reg
 export const flint = defineFamily({
   architecture: 'flint',
   classes: ['FlintForCausalLM'],
+  notices: () => [
+    "llama.cpp does not split words before a capital as Flint's tokenizer does, so names like getElementById get other tokens; quantd measures as llama.cpp does",
+  ],
   hparams,
   layer(l, h, n) {
     const x = l.norm('input_layernorm', 'attn_norm');

@@ -12,7 +12,7 @@ import { attention } from '../kit/attention.ts';
 import { expertCounts, sizes } from '../kit/decoder-hparams.ts';
 import { defineFamily } from '../kit/define-family.ts';
 import { mlp, moe } from '../kit/feed-forward.ts';
-import { type Hparam, integer, type ValuesOf } from '../kit/hparams.ts';
+import { type Hparam, integer, refuse, type ValuesOf } from '../kit/hparams.ts';
 import type { LayerBuilder } from '../kit/layer-builder.ts';
 import {
   attendingLayers,
@@ -47,15 +47,26 @@ const context: Hparam<number, Hybrid> = {
 /** Despite its name, this key tells llama.cpp whether to apply RoPE. */
 const ROTATES = 'rope.scaling.finetuned';
 
-const rotates: Hparam<boolean> = {
-  read: (config) => config.string('position_embedding_type', { default: 'nope' }) === 'rope',
+const rotates: Hparam<boolean, Hybrid & { readonly experts: number }> = {
+  read: (config, h) => {
+    const name = 'position_embedding_type';
+    if (config.string(name, { default: 'nope' }) === 'rope') return true;
+    if (h.experts === 0 || h.attends.includes(false)) return false;
+    return refuse(
+      config,
+      name,
+      'llama.cpp applies RoPE in a Granite with experts and without Mamba-2',
+    );
+  },
   write: (isSet) => [bool(ROTATES, isSet)],
   readBack: (facts) => ({ position_embedding_type: facts.flag(ROTATES, true) ? 'rope' : 'nope' }),
 };
 
-const innerSize: Hparam<number, Readonly<Record<'hidden' | 'mambaHeads', number>>> = {
+const innerSize: Hparam<number, Hybrid & Readonly<Record<'hidden' | 'mambaHeads', number>>> = {
   read: (config, h) => {
     const size = h.hidden * config.integer('mamba_expand', { min: 1, max: 16, default: 2 });
+    if (size !== 2 * h.hidden && h.attends.includes(false))
+      refuse(config, 'mamba_expand', 'llama.cpp supports only 2');
     if (size % h.mambaHeads === 0) return size;
     return config.wrong('mamba_n_heads', `${size} channels are not divisible by ${h.mambaHeads}`);
   },

@@ -6,6 +6,7 @@
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
 import { readCheckpoint } from '../../../../cluster-tests/damage/checkpoint-directory.ts';
+import { recent } from '../../../../cluster-tests/published/families.ts';
 import type { Checkpoint } from '../../checkpoint/checkpoint.ts';
 import { isJsonObject } from '../../checkpoint/config.ts';
 import type { JsonObject } from '../../checkpoint/json.ts';
@@ -27,6 +28,7 @@ const keysOf = (checkpoint: Checkpoint, preTokenizer?: string): Record<string, u
 };
 
 const linear = { rope_type: 'linear', factor: 8 };
+const half = { partial_rotary_factor: 0.5 };
 const yarn = { type: 'yarn', factor: 32, original_max_position_embeddings: 64 };
 
 test.each<[string, string, JsonObject]>([
@@ -71,6 +73,60 @@ test.each<[string, string, JsonObject]>([
   ['qwen4-exp', 'QD-2307', { ple_layer_ids: [1, 2] }],
   ['qwen4-exp', 'QD-2307', { output_gate_type: 'silu' }],
   ['qwen4-exp', 'QD-2206', { heads_per_ngram: 1 }],
+  ['lfm2', 'QD-2307', { conv_bias: true }],
+  ['lfm2', 'QD-2307', { layer_types: ['conv', 'sliding_attention', 'conv'] }],
+  ['lfm2', 'QD-2304', { block_auto_adjust_ff_dim: false }],
+  ['lfm2', 'QD-2206', { conv_L_cache: 9 }],
+  ['lfm2-moe', 'QD-2307', { norm_topk_prob: false }],
+  ['lfm2-moe', 'QD-2307', { use_expert_bias: false }],
+  ['lfm2-moe', 'QD-2307', { routed_scaling_factor: 2 }],
+  ['lfm3', 'QD-2307', { layer_types: ['conv', 'full_attention', 'conv', 'full_attention'] }],
+  ['lfm3', 'QD-2307', { use_attention_gate: false }],
+  ['lfm3', 'QD-2307', { attention_bias: true }],
+  ['lfm3', 'QD-2307', { conv_bias: true }],
+  ['lfm3', 'QD-2307', { rope_scaling: linear }],
+  ['lfm3', 'QD-2307', { rope_parameters: { full_attention: {}, sliding_attention: half } }],
+  ['lfm3', 'QD-2303', { use_sandwich_norm: false }],
+  ['nemotron3', 'QD-2307', { hybrid_override_pattern: 'M-M*E' }],
+  ['nemotron35', 'QD-2307', { layers_block_type: ['mamba', 'mlp', 'mamba', 'attention', 'moe'] }],
+  ['nemotron3', 'QD-2307', { mlp_hidden_act: 'silu' }],
+  ['nemotron3', 'QD-2307', { time_step_limit: [0, 100] }],
+  ['nemotron3', 'QD-2307', { time_step_limit: [0.1, { __float__: 'Infinity' }] }],
+  ['nemotron3', 'QD-2307', { use_conv_bias: false }],
+  ['nemotron3', 'QD-2307', { use_bias: true }],
+  ['nemotron3', 'QD-2307', { mlp_bias: true }],
+  ['nemotron3', 'QD-2307', { sliding_window: 128 }],
+  ['nemotron3', 'QD-2206', { n_groups: 3 }],
+  ['granite4-h', 'QD-2307', { mamba_proj_bias: true }],
+  ['granite4-h', 'QD-2307', { mamba_conv_bias: false }],
+  ['granite4-h', 'QD-2307', { time_step_limit: [0, 100] }],
+  ['granite4-h', 'QD-2307', { layer_types: ['attention', 'attention', 'attention'] }],
+  ['granite4-h', 'QD-2307', { mamba_expand: 1 }],
+  ['granite4-h', 'QD-2206', { mamba_d_state: 512 }],
+  ['muse-glimmer', 'QD-2307', { post_norm_eps: 1e-6 }],
+  ['muse-glimmer', 'QD-2307', { layer_rope_theta: [5e5, 0, 5e5, 0] }],
+  ['muse-glimmer', 'QD-2307', { layer_rope_theta: [5e5, 5e5, 5e5, 5e5] }],
+  ['muse-glimmer', 'QD-2307', { hidden_activation: 'gelu' }],
+  ['muse-glimmer', 'QD-2307', { rope_scaling: yarn }],
+  ['spark25', 'QD-2307', { attention_bias: true }],
+  ['spark25', 'QD-2307', { mlp_bias: true }],
+  ['spark25', 'QD-2307', { hidden_act: 'silu' }],
+  ['spark25', 'QD-2307', { headwise_attn_output_gate: false }],
+  ['spark25', 'QD-2307', { gate_attn_act_mode: 'silu' }],
+  ['qwen3-next', 'QD-2307', { norm_topk_prob: false }],
+  ['qwen3-next', 'QD-2307', { mlp_only_layers: [0] }],
+  ['qwen3-next', 'QD-2307', { decoder_sparse_step: 2 }],
+  ['qwen3-vl-moe', 'QD-2304', { moe_intermediate_size: 32 }],
+  ['qwen25-vl', 'QD-2307', { use_sliding_window: true }],
+  ['flint', 'QD-2307', { mlp_only_layers: [1, 2] }],
+  ['flint', 'QD-2307', { no_rope_layer_indices: [0] }],
+  ['flint', 'QD-2307', { router_expert_bias: true }],
+  ['flint', 'QD-2307', { scoring_func: 'softmax' }],
+  ['glm5-next', 'QD-2206', { hc_mult: 2 }],
+  ['glm5-next', 'QD-2307', { index_kpool_always_select_tail: false }],
+  ['glm5-next', 'QD-2307', { linear_attn_config: { head_dim: 32, gate_lower_bound: null } }],
+  ['glm5-next', 'QD-2307', { linear_attn_config: { head_dim: 32, num_heads: 2 } }],
+  ['glm5-next', 'QD-2307', { qk_rope_head_dim: 16 }],
 ])('%s: %s for %j', async (name, code, change) => {
   const checkpoint = await changed(name, change);
   expect(() => describeModel(checkpoint, 'x')).toThrow(
@@ -84,9 +140,11 @@ test.each(['gemma3', 'phi3', 'phi4'])('no RoPE setting of %s is called ignored',
   expect(correctionNotices(await changed(name, { ...own, rope_ratio: 2 }))).toHaveLength(1);
 });
 
-test.each(['glm4-moe', 'minimax-m2', 'deepseek3', 'deepseek4', 'qwen4-exp'])(
-  'the settings of %s need no note',
-  async (name) => expect(correctionNotices(await changed(name))).toEqual([]),
+test.each([
+  ...['glm4-moe', 'minimax-m2', 'deepseek3', 'deepseek4', 'qwen4-exp'],
+  ...recent.map(({ name }) => name).filter((name) => name !== 'flint'),
+])('the settings of %s need no note', async (name) =>
+  expect(correctionNotices(await changed(name))).toEqual([]),
 );
 
 test("the betas of Kimi K2 Instruct are written, but measured with llama.cpp's, and a note says so", async () => {
@@ -128,4 +186,23 @@ test("Llama 3's expression in an inverted Split is the rule of Phi-4 and Granite
   const tokenizer = { ...granite.tokenizer, pre_tokenizer: JSON.parse(text) as JsonObject };
   expect(keysOf({ ...granite, tokenizer })['tokenizer.ggml.pre']).toBe('dbrx');
   expect(keysOf(granite, 'gpt-2')['tokenizer.ggml.pre']).toBe('gpt-2');
+});
+
+test('a note says that llama.cpp splits the words of Flint differently', async () => {
+  expect(correctionNotices(await changed('flint'))).toEqual([expect.stringContaining('capital')]);
+});
+
+test('the first LFM2 models list only their layers with attention', async () => {
+  const keys = keysOf(await changed('lfm2', { layer_types: null, full_attn_idxs: [1] }));
+  expect(keys['lfm2.attention.head_count_kv']).toEqual([0, 2, 0]);
+});
+
+test('a dense Granite 4.0 states the width of its MLP, not that of its experts', async () => {
+  const keys = keysOf(await changed('granite4', { intermediate_size: 32 }));
+  expect(keys['granite.feed_forward_length']).toBe(256);
+});
+
+test('GLM-5.3-Flash is measured only in chunks that its indexer keeps whole', async () => {
+  const { layers } = forwardOf(await changed('glm5-next', { index_topk: 64 }));
+  expect(layers.map(({ positionsMax }) => positionsMax)).toEqual([undefined, undefined, 64]);
 });
