@@ -45,7 +45,12 @@ StoredRows StoredOf(const QuantizeRequest& request) {
   const RowCoding coding = {request.format, !request.grid.factors.empty(), request.columns,
                             request.form};
   const uint8_t* const scales = request.source + request.rows * coding.RowBytes();
-  return {coding, request.rows, request.source, scales, &request.grid, request.grid_row};
+  StoredRows stored = {coding, request.rows, request.source, scales, &request.grid, request.grid_row};
+  if (const size_t count = request.form.TensorScaleCount(); count > 0) {
+    const uint8_t* const first = scales + request.rows * coding.ScaleBytes();
+    stored.tensor_scale = ReadTensorScale(request.form, first, first + (count - 1) * sizeof(float));
+  }
+  return stored;
 }
 
 // Quantizes a span in every format, and finds the first element that one could not store. Returns
@@ -174,7 +179,13 @@ size_t SourceRow(const QuantizeRequest& request, size_t row) {
 void ReadSource(const Kernels& kernels, const QuantizeRequest& request, const Span& span,
                 float* values) {
   if (!request.form.IsPlain()) {
-    return ReadRows(kernels, StoredOf(request), span.start / request.columns, span.rows, values);
+    const StoredRows stored = StoredOf(request);
+    const size_t first = span.start / request.columns;
+    if (request.head_rows == 0) return ReadRows(kernels, stored, first, span.rows, values);
+    for (size_t r = 0; r < span.rows; ++r) {
+      ReadRows(kernels, stored, SourceRow(request, first + r), 1, values + r * span.columns);
+    }
+    return;
   }
   const Format& format = kFormats[request.format];
   const auto read = [&](size_t element, size_t count, float* into) {

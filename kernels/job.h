@@ -52,7 +52,8 @@ struct QuantizeRequest {
   // of the matrix that they belong to.
   FactorGrid grid = {};
   size_t grid_row = 0;
-  // Not together with head_rows. Scales that are apart follow the rows.
+  // With head_rows only if it is microscaled. Scales that are apart follow the rows, and the numbers
+  // of a tensor scale follow those.
   StoredForm form = {};
   // Of GramBytes, or null. If given, columns <= kWeightedColumnsMax.
   const uint8_t* gram = nullptr;

@@ -37,7 +37,13 @@ const integerSources = ['forward/integer/integer-matmul'];
 /** Compiled once, for every CPU of the architecture. */
 const commonSources = [
   ...['dispatch', 'samples', 'self-test', 'job', 'hash/sha256', 'hash/crc32c'],
-  ...['quantize/iq/codebooks', 'dequantize/stored-rows', 'refine/refine', 'refine/keep-grid'],
+  ...[
+    'quantize/iq/codebooks',
+    'dequantize/stored-rows',
+    'dequantize/microscaled',
+    'refine/refine',
+    'refine/keep-grid',
+  ],
   ...['refine/head-feedback', 'lora/merge'],
   ...within('forward', [
     'forward-dispatch',

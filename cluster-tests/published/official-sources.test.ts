@@ -22,8 +22,8 @@ import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
 import { published } from './families.ts';
 import type { Listing } from './listing.ts';
 
-// Whole models are large: real-model.test.ts, real-experts.test.ts.
-const tiny = readdirSync(published).filter((name) => !/^(?:SmolLM2|granite-3)/.test(name));
+// Whole models are large: real-model.test.ts, real-experts.test.ts. Our llama.cpp does not know Inkling 2.
+const tiny = readdirSync(published).filter((name) => !/^(?:SmolLM2|granite-3|inkling2)/.test(name));
 const listings = tiny
   .flatMap((name) =>
     ['official.json', 'official-BF16.json', 'mmproj-official-F16.json'].map((file) =>

@@ -10,6 +10,7 @@ export const anyDigest = fc.uint8Array({ minLength: 32, maxLength: 32 });
 // A text with a form is one of these, or a word of the form itself.
 const FORMED = [
   'I4',
+  'NVFP4',
   '3ed4e69',
   '45e286f1c-dirty',
   'f'.repeat(64),

@@ -126,6 +126,11 @@ bool ReadForm(const Napi::Value& value, StoredForm& form) {
   Fields fields(value);
   form.alternating = fields.OneOf<Alternating>("alternating", {"", "rows", "columns", "halves"});
   form.is_odd = fields.Flag("isOdd");
+  form.has_odd_half = fields.Flag("hasOddHalf");
+  form.is_reversed = fields.Flag("isReversed");
+  form.microscaled = fields.OneOf<Microscaled>("microscaled", {"", "NVFP4", "MXFP8"});
+  form.has_multiplier = fields.Flag("hasMultiplier");
+  form.has_divisor = fields.Flag("hasDivisor");
   form.is_transposed = fields.Flag("isTransposed");
   form.has_halves_apart = fields.Flag("hasHalvesApart");
   form.has_scales_apart = fields.Flag("hasScalesApart");

@@ -81,9 +81,11 @@ class QuantizeTask : public Promised {
     if (request_.columns % format.block_elements != 0) return "element does not divide the columns";
     if (!ReadForm(job.Get("form"), request_.form)) return "form is unknown";
     const RowCoding coding = {request_.format, is_eight_bit, request_.columns, request_.form};
-    const bool may_have_form = request_.head_rows == 0 && request_.columns <= kWeightedColumnsMax;
+    const bool fits_heads = request_.head_rows == 0 || coding.form.microscaled != Microscaled::kNone;
+    const bool may_have_form = fits_heads && request_.columns <= kWeightedColumnsMax;
     if (!coding.IsValid() || !(may_have_form || coding.form.IsPlain())) return "form does not fit";
-    const size_t bytes = request_.rows * (coding.RowBytes() + coding.ScaleBytes());
+    const size_t bytes = request_.rows * (coding.RowBytes() + coding.ScaleBytes()) +
+                         coding.form.TensorScaleCount() * sizeof(float);
     const bool fits = is_eight_bit ? ReadScaling(job.Get("scaling"), source) : source.size == bytes;
     if (!fits) return "source has not rows * columns elements";
     request_.source = source.data;

@@ -23,6 +23,11 @@ struct FactorGrid {
 
 namespace {
 
+// 2^(byte − 127); 255 is NaN.
+[[maybe_unused]] inline float FloatFromE8M0(uint8_t byte) {
+  return FloatOf(byte == 0 ? 0x00400000u : byte == 0xFF ? 0x7FC00000u : uint32_t{byte} << 23);
+}
+
 // One sign bit, four of exponent, three of fraction; no infinity, and 127 is NaN.
 [[maybe_unused]] inline uint16_t WidenEightBit(uint8_t number, float factor) {
   const uint32_t magnitude = number & 0x7Fu;

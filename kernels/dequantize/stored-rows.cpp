@@ -2,6 +2,10 @@
 
 #include <string.h>
 
+#include <algorithm>
+
+#include "dequantize/microscaled.h"
+
 namespace quantd {
 namespace {
 
@@ -89,6 +93,29 @@ void ReadIntegers(const StoredRows& stored, size_t first, size_t count, float* i
   WidenFourBits(bytes, stored.scales + first * coding.ScaleBytes(), numbers / kBlockElements, into);
 }
 
+size_t BlockOf(Microscaled type) { return type == Microscaled::kNvfp4 ? kNvfp4Block : kMxfp8Block; }
+
+void ReadMicroscaled(const StoredRows& stored, size_t first, size_t count, float* into) {
+  const RowCoding& coding = stored.coding;
+  const size_t shares = Shares(coding.form);
+  const size_t row_bytes = coding.RowBytes() / shares;
+  const size_t blocks = coding.ScaleBytes() / shares;
+  for (size_t row = first; row < first + count; ++row, into += coding.columns) {
+    const size_t at = row * shares + (coding.form.is_odd ? 1 : 0);
+    const uint8_t* const codes = stored.bytes + at * row_bytes;
+    if (coding.form.microscaled == Microscaled::kNvfp4) {
+      WidenNvfp4(codes, stored.scales + at * blocks, stored.tensor_scale, blocks, into);
+    } else {
+      WidenMxfp8(codes, stored.scales + at * blocks, blocks, into);
+    }
+  }
+}
+
+bool HasValidGroups(const StoredForm& form, size_t columns) {
+  return form.groups == 0 ||
+         (form.run > 0 && columns % form.groups == 0 && columns / form.groups % form.run == 0);
+}
+
 void ReadTransposedEightBit(const StoredRows& stored, size_t first, size_t count, float* into) {
   const size_t columns = stored.coding.columns;
   thread_local std::vector<float> column;
@@ -116,6 +143,7 @@ void ReadElements(const Kernels& kernels, const StoredRows& stored, size_t first
                   float* into) {
   const auto& [format, is_eight_bit, columns, form] = stored.coding;
   if (form.integers != Integers::kNone) return ReadIntegers(stored, first, count, into);
+  if (form.microscaled != Microscaled::kNone) return ReadMicroscaled(stored, first, count, into);
   if (form.has_halves_apart) return JoinHalves(kernels, stored, first, count, into);
   if (is_eight_bit) {
     if (form.is_transposed) return ReadTransposedEightBit(stored, first, count, into);
@@ -154,6 +182,8 @@ bool RowCoding::IsValid() const {
   if (columns % kFormats[format].block_elements != 0) return false;
   if (form.is_odd && Shares(form) == 1) return false;
   if (form.alternating == Alternating::kHalves && !form.is_transposed) return false;
+  if (form.has_odd_half && (form.alternating != Alternating::kRows || form.is_transposed)) return false;
+  if (form.TensorScaleCount() > 0 && form.microscaled != Microscaled::kNvfp4) return false;
   if (form.integers != Integers::kNone) {
     const bool is_i4 = form.integers == Integers::kI4;
     return form == StoredForm{.has_scales_apart = is_i4, .integers = form.integers} &&
@@ -163,27 +193,42 @@ bool RowCoding::IsValid() const {
     return form == StoredForm{.has_halves_apart = true} && !is_eight_bit && format < kPlainCount &&
            columns % 2 == 0;
   }
-  if (form.has_scales_apart) {
-    return format == kMXFP4 && !form.is_transposed && form.alternating != Alternating::kColumns &&
-           form.groups == 0 && form.change == Change::kNone;
+  if (form.has_scales_apart || form.microscaled != Microscaled::kNone) {
+    if (form.is_transposed || form.is_reversed || form.alternating == Alternating::kColumns ||
+        form.change != Change::kNone) {
+      return false;
+    }
+    if (form.microscaled == Microscaled::kNone) return format == kMXFP4 && form.groups == 0;
+    return form.has_scales_apart && format == kBF16 && !is_eight_bit &&
+           columns % BlockOf(form.microscaled) == 0 && HasValidGroups(form, columns);
   }
   if (format >= kPlainCount) return form.IsPlain();
   if (is_eight_bit && Shares(form) > 1) return false;
-  return form.groups == 0 ||
-         (form.run > 0 && columns % form.groups == 0 && columns / form.groups % form.run == 0);
+  return HasValidGroups(form, columns);
 }
 
 size_t RowCoding::RowBytes() const {
   if (is_eight_bit) return columns;
   if (form.integers == Integers::kI4) return columns / 2;
   if (form.integers == Integers::kI64) return columns * sizeof(int64_t);
+  if (form.microscaled == Microscaled::kNvfp4) return Shares(form) * columns / 2;
+  if (form.microscaled == Microscaled::kMxfp8) return Shares(form) * columns;
   const size_t blocks = Shares(form) * (columns / kFormats[format].block_elements);
   return blocks * (form.has_scales_apart ? kCodeBytes : kFormats[format].block_bytes);
 }
 
 size_t RowCoding::ScaleBytes() const {
   if (form.integers == Integers::kI4) return columns / kBlockElements * sizeof(uint16_t);
-  return form.has_scales_apart ? Shares(form) * (columns / kBlockElements) : 0;
+  const size_t block = form.microscaled == Microscaled::kNone ? kBlockElements : BlockOf(form.microscaled);
+  return form.has_scales_apart ? Shares(form) * (columns / block) : 0;
+}
+
+float ReadTensorScale(const StoredForm& form, const uint8_t* first, const uint8_t* last) {
+  float multiplier = 1;
+  float divisor = 1;
+  if (form.has_multiplier) memcpy(&multiplier, first, sizeof multiplier);
+  if (form.has_divisor) memcpy(&divisor, last, sizeof divisor);
+  return multiplier / divisor;
 }
 
 void ReadGrid(const Kernels& kernels, FactorType type, const uint8_t* bytes, FactorGrid& grid) {
@@ -191,10 +236,7 @@ void ReadGrid(const Kernels& kernels, FactorType type, const uint8_t* bytes, Fac
     const uint32_t format = type == FactorType::kF32 ? kF32 : type == FactorType::kF16 ? kF16 : kBF16;
     return kernels.dequantize[format](bytes, grid.factors.size(), grid.factors.data());
   }
-  for (float& factor : grid.factors) {
-    const uint32_t exponent = *bytes++;
-    factor = FloatOf(exponent == 0 ? 0x00400000u : exponent == 0xFF ? 0x7FC00000u : exponent << 23);
-  }
+  for (float& factor : grid.factors) factor = FloatFromE8M0(*bytes++);
 }
 
 void JoinBlocks(const StoredRows& stored, size_t first, size_t count, uint8_t* into) {
@@ -221,6 +263,9 @@ void ReadRows(const Kernels& kernels, const StoredRows& stored, size_t first, si
   const StoredForm& form = stored.coding.form;
   const size_t columns = stored.coding.columns;
   ReadElements(kernels, stored, first, count, into);
+  for (size_t row = 0; form.is_reversed && row < count; ++row) {
+    std::reverse(into + row * columns, into + (row + 1) * columns);
+  }
   if (form.groups != 0) {
     for (size_t row = 0; row < count; ++row) Regroup(form, columns, into + row * columns);
   }

@@ -14,6 +14,7 @@ namespace quantd {
 enum class Alternating : uint32_t { kNothing, kRows, kColumns, kHalves };
 enum class Change : uint32_t { kNone, kPlusOne, kNegativeExp, kSoftplus };
 enum class Integers : uint32_t { kNone, kI4, kI32, kI64 };
+enum class Microscaled : uint32_t { kNone, kNvfp4, kMxfp8 };
 // kE8M0 is a byte b that stands for 2^(b − 127).
 enum class FactorType : uint32_t { kF32, kF16, kBF16, kE8M0 };
 
@@ -22,14 +23,23 @@ struct StoredForm {
   // is transposed, and the first half of its rows counts, or the second.
   Alternating alternating = Alternating::kNothing;
   bool is_odd = false;
+  // The first half of each matrix has the even rows, and the second the odd ones.
+  bool has_odd_half = false;
   // Column-major.
   bool is_transposed = false;
   // The left half of every row comes first, then the right halves.
   bool has_halves_apart = false;
-  // MXFP4 or kI4, whose bytes hold neighbouring elements, and whose scales are elsewhere.
+  // MXFP4, kI4 or microscaled: bytes hold neighbouring elements, and the scales are elsewhere.
   bool has_scales_apart = false;
   // kI4 has an offset of 8 and a bfloat16 scale for every 32, and counts as BF16; others count as F32.
   Integers integers = Integers::kNone;
+  // Counts as BF16.
+  Microscaled microscaled = Microscaled::kNone;
+  // Of kNvfp4: the binary32 numbers that a matrix has besides, in this order.
+  bool has_multiplier = false;
+  bool has_divisor = false;
+  // Each row is read from its end, after any transposing.
+  bool is_reversed = false;
   // If not 0: a row is this many groups of runs, and the groups give a run each in turn.
   size_t groups = 0;
   size_t run = 0;
@@ -37,6 +47,7 @@ struct StoredForm {
 
   bool operator==(const StoredForm&) const = default;
   bool IsPlain() const { return *this == StoredForm{}; }
+  size_t TensorScaleCount() const { return size_t{has_multiplier} + size_t{has_divisor}; }
 };
 
 // How each row of a tensor is stored.
@@ -60,7 +71,11 @@ struct StoredRows {
   const uint8_t* scales;  // Where they lie apart.
   const FactorGrid* grid;  // Of eight bits; the first row is its `grid_row`.
   size_t grid_row;
+  float tensor_scale = 1;  // Of NVFP4.
 };
+
+// The multiplier over the divisor, from where the first and the last of them are.
+float ReadTensorScale(const StoredForm& form, const uint8_t* first, const uint8_t* last);
 
 constexpr size_t FactorBytes(FactorType type) {
   return type == FactorType::kF32 ? 4 : type == FactorType::kE8M0 ? 1 : 2;

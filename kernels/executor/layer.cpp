@@ -31,11 +31,14 @@ bool HasValidFactors(const WeightSpec& spec) {
   } else if (!spec.form.has_scales_apart) {
     return spec.factors.empty();
   }
-  // Each has the rows of whole pieces.
+  // Each has the rows of whole pieces, and is followed by its tensor scale.
+  const size_t step = 1 + spec.form.TensorScaleCount();
+  if (spec.factors.size() % step != 0) return false;
   size_t end = 0;
   auto piece = spec.pieces.begin();
-  for (const FactorsSpec& factors : spec.factors) {
-    if (factors.first != end || !IsBetween(factors.rows, 1, kRowsMax)) return false;
+  for (size_t at = 0; const FactorsSpec& factors : spec.factors) {
+    const bool has_rows = at++ % step == 0;
+    if (factors.first != end || factors.rows > kRowsMax || has_rows != (factors.rows > 0)) return false;
     while (piece != spec.pieces.end() && end < factors.first + factors.rows) end += piece++->rows;
     if (end != factors.first + factors.rows) return false;
   }

@@ -50,7 +50,7 @@ struct PieceSpec {
 };
 
 // Rows [first, first + rows) of a weight have blocks of their own, whose factors or scales are at
-// this location.
+// this location. Without rows, it is a number of the tensor scale of the rows before.
 struct FactorsSpec {
   std::string path;
   uint64_t offset;
@@ -98,8 +98,9 @@ struct WeightSpec {
   // Of the piece that starts at this row.
   RowCoding Coding(size_t row = 0) const {
     RowCoding coding = {blocks != kNone ? blocks : FormatOf(type), IsEightBit(), columns, form};
-    if (joined == kNone || !IsCoded() || 2 * (row % rows) < rows) return coding;
-    coding.format = joined;
+    const bool has_halves = joined != kNone || form.has_odd_half;
+    if (!has_halves || !IsCoded() || 2 * (row % rows) < rows) return coding;
+    if (joined != kNone) coding.format = joined;
     coding.form.is_odd =
         form.alternating == Alternating::kRows || form.alternating == Alternating::kHalves;
     return coding;

@@ -57,7 +57,8 @@ void WidenRows(const Kernels& kernels, const ForwardKernels& forward, const Stor
     for (size_t row = 0; row < count; ++row) {
       WidenEightBitRow(forward, stored, first + row, into + row * coding.columns);
     }
-  } else if (coding.form.has_scales_apart && coding.form.alternating == Alternating::kNothing) {
+  } else if (coding.form.has_scales_apart && coding.form.alternating == Alternating::kNothing &&
+             coding.form.microscaled == Microscaled::kNone) {
     WidenFourBitRows(forward, stored, first, count, into);
   } else {
     ReadRows(kernels, stored, first, count, into);
@@ -88,6 +89,7 @@ size_t CountFactors(const WeightSpec& spec, const FactorsSpec& factors) {
 }
 
 size_t FactorBytes(const WeightSpec& spec, const FactorsSpec& factors) {
+  if (factors.rows == 0) return sizeof(float);
   if (!spec.IsEightBit()) return factors.rows * spec.Coding().ScaleBytes();
   return CountFactors(spec, factors) * FactorBytes(spec.factor_type);
 }
@@ -281,6 +283,10 @@ class WeightLoader {
     } else {
       const size_t before = (row - own->first) * stored.coding.ScaleBytes();
       stored.scales = files_.Of(own->path).At(own->offset + before);
+      const auto bytes_of = [&](auto at) { return files_.Of(at->path).At(at->offset); };
+      if (const size_t count = spec.form.TensorScaleCount(); count > 0) {
+        stored.tensor_scale = ReadTensorScale(spec.form, bytes_of(own + 1), bytes_of(own + count));
+      }
     }
     return stored;
   }

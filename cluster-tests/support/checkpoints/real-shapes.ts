@@ -39,7 +39,7 @@ interface Listing {
   readonly settings: ReadonlyMap<string, readonly string[]>;
 }
 
-async function readListing(model: string): Promise<Listing> {
+export async function readListing(model: string): Promise<Listing> {
   const text = await readFile(join(REAL_SHAPES, model, 'tensors.txt'), 'utf8');
   const tensors: ListedTensor[] = [];
   const settings = new Map<string, string[]>();

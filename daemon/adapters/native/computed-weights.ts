@@ -9,7 +9,13 @@ import { closeSync, openSync, unlinkSync, write } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import type { ComputedPiece, MappedPiece, PlacedWeight, Weight } from '../../ports/index.ts';
+import type {
+  ComputedPiece,
+  MappedPiece,
+  PlacedWeight,
+  Weight,
+  WeightPiece,
+} from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 
 export interface MappedWeight {
@@ -53,7 +59,8 @@ export async function storeComputed(
     return { path: `/dev/fd/${descriptor}`, offset, rows: piece.rows };
   };
   const weights = placed.map(({ weight, pieces }) => {
-    return { weight, pieces: pieces.map((piece) => ('path' in piece ? piece : place(piece))) };
+    const used = weight.isPadded ? withoutPadding(weight, pieces) : pieces;
+    return { weight, pieces: used.map((piece) => ('path' in piece ? piece : place(piece))) };
   });
   const close = (): void => {
     if (descriptor !== undefined) closeSync(descriptor);
@@ -66,6 +73,19 @@ export async function storeComputed(
     close();
     throw error;
   }
+}
+
+/** The pieces with the rows of the weight's shape, and their scales. */
+function withoutPadding({ shape }: Weight, pieces: readonly WeightPiece[]): WeightPiece[] {
+  let [, left = 1] = shape;
+  const used: WeightPiece[] = [];
+  for (const piece of pieces) {
+    if (left === 0 && piece.rows > 0) break;
+    const rows = Math.min(left, piece.rows);
+    used.push({ ...piece, rows });
+    left -= rows;
+  }
+  return used;
 }
 
 /** Settles only when nothing writes to the descriptor any more. */

@@ -231,9 +231,16 @@ export function cacheBytes(
       (slides ? at(`${name}_swa`) : undefined) ?? at(name) ?? hiddenOf(model) / heads;
     const positions = Math.ceil((slides ? window : context) / CACHE_STEP) * CACHE_STEP;
     const width = widthOf('key_length') + (hasValueCache ? widthOf('value_length') : 0);
-    bytes += positions * (at('head_count_kv', layer) ?? heads) * width * ELEMENT_BYTES;
+    const kvHeads = at('head_count_kv', layer) ?? heads;
+    bytes += countVisits(model, layer) * positions * kvHeads * width * ELEMENT_BYTES;
   }
   return bytes;
+}
+
+/** Each pass through a looped layer has its own keys and values. */
+function countVisits(model: Sized, layer: number): number {
+  const at = (name: string): number => numberAt(model, `loop.${name}`) ?? 0;
+  return layer >= at('start') && layer < at('end') ? at('count') : 1;
 }
 
 /** In these architectures llama.cpp gives a window to all layers but the last of every so many. */

@@ -29,6 +29,13 @@ export interface Block {
   readonly columns: number;
 }
 
+/** The scales of the blocks of some rows. */
+export interface BlockScales extends SourceRange {
+  /** Of NVFP4: an F32 that multiplies or divides them all, or one for each matrix of a stack. */
+  readonly multiplier?: SourceRange | undefined;
+  readonly divisor?: SourceRange | undefined;
+}
+
 /** How a file differs from the tensor that normalize/ presents. `withForm` skips the steps that are done. */
 interface Saved {
   /** The name in the file. */
@@ -43,6 +50,8 @@ interface Saved {
   readonly isSplit?: boolean;
   /** Set for the scale factors of an FP8 matrix. */
   readonly block?: Block;
+  /** Set for NVFP4 and MXFP8. */
+  readonly scales?: BlockScales;
 }
 
 /** One tensor of a safetensors file: row-major, little endian, without gaps. */

@@ -11,6 +11,7 @@ import type { Checkpoint, UnusableTensor } from './checkpoint.ts';
 import { isJsonObject } from './config.ts';
 import { checkpointFaults as faults } from './faults.ts';
 import type { JsonObject } from './json.ts';
+import { isMicroscaled } from './microscaled.ts';
 import { SCALES } from './normalize/large-mixtures.ts';
 
 /** By method: the names of tensors that only a checkpoint quantized with it has. */
@@ -52,7 +53,7 @@ export function refuseQuantized(
       .filter((name) => tensors.has(name) || unusable.get(name)?.dtype === 'F8_E8M0'),
   );
   const isRead = ({ name, dtype }: UnusableTensor): boolean =>
-    factors.has(name) || factors.has(`${name}${SUFFIXES.get(dtype)}`);
+    isMicroscaled(dtype) || factors.has(name) || factors.has(`${name}${SUFFIXES.get(dtype)}`);
   const names = [...tensors.keys(), ...unusable.keys()];
   const found = methodByNames(names.filter((name) => !factors.has(name)));
   if (declared !== undefined && found === undefined && matrices.length === 0) {

@@ -11,6 +11,7 @@ import { GROUP_CHUNKS } from '../calibration/chunks.ts';
 import type { Task } from '../plan/plan.ts';
 import type { Limit } from '../schedule/balance.ts';
 import { type HomesRequest, placeHomes, stagesUpTo, withWorkAhead } from '../schedule/homes.ts';
+import { layerNumbers } from '../schedule/layer-costs.ts';
 import { layerOf } from '../schedule/placement.ts';
 import { type PeerId, Schedule } from '../schedule/schedule.ts';
 import type { Stage, UnplacedLayers } from '../schedule/stages.ts';
@@ -169,13 +170,16 @@ function heldLayers(stages: readonly Stage[], local: PeerId | undefined): Placed
 
 /** The tasks of each machine. */
 function sharesOf(
-  { plan, workersDownload }: EstimateRequest,
+  { plan, measuring, workersDownload }: EstimateRequest,
   workers: readonly EstimateOffer[],
   held: PlacedWork['held'],
 ): { shares: ReadonlyMap<PeerId, readonly number[]>; limit: Limit | undefined } {
   const schedule = new Schedule(plan, workersDownload);
   for (const [peer, layers] of held)
-    schedule.step({ kind: 'layers-held', peer, layers: [...layers] }, 0);
+    schedule.step(
+      { kind: 'layers-held', peer, layers: [...layerNumbers(measuring?.layers ?? [], layers)] },
+      0,
+    );
   schedule.step({ kind: 'peers-joined', peers: workers }, 0);
   return { shares: schedule.shares(), limit: schedule.limit };
 }
@@ -216,11 +220,12 @@ function heldBytes(
 ): number {
   if (isLocal && workersDownload !== true) return 0;
   const layers = stage === undefined ? new Set<number>() : layersOf(stage);
+  const numbers = layerNumbers(measuring?.layers ?? [], layers);
   const isKeptForAll = workersDownload === true && measuring !== undefined;
   const isKept = ({ tensor }: Task, index: number): boolean => {
     const layer = layerOf(tensor.name);
     if (layer === undefined && isKeptForAll) return isLocal;
-    return own.has(index) && (layer === undefined || !layers.has(layer));
+    return own.has(index) && (layer === undefined || !numbers.has(layer));
   };
   let bytes = 0;
   for (const [index, task] of tasks.entries()) {

@@ -40,6 +40,7 @@ const NOT_APPLIED: Readonly<Record<string, RegExp>> = {
   'glm-dsa': LATENT,
   'glm5-next': /^output|\.(?:attn|ssm)_|\.indexer\./,
   deepseek4: /./,
+  inkling2_loop: /./,
   qwen4exp: /./,
 };
 

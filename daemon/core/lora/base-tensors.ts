@@ -35,6 +35,7 @@ const ALIASES: Readonly<Record<string, string>> = {
   up_proj: 'w3',
 };
 const SINGLE_EXPERT = /^(.*\.experts)\.(\d+)\.((?:gate|up|down)_proj)\.weight$/;
+const INTERLEAVED = 'the base model has gate and up of its experts interleaved';
 const QUANTIZED = 'the base model has it quantized';
 
 export const moduleKey = (name: string): string =>
@@ -106,6 +107,8 @@ export class BaseTensors {
     const name = `${path}.${parameter}`;
     const packed = this.#lookUp(`${name}_blocks`);
     if (packed !== undefined) return [packed];
+    const ofInkling = this.#lookUp(`${path}.w13_weight`);
+    if (ofInkling) return [{ ...ofInkling, obstacle: ofInkling.obstacle ?? INTERLEAVED }];
     const stack = this.#lookUp(name);
     if (stack?.shape.length === 3) {
       const [count = 0, rows = 0, columns = 0] = stack.shape;

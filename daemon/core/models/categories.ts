@@ -104,6 +104,7 @@ const keptIn: ReadonlyMap<string, RegExp> = new Map([
     'glm5-next',
     /hc_|ssm_(?:f_a|f_b|g_a|g_b|beta)\.weight|attn_(?:k_b|v_b|kv_a_mqa)\.weight|indexer\.(?:proj|attn_k|attn_q_b)|indexer_compressor_(?:ape|gate)/,
   ],
+  ['inkling2_loop', /_res_query\.|_clip\.|_conv\.|attn_rel_bias\.|\.loop_/],
   ['limite', /attn_gate\.weight|attn_ve_gate\.weight|mudd_/],
   ['metis16', /hc_|attn_pass_lora|ffn_exp_embd|stream_embd|^depth_mem_|^cont_/],
   ['vllm-decision2', /^decision\./],

@@ -23,6 +23,7 @@ import { glm5Next } from './families/glm5-next.ts';
 import { gptOss } from './families/gpt-oss.ts';
 import { granite, graniteMoe } from './families/granite.ts';
 import { granite4 } from './families/granite4.ts';
+import { inkling2 } from './families/inkling2.ts';
 import { lfm2, lfm2Moe } from './families/lfm2.ts';
 import { lfm3 } from './families/lfm3.ts';
 import { llama } from './families/llama.ts';
@@ -67,6 +68,7 @@ const families: readonly ModelFamily[] = [
   granite,
   graniteMoe,
   ...granite4,
+  inkling2,
   lfm2,
   lfm2Moe,
   lfm3,

@@ -8,6 +8,7 @@
  */
 
 import type {
+  BlockScales,
   Checkpoint,
   SourceRange,
   SourceTensor,
@@ -31,7 +32,7 @@ type TensorSource =
       readonly scaling?: Scaling & { readonly factors: readonly SourceRange[] };
       readonly form?: StoredForm;
       /** The scales of the blocks, if they are stored separately: a range for each part. */
-      readonly scales?: readonly SourceRange[];
+      readonly scales?: readonly BlockScales[];
     }
   /** A tensor of a GGUF, which keeps its type unless an output wants another. */
   | {
@@ -71,6 +72,8 @@ export interface ModelTensor {
 export interface ModelShape {
   readonly architecture: string;
   readonly layers: number;
+  /** Set if some layers run several times: how many a token passes. */
+  readonly visits?: number;
   /** Of layer 0, as in llama.cpp's rules. */
   readonly heads: number;
   readonly kvHeads: number;

@@ -8,6 +8,7 @@
  * Read next: operations.ts, then kit/layer-builder.ts, with which a family writes such lists.
  */
 
+import type { Microscaled } from '../checkpoint/microscaled.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
 import type { Operation, Register, TensorName } from './operations.ts';
 
@@ -77,14 +78,23 @@ export interface StoredForm {
    */
   readonly alternating?: 'rows' | 'columns' | 'halves';
   readonly isOdd?: boolean;
+  /** The first half of each matrix has the even rows, and the second the odd ones. */
+  readonly hasOddHalf?: boolean;
   /** Each matrix is stored column-major. */
   readonly isTransposed?: boolean;
+  /** Each row is read from its end, after any transposing. */
+  readonly isReversed?: boolean;
   /** The left half of every row comes first, then the right halves. */
   readonly hasHalvesApart?: boolean;
-  /** MXFP4 or I4 whose bytes hold neighbouring elements, and whose scales are a tensor of their own. */
+  /** MXFP4, I4 or `microscaled`: bytes hold neighbouring elements, and the scales are a tensor of their own. */
   readonly hasScalesApart?: boolean;
   /** I4 has an offset of 8 and a BF16 scale for every 32 numbers, and counts as BF16. The others count as F32. */
   readonly integers?: 'I4' | 'I32' | 'I64';
+  /** Counts as BF16. §6 */
+  readonly microscaled?: Microscaled;
+  /** Of NVFP4: the F32 numbers that scale a whole matrix. */
+  readonly hasMultiplier?: boolean;
+  readonly hasDivisor?: boolean;
   /** A row interleaves this many groups, `run` columns at a time. */
   readonly groups?: number;
   readonly run?: number;
@@ -114,6 +124,8 @@ export interface Weight {
   readonly isKeptF32: boolean;
   /** Elements per dimension, fastest first: columns, rows, matrices. */
   readonly shape: readonly number[];
+  /** Set if the tensor has more rows than `shape`, which are never multiplied. */
+  readonly isPadded?: true;
 }
 
 /** Numbers per token that pass from layer to layer. */
@@ -183,6 +195,7 @@ export interface Forward {
   /** Rows of the embedding: every token id is below it. */
   readonly vocabulary: number;
   readonly embedding: InputStage;
+  /** In the order in which they run: a layer that runs several times is here once for each visit (visits.ts). */
   readonly layers: readonly Layer[];
   /**
    * The output head, for perplexity and the statistic of the output matrix: norm, collect, loss. Its one input

@@ -9,6 +9,7 @@
 
 import { assert } from '../../util/assert.ts';
 import type { SourceRange } from '../checkpoint/checkpoint.ts';
+import { MICROSCALED } from '../checkpoint/microscaled.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../gguf/block-types.ts';
 import type { ModelTensor } from './family.ts';
 import type { Scaling, StoredForm } from './forward.ts';
@@ -25,7 +26,7 @@ export interface RowGroup {
   readonly rowStart: number;
   readonly rows: number;
   /**
-   * The byte ranges of the rows in the source, in order, and last that of their factors or scales if those are
+   * The byte ranges of the rows in the source, in order, and last those of their factors or scales if those are
    * stored separately; empty for a generated tensor.
    */
   readonly ranges: readonly SourceRange[];
@@ -56,6 +57,8 @@ export function scalingOf({ source }: ModelTensor): Scaling | undefined {
 export function sourceRowBytes(tensor: ModelTensor, columns: number): number {
   if (scalingOf(tensor) !== undefined) return columns;
   if (formOf(tensor)?.integers === 'I4') return columns / 2;
+  const microscaled = formOf(tensor)?.microscaled;
+  if (microscaled) return readColumns(tensor, columns) / MICROSCALED[microscaled].codesPerByte;
   return rowBytes(sourceType(tensor), readColumns(tensor, columns)) - scaleBytes(tensor, columns);
 }
 
@@ -63,7 +66,23 @@ export function sourceRowBytes(tensor: ModelTensor, columns: number): number {
 export function scaleBytes(tensor: ModelTensor, columns: number): number {
   if (!formOf(tensor)?.hasScalesApart) return 0;
   if (formOf(tensor)?.integers === 'I4') return rowBytes('BF16', columns / INT4_GROUP);
-  return readColumns(tensor, columns) / blockTypes.MXFP4.blockElements;
+  const microscaled = formOf(tensor)?.microscaled;
+  const { blockElements } = microscaled ? MICROSCALED[microscaled] : blockTypes.MXFP4;
+  return readColumns(tensor, columns) / blockElements;
+}
+
+/** How many F32 numbers follow the scales of a row group. */
+export function tensorScaleCount(tensor: ModelTensor): number {
+  const { hasMultiplier = false, hasDivisor = false } = formOf(tensor) ?? {};
+  return Number(hasMultiplier) + Number(hasDivisor);
+}
+
+/** The form of the rows from `rowStart` on, up to the end of their row group. */
+export function formAt(tensor: ModelTensor, rowStart: number): StoredForm | undefined {
+  const form = formOf(tensor);
+  if (!form?.hasOddHalf) return form;
+  const { rowsPerSlice } = tensorRows(tensor.shape);
+  return { ...form, isOdd: 2 * (rowStart % rowsPerSlice) >= rowsPerSlice };
 }
 
 /** Two tensors that alternate both read all of their bytes, in the same pieces. */
@@ -71,9 +90,13 @@ function readColumns(tensor: ModelTensor, columns: number): number {
   return formOf(tensor)?.alternating === undefined ? columns : 2 * columns;
 }
 
-/** The rows of a slice, or of a part of it that has factors of its own. */
+/** The rows of a slice, or of a part of it that has factors, scales or a form of its own. */
 export function matrixRows(tensor: ModelTensor): number {
-  return scalingOf(tensor)?.partRows ?? tensorRows(tensor.shape, tensor.headRows).rowsPerSlice;
+  const { columns, rowsPerSlice } = tensorRows(tensor.shape, tensor.headRows);
+  if (formOf(tensor)?.hasOddHalf) return rowsPerSlice / 2;
+  const scales = tensor.source.kind === 'checkpoint' ? tensor.source.scales?.[0] : undefined;
+  if (scales) return Math.min(rowsPerSlice, scales.bytes / scaleBytes(tensor, columns));
+  return scalingOf(tensor)?.partRows ?? rowsPerSlice;
 }
 
 /** The bytes of the FP8 factors that go with a row group. */
@@ -164,7 +187,8 @@ function factorsOf(tensor: ModelTensor, rowStart: number, rows: number): readonl
     const part = scales[Math.floor(rowStart / partRows)];
     assert(part !== undefined, `${tensor.name} has scales for every row`);
     const offset = part.offset + (rowStart % partRows) * each;
-    return [{ file: part.file, offset, bytes: rows * each }];
+    const tensorScale = [part.multiplier, part.divisor].flatMap((range) => range ?? []);
+    return [{ file: part.file, offset, bytes: rows * each }, ...tensorScale];
   }
   // All factors of a matrix go with each of its row groups: they are few, and so no range crosses another.
   const matrix = scaling?.stride === undefined ? Math.floor(rowStart / matrixRows(tensor)) : 0;

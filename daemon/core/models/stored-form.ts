@@ -7,8 +7,10 @@
  * on disk first.
  */
 
+import { FaultError } from '../../../proto/fault.ts';
 import { assert } from '../../util/assert.ts';
 import type { SourceRange } from '../checkpoint/checkpoint.ts';
+import { checkpointFaults } from '../checkpoint/faults.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
 import type { ModelTensor } from './family.ts';
 import type { Scaling, StoredForm } from './forward.ts';
@@ -37,6 +39,7 @@ export function asWeight(source: Extract<ModelTensor['source'], { kind: 'checkpo
 export function withForm(tensor: ModelTensor, form: StoredForm): ModelTensor {
   const { source } = tensor;
   assert(source.kind === 'checkpoint', `${tensor.name} is not of a checkpoint`);
+  if (source.form?.microscaled && !keepsRowsWhole(form)) refusePacked(tensor);
   const { isPlusOne, isTransposed, isSplit } = source.parts[0]?.saved ?? {};
   const done = [
     ...(isPlusOne && form.change === 'plus-one' ? ['change'] : []),
@@ -51,6 +54,46 @@ export function withForm(tensor: ModelTensor, form: StoredForm): ModelTensor {
   return { ...tensor, source: { ...source, parts, form: left } };
 }
 
+/** Whether a form suits rows whose scales are apart: those are decoded one whole row at a time. */
+export function keepsRowsWhole(form: StoredForm): boolean {
+  const { isTransposed, isReversed, hasHalvesApart, alternating, integers, change } = form;
+  return !(
+    isTransposed ||
+    isReversed ||
+    hasHalvesApart ||
+    integers ||
+    change ||
+    alternating === 'columns'
+  );
+}
+
+function refusePacked(tensor: ModelTensor): never {
+  const why = `${formOf(tensor)?.microscaled}, in a matrix that the GGUF has in another layout`;
+  throw new FaultError(checkpointFaults.dtypeUnsupported, { tensor: tensor.name, why });
+}
+
+/** A stack of matrices, each with its even rows first, then the odd ones. Both halves read all of its bytes. */
+export function withOddHalf(tensor: ModelTensor): ModelTensor {
+  const [, , matrices = 1] = tensor.shape;
+  const { source } = withForm(tensor, { alternating: 'rows', hasOddHalf: true });
+  assert(source.kind === 'checkpoint' && !source.scaling, `${tensor.name} has no whole rows`);
+  const twice = <Range extends SourceRange>(ranges: readonly Range[]): Range[] =>
+    ranges
+      .flatMap((range) => cutEvenly(range, matrices / ranges.length))
+      .flatMap((matrix) => [matrix, matrix]);
+  const scales = source.scales && twice(source.scales);
+  return { ...tensor, source: { ...source, parts: twice(source.parts), scales } };
+}
+
+export function cutEvenly<Range extends SourceRange>(whole: Range, length: number): Range[] {
+  const bytes = whole.bytes / length;
+  return Array.from({ length }, (_, at) => ({
+    ...whole,
+    offset: whole.offset + at * bytes,
+    bytes,
+  }));
+}
+
 /**
  * Takes `rows` rows, from `start` on, out of every `stride` rows of a matrix: each run becomes a matrix.
  */
@@ -62,15 +105,19 @@ export function cutOut(
   const [columns = 1, all = 1] = shape;
   assert(source.kind === 'checkpoint', `${tensor.name} is not of a checkpoint`);
   const [whole, ...more] = source.parts;
-  assert(whole !== undefined && more.length === 0 && !source.scales, `${tensor.name} is packed`);
-  const rowBytes = whole.bytes / all;
-  const parts = Array.from({ length: all / stride }, (_, run) => {
-    const offset = whole.offset + (start + run * stride) * rowBytes;
-    return { ...whole, offset, bytes: rows * rowBytes };
-  });
+  assert(whole !== undefined && more.length === 0, `${tensor.name} has several parts`);
+  const runsOf = <Range extends SourceRange>(range: Range): Range[] => {
+    const rowBytes = range.bytes / all;
+    return Array.from({ length: all / stride }, (_, run) => {
+      const offset = range.offset + (start + run * stride) * rowBytes;
+      return { ...range, offset, bytes: rows * rowBytes };
+    });
+  };
+  const parts = runsOf(whole);
+  const scales = source.scales?.flatMap(runsOf);
   const scaling = source.scaling && { ...source.scaling, start, stride };
   const cut = parts.length === 1 ? [columns, rows] : [columns, rows, parts.length];
-  return { ...tensor, shape: cut, source: { ...source, parts, scaling } };
+  return { ...tensor, shape: cut, source: { ...source, parts, scaling, scales } };
 }
 
 /**
@@ -96,7 +143,7 @@ export function withRuns(
   const partRows = rows / runs;
   const shape = tensor.shape.with(1, partRows * order.length);
   if (source.scaling === undefined || source.scaling.rows >= rows) {
-    return { ...tensor, shape, source: { ...source, parts } };
+    return { ...tensor, shape, source: { ...source, parts, scales: source.scales?.flatMap(cut) } };
   }
   if (partRows % source.scaling.rows !== 0) return undefined;
   const scaling = { ...source.scaling, partRows, factors: source.scaling.factors.flatMap(cut) };

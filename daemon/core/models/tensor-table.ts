@@ -17,6 +17,7 @@ import { MTP_TENSOR } from '../checkpoint/mtp.ts';
 import type { ModelTensor } from './family.ts';
 import { modelFaults } from './faults.ts';
 import { asStored } from './gguf-forms.ts';
+import { microscaledSource } from './microscaled-source.ts';
 import { quoted } from './quoted.ts';
 import { scalingOf, sourceRowBytes } from './row-groups.ts';
 import { WHOLE_BYTES_MAX, withForm } from './stored-form.ts';
@@ -156,6 +157,7 @@ export function matchTensors(
     const packed = sources.isGguf
       ? blocksSource(parts)
       : (integerSource(wanted, parts) ??
+        microscaledSource(wanted, parts) ??
         microscaleSource(wanted, parts, unused) ??
         fourBitSource(wanted, parts, unused) ??
         eightBitSource(wanted, parts, unused));

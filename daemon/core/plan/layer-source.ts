@@ -12,7 +12,13 @@ import { assert } from '../../util/assert.ts';
 import type { SourceRange } from '../checkpoint/checkpoint.ts';
 import type { ModelTensor } from '../models/family.ts';
 import type { TensorName, Weight } from '../models/forward.ts';
-import { cutRowGroups, scalingOf, sourceRowBytes, tensorRows } from '../models/row-groups.ts';
+import {
+  cutRowGroups,
+  scalingOf,
+  sourceRowBytes,
+  tensorRows,
+  tensorScaleCount,
+} from '../models/row-groups.ts';
 import { formOf } from '../models/stored-form.ts';
 import type { FilePiece } from './file-segments.ts';
 import { digestOf } from './plan.ts';
@@ -40,13 +46,14 @@ export function weightSources(
     assert(tensor !== undefined, `the model has a tensor ${name}`);
     const bytesPerRow = sourceRowBytes(tensor, tensorRows(tensor.shape).columns);
     const hasFactors = scalingOf(tensor) !== undefined || formOf(tensor)?.hasScalesApart;
+    const factorRanges = hasFactors ? 1 + tensorScaleCount(tensor) : 0;
     const groups = cutRowGroups(tensor);
     return groups.flatMap(({ ranges }, at) => {
-      const factors = hasFactors ? ranges.at(-1) : undefined;
-      const isLast = groups[at + 1]?.ranges.at(-1) !== factors;
-      const wanted = isLast ? ranges : ranges.filter((range) => range !== factors);
-      return wanted.map((range) => {
-        const rows = range === factors ? 0 : range.bytes / bytesPerRow;
+      const withRows = ranges.length - factorRanges;
+      // The row groups of an FP8 matrix share its factors.
+      const isLast = groups[at + 1]?.ranges.at(-factorRanges) !== ranges[withRows];
+      return (isLast ? ranges : ranges.slice(0, withRows)).map((range, index) => {
+        const rows = index < withRows ? range.bytes / bytesPerRow : 0;
         assert(Number.isInteger(rows), `a piece of ${name} is cut between rows`);
         const { file, offset, bytes } = range;
         return { file, offset, bytes, fileDigest: digestOf(fileDigests, file), rows };

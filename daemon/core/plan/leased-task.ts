@@ -17,6 +17,7 @@ import {
   type SourceOrigin,
 } from '../../../proto/peer/peer-messages.ts';
 import { isSourceDtype } from '../checkpoint/checkpoint.ts';
+import { MICROSCALED } from '../checkpoint/microscaled.ts';
 import { type BlockTypeName, blockTypes, isBlockType, rowBytes } from '../gguf/block-types.ts';
 import type { Sha256, UnitId } from '../ids/unit-id.ts';
 import { type ChannelFactors, GRID_TYPE } from '../importance/channel-scales.ts';
@@ -34,8 +35,9 @@ import {
   sourceRowBytes,
   sourceType,
   tensorRows,
+  tensorScaleCount,
 } from '../models/row-groups.ts';
-import { formOf } from '../models/stored-form.ts';
+import { formOf, keepsRowsWhole } from '../models/stored-form.ts';
 import { type TaskExtentIndex, taskExtents } from './extent-list.ts';
 import { digestOf, type Extent, isMadeWithImportance, type Plan, type Task } from './plan.ts';
 import { factorFields, quantizeUnit, sourceFields } from './quantize-unit.ts';
@@ -156,7 +158,8 @@ export function readLease(lease: Lease, sha256: Sha256): Task {
   demand(hasValidStride(lease, columns, rowsPerSlice), 'matrices that overlap');
   const sourceBytes =
     lease.rows * (sourceRowBytes(tensor, columns) + scaleBytes(tensor, columns)) +
-    factorBytes(tensor);
+    factorBytes(tensor) +
+    tensorScaleCount(tensor) * Float32Array.BYTES_PER_ELEMENT;
   demand(sourceBytes <= SOURCE_BYTES_MAX, 'too many source bytes');
   demand(headRows === undefined || hasWholeHeads(lease, headRows), 'rows that are not whole heads');
   for (const { offset, bytes, fragments } of lease.pieces) {
@@ -293,18 +296,29 @@ function hasValidStride({ scaling, form }: Lease, columns: number, rowsPerSlice:
 
 /** As the kernels want it (kernels/dequantize/stored-rows.cpp). */
 function hasValidForm(lease: Lease, columns: number, rowsPerSlice: number): boolean {
-  const { form, element } = lease;
+  const form = lease.form as StoredForm | undefined;
   if (form === undefined) return true;
-  const { alternating, isTransposed, groups, run = 0, change } = form;
-  if (lease.headRows !== undefined || columns > FORM_COLUMNS_MAX) return false;
-  if (!hasValidAlternation(form)) return false;
-  if (isReadWhole(form as StoredForm) && lease.rows !== rowsPerSlice) return false;
+  if (columns > FORM_COLUMNS_MAX || !hasValidRows(form, lease, rowsPerSlice)) return false;
+  if ((form.hasMultiplier || form.hasDivisor) && form.microscaled !== 'NVFP4') return false;
   if (form.hasHalvesApart || form.integers) return isValidAlone(lease, columns);
-  if (form.hasScalesApart) {
-    return element === 'MXFP4' && alternating !== 'columns' && !isTransposed && !groups && !change;
-  }
-  if (lease.scaling !== undefined && alternating) return false;
-  return isSourceDtype(element) && (groups === undefined || columns % (groups * run) === 0);
+  const { alternating, groups, run = 0 } = form;
+  if (groups !== undefined && columns % (groups * run) !== 0) return false;
+  if (form.hasScalesApart || form.microscaled) return hasValidScales(form, lease, columns);
+  return isSourceDtype(lease.element) && !(lease.scaling && alternating);
+}
+
+function hasValidRows(form: StoredForm, { headRows, rows }: Lease, rowsPerSlice: number): boolean {
+  const { alternating, hasOddHalf, isTransposed, microscaled } = form;
+  if ((headRows !== undefined && !microscaled) || !hasValidAlternation(form)) return false;
+  if (isReadWhole(form) && rows !== rowsPerSlice) return false;
+  return !hasOddHalf || (alternating === 'rows' && !isTransposed && rowsPerSlice % 2 === 0);
+}
+
+function hasValidScales(form: StoredForm, { element, scaling }: Lease, columns: number): boolean {
+  const { hasScalesApart, microscaled, groups } = form;
+  if (!hasScalesApart || scaling !== undefined || !keepsRowsWhole(form)) return false;
+  if (microscaled === undefined) return element === 'MXFP4' && !groups;
+  return element === 'BF16' && columns % MICROSCALED[microscaled].blockElements === 0;
 }
 
 function hasValidAlternation({

@@ -245,7 +245,9 @@ export class FtypeRules {
     // ftypes still use the counter, although that shifts their thresholds.
     const byName = isFeedForward(category) && model.experts > 1 && !low;
     const index = byName ? layerWithin(name, model.layers) : seen;
-    return { model, hasImportance, index, of: isValueLike(category) ? valueLike : model.layers };
+    // In a looped model the total counts every visit, although the index does not.
+    const of = isValueLike(category) ? valueLike : (model.visits ?? model.layers);
+    return { model, hasImportance, index, of };
   }
 }
 

@@ -11,6 +11,7 @@ import { gramOffset, sumsBytes } from '../importance/statistics.ts';
 import { bytesOf } from '../mix/targets.ts';
 import { tokenEmbedding } from '../models/categories.ts';
 import { countedOf, type MeasuredModel } from '../models/forward/measured-model.ts';
+import { finalStatistics, visitsOf } from '../models/forward/visits.ts';
 import type { Statistic } from '../models/forward.ts';
 import type { OutputPlan } from '../plan/outputs.ts';
 import { stateBytes } from '../schedule/layer-costs.ts';
@@ -40,7 +41,8 @@ export interface Machines extends Memory {
 export function matrixBytes(pass: PassSpec | undefined): number {
   const numbers = ({ names, matrices, columns, isSigned }: Statistic): number =>
     names.length * matrices * ((isSigned ? 2 : 1) * columns + 1);
-  return sum(pass?.model.statistics.flat().map(numbers) ?? []) * Float32Array.BYTES_PER_ELEMENT;
+  const entries = pass ? finalStatistics(pass.model) : [];
+  return sum(entries.map(numbers)) * Float32Array.BYTES_PER_ELEMENT;
 }
 
 /** The most that the calibration of some layers stores while it runs. */
@@ -108,7 +110,7 @@ export function referenceBytes({ passes, method, scoreChunks }: RunSpec): number
   if (pass === undefined) return 0;
   const head = pass.layers.at(-1)?.sourceBytes ?? 0;
   if (score === undefined) return head;
-  const { reads } = pass.forward.head;
+  const reads = pass.forward.head.reads.slice(0, 1);
   if (method.score.firstScored === undefined) return head + stateBytes(reads, score.tokens / 2);
   // Such a score has half a group by default, which takes the space of a whole one.
   const chunks = GROUP_CHUNKS * Math.ceil(score.chunks / GROUP_CHUNKS);
@@ -175,7 +177,13 @@ function windowedSumsBytes(
       : calibrationBytes(pass, workers, window),
   );
   // The matrix is paged out beside the sums of the finished layers.
-  return sum(statistics.map(gramOffset)) + matrixBytes(pass) + Math.max(...current);
+  const finished = sum(statistics.map(gramOffset)) + matrixBytes(pass);
+  return finished + loopedSumsBytes(pass.model) + Math.max(...current);
+}
+
+/** The sums of each looped layer wait for its last visit. */
+function loopedSumsBytes({ layers, statistics }: MeasuredModel): number {
+  return sum(statistics.map((own, at) => (visitsOf(layers, at)[1] === at ? sumsBytes(own) : 0)));
 }
 
 /** The size of each mix, with all its parts; a refined twin has the same. */

@@ -10,6 +10,7 @@
 import type { SourceFile } from '../checkpoint/checkpoint.ts';
 import { layerOf } from '../models/categories.ts';
 import type { ModelTensor } from '../models/family.ts';
+import { layerNumber } from '../models/forward/visits.ts';
 import type { Forward, Weight } from '../models/forward.ts';
 import { cutRowGroups } from '../models/row-groups.ts';
 
@@ -82,11 +83,12 @@ export function joinWindows(smallest: readonly LayerWindow[], count: number): La
   return [...joined, ...smallest.filter(({ from, to }) => from === to)];
 }
 
-/** The layer that measures the importance of a tensor; tied embeddings belong to the head. */
+/** The last layer that measures the importance of a tensor; tied embeddings belong to the head. */
 function layerInPass(name: string, { layers, head }: Forward): number | undefined {
   if (listTensorNames(head.weights).includes(name)) return layers.length;
   const layer = layerOf(name);
-  return layer !== undefined && layer < layers.length ? layer : undefined;
+  const index = layers.findLastIndex((_, at) => layerNumber(layers, at) === layer);
+  return index < 0 ? undefined : index;
 }
 
 function windowsOfLayers({ forward, tensors }: RunnableModel): GrowingWindow[] {

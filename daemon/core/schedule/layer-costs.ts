@@ -7,6 +7,7 @@
 import { GROUP_CHUNKS } from '../calibration/chunks.ts';
 import { sumsBytes } from '../importance/statistics.ts';
 import type { MeasuredModel } from '../models/forward/measured-model.ts';
+import { layerNumber } from '../models/forward/visits.ts';
 import type { ActivationRegister } from '../models/forward.ts';
 import type { LayerCost } from './stages.ts';
 
@@ -16,10 +17,19 @@ export function stateBytes(registers: readonly ActivationRegister[], positions: 
   return numbers * Float32Array.BYTES_PER_ELEMENT;
 }
 
+/** The numbers in the names of the tensors that the layers at these positions have. */
+export function layerNumbers(
+  layers: readonly LayerCost[],
+  positions: Iterable<number>,
+): Set<number> {
+  return new Set([...positions].map((at) => layers[at]?.number ?? at));
+}
+
 /** @param sourceBytes of the weights of each layer */
 export function layerCosts(model: MeasuredModel, sourceBytes: readonly number[]): LayerCost[] {
   const { layers, boundaries, statistics, positions } = model;
   return layers.map(({ multiplications, inputs }, layer) => ({
+    number: layerNumber(layers, layer),
     multiplications,
     sourceBytes: sourceBytes[layer] ?? 0,
     travel: {

@@ -22,6 +22,8 @@ export interface LayerCost {
   readonly multiplications: number;
   /** Absent if all machines are on one LAN. */
   readonly travel?: LayerTravel;
+  /** The N in the names of its tensors, which after a loop is not its position. */
+  readonly number?: number;
 }
 
 export interface StagePeer {

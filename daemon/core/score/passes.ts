@@ -137,7 +137,14 @@ function ofSource({ source, ...tensor }: ModelTensor): ModelTensor {
   const moved = <Range extends { readonly file: string }>(ranges: readonly Range[]): Range[] =>
     ranges.map((range) => ({ ...range, file: `${OF_SOURCE}${range.file}` }));
   const scaling = source.scaling && { ...source.scaling, factors: moved(source.scaling.factors) };
-  return { ...tensor, source: { ...source, parts: moved(source.parts), scaling } };
+  const scales = moved(source.scales ?? []).map((range) => {
+    const [multiplier, divisor] = [range.multiplier, range.divisor].map(
+      (one) => one && moved([one])[0],
+    );
+    return { ...range, multiplier, divisor };
+  });
+  const parts = moved(source.parts);
+  return { ...tensor, source: { ...source, parts, scaling, ...(source.scales && { scales }) } };
 }
 
 /** @param source without it this is the source's own pass */

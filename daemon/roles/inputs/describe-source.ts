@@ -23,6 +23,7 @@ import { describeModel, forwardOf } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
 import { modelFaults } from '../../core/models/faults.ts';
 import { type ChannelGroup, channelGroupsOf } from '../../core/models/forward/channel-groups.ts';
+import { isLastVisit } from '../../core/models/forward/visits.ts';
 import { dropMtp, mtpLayerNumbers } from '../../core/models/from-gguf/drop-mtp.ts';
 import {
   ggufCheckpoint,
@@ -89,7 +90,11 @@ export function modelRead({ model, encoders }: Pick<DescribedSource, 'model' | '
 /** The channels that method 2 scales; none of a source that cannot be calibrated. */
 export function channelsOf({ measured, whole }: DescribedSource): ChannelGroup[] {
   const tensors = whole.tensors.map(({ name }) => name);
-  return measured === undefined ? [] : channelGroupsOf(forwardOf(measured()), tensors);
+  if (measured === undefined) return [];
+  const forward = forwardOf(measured());
+  // The last visit of a looped layer uses its weights in every way that the others do.
+  const layers = forward.layers.filter((_, index) => isLastVisit(forward.layers, index));
+  return channelGroupsOf({ ...forward, layers }, tensors);
 }
 
 type Found = Omit<DescribedSource, 'whole' | 'corrections'> & {

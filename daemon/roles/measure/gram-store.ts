@@ -14,6 +14,7 @@ import { hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
 import { finishGram, REFINING } from '../../core/importance/gram.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
 import type { MeasuredLayer } from '../../core/importance/measured.ts';
+import { type VisitedLayers, visitsOf } from '../../core/models/forward/visits.ts';
 import type { Clock, DurableFiles, DurableFolders, Kernels } from '../../ports/index.ts';
 import { readBytes } from '../inputs/read-file.ts';
 import type { OpenFile } from '../inputs/read-given-file.ts';
@@ -43,7 +44,7 @@ export function gramId(sha256: Sha256, matrix: string): string {
 
 interface EarlySums {
   readonly store: Pick<SumsStore, 'files' | 'sums'>;
-  readonly statistics: readonly MeasuredLayer['statistics'][];
+  readonly model: VisitedLayers;
   /** How many a complete layer has. */
   readonly groups: number;
 }
@@ -70,7 +71,7 @@ export class GramWriter {
   }
 
   /**
-   * Writes those of each layer that has all groups, while later stages still compute.
+   * Writes those of each layer that runs once and has all groups, while later stages still compute.
    * @returns the function that stops it
    */
   writeEarly(of: EarlySums, clock: Pick<Clock, 'after'>): () => Promise<void> {
@@ -89,8 +90,9 @@ export class GramWriter {
     };
   }
 
-  async #writeComplete({ store, statistics, groups }: EarlySums, stop: AbortSignal): Promise<void> {
-    for (const [layer, own] of statistics.entries()) {
+  async #writeComplete({ store, model, groups }: EarlySums, stop: AbortSignal): Promise<void> {
+    for (const [layer, own] of model.statistics.entries()) {
+      if (visitsOf(model.layers, layer).length > 1) continue;
       const filesNow = () => store.files.filter((file) => file.layer === layer);
       const stored = filesNow().flatMap((file) => file.groups);
       if (stop.aborted || this.#early.has(layer) || stored.length !== groups) continue;

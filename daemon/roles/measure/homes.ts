@@ -22,8 +22,9 @@ import {
   withWindowAhead,
   withWorkAhead,
 } from '../../core/schedule/homes.ts';
+import { layerNumbers } from '../../core/schedule/layer-costs.ts';
 import type { MeasuringPeer } from '../../core/schedule/measurement-events.ts';
-import type { Stage } from '../../core/schedule/stages.ts';
+import type { LayerCost, Stage } from '../../core/schedule/stages.ts';
 import { byteSeconds } from '../../core/schedule/task-costs.ts';
 import type { ConnectedPeer, Kernels, Network, Source } from '../../ports/index.ts';
 import type { FileChains } from '../proof/file-chains.ts';
@@ -51,7 +52,7 @@ export class Homes {
   #folder: { readonly run: RunId; readonly close: (isSealed: boolean) => void } | undefined;
   /** The stages, and the machines and speeds that they were chosen for. */
   #placed: { readonly stages: readonly Stage[]; readonly among: string } | undefined;
-  #layerBytes: readonly number[] = [];
+  #layers: readonly LayerCost[] = [];
   /** What workers keep besides the weights, for each byte of them. */
   #keptShare = 0;
   #work: RunWork | undefined;
@@ -69,6 +70,13 @@ export class Homes {
   /** The layers whose weights each machine has, or is about to get. */
   get holds(): ReadonlyMap<PeerId, ReadonlySet<number>> {
     return this.#holds;
+  }
+
+  /** As `holds`, by the numbers in the names of tensors. */
+  get holdsTensors(): ReadonlyMap<PeerId, ReadonlySet<number>> {
+    return new Map(
+      [...this.#holds].map(([peer, held]) => [peer, layerNumbers(this.#layers, held)]),
+    );
   }
 
   /** Whether any other machine has layers. */
@@ -166,7 +174,7 @@ export class Homes {
       const request = this.#withWorkAhead(own, stage);
       const { stages, unplaced, linkBound = [] } = placeHomes(request);
       this.#placed = unplaced === undefined ? { stages, among } : undefined;
-      this.#layerBytes = request.layers.map(({ sourceBytes }) => sourceBytes);
+      this.#layers = request.layers;
       this.#notice(linkBound);
     }
     return this.#placed && stagesUpTo(this.#placed.stages, pass.layers.length, pass.firstLayer);
@@ -197,8 +205,8 @@ export class Homes {
   withSpaceFor(share: number): Set<PeerId> {
     const fitting = this.#workers.filter(({ peer, hello }) => {
       const stages = this.#placed?.stages.filter(({ peers }) => peers.includes(peer)) ?? [];
-      const layers = stages.flatMap(({ from, to }) => this.#layerBytes.slice(from, to));
-      const bytes = layers.reduce((sum, each) => sum + each, 0);
+      const layers = stages.flatMap(({ from, to }) => this.#layers.slice(from, to));
+      const bytes = layers.reduce((sum, each) => sum + each.sourceBytes, 0);
       return bytes * (1 + this.#keptShare + share) <= DISK_SHARE * hello.diskBytes;
     });
     return new Set(fitting.map(({ peer }) => peer));
@@ -213,7 +221,7 @@ export class Homes {
 
   /** Gives up the weights if a worker may need their space for its share of this many bytes. */
   makeSpace(bytes: number): void {
-    const all = this.#layerBytes.reduce((sum, each) => sum + each, 0);
+    const all = this.#layers.reduce((sum, each) => sum + each.sourceBytes, 0);
     // A worker that has kept the blocks of the files needs no more.
     const fitting = this.withSpaceFor(Math.max(0, bytes / all - this.#keptShare));
     if (this.#workers.some(({ peer }) => !fitting.has(peer))) this.close(true);

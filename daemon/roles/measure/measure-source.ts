@@ -15,6 +15,7 @@ import {
 } from '../../core/importance/importance-matrix.ts';
 import { forwardOf } from '../../core/models/families.ts';
 import { headOptionsOf, measuredModel } from '../../core/models/forward/measured-model.ts';
+import { finalStatistics } from '../../core/models/forward/visits.ts';
 import type { Statistic } from '../../core/models/forward.ts';
 import { whyNotMeasured } from '../../core/models/from-gguf/gguf-checkpoint.ts';
 import { whyNotScored } from '../../core/score/comparable.ts';
@@ -102,7 +103,7 @@ export function unmeasuredMatrix(
   const forward = forwardOf(measuredOf(described));
   const head = headOptionsOf({ ...request, ppl: false }, forward);
   const model = measuredModel(forward, request.ctx, head);
-  const statistics = model.statistics.flat();
+  const statistics = finalStatistics(model);
   // All entries share their zeros, which would take gigabytes for the largest models.
   const zeros = new Float32Array(
     Math.max(0, ...statistics.map((each) => each.columns * each.matrices)),

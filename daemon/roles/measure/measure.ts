@@ -25,10 +25,17 @@ import {
   sortedByName,
 } from '../../core/importance/importance-matrix.ts';
 import { layerEntries, type MeasuredLayer } from '../../core/importance/measured.ts';
+import { addSums } from '../../core/importance/partial-sums.ts';
 import { readCounts, viewStatistics } from '../../core/importance/statistics.ts';
 import { datasetsOf } from '../../core/importance/text-names.ts';
 import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
 import { lossStatistic } from '../../core/models/forward/measured-model.ts';
+import {
+  finalStatistics,
+  layerNumber,
+  type VisitedLayers,
+  visitsOf,
+} from '../../core/models/forward/visits.ts';
 import { resultLayers } from '../../core/score/passes.ts';
 import { once } from '../../util/once.ts';
 import type { GuestPorts, Guests } from '../guests/offloading.ts';
@@ -168,7 +175,7 @@ export async function measure(opened: OpenedMeasurement): Promise<Measured> {
   context.progress.begin('measure', calibration.chunks.length * prepared.model.layers.length);
   const writer = folder === undefined ? undefined : new GramWriter(folder, ports, drain);
   const groups = groupSizes(calibration.chunks.length).length;
-  const sums = { store: of.store, statistics: of.model.statistics, groups };
+  const sums = { store: of.store, model: of.model, groups };
   // Alone, this machine is never idle.
   const stopWriting = others > 0 ? writer?.writeEarly(sums, ports.clock) : undefined;
   const ran = await runPass(of, ports, context, guests).finally(stopWriting);
@@ -258,7 +265,7 @@ export async function matrixOf(
   keeping: Keeping,
   report: MeasureContext['report'],
 ): Promise<ImportanceMatrix> {
-  const large = gramBytes(model.statistics.flat());
+  const large = gramBytes(finalStatistics(model));
   if (large > GRAM_NOTICE_BYTES) {
     const text = `writing ${sizeText(large)} of Gram matrices to the data directory`;
     report({ type: 'notice', text });
@@ -370,10 +377,28 @@ async function pagedOut(
   }));
 }
 
+/**
+ * The sums of all visits of a layer. They are added in the order of the visits, since Gram matrices are floats.
+ * @returns undefined unless `layer` is the last visit
+ */
+export async function addVisits(
+  { layers, statistics: all }: VisitedLayers,
+  layer: number,
+  sumsOf: PassResult['sumsOf'],
+): Promise<MeasuredLayer | undefined> {
+  const [first = layer, ...later] = visitsOf(layers, layer);
+  if ((later.at(-1) ?? first) !== layer) return undefined;
+  const statistics = all[layer] ?? [];
+  const sums = await sumsOf(first);
+  const bytes = later.length > 0 ? new Uint8Array(sums) : sums;
+  for (const visit of later) addSums(statistics, bytes, await sumsOf(visit));
+  return { statistics, bytes };
+}
+
 /** Rounds the sums, from 16 bytes each to 4. */
 async function finish(
   sumsOf: PassResult['sumsOf'],
-  { statistics, loss }: MeasuredModel,
+  model: MeasuredModel,
   { writer, pageOut }: Keeping = {},
 ): Promise<{
   readonly entries: readonly MatrixEntry[];
@@ -385,12 +410,14 @@ async function finish(
   const experts: ExpertCounts[] = [];
   let losses: MeasuredLayer | undefined;
   // One layer at a time, since together they are large.
-  for (const [layer, own] of statistics.entries()) {
-    const measured = { statistics: own, bytes: await sumsOf(layer) };
+  for (const layer of model.statistics.keys()) {
+    const measured = await addVisits(model, layer, sumsOf);
+    if (measured === undefined) continue;
     entries.push(...(await pagedOut(layerEntries(measured), pageOut)));
     await writer?.add(measured, layer);
-    for (const { counts } of expertCounts([measured])) experts.push({ layer, counts });
-    if (loss?.layer === layer) losses = measured;
+    for (const { counts } of expertCounts([measured]))
+      experts.push({ layer: layerNumber(model.layers, layer), counts });
+    if (model.loss?.layer === layer) losses = measured;
   }
   return { entries, experts, losses };
 }

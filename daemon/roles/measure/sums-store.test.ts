@@ -67,7 +67,8 @@ test.each([false, true])(
       await new Promise(setImmediate);
     };
     const [early, late] = [writerOf(), writerOf()];
-    const stop = early.writeEarly({ store, statistics: [own], groups: 2 }, { after });
+    const model = { layers: [{ weights: [] }], statistics: [own] };
+    const stop = early.writeEarly({ store, model, groups: 2 }, { after });
     for (const group of [0, 1]) {
       await store.put(0, [group], [], sumsOf(1));
       await look();

@@ -11,7 +11,13 @@ import { firstBadBlock } from '../../core/gguf/block-scales.ts';
 import { type BlockTypeName, blockTypes } from '../../core/gguf/block-types.ts';
 import { scaledJob } from '../../core/importance/channel-scales.ts';
 import { numberBytes } from '../../core/importance/weights.ts';
-import { factorRow, scalingOf, sourceType, tensorRows } from '../../core/models/row-groups.ts';
+import {
+  factorRow,
+  formAt,
+  scalingOf,
+  sourceType,
+  tensorRows,
+} from '../../core/models/row-groups.ts';
 import { formOf } from '../../core/models/stored-form.ts';
 import type { TaskExtentIndex } from '../../core/plan/extent-list.ts';
 import type { Extent, Plan, Task } from '../../core/plan/plan.ts';
@@ -131,7 +137,7 @@ export class TaskRunner {
     const job = {
       source,
       ...elementOf(task),
-      form: formOf(tensor),
+      form: formAt(tensor, group.rowStart),
       rows: group.rows,
       columns,
       targets,
@@ -205,7 +211,7 @@ export class TaskRunner {
     const result = await this.#kernels.quantize({
       source,
       ...elementOf(task),
-      form: formOf(task.tensor),
+      form: formAt(task.tensor, task.group.rowStart),
       rows: task.group.rows,
       columns: task.columns,
       headRows: task.tensor.headRows,

@@ -147,7 +147,7 @@ function atHomes({ spec, source, homes }: SealInputs, plan: Plan, workersDownloa
   const extents = plan.tasks.flatMap((task) => [...task.extents]);
   const blocks = extents.reduce((sum, { bytes }) => sum + bytes, 0);
   return {
-    holds: homes.isShared || workersDownload ? homes.holds : undefined,
+    holds: homes.isShared || workersDownload ? homes.holdsTensors : undefined,
     fragments: homes.fragmentsOf(source),
     keepers: spec.scoreChunks === undefined ? undefined : homes.reserve(blocks / plan.sourceBytes),
   };

@@ -117,7 +117,7 @@ export class WindowBlocks implements WindowTask {
       assemblers: [...this.#current.values()],
       runner: new TaskRunner(kernels),
       cluster: cluster && { ...cluster, run },
-      holds: homes.isShared ? homes.holds : undefined,
+      holds: homes.isShared ? homes.holdsTensors : undefined,
       fragments: homes.fragmentsOf(source),
       progress: new Progress(clock, () => undefined),
       repeats: repeats && {

@@ -9,7 +9,9 @@ import type { LockedGram } from '../../../proto/formats/lockfile.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import type { MatrixEntry } from '../../core/importance/importance-matrix.ts';
 import { layerEntries } from '../../core/importance/measured.ts';
+import { addSums } from '../../core/importance/partial-sums.ts';
 import { gramOffset } from '../../core/importance/statistics.ts';
+import { isLastVisit, visitsOf } from '../../core/models/forward/visits.ts';
 import type { Statistic } from '../../core/models/forward.ts';
 import { addsInPlace, pagedSumsBytes } from '../../core/run/disk-use.ts';
 import type { LayerWindow } from '../../core/run/windows.ts';
@@ -30,6 +32,7 @@ import {
   gramStoreOf,
 } from '../measure/gram-store.ts';
 import {
+  addVisits,
   type Measured,
   matrixOf,
   type OpenedMeasurement,
@@ -79,7 +82,7 @@ export async function openCalibrator(
 export class WindowedCalibrator implements Calibrator {
   readonly #opened: OpenedMeasurement;
   readonly #windows: readonly LayerWindow[];
-  /** The sums of each finished layer, and the digests of its Gram matrices. */
+  /** The sums of each finished layer, and the digests of its Gram matrices; of a looped layer, the total of its visits so far. */
   readonly #layers: CheckedFiles;
   readonly #gramFolder: string;
   readonly #paged: PagedSums | undefined;
@@ -159,6 +162,10 @@ export class WindowedCalibrator implements Calibrator {
       for (const layer of this.#listLayers(window)) await this.#keep(layer, await sumsOf(layer));
       await windowed.advance(window);
       await windowed.pass.store.clear();
+      for (const layer of this.#listLayers(window)) {
+        const earlier = this.#visitBefore(layer);
+        if (earlier !== undefined) await this.#layers.remove(`total/${earlier}`);
+      }
     };
     return {
       tokens,
@@ -180,9 +187,10 @@ export class WindowedCalibrator implements Calibrator {
   async read(window: LayerWindow): Promise<{ entries: MatrixEntry[]; moments?: GramStore }> {
     const entries: MatrixEntry[] = [];
     const gram: LockedGram[] = [];
+    const model = { ...this.#opened.prepared.model, statistics: this.#statistics };
     for (const layer of this.#listLayers(window)) {
-      const bytes = await this.#layers.read(`sums/${layer}`);
-      entries.push(...layerEntries({ statistics: this.#statistics[layer] ?? [], bytes }));
+      const measured = await addVisits(model, layer, (at) => this.#layers.read(`sums/${at}`));
+      if (measured !== undefined) entries.push(...layerEntries(measured));
       gram.push(...(await this.#layers.readJson(`gram/${layer}`, [])));
     }
     return { entries, moments: await this.#openGram(gram) };
@@ -234,6 +242,10 @@ export class WindowedCalibrator implements Calibrator {
     return [...this.#opened.prepared.model.layers.keys()].slice(from, to);
   }
 
+  #visitBefore(layer: number): number | undefined {
+    return visitsOf(this.#opened.prepared.model.layers, layer).findLast((visit) => visit < layer);
+  }
+
   async #openPass(): Promise<WindowedPass> {
     const { ports, context, name } = this.#opened;
     const leftOut = this.#leftOut;
@@ -249,9 +261,14 @@ export class WindowedCalibrator implements Calibrator {
 
   async #keep(layer: number, bytes: Uint8Array): Promise<void> {
     const { ports, context } = this.#opened;
-    const statistics = this.#opened.prepared.model.statistics[layer] ?? [];
+    const { model } = this.#opened.prepared;
+    const statistics = model.statistics[layer] ?? [];
+    const earlier = this.#visitBefore(layer);
+    const total = earlier === undefined ? bytes : await this.#layers.read(`total/${earlier}`);
+    if (earlier !== undefined) addSums(statistics, total, bytes);
     const writer = new GramWriter(this.#gramFolder, ports, context.drain);
-    await writer.add({ statistics, bytes });
+    if (isLastVisit(model.layers, layer)) await writer.add({ statistics, bytes: total });
+    else await this.#layers.write(`total/${layer}`, total);
     await this.#layers.write(`sums/${layer}`, bytes.subarray(0, gramOffset(statistics)));
     await this.#layers.writeJson(`gram/${layer}`, writer.entries);
   }

@@ -19,6 +19,7 @@ import type {
   RunId,
   StageLease,
 } from '../../../proto/peer/peer-messages.ts';
+import { visitsOf } from '../../core/models/forward/visits.ts';
 import { OF_SOURCE, type Pass, passOf, sourcePassOf } from '../../core/score/passes.ts';
 import type { Kernels, Methods, Work } from '../../ports/index.ts';
 import { Deferred } from '../../util/deferred.ts';
@@ -183,10 +184,12 @@ export class Worker {
 
   async #list(shared: SharedRun, work: Work<ListSums>): Promise<void> {
     const { of, layer } = work.request;
-    const sums = await this.#sums(shared, await this.#stage(shared, of));
+    const stage = await this.#stage(shared, of);
+    const sums = await this.#sums(shared, stage);
     const answered = work.answer({ kind: 'list-sums', parts: sums.list(layer) });
-    // Without them, leases pull the coordinator's.
-    if (layer !== undefined) await sums.finish(layer, of.home ?? of.run).catch(() => undefined);
+    // Without them, leases pull the coordinator's. Only it has all visits of a looped layer.
+    if (layer !== undefined && visitsOf(stage.model.layers, layer).length === 1)
+      await sums.finish(layer, of.home ?? of.run).catch(() => undefined);
     await answered;
   }
 

@@ -15,11 +15,17 @@ const GROUPS_MAX = 64;
 
 const objectOf = (value: Json | undefined): JsonObject => (isJsonObject(value) ? value : {});
 
-export const compressedTensors: Normalizer = (tensors, config) => {
+/** The settings of llm-compressor; undefined for other tools, and for weights that cannot be used as they are. */
+export function compressionOf(config: JsonObject): JsonObject | undefined {
   const settings = objectOf(config['quantization_config'] ?? config['compression_config']);
   // With transforms, the weights may expect rotated inputs.
   const isRotated = Object.keys(objectOf(settings['transform_config'])).length > 0;
-  if (settings['quant_method'] !== 'compressed-tensors' || isRotated) return tensors;
+  return settings['quant_method'] === 'compressed-tensors' && !isRotated ? settings : undefined;
+}
+
+export const compressedTensors: Normalizer = (tensors, config) => {
+  const settings = compressionOf(config);
+  if (settings === undefined) return tensors;
   const schemes = Object.values(objectOf(settings['config_groups']))
     .slice(0, GROUPS_MAX)
     .map((group) => objectOf(objectOf(group)['weights']));

@@ -20,6 +20,7 @@ import {
   sparseMoeBlock,
   weightSuffix,
 } from './experts.ts';
+import { inkling2 } from './inkling2.ts';
 import {
   deepseek4,
   joinedNgramTable,
@@ -28,10 +29,14 @@ import {
   withoutHashes,
 } from './large-mixtures.ts';
 import { mlxExperts, mlxLinearAttention } from './mlx.ts';
+import { modelOptFp8, nvfp4 } from './nvfp4.ts';
 import type { Normalizer, Tensor } from './rewrite.ts';
 
 const normalizers: readonly Normalizer[] = [
+  nvfp4,
+  modelOptFp8,
   compressedTensors,
+  inkling2,
   mlxExperts,
   mlxLinearAttention,
   sparseMoeBlock,

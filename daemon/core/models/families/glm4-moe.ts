@@ -32,7 +32,7 @@ export function glm<H extends EndSizes & LayerCounts>(layer: FamilyDefinition<H>
     layer,
     mtp(builderAt, h) {
       if (h.mtpLayers === 0) return;
-      layer(builderAt({ source: 'mtp.', name: `blk.${h.layers}.` }), h, h.layers);
+      layer(builderAt({ source: 'mtp.', name: `blk.${h.layers}.` }), h, h.layers, 0);
       const l = builderAt({ source: 'mtp.', name: `blk.${h.layers}.nextn.` });
       l.tensor('eh_proj.weight', 'eh_proj.weight', [h.hidden, 2 * h.hidden]);
       l.normWeight('enorm', 'enorm', h.hidden);

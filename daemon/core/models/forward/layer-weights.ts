@@ -1,8 +1,13 @@
 /** Finds the weights that a layer names, and lists those that it loads. A part of layer-writer.ts. */
 
+import { FaultError } from '../../../../proto/fault.ts';
 import { assert } from '../../../util/assert.ts';
+import { modelFaults } from '../faults.ts';
 import type { TensorName, Weight } from '../forward.ts';
 import { fusionsOf } from '../fused-tensors.ts';
+
+const packingOf = ({ scaling, form }: Weight): string =>
+  [scaling?.type, form?.microscaled, form?.hasMultiplier, form?.hasDivisor].join();
 
 export class LayerWeights {
   /** Prepended to every name that a method is given. */
@@ -57,8 +62,10 @@ export class LayerWeights {
   joined(name: TensorName, other: TensorName): Weight {
     const first = this.find(name);
     const second = this.find(other, first.shape);
-    const isAlike = second.scaling?.type === first.scaling?.type;
-    assert(isAlike, `${second.tensor} is stored in another type than ${first.tensor}`);
+    if (packingOf(first) !== packingOf(second)) {
+      const why = `it is stored in another type than ${first.tensor}`;
+      throw new FaultError(modelFaults.mixedDtypes, { tensor: second.tensor, why });
+    }
     const [columns = 0, rows = 0, ...more] = first.shape;
     const [blocks, joinedBlocks] = [first, second].map((each) => each.blocks ?? each.type);
     const mixed = blocks !== joinedBlocks && ({ type: 'F32', blocks, joinedBlocks } as const);

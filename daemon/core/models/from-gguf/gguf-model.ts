@@ -100,9 +100,13 @@ function shapeOf({ file, gguf }: GgufPart, tensors: readonly ModelTensor[]): Mod
   const fact = (name: string): number | undefined =>
     factOf(file, `${architecture.value}.${name}`, values);
   const heads = fact('attention.head_count') ?? 0;
+  const layers = fact('block_count') ?? layersOf(tensors);
+  const looped = (fact('loop.end') ?? 0) - (fact('loop.start') ?? 0);
+  const repeats = looped * ((fact('loop.count') ?? 1) - 1);
   return {
     architecture: architecture.value,
-    layers: fact('block_count') ?? layersOf(tensors),
+    layers,
+    ...(repeats > 0 && { visits: layers + repeats }),
     heads,
     kvHeads: fact('attention.head_count_kv') ?? heads,
     experts: fact('expert_count') ?? 0,

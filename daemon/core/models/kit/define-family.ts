@@ -10,8 +10,10 @@ import type { Checkpoint } from '../../checkpoint/checkpoint.ts';
 import { ConfigReader } from '../../checkpoint/config.ts';
 import { countMtp, inputProblem, withoutMtp } from '../../checkpoint/mtp.ts';
 import type { KeyValue } from '../../gguf/metadata.ts';
+import { outputTensor } from '../categories.ts';
 import type { DescribeOptions, ModelFamily, ModelShape } from '../family.ts';
 import { weightsOf } from '../forward/layer-writer.ts';
+import { type Loop, listVisits, withSharedStatistics } from '../forward/visits.ts';
 import type { ActivationRegister, Forward, InputStage, Layer, RopeTable } from '../forward.ts';
 import { str, u32 } from '../key-values.ts';
 import {
@@ -45,6 +47,9 @@ interface Sizes extends EndSizes {
   readonly experts?: number;
   /** Residual streams, if more than one. */
   readonly streams?: number;
+  readonly loop?: Loop;
+  /** Set if the vocabulary has fewer tokens than the embedding has rows. The other logits are dropped. */
+  readonly tokens?: number;
 }
 
 export interface FamilyDefinition<H>
@@ -66,8 +71,8 @@ export interface FamilyDefinition<H>
   readonly hasZeroCenteredNorms?: boolean;
   /** The input stage; `embedding` by default. */
   readonly embed?: (l: LayerBuilder, h: NoInfer<H>) => void;
-  /** Layer n, from 0. It reads the hidden state and updates it. */
-  readonly layer: (l: LayerBuilder, h: NoInfer<H>, n: number) => void;
+  /** Layer n, from 0. It reads the hidden state and updates it. In a `loop` it is called for each pass. */
+  readonly layer: (l: LayerBuilder, h: NoInfer<H>, n: number, pass: number) => void;
   /** The output head; `logits` by default. */
   readonly head?: (l: LayerBuilder, h: NoInfer<H>) => void;
   /** Tables of angles that get the first numbers, whichever layer uses them first. */
@@ -143,14 +148,15 @@ export function defineFamily<H extends Sizes>(family: FamilyDefinition<H>): Mode
     ...{ architecture, classes, accepts, claims, ropeSettings, ropeTensors, encoders, notices },
     describe: (checkpoint, options = {}) => {
       const { h, config, tensors, leftOut } = open(family, checkpoint);
-      const { layers, heads, kvHeads, experts = 0 } = h;
+      const { layers, heads, kvHeads, experts = 0, loop } = h;
+      const visits = loop && { visits: listVisits(layers, loop).length };
       return {
-        shape: { architecture, layers, heads, kvHeads, experts, ...family.shape?.(h) },
+        shape: { architecture, layers, heads, kvHeads, experts, ...visits, ...family.shape?.(h) },
         tensors,
         parameters: writeHparams(hparams, h, config).map(({ key, value }) => {
           return { key: `${architecture}.${key}`, value };
         }),
-        vocabulary: (family.vocabulary ?? tokenizerKeys)(checkpoint, h.vocabulary, {
+        vocabulary: (family.vocabulary ?? tokenizerKeys)(checkpoint, h.tokens ?? h.vocabulary, {
           ...options,
           asIn030: isReleased(firstClass),
         }),
@@ -200,7 +206,9 @@ function match<H extends Sizes>(family: FamilyDefinition<H>, checkpoint: Checkpo
   const build = { ...buildOf(family, h, checkpoint), expected };
   run(family, h, build);
   family.mtp?.((prefixes) => startLayer(build, h, prefixes), h);
-  const { tensors, leftOut } = matchTensors(expected, checkpoint, [
+  // Each visit of a layer declares its tensors again.
+  const distinct = [...new Map(expected.map((tensor) => [tensor.name, tensor])).values()];
+  const { tensors, leftOut } = matchTensors(distinct, checkpoint, [
     ...(family.leaveOut?.(h) ?? []),
     ...needless,
     ...(family.mtp === undefined ? [foreignMtp] : []),
@@ -235,31 +243,45 @@ function run<H extends Sizes>(family: FamilyDefinition<H>, h: H, build: Build): 
   const { lookups, slices } = input;
   const head = startLayer(build, h);
   (family.head ?? logits)(head, h);
-  const layers = Array.from({ length: h.layers }, (_, n) => {
+  const layers = listVisits(h.layers, h.loop).map(({ layer: n, pass }) => {
     const l = startLayer(build, h, { source: `model.layers.${n}.`, name: `blk.${n}.` });
     l.ops.leave(HIDDEN);
-    family.layer(l, h, n);
+    family.layer(l, h, n, pass);
     return l.ops.finish();
   });
+  const last = withoutPadding(head.ops.finish(), h);
   return {
     hiddenWidth: stateWidth(h),
     vocabulary: h.vocabulary,
     embedding: { lookups, layer: input.ops.finish(), ...(slices && { slices }) },
-    layers,
-    head: head.ops.finish(),
+    layers: withSharedStatistics(layers),
+    head: last,
     tables: build.tables,
-    boundaries: boundariesOf(layers, { register: HIDDEN, width: stateWidth(h) }, slices),
+    boundaries: boundariesOf(layers, last, { register: HIDDEN, width: stateWidth(h) }, slices),
   };
+}
+
+function withoutPadding(head: Layer, { vocabulary, tokens = vocabulary }: Sizes): Layer {
+  if (tokens === vocabulary) return head;
+  const weights = head.weights.map((weight) =>
+    weight.tensor === outputTensor
+      ? ({ ...weight, shape: weight.shape.with(1, tokens), isPadded: true } as const)
+      : weight,
+  );
+  return { ...head, weights };
 }
 
 /** As Forward.boundaries: a register crosses those between the layer that leaves it and its last reader. */
 function boundariesOf(
   layers: readonly Layer[],
+  head: Layer,
   hidden: ActivationRegister,
   slices: InputStage['slices'],
 ): ActivationRegister[][] {
   const lastReader = new Map(
-    layers.flatMap(({ reads }, n) => reads.map(({ register }) => [register, n] as const)),
+    [...layers, head].flatMap(({ reads }, n) =>
+      reads.map(({ register }) => [register, n] as const),
+    ),
   );
   let alive: ActivationRegister[] = [];
   return Array.from({ length: layers.length + 1 }, (_, n) => {

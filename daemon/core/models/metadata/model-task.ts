@@ -197,6 +197,7 @@ function withAnswers(
   const [stored] = source.parts;
   assert(stored !== undefined, 'a head is one tensor');
   if ((source.scaling?.rows ?? rows) < rows) refuse('its head is FP8 with several scale factors');
+  if (source.form?.microscaled) refuse(`its head is ${source.form.microscaled}`);
   const bytes = stored.bytes / rows;
   const parts = answers.map(({ id, text }) => {
     if (id >= rows) refuse(`the answer ${quoted(text)} has no row in the head`);
