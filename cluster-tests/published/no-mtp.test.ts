@@ -14,26 +14,34 @@ const contentOf = ({ shape, general, parameters, overrides, tensors }: Model) =>
 
 async function openWithoutMtp(name: string): Promise<Edited> {
   const checkpoint = await openPublished(name);
-  const last = `model.layers.${checkpoint.json('config.json')['num_hidden_layers']}.`;
+  const config = checkpoint.json('config.json');
+  const last = `.layers.${(config['text_config'] ?? config).num_hidden_layers}.`;
   for (const tensor of [...checkpoint.tensors.keys()]) {
-    if (tensor.includes('mtp.') || tensor.startsWith(last)) checkpoint.tensors.delete(tensor);
+    if (tensor.includes('mtp.') || (tensor.includes(last) && !tensor.includes('visual')))
+      checkpoint.tensors.delete(tensor);
   }
   return checkpoint;
 }
 
 const quantize = { kind: 'quantize', pruneLayers: [], overrideKv: [] };
 
-test.each(['glm4-moe', 'glm4-moe-lite', 'glm-dsa', 'qwen35-moe', 'qwen4-exp'])(
-  '--no-mtp and pruning the MTP layer give %s without it',
-  async (name) => {
-    const { model: expected } = await (await openWithoutMtp(name)).describe();
-    const checkpoint = await openPublished(name);
-    for (const options of [{ noMtp: true }, { pruneLayers: [expected.shape.layers] }]) {
-      const { model } = await checkpoint.describe({ ...quantize, ...options });
-      expect(contentOf(model)).toEqual(contentOf(expected));
-    }
-  },
-);
+test.each([
+  'glm4-moe',
+  'glm4-moe-lite',
+  'glm-dsa',
+  'qwen35-moe',
+  'qwen4-exp',
+  'qwen3-next',
+  'nemotron35',
+  'glm5-next',
+])('--no-mtp and pruning the MTP layer give %s without it', async (name) => {
+  const { model: expected } = await (await openWithoutMtp(name)).describe();
+  const checkpoint = await openPublished(name);
+  for (const options of [{ noMtp: true }, { pruneLayers: [expected.shape.layers] }]) {
+    const { model } = await checkpoint.describe({ ...quantize, ...options });
+    expect(contentOf(model)).toEqual(contentOf(expected));
+  }
+});
 
 test('a run of 0.4.0 that pruned the MTP layer keeps its result', async () => {
   const options = { ...quantize, pruneLayers: [3], compatVersion: '0.4.0' };

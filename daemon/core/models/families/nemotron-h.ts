@@ -72,6 +72,14 @@ const kinds: Hparam<Kind[], Layers & { readonly expertWidth: number }> = {
   },
 };
 
+const attends: Hparam<boolean[], Layers> = {
+  read: (config, h) => {
+    if (h.kinds.includes('attention')) return layersOfKind(h, 'attention');
+    const key = config.has('layers_block_type') ? 'layers_block_type' : PATTERN;
+    return refuse(config, key, 'llama.cpp needs a layer with attention');
+  },
+};
+
 const innerSize: Hparam<number, { readonly mambaHeads: number }> = {
   read: (config, h) =>
     h.mambaHeads * config.integer('mamba_head_dim', { min: 1, max: HEAD_DIM_MAX }),
@@ -116,7 +124,7 @@ const hparams = {
   ...{ kinds, mtpLayers, epsilon: normEpsilon, rope: unusedRope, kvHeads: kvHeadsByLayer },
   // transformers 5 saves no num_hidden_layers.
   layers: { write: layers.write, read: (_: unknown, h: Layers) => h.kinds.length },
-  attends: { read: (_: unknown, h: Layers) => layersOfKind(h, 'attention') },
+  attends,
   context: derived('context_length', () => 2 ** 20),
   headDim: headDim({ default: 128 }),
   vocabularyKey: llamaDecoder.vocabularyKey,

@@ -88,6 +88,7 @@ test.each<[string, string, JsonObject]>([
   ['lfm3', 'QD-2307', { rope_parameters: { full_attention: {}, sliding_attention: half } }],
   ['lfm3', 'QD-2303', { use_sandwich_norm: false }],
   ['nemotron3', 'QD-2307', { hybrid_override_pattern: 'M-M*E' }],
+  ['nemotron3', 'QD-2307', { hybrid_override_pattern: 'MEMEE' }],
   ['nemotron35', 'QD-2307', { layers_block_type: ['mamba', 'mlp', 'mamba', 'attention', 'moe'] }],
   ['nemotron3', 'QD-2307', { mlp_hidden_act: 'silu' }],
   ['nemotron3', 'QD-2307', { time_step_limit: [0, 100] }],
