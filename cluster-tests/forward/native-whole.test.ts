@@ -33,8 +33,8 @@ const TOKENS = 44;
 const LONG_TOKENS = 140;
 /** The tiny Qwen3-Next has no window, and its states gather the rounding of mode B: 0.20 after 44 tokens. */
 const SHORT_TOKENS = 24;
-function tokensOf(name: string): number {
-  if (name.endsWith('qwen3-next')) return SHORT_TOKENS;
+function tokensOf(name: string, mode: Mode): number {
+  if (name.endsWith('qwen3-next') && mode === 'B') return SHORT_TOKENS;
   return /ministral|yarn|deepseek4/.test(name) ? LONG_TOKENS : TOKENS;
 }
 /** Where there are experts, enough in mode B that a token with others is one of many. */
@@ -67,7 +67,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the whole model against llama.cpp'
       operations.some(({ kind }) => kind === 'experts'),
     );
     const kind = hasExperts ? 'experts' : 'dense';
-    const tokens = tokensOf(name);
+    const tokens = tokensOf(name, mode);
     const drawn = { count: CHUNKS[mode][kind], tokens, seed: 7 };
     const chunks = drawChunks(model.forward.vocabulary, drawn);
     const gguf = await (mode === 'A' ? checkpoints.f32Gguf(name) : checkpoints.bf16Gguf(name));
