@@ -94,6 +94,10 @@ const CORRECTIONS = {
     after: '0.5.0',
     change: 'parses the control tokens of samples that already have the chat template',
   },
+  'hybrid-ggufs': {
+    after: '0.5.0',
+    change: 'recognizes the looped layers and the convolutions of linear attention in a GGUF',
+  },
   'method-4': {
     after: '0.5.0',
     change: 'makes the best file with method 4, which takes less time',

@@ -270,7 +270,7 @@ function tensorsOf(
     const { name, shape } = tensor;
     const ordinary = below.types.get(name);
     if (ordinary === undefined || ordinary === sourceType(tensor)) continue;
-    if (!mayBeQuantized(name, shape, model.shape.architecture)) continue;
+    if (!mayBeQuantized(name, shape, model.shape)) continue;
     const isKept = isLazy && name === PER_LAYER_TABLE;
     if (isKept || !passed.has(name) || !blockTypes[ordinary].quantized) {
       fixed.set(name, ordinary);

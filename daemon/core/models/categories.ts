@@ -8,6 +8,7 @@
  */
 
 import type { BlockTypeName } from '../gguf/block-types.ts';
+import type { ModelShape } from './family.ts';
 
 export type Category =
   | 'output'
@@ -104,17 +105,19 @@ const keptIn: ReadonlyMap<string, RegExp> = new Map([
     'glm5-next',
     /hc_|ssm_(?:f_a|f_b|g_a|g_b|beta)\.weight|attn_(?:k_b|v_b|kv_a_mqa)\.weight|indexer\.(?:proj|attn_k|attn_q_b)|indexer_compressor_(?:ape|gate)/,
   ],
-  ['inkling2_loop', /_res_query\.|_clip\.|_conv\.|attn_rel_bias\.|\.loop_/],
   ['limite', /attn_gate\.weight|attn_ve_gate\.weight|mudd_/],
   ['metis16', /hc_|attn_pass_lora|ffn_exp_embd|stream_embd|^depth_mem_|^cont_/],
   ['vllm-decision2', /^decision\./],
 ]);
 
+/** Those of Inkling 2, the only architecture with looped layers. */
+const keptIfLooped = /_res_query\.|_clip\.|_conv\.|attn_rel_bias\.|\.loop_/;
+
 /** Whether a tensor may get another type than it has; vectors and the kept names may not. */
 export function mayBeQuantized(
   name: string,
   shape: readonly number[],
-  architecture: string,
+  { architecture, visits }: Pick<ModelShape, 'architecture' | 'visits'>,
 ): boolean {
   const dimensions = shape.findLastIndex((elements) => elements !== 1) + 1;
   return (
@@ -123,7 +126,8 @@ export function mayBeQuantized(
     !keptNames.includes(name) &&
     !keptBeginnings.some((part) => name.startsWith(part)) &&
     !keptParts.some((part) => name.includes(part)) &&
-    keptIn.get(architecture)?.test(name) !== true
+    keptIn.get(architecture)?.test(name) !== true &&
+    !(visits !== undefined && keptIfLooped.test(name))
   );
 }
 

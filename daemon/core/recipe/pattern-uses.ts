@@ -21,7 +21,7 @@ interface PatternModel {
 
 /** @throws FaultError badPattern */
 export function idlePatterns(
-  { shape: { architecture }, tensors }: PatternModel,
+  { shape: model, tensors }: PatternModel,
   { ftype, options }: RecipeOutput,
 ): string[] {
   const overrides = compileOverrides(options.tensorTypes, tensors);
@@ -29,7 +29,7 @@ export function idlePatterns(
     return [`patterns have no effect on ${ftype.name}`];
   }
   const free = tensors.filter(
-    ({ name, shape }) => mayBeQuantized(name, shape, architecture) && !isForced(name, options),
+    ({ name, shape }) => mayBeQuantized(name, shape, model) && !isForced(name, options),
   );
   const deciding = new Set(free.flatMap((tensor) => firstMatches(overrides, tensor)));
   return options.tensorTypes.flatMap(({ pattern }, index) => {

@@ -28,8 +28,7 @@ export function recipeFrom(model: Model): ShippedRecipe {
     ...tensor,
     sourceType: sourceType(tensor),
   }));
-  const isFree = ({ name, shape }: Found): boolean =>
-    mayBeQuantized(name, shape, model.shape.architecture);
+  const isFree = ({ name, shape }: Found): boolean => mayBeQuantized(name, shape, model.shape);
   const stated = ftypeOf(model, all);
   const builtIn = [stated, ...expertMixes].find((ftype) => gives(ftype, model, all));
   // Patterns have no effect on an unquantized file.

@@ -63,7 +63,7 @@ export interface TypeRequest {
 }
 
 interface Rules {
-  readonly architecture: string;
+  readonly model: ModelShape;
   readonly ftype: Ftype;
   readonly options: RecipeOptions;
   readonly overrides: readonly CompiledOverride[];
@@ -90,7 +90,7 @@ export function assignTypes(request: TypeRequest): readonly TypeAssignment[] {
   const tied = tensors.every(({ name }) => name !== outputTensor);
   const valueLike = tensors.filter(({ name }) => isValueLike(categoryOf(name))).length;
   const rules: Rules = {
-    architecture: shape.architecture,
+    model: shape,
     ftype,
     options,
     overrides: compileOverrides(options.tensorTypes, tensors),
@@ -105,7 +105,7 @@ function assignType(tensor: RecipeTensor, rules: Rules): TypeAssignment {
   const { name, shape, sourceType } = tensor;
   const { options, ftype } = rules;
   const left = options.leaveOutputTensor && name === outputTensor;
-  if (left || !mayBeQuantized(name, shape, rules.architecture)) {
+  if (left || !mayBeQuantized(name, shape, rules.model)) {
     return { type: sourceType, reason: 'kept' };
   }
 

@@ -90,8 +90,7 @@ function planSearch(
   const text = calibrationRequest.parse({ ppl: true, ctx: FINALIST_TOKENS });
   const forward = inPrecision(method.search.precision, loadForward());
   const pass = planPass(forward, whole, text, GROUP_CHUNKS);
-  const { architecture } = model.shape;
-  const matrices = model.tensors.filter((one) => mayBeQuantized(one.name, one.shape, architecture));
+  const matrices = model.tensors.filter((one) => mayBeQuantized(one.name, one.shape, model.shape));
   const names = matrices.map(({ name }) => name);
   const tokens = searchTokens(probesOf(names, method).length, method);
   return { ...pass, sizes, tokens: tokens.shortPass + tokens.probes + sizes * tokens.finalists };

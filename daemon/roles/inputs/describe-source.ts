@@ -30,7 +30,11 @@ import {
   ropeTensorsOf,
   whyNotMeasured,
 } from '../../core/models/from-gguf/gguf-checkpoint.ts';
-import { describeGguf, fileStem } from '../../core/models/from-gguf/gguf-model.ts';
+import {
+  describeGguf,
+  fileStem,
+  withoutHybridRules,
+} from '../../core/models/from-gguf/gguf-model.ts';
 import { pruneLayers } from '../../core/models/from-gguf/prune.ts';
 import { withAliases } from '../../core/models/fused-tensors.ts';
 import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
@@ -290,14 +294,17 @@ async function describeFile(
   const isAdapter = parts[0]?.gguf.metadata.some(
     ({ key, value }) => key === 'general.type' && value.value === 'adapter',
   );
-  if (isAdapter && correctionsOf(request.compatVersion).has('adapter-files')) {
+  const corrections = correctionsOf(request.compatVersion);
+  if (isAdapter && corrections.has('adapter-files')) {
     throw new NewRefusal(ggufModelFaults.noModel, {
       file: named,
       why: 'it is a LoRA adapter in GGUF form (general.type is adapter)',
       hint: 'pass the folder from which it was made, which has adapter_config.json',
     });
   }
-  const whole = describeGguf(parts);
+  const latest = describeGguf(parts);
+  const uncorrected = corrections.has('hybrid-ggufs') ? undefined : withoutHybridRules(latest);
+  const whole = uncorrected ?? latest;
   const isAsked = request.kind === 'quantize' && request.compat !== undefined;
   const hidden = isAsked ? [] : whole.general.filter(hasPath);
   const model = { ...whole, general: whole.general.filter((entry) => !hidden.includes(entry)) };
@@ -309,6 +316,7 @@ async function describeFile(
   const stored = storedInGguf(parts);
   const keys = hidden.map(({ key }) => key).join(', ');
   const notices = keys === '' ? [] : [`${named} contains local paths, which are left out: ${keys}`];
+  if (uncorrected !== undefined) notices.push(uncorrectedNotice('hybrid-ggufs'));
   return { model, ...(measured && { measured }), name, files, notices, stored };
 }
 
