@@ -41,7 +41,7 @@ export function parseTextFile(file: string, bytes: Uint8Array): string {
  * Python writes the upper limit of Mamba-2's time step as a bare Infinity, which is not JSON. It is read as a huge
  * number of the same length, so that the positions in errors stay right.
  */
-const OPEN_LIMIT = /((?<!\\)"time_step_limit":\s{0,9}\[[\s\d.e-]{1,99},\s{0,99})Infinity/;
+const OPEN_LIMIT = /(?<before>(?<!\\)"time_step_limit":\s{0,9}\[[\s\d.e-]{1,99},\s{0,99})Infinity/;
 
 /** The object that a JSON file holds. @throws FaultError as `parseJsonValue` does */
 export function parseJsonFile(file: string, bytes: Uint8Array): JsonObject {
@@ -55,7 +55,7 @@ export function parseJsonFile(file: string, bytes: Uint8Array): JsonObject {
  * may be a link to something private.
  */
 export function parseJsonValue(file: string, bytes: Uint8Array): Json {
-  const text = parseTextFile(file, bytes).replace(OPEN_LIMIT, '$11e308   ');
+  const text = parseTextFile(file, bytes).replace(OPEN_LIMIT, '$<before>1e308   ');
   return parseJson(text, {
     depthMax: DEPTH_MAX,
     fail: ({ reason, why, byte }) => {
