@@ -6,7 +6,7 @@
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readdirSync, readlinkSync } from 'node:fs';
+import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -83,6 +83,11 @@ function otherNetworks(): Set<string> {
   return new Set(networks.filter((network) => network !== networkOf('self')));
 }
 
+function listChildren(): string[] {
+  const listed = readFileSync(`/proc/self/task/${process.pid}/children`, 'utf8');
+  return listed.split(' ').filter(Boolean);
+}
+
 /** Resolves when `holds`; a test that waits in vain ends by its own limit. */
 async function until(holds: () => boolean): Promise<void> {
   while (!holds()) await wait(20);
@@ -112,12 +117,14 @@ describe.skipIf(requireOrSkip('network namespaces', whyNoNamespaces()))('a test 
 
   test('is not seen by the machine and leaves nothing behind', async () => {
     const interfaces = Object.keys(networkInterfaces());
-    const before = otherNetworks();
+    // Linux reuses the number of a namespace that has just ended, so only the processes show which are new.
+    const before = listChildren();
     const { hosts, remove } = await makeNetwork(2);
+    const holders = listChildren().filter((pid) => !before.includes(pid));
+    const made = [...new Set(holders.map(networkOf))];
     const sleeper = hosts[0]?.spawn('sleep', ['1000'], { stdio: 'ignore' });
     if (sleeper === undefined) throw new Error('no host');
     const ended = once(sleeper, 'exit');
-    const made = [...otherNetworks()].filter((network) => !before.has(network));
     // Two hosts and the bridge between them.
     expect(made.length).toBeGreaterThanOrEqual(3);
     expect(Object.keys(networkInterfaces())).toEqual(interfaces);
