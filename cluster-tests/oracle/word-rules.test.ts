@@ -38,7 +38,11 @@ describe.skipIf(whyNoOracle() !== undefined)('words of a text', () => {
     await scratch.remove();
   });
 
-  test.each([...byteRules.keys()])('by %s', async (name) => {
+  test.for([...byteRules.keys()])('by %s', async (name, { skip }) => {
+    if (name === 'inkling2') {
+      console.log(`${name}: skipped, because our llama.cpp does not know this pre-tokenizer`);
+      skip();
+    }
     const model = join(scratch.path, `${name}.gguf`);
     const keys = keysOf(name);
     await writeVocabularyGguf(model, keys);

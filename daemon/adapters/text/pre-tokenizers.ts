@@ -50,7 +50,7 @@ const deepseekWords = [
 const deepseek = [...deepseekWords, ` ?${symbols}+[\\r\\n]*`, ...gaps];
 const spark = [...deepseekWords, ` ?${symbols}+`, '[\\r\\n]', ...gaps.slice(1)];
 // The checkpoint ends a word before a capital; llama.cpp does not.
-const flint = [`${front}${letters}+(?:${ending})?`, ` ?${symbols}+[\\r\\n]*`, ...gaps];
+const flint = [`${front}[${letters}${marks}]+(?:${ending})?`, ` ?${symbols}+[\\r\\n]*`, ...gaps];
 // The blocks of ideographs that llama.cpp takes for Han.
 const han =
   '[\\u3400-\\u4dbf\\u4e00-\\u9fff\\uf900-\\ufaff\\u{20000}-\\u{2a6df}\\u{2a700}-\\u{2ebef}\\u{2f800}-\\u{2fa1f}]';
