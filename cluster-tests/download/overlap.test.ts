@@ -10,6 +10,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { Client } from '../../cli/client/client.ts';
 import { Deferred } from '../../daemon/util/deferred.ts';
+import { DIGEST_BYTES } from '../../proto/peer/peer-messages.ts';
 import { writeRepeatedCheckpoint } from '../support/checkpoints/generate.ts';
 import type { StoredTensor } from '../support/checkpoints/rewrite-safetensors.ts';
 import type { CheckpointSpec } from '../support/checkpoints/spec.ts';
@@ -23,7 +24,6 @@ import { resultsOf } from './streamed.ts';
 
 // The first MiB of a shard comes with its header, so each must be larger.
 const HEADER_BYTES = 2 ** 20;
-const SHARDS = 3;
 const SPEC: CheckpointSpec = {
   name: 'overlap',
   seed: 5,
@@ -62,7 +62,7 @@ afterAll(async () => {
 
 function makeRepository(change?: (tensor: StoredTensor) => void): Repository {
   const name = `test-org/model${repositories++}`;
-  return reshardedRepository(join(scratch.path, 'source'), { name, shards: SHARDS, change });
+  return reshardedRepository(join(scratch.path, 'source'), { name, shards: 3, change });
 }
 
 function quantize({ name }: Repository, folder: string, options: string[]): RunningCommand {
@@ -145,15 +145,19 @@ test('the plan has space for the activations that wait for a shard', async () =>
   const options = [...PLAIN, '--calibration', 'default', '--chunks', '64', '--ctx', '128'];
   const { folder, run, untilResults, send } = startHeldBack(repository, options);
   await untilResults();
-  // This may still include the activations before the window.
+  // The activations before the window are deleted just after its boundary is stored.
+  const chunkBytes = 128 * SPEC.hidden * Float32Array.BYTES_PER_ELEMENT + DIGEST_BYTES;
+  const countChunks = (): number =>
+    readFiles(join(folder, 'data/measurements')).filter(({ bytes }) => bytes.length === chunkBytes)
+      .length;
+  await vi.waitFor(() => expect(countChunks()).toBe(64), { timeout: 90_000, interval: 200 });
   const usedBytes = allocatedBytes(folder);
   send();
   await run.done;
   const plan = quantize(repository, `${folder}-plan`, [...options, '--dry-run']);
   await plan.done;
   const estimate = plan.events.find((event) => event.type === 'estimate');
-  // The headers are on the disk before the plan is made, so it does not count them.
-  expect(estimate?.peers[0]?.diskBytes).toBeGreaterThan(usedBytes - SHARDS * HEADER_BYTES);
+  expect(estimate?.peers[0]?.diskBytes).toBeGreaterThan(usedBytes);
 });
 
 test('resumes a calibration that was killed during the download', async () => {
