@@ -14,6 +14,7 @@ import { load, root } from '../load.mjs';
 import { setup } from '../setup.mjs';
 import { Home, whyNoMachines } from './bench-machines.mjs';
 import { scratchIn } from './bench-programs.mjs';
+import { drawTimeline } from './bench-timeline.mjs';
 
 const { values: given } = parseArgs({
   options: {
@@ -29,6 +30,9 @@ const { values: given } = parseArgs({
 const { smoke, keep } = given;
 const core = Number(given.core ?? (smoke ? 0.4 : 0.2));
 const SAMPLE_MS = 1000;
+// Asking takes some of the coordinator's share.
+const ACTIVITIES_MS = 3000;
+const GRANITE = 'ibm-granite/granite-3.1-1b-a400m-instruct';
 const REPOSITORY = 'bench/bench';
 
 // The speeds of the machines beside the first, and the Mbit/s of the real home.
@@ -39,6 +43,7 @@ const clusters = {
   8: { speeds: Array(8).fill(1), megabits: 1000 },
   wifi: { speeds: [1, 1, 1, 1], megabits: 200 },
   slow: { speeds: [1, 1, 1, 1 / 3], megabits: 1000 },
+  uneven: { speeds: [1, 0.5, 1, 0.5], megabits: 1000 },
 };
 
 // A small Gemma 4. As with the 26B, sending its weights takes about 8 % of the time of its release on one machine.
@@ -63,6 +68,16 @@ const sparse = {
 };
 // A real model computes far more for a byte of activations; in a smaller one, they would be the limit.
 const dense = { ...mixture, hidden: 512, heads: 8, dense: 1536, experts: undefined };
+// A third of SmolLM2-1.7B: eight layers of its shapes, and that share of its vocabulary.
+const smol = {
+  ...{ ...dense, layers: 'F'.repeat(8), vocabulary: 16_384, hidden: 2048, dense: 8192 },
+  ...{ heads: 32, kvHeads: 32, globalKvHeads: 32, globalHeadDim: 64, keysAreValues: false },
+};
+// The same at half the width takes a quarter of the time, but its activations weigh twice as much.
+const narrow = {
+  ...{ ...smol, vocabulary: 8192, hidden: 1024, dense: 4096 },
+  ...{ heads: 16, kvHeads: 16, globalKvHeads: 16 },
+};
 // As in a real model, half of it is enough for two windows with a layer for each of four machines.
 const deep = { ...mixture, layers: 'SSSF'.repeat(8) };
 const sharded = (spec) => ({ ...spec, shards: spec.layers.length });
@@ -84,7 +99,7 @@ function withPasses(verb, spec, options) {
 }
 
 const imatrix = (tokens) => ({
-  source: () => (smoke ? generated(tiny) : realModel()),
+  source: () => (smoke ? generated(tiny) : realModel(REAL_MODEL)),
   command: (source, out) => [
     'imatrix',
     source,
@@ -126,8 +141,12 @@ const cases = {
     ]),
     workBytes: 112 * 2 ** 20,
   },
-  best: withPasses('quantize', dense, [...best, ...defaultText]),
-  'best-moe': withPasses('quantize', mixture, [...best, ...defaultText]),
+  best: withPasses('quantize', smol, [...best, ...defaultText]),
+  'best-narrow': withPasses('quantize', narrow, [...best, ...defaultText]),
+  'best-moe': {
+    ...withPasses('quantize', tiny, [...best, ...defaultText]),
+    ...(!smoke && { source: () => realModel(GRANITE) }),
+  },
 };
 
 async function generated(spec) {
@@ -138,15 +157,14 @@ async function generated(spec) {
 }
 
 /** The machines cannot reach a hub, so it is downloaded first; undefined if that is not possible. */
-async function realModel() {
-  const { HUB, REAL_MODEL, isWithoutRealModel } = await load('support/real-model.ts');
-  const path = join(root, 'build/models', REAL_MODEL);
+async function realModel(repository) {
+  const path = join(root, 'build/models', repository);
   const files = ['config.json', 'tokenizer.json', 'tokenizer_config.json', 'model.safetensors'];
   const missing = files.filter((file) => !fs.existsSync(join(path, file)));
-  if (missing.length > 0 && (await isWithoutRealModel('imatrix'))) return undefined;
+  if (missing.length > 0 && (await isWithoutRealModel(repository))) return undefined;
   fs.mkdirSync(path, { recursive: true });
   for (const file of missing) {
-    const response = await fetch(`${HUB}/${REAL_MODEL}/resolve/main/${file}`);
+    const response = await fetch(`${HUB}/${repository}/resolve/main/${file}`);
     if (!response.ok) throw new Error(`${response.url} answers with status ${response.status}`);
     await fs.promises.writeFile(join(path, 'download'), response.body);
     fs.renameSync(join(path, 'download'), join(path, file));
@@ -183,7 +201,7 @@ function rowOf(stage, spans, home, sourceBytes) {
   return `  ${stage.padEnd(12)}${figures.join('')}   ${busy.join(' ')}`;
 }
 
-function printRun(title, { marks, events }, home, source) {
+function printRun(title, { marks, samples, events }, home, source) {
   const sourceBytes = bytesIn(source);
   const spans = marks.slice(0, -1).map((mark, at) => [mark, marks[at + 1]]);
   console.log(`\n${title}; traffic in sizes of the source, ${(sourceBytes / 1e6).toFixed(0)} MB`);
@@ -193,10 +211,29 @@ function printRun(title, { marks, events }, home, source) {
     console.log(rowOf(stage, own, home, sourceBytes));
   }
   console.log(rowOf('all', spans, home, sourceBytes));
+  if (home.machines.length > 1) console.log(drawTimeline(samples, home.machines));
   for (const event of events) {
     if (event.type === 'notice') console.log(`  note: ${event.text}`);
     if (event.type === 'fault') console.log(`  FAILED: ${JSON.stringify(event)}`);
   }
+}
+
+function startSampling(home, stageNow) {
+  const samples = [];
+  let activities = new Map();
+  const sample = () => {
+    const { seconds, machines } = home.sample();
+    const withWhy = (usage, at) => ({ ...usage, why: activities.get(home.machines[at].name) });
+    samples.push({ seconds, stage: stageNow(), machines: machines.map(withWhy) });
+  };
+  const ask = async () => {
+    activities = await home.activities().catch(() => new Map());
+  };
+  const timers = [
+    setInterval(() => isStopping || sample(), SAMPLE_MS).unref(),
+    setInterval(ask, ACTIVITIES_MS).unref(),
+  ];
+  return { samples, stopSampling: () => timers.forEach(clearInterval) };
 }
 
 async function runCase(name, cluster, home, source) {
@@ -206,16 +243,16 @@ async function runCase(name, cluster, home, source) {
   const args = (words) => [...words(workBytes === undefined ? source : REPOSITORY, out), ...hub];
   const estimate = (await home.command(args(plan))).find(({ type }) => type === 'estimate');
   const stages = estimate?.stages.filter(({ stage }) => !without.includes(stage));
-  const [marks, samples] = [[], []];
-  const sampling = setInterval(() => isStopping || samples.push(home.sample()), SAMPLE_MS).unref();
+  const marks = [];
+  const { samples, stopSampling } = startSampling(home, () => marks.at(-1)?.stage);
   const events = await home.command(args(command), ({ type, stage }) => {
     const begun = marks.length === 0 ? 'prepare' : type === 'progress' && stage;
     if (begun && begun !== marks.at(-1)?.stage) marks.push({ stage: begun, ...home.sample() });
   });
-  clearInterval(sampling);
+  stopSampling();
   marks.push(home.sample());
   const isa = process.env.QUANTD_ISA ? `, ${process.env.QUANTD_ISA}` : '';
-  printRun(`${name}, cluster ${cluster}${isa}`, { marks, events }, home, source);
+  printRun(`${name}, cluster ${cluster}${isa}`, { marks, samples, events }, home, source);
   const kept = JSON.stringify({ core, estimate, events, marks, samples });
   if (keep) fs.writeFileSync(join(keep, `${name}-${cluster}.json`), kept);
   const digest = events.some(({ type }) => type === 'done') ? await digestOf(out) : undefined;
@@ -314,6 +351,7 @@ if (why !== undefined) {
   process.exit();
 }
 await setup({ dev: true });
+const { HUB, REAL_MODEL, isWithoutRealModel } = await load('support/real-model.ts');
 const scratch = scratchIn(tmpdir());
 const homes = new Set();
 const results = [];

@@ -3,8 +3,10 @@
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
+import { get } from 'node:http';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
+import { json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 
@@ -114,6 +116,14 @@ export class Home {
     return { seconds: performance.now() / 1000, machines };
   }
 
+  /** What each machine does or waits for, by its name, as `quantd status` says. */
+  async activities() {
+    const socketPath = join(this.machines[0].data, 'api.sock');
+    const [answer] = await once(get({ socketPath, path: '/v1/overview' }), 'response');
+    const { machines } = await json(answer);
+    return new Map(machines.map(({ name, why }) => [name, why]));
+  }
+
   async stop() {
     const members = () => this.#groups.flatMap((name) => this.#members(name));
     for (let look = 0; look < 100 && members().length > 0; look++) {
@@ -187,7 +197,7 @@ export class Home {
       execFileSync('mount', ['-t', 'tmpfs', '-o', `size=${diskBytes + RESERVE_BYTES}`, name, disk]);
       this.#undo.push(() => execFileSync('umount', [disk]));
     }
-    return { name, address, share, data: join(disk, 'data') };
+    return { name, address, share, bytesPerSecond: 125 * kilobits, data: join(disk, 'data') };
   }
 
   #spawn({ name, data }, args, group) {
