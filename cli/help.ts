@@ -1,10 +1,87 @@
-/** The groups and examples of `--help`. Whatever no group names is listed last. */
+/** `--help`, which fits on one screen, and `--help-all`, which lists everything in groups. */
 
-import type { Command, CommandUnknownOpts, Option } from 'commander';
+import { type Command, type CommandUnknownOpts, Help, type Option } from 'commander';
 
-type Groups = Readonly<Record<string, string>>;
+/** Names of commands, or of options without their dashes, separated by white space. */
+type Names = string;
 
-const commandGroups: Groups = {
+interface Summary {
+  /** What `--help` lists, in this order. Without it: all options but the `ADVANCED` ones. */
+  readonly options?: Names;
+  readonly examples?: readonly string[];
+}
+
+const COMMON_COMMANDS: Names = 'quantize choose import release up join status doctor';
+const ADVANCED: Names = `hub-url hub-token-file keep-source now notify solo threads ram
+  max-buffer-size help`;
+const UP: Names = 'lan internet word name threads ram disk data';
+
+const summaries: Readonly<Record<string, Summary>> = {
+  quantd: {
+    options: 'version',
+    examples: [
+      'choose org/name --fits 16GB',
+      'quantize org/name --fits 16GB --best --out models',
+      'quantize --help',
+    ],
+  },
+  choose: { examples: ['choose org/name --fits 16GB', 'choose ./checkpoint --fits 8GB'] },
+  quantize: {
+    options: 'out type best fits calibration base ollama lm-studio overwrite dry-run verbose',
+    examples: [
+      'quantize org/name --fits 16GB --best --out models',
+      'quantize ./checkpoint --type Q4_K_M,Q8_0 --out models',
+      'quantize ./adapter --fits 8GB --best --out models --ollama my-model',
+    ],
+  },
+  import: {
+    examples: [
+      'import model-Q4_K_M.gguf --ollama my-model',
+      'import model-Q4_K_M.gguf --lm-studio',
+    ],
+  },
+  release: {
+    options: 'out type best calibration base spread overwrite dry-run detach verbose',
+    examples: [
+      'release org/name --best --out releases',
+      'release org/one org/two --type Q4_K_M,Q8_0 --out releases --detach',
+    ],
+  },
+  plan: {
+    options: 'type best fits size calibration base out json',
+    examples: ['plan org/name --type Q4_K_M', 'plan org/name --fits 16GB --best'],
+  },
+  score: {
+    examples: ['score org/name model-Q4_K_M.gguf', 'score ./checkpoint models/*.gguf'],
+  },
+  imatrix: {
+    options: 'out calibration chunks ctx in-file format show-statistics overwrite verbose',
+    examples: [
+      'imatrix org/name --out imatrix.gguf',
+      'imatrix org/name --calibration my-text.txt --out imatrix.gguf',
+    ],
+  },
+  convert: {
+    options: 'type out adapter-only base name overwrite verbose',
+    examples: [
+      'convert org/name --type BF16 --out model-BF16.gguf',
+      'convert ./checkpoint --type F16 --out model-F16.gguf',
+    ],
+  },
+  mmproj: { options: 'type out name overwrite verbose' },
+  up: { options: UP, examples: ['up --lan'] },
+  install: { options: UP },
+  join: { options: 'nearby word at name threads ram disk data', examples: ['join -'] },
+};
+
+/** Descriptions for `--help` of options whose own has details that few users need. */
+const briefDescriptions: Readonly<Record<string, string>> = {
+  '--calibration <files>':
+    'compute an importance matrix from these texts, or from the built-in one with "default"',
+};
+
+// Whatever no group names is listed last.
+const commandGroups: Readonly<Record<string, Names>> = {
   'Model commands:': 'choose quantize release plan score imatrix convert mmproj recipe',
   'Release commands:': 'publish verify reproduce',
   'GGUF commands:': 'import inspect split merge retouch',
@@ -12,71 +89,105 @@ const commandGroups: Groups = {
   'Cluster commands:': 'up join invite invites approve revoke peers agree leave service',
 };
 
-const optionGroups: Groups = {
-  'Common options:': 'out type best fits size calibration imatrix ollama lm-studio dry-run detach',
-  'Quality options:': 'fits-ctx refine method keep-moments score no-score score-chunks',
-  'Calibration options:': `chunks ctx from-chunk chunk chat no-chat parse-special process-output ppl
-    no-ppl old-imatrix share-calibration include-weights exclude-weights tied-output
-    min-expert-tokens replicas wave`,
+const optionGroups: Readonly<Record<string, Names>> = {
+  'Common options:': 'out type best fits size calibration imatrix base ollama lm-studio dry-run',
+  'Quality options:': 'fits-ctx refine keep-moments score no-score score-chunks',
+  'Calibration options:': `chunks ctx from-chunk chat no-chat parse-special process-output ppl
+    no-ppl share-calibration include-weights exclude-weights tied-output min-expert-tokens
+    replicas wave`,
   'Tensor options:': `recipe tensor-type tensor-type-file output-tensor-type token-embedding-type
     leave-output-tensor pure allow-requantize prune-layers no-mtp`,
   'Output options:': `overwrite name metadata override-kv card replace-types add-rebuilt mmproj mtp
     split-max-size split-max-tensors keep-split flat-parts compat pool-outputs leave`,
   'Hub options:': 'hub-url hub-token-file keep-source stream',
-  'Run options:': 'yes plan now notify solo data threads ram max-buffer-size json',
+  'Run options:': 'yes detach now notify spread solo data threads ram verbose json',
+  'Compatibility options:': 'method old-imatrix plan chunk max-buffer-size',
 };
 
 // A shorter list is easier to read without headings.
 const GROUPED_MIN = 20;
+const EXIT_CODES = `Exit codes: 0 ok, 1 failed, 2 usage, 3 environment, 4 input refused, 5 network,
+6 mismatch, 130 interrupted`;
 
-const examples: Readonly<Record<string, readonly string[]>> = {
-  quantd: ['choose org/name --fits 16GB', 'quantize org/name --fits 16GB --best --out models'],
-  choose: ['choose org/name --fits 16GB', 'choose ./checkpoint --fits 8GB'],
-  quantize: [
-    'quantize org/name --fits 16GB --best --out models',
-    'quantize ./checkpoint --type Q4_K_M,Q8_0 --out models',
-    'quantize ./adapter --fits 8GB --best --out models --ollama my-model',
-  ],
-  import: ['import model-Q4_K_M.gguf --ollama my-model', 'import model-Q4_K_M.gguf --lm-studio'],
-  release: [
-    'release org/name --best --out releases',
-    'release org/one org/two --type Q4_K_M,Q8_0 --out releases --detach',
-  ],
-  plan: ['plan org/name --type Q4_K_M', 'plan org/name --fits 16GB --best'],
-  score: ['score org/name model-Q4_K_M.gguf', 'score ./checkpoint models/*.gguf'],
-  imatrix: [
-    'imatrix org/name --out imatrix.gguf',
-    'imatrix org/name --calibration my-text.txt --out imatrix.gguf',
-  ],
-  convert: [
-    'convert org/name --type BF16 --out model-BF16.gguf',
-    'convert ./checkpoint --type F16 --out model-F16.gguf',
-  ],
-};
+/** Call it once all commands are added. */
+export function addHelp(program: CommandUnknownOpts, args: readonly string[]): void {
+  for (const command of listCommands(program)) {
+    command.option('--help-all', `show all ${command === program ? 'commands' : 'options'}`);
+    command.configureHelp({ formatHelp: formatShortHelp });
+    const lines = summaries[command.name()]?.examples?.map((line) => `  $ quantd ${line}`);
+    if (lines !== undefined) command.addHelpText('after', ['\nExamples:', ...lines].join('\n'));
+  }
+  // The program takes its own options from anywhere in the arguments, before a command sees them.
+  program.on('option:help-all', () => {
+    const command = findCommand(program, args);
+    if (command === program) program.addHelpText('after', `\n${EXIT_CODES}`);
+    command.configureHelp({ groupItems, optionDescription: describeOption }).help();
+  });
+}
 
-/** For commander's `configureHelp`. */
-export function groupItems<Item extends Command | Option>(
+/** The innermost command that the arguments name. */
+export function findCommand(
+  program: CommandUnknownOpts,
+  args: readonly string[],
+): CommandUnknownOpts {
+  return args.reduce(
+    (parent, word) => parent.commands.find((child) => child.name() === word) ?? parent,
+    program,
+  );
+}
+
+function listCommands(command: CommandUnknownOpts): CommandUnknownOpts[] {
+  return [command, ...command.commands.flatMap(listCommands)];
+}
+
+/** Only the text is shortened: completions and corrections of typos still know every name. */
+function formatShortHelp(command: CommandUnknownOpts, full: Help): string {
+  const common = summaries[command.name()]?.options;
+  const options = full.visibleOptions(command);
+  const commands = full.visibleCommands(command);
+  const advanced = pick(options, ADVANCED);
+  const short: Help = Object.assign(new Help(), {
+    helpWidth: full.helpWidth,
+    visibleOptions: () =>
+      common === undefined
+        ? options.filter((option) => !advanced.includes(option))
+        : pick(options, `${common} help-all`),
+    visibleCommands: () => (command.parent === null ? pick(commands, COMMON_COMMANDS) : commands),
+    subcommandTerm: (child: CommandUnknownOpts) => child.name(),
+    optionDescription: (option: Option) =>
+      (common && briefDescriptions[option.flags]) ?? describeOption(option),
+    groupItems: <Item>(_all: Item[], visible: Item[], headingOf: (item: Item) => string) =>
+      groupAsOne(visible, headingOf),
+  });
+  return short.formatHelp(command, short);
+}
+
+function describeOption(option: Option): string {
+  // An empty list as the default of a repeatable option says nothing.
+  return new Help().optionDescription(option).replace(' (default: [])', '');
+}
+
+function pick<Item extends { name(): string }>(items: readonly Item[], names: Names): Item[] {
+  return names.split(/\s+/).flatMap((name) => items.filter((item) => item.name() === name));
+}
+
+function groupAsOne<Item>(items: Item[], headingOf: (item: Item) => string): Map<string, Item[]> {
+  const [first] = items;
+  return new Map(first === undefined ? [] : [[headingOf(first), items]]);
+}
+
+function groupItems<Item extends Command | Option>(
   _all: Item[],
   visible: Item[],
   headingOf: (item: Item) => string,
 ): Map<string, Item[]> {
-  const [first] = visible;
-  if (first === undefined) return new Map();
-  if (visible.length < GROUPED_MIN) return new Map([[headingOf(first), visible]]);
-  const isOption = 'flags' in first;
-  const groups = Object.entries(isOption ? optionGroups : commandGroups).map(([heading, names]) => {
-    const items = names.split(/\s+/).flatMap((name) => visible.filter((it) => it.name() === name));
-    return [heading, items] as const;
-  });
+  if (visible.length < GROUPED_MIN) return groupAsOne(visible, headingOf);
+  const isOption = visible.some((item) => 'flags' in item);
+  const groups = Object.entries(isOption ? optionGroups : commandGroups).map(
+    ([heading, names]) => [heading, pick(visible, names)] as const,
+  );
   const rest = visible.filter((item) => !groups.some(([, items]) => items.includes(item)));
   // Nothing to set apart if most of a command's options are its own.
-  if (rest.length > visible.length / 2) return new Map([[headingOf(first), visible]]);
+  if (rest.length > visible.length / 2) return groupAsOne(visible, headingOf);
   return new Map([...groups, [isOption ? 'Other options:' : 'Other commands:', rest]]);
-}
-
-export function addExamples(program: CommandUnknownOpts): void {
-  for (const command of [program, ...program.commands]) {
-    const lines = examples[command.name()]?.map((line) => `  $ quantd ${line}`);
-    if (lines !== undefined) command.addHelpText('after', ['\nExamples:', ...lines].join('\n'));
-  }
 }

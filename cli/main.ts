@@ -2,7 +2,7 @@
  * The command line: arguments ──▶ one request to the daemon ──▶ text or NDJSON, and an exit code.
  */
 
-import { Command, CommanderError, Help } from 'commander';
+import { Command, CommanderError } from 'commander';
 import { type Build, buildText } from '../proto/build.ts';
 import { exitCodes, FaultError, type FaultMessage, reasonOf } from '../proto/fault.ts';
 import type { Overview } from '../proto/reports/overview.ts';
@@ -32,7 +32,7 @@ import { addVerifyCommand } from './commands/verify.ts';
 import { withPages } from './docs-links.ts';
 import { commandFaults } from './faults.ts';
 import { print, printJson, writeLines } from './format.ts';
-import { addExamples, groupItems } from './help.ts';
+import { addHelp } from './help.ts';
 import { dataOption, jsonOption, withShared } from './options/shared-options.ts';
 import { sourceFields, withHubOptions } from './options/source-options.ts';
 import { renderFault } from './views/fault-view.ts';
@@ -43,9 +43,7 @@ import { renderStatus } from './views/status-view.ts';
 declare const QUANTD_BUILD: Build;
 
 const program = new Command('quantd')
-  .description(
-    "Turns Hugging Face checkpoints into GGUF files: with less error than llama.cpp's at the same size, or with its exact bytes.",
-  )
+  .description('Turns Hugging Face models into GGUF files for llama.cpp, Ollama and LM Studio.')
   .version(buildText(QUANTD_BUILD), '-v, --version')
   // The option had this name in 0.1.0.
   .option('-V', 'same as --version')
@@ -54,12 +52,6 @@ const program = new Command('quantd')
     throw new CommanderError(0, 'commander.version', '');
   })
   .showSuggestionAfterError()
-  .configureHelp({
-    groupItems,
-    // An empty list as the default of a repeatable option says nothing.
-    optionDescription: (option) =>
-      new Help().optionDescription(option).replace(' (default: [])', ''),
-  })
   .exitOverride()
   .configureOutput({
     writeOut: (text) => writeLines(process.stdout, withPages(text).replace(/\n$/, '').split('\n')),
@@ -69,11 +61,7 @@ const program = new Command('quantd')
       const shown = suggestSynonym(process.argv.slice(2)) === undefined ? lines : lines.slice(0, 1);
       if (!wantsJson()) writeLines(process.stderr, shown);
     },
-  })
-  .addHelpText(
-    'after',
-    '\nExit codes: 0 ok, 1 failed, 2 usage, 3 environment, 4 input refused, 5 network, 6 mismatch, 130 interrupted',
-  );
+  });
 
 addReleaseCommand(program);
 addQuantizeCommand(program);
@@ -132,7 +120,7 @@ addCleanCommand(program);
 addDoctorCommand(program);
 addBugreportCommand(program);
 addCompletionsCommand(program);
-addExamples(program);
+addHelp(program, process.argv.slice(2));
 
 // The reader has closed the pipe, as `head` does: that is not a fault.
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {

@@ -8,6 +8,7 @@
 
 import { Argument, type Command, type CommandUnknownOpts, type Option } from 'commander';
 import { print } from '../format.ts';
+import { findCommand } from '../help.ts';
 
 const scripts = {
   bash: `_quantd() {
@@ -68,10 +69,7 @@ function complete(program: CommandUnknownOpts, args: readonly string[]): string[
   const last = args.at(-1) ?? '';
   // bash splits `--type=Q4` into three words.
   const before = args.slice(0, -1).filter((word) => word !== '=');
-  const command = before.reduce(
-    (parent, word) => parent.commands.find((child) => child.name() === word) ?? parent,
-    program,
-  );
+  const command = findCommand(program, before);
   const option = command.options.find(({ long, short, required }) => {
     const flag = /^(--[^=]+)=/.exec(last)?.[1] ?? before.at(-1) ?? '';
     return required && (flag === long || flag === short);

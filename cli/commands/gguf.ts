@@ -73,8 +73,9 @@ function splitCommand(program: Command) {
     .option('--overwrite', 'overwrite existing files')
     .addHelpText(
       'after',
-      '\nM is 10^6 and G is 10^9 bytes. A larger tensor gets a part of its own. With a prefix' +
-        '\nthat ends in / the parts keep the name of the file. quantd merge restores the same file.',
+      '\nM is 10^6 and G is 10^9 bytes. A larger tensor gets a part of its own. With a' +
+        '\nprefix that ends in /, the parts keep the name of the file. quantd merge' +
+        '\nrestores the original file.',
     );
 }
 
@@ -103,10 +104,10 @@ function editMetadataCommand(program: Command) {
     .option('--overwrite', 'overwrite the --out file')
     .addHelpText(
       'after',
-      '\nTypes: int, float, bool, str, or exactly u8 to i64, f32, f64; add [] for a JSON array:' +
+      '\nTypes: int, float, bool, str, u8 to i64, f32, f64; add [] for a JSON array:' +
         '\n  --set general.license=str:mit --set \'general.tags=str[]:["chat","de"]\'' +
-        '\nquantd writes a new file and reads it back, so that a crash leaves either the old one or' +
-        '\nthe new one. Even --in-place therefore needs disk space for a second copy.',
+        '\nquantd writes a new file and reads it back, so a crash cannot damage the old' +
+        '\none. Even --in-place therefore needs disk space for a second copy.',
     );
 }
 

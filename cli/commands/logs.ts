@@ -30,7 +30,7 @@ export function addLogsCommand(program: Command): void {
     .addOption(jsonOption())
     .addHelpText(
       'after',
-      '\nQUANTD_LOG=peers, set when the daemon starts, also logs every message between machines.',
+      '\nStart the daemon with QUANTD_LOG=peers to log every message between machines.',
     )
     .action(async ({ data, json, follow = false, lines = Number.POSITIVE_INFINITY }) => {
       const show = (entries: readonly LogEntry[]): void => {

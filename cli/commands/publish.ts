@@ -33,8 +33,8 @@ export function addPublishCommand(program: Command): void {
     )
     .addHelpText(
       'after',
-      '\nFiles already in the repository are not uploaded again, even after an interruption.' +
-        '\nOutputs that quantd release --leave left on other machines are uploaded from there.',
+      '\nFiles that the hub already has are skipped, also after an interruption.' +
+        '\nOutputs that --leave left on other machines are uploaded from there.',
     );
   withDaemonOptions(withHubOptions(command)).action((folder, options) => {
     const request: PublishRequest = {

@@ -59,10 +59,10 @@ export function addQuantizeCommand(program: Command): void {
     )
     .option(
       '--overwrite',
-      'overwrite the outputs of another run, and an imported model of the same name',
+      'replace the outputs of another run, and an imported model of the same name',
     )
     .option('--yes', 'do not ask before a run of more than ten minutes')
-    .option('--dry-run', 'print the plan and its estimate, as quantd plan does; write nothing')
+    .option('--dry-run', 'show sizes and estimated time; write nothing')
     .option('--plan', 'same as --dry-run');
   withMoreSources(withQueueOptions(quantize)).action(async (first, more, options) => {
     const dryRun = options.dryRun ?? options.plan ?? false;
@@ -186,7 +186,7 @@ export function withRecipeOptions(command: Command) {
       '--pool-outputs',
       'write the outputs to the disks of all machines, then collect them here',
     )
-    .option('--leave', 'write the outputs to the disks of all machines, and leave them there');
+    .option('--leave', 'write the outputs to the disks of all machines, and do not collect them');
 }
 
 function withRefineOptions(command: Command) {
@@ -198,7 +198,7 @@ function withRefineOptions(command: Command) {
     .addOption(
       new Option(
         '--method <n>',
-        'how --refine, --size and --fits work: 2 also scales channels and refines IQ2, for less error; 3 and 4 do so in less time and disk space (default: 1, and 4 with --best)',
+        'version of the method behind --best, --refine, --size and --fits (default: 4 with --best, otherwise 1; see docs/quantize.md)',
       ).choices(['1', '2', '3', '4']),
     )
     .option('--keep-moments', 'keep the Gram matrices of --refine for later runs');
@@ -206,7 +206,7 @@ function withRefineOptions(command: Command) {
 
 function withOutputOptions(command: Command) {
   return command
-    .option('--type <types>', 'Q4_K_M,Q8_0,Q4_K_M_MIXR,… (repeatable)', list, [])
+    .option('--type <types>', 'one or more types, such as Q4_K_M,Q8_0', list, [])
     .option('--recipe <file>', 'take the outputs from a recipe (docs/recipe.md); --type adds more')
     .option(
       '--name <model>',

@@ -23,12 +23,8 @@ export function addReleaseCommand(program: Command): void {
     );
   const release = withReleaseOptions(command)
     .option('--yes', 'do not ask before a run of more than ten minutes')
-    .option('--dry-run', 'print the plan and its estimate; write nothing')
-    .addHelpText(
-      'after',
-      '\nquantd verify checks a release, quantd reproduce rebuilds it. quantd publish uploads outputs' +
-        '\nthat --leave has left on other machines; the same command without --leave collects them.',
-    );
+    .option('--dry-run', 'show sizes and estimated time; write nothing')
+    .addHelpText('after', '\nAfterwards: quantd publish, quantd verify or quantd reproduce.');
   withMoreSources(withQueueOptions(release)).action((first, more, options) => {
     const requests = sourcesOf(first, more, options, command).map((source) => ({
       ...releaseRequest(source, options, command),
@@ -42,7 +38,7 @@ export function withReleaseOptions(command: Command) {
   return withScoringOptions(withRecipeOptions(command))
     .requiredOption(
       '-o, --out <dir>',
-      'parent directory of <Model>-GGUF; an unfinished release is resumed, a finished one is extended',
+      'parent directory of <Model>-GGUF; a release there is resumed or extended',
     )
     .option('--overwrite', 'overwrite the outputs of another run')
     .option('--replace-types', 'list only these types in the release, not those that it had before')
@@ -59,10 +55,7 @@ export function withReleaseOptions(command: Command) {
       [],
     )
     .addOption(
-      new Option(
-        '--spread',
-        'give each model to an idle machine, which makes it alone (docs/cluster.md)',
-      ).conflicts([
+      new Option('--spread', 'give each model to one idle machine of the cluster').conflicts([
         'solo',
         'now',
         'leave',

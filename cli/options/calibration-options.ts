@@ -40,7 +40,7 @@ export function withCalibrationOptions<A extends unknown[], O extends OptionValu
     .option('--chunks <n>', 'process at most this many chunks', wholeNumber(1))
     .option('--from-chunk <n>', 'skip this many chunks at the beginning', wholeNumber(0))
     .addOption(
-      new Option('--chunk <n>', 'alias for --from-chunk')
+      new Option('--chunk <n>', 'alias for --from-chunk, not for --chunks')
         .argParser(wholeNumber(0))
         .conflicts('fromChunk'),
     )

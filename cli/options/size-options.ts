@@ -8,10 +8,7 @@ type Sizes = NonNullable<QuantizeRequest['sizes']>;
 
 export function withSizeOptions(command: Command) {
   return command
-    .option(
-      '--best',
-      'make the best file of each size: calibrate, search for a mix and refine (docs/quantize.md)',
-    )
+    .option('--best', 'make the file with the least error for its size; takes much longer')
     .option(
       '--size <sizes>',
       'search for the best mix of this size: 15GiB, 4.5GB, or that of a type (repeatable)',
@@ -20,7 +17,7 @@ export function withSizeOptions(command: Command) {
     )
     .option(
       '--fits <size>',
-      'search for the best mix that runs in this much VRAM or RAM, such as 16GB (here GB means GiB)',
+      'size the file to run in this much free VRAM or RAM, such as 16GB (here GB means GiB)',
       memorySize,
     )
     .option(

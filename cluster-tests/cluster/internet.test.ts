@@ -148,7 +148,7 @@ test('no command asks a DHT, or has what it takes in memory, unless it is told t
     used.add(words[0] ?? '');
     await runQuantd(words, { data: at('bench'), environment });
   }
-  const { stdout } = await mustRunQuantd(['--help']);
+  const { stdout } = await mustRunQuantd(['--help-all']);
   const names = [...stdout.matchAll(/^ {2}([a-z]+) /gm)].map(([, name]) => name);
   expect(names.filter((name) => !used.has(name ?? '')).sort()).toEqual(UNUSED.toSorted());
   expect(existsSync(seen)).toBe(false);

@@ -1,4 +1,4 @@
-/** That the generated pages are up to date. */
+/** That the help is short, and the generated pages are up to date. */
 
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -6,6 +6,34 @@ import { join } from 'node:path';
 import process from 'node:process';
 import { expect, test } from 'vitest';
 import { root } from '../support/built.ts';
+import { runQuantd } from '../support/quantd.ts';
+
+const commands = readFileSync(join(root, 'docs/commands.md'), 'utf8').match(/(?<=^## )quantd.*/gm);
+const ask = (command: string, flag: string) => runQuantd([...command.split(' ').slice(1), flag]);
+
+test.each(commands ?? [])('%s --help fits on one screen', async (command) => {
+  const { code, stdout } = await ask(command, '--help');
+  expect(code).toBe(0);
+  const lines = stdout.replaceAll(root, '').trimEnd().split('\n');
+  expect(lines.length).toBeLessThanOrEqual(40);
+  expect(lines.filter((line) => line.length > 80)).toEqual([]);
+  expect(stdout).toContain('--help-all');
+});
+
+test('only --help-all has aliases and options for old versions', async () => {
+  const short = await ask('quantd quantize', '--help');
+  const all = await ask('quantd quantize', '--help-all');
+  const old = '--plan --chunk --max-buffer-size --method --old-imatrix default-1'.split(' ');
+  const findIn = (text: string) => old.filter((name) => text.includes(` ${name} `));
+  expect(findIn(short.stdout)).toEqual([]);
+  expect(findIn(all.stdout.replace(/\s/g, ' '))).toEqual(old);
+});
+
+test('corrects typos in names that --help leaves out', async () => {
+  expect((await ask('quantd', 'retuch')).stderr).toContain('Did you mean retouch?');
+  const { stderr } = await ask('quantd plan model', '--keep-splt');
+  expect(stderr).toContain('Did you mean --keep-split?');
+});
 
 test.each([
   ['commands', '## quantd quantize'],

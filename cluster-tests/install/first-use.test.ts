@@ -94,5 +94,5 @@ test('hints and help name the pages where they lie', () => {
   const run = (...args: string[]): ReturnType<typeof spawnSync> =>
     spawnSync(process.execPath, [at('program/cli/quantd'), ...args], { encoding: 'utf8' });
   const page = at('program/docs/recipe.md');
-  expect(String(run('quantize', '--help').stdout).replace(/\s+/g, ' ')).toContain(page);
+  expect(String(run('quantize', '--help-all').stdout).replace(/\s+/g, ' ')).toContain(page);
 });

@@ -1,6 +1,6 @@
 /**
  * Goal: what the pages show exists: links, files, commands, options and fault codes.
- * Method: each page is searched for them, and docs/commands.md, which is what --help says, has the commands.
+ * Method: each page is searched for them, and docs/commands.md, which is what --help-all says, has the commands.
  */
 
 import { existsSync, readdirSync, readFileSync } from 'node:fs';

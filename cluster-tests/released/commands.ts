@@ -1,7 +1,7 @@
 /**
  * Commands: what a program takes on its command line, by its own help.
  *
- *   quantd … --help ──▶ number of arguments, flags and what they take; the same of each subcommand
+ *   quantd … --help-all ──▶ number of arguments, flags and what they take; the same of each subcommand
  */
 
 import { runInProcess } from '../support/in-process.ts';
@@ -12,7 +12,10 @@ export async function commandsOf(
   cliScript: string,
   args: readonly string[] = ['quantd'],
 ): Promise<{ readonly [args: string]: Shape }> {
-  const { stdout } = await runInProcess(cliScript, [...args.slice(1), '--help'], {});
+  const ask = (flag: string) => runInProcess(cliScript, [...args.slice(1), flag], {});
+  const all = await ask('--help-all');
+  // Before 0.6.0, --help listed everything.
+  const { stdout } = all.code === 0 ? all : await ask('--help');
   const flags = entriesOf(stdout, 'Options').flatMap(({ head, text }) => flagsOf(head, text));
   const commands = {
     [args.join(' ')]: { arguments: countOf(stdout), ...Object.fromEntries(flags) },
