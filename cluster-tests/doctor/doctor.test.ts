@@ -21,7 +21,7 @@ test('each problem has a test that makes it, and a line in the manual', () => {
   const tests = readdirSync(join(root, folder)).map((name) => read(folder, name));
   for (const problem of Object.keys(problems)) {
     expect(new RegExp(`[ ']${problem}'?:\\s`).test(tests.join()), problem).toBe(true);
-    expect(read('docs/runs.md').includes(`\`${problem}\``), problem).toBe(true);
+    expect(read('docs/errors.md').includes(`\`${problem}\``), problem).toBe(true);
   }
 });
 

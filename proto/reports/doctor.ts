@@ -24,48 +24,92 @@ export interface DoctorRequest {
   readonly runs: readonly RunRecord[];
 }
 
-/** A fault stops some work now; with a warning quantd works, but worse or not for long. */
+/**
+ * A fault stops some work now; with a warning quantd works, but worse or not for long.
+ * scripts/errors.mjs lists them with their comments in docs/errors.md.
+ */
 export const problems = {
+  /** The checks of an area did not finish. */
   'check-failed': 'fault',
+  /** A variable or an option has an unusable value. */
   'bad-setting': 'fault',
+  /** The kernels are not compiled yet. */
   'kernels-missing': 'warning',
+  /** The kernels must be compiled, and there is no compiler. */
   'no-compiler': 'fault',
+  /** The kernels do not load. */
   'kernels-broken': 'fault',
+  /** The kernels fail their self-test. */
   'kernels-wrong': 'fault',
+  /** `QUANTD_ISA` names an instruction set that cannot run here. */
   'isa-unavailable': 'fault',
+  /** `QUANTD_ISA` names a slower instruction set than the best one. */
   'isa-slow': 'warning',
+  /** The machine has less than 512 MiB of memory. */
   'little-memory': 'warning',
+  /** The daemon offers more memory than the machine has. */
   'ram-too-large': 'warning',
+  /** Fewer than 1024 files can be open at once. */
   'few-files': 'warning',
+  /** The daemon does not answer. */
   'daemon-silent': 'fault',
+  /** The daemon is from another build of quantd. */
   'daemon-other-version': 'warning',
+  /** The data directory or `--out` is not writable. */
   'not-writable': 'fault',
+  /** Less than 64 MiB is free. */
   'disk-full': 'fault',
+  /** Less than 2 GiB is free. */
   'little-disk': 'warning',
+  /** The folder is on a tmpfs. */
   'disk-in-memory': 'warning',
+  /** `--out` is on FAT, which limits files to 4 GiB. */
   'small-files': 'warning',
+  /** The data directory is on FAT, exFAT, SMB, 9P or FUSE, which may lack sockets. */
   'no-sockets': 'warning',
+  /** The data directory belongs to another user, or has a newer format. */
   'data-refused': 'fault',
+  /** Other users can read the data directory. */
   'data-open': 'warning',
+  /** Interrupted runs have left data in the data directory. */
   'left-overs': 'warning',
+  /** An interrupted run has left `.part` files in `--out`. */
   'unfinished-outputs': 'warning',
+  /** Another process has locked the folder. */
   'folder-held': 'warning',
+  /** This machine's key or membership file is damaged. */
   'cluster-damaged': 'fault',
+  /** This machine is in a cluster, but neither `up` nor `join` is running. */
   'not-started': 'warning',
+  /** Another program uses the port. */
   'port-taken': 'warning',
+  /** This machine was removed from its cluster. */
   removed: 'fault',
+  /** Other machines cannot connect to this one. */
   'closed-to-others': 'fault',
+  /** A member is offline. */
   'member-away': 'warning',
+  /** A member has another version, or shares its identity with another machine. */
   'member-refused': 'fault',
+  /** A member does not answer. */
   'member-silent': 'warning',
+  /** Connections to a member work in only one direction. */
   'one-way': 'warning',
+  /** Large packets do not reach a member. */
   'large-packets': 'fault',
+  /** A member in the same network does not answer by mDNS. */
   'no-multicast': 'warning',
+  /** The clock differs from a member's or the hub's by more than two minutes. */
   clock: 'warning',
+  /** The hub does not answer. */
   'hub-unreachable': 'fault',
+  /** The hub refuses the token. */
   'token-refused': 'fault',
+  /** The hub refuses the token of `hf auth login`. */
   'login-expired': 'warning',
+  /** `llama-cli`, `llama-server` and `llama` are not in `PATH`. */
   'llama-missing': 'warning',
+  /** llama.cpp does not start. */
   'llama-broken': 'warning',
 } as const;
 export type Problem = keyof typeof problems;
