@@ -16,6 +16,7 @@ import { lockFile } from '../../proto/formats/lockfile.ts';
 import { servedBytes, tensorFileBytes } from '../download/streamed.ts';
 import { whyNoOracle } from '../oracle/llama.ts';
 import { besideLlama } from '../score/llama-score.ts';
+import { root } from '../support/built.ts';
 import { endDaemons } from '../support/cluster.ts';
 import { digestsOf, startRun } from '../support/cluster-run.ts';
 import { startHub } from '../support/hub/loopback-hub.ts';
@@ -135,6 +136,29 @@ test('a cluster makes the same file in one window, and its release reproduces', 
   await run(['verify', folder, '--source', SOURCE, '--json']);
   const again = await run(['reproduce', folder, '--source', SOURCE, '--json'], 'other');
   expect(eventsOf(again, 'reproduced')).toMatchObject([{ isSame: true }]);
+});
+
+test('a worker that is killed with its Gram matrices costs one more calibration, and no byte', async () => {
+  const coordinator = await startCoordinator(at('lost-cluster'));
+  const preload = JSON.stringify(join(root, 'cluster-tests/support/crash-refining.cjs'));
+  await startWorkers(at('lost-cluster'), coordinator, [
+    { name: 'a', environment: { NODE_OPTIONS: `--require=${preload}` } },
+    { name: 'b' },
+  ]);
+  const command = args('quantize', 'lost', ...BEST, '--score-chunks', '8');
+  const running = startRun(command, coordinator.data);
+  await running.done;
+  expect(digestsOf(at('lost'))).toEqual(digestsOf(at('alone')));
+  const events = running.events as readonly RunEvent[];
+  expect(eventsOf(events, 'score')[0]?.all).toEqual(eventsOf(alone, 'score')[0]?.all);
+  const restarts = eventsOf(events, 'notice').filter(({ text }) =>
+    /calibration runs again/.test(text),
+  );
+  expect(restarts).toHaveLength(1);
+  // The passes overlap, but are reported in turn.
+  const stages = eventsOf(events, 'progress').map(({ stage }) => stage);
+  const first = stages.slice(0, stages.indexOf('quantize'));
+  expect(first.lastIndexOf('search')).toBe(first.indexOf('measure') - 1);
 });
 
 test('its recipe makes the same file, and kept Gram matrices are used again', async () => {

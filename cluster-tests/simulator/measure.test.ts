@@ -124,6 +124,20 @@ test('a layer stays on one machine for the matrix, probes and scores, and so do 
   expect(trace.filter((line) => line.includes('"keepsSums":true'))).not.toEqual([]);
 });
 
+test('with the search beside it, no weight is sent twice, and Gram matrices only when they are needed', async () => {
+  const scenario: Partial<MeasureScenario> = {
+    ...{ ...calmScenario(2), coordinatorWorks: true, chunks: 20, chunkMs: 5, replicas: 1 },
+    ...{ badAt: new Map(), slow: undefined, far: undefined, hub: undefined, older: undefined },
+    ...{ refines: true, searches: true, isBest: true, quantizes: false },
+  };
+  const { violation, account, trace } = await simulateMeasure(1, { scenario, traced: true });
+  expect(violation).toBeUndefined();
+  expect(account.sentAgain()).toEqual([]);
+  expect(trace.some((line) => line.includes('"rank":1'))).toBe(true);
+  // The simulated command fetches all Gram matrices in the end.
+  expect(account.sentBytes.get('sums')).toBeLessThan(Number(account.sentBytes.get('importance')));
+});
+
 describe('of five machines and 100 chunks', { tags: 'long' }, () => {
   const quiet: Partial<MeasureScenario> = {
     kind: 'calm',

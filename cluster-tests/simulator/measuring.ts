@@ -15,7 +15,7 @@ import type { MeasurePorts } from '../../daemon/roles/measure/prepare-measure.ts
 import { calibrate } from '../../daemon/roles/runs/run.ts';
 import { Progress } from '../../daemon/roles/shared/progress.ts';
 import { openCalibrator } from '../../daemon/roles/windows/windowed-calibrator.ts';
-import type { Windows } from '../../daemon/roles/windows/windows.ts';
+import { isSingle, type Windows } from '../../daemon/roles/windows/windows.ts';
 import { assert } from '../../daemon/util/assert.ts';
 import type { RunEvent } from '../../proto/events/events.ts';
 import type { CalibrationRequest } from '../../proto/requests/requests.ts';
@@ -195,23 +195,33 @@ export class Measuring {
       return this.#scratch;
     };
     const context = { report, progress, drain, homes, windows };
-    const opened = await openMeasurement({ ...request, ...wanted }, ports, {
+    const isBest = this.#scenario.isBest === true && hub === undefined && isSingle(windows);
+    const keepsGramAtHomes = isBest && !homes.provenance.hasLostGram;
+    const opened = await openMeasurement({ ...request, ...wanted, keepsGramAtHomes }, ports, {
       ...context,
       resumes: quantizes,
     });
     const calibration = await openCalibrator(opened, windows);
     const { calibrator } = calibration;
-    const measured = await calibrate(calibration, []);
+    const parts = { world: this.#model, source, ports, context, repeats, allocate };
+    homes.overlapsPasses = isBest && searches;
+    const measuring = calibrate(calibration, []);
+    const searching = homes.overlapsPasses ? search(parts) : undefined;
+    await Promise.allSettled([measuring, searching]);
+    const measured = await measuring;
     this.#world.tell(() => `${process.name} has measured all`);
     this.measuredMs = this.#world.nowMs;
     assert(measured.measuredAt === undefined, 'nothing was finished before');
     if (searches) {
       await measured.cache();
-      const parts = { world: this.#model, source, ports, context, repeats, allocate };
-      this.figures = await search(parts);
+      this.figures = await (searching ?? search(parts));
     }
+    const digests = measured.moments?.entries.flatMap((entry) => entry.digests) ?? [];
+    // Each must be found, or be measured again.
+    for (const digest of isBest ? digests : [])
+      await measured.moments?.fetch(digest ?? '', new AbortController().signal);
     const { entries, chunkCount } = measured.matrix;
-    const gram = String(measured.moments?.entries.flatMap(({ digests }) => digests) ?? '');
+    const gram = String(digests);
     this.#matrix = { spelled: spell([...entries], chunkCount), gram, salt: build.salt };
     if (!quantizes) return { calibrator };
     return { calibrator, measured, model: await modelWith(this.#model, entries, chunkCount) };

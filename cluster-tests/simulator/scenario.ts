@@ -109,6 +109,8 @@ export interface MeasureScenario extends Scenario {
   readonly refines: boolean;
   /** Probes and scores follow the measurement. */
   readonly searches: boolean;
+  /** As with `--best`: Gram matrices stay at their homes, and a search runs during the measurement. */
+  readonly isBest?: boolean;
   /** Outputs are made with what is measured. */
   readonly quantizes: boolean;
   /** The source is a repository: each machine fetches its part, with this share of wrong ranges. */
@@ -188,7 +190,8 @@ export function inventMeasureScenario(rng: Rng): MeasureScenario {
   const refines = chunks % 2 === 1;
   const searches = drawn.chunkMs % 2 === 0 && hub === undefined && older === undefined;
   const slow = slowOf({ ...drawn, searches });
-  return { ...drawn, refines, searches, quantizes, hub, slow, far, older, outputs, badWrites };
+  const work = { refines, searches, quantizes, isBest: chunks % 4 === 1 };
+  return { ...drawn, ...work, hub, slow, far, older, outputs, badWrites };
 }
 
 /** As `older`. Where the coordinator makes blocks itself, nobody needs the first worker. */

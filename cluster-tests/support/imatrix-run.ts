@@ -24,6 +24,7 @@ export interface MachineOptions {
   /** The instruction set; the best that there is, if not said. */
   readonly isa?: string;
   readonly program?: readonly string[];
+  readonly environment?: Readonly<Record<string, string>>;
 }
 
 export interface Measuring {
@@ -76,10 +77,10 @@ export async function startWorkers(
 ): Promise<Daemon[]> {
   const workers: Daemon[] = [];
   // One after the other: a coordinator takes only a few connections a second from one address.
-  for (const { name, threads = 1, isa, program } of options) {
+  for (const { name, threads = 1, isa, program, environment: own } of options) {
     const args = ['join', coordinator.token, '--name', name, '--threads', String(threads)];
     const data = join(scratch, `data-${name}-${daemons++}`);
-    const environment: Record<string, string> = isa === undefined ? {} : { QUANTD_ISA: isa };
+    const environment = { ...own, ...(isa && { QUANTD_ISA: isa }) };
     workers.push(await startDaemon(args, { data, program, environment }));
   }
   await untilConnected(

@@ -189,9 +189,8 @@ export class Overviews implements LocalOverviews {
     return { machines, run: { ...run, speeds, limit, secondsLeft } };
   }
 
-  #limit(stage: string, { watch: { snapshot }, load }: Watched): RunView['limit'] {
+  #limit(stage: string, { watch: { snapshot, activities }, load }: Watched): RunView['limit'] {
     const { name, members } = this.#view();
-    const activities = snapshot?.machines();
     const isShared = activities !== undefined && stage !== 'verify';
     const working = members.filter(({ peer, isSelf, threads }) => {
       return threads !== 0 && activities?.has(isSelf ? LOCAL_PEER : peer);
@@ -211,7 +210,7 @@ export class Overviews implements LocalOverviews {
   #machines(record: RunRecord | undefined, cluster = this.#view()): MachineLine[] {
     const watched = record && this.#parts.service.watches.of(record.run);
     const [watch, stage] = [watched?.watch, record && watched && stageOf(record, watched)];
-    const activities = stage === 'verify' ? undefined : watch?.snapshot?.machines();
+    const activities = stage === 'verify' ? undefined : watch?.activities;
     const run = record && { stage, activities, needs: watch?.forecast?.estimate.peers ?? [] };
     const own = watch?.history.outputs(stage).filter(({ machine }) => machine === undefined) ?? [];
     const outputBytes = own.reduce((sum, { bytesDone }) => sum + bytesDone, 0);

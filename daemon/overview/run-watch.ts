@@ -7,7 +7,7 @@
 import type { EventOf, Report, RunEvent } from '../../proto/events/events.ts';
 import type { OutputLine, RunView } from '../../proto/reports/overview.ts';
 import { TimeLeft } from '../core/estimate/time-left.ts';
-import type { Snapshot } from '../core/overview/snapshot.ts';
+import type { Activity, Snapshot } from '../core/overview/snapshot.ts';
 import type { Forecast, Watch } from '../roles/shared/watch.ts';
 
 type Progress = EventOf<'progress'>;
@@ -29,6 +29,7 @@ export class RunWatch implements Watch {
   readonly #parts: WatchParts;
   #forecast: (Forecast & { readonly timeLeft: TimeLeft; readonly speed: number }) | undefined;
   #snapshot: Snapshot | undefined;
+  #early: Snapshot | undefined;
   /** As the stage has reported it, and the time left that was reported with it. */
   #progress: Progress | undefined;
   #told: number | undefined;
@@ -57,6 +58,18 @@ export class RunWatch implements Watch {
   show(snapshot: Snapshot | undefined): void {
     this.look();
     this.#snapshot = snapshot;
+  }
+
+  showEarly(snapshot: Snapshot | undefined): void {
+    this.#early = snapshot;
+  }
+
+  /** What each machine does, for the current stage or else for a later one. */
+  get activities(): ReadonlyMap<string, Activity> | undefined {
+    const [current, early] = [this.#snapshot?.machines(), this.#early?.machines()];
+    if (current === undefined || early === undefined) return current;
+    const working = [...early].filter(([peer, { work }]) => work && !current.get(peer)?.work);
+    return new Map([...current, ...working]);
   }
 
   /** Updates the run state with what the stage's coordinator sees. */

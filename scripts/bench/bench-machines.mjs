@@ -221,7 +221,7 @@ export class Home {
   async #startDaemon(machine, args) {
     const own = ['--name', machine.name, '--listen', `${machine.address}:7421`];
     const { diskBytes = 4 * 2 ** 30 } = this.#options;
-    const offer = ['--threads=1', '--ram=1GiB', `--disk=${Math.floor(diskBytes / 2 ** 20)}MiB`];
+    const offer = ['--threads=1', `--disk=${Math.floor(diskBytes / 2 ** 20)}MiB`];
     const { child, lines } = this.#spawn(machine, [...args, ...own, ...offer], machine.name);
     const [line] = await once(lines, 'line', { signal: AbortSignal.timeout(START_MS_MAX) });
     if (JSON.parse(line).type === 'fault') throw new Error(`${machine.name}: ${line}`);

@@ -10,6 +10,7 @@
 import { setMaxListeners } from 'node:events';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import { type BlobName, FRAGMENT_BYTES, type PeerId } from '../../../proto/peer/peer-messages.ts';
+import { checksum } from '../../util/checksum.ts';
 import { BLOCKS_ASKED_MAX } from './block-limits.ts';
 import type { BlockStream } from './block-stream.ts';
 import type { BlockStreamPool } from './block-stream-pool.ts';
@@ -152,7 +153,7 @@ class Pull {
     const isDigestKnown = known !== undefined;
     const reply = await stream.pull({ blob, offset, bytes, isDigestKnown }, place);
     if (reply === 'absent') return false;
-    const digest = await sha256(place);
+    const digest = isDigestKnown ? await sha256(place) : checksum(place);
     this.#over.signal.throwIfAborted();
     const expected = known ?? reply.digest;
     const right = expected !== undefined && Buffer.compare(digest, expected) === 0;

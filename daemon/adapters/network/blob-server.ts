@@ -1,7 +1,7 @@
 /**
  * Answers requests for blocks, in order, as fast as the peer reads.
  *
- *   request ──▶ provider.read ──▶ SHA-256 ──▶ reply, bytes ──▶ the peer
+ *   request ──▶ provider.read ──▶ checksum ──▶ reply, bytes ──▶ the peer
  *
  * Blocks are read ahead while the one before is being sent, at most as many as a stream may have
  * requested. Read next: block-stream.ts, the other end.
@@ -18,6 +18,7 @@ import {
 } from '../../../proto/peer/peer-codec.ts';
 import type { BlockRequest, PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { BlobProvider, ConnectedPeer } from '../../ports/index.ts';
+import { checksum } from '../../util/checksum.ts';
 import { Semaphore } from '../../util/semaphore.ts';
 import { BLOCK_STREAMS_MAX, BLOCKS_ASKED_MAX } from './block-limits.ts';
 import { type Chunk, received, sendAll } from './byte-streams.ts';
@@ -42,7 +43,6 @@ const REQUESTS_BYTES_MAX: number = 4 * BLOCKS_ASKED_MAX * BLOCK_REQUEST_BYTES_MA
 
 interface ServerOptions {
   readonly links: ControlLinks;
-  readonly sha256: (bytes: Uint8Array) => Promise<Uint8Array>;
   readonly sent: Tally;
   readonly meter: LinkMeter;
   readonly guests?: GuestBudget;
@@ -111,7 +111,7 @@ export class BlobServer {
           meter.add(peer, bytes);
           provider.sent?.(to, blob, bytes);
         };
-        const digest = isDigestKnown ? undefined : await this.#options.sha256(found);
+        const digest = isDigestKnown ? undefined : checksum(found);
         // A provider may wait for activations, and that time says nothing about the link.
         meter.begin(peer);
         const release = (): void => {

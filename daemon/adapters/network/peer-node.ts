@@ -124,7 +124,7 @@ export class PeerNode {
     this.#pool = new BlockStreamPool(this.#links, this.#received, this.#probes.from);
     const guests = new GuestBudget(options.ownerOf);
     const [links, sent, meter] = [this.#links, this.#sent, this.#probes.to];
-    this.#server = new BlobServer({ links, sha256, sent, meter, guests });
+    this.#server = new BlobServer({ links, sent, meter, guests });
     discovered.add((peer, addresses) => this.#redial.discovered(peer, addresses));
     const once = { maxInboundStreams: 2, maxOutboundStreams: 2 };
     // Both protocols are registered when `handle` returns; it rejects only for a protocol that has a handler.

@@ -89,14 +89,22 @@ interface FinishedGram extends Omit<LockedGram, 'digests'> {
 /** @param sums of a layer, over all groups */
 export function finishGram(statistics: readonly Statistic[], sums: Uint8Array): FinishedGram[] {
   return statistics.flatMap((statistic, index) => {
-    const { moments, columns, headWidth } = statistic;
+    const { moments } = statistic;
     if (moments === undefined) return [];
     const own = sums.subarray(sums.length - gramBytes(statistics.slice(index)));
     const matrices = Array.from({ length: moments.matrices }, (_, matrix) => {
       return () => squaresOf(viewOf(own.subarray(matrix * matrixBytes(statistic))), statistic);
     });
-    return { tensors: [...moments.tensors], columns, ...(headWidth && { headWidth }), matrices };
+    return { ...gramEntry(statistic), matrices };
   });
+}
+
+export function gramEntry({ moments, columns, headWidth }: Statistic): Omit<LockedGram, 'digests'> {
+  return { tensors: [...(moments?.tensors ?? [])], columns, ...(headWidth && { headWidth }) };
+}
+
+export function withoutGram(statistics: readonly Statistic[]): Statistic[] {
+  return statistics.map((each) => (each.moments ? { ...each, moments: undefined } : each));
 }
 
 function squaresOf(numbers: DataView, { columns, headWidth }: Statistic): Uint8Array | undefined {

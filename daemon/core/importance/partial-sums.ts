@@ -49,7 +49,7 @@ export function mergeSums(
 ): LayerSums {
   assert(one.layer === other.layer, 'only sums of one layer are merged');
   assert(areDisjoint(one.groups, other.groups), 'only disjoint groups are merged');
-  const bytes = one.bytes.slice();
+  const bytes = new Uint8Array(one.bytes);
   addSums(statistics, bytes, other.bytes);
   return { layer: one.layer, groups: unionOf(one.groups, other.groups), bytes };
 }

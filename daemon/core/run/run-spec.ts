@@ -38,6 +38,8 @@ export interface RunSpec extends Destination {
   readonly sizes: readonly MixSize[];
   /** Whether the search comes before the calibration. */
   readonly searchesFirst: boolean;
+  /** Whether other machines need not send their Gram matrices, which are used once and then deleted. */
+  readonly keepsGramAtHomes: boolean;
   readonly passes: Passes;
   /** The chunks on which the outputs are scored; undefined if they are not. */
   readonly scoreChunks: number | undefined;
@@ -63,6 +65,8 @@ export function* resolveRun(inputs: RunInputs): Generator<void, RunSpec> {
   const scoreChunks = isScored ? quantize?.scoreChunks : undefined;
   // A release has a plain type of its own.
   const isCompared = method.scoresPlainType && scoreChunks !== undefined && !destination.isRelease;
+  const searchesFirst = method.choosesTypesFirst && !!quantize?.sizes && !!quantize.calibration;
+  const isAdaptive = quantize?.calibration?.minExpertTokens !== undefined;
   return {
     ...destination,
     request,
@@ -73,7 +77,8 @@ export function* resolveRun(inputs: RunInputs): Generator<void, RunSpec> {
     expected,
     calibration: quantize?.calibration,
     sizes: quantize?.sizes ?? [],
-    searchesFirst: method.choosesTypesFirst && !!quantize?.sizes && !!quantize.calibration,
+    searchesFirst,
+    keepsGramAtHomes: searchesFirst && !quantize.keepMoments && !isAdaptive,
     passes: quantize ? planPasses(quantize, method, source, calibrationChunks) : {},
     scoreChunks,
     plainTypes: isCompared ? plainTypesOf(expected) : new Map(),

@@ -79,10 +79,9 @@ export async function findChecked(
 export async function keepChecked(
   name: string,
   body: Uint8Array,
-  { finished, kernels }: FinishedPorts,
+  { finished }: FinishedPorts,
 ): Promise<boolean> {
-  const file = await addChecksum([body], (bytes) => kernels.sha256(bytes));
-  return await finished.keep(name, file).then(
+  return await finished.keep(name, addChecksum([body])).then(
     () => true,
     () => false,
   );

@@ -3,11 +3,13 @@
  *
  *   sums of each layer ──▶ GramWriter ──▶ a file for each input, then the index ──▶ GramStore ──▶ tasks
  *
- * A file is named by its SHA-256, which is checked whenever a task of this machine reads it.
+ * A file is named by its SHA-256, which is checked whenever a task of this machine reads it. Those that have stayed
+ * at the homes of their layers have no file until remote-gram.ts fetches them.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
 import type { LockedGram } from '../../../proto/formats/lockfile.ts';
+import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import { GRAM_INDEX, GRAM_KEPT } from '../../../proto/reports/held-data.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
 import { hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
@@ -20,6 +22,7 @@ import { readBytes } from '../inputs/read-file.ts';
 import type { OpenFile } from '../inputs/read-given-file.ts';
 import { GramCache } from '../shared/gram-cache.ts';
 import { every } from '../shared/interval.ts';
+import type { RemoteGram } from '../shared/remote-gram.ts';
 import type { SumsStore } from './sums-store.ts';
 
 export interface GramPorts {
@@ -31,6 +34,10 @@ export interface GramPorts {
 export interface GramStore {
   readonly entries: readonly LockedGram[];
   readonly cache: GramCache;
+  /** The other machine that has measured a matrix and keeps it, if any. @throws LostGram */
+  readonly homeOf: (digest: string) => PeerId | undefined;
+  /** Copies such a matrix to this machine. @throws LostGram */
+  readonly fetch: (digest: string, signal: AbortSignal) => Promise<void>;
   /** A part of a file, for another machine; undefined if there is none of this digest. */
   readonly read: (digest: string, offset: number, bytes: number) => Promise<Uint8Array | undefined>;
   /** Deletes them, unless this run or an earlier one was asked to keep them. */
@@ -70,6 +77,11 @@ export class GramWriter {
     this.entries.push(...(this.#early.get(layer)?.() ?? (await this.#write(measured))));
   }
 
+  /** Lets `add` take these entries for a layer, whose matrices are at its home. */
+  expect(layer: number, entries: readonly LockedGram[]): void {
+    this.#early.set(layer, () => entries);
+  }
+
   /**
    * Writes those of each layer that runs once and has all groups, while later stages still compute.
    * @returns the function that stops it
@@ -94,7 +106,7 @@ export class GramWriter {
     for (const [layer, own] of model.statistics.entries()) {
       if (visitsOf(model.layers, layer).length > 1) continue;
       const filesNow = () => store.files.filter((file) => file.layer === layer);
-      const stored = filesNow().flatMap((file) => file.groups);
+      const stored = filesNow().flatMap((file) => (file.home ? [] : file.groups));
       if (stop.aborted || this.#early.has(layer) || stored.length !== groups) continue;
       // A file is named by its digest.
       const namesNow = (): string => String(filesNow().map(({ name }) => name));
@@ -105,28 +117,40 @@ export class GramWriter {
     }
   }
 
-  async #write({ statistics, bytes }: MeasuredLayer): Promise<LockedGram[]> {
-    const entries: LockedGram[] = [];
+  async #write(measured: MeasuredLayer): Promise<LockedGram[]> {
     const files = await this.#ports.measurements.open(this.#id);
-    for (const { matrices, ...entry } of finishGram(statistics, bytes)) {
-      const digests: LockedGram['digests'] = [];
-      for (const finish of matrices) {
-        this.#drain.throwIfAborted();
-        const squares = finish();
-        const digest = squares && hex(await this.#ports.kernels.sha256(squares));
-        if (squares && digest) await files.write(digest, squares);
-        digests.push(digest ?? null);
-      }
-      entries.push({ ...entry, digests });
-    }
-    return entries;
+    return await writeGram(measured, files, this.#ports.kernels, this.#drain);
   }
 
-  async end(): Promise<GramStore> {
+  async end(remote?: RemoteGram): Promise<GramStore> {
     const files = await this.#ports.measurements.open(this.#id);
-    await files.write(GRAM_INDEX, new TextEncoder().encode(JSON.stringify(this.entries)));
-    return gramStoreOf(this.#id, files, this.entries, this.#ports);
+    // The index tells later runs that all matrices are here.
+    if (remote === undefined)
+      await files.write(GRAM_INDEX, new TextEncoder().encode(JSON.stringify(this.entries)));
+    return gramStoreOf(this.#id, files, this.entries, this.#ports, remote);
   }
+}
+
+/** Finishes the Gram matrices of a layer, and writes each under its digest. */
+export async function writeGram(
+  { statistics, bytes }: MeasuredLayer,
+  files: Pick<DurableFiles, 'write'>,
+  kernels: GramPorts['kernels'],
+  signal: AbortSignal,
+): Promise<LockedGram[]> {
+  const entries: LockedGram[] = [];
+  for (const { matrices, ...entry } of finishGram(statistics, bytes)) {
+    const digests: LockedGram['digests'] = [];
+    for (const finish of matrices) {
+      signal.throwIfAborted();
+      const squares = finish();
+      const digest = squares && hex(await kernels.sha256(squares));
+      if (squares && digest) await files.write(digest, squares);
+      digests.push(digest ?? null);
+    }
+    entries.push({ ...entry, digests });
+  }
+  return entries;
 }
 
 export async function findGram(id: string, ports: GramPorts): Promise<GramStore | undefined> {
@@ -158,8 +182,12 @@ export function gramStoreOf(
   files: DurableFiles,
   entries: readonly LockedGram[],
   { measurements, openFile, kernels }: GramPorts,
+  remote?: RemoteGram,
 ): GramStore {
   const names = new Set(entries.flatMap(({ digests }) => digests));
+  const forgotten = new AbortController();
+  const fetch: GramStore['fetch'] = async (digest, signal) =>
+    await remote?.fetch(digest, (bytes) => files.write(digest, bytes), signal);
   const cache = new GramCache(async (digest) => {
     const bytes = await files.read(hex(digest));
     if (bytes !== undefined && hex(await kernels.sha256(bytes)) === hex(digest)) return bytes;
@@ -172,12 +200,17 @@ export function gramStoreOf(
   return {
     entries,
     cache,
+    homeOf: (digest) => remote?.homeOf(digest),
+    fetch,
     read: async (digest, offset, bytes) => {
       if (!names.has(digest)) return undefined;
+      // Even a home may ask, if its own copy is damaged.
+      await fetch(digest, forgotten.signal);
       const file = await openFile(measurements.path(id, digest));
       return await readBytes(file, offset, bytes).finally(() => file.close());
     },
     forget: async (isKept) => {
+      forgotten.abort();
       if (isKept) await files.write(GRAM_KEPT, new Uint8Array(0));
       else if ((await files.read(GRAM_KEPT)) === undefined) await files.drop();
     },

@@ -11,13 +11,13 @@ import { DIGEST_BYTES, type RunId } from '../../../proto/peer/peer-messages.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
 import { stateBytes } from '../../core/schedule/layer-costs.ts';
-import type { FragmentStore, Kernels } from '../../ports/index.ts';
-import { gather, scatter } from './stage-io.ts';
-import type { StageIo, StageResult, StageRunner, StageTask } from './stage-runner.ts';
+import type { FragmentStore } from '../../ports/index.ts';
+import { checksum } from '../../util/checksum.ts';
+import { gather, type StageIo, scatter } from './stage-io.ts';
+import type { StageResult, StageRunner, StageTask } from './stage-runner.ts';
 
 export interface BegunPorts {
   readonly store: FragmentStore;
-  readonly kernels: Pick<Kernels, 'sha256'>;
   readonly sha256: Sha256;
 }
 
@@ -85,18 +85,17 @@ export class BegunGroups {
     boundary: number,
     states: Parameters<StageIo['reached']>[1],
   ): Promise<void> {
-    const { store, kernels } = this.#ports;
+    const { store } = this.#ports;
     const parts = states.map(gather);
-    const digests = await Promise.all(parts.map((part) => kernels.sha256(part)));
     const head = new Uint8Array(HEAD_BYTES);
     new DataView(head.buffer).setUint32(0, boundary, true);
-    head.set(this.#digest(chunks, boundary, digests), BOUNDARY_BYTES);
+    head.set(this.#digest(chunks, boundary, parts), BOUNDARY_BYTES);
     // If the disk is full, an interruption just costs more.
     await store.put(this.#run, this.#key(group), head, ...parts).catch(() => undefined);
   }
 
   async #find({ group, from, to, chunks, collect }: GroupTask): Promise<Reached | undefined> {
-    const { store, kernels } = this.#ports;
+    const { store } = this.#ports;
     const read = async (
       offset: number,
       bytes: number,
@@ -113,21 +112,19 @@ export class BegunGroups {
     const { boundaries, positions } = this.#model;
     const bytes = stateBytes(boundaries[boundary] ?? [], positions);
     const states: Reached['states'] = new Map();
-    const digests: Uint8Array[] = [];
     for (const chunk of chunks) {
       const state = await read(HEAD_BYTES + states.size * bytes, bytes);
       if (state === undefined) return undefined;
       states.set(chunk, state);
-      digests.push(await kernels.sha256(state));
     }
-    const digest = this.#digest(chunks, boundary, digests);
+    const digest = this.#digest(chunks, boundary, [...states.values()]);
     // Ignore a checkpoint for other chunks, or one torn by a power cut.
     return hex(digest) === hex(head.subarray(BOUNDARY_BYTES)) ? { boundary, states } : undefined;
   }
 
-  #digest(chunks: readonly number[], boundary: number, digests: readonly Uint8Array[]): Uint8Array {
+  #digest(chunks: readonly number[], boundary: number, states: readonly Uint8Array[]): Uint8Array {
     const name = new TextEncoder().encode(`${boundary}: ${chunks.join()}`);
-    return this.#ports.sha256(joinBytes([...digests, name]));
+    return this.#ports.sha256(joinBytes([...states.map(checksum), name]));
   }
 
   #key(group: number): string {

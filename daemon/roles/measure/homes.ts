@@ -27,10 +27,12 @@ import type { MeasuringPeer } from '../../core/schedule/measurement-events.ts';
 import type { LayerCost, Stage } from '../../core/schedule/stages.ts';
 import { byteSeconds } from '../../core/schedule/task-costs.ts';
 import type { ConnectedPeer, Kernels, Network, Source } from '../../ports/index.ts';
+import { Semaphore } from '../../util/semaphore.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import { FragmentDigests } from '../proof/fragment-digests.ts';
 import { isWorking, LOCAL_PEER, type Offer } from '../shared/offers.ts';
 import { Provenance } from '../shared/provenance.ts';
+import { SendOrder } from './measure-links.ts';
 
 interface HomesPorts {
   /** Undefined if this machine works alone. */
@@ -60,11 +62,17 @@ export class Homes {
   #window: WindowWork | undefined;
   readonly provenance: Provenance;
   #downloads: FileChains | undefined;
+  readonly sending: SendOrder;
+  /** Whether two passes may run at once (runs/lookahead.ts). They take turns at each machine's processor. */
+  overlapsPasses = false;
+  /** That of this machine. */
+  readonly processor = new Semaphore(1);
 
   constructor(ports: HomesPorts, report: Report, provenance = new Provenance()) {
     this.provenance = provenance;
     this.#ports = ports;
     this.#report = report;
+    this.sending = new SendOrder(ports.network);
   }
 
   /** The layers whose weights each machine has, or is about to get. */
@@ -109,6 +117,7 @@ export class Homes {
     this.#folder?.close(isSealed);
     this.#folder = undefined;
     this.#holds.clear();
+    this.sending.clear();
     this.#keptShare = 0;
   }
 

@@ -47,8 +47,18 @@ export class LayerFragments {
 
   /** The digests of a layer's fragments; undefined if the peer does not report what it has. */
   async of(peer: PeerId, layer: number, variant = 0): Promise<Uint8Array | undefined> {
-    const { chains, homes, variants } = this.#parts;
-    if (chains !== undefined) return await this.#reported(peer, layer, chains);
+    const { chains } = this.#parts;
+    return await (chains ? this.#reported(peer, layer, chains) : this.#hash(layer, variant));
+  }
+
+  /** Has the digests of a stage's first layer ready, so that the link is not idle when its turn begins. */
+  hashAhead({ from, variant = 0 }: StageLease): void {
+    // If an error matters, `of` hits it again.
+    this.#hash(from, variant).catch(() => undefined);
+  }
+
+  async #hash(layer: number, variant: number): Promise<Uint8Array | undefined> {
+    const { homes, variants } = this.#parts;
     const passed = variants[variant];
     if (passed === undefined) return undefined;
     const fragments = homes.fragmentsOf(passed.source);

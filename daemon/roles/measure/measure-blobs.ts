@@ -30,7 +30,7 @@ const INPUTS_CACHED = 8;
 
 export function measureBlobs(
   parts: MeasureBlobsParts,
-): BlobProvider & Pick<LayerFragments, 'allow'> {
+): BlobProvider & Pick<LayerFragments, 'allow' | 'hashAhead'> {
   const { of, network, embedding, input, kept, sourcesFor } = parts;
   const { model, calibration, variants } = of;
   const fragments = new LayerFragments({ ...of, ...parts });
@@ -57,6 +57,7 @@ export function measureBlobs(
   };
   return {
     allow: (lease) => fragments.allow(lease),
+    hashAhead: (lease) => fragments.hashAhead(lease),
     read: async ({ peer }, blob, ...part) => {
       const { chunks, reserve } = calibration;
       const { variant, chunk } = chunkOf(of, 'chunk' in blob ? blob.chunk : 0);

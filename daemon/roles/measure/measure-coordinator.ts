@@ -38,7 +38,7 @@ import type { Watched } from '../shared/watch.ts';
 import { HeldSums } from './held-sums.ts';
 import { measureBlobs } from './measure-blobs.ts';
 import { measureFaults } from './measure-faults.ts';
-import { FarLinks, noticeOf, SendOrder } from './measure-links.ts';
+import { FarLinks, noticeOf } from './measure-links.ts';
 import { endsWithHead, measureSnapshot } from './measure-snapshot.ts';
 import { OffloadedGroups } from './offloaded-groups.ts';
 import { type OwnStage, openOwnStage } from './own-stage.ts';
@@ -67,7 +67,6 @@ export class MeasureCoordinator {
   readonly #offloaded: OffloadedGroups | undefined;
   readonly #held: HeldSums | undefined;
   readonly #leases: PassLeases;
-  readonly #sending: SendOrder;
   readonly #busy = new TaskGroup((error) => this.stop.abort(error));
   readonly #given = new Map<number, Given>();
   readonly #links = new FarLinks();
@@ -89,7 +88,7 @@ export class MeasureCoordinator {
 
   constructor(of: Measuring, ports: MeasurePorts, context: MeasureContext, guests?: Guests) {
     const { run } = of;
-    const { network, clock } = ports;
+    const { network } = ports;
     const { homes } = context;
     const leases = new PassLeases(of, homes, ports.sha256);
     this.#of = of;
@@ -98,9 +97,8 @@ export class MeasureCoordinator {
     this.#leases = leases;
     this.#groups = leases.groups;
     this.#measurement = leases.measurement;
-    this.#sending = new SendOrder(network);
     const sums = {
-      ...{ ...of, ports, clock },
+      ...{ ...of, ports },
       leftOutOf: (at: number) =>
         at < this.#groups.length ? this.#leases.leftOutOf(at) : undefined,
       onPulled: (peer: PeerId, bytes: number) => {
@@ -124,7 +122,7 @@ export class MeasureCoordinator {
               ),
           })
         : undefined;
-    this.own = openOwnStage(of, ports);
+    this.own = openOwnStage(of, ports, homes.processor);
     const { stage, embedding, input, kept } = this.own;
     const served = { of, homes, leases, embedding, input, kept, stop: this.stop };
     this.#blobs =
@@ -329,9 +327,10 @@ export class MeasureCoordinator {
     this.#context.homes.provenance.notePass(peer);
     try {
       const { connected } = machine;
-      const isThere = this.#context.homes.holds.get(peer)?.has(request.from) || this.#of.chains;
-      if (connected && !isThere)
-        given.endTurn = await this.#sending.wait(connected, request, signal);
+      if (connected && !this.#of.chains && !request.outputs?.ids.length) {
+        this.#blobs?.hashAhead(request);
+        given.endTurn = await this.#context.homes.sending.wait(connected, request, signal);
+      }
       await machine.call(request, {
         signal,
         onPart: (report) => this.#reported(given, report),

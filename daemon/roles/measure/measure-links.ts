@@ -21,9 +21,14 @@ export class SendOrder {
     this.#network = network;
   }
 
+  /** The machines no longer have any weights. */
+  clear(): void {
+    this.#turns.clear();
+  }
+
   /** Resolves when the lease may be sent, with the function to call when its machine has the weights. */
   async wait(to: ConnectedPeer, lease: StageLease, signal: AbortSignal): Promise<() => void> {
-    const key = `${to.peer} ${lease.from} ${lease.to}`;
+    const key = `${to.peer} ${lease.from}`;
     const speeds = this.#network?.peers().map(({ link }) => link().toBytesPerSecond) ?? [];
     // A slow link leaves room for others.
     const share = Math.ceil((WHOLE_LINK * to.link().toBytesPerSecond) / Math.max(1, ...speeds));

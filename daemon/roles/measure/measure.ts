@@ -18,7 +18,7 @@ import {
   expertCounts,
 } from '../../core/importance/coverage.ts';
 import { toBinary32 } from '../../core/importance/fixed-point.ts';
-import { gramBytes } from '../../core/importance/gram.ts';
+import { gramBytes, withoutGram } from '../../core/importance/gram.ts';
 import {
   type ImportanceMatrix,
   type MatrixEntry,
@@ -43,6 +43,7 @@ import { reportCalibration } from '../inputs/open-calibration.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import { runFaults } from '../shared/faults.ts';
 import { addShares } from '../shared/machines.ts';
+import { RemoteGram } from '../shared/remote-gram.ts';
 import {
   dropChecked,
   findFinished,
@@ -160,16 +161,10 @@ export async function measure(opened: OpenedMeasurement): Promise<Measured> {
   });
   const fetching = await openFetching(request, prepared, ports, context);
   await offloading?.dropSums(prepared.id, (group) => fetching.store.drop(group));
-  const { source, calibration: options } = request;
+  const { source, calibration: options, stage = 'measure', keepsGramAtHomes } = request;
+  if (!keepsGramAtHomes) await fetching.store.dropAtHomes();
   const variants = [{ ...prepared, source }];
-  const of = {
-    ...prepared,
-    ...fetching,
-    stage: 'measure',
-    variants,
-    calibration,
-    options,
-  } as const;
+  const of = { ...prepared, ...fetching, stage, variants, calibration, options, keepsGramAtHomes };
   // The downloaded weights are in this run's folder.
   if (of.chains !== undefined && context.resumes) context.homes.open(of.run);
   context.progress.begin('measure', calibration.chunks.length * prepared.model.layers.length);
@@ -179,7 +174,8 @@ export async function measure(opened: OpenedMeasurement): Promise<Measured> {
   // Alone, this machine is never idle.
   const stopWriting = others > 0 ? writer?.writeEarly(sums, ports.clock) : undefined;
   const ran = await runPass(of, ports, context, guests).finally(stopWriting);
-  const matrix = await matrixOf(ran, of, { ...ports, writer }, noting).catch(
+  const { model, remote } = await findAtHomes(of, writer, opened);
+  const matrix = await matrixOf(ran, { ...of, model }, { ...ports, writer }, noting).catch(
     async (error: unknown) => {
       await ran.chains?.end(false);
       throw error;
@@ -200,8 +196,22 @@ export async function measure(opened: OpenedMeasurement): Promise<Measured> {
       if (await keep()) await prepared.files.drop();
     },
     forget: () => keep().then(() => prepared.files.drop()),
-    moments: await writer?.end(),
+    moments: await writer?.end(remote),
   };
+}
+
+/** @returns the model without the Gram matrices that have stayed at their homes, and the way to fetch those */
+async function findAtHomes(
+  { store, model, run }: Measuring,
+  writer: GramWriter | undefined,
+  { ports, context: { homes } }: OpenedMeasurement,
+): Promise<{ readonly model: MeasuredModel; readonly remote?: RemoteGram }> {
+  const atHomes = await store.listAtHomes();
+  if (atHomes.size === 0) return { model };
+  for (const [layer, { entries }] of atHomes) writer?.expect(layer, entries);
+  const statistics = model.statistics.map((own, at) => (atHomes.has(at) ? withoutGram(own) : own));
+  const parts = { ...ports, run: homes.open(run), provenance: homes.provenance };
+  return { model: { ...model, statistics }, remote: new RemoteGram(atHomes.values(), parts) };
 }
 
 async function guestsOf(

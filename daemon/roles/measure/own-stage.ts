@@ -7,6 +7,7 @@
 import type { WeightSource } from '../../core/plan/layer-source.ts';
 import type { WeightPiece } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
+import type { Semaphore } from '../../util/semaphore.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import { BlobStore } from './blob-store.ts';
 import { InputEmbeddings } from './input-embeddings.ts';
@@ -25,11 +26,11 @@ export interface OwnStage {
 // Embeddings are a small part of the work.
 const EMBEDDING_THREADS = 1;
 
-export function openOwnStage(of: Measuring, ports: MeasurePorts): OwnStage {
+export function openOwnStage(of: Measuring, ports: MeasurePorts, processor: Semaphore): OwnStage {
   const { embedding, variantOf, close: closeWeights } = openOwnWeights(of, ports);
   const kept = new BlobStore({ ...ports, memoryBytes: ports.offer.memoryBytes });
   const stage = new Stage(
-    { ...ports, kept, memoryBytes: ports.offer.memoryBytes },
+    { ...ports, kept, processor, memoryBytes: ports.offer.memoryBytes },
     { run: of.run, first: variantOf(), open: async ({ variant }) => variantOf(variant) },
   );
   const close = (): void => {

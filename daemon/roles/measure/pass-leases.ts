@@ -34,6 +34,9 @@ export interface Given {
   readonly sums: Promise<void>[];
 }
 
+// Of the passes that overlap, the one that the run needs first computes first.
+const RANKS: Readonly<Record<Measuring['stage'], number>> = { search: 0, measure: 1, score: 2 };
+
 export class PassLeases {
   readonly measurement: Measurement;
   /** The chunks of each group. */
@@ -45,10 +48,12 @@ export class PassLeases {
   /** Of each variant's description. */
   readonly #digests: readonly Uint8Array[];
   readonly #home: string;
+  readonly #rank: number | undefined;
 
   constructor(of: Measuring, homes: Homes, sha256: Sha256) {
     const { run, model, weights, calibration, variants, options, chains } = of;
     this.#of = of;
+    this.#rank = homes.overlapsPasses ? RANKS[of.stage] : undefined;
     this.#digests = variants.map(({ description }) => sha256(description));
     this.groups = variants.flatMap(() => groupSizes(calibration.chunks.length));
     const { from, to } = layerRange(of);
@@ -116,11 +121,11 @@ export class PassLeases {
     const isAlone = this.measurement.stages.some(({ peers }) => peers.join() === peer);
     // No stage waits for the very last lease. As one micro-batch it completes layer after layer, so that their
     // Gram matrices travel while it computes.
-    const isLast =
-      this.hasGram && (storesOutput || !leavesState) && group === this.groups.length - 1;
+    const sendsGram = this.hasGram && !this.#of.keepsGramAtHomes;
+    const isLast = sendsGram && (storesOutput || !leavesState) && group === this.groups.length - 1;
     const hint = isLast ? undefined : this.ubatchHint;
     return {
-      ...{ ...whole, from, to, collect, leavesState, leftOut, ubatchHint: hint },
+      ...{ ...whole, from, to, collect, leavesState, leftOut, ubatchHint: hint, rank: this.#rank },
       chunks: whole.chunks.filter((chunk) => !leftOut.includes(chunk)),
       waveChunks: this.#of.options.waveChunks ?? 0,
       keepsSums: isAlone && this.keepers.has(peer),

@@ -95,6 +95,10 @@ export interface MeasureRequest {
   readonly purpose: string;
   /** Whether the matrix contains the names of the user's texts. */
   readonly isNamed: boolean;
+  /** The stage of the run that it belongs to. Default: `measure`. */
+  readonly stage?: Measuring['stage'];
+  /** Whether Gram matrices stay where they were measured: the same homes must last until they are used. */
+  readonly keepsGramAtHomes?: boolean;
 }
 
 export interface MeasureContext {
@@ -143,7 +147,7 @@ export interface PassedModel extends Prepared {
 }
 
 /** One pass, ready to start. What it has of a model is that of its first variant. */
-export interface Measuring extends Prepared, Fetching {
+export interface Measuring extends Prepared, Fetching, Pick<MeasureRequest, 'keepsGramAtHomes'> {
   readonly stage: Exclude<HomeStage, 'quantize'>;
   /** Several if it scores files that have the same layers: all chunks pass each, in groups of their own. */
   readonly variants: readonly PassedModel[];

@@ -1,10 +1,45 @@
 /**
- * Serializes the registers at a layer boundary in wire order.
+ * Defines the input and output of a stage: its registers, and how those at a boundary are serialized.
  *
  *   registers of a boundary, (positions × width) each ──▶ one blob a chunk ──▶ registers
  *
  * binary32, little endian, register after register as the boundary lists them.
  */
+
+import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
+import type { ActivationRegister, Register } from '../../core/models/forward.ts';
+
+/** Reads and stores the activations of a lease. Registers are those of the boundary, in its order. */
+export interface StageIo {
+  readState(
+    boundary: number,
+    chunk: number,
+    into: readonly Float32Array[],
+    signal: AbortSignal,
+  ): Promise<void>;
+  /** Reads the inputs that a layer takes from the tokens themselves. */
+  readInputs(
+    layer: number,
+    chunk: number,
+    into: readonly Float32Array[],
+    signal: AbortSignal,
+  ): Promise<void>;
+  /** The registers are used again once this has resolved. */
+  keepState(boundary: number, chunk: number, from: readonly Float32Array[]): Promise<void>;
+  /**
+   * Called periodically between two layers with the registers of each chunk, if all have passed the layers
+   * before and their sums are stored: an interrupted lease can resume there.
+   */
+  reached(boundary: number, states: readonly (readonly Float32Array[])[]): Promise<void>;
+  /** Called when all weights are on this machine. */
+  prepared?(): void;
+  /** Called with the number of chunks that have passed one more layer, unless it only replays them. */
+  passed(chunks: number): void;
+  /** Allocates a layer's sums in a mapped file, where they do not count against the offered memory. */
+  pagedSums?: ((layer: number, bytes: number) => Promise<Uint8Array>) | undefined;
+  /** Stores a layer's sums over all chunks of the lease. */
+  keepSums(layer: number, sums: Uint8Array): Promise<void>;
+}
 
 /** The same memory as bytes. */
 export function bytesOfNumbers(numbers: Float32Array): Uint8Array {
@@ -31,4 +66,39 @@ export function gather(from: readonly Float32Array[]): Uint8Array {
     at += numbers.byteLength;
   }
   return blob;
+}
+
+/** Each layer has its own numbers under the same name. */
+export function inputName(layer: number, register: Register): Register {
+  return `${layer}/${register}`;
+}
+
+/** The inputs of a layer under their names in a micro-batch. */
+export function inputsOf({ layers }: MeasuredModel, index: number): ActivationRegister[] {
+  const inputs = layers[index]?.inputs ?? [];
+  return inputs.map(({ register, width }) => ({ register: inputName(index, register), width }));
+}
+
+/** All registers that a micro-batch has in memory on its way through these layers. */
+export function stageRegisters(
+  model: MeasuredModel,
+  indexes: readonly number[],
+): ActivationRegister[] {
+  const widths = new Map<Register, number>();
+  // Activations that only a later stage needs are read at one boundary and passed on at the other.
+  const [from = 0] = indexes;
+  const to = (indexes.at(-1) ?? 0) + 1;
+  for (const { register, width } of [
+    ...(model.boundaries[from] ?? []),
+    ...(model.boundaries[to] ?? []),
+  ]) {
+    widths.set(register, width);
+  }
+  for (const index of indexes) {
+    const { reads = [], leaves = [] } = model.layers[index] ?? {};
+    for (const { register, width } of [...reads, ...leaves, ...inputsOf(model, index)]) {
+      widths.set(register, width);
+    }
+  }
+  return [...widths].map(([register, width]) => ({ register, width }));
 }

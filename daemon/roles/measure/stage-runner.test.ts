@@ -7,8 +7,9 @@
 import { expect, test } from 'vitest';
 import { madeModel } from '../../../cluster-tests/forward/made-layers.ts';
 import type { LayerJob, LayerResult } from '../../ports/index.ts';
+import { Semaphore } from '../../util/semaphore.ts';
+import type { StageIo } from './stage-io.ts';
 import {
-  type StageIo,
   type StageResult,
   StageRunner,
   type StageRunnerParts,
@@ -25,16 +26,18 @@ class Stages {
   /** Every step that began, in order. */
   readonly begun: string[] = [];
 
-  constructor(held: readonly Step[], stepMs = 0) {
+  constructor(held: readonly Step[], stepMs = 0, processor = new Semaphore(1)) {
     this.#held = new Set(held);
     this.#runner = new StageRunner({
       ...{ model: madeModel, memoryBytes: 1 << 20, cacheBytes: 1 << 20, sourceBytes: () => 1 },
+      processor,
       clock: { now: () => stepMs * this.begun.length },
     } as unknown as StageRunnerParts);
   }
 
-  run(chunks: readonly number[]): Promise<StageResult> {
+  run(chunks: readonly number[], rank?: number): Promise<StageResult> {
     const task = {
+      rank,
       from: 0,
       to: 1,
       chunks,
@@ -147,6 +150,26 @@ test('two leases have a micro-batch each, and one of them a second', async () =>
     expect(fetched()).toBe(Math.min(6, done + 3));
     stages.end(stages.under[0] ?? '');
   }
+  await results;
+});
+
+test('of two passes on one machine, the later rank computes only while the other has nothing', async () => {
+  const processor = new Semaphore(1);
+  const first = new Stages(['fetch', 'compute'], 0, processor);
+  const later = new Stages(['compute'], 0, processor);
+  const results = Promise.all([first.run([0, 1], 0), later.run([0, 1], 1)]);
+  await expectUnder(later, 'compute 0');
+  first.end('fetch 0');
+  await expectUnder(first, 'fetch 1');
+  first.end('fetch 1');
+  later.end('compute 0');
+  for (const chunk of [0, 1]) {
+    await expectUnder(first, `compute ${chunk}`);
+    expect(later.under).toEqual([]);
+    first.end(`compute ${chunk}`);
+  }
+  await expectUnder(later, 'compute 1');
+  later.end('compute 1');
   await results;
 });
 

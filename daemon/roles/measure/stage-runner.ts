@@ -8,6 +8,7 @@
  * computes.
  */
 
+import { scratchBytesMost } from '../../core/estimate/layer-memory.ts';
 import { sumsBytes } from '../../core/importance/statistics.ts';
 import { countedOf, type MeasuredModel } from '../../core/models/forward/measured-model.ts';
 import type { ActivationRegister, Layer, Register, Statistic } from '../../core/models/forward.ts';
@@ -19,6 +20,8 @@ import type { Clock, LayerJob, PreparedLayer } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { Deferred } from '../../util/deferred.ts';
 import { Semaphore } from '../../util/semaphore.ts';
+import { Turn } from '../../util/turn.ts';
+import { inputName, inputsOf, type StageIo, stageRegisters } from './stage-io.ts';
 import {
   LEASES_AT_A_TIME,
   planUbatches,
@@ -38,6 +41,8 @@ export interface StageTask {
   readonly waveChunks: number;
   /** As in StageLease. Without it a micro-batch has all chunks if it can: only then `reached` is called. */
   readonly ubatchHint?: number | undefined;
+  /** As in StageLease. */
+  readonly rank?: number | undefined;
   /** Resolves when the weights of a layer are on this machine. */
   readonly layer: (index: number) => Promise<PreparedLayer>;
 }
@@ -50,38 +55,6 @@ export interface StageResult {
   readonly bad: readonly number[];
   /** Compute time, without waiting for activations or weights. */
   readonly computeMs: number;
-}
-
-/** Reads and stores the activations of a lease. Registers are those of the boundary, in its order. */
-export interface StageIo {
-  readState(
-    boundary: number,
-    chunk: number,
-    into: readonly Float32Array[],
-    signal: AbortSignal,
-  ): Promise<void>;
-  /** Reads the inputs that a layer takes from the tokens themselves. */
-  readInputs(
-    layer: number,
-    chunk: number,
-    into: readonly Float32Array[],
-    signal: AbortSignal,
-  ): Promise<void>;
-  /** The registers are used again once this has resolved. */
-  keepState(boundary: number, chunk: number, from: readonly Float32Array[]): Promise<void>;
-  /**
-   * Called periodically between two layers with the registers of each chunk, if all have passed the layers
-   * before and their sums are stored: an interrupted lease can resume there.
-   */
-  reached(boundary: number, states: readonly (readonly Float32Array[])[]): Promise<void>;
-  /** Called when all weights are on this machine. */
-  prepared?(): void;
-  /** Called with the number of chunks that have passed one more layer, unless it only replays them. */
-  passed(chunks: number): void;
-  /** Allocates a layer's sums in a mapped file, where they do not count against the offered memory. */
-  pagedSums?: ((layer: number, bytes: number) => Promise<Uint8Array>) | undefined;
-  /** Stores a layer's sums over all chunks of the lease. */
-  keepSums(layer: number, sums: Uint8Array): Promise<void>;
 }
 
 // The most time that an interruption costs, plus one layer.
@@ -103,9 +76,13 @@ export interface StageRunnerParts {
   readonly cacheBytes: number;
   readonly sourceBytes: (layer: number) => number;
   readonly clock: Pick<Clock, 'now'>;
+  readonly threads: number;
+  /** Passes that overlap take turns at it. */
+  readonly processor: Semaphore;
 }
 
 interface Stage extends StageTask {
+  /** Those whose weights have arrived. */
   readonly prepared: readonly PreparedLayer[];
   readonly registers: readonly ActivationRegister[];
   readonly plan: UbatchPlan;
@@ -138,6 +115,9 @@ export class StageRunner {
   readonly #parts: StageRunnerParts;
   readonly #prefix: ProbePrefix;
   readonly #computing = new Semaphore(1);
+  /** It is held for as long as a micro-batch is ready to compute. */
+  readonly #turn: Turn;
+  #readyUbatches = 0;
   /** Micro-batches in memory beyond the first of each lease. */
   #secondUbatches = 0;
   /** Leases that wait for space. */
@@ -149,6 +129,7 @@ export class StageRunner {
 
   constructor(parts: StageRunnerParts) {
     this.#parts = parts;
+    this.#turn = new Turn(parts.processor);
     this.#prefix = new ProbePrefix(parts.model, PREFIX_SHARE * parts.memoryBytes);
   }
 
@@ -216,20 +197,16 @@ export class StageRunner {
   }
 
   async #prepare(task: StageTask, io: StageIo, signal: AbortSignal): Promise<Stage> {
-    const { model } = this.#parts;
     const indexes = Array.from({ length: task.to - task.from }, (_, at) => task.from + at);
-    const prepared: PreparedLayer[] = [];
-    for (const index of indexes) {
-      signal.throwIfAborted();
-      // The weights keep arriving for the next lease, but this one must be able to stop.
-      const ready = new Deferred<PreparedLayer>(signal);
-      task.layer(index).then(ready.resolve, ready.reject);
-      // The next layer is asked for early, so that the link stays busy.
-      if (index + 1 < task.to) task.layer(index + 1).catch(() => undefined);
-      prepared.push(await ready.promise);
-    }
-    io.prepared?.();
-    const registers = stageRegisters(model, indexes);
+    const prepared = [await awaitLayer(task, task.from, signal)];
+    const arriving = (async () => {
+      for (const index of indexes.slice(1)) prepared.push(await awaitLayer(task, index, signal));
+      io.prepared?.();
+    })();
+    if (task.rank === undefined) await arriving;
+    // Two passes have enough work for a layer until the next one arrives. If that fails, `#runLayer` says so.
+    else arriving.catch(() => undefined);
+    const registers = stageRegisters(this.#parts.model, indexes);
     const plan = this.#plan(task, io, prepared, registers);
     if (this.#scratch.length < plan.scratchBytes) this.#scratch = new Uint8Array(plan.scratchBytes);
     const empty = { sums: new Map(), bad: new Set<number>(), ubatches: 0, computeMs: 0 };
@@ -242,23 +219,28 @@ export class StageRunner {
     prepared: readonly PreparedLayer[],
     registers: readonly ActivationRegister[],
   ): UbatchPlan {
-    const { model, memoryBytes, memoryBytesMax, cacheBytes, sourceBytes } = this.#parts;
+    const { model, memoryBytes, memoryBytesMax, cacheBytes, sourceBytes, threads } = this.#parts;
     const { positions } = model;
     const widths = registers.reduce((sum, { width }) => sum + width, 0);
     const inMemory = io.pagedSums ? [] : [...task.collect];
     const sums = inMemory.map((index) => sumsBytes(accumulatedIn(model, index)));
     let weights = 0;
     for (let index = task.from; index < task.to; index++) weights += sourceBytes(index);
+    const missing = model.layers.slice(task.from + prepared.length, task.to);
     return planUbatches({
       chunks: task.chunks.length,
       positions,
       stateBytes: positions * widths * Float32Array.BYTES_PER_ELEMENT,
       scratchBytes: (chunks) =>
-        Math.max(...prepared.map((each) => each.scratchBytes(chunks, positions))),
+        Math.max(
+          ...prepared.map((each) => each.scratchBytes(chunks, positions)),
+          ...missing.map((layer) => scratchBytesMost(layer, { chunks, positions, threads })),
+        ),
       sumsBytesLargest: Math.max(0, ...sums),
       sumsBytes: sums.reduce((sum, bytes) => sum + bytes, 0),
-      memoryBytes,
-      memoryBytesMax,
+      memoryBytes: task.rank === undefined ? memoryBytes : memoryBytes / 2,
+      memoryBytesMax: memoryBytesMax ?? memoryBytes,
+      spareBytes: Math.min((memoryBytesMax ?? memoryBytes) - memoryBytes, cacheBytes - weights),
       // Each micro-batch reads the weights that memory does not hold.
       hint: weights > cacheBytes ? undefined : task.ubatchHint,
       ubatchChunksMax: task.waveChunks === 0 ? task.chunks.length : task.waveChunks,
@@ -276,8 +258,7 @@ export class StageRunner {
     );
     const ubatch = { chunks, state };
     const cut = model.boundaries[from] ?? [];
-    const waiting = chunks.entries();
-    const lane = async (): Promise<void> => {
+    const lane = async (waiting: Iterable<[number, number]>): Promise<void> => {
       for (const [at, chunk] of waiting) {
         await io.readState(from, chunk, this.#views(ubatch, cut, at), signal);
         for (let index = from; index < to; index++) {
@@ -287,7 +268,11 @@ export class StageRunner {
         }
       }
     };
-    await Promise.all(Array.from({ length: CHUNKS_AT_A_TIME }, lane));
+    // A request waits while its chunk is computed, and takes one of the few streams to that machine.
+    const all = [...chunks.entries()];
+    await lane(all.slice(0, 1));
+    const rest = all.slice(1).values();
+    await Promise.all(Array.from({ length: CHUNKS_AT_A_TIME }, () => lane(rest)));
     return ubatch;
   }
 
@@ -329,6 +314,7 @@ export class StageRunner {
     const { clock, model } = this.#parts;
     const statesAt = (boundary: number): Float32Array[][] =>
       ubatch.chunks.map((_, at) => this.#views(ubatch, model.boundaries[boundary] ?? [], at));
+    this.#readyUbatches++;
     // Earlier chunks go first. Leases that took turns would end together, and leave the machine idle.
     const stopComputing = await this.#computing.take(1, ubatch.chunks[0]);
     let reachedMs = clock.now();
@@ -351,6 +337,7 @@ export class StageRunner {
         reachedMs = clock.now();
       }
     } finally {
+      if (--this.#readyUbatches === 0) this.#turn.leave();
       stopComputing();
     }
   }
@@ -369,14 +356,15 @@ export class StageRunner {
   async #runLayer(stage: Stage, ubatch: Ubatch, index: number): Promise<void> {
     const { model, clock } = this.#parts;
     const layer = model.layers[index];
-    const prepared = stage.prepared[index - stage.from];
-    assert(layer !== undefined && prepared !== undefined, `layer ${index} is prepared`);
+    assert(layer !== undefined, `the model has a layer ${index}`);
+    const prepared = stage.prepared[index - stage.from] ?? (await this.#awaitWeights(stage, index));
     const account = stage.collect.has(index) ? await this.#account(stage, layer, index) : undefined;
     const { sliceChunks } = stage.plan;
     const isCounted = account !== undefined || !hasLayerResults(model);
     const sums = account === undefined || isListing(model, index) ? {} : { sums: account.own };
     for (let at = 0; at < ubatch.chunks.length; at += sliceChunks) {
       const chunks = Math.min(sliceChunks, ubatch.chunks.length - at);
+      await this.#takeTurn(stage);
       const job = this.#job(layer, index, ubatch, at, chunks);
       const startMs = clock.now();
       const { bad } = await prepared.run({ ...job, ...sums }, stage.signal);
@@ -387,6 +375,15 @@ export class StageRunner {
       if (isCounted) stage.io.passed(chunks);
     }
     if (account) this.#list(ubatch, index, account.own);
+  }
+
+  #awaitWeights(stage: Stage, index: number): Promise<PreparedLayer> {
+    this.#turn.leave();
+    return awaitLayer(stage, index, stage.signal);
+  }
+
+  async #takeTurn({ rank, signal }: Stage): Promise<void> {
+    if (rank !== undefined) await this.#turn.take(rank, signal);
   }
 
   #list(ubatch: Ubatch, index: number, sums: Uint8Array): void {
@@ -434,6 +431,16 @@ export class StageRunner {
   }
 }
 
+/** The weights keep arriving for the next lease, but this one must be able to stop. */
+function awaitLayer(task: StageTask, index: number, signal: AbortSignal): Promise<PreparedLayer> {
+  signal.throwIfAborted();
+  const ready = new Deferred<PreparedLayer>(signal);
+  task.layer(index).then(ready.resolve, ready.reject);
+  // The next layer is asked for early, so that the link stays busy.
+  if (index + 1 < task.to) task.layer(index + 1).catch(() => undefined);
+  return ready.promise;
+}
+
 function isListing({ listed, layers }: MeasuredModel, index: number): boolean {
   return listed !== undefined && index === layers.length - 1;
 }
@@ -459,39 +466,4 @@ async function keepLayer(stage: Stage, index: number): Promise<void> {
 
 async function keepAll(stage: Stage): Promise<void> {
   for (const index of [...stage.sums.keys()].sort((a, b) => a - b)) await keepLayer(stage, index);
-}
-
-/** Each layer has its own numbers under the same name. */
-function inputName(layer: number, register: Register): Register {
-  return `${layer}/${register}`;
-}
-
-/** The inputs of a layer under their names in a micro-batch. */
-function inputsOf({ layers }: MeasuredModel, index: number): ActivationRegister[] {
-  const inputs = layers[index]?.inputs ?? [];
-  return inputs.map(({ register, width }) => ({ register: inputName(index, register), width }));
-}
-
-/** All registers that a micro-batch has in memory on its way through these layers. */
-export function stageRegisters(
-  model: MeasuredModel,
-  indexes: readonly number[],
-): ActivationRegister[] {
-  const widths = new Map<Register, number>();
-  // Activations that only a later stage needs are read at one boundary and passed on at the other.
-  const [from = 0] = indexes;
-  const to = (indexes.at(-1) ?? 0) + 1;
-  for (const { register, width } of [
-    ...(model.boundaries[from] ?? []),
-    ...(model.boundaries[to] ?? []),
-  ]) {
-    widths.set(register, width);
-  }
-  for (const index of indexes) {
-    const { reads = [], leaves = [] } = model.layers[index] ?? {};
-    for (const { register, width } of [...reads, ...leaves, ...inputsOf(model, index)]) {
-      widths.set(register, width);
-    }
-  }
-  return [...widths].map(([register, width]) => ({ register, width }));
 }

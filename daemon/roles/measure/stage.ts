@@ -27,6 +27,7 @@ import type { Pass } from '../../core/score/passes.ts';
 import type {
   Clock,
   ForwardKernels,
+  Kernels,
   Links,
   PreparedLayer,
   RopeAngles,
@@ -34,18 +35,22 @@ import type {
   Work,
 } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
+import type { Semaphore } from '../../util/semaphore.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import type { BlobStore, KeptBlob } from './blob-store.ts';
 import { BegunGroups, type BegunPorts } from './group-checkpoints.ts';
 import type { InputEmbeddings } from './input-embeddings.ts';
-import { bytesOfNumbers, gather, scatter } from './stage-io.ts';
-import { type StageIo, StageRunner } from './stage-runner.ts';
+import { bytesOfNumbers, gather, type StageIo, scatter } from './stage-io.ts';
+import { StageRunner } from './stage-runner.ts';
 
 export interface StagePorts extends BegunPorts {
   /** Undefined if this machine measures alone. */
   readonly network: Links | undefined;
   readonly clock: Clock;
   readonly kept: BlobStore;
+  readonly kernels: Pick<Kernels, 'sha256'>;
+  /** Passes that overlap take turns at it. */
+  readonly processor: Semaphore;
   readonly openForward: () => ForwardKernels;
   /** Memory for micro-batches, scratch and sums. */
   readonly memoryBytes: number;
@@ -127,7 +132,13 @@ export class Stage {
     const weights = Promise.resolve(new StageWeights(of.first, this.#kernels));
     this.#variants.set(index, { weights, leases: 0 });
     this.begun = new BegunGroups(of.run, model, ports);
-    this.#runner = new StageRunner({ ...ports, model, sourceBytes: (layer) => sizes[layer] ?? 0 });
+    const sourceBytes = (layer: number): number => sizes[layer] ?? 0;
+    this.#runner = new StageRunner({
+      ...ports,
+      model,
+      sourceBytes,
+      threads: this.#kernels.threads,
+    });
   }
 
   close(): void {

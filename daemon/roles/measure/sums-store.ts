@@ -8,17 +8,20 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
+import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
 import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
+import { checkFinishedSums, readGramEntries } from '../../core/importance/finished-sums.ts';
 import { type GroupSet, groupCount, groupSet, groupsOf } from '../../core/importance/group-set.ts';
 import { type LayerSums, mergeSums } from '../../core/importance/partial-sums.ts';
-import { checkSums, sumsBytes } from '../../core/importance/statistics.ts';
+import { checkSums, gramOffset, sumsBytes } from '../../core/importance/statistics.ts';
 import type { Statistic } from '../../core/models/forward.ts';
 import { SUMS_FILES_MAX } from '../../core/run/disk-use.ts';
 import type { DurableFiles } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { Mutex } from '../../util/mutex.ts';
 import { addChecksum, checkedBody, statedChecksum } from '../shared/checksummed.ts';
+import type { GramAtHome } from '../shared/remote-gram.ts';
 
 /** Gram matrices take seconds to hash, so not on the event loop. */
 type Sha256 = (bytes: Uint8Array) => Uint8Array | Promise<Uint8Array>;
@@ -34,7 +37,11 @@ interface Header {
   readonly groups: readonly number[];
   /** Chunks of those groups that the sums leave out. */
   readonly leftOut: readonly number[];
+  /** Set if the layer is complete and this machine keeps its Gram matrices: see finished-sums.ts. */
+  readonly home?: PeerId | undefined;
 }
+
+type IsValid = (group: number, leftOut: readonly number[]) => boolean;
 
 const LENGTH_BYTES = 4;
 // Enough to list a million groups.
@@ -106,13 +113,11 @@ export class SumsStore {
    * Stores a file of another machine's store, in place of those with fewer of its groups.
    * @returns false if the file is damaged, or `isValid` refuses one of its groups
    */
-  adopt(
-    file: Uint8Array,
-    isValid: (group: number, leftOut: readonly number[]) => boolean,
-  ): Promise<boolean> {
+  adopt(file: Uint8Array, isValid: IsValid): Promise<boolean> {
     return this.#turn.run(async () => {
       const stored = await this.#checked(statedChecksum(file), file);
-      if (!stored?.groups.every((group) => isValid(group, leftOutOf(group, stored)))) return false;
+      if (stored === undefined || stored.home !== undefined || !hasValidGroups(stored, isValid))
+        return false;
       const { layer, groups, name } = stored;
       if (groups.every((group) => this.has(layer, group))) return true;
       // A file has one group, or all groups up to some: so the others lie within this one.
@@ -121,6 +126,35 @@ export class SumsStore {
       this.#stored.push(stored);
       for (const each of replaced) await this.#remove(each);
       return true;
+    });
+  }
+
+  /** Stores a complete layer whose Gram matrices stay at its home, unless `isValid` refuses one of its groups. */
+  putFinished(header: Header, bytes: Uint8Array, isValid: IsValid): Promise<void> {
+    return this.#turn.run(async () => {
+      checkFinishedSums(this.#statistics[header.layer] ?? [], bytes);
+      if (!hasValidGroups(header, isValid)) return;
+      for (const each of this.#inOrder(header.layer)) await this.#remove(each);
+      await this.#write(header, bytes);
+    });
+  }
+
+  /** The Gram matrices that are at their homes, by layer. */
+  async listAtHomes(): Promise<Map<number, GramAtHome>> {
+    const found = new Map<number, GramAtHome>();
+    for (const stored of this.#stored) {
+      const { layer, home } = stored;
+      if (home === undefined) continue;
+      const entries = readGramEntries(this.#statistics[layer] ?? [], await this.#readBytes(stored));
+      found.set(layer, { home, entries });
+    }
+    return found;
+  }
+
+  /** Deletes those layers, so that they are measured again. */
+  dropAtHomes(): Promise<void> {
+    return this.#turn.run(async () => {
+      for (const stored of this.#stored.filter(({ home }) => home)) await this.#remove(stored);
     });
   }
 
@@ -185,15 +219,16 @@ export class SumsStore {
     });
   }
 
-  /** The sums of a layer over these groups, which are all stored. */
+  /** The sums of a layer over these groups, which are all stored; without Gram matrices that are at its home. */
   sums(layer: number, wanted: GroupSet): Promise<Uint8Array> {
     return this.#turn.run(async () => {
-      const { bytes, groups } = await this.#sum(layer, this.#inOrder(layer));
+      const parts = this.#inOrder(layer);
+      const { bytes, groups } = await this.#sum(layer, parts);
       assert(
         groupCount(groups) === groupCount(wanted),
         `layer ${layer} has the sums of all groups`,
       );
-      return bytes;
+      return parts[0]?.home ? bytes.subarray(0, gramOffset(this.#statistics[layer] ?? [])) : bytes;
     });
   }
 
@@ -215,11 +250,10 @@ export class SumsStore {
     let whole: LayerSums | undefined;
     for (const stored of parts) {
       const part = { layer, groups: groupSet(stored.groups), bytes: await this.#readBytes(stored) };
-      // The copy is aligned.
-      whole = whole
-        ? mergeSums(statistics, whole, part)
-        : { ...part, bytes: new Uint8Array(part.bytes) };
+      whole = whole ? mergeSums(statistics, whole, part) : part;
     }
+    // A copy is aligned, and so is the result of merging.
+    if (whole && parts.length === 1) return { ...whole, bytes: new Uint8Array(whole.bytes) };
     return whole ?? { layer, groups: [], bytes: new Uint8Array(sumsBytes(statistics)) };
   }
 
@@ -227,7 +261,7 @@ export class SumsStore {
     const header = new TextEncoder().encode(JSON.stringify(parts));
     const length = new Uint8Array(LENGTH_BYTES);
     new DataView(length.buffer).setUint32(0, header.length, true);
-    const file = await addChecksum([length, header, bytes], this.#sha256);
+    const file = addChecksum([length, header, bytes]);
     const name = statedChecksum(file);
     await this.#files.write(name, file);
     this.#stored.push({ ...parts, name, bytes: file.length });
@@ -250,15 +284,16 @@ export class SumsStore {
   async #checked(name: string, file: Uint8Array | undefined): Promise<Stored | undefined> {
     const read = await this.#parse(name, file);
     if (file === undefined || read === undefined) return undefined;
-    const { layer, groups, leftOut } = read.header;
+    const { layer, groups, leftOut, home } = read.header;
     const statistics = this.#statistics[layer];
     if (statistics === undefined) return undefined;
     try {
-      checkSums(statistics, read.bytes);
+      if (home === undefined) checkSums(statistics, read.bytes);
+      else checkFinishedSums(statistics, read.bytes);
     } catch {
       return undefined;
     }
-    return { name, layer, groups, leftOut, bytes: file.length };
+    return { name, layer, groups, leftOut, home, bytes: file.length };
   }
 
   async #parse(
@@ -274,6 +309,10 @@ export class SumsStore {
     const header: Header = JSON.parse(new TextDecoder().decode(body.subarray(LENGTH_BYTES, end)));
     return { header, bytes: body.subarray(end) };
   }
+}
+
+function hasValidGroups(header: Header, isValid: IsValid): boolean {
+  return header.groups.every((group) => isValid(group, leftOutOf(group, header)));
 }
 
 export function leftOutOf(group: number, { leftOut }: Pick<Header, 'leftOut'>): number[] {

@@ -27,6 +27,8 @@ export interface UbatchSizes {
   readonly memoryBytesMax?: number | undefined;
   /** The chunks of a micro-batch, if the memory allows; otherwise it has as many as possible. */
   readonly hint?: number | undefined;
+  /** What such micro-batches may take besides: they need the sums of all layers at once. Default: nothing. */
+  readonly spareBytes?: number;
   /** The most chunks of a micro-batch. */
   readonly ubatchChunksMax: number;
 }
@@ -47,7 +49,7 @@ const SLICE_TOKENS = 4096;
 /** @throws FaultError notEnoughMemory */
 export function planUbatches(offered: UbatchSizes): UbatchPlan {
   const sizes = { ...offered, memoryBytes: memoryLimit(offered) };
-  const { chunks, positions, hint, ubatchChunksMax, memoryBytes } = sizes;
+  const { chunks, positions, hint, ubatchChunksMax, memoryBytes, spareBytes = 0 } = sizes;
   const sliceMax = Math.max(
     1,
     Math.min(chunks, ubatchChunksMax, Math.ceil(SLICE_TOKENS / positions)),
@@ -57,7 +59,7 @@ export function planUbatches(offered: UbatchSizes): UbatchPlan {
     return { waveChunks: ubatch, sliceChunks: slice, scratchBytes: sizes.scratchBytes(slice) };
   };
   const hinted = Math.min(hint ?? 0, sliceMax);
-  if (hinted > 0 && neededBytes(sizes, hinted, hinted) <= memoryBytes)
+  if (hinted > 0 && neededBytes(sizes, hinted, hinted) <= memoryBytes + spareBytes)
     return planOf(hinted, hinted);
   for (let slice = sliceMax; slice >= 1; slice--) {
     const fits = [ubatchMax, slice].some((each) => neededBytes(sizes, each, slice) <= memoryBytes);

@@ -26,7 +26,7 @@ export interface CoordinatorParts extends Watched {
   readonly plan: Plan;
   readonly source: Pick<Source, 'read'>;
   /** Needed if extents are refined. */
-  readonly moments?: Pick<GramStore, 'cache' | 'read'>;
+  readonly moments?: Omit<GramStore, 'entries' | 'forget'>;
   readonly offer: Offer;
   readonly runner: TaskRunner;
   readonly kernels: Pick<Kernels, 'sha256'>;

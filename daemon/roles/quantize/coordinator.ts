@@ -111,6 +111,7 @@ export class Coordinator {
       ...parts,
       ...repeats,
       machines: this.#machines,
+      hasRemoteGram: (task) => this.#leases.hasRemoteGram(task),
       make: (peer, task, signal, use) =>
         this.#make(peer, task, [...this.#task(task).extents.keys()], signal, use),
       onLost: (output, extents) => this.#feed({ kind: 'extents-lost', output, extents }),
@@ -275,6 +276,7 @@ export class Coordinator {
     const machine = this.#machines.here.get(peer);
     this.#machines.share(peer).leases++;
     const lease = await this.#leases.leaseFor(peer, task, extents);
+    if (lease.moments) await this.#leases.provideGram(peer, task, signal);
     await machine?.call(lease, {
       signal,
       use: (answer) => {

@@ -53,6 +53,7 @@ interface RepeatPorts extends RecheckOptions {
   readonly assemblers: readonly OutputAssembler[];
   readonly machines: Machines<Lease, unknown>;
   readonly provenance: Provenance;
+  readonly hasRemoteGram: (task: number) => boolean;
   readonly make: (
     peer: PeerId,
     task: number,
@@ -131,7 +132,10 @@ export class Rechecks {
   }
 
   async #check(task: number, first: Signed): Promise<void> {
-    const producers = [...this.#ports.machines.here.keys()].filter((peer) => peer !== first.peer);
+    const { machines, hasRemoteGram } = this.#ports;
+    // Another worker would get the Gram matrices through this machine, which takes twice as long.
+    const candidates = hasRemoteGram(task) ? [] : [...machines.here.keys()];
+    const producers = candidates.filter((peer) => peer !== first.peer);
     const second = producers[Math.floor(this.#ports.draw() * producers.length)];
     let other = second === undefined ? undefined : await this.#ask(second, task);
     if (first.peer !== LOCAL_PEER) other ??= await this.#ask(LOCAL_PEER, task);

@@ -52,6 +52,24 @@ export class TaskLeases implements BlobProvider {
     return keepers?.has(peer) ? { ...lease, keep: keptExtents(plan, index, extents) } : lease;
   }
 
+  /** Whether another machine than this one keeps the task's Gram matrices. */
+  hasRemoteGram(index: number): boolean {
+    return this.#gramOf(index).some((digest) => this.#parts.moments?.homeOf(digest));
+  }
+
+  /** Brings the task's Gram matrices to this machine, unless `peer` is their home. @throws LostGram */
+  async provideGram(peer: PeerId, index: number, signal: AbortSignal): Promise<void> {
+    const { moments } = this.#parts;
+    for (const digest of this.#gramOf(index)) {
+      if (moments?.homeOf(digest) !== peer) await moments?.fetch(digest, signal);
+    }
+  }
+
+  #gramOf(index: number): string[] {
+    const { moments, headGram } = this.#parts.plan.tasks[index] ?? {};
+    return [moments, headGram].flatMap((gram) => (gram ? hex(gram.digest) : []));
+  }
+
   async read(
     _: unknown,
     blob: BlobName,

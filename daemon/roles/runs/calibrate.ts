@@ -24,8 +24,9 @@ export async function beginCalibration(run: CalibrationInputs): Promise<OpenCali
   const { request, calibration } = spec;
   assert(request.kind === 'quantize' && !!calibration && !!text, 'the run calibrates');
   const digests = await run.digests();
+  const wanted = measureRequestOf({ ...request, calibration }, text, described, digests, source);
   const opened = await openMeasurement(
-    measureRequestOf({ ...request, calibration }, text, described, digests, source),
+    { ...wanted, keepsGramAtHomes: spec.keepsGramAtHomes && !homes.provenance.hasLostGram },
     { ...ports, network: ports.network() },
     { report, progress, drain, homes, resumes: spec.sizes.length === 0 },
   );

@@ -4,6 +4,11 @@
  *   choose types ──▶ for each window: calibrate, quantize ──▶ seal ──▶ score
  *
  * Methods 1 and 2 need the whole imatrix to choose types, so they calibrate, choose, and then quantize.
+ * With later methods in a single window, a cluster also has a second pass running, for machines that would wait:
+ *
+ *   choose types ─────────────┬─▶ quantize ──▶ seal ─┬─▶ score
+ *   calibrate ────────────────┘                      │
+ *                the source's pass of the score ─────┘
  */
 
 import type { Report } from '../../../proto/events/events.ts';
@@ -30,6 +35,7 @@ import { openDrafts } from './drafts.ts';
 import { reportPlan } from './estimate.ts';
 import { forecast } from './forecast.ts';
 import type { Imatrix } from './imatrix/run-imatrix.ts';
+import { Lookahead } from './lookahead.ts';
 import { makeImatrix } from './make-imatrix.ts';
 import { openRun, type Run } from './open-run.ts';
 import { findDestination } from './output-paths.ts';
@@ -37,7 +43,7 @@ import { planBlocks } from './plan-blocks.ts';
 import { preflight } from './preflight.ts';
 import { recommend, scoreOutputs } from './recommend.ts';
 import type { RunPorts } from './run-ports.ts';
-import { referenceTasks } from './score-stage.ts';
+import { referenceTasks, runReference } from './score-stage.ts';
 import { openFinalOutputs, type RunResult, seal } from './seal.ts';
 import { beginSearch, chooseTypes, fetchForSearch } from './search/search-mixes.ts';
 import { beginShortPass } from './search/short-pass.ts';
@@ -78,9 +84,30 @@ export async function runCommand(
 /** @param onPlanned called before the first block of a final output is written */
 export async function makeOutputs(run: Run, onPlanned?: () => Promise<void>): Promise<RunResult> {
   await preflight(run);
-  const { outputs, imatrix, calibrators } = run.spec.searchesFirst
-    ? await chooseThenCalibrate(run)
-    : await calibrateThenChoose(run);
+  const lookahead = new Lookahead(run);
+  try {
+    const chosen = run.spec.searchesFirst
+      ? await chooseThenCalibrate(run, lookahead)
+      : await calibrateThenChoose(run);
+    const result = await quantize(run, chosen, onPlanned);
+    await chosen.joinReference?.();
+    return result;
+  } finally {
+    await lookahead.stop();
+  }
+}
+
+interface Chosen extends Required<Pick<RunResult, 'imatrix' | 'calibrators'>> {
+  readonly outputs: Outputs;
+  /** Set if the source's pass of the score has begun. */
+  readonly joinReference?: (() => Promise<void>) | undefined;
+}
+
+async function quantize(
+  run: Run,
+  { outputs, imatrix, calibrators }: Chosen,
+  onPlanned: (() => Promise<void>) | undefined,
+): Promise<RunResult> {
   const blocks = await planBlocks(run, outputs, imatrix);
   await onPlanned?.();
   const open = await openFinalOutputs(run, blocks, imatrix);
@@ -93,19 +120,32 @@ export async function makeOutputs(run: Run, onPlanned?: () => Promise<void>): Pr
 }
 
 /** `--best` knows its types before it calibrates, so it quantizes each window at once. */
-async function chooseThenCalibrate(run: Run) {
-  run.homes.planFor(await forecast(run, run.spec.passes));
+async function chooseThenCalibrate(run: Run, lookahead: Lookahead): Promise<Chosen> {
+  const { spec, homes, windows } = run;
+  homes.planFor(await forecast(run, spec.passes));
   const probes = await fetchForSearch(run);
   const shortPass = await beginShortPass(run, (await beginSearch(run)).shortPass);
+  const overlaps = isSingle(windows) && homes.isShared;
+  const joinCalibration = overlaps ? lookahead.start(calibrateAll) : undefined;
   const importance = await shortPass.estimateImportance(await calibrate(shortPass, probes));
   const outputs = await chooseTypes(run, importance);
+  const joinReference = overlaps ? lookahead.start(runReference) : undefined;
+  const { calibrator, measured } = await (joinCalibration?.() ?? calibrateAll(run, outputs));
+  const imatrix = await saveImatrix(run, measured);
+  return { outputs, imatrix, calibrators: [shortPass.calibrator, calibrator], joinReference };
+}
+
+/** @param outputs are quantized meanwhile, if the run has several windows */
+async function calibrateAll(run: Run, outputs?: Outputs) {
   const calibration = await beginCalibration(run);
-  const imatrix = await saveImatrix(run, await calibrateAndQuantize(run, calibration, outputs));
-  return { outputs, imatrix, calibrators: [shortPass.calibrator, calibration.calibrator] };
+  const measured = outputs
+    ? await calibrateAndQuantize(run, calibration, outputs)
+    : await calibrate(calibration, []);
+  return { calibrator: calibration.calibrator, measured };
 }
 
 /** All other runs calibrate if they have a text, and then search if they have sizes. */
-async function calibrateThenChoose(run: Run) {
+async function calibrateThenChoose(run: Run): Promise<Chosen> {
   const { spec, homes } = run;
   const searches = spec.expected.search !== undefined;
   const probes = searches ? await fetchForSearch(run) : [];

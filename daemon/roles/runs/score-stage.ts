@@ -1,6 +1,7 @@
 /** The last stage: compares a run's files with its source, for `--best` and for a release. */
 
 import type { CheckedScore } from '../../../proto/events/score.ts';
+import { FaultError } from '../../../proto/fault.ts';
 import { scoredChunks } from '../../core/run/passes.ts';
 import {
   readModelInfo,
@@ -10,7 +11,7 @@ import {
   scoreFiles,
 } from '../score/score-files.ts';
 import { Progress } from '../shared/progress.ts';
-import type { WindowTask } from '../windows/sweep.ts';
+import { runTasks, type WindowTask } from '../windows/sweep.ts';
 import type { PassInputs } from './open-run.ts';
 
 /** @throws FaultError if the model or a file cannot be scored, or the run cannot finish */
@@ -36,8 +37,24 @@ export async function scoreRunFiles(
 
 /** A stream runs the score's pass through the source early, which saves a download. */
 export async function referenceTasks(run: PassInputs): Promise<WindowTask[]> {
-  const { spec, windows, ports } = run;
-  if (spec.scoreChunks === undefined || !windows.deletesFiles) return [];
+  return run.windows.deletesFiles ? await planReference(run) : [];
+}
+
+/** Runs that pass in a single window, for machines that would be idle otherwise. */
+export async function runReference(run: PassInputs): Promise<void> {
+  // Outputs that stay on other machines may get no score.
+  if (run.spec.keepsOutputsRemote) return;
+  try {
+    await runTasks(run, await planReference(run));
+  } catch (error) {
+    // The score will meet the same fault, and report it.
+    if (!(error instanceof FaultError)) throw error;
+  }
+}
+
+async function planReference(run: PassInputs): Promise<WindowTask[]> {
+  const { spec, ports } = run;
+  if (spec.scoreChunks === undefined) return [];
   return await referenceAhead(run, scoreOptions(run), { ...ports, network: ports.network() }, run);
 }
 

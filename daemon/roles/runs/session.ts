@@ -1,4 +1,4 @@
-/** Keeps the source and the machines of a run open, and restarts the run if a machine has miscomputed its layers. */
+/** Keeps the source and the machines of a run open, and restarts the run if a machine has miscomputed its layers or lost their results. */
 
 import type { OutputsRequest } from '../../core/run/outputs.ts';
 import type { Source } from '../../ports/index.ts';
@@ -6,7 +6,7 @@ import { type DescribedSource, describeSource } from '../inputs/describe-source.
 import { reportRepository } from '../inputs/fetch-source.ts';
 import { Homes } from '../measure/homes.ts';
 import { Progress } from '../shared/progress.ts';
-import { Provenance, TaintedPasses } from '../shared/provenance.ts';
+import { Provenance, Restart } from '../shared/provenance.ts';
 import type { Execution, RunContext, RunPorts } from './run-ports.ts';
 
 export interface Session extends RunContext {
@@ -63,7 +63,7 @@ type Outcome<Result> =
   | { readonly kind: 'done'; readonly result: Result }
   | { readonly kind: 'restart'; readonly reason: string };
 
-/** Runs the stages once. Before a restart, it deletes all results of their passes. */
+/** Runs the stages once. Before a restart, it deletes the results of tainted passes. */
 export async function attempt<Result>(
   homes: Homes,
   runStages: () => Promise<Result>,
@@ -71,7 +71,7 @@ export async function attempt<Result>(
   try {
     return { kind: 'done', result: await runStages() };
   } catch (error) {
-    if (error instanceof TaintedPasses) return { kind: 'restart', reason: error.message };
+    if (error instanceof Restart) return { kind: 'restart', reason: error.message };
     throw error;
   } finally {
     await homes.end(homes.provenance.hasTaintedPasses);

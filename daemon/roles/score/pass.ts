@@ -100,8 +100,9 @@ export async function createScoringTask(
     readsSource: true,
     needs: (window) => windowed.needs(window) && !isListed(measuring),
     run: async (window) => {
+      const isReported = window === ALL_LAYERS && !isListed(measuring);
       const result = await windowed.run(window);
-      if (window === ALL_LAYERS) for (const event of sharesEvents([result])) context.report(event);
+      if (isReported) for (const event of sharesEvents([result])) context.report(event);
       if (window.to < pass.model.layers.length) await windowed.advance(window);
       else await windowed.drop();
     },

@@ -1,14 +1,15 @@
-/** The format of every stored intermediate result: the SHA-256 of a body, then the body. */
+/** The format of every stored intermediate result: the checksum of a body, then the body. */
 
 import { hex, joinBytes } from '../../../proto/encoding/bytes.ts';
 import { DIGEST_BYTES } from '../../../proto/peer/peer-messages.ts';
+import { checksum } from '../../util/checksum.ts';
 
 type Hash = (bytes: Uint8Array) => Promise<Uint8Array> | Uint8Array;
 
 /** @param parts of the body, which is copied only once */
-export async function addChecksum(parts: readonly Uint8Array[], sha256: Hash): Promise<Uint8Array> {
+export function addChecksum(parts: readonly Uint8Array[]): Uint8Array {
   const file = joinBytes([new Uint8Array(DIGEST_BYTES), ...parts]);
-  file.set(await sha256(file.subarray(DIGEST_BYTES)));
+  file.set(checksum(file.subarray(DIGEST_BYTES)));
   return file;
 }
 
@@ -17,12 +18,16 @@ export function statedChecksum(file: Uint8Array): string {
   return hex(file.subarray(0, DIGEST_BYTES));
 }
 
-/** Undefined if the file is missing or damaged. */
+/**
+ * Undefined if the file is missing or damaged.
+ * @param sha256 the checksum of versions before 0.6.0
+ */
 export async function checkedBody(
   file: Uint8Array | undefined,
   sha256: Hash,
 ): Promise<Uint8Array | undefined> {
   if (file === undefined) return undefined;
   const body = file.subarray(DIGEST_BYTES);
-  return hex(await sha256(body)) === statedChecksum(file) ? body : undefined;
+  const stated = statedChecksum(file);
+  return hex(checksum(body)) === stated || hex(await sha256(body)) === stated ? body : undefined;
 }

@@ -31,8 +31,17 @@ export interface BlocksWork {
   readonly hasExpelled: boolean;
 }
 
-/** An expelled machine has run layers in this run, which must therefore restart. */
-export class TaintedPasses extends Error {
+/** Starts the stages of a run again. Its message is for the user. */
+export abstract class Restart extends Error {}
+
+export class LostGram extends Restart {
+  override readonly name = 'LostGram';
+  override readonly message =
+    'a machine has left with the Gram matrices of its layers, so the calibration runs again';
+}
+
+/** An expelled machine has run layers in this run. */
+export class TaintedPasses extends Restart {
   override readonly name = 'TaintedPasses';
   override readonly message =
     'that machine has also run layers, so the run starts again without it';
@@ -51,6 +60,8 @@ export class Provenance {
   unitsMade = 0;
   /** Whether outputs that the run opened before a restart are in its way. */
   hasStaleOutputs = false;
+  /** Whether a home could not deliver a Gram matrix. From then on the coordinator keeps a copy of all. */
+  hasLostGram = false;
 
   /** Machines that get no more work in this run. */
   get expelled(): ReadonlySet<PeerId> {

@@ -4,12 +4,14 @@ import { hex } from '../../../proto/encoding/bytes.ts';
 import type { BlobName, PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { Clock, Kernels, Network } from '../../ports/index.ts';
 
+const PATIENCE = { attempts: 5, pauseMs: 1000 };
+
 /** @throws the error of the last attempt, or of the first after the signal */
 export async function retry(
   work: () => Promise<void>,
   clock: Pick<Clock, 'after'>,
   signal: AbortSignal,
-  { attempts, pauseMs } = { attempts: 5, pauseMs: 1000 },
+  { attempts, pauseMs } = PATIENCE,
 ): Promise<void> {
   for (let attempt = 1; ; attempt++) {
     try {
@@ -35,6 +37,7 @@ export async function pullChecked(
   blob: BlobName,
   digest: Uint8Array,
   signal: AbortSignal,
+  patience = PATIENCE,
 ): Promise<Uint8Array> {
   const into = new Uint8Array(blob.bytes);
   const pull = async (): Promise<void> => {
@@ -42,6 +45,6 @@ export async function pullChecked(
     if (hex(await kernels.sha256(into)) === hex(digest)) return;
     throw new Error(`the ${blob.kind} does not match its digest`);
   };
-  await retry(pull, clock, signal);
+  await retry(pull, clock, signal, patience);
   return into;
 }

@@ -20,6 +20,8 @@ export interface Watch {
   expect(forecast: Forecast): void;
   /** Called when a stage has got its machines, and with undefined at its end. */
   show(snapshot: Snapshot | undefined): void;
+  /** The same for a later stage that has begun early. */
+  showEarly(snapshot: Snapshot | undefined): void;
 }
 
 export interface Watched {

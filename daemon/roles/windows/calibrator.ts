@@ -60,7 +60,7 @@ export async function prepareLocalPass(
   return {
     ...prepared,
     ...(await localFetching(prepared, ports)),
-    stage: 'measure',
+    stage: request.stage ?? 'measure',
     variants: [{ ...prepared, source: request.source }],
     calibration,
     options: request.calibration,

@@ -1,4 +1,4 @@
-/** Stores the intermediate results of a run in several windows, each with its digest: they cannot cheaply be made again. */
+/** Stores the intermediate results of a run in several windows, each with a checksum: they cannot cheaply be made again. */
 
 import { FaultError } from '../../../proto/fault.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
@@ -44,8 +44,7 @@ export class CheckedFiles {
   }
 
   async write(key: string, body: Uint8Array): Promise<void> {
-    const file = await addChecksum([body], (bytes) => this.#ports.kernels.sha256(bytes));
-    await this.#files.write(this.#nameOf(key), file);
+    await this.#files.write(this.#nameOf(key), addChecksum([body]));
     this.#names.add(this.#nameOf(key));
   }
 

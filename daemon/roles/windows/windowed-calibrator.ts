@@ -7,6 +7,7 @@
 import { FaultError } from '../../../proto/fault.ts';
 import type { LockedGram } from '../../../proto/formats/lockfile.ts';
 import { runId } from '../../core/ids/unit-id.ts';
+import { withoutGram } from '../../core/importance/gram.ts';
 import type { MatrixEntry } from '../../core/importance/importance-matrix.ts';
 import { layerEntries } from '../../core/importance/measured.ts';
 import { addSums } from '../../core/importance/partial-sums.ts';
@@ -233,9 +234,7 @@ export class WindowedCalibrator implements Calibrator {
 
   /** The statistics are stored without their Gram matrices. */
   get #statistics(): Statistic[][] {
-    return this.#opened.prepared.model.statistics.map((layer) =>
-      layer.map((each) => (each.moments ? { ...each, moments: undefined } : each)),
-    );
+    return this.#opened.prepared.model.statistics.map(withoutGram);
   }
 
   #listLayers({ from, to }: LayerWindow): number[] {

@@ -1,7 +1,7 @@
 /**
  * Adds up the sums of this machine's layers if they have Gram matrices, which are too large to send for each group.
  *
- *   sums of a group ──▶ added to those of the groups before ──▶ listed, pulled once ──▶ finished for refining here
+ *   sums of a group ──▶ added to those of the groups before ──▶ listed ──▶ finished for refining here
  *
  * They survive a restart of either machine. Read next: measure/held-sums.ts, the other end.
  */
@@ -10,10 +10,12 @@ import { fromHex } from '../../../proto/encoding/bytes.ts';
 import { mostOf } from '../../../proto/peer/peer-codec.ts';
 import type { KeptSums, RunId } from '../../../proto/peer/peer-messages.ts';
 import { hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
-import { finishGram } from '../../core/importance/gram.ts';
+import { encodeFinishedSums } from '../../core/importance/finished-sums.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
 import type { Statistic } from '../../core/models/forward.ts';
 import type { DurableFiles, FragmentStore, Kernels } from '../../ports/index.ts';
+import { Mutex } from '../../util/mutex.ts';
+import { writeGram } from '../measure/gram-store.ts';
 import type { SumsOf } from '../measure/sums-intake.ts';
 import { SumsStore } from '../measure/sums-store.ts';
 
@@ -32,9 +34,18 @@ export function sumsFolder(sha256: Sha256, run: RunId): RunId {
 export class HomeSums {
   readonly #ports: HomeSumsPorts;
   readonly #statistics: Statistics;
+  readonly #folder: RunId;
   readonly #sums: SumsStore;
+  /** One layer at a time is in memory. */
+  readonly #finishing = new Mutex();
 
-  private constructor(sums: SumsStore, statistics: Statistics, ports: HomeSumsPorts) {
+  private constructor(
+    folder: RunId,
+    sums: SumsStore,
+    statistics: Statistics,
+    ports: HomeSumsPorts,
+  ) {
+    this.#folder = folder;
     this.#sums = sums;
     this.#statistics = statistics;
     this.#ports = ports;
@@ -47,7 +58,7 @@ export class HomeSums {
   ): Promise<HomeSums> {
     const files = await filesIn(ports.store, folder);
     const sums = await SumsStore.open(files, statistics, (bytes) => ports.kernels.sha256(bytes));
-    return new HomeSums(sums, statistics, ports);
+    return new HomeSums(folder, sums, statistics, ports);
   }
 
   /** If a later layer finds a bad chunk, all groups are measured again: that is too rare to wait for. */
@@ -68,22 +79,28 @@ export class HomeSums {
       });
   }
 
-  /** Stores the layer's finished Gram matrices in the folder `home`, by digest, if all its sums are here. */
-  async finish(layer: number, home: RunId): Promise<void> {
+  /**
+   * Stores the layer's finished Gram matrices in the folder `home`, by digest, if its sums are one part.
+   * @returns the digest by which the rest can be pulled (core/importance/finished-sums.ts)
+   */
+  finish(layer: number, home: RunId, signal: AbortSignal): Promise<Uint8Array | undefined> {
     const { store, kernels } = this.#ports;
-    const [file, other] = this.#sums.files.filter((each) => each.layer === layer);
-    if (file?.groups[0] !== 0 || other !== undefined) return;
-    const sums = await this.#sums.sums(layer, groupSet(file.groups));
-    for (const { matrices } of finishGram(this.#statistics[layer] ?? [], sums)) {
-      for (const finish of matrices) {
-        const squares = finish();
-        if (squares) await store.put(home, hex(await kernels.sha256(squares)), squares);
-      }
-    }
+    const statistics = this.#statistics[layer] ?? [];
+    return this.#finishing.run(async () => {
+      const [file, other] = this.#sums.files.filter((each) => each.layer === layer);
+      if (file?.groups[0] !== 0 || other !== undefined) return undefined;
+      const bytes = await this.#sums.sums(layer, groupSet(file.groups));
+      const files = { write: (name: string, gram: Uint8Array) => store.put(home, name, gram) };
+      const entries = await writeGram({ statistics, bytes }, files, kernels, signal);
+      const rest = encodeFinishedSums(statistics, bytes, entries);
+      const digest = await kernels.sha256(rest);
+      await store.put(this.#folder, hex(digest), rest);
+      return digest;
+    });
   }
 }
 
-/** Not durable, but each file has its digest. */
+/** Not durable, but each file has a checksum. */
 async function filesIn(store: FragmentStore, folder: RunId): Promise<DurableFiles> {
   const sizes = new Map(await store.list(folder));
   return {

@@ -11,6 +11,7 @@ import type { Lease, RunId } from '../../../proto/peer/peer-messages.ts';
 import { partsOf } from '../../core/plan/kept-blocks.ts';
 import type { LayerPiece } from '../../core/plan/layer-source.ts';
 import type { FragmentStore, WeightPiece } from '../../ports/index.ts';
+import { KeyedMutex } from '../../util/keyed-mutex.ts';
 
 interface KeptExtent {
   readonly unit: string;
@@ -22,6 +23,8 @@ export class Home {
   readonly run: RunId;
   /** The keys of the pieces of the source that have been compared with their digests. */
   readonly checked = new Set<string>();
+  /** By those keys: two passes may need a piece at once. */
+  readonly pulls = new KeyedMutex();
   readonly #store: FragmentStore;
   /** By output and offset. */
   readonly #extents = new Map<string, Map<number, KeptExtent>>();

@@ -94,11 +94,13 @@ export class PulledWeights {
   async #provide(piece: Checked, into: Uint8Array, signal: AbortSignal): Promise<void> {
     signal.throwIfAborted();
     const { store, sha256 } = this.#parts;
-    const [{ run, checked }, key] = [this.#folderOf(piece), fragmentKey(sha256, piece)];
-    // Another layer may name the same piece.
-    if (checked.has(key)) return;
-    const isNew = await takePiece(this.#parts, this.#parts, piece, into, signal, run);
-    if (isNew) await store.put(run, key, into);
-    checked.add(key);
+    const [{ run, checked, pulls }, key] = [this.#folderOf(piece), fragmentKey(sha256, piece)];
+    await pulls.take(key, async () => {
+      // Another layer or pass may name the same piece.
+      if (checked.has(key)) return;
+      const isNew = await takePiece(this.#parts, this.#parts, piece, into, signal, run);
+      if (isNew) await store.put(run, key, into);
+      checked.add(key);
+    });
   }
 }

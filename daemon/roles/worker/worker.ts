@@ -38,7 +38,7 @@ import { type LeasePorts, type LeasesOfRun, runLease } from './run-lease.ts';
 
 export type WorkerParts = Omit<
   LeasePorts & StagePorts & OutputsParts,
-  'runner' | 'memory' | 'kept' | 'own'
+  'runner' | 'memory' | 'kept' | 'own' | 'processor'
 > & { readonly kernels: Kernels };
 
 interface SharedRun extends LeasesOfRun {
@@ -67,7 +67,8 @@ export class Worker {
 
   constructor(parts: WorkerParts) {
     const [runner, memory] = [new TaskRunner(parts.kernels), new Semaphore(parts.memoryBytes)];
-    this.#ports = { ...parts, runner, memory, kept: new BlobStore(parts) };
+    const [kept, processor] = [new BlobStore(parts), new Semaphore(1)];
+    this.#ports = { ...parts, runner, memory, kept, processor };
     this.#outputs = new Outputs({ ...parts, own: (blob) => this.#made(blob) });
     this.methods = {
       ...this.#outputs.methods,
@@ -183,14 +184,19 @@ export class Worker {
   }
 
   async #list(shared: SharedRun, work: Work<ListSums>): Promise<void> {
-    const { of, layer } = work.request;
+    const { of, layer, keepsGram } = work.request;
     const stage = await this.#stage(shared, of);
     const sums = await this.#sums(shared, stage);
-    const answered = work.answer({ kind: 'list-sums', parts: sums.list(layer) });
-    // Without them, leases pull the coordinator's. Only it has all visits of a looped layer.
-    if (layer !== undefined && visitsOf(stage.model.layers, layer).length === 1)
-      await sums.finish(layer, of.home ?? of.run).catch(() => undefined);
-    await answered;
+    const listed = { kind: 'list-sums', parts: sums.list(layer) } as const;
+    // Only the coordinator has all visits of a looped layer.
+    if (layer === undefined || visitsOf(stage.model.layers, layer).length > 1)
+      return await work.answer(listed);
+    // If this fails, leases pull the coordinator's Gram matrices.
+    const finishing = sums
+      .finish(layer, of.home ?? of.run, shared.over.signal)
+      .catch(() => undefined);
+    await work.answer({ ...listed, finished: keepsGram ? await finishing : undefined });
+    await finishing;
   }
 
   #sums(shared: SharedRun, { model }: Stage): Promise<HomeSums> {
@@ -256,7 +262,7 @@ export class Worker {
     blob: BlobName,
     ...part: [number, number]
   ): Promise<Uint8Array | undefined> {
-    const { kept, origins } = this.#ports;
+    const { kept, origins, sha256 } = this.#ports;
     if (blob.kind === 'extent') return partOf(this.#made(blob, to), blob.bytes, ...part);
     const shared =
       blob.kind === 'state'
@@ -265,10 +271,12 @@ export class Worker {
     if (shared === undefined) return undefined;
     if (blob.kind === 'state') return await kept.read(blob, ...part);
     if (blob.kind === 'sums') {
+      const folder = sumsFolder(sha256, blob.run);
       return (
-        (await kept.read(blob, ...part)) ?? (await this.#readSums(shared, blob.digest, ...part))
+        (await kept.read(blob, ...part)) ?? (await this.#readFile(folder, blob.digest, ...part))
       );
     }
+    if (blob.kind === 'importance') return await this.#readFile(blob.run, blob.digest, ...part);
     if (blob.kind === 'layer-fragments')
       return partOf(shared.fetched?.fragments(blob.layer), blob.bytes, ...part);
     if (blob.kind !== 'chain') return undefined;
@@ -276,15 +284,14 @@ export class Worker {
     return partOf(link && joinBytes([link.state, ...link.fragments]), blob.bytes, ...part);
   }
 
-  async #readSums(
-    { run }: SharedRun,
+  async #readFile(
+    folder: RunId,
     digest: Uint8Array,
     offset: number,
     bytes: number,
   ): Promise<Uint8Array | undefined> {
-    const { store, sha256 } = this.#ports;
     const into = new Uint8Array(bytes);
-    const isHere = await store.readPart(sumsFolder(sha256, run), hex(digest), offset, into);
+    const isHere = await this.#ports.store.readPart(folder, hex(digest), offset, into);
     return isHere ? into : undefined;
   }
 

@@ -6,7 +6,7 @@ import { sumsBytes } from '../../../core/importance/statistics.ts';
 import type { MeasuredModel } from '../../../core/models/forward/measured-model.ts';
 import type { PassSpec } from '../../../core/run/passes.ts';
 import { notEnoughMemory } from '../../measure/measure-faults.ts';
-import { stageRegisters } from '../../measure/stage-runner.ts';
+import { stageRegisters } from '../../measure/stage-io.ts';
 import { leastUbatchBytes } from '../../measure/ubatch-plan.ts';
 import { isWorking } from '../../shared/offers.ts';
 import type { RunPorts } from '../run-ports.ts';

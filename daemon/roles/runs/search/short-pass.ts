@@ -1,6 +1,7 @@
 /** Estimates the importance from excerpts of the calibration text, so that the search can come first. */
 
 import { GROUP_CHUNKS } from '../../../core/calibration/chunks.ts';
+import { runId } from '../../../core/ids/unit-id.ts';
 import type { Importance, TensorImportance } from '../../../core/importance/importance.ts';
 import { excerptOf, shortPassTokens } from '../../../core/mix/probes.ts';
 import { assert } from '../../../util/assert.ts';
@@ -38,18 +39,21 @@ export async function beginShortPass(
   // The short pass alone would not be worth sending any weights.
   homes.settle('search', false);
   const { context, end } = beginPart(run, steps);
+  const measured = measureRequestOf(
+    { ...request, calibration },
+    { ...text, calibration: excerpt, notices: [] },
+    described,
+    await run.digests(),
+    source,
+  );
   const opened = await openMeasurement(
-    measureRequestOf(
-      { ...request, calibration },
-      { ...text, calibration: excerpt, notices: [] },
-      described,
-      await run.digests(),
-      source,
-    ),
+    { ...measured, stage: 'search' },
     // Guests could only delay so short a pass.
     { ...ports, network: ports.network(), offloading: undefined },
     { ...context, resumes: false },
   );
+  // A resumed run skips this pass, and must still find its homes' folder.
+  homes.open(runId(ports.sha256, ['home', opened.name]));
   // Experts get their blocks from the whole text, in which they see more tokens.
   const { chunks, chunkTokens } = text.calibration;
   const times = (chunks.length * chunkTokens) / (GROUP_CHUNKS * excerpt.chunkTokens);

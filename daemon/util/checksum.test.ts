@@ -1,0 +1,20 @@
+/** Goal: any damage to a byte, and any cut, changes the checksum. */
+
+import { hash } from 'node:crypto';
+import { expect, test } from 'vitest';
+import { hex } from '../../proto/encoding/bytes.ts';
+import { checksum } from './checksum.ts';
+
+test('it changes with a bit in any block, and with the length', () => {
+  const bytes = new Uint8Array(200_000);
+  const edges = [0, 4095, 4096, 69_631, 69_632, bytes.length - 1];
+  const damaged = edges.map((at) => bytes.with(at, 1));
+  const cut = edges.map((length) => bytes.subarray(0, length));
+  const all = [bytes, ...damaged, ...cut].map((each) => hex(checksum(each)));
+  expect(new Set(all).size).toBe(all.length);
+});
+
+test('that of a few bytes is their SHA-256', () => {
+  const bytes = new Uint8Array(4096).fill(7);
+  expect(hex(checksum(bytes))).toBe(hash('sha256', bytes));
+});
