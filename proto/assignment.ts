@@ -1,5 +1,5 @@
 /**
- * What goes to a machine that takes a whole run (`release --spread`), and what comes back.
+ * What goes to a machine that takes a whole run (`--spread`), and what comes back.
  *
  *   Assignment ──▶ the ordinary engine on that machine ──▶ Delivery, and the files that it names
  *
@@ -11,12 +11,21 @@ import { checkedScore } from './events/score.ts';
 import { lockFile } from './formats/lockfile.ts';
 import { recipeFile } from './formats/recipe-file.ts';
 import { comparison } from './reports/guests.ts';
-import { calibrationRequest, releaseRequest } from './requests/requests.ts';
+import {
+  calibrationRequest,
+  type QuantizeRequest,
+  type ReleaseRequest,
+  releaseRequest,
+} from './requests/requests.ts';
+
+export type SpreadRequest = ReleaseRequest | QuantizeRequest;
 
 /** In the data directory: a folder for each run that this machine has taken. */
 export const ASSIGNMENTS_FOLDER = 'assignments';
 /** In the folder of a release. */
 export const SPREAD_STATE_FILE = '.quantd/spread.json';
+/** In the `--out` of `quantize`, which several models share. */
+export const modelStateFile = (model: string): string => `.quantd/spread-${model}.json`;
 /** As `Assign.description` in peer.proto. */
 export const ASSIGNMENT_BYTES_MAX = 60_000;
 
@@ -27,8 +36,10 @@ const baseName = z.string().regex(/^[^/\\\p{Cc}]{1,255}$/u);
 const smallFile = z.strictObject({ bytes: count.min(1).max(2 ** 31 - 1), sha256 });
 const text = calibrationRequest.shape.files.unwrap().element.omit({ path: true, given: true });
 
-/** A release request without paths, hosts and secrets. The call names its repository. */
+/** A request without paths, hosts and secrets. The call names its repository. */
 export const assignment = z.strictObject({
+  /** Absent for a release. */
+  kind: z.literal('quantize').optional(),
   /** The GGUF in that repository, if the source is one. */
   file: z.string().max(1024).optional(),
   options: releaseRequest
@@ -77,6 +88,10 @@ export const delivery = z.strictObject({
       score: checkedScore.optional(),
     }),
   ),
+  /** Only from `quantize --best`: the plain types that it has scored for comparison. */
+  plainTypes: z
+    .array(z.strictObject({ name: baseName, bytes: count, kld: checkedScore.shape.all.shape.kld }))
+    .optional(),
 });
 
 /** Who has made a delivery. */

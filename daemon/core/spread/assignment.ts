@@ -1,10 +1,10 @@
 /**
- * Turns a release request into what another machine gets of it, and back.
+ * Turns a request into what another machine gets of it, and back.
  *
- *   ReleaseRequest ──▶ assignmentOf ──▶ JSON ──▶ readAssignment ──▶ requestOf ──▶ ReleaseRequest with that machine's paths
+ *   SpreadRequest ──▶ assignmentOf ──▶ JSON ──▶ readAssignment ──▶ requestOf ──▶ SpreadRequest with that machine's paths
  */
 
-import { type Assignment, assignment } from '../../../proto/assignment.ts';
+import { type Assignment, assignment, type SpreadRequest } from '../../../proto/assignment.ts';
 import { fromHex } from '../../../proto/encoding/bytes.ts';
 import { HUB_PREFIX } from '../../../proto/hub-name.ts';
 import type {
@@ -14,13 +14,13 @@ import type {
   RunId,
   SourceOrigin,
 } from '../../../proto/peer/peer-messages.ts';
-import type { HubAccess, ReleaseRequest } from '../../../proto/requests/requests.ts';
+import type { HubAccess } from '../../../proto/requests/requests.ts';
 import { hex, runId, type Sha256 } from '../ids/unit-id.ts';
 import { parseStrictly } from '../release/read-lock.ts';
 
 /** @param request with the content of its recipe, not a file */
 export function assignmentOf(
-  request: ReleaseRequest,
+  request: SpreadRequest,
   inputs: Pick<Assignment, 'file' | 'texts'>,
 ): Assignment {
   const { shape } = assignment.shape.options;
@@ -28,6 +28,7 @@ export function assignmentOf(
   const { files, ...calibration } = request.calibration ?? {};
   return assignment.parse({
     ...inputs,
+    kind: request.kind === 'quantize' ? request.kind : undefined,
     options: Object.fromEntries(options),
     calibration: request.calibration && calibration,
   });
@@ -63,19 +64,22 @@ interface Places {
 }
 
 export function requestOf(
-  { file, options, calibration, texts }: Assignment,
+  { kind, file, options, calibration, texts }: Assignment,
   { origin, hub, out, textPath }: Places,
-): ReleaseRequest {
+): SpreadRequest {
   const files = texts.map(({ name, sha256, bytes, ...text }) => ({
     ...text,
     path: textPath(sha256),
     given: name,
   }));
-  return {
+  const request = {
     ...options,
-    ...{ kind: 'release', source: pinnedSource(origin, file), hub, out, overwrite: false },
+    ...{ source: pinnedSource(origin, file), hub, out, overwrite: false },
     calibration: calibration && { ...calibration, files },
   };
+  return kind === 'quantize'
+    ? { ...request, kind, dryRun: false }
+    : { ...request, kind: 'release' };
 }
 
 /**

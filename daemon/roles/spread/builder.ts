@@ -1,7 +1,7 @@
 /**
  * Computes whole runs for coordinators, one at a time, with the ordinary engine and no other machine.
  *
- *   Assign ──▶ a release in a folder of the data directory ──▶ Delivery ──▶ its files are pulled ──▶ Unassign
+ *   Assign ──▶ a run in a folder of the data directory ──▶ Delivery ──▶ its files are pulled ──▶ Unassign
  *
  * The folder outlives calls and daemons, so the same assignment resumes. Read next: make-delivery.ts.
  */
@@ -41,7 +41,7 @@ import type {
 import { KeyedMutex } from '../../util/keyed-mutex.ts';
 import { Mutex } from '../../util/mutex.ts';
 import { readBytes } from '../inputs/read-file.ts';
-import { type ReleasePorts, withRelease } from '../release/release.ts';
+import type { ReleasePorts } from '../release/release.ts';
 import { pullChecked } from '../shared/retry.ts';
 import { makeDelivery } from './make-delivery.ts';
 
@@ -226,7 +226,7 @@ export class Builder {
       },
     };
     const report = this.#reporter(order);
-    const made = await withRelease(request, ports, { report, drain }, makeDelivery);
+    const made = await makeDelivery(request, { ports, report, drain });
     const bytes = encodeJson(made.delivery);
     const digest = sha256(bytes);
     await folder.write(DELIVERY_FILE, bytes);

@@ -16,8 +16,8 @@ import { mergeMatrices } from '../../core/importance/merge-files.ts';
 import { matrixName } from '../../core/importance/text-names.ts';
 import { bytesOf } from '../../core/mix/targets.ts';
 import { type Plan, planning } from '../../core/plan/plan.ts';
+import type { RecipeOutput } from '../../core/recipe/recipe.ts';
 import { refinedName } from '../../core/recipe/refined.ts';
-import type { Outputs } from '../../core/run/outputs.ts';
 import { maxImatrixBytes } from '../../core/spread/size-limits.ts';
 import type { OutputDirectory } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
@@ -48,6 +48,8 @@ export interface Collection {
   readonly senders: Senders;
   /** As in core/spread/quick-blocks.ts. */
   readonly remakesQuickBlocks: boolean;
+  /** False if files from other inputs may be the user's, not the remains of a rejected delivery. */
+  readonly mayReplace: boolean;
 }
 
 const VERIFY_ATTEMPTS_MAX = 3;
@@ -55,10 +57,11 @@ const VERIFY_ATTEMPTS_MAX = 3;
 /** @throws Rejected, Undelivered, or a fault of this machine's disk */
 export async function collectOutputs(
   run: Run,
-  { delivery, senders, remakesQuickBlocks }: Collection,
+  collection: Collection,
 ): Promise<{ imatrix: Imatrix; blocks: BlockPlan }> {
+  const { delivery, senders, remakesQuickBlocks, mayReplace } = collection;
   const { spec, source, ports, report, progress, drain } = run;
-  const imatrix = await collectMatrix(run, delivery, senders);
+  const imatrix = await collectMatrix(run, collection);
   const blocks = await planDelivered(run, delivery, imatrix.importance);
   await recordOutputs(spec.outDir, spec.expected.files, spec.request, ports);
   const directory = await ports.openOutputs(spec.outDir);
@@ -69,7 +72,7 @@ export async function collectOutputs(
       assert(delivered !== undefined, 'the delivery has the planned files');
       outputs.push({
         delivered,
-        assembler: await openAssembler(run, planned, delivered, directory),
+        assembler: await openAssembler(run, planned, delivered, { directory, mayReplace }),
       });
     }
     // After this event the queue resumes the run without `--overwrite`.
@@ -106,7 +109,10 @@ export async function collectOutputs(
 }
 
 /** The file is written anew from its numbers, so it has no metadata but this machine's own. */
-async function collectMatrix(run: Run, delivery: Delivery, senders: Senders): Promise<Imatrix> {
+async function collectMatrix(
+  run: Run,
+  { delivery, senders, mayReplace }: Collection,
+): Promise<Imatrix> {
   const { spec, described, text, ports, report } = run;
   const { request, calibration, outDir } = spec;
   if (request.kind !== 'quantize' || calibration === undefined || text === undefined)
@@ -130,7 +136,8 @@ async function collectMatrix(run: Run, delivery: Delivery, senders: Senders): Pr
     const read = { ...mergeMatrices([await readMatrix(open, { path: file, file })]), datasets };
     return { matrix: read, importance: await toImportance(read, request, described, ports) };
   });
-  const place = { directory: outDir, file, format: 'gguf', onConflict: 'replace' } as const;
+  const onConflict = mayReplace ? 'replace' : 'keep-both';
+  const place = { directory: outDir, file, format: 'gguf', onConflict } as const;
   const written = await writeImatrix(matrix, place, ports);
   if (written.sha256 !== imatrix.sha256) throw new Rejected(`${file} has other metadata`);
   const events: RunEvent[] = [];
@@ -147,10 +154,11 @@ async function planDelivered(
   delivery: Delivery,
   importance: Importance | undefined,
 ): Promise<BlockPlan> {
-  const { ports } = run;
+  const { spec, ports } = run;
   const fileDigests = await run.digests();
   const { chosen, outputs } = await orRejected(async () => {
-    const found = await withDeliveredMixes(run, delivery);
+    const mixes = await findDeliveredMixes(run, delivery);
+    const found = spec.expected.search ? spec.outputs.withMixes(mixes) : spec.outputs;
     return { chosen: found, outputs: layOut(run, found, importance) };
   });
   const request = planRequest(run, outputs, importance, delivery.moments ?? []);
@@ -163,18 +171,20 @@ async function planDelivered(
 }
 
 /** Of the delivered recipe, only the outputs count that this machine would have searched for. */
-async function withDeliveredMixes({ spec, ports }: Run, { recipe }: Delivery): Promise<Outputs> {
+export async function findDeliveredMixes(
+  { spec, ports }: Run,
+  { recipe }: Delivery,
+): Promise<RecipeOutput[]> {
   const { search } = spec.expected;
-  if (search === undefined) return spec.outputs;
+  if (search === undefined) return [];
   const reading = recipe && (await readNamed({ plain: recipe }, ports));
   const find = (name: string) => reading?.recipe?.outputs.find((output) => output.name === name);
-  const mixes = search.targets.map(({ name, refine }) => {
+  return search.targets.map(({ name, refine }) => {
     // A mix without a type that can be refined keeps its plain name.
     const mix = (refine ? find(refinedName(name)) : undefined) ?? find(name);
     if (mix === undefined) throw new Rejected(`it has no mix ${name}`);
     return mix;
   });
-  return spec.outputs.withMixes(mixes);
 }
 
 /** For work on delivered data alone, whose faults are those of the delivery. */
@@ -212,7 +222,7 @@ async function openAssembler(
   { spec, ports: { sha256 } }: Run,
   planned: PlannedOutput,
   delivered: DeliveredOutput,
-  directory: OutputDirectory,
+  { directory, mayReplace }: { readonly directory: OutputDirectory; readonly mayReplace: boolean },
 ): Promise<Assembler> {
   try {
     const found = await Assembler.open(planned, spec.request.overwrite, { directory, sha256 });
@@ -222,7 +232,8 @@ async function openAssembler(
     if (!found.isSealed || isRight) return found;
     await found.close();
   } catch (error) {
-    if (!(error instanceof FaultError) || error.kind !== outputFaults.otherPlan) throw error;
+    const isOtherPlan = error instanceof FaultError && error.kind === outputFaults.otherPlan;
+    if (!isOtherPlan || !mayReplace) throw error;
   }
   return await Assembler.open(planned, true, { directory, sha256 });
 }

@@ -14,16 +14,17 @@ import { readAttestation } from '../../core/release/read-attestations.ts';
 import { decodeBase64, SIGNATURE_BYTES, type Verify } from '../../core/release/signature.ts';
 import { type ReleasePorts, withRelease } from '../release/release.ts';
 import type { Run } from '../runs/open-run.ts';
+import type { RunResult } from '../runs/seal.ts';
 import { type Collection, collectOutputs } from './collect-delivery.ts';
 
-interface CollectParts extends Collection {
+export interface CollectParts extends Collection {
   /** The attestations.ndjson of one sender. Absent if the folder has its lines already. */
   readonly readAttestations?: () => Promise<Uint8Array | undefined>;
   /** Called when all outputs are sealed. */
   readonly onCollected: () => Promise<Makers>;
 }
 
-interface Context {
+export interface CollectContext {
   readonly ports: ReleasePorts;
   readonly report: Report;
   readonly drain: AbortSignal;
@@ -32,37 +33,48 @@ interface Context {
 /** @throws Rejected, Undelivered, FaultError */
 export function collectRelease(
   request: ReleaseRequest,
-  { readAttestations, onCollected, ...collection }: CollectParts,
-  { ports, report, drain }: Context,
+  parts: CollectParts,
+  { ports, report, drain }: CollectContext,
 ): Promise<void> {
-  const { delivery } = collection;
+  const { delivery, readAttestations, onCollected } = parts;
   // The folder has no types but those of this delivery.
   const asked = { ...request, replaceTypes: true } as const;
   // An MTP head is built here, with this machine's own threads.
   const own = { ...ports, network: () => undefined, watch: undefined };
   const context = { report, drain, execution: 'delegated' } as const;
   return withRelease(asked, own, context, async ({ run, finish }) => {
-    const { imatrix, blocks } = await collectOutputs(run, collection);
+    const collected = await collectOutputs(run, parts);
     const lines = new TextDecoder().decode(await readAttestations?.());
-    keepAttestations(lines, { run, plan: blocks.plan, delivery }, ports.verify);
+    keepAttestations(lines, { run, plan: collected.blocks.plan, delivery }, ports.verify);
     const makers = await onCollected();
-    const outputs = new Map(delivery.outputs.map((output) => [output.file, output]));
-    for (const { file, name } of blocks.outputs) {
-      const parts = blocks.outputs.filter((part) => part.name === name);
-      const bytes = parts.reduce((sum, { layout }) => sum + layout.fileBytes, 0);
-      const score = outputs.get(file)?.score;
-      if (score !== undefined) report({ type: 'score', file, bytes, ...score });
-    }
-    const work = workOf(blocks.plan);
-    const files = {
-      unitsMade: readAttestations ? work.units : 0,
-      peers: makers.names.map((name) => ({ name, ...work })),
-      sealed: new Map(delivery.outputs.map(({ file, sha256 }) => [file, sha256])),
-      left: { release: '', outputs: [] },
-    };
+    const result = reportResult(run, collected, makers, parts);
     const scores = new Map(delivery.outputs.map(({ file, score }) => [file, score]));
-    await finish({ imatrix, blocks, files }, { ...makers, scores, moments: delivery.moments });
+    await finish(result, { ...makers, scores, moments: delivery.moments });
   });
+}
+
+/** Reports the delivered scores, and returns what the stages of an ordinary run would have. */
+export function reportResult(
+  { report }: Run,
+  { imatrix, blocks }: Pick<RunResult, 'imatrix' | 'blocks'>,
+  makers: Makers,
+  { delivery, readAttestations }: CollectParts,
+): RunResult {
+  const outputs = new Map(delivery.outputs.map((output) => [output.file, output]));
+  for (const { file, name } of blocks.outputs) {
+    const parts = blocks.outputs.filter((part) => part.name === name);
+    const bytes = parts.reduce((sum, { layout }) => sum + layout.fileBytes, 0);
+    const score = outputs.get(file)?.score;
+    if (score !== undefined) report({ type: 'score', file, bytes, ...score });
+  }
+  const work = workOf(blocks.plan);
+  const files = {
+    unitsMade: readAttestations ? work.units : 0,
+    peers: makers.names.map((name) => ({ name, ...work })),
+    sealed: new Map(delivery.outputs.map(({ file, sha256 }) => [file, sha256])),
+    left: { release: '', outputs: [] },
+  };
+  return { imatrix, blocks, files };
 }
 
 /** Each party has done all of it. */

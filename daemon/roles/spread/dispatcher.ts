@@ -16,6 +16,7 @@ import { nextStep } from '../../core/spread/choose-parties.ts';
 import { Paces } from '../../core/spread/paces.ts';
 import { type Verdict, verdictOf } from '../../core/spread/verdict.ts';
 import { Deferred } from '../../util/deferred.ts';
+import { KeyedMutex } from '../../util/keyed-mutex.ts';
 import { Mutex } from '../../util/mutex.ts';
 import { Waiters } from '../../util/waiters.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
@@ -60,6 +61,7 @@ export class Dispatcher {
   readonly #paces = new Paces();
   readonly #idle = new Waiters();
   readonly #planning = new Mutex();
+  readonly #folders = new KeyedMutex();
   #hasOrdinaryRun = false;
   #stopTicking = (): void => undefined;
 
@@ -88,6 +90,11 @@ export class Dispatcher {
       signal.throwIfAborted();
       return plan(this.#timings);
     });
+  }
+
+  /** A run locks the folder that it writes to, and the models of one `quantize` share theirs. */
+  withFolder<Result>(folder: string, write: () => Promise<Result>): Promise<Result> {
+    return this.#folders.take(folder, write);
   }
 
   /** Follows the connected machines while `use` runs. */

@@ -1,14 +1,22 @@
-/** Makes a release as `quantd release` does, and describes what was computed for it. */
+/** Executes a request as `quantd release` or `quantd quantize` does, and describes what was computed for it. */
 
-import { type Delivery, delivery as deliverySchema } from '../../../proto/assignment.ts';
+import {
+  type Delivery,
+  delivery as deliverySchema,
+  type SpreadRequest,
+} from '../../../proto/assignment.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import { readExtentJournal } from '../../core/plan/extent-journal.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import { ATTESTATIONS_FILE } from '../../core/release/attestations.ts';
 import { assert } from '../../util/assert.ts';
-import type { OpenRelease } from '../release/release.ts';
+import { type ReleasePorts, withRelease } from '../release/release.ts';
 import type { Run } from '../runs/open-run.ts';
-import { findEvent } from '../runs/seal.ts';
+import { scoreOutputs } from '../runs/recommend.ts';
+import { finishRun, makeOutputs } from '../runs/run.ts';
+import { findEvent, type RunResult } from '../runs/seal.ts';
+import type { SessionContext } from '../runs/session.ts';
+import { withQuantize } from './open-quantize.ts';
 
 interface MadeDelivery {
   readonly delivery: Delivery;
@@ -17,12 +25,45 @@ interface MadeDelivery {
   readonly files: Readonly<Record<string, string>>;
 }
 
-export async function makeDelivery(release: OpenRelease): Promise<MadeDelivery> {
-  const { spec, ports } = release.run;
-  const result = await release.makeOutputs();
-  const outputs = await release.finish(result);
+type MadeOutput = Omit<Delivery['outputs'][number], 'extents'>;
+
+export function makeDelivery(
+  request: SpreadRequest,
+  context: SessionContext & { readonly ports: ReleasePorts },
+): Promise<MadeDelivery> {
+  if (request.kind === 'release') {
+    return withRelease(request, context.ports, context, async (release) => {
+      const result = await release.makeOutputs();
+      const outputs = (await release.finish(result)).map(({ file, sha256, score, overflows }) => ({
+        file,
+        sha256,
+        score: score && { ...score, overflows },
+      }));
+      return await describeDelivery(release.run, result, outputs);
+    });
+  }
+  return withQuantize(request, context, async (run) => {
+    const result = await makeOutputs(run);
+    const scores = request.best ? await scoreOutputs(run, result) : undefined;
+    await finishRun(run, result);
+    const outputs = result.blocks.outputs.map(({ file }) => ({
+      file,
+      sha256: result.files.sealed.get(file) ?? '',
+      score: scores?.outputs.get(file),
+    }));
+    return await describeDelivery(run, result, outputs, scores?.plainTypes?.slice());
+  });
+}
+
+async function describeDelivery(
+  run: Run,
+  result: RunResult,
+  outputs: readonly MadeOutput[],
+  plainTypes?: Delivery['plainTypes'],
+): Promise<MadeDelivery> {
+  const { spec, ports } = run;
   const { request, plan } = result.blocks;
-  const extents = await readExtentDigests(release.run, plan);
+  const extents = await readExtentDigests(run, plan);
   const matrix = findEvent(result, 'imatrix');
   const coverage = findEvent(result, 'coverage');
   const perplexity = findEvent(result, 'perplexity');
@@ -45,10 +86,8 @@ export async function makeDelivery(release: OpenRelease): Promise<MadeDelivery> 
       tokens: perplexity.tokens,
     },
     recipe: recipe && 'plain' in recipe ? recipe.plain : undefined,
-    outputs: outputs.map(({ file, sha256, score, overflows }) => ({
-      ...{ file, sha256, extents: extents.get(file) },
-      score: score && { ...score, overflows },
-    })),
+    outputs: outputs.map((output) => ({ ...output, extents: extents.get(output.file) })),
+    plainTypes,
   });
   return { delivery, attestations, files };
 }

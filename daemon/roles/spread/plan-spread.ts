@@ -1,13 +1,15 @@
 /**
- * Decides whether another machine can make a release, and describes it for that machine.
+ * Decides whether another machine can execute a request, and describes it for that machine.
  *
- *   ReleaseRequest ──▶ the source's headers ──▶ Assign, its estimate, and what an earlier daemon knew of it
+ *   SpreadRequest ──▶ the source's headers ──▶ Assign, its estimate, and what an earlier daemon knew of it
  */
 
 import {
   ASSIGNMENT_BYTES_MAX,
   type Assignment,
+  modelStateFile,
   SPREAD_STATE_FILE,
+  type SpreadRequest,
   type SpreadState,
   spreadState,
 } from '../../../proto/assignment.ts';
@@ -15,8 +17,8 @@ import { compatVersionOf } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { HUB_PREFIX } from '../../../proto/hub-name.ts';
 import type { Ask, Assign, RunId } from '../../../proto/peer/peer-messages.ts';
-import type { ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { estimating } from '../../core/estimate/estimate-run.ts';
+import { matrixName } from '../../core/importance/text-names.ts';
 import { bytesOf } from '../../core/mix/targets.ts';
 import { headFile } from '../../core/plan/mmproj.ts';
 import {
@@ -28,12 +30,15 @@ import {
 import { countQuickBytes } from '../../core/spread/quick-blocks.ts';
 import type { SoloWork } from '../../core/spread/solo-work.ts';
 import { inTurns } from '../../util/in-turns.ts';
+import { inlineRecipe } from '../inputs/open-recipe.ts';
 import { type OpenRelease, type ReleasePorts, withRelease } from '../release/release.ts';
 import { findDisk, requireSpace, unwrittenBytes } from '../runs/disk-space.ts';
 import { benchmarkRun, planExpected } from '../runs/estimate.ts';
 import { inRunOrder } from '../runs/forecast.ts';
 import type { Run } from '../runs/open-run.ts';
+import { findExisting } from '../runs/output-records.ts';
 import type { Timings } from '../shared/benchmark-types.ts';
+import { withQuantize } from './open-quantize.ts';
 
 export interface SpreadPlan {
   readonly kind: 'spread';
@@ -47,6 +52,7 @@ export interface SpreadPlan {
   /** What a guest's user is asked; or why guests cannot help. */
   readonly guests: { readonly ask: Ask } | { readonly why: string };
   readonly outDir: string;
+  readonly stateFile: string;
   readonly state: SpreadState;
 }
 
@@ -63,67 +69,99 @@ const RETRIED_BYTES_MAX = 64 * 1024 * 1024;
 
 /** @throws FaultError for what is wrong with the request or the model, wherever it would run */
 export async function planSpread(
-  request: ReleaseRequest,
+  request: SpreadRequest,
   ports: ReleasePorts,
   timings: Timings,
   drain: AbortSignal,
 ): Promise<SpreadPlan | Unspread> {
   const why = whyOnlyHere(request);
   if (why !== undefined) return { kind: 'ordinary', why };
-  const asked = { ...request, replaceTypes: true } as const;
   const context = { report: () => undefined, drain, execution: 'delegated' } as const;
   // The estimate is for one machine like this one, which can time its kernels even without threads.
   const offer = { ...ports.offer, bytesPerSecond: 1, multiplicationsPerSecond: 1 };
   const alone = { ...ports, offer, network: () => undefined, skipsWeights: true };
-  return await withRelease(asked, alone, context, async (release) => {
-    const { spec, source, described, text } = release.run;
-    const { remote, named: file, merged } = source;
-    if (merged !== undefined || remote === undefined)
-      return { kind: 'ordinary', why: 'its source is an adapter' };
-    const given = release.request.calibration?.files ?? [];
-    const texts = given.map(({ path, given: _, ...options }, at): Assignment['texts'][number] => {
-      const { bytes = 0, sha256 = '' } = text?.files[at] ?? {};
-      return { ...options, name: ports.splitPath(path).file, bytes, sha256 };
-    });
-    const { hubUrl, repository, commit } = remote;
-    const describe = (wanted: ReleaseRequest): Assign => ({
-      kind: 'assign',
-      origin: { hubUrl, repository, commit },
-      description: encodeJson(assignmentOf(wanted, { file, texts })),
-    });
-    // A builder cannot see which version began the folder's files, and an upgrade must not orphan the state.
-    const compatVersion = compatVersionOf(described.corrections);
-    const assign = describe({ ...release.request, compatVersion });
-    const stateId = assignmentId(
-      describe({ ...release.request, compatVersion: undefined }),
-      ports.sha256,
+  if (request.kind === 'release') {
+    return await withRelease({ ...request, replaceTypes: true }, alone, context, (release) =>
+      planOpened(
+        {
+          ...release,
+          stateFile: SPREAD_STATE_FILE,
+          readState: (id) => readReleaseState(release, id, ports),
+        },
+        ports,
+        timings,
+      ),
     );
-    if (assign.description.length > ASSIGNMENT_BYTES_MAX)
-      return { kind: 'ordinary', why: `its recipe takes more than ${ASSIGNMENT_BYTES_MAX} bytes` };
-    const id = assignmentId(assign, ports.sha256);
-    const state = await readState(release, stateId, ports);
-    if (state === undefined)
-      return { kind: 'ordinary', why: 'its folder has outputs of another run' };
-    if (!request.dryRun) await requireOutputSpace(release.run, ports);
-    return {
-      kind: 'spread',
-      id,
-      assign,
-      state,
-      outDir: spec.outDir,
-      source: pinnedSource(assign.origin, file),
-      texts: new Map(texts.map(({ sha256 }, at) => [sha256, given[at]?.path ?? ''])),
-      work: await estimateWork(release.run, timings),
-      guests: await offerToGuests(release.run, assign, texts.length > 0),
-    };
+  }
+  const inlined = await inlineRecipe({ ...request, kind: 'release' }, ports);
+  const command = { ...inlined, kind: 'quantize', dryRun: false } as const;
+  return await withQuantize(command, { ...context, ports: alone }, (run) => {
+    const stateFile = modelStateFile(run.described.name);
+    const readState = (id: RunId) => readModelState(run, stateFile, id);
+    return planOpened({ run, request: command, stateFile, readState }, ports, timings);
   });
 }
 
-function whyOnlyHere(request: ReleaseRequest): string | undefined {
+interface OpenRequest {
+  readonly run: Run;
+  /** With the content of its recipe. */
+  readonly request: SpreadRequest;
+  readonly stateFile: string;
+  /** Undefined if the folder has anything that only an ordinary run can resume or extend. */
+  readonly readState: (id: RunId) => Promise<SpreadState | undefined>;
+}
+
+async function planOpened(
+  { run, request, stateFile, readState }: OpenRequest,
+  ports: ReleasePorts,
+  timings: Timings,
+): Promise<SpreadPlan | Unspread> {
+  const { spec, source, described, text } = run;
+  const { remote, named: file, merged } = source;
+  if (merged !== undefined || remote === undefined)
+    return { kind: 'ordinary', why: 'its source is an adapter' };
+  const given = request.calibration?.files ?? [];
+  const texts = given.map(({ path, given: _, ...options }, at): Assignment['texts'][number] => {
+    const { bytes = 0, sha256 = '' } = text?.files[at] ?? {};
+    return { ...options, name: ports.splitPath(path).file, bytes, sha256 };
+  });
+  const { hubUrl, repository, commit } = remote;
+  const describe = (wanted: SpreadRequest): Assign => ({
+    kind: 'assign',
+    origin: { hubUrl, repository, commit },
+    description: encodeJson(assignmentOf(wanted, { file, texts })),
+  });
+  // A builder cannot see which version began the folder's files, and an upgrade must not orphan the state.
+  const compatVersion = compatVersionOf(described.corrections);
+  const assign = describe({ ...request, compatVersion });
+  const stateId = assignmentId(describe({ ...request, compatVersion: undefined }), ports.sha256);
+  if (assign.description.length > ASSIGNMENT_BYTES_MAX)
+    return { kind: 'ordinary', why: `its recipe takes more than ${ASSIGNMENT_BYTES_MAX} bytes` };
+  const id = assignmentId(assign, ports.sha256);
+  const state = await readState(stateId);
+  if (state === undefined)
+    return { kind: 'ordinary', why: 'its folder has outputs of another run' };
+  if (!request.dryRun) await requireOutputSpace(run, ports);
+  return {
+    kind: 'spread',
+    id,
+    assign,
+    state,
+    stateFile,
+    outDir: spec.outDir,
+    source: pinnedSource(assign.origin, file),
+    texts: new Map(texts.map(({ sha256 }, at) => [sha256, given[at]?.path ?? ''])),
+    work: await estimateWork(run, timings),
+    guests: await offerToGuests(run, assign, texts.length > 0),
+  };
+}
+
+function whyOnlyHere(request: SpreadRequest): string | undefined {
   const { source, imatrix, hub, assembly, keepSource, keepMoments, stream } = request;
   if (!source.startsWith(HUB_PREFIX)) return 'its source is not on a hub';
   if (hub?.offline === true) return 'the hub is switched off';
   if (imatrix !== undefined) return 'it is given an imatrix';
+  if (request.file !== undefined) return '--out names a file';
   const isPlaced = assembly !== undefined || keepSource || keepMoments || stream;
   return isPlaced ? 'its options say where files are kept' : undefined;
 }
@@ -134,8 +172,21 @@ async function requireOutputSpace({ spec }: Run, ports: ReleasePorts): Promise<v
   requireSpace([{ name: 'outputs', bytes, disk: await findDisk(spec.outDir, ports) }]);
 }
 
-/** Undefined if the folder has anything that only an ordinary run can resume or extend. */
-async function readState(
+/** Files of other models and types are no obstacle. */
+async function readModelState(
+  { spec, described, ports }: Run,
+  stateFile: string,
+  id: RunId,
+): Promise<SpreadState | undefined> {
+  const stored = await ports.openFolder(spec.outDir).read(stateFile);
+  const state = stored && parseState(stored);
+  if (state?.run === id) return state;
+  const matrix = spec.calibration ? [{ file: matrixName(described.name) }] : [];
+  const existing = await findExisting(spec.outDir, [...spec.expected.files, ...matrix], ports);
+  return existing.size > 0 && !spec.request.overwrite ? undefined : { v: 1, run: id, shares: {} };
+}
+
+async function readReleaseState(
   { run: { spec, described }, existing }: OpenRelease,
   id: RunId,
   ports: ReleasePorts,

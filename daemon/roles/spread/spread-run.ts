@@ -1,22 +1,21 @@
 /**
- * Takes one release through the machines that make it, on the coordinator.
+ * Takes one run through the machines that make it, on the coordinator.
  *
- *   plan ──▶ wait for a result that counts ──▶ collect its files ──▶ card, lockfile, signature
+ *   plan ──▶ wait for a result that counts ──▶ collect its files ──▶ for a release: card, lockfile, signature
  *
- * If the files do not arrive, or are not a release of the source, the run waits for another result.
+ * If the files do not arrive, or are not made from the source, the run waits for another result.
  */
 
 import {
   type Delivery,
   delivery as deliverySchema,
   type Makers,
-  SPREAD_STATE_FILE,
+  type SpreadRequest,
   type SpreadState,
 } from '../../../proto/assignment.ts';
 import type { Report } from '../../../proto/events/events.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
-import type { ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { parseStrictly } from '../../core/release/read-lock.ts';
 import { encodeJson } from '../../core/spread/assignment.ts';
 import type { BlobProvider } from '../../ports/index.ts';
@@ -27,7 +26,8 @@ import { outputFaults, runFaults } from '../shared/faults.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import { banGuest, countResults, settleGuests } from './accept-result.ts';
 import { Rejected } from './collect-delivery.ts';
-import { collectRelease } from './collect-release.ts';
+import { collectFiles } from './collect-files.ts';
+import { type CollectParts, collectRelease } from './collect-release.ts';
 import type { Accepted, Dispatcher } from './dispatcher.ts';
 import { planSpread, type SpreadPlan } from './plan-spread.ts';
 import type { Machine } from './pool.ts';
@@ -51,13 +51,13 @@ const STATE_WRITTEN_MS = 10_000;
 const FAILURES_MAX = 3;
 
 /** @throws FaultError if the run cannot finish; the same request resumes it */
-export async function spreadRun(request: ReleaseRequest, context: SpreadContext): Promise<void> {
+export async function spreadRun(request: SpreadRequest, context: SpreadContext): Promise<void> {
   const { ports, dispatcher, report, drain, runOrdinary } = context;
   const runHere = (why: string): Promise<void> => {
     report({ type: 'notice', text: `this run is not spread, since ${why}` });
     return dispatcher.withAllMachines(() => {
       report({ type: 'assigned', machines: [ports.machine] });
-      return runOrdinary();
+      return dispatcher.withFolder(request.out, runOrdinary);
     }, drain);
   };
   try {
@@ -78,7 +78,7 @@ export async function spreadRun(request: ReleaseRequest, context: SpreadContext)
 }
 
 class SpreadRun {
-  readonly #request: ReleaseRequest;
+  readonly #request: SpreadRequest;
   readonly #plan: SpreadPlan;
   readonly #machines: ReadonlyMap<PeerId, Machine>;
   readonly #context: SpreadContext;
@@ -86,10 +86,11 @@ class SpreadRun {
   readonly #failures = new Map<PeerId, number>();
   readonly #writing = new Mutex();
   #collected: SpreadState['collected'];
+  #hasRejected = false;
   #writtenMs = Number.NEGATIVE_INFINITY;
 
   constructor(
-    request: ReleaseRequest,
+    request: SpreadRequest,
     plan: SpreadPlan,
     machines: ReadonlyMap<PeerId, Machine>,
     context: SpreadContext,
@@ -128,7 +129,17 @@ class SpreadRun {
     }
   }
 
-  /** Finishes a release whose outputs are here already. @returns false if there is none, or a file is missing */
+  #collectOutputs(parts: Omit<CollectParts, 'mayReplace'>): Promise<void> {
+    const [request, context] = [this.#request, this.#context];
+    if (request.kind === 'release')
+      return collectRelease(request, { ...parts, mayReplace: true }, context);
+    const mayReplace = request.overwrite || this.#hasRejected;
+    return context.dispatcher.withFolder(request.out, () =>
+      collectFiles(request, { ...parts, mayReplace }, context),
+    );
+  }
+
+  /** Finishes a run whose outputs are here already. @returns false if there is none, or a file is missing */
   async #repeat(): Promise<boolean> {
     const { ports, drain } = this.#context;
     if (this.#collected === undefined || this.#request.overwrite) return false;
@@ -142,7 +153,7 @@ class SpreadRun {
         remakesQuickBlocks: false,
         onCollected: async () => makers,
       };
-      await collectRelease(this.#request, parts, this.#context);
+      await this.#collectOutputs(parts);
       this.#warnIfBanned(makers);
       return true;
     } catch (error) {
@@ -158,7 +169,7 @@ class SpreadRun {
       .flatMap(({ first, second }) => [first.invite, second.invite])
       .some((invite) => ports.guestAccess?.ledger.isOut(invite));
     const text =
-      'a guest that made this release has since been banned: rebuild it with --overwrite';
+      'a guest that made these files has since been banned: rebuild them with --overwrite';
     if (isSuspect) report({ type: 'notice', text });
   }
 
@@ -205,11 +216,13 @@ class SpreadRun {
         this.#job.remakesQuickBlocks(each, this.#machines.get(LOCAL_PEER)),
       );
       const onCollected = () => this.#noteCollected(accepted, delivery);
-      await collectRelease(
-        this.#request,
-        { delivery, senders, remakesQuickBlocks, readAttestations, onCollected },
-        this.#context,
-      );
+      await this.#collectOutputs({
+        delivery,
+        senders,
+        remakesQuickBlocks,
+        readAttestations,
+        onCollected,
+      });
       return true;
     } catch (error) {
       if (error instanceof Undelivered || (overtaken.aborted && !drain.aborted)) return false;
@@ -226,6 +239,7 @@ class SpreadRun {
   /** Guests keep their results, so that a trusted machine's proves them wrong. */
   #reject({ decider: { peer, owner } }: Accepted, error: Rejected): void {
     if (peer === LOCAL_PEER) throw error;
+    this.#hasRejected = true;
     this.#job.needsTrusted = true;
     if (owner !== undefined) return;
     this.#job.results.delete(peer);
@@ -299,7 +313,7 @@ class SpreadRun {
         shares: Object.fromEntries(shares),
         collected,
       };
-      return openFolder(this.#plan.outDir).write(SPREAD_STATE_FILE, encodeJson(state));
+      return openFolder(this.#plan.outDir).write(this.#plan.stateFile, encodeJson(state));
     });
   }
 

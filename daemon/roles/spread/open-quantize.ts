@@ -1,0 +1,26 @@
+/** Opens the run of a `quantize --spread`, as release.ts opens that of a release. */
+
+import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
+import { keepEarlierResults } from '../runs/compat-version.ts';
+import { openRun, type Run } from '../runs/open-run.ts';
+import { findDestination } from '../runs/output-paths.ts';
+import { checkRequest, selectCommand } from '../runs/select-outputs.ts';
+import { readHeaders, type SessionContext, withSession } from '../runs/session.ts';
+
+/** Calls `use` again if the run restarts. */
+export async function withQuantize<Result>(
+  command: QuantizeRequest,
+  context: SessionContext,
+  use: (run: Run) => Promise<Result>,
+): Promise<Result> {
+  const { request } = await checkRequest(command, context.ports);
+  return await withSession(request, context, async (session) => {
+    const headers = await readHeaders(session);
+    const destination = findDestination(request, headers, session.source, context.ports);
+    // It would take the state of this run for the remains of an old version's.
+    const silent = { ...session, report: () => undefined };
+    const described = await keepEarlierResults(silent, command, headers, destination);
+    const selection = await selectCommand(session, command, described, destination);
+    return await use(await openRun(session, selection));
+  });
+}
