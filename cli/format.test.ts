@@ -3,7 +3,7 @@
 import { execSync } from 'node:child_process';
 import { expect, test } from 'vitest';
 import { HOSTILE } from '../cluster-tests/support/hostile-text.ts';
-import { tableText, wrapped, wrappedCommand, writeLines } from './format.ts';
+import { tableText, wrapped, wrappedCommand, writeLines, writeWrapped } from './format.ts';
 import { renderFault } from './views/fault-view.ts';
 import { renderCopy } from './views/run-view.ts';
 
@@ -62,4 +62,20 @@ test('a wrapped command fits the terminal, and the shell reads the same argument
   const lines = wrappedCommand('  ', command, 36);
   expect(lines.filter(({ length }) => length > 36)).toEqual([]);
   expect(execSync(lines.join('\n'))).toEqual(execSync(command));
+});
+
+test('a terminal gets sentences broken between words, and commands before their options', () => {
+  const lines = ['note     quantd has a few things to say', 'run      llama-cli -m a.gguf -c 8192'];
+  const write = (columns?: number): string[] => {
+    const written: string[] = [];
+    writeWrapped({ columns, write: (text: string) => written.push(text) > 0 }, lines);
+    return written.join('').trimEnd().split('\n');
+  };
+  expect(write()).toEqual(lines);
+  expect(write(32)).toEqual([
+    'note     quantd has a few things',
+    '         to say',
+    'run      llama-cli -m a.gguf \\',
+    '           -c 8192',
+  ]);
 });

@@ -52,6 +52,30 @@ export function writeLines(
   screen.write(`${lines.map(printable).join('\n')}\n`);
 }
 
+/** The same, but in a terminal long lines are broken between words, and commands before their options. */
+export function writeWrapped(
+  screen: Pick<NodeJS.WriteStream, 'write'> & { readonly columns?: number },
+  lines: readonly string[],
+): void {
+  writeLines(
+    screen,
+    lines.flatMap((line) => wrapLine(line, screen.columns)),
+  );
+}
+
+// Most lines start with a word such as `note`, padded to nine columns.
+const LABEL = /^(?=[a-z]* +\S)[a-z ]{8} (?=\S)/;
+const COMMAND = /^(?:quantd|llama[\w-]*|ollama|curl|sudo|rm|chmod) \S/;
+
+function wrapLine(line: string, columns: number | undefined): string[] {
+  const label = (LABEL.exec(line) ?? /^ *(?:[a-z]+: )?/.exec(line))?.[0] ?? '';
+  const text = line.slice(label.length);
+  // A sentence may start with the program's name too.
+  if (label !== '' && !/^ *(?:note|hint|warning)/.test(label) && COMMAND.test(text))
+    return wrappedCommand(label, text, columns);
+  return wrapped(line, columns, ' '.repeat(label.length));
+}
+
 /** Columns padded to their widest cell; `right` names the columns that are numbers. */
 export function tableText(raw: readonly (readonly string[])[], right: readonly number[]): string[] {
   const rows = raw.map((row) => row.map(printable));
@@ -78,13 +102,14 @@ export function tableText(raw: readonly (readonly string[])[], right: readonly n
  */
 export function wrapped(text: string, columns: number | undefined, indent: string): string[] {
   if (!columns || text.length <= columns) return [text];
-  if (/(quantd|sudo|\.py) \S+ .*--\w|&&/.test(text)) {
-    const at = text.search(/(?<=\w.{20}: )(quantd|sudo|python) /);
+  if (/(quantd|sudo|\.py) (?!now )\S+ .*--\w|&&/.test(text)) {
+    const at = text.search(/(?<=.{21}: )(quantd|sudo|python) /);
     if (at < 0) return [text];
     return [...wrapped(text.slice(0, at - 1), columns, indent), indent + text.slice(at)];
   }
   const lines = [''];
-  for (const word of text.match(/\s*\S+/g) ?? []) {
+  // A number stays with its unit.
+  for (const word of text.match(/\s*\S+(?:(?<=\d) (?:%|[hms]|[KMGT]?i?B)(?!\w)\S*)?/g) ?? []) {
     const line = lines.pop() ?? '';
     const fits = line === '' || line.length + word.length <= columns;
     lines.push(...(fits ? [line + word] : [line, indent + word.trimStart()]));
@@ -114,6 +139,11 @@ export function wrappedCommand(label: string, command: string, columns?: number)
 }
 
 export function print(lines: readonly string[]): void {
+  writeWrapped(process.stdout, lines);
+}
+
+/** For scripts and files, whose line breaks matter. */
+export function printVerbatim(lines: readonly string[]): void {
   writeLines(process.stdout, lines);
 }
 

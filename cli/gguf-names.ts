@@ -7,6 +7,9 @@ import { MMPROJ_TYPES } from '../proto/requests/mmproj-types.ts';
 const PART = /-(\d{5})-of-\d{5}(?=\.gguf$)/;
 const TYPE = /[-.](?:[IT]?Q\d|B?F\d\d|MXFP4)\w*$/i;
 
+/** What the daemon calls a model that nothing names. */
+export const UNNAMED = 'model';
+
 /** `Model` for `DIR/Model-Q4_K_M-00001-of-00002.gguf`. */
 export function modelName(path: string): string {
   return basename(path.replace(PART, ''), '.gguf').replace(TYPE, '');
@@ -25,6 +28,12 @@ export function suggestName(path: string): string {
     .toLowerCase()
     .replace(/[^\w.-]+/g, '-');
   return name.replace(/^[.-]+/, '').slice(0, 80) || 'model';
+}
+
+/** The models in a folder, as paths. */
+export function listModels(folder: string): string[] {
+  const ggufs = listFolder(folder).filter((name) => /(?<!imatrix[-\w]*)\.gguf$/.test(name));
+  return modelFiles(ggufs.map((name) => join(folder, name)));
 }
 
 /** The mmproj files beside a model. A release has its parts in subfolders. */

@@ -75,7 +75,7 @@ const LEASES_BEYOND_THREADS = 2;
 const DELAY_RESOLUTION_MS = 250;
 
 const SPREAD_PLAN_NOTICE =
-  'with --spread, one machine makes this release alone; the estimate is for this one';
+  'with --spread, one machine makes this model alone; the estimate is for this one';
 
 interface ServiceOptions {
   readonly settings: Settings;
@@ -180,6 +180,7 @@ export class Service implements LocalService {
       startDigest,
       pageOut: pageOutTo(settings.dataDirectory, kernels.mapFile),
       build: buildOf(settings),
+      programUrl: settings.url,
       selfTests: settings.selfTests,
     };
     this.recipes = recipesOf(this.#ports);
@@ -275,10 +276,11 @@ export class Service implements LocalService {
       await this.#peers?.probed();
       const ports = { ...this.#ports, ...costs.ports, watch };
       const runOrdinary = (): Promise<void> => this.#start(request, ports, note, drain);
-      if (isSpread && request.kind === 'release' && isTrial(request)) {
+      const spreads = isSpread && (request.kind === 'release' || request.kind === 'quantize');
+      if (spreads && isTrial(request)) {
         note({ type: 'notice', text: SPREAD_PLAN_NOTICE });
         await this.#start(request, { ...ports, network: () => undefined }, note, drain);
-      } else if (isSpread && request.kind === 'release') {
+      } else if (spreads) {
         // The watch would take the time left of a stage for that of the run.
         const tell: Report = (event) => (event.type === 'progress' ? report(event) : note(event));
         const { dispatcher } = this;

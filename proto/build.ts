@@ -11,6 +11,8 @@ export interface Build {
   readonly version: string;
   /** The short hash, with `-dirty` if files were changed; absent if it was built outside of git. */
   readonly commit?: string;
+  /** The web page of `repository` in package.json, if that is set. It stays on this machine. */
+  readonly url?: string;
 }
 
 /** It is untrusted, and becomes part of a command that people copy. */

@@ -77,8 +77,8 @@ if (process.exitCode === undefined) {
   console.log(`
 Next:
   cli/quantd inspect out/tiny-gemma4-GGUF/tiny-gemma4-Q4_K_M.gguf   what is in a file
-  cli/quantd plan SOURCE --type Q4_K_M                   what your own checkpoint would take
-  cli/quantd release SOURCE --type Q4_K_M --out DIR      a folder to upload of it
+  cli/quantd plan SOURCE --type Q4_K_M                   time and space for your own model
+  cli/quantd release SOURCE --type Q4_K_M --out DIR      a release that you can upload
   cli/quantd imatrix SOURCE --out imatrix.gguf           its importance matrix
   cli/quantd up --lan                                    a daemon that others may join
   npm test                                               compare with llama.cpp

@@ -84,13 +84,23 @@ function gitSays(...args) {
   return status === 0 ? stdout.trim() : undefined;
 }
 
+/** `repository` of package.json, in any of npm's forms, as a web page. */
+export function repositoryUrl(repository) {
+  const url = (repository?.url ?? repository ?? '')
+    .replace(/^(?:github:)?(?=[\w-]+\/[\w.-]+$)/, 'https://github.com/')
+    .replace(/^(?:git\+)?(?:ssh:\/\/)?git@([^:/]+)[:/]/, 'https://$1/')
+    .replace(/^git\+|\.git$/g, '');
+  return /^https:\/\/[\w./~-]+$/.test(url) ? url : undefined;
+}
+
 /** What is built, as proto/build.ts tells it. */
 export function buildOfCheckout() {
-  const { version } = JSON.parse(readFileSync(`${root}/package.json`, 'utf8'));
+  const { version, repository } = JSON.parse(readFileSync(`${root}/package.json`, 'utf8'));
+  const url = repositoryUrl(repository);
   // An unpacked archive may lie inside a repository of something else.
-  if (gitSays('rev-parse', '--show-prefix') !== '') return { version };
+  if (gitSays('rev-parse', '--show-prefix') !== '') return { version, url };
   const commit = gitSays('describe', '--always', '--dirty', '--abbrev=7', '--exclude=*');
-  return { version, commit };
+  return { version, commit, url };
 }
 
 // A daemon that runs while it is built anew may still load a part that it has not needed yet.

@@ -14,18 +14,18 @@ import { withoutSecrets, withoutTextNames } from '../../proto/encoding/redact.ts
 import { exitCodes, FaultError } from '../../proto/fault.ts';
 import { LOG_FOLDER } from '../../proto/formats/log-entry.ts';
 import { placeOf, type RunRecord } from '../../proto/formats/run-record.ts';
-import { AREAS } from '../../proto/reports/doctor.ts';
 import type { HubAccess } from '../../proto/requests/requests.ts';
 import { systemMessage } from '../../proto/system-faults.ts';
 import { dataDirectory } from '../client/daemon.ts';
 import { LogReader } from '../client/log-reader.ts';
 import { readRuns } from '../client/run-files.ts';
 import { commandFaults } from '../faults.ts';
-import { countedText, print, printJson, tableText } from '../format.ts';
+import { countedText, print, printJson, printVerbatim, tableText } from '../format.ts';
 import { withShared } from '../options/shared-options.ts';
 import { hubOf, withHubOptions } from '../options/source-options.ts';
 import { isAnsweredYes } from '../run/confirm-run.ts';
-import { examine, renderFindings } from '../run/run-doctor.ts';
+import { renderFindings } from '../run/run-doctor.ts';
+import { examineAreas } from './doctor.ts';
 import { renderEntry } from './logs.ts';
 
 declare const QUANTD_BUILD: Build;
@@ -51,7 +51,7 @@ export function addBugreportCommand(program: Command): void {
     const { json = false, dryRun = false, yes = false } = options;
     const parts = await collect(dataDirectory(options.data), hubOf(options));
     const report = parts.flatMap(({ title, lines }) => [`== ${title}`, ...lines, '']);
-    if (dryRun) return json ? printJson({ type: 'bugreport', parts }) : print(report);
+    if (dryRun) return json ? printJson({ type: 'bugreport', parts }) : printVerbatim(report);
     const time = new Date().toISOString().replace(/[-:]|\..*/g, '');
     const file = resolve(options.out ?? `quantd-report-${time}.txt`);
     if (!json) print(renderContents(parts));
@@ -82,7 +82,7 @@ function renderContents(parts: readonly Part[]): string[] {
 }
 
 async function collect(directory: string, hub: HubAccess): Promise<Part[]> {
-  const findings = await examine(AREAS, { dataDirectory: directory, out: undefined, hub });
+  const findings = await examineAreas({ dataDirectory: directory, out: undefined, hub });
   const runs = readRuns(directory);
   const log = (await new LogReader(join(directory, LOG_FOLDER)).read()) ?? [];
   const parts: Record<string, readonly string[]> = {

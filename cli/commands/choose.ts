@@ -27,6 +27,8 @@ import { scoreChunksOf, withScoringOptions } from './score.ts';
 
 // The rest is for the system and other programs.
 const FREE_SHARE = 0.75;
+// The width of the table with its longest verdict.
+const VERDICT_COLUMNS_MIN = 100;
 
 export function addChooseCommand(program: Command): void {
   const command = program
@@ -76,13 +78,16 @@ function tableLines(report: ChoiceReport, fits: number | undefined): string[] {
   const { model, elements, fitsBytes, context, types, best, typical, notices } = report;
   const least = Math.min(...types.map(({ memoryBytes }) => memoryBytes));
   const scores = typical.map((_, index) => `KLD[${index + 1}]`);
+  // The verdict on the chosen type follows below.
+  const isNarrow = (process.stdout.columns || Infinity) < VERDICT_COLUMNS_MIN;
+  const verdictText = (type: (typeof types)[number]): string => (isNarrow ? '' : type.verdict);
   const rows = types.map((type) => [
     `${type.ftype === best?.ftype ? '>' : ' '} ${type.ftype}`,
     bytesText(type.bytes),
     bytesText(type.memoryBytes),
     bytesText(type.onGpu.gpuBytes),
     ...typical.map(({ divergences }) => divergences[type.ftype]?.toPrecision(2) ?? '–'),
-    type.fits ? type.verdict : 'does not fit',
+    type.fits ? verdictText(type) : 'does not fit',
   ]);
   const whose = fits === undefined ? " (3/4 of this machine's RAM; see --fits)" : '';
   return [

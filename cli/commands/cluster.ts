@@ -15,6 +15,7 @@ import { print, printJson } from '../format.ts';
 import { collect, seconds, wholeNumber } from '../options/option-values.ts';
 import { type Shared, withShared } from '../options/shared-options.ts';
 import {
+  isLoopbackOnly,
   renderApproved,
   renderInvite,
   renderInvites,
@@ -26,6 +27,9 @@ import { withMachineOptions } from './foreground.ts';
 import { agree, withGuestOptions } from './guests.ts';
 import { runJoin } from './join.ts';
 import { runUp } from './up.ts';
+
+const CLOSED_WARNING =
+  'warning  other machines cannot connect to this one. Stop the daemon, and start it again with: quantd up --lan';
 
 export function addClusterCommands(program: Command): void {
   withMachineOptions(
@@ -92,7 +96,10 @@ function addInviteCommands(program: Command): void {
       await withRunning(options, async (cluster) => {
         const invite = await cluster.invite({ uses, ttlSeconds: ttl, role, announce, model });
         if (options.json === true) printJson({ type: 'invite', ...invite });
-        else print(renderInvite(invite, Date.now()));
+        else {
+          const isClosed = !announce?.length && isLoopbackOnly(await cluster.view());
+          print([...renderInvite(invite, Date.now()), ...(isClosed ? [CLOSED_WARNING] : [])]);
+        }
       });
     });
   withShared(program.command('invites').description('list invites')).action(async (options) => {

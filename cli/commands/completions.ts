@@ -7,7 +7,7 @@
  */
 
 import { Argument, type Command, type CommandUnknownOpts, type Option } from 'commander';
-import { print } from '../format.ts';
+import { printVerbatim } from '../format.ts';
 import { findCommand } from '../help.ts';
 
 const scripts = {
@@ -54,13 +54,13 @@ bash, in ~/.bashrc:               eval "$(quantd completions bash)"
 zsh, in ~/.zshrc after compinit:  eval "$(quantd completions zsh)"
 fish, once:  quantd completions fish > ~/.config/fish/completions/quantd.fish`,
     )
-    .action((shell) => print(scripts[shell].split('\n')));
+    .action((shell) => printVerbatim(scripts[shell].split('\n')));
   program
     .command('__complete', { hidden: true })
     .argument('[words...]')
     .action((args) => {
       const lines = complete(program, args);
-      if (lines.length > 0) print(lines);
+      if (lines.length > 0) printVerbatim(lines);
     });
 }
 

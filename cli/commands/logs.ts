@@ -11,7 +11,7 @@ import { exitCodes } from '../../proto/fault.ts';
 import { LOG_FOLDER, type LogEntry } from '../../proto/formats/log-entry.ts';
 import { dataDirectory } from '../client/daemon.ts';
 import { LogReader } from '../client/log-reader.ts';
-import { print, printJson, writeLines } from '../format.ts';
+import { printJson, printVerbatim, writeLines } from '../format.ts';
 import { wholeNumber } from '../options/option-values.ts';
 import { dataOption, jsonOption } from '../options/shared-options.ts';
 
@@ -35,7 +35,7 @@ export function addLogsCommand(program: Command): void {
     .action(async ({ data, json, follow = false, lines = Number.POSITIVE_INFINITY }) => {
       const show = (entries: readonly LogEntry[]): void => {
         if (json === true) for (const entry of entries) printJson({ type: 'log', ...entry });
-        else if (entries.length > 0) print(entries.flatMap(renderEntry));
+        else if (entries.length > 0) printVerbatim(entries.flatMap(renderEntry));
       };
       const directory = join(dataDirectory(data), LOG_FOLDER);
       const reader = new LogReader(directory);

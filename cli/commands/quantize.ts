@@ -27,6 +27,7 @@ import {
 import {
   type None,
   type OptionsOf,
+  spreadOption,
   withDaemonOptions,
   withGroup,
   withQueueOptions,
@@ -63,7 +64,8 @@ export function addQuantizeCommand(program: Command): void {
     )
     .option('--yes', 'do not ask before a run of more than ten minutes')
     .option('--dry-run', 'show sizes and estimated time; write nothing')
-    .option('--plan', 'same as --dry-run');
+    .option('--plan', 'same as --dry-run')
+    .addOption(spreadOption());
   withMoreSources(withQueueOptions(quantize)).action(async (first, more, options) => {
     const dryRun = options.dryRun ?? options.plan ?? false;
     const requests = sourcesOf(first, more, options, command).map((source) => ({

@@ -5,10 +5,10 @@
  */
 
 import { resolve } from 'node:path';
-import { type Command, Option } from 'commander';
+import type { Command } from 'commander';
 import type { ReleaseRequest } from '../../proto/requests/requests.ts';
 import { givenFile, list } from '../options/option-values.ts';
-import { type OptionsOf, withQueueOptions } from '../options/shared-options.ts';
+import { type OptionsOf, spreadOption, withQueueOptions } from '../options/shared-options.ts';
 import { headFields, sourcesOf, withMoreSources } from '../options/source-options.ts';
 import { showPlan } from '../run/confirm-run.ts';
 import { submit } from '../run/submit.ts';
@@ -54,18 +54,7 @@ export function withReleaseOptions(command: Command) {
       list,
       [],
     )
-    .addOption(
-      new Option('--spread', 'give each model to one idle machine of the cluster').conflicts([
-        'solo',
-        'now',
-        'leave',
-        'poolOutputs',
-        'stream',
-        'keepSource',
-        'keepMoments',
-        'imatrix',
-      ]),
-    );
+    .addOption(spreadOption());
 }
 
 export function releaseRequest(

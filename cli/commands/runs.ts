@@ -5,7 +5,6 @@
  */
 
 import { hostname } from 'node:os';
-import { isAbsolute, relative } from 'node:path';
 import { type Command, InvalidArgumentError } from 'commander';
 import { stageLabels } from '../../proto/events/stage-labels.ts';
 import { hasEnded, type RunRecord } from '../../proto/formats/run-record.ts';
@@ -15,9 +14,11 @@ import { ReportedFault } from '../client/client.ts';
 import { connect, dataDirectory, findDaemon } from '../client/daemon.ts';
 import { eventsOfRun, isOpen, readHistory, readRuns } from '../client/run-files.ts';
 import { print, printJson, secondsText, tableText, wrapped } from '../format.ts';
-import { type Shared, withShared } from '../options/shared-options.ts';
+import { type Shared, verboseOption, withShared } from '../options/shared-options.ts';
+import { pathText } from '../path-text.ts';
+import { isQuiet } from '../run/quiet-view.ts';
 import { followRun, showEvents } from '../run/show-run.ts';
-import { machinesText, stateLabel } from '../views/overview-view.ts';
+import { machinesText, outputsText, stateLabel } from '../views/overview-view.ts';
 
 // This many finished runs fit on a screen.
 const ENDED_SHOWN = 10;
@@ -49,7 +50,8 @@ export function addRunsCommands(program: Command): void {
     program
       .command('attach')
       .description('follow a run; Ctrl-C does not stop it')
-      .argument('[run]', 'its number (default: the current run, or the last one)', runNumber),
+      .argument('[run]', 'its number (default: the current run, or the last one)', runNumber)
+      .addOption(verboseOption()),
   ).action(attach);
   withShared(
     program
@@ -82,12 +84,20 @@ function runNumber(text: string): number {
   throw new InvalidArgumentError('It must be a run number from quantd runs.');
 }
 
-async function attach(wanted: number | undefined, options: Shared): Promise<void> {
+async function attach(
+  wanted: number | undefined,
+  options: Shared & { verbose?: true },
+): Promise<void> {
   const directory = dataDirectory(options.data);
   const records = readRuns(directory);
   const record =
     wanted === undefined ? presentOf(records) : records.find(({ run }) => run === wanted);
-  const screen = { out: process.stdout, err: process.stderr, json: options.json === true };
+  const screen = {
+    out: process.stdout,
+    err: process.stderr,
+    json: options.json === true,
+    isQuiet: record !== undefined && isQuiet(record.request, options),
+  };
   if (record === undefined && wanted === undefined) {
     print([`no run has been started in ${directory}`]);
   } else if (record !== undefined && !isOpen(record)) {
@@ -98,7 +108,9 @@ async function attach(wanted: number | undefined, options: Shared): Promise<void
     const { client, status } = await connect(options);
     const run = record?.run ?? wanted ?? 0;
     const events = eventsOfRun(client, directory, run);
-    process.exitCode = await followRun(events, run, { ...screen, machine: status.name });
+    const [line] = linesOf(record ? [record] : [], status.runs, new Date());
+    const attached = { ...screen, machine: status.name, secondsBefore: line?.seconds };
+    process.exitCode = await followRun(events, run, attached);
   }
 }
 
@@ -109,21 +121,17 @@ function presentOf(records: readonly RunRecord[]): RunRecord | undefined {
 
 // Renders a table of runs, with the reason below each line that has one.
 
-// If there are more, only their number is shown: the files' names have the types.
-const TYPES_SHOWN = 3;
 const HEAD = ['run', 'state', 'since', 'took', 'done', 'what'];
 const INDENT = ' '.repeat(5);
 const RIGHT = [0, 3, 4];
 
 function renderRuns(lines: readonly RunLine[], columns: number | undefined): string[] {
-  const rows = lines.map(({ run, state, since, seconds, share, ...line }) => [
-    ...[
-      String(run),
-      line.stage === 'stopping' ? 'stopping' : stateLabel(state),
-      timeText(since),
-      seconds > 0 ? secondsText(seconds) : '',
-    ],
-    share === null ? '' : `${Math.floor(100 * share)} %`,
+  const rows = lines.map((line) => [
+    String(line.run),
+    line.stage === 'stopping' ? 'stopping' : stateLabel(line.state),
+    timeText(line.since),
+    line.seconds > 0 ? secondsText(line.seconds) : '',
+    line.share === null ? '' : `${Math.floor(100 * line.share)} %`,
     whatText(line),
   ]);
   const [head = '', ...table] = tableText([HEAD, ...rows], RIGHT);
@@ -138,24 +146,12 @@ function whyText({ why, state, fault }: RunLine): string[] {
   );
 }
 
-type What = Pick<
-  RunLine,
-  'kind' | 'source' | 'types' | 'out' | 'stage' | 'secondsLeft' | 'machines'
->;
-
-function whatText({ kind, source, types, out, stage, secondsLeft, machines }: What): string {
-  const named = types.length > TYPES_SHOWN ? `${types.length} types` : types.join(',');
-  const made = named === '' ? '' : ` as ${named}`;
+function whatText(line: RunLine): string {
+  const { kind, source, out, stage, secondsLeft, machines } = line;
   const place = out === null ? '' : ` in ${pathText(out)}`;
   const left = secondsLeft === null ? '' : `, ${secondsText(secondsLeft)} left`;
   const part = stage === null || stage === 'stopping' ? '' : ` (${stageLabels(stage)}${left})`;
-  return `${kind} ${pathText(source)}${made}${place}${machinesText(machines)}${part}`;
-}
-
-/** The path as the user would type it here, if that is shorter. */
-function pathText(path: string): string {
-  const near = isAbsolute(path) ? relative(process.cwd(), path) || '.' : path;
-  return near.startsWith('..') ? path : near;
+  return `${kind} ${pathText(source)}${outputsText(line)}${place}${machinesText(machines)}${part}`;
 }
 
 /** `2026-12-24 06:12`, in local time. */

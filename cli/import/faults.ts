@@ -19,7 +19,7 @@ export const importFaults = {
     code: 'QD-1403',
     exit: exitCodes.usage,
     what: 'another model of this name is already there',
-    hint: 'choose another name, or replace it with --overwrite',
+    hint: 'add --overwrite to replace it, or choose another name',
   },
   notAModel: {
     code: 'QD-1404',

@@ -9,8 +9,9 @@ import { shellWord } from '../../proto/encoding/escape.ts';
 import { exitCodes, FaultError } from '../../proto/fault.ts';
 import type { GgufModelReport } from '../../proto/reports/gguf-model.ts';
 import { type Client, ReportedFault } from '../client/client.ts';
-import { printJson, writeLines } from '../format.ts';
-import { chooseMmproj, listMmprojs, modelName } from '../gguf-names.ts';
+import { printJson, writeWrapped } from '../format.ts';
+import { chooseMmproj, listMmprojs, listModels, modelName } from '../gguf-names.ts';
+import { pathText } from '../path-text.ts';
 import { makeBar } from '../run/show-run.ts';
 import { importFaults } from './faults.ts';
 import { eventView, type ImportScreen, renderImported, textView } from './import-view.ts';
@@ -42,7 +43,7 @@ export async function importModel(
     const imported = await target.add(source, { view, merge, signal });
     bar?.clear();
     if (screen.json) printJson({ type: 'imported', ...imported });
-    else writeLines(screen.out, renderImported(imported, source.model));
+    else writeWrapped(screen.out, renderImported(imported, source.model, screen.isQuiet));
     return 0;
   } catch (error) {
     if (signal.aborted) return exitCodes.interrupted;
@@ -55,6 +56,8 @@ export async function importModel(
   }
 }
 
+const FILES_SHOWN_MAX = 10;
+
 const otherFiles: Partial<Record<GgufModelReport['use'], string>> = {
   mmproj: 'it holds only encoders; name the model, and this file with --mmproj',
   adapter: 'it is an adapter, not a whole model',
@@ -66,6 +69,12 @@ async function describeSource(
   { path, mmproj }: ImportRequest,
   view: ImportView,
 ): Promise<ImportSource> {
+  const inside = listModels(path).map((file) => shellWord(pathText(file)));
+  if (inside.length > 0) {
+    const more = inside.length > FILES_SHOWN_MAX ? ', …' : '';
+    const hint = `name one of its files: ${inside.slice(0, FILES_SHOWN_MAX).join(', ')}${more}`;
+    throw new FaultError(importFaults.notAModel, { file: path, why: 'it is a folder', hint });
+  }
   const model = await client.describeModel(path);
   if (model === undefined) {
     const hint = `make a GGUF first: quantd quantize ${shellWord(path)} --type Q4_K_M --out DIR`;

@@ -10,7 +10,8 @@ import type { QuantizeRequest, RunSubmission } from '../../proto/requests/reques
 import type { Client } from '../client/client.ts';
 import { writeLines } from '../format.ts';
 import { isMmproj, modelFiles } from '../gguf-names.ts';
-import { type Screen, showRun } from '../run/show-run.ts';
+import type { Screen } from '../run/screen.ts';
+import { showRun } from '../run/show-run.ts';
 import { importModel } from './import-model.ts';
 import type { Target } from './target.ts';
 
@@ -32,7 +33,7 @@ export async function runAndImport(
   const encoders = paths.find(isMmproj);
   const mmproj = encoders !== undefined && { path: encoders, isRequired: false };
   for (const path of modelFiles(paths)) {
-    if (!screen.json) writeLines(screen.out, ['']);
+    if (!screen.json && !screen.isQuiet) writeLines(screen.out, ['']);
     const exit = await importModel(client, target, { path, mmproj }, screen);
     if (exit !== 0) return exit;
   }

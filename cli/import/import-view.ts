@@ -2,12 +2,14 @@
 
 import { basename } from 'node:path';
 import type { GgufModelReport } from '../../proto/reports/gguf-model.ts';
-import { wrapped, writeLines } from '../format.ts';
-import { type Bar, jsonView, PLAIN_INTERVAL_MS, type Screen } from '../run/show-run.ts';
+import { writeLines, writeWrapped } from '../format.ts';
+import type { Bar, Screen } from '../run/screen.ts';
+import { jsonView, PLAIN_INTERVAL_MS } from '../run/show-run.ts';
 import { renderProgress } from '../views/run-view.ts';
+import { hasJinja } from './ollama.ts';
 import type { Imported, ImportView } from './target.ts';
 
-export type ImportScreen = Pick<Screen, 'out' | 'err' | 'json'>;
+export type ImportScreen = Pick<Screen, 'out' | 'err' | 'json' | 'isQuiet'>;
 
 export function eventView(screen: ImportScreen): ImportView {
   const { show } = jsonView(screen);
@@ -23,7 +25,7 @@ export function textView({ out, err }: ImportScreen, bar: Bar | undefined): Impo
   return {
     note: (text) => {
       bar?.clear();
-      writeLines(out, wrapped(`note     ${text}`, out.columns, ' '.repeat(9)));
+      writeWrapped(out, [`note     ${text}`]);
     },
     progress: (event) => {
       bar?.(renderProgress(event, err.columns || 80));
@@ -38,17 +40,34 @@ export function textView({ out, err }: ImportScreen, bar: Bar | undefined): Impo
 const formatTexts = {
   jinja: "chosen by Ollama from the file's template",
   renderer: "Ollama's own, which matches the file's template",
-  template: "translated from the file's template, without tools",
+  template: "translated from the file's template",
   none: 'none',
 } as const;
 
-export function renderImported(imported: Imported, { use }: GgufModelReport): string[] {
+/** @param isQuiet after a quiet run, which has named the file */
+export function renderImported(
+  imported: Imported,
+  { use }: GgufModelReport,
+  isQuiet = false,
+): string[] {
   const { program, name, file, mmproj, changed, version, chatFormat, folder } = imported;
+  const run =
+    program === 'ollama' ? `run      ollama run ${name}` : `run      choose ${name} in LM Studio`;
+  const lacksTools = chatFormat === 'template' && use === 'chat';
+  if (isQuiet) return [...(lacksTools ? [`note     ${toolsText(version)}`] : []), run];
   const files = [file, mmproj ?? []].flat().map((path) => basename(path));
   const place = program === 'ollama' ? `Ollama ${version} as ${name}` : folder;
   return [
     `imported ${files.join(' and ')} into ${place}${changed ? '' : ' · already up to date'}`,
     ...(chatFormat && use === 'chat' ? [`format   ${formatTexts[chatFormat]}`] : []),
-    program === 'ollama' ? `run      ollama run ${name}` : `run      choose ${name} in LM Studio`,
+    ...(lacksTools ? [`note     ${toolsText(version)}`] : []),
+    run,
   ];
+}
+
+/** A newer Ollama gets our template only if its own choice gave other prompts. */
+function toolsText(version = ''): string {
+  return hasJinja(version)
+    ? 'tool calling does not work with this model in Ollama'
+    : 'tool calling needs Ollama 0.30';
 }

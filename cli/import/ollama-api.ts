@@ -62,8 +62,8 @@ export class OllamaApi {
   }
 
   /** @throws FaultError if no Ollama is there */
-  static async readVersion(url: URL): Promise<string> {
-    const api = new OllamaApi(url, AbortSignal.timeout(VERSION_TIMEOUT_MS));
+  static async readVersion(url: URL, timeoutMs = VERSION_TIMEOUT_MS): Promise<string> {
+    const api = new OllamaApi(url, AbortSignal.timeout(timeoutMs));
     const { text } = await api.#send('GET', 'version');
     const { version } = parseObject(text);
     if (typeof version === 'string' && /^\d+\.\d+\.\d+/.test(version)) return version;
@@ -166,7 +166,7 @@ export class OllamaApi {
       return { status: response.statusCode ?? 0, text: await readText(response) };
     } catch (error) {
       const isTimeout = this.#signal?.reason?.name === 'TimeoutError';
-      const reason = isTimeout ? `no answer in ${VERSION_TIMEOUT_MS / 1000} s` : reasonOf(error);
+      const reason = isTimeout ? 'no answer in time' : reasonOf(error);
       throw new FaultError(importFaults.noOllama, {
         why: `${url.origin}: ${reason}`,
         hint: isWsl() ? WSL_HINT : undefined,

@@ -20,7 +20,7 @@ import { hashFile, readChunks } from './read-chunks.ts';
 import type { ImportContext, Imported, ImportSource, PlannedModels, Target } from './target.ts';
 
 // The oldest that was tried; much older ones have another API for creating models.
-const OLDEST = '0.5.12';
+export const OLDEST = '0.5.12';
 // From here on Ollama runs files as llama.cpp does, can use their Jinja templates, and may rewrite them.
 const WITH_JINJA = '0.30.0';
 // Before that, it takes the MTP layers of these architectures for ordinary ones.
@@ -50,8 +50,12 @@ export async function openOllama(name: string, overwrite: boolean): Promise<Targ
   };
 }
 
+export function hasJinja(version: string): boolean {
+  return !isOlder(version, WITH_JINJA);
+}
+
 /** A build from source calls itself 0.0.0, and counts as new. */
-function isOlder(version: string, other: string): boolean {
+export function isOlder(version: string, other: string): boolean {
   const [release = ''] = /^\d+\.\d+\.\d+/.exec(version) ?? [];
   return release !== '0.0.0' && release.localeCompare(other, 'en', { numeric: true }) < 0;
 }
@@ -70,7 +74,7 @@ async function checkPlan(ollama: Ollama, planned: PlannedModels): Promise<void> 
       hint: 'ask for one type, or leave out --ollama and use quantd import afterwards',
     });
   }
-  if (hasMtp && isOlder(version, WITH_JINJA) && FAILS_WITH_MTP.includes(architecture)) {
+  if (hasMtp && !hasJinja(version) && FAILS_WITH_MTP.includes(architecture)) {
     const why = `Ollama ${version} does not load ${architecture} with MTP layers`;
     throw new FaultError(importFaults.unsupported, { why, hint: MTP_HINT });
   }
@@ -80,7 +84,9 @@ async function checkPlan(ollama: Ollama, planned: PlannedModels): Promise<void> 
 }
 
 function nameTaken(name: string): FaultError {
-  return new FaultError(importFaults.nameTaken, { why: `Ollama has ${name}, from other files` });
+  return new FaultError(importFaults.nameTaken, {
+    why: `Ollama already has a different model called ${name}`,
+  });
 }
 
 async function add(
@@ -203,7 +209,7 @@ async function load(
   const task = model.use === 'embedding' || model.use === 'reranker' ? 'embed' : 'generate';
   const findError = async (files: readonly string[]): Promise<string | undefined> => {
     try {
-      await api.create(name, files, !isOlder(version, WITH_JINJA));
+      await api.create(name, files, hasJinja(version));
       await api.tryOut(name, task);
       return undefined;
     } catch (error) {
@@ -233,7 +239,7 @@ function suggestFix(error: string, version: string, model: GgufModelReport): str
   if (/requires more .*memory|out of memory/.test(error)) {
     return 'free some memory, or make a smaller file with --fits';
   }
-  if (model.mtpLayers > 0 && isOlder(version, WITH_JINJA)) return MTP_HINT;
+  if (model.mtpLayers > 0 && !hasJinja(version)) return MTP_HINT;
   return `upgrade Ollama, which may be too old for ${model.architecture}; its server log has the details`;
 }
 
@@ -245,12 +251,12 @@ async function findChatFormat(
   { view }: ImportContext,
 ): Promise<ChosenFormat> {
   const { chat, templateError = `Ollama ${version} does not show them` } = model;
-  const chosen = await chooseFormat(model, !isOlder(version, WITH_JINJA), async (settings) => {
+  const chosen = await chooseFormat(model, hasJinja(version), async (settings) => {
     await api.derive(trial, name, settings);
     return chat === undefined ? 'unknown' : await comparePrompts(api, trial, chat);
   });
   if (chosen.comparison === 'unknown') view.note(`the prompts were not checked: ${templateError}`);
   if (chosen.comparison === 'same-without-thinking')
-    view.note('Ollama turns thinking on, unlike the chat template; --think=false turns it off');
+    view.note('Ollama turns thinking on by default; --think=false turns it off');
   return chosen;
 }

@@ -26,8 +26,10 @@ export interface PlanOptions extends DaemonOptions {
   readonly best?: boolean | undefined;
   /** Texts for an importance matrix: paths, or `['default']` for the built-in one. */
   readonly calibration?: readonly string[] | undefined;
-  /** Calibrates on at most this many chunks of 512 tokens. */
+  /** Calibrates on at most this many chunks. */
   readonly chunks?: number | undefined;
+  /** Tokens per chunk, at least 16. Default: 512. */
+  readonly ctx?: number | undefined;
   /** An existing importance matrix: a path, or `org/name/file` on a hub. */
   readonly imatrix?: string | undefined;
   /** The path of a recipe, for all that these options cannot express. */

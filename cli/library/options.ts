@@ -7,6 +7,7 @@ import type { Usage } from '../commands/quantize.ts';
 import { withReleaseOptions } from '../commands/release.ts';
 import { withScoreOptions } from '../commands/score.ts';
 import { commandFaults } from '../faults.ts';
+import { CHUNK_TOKENS_MAX, CHUNK_TOKENS_MIN } from '../options/calibration-options.ts';
 import type { OptionsOf } from '../options/shared-options.ts';
 import { fileSizes, memorySize } from '../options/size-options.ts';
 import type * as Api from './api.d.ts';
@@ -32,6 +33,7 @@ const plan = {
   best: z.boolean().optional(),
   calibration: texts.optional(),
   chunks: z.int().min(1).optional(),
+  ctx: z.int().min(CHUNK_TOKENS_MIN).max(CHUNK_TOKENS_MAX).optional(),
   imatrix: text.optional(),
   recipe: text.optional(),
   base: text.optional(),
@@ -85,6 +87,7 @@ export function outputOptionsOf(
   return {
     ...defaults,
     ...(chunks !== undefined && { chunks }),
+    ...(options.ctx !== undefined && { ctx: options.ctx }),
     out,
     imatrix,
     type: [...types],

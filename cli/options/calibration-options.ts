@@ -12,8 +12,8 @@ import type { None, OptionsOf } from './shared-options.ts';
 type CalibrationOptions = OptionsOf<typeof withCalibrationOptions<[], None>>;
 
 // The same bounds as in the local API, so that the error can name the option.
-const CHUNK_TOKENS_MIN = 16;
-const CHUNK_TOKENS_MAX = 2 ** 20;
+export const CHUNK_TOKENS_MIN = 16;
+export const CHUNK_TOKENS_MAX: number = 2 ** 20;
 const REPLICAS_MAX = 256;
 const DEFAULT_TEXT = 'default';
 const OWN_TEXTS = [DEFAULT_TEXT, 'default-1'];

@@ -22,6 +22,15 @@ export const dataOption = () =>
   new Option('--data <dir>', "the daemon's data directory").env('QUANTD_DATA');
 export const jsonOption = () => new Option('--json', 'print one JSON object per line');
 
+export const verboseOption = () =>
+  new Option('--verbose', 'show all details of the run, not only its result');
+
+export const spreadOption = () =>
+  new Option('--spread', 'give each model to one idle machine of the cluster').conflicts([
+    ...['solo', 'now', 'leave', 'poolOutputs'],
+    ...['stream', 'keepSource', 'keepMoments', 'imatrix'],
+  ]);
+
 /** Options of every command that asks a daemon or reads its files. */
 export function withShared<A extends unknown[], O extends OptionValues>(command: Command<A, O>) {
   return command.addOption(dataOption()).addOption(jsonOption());
@@ -45,6 +54,7 @@ export function withQueueOptions<A extends unknown[], O extends OptionValues>(
   command: Command<A, O>,
 ) {
   const queued = command
+    .addOption(verboseOption())
     .option('--now', 'do not wait for other runs')
     .addOption(
       new Option('--detach', 'return immediately; quantd attach follows the run').conflicts('solo'),

@@ -92,7 +92,7 @@ test('the token comes from a file or the environment, and goes with a repository
   await expect(parsed(['--hub-token-file', 'large'])).rejects.toThrow(/a token and nothing else/);
 });
 
-describe('without a word a hub is reached as by its own programs', () => {
+describe('by default a hub is reached as its own tools reach it', () => {
   const names = [
     ...['HF_TOKEN', 'HUGGING_FACE_HUB_TOKEN', 'HF_TOKEN_PATH', 'HF_HOME', 'HF_HUB_CACHE'],
     ...['HF_HUB_OFFLINE', 'HTTPS_PROXY', 'https_proxy', 'HTTP_PROXY', 'http_proxy'],

@@ -7,6 +7,7 @@ import {
   leftText,
   limitText,
   machinesText,
+  outputsText,
   sinceText,
   stateLabel,
 } from '../views/overview-view.ts';
@@ -113,11 +114,11 @@ export function PastRuns({ runs }: { runs: readonly Line[] }) {
 }
 
 function PastRun({ line }: { line: Line }) {
-  const { run, state, kind, source, types, since, seconds, why, fault, machines } = line;
+  const { run, state, kind, source, since, seconds, why, fault, machines } = line;
   return (
     <li>
       <div class="head">
-        <h3>{`${kind} ${source}${types.length > 0 ? ` as ${types.join(', ')}` : ''}`}</h3>
+        <h3>{`${kind} ${source}${outputsText(line)}`}</h3>
         <RunAction line={line} />
       </div>
       <p class="quiet">

@@ -1,7 +1,7 @@
 /**
  * Finds mistakes in a request before it is queued, while its user is still there to fix them.
  *
- *   request ──▶ dry run, as far as its plan ──▶ nothing, or the fault that the run would end with
+ *   request ──▶ dry run, as far as its plan ──▶ the model's name, or the fault that the run would end with
  */
 
 import { existsSync } from 'node:fs';
@@ -20,24 +20,24 @@ export async function checkRun(
   client: Pick<Client, 'run'>,
   request: RunRequest,
   ahead: readonly RunRequest[],
-): Promise<FaultMessage | undefined> {
+): Promise<{ readonly fault?: FaultMessage; readonly model?: string }> {
   const missing = inputsOf(request).filter((path) => isAbsolute(path) && !existsSync(path));
   const outs = ahead.flatMap((other) => ('out' in other && other.out) || []);
   const file = missing.find((path) => !outs.some((out) => `${path}/`.startsWith(`${out}/`)));
   // An earlier run has yet to write them.
-  if (missing.length > 0 && file === undefined) return undefined;
+  if (missing.length > 0 && file === undefined) return {};
   const trial = dryRunOf(request);
   if (trial === undefined) {
     return file === undefined
-      ? undefined
-      : new FaultError(handledFaults.sourceMissing, { file }).toMessage();
+      ? {}
+      : { fault: new FaultError(handledFaults.sourceMissing, { file }).toMessage() };
   }
   for await (const event of client.run(trial)) {
     // The estimate that follows takes longest, and finds no mistakes.
-    if (event.type === 'plan') break;
-    if (event.type === 'fault' && LASTING.includes(event.exit)) return event;
+    if (event.type === 'plan') return { model: event.model };
+    if (event.type === 'fault' && LASTING.includes(event.exit)) return { fault: event };
   }
-  return undefined;
+  return {};
 }
 
 function inputsOf(request: RunRequest): string[] {

@@ -82,7 +82,7 @@ test('only a long run or a large one is asked about, and the question says why',
   expect(why(null, 2e10)).toMatch(/^this reads and writes 18.6 GiB, .* unknown$/);
 });
 
-test('a short run begins without a word, and so does one that is refused', async () => {
+test('a short run starts without a question, and so does one that is refused', async () => {
   for (const events of [[estimateOf(600)], [estimateOf(null)], []]) {
     const short = await ask({ events });
     expect(short).toMatchObject({ mayGoOn: true, shown: '' });

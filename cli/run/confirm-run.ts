@@ -16,7 +16,8 @@ import type {
 } from '../../proto/requests/requests.ts';
 import type { Client } from '../client/client.ts';
 import { bytesText, secondsText, writeLines } from '../format.ts';
-import { type Screen, showEvents, showRun } from './show-run.ts';
+import type { Screen } from './screen.ts';
+import { showEvents, showRun } from './show-run.ts';
 
 const RELEASE_HAS = 'the files below and the imatrix, model card, checksums, signed lockfile';
 
@@ -86,12 +87,21 @@ export async function confirmRun(
   const estimate = events.find((event) => event.type === 'estimate');
   // The run itself reports what is wrong with the request.
   const why = estimate && whyAsked(estimate);
-  if (why === undefined) return true;
+  if (estimate === undefined || why === undefined) return true;
+  if (terminal.isQuiet && estimate.faults.length === 0)
+    return await isAnsweredYes(`${why}${sizesText(estimate)}: continue? [y/N] `, terminal);
   showEvents(
     events.filter(({ type }) => type !== 'done'),
-    terminal,
+    { ...terminal, isQuiet: false },
   );
   return await isAnsweredYes(`${why}: continue? [y/N] `, terminal);
+}
+
+/** Stands in for the plan. If the time is unknown, the question has the sizes already. */
+function sizesText({ seconds, downloadBytes, outputBytes }: RunEstimate): string {
+  if (seconds === null) return '';
+  const download = downloadBytes > 0 ? `${bytesText(downloadBytes)} to download, ` : '';
+  return ` (${download}${bytesText(outputBytes)} to write)`;
 }
 
 /** The same request as a dry run; undefined if the command has none. */

@@ -16,13 +16,13 @@ import type { RunRequest } from '../../proto/requests/requests.ts';
 import { bundledDaemon, cacheDirectory, isFound } from '../client/daemon.ts';
 import { kernelsPath, needsBuild } from '../client/kernels.ts';
 import { readRuns } from '../client/run-files.ts';
-import { writeLines } from '../format.ts';
+import { writeWrapped } from '../format.ts';
 
 // Keeps the whole command, including start-up, under ten seconds.
 const SECONDS_MAX = 9;
 
 export interface AreaFinding extends Finding {
-  readonly area: Area;
+  readonly area: Area | 'ollama';
 }
 
 export async function examine(
@@ -106,5 +106,5 @@ export async function explainFault(
       finding.problem && finding.problem !== 'unfinished-outputs' && finding.code !== code,
   );
   if (news.length > 0)
-    writeLines(process.stderr, ['quantd doctor found:', ...renderFindings(news)]);
+    writeWrapped(process.stderr, ['quantd doctor found:', ...renderFindings(news)]);
 }

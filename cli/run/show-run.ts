@@ -4,17 +4,16 @@
  *   request ──▶ Client.run ──▶ terminal, plain lines, or NDJSON ──▶ exit code
  */
 
-import type { createLogUpdate } from 'log-update';
 import {
   EVENT_VERSION,
   type EventOf,
   type Report,
   type RunEvent,
 } from '../../proto/events/events.ts';
-import { exitCodes, type FaultMessage } from '../../proto/fault.ts';
+import { exitCodes } from '../../proto/fault.ts';
 import type { RunSubmission } from '../../proto/requests/requests.ts';
 import { type Client, ReportedFault } from '../client/client.ts';
-import { wrapped, writeLines } from '../format.ts';
+import { wrapped, writeLines, writeWrapped } from '../format.ts';
 import { renderRecommendation, renderTwins } from '../views/choice-view.ts';
 import { renderEstimate } from '../views/estimate-view.ts';
 import { renderFault } from '../views/fault-view.ts';
@@ -51,25 +50,13 @@ import { renderStatistics } from '../views/statistics-view.ts';
 import { renderFinding, renderVerdict } from '../views/verify-view.ts';
 import { JsonEvents } from './json-events.ts';
 import { withOwnName } from './local-name.ts';
+import { QuietView } from './quiet-view.ts';
+import type { Bar, Screen, View } from './screen.ts';
 
 // A log file needs a sign of life from time to time, not every step.
 export const PLAIN_INTERVAL_MS = 10_000;
 // The width for files and pipes, which may have long lines.
 const WIDTH_DEFAULT = 200;
-
-export interface Screen {
-  readonly out: NodeJS.WriteStream;
-  readonly err: NodeJS.WriteStream;
-  readonly json: boolean;
-  /** The name of the daemon's machine. */
-  readonly machine: string;
-  /** Called after the fault that ends a run is shown as text. */
-  readonly explain?: (fault: FaultMessage) => Promise<void>;
-  /** Events that are not shown as text. */
-  readonly hidden?: readonly RunEvent['type'][];
-  /** Set if the command imports the outputs itself, and so need not say how. */
-  readonly importsOutputs?: true;
-}
 
 /**
  * Starts a run and shows it. Ctrl-C stops the run.
@@ -109,7 +96,7 @@ export async function detachRun(
     const { run } = event;
     const text = `run ${run} continues in the background: quantd runs, quantd attach ${run}, quantd cancel ${run}`;
     if (json) out.write(`${JSON.stringify(event)}\n`);
-    else writeLines(out, [text]);
+    else writeWrapped(out, [text]);
     break;
   }
   return 0;
@@ -141,7 +128,7 @@ async function showAll(
   screen: Screen,
   { note, onSignal }: Watcher,
 ): Promise<number> {
-  const view = screen.json ? jsonView(screen) : new TextView(screen, await makeBar(screen));
+  const view = screen.json ? jsonView(screen) : textView(screen, await makeBar(screen));
   const interrupt = (signal: NodeJS.Signals): void => {
     // Otherwise the bar would stay with its time left, and erase the lines below it.
     view.end();
@@ -170,8 +157,6 @@ async function showAll(
   }
 }
 
-export type Bar = ReturnType<typeof createLogUpdate>;
-
 /** A progress bar, at a terminal only: loading the package and its tables of Unicode takes 30 ms. */
 export async function makeBar({ err }: Pick<Screen, 'err'>): Promise<Bar | undefined> {
   if (!err.isTTY) return undefined;
@@ -181,14 +166,14 @@ export async function makeBar({ err }: Pick<Screen, 'err'>): Promise<Bar | undef
 
 /** Shows the events of a run that has ended. */
 export function showEvents(events: readonly RunEvent[], screen: Screen): void {
-  const view = screen.json ? jsonView(screen) : new TextView(screen, undefined);
+  const view = screen.json ? jsonView(screen) : textView(screen, undefined);
   for (const event of events) view.show(event);
   view.end();
 }
 
-interface View {
-  show(event: RunEvent): void;
-  end(): void;
+function textView(screen: Screen, bar: Bar | undefined): View {
+  const full = new TextView(screen, bar);
+  return screen.isQuiet ? new QuietView(screen, bar, full) : full;
 }
 
 export function jsonView({ out }: Pick<Screen, 'out'>): View {
@@ -254,9 +239,7 @@ class TextView implements View {
         this.#release = event;
         break;
       case 'score':
-        this.#scores.push(event);
-        // The lockfile of a release has the details.
-        if (this.#files.length + this.#outputs.length === 0) this.#lines(renderScore(event));
+        this.#score(event);
         break;
       case 'matrix-advice':
         this.#advice = ['', ...renderAdvice(event, this.#outputs.length > 0)];
@@ -308,6 +291,13 @@ class TextView implements View {
     this.#bar?.done();
   }
 
+  #score(event: EventOf<'score'>): void {
+    this.#scores.push(event);
+    // The lockfile of a release has the details.
+    if (this.#files.length + this.#outputs.length === 0)
+      this.#lines(renderScore(event, this.#screen.out.columns));
+  }
+
   #recommend(event: EventOf<'recommendation'>): void {
     this.#recommended = event.path;
     this.#advice = renderRecommendation(event, this.#screen.out.columns);
@@ -355,7 +345,7 @@ class TextView implements View {
   #lines(lines: readonly string[]): void {
     if (lines.length === 0) return;
     this.#bar?.clear();
-    writeLines(this.#screen.out, lines);
+    writeWrapped(this.#screen.out, lines);
   }
 }
 

@@ -9,10 +9,12 @@ import { type Client, ReportedFault } from '../client/client.ts';
 import { clusterClient } from '../client/cluster-client.ts';
 import { type Connection, connect, connectOwn } from '../client/daemon.ts';
 import { eventsOfRun, readRuns } from '../client/run-files.ts';
-import { wrapped, writeLines } from '../format.ts';
+import { print, writeLines, writeWrapped } from '../format.ts';
 import type { OptionsOf, withQueueOptions } from '../options/shared-options.ts';
 import { checkRun } from './check-run.ts';
 import { confirmRun, type Terminal } from './confirm-run.ts';
+import { separateNames } from './model-names.ts';
+import { isQuiet } from './quiet-view.ts';
 import { explainFault } from './run-doctor.ts';
 import { detachRun, followRun, showRun } from './show-run.ts';
 
@@ -25,7 +27,7 @@ export async function submit(
   wanted: RunRequest | readonly RunRequest[],
   show: Show = showRun,
 ): Promise<void> {
-  const requests = [wanted].flat();
+  const asked = [wanted].flat();
   const ram = options.ram ?? options.maxBufferSize;
   const begin = options.solo === true ? connectOwn : connect;
   const connection = await begin({ ...options, ram });
@@ -33,19 +35,20 @@ export async function submit(
   const json = options.json === true;
   if (!json && options.solo !== true && process.stderr.isTTY) {
     const lines = await whichDaemon(connection, options.data !== undefined);
-    if (lines.length > 0) writeLines(process.stderr, lines);
+    if (lines.length > 0) writeWrapped(process.stderr, lines);
   }
-  if (!json) noteFolder(requests);
+  if (!json) noteFolder(asked);
   const terminalOf = (request: RunRequest): Terminal => ({
     in: process.stdin,
     out: process.stdout,
     err: process.stderr,
     json,
+    isQuiet: isQuiet(request, options),
     machine: status.name,
     explain: (fault: FaultMessage) => explainFault(fault, status.dataDirectory, request),
   });
   try {
-    await checkRuns(connection, requests, options);
+    const requests = separateNames(asked, await checkRuns(connection, asked, options));
     for (const request of options.yes === true ? [] : requests) {
       if (await confirmRun(client, request, terminalOf(request))) continue;
       writeLines(process.stderr, ['nothing was written']);
@@ -63,7 +66,7 @@ function noteFolder([request]: readonly RunRequest[]): void {
   if (request?.kind !== 'quantize' || request.file !== undefined) return;
   if (!request.out.endsWith('.gguf') || existsSync(request.out)) return;
   const note = `note     ${request.out} will be a folder: --out names a file only for a single type or size, without --recipe`;
-  writeLines(process.stdout, wrapped(note, process.stdout.columns, ' '.repeat(9)));
+  print([note]);
 }
 
 /** @returns the exit code of the first run that fails */
@@ -95,21 +98,27 @@ async function startRuns(
   return exit;
 }
 
-/** A run that starts at once, in the foreground, reports its own mistakes. */
+/**
+ * A run that starts at once, in the foreground, reports its own mistakes.
+ * @returns the name of each model, where it was found
+ */
 async function checkRuns(
   { client, status }: Connection,
   requests: readonly RunRequest[],
   { detach, now }: RunOptions,
-): Promise<void> {
+): Promise<(string | undefined)[]> {
   const live = new Set(status.runs.map(({ run }) => run));
   const mayWait = live.size > 0 && now !== true;
-  if (!mayWait && detach !== true && requests.length === 1) return;
+  if (!mayWait && detach !== true && requests.length === 1) return [];
   const records = readRuns(status.dataDirectory).filter(({ run }) => live.has(run));
   const ahead = records.map(({ request }) => request);
+  const models = [];
   for (const request of requests) {
-    const fault = await checkRun(client, request, ahead);
+    const { fault, model } = await checkRun(client, request, ahead);
     if (fault !== undefined) throw new ReportedFault(fault);
+    models.push(model);
   }
+  return models;
 }
 
 async function enqueue(

@@ -27,12 +27,18 @@ export function renderRecommendation(file: Recommendation, columns?: number): st
   ];
 }
 
-function renderGain({ kld, plain }: Recommendation): string[] {
-  if (kld === undefined || plain === undefined || plain.kld.value === 0) return [];
+/** `31 % less error`; undefined if the file was not compared with a plain type. */
+export function gainText({ kld, plain }: Recommendation): string | undefined {
+  if (kld === undefined || plain === undefined || plain.kld.value === 0) return undefined;
   const percent = Math.round(100 * (1 - kld.value / plain.kld.value));
-  const change = percent < 0 ? `${-percent} % more` : `${percent} % less`;
+  return percent < 0 ? `${-percent} % more error` : `${percent} % less error`;
+}
+
+function renderGain(file: Recommendation): string[] {
+  const [gain, plain] = [gainText(file), file.plain];
+  if (gain === undefined || plain === undefined) return [];
   const other = `plain ${plain.name} (${bytesText(plain.bytes)}, ${figureText(plain.kld)})`;
-  return [`gain     ${change} error than ${other}`];
+  return [`gain     ${gain} than ${other}`];
 }
 
 /** After `--refine`, which writes two files of each size. */

@@ -54,7 +54,9 @@ function memberTable(members: readonly MemberView[], columns: number | undefined
 }
 
 function memberRow(member: MemberView): string[] {
-  const { threads, ramBytes, bytesPerSecond } = member;
+  const { threads, bytesPerSecond } = member;
+  // As in a plan: the most that a run may take.
+  const ramBytes = member.ramBytesMax ?? member.ramBytes;
   return [
     member.name,
     member.fingerprint,
@@ -164,7 +166,7 @@ const invited = {
 const GUEST_LINES = [
   'Guests of one invite never cross-check each other and are banned together: give each person their own invite.',
   'They download the model themselves, without a token: they cannot help with a gated, private or local one.',
-  'They save little of a single --best run. With release --spread, two guests take a whole model of a queue.',
+  'They save little of a single --best run. With --spread, two guests take a whole model of a queue.',
 ];
 
 /** The commands to type on another machine, and how long the invite is valid. */
@@ -197,9 +199,15 @@ function fetchLines(served: PackageView): string[] {
   ];
 }
 
+const isLoopback = (address: string): boolean => /^\/ip4\/127\.|^\/ip6\/::1\//.test(address);
+
+export function isLoopbackOnly({ listens }: Pick<ClusterView, 'listens'>): boolean {
+  return listens.every(isLoopback);
+}
+
 /** The command that opens the ports in a firewall; none if only this machine can connect. */
 export function firewallLines(listens: readonly string[], served?: PackageView): string[] {
-  const outer = listens.find((address) => !/^\/ip4\/127\.|^\/ip6\/::1\//.test(address));
+  const outer = listens.find((address) => !isLoopback(address));
   const port = outer === undefined ? undefined : /\/tcp\/(\d+)/.exec(outer)?.[1];
   if (port === undefined) return [];
   const ports = [port, ...(served === undefined ? [] : [new URL(served.url).port])];

@@ -6,6 +6,7 @@
 
 import { countsSteps, stageLabels } from '../../proto/events/stage-labels.ts';
 import type { MachineLine, OutputLine, Overview, RunView } from '../../proto/reports/overview.ts';
+import type { RunLine } from '../../proto/reports/run-lines.ts';
 import { bytesText, countedText, secondsText, tableText } from '../format.ts';
 
 const standings = {
@@ -31,6 +32,15 @@ export function stateLabel(state: string): string {
 /** `, on nas and tower`; empty unless machines have a spread run. */
 export function machinesText(machines: readonly string[] = []): string {
   return machines.length === 0 ? '' : `, on ${machines.join(' and ')}`;
+}
+
+// If there are more, only their number is shown: the files' names have the types.
+const TYPES_SHOWN = 3;
+
+/** ` as Q4_K_M --best`; empty if the command names no output. */
+export function outputsText({ types, best }: Pick<RunLine, 'types' | 'best'>): string {
+  const named = types.length > TYPES_SHOWN ? `${types.length} types` : types.join(',');
+  return `${named === '' ? '' : ` as ${named}`}${best ? ' --best' : ''}`;
 }
 
 /** A short summary of a run's state. */

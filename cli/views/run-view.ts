@@ -9,7 +9,7 @@ import { shellWord } from '../../proto/encoding/escape.ts';
 import type { EventOf } from '../../proto/events/events.ts';
 import { layersText, stageLabels } from '../../proto/events/stage-labels.ts';
 import { bytesText, countedText, countText, secondsText, tableText } from '../format.ts';
-import { modelFiles, suggestName } from '../gguf-names.ts';
+import { modelFiles, suggestName, UNNAMED } from '../gguf-names.ts';
 
 /** The commit of the repository that a run uses. */
 export function renderRepository({ repository, commit }: EventOf<'repository'>): string {
@@ -24,7 +24,7 @@ export function renderPlan(plan: EventOf<'plan'>): string[] {
     output.bytesDone > 0 ? `${bytesText(output.bytesDone)} already done` : '',
   ]);
   return [
-    `model    ${plan.model}${fromText(plan.modelFrom)} · ${plan.architecture} · ${plan.tensors} tensors · ${countText(plan.elements)} weights`,
+    `model    ${plan.model}${fromText(plan)} · ${plan.architecture} · ${plan.tensors} tensors · ${countText(plan.elements)} weights`,
     `plan     ${bytesText(plan.sourceBytes)} to read · ${hereText(plan)}`,
     ...tableText(rows, [1, 2]),
     ...renderLarger(plan),
@@ -50,8 +50,8 @@ const places = {
 } as const;
 
 /** Where the model's name comes from, unless the user gave it. */
-function fromText(from: EventOf<'plan'>['modelFrom']): string {
-  const place = from && places[from];
+function fromText({ model, modelFrom: from }: EventOf<'plan'>): string {
+  const place = from === undefined || model === UNNAMED ? undefined : places[from];
   return place === undefined ? '' : ` (${place})`;
 }
 
@@ -126,11 +126,10 @@ const DIGEST_DIGITS = 12;
 export function renderProgress(progress: EventOf<'progress'>, width: number): string {
   const { stage, bytesDone, bytesTotal, bytesPerSecond } = progress;
   const share = bytesTotal > 0 ? Math.min(1, bytesDone / bytesTotal) : 1;
-  const filled = Math.round(share * BAR_WIDTH);
   if (stage === 'stopping') return `stopping at ${(share * 100).toFixed(0)} %`.slice(0, width);
   const parts = [
     stageLabels(stage).padEnd(19),
-    `[${'#'.repeat(filled)}${'.'.repeat(BAR_WIDTH - filled)}]`,
+    barText(share),
     `${(share * 100).toFixed(0).padStart(3)} %`,
     ...(stage === 'search'
       ? []
@@ -144,6 +143,11 @@ export function renderProgress(progress: EventOf<'progress'>, width: number): st
   const line = parts.join('  ').trimEnd();
   // In a narrow terminal the bar gives way to the time.
   return (line.length > width ? parts.toSpliced(1, 1).join('  ').trimEnd() : line).slice(0, width);
+}
+
+export function barText(share: number): string {
+  const filled = Math.round(share * BAR_WIDTH);
+  return `[${'#'.repeat(filled)}${'.'.repeat(BAR_WIDTH - filled)}]`;
 }
 
 function timeText({ secondsLeft, stageSecondsLeft }: EventOf<'progress'>): string {

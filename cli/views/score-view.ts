@@ -5,7 +5,7 @@ import type { Figure, Figures } from '../../proto/events/score.ts';
 import { bytesText, secondsText, tableText } from '../format.ts';
 
 /** One file, by kinds of text. */
-export function renderScore({ file, kinds, all }: EventOf<'score'>): string[] {
+export function renderScore({ file, kinds, all }: EventOf<'score'>, columns?: number): string[] {
   const row = ({ kind, ...of }: Figures & { readonly kind: string }): string[] => [
     `  ${kind}`,
     ...[of.kld, of.kldMedian, of.kld99].map(figureText),
@@ -14,11 +14,15 @@ export function renderScore({ file, kinds, all }: EventOf<'score'>): string[] {
   ];
   const rows = [...kinds, ...(kinds.length > 1 ? [{ ...all, kind: 'all' }] : [])].map(row);
   const head = ['  text', 'KL divergence', 'median', '99 %', 'same top token', 'ln PPL ratio'];
-  return [
-    '',
-    `score    ${file} · ${all.tokens} tokens`,
-    ...tableText([head, ...rows], [1, 2, 3, 4, 5]),
+  const table = (pick: (cells: string[]) => string[]): string[] =>
+    tableText([head, ...rows].map(pick), [1, 2, 3, 4, 5]);
+  const whole = table((cells) => cells);
+  const fits = !columns || whole.every((line) => line.length <= columns);
+  const halves = [
+    ...table((cells) => cells.slice(0, 4)),
+    ...table((cells) => cells.toSpliced(1, 3)),
   ];
+  return ['', `score    ${file} · ${all.tokens} tokens`, ...(fits ? whole : halves)];
 }
 
 /** All files, the largest first. */

@@ -51,7 +51,7 @@ function rebuiltText(keys: number): string {
 
 const typeTexts = {
   source: 'planned again from the source',
-  lockfile: 'compared with the lockfile (with the recipe: --source SOURCE)',
+  lockfile: 'compared with the lockfile; add --source to check the recipe too',
   nothing: 'not compared: there is no lockfile',
 } as const;
 

@@ -1,9 +1,10 @@
-/** Goal: a healthy machine has five lines, a failed run says what the checks find, a report has no secret. */
+/** Goal: a healthy machine has six lines, a failed run says what the checks find, a report has no secret. */
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { problems } from '../../proto/reports/doctor.ts';
+import { MockOllama } from '../import/mock-ollama.ts';
 import { root } from '../support/built.ts';
 import { type LoopbackHub, startHub, TOKEN } from '../support/hub/loopback-hub.ts';
 import { Patient } from './patient.ts';
@@ -25,8 +26,36 @@ test('each problem has a test that makes it, and a line in the manual', () => {
   }
 });
 
-test('a healthy machine has five lines, and is not changed', async () => {
+async function withOllama(patient: Patient): Promise<MockOllama> {
+  const ollama = new MockOllama();
+  patient.profile += `\nexport OLLAMA_HOST=${await ollama.listen()}`;
+  onTestFinished(() => ollama.close());
+  return ollama;
+}
+
+test('an old Ollama, a stopped one, and none', async () => {
+  const patient = await Patient.make();
+  const ollama = await withOllama(patient);
+  ollama.reset({ version: '0.3.0' });
+  await patient.finds('ollama', { 'ollama-old': /0\.3\.0.*upgrade/ });
+  ollama.close();
+  await patient.finds('ollama', { 'ollama-stopped': /ollama serve/ });
+  patient.profile = 'PATH=$HOME/bin';
+  await patient.finds('ollama', {});
+});
+
+test('the source of a finished run is a cache, not a problem', async () => {
+  const patient = await Patient.make();
+  for (const file of ['temporary', 'cached', 'files/weights'])
+    patient.write(`it's data/hub/org--model/${'a'.repeat(40)}/${file}`, 'x');
+  const { stdout } = await patient.type('quantd doctor disk --json');
+  expect(stdout).toContain('of downloads are cached');
+  expect(stdout).not.toContain('left-overs');
+});
+
+test('a healthy machine has six lines, and is not changed', async () => {
   const [patient, hub] = await withHub();
+  await withOllama(patient);
   hub.rule({ at: 'hub', path: 'whoami', trouble: { kind: 'text', text: '{}' } });
   patient.write('bin/llama-cli', '#!/bin/sh\necho "version: 7 (abc)" >&2');
   // Not among temporary files, which may be in memory.
@@ -39,6 +68,7 @@ test('a healthy machine has five lines, and is not changed', async () => {
     /cluster .*alone/,
     /hub .*accepts the token/,
     /llama.cpp +version 7/,
+    /ollama +version 0.33.0/,
   ];
   expect(stdout.trimEnd().split('\n')).toEqual(
     lines.map(({ source }) => expect.stringMatching(`^ok +${source}`)),

@@ -117,6 +117,7 @@ test.each([
 
 test.each([
   ['a checkpoint', [GEMMA], 'make a GGUF first'],
+  ['a folder of GGUFs', ['out'], `name one of its files: ${FIRST}\n`],
   ['an mmproj as the model', [`out/${MMPROJ}`], 'only encoders'],
   ['a model as the mmproj', [FIRST, '--mmproj', FIRST], 'not an mmproj'],
 ])('import refuses %s', async (_, args, message) => {

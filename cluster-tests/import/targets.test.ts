@@ -110,7 +110,7 @@ describe('Ollama 0.30 to 0.33', () => {
     expect((await add(await open())).notes).toContain('unused upload');
     expect((await add(await open())).changed).toBe(false);
     await expect(add(await open(), plain, { weights: 'second' })).rejects.toThrow(
-      'from other files',
+      'already has a different model called',
     );
     mock.behavior = { guess: numbered };
     const repeated = await add(await open());

@@ -3,7 +3,7 @@
  * Method: whole processes that share a daemon.
  */
 
-import { cpSync, existsSync } from 'node:fs';
+import { cpSync, existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { root } from '../support/built.ts';
@@ -39,4 +39,28 @@ test('each model gets a run of its own', async () => {
   const events = parseEvents(await mustRunQuantd(args, { data: at('data') }));
   expect(events.filter(({ type }) => type === 'done')).toHaveLength(2);
   for (const name of ['one', 'two']) expect(existsSync(at(`out/${name}-Q8_0.gguf`))).toBe(true);
+});
+
+test("a trainer's checkpoints are named after base and step, and a retrained one is recognized", async () => {
+  const [first = '', last = ''] = ['80', '120'].map((step) => at(`outputs/checkpoint-${step}`));
+  const copyAdapter = (name: string, to: string): void =>
+    cpSync(join(root, 'fixtures/adapters', name), to, { recursive: true });
+  for (const folder of [first, last]) copyAdapter('gemma4-lora', folder);
+  const base = join(root, 'fixtures/published/gemma4-moe-vision');
+  const args = ['quantize', first, last, '--base', base, '--type', 'Q8_0', '--out', at('steps')];
+  await mustRunQuantd(args, { data: at('data') });
+  expect(readdirSync(at('steps')).filter((file) => file.endsWith('.gguf'))).toEqual(
+    ['120', '80'].map((step) => `gemma4-moe-vision-step${step}-Q8_0.gguf`),
+  );
+  copyAdapter('gemma4-rslora', last);
+  const { stderr } = await runQuantd(args, { data: at('data') });
+  expect(stderr).toMatch(/QD-6001.*the adapter or an option has changed.*hint: add --overwrite/s);
+});
+
+test('two other models of one name are refused before either is queued', async () => {
+  cpSync(at('one'), at('other/one'), { recursive: true });
+  const args = ['quantize', at('one'), at('other/one'), '--type', 'Q8_0', '--out', at('clash')];
+  const run = await runQuantd(args, { data: at('data') });
+  expect(run).toMatchObject({ code: 2, stderr: expect.stringContaining('are both called one') });
+  expect(existsSync(at('clash'))).toBe(false);
 });

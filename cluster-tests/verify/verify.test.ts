@@ -104,6 +104,12 @@ test('the command tells of it, and of the seed that it drew', async () => {
   expect(run.stdout).toContain('verified: every byte is what it should be');
 });
 
+test('the folder above a release gets the command for the release', async () => {
+  const { code, stderr } = await runQuantd(['verify', scratch.path], { data });
+  expect(code).toBe(6);
+  expect(stderr).toContain(`quantd verify ${folder}\n`);
+});
+
 describe('a change', () => {
   test('in a tensor is reported with file, tensor and range, and exit code 6', async () => {
     const copy = copyWith('tensor', (path) => {

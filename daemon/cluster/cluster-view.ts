@@ -66,6 +66,7 @@ export function viewMembers(
             isa: cleanName(hello.isa),
             threads: hello.threads,
             ramBytes: hello.ramBytes,
+            ramBytesMax: hello.ramBytesMax,
             diskBytes: hello.diskBytes,
             bytesPerSecond: hello.bytesPerSecond,
           }),

@@ -6,7 +6,7 @@ import { dirname, join } from 'node:path';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { hasEnded } from '../../proto/formats/run-record.ts';
 import { type DoctorRequest, type Finding, fine, found } from '../../proto/reports/doctor.ts';
-import { type CleanReport, cleanRequest } from '../../proto/reports/held-data.ts';
+import { type CleanReport, cleanRequest, type HeldItem } from '../../proto/reports/held-data.ts';
 import { systemMessage } from '../../proto/system-faults.ts';
 import { checkDataDirectory, isOpenToOthers } from '../adapters/disk/data-directory.ts';
 import { openDurableFolders } from '../adapters/disk/durable-files.ts';
@@ -113,9 +113,13 @@ async function* checkData(request: DoctorRequest): AsyncIterable<Finding> {
   for (const { machine, directory } of elsewhere) {
     yield fine(`${machine} holds outputs for ${directory || 'this machine'}`);
   }
-  if (freed.length === 0) return;
-  const bytes = freed.reduce((sum, item) => sum + item.bytes, 0);
-  yield found('left-overs', `interrupted runs have left ${sizeText(bytes)} in ${path}`, {
+  const totalText = (items: readonly HeldItem[]): string =>
+    sizeText(items.reduce((sum, { bytes }) => sum + bytes, 0));
+  const cached = freed.filter(({ isCached }) => isCached);
+  if (cached.length > 0) yield fine(`${totalText(cached)} of downloads are cached for a day`);
+  const left = freed.filter(({ isCached }) => !isCached);
+  if (left.length === 0) return;
+  yield found('left-overs', `interrupted runs have left ${totalText(left)} in ${path}`, {
     hint: 'delete that, unless you want to continue them',
     command: `quantd clean${dataOption}`,
   });

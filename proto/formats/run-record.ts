@@ -108,9 +108,13 @@ const QUEUED_KINDS: ReadonlySet<RunRequest['kind']> = new Set([
   ...(['quantize', 'release', 'convert', 'imatrix', 'score', 'reproduce'] as const),
 ]);
 
+export function isQueued(request: RunRequest): boolean {
+  return QUEUED_KINDS.has(request.kind) && !isTrial(request);
+}
+
 /** Whether a run waits for others of this kind. */
 export function takesTurns({ request, isBeside }: RunRecord): boolean {
-  return QUEUED_KINDS.has(request.kind) && !isTrial(request) && !isBeside;
+  return isQueued(request) && !isBeside;
 }
 
 /** Whether `other` comes before the run. */

@@ -43,6 +43,8 @@ export interface MemberView {
   readonly isa?: string;
   readonly threads?: number;
   readonly ramBytes?: number;
+  /** Without `--ram`: the memory that a layer may take if it needs more than `ramBytes`. */
+  readonly ramBytesMax?: number | undefined;
   readonly diskBytes?: number;
   /** Source bytes per second. */
   readonly bytesPerSecond?: number;

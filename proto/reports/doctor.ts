@@ -111,6 +111,10 @@ export const problems = {
   'llama-missing': 'warning',
   /** llama.cpp does not start. */
   'llama-broken': 'warning',
+  /** Ollama is installed or `OLLAMA_HOST` is set, but it does not answer. */
+  'ollama-stopped': 'warning',
+  /** Ollama is too old for `--ollama`. */
+  'ollama-old': 'warning',
 } as const;
 export type Problem = keyof typeof problems;
 

@@ -28,6 +28,8 @@ export interface HeldItem {
    * with it. `kept`: it saves later runs time. `finished`: an output without another copy.
    */
   readonly state: 'in-use' | 'abandoned' | 'kept' | 'finished';
+  /** Set for the source of a finished run, which expires by itself. */
+  readonly isCached?: true;
 }
 
 /** Outputs of this machine's runs that another machine has. */

@@ -18,6 +18,8 @@ export interface RunLine {
   readonly kind: RunRequest['kind'];
   readonly source: string;
   readonly types: readonly string[];
+  /** Set if the command has `--best`. */
+  readonly best?: true | undefined;
   /** The output file or directory, if the command names one. */
   readonly out: string | null;
   /** ISO 8601: when the run reached this state. */
@@ -61,9 +63,10 @@ export function linesOf(
   });
 }
 
-function madeBy(request: RunRequest): Pick<RunLine, 'types' | 'out'> {
+function madeBy(request: RunRequest): Pick<RunLine, 'types' | 'best' | 'out'> {
   const types = 'types' in request ? request.types : 'type' in request ? [request.type] : [];
-  return { types, out: ('out' in request ? request.out : undefined) ?? null };
+  const best = 'best' in request ? request.best : undefined;
+  return { types, best, out: ('out' in request ? request.out : undefined) ?? null };
 }
 
 function progressOf(

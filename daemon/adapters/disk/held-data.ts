@@ -16,6 +16,8 @@ import { isFolderInUse } from './folders-in-use.ts';
 
 /** This file next to a source records that the user did not want to keep it: whatever is there is left over. */
 export const TEMPORARY_MARK = 'temporary';
+/** This file next to a source records that its run has finished, and when. */
+export const CACHED_MARK = 'cached';
 
 type Found = Omit<HeldItem, 'kind' | 'state'>;
 
@@ -97,7 +99,13 @@ export async function sourcesIn({ directory, ...place }: Place): Promise<HeldIte
       const repositoryPlace = { ...place, directory: join(directory, folder) };
       const commits = await itemsIn(repositoryPlace, 'source', stateOfSource);
       const repository = folder.replace('--', '/');
-      return commits.map((item) => ({ ...item, name: `${repository}@${item.name.slice(0, 8)}` }));
+      return await Promise.all(
+        commits.map(async (item): Promise<HeldItem> => {
+          const isCached = (await namesIn(item.path)).includes(CACHED_MARK);
+          const name = `${repository}@${item.name.slice(0, 8)}`;
+          return { ...item, name, ...(isCached && { isCached }) };
+        }),
+      );
     }),
   );
   return repositories.flat();

@@ -29,13 +29,12 @@ import { codeOf, systemFault, systemFaults } from '../../../proto/system-faults.
 import { Mutex } from '../../util/mutex.ts';
 import { fill, freeBytes, sizeOf } from '../disk/file-access.ts';
 import { releaseFolder, takeFolder } from '../disk/folders-in-use.ts';
-import { TEMPORARY_MARK } from '../disk/held-data.ts';
+import { CACHED_MARK, TEMPORARY_MARK } from '../disk/held-data.ts';
 import { syncDirectory } from '../disk/whole-file.ts';
 import { blobName } from './blob-name.ts';
 import { hubFaults } from './hub-faults.ts';
 import type { HubFile } from './hub-file.ts';
 import type { HubRange } from './hub-repository.ts';
-import { CACHED_MARK } from './source-cache.ts';
 
 // The most fragments that are downloaded again after a crash, and the longest time.
 const COMMIT_FRAGMENTS = 64;

@@ -12,8 +12,9 @@ import { afterEach, beforeEach, expect, test } from 'vitest';
 import { type LoopbackHub, startHub } from '../../../cluster-tests/support/hub/loopback-hub.ts';
 import { memoryRepository } from '../../../cluster-tests/support/hub/repository.ts';
 import type { Source } from '../../ports/index.ts';
+import { CACHED_MARK } from '../disk/held-data.ts';
 import { openHub } from './open-hub.ts';
-import { CACHED_MARK, trimSourceCache } from './source-cache.ts';
+import { trimSourceCache } from './source-cache.ts';
 
 const FILE = 'model.safetensors';
 const repository = memoryRepository({ 'config.json': '{}', [FILE]: 'weights' }, { name: 'o/m' });

@@ -13,11 +13,8 @@ import type { FaultError } from '../../../proto/fault.ts';
 import { parseHubName } from '../../../proto/hub-name.ts';
 import { freeBytes } from '../disk/file-access.ts';
 import { isFolderInUse } from '../disk/folders-in-use.ts';
-import { sourcesIn } from '../disk/held-data.ts';
+import { CACHED_MARK, sourcesIn } from '../disk/held-data.ts';
 import { hubFaults } from './hub-faults.ts';
-
-/** This file next to a source records that its run has finished, and when. */
-export const CACHED_MARK = 'cached';
 
 /** How often a daemon looks for sources that have expired. */
 export const CACHE_TRIM_MS = 3600 * 1000;

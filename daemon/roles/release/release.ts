@@ -77,6 +77,7 @@ export interface ReleasePorts extends RunPorts, InputPorts, ExistingPorts {
   /** The key of this machine; made if there is none. */
   readonly identity: () => Promise<Identity>;
   readonly build: Build;
+  readonly programUrl?: Build['url'];
   readonly verify: Verify;
 }
 
@@ -410,6 +411,7 @@ class ReleaseProducer {
     const facts = {
       lock,
       licenseFile,
+      programUrl: this.#ports.programUrl,
       model: described.model,
       source: await readSourceCard(source, described, this.#request, lock, drain),
       coverage: findEvent(result, 'coverage'),

@@ -8,6 +8,7 @@
  */
 
 import type { Build } from '../../../proto/build.ts';
+import { shellWord } from '../../../proto/encoding/escape.ts';
 import type { Report } from '../../../proto/events/events.ts';
 import type { SpotReport } from '../../../proto/events/verify.ts';
 import { FaultError } from '../../../proto/fault.ts';
@@ -116,7 +117,10 @@ class Verification {
       await source?.remote?.forget(true);
       await source?.close();
     }
-    if (this.#faults > 0) throw new FaultError(releaseFaults.mismatch, { why: this.#countText() });
+    if (this.#faults > 0) {
+      const hint = await this.#suggestSubfolder(folder);
+      throw new FaultError(releaseFaults.mismatch, { why: this.#countText(), hint });
+    }
     this.#report(doneEvent(clock, startMs));
   }
 
@@ -164,6 +168,15 @@ class Verification {
       faults: this.#faults,
       warnings: this.#warnings,
     });
+  }
+
+  /** The `--out` of a release is the folder above it. */
+  async #suggestSubfolder(folder: ReleaseFolder): Promise<string | undefined> {
+    const files = folder.named === undefined ? (await folder.list()).map(({ file }) => file) : [];
+    const lock = files.find((file) => file.endsWith(`/${LOCK_FILE}`));
+    if (lock === undefined || files.includes(LOCK_FILE)) return undefined;
+    const inner = `${this.#request.release}/${lock.slice(0, lock.lastIndexOf('/'))}`;
+    return `the release is one folder down: quantd verify ${shellWord(inner)}`;
   }
 
   async #card(folder: ReleaseFolder, { lock }: Documents, named = CARD_FILE): Promise<void> {

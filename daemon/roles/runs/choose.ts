@@ -70,10 +70,17 @@ export async function choose(
           calibration &&
           (await openCalibration(calibration, described.model, ports, { signal: drain })),
       );
+      // Either command would read the headers and the text again, and `plan` counts that too.
+      const measureReading = once(async () => {
+        await readText();
+        return ports.clock.now() - session.startMs;
+      });
       const time = async (request: QuantizeRequest, chunks: number | undefined) => {
+        const readingMs = await measureReading();
+        const begunMs = ports.clock.now() - readingMs;
         const text = firstChunks(await readText(), chunks);
         const run = await openRun(session, await select(request), { text });
-        return { seconds: await estimateSeconds(run) };
+        return { seconds: await estimateSeconds(run, begunMs) };
       };
       const quick = await unlessRefused(
         time(requestWith({ types: [report.best.ftype], calibration }), report.quickChunks),
@@ -101,9 +108,9 @@ function firstChunks(
 }
 
 /** As a plan estimates it, but with one task for each tensor: the largest models would have a million. */
-async function estimateSeconds(run: Run): Promise<number | undefined> {
+async function estimateSeconds(run: Run, begunMs: number): Promise<number | undefined> {
   const planned = await planExpected(run, { cut: uncut });
-  return (await estimate(run, planned, run.ports.clock.now())).seconds ?? undefined;
+  return (await estimate(run, planned, begunMs)).seconds ?? undefined;
 }
 
 /** Undefined if this model does not allow the command; a fault of the network is still reported. */

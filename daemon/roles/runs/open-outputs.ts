@@ -1,5 +1,6 @@
 /** Opens the outputs of a plan, each on the machine that has space for it. */
 
+import { FaultError } from '../../../proto/fault.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import type { Plan, PlannedOutput } from '../../core/plan/plan.ts';
 import type { OutputDirectory } from '../../ports/index.ts';
@@ -13,6 +14,7 @@ import {
 import { PlacementRecord, placedBefore } from '../outputs/placement-record.ts';
 import type { RunCoordination } from '../quantize/coordinator.ts';
 import { mismatchEvent } from '../quantize/rechecks.ts';
+import { outputFaults } from '../shared/faults.ts';
 import type { BlocksRequest } from '../windows/window-blocks.ts';
 import type { Run } from './open-run.ts';
 import { findDirsInUse } from './output-paths.ts';
@@ -63,8 +65,18 @@ export async function openOutputs(
     return { directory, opened, request: describeBlocks(run, planned, opened), close };
   } catch (error) {
     await close();
-    throw error;
+    throw run.source.merged === undefined ? error : blameAdapter(error);
   }
+}
+
+/** An adapter keeps its name when it is trained again, so that is the usual reason for another run's file. */
+function blameAdapter(error: unknown): unknown {
+  if (!(error instanceof FaultError) || error.kind !== outputFaults.otherPlan) return error;
+  return new FaultError(error.kind, {
+    why: 'the adapter or an option has changed since this file was made',
+    hint: 'add --overwrite to replace the file, or choose another --out',
+    ...error.detail,
+  });
 }
 
 /** The names of the outputs under which the directory has files that were made from other inputs. */

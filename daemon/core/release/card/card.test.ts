@@ -371,3 +371,12 @@ test('paths are found wherever trainers write them', () => {
   expect(JSON.stringify(head)).toBe('{"datasets":[{"name":"x"}],"tags":["lora"]}');
   expect(keys).toEqual(['model_name', 'datasets', 'description', 'tags']);
 });
+
+test('says who can rebuild an adapter, and links to quantd only if its address is known', () => {
+  const lock = { ...facts.lock, source: { files: [] }, base: facts.lock.source };
+  const section = sectionOf({ ...facts, lock, programUrl: 'https://example.org/quantd' });
+  expect(section).toContain('that anyone who has the adapter can rebuild');
+  expect(section).toContain('"the original" is the merged model');
+  expect(section).toContain('[its repository](https://example.org/quantd)');
+  expect(sectionOf(facts)).toMatch(/that anyone can rebuild.*a clone of its repository: `npm/s);
+});

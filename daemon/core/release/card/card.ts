@@ -30,6 +30,8 @@ export interface CardFacts {
   /** Without the list of other files, which contains the card's chart. */
   readonly lock: Omit<PureLock, 'files'>;
   readonly source: SourceCard;
+  /** The web page of quantd's own repository, if package.json names one. */
+  readonly programUrl?: string | undefined;
   /** The name of the licence's file in the release, where there is one. */
   readonly licenseFile: string | undefined;
   readonly model: Sized & Pick<Model, 'leftOut'>;
@@ -50,7 +52,8 @@ export function sectionOf(facts: CardFacts): string {
   const author = source.author === undefined ? '' : `, by ${markdownText(source.author)},`;
   const options = memoryOptions(model, contextOf(model, FITS_CONTEXT));
   const sections = [
-    `${origin(lock)}${author || (lock.base ? ',' : '')} as GGUF files that anyone can rebuild to the byte.`,
+    `${origin(lock)}${author || (lock.base ? ',' : '')} as GGUF files that ${rebuildersText(lock)} can rebuild to the byte.`,
+    lock.base === undefined ? '' : 'Below, "the original" is the merged model, not its base.',
     choiceSection(rows, model),
     runSection(rows, facts.use, model),
     ...companionSections(lock, recommended(rows, model), rows, options),
@@ -59,11 +62,20 @@ export function sectionOf(facts: CardFacts): string {
     madeSection(facts, rows),
     coverageSection(facts),
     verifySection(lock),
-    reproduceSection(lock),
+    reproduceSection(facts),
     limitsSection(facts),
     licenseSection(facts),
   ];
   return sections.filter((section) => section !== '').join('\n\n');
+}
+
+/** A source that is not on a hub is not part of the release either. */
+function rebuildersText({ source, base }: CardFacts['lock']): string {
+  const local = [
+    source.repository === undefined && (base === undefined ? 'the source model' : 'the adapter'),
+    base !== undefined && base.repository === undefined && 'the base model',
+  ].filter(Boolean);
+  return local.length === 0 ? 'anyone' : `anyone who has ${local.join(' and ')}`;
 }
 
 function origin({ model, source, base }: CardFacts['lock']): string {
@@ -174,7 +186,9 @@ function rebuiltText(keys: number): string {
   return `${who} signed that the same files came out when they were made again ([rebuilt.ndjson](rebuilt.ndjson)). One person can have many keys.`;
 }
 
-function reproduceSection(lock: CardFacts['lock']): string {
+function reproduceSection({ lock, programUrl }: CardFacts): string {
+  const repository =
+    programUrl === undefined ? 'its repository' : `[its repository](${programUrl})`;
   const facts = [
     'Every byte of these files follows from what `quantd.lock.json` names',
     ...variablesOf(lock),
@@ -189,7 +203,7 @@ function reproduceSection(lock: CardFacts['lock']): string {
     'It exits with 0 only if every byte is the same. [REPRODUCE.md](REPRODUCE.md) has the individual steps.',
     '',
     `You need quantd only to verify or reproduce these files, not to run them. It is open source (Apache-2.0) and needs Node 22. Install version ${lock.quantd} ` +
-      'or later from a clone of its repository: `npm run package -- --here && npm install -g ./quantd-*.tgz`.',
+      `or later from a clone of ${repository}: ${codeText('npm run package -- --here && npm install -g ./quantd-*.tgz')}.`,
   ].join('\n');
 }
 

@@ -1,0 +1,54 @@
+/** Goal: a quiet run has one bar that never shrinks, and keeps its warnings. Method: made-up events and time. */
+
+import { expect, onTestFinished, test, vi } from 'vitest';
+import type { RunEvent } from '../../proto/events/events.ts';
+import { QuietView } from './quiet-view.ts';
+import type { Bar } from './screen.ts';
+
+function openView() {
+  const [bars, printed, passed]: [string[], string[], RunEvent[]] = [[], [], []];
+  const write = (text: string) => printed.push(...text.trimEnd().split('\n'));
+  const out = { write, columns: 80 } as unknown as NodeJS.WriteStream;
+  const bar = Object.assign((text: string) => bars.push(text), { clear: () => undefined });
+  const full = { show: (event: RunEvent) => passed.push(event), end: () => undefined };
+  const screen = { out, err: out, json: false, machine: 'desk' };
+  return { view: new QuietView(screen, bar as unknown as Bar, full), bars, printed, passed };
+}
+
+test('the bar is that of the whole run, without its time in the queue', () => {
+  vi.useFakeTimers({ toFake: ['Date'], now: 0 });
+  onTestFinished(() => void vi.useRealTimers());
+  const { view, bars } = openView();
+  view.show({ type: 'waits', behind: [3] });
+  for (const [now, stage, secondsLeft] of [
+    [500, 'fingerprint', undefined],
+    [525, 'search', 75],
+    [530, 'measure', 270],
+    [590, 'score', 10],
+  ] as const) {
+    vi.setSystemTime(1000 * now);
+    const done = { bytesDone: 1, bytesTotal: 2, bytesPerSecond: 1 };
+    view.show({ type: 'progress', stage, secondsLeft, ...done });
+  }
+  expect(bars).toEqual([
+    'waiting behind run 3 (quantd runs)',
+    'hashing the source: 50 %',
+    '[######..................]  25 % · 1 m 15 s left · searching for a mix',
+    '[######..................]  25 % · 4 m 30 s left · calibrating',
+    '[######################..]  90 % · 10 s left · scoring',
+  ]);
+});
+
+test('shows each notice once, drops details, and ends with the file and the next command', () => {
+  const { view, printed, passed } = openView();
+  const notice = { type: 'notice', text: 'mind this' } as const;
+  const path = `${process.cwd()}/out/M-Q8_0.gguf`;
+  const output = { type: 'output', file: 'M-Q8_0.gguf', path, bytes: 2048 };
+  const events = [notice, { type: 'placement', peers: [] }, notice, output, output];
+  for (const event of [...events, { type: 'done', seconds: 12 }]) view.show(event as RunEvent);
+  expect(passed).toEqual([notice]);
+  expect(printed).toEqual([
+    'file     out/M-Q8_0.gguf · 2.00 KiB',
+    'import   quantd import out/M-Q8_0.gguf --ollama m',
+  ]);
+});

@@ -1,0 +1,123 @@
+/**
+ * Shows a run to a person at a terminal: one line of progress, warnings, and the result.
+ *
+ *   RunEvent ──▶ progress, a detail that is dropped, part of the summary, or the full view
+ */
+
+import type { EventOf, RunEvent } from '../../proto/events/events.ts';
+import { isQueued } from '../../proto/formats/run-record.ts';
+import type { RunRequest } from '../../proto/requests/requests.ts';
+import { writeWrapped } from '../format.ts';
+import { renderRunProgress, renderSummary } from '../views/summary-view.ts';
+import type { Bar, Screen, View } from './screen.ts';
+
+const DETAILS: ReadonlySet<RunEvent['type']> = new Set([
+  ...(['repository', 'placement', 'assembly', 'layers', 'measured', 'calibration'] as const),
+  ...(['mix', 'taken-over'] as const),
+]);
+
+/** Plans and checks are never quiet: what they print is their result. */
+export function isQuiet(request: RunRequest, options: { readonly verbose?: true }): boolean {
+  const isTerminal = process.stdout.isTTY === true && process.stderr.isTTY === true;
+  return isTerminal && !options.verbose && isQueued(request);
+}
+
+export class QuietView implements View {
+  readonly #screen: Screen;
+  readonly #bar: Bar | undefined;
+  readonly #full: View;
+  /** The events from which the summary is made. */
+  #results: RunEvent[] = [];
+  /** A run that is planned twice repeats its notices. */
+  readonly #notices = new Set<string>();
+  #startMs: number;
+  #isWaiting = false;
+  #share = 0;
+
+  /** @param full shows what is worth a line even here */
+  constructor(screen: Screen, bar: Bar | undefined, full: View) {
+    this.#screen = screen;
+    this.#bar = bar;
+    this.#full = full;
+    this.#startMs = Date.now() - 1000 * (screen.secondsBefore ?? 0);
+  }
+
+  show(event: RunEvent): void {
+    if (DETAILS.has(event.type)) return;
+    switch (event.type) {
+      case 'accepted':
+        this.#bar?.(event.since === undefined ? 'preparing' : `resuming run ${event.run}`);
+        break;
+      case 'waits':
+        this.#isWaiting = true;
+        this.#bar?.(`waiting behind run ${event.behind.join(', ')} (quantd runs)`);
+        break;
+      case 'assigned':
+        if (event.machines.length === 0) this.#bar?.('waiting for an idle machine');
+        break;
+      case 'progress':
+        this.#showProgress(event);
+        break;
+      case 'notice':
+        if (!this.#notices.has(event.text)) this.#full.show(event);
+        this.#notices.add(event.text);
+        break;
+      case 'moves':
+        // The next daemon reports them again.
+        this.#results = [];
+        break;
+      case 'plan':
+      case 'coverage':
+      case 'imatrix':
+      case 'output':
+      case 'release':
+      case 'recommendation':
+      case 'matrix-advice':
+        this.#results.push(event);
+        break;
+      case 'score':
+        // Without files of its own, the scores are what the run is for.
+        if (!this.#has('plan') && !this.#has('output')) this.#full.show(event);
+        break;
+      case 'reproduced':
+        // The rebuilt files are deleted, and only the verdict counts.
+        this.#results = [];
+        this.#full.show(event);
+        break;
+      case 'done':
+        this.#showEnding(event);
+        break;
+      default:
+        this.#full.show(event);
+    }
+  }
+
+  end(): void {
+    this.#full.end();
+  }
+
+  #has(type: RunEvent['type']): boolean {
+    return this.#results.some((event) => event.type === type);
+  }
+
+  #showProgress(event: EventOf<'progress'>): void {
+    const { secondsLeft } = event;
+    // Time in the queue is not progress.
+    if (this.#isWaiting) this.#startMs = Date.now();
+    this.#isWaiting = false;
+    if (secondsLeft !== undefined) {
+      const seconds = (Date.now() - this.#startMs) / 1000;
+      // The estimate may grow, but a bar that shrinks looks like lost work.
+      this.#share = Math.max(this.#share, seconds / (seconds + secondsLeft) || 0);
+    }
+    this.#bar?.(renderRunProgress(event, this.#share, this.#screen.err.columns || 80));
+  }
+
+  #showEnding(done: EventOf<'done'>): void {
+    if (this.#has('output') || this.#has('imatrix')) {
+      this.#bar?.clear();
+      const { out, importsOutputs } = this.#screen;
+      writeWrapped(out, renderSummary(this.#results, { hasNextCommand: !importsOutputs }));
+    } else this.#full.show(done);
+  }
+}
