@@ -32,20 +32,19 @@ afterAll(() => scratch.remove());
 
 const places: Readonly<Record<string, string>> = {
   'HuggingFaceTB/SmolLM2-135M-Instruct': join(root, 'fixtures/published/smollm'),
-  'HuggingFaceTB/SmolLM2-1.7B-Instruct': join(root, 'fixtures/published/smollm'),
   SOURCE: join(root, 'fixtures/published/smollm'),
   'DIR/MODEL-GGUF': 'DIR/smollm-GGUF',
 };
 
-test('its first screen has the commands of a fresh clone, a quick example, and the command for the best file', () => {
+test('its first screen has the chart, three claims, and the commands of a fresh clone', () => {
   const screen = readFileSync(join(root, 'README.md'), 'utf8').split('\n', 20).join('\n');
   expect(screen.match(/(?<=^ {4})\S.*?(?= {2,}#|$)/gm)).toEqual([
     'npm run demo',
     'npm test',
-    expect.stringMatching(/^cli\/quantd quantize \S+135M\S+ --type /),
-    expect.stringMatching(/^llama-cli /),
-    expect.stringMatching(/^cli\/quantd quantize \S+\/\S+ --fits \S+ --best /),
+    expect.stringMatching(/^cli\/quantd quantize \S+135M\S+ --type \S+ --best /),
   ]);
+  expect(screen).toContain('(docs/quality.svg)');
+  expect(screen.match(/^- /gm)).toHaveLength(3);
 });
 
 test('there are commands', () => {
