@@ -11,7 +11,7 @@ import type { Client } from '../client/client.ts';
 import { type ClusterClient, clusterClient } from '../client/cluster-client.ts';
 import { connectOwn, dataDirectory, findDaemon, isBusy, stopIdleDaemon } from '../client/daemon.ts';
 import { commandFaults } from '../faults.ts';
-import { print, printJson } from '../format.ts';
+import { print, printJson, writeWrapped } from '../format.ts';
 import { collect, seconds, wholeNumber } from '../options/option-values.ts';
 import { type Shared, withShared } from '../options/shared-options.ts';
 import {
@@ -97,8 +97,9 @@ function addInviteCommands(program: Command): void {
         const invite = await cluster.invite({ uses, ttlSeconds: ttl, role, announce, model });
         if (options.json === true) printJson({ type: 'invite', ...invite });
         else {
-          const isClosed = !announce?.length && isLoopbackOnly(await cluster.view());
-          print([...renderInvite(invite, Date.now()), ...(isClosed ? [CLOSED_WARNING] : [])]);
+          print(renderInvite(invite, Date.now()));
+          if (!announce?.length && isLoopbackOnly(await cluster.view()))
+            writeWrapped(process.stderr, [CLOSED_WARNING]);
         }
       });
     });

@@ -72,11 +72,8 @@ export async function openOutputs(
 /** An adapter keeps its name when it is trained again, so that is the usual reason for another run's file. */
 function blameAdapter(error: unknown): unknown {
   if (!(error instanceof FaultError) || error.kind !== outputFaults.otherPlan) return error;
-  return new FaultError(error.kind, {
-    why: 'the adapter or an option has changed since this file was made',
-    hint: 'add --overwrite to replace the file, or choose another --out',
-    ...error.detail,
-  });
+  const why = 'the adapter or an option has changed since this file was made';
+  return new FaultError(error.kind, { why, ...error.detail });
 }
 
 /** The names of the outputs under which the directory has files that were made from other inputs. */

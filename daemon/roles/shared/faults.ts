@@ -47,7 +47,7 @@ export const outputFaults = {
     code: 'QD-6001',
     exit: exitCodes.usage,
     what: 'the output directory contains a file from a different run',
-    hint: 'choose another --out, or add --overwrite to replace the file',
+    hint: 'add --overwrite to replace the file, or choose another --out',
   },
   foreignFile: {
     code: 'QD-6002',
