@@ -22,14 +22,11 @@ const kernelSources = [
   'refine/coordinate-descent',
   'lora/add-update',
 ];
-/** The forward pass is also compiled once per instruction set. */
-const forwardSources = within('forward', [
-  'row-ops',
-  'activations',
-  'attention',
-  'linear-attention',
-  'decode',
-]);
+/** The forward and backward passes are also compiled once per instruction set. */
+const forwardSources = [
+  ...within('forward', ['row-ops', 'activations', 'attention', 'linear-attention', 'decode']),
+  'backward/backward-ops',
+];
 /** The bfloat16 extensions compile only these again. */
 const matmulSources = within('forward', ['matmul', 'forward-table']);
 /** The integer extensions compile only these again. */
@@ -54,7 +51,7 @@ const commonSources = [
   ]),
 ];
 /** Only these know which sets were built, so adding a set recompiles nothing else. */
-const dispatchSources = ['dispatch', 'forward/forward-dispatch'];
+const dispatchSources = ['dispatch', 'forward/forward-dispatch', 'backward/backward-dispatch'];
 /** The forward pass over a layer, for the addon and whatever measures it. */
 const executorSources = within('executor', [
   ...['thread-team', 'mapped-file', 'layer', 'weights'],
@@ -63,6 +60,8 @@ const executorSources = within('executor', [
 export const addonSources = [
   ...within('hash', ['read-ahead', 'piece-hash', 'file-hash']),
   ...executorSources,
+  ...within('backward', ['backward-dispatch', 'matrices', 'tuned-layer']),
+  ...within('backward', ['tuned-experts', 'sequence-adjoints']),
   ...within('addon', ['thread-pool', 'addon']),
 ];
 /** An addon for other systems also needs these. */

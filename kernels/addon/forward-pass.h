@@ -1,6 +1,6 @@
 // Exposes the forward pass to JavaScript: prepares and runs layers, and looks up embeddings.
 //
-//   new ForwardKernels({threads, isa?}) ──▶ prepare(layer), run(job), embed(job) ──▶ promises
+//   new ForwardKernels({threads, isa?}) ──▶ prepare(layer), run(job), runTuned(job), embed(job) ──▶ promises
 //
 // One task at a time, on a thread of its own that shares each loop with a team. Part of addon.cpp,
 // split out for length. Read next: layer-spec.h, executor.h.
@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "addon/layer-spec.h"
+#include "backward/tuned-layer.h"
 #include "dispatch.h"
 #include "executor/executor.h"
 #include "forward/forward-dispatch.h"
@@ -25,7 +26,9 @@ namespace {
 struct ForwardTools {
   const Kernels* kernels;  // For what does not depend on the set: widening, finding NaN.
   const ForwardKernels* forward;
+  const BackwardKernels* backward;
   Team* team;
+  BufferPool* pool;
 };
 
 // Layers by the number that JavaScript knows them by. A task in progress keeps a reference to its
@@ -88,32 +91,11 @@ class PrepareTask : public ForwardTask {
   LoadReply reply_;
 };
 
-class RunTask : public ForwardTask {
+// A micro-batch that passes a prepared layer.
+class LayerTask : public ForwardTask {
  public:
-  RunTask(Napi::Env env, const ForwardTools& tools, const PreparedLayers& layers)
+  LayerTask(Napi::Env env, const ForwardTools& tools, const PreparedLayers& layers)
       : ForwardTask(env, tools), layers_(layers) {}
-
-  // {layer, chunks, positions, state: in the order of its registers, scratch, sums?, rounded?}
-  std::string Read(const Napi::Value& argument) {
-    Fields fields(argument);
-    const size_t number = fields.Integer("layer");
-    request_.chunks = fields.Integer("chunks", kTokensMax);
-    request_.positions = fields.Integer("positions", kTokensMax);
-    if (!fields.fits) return "layer, chunks or positions is no whole number";
-    const auto found = layers_.find(number);
-    if (found == layers_.end()) return "the layer is closed";
-    layer_ = found->second;
-    const std::string wrong = CheckUbatch(layer_->spec, request_.chunks, request_.positions);
-    if (!wrong.empty()) return wrong;
-    const std::string state_error = ReadState(fields.Get("state"));
-    return state_error.empty() ? ReadRest(fields) : "state " + state_error;
-  }
-
-  void Run(Worker&) override {
-    const CpuStopwatch running;
-    reply_ = RunLayer(*layer_, *tools_.kernels, *tools_.forward, *tools_.team, request_, stop);
-    spent.compute = running.Seconds();
-  }
 
   // Indexes of bad chunks, or an error, with `shrunk` where a file is to blame.
   void Settle(Napi::Env env) override {
@@ -129,8 +111,23 @@ class RunTask : public ForwardTask {
     deferred.Resolve(bad);
   }
 
- private:
-  std::string ReadState(const Napi::Value& value) {
+ protected:
+  // {layer, chunks, positions, state: in the order of its registers}
+  std::string ReadUbatch(Fields& fields) {
+    const size_t number = fields.Integer("layer");
+    request_.chunks = fields.Integer("chunks", kTokensMax);
+    request_.positions = fields.Integer("positions", kTokensMax);
+    if (!fields.fits) return "layer, chunks or positions is no whole number";
+    const auto found = layers_.find(number);
+    if (found == layers_.end()) return "the layer is closed";
+    layer_ = found->second;
+    const std::string wrong = CheckUbatch(layer_->spec, request_.chunks, request_.positions);
+    if (!wrong.empty()) return wrong;
+    const std::string state_error = ReadState(fields.Get("state"), request_.state);
+    return state_error.empty() ? "" : "state " + state_error;
+  }
+
+  std::string ReadState(const Napi::Value& value, std::vector<float*>& state) {
     std::vector<size_t> widths;
     for (const RegisterSpec& spec : layer_->spec.registers) {
       if (spec.is_state) widths.push_back(spec.width);
@@ -141,16 +138,53 @@ class RunTask : public ForwardTask {
       Bytes bytes = {};
       wrong = ReadMemory(entry, napi_float32_array, bytes);
       if (!wrong.empty()) return false;
-      const size_t index = request_.state.size();
+      const size_t index = state.size();
       if (index >= widths.size()) return false;
       if (bytes.size != tokens * widths[index] * sizeof(float)) return false;
-      request_.state.push_back(reinterpret_cast<float*>(bytes.data));
+      state.push_back(reinterpret_cast<float*>(bytes.data));
       return Take(entry, bytes);
     });
     if (!wrong.empty()) return wrong;
-    return is_list && request_.state.size() == widths.size() ? "" : "has wrong lengths";
+    return is_list && state.size() == widths.size() ? "" : "has wrong lengths";
   }
 
+  // False if the memory belongs to another buffer of the job.
+  bool Take(const Napi::Value& array, const Bytes& bytes) {
+    for (const Bytes& other : taken_) {
+      if (Overlap(bytes, other)) return false;
+    }
+    taken_.push_back(bytes);
+    Keep(array, bytes);
+    return true;
+  }
+
+  std::shared_ptr<const PreparedLayer> layer_;
+  UbatchRequest request_ = {};
+  UbatchReply reply_;
+
+ private:
+  const PreparedLayers& layers_;
+  std::vector<Bytes> taken_;
+};
+
+class RunTask : public LayerTask {
+ public:
+  using LayerTask::LayerTask;
+
+  // A micro-batch, and {scratch, sums?, rounded?}
+  std::string Read(const Napi::Value& argument) {
+    Fields fields(argument);
+    const std::string wrong = ReadUbatch(fields);
+    return wrong.empty() ? ReadRest(fields) : wrong;
+  }
+
+  void Run(Worker&) override {
+    const CpuStopwatch running;
+    reply_ = RunLayer(*layer_, *tools_.kernels, *tools_.forward, *tools_.team, request_, stop);
+    spent.compute = running.Seconds();
+  }
+
+ private:
   std::string ReadRest(Fields& fields) {
     Bytes scratch = {};
     const Napi::Value memory = fields.Get("scratch");
@@ -181,22 +215,55 @@ class RunTask : public ForwardTask {
     request_.sums = sums.data;
     return Take(wanted_sums, sums) ? "" : "sums overlaps another buffer of the job";
   }
+};
 
-  // False if the memory belongs to another buffer of the job.
-  bool Take(const Napi::Value& array, const Bytes& bytes) {
-    for (const Bytes& other : taken_) {
-      if (Overlap(bytes, other)) return false;
+class TunedTask : public LayerTask {
+ public:
+  using LayerTask::LayerTask;
+
+  // A micro-batch of one chunk, and {factors: {values?, gradients?} for each weight, gradients?}
+  std::string Read(const Napi::Value& argument) {
+    Fields fields(argument);
+    const std::string wrong = ReadUbatch(fields);
+    if (!wrong.empty()) return wrong;
+    if (request_.chunks != 1) return "chunks is not 1";
+    tuned_ = {request_.positions, request_.state, {}, {}};
+    if (fields.Has("gradients")) {
+      const std::string bad = ReadState(fields.Get("gradients"), tuned_.gradients);
+      if (!bad.empty()) return "gradients " + bad;
     }
-    taken_.push_back(bytes);
-    Keep(array, bytes);
+    const auto read = [&](const Napi::Value& entry) { return ReadFactorsOfWeight(entry); };
+    if (!ReadList(fields.Get("factors"), read)) return "factors do not fit";
+    return CheckTuned(*layer_, tuned_.factors);
+  }
+
+  void Run(Worker&) override {
+    reply_.file_shrunk = !layer_->loaded.AreIntact();
+    if (reply_.file_shrunk) return;
+    RunTunedLayer(*layer_, *tools_.forward, *tools_.backward, *tools_.team, *tools_.pool, tuned_, stop);
+    reply_.stopped = stop.load();
+  }
+
+ private:
+  bool ReadFactorsOfWeight(const Napi::Value& entry) {
+    Fields fields(entry);
+    Factors& factors = tuned_.factors.emplace_back();
+    if (!fields.Has("values")) return fields.fits;
+    const auto read = [&](const Napi::Value& array, Bytes& bytes) {
+      return ReadMemory(array, napi_float32_array, bytes).empty() && Take(array, bytes);
+    };
+    Bytes values = {}, gradients = {};
+    if (!read(fields.Get("values"), values)) return false;
+    const bool is_backward = !tuned_.gradients.empty();
+    if (is_backward && (!read(fields.Get("gradients"), gradients) || gradients.size != values.size)) {
+      return false;
+    }
+    factors = {values.size / sizeof(float), reinterpret_cast<const float*>(values.data),
+               reinterpret_cast<float*>(gradients.data)};
     return true;
   }
 
-  const PreparedLayers& layers_;
-  std::shared_ptr<const PreparedLayer> layer_;
-  UbatchRequest request_ = {};
-  std::vector<Bytes> taken_;
-  UbatchReply reply_;
+  TunedRequest tuned_ = {};
 };
 
 class EmbedTask : public ForwardTask {
@@ -266,6 +333,7 @@ class ForwardBorder : public Promising<ForwardBorder> {
                        {InstanceMethod<&ForwardBorder::Prepare>("prepare"),
                         InstanceMethod<&ForwardBorder::ScratchBytesOf>("scratchBytes"),
                         InstanceMethod<&ForwardBorder::RunUbatch>("run"),
+                        InstanceMethod<&ForwardBorder::RunTuned>("runTuned"),
                         InstanceMethod<&ForwardBorder::Release>("release"),
                         InstanceMethod<&ForwardBorder::EmbedTokens>("embed"),
                         InstanceMethod<&ForwardBorder::CancelTask>("cancel"),
@@ -282,7 +350,8 @@ class ForwardBorder : public Promising<ForwardBorder> {
     tools_.kernels = PickKernels(nullptr);
     if (isa.empty() && tools_.kernels != nullptr) isa = tools_.kernels->isa;
     tools_.forward = PickForward(isa.c_str());
-    if (tools_.forward == nullptr) {
+    if (tools_.forward != nullptr) tools_.backward = PickBackward(*tools_.forward);
+    if (tools_.backward == nullptr) {
       ThrowUnavailable(env, isa);
       return;
     }
@@ -290,6 +359,7 @@ class ForwardBorder : public Promising<ForwardBorder> {
     if (!Open(env, "quantd forward", 1)) return;
     team_ = std::make_unique<Team>(static_cast<uint32_t>(threads));
     tools_.team = team_.get();
+    tools_.pool = &buffers_;
   }
 
   ~ForwardBorder() override { Shut(Env()); }
@@ -297,6 +367,7 @@ class ForwardBorder : public Promising<ForwardBorder> {
  private:
   void OnStopped() override {
     team_.reset();
+    buffers_.Clear();
     layers_.clear();
   }
 
@@ -307,6 +378,10 @@ class ForwardBorder : public Promising<ForwardBorder> {
 
   Napi::Value RunUbatch(const Napi::CallbackInfo& call) {
     return SubmitCancellable(std::make_unique<RunTask>(call.Env(), tools_, layers_), call[0]);
+  }
+
+  Napi::Value RunTuned(const Napi::CallbackInfo& call) {
+    return SubmitCancellable(std::make_unique<TunedTask>(call.Env(), tools_, layers_), call[0]);
   }
 
   Napi::Value EmbedTokens(const Napi::CallbackInfo& call) {
@@ -349,6 +424,7 @@ class ForwardBorder : public Promising<ForwardBorder> {
     const char* wrong = RunForwardSelfTest(*tools_.forward);
     if (wrong == nullptr) wrong = RunMatmulSelfTest(*tools_.forward);
     if (wrong == nullptr) wrong = RunIntegerSelfTest(*tools_.forward->integers);
+    if (wrong == nullptr) wrong = RunBackwardSelfTest(*tools_.backward);
     if (wrong == nullptr) return call.Env().Undefined();
     return Napi::String::New(call.Env(), wrong);
   }
@@ -376,6 +452,7 @@ class ForwardBorder : public Promising<ForwardBorder> {
 
   ForwardTools tools_ = {};
   std::unique_ptr<Team> team_;
+  BufferPool buffers_;
   PreparedLayers layers_;
   size_t last_layer_ = 0;
 };

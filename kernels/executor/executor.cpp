@@ -437,6 +437,12 @@ size_t ScratchBytes(const PreparedLayer& layer, const ForwardKernels& forward, s
   return arena.used() + 63;
 }
 
+void RunSingleStep(RunningUbatch& ubatch, const Step& step, uint8_t* scratch) {
+  Arena arena(AlignUp(scratch));
+  UbatchMemory memory(arena, ubatch);
+  std::visit(LayerRun(ubatch, memory), step);
+}
+
 UbatchReply RunLayer(const PreparedLayer& layer, const Kernels& kernels,
                    const ForwardKernels& forward, Team& team, const UbatchRequest& request,
                    const std::atomic<bool>& stop) {

@@ -101,6 +101,9 @@ size_t CountOffset(const LayerSpec& layer, Index statistic, size_t matrix);
 void CollectSquares(RunningUbatch& ubatch, Index statistic, size_t chunk, const float* const* rows,
                     size_t tokens, size_t count, double* sums, uint8_t* into);
 
+// For a caller that places the registers itself. `scratch` is as in UbatchRequest.
+void RunSingleStep(RunningUbatch& ubatch, const Step& step, uint8_t* scratch);
+
 // Not thread-safe.
 void AddCount(RunningUbatch& ubatch, Index statistic, size_t matrix, uint64_t rows);
 

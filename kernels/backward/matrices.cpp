@@ -1,0 +1,117 @@
+// Matmuls with weights and their factors, forward and backward. tape.h documents each function.
+#include "backward/tape.h"
+#include "executor/linear.h"
+
+namespace quantd {
+namespace {
+
+// Rows of a work item of a matmul: as many as are decoded at a time.
+constexpr size_t kMultipliedRows = 120;
+// Rows of a weight that are decoded before all tokens go through them, and those of a work item.
+constexpr size_t kBlockRows = 256;
+constexpr size_t kDecodedRows = 16;
+// Added to a stride, which as a power of two would cause cache conflicts.
+constexpr size_t kPadding = 16;
+constexpr size_t kProductColumns = 64;
+constexpr size_t kFactorColumns = 256;
+
+// work(first, count) for consecutive parts of at most `size`.
+template <typename Work>
+void ForParts(const Tape& tape, Team& team, size_t total, size_t size, const Work& work) {
+  team.ForEach(CeilDivide(total, size), tape.ubatch.stop, [&](size_t index, size_t) {
+    work(index * size, std::min(size, total - index * size));
+  });
+}
+
+// At least this many numbers, aligned to 64 bytes.
+float* Reserve(std::vector<float>& memory, size_t count) {
+  if (memory.size() < count + 16) memory.resize(count + 16);
+  return memory.data() + (64 - reinterpret_cast<uintptr_t>(memory.data()) % 64) % 64 / sizeof(float);
+}
+
+}  // namespace
+
+void Multiply(const Tape& tape, Team& team, const WeightRows& rows,
+              const std::vector<const float*>& inputs, float* into) {
+  const MatmulKernel& matmuls = tape.ubatch.MatmulFor(rows.weight);
+  const size_t columns = rows.weight.columns;
+  thread_local std::vector<float> memory;
+  auto* const packed = reinterpret_cast<uint8_t*>(
+      Reserve(memory, matmuls.packed_bytes(inputs.size(), columns) / sizeof(float)));
+  ForParts(tape, team, inputs.size(), 16 * matmuls.panel_tokens, [&](size_t first, size_t count) {
+    matmuls.pack(&inputs[first], count, columns, packed + matmuls.packed_bytes(first, columns));
+  });
+  ForParts(tape, team, rows.count, kMultipliedRows, [&](size_t first, size_t count) {
+    MultiplyRows(matmuls, rows.weight, rows.first + first, count, packed, inputs.size(), into + first,
+                 rows.count);
+  });
+}
+
+void AddInputGradient(const Tape& tape, Team& team, const WeightRows& rows, const float* gradient,
+                      size_t tokens, float* into) {
+  const size_t columns = rows.weight.columns;
+  const size_t stride = columns + kPadding;
+  constexpr size_t kLeftStride = kBlockRows + kPadding;
+  thread_local std::vector<float> memory;
+  float* const block = Reserve(memory, kBlockRows * stride + tokens * kLeftStride);
+  float* const left = block + kBlockRows * stride;
+  for (size_t done = 0; done < rows.count; done += kBlockRows) {
+    const size_t depth = std::min(kBlockRows, rows.count - done);
+    const size_t start = rows.first + done;
+    ForParts(tape, team, depth, kDecodedRows, [&](size_t first, size_t count) {
+      rows.weight.VisitRows(start + first, count, [&](const uint8_t* bytes, size_t row, size_t run) {
+        for (size_t r = 0; r < run; ++r) {
+          memcpy(block + (row + r - start) * stride, bytes + r * rows.weight.row_bytes,
+                 columns * sizeof(float));
+        }
+      });
+    });
+    for (size_t t = 0; t < tokens; ++t) {
+      std::copy_n(gradient + t * rows.count + done, depth, left + t * kLeftStride);
+    }
+    ForParts(tape, team, columns, kProductColumns, [&](size_t first, size_t count) {
+      tape.backward.add_matrix_product(
+          {{left, kLeftStride}, block + first, stride, into + first, columns, tokens, depth, count});
+    });
+  }
+}
+
+void ApplyFactors(const Tape& tape, Team& team, const Factors& factors, size_t runs, float* numbers) {
+  if (factors.count == 0) return;
+  ForParts(tape, team, runs, CeilDivide(kWorkItemNumbers, factors.count), [&](size_t first, size_t count) {
+    for (size_t run = first; run < first + count; ++run) {
+      tape.ubatch.forward.multiply(factors.values, factors.count, numbers + run * factors.count);
+    }
+  });
+}
+
+void DifferentiateFactors(const Tape& tape, Team& team, const Factors& factors, size_t runs,
+                          const float* outputs, float* gradient) {
+  ForParts(tape, team, factors.count, kFactorColumns, [&](size_t first, size_t count) {
+    float sums[kFactorColumns] = {};
+    for (size_t at = first; at < runs * factors.count; at += factors.count) {
+      tape.backward.add_products(gradient + at, outputs + at, count, sums);
+      tape.ubatch.forward.multiply(factors.values + first, count, gradient + at);
+    }
+    for (size_t c = 0; c < count; ++c) factors.gradients[first + c] += sums[c] / factors.values[first + c];
+  });
+}
+
+void Transpose(const float* from, size_t stride, size_t rows, size_t columns, float* into) {
+  // Each strip writes whole cache lines.
+  constexpr size_t kStrip = 16;
+  for (size_t first = 0; first < rows; first += kStrip) {
+    const size_t end = std::min(rows, first + kStrip);
+    for (size_t c = 0; c < columns; ++c) {
+      for (size_t r = first; r < end; ++r) into[c * rows + r] = from[r * stride + c];
+    }
+  }
+}
+
+std::vector<const float*> ListRows(const float* numbers, size_t count, size_t width) {
+  std::vector<const float*> rows(count);
+  for (size_t row = 0; row < count; ++row) rows[row] = numbers + row * width;
+  return rows;
+}
+
+}  // namespace quantd
