@@ -54,6 +54,10 @@ const summaries: Readonly<Record<string, Summary>> = {
   score: {
     examples: ['score org/name model-Q4_K_M.gguf', 'score ./checkpoint models/*.gguf'],
   },
+  tune: {
+    options: 'out steps calibration base overwrite dry-run detach verbose',
+    examples: ['tune org/name model-IQ2_M.gguf --out model-IQ2_M-tuned.gguf'],
+  },
   imatrix: {
     options: 'out calibration chunks ctx in-file format show-statistics overwrite verbose',
     examples: [
@@ -82,7 +86,7 @@ const briefDescriptions: Readonly<Record<string, string>> = {
 
 // Whatever no group names is listed last.
 const commandGroups: Readonly<Record<string, Names>> = {
-  'Model commands:': 'choose quantize release plan score imatrix convert mmproj recipe',
+  'Model commands:': 'choose quantize release plan score tune imatrix convert mmproj recipe',
   'Release commands:': 'publish verify reproduce',
   'GGUF commands:': 'import inspect split merge retouch',
   'Queue commands:': 'runs attach cancel status dashboard',
@@ -91,7 +95,7 @@ const commandGroups: Readonly<Record<string, Names>> = {
 
 const optionGroups: Readonly<Record<string, Names>> = {
   'Common options:': 'out type best fits size calibration imatrix base ollama lm-studio dry-run',
-  'Quality options:': 'fits-ctx refine keep-moments score no-score score-chunks',
+  'Quality options:': 'fits-ctx refine keep-moments steps score no-score score-chunks',
   'Calibration options:': `chunks ctx from-chunk chat no-chat parse-special process-output ppl
     no-ppl share-calibration include-weights exclude-weights tied-output min-expert-tokens
     replicas wave`,

@@ -60,11 +60,13 @@ import { Leaving } from './overview/leaving.ts';
 import { Overviews } from './overview/overviews.ts';
 import { OwnUsage } from './overview/own-usage.ts';
 import type { Clock } from './ports/index.ts';
+import type { OpenTuning, TuningKernels } from './ports/tuning.ts';
 import { GuestLedger } from './roles/guests/ledger.ts';
 import type { MeasureTools } from './roles/measure/prepare-measure.ts';
 import { OriginPieces } from './roles/proof/origin-pieces.ts';
 import { dropAbandoned } from './roles/runs/clean.ts';
 import { benchmarkMultiplying, multipliedWeights } from './roles/shared/benchmark-matmul.ts';
+import { TuneWorker } from './roles/worker/tune-worker.ts';
 import { Worker } from './roles/worker/worker.ts';
 import { Service } from './service.ts';
 import { memoryBytes, parseSettings, type Settings, socketPath } from './settings.ts';
@@ -147,7 +149,11 @@ async function openWork(settings: Settings, log: LogFile) {
     log,
     multiplicationsPerSecond,
   });
-  const forwardTools = { openForward, multiplicationsPerSecond };
+  const forwardTools = {
+    openForward,
+    openTuning: forwardOpener(settings),
+    multiplicationsPerSecond,
+  };
   const tools = await measureTools(settings, opened?.hello, forwardTools);
   const ports = { settings, kernels, clock, sha256, tools };
   const network = opened && withCalls(opened.cluster.network, clock);
@@ -289,10 +295,10 @@ async function openPeering(
   return openCluster({ ...ports, settings, peering, startNode });
 }
 
-type Tools = MeasureTools & { readonly store: DiskFragmentStore };
+type Tools = MeasureTools & { readonly store: DiskFragmentStore; readonly openTuning: OpenTuning };
 
-function forwardOpener({ addonPath, threads, isa }: Settings): MeasureTools['openForward'] {
-  return (wanted) =>
+function forwardOpener({ addonPath, threads, isa }: Settings) {
+  return (wanted?: number): TuningKernels =>
     loadForward({ addonPath, planRegisters, threads: wanted ?? Math.max(1, threads), isa });
 }
 
@@ -300,7 +306,7 @@ function forwardOpener({ addonPath, threads, isa }: Settings): MeasureTools['ope
 async function measureTools(
   { dataDirectory, ramBytes, ramBytesMax, diskBytes = Number.POSITIVE_INFINITY }: Settings,
   hello: Hello | undefined,
-  forward: Pick<MeasureTools, 'openForward' | 'multiplicationsPerSecond'>,
+  forward: Pick<Tools, 'openForward' | 'openTuning' | 'multiplicationsPerSecond'>,
 ): Promise<Tools> {
   const fragments = join(dataDirectory, 'leaves');
   return {
@@ -349,7 +355,11 @@ async function workForOthers(
     ...{ settings, hello, guest: guests.worker, open: service.open.bind(service) },
     isBusy: () => service.runs.records.some(takesTurns),
   });
-  const methods = { ...worker.methods, ...builder.methods({ links: network, accessTo }) };
+  const methods = {
+    ...worker.methods,
+    ...new TuneWorker({ ...ports, ...tools, network }).methods,
+    ...builder.methods({ links: network, accessTo }),
+  };
   const works = new CallHandlers(
     network,
     ports.clock,

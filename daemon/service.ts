@@ -84,7 +84,7 @@ interface ServiceOptions {
   readonly clock: Clock;
   /** Undefined if the daemon belongs to no network. */
   readonly peers: ServicePeers | undefined;
-  readonly tools: MeasureTools;
+  readonly tools: MeasureTools & Pick<StartPorts, 'openTuning'>;
   readonly guestAccess?: GuestAccess;
   readonly log: LogFile;
   readonly records: RunRecords;

@@ -62,6 +62,25 @@ export interface ScoreOptions extends DaemonOptions {
   readonly base?: string | undefined;
 }
 
+export interface TuneOptions extends DaemonOptions {
+  /** A GGUF of the model: a path, `org/name/file.gguf` or `org/name:TYPE`. */
+  readonly file: string;
+  /** The path of the tuned GGUF. */
+  readonly out: string;
+  /** Paths of texts to train on instead of the built-in one. */
+  readonly calibration?: readonly string[] | undefined;
+  /** Training steps of two chunks each. Default: 64. */
+  readonly steps?: number | undefined;
+  /** Tokens per chunk. Default: 512. */
+  readonly ctx?: number | undefined;
+  /** Chunks on which both files are scored; 0 for none. Default: 16. */
+  readonly scoreChunks?: number | undefined;
+  /** The base model of a LoRA adapter. */
+  readonly base?: string | undefined;
+  /** Overwrites the output of another run. */
+  readonly overwrite?: boolean | undefined;
+}
+
 /** Later versions may add types of events, and stages. */
 export type QuantdEvent =
   | {
@@ -117,6 +136,19 @@ export interface QuantizeResult {
 export interface ReleaseResult extends QuantizeResult {
   /** The folder of the release. */
   readonly path: string;
+}
+
+export interface TuneResult {
+  /** The tuned file, or its parts; none if tuning gained nothing. */
+  readonly files: readonly {
+    readonly path: string;
+    readonly bytes: number;
+    readonly sha256: string;
+  }[];
+  /** The share of the KL divergence on held-out text that is gone, from 0 to 1. */
+  readonly gain: Figure | undefined;
+  readonly before: Score | undefined;
+  readonly after: Score | undefined;
 }
 
 export interface Plan {
@@ -178,6 +210,9 @@ export declare function plan(source: string, options?: PlanOptions): Promise<Pla
 
 /** Measures how far GGUFs diverge from their source. */
 export declare function score(source: string, options: ScoreOptions): Promise<readonly Score[]>;
+
+/** Trains the scales of a finished GGUF, for less error at the same size. */
+export declare function tune(source: string, options: TuneOptions): Promise<TuneResult>;
 
 /** Reads the header of a GGUF or safetensors file: a path, or `org/name/file` on a hub. */
 export declare function inspect(file: string, options?: DaemonOptions): Promise<Inspection>;

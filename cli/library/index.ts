@@ -7,12 +7,21 @@
 import { planRequest, quantizeRequest } from '../commands/quantize.ts';
 import { releaseRequest } from '../commands/release.ts';
 import { scoreRequest } from '../commands/score.ts';
+import { tuneRequest } from '../commands/tune.ts';
 import { sourceFields } from '../options/source-options.ts';
 import type * as Api from './api.d.ts';
 import { connectFor, runToEnd, unlessAborted } from './call-daemon.ts';
 import { QuantdError as ErrorClass, withQuantdErrors } from './errors.ts';
-import { checkArguments, outputOptionsOf, schemas, scoreOptionsOf, usage } from './options.ts';
-import { filesOf, inspectionOf, lastEvent, planOf, scoresOf } from './results.ts';
+import {
+  checkArguments,
+  hubOptions,
+  outputOptionsOf,
+  schemas,
+  scoreOptionsOf,
+  tuneOptionsOf,
+  usage,
+} from './options.ts';
+import { filesOf, inspectionOf, lastEvent, planOf, scoresOf, tuneResultOf } from './results.ts';
 
 export const QuantdError: typeof Api.QuantdError = ErrorClass;
 
@@ -45,10 +54,17 @@ export const score: typeof Api.score = (source, options) =>
     return scoresOf(await runToEnd(request, options));
   });
 
+export const tune: typeof Api.tune = (source, options) =>
+  withQuantdErrors(async () => {
+    checkArguments(source, options, schemas.tune);
+    const request = tuneRequest(source, options.file, tuneOptionsOf(options));
+    return tuneResultOf(await runToEnd(request, options));
+  });
+
 export const inspect: typeof Api.inspect = (file, options = {}) =>
   withQuantdErrors(async () => {
     checkArguments(file, options, schemas.inspect);
-    const { source, hub } = sourceFields(file, {});
+    const { source, hub } = sourceFields(file, hubOptions());
     const client = await connectFor(options);
     const report = await unlessAborted(() => client.inspect(source, hub), options.signal);
     for (const text of report.notices) options.onEvent?.({ type: 'notice', text });

@@ -6,6 +6,7 @@ import { FaultError } from '../../proto/fault.ts';
 import type { Usage } from '../commands/quantize.ts';
 import { withReleaseOptions } from '../commands/release.ts';
 import { withScoreOptions } from '../commands/score.ts';
+import { withTuneOptions } from '../commands/tune.ts';
 import { commandFaults } from '../faults.ts';
 import { CHUNK_TOKENS_MAX, CHUNK_TOKENS_MIN } from '../options/calibration-options.ts';
 import type { OptionsOf } from '../options/shared-options.ts';
@@ -56,7 +57,25 @@ const score = {
   base: text.optional(),
 } satisfies Schemas<Api.ScoreOptions>;
 
-export const schemas = { plan, quantize, score, inspect: daemon };
+const tune = {
+  ...daemon,
+  file: text,
+  out: text.regex(/\.gguf$/i),
+  calibration: texts.optional(),
+  steps: z.int().min(1).optional(),
+  ctx: z.int().min(16).optional(),
+  scoreChunks: z.int().min(0).optional(),
+  base: text.optional(),
+  overwrite: z.boolean().optional(),
+} satisfies Schemas<Api.TuneOptions>;
+
+export const schemas = { plan, quantize, score, tune, inspect: daemon };
+
+/** Commander reads the environment only when it parses arguments. */
+export function hubOptions(): { readonly hubUrl?: string } {
+  const { HF_ENDPOINT } = process.env;
+  return HF_ENDPOINT === undefined ? {} : { hubUrl: HF_ENDPOINT };
+}
 
 function invalidOptions(why: string): FaultError {
   return new FaultError(commandFaults.badOptions, { why });
@@ -83,7 +102,7 @@ export function outputOptionsOf(
   if (imatrix !== undefined && (options.best || calibration.length > 0)) {
     throw invalidOptions('imatrix cannot be used with best or calibration');
   }
-  const defaults = withReleaseOptions(new Command()).opts();
+  const defaults = { ...withReleaseOptions(new Command()).opts(), ...hubOptions() };
   return {
     ...defaults,
     ...(chunks !== undefined && { chunks }),
@@ -104,9 +123,32 @@ export function outputOptionsOf(
 }
 
 export function scoreOptionsOf(options: Api.ScoreOptions): OptionsOf<typeof withScoreOptions> {
-  const defaults = withScoreOptions(new Command()).opts();
+  const defaults = { ...withScoreOptions(new Command()).opts(), ...hubOptions() };
   const { texts = [], chunks = defaults.chunks, base } = options;
   return { ...defaults, text: [...texts], chunks, base };
+}
+
+export function tuneOptionsOf(
+  options: Api.TuneOptions,
+): OptionsOf<typeof withTuneOptions> & Pick<Api.TuneOptions, 'out'> {
+  const defaults = { ...withTuneOptions(new Command()).opts(), ...hubOptions() };
+  const {
+    steps = defaults.steps,
+    ctx = defaults.ctx,
+    scoreChunks = defaults.scoreChunks,
+  } = options;
+  const { out, base, calibration = [] } = options;
+  const overwrite = options.overwrite || undefined;
+  return {
+    ...defaults,
+    out,
+    base,
+    steps,
+    ctx,
+    scoreChunks,
+    overwrite,
+    calibration: [...calibration],
+  };
 }
 
 function parseValue<Value>(option: string, parse: () => Value): Value {

@@ -2,7 +2,7 @@
 
 import type { EventOf, OutputSummary, RunEvent } from '../../proto/events/events.ts';
 import type { InspectReport, InspectValue } from '../../proto/reports/inspect.ts';
-import type { Inspection, OutputFile, Plan, PlannedFile, Score } from './api.d.ts';
+import type { Inspection, OutputFile, Plan, PlannedFile, Score, TuneResult } from './api.d.ts';
 import { errorOf } from './errors.ts';
 
 type Events = readonly RunEvent[];
@@ -53,6 +53,16 @@ export function scoresOf(events: Events): Score[] {
     sameTop: all.sameTop,
     overflows: overflows.map(({ tensor }) => tensor),
   }));
+}
+
+export function tuneResultOf(events: Events): TuneResult {
+  const [before, after] = scoresOf(events);
+  const files = eventsOfType(events, 'copied').map(({ path, bytes, sha256 }) => ({
+    path,
+    bytes,
+    sha256,
+  }));
+  return { files, gain: lastEvent(events, 'tuned').tuned?.gain, before, after };
 }
 
 export function planOf(events: Events): Plan {

@@ -42,6 +42,7 @@ export async function checkRun(
 
 function inputsOf(request: RunRequest): string[] {
   if (request.kind === 'score') return [request.source, ...request.files.map(({ path }) => path)];
+  if (request.kind === 'tune') return [request.source, request.file.path];
   if (request.kind === 'convert' || request.kind === 'imatrix') return [request.source];
   if (request.kind !== 'quantize' && request.kind !== 'release') return [];
   const { source, imatrix, recipe } = request;

@@ -13,6 +13,7 @@ import type {
   ReleaseRequest,
   RunRequest,
   RunSubmission,
+  TuneRequest,
 } from '../../proto/requests/requests.ts';
 import type { Client } from '../client/client.ts';
 import { bytesText, secondsText, writeLines } from '../format.ts';
@@ -105,8 +106,11 @@ function sizesText({ seconds, downloadBytes, outputBytes }: RunEstimate): string
 }
 
 /** The same request as a dry run; undefined if the command has none. */
-export function dryRunOf(request: RunRequest): QuantizeRequest | ReleaseRequest | undefined {
-  if (request.kind !== 'quantize' && request.kind !== 'release') return undefined;
+export function dryRunOf(
+  request: RunRequest,
+): QuantizeRequest | ReleaseRequest | TuneRequest | undefined {
+  const { kind } = request;
+  if (kind !== 'quantize' && kind !== 'release' && kind !== 'tune') return undefined;
   return request.dryRun === true ? undefined : { ...request, dryRun: true, isStrict: true };
 }
 

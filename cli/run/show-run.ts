@@ -47,6 +47,7 @@ import {
 } from '../views/run-view.ts';
 import { renderAdvice, renderScore, renderScores } from '../views/score-view.ts';
 import { renderStatistics } from '../views/statistics-view.ts';
+import { renderHeldOut, renderTuned } from '../views/tune-view.ts';
 import { renderFinding, renderVerdict } from '../views/verify-view.ts';
 import { JsonEvents } from './json-events.ts';
 import { withOwnName } from './local-name.ts';
@@ -208,6 +209,7 @@ class TextView implements View {
   #release: EventOf<'release'> | undefined;
   #recommended: string | undefined;
   #isCopy = false;
+  #tuned: EventOf<'tuned'> | undefined;
 
   constructor(screen: Screen, bar: Bar | undefined) {
     this.#screen = screen;
@@ -241,6 +243,9 @@ class TextView implements View {
       case 'score':
         this.#score(event);
         break;
+      case 'tuned':
+        this.#tuned = event;
+        break;
       case 'matrix-advice':
         this.#advice = ['', ...renderAdvice(event, this.#outputs.length > 0)];
         break;
@@ -267,9 +272,7 @@ class TextView implements View {
         this.#lines(renderPublish(event));
         break;
       case 'moves':
-        // The next daemon reports them again.
-        for (const list of [this.#outputs, this.#copied, this.#scores]) list.length = 0;
-        this.#lines(['another daemon is taking over the run']);
+        this.#move();
         break;
       case 'output':
         this.#outputs.push(event);
@@ -284,6 +287,12 @@ class TextView implements View {
       default:
         this.#lines(statelessLines(event, this.#screen.out.columns));
     }
+  }
+
+  #move(): void {
+    // The next daemon reports them again.
+    for (const list of [this.#outputs, this.#copied, this.#scores]) list.length = 0;
+    this.#lines(['another daemon is taking over the run']);
   }
 
   end(): void {
@@ -308,6 +317,7 @@ class TextView implements View {
     if (this.#isCopy && event.outputs === 0) return ['nothing was written'];
     if (this.#isCopy) return ['', ...renderCopied(this.#copied), '', renderSeconds(event)];
     const scores = renderScores(this.#scores);
+    if (this.#tuned) return [...scores, '', ...renderTuned(this.#tuned), renderSeconds(event)];
     if (event.outputs === 0 && scores.length > 0) return [...scores, '', renderSeconds(event)];
     if (event.outputs === 0 && !this.#hasMatrix)
       return [...this.#advice.slice(1), 'dry run: nothing was written'];
@@ -380,6 +390,8 @@ function statelessLines(event: RunEvent, columns: number | undefined): readonly 
       return renderCalibration(event);
     case 'coverage':
       return renderCoverage(event);
+    case 'held-out':
+      return renderHeldOut(event);
     case 'perplexity':
       return [renderPerplexity(event)];
     case 'statistics':

@@ -73,6 +73,7 @@ const stageNames = {
   verify: 'reading back',
   search: 'searching',
   score: 'scoring',
+  tune: 'tuning',
 } as const;
 
 function renderStages({ stages }: RunEstimate): string[] {

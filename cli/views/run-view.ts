@@ -134,7 +134,7 @@ export function renderProgress(progress: EventOf<'progress'>, width: number): st
     ...(stage === 'search'
       ? []
       : [
-          stage === 'measure' || stage === 'score'
+          stage === 'measure' || stage === 'score' || stage === 'tune'
             ? stepsText(progress)
             : `${bytesText(bytesPerSecond)}/s`,
         ]),

@@ -77,6 +77,7 @@ beforeAll(async () => {
     log: new LogFile({ directory: at('data', 'log'), machine: 'nas', hasMessages: false, onLoss }),
     tools: {
       openForward: () => loadForward({ addonPath, planRegisters, threads: 1 }),
+      openTuning: () => loadForward({ addonPath, planRegisters, threads: 1 }),
       multiplicationsPerSecond: async () => 1,
       measurements: {
         ...measurements,

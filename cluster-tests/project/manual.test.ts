@@ -66,6 +66,7 @@ function runnable(command: string): string {
     command,
   );
   return (command + (calibrates ? ' --chunks 4 --ctx 64' : ''))
+    .replace(/^quantd tune .*/, '$& --steps 2 --ctx 64 --score-chunks 1')
     .replace('15GiB', `${statSync(at('files/FILE.gguf')).size}`)
     .replace(/<Model>|(?<=publish )DIR(?= )|(?<=verify )DIR/, (name) =>
       name === 'DIR' ? 'DIR/SOURCE-GGUF' : 'SOURCE',

@@ -65,6 +65,7 @@ async function reproduce(selfTests: SelfTests): Promise<RunEvent[]> {
     log: new LogFile({ directory: join(data, 'log'), machine: 'nas', hasMessages: false, onLoss }),
     tools: {
       openForward: () => loadForward({ addonPath, planRegisters, threads: 1 }),
+      openTuning: () => loadForward({ addonPath, planRegisters, threads: 1 }),
       multiplicationsPerSecond: async () => 1,
       measurements: openDurableFolders(join(data, 'measurements')),
       finished: openFinishedFiles(join(data, 'matrices')),

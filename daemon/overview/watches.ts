@@ -31,7 +31,7 @@ interface WatchesParts {
 }
 
 // After these stages a run without an estimate has nothing long to do.
-const LAST_STAGES = new Set(['quantize', 'verify', 'collect', 'score', 'spot', 'publish']);
+const LAST_STAGES = new Set(['quantize', 'verify', 'collect', 'score', 'tune', 'spot', 'publish']);
 
 export class Watches {
   readonly #parts: WatchesParts;

@@ -3,6 +3,7 @@
 import type { Report } from '../../proto/events/events.ts';
 import { FaultError } from '../../proto/fault.ts';
 import type { RunRequest } from '../../proto/requests/requests.ts';
+import type { OpenTuning } from '../ports/tuning.ts';
 import { type GuestPorts, Offloading } from './guests/offloading.ts';
 import { fetchMatrices } from './inputs/fetch-matrices.ts';
 import { keepEarlierReading } from './keep-earlier-reading.ts';
@@ -17,8 +18,13 @@ import { runCommand } from './runs/run.ts';
 import { scoreRun } from './score/score-run.ts';
 import { runFaults } from './shared/faults.ts';
 import { Progress } from './shared/progress.ts';
+import { tuneRun } from './tune/tune-run.ts';
 
-export type StartPorts = ReleasePorts & VerifyPorts & ReproducePorts & PublishPorts & GuestPorts;
+export type StartPorts = ReleasePorts &
+  VerifyPorts &
+  ReproducePorts &
+  PublishPorts &
+  GuestPorts & { readonly openTuning: OpenTuning };
 
 // Other kinds take no guests; in particular `reproduce` must not depend on anyone's attestation.
 const WITH_GUESTS: readonly RunRequest['kind'][] = ['quantize', 'imatrix', 'release'];
@@ -67,6 +73,8 @@ async function carryOut(
   else if (request.kind === 'publish') await publish(request, ports, report, drain);
   else if (request.kind === 'score')
     await scoreRun(request, { ...ports, network: ports.network() }, report, drain);
+  else if (request.kind === 'tune')
+    await tuneRun(request, { ...ports, network: ports.network() }, report, drain);
   else if (isGgufRequest(request)) await rewriteGguf(request, ports, report, drain);
   else if (request.kind === 'convert' && request.adapterOnly)
     await convertAdapter(request, ports, report, drain);

@@ -75,7 +75,8 @@ export interface RunEstimate {
       | 'search'
       | 'quantize'
       | 'verify'
-      | 'score';
+      | 'score'
+      | 'tune';
     readonly seconds: number | null;
   }[];
   /** For the whole run; null if a stage's time is unknown, or a part of the source has no machine. */

@@ -20,7 +20,7 @@ import type { CalledModel } from '../requests/requests.ts';
 import type { RunEstimate } from './estimate.ts';
 import type { ImportanceStatistics } from './importance-statistics.ts';
 import type { PublishPlan } from './publish-plan.ts';
-import type { CheckedScore, Figure, Recommendation } from './score.ts';
+import type { CheckedScore, Figure, Recommendation, TuneResult } from './score.ts';
 import type { ReproduceReport, VerifyReport } from './verify.ts';
 
 /** Version of every line that `--json` prints. */
@@ -65,6 +65,7 @@ export type StageName =
   | 'collect'
   | 'digest'
   | 'score'
+  | 'tune'
   | 'spot'
   | 'stopping';
 
@@ -214,7 +215,7 @@ export type RunEvent =
   | {
       readonly type: 'progress';
       readonly stage: StageName;
-      /** In `measure` and `score` these are not bytes but steps: one chunk that has passed one layer. */
+      /** In `measure`, `score` and `tune` these are not bytes but steps: one chunk that has passed one layer. */
       readonly bytesDone: number;
       readonly bytesTotal: number;
       readonly bytesPerSecond: number;
@@ -303,6 +304,15 @@ export type RunEvent =
     }
   /** How far a file is from its source; `bytes` counts all its parts. */
   | ({ readonly type: 'score'; readonly file: string; readonly bytes: number } & CheckedScore)
+  /** The KL divergence on the chunks that a tuning does not train on; step 0 is its input. */
+  | {
+      readonly type: 'held-out';
+      readonly step: number;
+      readonly steps: number;
+      readonly kld: number;
+    }
+  /** `path` is the tuned file, or its first part. */
+  | ({ readonly type: 'tuned'; readonly path?: string } & TuneResult)
   /** Only with `--best`. */
   | ({ readonly type: 'recommendation' } & Recommendation)
   /** The search for a mix has ended. */

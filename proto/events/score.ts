@@ -46,6 +46,16 @@ export type Figure = z.infer<typeof figure>;
 export type Figures = z.infer<typeof figures>;
 export type FileScore = z.infer<typeof fileScore>;
 
+/** How a tuning has ended. */
+export interface TuneResult {
+  /** Fewer than were asked for if it stopped early. */
+  readonly steps: number;
+  /** The KL divergence of the input on the held-out chunks. */
+  readonly kld: number;
+  /** Absent if there was no gain, and so no file. `gain` is the share of `kld` that is gone. */
+  readonly tuned?: { readonly step: number; readonly gain: Figure };
+}
+
 /** The memory of a model that runs on a GPU: its VRAM, and the RAM for what stays on the CPU. */
 export interface MemorySplit {
   readonly gpuBytes: number;

@@ -15,6 +15,7 @@ const words: Readonly<Record<StageName, string>> = {
   publish: 'sending',
   digest: 'hashing tensors',
   score: 'scoring',
+  tune: 'tuning',
   spot: 'recomputing',
   stopping: 'stopping',
 };
@@ -29,7 +30,7 @@ export function stageLabels(stage: string | null | undefined): string {
 
 /** Whether the progress of a stage counts steps, not bytes. */
 export const countsSteps = (stage: string | null): boolean =>
-  stage === 'measure' || stage === 'search' || stage === 'score';
+  stage === 'measure' || stage === 'search' || stage === 'score' || stage === 'tune';
 
 /** The layers [from, to) of a pass, in which the model's head is one more layer. */
 export function layersText(range: { from: number; to: number; hasHead?: boolean }): string {

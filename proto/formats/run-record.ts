@@ -105,7 +105,7 @@ export function parseRecord(text: string): RunRecord | undefined {
 
 /** Runs that keep a machine busy for hours: they are queued, so that each has the whole machine. */
 const QUEUED_KINDS: ReadonlySet<RunRequest['kind']> = new Set([
-  ...(['quantize', 'release', 'convert', 'imatrix', 'score', 'reproduce'] as const),
+  ...(['quantize', 'release', 'convert', 'imatrix', 'score', 'tune', 'reproduce'] as const),
 ]);
 
 export function isQueued(request: RunRequest): boolean {

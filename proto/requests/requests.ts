@@ -311,8 +311,41 @@ const scoreRequest = z.strictObject({
   ctx: count.min(CHUNK_TOKENS_MIN).max(SCORED_CHUNK_TOKENS_MAX).default(512),
 });
 
+// Four million tokens, at the usual length of a chunk.
+const TUNE_STEPS_MAX = 4096;
+// Their activations are in memory together.
+const TUNE_SCORED_CHUNKS_MAX = 64;
+
+/** Trains the scales of a finished GGUF. */
+const tuneRequest = scoreRequest
+  .pick({
+    source: true,
+    hub: true,
+    base: true,
+    workingDirectory: true,
+    keepSource: true,
+    ctx: true,
+  })
+  .extend({
+    kind: z.literal('tune'),
+    /** `path` is written as `source` is. */
+    file: namedFile,
+    /** Absolute path of the tuned file; the parts of a split one get their numbers. */
+    out: text.regex(/\.gguf$/i),
+    overwrite: common.overwrite,
+    /** To train on; without any, the text that comes with quantd. */
+    texts: z.array(namedFile).max(FILES_MAX).default([]),
+    steps: count.max(TUNE_STEPS_MAX),
+    /** The chunks on which the file is scored before and after; none if absent. */
+    scoreChunks: count.max(TUNE_SCORED_CHUNKS_MAX).optional(),
+    /** Whether to estimate only. */
+    dryRun: z.boolean().optional(),
+    isStrict: quantizeRequest.shape.isStrict,
+  });
+
 export const runRequest = z.discriminatedUnion('kind', [
   scoreRequest,
+  tuneRequest,
   quantizeRequest,
   releaseRequest,
   convertRequest,
@@ -346,6 +379,7 @@ export type QuantizeRequest = z.infer<typeof quantizeRequest>;
 export type ReleaseRequest = z.infer<typeof releaseRequest>;
 export type ConvertRequest = z.infer<typeof convertRequest>;
 export type ScoreRequest = z.infer<typeof scoreRequest>;
+export type TuneRequest = z.infer<typeof tuneRequest>;
 export type CalibrationRequest = z.infer<typeof calibrationRequest>;
 export type MakeImatrixRequest = z.infer<typeof makeImatrixRequest>;
 /** Requests that are about one model. */

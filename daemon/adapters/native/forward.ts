@@ -1,5 +1,5 @@
 /**
- * The native forward pass, which implements the `ForwardKernels` port.
+ * The native forward pass, which implements the `ForwardKernels` and `TuningKernels` ports.
  *
  *   Layer + placed weights ──▶ prepareLayer ──▶ PreparedLayer ──▶ run(ubatch) ──▶ activations, sums, bad chunks
  *
@@ -10,16 +10,15 @@
 import { FaultError } from '../../../proto/fault.ts';
 import { registerFields, weightFields } from '../../../proto/operands.ts';
 import type {
-  ForwardKernels,
   Layer,
   LayerJob,
   Operation,
   PlacedWeight,
   PlanRegisters,
-  PreparedLayer,
   RopeAngles,
   WeightPiece,
 } from '../../ports/index.ts';
+import type { LayerNumbers, TunedLayer, TuningKernels } from '../../ports/tuning.ts';
 import {
   type MappedWeight,
   type MappedWeights,
@@ -49,6 +48,7 @@ interface NativeForward {
   prepare(layer: object): Ticketed<number>;
   scratchBytes(layer: number, chunks: number, positions: number): number;
   run(job: object): Ticketed<number[]>;
+  runTuned(job: object): Ticketed<number[]>;
   release(layer: number): void;
   embed(job: object): Promise<void>;
   cancel(ticket: number): void;
@@ -58,7 +58,7 @@ interface NativeForward {
 }
 
 /** The port, and more that only adapters use. */
-export interface ForwardAddon extends ForwardKernels {
+export interface ForwardAddon extends TuningKernels {
   /** All instruction sets that were built and that this CPU supports. */
   readonly isas: readonly string[];
 }
@@ -111,23 +111,43 @@ function preparedLayer(
   layer: Layer,
   { states, weight }: Numbers,
   stored: MappedWeights,
-): PreparedLayer {
+): TunedLayer {
+  const inOrder = (state: LayerJob['state']): Float32Array[] =>
+    states.map((register) => {
+      const numbers = state.get(register);
+      if (numbers === undefined) throw new TypeError(`no data for the register ${register}`);
+      return numbers;
+    });
+  const pass = async (start: () => Ticketed<number[]>, signal?: AbortSignal): Promise<number[]> => {
+    try {
+      return await cancellable(native, signal, start);
+    } catch (error) {
+      if (!(error instanceof Error && 'shrunk' in error)) throw error;
+      const file = layer.weights[0]?.tensor ?? '';
+      throw new FaultError(kernelFaults.weightUnreadable, { tensor: file, why: error.message });
+    }
+  };
+  const tunedJob = (positions: number, values: LayerNumbers, gradients?: LayerNumbers): object => ({
+    ...{ layer: number, chunks: 1, positions },
+    state: inOrder(values.state),
+    gradients: gradients && inOrder(gradients.state),
+    factors: stored.weights.map(({ weight: { tensor } }) => ({
+      values: values.factors.get(tensor),
+      gradients: gradients?.factors.get(tensor),
+    })),
+  });
   return {
     scratchBytes: (chunks, positions) => native.scratchBytes(number, chunks, positions),
     run: async ({ state, ...job }: LayerJob, signal) => {
-      const rows = states.map((register) => {
-        const numbers = state.get(register);
-        if (numbers === undefined) throw new TypeError(`no data for the register ${register}`);
-        return numbers;
-      });
-      try {
-        const ubatch = { ...job, layer: number, state: rows, rounded: job.rounded?.map(weight) };
-        return { bad: await cancellable(native, signal, () => native.run(ubatch)) };
-      } catch (error) {
-        if (!(error instanceof Error && 'shrunk' in error)) throw error;
-        const file = layer.weights[0]?.tensor ?? '';
-        throw new FaultError(kernelFaults.weightUnreadable, { tensor: file, why: error.message });
-      }
+      const rounded = job.rounded?.map(weight);
+      const ubatch = { ...job, layer: number, state: inOrder(state), rounded };
+      return { bad: await pass(() => native.run(ubatch), signal) };
+    },
+    forward: async (positions, values, signal) => {
+      await pass(() => native.runTuned(tunedJob(positions, values)), signal);
+    },
+    backward: async (positions, values, gradients, signal) => {
+      await pass(() => native.runTuned(tunedJob(positions, values, gradients)), signal);
     },
     close: () => {
       stored.close();

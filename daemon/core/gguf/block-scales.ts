@@ -17,23 +17,33 @@ type Scale = readonly Bits[];
 // An f16 is infinite or NaN if all bits of its exponent are set, whatever its sign.
 const half = (at: number): Scale => [[at + 1, 0x7c]];
 
-const scales: Readonly<Partial<Record<BlockTypeName, readonly Scale[]>>> = {
-  Q4_0: [half(0)],
-  Q4_1: [half(0), half(2)],
-  Q5_0: [half(0)],
-  Q5_1: [half(0), half(2)],
-  Q8_0: [half(0)],
-  Q2_K: [half(80), half(82)],
-  Q3_K: [half(108)],
-  Q4_K: [half(0), half(2)],
-  Q5_K: [half(0), half(2)],
-  Q6_K: [half(208)],
-  IQ2_XXS: [half(0)],
-  IQ2_XS: [half(0)],
-  IQ2_S: [half(0)],
-  IQ3_XXS: [half(0)],
-  IQ3_S: [half(0)],
-  IQ1_S: [half(0)],
+/** The offsets of a block's f16 scales. Multiplying all of them by a factor multiplies its numbers by it. */
+export const halfScales: Readonly<Partial<Record<BlockTypeName, readonly number[]>>> = {
+  Q4_0: [0],
+  Q4_1: [0, 2],
+  Q5_0: [0],
+  Q5_1: [0, 2],
+  Q8_0: [0],
+  Q2_K: [80, 82],
+  Q3_K: [108],
+  Q4_K: [0, 2],
+  Q5_K: [0, 2],
+  Q6_K: [208],
+  IQ2_XXS: [0],
+  IQ2_XS: [0],
+  IQ2_S: [0],
+  IQ3_XXS: [0],
+  IQ3_S: [0],
+  IQ1_S: [0],
+  IQ4_NL: [0],
+  IQ4_XS: [0],
+  TQ1_0: [52],
+  TQ2_0: [64],
+  Q1_0: [0],
+  Q2_0: [0],
+};
+
+const otherScales: Readonly<Partial<Record<BlockTypeName, readonly Scale[]>>> = {
   // The bits of its f16 are in the upper nibbles of four words: the exponent in the last two.
   IQ1_M: [
     [
@@ -41,20 +51,15 @@ const scales: Readonly<Partial<Record<BlockTypeName, readonly Scale[]>>> = {
       [55, 0x70],
     ],
   ],
-  IQ4_NL: [half(0)],
-  IQ4_XS: [half(0)],
-  TQ1_0: [half(52)],
-  TQ2_0: [half(64)],
   // A power of two, whose largest exponent means NaN.
   MXFP4: [[[0, 0xff]]],
-  Q1_0: [half(0)],
-  Q2_0: [half(0)],
 };
 
 /** The first block of `bytes`, which are whole blocks of `type`, with a scale that is not finite. */
 export function firstBadBlock(type: BlockTypeName, bytes: Uint8Array): number | undefined {
   const { blockBytes } = blockTypes[type];
-  const found = (scales[type] ?? []).flatMap((scale) => firstWith(scale, blockBytes, bytes) ?? []);
+  const scales = halfScales[type]?.map(half) ?? otherScales[type] ?? [];
+  const found = scales.flatMap((scale) => firstWith(scale, blockBytes, bytes) ?? []);
   return found.length > 0 ? Math.min(...found) : undefined;
 }
 

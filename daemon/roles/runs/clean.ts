@@ -26,6 +26,7 @@ const MAY_MEASURE = new Set<RunRequest['kind']>([
   'release',
   'imatrix',
   'score',
+  'tune',
   'reproduce',
 ]);
 
@@ -67,6 +68,7 @@ function isAwaited({ kind, name }: HeldItem, awaited: readonly RunRequest[]): bo
   const places = awaited.flatMap((run) => [
     placeOf(run),
     ...(run.kind === 'score' ? run.files.map(({ path }) => path) : []),
+    ...(run.kind === 'tune' ? [run.file.path] : []),
   ]);
   // At whatever revision.
   return kind === 'source' && places.some((place) => place.startsWith(repository));

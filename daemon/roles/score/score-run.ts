@@ -6,7 +6,11 @@ import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import { quantizeRequest, type ScoreRequest } from '../../../proto/requests/requests.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
 import type { Source } from '../../ports/index.ts';
-import { type DescribePorts, describeSource } from '../inputs/describe-source.ts';
+import {
+  type DescribedSource,
+  type DescribePorts,
+  describeSource,
+} from '../inputs/describe-source.ts';
 import { reportRepository } from '../inputs/fetch-source.ts';
 import { Homes } from '../measure/homes.ts';
 import type { MeasurePorts } from '../measure/prepare-measure.ts';
@@ -41,18 +45,7 @@ export async function scoreRun(
   );
   try {
     const known = await model.use(async (source) => {
-      // Nothing is written, so any name will do. As a typed one it would change how Phi-3 is tokenized.
-      const plain = quantizeRequest.parse({
-        kind: 'quantize',
-        source: request.source,
-        base: request.base,
-        out: '-',
-        name: 'model',
-        called: { id: 'model', from: 'folder' },
-      });
-      const described = await describeSource(source, plain, ports, drain);
-      reportRepository(source, report);
-      for (const text of described.notices) report({ type: 'notice', text });
+      const described = await describeScoredSource(source, request, ports, report, drain);
       return await readModelInfo(model.name, source, described, context);
     }, false);
     const source = {
@@ -85,6 +78,28 @@ export async function scoreRun(
   report(doneEvent(ports.clock, startMs));
 }
 
+export async function describeScoredSource(
+  source: Source,
+  request: Pick<ScoreRequest, 'source' | 'base'>,
+  ports: DescribePorts,
+  report: Report,
+  drain: AbortSignal,
+): Promise<DescribedSource> {
+  // Nothing is written, so any name will do. As a typed one it would change how Phi-3 is tokenized.
+  const plain = quantizeRequest.parse({
+    kind: 'quantize',
+    source: request.source,
+    base: request.base,
+    out: '-',
+    name: 'model',
+    called: { id: 'model', from: 'folder' },
+  });
+  const described = await describeSource(source, plain, ports, drain);
+  reportRepository(source, report);
+  for (const text of described.notices) report({ type: 'notice', text });
+  return described;
+}
+
 /** Kernels do not know the name of the file. */
 function blame(file: string): (cause: unknown) => never {
   return (cause) => {
@@ -95,7 +110,7 @@ function blame(file: string): (cause: unknown) => never {
 }
 
 /** Files on a disk stay open, so that a change is noticed; a repository is opened for each use. */
-class Opened implements Scored {
+export class Opened implements Scored {
   readonly name: string;
   readonly #open: () => Promise<Source>;
   #local: Source | undefined;

@@ -1,0 +1,197 @@
+/**
+ * Goal: `quantd tune` writes a better file of the same types, or none, and the same bytes however it runs.
+ * Method: whole processes on a small model with experts; `quantd score` and llama.cpp read the result.
+ */
+
+import { createHash } from 'node:crypto';
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import type { tune as libraryTune } from '../../cli/library/api.d.ts';
+import type { EventOf, RunEvent } from '../../proto/events/events.ts';
+import { whyNoOracle } from '../oracle/llama.ts';
+import { besideLlama, isFar, scoresOf } from '../score/llama-score.ts';
+import { openModel } from '../score/open-model.ts';
+import { libraryScript, root } from '../support/built.ts';
+import { endDaemons, startDaemon } from '../support/cluster.ts';
+import { startRun } from '../support/cluster-run.ts';
+import { startHub } from '../support/hub/loopback-hub.ts';
+import { directoryRepository } from '../support/hub/repository.ts';
+import { stagesOf, startCoordinator, startWorkers } from '../support/imatrix-run.ts';
+import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
+
+const SOURCE = 'fixtures/published/qwen3-moe';
+const TEXT = { chunks: 4, ctx: 64 };
+const SHORT = ['--steps=12', `--ctx=${TEXT.ctx}`, `--score-chunks=${TEXT.chunks}`];
+
+let scratch: Awaited<ReturnType<typeof makeScratch>>;
+let alone: RunEvent[];
+const at = (name: string): string => join(scratch.path, name);
+const made = (type: string): string => at(`made/m-${type}.gguf`);
+const digestOf = (path: string): string =>
+  createHash('sha256').update(readFileSync(path)).digest('hex');
+const argsOf = (out: string, file = made('Q2_K'), source = SOURCE): string[] => [
+  ...['tune', source, file, '--out', at(out), '--json'],
+  ...SHORT,
+];
+const tunedOf = (events: readonly RunEvent[]) =>
+  events.find((event): event is EventOf<'tuned'> => event.type === 'tuned');
+
+async function run(...args: Parameters<typeof mustRunQuantd>): Promise<RunEvent[]> {
+  return parseEvents(await mustRunQuantd(...args)) as RunEvent[];
+}
+
+async function score(file: string, ...more: string[]): Promise<EventOf<'score'>[]> {
+  const text = [`--chunks=${TEXT.chunks}`, `--ctx=${TEXT.ctx}`, ...more];
+  return scoresOf(await run(['score', SOURCE, file, ...text, '--json']));
+}
+
+beforeAll(async () => {
+  scratch = await makeScratch('tune');
+  await mustRunQuantd(['quantize', SOURCE, '--type=BF16,Q2_K', '--name=m', '--out', at('made')]);
+  const input = digestOf(made('Q2_K'));
+  alone = await run(argsOf('tuned.gguf'));
+  expect(digestOf(made('Q2_K'))).toBe(input);
+});
+afterAll(async () => {
+  await endDaemons();
+  await scratch.remove();
+});
+
+test('the tuned file has the score that was printed, which is better', async () => {
+  const [before, after] = scoresOf(alone);
+  expect(after?.all.kld.value).toBeLessThan(before?.all.kld.value ?? 0);
+  expect((await score(at('tuned.gguf'), '--human-text'))[0]?.all).toEqual(after?.all);
+});
+
+test('folded blocks gain what their factors did', () => {
+  const { kld = 0, tuned } = tunedOf(alone) ?? {};
+  const trained = alone.find((event) => event.type === 'held-out' && event.step === tuned?.step);
+  const gain = trained?.type === 'held-out' ? 1 - trained.kld / kld : 0;
+  expect(Math.abs((tuned?.gain.value ?? 0) / gain - 1)).toBeLessThan(0.1);
+});
+
+test('types stay, and the header names the inputs', async () => {
+  const [input, tuned] = await Promise.all([made('Q2_K'), at('tuned.gguf')].map(openModel));
+  const typesOf = (opened: typeof input) =>
+    opened?.model.tensors.map(({ name, shape, source }) => [
+      name,
+      shape,
+      'dtype' in source && source.dtype,
+    ]);
+  expect(typesOf(tuned)).toEqual(typesOf(input));
+  const { stdout } = await mustRunQuantd(['inspect', at('tuned.gguf'), '--json']);
+  expect(stdout).toContain('quantd.tune.steps');
+  expect(stdout).toContain(digestOf(made('Q2_K')));
+});
+
+test.skipIf(whyNoOracle() !== undefined)('llama.cpp computes the same with it', async () => {
+  const figures = await besideLlama(made('BF16'), await score(at('tuned.gguf')), TEXT);
+  expect(figures).not.toEqual([]);
+  expect(figures.filter(isFar)).toEqual([]);
+});
+
+test('a file that gains nothing is not written', async () => {
+  const args = argsOf('none.gguf', made('BF16')).filter((word) => word !== '--json');
+  expect((await mustRunQuantd(args)).stdout).toMatch(/^no gain .*none was written/m);
+  expect(existsSync(at('none.gguf'))).toBe(false);
+});
+
+test('a dry run estimates, and writes nothing', async () => {
+  const events = await run([...argsOf('dry/a.gguf'), '--dry-run']);
+  expect(events.find((event) => event.type === 'estimate')?.seconds).toBeGreaterThan(0);
+  expect(existsSync(at('dry'))).toBe(false);
+});
+
+test('mistakes are refused before any work', async () => {
+  const other = 'fixtures/published/lfm2';
+  await mustRunQuantd(['quantize', other, '--type=Q4_0', '--out', at('lfm2.gguf')]);
+  writeFileSync(at('foreign.gguf'), 'not ours');
+  writeFileSync(at('short.txt'), 'A few words. '.repeat(30));
+  const mistakes = {
+    'QD-5312': argsOf('a.gguf', made('Q2_K'), 'fixtures/tiny-gemma4'),
+    'QD-5321': argsOf('a.gguf', at('lfm2.gguf'), other),
+    'QD-5322': [...argsOf('a.gguf'), '--calibration', at('short.txt')],
+    'QD-5323': [...argsOf('made/m-Q2_K.gguf'), '--overwrite'],
+    'QD-6001': [...argsOf('tuned.gguf'), '--steps=3'],
+    'QD-6002': argsOf('foreign.gguf'),
+  };
+  for (const [code, args] of Object.entries(mistakes)) {
+    const events = parseEvents(await runQuantd(args));
+    expect(events.at(-1)).toMatchObject({ type: 'fault', code });
+    expect(events.filter(({ stage }) => stage === 'measure')).toEqual([]);
+  }
+});
+
+describe('the same bytes', { tags: 'long' }, () => {
+  const expectSame = (out: string): void =>
+    expect(digestOf(at(out))).toBe(digestOf(at('tuned.gguf')));
+  const isPast = (step: number) => (event: RunEvent) =>
+    event.type === 'held-out' && event.step >= step;
+
+  test('with the scalar kernels', async () => {
+    await run([...argsOf('scalar.gguf'), '--solo'], { environment: { QUANTD_ISA: 'scalar' } });
+    expectSame('scalar.gguf');
+  });
+
+  test('after a kill, and at once when the command is repeated', async () => {
+    const data = at('killed');
+    const daemon = await startDaemon(['up', '--listen', '127.0.0.1:0'], { data });
+    const running = startRun(argsOf('resumed.gguf'), data);
+    await running.until(isPast(3));
+    process.kill(daemon.pid, 'SIGKILL');
+    await running.done.catch(() => undefined);
+    const resumed = [...running.events, ...(await run(argsOf('resumed.gguf'), { data }))];
+    expect(JSON.stringify(resumed)).toMatch(/resuming after step \d/);
+    expectSame('resumed.gguf');
+    const again = await run(argsOf('resumed.gguf'), { data });
+    expect(again.filter(({ type }) => type === 'held-out')).toEqual([]);
+    expect(tunedOf(again)?.tuned).toEqual(tunedOf(alone)?.tuned);
+    expect(readdirSync(join(data, 'measurements'))).toEqual([]);
+  });
+
+  test('on three machines, of which one is killed', async () => {
+    const nas = await startCoordinator(scratch.path);
+    const workers = await startWorkers(scratch.path, nas, [{ name: 'a' }, { name: 'b' }]);
+    const running = startRun(argsOf('pooled.gguf'), nas.data);
+    await running.until(isPast(3));
+    const [name] = stagesOf(running.events).flatMap(({ names }) => names);
+    process.kill(workers[name === 'a' ? 0 : 1]?.pid ?? Number.NaN, 'SIGKILL');
+    await running.done;
+    expect(JSON.stringify(running.events)).toContain(`${name} no longer takes part`);
+    expect(stagesOf(running.events).flatMap(({ names }) => names)).toEqual([
+      name === 'a' ? 'b' : 'a',
+    ]);
+    expectSame('pooled.gguf');
+  });
+
+  test('from a hub, through the library', async () => {
+    const hub = await startHub(
+      await directoryRepository(join(root, SOURCE), { name: 'org/model' }),
+      await directoryRepository(at('made'), { name: 'org/ggufs' }),
+    );
+    vi.stubEnv('HF_ENDPOINT', hub.url);
+    try {
+      const { tune }: { tune: typeof libraryTune } = await import(libraryScript);
+      const how = { steps: 12, ctx: TEXT.ctx, scoreChunks: TEXT.chunks, data: at('library') };
+      const result = await tune('org/model', {
+        ...how,
+        file: 'org/ggufs/m-Q2_K.gguf',
+        out: at('hub.gguf'),
+      });
+      expect(result.files.map(({ sha256 }) => sha256)).toEqual([digestOf(at('tuned.gguf'))]);
+      expect(result.after?.kld).toEqual(scoresOf(alone)[1]?.all.kld);
+    } finally {
+      vi.unstubAllEnvs();
+      await hub.close();
+    }
+  });
+
+  test('in the parts of a split file', async () => {
+    await mustRunQuantd(['split', made('Q2_K'), '--out', at('part'), '--split-max-tensors=16']);
+    const [first = ''] = readdirSync(scratch.path).filter((name) => /^part-00001/.test(name));
+    const { path = '' } = tunedOf(await run(argsOf('parts.gguf', at(first)))) ?? {};
+    expect(path).toMatch(/parts-00001-of-0000[2-9]\.gguf$/);
+    expect((await score(path, '--human-text'))[0]?.all).toEqual(scoresOf(alone)[1]?.all);
+  });
+});

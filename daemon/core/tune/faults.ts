@@ -1,0 +1,24 @@
+/** Faults of tuning. */
+
+import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+
+export const tuneFaults = {
+  otherFamily: {
+    code: 'QD-5321',
+    exit: exitCodes.input,
+    what: 'quantd cannot tune models of this family',
+    hint: 'docs/models.md lists those that it can; for others, the best file comes from quantd quantize --best',
+  },
+  textTooShort: {
+    code: 'QD-5322',
+    exit: exitCodes.input,
+    what: 'the calibration text is too short for tuning',
+    hint: 'give more text, choose a smaller --ctx, or omit --calibration to use the built-in text',
+  },
+  ownInput: {
+    code: 'QD-5323',
+    exit: exitCodes.usage,
+    what: 'the output would overwrite an input',
+    hint: 'choose another --out: quantd tune never changes its inputs',
+  },
+} as const satisfies Record<string, FaultKind>;
