@@ -1,7 +1,7 @@
 // Bench of a home: what several machines gain beside one, with the ratio of compute to bandwidth that 8 cores
 // have on 1 Gbit/s. Needs root, cgroups, ip and tc. docs/speed.md has the results.
-//   node scripts/bench/bench-home.mjs [--smoke] [--cases=release,imatrix,quantize,short,best,best-moe,streamed,…]
-//     [--clusters=1,4,8,wifi,slow]
+//   node scripts/bench/bench-home.mjs [--smoke] [--cases=release,imatrix,quantize,short,best,best-narrow,best-moe,streamed,…]
+//     [--clusters=1,2,4,8,wifi,slow,uneven]
 //     --program=DIR  another checkout, set up      --core=0.2   each machine's share of a core
 //     --keep=DIR     saves events and logs         --quota=1.6  cores for all clusters that run at a time
 // QUANTD_ISA=avx2 holds all machines to that instruction set, with which they compute longer for the same bytes.
@@ -68,14 +68,14 @@ const sparse = {
 };
 // A real model computes far more for a byte of activations; in a smaller one, they would be the limit.
 const dense = { ...mixture, hidden: 512, heads: 8, dense: 1536, experts: undefined };
-// A third of SmolLM2-1.7B: eight layers of its shapes, and that share of its vocabulary.
+// Ten layers of SmolLM2-1.7B's shapes, and that share of its vocabulary. They divide by four about as unevenly as its 24.
 const smol = {
-  ...{ ...dense, layers: 'F'.repeat(8), vocabulary: 16_384, hidden: 2048, dense: 8192 },
+  ...{ ...dense, layers: 'F'.repeat(10), vocabulary: 20_480, hidden: 2048, dense: 8192 },
   ...{ heads: 32, kvHeads: 32, globalKvHeads: 32, globalHeadDim: 64, keysAreValues: false },
 };
 // The same at half the width takes a quarter of the time, but its activations weigh twice as much.
 const narrow = {
-  ...{ ...smol, vocabulary: 8192, hidden: 1024, dense: 4096 },
+  ...{ ...smol, vocabulary: 10_240, hidden: 1024, dense: 4096 },
   ...{ heads: 16, kvHeads: 16, globalKvHeads: 16 },
 };
 // As in a real model, half of it is enough for two windows with a layer for each of four machines.
@@ -201,6 +201,8 @@ function rowOf(stage, spans, home, sourceBytes) {
   return `  ${stage.padEnd(12)}${figures.join('')}   ${busy.join(' ')}`;
 }
 
+const stageText = ({ from, to, names }) => `${names} ${from} to ${to - 1}`;
+
 function printRun(title, { marks, samples, events }, home, source) {
   const sourceBytes = bytesIn(source);
   const spans = marks.slice(0, -1).map((mark, at) => [mark, marks[at + 1]]);
@@ -213,6 +215,7 @@ function printRun(title, { marks, samples, events }, home, source) {
   console.log(rowOf('all', spans, home, sourceBytes));
   if (home.machines.length > 1) console.log(drawTimeline(samples, home.machines));
   for (const event of events) {
+    if (event.type === 'layers') console.log(`  layers: ${event.stages.map(stageText).join(', ')}`);
     if (event.type === 'notice') console.log(`  note: ${event.text}`);
     if (event.type === 'fault') console.log(`  FAILED: ${JSON.stringify(event)}`);
   }

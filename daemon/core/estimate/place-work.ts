@@ -10,7 +10,13 @@
 import { GROUP_CHUNKS } from '../calibration/chunks.ts';
 import type { Task } from '../plan/plan.ts';
 import type { Limit } from '../schedule/balance.ts';
-import { type HomesRequest, placeHomes, stagesUpTo, withWorkAhead } from '../schedule/homes.ts';
+import {
+  type HomeStage,
+  type HomesRequest,
+  placeHomes,
+  stagesUpTo,
+  withWorkAhead,
+} from '../schedule/homes.ts';
 import { layerNumbers } from '../schedule/layer-costs.ts';
 import { layerOf } from '../schedule/placement.ts';
 import { type PeerId, Schedule } from '../schedule/schedule.ts';
@@ -132,7 +138,7 @@ function stagesOf(
   workers: readonly EstimateOffer[],
   strong: (from: readonly EstimateOffer[], part: WeakPeer['for']) => EstimateOffer[],
 ): Pick<PlacedWork, 'stages' | 'whole' | 'unplaced' | 'homes' | 'linkBound'> {
-  const { measuring, searching, workersDownload } = request;
+  const { measuring, workersDownload, overlapsPasses } = request;
   const work = runWorkOf(request);
   if (work === undefined) return { stages: [], whole: [], unplaced: undefined, linkBound: [] };
   const peers = strong(workers, 'layer').map(({ peer, diskBytes, isLocal, ...offer }) => ({
@@ -144,20 +150,23 @@ function stagesOf(
     spaceBytes: isLocal ? Number.MAX_SAFE_INTEGER : diskBytes,
   }));
   const { layers, replicas, chunks = 0, positions = 0 } = { ...work, ...measuring };
-  const left = { groups: Math.ceil(chunks / GROUP_CHUNKS), tokens: chunks * positions };
+  // A search that comes first places the layers for all the work ahead.
+  const tokens = overlapsPasses ? 0 : chunks * positions;
+  const left = { groups: Math.ceil(chunks / GROUP_CHUNKS), tokens };
   const sending = { workersDownload, byteSeconds: byteSeconds(workers[0]?.speed ?? 0) };
   const first = { ...sending, layers, mayCut: work.mayCut, peers, replicas, left };
-  const asked = withWorkAhead(
-    first,
-    work,
-    measuring ? 'measure' : searching ? 'search' : 'quantize',
-  );
+  const asked = withWorkAhead(first, work, firstStage(request));
   const { stages, whole, unplaced, linkBound = [] } = placeHomes(asked);
   const homes = { stages, request: asked };
   if (measuring === undefined) return { stages: [], whole: [], unplaced, homes, linkBound };
   const takers = whole.map(({ peer }) => ({ from: 0, to: layers.length, peers: [peer] }));
   const measured = unplaced ? stages : stagesUpTo(stages, layers.length);
   return { stages: measured, whole: takers, unplaced, homes, linkBound };
+}
+
+function firstStage({ measuring, searching, overlapsPasses }: EstimateRequest): HomeStage {
+  if (measuring && !overlapsPasses) return 'measure';
+  return searching ? 'search' : 'quantize';
 }
 
 /** If the coordinator has all layers, the schedule is free to use the other machines. */

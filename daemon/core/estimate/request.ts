@@ -97,6 +97,8 @@ export interface EstimateRequest {
     readonly passes: number;
     readonly sizes: number;
   };
+  /** Whether the calibration runs beside the search, and its Gram matrices stay at their homes. */
+  readonly overlapsPasses?: boolean;
   /** Bytes of the source that a hub still has to send. */
   readonly downloadBytes: number;
   /** Whether each machine downloads its own part, so that nothing is forwarded. */
@@ -169,7 +171,7 @@ export function runWorkOf(request: EstimateRequest): RunWork | undefined {
     work
       ? (work.chunks * work.positions * LAYER_SHARE * work.speed) / work.multiplicationsPerSecond
       : 0;
-  let [seconds, blocks] = [0, measuring?.gramBytes ?? 0];
+  let [seconds, blocks] = [0, request.overlapsPasses ? 0 : (measuring?.gramBytes ?? 0)];
   for (const task of plan.tasks) {
     seconds += taskSeconds(task, costs) / KERNELS_SHARE;
     blocks += task.memoryBytes - task.group.sourceBytes;

@@ -41,6 +41,8 @@ const HUB_BYTES_PER_SECOND = 11e6;
 // shares of the speed of a single digest in memory, docs/internals/costs.md.
 const FINGERPRINT_SHARE = 0.75;
 const VERIFY_SHARE = 0.6;
+// What a byte of a Gram matrix costs beside moving one in a pass: to store and add it for a group, and to finish it.
+const GRAM_SHARES = { adding: 0.125, finishing: 0.5 };
 // The messages of a pull cost as much as moving this many bytes.
 const PULL_BYTES = 150_000;
 
@@ -61,7 +63,7 @@ export function stageTimes(request: EstimateRequest, placed: PlacedWork): StageT
     { stage: 'fingerprint', seconds: hashSeconds(hashing, hashing.files, reading) },
     ...(waiting > 0 ? [{ stage: 'fetch', seconds: waiting } as const] : []),
     ...(measuring
-      ? [{ stage: 'measure', seconds: measureSeconds(measuring, placed) } as const]
+      ? [{ stage: 'measure', seconds: measureSeconds(request, measuring, placed) } as const]
       : []),
     ...searchTimes(request, placed, quantizing),
     { stage: 'quantize', seconds: quantizing },
@@ -106,6 +108,9 @@ function searchTimes(
     return [{ stage: 'search', seconds: null }];
   const { plan, costs, searching } = request;
   const { pass, passes, sizes } = searching;
+  // The calibration fills the pipeline between its passes, and there are no finalists.
+  if (request.overlapsPasses)
+    return [{ stage: 'search', seconds: pipelineSeconds(pass, placed, passes) }];
   // Finalists differ in some tensors, so together they are about two plain files. Their blocks are not sent.
   const plain = plan.tasks.map((task) => {
     const extents = [...task.extents].filter(({ isRefined }) => !isRefined);
@@ -148,7 +153,11 @@ function hashSeconds(
   return Math.max(largest, sum(files) / threads) / bytesPerSecond;
 }
 
-function measureSeconds(measuring: MeasuringWork, placed: PlacedWork): number | null {
+function measureSeconds(
+  request: EstimateRequest,
+  measuring: MeasuringWork,
+  placed: PlacedWork,
+): number | null {
   if (placed.unplaced !== undefined) return null;
   // Machines that run whole groups elsewhere start when they have the weights.
   let rate = 1 / pipelineSeconds(measuring, placed, 1);
@@ -160,16 +169,24 @@ function measureSeconds(measuring: MeasuringWork, placed: PlacedWork): number | 
     rate += own;
     late += own * fetchSeconds(measuring, stage, peer);
   }
-  // The Gram matrices of the other stages are on their way before the last one ends.
-  const last = placed.peers.find(
-    ({ stage }) => stage !== undefined && stage === placed.stages.at(-1),
-  );
-  const { gramBytes = 0, chunks } = measuring;
-  const gram = gramBytes / placed.stages.length;
-  // A home stores and adds those of each group, at the cost of sending them. Finishing all costs twice that.
-  const handled = gram * Math.ceil(chunks / GROUP_CHUNKS) + 2 * gramBytes;
-  const handling = handled * (placed.homes?.request.byteSeconds ?? 0);
-  return (1 + late) / rate + handling + gram / (last?.offer.link?.fromBytesPerSecond ?? Infinity);
+  return (1 + late) / rate + gramSeconds(request, measuring, placed);
+}
+
+/** The time for storing, adding and finishing Gram matrices, and for sending them to the coordinator. */
+function gramSeconds(
+  { overlapsPasses }: EstimateRequest,
+  { gramBytes = 0, chunks }: MeasuringWork,
+  { peers, stages, homes }: PlacedWork,
+): number {
+  const ofStage = gramBytes / stages.length;
+  const finished = overlapsPasses ? ofStage : gramBytes;
+  const added = ofStage * Math.ceil(chunks / GROUP_CHUNKS);
+  const handled = GRAM_SHARES.adding * added + GRAM_SHARES.finishing * finished;
+  const handling = handled * (homes?.request.byteSeconds ?? 0);
+  if (overlapsPasses) return handling;
+  // Those of the other stages are on their way before the last one ends.
+  const last = peers.find(({ stage }) => stage !== undefined && stage === stages.at(-1));
+  return handling + ofStage / (last?.offer.link?.fromBytesPerSecond ?? Infinity);
 }
 
 /**

@@ -284,7 +284,10 @@ export function withWorkAhead(pass: HomesRequest, work: RunWork, stage: HomeStag
     const mean = (own * now + tokens * layer.multiplications) / (own + tokens);
     return { ...layer, multiplications: tokens > 0 ? mean : layer.multiplications };
   });
-  return { ...pass, layers, mayCut, slowdown, ahead: { ...work, tokens } };
+  // A calibration that runs beside the search makes one long first pass with it.
+  const joined = measuring > 0 ? measuring + searching : 0;
+  const left = { ...pass.left, tokens: own + joined };
+  return { ...pass, layers, mayCut, slowdown, left, ahead: { ...work, tokens: tokens - joined } };
 }
 
 /** The work of one sweep on a window. Its `layers` are all up to the window's last. */

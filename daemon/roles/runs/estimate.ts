@@ -218,6 +218,7 @@ async function estimateRequest(
     layers: described.whole.shape.layers,
     scoring,
     searching,
+    overlapsPasses: spec.keepsGramAtHomes && !windowed && measuring !== undefined,
     // `--best` scores its files as a release does.
     isRelease: spec.isRelease || (spec.request.kind === 'quantize' && spec.request.best === true),
     downloadBytes,
