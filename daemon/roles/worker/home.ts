@@ -7,10 +7,12 @@
  * next: measure/homes.ts, the other end.
  */
 
+import { hex } from '../../../proto/encoding/bytes.ts';
 import type { Lease, RunId } from '../../../proto/peer/peer-messages.ts';
 import { partsOf } from '../../core/plan/kept-blocks.ts';
 import type { LayerPiece } from '../../core/plan/layer-source.ts';
 import type { FragmentStore, WeightPiece } from '../../ports/index.ts';
+import { checksum } from '../../util/checksum.ts';
 import { KeyedMutex } from '../../util/keyed-mutex.ts';
 
 interface KeptExtent {
@@ -21,8 +23,8 @@ interface KeptExtent {
 
 export class Home {
   readonly run: RunId;
-  /** The keys of the pieces of the source that have been compared with their digests. */
-  readonly checked = new Set<string>();
+  /** The checksum of each piece of the source that has been compared with its digests, by its key. */
+  readonly checked = new Map<string, string>();
   /** By those keys: two passes may need a piece at once. */
   readonly pulls = new KeyedMutex();
   readonly #store: FragmentStore;
@@ -33,6 +35,17 @@ export class Home {
   constructor(run: RunId, store: FragmentStore) {
     this.run = run;
     this.#store = store;
+  }
+
+  markChecked(key: string, piece: Uint8Array): void {
+    this.checked.set(key, hex(checksum(piece)));
+  }
+
+  /** Whether the piece was checked before and has not changed, which is quicker to tell than its digests. */
+  async readChecked(key: string, into: Uint8Array): Promise<boolean> {
+    const known = this.checked.get(key);
+    if (known === undefined || !(await this.#store.read(this.run, key, into))) return false;
+    return hex(checksum(into)) === known;
   }
 
   /** Never rejects: a pass pulls the blocks that did not fit on the disk. */

@@ -53,7 +53,7 @@ export class PulledWeights {
 
   close(): void {
     const { run, checked } = this.#passing;
-    for (const key of checked) this.#parts.store.remove(run, key).catch(() => undefined);
+    for (const key of checked.keys()) this.#parts.store.remove(run, key).catch(() => undefined);
   }
 
   #find(piece: LayerPiece): WeightPiece[] | undefined {
@@ -94,13 +94,13 @@ export class PulledWeights {
   async #provide(piece: Checked, into: Uint8Array, signal: AbortSignal): Promise<void> {
     signal.throwIfAborted();
     const { store, sha256 } = this.#parts;
-    const [{ run, checked, pulls }, key] = [this.#folderOf(piece), fragmentKey(sha256, piece)];
-    await pulls.take(key, async () => {
+    const [folder, key] = [this.#folderOf(piece), fragmentKey(sha256, piece)];
+    await folder.pulls.take(key, async () => {
       // Another layer or pass may name the same piece.
-      if (checked.has(key)) return;
-      const isNew = await takePiece(this.#parts, this.#parts, piece, into, signal, run);
-      if (isNew) await store.put(run, key, into);
-      checked.add(key);
+      if (folder.checked.has(key)) return;
+      const isNew = await takePiece(this.#parts, this.#parts, piece, into, signal, folder.run);
+      if (isNew) await store.put(folder.run, key, into);
+      folder.markChecked(key, into);
     });
   }
 }

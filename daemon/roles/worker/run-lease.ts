@@ -55,7 +55,11 @@ export async function runLease(
     const piece = lease.pieces[used.length];
     if (piece?.bytes !== into.length)
       throw new Error('the lease names no such piece of its source');
-    used.push(await readPiece(lease, piece, into, ports, signal));
+    // Without fragments, the answer has to report those of a download.
+    const isChecked =
+      piece.fragments.length > 0 &&
+      (await run.home.readChecked(fragmentKey(ports.sha256, piece), into));
+    used.push(isChecked ? piece : await readPiece(lease, piece, into, ports, signal));
   };
   const giveBack = await ports.memory.take(task.memoryBytes);
   try {
