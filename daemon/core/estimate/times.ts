@@ -42,7 +42,7 @@ const HUB_BYTES_PER_SECOND = 11e6;
 const FINGERPRINT_SHARE = 0.75;
 const VERIFY_SHARE = 0.6;
 // What a byte of a Gram matrix costs beside moving one in a pass: to store and add it for a group, and to finish it.
-const GRAM_SHARES = { adding: 0.125, finishing: 0.5 };
+const GRAM_SHARES = { adding: 0.3, finishing: 1 };
 // The messages of a pull cost as much as moving this many bytes.
 const PULL_BYTES = 150_000;
 

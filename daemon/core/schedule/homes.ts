@@ -55,6 +55,8 @@ const SECONDS_MIN = 3;
 const GAIN_MIN = 0.05;
 // The parts of the sending time that a placement makes up for: none suits a long run, all a single pass.
 const SKEWS = [0, 0.125, 0.25, 0.5, 1, 2, 4];
+// A token's share of the messages about a short chunk costs as much as moving this many bytes.
+const TOKEN_MESSAGE_BYTES = 1700;
 // A link that is this many times slower than the best may be worth leaving out.
 const SLOW_LINK_TIMES = 2;
 
@@ -204,8 +206,8 @@ export function tokenSeconds(
 ): number {
   const isAlone = link === undefined && from === 0 && to >= layers.length;
   if (isAlone || peers.every(({ lan }) => lan === undefined)) return computing;
-  const state = layers[from]?.travel?.state ?? 0;
-  return Math.max(computing + 2 * byteSeconds * state, stateSeconds(layers[from], link));
+  const bytes = (layers[from]?.travel?.state ?? 0) + TOKEN_MESSAGE_BYTES;
+  return Math.max(computing + 2 * byteSeconds * bytes, stateSeconds(layers[from], link));
 }
 
 /** The time that the activations of a token take to reach a layer. */

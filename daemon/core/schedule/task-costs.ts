@@ -55,8 +55,8 @@ const TASK_WORK = 200_000;
 // Hashing, encrypting and copying a byte at its sender and at its receiver: docs/internals/costs.md.
 const SENDING_WORK = 2;
 const RECEIVING_WORK = 2.5;
-// Weights and activations come in small portions, each of which interrupts a pass: docs/internals/costs.md.
-const PASS_MOVING_WORK = 8;
+// The same for weights and activations, which also interrupt a pass.
+const PASS_MOVING_WORK = 3;
 // The messages and signatures of a lease cost as much as sending this many bytes.
 const LEASE_BYTES = 500_000;
 // The model is rough, so the coordinator gives work away only if that clearly saves it time.
