@@ -18,6 +18,7 @@ import { joinBytes } from '../../proto/encoding/bytes.ts';
 import { ggmlNumbers, whyNoGgml } from '../oracle/ggml.ts';
 import { printLeftOut } from '../oracle/left-out-sets.ts';
 import { Random } from '../oracle/sample-rows.ts';
+import { atOnce } from '../support/at-once.ts';
 import { addonPath } from '../support/built.ts';
 
 // More than the lanes of any instruction set, and no multiple of them.
@@ -53,7 +54,8 @@ function gramOf(tokens: readonly Float32Array[]): Uint8Array {
     moments: { tensors: [], matrices: 1 },
   };
   const bytes = new Uint8Array(Float32Array.from([tokens.length, ...sums]).buffer);
-  return finishGram([statistic], bytes)[0]?.matrices[0]?.() ?? new Uint8Array(0);
+  const steps = finishGram([statistic], bytes)[0]?.matrices[0];
+  return (steps && atOnce(steps)) ?? new Uint8Array(0);
 }
 
 const weights = bells(ROWS * COLUMNS, 0.02);

@@ -24,6 +24,7 @@ import type { Layer, Source, Weight } from '../../daemon/ports/index.ts';
 import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
 import { assert } from '../../daemon/util/assert.ts';
 import { measuredEntries } from '../imatrix/measured-entries.ts';
+import { atOnce } from '../support/at-once.ts';
 import { writeCheckpoint } from '../support/checkpoints/generate.ts';
 import type { CheckpointSpec } from '../support/checkpoints/spec.ts';
 import { makeScratch } from '../support/quantd.ts';
@@ -163,7 +164,7 @@ export function expectedGram(
   const matrices = total.flatMap(({ statistics, bytes }) => finishGram(statistics, bytes));
   return String(
     matrices.flatMap((each) =>
-      each.matrices.map((finish) => sha256Hex(finish() ?? new Uint8Array(0))),
+      each.matrices.map((steps) => sha256Hex(atOnce(steps) ?? new Uint8Array(0))),
     ),
   );
 }

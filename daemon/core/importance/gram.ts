@@ -82,8 +82,8 @@ export function addGram(into: Uint8Array, added: Uint8Array): void {
 }
 
 interface FinishedGram extends Omit<LockedGram, 'digests'> {
-  /** Each makes the squares of one matrix, which are large; undefined if no token has reached it. */
-  readonly matrices: readonly (() => Uint8Array | undefined)[];
+  /** Each makes the squares of one matrix, which can take seconds; undefined if no token has reached it. */
+  readonly matrices: readonly Generator<void, Uint8Array | undefined>[];
 }
 
 /** @param sums of a layer, over all groups */
@@ -92,9 +92,9 @@ export function finishGram(statistics: readonly Statistic[], sums: Uint8Array): 
     const { moments } = statistic;
     if (moments === undefined) return [];
     const own = sums.subarray(sums.length - gramBytes(statistics.slice(index)));
-    const matrices = Array.from({ length: moments.matrices }, (_, matrix) => {
-      return () => squaresOf(viewOf(own.subarray(matrix * matrixBytes(statistic))), statistic);
-    });
+    const matrices = Array.from({ length: moments.matrices }, (_, matrix) =>
+      squaresOf(viewOf(own.subarray(matrix * matrixBytes(statistic))), statistic),
+    );
     return { ...gramEntry(statistic), matrices };
   });
 }
@@ -107,14 +107,17 @@ export function withoutGram(statistics: readonly Statistic[]): Statistic[] {
   return statistics.map((each) => (each.moments ? { ...each, moments: undefined } : each));
 }
 
-function squaresOf(numbers: DataView, { columns, headWidth }: Statistic): Uint8Array | undefined {
+function* squaresOf(
+  numbers: DataView,
+  { columns, headWidth }: Statistic,
+): Generator<void, Uint8Array | undefined> {
   const tokens = numbers.getFloat32(0, true);
   if (!(tokens > 0)) return undefined;
   const squares = new Uint16Array(squareBytes(columns, headWidth) / 2);
   let [from, to] = [NUMBER_BYTES, 0];
   for (const span of spansOf(columns, headWidth)) {
     const lower = new DataView(numbers.buffer, numbers.byteOffset + from);
-    writeSquare(lower, span, tokens, squares.subarray(to));
+    yield* writeSquare(lower, span, tokens, squares.subarray(to));
     from += NUMBER_BYTES * triangle(span);
     to += span * span;
   }
@@ -125,29 +128,46 @@ function squaresOf(numbers: DataView, { columns, headWidth }: Statistic): Uint8A
 const TILE = 16;
 
 /** The mean of the diagonal becomes 1; the fewer tokens a column has, the more is added to it. */
-function writeSquare(lower: DataView, span: number, tokens: number, square: Uint16Array): void {
+function* writeSquare(
+  lower: DataView,
+  span: number,
+  tokens: number,
+  square: Uint16Array,
+): Generator<void> {
   const at = (row: number, column: number): number =>
     lower.getFloat32(NUMBER_BYTES * (triangle(row) + column), true);
   let trace = 0;
   for (let row = 0; row < span; row++) trace += at(row, row);
   const factor = span / trace;
   for (let top = 0; top < span; top += TILE) {
-    const end = Math.min(top + TILE, span);
-    for (let left = 0; left <= top; left += TILE) {
-      for (let row = top; row < end; row++) {
-        const start = NUMBER_BYTES * triangle(row);
-        const right = Math.min(left + TILE, row);
-        for (let column = left; column < right; column++) {
-          const half = bfloat16Of(lower.getFloat32(start + NUMBER_BYTES * column, true) * factor);
-          square[row * span + column] = half;
-          square[column * span + row] = half;
-        }
-      }
-    }
+    writeTileRow(lower, span, top, factor, square);
+    yield;
   }
   const damping = Math.max(DAMPING_MIN, (2 * span) / tokens);
   for (let row = 0; row < span; row++) {
     square[row * span + row] = bfloat16Of(at(row, row) * factor + damping);
+  }
+}
+
+/** The tiles left of the diagonal from row `top` on, and their mirror images. */
+function writeTileRow(
+  lower: DataView,
+  span: number,
+  top: number,
+  factor: number,
+  square: Uint16Array,
+): void {
+  const end = Math.min(top + TILE, span);
+  for (let left = 0; left <= top; left += TILE) {
+    for (let row = top; row < end; row++) {
+      const start = NUMBER_BYTES * triangle(row);
+      const right = Math.min(left + TILE, row);
+      for (let column = left; column < right; column++) {
+        const half = bfloat16Of(lower.getFloat32(start + NUMBER_BYTES * column, true) * factor);
+        square[row * span + column] = half;
+        square[column * span + row] = half;
+      }
+    }
   }
 }
 

@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
+import { atOnce } from '../../../cluster-tests/support/at-once.ts';
 import type { FaultError } from '../../../proto/fault.ts';
 import { hex } from '../ids/unit-id.ts';
 import type { Statistic } from '../models/forward.ts';
@@ -110,7 +111,7 @@ describe('merging', () => {
             const [one] = parts.splice(pick % parts.length, 1);
             const [other] = parts.splice((pick >> 4) % Math.max(1, parts.length), 1);
             if (one === undefined) continue;
-            parts.push(other === undefined ? one : mergeSums(statistics, one, other));
+            parts.push(other === undefined ? one : atOnce(mergeSums(statistics, one, other)));
           }
           const [whole, ...rest] = parts;
           expect(rest).toEqual([]);
@@ -126,14 +127,17 @@ describe('merging', () => {
     large.bytes.fill(0xff, SUM_BYTES, 2 * SUM_BYTES - 1);
     large.bytes[2 * SUM_BYTES - 1] = 0x7f;
     const before = one.bytes.slice();
-    expect(codeOf(() => mergeSums(statistics, one, large))).toBe('QD-4322');
+    expect(codeOf(() => atOnce(mergeSums(statistics, one, large)))).toBe('QD-4322');
     expect(one.bytes).toEqual(before);
     const overlapping = { ...single(0, 2), groups: groupSet([0, 2]) };
-    expect(() => mergeSums(statistics, one, overlapping)).toThrow('disjoint');
-    expect(() => mergeSums(statistics, one, single(1, 2))).toThrow('one layer');
+    expect(() => atOnce(mergeSums(statistics, one, overlapping))).toThrow('disjoint');
+    expect(() => atOnce(mergeSums(statistics, one, single(1, 2)))).toThrow('one layer');
     const short = { ...single(0, 2), bytes: one.bytes.subarray(8) };
-    expect(() => mergeSums(statistics, one, short)).toThrow('one size');
-    const [, experts] = viewStatistics(statistics, mergeSums(statistics, one, single(0, 1)).bytes);
+    expect(() => atOnce(mergeSums(statistics, one, short))).toThrow('one size');
+    const [, experts] = viewStatistics(
+      statistics,
+      atOnce(mergeSums(statistics, one, single(0, 1))).bytes,
+    );
     expect(readCounts(experts?.counts ?? before)).toEqual([11, 13, 15]);
     expect(COUNT_MAX).toBeLessThan(2 ** 53 / 1000);
   });

@@ -42,19 +42,22 @@ export function sumsDigest(
  * group that follows those of `one`.
  * @throws FaultError sumsOverflow
  */
-export function mergeSums(
+export function* mergeSums(
   statistics: readonly Statistic[],
   one: LayerSums,
   other: LayerSums,
-): LayerSums {
+): Generator<void, LayerSums> {
   assert(one.layer === other.layer, 'only sums of one layer are merged');
   assert(areDisjoint(one.groups, other.groups), 'only disjoint groups are merged');
   const bytes = new Uint8Array(one.bytes);
+  // With Gram matrices, each step can take a second.
+  yield;
   addSums(statistics, bytes, other.bytes);
+  yield;
   return { layer: one.layer, groups: unionOf(one.groups, other.groups), bytes };
 }
 
-/** Like `mergeSums`, but in place. @throws FaultError sumsOverflow */
+/** Like `mergeSums`, but in place and at once. @throws FaultError sumsOverflow */
 export function addSums(
   statistics: readonly Statistic[],
   into: Uint8Array,

@@ -18,6 +18,7 @@ import { groupSet } from '../../core/importance/group-set.ts';
 import type { MeasuredLayer } from '../../core/importance/measured.ts';
 import { type VisitedLayers, visitsOf } from '../../core/models/forward/visits.ts';
 import type { Clock, DurableFiles, DurableFolders, Kernels } from '../../ports/index.ts';
+import { inTurns } from '../../util/in-turns.ts';
 import { readBytes } from '../inputs/read-file.ts';
 import type { OpenFile } from '../inputs/read-given-file.ts';
 import { GramCache } from '../shared/gram-cache.ts';
@@ -29,6 +30,7 @@ export interface GramPorts {
   readonly measurements: DurableFolders;
   readonly openFile: OpenFile;
   readonly kernels: Pick<Kernels, 'sha256'>;
+  readonly clock: Pick<Clock, 'now' | 'after'>;
 }
 
 export interface GramStore {
@@ -119,7 +121,7 @@ export class GramWriter {
 
   async #write(measured: MeasuredLayer): Promise<LockedGram[]> {
     const files = await this.#ports.measurements.open(this.#id);
-    return await writeGram(measured, files, this.#ports.kernels, this.#drain);
+    return await writeGram(measured, files, this.#ports, this.#drain);
   }
 
   async end(remote?: RemoteGram): Promise<GramStore> {
@@ -135,15 +137,15 @@ export class GramWriter {
 export async function writeGram(
   { statistics, bytes }: MeasuredLayer,
   files: Pick<DurableFiles, 'write'>,
-  kernels: GramPorts['kernels'],
+  { kernels, clock }: Pick<GramPorts, 'kernels' | 'clock'>,
   signal: AbortSignal,
 ): Promise<LockedGram[]> {
   const entries: LockedGram[] = [];
   for (const { matrices, ...entry } of finishGram(statistics, bytes)) {
     const digests: LockedGram['digests'] = [];
-    for (const finish of matrices) {
+    for (const steps of matrices) {
       signal.throwIfAborted();
-      const squares = finish();
+      const squares = await inTurns(steps, clock);
       const digest = squares && hex(await kernels.sha256(squares));
       if (squares && digest) await files.write(digest, squares);
       digests.push(digest ?? null);

@@ -306,9 +306,9 @@ export async function preparePass(
 
 export function openSums(
   { files, model }: Pick<Prepared, 'files' | 'model'>,
-  { kernels }: Pick<MeasurePorts, 'kernels'>,
+  ports: Pick<MeasurePorts, 'kernels' | 'clock'>,
 ): Promise<SumsStore> {
-  return SumsStore.open(files, model.statistics, (bytes) => kernels.sha256(bytes));
+  return SumsStore.open(files, model.statistics, ports);
 }
 
 /** For weights that are on this machine's disk, and proven. */

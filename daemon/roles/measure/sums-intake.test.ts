@@ -11,7 +11,9 @@ import type { DurableFiles } from '../../ports/index.ts';
 import { SumsIntake, type SumsOf } from './sums-intake.ts';
 import { SumsStore } from './sums-store.ts';
 
-const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
+const sha256 = async (bytes: Uint8Array): Promise<Uint8Array> =>
+  createHash('sha256').update(bytes).digest();
+const storePorts = { kernels: { sha256 }, clock: { now: () => 0, after: () => () => undefined } };
 
 function filesInMemory(): DurableFiles {
   const files = new Map<string, Uint8Array>();
@@ -25,7 +27,7 @@ function filesInMemory(): DurableFiles {
 }
 
 test.each(['before', 'while'])('a chunk turns out bad %s its sums are stored', async (when) => {
-  const store = await SumsStore.open(filesInMemory(), model.statistics, sha256);
+  const store = await SumsStore.open(filesInMemory(), model.statistics, storePorts);
   const stored: SumsOf[] = [];
   let leftOut = when === 'before' ? [3] : [];
   const onStored = (sums: SumsOf): number => stored.push(sums);
@@ -47,7 +49,7 @@ test.each(['before', 'while'])('a chunk turns out bad %s its sums are stored', a
 });
 
 test('sums without a bad chunk are needed while those with it are still being deleted', async () => {
-  const store = await SumsStore.open(filesInMemory(), model.statistics, sha256);
+  const store = await SumsStore.open(filesInMemory(), model.statistics, storePorts);
   await store.put(0, [0], [], new Uint8Array(sumsBytes(madeStatistics)));
   const ports = { network: { pull: () => Promise.reject(new Error('it is offline')) } };
   const intake = new SumsIntake({ model, store, ports, leftOutOf: () => [3] } as never);

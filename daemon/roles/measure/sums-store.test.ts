@@ -13,7 +13,9 @@ import type { DurableFiles } from '../../ports/index.ts';
 import { type GramPorts, GramWriter } from './gram-store.ts';
 import { SumsStore } from './sums-store.ts';
 
-const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
+const sha256 = async (bytes: Uint8Array): Promise<Uint8Array> =>
+  createHash('sha256').update(bytes).digest();
+const ports = { kernels: { sha256 }, clock: { now: () => 0, after: () => () => undefined } };
 const statistics: Statistic[][] = [
   [{ names: ['a'], matrices: 1, columns: 3 }],
   [{ names: ['b', 'c'], matrices: 2, columns: 2 }],
@@ -51,12 +53,16 @@ test.each([false, true])(
   async (isChanged) => {
     const own = [{ names: [], matrices: 0, columns: 2, moments: { tensors: ['a'], matrices: 1 } }];
     const sumsOf = (corner: number) => new Uint8Array(Float32Array.of(8, 4, corner, 4).buffer);
-    const store = await SumsStore.open(new Files(), [own], sha256);
+    const store = await SumsStore.open(new Files(), [own], ports);
     const written = new Files();
     const writes = vi.spyOn(written, 'write');
-    const ports = { measurements: { open: async () => written }, kernels: { sha256 } };
+    const measurements = { open: async () => written };
     const writerOf = () =>
-      new GramWriter('', ports as unknown as GramPorts, new AbortController().signal);
+      new GramWriter(
+        '',
+        { ...ports, measurements } as unknown as GramPorts,
+        new AbortController().signal,
+      );
     const timers: (() => void)[] = [];
     const after = (_: number, work: () => void) => {
       timers.push(work);
@@ -93,7 +99,7 @@ test('Gram matrices are added in the order of their groups, however they arrive 
   const orders = fc.shuffledSubarray(groups, { minLength: groups.length });
   const adds = fc.asyncProperty(orders, async (order) => {
     const files = new Files();
-    const store = await SumsStore.open(files, layers, sha256);
+    const store = await SumsStore.open(files, layers, ports);
     for (const group of order) {
       await store.put(0, [group], [], new Uint8Array(Float32Array.of(1, terms[group] ?? 0).buffer));
       await store.join(0, () => true);
@@ -115,7 +121,7 @@ function sumsOf(layer: number, group: number): Uint8Array {
 const GROUPS = 12;
 
 async function wanted(layer: number): Promise<Uint8Array> {
-  const store = await SumsStore.open(new Files(), statistics, sha256);
+  const store = await SumsStore.open(new Files(), statistics, ports);
   for (let group = 0; group < GROUPS; group++) {
     await store.put(layer, [group], [], sumsOf(layer, group));
   }
@@ -132,7 +138,7 @@ test('order, joining, restarts and lost removals change nothing', async () => {
   await fc.assert(
     fc.asyncProperty(anyOrder, fc.nat(12), fc.nat(23), async (order, lost, restart) => {
       const files = new Files();
-      let store = await SumsStore.open(files, statistics, sha256);
+      let store = await SumsStore.open(files, statistics, ports);
       for (const [index, [layer, group]] of order.entries()) {
         await store.put(layer, [group], [], sumsOf(layer, group));
         // Told twice: it is there already.
@@ -140,7 +146,7 @@ test('order, joining, restarts and lost removals change nothing', async () => {
         files.lostRemovals = lost;
         await store.join(layer, (each) => store.has(0, each) && store.has(1, each));
         files.lostRemovals = 0;
-        if (index === restart) store = await SumsStore.open(files, statistics, sha256);
+        if (index === restart) store = await SumsStore.open(files, statistics, ports);
       }
       expect(store.list()).toHaveLength(2 * GROUPS);
       for (const layer of [0, 1]) expect(await store.sums(layer, all)).toEqual(whole[layer]);
@@ -151,7 +157,7 @@ test('order, joining, restarts and lost removals change nothing', async () => {
 
 test('a torn file is as good as absent, and a dropped group is gone in every layer', async () => {
   const files = new Files();
-  const store = await SumsStore.open(files, statistics, sha256);
+  const store = await SumsStore.open(files, statistics, ports);
   for (const layer of [0, 1]) await store.put(layer, [3], [50], sumsOf(layer, 3));
   await store.put(0, [4], [], sumsOf(0, 4));
   expect(store.list()).toContainEqual({ layer: 1, group: 3, leftOut: [50] });
@@ -161,7 +167,7 @@ test('a torn file is as good as absent, and a dropped group is gone in every lay
   expect(store.list()).toEqual([{ layer: 0, group: 4, leftOut: [] }]);
   for (const bytes of files.files.values()) bytes[bytes.length - 1] = 7;
   files.files.set('ab'.repeat(32), new Uint8Array(5));
-  const again = await SumsStore.open(files, statistics, sha256);
+  const again = await SumsStore.open(files, statistics, ports);
   expect(again.list()).toEqual([]);
   expect(files.files.size).toBe(0);
 });

@@ -17,14 +17,18 @@ import { type LayerSums, mergeSums } from '../../core/importance/partial-sums.ts
 import { checkSums, gramOffset, sumsBytes } from '../../core/importance/statistics.ts';
 import type { Statistic } from '../../core/models/forward.ts';
 import { SUMS_FILES_MAX } from '../../core/run/disk-use.ts';
-import type { DurableFiles } from '../../ports/index.ts';
+import type { Clock, DurableFiles, Kernels } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
+import { inTurns } from '../../util/in-turns.ts';
 import { Mutex } from '../../util/mutex.ts';
 import { addChecksum, checkedBody, statedChecksum } from '../shared/checksummed.ts';
 import type { GramAtHome } from '../shared/remote-gram.ts';
 
-/** Gram matrices take seconds to hash, so not on the event loop. */
-type Sha256 = (bytes: Uint8Array) => Uint8Array | Promise<Uint8Array>;
+/** Gram matrices take seconds to hash and add, which must not block the event loop. */
+interface SumsPorts {
+  readonly kernels: Pick<Kernels, 'sha256'>;
+  readonly clock: Pick<Clock, 'now' | 'after'>;
+}
 
 interface Stored extends Header {
   /** Name and length of its file. */
@@ -50,7 +54,7 @@ const HEADER_BYTES_MAX = 8 * 1024 * 1024;
 export class SumsStore {
   readonly #files: DurableFiles;
   readonly #statistics: readonly (readonly Statistic[])[];
-  readonly #sha256: Sha256;
+  readonly #ports: SumsPorts;
   readonly #stored: Stored[] = [];
   /** One change at a time. */
   readonly #turn = new Mutex();
@@ -58,20 +62,20 @@ export class SumsStore {
   private constructor(
     files: DurableFiles,
     statistics: readonly (readonly Statistic[])[],
-    sha256: Sha256,
+    ports: SumsPorts,
   ) {
     this.#files = files;
     this.#statistics = statistics;
-    this.#sha256 = sha256;
+    this.#ports = ports;
   }
 
   /** Opens the files of an earlier process; a file that a crash has torn is ignored. */
   static async open(
     files: DurableFiles,
     statistics: readonly (readonly Statistic[])[],
-    sha256: Sha256,
+    ports: SumsPorts,
   ): Promise<SumsStore> {
-    const store = new SumsStore(files, statistics, sha256);
+    const store = new SumsStore(files, statistics, ports);
     const found: Stored[] = [];
     for (const name of await files.list()) {
       const stored = await store.#checked(name, await files.read(name));
@@ -250,7 +254,7 @@ export class SumsStore {
     let whole: LayerSums | undefined;
     for (const stored of parts) {
       const part = { layer, groups: groupSet(stored.groups), bytes: await this.#readBytes(stored) };
-      whole = whole ? mergeSums(statistics, whole, part) : part;
+      whole = whole ? await inTurns(mergeSums(statistics, whole, part), this.#ports.clock) : part;
     }
     // A copy is aligned, and so is the result of merging.
     if (whole && parts.length === 1) return { ...whole, bytes: new Uint8Array(whole.bytes) };
@@ -301,7 +305,7 @@ export class SumsStore {
     file: Uint8Array | undefined,
   ): Promise<{ header: Header; bytes: Uint8Array } | undefined> {
     if (file === undefined || statedChecksum(file) !== name) return undefined;
-    const body = await checkedBody(file, this.#sha256);
+    const body = await checkedBody(file, (bytes) => this.#ports.kernels.sha256(bytes));
     if (body === undefined || body.length < LENGTH_BYTES) return undefined;
     const length = new DataView(body.buffer, body.byteOffset).getUint32(0, true);
     const end = LENGTH_BYTES + length;

@@ -13,7 +13,7 @@ import { hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
 import { encodeFinishedSums } from '../../core/importance/finished-sums.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
 import type { Statistic } from '../../core/models/forward.ts';
-import type { DurableFiles, FragmentStore, Kernels } from '../../ports/index.ts';
+import type { Clock, DurableFiles, FragmentStore, Kernels } from '../../ports/index.ts';
 import { Mutex } from '../../util/mutex.ts';
 import { writeGram } from '../measure/gram-store.ts';
 import type { SumsOf } from '../measure/sums-intake.ts';
@@ -22,6 +22,7 @@ import { SumsStore } from '../measure/sums-store.ts';
 interface HomeSumsPorts {
   readonly store: FragmentStore;
   readonly kernels: Pick<Kernels, 'sha256'>;
+  readonly clock: Clock;
 }
 
 type Statistics = readonly (readonly Statistic[])[];
@@ -57,7 +58,7 @@ export class HomeSums {
     ports: HomeSumsPorts,
   ): Promise<HomeSums> {
     const files = await filesIn(ports.store, folder);
-    const sums = await SumsStore.open(files, statistics, (bytes) => ports.kernels.sha256(bytes));
+    const sums = await SumsStore.open(files, statistics, ports);
     return new HomeSums(folder, sums, statistics, ports);
   }
 
@@ -91,7 +92,7 @@ export class HomeSums {
       if (file?.groups[0] !== 0 || other !== undefined) return undefined;
       const bytes = await this.#sums.sums(layer, groupSet(file.groups));
       const files = { write: (name: string, gram: Uint8Array) => store.put(home, name, gram) };
-      const entries = await writeGram({ statistics, bytes }, files, kernels, signal);
+      const entries = await writeGram({ statistics, bytes }, files, this.#ports, signal);
       const rest = encodeFinishedSums(statistics, bytes, entries);
       const digest = await kernels.sha256(rest);
       await store.put(this.#folder, hex(digest), rest);
