@@ -38,7 +38,8 @@ export function renderStatus(
     return [`no daemon is running in ${directory}`, '  hint: quantd up'];
   }
   const runs = status.runs.map((run) => {
-    const share = run.bytesTotal > 0 ? (100 * run.bytesDone) / run.bytesTotal : 0;
+    // Steps that were repeated after a machine was lost count twice.
+    const share = run.bytesTotal > 0 ? 100 * Math.min(1, run.bytesDone / run.bytesTotal) : 0;
     const stage = run.stage === 'plan' ? 'planning' : stateLabel(stageLabels(run.stage));
     const name = run.run > DRY_RUNS_FROM ? 'dry run' : `run ${run.run}`;
     return `  ${name}  ${run.kind} ${run.source}${machinesText(run.machines)}  ${stage} ${share.toFixed(0)} %`;
