@@ -17,14 +17,12 @@ import type { Gate } from './connection-gater.ts';
 import { ControlLink } from './control-link.ts';
 import { type DuplicateIdentities, hostOf } from './duplicate-identities.ts';
 import { LinkLog } from './link-log.ts';
+import { Liveness } from './liveness.ts';
 
 export const CONTROL_PROTOCOL = '/quantd/control/1';
 
 /** How often each side sends a heartbeat, and looks for dead links. */
 const BEAT_MS = 1000;
-
-/** After four lost heartbeats. Any byte counts, so a busy link is not taken for a dead one. */
-const SILENCE_MS_MAX = 4500;
 
 /** A new connection without hello after this time will never send one. */
 const HELLO_MS_MAX = 10_000;
@@ -61,8 +59,7 @@ export class ControlLinks {
   readonly #listeners = new Set<{ readonly listener: NetworkListener }>();
   readonly #opening = new Set<PeerId>();
   readonly #closing = new WeakSet<Connection>();
-  /** When something last arrived from a peer. */
-  readonly #heard = new Map<PeerId, number>();
+  readonly #liveness = new Map<PeerId, Liveness>();
   readonly #waiting = new Waiters();
   readonly #timer: NodeJS.Timeout;
   #beatAt = performance.now();
@@ -112,7 +109,7 @@ export class ControlLinks {
 
   /** Any byte from the peer shows that its connection lives. */
   heard(peer: PeerId): void {
-    this.#heard.set(peer, performance.now());
+    this.#liveness.get(peer)?.record(performance.now());
   }
 
   /** Resolves with the peer when it is connected; with undefined after the time, or on abort. */
@@ -197,7 +194,7 @@ export class ControlLinks {
     if (!(await this.#options.twins.areTwo(present.connection, connection))) return false;
     const before = performance.now();
     await new Promise((resolve) => setTimeout(resolve, WITNESS_MS).unref());
-    return this.#links.get(peer) === present && (this.#heard.get(peer) ?? 0) > before;
+    return this.#links.get(peer) === present && (this.#liveness.get(peer)?.heardMs ?? 0) > before;
   }
 
   /** Sends the duplicate the reason, and leaves the connected machine alone. */
@@ -226,7 +223,7 @@ export class ControlLinks {
     // The side that opens the streams decides which one counts.
     const previous = this.#links.get(link.peer);
     this.#links.set(link.peer, link);
-    this.heard(link.peer);
+    this.#liveness.set(link.peer, new Liveness(performance.now()));
     if (previous !== undefined) {
       this.#disconnect(link.peer);
       previous.close();
@@ -275,7 +272,7 @@ export class ControlLinks {
     }
     if (this.#links.get(link.peer) !== link) return;
     this.#links.delete(link.peer);
-    this.#heard.delete(link.peer);
+    this.#liveness.delete(link.peer);
     this.#disconnect(link.peer);
   }
 
@@ -312,7 +309,7 @@ export class ControlLinks {
     for (const link of this.#links.values()) {
       if (slept) this.heard(link.peer);
       link.beat();
-      if (now - (this.#heard.get(link.peer) ?? now) > SILENCE_MS_MAX) {
+      if (this.#liveness.get(link.peer)?.isLost(now)) {
         link.connection.abort(new Error('the peer is silent'));
       }
     }
