@@ -12,12 +12,12 @@ import { peerIdFromString } from '@libp2p/peer-id';
 import { whyOtherKernels, whyOtherVersion } from '../../../proto/build.ts';
 import type { Hello, PeerId, PeerMessage, SumsHeld } from '../../../proto/peer/peer-messages.ts';
 import type { ConnectedPeer, LinkSpeed, Log, NetworkListener } from '../../ports/index.ts';
+import { Liveness } from '../../util/liveness.ts';
 import { Waiters } from '../../util/waiters.ts';
 import type { Gate } from './connection-gater.ts';
 import { ControlLink } from './control-link.ts';
 import { type DuplicateIdentities, hostOf } from './duplicate-identities.ts';
 import { LinkLog } from './link-log.ts';
-import { Liveness } from './liveness.ts';
 
 export const CONTROL_PROTOCOL = '/quantd/control/1';
 
