@@ -105,7 +105,9 @@ export async function simulateMeasure(
   options: SimulateOptions<MeasureScenario> = {},
 ): Promise<Outcome & Pick<Measuring, 'passed' | 'measuredMs' | 'figures'>> {
   const rng = rngOf(seed);
-  const scenario = { ...inventMeasureScenario(rng), ...options.scenario };
+  // `isBest` changes the order of the stages, so a written scenario never inherits it from its seed.
+  const written = options.scenario && { isBest: false, ...options.scenario };
+  const scenario = { ...inventMeasureScenario(rng), ...written };
   const world = new World(rng, options.traced);
   const streaming = scenario.stream && new Streaming(world, await worldModel(), scenario.stream);
   const measuring = new Measuring(world, await worldModel(), scenario, streaming);
