@@ -7,7 +7,7 @@ export function adapterNotices(scaled: readonly string[]): string[] {
   if (scaled.length === 0) return [];
   const names = [...new Set(scaled)].join(', ');
   return [
-    `LoRA adapters of the original model do not fit ${names}: merge them first, or use --refine without --best and --method`,
+    `LoRA adapters of the original model do not fit ${names}, so merge them first, or use --refine without --best and --method`,
   ];
 }
 
