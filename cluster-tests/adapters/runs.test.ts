@@ -105,7 +105,7 @@ test('--best, with the adapter and its base on a hub; also streamed', long, asyn
   const streamed = await quantize('test-org/tuned', [...BEST, '--stream']);
   expect(streamed.events.some(streamedPast(1))).toBe(true);
   expect(streamed.results).toEqual(results);
-  expect(JSON.stringify(streamed.events)).not.toContain('merge the adapter first');
+  expect(JSON.stringify(streamed.events)).not.toContain('LoRA adapters of the original model');
   expect((await quantize('test-org/tuned', BEST)).results).toEqual(results);
 });
 
