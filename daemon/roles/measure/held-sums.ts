@@ -146,7 +146,8 @@ export class HeldSums {
     await network.call(home, request, { signal, use }).catch(() => undefined);
     if (found === undefined) return;
     this.#parts.onPulled(home, bytes);
-    const [groups, { leftOut }] = [[...Array(found.part.groups).keys()], found.part];
+    const groups = [...Array(found.part.groups).keys()];
+    const { leftOut } = found.part;
     await store.putFinished({ layer, groups, leftOut, home }, found.sums, this.#isValid);
   }
 

@@ -65,7 +65,7 @@ export class Homes {
   readonly sending: SendOrder;
   /** Whether two passes may run at once (runs/lookahead.ts). They take turns at each machine's processor. */
   overlapsPasses = false;
-  /** That of this machine. */
+  /** This machine's processor. */
   readonly processor = new Semaphore(1);
 
   constructor(ports: HomesPorts, report: Report, provenance = new Provenance()) {

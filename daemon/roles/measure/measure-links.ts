@@ -21,7 +21,7 @@ export class SendOrder {
     this.#network = network;
   }
 
-  /** The machines no longer have any weights. */
+  /** Call this when the machines have dropped their weights. */
   clear(): void {
     this.#turns.clear();
   }

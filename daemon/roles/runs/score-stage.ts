@@ -47,7 +47,7 @@ export async function runReference(run: PassInputs): Promise<void> {
   try {
     await runTasks(run, await planReference(run));
   } catch (error) {
-    // The score will meet the same fault, and report it.
+    // The score will hit the same fault, and report it.
     if (!(error instanceof FaultError)) throw error;
   }
 }

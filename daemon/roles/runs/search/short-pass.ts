@@ -39,7 +39,7 @@ export async function beginShortPass(
   // The short pass alone would not be worth sending any weights.
   homes.settle('search', false);
   const { context, end } = beginPart(run, steps);
-  const measured = measureRequestOf(
+  const measureRequest = measureRequestOf(
     { ...request, calibration },
     { ...text, calibration: excerpt, notices: [] },
     described,
@@ -47,7 +47,7 @@ export async function beginShortPass(
     source,
   );
   const opened = await openMeasurement(
-    { ...measured, stage: 'search' },
+    { ...measureRequest, stage: 'search' },
     // Guests could only delay so short a pass.
     { ...ports, network: ports.network(), offloading: undefined },
     { ...context, resumes: false },
