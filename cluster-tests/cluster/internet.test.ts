@@ -82,6 +82,7 @@ function everyCommand(at: (name: string) => string): string[][] {
     ['revoke', 'bench'],
     ['convert', 'fixtures/tiny-gemma4', '--type', 'F16', '--out', at('scored.gguf')],
     ['score', 'fixtures/tiny-gemma4', at('scored.gguf'), '--chunks', '2'],
+    ['tune', 'fixtures/tiny-gemma4', at('scored.gguf'), '--out', at('tuned.gguf'), '--dry-run'],
     ['choose', 'fixtures/tiny-gemma4'],
     ['completions', 'bash'],
     ['bugreport', '--dry-run', ...NO_HUB],
