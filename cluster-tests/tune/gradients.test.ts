@@ -1,6 +1,7 @@
 /**
  * Goal: the backward pass gives the gradient of the forward pass, with the same bits everywhere, in every family.
  * Method: central differences along a random direction for each tensor, with fixed routing and no rounding but binary32's.
+ * The gradient in integers is compared with that one.
  */
 
 import { join } from 'node:path';
@@ -18,6 +19,8 @@ const POSITIONS = 52;
 const STEPS = [1e-2, 1e-3, 5e-2];
 // Of the gradient's length, which is the usual size of its product with a direction.
 const ERROR_MAX = 0.02;
+// The noise of I8 is up to half as long as the gradient of so short a chunk.
+const COSINE_MIN = 0.8;
 
 /** Between them, these have every kind of operation. */
 const QUICK = {
@@ -151,16 +154,26 @@ async function checkFamily(fixture: string, architecture: string): Promise<void>
   const factors = direction(stack.model.factorCount, 2).map((sign) => 1.5 + sign / 16);
   expect(await wrongTensors(stack, lossOf(stack, far), factors)).toEqual([]);
 
-  const gradient = Buffer.from((await lossOf(stack, far).gradient(factors)).buffer);
+  const exact = await lossOf(stack, far).gradient(ones(stack));
+  const precise = await open(file, { positions: POSITIONS, source, precision: 'I16' });
+  const found = await lossOf(precise, far).gradient(ones(stack));
+  const noise = found.map((each, at) => each - (exact[at] ?? 0));
+  expect(Math.sqrt(dot(noise, noise) / dot(exact, exact))).toBeLessThan(ERROR_MAX);
+
+  const trained = { positions: POSITIONS, source, precision: 'I8' } as const;
+  const rounded = await open(file, trained);
+  const gradient = await lossOf(rounded, far).gradient(ones(stack));
+  const cosine = dot(gradient, exact) / Math.sqrt(dot(gradient, gradient) * dot(exact, exact));
+  expect(cosine).toBeGreaterThan(COSINE_MIN);
   for (const isa of stack.isas) {
-    const other = await open(file, { positions: POSITIONS, source, isa, threads: 3 });
-    const bits = Buffer.from((await lossOf(other, far).gradient(factors)).buffer);
-    expect(bits.equals(gradient), isa).toBe(true);
+    const other = await open(file, { ...trained, isa, threads: 3 });
+    const bits = Buffer.from((await lossOf(other, far).gradient(ones(stack))).buffer);
+    expect(bits.equals(Buffer.from(gradient.buffer)), isa).toBe(true);
   }
 
-  const loss = lossOf(stack, reference);
+  const [loss, training] = [lossOf(stack, reference), lossOf(rounded, reference)];
   const optimizer = new Optimizer(stack.model.factors.flat(), { steps: 6, rate: 0.001 });
-  while (optimizer.state.step < 6) optimizer.update(await loss.gradient(optimizer.factors()));
+  while (optimizer.state.step < 6) optimizer.update(await training.gradient(optimizer.factors()));
   expect(await loss.value(optimizer.factors())).toBeLessThan(await loss.value(ones(stack)));
 }
 

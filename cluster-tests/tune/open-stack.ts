@@ -8,8 +8,9 @@ import { ropeAnglesOf } from '../../daemon/core/models/forward/rope-angles.ts';
 import type { Layer, Operation, Weight } from '../../daemon/core/models/forward.ts';
 import { weightSources } from '../../daemon/core/plan/layer-source.ts';
 import { OF_SOURCE, scoredModel } from '../../daemon/core/score/passes.ts';
+import { inIntegers } from '../../daemon/core/score/precision.ts';
 import { FIRST_POSITION } from '../../daemon/core/tune/judge.ts';
-import { tunedModel } from '../../daemon/core/tune/tuned-model.ts';
+import { forTraining, tunedModel } from '../../daemon/core/tune/tuned-model.ts';
 import { InputEmbeddings } from '../../daemon/roles/measure/input-embeddings.ts';
 import { joinFloats, LayerStack } from '../../daemon/roles/tune/layer-stack.ts';
 import { openModel } from '../score/open-model.ts';
@@ -19,6 +20,8 @@ interface StackOptions {
   readonly positions: number;
   /** The GGUF whose output matrix the head compares with. Without it the head is only the last norm. */
   readonly source?: string;
+  /** Of the layers; the head then has I16, as in `quantd tune`. Default: binary32. */
+  readonly precision?: 'I8' | 'I16';
   readonly isa?: string;
   readonly threads?: number;
 }
@@ -57,9 +60,14 @@ export async function openStack(path: string, options: StackOptions) {
   const { positions, isa, threads = 1 } = options;
   const { architecture, forward, piecesOf } = await openWeights(path);
   const source = options.source === undefined ? undefined : await openWeights(options.source);
-  const scored = scoredModel(forward, { positions, firstScored: FIRST_POSITION }, source?.forward);
+  const scored = scoredModel(
+    options.precision ? inIntegers('I16', forward) : forward,
+    { positions, firstScored: FIRST_POSITION },
+    source?.forward,
+  );
   const fixed = scored.layers.map((layer) => withFixedRouting(layer, positions));
-  const model = tunedModel({ ...scored, layers: fixed.map(({ layer }) => layer) });
+  const whole = tunedModel({ ...scored, layers: fixed.map(({ layer }) => layer) });
+  const model = options.precision === 'I8' ? forTraining(whole) : whole;
   const kernels = loadForward({ addonPath, planRegisters, threads, isa });
   const { signal } = new AbortController();
   const locate = async (layer: number) =>

@@ -61,13 +61,19 @@ afterAll(async () => {
 test('the tuned file has the score that was printed, which is better', async () => {
   const [before, after] = scoresOf(alone);
   expect(after?.all.kld.value).toBeLessThan(before?.all.kld.value ?? 0);
-  expect((await score(at('tuned.gguf'), '--human-text'))[0]?.all).toEqual(after?.all);
+  const again = await run([...argsOf('twice.gguf', at('tuned.gguf')), '--steps=1']);
+  expect(scoresOf(again)[0]?.all).toEqual(after?.all);
+  // This computes in binary32, and `tune` in 16-bit integers.
+  const [exact] = await score(at('tuned.gguf'), '--human-text');
+  const difference = Number(exact?.all.kld.value) - Number(after?.all.kld.value);
+  expect(Math.abs(difference)).toBeLessThan(Number(exact?.all.kld.error) / 10);
 });
 
 test('folded blocks gain what their factors did', () => {
-  const { kld = 0, tuned } = tunedOf(alone) ?? {};
-  const trained = alone.find((event) => event.type === 'held-out' && event.step === tuned?.step);
-  const gain = trained?.type === 'held-out' ? 1 - trained.kld / kld : 0;
+  const { tuned } = tunedOf(alone) ?? {};
+  const checks = alone.filter((event) => event.type === 'held-out');
+  const trained = checks.find(({ step }) => step === tuned?.step);
+  const gain = 1 - Number(trained?.kld) / Number(checks[0]?.kld);
   expect(Math.abs((tuned?.gain.value ?? 0) / gain - 1)).toBeLessThan(0.1);
 });
 
@@ -192,6 +198,6 @@ describe('the same bytes', { tags: 'long' }, () => {
     const [first = ''] = readdirSync(scratch.path).filter((name) => /^part-00001/.test(name));
     const { path = '' } = tunedOf(await run(argsOf('parts.gguf', at(first)))) ?? {};
     expect(path).toMatch(/parts-00001-of-0000[2-9]\.gguf$/);
-    expect((await score(path, '--human-text'))[0]?.all).toEqual(scoresOf(alone)[1]?.all);
+    expect((await score(path))[0]?.all).toEqual((await score(at('tuned.gguf')))[0]?.all);
   });
 });

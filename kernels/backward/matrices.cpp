@@ -5,11 +5,9 @@
 namespace quantd {
 namespace {
 
-// Rows of a work item of a matmul: as many as are decoded at a time.
-constexpr size_t kMultipliedRows = 120;
 // Rows of a weight that are decoded before all tokens go through them, and those of a work item.
-constexpr size_t kBlockRows = 256;
-constexpr size_t kDecodedRows = 16;
+constexpr size_t kBlockRows = kTransposedDepthMax;
+constexpr size_t kDecodedRows = 4;
 // Added to a stride, which as a power of two would cause cache conflicts.
 constexpr size_t kPadding = 16;
 constexpr size_t kProductColumns = 64;
@@ -29,19 +27,40 @@ float* Reserve(std::vector<float>& memory, size_t count) {
   return memory.data() + (64 - reinterpret_cast<uintptr_t>(memory.data()) % 64) % 64 / sizeof(float);
 }
 
+// In thread-local memory, valid until the next call.
+const uint8_t* Pack(const Tape& tape, Team& team, const MatmulKernel& matmuls,
+                    const std::vector<const float*>& inputs, size_t columns) {
+  thread_local std::vector<float> memory;
+  auto* const packed = reinterpret_cast<uint8_t*>(
+      Reserve(memory, matmuls.packed_bytes(inputs.size(), columns) / sizeof(float)));
+  ForParts(tape, team, inputs.size(), 4 * matmuls.panel_tokens, [&](size_t first, size_t count) {
+    matmuls.pack(&inputs[first], count, columns, packed + matmuls.packed_bytes(first, columns));
+  });
+  return packed;
+}
+
+// The same for rows of a weight, `stride` apart.
+const float* Decode(const Tape& tape, Team& team, const WeightRows& rows, size_t stride) {
+  thread_local std::vector<float> memory;
+  float* const block = Reserve(memory, rows.count * stride);
+  ForParts(tape, team, rows.count, kDecodedRows, [&](size_t first, size_t count) {
+    rows.weight.VisitRows(rows.first + first, count, [&](const uint8_t* bytes, size_t row, size_t run) {
+      for (size_t r = 0; r < run; ++r) {
+        memcpy(block + (row + r - rows.first) * stride, bytes + r * rows.weight.row_bytes,
+               rows.weight.row_bytes);
+      }
+    });
+  });
+  return block;
+}
+
 }  // namespace
 
 void Multiply(const Tape& tape, Team& team, const WeightRows& rows,
               const std::vector<const float*>& inputs, float* into) {
   const MatmulKernel& matmuls = tape.ubatch.MatmulFor(rows.weight);
-  const size_t columns = rows.weight.columns;
-  thread_local std::vector<float> memory;
-  auto* const packed = reinterpret_cast<uint8_t*>(
-      Reserve(memory, matmuls.packed_bytes(inputs.size(), columns) / sizeof(float)));
-  ForParts(tape, team, inputs.size(), 16 * matmuls.panel_tokens, [&](size_t first, size_t count) {
-    matmuls.pack(&inputs[first], count, columns, packed + matmuls.packed_bytes(first, columns));
-  });
-  ForParts(tape, team, rows.count, kMultipliedRows, [&](size_t first, size_t count) {
+  const uint8_t* const packed = Pack(tape, team, matmuls, inputs, rows.weight.columns);
+  ForParts(tape, team, rows.count, kIntegerRows, [&](size_t first, size_t count) {
     MultiplyRows(matmuls, rows.weight, rows.first + first, count, packed, inputs.size(), into + first,
                  rows.count);
   });
@@ -49,29 +68,24 @@ void Multiply(const Tape& tape, Team& team, const WeightRows& rows,
 
 void AddInputGradient(const Tape& tape, Team& team, const WeightRows& rows, const float* gradient,
                       size_t tokens, float* into) {
-  const size_t columns = rows.weight.columns;
+  const LoadedWeight& weight = rows.weight;
+  const size_t columns = weight.columns;
   const size_t stride = columns + kPadding;
-  constexpr size_t kLeftStride = kBlockRows + kPadding;
-  thread_local std::vector<float> memory;
-  float* const block = Reserve(memory, kBlockRows * stride + tokens * kLeftStride);
-  float* const left = block + kBlockRows * stride;
   for (size_t done = 0; done < rows.count; done += kBlockRows) {
     const size_t depth = std::min(kBlockRows, rows.count - done);
-    const size_t start = rows.first + done;
-    ForParts(tape, team, depth, kDecodedRows, [&](size_t first, size_t count) {
-      rows.weight.VisitRows(start + first, count, [&](const uint8_t* bytes, size_t row, size_t run) {
-        for (size_t r = 0; r < run; ++r) {
-          memcpy(block + (row + r - start) * stride, bytes + r * rows.weight.row_bytes,
-                 columns * sizeof(float));
-        }
+    const float* const block = Decode(tape, team, {weight, rows.first + done, depth}, stride);
+    if (weight.precision == Precision::kFloat) {
+      ForParts(tape, team, columns, kProductColumns, [&](size_t first, size_t count) {
+        tape.backward.add_matrix_product({{gradient + done, rows.count}, block + first, stride,
+                                          into + first, columns, tokens, depth, count});
       });
-    });
-    for (size_t t = 0; t < tokens; ++t) {
-      std::copy_n(gradient + t * rows.count + done, depth, left + t * kLeftStride);
+      continue;
     }
-    ForParts(tape, team, columns, kProductColumns, [&](size_t first, size_t count) {
-      tape.backward.add_matrix_product(
-          {{left, kLeftStride}, block + first, stride, into + first, columns, tokens, depth, count});
+    const IntegerMatmuls& integers = tape.ubatch.forward.integers->In(weight.precision);
+    const uint8_t* const packed = Pack(tape, team, tape.ubatch.MatmulFor(weight),
+                                       ListRows(gradient + done, tokens, rows.count), depth);
+    ForParts(tape, team, columns, kIntegerRows, [&](size_t first, size_t count) {
+      integers.add_transposed(packed, tokens, depth, block + first, stride, count, into + first, columns);
     });
   }
 }

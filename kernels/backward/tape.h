@@ -58,7 +58,7 @@ struct WeightRows {
   size_t count;
 };
 
-// into (inputs, count) = the inputs times those rows, in mode A.
+// into (inputs, count) = the inputs times those rows, in the weight's precision.
 void Multiply(const Tape& tape, Team& team, const WeightRows& rows,
               const std::vector<const float*>& inputs, float* into);
 // Its adjoint: into (tokens, columns) += gradient (tokens, count) · those rows.

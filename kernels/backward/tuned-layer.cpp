@@ -22,8 +22,7 @@ struct TunedCheck {
   }
   bool IsF32(Index weight) const {
     const LoadedWeight& loaded = layer.loaded.weights[weight];
-    return loaded.type == WeightType::kF32 && loaded.precision == Precision::kFloat &&
-           loaded.input_block == 0;
+    return loaded.type == WeightType::kF32 && loaded.input_block == 0;
   }
   bool HasRowFactors(Index weight) const {
     const WeightSpec& spec = layer.spec.weights[weight];

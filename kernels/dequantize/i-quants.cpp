@@ -15,10 +15,10 @@ inline uint32_t WordAt(const uint8_t* from) {
   return word;
 }
 
-// A grid with its coordinates spelled out, one byte each.
+// A grid with its coordinates spelled out.
 template <int kPoints, int kGroup>
 struct Points {
-  int8_t at[kPoints][kGroup];
+  float at[kPoints][kGroup];
 };
 
 // values[level]: what a level of the grid's codes stands for.
@@ -52,17 +52,27 @@ inline uint32_t EightSigns(uint32_t seven) {
   return seven | (static_cast<uint32_t>(__builtin_popcount(seven)) & 1u) << 7;
 }
 
-// Bit i of `signs` negates element i: as a bit, because a branch would be mispredicted half of the
-// time.
-template <int kGroup>
-inline void ScalePoint(const int8_t (&point)[kGroup], float scale, uint32_t signs, float* into) {
-  for (int i = 0; i < kGroup; ++i) {
-    into[i] = FloatOf(BitsOf(scale * static_cast<float>(point[i])) ^ (signs >> i & 1u) << 31);
+// For each byte of signs, the sign bits of eight floats. With this the compiler vectorizes a point.
+struct SignBits {
+  uint32_t of[256][8] = {};
+  constexpr SignBits() {
+    for (uint32_t signs = 0; signs < 256; ++signs) {
+      for (int i = 0; i < 8; ++i) of[signs][i] = (signs >> i & 1u) << 31;
+    }
   }
+};
+constexpr SignBits kSignBits;
+
+// Bit i of `signs` negates element i.
+template <int kGroup>
+inline void ScalePoint(const float (&point)[kGroup], float scale, uint32_t signs,
+                       float* __restrict into) {
+#pragma GCC unroll 1
+  for (int i = 0; i < kGroup; ++i) into[i] = FloatOf(BitsOf(scale * point[i]) ^ kSignBits.of[signs][i]);
 }
 
 // Two points of four elements share a byte of signs.
-inline void ScaleTwoPoints(const int8_t (&first)[4], const int8_t (&second)[4], float scale,
+inline void ScaleTwoPoints(const float (&first)[4], const float (&second)[4], float scale,
                            uint32_t signs, float* into) {
   ScalePoint(first, scale, signs, into);
   ScalePoint(second, scale, signs >> 4, into + 4);
@@ -72,7 +82,7 @@ inline void ScaleTwoPoints(const int8_t (&first)[4], const int8_t (&second)[4], 
 inline void ShiftPoint(uint32_t index, float scale, bool down, float* into) {
   const float shift = down ? -0.125f : 0.125f;
   for (int i = 0; i < 8; ++i) {
-    into[i] = scale * (static_cast<float>(kIq1Points.at[index][i]) + shift);
+    into[i] = scale * (kIq1Points.at[index][i] + shift);
   }
 }
 
@@ -143,7 +153,7 @@ void DequantizeIQ3_S(const uint8_t* blocks, size_t count, float* into) {
     const uint32_t nibble = block[106 + j / 2] >> 4 * (j % 2) & 15u;
     const float scale = HalfAt(block) * static_cast<float>(1 + 2 * nibble);
     const uint32_t ninth = block[66 + j];
-    const auto point = [&](size_t k) -> const int8_t(&)[4] {
+    const auto point = [&](size_t k) -> const float(&)[4] {
       return kIq3SPoints.at[block[2 + 8 * j + k] | (ninth >> k & 1u) << 8];
     };
     for (size_t k = 0; k < 4; ++k, into += 8) {

@@ -41,6 +41,7 @@ struct MatmulKernel {
 
 // Rows that an integer matmul takes at a time, and the columns of a strip of a Gram matrix.
 inline constexpr size_t kIntegerRows = 128;
+inline constexpr size_t kTransposedDepthMax = 512;
 // A strip of a Gram matrix can be cut at multiples of this many lines.
 inline constexpr size_t kGramLines = 768;
 
@@ -64,6 +65,10 @@ struct GramKernel {
 struct IntegerMatmuls {
   MatmulKernel matmuls[kWeightTypes];  // Indexed by WeightType.
   GramKernel gram;
+  // into (tokens, count) += the packed tokens times weights (depth, count), for a backward pass.
+  // count <= kIntegerRows, and depth <= kTransposedDepthMax.
+  void (*add_transposed)(const uint8_t* packed, size_t tokens, size_t depth, const float* weights,
+                         size_t weight_stride, size_t count, float* into, size_t stride);
 };
 
 // §18. It is a table of its own because CPUs have the instructions for it or not, whatever else they have.

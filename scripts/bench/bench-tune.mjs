@@ -65,7 +65,7 @@ async function timeChunk(/** @type {Stack} */ { model, body, head, activations, 
 /** @typedef {import('../../cluster-tests/tune/open-stack.ts').Stack} Stack */
 const { openStack } = await load('tune/open-stack.ts');
 /** @type {Stack} */
-const stack = await openStack(file, { positions: Number(options.ctx), source });
+const stack = await openStack(file, { positions: Number(options.ctx), source, precision: 'I8' });
 const { forward, step } = await timeChunk(stack);
 stack.close();
 console.log(

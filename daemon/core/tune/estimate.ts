@@ -37,7 +37,8 @@ export interface TuningWork {
 export function chunkPasses({ text, steps }: Pick<TuningWork, 'text' | 'steps'>) {
   const { scored, heldOut } = text;
   const measured = scored.length + heldOut.length;
-  const training = STEP_PASSES * BATCH_CHUNKS * steps + checkedSteps(steps).length * heldOut.length;
+  const training =
+    STEP_PASSES * BATCH_CHUNKS * steps + (1 + checkedSteps(steps).length) * heldOut.length;
   return { measured, training, all: 2 * measured + training };
 }
 

@@ -1,7 +1,7 @@
 /**
  * Lists the factors of a model. All of them are in one array, layer after layer.
  *
- *   the pass that compares a file with its source ──▶ tunedModel ──▶ layers in F32, each with its factors
+ *   the pass that compares a file with its source ──▶ tunedModel ──▶ layers, each with its factors
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -67,6 +67,12 @@ export function tunedModel({ layers, boundaries, positions }: MeasuredModel): Tu
     factors,
     factorCount,
   };
+}
+
+/** Gradients tolerate the noise of I8, which is twice as fast as I16. The head keeps its precision. */
+export function forTraining(model: TunedModel): TunedModel {
+  const body = model.layers.slice(0, -1).map((layer): Layer => ({ ...layer, precision: 'I8' }));
+  return { ...model, layers: [...body, ...model.layers.slice(-1)] };
 }
 
 function inF32(weight: Weight): Weight {

@@ -11,8 +11,8 @@ import { tuneFaults } from './faults.ts';
 
 /** Of every step, on any cluster. */
 export const BATCH_CHUNKS = 2;
-const HELD_OUT_CHUNKS = 8;
-// Two of them are held out: a standard error needs some tokens.
+const HELD_OUT_CHUNKS = 4;
+// Three of them are held out: a standard error needs some tokens.
 const CHUNKS_MIN = 12;
 const HELD_OUT_SHARE_MAX = 1 / 4;
 const GOLDEN_SHARE = 0.618;

@@ -9,7 +9,7 @@
 import { sourceBytesOf } from '../../core/plan/layer-source.ts';
 import { STEP_PASSES } from '../../core/tune/estimate.ts';
 import { placeLayers, type TuningMachine } from '../../core/tune/placement.ts';
-import { factorSpan, type LayerRange } from '../../core/tune/tuned-model.ts';
+import { factorSpan, forTraining, type LayerRange } from '../../core/tune/tuned-model.ts';
 import { BATCH_CHUNKS } from '../../core/tune/tuning-text.ts';
 import type { MeasurePorts } from '../measure/prepare-measure.ts';
 import { isWorking, LOCAL_PEER } from '../shared/offers.ts';
@@ -148,7 +148,7 @@ export class Pipeline {
       report({ type: 'layers', stages });
     }
     const openHere = async (range: LayerRange): Promise<LayerStack> => {
-      const stack = await this.#tuning.openLayers(range);
+      const stack = await this.#tuning.openLayers(forTraining(model), range);
       this.#toClose.push(stack);
       return stack;
     };

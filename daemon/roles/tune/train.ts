@@ -89,22 +89,30 @@ async function takeSteps(tuning: Tuning, training: Training) {
   const { model, text, report } = tuning.parts;
   const { steps, checkpoints, id } = training;
   const resumed = await resume(tuning, training);
-  let checks: Checks = resumed?.checks ?? (await firstCheck(tuning, training));
+  const before = resumed?.checks.before ?? (await measureFile(tuning, training));
+  if (before === undefined) throw new FaultError(scoreFaults.notFinite, { file: training.name });
   let factors = resumed?.factors ?? new Float32Array(0);
-  const rate = learningRate(meanOf(checks.before.divergences));
+  const rate = learningRate(meanOf(before.divergences));
   const optimizer = new Optimizer(model.factors.flat(), { steps, rate }, resumed?.state);
   const pipeline = new Pipeline(tuning);
+  // These have the noise of the training's precision, so they are compared only with each other.
+  const check = async (): Promise<Checks['best']> => {
+    const { step } = optimizer.state;
+    const kld = meanOf(divergencesOf(await pipeline.compare(optimizer.factors(), text.heldOut)));
+    if (Number.isFinite(kld)) report({ type: 'held-out', step, steps, kld });
+    return { step, kld };
+  };
   try {
+    // A file that equals its source has nothing to learn.
+    const misses = meanOf(before.divergences) === 0 ? MISSES_MAX : 0;
+    let checks: Checks = resumed?.checks ?? { before, best: await check(), misses };
     while (optimizer.state.step < steps && checks.misses < MISSES_MAX) {
       const batch = batchOf(text, optimizer.state.step);
       optimizer.update(await pipeline.gradient(optimizer.factors(), batch));
       const { step, usualNorm, numbers } = optimizer.state;
       if (checkedSteps(steps).includes(step)) {
-        const tried = optimizer.factors();
-        const kld = meanOf(divergencesOf(await pipeline.compare(tried, text.heldOut)));
-        if (Number.isFinite(kld)) report({ type: 'held-out', step, steps, kld });
-        checks = withCheck(checks, { step, kld });
-        if (checks.best.step === step) factors = tried;
+        checks = withCheck(checks, await check());
+        if (checks.best.step === step) factors = optimizer.factors();
       }
       const checkpoint: Checkpoint = {
         values: { checks, step, usualNorm },
@@ -112,10 +120,10 @@ async function takeSteps(tuning: Tuning, training: Training) {
       };
       await checkpoints.write(id, addChecksum([encodeState(checkpoint)]));
     }
+    return { ...checks, factors, steps: optimizer.state.step };
   } finally {
     pipeline.close();
   }
-  return { ...checks, factors, steps: optimizer.state.step };
 }
 
 function withCheck(checks: Checks, check: Checks['best']): Checks {
@@ -142,15 +150,6 @@ async function resume(tuning: Tuning, { steps, checkpoints, id }: Training) {
   return { checks, factors, state: { step, usualNorm, numbers } };
 }
 
-async function firstCheck(tuning: Tuning, training: Training): Promise<Checks> {
-  const before = await measureFile(tuning, training);
-  if (before === undefined) throw new FaultError(scoreFaults.notFinite, { file: training.name });
-  const kld = meanOf(before.divergences);
-  tuning.parts.report({ type: 'held-out', step: 0, steps: training.steps, kld });
-  // A file that equals its source has nothing to learn.
-  return { before, best: { step: 0, kld }, misses: kld === 0 ? MISSES_MAX : 0 };
-}
-
 /**
  * Runs the scored and the held-out chunks on this machine, with one layer in memory at a time.
  * @returns undefined if a number is not finite
@@ -167,7 +166,7 @@ async function measureFile(
   for (const from of model.layers.keys()) {
     const range = { from, to: from + 1 };
     const factors = new Float32Array(rangeSizes(model, range).factors).fill(1);
-    const layer = await tuning.openLayers(range, folded);
+    const layer = await tuning.openLayers(model, range, folded);
     try {
       for (const [at, activations] of states.entries()) {
         const inputs = await tuning.inputsOf(range, chunks[at] ?? 0);

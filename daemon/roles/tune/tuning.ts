@@ -65,8 +65,12 @@ export class Tuning {
   }
 
   /** @param changed gives the file's bytes in place of those on the disk */
-  openLayers(range: LayerRange, changed?: Pick<Source, 'read'>): Promise<LayerStack> {
-    const { model, prepared, drain: signal } = this.parts;
+  openLayers(
+    model: TunedModel,
+    range: LayerRange,
+    changed?: Pick<Source, 'read'>,
+  ): Promise<LayerStack> {
+    const { prepared, drain: signal } = this.parts;
     const angles = prepared.forward.tables.map((table) => ropeAnglesOf(table, model.positions));
     const place = (piece: LayerPiece): WeightPiece => {
       const { file, offset, rows, bytes } = piece;

@@ -9,7 +9,7 @@ import type { PeerId, RunId, TuneLayers, TunePass } from '../../../proto/peer/pe
 import { ropeAnglesOf } from '../../core/models/forward/rope-angles.ts';
 import { weightSources } from '../../core/plan/layer-source.ts';
 import { passOf } from '../../core/score/passes.ts';
-import { rangeSizes, tunedModel } from '../../core/tune/tuned-model.ts';
+import { forTraining, rangeSizes, tunedModel } from '../../core/tune/tuned-model.ts';
 import type { Methods, Network, Work } from '../../ports/index.ts';
 import type { OpenTuning } from '../../ports/tuning.ts';
 import { pullChecked } from '../shared/retry.ts';
@@ -53,7 +53,7 @@ export class TuneWorker {
     const ports = this.#ports;
     const blob = { kind: 'description', run, digest, bytes } as const;
     const pass = passOf(await pullChecked(ports, [caller], blob, digest, signal));
-    const model = tunedModel(pass.model);
+    const model = forTraining(tunedModel(pass.model));
     if (from >= to || to > pass.forward.layers.length)
       throw new Error('the model has no such layers');
     const angles = pass.forward.tables.map((table) => ropeAnglesOf(table, model.positions));

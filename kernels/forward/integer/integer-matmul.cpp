@@ -193,6 +193,50 @@ struct Matmul {
     }
   }
 
+  // A panel of the first `columns` columns of `count` rows, each row times its factor. A lane is a column.
+  template <typename FactorOf>
+  static void LoadColumns(const float* rows, size_t stride, size_t count, size_t columns,
+                          Floats (&blocks)[kTileVectors][kBlockColumns], const FactorOf& factor_of) {
+    float rest[kPanelRows] = {};
+    for (size_t t = 0; t < count; ++t) {
+      const float* from = rows + t * stride;
+      if (columns < kPanelRows) from = static_cast<float*>(memcpy(rest, from, columns * 4));
+      const Floats factor = Floats::Set(factor_of(t));
+      ForTile<1>([&](int, int v) { blocks[v][t] = Floats::Load(from + v * W) * factor; });
+    }
+    for (size_t t = count; t < BlockLength(count); ++t) {
+      ForTile<1>([&](int, int v) { blocks[v][t] = Floats::Set(0.0f); });
+    }
+  }
+
+  static void AddTransposed(const uint8_t* packed, size_t count, size_t depth, const float* weights,
+                            size_t weight_stride, size_t columns, float* into, size_t stride) {
+    const Tokens<const TokenBlock> tokens = {reinterpret_cast<const TokenBlock*>(packed), count, depth};
+    RowBlock rounded[kTransposedDepthMax / kBlockColumns];
+    Floats blocks[kTileVectors][kBlockColumns];
+    for (size_t row = 0; row < depth; row += kBlockColumns) {
+      const size_t some = Least(kBlockColumns, depth - row);
+      for (size_t panel = 0; panel < columns; panel += kPanelRows) {
+        LoadColumns(weights + row * weight_stride + panel, weight_stride, some, columns - panel, blocks,
+                    [](size_t) { return 1.0f; });
+        for (size_t v = 0; v < kTileVectors; ++v) {
+          StoreRows(Rounded(blocks[v], some), panel + v * W, rounded[row / kBlockColumns]);
+        }
+      }
+    }
+    [[maybe_unused]] const typename Step::Registers registers;
+    alignas(64) Sums sums = {};
+    const auto next_target = [&](size_t token) {
+      return into + Least(token + kPanelTokens, count - 1) * stride;
+    };
+    for (size_t first = 0; first < count; first += kPanelTokens) {
+      const size_t some = tokens.InPanel(first);
+      for (size_t t = 0; t < some; ++t) Copy(into + (first + t) * stride, columns, sums[t]);
+      MultiplyPanel(tokens, first, rounded, columns, 0, CeilDivide(depth, kBlockColumns), sums, next_target);
+      for (size_t t = 0; t < some; ++t) Copy(sums[t], columns, into + (first + t) * stride);
+    }
+  }
+
   // ---- Gram matrices: the columns of the input are both the tokens and the rows of a matmul ----
 
   static size_t GramBytes(size_t tokens, size_t columns) {
@@ -214,29 +258,14 @@ struct Matmul {
     for (size_t token = 0; token < chunk.tokens; token += kBlockColumns) {
       const size_t some = Least(kBlockColumns, chunk.tokens - token);
       for (size_t panel = 0; panel < columns; panel += kPanelRows) {
-        LoadTokens(chunk, token, some, left + panel, blocks);
+        LoadColumns(chunk.rows + token * chunk.stride + left + panel, chunk.stride, some,
+                    columns - panel, blocks, [&](size_t t) { return chunk.factors[token + t]; });
         for (size_t v = 0, first = panel; v < kTileVectors; ++v, first += W) {
           const Rounded rounded(blocks[v], some);
           StoreRows(rounded, first, Strip(chunk, strip)[token / kBlockColumns]);
           if (first < columns) StoreTokens(rounded, lines, left + first, token / kBlockColumns);
         }
       }
-    }
-  }
-
-  // A panel of columns from `column` on, of `count` tokens, each times its factor.
-  static void LoadTokens(const GramChunk& chunk, size_t first, size_t count, size_t column,
-                         Floats (&blocks)[kTileVectors][kBlockColumns]) {
-    const size_t columns = Least(kPanelRows, chunk.columns - column);
-    float rest[kPanelRows] = {};
-    for (size_t t = 0; t < count; ++t) {
-      const float* from = chunk.rows + (first + t) * chunk.stride + column;
-      if (columns < kPanelRows) from = static_cast<float*>(memcpy(rest, from, columns * 4));
-      const Floats factor = Floats::Set(chunk.factors[first + t]);
-      ForTile<1>([&](int, int v) { blocks[v][t] = Floats::Load(from + v * W) * factor; });
-    }
-    for (size_t t = count; t < BlockLength(count); ++t) {
-      ForTile<1>([&](int, int v) { blocks[v][t] = Floats::Set(0.0f); });
     }
   }
 
@@ -268,7 +297,9 @@ struct Matmul {
   static constexpr MatmulKernel kKernel = {kPanelTokens, kIntegerRows,   PackedBytes,
                                            Pack,         Multiply<Rows>, kSpansAtATime};
   static constexpr IntegerMatmuls kKernels = {
-      {kKernel<F32Rows>, kKernel<F16Rows>, kKernel<Bf16Rows>}, {GramBytes, PackStrip, AddStrip}};
+      {kKernel<F32Rows>, kKernel<F16Rows>, kKernel<Bf16Rows>},
+      {GramBytes, PackStrip, AddStrip},
+      AddTransposed};
 };
 
 static_assert(kGramLines % kPanelTokens == 0);
