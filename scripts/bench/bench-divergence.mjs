@@ -4,6 +4,7 @@
 //   node scripts/bench/bench-divergence.mjs BF16.gguf BASELINE.gguf FILE… --work DIR
 //     --text KIND=FILE    one more kind of text (repeatable)
 //     --set tuning        the text for choosing settings; `none` for only --text (default: report)
+//     --quick             only the long chunk of the first kind, and two short ones of the others
 //     --threads N
 import { createHash } from 'node:crypto';
 import {
@@ -43,6 +44,7 @@ const { values: options, positionals } = parseArgs({
     work: { type: 'string' },
     text: { type: 'string', multiple: true, default: [] },
     set: { type: 'string', default: 'report' },
+    quick: { type: 'boolean', default: false },
     threads: { type: 'string', default: String(availableParallelism()) },
   },
 });
@@ -85,15 +87,20 @@ function chunkOf(document, { length, start }, reference) {
   return tokens.slice(0, length);
 }
 
-function divergences(wanted, found, tokenCount) {
+/** Two numbers for each token: its KL divergence, and 1 if both models predict the same token. */
+function compareTokens(wanted, found, tokenCount) {
   const width = wanted.length / tokenCount;
-  return Float64Array.from({ length: tokenCount }, (_, token) => {
-    let sum = 0;
+  const results = new Float64Array(2 * tokenCount);
+  for (let token = 0; token < tokenCount; token++) {
+    let [sum, wantedTop, foundTop] = [0, token * width, token * width];
     for (let at = token * width; at < (token + 1) * width; at++) {
       sum += Math.exp(wanted[at]) * (wanted[at] - found[at]);
+      if (wanted[at] > wanted[wantedTop]) wantedTop = at;
+      if (found[at] > found[foundTop]) foundTop = at;
     }
-    return sum;
-  });
+    results.set([sum, Number(wantedTop === foundTop)], 2 * token);
+  }
+  return results;
 }
 
 const mean = (numbers) => numbers.reduce((sum, number) => sum + number, 0) / numbers.length;
@@ -121,14 +128,19 @@ const given = options.text.map((text) => {
 });
 const texts = [...given, ...(options.set === 'none' ? [] : textsOf(options.set, options.work))];
 const reference = await lazyModel(source);
-const chunks = texts.map(({ documents }) =>
-  CHUNKS.map((chunk, at) => chunkOf(documents[at % documents.length], chunk, reference)),
-);
+const chunks = texts.map(({ documents }, kind) => {
+  const all = CHUNKS.map((chunk, at) =>
+    chunkOf(documents[at % documents.length], chunk, reference),
+  );
+  if (!options.quick) return all;
+  return kind === 0 ? all.slice(0, 1) : all.slice(1, 3);
+});
 const predict = (model, tokens) => model.open().predict(tokens, FIRST_POSITION);
 
-const scoredTokens = CHUNKS.reduce((sum, { length }) => sum + length - FIRST_POSITION, 0);
-const headings = ['file', 'MB', ...texts.map(({ kind }) => kind), 'all', `from ${LATE_POSITION}`];
-console.log(`${scoredTokens} tokens of each kind\n`);
+const scoredTokens = chunks.flat().reduce((sum, { length }) => sum + length - FIRST_POSITION, 0);
+const totals = ['all', `from ${LATE_POSITION}`, 'same top token'];
+const headings = ['file', 'MB', ...texts.map(({ kind }) => kind), ...totals];
+console.log(`${scoredTokens} tokens\n`);
 console.log(`| ${headings.join(' | ')} |`);
 console.log(`|${'---|'.repeat(headings.length)}`);
 let baseline;
@@ -136,17 +148,22 @@ for (const file of files) {
   const model = await lazyModel(file);
   const score = (tokens) => {
     const key = [reference.digest, FIRST_POSITION, tokens];
-    return kept([model.digest, ...key], Float64Array, () => {
+    return kept(['comparison', model.digest, ...key], Float64Array, () => {
       const wanted = kept(key, Float32Array, () => predict(reference, tokens));
-      return divergences(wanted, predict(model, tokens), tokens.length - FIRST_POSITION);
+      return compareTokens(wanted, predict(model, tokens), tokens.length - FIRST_POSITION);
     });
   };
-  const kinds = chunks.map((ofKind) => ofKind.map((tokens) => [...score(tokens)]));
+  const results = chunks.map((ofKind) => ofKind.map((tokens) => [...score(tokens)]));
   model.close();
+  const kinds = results.map((ofKind) =>
+    ofKind.map((pairs) => pairs.filter((_, at) => at % 2 === 0)),
+  );
+  const sameTop = mean(results.flat(2).filter((_, at) => at % 2 === 1));
   const late = kinds.flat().flatMap((chunk) => chunk.slice(LATE_POSITION - FIRST_POSITION));
   const columns = [...kinds.map((ofKind) => ofKind.flat()), kinds.flat(2), late];
   baseline ??= columns;
   const cells = columns.map((own, at) => cell(own, baseline[at]));
+  cells.push(`${(100 * sameTop).toFixed(1)} %`);
   const megabytes = Math.round(statSync(file).size / 1e6);
   console.log(`| ${basename(file, '.gguf')} | ${megabytes} | ${cells.join(' | ')} |`);
 }
