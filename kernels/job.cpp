@@ -229,7 +229,8 @@ void Refine(const Kernels& kernels, const QuantizeRequest& request, const Target
     ReadSpan(kernels, request, {first * request.columns, rows, request.columns}, values.data());
     RefineRows(kernels, *PickForward(kernels.isa),
                {target.format, rows, request.columns, request.gram, values.data(),
-                target.into + first * row_bytes, request.channel_factors, target.descent},
+                target.into + first * row_bytes, request.channel_factors, target.descent,
+                request.gram_span},
                goes_on);
   }
 }
@@ -267,7 +268,7 @@ void RefineByHeads(const Kernels& kernels, const QuantizeRequest& request, const
     }
     RefineRows(kernels, forward,
                {target.format, rows.size(), columns, request.gram, values, blocks.data(),
-                request.channel_factors, target.descent},
+                request.channel_factors, target.descent, request.gram_span},
                goes_on);
     kernels.dequantize[target.format](blocks.data(), rows.size() * columns, values);
     for (size_t at = 0; at < rows.size(); ++at) {

@@ -63,6 +63,7 @@ struct QuantizeRequest {
   // If it has squares, Descent::kRefit rounds by heads. The first row is `head_row` of their rows.
   HeadGram head_gram = {};
   size_t head_row = 0;
+  size_t gram_span = 0;  // Of `gram`; IsGramSpan.
 };
 
 struct Digest {

@@ -116,7 +116,7 @@ constexpr size_t kWidth = 2 * kBlockElementsMax;
 
 // Of inputs that share a part with their neighbours, and with all others.
 std::vector<uint8_t> SampleGram() {
-  std::vector<uint8_t> gram(GramBytes(kWidth));
+  std::vector<uint8_t> gram(GramBytes(kWidth, GramSpan(kWidth)));
   for (size_t i = 0; i < kWidth; ++i) {
     for (size_t j = 0; j < kWidth; ++j) {
       const float near = 1.0f / static_cast<float>(1 + (i > j ? i - j : j - i));

@@ -312,6 +312,20 @@ test.each(descents)('descent %s refines a wide row span by span', async (descent
   expect(whole.equals(await make('Q4_0', undefined, { values, columns }))).toBe(false);
 });
 
+test('a job may name narrower spans, of whole blocks', async () => {
+  const columns = 2 * COLUMNS;
+  const values = weights.subarray(0, columns);
+  const split = (gramSpan: number): Promise<Buffer> =>
+    make('Q4_K', joinBytes([moments, moments]), {
+      values,
+      columns,
+      descent: 'refit',
+      job: { gramSpan },
+    });
+  expect(await split(COLUMNS)).toEqual(await make('Q4_K', moments, { values, descent: 'refit' }));
+  for (const span of [0, 100, 16_384]) await expect(split(span)).rejects.toThrow('invalid span');
+});
+
 describe('scaled channels', () => {
   const channelFactors = Float32Array.from(
     { length: COLUMNS + ROWS },

@@ -68,10 +68,10 @@ async function sumsOf(
 const gramIn = ({ statistics }: Layer, sums: Buffer): Float32Array =>
   new Float32Array(sums.buffer, gramOffset(statistics));
 
-function layerOf(columns: number): Layer {
+function layerOf(columns: number, span?: number): Layer {
   return {
     operations: [{ kind: 'moments', from: 'x', statistic: 0, hidden: 'hidden' }],
-    statistics: [{ names: [], matrices: 1, columns, moments: { tensors: [], matrices: 1 } }],
+    statistics: [{ names: [], matrices: 1, columns, span, moments: { tensors: [], matrices: 1 } }],
     reads: [
       { register: 'hidden', width: 2 },
       { register: 'x', width: columns },
@@ -80,9 +80,14 @@ function layerOf(columns: number): Layer {
   };
 }
 
-test.each([96, 1056, 8192 + 96])('%i columns', async (columns) => {
+test.each([
+  { columns: 96 },
+  { columns: 1056 },
+  { columns: 1056, split: 512 },
+  { columns: 8192 + 96 },
+])('%j', async ({ columns, split }) => {
   const state = { x: bells(TOKENS * columns), hidden: bells(TOKENS * 2) };
-  const layer = layerOf(columns);
+  const layer = layerOf(columns, split);
   const found = gramIn(layer, await sumsOf(layer, state, {}));
   expect(found[0]).toBe(TOKENS);
   const weighted = (token: number, column: number): number => {
@@ -90,7 +95,7 @@ test.each([96, 1056, 8192 + 96])('%i columns', async (columns) => {
     return (state.x[token * columns + column] ?? 0) / Math.sqrt((a * a + b * b) / 2 + 2 ** -20);
   };
   let [at, first] = [1, 0];
-  for (const span of spansOf(columns)) {
+  for (const span of spansOf(columns, split)) {
     const drawn = Array.from({ length: 300 }, () => [random.below(span), random.below(span)]);
     for (const pair of [...drawn, [0, 0], [span - 1, 0], [span - 1, span - 1]]) {
       const [row, column] = [Math.max(...pair), Math.min(...pair)];

@@ -17,6 +17,7 @@ import { servedBytes, tensorFileBytes } from '../download/streamed.ts';
 import { whyNoOracle } from '../oracle/llama.ts';
 import { besideLlama } from '../score/llama-score.ts';
 import { root } from '../support/built.ts';
+import { writeCheckpoint } from '../support/checkpoints/generate.ts';
 import { endDaemons } from '../support/cluster.ts';
 import { digestsOf, startRun } from '../support/cluster-run.ts';
 import { startHub } from '../support/hub/loopback-hub.ts';
@@ -217,6 +218,31 @@ test('heads that are rounded together have the same bytes on a cluster, and thei
   ]);
   await startRun(release('shared-heads'), coordinator.data).done;
   expect(digestsOf(at('shared-heads', 'm-GGUF'))).toEqual(digestsOf(folder));
+});
+
+test('a wide down projection is split alike on a cluster, and its release verifies', async () => {
+  const source = at('wide-source');
+  await writeCheckpoint(source, {
+    ...{ name: 'wide', seed: 1, dtype: 'BF16', shards: 1, vocabulary: 1024, window: 1024 },
+    ...{ layers: 'FF', hidden: 64, dense: 4352, heads: 2, kvHeads: 2, globalKvHeads: 2 },
+    ...{ headDim: 32, globalHeadDim: 32, keysAreValues: false },
+  });
+  const release = (out: string, ...more: string[]): string[] =>
+    args('release', out, ...BEST, ...more).with(1, source);
+  await run(release('wide', '--keep-moments'), 'wide-data');
+  const folder = at('wide', 'm-GGUF');
+  expect(digestsOf(folder).get(FILE)).toBe(
+    '9b57e2cf78a6682d3f2bce7228ad1a61e765abdcb2a72504acf63d58afcae8c6',
+  );
+  expect(readFileSync(join(folder, 'quantd.lock.json'), 'utf8')).toContain('"span": 1536');
+  await run(['verify', folder, '--source', source, '--spot', '1000', '--json'], 'wide-data');
+  const coordinator = await startCoordinator(at('wide-cluster'));
+  await startWorkers(at('wide-cluster'), coordinator, [
+    { name: 'a' },
+    { name: 'b', isa: 'scalar' },
+  ]);
+  await startRun(release('shared-wide'), coordinator.data).done;
+  expect(digestsOf(at('shared-wide', 'm-GGUF'))).toEqual(digestsOf(folder));
 });
 
 test.each([

@@ -67,6 +67,8 @@ export interface QuantizeJob {
   readonly importance?: Float32Array;
   /** For refined targets: the finished Gram matrix of the rows' input (core/importance/gram.ts). */
   readonly moments?: Uint8Array;
+  /** The columns of its spans. Default: `spanOf(columns)`. */
+  readonly gramSpan?: number;
   /** With this, the descent `refit` rounds by heads. `firstRow` counts through all heads. */
   readonly headGram?: {
     readonly values: Uint8Array;

@@ -352,6 +352,8 @@ bool ReadStatistic(const Napi::Value& value, StatisticSpec& spec) {
   spec = {fields.Integer("matrices", kWidthMax), fields.Integer("columns", kWidthMax)};
   if (fields.Has("moments")) spec.gram = fields.Integer("moments", kWidthMax);
   spec.head_width = fields.CountOrZero("headWidth");
+  spec.span = fields.CountOrZero("span");
+  if (spec.span != 0 && !IsGramSpan(spec.span)) return false;
   spec.is_signed = fields.Has("signed") && fields.Integer("signed", 1) == 1;
   return fields.fits;
 }

@@ -93,7 +93,7 @@ class QuantizeTask : public Promised {
     std::vector<Bytes> taken = {source};
     const std::string weightless = ReadImportance(job.Get("importance"), taken);
     if (!weightless.empty()) return "importance " + weightless;
-    const std::string gram_error = ReadGram(job.Get("moments"), taken);
+    const std::string gram_error = ReadGram(Fields(job), taken);
     if (!gram_error.empty()) return "moments " + gram_error;
     const std::string head_error = ReadHeadGram(job.Get("headGram"), taken);
     if (!head_error.empty()) return "headGram " + head_error;
@@ -201,13 +201,16 @@ class QuantizeTask : public Promised {
   }
 
   // Whatever their values, the blocks stay valid.
-  std::string ReadGram(const Napi::Value& value, std::vector<Bytes>& taken) {
+  std::string ReadGram(Fields job, std::vector<Bytes>& taken) {
+    const Napi::Value value = job.Get("moments");
     if (value.IsUndefined()) return "";
     Bytes gram = {};
     const std::string wrong = ReadBytes(value, gram);
     if (!wrong.empty()) return wrong;
     if (request_.columns > kWeightedColumnsMax) return "is too long";
-    if (gram.size != GramBytes(request_.columns)) return "has a wrong length";
+    request_.gram_span = job.Has("gramSpan") ? job.CountOrZero("gramSpan") : GramSpan(request_.columns);
+    if (!IsGramSpan(request_.gram_span)) return "has an invalid span";
+    if (gram.size != GramBytes(request_.columns, request_.gram_span)) return "has a wrong length";
     request_.gram = gram.data;
     taken.push_back(gram);
     Keep(value, gram);

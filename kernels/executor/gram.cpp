@@ -30,7 +30,7 @@ float FirstTokenFactor(const Ubatch& ubatch, const float* rows, size_t width) {
 GramSteps::GramSteps(Arena& arena, const Ubatch& ubatch) {
   size_t widest = 0;
   for (const StatisticSpec& spec : ubatch.layer.spec.statistics) {
-    if (spec.gram > 0 && spec.head_width == 0) widest = std::max(widest, GramSpan(spec.columns));
+    if (spec.gram > 0 && spec.head_width == 0) widest = std::max(widest, spec.Span());
   }
   if (widest == 0) return;
   weights_ = arena.Take<float>(ubatch.positions);
@@ -78,7 +78,7 @@ void GramSteps::AddWeighted(RunningUbatch& ubatch, Index statistic, size_t matri
   const StatisticSpec& spec = layer.statistics[statistic];
   float* into = FindGram(layer, statistic, ubatch.sums) + matrix * (GramNumbers(spec) / spec.gram);
   *into++ += static_cast<float>(count);
-  const size_t span = GramSpan(spec.columns);
+  const size_t span = spec.Span();
   for (size_t first = 0; first < spec.columns; first += span) {
     const size_t width = std::min(span, spec.columns - first);
     if (integers_ == nullptr) {

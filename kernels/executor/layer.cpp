@@ -155,8 +155,13 @@ std::string CheckUbatch(const LayerSpec& layer, size_t chunks, size_t positions)
   return "";
 }
 
+size_t StatisticSpec::Span() const {
+  if (head_width != 0) return head_width;
+  return span != 0 ? span : GramSpan(columns);
+}
+
 size_t GramNumbers(const StatisticSpec& spec) {
-  const size_t span = spec.head_width == 0 ? GramSpan(spec.columns) : spec.head_width;
+  const size_t span = spec.Span();
   return spec.gram * (1 + spec.columns / span * Triangle(span) + Triangle(spec.columns % span));
 }
 

@@ -113,7 +113,9 @@ struct StatisticSpec {
   size_t gram = 0;  // Number of Gram matrices: none, one for all, or each.
   bool is_signed = false;  // Whether as many sums of x follow those of its squares.
   size_t head_width = 0;   // If not 0, each head is a span of the Gram matrix.
+  size_t span = 0;         // If not 0, it replaces GramSpan(columns).
 
+  size_t Span() const;
   size_t Sums() const { return (is_signed ? 2 : 1) * matrices * columns; }
 };
 

@@ -230,7 +230,7 @@ class SpanRefiner {
 
 void RefineRows(const Kernels& kernels, const ForwardKernels& forward, const RefinedRows& given,
                 const std::function<bool()>& goes_on) {
-  const size_t width = GramSpan(given.columns);
+  const size_t width = given.span;
   for (size_t first = 0; first < given.columns && goes_on(); first += width) {
     const Columns span = {first, std::min(first + width, given.columns)};
     SpanRefiner refiner(kernels, forward, given, span, given.gram + 2 * first * width);

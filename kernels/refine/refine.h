@@ -17,18 +17,21 @@ namespace quantd {
 // Inputs that are wider have a Gram matrix for each span of their columns, and none between spans.
 inline constexpr size_t kGramSpanMax = 8192;
 
-// Columns of each span but the last.
+// Columns of each span but the last, unless a method chooses fewer.
 constexpr size_t GramSpan(size_t columns) {
   const size_t spans = (columns + kGramSpanMax - 1) / kGramSpanMax;
   return (columns + spans * kBlockElementsMax - 1) / (spans * kBlockElementsMax) *
          kBlockElementsMax;
 }
 
+constexpr bool IsGramSpan(size_t span) {
+  return span > 0 && span <= kGramSpanMax && span % kBlockElementsMax == 0;
+}
+
 constexpr size_t Triangle(size_t rows) { return rows * (rows + 1) / 2; }
 
 // Bytes of the finished Gram matrices of an input: a square of bfloat16 for each span.
-constexpr size_t GramBytes(size_t columns) {
-  const size_t span = GramSpan(columns);
+constexpr size_t GramBytes(size_t columns, size_t span) {
   return 2 * (columns / span * span * span + columns % span * (columns % span));
 }
 
@@ -71,6 +74,7 @@ struct RefinedRows {
   // (columns), or null: what the columns of `values` were multiplied by since `gram` was measured.
   const float* factors = nullptr;
   Descent descent = Descent::kFull;
+  size_t span = GramSpan(columns);
 };
 
 // `goes_on` is called every few milliseconds; once it returns false, the blocks are invalid.

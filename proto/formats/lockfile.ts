@@ -109,6 +109,8 @@ const lockedGram = z.strictObject({
   columns: count,
   /** Set if it is not of their input but of their rows, with a square for each head. */
   headWidth: count.optional(),
+  /** The columns of a span, if the method has split the input further than usual. */
+  span: count.optional(),
   /** One for all, or one for each expert: null if no token has reached it. */
   digests: z.array(sha256.nullable()),
 });

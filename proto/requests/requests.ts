@@ -120,6 +120,8 @@ export const calibrationRequest = z.strictObject({
   excerptTokens: count.optional(),
   /** Whether Gram matrices weight the attention sink, and heads of queries and keys get their own. */
   attentionGram: z.literal(true).optional(),
+  /** Set by method 4: wide down projections get Gram matrices of narrower spans. */
+  splitDown: z.literal(true).optional(),
   /** Whether the imatrix has `.in_sum` and `.stats`; if absent it has, unless it was started without them. */
   signed: z.boolean().optional(),
   /** Whether to report the perplexity of the text. */

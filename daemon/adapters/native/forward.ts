@@ -215,9 +215,18 @@ function specOf(
     precision: layer.precision,
     leaves: layer.leaves.map(({ register }) => named.register(register)),
     weights: weights.map(weightSpec),
-    statistics: layer.statistics.map(({ matrices, columns, moments, isSigned, headWidth }) => {
-      return { matrices, columns, moments: moments?.matrices, signed: isSigned && 1, headWidth };
-    }),
+    statistics: layer.statistics.map(
+      ({ matrices, columns, moments, isSigned, headWidth, span }) => {
+        return {
+          matrices,
+          columns,
+          moments: moments?.matrices,
+          signed: isSigned && 1,
+          headWidth,
+          span,
+        };
+      },
+    ),
     ...numberTables(layer.operations, tables, named),
   };
 }

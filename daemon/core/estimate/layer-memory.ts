@@ -61,8 +61,8 @@ export function scratchBytesMost(layer: Layer, size: UbatchSize): number {
 
 /** A chunk of the widest span, packed and rounded; and the strips of 128 columns that threads work on. */
 function gramScratch({ statistics, precision }: Layer, { positions, threads }: UbatchSize): number {
-  const spans = statistics.flatMap(({ moments, columns, headWidth }) =>
-    moments ? spansOf(columns, headWidth) : [],
+  const spans = statistics.flatMap(({ moments, columns, headWidth, span }) =>
+    moments ? spansOf(columns, headWidth ?? span) : [],
   );
   if (spans.length === 0) return 0;
   if (precision !== undefined) {

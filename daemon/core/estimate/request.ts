@@ -133,11 +133,11 @@ export function outputBytes({ plan }: Pick<EstimateRequest, 'plan'>): number {
 }
 
 /** The pair of types for each extent of a task. */
-export function makingsOf({ tensor, extents, importance, columns }: Task): Making[] {
+export function makingsOf({ tensor, extents, importance, columns, moments: gram }: Task): Making[] {
   const element = sourceType(tensor);
   return extents.map(({ type, isRefined, descent }) => {
     const isWeighted = importance !== undefined && isMadeWithImportance(type, element);
-    const moments = isRefined ? squareBytes(columns) / 2 / columns : undefined;
+    const moments = isRefined ? squareBytes(columns, gram?.span) / 2 / columns : undefined;
     return { element, type, isWeighted, moments, descent };
   });
 }

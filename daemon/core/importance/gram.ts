@@ -54,14 +54,16 @@ export const GRAM_COPIES = 3;
 
 const NUMBER_BYTES = 4;
 const DAMPING_MIN = 0.3;
+// The entries of a split input are as noisy as before, so its spans are damped like wider ones.
+const SPLIT_DAMPING = 2.5;
 
 /** Bytes of the finished Gram matrix of one input. */
 export function squareBytes(columns: number, span: number = spanOf(columns)): number {
   return 2 * (Math.floor(columns / span) * span * span + (columns % span) ** 2);
 }
 
-const matrixBytes = ({ columns, headWidth }: Statistic): number =>
-  NUMBER_BYTES * (1 + triangleNumbers(columns, headWidth));
+const matrixBytes = ({ columns, headWidth, span }: Statistic): number =>
+  NUMBER_BYTES * (1 + triangleNumbers(columns, headWidth ?? span));
 
 /** Bytes that end the sums of a layer: for each matrix with a Gram matrix its tokens, then its triangles. */
 export function gramBytes(statistics: readonly Statistic[]): number {
@@ -99,8 +101,18 @@ export function finishGram(statistics: readonly Statistic[], sums: Uint8Array): 
   });
 }
 
-export function gramEntry({ moments, columns, headWidth }: Statistic): Omit<LockedGram, 'digests'> {
-  return { tensors: [...(moments?.tensors ?? [])], columns, ...(headWidth && { headWidth }) };
+export function gramEntry({
+  moments,
+  columns,
+  headWidth,
+  span,
+}: Statistic): Omit<LockedGram, 'digests'> {
+  return {
+    tensors: [...(moments?.tensors ?? [])],
+    columns,
+    ...(headWidth && { headWidth }),
+    ...(span && { span }),
+  };
 }
 
 export function withoutGram(statistics: readonly Statistic[]): Statistic[] {
@@ -109,15 +121,17 @@ export function withoutGram(statistics: readonly Statistic[]): Statistic[] {
 
 function* squaresOf(
   numbers: DataView,
-  { columns, headWidth }: Statistic,
+  { columns, headWidth, span: split }: Statistic,
 ): Generator<void, Uint8Array | undefined> {
   const tokens = numbers.getFloat32(0, true);
   if (!(tokens > 0)) return undefined;
-  const squares = new Uint16Array(squareBytes(columns, headWidth) / 2);
+  const squares = new Uint16Array(squareBytes(columns, headWidth ?? split) / 2);
   let [from, to] = [NUMBER_BYTES, 0];
-  for (const span of spansOf(columns, headWidth)) {
+  for (const span of spansOf(columns, headWidth ?? split)) {
     const lower = new DataView(numbers.buffer, numbers.byteOffset + from);
-    yield* writeSquare(lower, span, tokens, squares.subarray(to));
+    const damped = split ? Math.min(SPLIT_DAMPING * span, spanOf(columns)) : span;
+    const damping = Math.max(DAMPING_MIN, (2 * damped) / tokens);
+    yield* writeSquare(lower, span, damping, squares.subarray(to));
     from += NUMBER_BYTES * triangle(span);
     to += span * span;
   }
@@ -127,11 +141,11 @@ function* squaresOf(
 // Rows and columns of a tile, whose mirror image stays in the cache.
 const TILE = 16;
 
-/** The mean of the diagonal becomes 1; the fewer tokens a column has, the more is added to it. */
+/** The mean of the diagonal becomes 1, and then the damping is added to it. */
 function* writeSquare(
   lower: DataView,
   span: number,
-  tokens: number,
+  damping: number,
   square: Uint16Array,
 ): Generator<void> {
   const at = (row: number, column: number): number =>
@@ -143,7 +157,6 @@ function* writeSquare(
     writeTileRow(lower, span, top, factor, square);
     yield;
   }
-  const damping = Math.max(DAMPING_MIN, (2 * span) / tokens);
   for (let row = 0; row < span; row++) {
     square[row * span + row] = bfloat16Of(at(row, row) * factor + damping);
   }
@@ -189,12 +202,18 @@ export interface HeadGram {
   readonly width: number;
 }
 
+export interface InputGram {
+  readonly digest: Uint8Array;
+  /** As in its Statistic. */
+  readonly span?: number | undefined;
+}
+
 /** Finds the Gram matrix of a matrix's input, and those of its heads. */
 export type GramOf = (
   tensor: string,
   columns: number,
   matrix: number,
-) => { readonly digest: Uint8Array; readonly heads: HeadGram | undefined } | undefined;
+) => (InputGram & { readonly heads: HeadGram | undefined }) | undefined;
 
 export function gramOf(entries: readonly LockedGram[]): GramOf {
   const inputs = new Map<string, LockedGram>();
@@ -210,14 +229,16 @@ export function gramOf(entries: readonly LockedGram[]): GramOf {
     const entry = inputs.get(tensor);
     if (entry?.columns !== columns) return undefined;
     const digest = entry.digests[entry.digests.length === 1 ? 0 : matrix];
-    return digest ? { digest: fromHex(digest), heads: heads.get(tensor) } : undefined;
+    return digest
+      ? { digest: fromHex(digest), span: entry.span, heads: heads.get(tensor) }
+      : undefined;
   };
 }
 
 /** Entries of the right size without measured values, for a plan. */
 export function unmeasuredGram(statistics: readonly Statistic[]): LockedGram[] {
-  return statistics.flatMap(({ moments, columns, headWidth }) => {
+  return statistics.flatMap(({ moments, columns, headWidth, span }) => {
     const digests = ['0'.repeat(64)];
-    return moments ? { tensors: [...moments.tensors], columns, headWidth, digests } : [];
+    return moments ? { tensors: [...moments.tensors], columns, headWidth, span, digests } : [];
   });
 }

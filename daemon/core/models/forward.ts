@@ -29,6 +29,8 @@ export interface Statistic {
   readonly moments?: { readonly tensors: readonly TensorName[]; readonly matrices: number };
   /** Set if its columns are the rows of a tensor, with a span of the Gram matrix for each head. Its sums stay 0. */
   readonly headWidth?: number;
+  /** The columns of a span of its Gram matrices, if they are not those of `spanOf`. */
+  readonly span?: number;
 }
 
 export interface Growth {

@@ -23,6 +23,7 @@ import type { Sha256, UnitId } from '../ids/unit-id.ts';
 import { type ChannelFactors, GRID_TYPE } from '../importance/channel-scales.ts';
 import { type Descent, isRefinable, squareBytes } from '../importance/gram.ts';
 import type { ModelTensor } from '../models/family.ts';
+import { SPAN_STEP } from '../models/forward/with-gram.ts';
 import type { StoredForm } from '../models/forward.ts';
 import {
   factorBytes,
@@ -108,6 +109,7 @@ export function leaseOf(
     origin,
     ...(importance === undefined || !isWeighted ? {} : { importance: importance.digest }),
     moments: isRefined ? task.moments?.digest : undefined,
+    gramSpan: isRefined ? task.moments?.span : undefined,
     headGram: isRefined ? task.headGram : undefined,
     columnFactors: task.factors?.columns?.digest,
     rowFactors: task.factors?.rows?.digest,
@@ -199,7 +201,7 @@ export function readLease(lease: Lease, sha256: Sha256): Task {
     memoryBytes: sourceBytes + resultBytes,
     ...importance,
     ...(factors && { factors }),
-    moments: lease.moments && { digest: lease.moments },
+    moments: lease.moments && { digest: lease.moments, span: lease.gramSpan },
     ...(lease.headGram && { headGram: lease.headGram }),
   };
 }
@@ -213,10 +215,14 @@ function factorsOf({ columnFactors, rowFactors }: Lease): ChannelFactors | undef
 
 function extentsOf(lease: Lease, tensor: ModelTensor, sha256: Sha256): Extent[] {
   const inputs = [...sourceFields(tensor, lease.pieces), ...factorFields(factorsOf(lease))];
-  const { moments, headGram, headRows } = lease;
+  const { moments, gramSpan, headGram, headRows } = lease;
   const { columns, rowsPerSlice, slices } = tensorRows(lease.shape, headRows);
   const element = sourceType(tensor);
-  demand(!moments || squareBytes(columns) <= GRAM_BYTES_MAX, 'too many bytes of Gram matrices');
+  demand((gramSpan ?? 0) % SPAN_STEP === 0, 'a span that cuts through blocks');
+  demand(
+    !moments || squareBytes(columns, gramSpan) <= GRAM_BYTES_MAX,
+    'too many bytes of Gram matrices',
+  );
   if (headGram !== undefined) {
     const isMatrix = slices === 1 && rowsPerSlice <= CHANNELS_MAX;
     demand(isMatrix && rowsPerSlice % headGram.width === 0, 'heads that do not fit the rows');

@@ -25,6 +25,7 @@ import {
   type GramOf,
   type HeadGram,
   hasMassiveInput,
+  type InputGram,
   isRefinable,
   REFINED,
 } from '../importance/gram.ts';
@@ -94,7 +95,7 @@ export interface Task {
   /** The channel scales of this matrix, if it has any. */
   readonly factors?: ChannelFactors;
   /** Only where an extent is refined. They are large: whoever runs the task gets their values. */
-  readonly moments?: { readonly digest: Uint8Array; readonly values?: Uint8Array };
+  readonly moments?: InputGram & { readonly values?: Uint8Array };
   /** The same for queries and keys that are rounded by heads. */
   readonly headGram?: HeadGram & { readonly values?: Uint8Array };
   readonly extents: TaskExtents<Extent>;
@@ -258,7 +259,7 @@ function drafting(
   const { columns } = tensorRows(tensor.shape, tensor.headRows);
   const factors = request.scaling?.of(matrix);
   const slice = sliceOf(request.importance?.get(tensor.name), matrix);
-  const { digest, heads } =
+  const { digest, span, heads } =
     request.gramOf?.(tensor.originalName ?? tensor.name, columns, matrix) ?? {};
   // The weights do not change copied or rounded blocks, so they must not change their ids.
   const weightsOf = ({ type }: Blocks): Uint8Array | undefined =>
@@ -276,7 +277,8 @@ function drafting(
   }
   const importance =
     slice && wanted.some(weightsOf) ? { values: slice.weights, digest: slice.digest } : undefined;
-  const moments = digest && wanted.some(({ isRefined }) => isRefined) ? { digest } : undefined;
+  const moments =
+    digest && wanted.some(({ isRefined }) => isRefined) ? { digest, span } : undefined;
   const headGram = moments && heads;
   const isFaint = importance !== undefined && hasFaintColumns(importance.values);
   return (group) => {

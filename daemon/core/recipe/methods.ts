@@ -20,7 +20,7 @@ export interface MethodSpec {
   /** What it adds to the calibration of the whole run. */
   readonly calibration: Pick<
     CalibrationRequest,
-    'precision' | 'excerpts' | 'excerptTokens' | 'attentionGram'
+    'precision' | 'excerpts' | 'excerptTokens' | 'attentionGram' | 'splitDown'
   >;
   /** Whether a short pass decides the types, so that each Gram matrix can be used as soon as it is complete. */
   readonly choosesTypesFirst: boolean;
@@ -77,7 +77,12 @@ const METHODS: Readonly<Record<Method, MethodSpec>> = {
   3: METHOD_3,
   4: {
     ...METHOD_3,
-    calibration: { ...METHOD_3.calibration, excerptTokens: 24 * 512, attentionGram: true },
+    calibration: {
+      ...METHOD_3.calibration,
+      excerptTokens: 24 * 512,
+      attentionGram: true,
+      splitDown: true,
+    },
     search: { precision: 'I8', firstScored: 8 },
     probeTokens: 32,
     trimmedShare: 0.2,

@@ -44,6 +44,7 @@ export type RecipeCalibration = Omit<
   | 'excerpts'
   | 'excerptTokens'
   | 'attentionGram'
+  | 'splitDown'
   | 'signed'
   | 'replicas'
   | 'waveChunks'
@@ -81,7 +82,8 @@ export const calibrationFields = Object.keys(
 export function recipeCalibration(request: CalibrationRequest): RecipeCalibration {
   const { files, recognize, ppl, signed, replicas, waveChunks, ...options } = request;
   // These follow from the outputs.
-  const { moments, precision, excerpts, excerptTokens, attentionGram, ...calibration } = options;
+  const { moments, precision, excerpts, excerptTokens, attentionGram, splitDown, ...calibration } =
+    options;
   return calibration;
 }
 

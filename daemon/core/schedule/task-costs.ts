@@ -67,16 +67,18 @@ export function weightWork(
   { type, isRefined }: Pick<Extent, 'type' | 'isRefined'>,
   columns: number,
   hasImportance: boolean,
+  gramSpan?: number,
 ): number {
-  const refining = REFINING_WORK + (GRAM_ENTRY_WORK * squareBytes(columns)) / 2 / columns;
+  const refining = REFINING_WORK + (GRAM_ENTRY_WORK * squareBytes(columns, gramSpan)) / 2 / columns;
   return (
     2 * ((TYPE_WORK[type]?.[hasImportance ? 1 : 0] ?? OTHER_WORK) + (isRefined ? refining : 0))
   );
 }
 
-export function taskWork({ group, columns, extents, importance }: Task): number {
+export function taskWork({ group, columns, extents, importance, moments }: Task): number {
   let work = 0;
-  for (const extent of extents) work += weightWork(extent, columns, importance !== undefined);
+  for (const extent of extents)
+    work += weightWork(extent, columns, importance !== undefined, moments?.span);
   return TASK_WORK + FILE_WORK * group.sourceBytes + work * group.rows * columns;
 }
 
@@ -93,7 +95,7 @@ export function addLoad(sum: Load, load: Load, times = 1): Load {
 /** The load of a task on a worker. @param hasInputs whether it needs nothing from the coordinator */
 export function loadOf(task: Task, work: number, hasInputs: boolean): Load {
   const { group, columns, moments, memoryBytes } = task;
-  const inputBytes = group.sourceBytes + (moments ? squareBytes(columns) : 0);
+  const inputBytes = group.sourceBytes + (moments ? squareBytes(columns, moments.span) : 0);
   const returnedBytes = memoryBytes - group.sourceBytes;
   return { tasks: 1, work, sentBytes: hasInputs ? 0 : inputBytes, returnedBytes };
 }

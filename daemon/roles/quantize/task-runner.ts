@@ -218,6 +218,7 @@ export class TaskRunner {
       importance: task.importance?.values,
       ...(task.factors && scaledJob(task.factors, task, task.importance?.values)),
       moments: task.moments?.values,
+      gramSpan: task.moments?.span,
       headGram: headGramOf(task),
       targets: targets.map(({ extent: { type, isRefined, descent, keepsGrid }, into }) => {
         return { type: blockTypes[type].id, isRefined, descent, keepsGrid, into };

@@ -23,7 +23,7 @@ export class GramCache {
   async fill(task: Task): Promise<Task> {
     const { tensor, columns, moments, headGram } = task;
     if (moments === undefined) return task;
-    const values = await this.#get(moments.digest, squareBytes(columns));
+    const values = await this.#get(moments.digest, squareBytes(columns, moments.span));
     const filled = { ...task, moments: { ...moments, values } };
     if (headGram === undefined) return filled;
     // These are small, and would evict a large matrix that the next task needs.

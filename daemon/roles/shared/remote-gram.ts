@@ -42,8 +42,8 @@ export class RemoteGram {
   constructor(layers: Iterable<GramAtHome>, parts: RemoteGramParts) {
     this.#parts = parts;
     for (const { home, entries } of layers) {
-      for (const { digests, columns, headWidth } of entries) {
-        const bytes = squareBytes(columns, headWidth);
+      for (const { digests, columns, headWidth, span } of entries) {
+        const bytes = squareBytes(columns, headWidth ?? span);
         for (const digest of digests) if (digest) this.#matrices.set(digest, { home, bytes });
       }
     }

@@ -177,7 +177,8 @@ function readHead(value: unknown): HeadOptions {
   const signed = value['signed'] === true || undefined;
   const precision = value['precision'] === 'I8' ? 'I8' : undefined;
   const attentionGram = value['attentionGram'] === true || undefined;
-  return { perplexity, output, tied, moments, signed, precision, attentionGram };
+  const splitDown = value['splitDown'] === true || undefined;
+  return { perplexity, output, tied, moments, signed, precision, attentionGram, splitDown };
 }
 
 const empty: JsonObject = {};

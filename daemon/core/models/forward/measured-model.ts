@@ -21,7 +21,7 @@ import type {
   TensorName,
 } from '../forward.ts';
 import { withAttentionGram } from './attention-gram.ts';
-import { withGram } from './with-gram.ts';
+import { withGram, withSplitDown } from './with-gram.ts';
 
 export interface MeasuredModel {
   /** Those of the model, then the head where it is measured. */
@@ -72,6 +72,8 @@ export interface HeadOptions {
   readonly precision?: IntegerPrecision;
   /** Only with `moments`: see attention-gram.ts. */
   readonly attentionGram?: true;
+  /** Only with `moments`: see `withSplitDown`. */
+  readonly splitDown?: true;
 }
 
 export function headOptionsOf(
@@ -83,9 +85,17 @@ export function headOptionsOf(
     signed = true,
     precision,
     attentionGram,
+    splitDown,
   }: Pick<
     CalibrationRequest,
-    'ppl' | 'processOutput' | 'tiedOutput' | 'moments' | 'signed' | 'precision' | 'attentionGram'
+    | 'ppl'
+    | 'processOutput'
+    | 'tiedOutput'
+    | 'moments'
+    | 'signed'
+    | 'precision'
+    | 'attentionGram'
+    | 'splitDown'
   >,
   { head }: Forward,
 ): HeadOptions {
@@ -99,6 +109,7 @@ export function headOptionsOf(
     signed: signed || undefined,
     precision,
     attentionGram: moments && attentionGram,
+    splitDown: moments && splitDown,
   };
 }
 
@@ -133,6 +144,7 @@ export function measuredModel(
   };
   const head = headOf(measured(forward.head), options);
   const body = forward.layers
+    .map((layer) => (options.splitDown ? withSplitDown(layer) : layer))
     .map(measured)
     .map((layer) => (options.attentionGram ? withAttentionGram(layer) : layer));
   const layers = [...body, ...(head === undefined ? [] : [head])];

@@ -8,13 +8,17 @@
 
 import { exitCodes, FaultError, type FaultKind } from '../../../../proto/fault.ts';
 import { assert } from '../../../util/assert.ts';
+import { categoryOf } from '../categories.ts';
 import type { Layer, Operation, Register, Statistic } from '../forward.ts';
 
 // The width of the smallest blocks that can be refined.
 const BLOCK_COLUMNS = 32;
 // As in kernels/refine/refine.h: wider inputs are split, so that time and memory grow only with their width.
 const SPAN_MAX = 8192;
-const SPAN_STEP = 256;
+export const SPAN_STEP = 256;
+// Down projections up to the first width are cheap enough whole. The second is the least limit for the spans of others.
+const WHOLE_DOWN_MAX = 4096;
+const DOWN_SPAN = 2048;
 // 1.75 GiB per layer: its sums are one file, and Node cannot read a file of 2 GiB. Qwen3-235B has a third of
 // it.
 const NUMBERS_MAX = 7 * 2 ** 26;
@@ -33,8 +37,8 @@ export function spansOf(columns: number, span: number = spanOf(columns)): number
 }
 
 /** The length of all spans but the last. */
-export function spanOf(columns: number): number {
-  return SPAN_STEP * Math.ceil(columns / Math.ceil(columns / SPAN_MAX) / SPAN_STEP);
+export function spanOf(columns: number, limit: number = SPAN_MAX): number {
+  return SPAN_STEP * Math.ceil(columns / Math.ceil(columns / limit) / SPAN_STEP);
 }
 
 export const triangle = (rows: number): number => (rows * (rows + 1)) / 2;
@@ -42,6 +46,18 @@ export const triangle = (rows: number): number => (rows * (rows + 1)) / 2;
 /** The numbers in the triangles of one input, and so the multiplications of a token. */
 export function triangleNumbers(columns: number, span?: number): number {
   return spansOf(columns, span).reduce((sum, width) => sum + triangle(width), 0);
+}
+
+/** The whole Gram matrix of a wide down projection would cost half as much as all matmuls of its layer. */
+export function withSplitDown(layer: Layer): Layer {
+  const hiddenWidth = layer.reads[0]?.width ?? 0;
+  const limit = Math.min(SPAN_MAX, Math.max(DOWN_SPAN, hiddenWidth));
+  const statistics = layer.statistics.map((statistic) => {
+    const { names, columns } = statistic;
+    const isSplit = columns > WHOLE_DOWN_MAX && names.some((name) => categoryOf(name) === 'down');
+    return isSplit ? { ...statistic, span: spanOf(columns, limit) } : statistic;
+  });
+  return { ...layer, statistics };
 }
 
 /**
@@ -52,8 +68,8 @@ export function withGram(layer: Layer): Layer {
   let numbers = 0;
   for (const hasOnePerExpert of [true, false]) {
     const extended = extend(layer, hasOnePerExpert);
-    numbers = extended.statistics.reduce((sum, { moments, columns }) => {
-      return moments === undefined ? sum : sum + moments.matrices * triangleNumbers(columns);
+    numbers = extended.statistics.reduce((sum, { moments, columns, span }) => {
+      return moments === undefined ? sum : sum + moments.matrices * triangleNumbers(columns, span);
     }, 0);
     if (numbers <= NUMBERS_MAX) return extended;
   }
@@ -81,7 +97,7 @@ function extend(layer: Layer, hasOnePerExpert: boolean): Layer {
     if (from === undefined || into === undefined || !isQuantized(layer, from)) return false;
     const tensors = [...(into.moments?.tensors ?? []), ...from.names];
     statistics[shared] = { ...into, moments: { tensors, matrices } };
-    if (shared === own) multiplications += tokens * triangleNumbers(from.columns);
+    if (shared === own) multiplications += tokens * triangleNumbers(from.columns, from.span);
     return shared === own;
   };
   const collect = (from: Register, statistic: number): void => {
