@@ -11,12 +11,13 @@ import type { Connection, Stream } from '@libp2p/interface';
 import { decode, encode } from 'it-length-prefixed';
 import { pipe } from 'it-pipe';
 import { joinBytes } from '../../../proto/encoding/bytes.ts';
+import { packWeights } from '../../../proto/encoding/packed-weights.ts';
 import {
   BLOCK_REQUEST_BYTES_MAX,
   decodeBlockRequest,
   encodeBlockReply,
 } from '../../../proto/peer/peer-codec.ts';
-import type { BlockRequest, PeerId } from '../../../proto/peer/peer-messages.ts';
+import type { BlockReply, BlockRequest, PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { BlobProvider, ConnectedPeer } from '../../ports/index.ts';
 import { checksum } from '../../util/checksum.ts';
 import { Semaphore } from '../../util/semaphore.ts';
@@ -50,9 +51,7 @@ interface ServerOptions {
 
 interface Block {
   /** Undefined if nobody has it, or not for this peer. */
-  readonly found:
-    | { readonly bytes: Uint8Array; readonly digest: Uint8Array | undefined }
-    | undefined;
+  readonly found: { readonly bytes: Uint8Array; readonly reply: BlockReply } | undefined;
   /** Called when the bytes have been sent. */
   readonly sent: () => void;
   readonly release: () => void;
@@ -106,9 +105,11 @@ export class BlobServer {
         const found = await provider.read(to, blob, offset, bytes);
         if (found === undefined) continue;
         if (found.length !== bytes) throw new Error('a provider returned the wrong length');
+        const packed = blob.kind === 'source' ? packWeights(found) : undefined;
+        const body = packed ?? found;
         const sent = (): void => {
-          this.#options.sent.add(peer, bytes);
-          meter.add(peer, bytes);
+          this.#options.sent.add(peer, body.length);
+          meter.add(peer, body.length);
           provider.sent?.(to, blob, bytes);
         };
         const digest = isDigestKnown ? undefined : checksum(found);
@@ -118,7 +119,8 @@ export class BlobServer {
           giveBack();
           meter.end(peer);
         };
-        return { found: { bytes: found, digest }, sent, release };
+        const reply = { bytes, digest, packedBytes: packed?.length };
+        return { found: { bytes: body, reply }, sent, release };
       }
       return { found: undefined, sent: () => undefined, release: giveBack };
     } catch (error) {
@@ -213,7 +215,7 @@ class Service {
 
 function replyOf({ found }: Block): Chunk[] {
   if (found === undefined) return [encode.single(encodeBlockReply({ bytes: 0 }))];
-  const { bytes, digest } = found;
-  const reply = encode.single(encodeBlockReply({ digest, bytes: bytes.length }));
+  const { bytes } = found;
+  const reply = encode.single(encodeBlockReply(found.reply));
   return bytes.length <= JOINED_BYTES_MAX ? [joinBytes([reply.subarray(), bytes])] : [reply, bytes];
 }

@@ -4,11 +4,12 @@
  *   request ──▶   ◀── reply, bytes ──▶ the caller's memory
  *
  * Replies come in the order of the requests. The stream is never paused, because it never gets
- * more than was requested; each byte is copied once. Read next: blob-pull.ts.
+ * more than was requested. Read next: blob-pull.ts.
  */
 
 import type { Connection, Stream, StreamMessageEvent } from '@libp2p/interface';
 import { encode } from 'it-length-prefixed';
+import { unpackWeights } from '../../../proto/encoding/packed-weights.ts';
 import {
   BLOCK_REPLY_BYTES_MAX,
   decodeBlockReply,
@@ -28,6 +29,8 @@ type ReceivedBlock = { readonly digest: Uint8Array | undefined } | 'absent';
 
 interface Asked {
   readonly into: Uint8Array;
+  /** Takes the bytes that follow the reply: `into` itself, unless they are packed. */
+  body: Uint8Array;
   filled: number;
   /** The reply's fields, once its bytes start. */
   reply: { readonly digest: Uint8Array | undefined } | undefined;
@@ -41,6 +44,7 @@ export class BlockStream {
   readonly #asked: Asked[] = [];
   /** The reply, byte by byte: its length first. */
   readonly #words: number[] = [];
+  #packed = new Uint8Array(0);
   #timer: NodeJS.Timeout | undefined;
 
   static async open(
@@ -76,7 +80,7 @@ export class BlockStream {
     assert(this.#asked.length < BLOCKS_ASKED_MAX, 'no more blocks are asked for than allowed');
     if (!this.open) throw new Error('the stream has ended');
     return new Promise((resolve, reject) => {
-      this.#asked.push({ into, filled: 0, reply: undefined, resolve, reject });
+      this.#asked.push({ into, body: into, filled: 0, reply: undefined, resolve, reject });
       this.#watch();
       try {
         this.#stream.send(encode.single(encodeBlockRequest(request)));
@@ -110,12 +114,13 @@ export class BlockStream {
         this.#takeWord(asked, bytes[at] ?? 0);
         at += 1;
       } else {
-        const step = Math.min(asked.into.length - asked.filled, bytes.length - at);
-        asked.into.set(bytes.subarray(at, at + step), asked.filled);
+        const step = Math.min(asked.body.length - asked.filled, bytes.length - at);
+        asked.body.set(bytes.subarray(at, at + step), asked.filled);
         asked.filled += step;
         at += step;
       }
-      if (asked.reply !== undefined && asked.filled === asked.into.length) {
+      if (asked.reply !== undefined && asked.filled === asked.body.length) {
+        if (asked.body !== asked.into) unpackWeights(asked.body, asked.into);
         this.#asked.shift();
         asked.resolve(asked.reply);
       }
@@ -131,10 +136,13 @@ export class BlockStream {
     if (reply.bytes === 0) {
       this.#asked.shift();
       asked.resolve('absent');
-    } else if (reply.bytes !== asked.into.length) {
+    } else if (reply.bytes !== asked.into.length || (reply.packedBytes ?? 0) >= reply.bytes) {
       throw new Error('a reply has the wrong length');
     } else {
       asked.reply = { digest: reply.digest };
+      if (reply.packedBytes === undefined) return;
+      if (this.#packed.length < reply.packedBytes) this.#packed = new Uint8Array(reply.bytes);
+      asked.body = this.#packed.subarray(0, reply.packedBytes);
     }
   }
 

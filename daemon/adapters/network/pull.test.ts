@@ -94,6 +94,26 @@ describe('a blob comes whole', () => {
     expect(first.counters().receivedBytes.get(second.self)).toBeGreaterThanOrEqual(2 * blob.length);
   });
 
+  test('BF16 weights in three quarters of their bytes, beside a block of others', async () => {
+    const [first, second] = await star(2);
+    if (second === undefined) throw new Error('a second node');
+    const weights = randomBytes(2 * FRAGMENT_BYTES).map((byte, at) =>
+      at % 2 === 0 ? byte : 0x38 | (byte & 0x83),
+    );
+    const blob = Buffer.concat([weights, randomBytes(FRAGMENT_BYTES), weights]);
+    second.network.serve(serving(blob));
+    for (const digests of [await digestsOf(blob), undefined]) {
+      const into = new Uint8Array(blob.length);
+      await first.network.pull([second.self], blobOf(blob.length), into, {
+        digests,
+        signal: never,
+      });
+      expect(Buffer.compare(into, blob)).toBe(0);
+    }
+    const received = first.counters().receivedBytes.get(second.self) ?? 0;
+    expect(received / 2 / FRAGMENT_BYTES).toBeCloseTo(4 * 0.75 + 1);
+  });
+
   test('from several at once, each giving a part', async () => {
     const [first, ...others] = await star(4);
     const blob = randomBytes(24 * FRAGMENT_BYTES);

@@ -4,11 +4,12 @@
  *   MeasuredModel + bytes of its weights ──▶ layerCosts ──▶ stages.ts
  */
 
+import { PACKED_SHARE } from '../../../proto/encoding/packed-weights.ts';
 import { GROUP_CHUNKS } from '../calibration/chunks.ts';
 import { sumsBytes } from '../importance/statistics.ts';
 import type { MeasuredModel } from '../models/forward/measured-model.ts';
 import { layerNumber } from '../models/forward/visits.ts';
-import type { ActivationRegister } from '../models/forward.ts';
+import type { ActivationRegister, Weight } from '../models/forward.ts';
 import type { LayerCost } from './stages.ts';
 
 /** The size of one chunk's activations at a boundary. */
@@ -25,13 +26,19 @@ export function layerNumbers(
   return new Set([...positions].map((at) => layers[at]?.number ?? at));
 }
 
+/** Vectors and routers are too small to matter. */
+function isPackable({ type, blocks = type, scaling, isKeptF32 }: Weight): boolean {
+  return isKeptF32 || (blocks === 'BF16' && scaling === undefined);
+}
+
 /** @param sourceBytes of the weights of each layer */
 export function layerCosts(model: MeasuredModel, sourceBytes: readonly number[]): LayerCost[] {
   const { layers, boundaries, statistics, positions } = model;
-  return layers.map(({ multiplications, inputs }, layer) => ({
+  return layers.map(({ multiplications, inputs, weights }, layer) => ({
     number: layerNumber(layers, layer),
     multiplications,
     sourceBytes: sourceBytes[layer] ?? 0,
+    packedShare: weights.every(isPackable) ? PACKED_SHARE : 1,
     travel: {
       state: stateBytes(boundaries[layer] ?? [], 1),
       inputs: stateBytes(inputs, 1),

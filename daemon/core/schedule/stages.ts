@@ -18,6 +18,8 @@ import { type LayerTravel, type LinkSpeed, travelSeconds } from './transfer-time
 export interface LayerCost {
   /** The size of its weights. */
   readonly sourceBytes: number;
+  /** The share of that which crosses a link. Default: 1. */
+  readonly packedShare?: number;
   /** For one token. */
   readonly multiplications: number;
   /** Absent if all machines are on one LAN. */
