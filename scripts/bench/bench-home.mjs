@@ -1,6 +1,6 @@
 // Bench of a home: what several machines gain beside one, with the ratio of compute to bandwidth that 8 cores
 // have on 1 Gbit/s. Needs root, cgroups, ip and tc. docs/speed.md has the results.
-//   node scripts/bench/bench-home.mjs [--smoke] [--cases=release,imatrix,quantize,short,best,best-narrow,best-moe,streamed,…]
+//   node scripts/bench/bench-home.mjs [--smoke] [--cases=release,imatrix,quantize,short,best,best-dense,best-moe,streamed,…]
 //     [--clusters=1,2,4,8,wifi,slow,uneven]
 //     --program=DIR  another checkout, set up      --core=0.2   each machine's share of a core
 //     --keep=DIR     saves events and logs         --quota=1.6  cores for all clusters that run at a time
@@ -33,6 +33,7 @@ const SAMPLE_MS = 1000;
 // Asking takes some of the coordinator's share.
 const ACTIVITIES_MS = 3000;
 const GRANITE = 'ibm-granite/granite-3.1-1b-a400m-instruct';
+const SMOL = 'HuggingFaceTB/SmolLM2-1.7B-Instruct';
 const REPOSITORY = 'bench/bench';
 
 // The speeds of the machines beside the first, and the Mbit/s of the real home.
@@ -98,6 +99,11 @@ function withPasses(verb, spec, options) {
   };
 }
 
+const bestOf = (repository) => ({
+  ...withPasses('quantize', tiny, [...best, ...defaultText]),
+  ...(!smoke && { source: () => realModel(repository) }),
+});
+
 const imatrix = (tokens) => ({
   source: () => (smoke ? generated(tiny) : realModel(REAL_MODEL)),
   command: (source, out) => [
@@ -143,10 +149,8 @@ const cases = {
   },
   best: withPasses('quantize', smol, [...best, ...defaultText]),
   'best-narrow': withPasses('quantize', narrow, [...best, ...defaultText]),
-  'best-moe': {
-    ...withPasses('quantize', tiny, [...best, ...defaultText]),
-    ...(!smoke && { source: () => realModel(GRANITE) }),
-  },
+  'best-dense': bestOf(SMOL),
+  'best-moe': bestOf(GRANITE),
 };
 
 async function generated(spec) {

@@ -40,6 +40,8 @@ export interface HomesRequest extends StageRequest {
   readonly firstLayer?: number;
   /** Whether each machine downloads its weights from a hub, so that the coordinator sends none. */
   readonly workersDownload?: boolean;
+  /** Whether a machine runs its first layers while the weights of its others arrive. */
+  readonly startsEarly?: boolean;
   /** The time that sending or receiving a byte takes from computing. Default: none. */
   readonly byteSeconds?: number;
   /** How many times slower than they offer the machines are taken to compute. Default: 1. */
@@ -176,7 +178,8 @@ export function arrivalSeconds(
       ? []
       : peers.filter(({ peer }) => ids.includes(peer))) {
       const lacking = layers.slice(from, to).filter((_, at) => !holds(from + at));
-      sent += sumOf(lacking, 'sourceBytes') / (lan?.toBytesPerSecond ?? Infinity);
+      for (const { sourceBytes, packedShare = 1 } of lacking)
+        sent += (packedShare * sourceBytes) / (lan?.toBytesPerSecond ?? Infinity);
     }
     if (sent === before) return 0;
     if (before > 0) return sent + Math.min(states, sent / 2);
@@ -215,6 +218,18 @@ export function stateSeconds(layer: LayerCost | undefined, link: LinkSpeed | und
   return (layer?.travel?.state ?? 0) / (link?.toBytesPerSecond ?? Infinity);
 }
 
+/** When a stage in effect begins. One that starts early uses about half of the time in which its weights arrive. */
+function startSeconds(
+  { startsEarly }: HomesRequest,
+  arrivals: readonly number[],
+  stage: number,
+  computing: number,
+): number {
+  const arrival = arrivals[stage] ?? 0;
+  const transfer = Math.max(0, arrival - (arrivals[stage - 1] ?? 0));
+  return startsEarly ? arrival - Math.min(transfer, computing) / 2 : arrival;
+}
+
 /** The pass that is about to start, the later passes, and quantizing. */
 function runSeconds(request: HomesRequest, stages: readonly Stage[]): number {
   const { layers, peers, left, ahead = NOTHING_AHEAD } = request;
@@ -232,7 +247,8 @@ function runSeconds(request: HomesRequest, stages: readonly Stage[]): number {
     const bytes = sumOf(held, 'sourceBytes');
     // The last micro-batch of the stage before still has to get here, and pass.
     first += Math.min(1, at) * ubatch * (computing + stateSeconds(layers[from], link));
-    first = Math.max(first, (home.isLocal ? sending : (arrivals[at] ?? 0)) + left.tokens * token);
+    const start = home.isLocal ? sending : startSeconds(request, arrivals, at, left.tokens * token);
+    first = Math.max(first, start + left.tokens * token);
     slowest = Math.max(slowest, token);
     quantizing = Math.max(quantizing, (bytes * ahead.quantizing) / home.speed);
     if (home.isLocal) own = (bytes * ahead.quantizing) / home.speed;
@@ -289,7 +305,8 @@ export function withWorkAhead(pass: HomesRequest, work: RunWork, stage: HomeStag
   // A calibration that runs beside the search makes one long first pass with it.
   const joined = measuring > 0 ? measuring + searching : 0;
   const left = { ...pass.left, tokens: own + joined };
-  return { ...pass, layers, mayCut, slowdown, left, ahead: { ...work, tokens: tokens - joined } };
+  const ahead = { ...work, tokens: tokens - joined };
+  return { ...pass, layers, mayCut, slowdown, left, ahead, startsEarly: joined > 0 };
 }
 
 /** The work of one sweep on a window. Its `layers` are all up to the window's last. */

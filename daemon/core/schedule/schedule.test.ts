@@ -5,6 +5,7 @@ import type { ModelTensor } from '../models/family.ts';
 import type { OutputExtentIndex, TaskExtentIndex } from '../plan/extent-list.ts';
 import { type Plan, planRun } from '../plan/plan.ts';
 import { type PeerOffer, Schedule, type ScheduleEffect, type ScheduleEvent } from './schedule.ts';
+import type { Pinning } from './take-over.ts';
 
 /** A hash good enough to tell the few hundred encodings of a test apart. */
 function smallHash(bytes: Uint8Array): Uint8Array {
@@ -416,8 +417,8 @@ test('peers that are slower than they offered end with the others', () => {
 });
 
 test('pinned tasks leave only a home that is far behind, and go to the coordinator', () => {
-  const madeWith = (slowMs: number): Record<string, number> => {
-    const schedule = new Schedule(samplePlan(150));
+  const madeWith = (slowMs: number, pinning?: Pinning): Record<string, number> => {
+    const schedule = new Schedule(samplePlan(150), false, pinning);
     for (const [at, peer] of ['local', 'a', 'b'].entries()) {
       const layers = Array.from({ length: 50 }, (_, layer) => 50 * at + layer);
       schedule.step({ kind: 'layers-held', peer, layers }, 0);
@@ -427,6 +428,8 @@ test('pinned tasks leave only a home that is far behind, and go to the coordinat
   expect(madeWith(1080)).toEqual({ local: 50, a: 50, b: 50 });
   const { local = 0, a } = madeWith(1500);
   expect([local > 53, a]).toEqual([true, 50]);
+  expect(madeWith(1500, 'tight')).toEqual({ local: 50, a: 50, b: 50 });
+  expect(madeWith(4000, 'tight')['b']).toBeLessThan(40);
 });
 
 test('the 282,000 tasks of a model of 1 T take steps in proportion to their number', {

@@ -14,7 +14,7 @@ import type { Placement, Plan, Task } from '../plan/plan.ts';
 import { Backlog } from './backlog.ts';
 import type { Limit } from './balance.ts';
 import { placeTasks, TaskInputs } from './placement.ts';
-import { takeOver } from './take-over.ts';
+import { type Pinning, takeOver } from './take-over.ts';
 import type { PeerId, PeerOffer } from './task-costs.ts';
 
 export type { PeerId, PeerOffer } from './task-costs.ts';
@@ -81,6 +81,7 @@ export class Schedule {
   readonly #outputState: ('open' | 'sealing' | 'sealed')[];
   readonly #peers = new Map<PeerId, Backlog>();
   readonly #inputs: TaskInputs;
+  readonly #pinning: Pinning;
   /** Leases of each task, over all peers. */
   readonly #holders: Uint8Array;
   /** Written extents of each task; they are stored soon, or lost and recomputed. */
@@ -95,7 +96,8 @@ export class Schedule {
   #nowMs = 0;
 
   /** @param workersDownload whether each machine downloads the source bytes of its tasks */
-  constructor(plan: Plan, workersDownload = false) {
+  constructor(plan: Plan, workersDownload = false, pinning: Pinning = 'loose') {
+    this.#pinning = pinning;
     this.#plan = plan;
     this.#stored = plan.outputs.map((output) => new Uint8Array(output.extents.length));
     this.#missing = plan.outputs.map((output) => output.extents.length);
@@ -313,6 +315,7 @@ export class Schedule {
       takeOver(peer, {
         peers: [...this.#peers.values()],
         inputs: this.#inputs,
+        pinning: this.#pinning,
         holders: this.#holders,
         isWanted: (each) => this.#wanted(each).length > 0,
         nowMs: this.#nowMs,

@@ -8,7 +8,11 @@ import type { Backlog } from './backlog.ts';
 import { PINNED_GAIN_MIN, type TaskInputs } from './placement.ts';
 import { addLoad, isWorthSending, linkSeconds, noLoad, sharedLink } from './task-costs.ts';
 
+/** Tight if a task costs much more away from its home, which has its Gram matrix or needs its blocks. */
+export type Pinning = 'loose' | 'tight';
+
 interface Stage {
+  readonly pinning: Pinning;
   readonly peers: readonly Backlog[];
   readonly inputs: TaskInputs;
   /** Leases of each task. */
@@ -63,7 +67,10 @@ function leasedTask(idle: Backlog, owner: Backlog, stage: Stage): number | undef
   return [...owner.leased.keys()].find((task) => {
     if (idle.leased.has(task) || (stage.holders[task] ?? 0) >= HOLDERS_MAX) return false;
     const seconds = finishSeconds(idle, owner, task, stage);
-    const least = needsSource(idle, task, stage) ? RESEND_SECONDS : PINNED_SECONDS;
+    const least = Math.max(
+      needsSource(idle, task, stage) ? RESEND_SECONDS : PINNED_SECONDS,
+      stage.pinning === 'tight' ? leastGain(idle, owner, task, left, stage) : 0,
+    );
     return left > REPEAT_TIMES * seconds && left - seconds > least;
   });
 }
@@ -103,7 +110,7 @@ function leastGain(
   const whole = (nowMs - startMs) / 1000 + left;
   const isResent =
     needsSource(idle, task, stage) && inputs.has(owner.offer.peer, task) && !owner.offer.isLocal;
-  return isResent
+  return isResent || stage.pinning === 'tight'
     ? Math.max(RESEND_SECONDS, RESEND_GAIN_MIN * whole)
     : Math.max(PINNED_SECONDS, PINNED_GAIN_MIN * whole);
 }

@@ -14,7 +14,14 @@ import type { ModelTensor } from '../models/family.ts';
 import { modelFaults } from '../models/faults.ts';
 import { decodeDescription } from '../models/forward/description.ts';
 import { countedOf, type MeasuredModel, measuredModel } from '../models/forward/measured-model.ts';
-import type { Forward, Layer, Operation, TensorName, Weight } from '../models/forward.ts';
+import type {
+  Forward,
+  Layer,
+  Operation,
+  Statistic,
+  TensorName,
+  Weight,
+} from '../models/forward.ts';
 import { COMPARE_NUMBERS } from './figures.ts';
 import { peakList } from './peaks.ts';
 import {
@@ -188,6 +195,22 @@ export function hasLayerResults({ listed, listsPeaks }: MeasuredModel): boolean 
 /** The layers of a pass that return something; the others only pass their activations on. */
 export function resultLayers(model: MeasuredModel): number[] {
   return hasLayerResults(model) ? [...model.layers.keys()] : [model.layers.length - 1];
+}
+
+/** Whether a layer returns numbers for each token. */
+export function isListing({ listed, layers }: MeasuredModel, index: number): boolean {
+  return listed !== undefined && index === layers.length - 1;
+}
+
+/** Whether a layer returns only the peaks of its sums. */
+export function isReduced({ listsPeaks, layers }: MeasuredModel, index: number): boolean {
+  return listsPeaks === true && index < layers.length - 1;
+}
+
+/** What a layer has in memory while chunks pass it. */
+export function accumulatedIn(model: MeasuredModel, index: number): readonly Statistic[] {
+  const reduced = isReduced(model, index) ? model.layers[index]?.statistics : undefined;
+  return reduced ?? model.statistics[index] ?? [];
 }
 
 /** The head as far as the input of its output matrix. */

@@ -63,7 +63,7 @@ export class Homes {
   readonly provenance: Provenance;
   #downloads: FileChains | undefined;
   readonly sending: SendOrder;
-  /** Whether two passes may run at once (runs/lookahead.ts). They take turns at each machine's processor. */
+  /** Whether several passes may run at once (runs/lookahead.ts). They take turns at each machine's processor. */
   overlapsPasses = false;
   /** This machine's processor. */
   readonly processor = new Semaphore(1);

@@ -7,6 +7,7 @@
 import { expect, test } from 'vitest';
 import { madeModel } from '../../../cluster-tests/forward/made-layers.ts';
 import type { LayerJob, LayerResult } from '../../ports/index.ts';
+import { Deferred } from '../../util/deferred.ts';
 import { Semaphore } from '../../util/semaphore.ts';
 import type { StageIo } from './stage-io.ts';
 import {
@@ -26,10 +27,10 @@ class Stages {
   /** Every step that began, in order. */
   readonly begun: string[] = [];
 
-  constructor(held: readonly Step[], stepMs = 0, processor = new Semaphore(1)) {
+  constructor(held: readonly Step[], stepMs = 0, processor = new Semaphore(1), model = madeModel) {
     this.#held = new Set(held);
     this.#runner = new StageRunner({
-      ...{ model: madeModel, memoryBytes: 1 << 20, cacheBytes: 1 << 20, sourceBytes: () => 1 },
+      ...{ model, memoryBytes: 1 << 20, cacheBytes: 1 << 20, sourceBytes: () => 1 },
       processor,
       clock: { now: () => stepMs * this.begun.length },
     } as unknown as StageRunnerParts);
@@ -120,6 +121,12 @@ test('a finished lease is stored for an interruption, unless it is quickly made 
   }
 });
 
+test('a probe reports no time, by which its machine could be judged slow', async () => {
+  const probed = { ...madeModel, probes: [] };
+  expect((await new Stages([], 1000).run([0])).computeMs).toBe(1000);
+  expect((await new Stages([], 1000, undefined, probed).run([0])).computeMs).toBe(0);
+});
+
 test('while a micro-batch is kept the next is computed', async () => {
   const stages = new Stages(['compute', 'keep']);
   const result = stages.run([0, 1, 2]);
@@ -184,4 +191,52 @@ test('a lease ends without waiting for the weights of its layer', async () => {
   );
   lease.abort(new Error('released'));
   await expect(ran).rejects.toThrow('released');
+});
+
+/** Three chunks through two layers, the second of which has yet to arrive. */
+function startEarly(memoryBytesMax: number | undefined) {
+  const [steps, arrival] = [[] as string[], new Deferred<void>()];
+  const layer: StageTask['layer'] = async (index) => {
+    if (index > 0) await arrival.promise;
+    const run = async ({ state }: LayerJob): Promise<LayerResult> => {
+      steps.push(`${index}:${state.get('hidden')?.[0]}`);
+      return { bad: [] };
+    };
+    return { scratchBytes: () => 1, run, close: () => undefined };
+  };
+  const layers = madeModel.layers.map((each) => ({
+    ...each,
+    operations: [],
+    registers: new Map(),
+  }));
+  const runner = new StageRunner({
+    ...{ model: { ...madeModel, layers }, memoryBytes: 1 << 28, memoryBytesMax, threads: 1 },
+    ...{ sourceBytes: () => 1, processor: new Semaphore(1), clock: { now: () => 0 } },
+  } as unknown as StageRunnerParts);
+  const readState: StageIo['readState'] = async (_, chunk, [into]) => void into?.fill(chunk);
+  const result = runner.run(
+    { from: 0, to: 2, chunks: [0, 1, 2], collect: new Set(), waveChunks: 1, rank: 0, layer },
+    { readState, passed: () => undefined } as unknown as StageIo,
+    new AbortController().signal,
+  );
+  return { steps, arrival, result };
+}
+
+test.for([
+  { memoryBytesMax: 1 << 30, early: ['0:0', '0:1', '0:2'] },
+  { memoryBytesMax: undefined, early: ['0:0', '0:1'] },
+])('chunks pass the layers that have arrived, as memory allows: $early', async (given) => {
+  const { steps, arrival, result } = startEarly(given.memoryBytesMax);
+  await new Promise((resolve) => setTimeout(resolve, 1));
+  expect(steps).toEqual(given.early);
+  arrival.resolve();
+  await result;
+  expect(steps.filter((step) => step.startsWith('1'))).toEqual(['1:0', '1:1', '1:2']);
+});
+
+test('a lease fails if the weights that its chunks wait for do not arrive', async () => {
+  const { steps, arrival, result } = startEarly(1 << 30);
+  await expect.poll(() => steps.length).toBe(3);
+  arrival.reject(new Error('no weights'));
+  await expect(result).rejects.toThrow('no weights');
 });

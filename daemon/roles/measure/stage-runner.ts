@@ -3,7 +3,8 @@
  *
  *   activations before `from` ──▶ layer after layer ──▶ activations before `to`, sums of each layer
  *
- * While one micro-batch is computed, the next is fetched and the last one stored. Micro-batches and slices
+ * While one micro-batch is computed, the next is fetched and the last one stored. While weights are arriving,
+ * more of them go as far as they can, and each layer still sees them in order. Micro-batches and slices
  * change only the time, not the result. Read next: ubatch-plan.ts; kernels/DET-1.md defines what a layer
  * computes.
  */
@@ -12,8 +13,16 @@ import { scratchBytesMost } from '../../core/estimate/layer-memory.ts';
 import { sumsBytes } from '../../core/importance/statistics.ts';
 import { countedOf, type MeasuredModel } from '../../core/models/forward/measured-model.ts';
 import type { ActivationRegister, Layer, Register, Statistic } from '../../core/models/forward.ts';
+import { stateBytes } from '../../core/schedule/layer-costs.ts';
 import { LossSums } from '../../core/score/loss-sums.ts';
-import { hasLayerResults, listOf, roundedOf } from '../../core/score/passes.ts';
+import {
+  accumulatedIn,
+  hasLayerResults,
+  isListing,
+  isReduced,
+  listOf,
+  roundedOf,
+} from '../../core/score/passes.ts';
 import { encodePeaks } from '../../core/score/peaks.ts';
 import { ProbePrefix } from '../../core/score/probe-prefix.ts';
 import type { Clock, LayerJob, PreparedLayer } from '../../ports/index.ts';
@@ -21,6 +30,7 @@ import { assert } from '../../util/assert.ts';
 import { Deferred } from '../../util/deferred.ts';
 import { Semaphore } from '../../util/semaphore.ts';
 import { Turn } from '../../util/turn.ts';
+import { Waiters } from '../../util/waiters.ts';
 import { inputName, inputsOf, type StageIo, stageRegisters } from './stage-io.ts';
 import {
   LEASES_AT_A_TIME,
@@ -53,7 +63,7 @@ export interface StageResult {
    * stored.
    */
   readonly bad: readonly number[];
-  /** Compute time, without waiting for activations or weights. */
+  /** Compute time, without waiting for activations or weights; 0 if it says nothing about this machine. */
   readonly computeMs: number;
 }
 
@@ -63,8 +73,12 @@ const REACHED_MS = 30_000;
 const FINISHED_MS = 5000;
 // One request at a time would leave the link idle for a round trip after each chunk.
 const CHUNKS_AT_A_TIME = 3;
+// Those of the search, the calibration and the score.
+const OVERLAPPING_PASSES = 3;
 // Of the offered memory.
 const PREFIX_SHARE = 1 / 8;
+// The same for a lease's micro-batches that wait for weights, unless the user has set a limit.
+const EARLY_SHARE = 1 / 8;
 
 export interface StageRunnerParts {
   readonly model: MeasuredModel;
@@ -109,6 +123,7 @@ interface Ubatch {
   readonly chunks: readonly number[];
   /** The numbers of each register: (chunks × positions × width). */
   readonly state: ReadonlyMap<Register, Float32Array>;
+  readonly progress: { nextLayer: number };
 }
 
 export class StageRunner {
@@ -120,8 +135,8 @@ export class StageRunner {
   #readyUbatches = 0;
   /** Micro-batches in memory beyond the first of each lease. */
   #secondUbatches = 0;
-  /** Leases that wait for space. */
-  readonly #waiting: (() => void)[] = [];
+  /** Leases wait for space, and micro-batches for a layer. */
+  readonly #waiting = new Waiters();
   #running = 0;
   #scratch = new Uint8Array(0);
   /** Buffers of micro-batches that have ended, by length, for the next micro-batch. */
@@ -150,9 +165,9 @@ export class StageRunner {
   async #run(task: StageTask, io: StageIo, signal: AbortSignal): Promise<StageResult> {
     const failed = new AbortController();
     const both = AbortSignal.any([signal, failed.signal]);
-    let computed: Promise<void> = Promise.resolve();
+    let ahead = { nextLayer: task.to };
     let kept: Promise<void> = Promise.resolve();
-    const stage = await this.#prepare(task, io, both);
+    const stage = await this.#prepare(task, io, both, (error) => failed.abort(error));
     try {
       for (let at = 0; at < task.chunks.length; at += stage.plan.waveChunks) {
         const chunks = task.chunks.slice(at, at + stage.plan.waveChunks);
@@ -162,13 +177,13 @@ export class StageRunner {
           break;
         }
         const fetched = this.#fetch(stage, chunks);
-        const previous = computed;
-        computed = fetched.then((ubatch) => this.#compute(stage, ubatch, previous));
+        const previous = ahead;
+        const computed = fetched.then((ubatch) => this.#compute(stage, ubatch, previous));
         kept = Promise.all([fetched, computed, kept])
           .then(([ubatch]) => this.#keep(stage, ubatch))
           .finally(() => this.#leave(stage));
         kept.catch((error: unknown) => failed.abort(error));
-        await fetched;
+        ahead = (await fetched).progress;
       }
     } catch (error) {
       failed.abort(error);
@@ -178,34 +193,51 @@ export class StageRunner {
     }
     await kept;
     if (stage.bad.size === 0) await keepAll(stage);
-    return { bad: [...stage.bad].sort((a, b) => a - b), computeMs: Math.round(stage.computeMs) };
+    // A probe skips some layers and rounds others, so its time would make machines look slow or fast.
+    const computeMs = this.#parts.model.probes ? 0 : Math.round(stage.computeMs);
+    return { bad: [...stage.bad].sort((a, b) => a - b), computeMs };
   }
 
   /** Every lease may always have one micro-batch in memory; only one lease a second micro-batch. */
   async #enter(stage: Stage): Promise<void> {
-    while (stage.ubatches > 0 && this.#secondUbatches >= UBATCHES_IN_MEMORY - LEASES_AT_A_TIME) {
-      await new Promise<void>((resolve) => this.#waiting.push(resolve));
-    }
+    const isFull = (): boolean => this.#secondUbatches >= UBATCHES_IN_MEMORY - LEASES_AT_A_TIME;
+    while (stage.ubatches > this.#earlyUbatches(stage) && isFull())
+      await this.#waiting.wait('space');
     if (stage.ubatches > 0) this.#secondUbatches++;
     stage.ubatches++;
+  }
+
+  /** How many more a lease may have while its weights arrive. */
+  #earlyUbatches({ from, to, prepared, registers, plan }: Stage): number {
+    const { model, memoryBytes, memoryBytesMax = memoryBytes } = this.#parts;
+    if (from + prepared.length === to) return 0;
+    const bytes = EARLY_SHARE * Math.min(memoryBytes, memoryBytesMax - memoryBytes);
+    return Math.floor(bytes / (plan.waveChunks * stateBytes(registers, model.positions)));
   }
 
   #leave(stage: Stage): void {
     stage.ubatches--;
     if (stage.ubatches > 0) this.#secondUbatches--;
-    for (const look of this.#waiting.splice(0)) look();
+    this.#waiting.wake('space');
   }
 
-  async #prepare(task: StageTask, io: StageIo, signal: AbortSignal): Promise<Stage> {
+  async #prepare(
+    task: StageTask,
+    io: StageIo,
+    signal: AbortSignal,
+    fail: (error: unknown) => void,
+  ): Promise<Stage> {
     const indexes = Array.from({ length: task.to - task.from }, (_, at) => task.from + at);
     const prepared = [await awaitLayer(task, task.from, signal)];
     const arriving = (async () => {
-      for (const index of indexes.slice(1)) prepared.push(await awaitLayer(task, index, signal));
+      for (const index of indexes.slice(1)) {
+        prepared.push(await awaitLayer(task, index, signal));
+        this.#waiting.wake('layer');
+      }
       io.prepared?.();
     })();
     if (task.rank === undefined) await arriving;
-    // Two passes have enough work for a layer until the next one arrives. If that fails, `#runLayer` says so.
-    else arriving.catch(() => undefined);
+    else arriving.catch(fail);
     const registers = stageRegisters(this.#parts.model, indexes);
     const plan = this.#plan(task, io, prepared, registers);
     if (this.#scratch.length < plan.scratchBytes) this.#scratch = new Uint8Array(plan.scratchBytes);
@@ -221,7 +253,6 @@ export class StageRunner {
   ): UbatchPlan {
     const { model, memoryBytes, memoryBytesMax, cacheBytes, sourceBytes, threads } = this.#parts;
     const { positions } = model;
-    const widths = registers.reduce((sum, { width }) => sum + width, 0);
     const inMemory = io.pagedSums ? [] : [...task.collect];
     const sums = inMemory.map((index) => sumsBytes(accumulatedIn(model, index)));
     let weights = 0;
@@ -230,7 +261,7 @@ export class StageRunner {
     return planUbatches({
       chunks: task.chunks.length,
       positions,
-      stateBytes: positions * widths * Float32Array.BYTES_PER_ELEMENT,
+      stateBytes: stateBytes(registers, positions),
       scratchBytes: (chunks) =>
         Math.max(
           ...prepared.map((each) => each.scratchBytes(chunks, positions)),
@@ -238,7 +269,7 @@ export class StageRunner {
         ),
       sumsBytesLargest: Math.max(0, ...sums),
       sumsBytes: sums.reduce((sum, bytes) => sum + bytes, 0),
-      memoryBytes: task.rank === undefined ? memoryBytes : memoryBytes / 2,
+      memoryBytes: task.rank === undefined ? memoryBytes : memoryBytes / OVERLAPPING_PASSES,
       memoryBytesMax: memoryBytesMax ?? memoryBytes,
       spareBytes: Math.min((memoryBytesMax ?? memoryBytes) - memoryBytes, cacheBytes - weights),
       // Each micro-batch reads the weights that memory does not hold.
@@ -256,7 +287,7 @@ export class StageRunner {
         this.#numbers(chunks.length * model.positions * width),
       ]),
     );
-    const ubatch = { chunks, state };
+    const ubatch = { chunks, state, progress: { nextLayer: from } };
     const cut = model.boundaries[from] ?? [];
     const lane = async (waiting: Iterable<[number, number]>): Promise<void> => {
       for (const [at, chunk] of waiting) {
@@ -309,8 +340,22 @@ export class StageRunner {
     });
   }
 
-  async #compute(stage: Stage, ubatch: Ubatch, previous: Promise<void>): Promise<void> {
-    const { from, to, signal } = stage;
+  async #compute(stage: Stage, ubatch: Ubatch, previous: Ubatch['progress']): Promise<void> {
+    const { from, to, prepared, bad, signal } = stage;
+    const { progress } = ubatch;
+    const mayAdvance = (): boolean =>
+      progress.nextLayer < Math.min(from + prepared.length, previous.nextLayer);
+    await this.#advance(stage, ubatch, mayAdvance);
+    while (progress.nextLayer < to && bad.size === 0) {
+      signal.throwIfAborted();
+      if (mayAdvance()) await this.#advance(stage, ubatch, mayAdvance);
+      else await this.#waiting.wait('layer', signal);
+    }
+  }
+
+  async #advance(stage: Stage, ubatch: Ubatch, mayAdvance: () => boolean): Promise<void> {
+    const { to, signal } = stage;
+    const { progress } = ubatch;
     const { clock, model } = this.#parts;
     const statesAt = (boundary: number): Float32Array[][] =>
       ubatch.chunks.map((_, at) => this.#views(ubatch, model.boundaries[boundary] ?? [], at));
@@ -319,10 +364,11 @@ export class StageRunner {
     const stopComputing = await this.#computing.take(1, ubatch.chunks[0]);
     let reachedMs = clock.now();
     try {
-      await previous;
+      const from = progress.nextLayer;
       const first = this.#prefix.restore(ubatch.chunks, from, to, statesAt);
       if (first > from) stage.io.passed((first - from) * ubatch.chunks.length);
-      for (let index = first; index < to && stage.bad.size === 0; index++) {
+      for (progress.nextLayer = first; mayAdvance() && stage.bad.size === 0; progress.nextLayer++) {
+        const index = progress.nextLayer;
         signal.throwIfAborted();
         await this.#runLayer(stage, ubatch, index);
         if (stage.bad.size > 0) break;
@@ -339,6 +385,7 @@ export class StageRunner {
     } finally {
       if (--this.#readyUbatches === 0) this.#turn.leave();
       stopComputing();
+      this.#waiting.wake('layer');
     }
   }
 
@@ -356,8 +403,8 @@ export class StageRunner {
   async #runLayer(stage: Stage, ubatch: Ubatch, index: number): Promise<void> {
     const { model, clock } = this.#parts;
     const layer = model.layers[index];
-    assert(layer !== undefined, `the model has a layer ${index}`);
-    const prepared = stage.prepared[index - stage.from] ?? (await this.#awaitWeights(stage, index));
+    const prepared = stage.prepared[index - stage.from];
+    assert(layer !== undefined && prepared !== undefined, `layer ${index} has arrived`);
     const account = stage.collect.has(index) ? await this.#account(stage, layer, index) : undefined;
     const { sliceChunks } = stage.plan;
     const isCounted = account !== undefined || !hasLayerResults(model);
@@ -375,11 +422,6 @@ export class StageRunner {
       if (isCounted) stage.io.passed(chunks);
     }
     if (account) this.#list(ubatch, index, account.own);
-  }
-
-  #awaitWeights(stage: Stage, index: number): Promise<PreparedLayer> {
-    this.#turn.leave();
-    return awaitLayer(stage, index, stage.signal);
   }
 
   async #takeTurn({ rank, signal }: Stage): Promise<void> {
@@ -439,20 +481,6 @@ function awaitLayer(task: StageTask, index: number, signal: AbortSignal): Promis
   // The next layer is asked for early, so that the link stays busy.
   if (index + 1 < task.to) task.layer(index + 1).catch(() => undefined);
   return ready.promise;
-}
-
-function isListing({ listed, layers }: MeasuredModel, index: number): boolean {
-  return listed !== undefined && index === layers.length - 1;
-}
-
-function isReduced({ listsPeaks, layers }: MeasuredModel, index: number): boolean {
-  return listsPeaks === true && index < layers.length - 1;
-}
-
-/** What a layer has in memory while chunks pass it. */
-function accumulatedIn(model: MeasuredModel, index: number): readonly Statistic[] {
-  const reduced = isReduced(model, index) ? model.layers[index]?.statistics : undefined;
-  return reduced ?? model.statistics[index] ?? [];
 }
 
 async function keepLayer(stage: Stage, index: number): Promise<void> {

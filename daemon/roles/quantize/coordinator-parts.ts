@@ -4,6 +4,7 @@ import type { NoticeKind } from '../../../proto/events/events.ts';
 import type { MadeUnit, PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { Attestation } from '../../core/plan/attestation.ts';
 import type { Plan } from '../../core/plan/plan.ts';
+import type { Pinning } from '../../core/schedule/take-over.ts';
 import type { Clock, Kernels, Network, Source } from '../../ports/index.ts';
 import type { Guests } from '../guests/offloading.ts';
 import type { GramStore } from '../measure/gram-store.ts';
@@ -37,6 +38,8 @@ export interface CoordinatorParts extends Watched {
   readonly clock: Clock;
   /** Layers whose weights each peer stores, because it has measured them. */
   readonly holds?: ReadonlyMap<PeerId, ReadonlySet<number>>;
+  /** How readily tasks leave those homes. Default: loose. */
+  readonly pinning?: Pinning;
   /** Peers that keep the blocks that they make, for the scores that follow. */
   readonly keepers?: ReadonlySet<PeerId>;
   /** Digests of the source that are known already. */

@@ -71,7 +71,7 @@ export class Coordinator {
   constructor(parts: CoordinatorParts) {
     const { cluster, repeats, outputBytes, onNotice } = parts;
     this.#parts = parts;
-    this.#schedule = new Schedule(parts.plan, parts.proof !== undefined);
+    this.#schedule = new Schedule(parts.plan, parts.proof !== undefined, parts.pinning);
     this.#leases = new TaskLeases(parts);
     this.#results = new Results(parts);
     this.#machines = new Machines<Lease, typeof COUNTS>({

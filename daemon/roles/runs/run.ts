@@ -4,11 +4,11 @@
  *   choose types ──▶ for each window: calibrate, quantize ──▶ seal ──▶ score
  *
  * Methods 1 and 2 need the whole imatrix to choose types, so they calibrate, choose, and then quantize.
- * With later methods in a single window, a cluster also has a second pass running, for machines that would wait:
+ * With later methods in a single window, a cluster also has two more passes running, for machines that would wait:
  *
  *   choose types ─────────────┬─▶ quantize ──▶ seal ─┬─▶ score
  *   calibrate ────────────────┘                      │
- *                the source's pass of the score ─────┘
+ *   the source's pass of the score ──────────────────┘
  */
 
 import type { Report } from '../../../proto/events/events.ts';
@@ -127,9 +127,9 @@ async function chooseThenCalibrate(run: Run, lookahead: Lookahead): Promise<Chos
   const shortPass = await beginShortPass(run, (await beginSearch(run)).shortPass);
   const overlaps = isSingle(windows) && homes.isShared;
   const joinCalibration = overlaps ? lookahead.start(calibrateAll) : undefined;
+  const joinReference = overlaps ? lookahead.start(runReference) : undefined;
   const importance = await shortPass.estimateImportance(await calibrate(shortPass, probes));
   const outputs = await chooseTypes(run, importance);
-  const joinReference = overlaps ? lookahead.start(runReference) : undefined;
   const { calibrator, measured } = await (joinCalibration?.() ?? calibrateAll(run, outputs));
   const imatrix = await saveImatrix(run, measured);
   return { outputs, imatrix, calibrators: [shortPass.calibrator, calibrator], joinReference };

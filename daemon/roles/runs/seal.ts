@@ -119,6 +119,7 @@ async function completeOutputs(
     plan,
     source: hasInputs ? source : deletedSource(assemblers, ports.clock),
     moments: hasInputs ? imatrix.moments : undefined,
+    pinning: spec.keepsGramAtHomes ? 'tight' : 'loose',
     runner,
     assemblers,
     progress,

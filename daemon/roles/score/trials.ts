@@ -71,6 +71,7 @@ async function quantizeWindow(parts: TrialParts, blocks: ScratchBlocks, { from, 
     cluster: cluster && usesWorkers ? { ...cluster, run: homes.open(cluster.run) } : undefined,
     holds: homes.holdsTensors,
     keepers,
+    pinning: 'tight',
     fragments: homes.fragmentsOf(source),
     onSealed: () => undefined,
   });

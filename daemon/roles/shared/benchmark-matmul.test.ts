@@ -77,7 +77,7 @@ test('a slow machine multiplies twice', async () => {
 });
 
 test('other programs on the machine do not make its benchmark slower', async () => {
-  const { kernels, clock } = kernelsOf([8, 8, 8, 8, 8, 8, 8], 92);
+  const { kernels, clock } = kernelsOf(Array(20).fill(8), 92);
   const speed = await benchmarkMultiplying('weights', kernels, clock);
   expect(speed).toBeCloseTo((MULTIPLICATIONS * 1000) / 8, 0);
 });

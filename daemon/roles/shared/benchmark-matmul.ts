@@ -107,11 +107,11 @@ async function perSecond(
       ]),
       scratch: new Uint8Array(prepared.scratchBytes(1, tokens)),
     };
-    const startMs = clock.now();
     let leastMs = Number.POSITIVE_INFINITY;
+    // Disturbed iterations must not use up the time: the garbage collector's threads count as CPU time too.
     for (
       let iteration = 0;
-      iteration < iterations && (iteration < 2 || clock.now() - startMs < iterationsMs);
+      iteration < iterations && (iteration < 2 || iteration * leastMs < iterationsMs);
       iteration++
     ) {
       leastMs = Math.min(leastMs, await timed(clock, kernels.threads, () => prepared.run(job)));
