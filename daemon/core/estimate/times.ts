@@ -43,6 +43,8 @@ const FINGERPRINT_SHARE = 0.75;
 const VERIFY_SHARE = 0.6;
 // What a byte of a Gram matrix costs beside moving one in a pass: to store and add it for a group, and to finish it.
 const GRAM_SHARES = { adding: 0.3, finishing: 1 };
+// A probe skips the layers before its band, and the other passes of such a search skip the head.
+const SEARCH_SHARE = 0.8;
 // The messages of a pull cost as much as moving this many bytes.
 const PULL_BYTES = 150_000;
 
@@ -110,7 +112,7 @@ function searchTimes(
   const { pass, passes, sizes } = searching;
   // The calibration fills the pipeline between its passes, and there are no finalists.
   if (request.overlapsPasses)
-    return [{ stage: 'search', seconds: pipelineSeconds(pass, placed, passes) }];
+    return [{ stage: 'search', seconds: pipelineSeconds(pass, placed, SEARCH_SHARE * passes) }];
   // Finalists differ in some tensors, so together they are about two plain files. Their blocks are not sent.
   const plain = plan.tasks.map((task) => {
     const extents = [...task.extents].filter(({ isRefined }) => !isRefined);
@@ -133,6 +135,8 @@ export function scoreSeconds(
   pass: MeasuringWork,
 ): number | null {
   if (placed.unplaced !== undefined) return null;
+  // The source's pass then fills the gaps of others, so no machine waits for it.
+  if (request.overlapsPasses) return pipelineSeconds(pass, placed, scorePasses(request));
   return pipelineSeconds(pass, placed, 1) + pipelineSeconds(pass, placed, scorePasses(request) - 1);
 }
 

@@ -21,6 +21,8 @@ const TOKENS = 512;
 // A small matrix takes less than a millisecond, so it needs many tries to run undisturbed once.
 const ITERATIONS = 24;
 const ITERATIONS_MS = 150;
+// In place of LAYER_SHARE: the timed matmul already rounds its operands, which is most of such a layer's other work.
+const DENSE_INTEGER_SHARE = 0.85;
 // A disk reads this much almost instantly.
 const WEIGHT_BYTES_MAX: number = 16 * 1024 * 1024;
 
@@ -41,7 +43,11 @@ export async function benchmarkMatmul(
     iterations: ITERATIONS,
     iterationsMs: ITERATIONS_MS,
   };
-  return LAYER_SHARE * (await perSecond(matmul, kernels, clock));
+  const isDense = layers.every(({ operations }) =>
+    operations.every(({ kind }) => kind !== 'experts'),
+  );
+  const share = isDense && matmul.precision !== undefined ? DENSE_INTEGER_SHARE : LAYER_SHARE;
+  return share * (await perSecond(matmul, kernels, clock));
 }
 
 // A matrix that fits the caches of one core, and tokens enough for every kernel's widest tile.
