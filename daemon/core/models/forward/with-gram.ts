@@ -16,8 +16,9 @@ const BLOCK_COLUMNS = 32;
 // As in kernels/refine/refine.h: wider inputs are split, so that time and memory grow only with their width.
 const SPAN_MAX = 8192;
 export const SPAN_STEP = 256;
-// Down projections up to the first width are cheap enough whole. The second is the least limit for the spans of others.
+// The Gram matrix of a down projection up to this width is cheap enough to keep whole.
 const WHOLE_DOWN_MAX = 4096;
+// Wider ones are cut to this width, or to that of the hidden state if it is larger.
 const DOWN_SPAN = 2048;
 // 1.75 GiB per layer: its sums are one file, and Node cannot read a file of 2 GiB. Qwen3-235B has a third of
 // it.
