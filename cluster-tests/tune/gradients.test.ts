@@ -165,10 +165,13 @@ async function checkFamily(fixture: string, architecture: string): Promise<void>
   const gradient = await lossOf(rounded, far).gradient(ones(stack));
   const cosine = dot(gradient, exact) / Math.sqrt(dot(gradient, gradient) * dot(exact, exact));
   expect(cosine).toBeGreaterThan(COSINE_MIN);
-  for (const isa of stack.isas) {
-    const other = await open(file, { ...trained, isa, threads: 3 });
-    const bits = Buffer.from((await lossOf(other, far).gradient(ones(stack))).buffer);
-    expect(bits.equals(Buffer.from(gradient.buffer)), isa).toBe(true);
+  for (const precision of [undefined, 'I8'] as const) {
+    const expected = await lossOf(precision ? rounded : stack, far).gradient(factors);
+    for (const isa of stack.isas) {
+      const other = await open(file, { ...trained, precision, isa, threads: 3 });
+      const bits = Buffer.from((await lossOf(other, far).gradient(factors)).buffer);
+      expect(bits.equals(Buffer.from(expected.buffer)), isa).toBe(true);
+    }
   }
 
   const [loss, training] = [lossOf(stack, reference), lossOf(rounded, reference)];

@@ -61,12 +61,7 @@ afterAll(async () => {
 test('the tuned file has the score that was printed, which is better', async () => {
   const [before, after] = scoresOf(alone);
   expect(after?.all.kld.value).toBeLessThan(before?.all.kld.value ?? 0);
-  const again = await run([...argsOf('twice.gguf', at('tuned.gguf')), '--steps=1']);
-  expect(scoresOf(again)[0]?.all).toEqual(after?.all);
-  // This computes in binary32, and `tune` in 16-bit integers.
-  const [exact] = await score(at('tuned.gguf'), '--human-text');
-  const difference = Number(exact?.all.kld.value) - Number(after?.all.kld.value);
-  expect(Math.abs(difference)).toBeLessThan(Number(exact?.all.kld.error) / 10);
+  expect((await score(at('tuned.gguf'), '--human-text'))[0]?.all).toEqual(after?.all);
 });
 
 test('folded blocks gain what their factors did', () => {
@@ -198,6 +193,6 @@ describe('the same bytes', { tags: 'long' }, () => {
     const [first = ''] = readdirSync(scratch.path).filter((name) => /^part-00001/.test(name));
     const { path = '' } = tunedOf(await run(argsOf('parts.gguf', at(first)))) ?? {};
     expect(path).toMatch(/parts-00001-of-0000[2-9]\.gguf$/);
-    expect((await score(path))[0]?.all).toEqual((await score(at('tuned.gguf')))[0]?.all);
+    expect((await score(path, '--human-text'))[0]?.all).toEqual(scoresOf(alone)[1]?.all);
   });
 });

@@ -4,7 +4,7 @@
  *   base (4 bytes) │ 12 bytes for each group of 16 │ exceptions: a group's index (4 bytes) and its 16 bytes
  *
  * Nearly all weights of a matrix are within 16 exponents. Less the base, they have four zero bits, and six weights
- * carry two more in those. General compressors gain about as much, but take longer than Gigabit Ethernet.
+ * carry two more in those.
  */
 
 const GROUP_BYTES = 16;

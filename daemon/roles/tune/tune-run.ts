@@ -70,7 +70,7 @@ async function prepare(run: TuneRun, inputs: TuneInputs, homes: Homes) {
   const { request, ports, report, drain } = run;
   const progress = new Progress(ports.clock, report);
   const context = { report, drain, homes, progress, windows: singleWindow };
-  const arithmetic = { precision: 'I16', firstScored: FIRST_POSITION } as const;
+  const arithmetic = { precision: 'F32', firstScored: FIRST_POSITION } as const;
   const steps = new Progress(ports.clock, report);
   const { calibration } = inputs.text;
   const scoring: Scoring = { stage: 'score', arithmetic, calibration, ports, steps, context };
