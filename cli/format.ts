@@ -117,13 +117,14 @@ export function wrapped(text: string, columns: number | undefined, indent: strin
   return lines;
 }
 
-/** Breaks a shell command before its options, with backslashes, so that it can still be pasted. */
+/** Breaks a shell command with backslashes, so that it can still be pasted. An option stays with its value. */
 export function wrappedCommand(label: string, command: string, columns?: number): string[] {
   if (!columns || label.length + command.length <= columns) return [label + command];
   const words = command.match(/(?:'[^']*'|"[^"]*"|\\.|\S)+/g) ?? [];
   const options: string[] = [];
   for (const word of words) {
-    options.push(word.startsWith('-') || options.length === 0 ? word : `${options.pop()} ${word}`);
+    const isValue = !word.startsWith('-') && options.at(-1)?.startsWith('-');
+    options.push(isValue ? `${options.pop()} ${word}` : word);
   }
   const [program = '', ...rest] = options;
   const lines: string[] = [];

@@ -8,6 +8,8 @@ type Names = string;
 interface Summary {
   /** What `--help` lists, in this order. Without it: all options but the `ADVANCED` ones. */
   readonly options?: Names;
+  /** By name: replaces a description that has details which few users need. */
+  readonly brief?: Readonly<Record<string, string>>;
   readonly examples?: readonly string[];
 }
 
@@ -15,6 +17,10 @@ const COMMON_COMMANDS: Names = 'quantize choose import release up join status do
 const ADVANCED: Names = `hub-url hub-token-file keep-source now notify solo threads ram
   max-buffer-size help`;
 const UP: Names = 'lan internet word name threads ram disk data';
+const BRIEF_CALIBRATION = {
+  calibration:
+    'compute an importance matrix from these texts, or from the built-in one with "default"',
+};
 
 const summaries: Readonly<Record<string, Summary>> = {
   quantd: {
@@ -28,6 +34,7 @@ const summaries: Readonly<Record<string, Summary>> = {
   choose: { examples: ['choose org/name --fits 16GB', 'choose ./checkpoint --fits 8GB'] },
   quantize: {
     options: 'out type best fits calibration base ollama lm-studio overwrite dry-run verbose',
+    brief: BRIEF_CALIBRATION,
     examples: [
       'quantize org/name --fits 16GB --best --out models',
       'quantize ./checkpoint --type Q4_K_M,Q8_0 --out models',
@@ -42,6 +49,7 @@ const summaries: Readonly<Record<string, Summary>> = {
   },
   release: {
     options: 'out type best calibration base spread overwrite dry-run detach verbose',
+    brief: BRIEF_CALIBRATION,
     examples: [
       'release org/name --best --out releases',
       'release org/one org/two --type Q4_K_M,Q8_0 --out releases --detach',
@@ -49,6 +57,7 @@ const summaries: Readonly<Record<string, Summary>> = {
   },
   plan: {
     options: 'type best fits size calibration base out json',
+    brief: BRIEF_CALIBRATION,
     examples: ['plan org/name --type Q4_K_M', 'plan org/name --fits 16GB --best'],
   },
   score: {
@@ -60,6 +69,7 @@ const summaries: Readonly<Record<string, Summary>> = {
   },
   imatrix: {
     options: 'out calibration chunks ctx in-file format show-statistics overwrite verbose',
+    brief: BRIEF_CALIBRATION,
     examples: [
       'imatrix org/name --out imatrix.gguf',
       'imatrix org/name --calibration my-text.txt --out imatrix.gguf',
@@ -76,12 +86,6 @@ const summaries: Readonly<Record<string, Summary>> = {
   up: { options: UP, examples: ['up --lan'] },
   install: { options: UP },
   join: { options: 'nearby word at name threads ram disk data', examples: ['join -'] },
-};
-
-/** Descriptions for `--help` of options whose own has details that few users need. */
-const briefDescriptions: Readonly<Record<string, string>> = {
-  '--calibration <files>':
-    'compute an importance matrix from these texts, or from the built-in one with "default"',
 };
 
 // Whatever no group names is listed last.
@@ -146,7 +150,7 @@ function listCommands(command: CommandUnknownOpts): CommandUnknownOpts[] {
 
 /** Only the text is shortened: completions and corrections of typos still know every name. */
 function formatShortHelp(command: CommandUnknownOpts, full: Help): string {
-  const common = summaries[command.name()]?.options;
+  const { options: common, brief } = summaries[command.name()] ?? {};
   const options = full.visibleOptions(command);
   const commands = full.visibleCommands(command);
   const advanced = pick(options, ADVANCED);
@@ -158,8 +162,7 @@ function formatShortHelp(command: CommandUnknownOpts, full: Help): string {
         : pick(options, `${common} help-all`),
     visibleCommands: () => (command.parent === null ? pick(commands, COMMON_COMMANDS) : commands),
     subcommandTerm: (child: CommandUnknownOpts) => child.name(),
-    optionDescription: (option: Option) =>
-      (common && briefDescriptions[option.flags]) ?? describeOption(option),
+    optionDescription: (option: Option) => brief?.[option.name()] ?? describeOption(option),
     groupItems: <Item>(_all: Item[], visible: Item[], headingOf: (item: Item) => string) =>
       groupAsOne(visible, headingOf),
   });

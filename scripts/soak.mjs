@@ -89,7 +89,7 @@ const parts = [
     'cluster-tests/cluster/busy-coordinator.test.ts',
   ],
   [
-    'best releases on a cluster, also streamed, of an adapter and spread, with random kills',
+    'best releases and tunings on one machine and on three, with random kills',
     'node_modules/vitest/vitest.mjs',
     'run',
     'cluster-tests/cluster/random-kills.test.ts',
@@ -139,6 +139,12 @@ const parts = [
     '1000000',
     '--count',
     '400',
+  ],
+  [
+    'tuning two layers of real width',
+    'node_modules/vitest/vitest.mjs',
+    'run',
+    'cluster-tests/tune/real-widths.test.ts',
   ],
 ];
 

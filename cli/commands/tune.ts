@@ -46,11 +46,11 @@ export function withTuneOptions(command: Command) {
   const calibration = new Option('--calibration <files>', 'texts to train on (repeatable)');
   const described = command
     .addOption(calibration.argParser(texts).default<string[]>([], 'the built-in text'))
-    .option('--steps <n>', 'training steps of two chunks each', wholeNumber(1, STEPS_MAX), 64)
+    .option('--steps <n>', 'training steps of two chunks each', wholeNumber(1, STEPS_MAX), 32)
     .option('-c, --ctx <n>', 'tokens per chunk', wholeNumber(16, 8192), 512)
     .option(
       '--score-chunks <n>',
-      'chunks on which both files are scored; 0 for none',
+      'chunks on which both files are scored, as by --best; 0 for none',
       wholeNumber(0, SCORE_CHUNKS_MAX),
       16,
     )

@@ -69,7 +69,7 @@ export interface TuneOptions extends DaemonOptions {
   readonly out: string;
   /** Paths of texts to train on instead of the built-in one. */
   readonly calibration?: readonly string[] | undefined;
-  /** Training steps of two chunks each. Default: 64. */
+  /** Training steps of two chunks each. Default: 32. */
   readonly steps?: number | undefined;
   /** Tokens per chunk. Default: 512. */
   readonly ctx?: number | undefined;

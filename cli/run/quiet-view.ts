@@ -13,7 +13,7 @@ import type { Bar, Screen, View } from './screen.ts';
 
 const DETAILS: ReadonlySet<RunEvent['type']> = new Set([
   ...(['repository', 'placement', 'assembly', 'layers', 'measured', 'calibration'] as const),
-  ...(['mix', 'taken-over'] as const),
+  ...(['mix', 'taken-over', 'held-out'] as const),
 ]);
 
 /** Plans and checks are never quiet: what they print is their result. */
@@ -73,11 +73,14 @@ export class QuietView implements View {
       case 'release':
       case 'recommendation':
       case 'matrix-advice':
+      case 'copied':
+      case 'tuned':
         this.#results.push(event);
         break;
       case 'score':
+        if (this.#has('tuned')) this.#results.push(event);
         // Without files of its own, the scores are what the run is for.
-        if (!this.#has('plan') && !this.#has('output')) this.#full.show(event);
+        else if (!this.#has('plan') && !this.#has('output')) this.#full.show(event);
         break;
       case 'reproduced':
         // The rebuilt files are deleted, and only the verdict counts.
@@ -114,7 +117,7 @@ export class QuietView implements View {
   }
 
   #showEnding(done: EventOf<'done'>): void {
-    if (this.#has('output') || this.#has('imatrix')) {
+    if (this.#has('output') || this.#has('imatrix') || this.#has('tuned')) {
       this.#bar?.clear();
       const { out, importsOutputs } = this.#screen;
       writeWrapped(out, renderSummary(this.#results, { hasNextCommand: !importsOutputs }));

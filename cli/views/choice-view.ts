@@ -3,6 +3,7 @@
 import type { MemorySplit, Recommendation } from '../../proto/events/score.ts';
 import { bytesText, wrappedCommand } from '../format.ts';
 import { figureText } from './score-view.ts';
+import { renderTuneAdvice } from './tune-view.ts';
 
 /** llama.cpp's installer provides `llama cli` and `llama serve` in place of separate programs. */
 function toSubcommand(command: string): string {
@@ -18,6 +19,7 @@ export function renderRecommendation(file: Recommendation, columns?: number): st
     `use      ${name} · ${bytesText(bytes)} · ${memory}`,
     ...(kld ? [`score    KL divergence ${figureText(kld)} · ${verdict}`] : []),
     ...renderGain(file),
+    ...renderTuneAdvice(file.tune),
     ...wrappedCommand('run      ', run, columns),
     `         if llama.cpp is a single program, start with: ${toSubcommand(run)}`,
     ...(mmproj

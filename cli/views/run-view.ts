@@ -210,8 +210,11 @@ export function renderImportLine(
   const models = modelFiles(local.map(({ path }) => path));
   const usual = models.find((model) => /-Q4_K_M[.-][^/]*$/.test(model));
   const path = models.find((model) => model === recommended) ?? usual ?? models[0];
-  if (path === undefined) return [];
-  return [`import   quantd import ${shellWord(path)} --ollama ${suggestName(path)}`];
+  return path === undefined ? [] : [renderImport(path)];
+}
+
+export function renderImport(path: string): string {
+  return `import   quantd import ${shellWord(path)} --ollama ${suggestName(path)}`;
 }
 
 /** The folder of the release, and the command that checks it. */

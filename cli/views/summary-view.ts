@@ -8,6 +8,7 @@ import { pathText } from '../path-text.ts';
 import { gainText, renderTwins } from './choice-view.ts';
 import { barText, renderImportLine } from './run-view.ts';
 import { figureText } from './score-view.ts';
+import { renderTuneAdvice, renderTunedSummary } from './tune-view.ts';
 
 /** @param share of the whole run, 0 to 1 */
 export function renderRunProgress(
@@ -35,6 +36,8 @@ export function renderSummary(
 ): string[] {
   const findLast = <Type extends RunEvent['type']>(type: Type) =>
     events.findLast((event): event is EventOf<Type> => event.type === type);
+  const tuned = findLast('tuned');
+  if (tuned !== undefined) return renderTunedSummary(tuned, events);
   const planned = findLast('plan')?.outputs.map(({ file }) => file) ?? [];
   // A run that restarts reports a file again.
   const byPath = new Map(
@@ -55,6 +58,7 @@ export function renderSummary(
     ...files.map(renderFile),
     ...(best ? renderQuality(best, outputs.length) : renderTwins(planned).slice(1)),
     ...renderMatrixAdvice(findLast('matrix-advice')),
+    ...renderTuneAdvice(best?.tune),
     ...(hasNextCommand ? renderNextCommands(outputs, best, release) : []),
     ...(matrix && outputs.length === 0
       ? [

@@ -1,6 +1,6 @@
 /**
- * Goal: `release --best` on a cluster has the bytes of one machine, whichever machines are killed and whenever. That
- * holds for an ordinary run, a streamed one, an adapter and a spread queue.
+ * Goal: `release --best` and `tune` have the bytes of an undisturbed run, whichever machines are killed and whenever.
+ * That holds for one machine and for three, and for a streamed run, an adapter and a spread queue.
  * Method: real daemons, of which a random one gets SIGKILL at random times and starts again. Only in the soak.
  */
 
@@ -21,7 +21,6 @@ import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 
 const KILLS = 30;
 const GAP_MS_MAX = 5000;
-const WORKERS = ['a', 'b'];
 const GEMMA = join(root, 'fixtures/tiny-gemma4-k');
 
 const scratch = await makeScratch('random-kills');
@@ -34,6 +33,7 @@ const hub = await startHub(
   reshardedRepository(join(published, 'qwen35-moe'), { name: 'org/base', shards: 5 }),
   await directoryRepository(adapter, { name: 'org/tuned' }),
 );
+await mustRunQuantd(['quantize', GEMMA, '--type', 'Q2_K', '--out', at('Q2_K.gguf')]);
 afterEach(endDaemons);
 afterAll(async () => {
   await hub.close();
@@ -42,23 +42,47 @@ afterAll(async () => {
 
 interface Case {
   readonly name: string;
-  readonly sources: readonly string[];
-  /** Options that only the cluster's run has. */
-  readonly options: readonly string[];
+  /** The command that writes into the folder `out`. */
+  readonly command: (out: string) => string[];
+  /** What must not change, with one entry for each result. */
+  readonly read: (out: string) => unknown[];
+  readonly results: number;
+  /** Options that only the run with kills has. */
+  readonly options?: readonly string[];
+  readonly workers: readonly string[];
   /** The coordinator's threads, round by round. With none it gives all work away. */
   readonly threads: readonly number[];
 }
 
-const cases: Case[] = [
-  { name: 'ordinary', sources: [GEMMA], options: [], threads: [0, 1] },
-  { name: 'streamed', sources: ['org/gemma'], options: ['--stream'], threads: [1] },
-  { name: 'adapter', sources: ['org/tuned'], options: [], threads: [0, 1] },
-  { name: 'spread', sources: ['org/gemma', 'org/tuned'], options: ['--spread'], threads: [0, 1] },
-];
+const releaseOf = (...sources: string[]) => ({
+  command: (out: string) => [
+    ...['release', ...sources, '--best', '--type', 'Q4_K_M,IQ2_M', '--hub-url', hub.url],
+    ...['--chunks', '40', '--ctx', '64', '--score-chunks', '4', '--out', out, '--yes', '--json'],
+  ],
+  read: readReleases,
+  results: sources.length,
+});
 
-const release = (sources: readonly string[], out: string): string[] => [
-  ...['release', ...sources, '--best', '--type', 'Q4_K_M,IQ2_M', '--hub-url', hub.url],
-  ...['--chunks', '40', '--ctx', '64', '--score-chunks', '4', '--out', out, '--yes', '--json'],
+const tuning = {
+  command: (out: string) => [
+    ...['tune', GEMMA, at('Q2_K.gguf'), '--ctx', '128', '--score-chunks', '4'],
+    ...['--out', join(out, 'tuned.gguf'), '--yes', '--json'],
+  ],
+  read: (out: string) => [...digestsOf(out)],
+  results: 1,
+};
+
+const ALONE = { workers: [], threads: [1] };
+const THREE = { workers: ['a', 'b'], threads: [0, 1] };
+
+const cases: Case[] = [
+  { name: 'one machine', ...releaseOf(GEMMA), ...ALONE },
+  { name: 'three machines', ...releaseOf(GEMMA), ...THREE },
+  { name: 'streamed', ...releaseOf('org/gemma'), options: ['--stream'], ...THREE, threads: [1] },
+  { name: 'adapter', ...releaseOf('org/tuned'), ...THREE },
+  { name: 'spread', ...releaseOf('org/gemma', 'org/tuned'), options: ['--spread'], ...THREE },
+  { name: 'tune on one machine', ...tuning, ...ALONE },
+  { name: 'tune on three machines', ...tuning, ...THREE },
 ];
 
 /** A lock has the digests of all reproducible files, and the scores. */
@@ -73,7 +97,12 @@ function readReleases(out: string): unknown[] {
 const random = seededRandom(Number(process.env['QUANTD_TEST_SEED'] ?? 1));
 
 /** Runs `command` on a new cluster in `folder`, and adds to `kills` what it kills meanwhile. */
-async function runWithKills(command: string[], folder: string, threads: number, kills: string[]) {
+async function runWithKills(
+  command: string[],
+  folder: string,
+  { threads, names }: { readonly threads: number; readonly names: readonly string[] },
+  kills: string[],
+): Promise<void> {
   const start = (name: string, args: string[]): Promise<Daemon> =>
     startDaemon([...args, '--name', name], {
       data: join(folder, name),
@@ -82,17 +111,17 @@ async function runWithKills(command: string[], folder: string, threads: number, 
   const up = ['up', '--threads', String(threads), '--listen', '127.0.0.1:0'];
   let coordinator = await start('nas', up);
   const workers = new Map<string, Daemon>();
-  for (const name of WORKERS) {
+  for (const name of names) {
     workers.set(name, await start(name, ['join', coordinator.token, '--threads', '1']));
   }
-  await untilConnected(coordinator, WORKERS);
+  await untilConnected(coordinator, names);
 
   let run = startRun(command, coordinator.data);
   const isDone = (): Promise<unknown> =>
     Promise.race([run.done, delay(random.below(GAP_MS_MAX) + 100 * kills.length)]);
   while (!(await isDone())) {
     const stage = run.events.findLast((event) => event.type === 'progress')?.stage ?? 'start';
-    const worker = WORKERS[random.below(1 + WORKERS.length)];
+    const worker = names[random.below(1 + names.length)];
     kills.push(`${worker ? 'worker' : 'coordinator'} in ${stage}`);
     if (worker === undefined) {
       await coordinator.kill();
@@ -109,16 +138,16 @@ async function runWithKills(command: string[], folder: string, threads: number, 
 test.each(cases)(
   `$name: at least ${KILLS} kills change no byte`,
   { timeout: 3600_000 },
-  async ({ name, sources, options, threads }) => {
-    await mustRunQuantd([...release(sources, at(name, 'alone')), '--solo']);
-    const expected = readReleases(at(name, 'alone'));
-    expect(expected).toHaveLength(sources.length);
+  async ({ name, command, read, results, options = [], workers, threads }) => {
+    await mustRunQuantd([...command(at(name, 'alone')), '--solo']);
+    const expected = read(at(name, 'alone'));
+    expect(expected).toHaveLength(results);
     const kills: string[] = [];
     for (let round = 0; kills.length < KILLS; round++) {
       const folder = at(name, `round-${round}`);
-      const command = [...release(sources, join(folder, 'out')), ...options];
-      await runWithKills(command, folder, threads[round % threads.length] ?? 0, kills);
-      expect(readReleases(join(folder, 'out')), kills.join('\n')).toEqual(expected);
+      const cluster = { threads: threads[round % threads.length] ?? 0, names: workers };
+      await runWithKills([...command(join(folder, 'out')), ...options], folder, cluster, kills);
+      expect(read(join(folder, 'out')), kills.join('\n')).toEqual(expected);
     }
     console.log(`${name}: ${kills.length} kills: ${kills.join(', ')}`);
   },

@@ -28,6 +28,7 @@ const env = {
 };
 symlinkSync(launcher, at('quantd'));
 symlinkSync(join(root, 'fixtures/published/gemma4-moe-vision'), at('gemma'));
+symlinkSync(join(root, 'fixtures/published/qwen3-moe'), at('qwen'));
 
 afterAll(async () => {
   mock.close();
@@ -65,6 +66,18 @@ test.skipIf(why !== undefined)('--best --ollama leaves at most ten lines', async
     /^file +models\/\S+_MIXR\.gguf · [\d.]+ .iB\ngain +\d+ % \w+ error than plain Q4_K_M/m,
   );
   expect(lines.at(-1)).toBe('run      ollama run mine');
+});
+
+test.skipIf(why !== undefined)('the suggested tuning ends with its file and gain', async () => {
+  const brief = '--ctx 64 --score-chunks 2';
+  const best = await runInTerminal(
+    `quantd quantize qwen --type Q2_K --best --chunks 2 ${brief} --out small`,
+  );
+  const [, command] = /^improve +(quantd tune (?:.*\\\n)*.*)$/m.exec(best.join('\n')) ?? [];
+  const lines = await runInTerminal(`${command} --steps 12 ${brief}`);
+  expect(lines.join('\n')).toMatch(
+    /^file +small\/\S+-tuned\.gguf .*\ngain +[\d.]+ ± .*\nscore .* before, .* after\nimport /,
+  );
 });
 
 test.skipIf(why !== undefined)('--verbose shows what a pipe gets', async () => {

@@ -20,7 +20,7 @@ interface StackOptions {
   readonly positions: number;
   /** The GGUF whose output matrix the head compares with. Without it the head is only the last norm. */
   readonly source?: string;
-  /** I8 leaves the head in binary32, as in `quantd tune`. Default: binary32. */
+  /** Of the layers; the head then has I16, as in `quantd tune`. Default: binary32. */
   readonly precision?: 'I8' | 'I16';
   readonly isa?: string;
   readonly threads?: number;
@@ -61,7 +61,7 @@ export async function openStack(path: string, options: StackOptions) {
   const { architecture, forward, piecesOf } = await openWeights(path);
   const source = options.source === undefined ? undefined : await openWeights(options.source);
   const scored = scoredModel(
-    options.precision === 'I16' ? inIntegers('I16', forward) : forward,
+    options.precision ? inIntegers('I16', forward) : forward,
     { positions, firstScored: FIRST_POSITION },
     source?.forward,
   );

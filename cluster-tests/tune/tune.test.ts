@@ -41,9 +41,15 @@ async function run(...args: Parameters<typeof mustRunQuantd>): Promise<RunEvent[
   return parseEvents(await mustRunQuantd(...args)) as RunEvent[];
 }
 
-async function score(file: string, ...more: string[]): Promise<EventOf<'score'>[]> {
-  const text = [`--chunks=${TEXT.chunks}`, `--ctx=${TEXT.ctx}`, ...more];
+async function score(file: string): Promise<EventOf<'score'>[]> {
+  const text = [`--chunks=${TEXT.chunks}`, `--ctx=${TEXT.ctx}`];
   return scoresOf(await run(['score', SOURCE, file, ...text, '--json']));
+}
+
+/** The score that another tuning finds for this file as its input. */
+async function rescore(file: string) {
+  const events = await run([...argsOf('again.gguf', file), '--steps=1', '--overwrite']);
+  return scoresOf(events)[0]?.all;
 }
 
 beforeAll(async () => {
@@ -61,7 +67,21 @@ afterAll(async () => {
 test('the tuned file has the score that was printed, which is better', async () => {
   const [before, after] = scoresOf(alone);
   expect(after?.all.kld.value).toBeLessThan(before?.all.kld.value ?? 0);
-  expect((await score(at('tuned.gguf'), '--human-text'))[0]?.all).toEqual(after?.all);
+  expect(await rescore(at('tuned.gguf'))).toEqual(after?.all);
+});
+
+test('--best suggests a tuning, which starts from the same score', { tags: 'long' }, async () => {
+  const both = ['--score-chunks=4', '--json'];
+  const best = (type: string) =>
+    run(['quantize', SOURCE, '--best', `--type=${type}`, '--chunks=2', '--out', at(type), ...both]);
+  const adviceOf = (events: readonly RunEvent[]) =>
+    events.find((event) => event.type === 'recommendation');
+  const events = await best('Q2_K');
+  const { source = '', file = '', out = '' } = adviceOf(events)?.tune ?? {};
+  expect(out).toMatch(/Q2_K_MIXR-tuned\.gguf$/);
+  const tuning = await run(['tune', source, file, '--out', out, '--steps=1', ...both]);
+  expect(scoresOf(tuning)[0]?.all).toEqual(scoresOf(events)[0]?.all);
+  expect(adviceOf(await best('Q4_K_M'))).not.toHaveProperty('tune');
 });
 
 test('folded blocks gain what their factors did', () => {
@@ -193,6 +213,6 @@ describe('the same bytes', { tags: 'long' }, () => {
     const [first = ''] = readdirSync(scratch.path).filter((name) => /^part-00001/.test(name));
     const { path = '' } = tunedOf(await run(argsOf('parts.gguf', at(first)))) ?? {};
     expect(path).toMatch(/parts-00001-of-0000[2-9]\.gguf$/);
-    expect((await score(path, '--human-text'))[0]?.all).toEqual(scoresOf(alone)[1]?.all);
+    expect(await rescore(path)).toEqual(scoresOf(alone)[1]?.all);
   });
 });

@@ -85,4 +85,14 @@ export interface Recommendation {
   readonly mmproj?: { readonly path: string; readonly bytes: number };
   /** The llama.cpp command. */
   readonly run: string;
+  /** Present if the run has made a file of a size at which `quantd tune` gains. */
+  readonly tune?: TuneAdvice;
+}
+
+/** The arguments of `quantd tune`. */
+export interface TuneAdvice {
+  readonly source: string;
+  readonly base?: string | undefined;
+  readonly file: string;
+  readonly out: string;
 }

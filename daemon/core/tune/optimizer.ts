@@ -10,14 +10,17 @@ const BETA_1 = 0.9;
 const BETA_2 = 0.99;
 const EPSILON = 1e-12;
 const WARM_UP_STEPS = 4;
-const TENSOR_RATE_SHARE = 0.5;
+const TENSOR_RATE_SHARE = 1 / 3;
 // Trained factors differ from 1 by a few per cent; these bounds only stop a run that diverges.
 const FACTOR_MIN = 0.5;
 const FACTOR_MAX = 2;
 
-/** The error of weights grows with the root of the KL divergence, and so does the distance to good factors. */
-export function learningRate(divergence: number): number {
-  return Math.min(0.003, Math.max(0.0005, 0.0035 * Math.sqrt(divergence)));
+/**
+ * The error of the weights grows with the square root of the KL divergence, and so does the distance to good
+ * factors. A shorter run has to cover that distance in larger steps.
+ */
+export function learningRate(divergence: number, steps: number): number {
+  return Math.min(0.004, Math.max(0.0005, 0.03 * Math.sqrt(divergence / steps)));
 }
 
 export interface OptimizerState {

@@ -69,7 +69,7 @@ export function tunedModel({ layers, boundaries, positions }: MeasuredModel): Tu
   };
 }
 
-/** Gradients tolerate the noise of I8, which is twice as fast as I16. The head keeps its precision. */
+/** Gradients tolerate the noise of I8, which is twice as fast as I16. The head stays in I16, like the score. */
 export function forTraining(model: TunedModel): TunedModel {
   const body = model.layers.slice(0, -1).map((layer): Layer => ({ ...layer, precision: 'I8' }));
   return { ...model, layers: [...body, ...model.layers.slice(-1)] };

@@ -4,6 +4,7 @@ import type { CheckedScore, Recommendation } from '../../../proto/events/score.t
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import type { MixSize } from '../../../proto/requests/requests.ts';
 import { adviceOn, noGainWarning } from '../../core/advice/best-file.ts';
+import { adviseTuning } from '../../core/advice/tune-advice.ts';
 import { findOverflows, mergeOverflows } from '../../core/importance/overflow.ts';
 import { shortIds } from '../../core/plan/kept-blocks.ts';
 import { isCompanion, mmprojFile } from '../../core/plan/mmproj.ts';
@@ -111,8 +112,11 @@ export function recommend(
   }
   const memory = sizes.find((size) => 'fitsBytes' in size);
   const advice = adviceOn(files, described.model, memory, firstMmproj(run, result));
-  if (advice !== undefined)
-    report({ type: 'recommendation', ...advice, plain: plainOf(advice.name) });
+  if (advice === undefined) return;
+  // A tuned file is no part of a release, and is made from a file on this machine.
+  const canTune = !spec.isRelease && result.files.left.outputs.length === 0;
+  const tune = canTune ? adviseTuning(files, described.model, spec.request) : undefined;
+  report({ type: 'recommendation', ...advice, plain: plainOf(advice.name), tune });
 }
 
 function outputPath({ spec }: PassInputs, { files: { left } }: RunResult, file: string): string {

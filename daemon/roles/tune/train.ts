@@ -18,6 +18,7 @@ import {
   isGain,
   MISSES_MAX,
   meanOf,
+  SCORED_AS,
 } from '../../core/tune/judge.ts';
 import { learningRate, Optimizer } from '../../core/tune/optimizer.ts';
 import { rangeSizes } from '../../core/tune/tuned-model.ts';
@@ -92,7 +93,7 @@ async function takeSteps(tuning: Tuning, training: Training) {
   const before = resumed?.checks.before ?? (await measureFile(tuning, training));
   if (before === undefined) throw new FaultError(scoreFaults.notFinite, { file: training.name });
   let factors = resumed?.factors ?? new Float32Array(0);
-  const rate = learningRate(meanOf(before.divergences));
+  const rate = learningRate(meanOf(before.divergences), steps);
   const optimizer = new Optimizer(model.factors.flat(), { steps, rate }, resumed?.state);
   const pipeline = new Pipeline(tuning);
   // These have the noise of the training's precision, so they are compared only with each other.
@@ -178,7 +179,7 @@ async function measureFile(
     }
   }
   if (divergencesOf(states).some(Number.isNaN)) return undefined;
-  const { first } = countedOf({ positions: model.positions });
+  const { first } = countedOf({ ...SCORED_AS.score, positions: model.positions });
   const scored = states
     .slice(0, text.scored.length)
     .map((numbers, at) => ({ kind: kinds[at] ?? '', numbers: comparedFrom(first, numbers) }));

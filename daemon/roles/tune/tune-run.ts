@@ -8,7 +8,7 @@ import type { Report } from '../../../proto/events/events.ts';
 import type { TuneRequest } from '../../../proto/requests/requests.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import { temporaryBytes } from '../../core/tune/estimate.ts';
-import { FIRST_POSITION } from '../../core/tune/judge.ts';
+import { FIRST_POSITION, SCORED_AS } from '../../core/tune/judge.ts';
 import { planTunedFiles, TUNE_METHOD } from '../../core/tune/tuned-files.ts';
 import { tunedModel } from '../../core/tune/tuned-model.ts';
 import type { Source } from '../../ports/index.ts';
@@ -70,7 +70,7 @@ async function prepare(run: TuneRun, inputs: TuneInputs, homes: Homes) {
   const { request, ports, report, drain } = run;
   const progress = new Progress(ports.clock, report);
   const context = { report, drain, homes, progress, windows: singleWindow };
-  const arithmetic = { precision: 'F32', firstScored: FIRST_POSITION } as const;
+  const arithmetic = { ...SCORED_AS.score, firstScored: FIRST_POSITION };
   const steps = new Progress(ports.clock, report);
   const { calibration } = inputs.text;
   const scoring: Scoring = { stage: 'score', arithmetic, calibration, ports, steps, context };
@@ -160,7 +160,7 @@ function reportOutcome({ run, inputs, outputs }: PreparedRun, { values }: Outcom
   const { result, before, after } = values;
   const path = `${ports.splitPath(request.out).directory}/${outputs[0]?.file}`;
   const bytes = outputs.reduce((sum, { layout }) => sum + layout.fileBytes, 0);
+  report({ type: 'tuned', ...result, ...(result.tuned && { path }) });
   if (before) report({ type: 'score', file: file.name, bytes: inputs.work.fileBytes, ...before });
   if (after) report({ type: 'score', file: path, bytes, ...after });
-  report({ type: 'tuned', ...result, ...(result.tuned && { path }) });
 }

@@ -1,0 +1,31 @@
+/** Suggests `quantd tune` for the sizes at which it has a measured gain (docs/tune.md). */
+
+import type { TuneAdvice } from '../../../proto/events/score.ts';
+import { blockTypes } from '../gguf/block-types.ts';
+import type { Model } from '../models/family.ts';
+import { parseTypeName } from '../recipe/ftypes.ts';
+import { TUNED_ARCHITECTURES } from '../tune/tuned-model.ts';
+import { type MadeFile, usable } from './best-file.ts';
+
+// Of the ftype's default block type: up to Q2_K.
+const BITS_MAX = 3;
+
+function isSmall({ ftype }: MadeFile): boolean {
+  const { blockBytes, blockElements } = blockTypes[parseTypeName(ftype).ftype.type];
+  return (8 * blockBytes) / blockElements <= BITS_MAX;
+}
+
+/** Names the smallest file, which has the most error to remove. */
+export function adviseTuning(
+  files: readonly (MadeFile & { readonly path: string })[],
+  { shape }: Pick<Model, 'shape'>,
+  { source, base }: Pick<TuneAdvice, 'source' | 'base'>,
+): TuneAdvice | undefined {
+  if (!TUNED_ARCHITECTURES.includes(shape.architecture)) return undefined;
+  const [smallest] = usable(files)
+    .filter(isSmall)
+    .toSorted((a, b) => a.bytes - b.bytes);
+  if (smallest === undefined) return undefined;
+  const out = smallest.path.replace(/(-\d{5}-of-\d{5})?(\.gguf)?$/, '-tuned.gguf');
+  return { source, base, file: smallest.path, out };
+}
