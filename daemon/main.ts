@@ -60,7 +60,7 @@ import { Leaving } from './overview/leaving.ts';
 import { Overviews } from './overview/overviews.ts';
 import { OwnUsage } from './overview/own-usage.ts';
 import type { Clock } from './ports/index.ts';
-import type { OpenTuning, TuningKernels } from './ports/tuning.ts';
+import type { TuningKernels, TuningTools } from './ports/tuning.ts';
 import { GuestLedger } from './roles/guests/ledger.ts';
 import type { MeasureTools } from './roles/measure/prepare-measure.ts';
 import { OriginPieces } from './roles/proof/origin-pieces.ts';
@@ -152,6 +152,7 @@ async function openWork(settings: Settings, log: LogFile) {
   const forwardTools = {
     openForward,
     openTuning: forwardOpener(settings),
+    int8MultiplicationsPerSecond: multiplyingSpeed(settings, openForward, clock, 'I8'),
     multiplicationsPerSecond,
   };
   const tools = await measureTools(settings, opened?.hello, forwardTools);
@@ -254,6 +255,7 @@ function multiplyingSpeed(
   { dataDirectory }: Settings,
   openForward: MeasureTools['openForward'],
   clock: Clock,
+  precision?: 'I8',
 ): () => Promise<number> {
   const cpuSeconds = (): number => {
     const { user, system } = process.cpuUsage();
@@ -263,7 +265,7 @@ function multiplyingSpeed(
     const forward = openForward();
     try {
       return await withWeights(dataDirectory, multipliedWeights(), (path) =>
-        benchmarkMultiplying(path, forward, { ...clock, cpuSeconds }),
+        benchmarkMultiplying(path, forward, { ...clock, cpuSeconds }, precision),
       );
     } finally {
       forward.close();
@@ -295,7 +297,7 @@ async function openPeering(
   return openCluster({ ...ports, settings, peering, startNode });
 }
 
-type Tools = MeasureTools & { readonly store: DiskFragmentStore; readonly openTuning: OpenTuning };
+type Tools = MeasureTools & TuningTools & { readonly store: DiskFragmentStore };
 
 function forwardOpener({ addonPath, threads, isa }: Settings) {
   return (wanted?: number): TuningKernels =>
@@ -306,7 +308,7 @@ function forwardOpener({ addonPath, threads, isa }: Settings) {
 async function measureTools(
   { dataDirectory, ramBytes, ramBytesMax, diskBytes = Number.POSITIVE_INFINITY }: Settings,
   hello: Hello | undefined,
-  forward: Pick<Tools, 'openForward' | 'openTuning' | 'multiplicationsPerSecond'>,
+  forward: TuningTools & Pick<Tools, 'openForward' | 'multiplicationsPerSecond'>,
 ): Promise<Tools> {
   const fragments = join(dataDirectory, 'leaves');
   return {

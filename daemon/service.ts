@@ -51,6 +51,7 @@ import { publicKeyOf } from './core/membership/peer-id.ts';
 import { Watches } from './overview/watches.ts';
 import type { Clock, LocalService, Log, Network, Source } from './ports/index.ts';
 import type { RunRecords } from './ports/queue.ts';
+import type { TuningTools } from './ports/tuning.ts';
 import type { GuestAccess } from './roles/guests/guest-network.ts';
 import { describeModel } from './roles/import/describe-model.ts';
 import { inspectFile, inspectRemote } from './roles/inputs/inspect.ts';
@@ -84,7 +85,7 @@ interface ServiceOptions {
   readonly clock: Clock;
   /** Undefined if the daemon belongs to no network. */
   readonly peers: ServicePeers | undefined;
-  readonly tools: MeasureTools & Pick<StartPorts, 'openTuning'>;
+  readonly tools: MeasureTools & TuningTools;
   readonly guestAccess?: GuestAccess;
   readonly log: LogFile;
   readonly records: RunRecords;

@@ -79,6 +79,7 @@ beforeAll(async () => {
       openForward: () => loadForward({ addonPath, planRegisters, threads: 1 }),
       openTuning: () => loadForward({ addonPath, planRegisters, threads: 1 }),
       multiplicationsPerSecond: async () => 1,
+      int8MultiplicationsPerSecond: async () => 1,
       measurements: {
         ...measurements,
         open: (folder) => {

@@ -67,6 +67,7 @@ async function reproduce(selfTests: SelfTests): Promise<RunEvent[]> {
       openForward: () => loadForward({ addonPath, planRegisters, threads: 1 }),
       openTuning: () => loadForward({ addonPath, planRegisters, threads: 1 }),
       multiplicationsPerSecond: async () => 1,
+      int8MultiplicationsPerSecond: async () => 1,
       measurements: openDurableFolders(join(data, 'measurements')),
       finished: openFinishedFiles(join(data, 'matrices')),
       store: await DiskFragmentStore.open(join(data, 'leaves'), 1e9),

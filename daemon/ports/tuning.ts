@@ -31,3 +31,10 @@ export interface TuningKernels extends ForwardKernels {
 
 /** Starts threads of its own at each call; the caller closes it. */
 export type OpenTuning = () => TuningKernels;
+
+/** What the machine that was given `quantd tune` needs, beside the tools of any pass. */
+export interface TuningTools {
+  readonly openTuning: OpenTuning;
+  /** The speed of the training's matmuls, for all threads that this machine's runs may use. */
+  readonly int8MultiplicationsPerSecond: () => Promise<number>;
+}

@@ -3,7 +3,7 @@
 import type { Report } from '../../proto/events/events.ts';
 import { FaultError } from '../../proto/fault.ts';
 import type { RunRequest } from '../../proto/requests/requests.ts';
-import type { OpenTuning } from '../ports/tuning.ts';
+import type { TuningTools } from '../ports/tuning.ts';
 import { type GuestPorts, Offloading } from './guests/offloading.ts';
 import { fetchMatrices } from './inputs/fetch-matrices.ts';
 import { keepEarlierReading } from './keep-earlier-reading.ts';
@@ -24,7 +24,8 @@ export type StartPorts = ReleasePorts &
   VerifyPorts &
   ReproducePorts &
   PublishPorts &
-  GuestPorts & { readonly openTuning: OpenTuning };
+  GuestPorts &
+  TuningTools;
 
 // Other kinds take no guests; in particular `reproduce` must not depend on anyone's attestation.
 const WITH_GUESTS: readonly RunRequest['kind'][] = ['quantize', 'imatrix', 'release'];

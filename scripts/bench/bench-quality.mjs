@@ -1,22 +1,27 @@
 // @ts-check
-// Bench quality: compares the file that `--best` writes with the plain type of its size. docs/quality.md has results.
-// It takes hours of CPU time for a model of 1.7 B weights; the same command resumes.
+// Bench quality: compares the files that `--best` and `tune` write with the plain types of their sizes.
+// docs/quality.md and docs/tune.md have results. It takes hours of CPU time for a model of 1.7 B weights; the same
+// command resumes.
 //   node scripts/bench/bench-quality.mjs SOURCE --work DIR
-//     --sizes TYPES       default: Q4_K_M
-//     --text KIND=FILE    --threads N    as in bench-divergence.mjs
+//     --sizes TYPES       default: Q4_K_M,Q3_K_M,IQ2_M
+//     --tune NAMES        the files to tune, such as Q2_K or Q2_K_MIXR (default: IQ2_M_MIXR)
+//     --text KIND=FILE    --quick    --threads N    as in bench-divergence.mjs
 import { execFileSync } from 'node:child_process';
-import { existsSync } from 'node:fs';
+import { existsSync, mkdirSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { root } from '../load.mjs';
+import { measureRun, usageText } from './bench-usage.mjs';
 
 const { values: options, positionals } = parseArgs({
   allowPositionals: true,
   options: {
     work: { type: 'string', default: '' },
-    sizes: { type: 'string', default: 'Q4_K_M' },
+    sizes: { type: 'string', default: 'Q4_K_M,Q3_K_M,IQ2_M' },
+    tune: { type: 'string', default: 'IQ2_M_MIXR' },
     text: { type: 'string', multiple: true, default: [] },
+    quick: { type: 'boolean', default: false },
     threads: { type: 'string', default: String(availableParallelism()) },
   },
 });
@@ -26,37 +31,54 @@ if (source === '' || work === '') {
   console.error('usage: bench-quality.mjs SOURCE --work DIR');
   process.exit(2);
 }
+const sizes = options.sizes.split(',');
+const tuned = options.tune.split(',').filter(Boolean);
 
-/** @param {string} label */
-const fileOf = (label) => join(work, 'files', `model-${label}.gguf`);
+/** @param {string} name */
+const fileOf = (name) => join(work, 'files', `model-${name}.gguf`);
 
 /**
- * @param {string} type
+ * Makes those of the types whose file is missing.
+ * @param {string[]} types
+ * @param {string} suffix of the files' names
  * @param {string[]} args
  */
-function quantize(type, ...args) {
-  const outputs = ['--type', type, '--name', 'model', '--out', join(work, 'files')];
+function quantize(types, suffix, ...args) {
+  const missing = types.filter((type) => !existsSync(fileOf(type + suffix)));
+  if (missing.length === 0) return;
+  const outputs = ['--type', missing.join(), '--name', 'model', '--out', join(work, 'files')];
   const daemon = ['--data', join(work, 'data'), '--solo', '--threads', threads];
   const command = ['quantize', source, ...outputs, ...args, '--keep-source', '--yes', ...daemon];
-  // Only the tables go to standard output.
+  // Only the results go to standard output.
   execFileSync(process.execPath, [join(root, 'cli/quantd'), ...command], {
     stdio: ['ignore', 2, 2],
   });
 }
 
-/** @param {string[]} files */
-function compare(...files) {
-  const texts = options.text.flatMap((text) => ['--text', text]);
-  const args = [...files, ...texts, '--work', join(work, 'scores'), '--threads', threads];
-  const script = join(root, 'scripts/bench/bench-divergence.mjs');
-  execFileSync(process.execPath, [script, fileOf('BF16'), ...args], { stdio: 'inherit' });
+/** Its disk space is that of a data directory of its own, which has the source if that is on a hub. @param {string} name */
+async function tune(name) {
+  const [out, data] = [fileOf(`${name}-tuned`), join(work, 'tune-data')];
+  if (existsSync(out)) return;
+  mkdirSync(data, { recursive: true });
+  const args = ['tune', source, fileOf(name), '--out', out, '--data', data, '--threads', threads];
+  console.log(`tuning ${name}: ${usageText(await measureRun(root, args, data))}`);
 }
 
-if (!existsSync(fileOf('BF16'))) quantize('BF16');
-for (const size of options.sizes.split(',')) {
-  const [plain, best] = [fileOf(size), fileOf(`${size}_MIXR`)];
-  // With the Gram matrices kept, all sizes share one calibration.
-  if (!existsSync(best)) quantize(size, '--best', '--score-chunks', '0', '--keep-moments');
-  if (!existsSync(plain)) quantize(size, '--imatrix', fileOf('imatrix'));
-  compare(plain, best);
+/** The first is the baseline. A tuning without a gain leaves no file. @param {string[]} names */
+function compare(...names) {
+  const args = [
+    ...['BF16', ...names].map(fileOf).filter(existsSync),
+    ...options.text.flatMap((text) => ['--text', text]),
+    ...(options.quick ? ['--quick'] : []),
+    ...['--work', join(work, 'scores'), '--threads', threads],
+  ];
+  const script = join(root, 'scripts/bench/bench-divergence.mjs');
+  execFileSync(process.execPath, [script, ...args], { stdio: 'inherit' });
 }
+
+quantize(sizes, '_MIXR', '--best', '--score-chunks', '0');
+quantize(['BF16'], '');
+quantize(sizes, '', '--imatrix', fileOf('imatrix'));
+for (const name of tuned) await tune(name);
+for (const size of sizes) compare(size, `${size}_MIXR`, `${size}_MIXR-tuned`);
+for (const name of tuned) compare(name, `${name}-tuned`);

@@ -1,28 +1,22 @@
 // @ts-check
-// Bench tune: what a training step costs beside a forward pass, and what `quantd tune` gains in libllama.
-// docs/tune.md has results. Without --work it only times one chunk, on one thread.
+// Bench tune: what a chunk of a training step costs beside a forward pass, on one thread.
+// docs/internals/tune.md has results.
 //   node scripts/bench/bench-tune.mjs BF16.gguf FILE.gguf
-//     --work DIR    also tune the file into DIR, and compare both with bench-divergence.mjs
-//     --steps N     of that tuning (default: 64)
 //     --ctx N       tokens per chunk (default: 512)
-import { execFileSync } from 'node:child_process';
-import { basename, join } from 'node:path';
+//     --rounds N    the best of this many counts (default: 3)
 import { parseArgs } from 'node:util';
-import { load, root } from '../load.mjs';
-
-const ROUNDS = 3;
+import { load } from '../load.mjs';
 
 const { values: options, positionals } = parseArgs({
   allowPositionals: true,
   options: {
-    work: { type: 'string' },
-    steps: { type: 'string', default: '64' },
+    rounds: { type: 'string', default: '3' },
     ctx: { type: 'string', default: '512' },
   },
 });
 const [source, file] = positionals;
 if (source === undefined || file === undefined) {
-  console.error('usage: node scripts/bench/bench-tune.mjs BF16.gguf FILE.gguf [--work DIR]');
+  console.error('usage: node scripts/bench/bench-tune.mjs BF16.gguf FILE.gguf');
   process.exit(2);
 }
 
@@ -55,7 +49,7 @@ async function timeChunk(/** @type {Stack} */ { model, body, head, activations, 
     await passed.backward((await head.differentiateLoss(job)).activations);
   };
   const least = { forward: Number.POSITIVE_INFINITY, step: Number.POSITIVE_INFINITY };
-  for (let round = 0; round < ROUNDS; round++) {
+  for (let round = 0; round < Number(options.rounds); round++) {
     least.forward = Math.min(least.forward, await cpuSeconds(compare));
     least.step = Math.min(least.step, await cpuSeconds(step));
   }
@@ -71,14 +65,3 @@ stack.close();
 console.log(
   `CPU seconds for a chunk: forward ${forward.toFixed(2)}, forward and backward ${step.toFixed(2)}, ratio ${(step / forward).toFixed(2)}`,
 );
-
-if (options.work !== undefined) {
-  const tuned = join(options.work, `tuned-${options.steps}-${basename(file)}`);
-  const how = ['--steps', options.steps, '--ctx', options.ctx, '--solo', '--yes'];
-  for (const [script = '', ...args] of [
-    ['cli/quantd', 'tune', source, file, '--out', tuned, ...how],
-    ['scripts/bench/bench-divergence.mjs', source, file, tuned, '--work', options.work],
-  ]) {
-    execFileSync(process.execPath, [join(root, script), ...args], { stdio: 'inherit' });
-  }
-}

@@ -9,8 +9,11 @@ import { BATCH_CHUNKS, type TuningText } from './tuning-text.ts';
 
 /** A step runs each layer forward, again before its adjoint, and backward. */
 export const STEP_PASSES = 3;
-// Attention, decoding and the simple operations, beside the matmuls.
-const OVERHEAD = 1.5;
+// In multiplications of I8: one of I16, and decoding and rounding a weight for a chunk. docs/internals/costs.md
+const I16_COST = 2;
+const WEIGHT_COST = 200;
+// The benchmark's matmul is small, and spends much of its time rounding its operands.
+const LARGE_MATMUL_SPEEDUP = 1.6;
 const FLOAT_BYTES = 4;
 // The optimizer's three, the factors, the best ones, the gradients of a batch, and a checkpoint of the first five.
 const NUMBERS_PER_FACTOR = 12;
@@ -69,25 +72,40 @@ function layerMemory(model: TunedModel, { from, to }: LayerRange): number {
   return FLOAT_BYTES * (BATCH_CHUNKS * inputs + widest);
 }
 
-/** @param local the machine that was given the command, which always runs the head */
+/** What a chunk costs in these layers, in multiplications of I8. */
+function passCost(model: TunedModel, { from, to }: LayerRange, multiplicationCost: number): number {
+  const layers = model.layers.slice(from, to);
+  const multiplications = layers.reduce((sum, layer) => sum + layer.multiplications, 0);
+  const weights = layers
+    .flatMap((layer) => layer.weights)
+    .reduce((sum, { shape }) => sum + shape.reduce((product, size) => product * size, 1), 0);
+  return multiplicationCost * model.positions * multiplications + WEIGHT_COST * weights;
+}
+
+/** The machine that was given the command, which always runs the head. */
+interface LocalMachine extends TuningMachine {
+  /** Its speed in I8, relative to `speed`. Other machines are assumed to be alike. */
+  readonly int8Speedup: number;
+  readonly freeBytes: number | undefined;
+}
+
 export function estimateTuning(
   work: TuningWork,
   stages: readonly TuningStage[],
-  local: TuningMachine & { readonly freeBytes: number | undefined },
+  local: LocalMachine,
 ): RunEstimate {
   const { model, text, layerBytes, sourceBytes, fileBytes, downloadBytes } = work;
   const [width = 0, vocabulary = 0] = work.outputShape;
   const body = { from: 0, to: layerBytes.length };
-  const perChunk = ({ from, to }: LayerRange): number =>
-    OVERHEAD *
-    model.positions *
-    model.layers.slice(from, to).reduce((sum, { multiplications }) => sum + multiplications, 0);
-  const head = perChunk({ from: body.to, to: body.to + 1 });
+  const speedup = LARGE_MATMUL_SPEEDUP * local.int8Speedup;
+  const inI8 = (range: LayerRange): number => passCost(model, range, 1) / speedup;
+  const inI16 = (range: LayerRange): number => passCost(model, range, I16_COST) / speedup;
+  const head = inI16({ from: body.to, to: body.to + 1 });
   const { measured, training } = chunkPasses(work);
-  const ownSeconds = (2 * measured * (perChunk(body) + 2 * head) + training * head) / local.speed;
+  const ownSeconds = (2 * measured * (inI16(body) + 2 * head) + training * head) / local.speed;
   const speed = pipelineSpeed(stages.map(({ machine }) => machine));
-  const measure = (text.calibration.chunks.length * perChunk(body)) / speed;
-  const tune = ownSeconds + (training * perChunk(body)) / speed;
+  const measure = (text.calibration.chunks.length * inI16(body)) / speed;
+  const tune = ownSeconds + (training * inI8(body)) / speed;
 
   const bytesOf = ({ from, to }: LayerRange): number =>
     layerBytes.slice(from, to).reduce((sum, bytes) => sum + bytes, 0);
@@ -109,7 +127,7 @@ export function estimateTuning(
       diskOffered: isLocal ? (local.freeBytes ?? null) : null,
       ramBytes: layerMemory(model, range) + (isLocal ? FLOAT_BYTES * headNumbers : 0),
       ramOffered: machine.bytes,
-      seconds: (isLocal ? ownSeconds : 0) + (training * perChunk(range)) / machine.speed,
+      seconds: (isLocal ? ownSeconds : 0) + (training * inI8(range)) / machine.speed,
     };
   };
   const others = stages.map(({ machine }) => machine).filter(({ peer }) => peer !== local.peer);
@@ -127,6 +145,6 @@ export function estimateTuning(
     ],
     seconds: measure + tune,
     faults: [],
-    basis: ['from the speed of BF16 matmuls, without downloads and without an early stop'],
+    basis: ['from the speed of integer matmuls, without downloads or an early stop'],
   };
 }

@@ -2,28 +2,30 @@ import { expect, test } from 'vitest';
 import { checkedSteps, gainOf, isGain } from './judge.ts';
 
 const before = Array.from({ length: 320 }, (_, token) => 1 + (token % 7));
+const scaled = (factor: (token: number) => number): number[] =>
+  before.map((each, token) => each * factor(token));
 
 test('a small gain on every token counts', () => {
-  const gain = gainOf(
-    before,
-    before.map((each) => 0.99 * each),
-  );
-  expect(gain.value).toBeCloseTo(0.01, 9);
-  expect(isGain(gain)).toBe(true);
+  const after = scaled(() => 0.99);
+  expect(gainOf(before, after).value).toBeCloseTo(0.01, 9);
+  expect(isGain(before, after)).toBe(true);
 });
 
-test('no change, a loss, and a gain on one passage do not', () => {
-  const changes = [() => 1, () => 1.01, (token: number) => (token < 32 ? 0 : 1)];
-  for (const change of changes) {
-    expect(
-      isGain(
-        gainOf(
-          before,
-          before.map((each, token) => each * change(token)),
-        ),
-      ),
-    ).toBe(false);
-  }
+test('a much larger gain on one token does not hide it', () => {
+  const withOutlier = before.with(0, 1000);
+  const after = scaled(() => 0.8);
+  const { value, error } = gainOf(withOutlier, after);
+  expect(value).toBeLessThan(2 * error);
+  expect(isGain(withOutlier, after)).toBe(true);
+});
+
+test.for<[string, number[]]>([
+  ['no change', before],
+  ['a loss', scaled(() => 1.01)],
+  ['a gain on one passage', scaled((token) => (token < 32 ? 0 : 1))],
+  ['a gain that one token outweighs', scaled(() => 0.5).with(0, 700)],
+])('%s does not count', ([, after]) => {
+  expect(isGain(before, after)).toBe(false);
 });
 
 test('the last step is always checked', () => {

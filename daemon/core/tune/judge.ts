@@ -47,21 +47,36 @@ export function meanOf(values: readonly number[]): number {
   return values.reduce((sum, each) => sum + each, 0) / values.length;
 }
 
-/** The share of the divergence that is gone, with the standard error of paired runs of tokens. */
-export function gainOf(before: readonly number[], after: readonly number[]): Figure {
-  const total = meanOf(before) * before.length;
-  const gains = before.map((each, token) => (each - (after[token] ?? 0)) / total);
-  const runs = Array.from({ length: Math.ceil(gains.length / RUN_TOKENS) }, (_, run) =>
-    gains.slice(run * RUN_TOKENS, (run + 1) * RUN_TOKENS),
+/** The sums of runs of tokens. */
+function sumRuns(values: readonly number[]): number[] {
+  return Array.from({ length: Math.ceil(values.length / RUN_TOKENS) }, (_, run) =>
+    values.slice(run * RUN_TOKENS, (run + 1) * RUN_TOKENS).reduce((sum, each) => sum + each, 0),
   );
-  const mean = meanOf(gains);
-  const offs = runs.map((run) => (meanOf(run) - mean) * run.length);
-  const squares = offs.reduce((sum, off) => sum + off * off, 0);
-  const error = Math.sqrt((squares * runs.length) / (runs.length - 1));
-  return { value: mean * gains.length, error };
 }
 
-/** Whether chance cannot explain it. */
-export function isGain({ value, error }: Figure): boolean {
-  return value > STANDARD_ERRORS * error;
+function meanWithError(values: readonly number[]): Figure {
+  const value = meanOf(values);
+  const variance = meanOf(values.map((each) => (each - value) * (each - value)));
+  return { value, error: Math.sqrt(variance / (values.length - 1)) };
+}
+
+/** The share of the divergence that is gone, with the standard error of paired runs of tokens. */
+export function gainOf(before: readonly number[], after: readonly number[]): Figure {
+  const [old, tuned] = [sumRuns(before), sumRuns(after)];
+  const mean = meanOf(old);
+  return meanWithError(old.map((sum, run) => (sum - (tuned[run] ?? 0)) / mean));
+}
+
+/**
+ * Whether the divergence has fallen, by more than chance can explain. Each run counts with its relative change: in a
+ * file of two bits a few tokens have much of the divergence, and their large gains would count as noise.
+ */
+export function isGain(before: readonly number[], after: readonly number[]): boolean {
+  const tuned = sumRuns(after);
+  const changes = sumRuns(before).map((sum, run) => {
+    const other = tuned[run] ?? 0;
+    return sum === other ? 0 : (sum - other) / (sum + other);
+  });
+  const { value, error } = meanWithError(changes);
+  return meanOf(after) < meanOf(before) && value > STANDARD_ERRORS * error;
 }

@@ -63,17 +63,19 @@ export function multipliedWeights(): Uint8Array {
   return syntheticSource(SYNTHETIC_ROWS * SYNTHETIC_COLUMNS);
 }
 
-/** The speed that machines announce: see Hello.multiplicationsPerSecond. */
+/** Without a precision, the speed that machines announce: see Hello.multiplicationsPerSecond. */
 export async function benchmarkMultiplying(
   path: string,
   kernels: ForwardKernels,
   clock: BusyClock,
+  precision?: Layer['precision'],
 ): Promise<number> {
   const shape = [SYNTHETIC_COLUMNS, SYNTHETIC_ROWS];
   const weight: Weight = { tensor: 'made', type: 'BF16', isKeptF32: false, shape };
   const placed = { weight, pieces: [{ path, offset: 0, rows: SYNTHETIC_ROWS }] };
   const matmul = {
     placed,
+    precision,
     tokens: SYNTHETIC_TOKENS,
     iterations: SYNTHETIC_RUNS,
     iterationsMs: SYNTHETIC_RUNS_MS,

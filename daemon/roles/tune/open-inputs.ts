@@ -19,7 +19,7 @@ import { placeLayers } from '../../core/tune/placement.ts';
 import { checkTunable, tunedModel } from '../../core/tune/tuned-model.ts';
 import { arrangeText, chunksWanted } from '../../core/tune/tuning-text.ts';
 import type { Source } from '../../ports/index.ts';
-import type { OpenTuning } from '../../ports/tuning.ts';
+import type { TuningTools } from '../../ports/tuning.ts';
 import { checkArrived, storedInGguf } from '../inputs/check-arrived.ts';
 import { checkpointOfGguf } from '../inputs/describe-source.ts';
 import { openCalibration } from '../inputs/open-calibration.ts';
@@ -31,8 +31,7 @@ import { openText } from '../score/score-files.ts';
 import { describeScoredSource } from '../score/score-run.ts';
 import { listMachines, localMachine } from './pipeline.ts';
 
-export type TunePorts = Omit<RunPorts, 'network'> &
-  MeasurePorts & { readonly openTuning: OpenTuning };
+export type TunePorts = Omit<RunPorts, 'network'> & MeasurePorts & TuningTools;
 
 export interface TuneRun {
   readonly request: TuneRequest;
@@ -82,8 +81,17 @@ export async function openInputs(run: TuneRun) {
 export async function estimate(work: TuningWork, ports: TunePorts): Promise<RunEstimate> {
   const local = localMachine(ports, await ports.multiplicationsPerSecond());
   const stages = placeLayers(work.layerBytes, listMachines(ports, local));
+  const int8Speedup = (await ports.int8MultiplicationsPerSecond()) / local.speed;
   const space = await ports.freeSpaceOf(ports.dataDirectory, []);
-  return estimateTuning(work, stages, { ...local, freeBytes: space?.freeBytes });
+  return estimateTuning(work, stages, { ...local, int8Speedup, freeBytes: space?.freeBytes });
+}
+
+/** Gives the run its initial time left. Benchmarking needs a file, so a full disk loses only that. */
+export async function forecast(work: TuningWork, ports: TunePorts): Promise<void> {
+  const expected = await estimate(work, ports).catch(() => undefined);
+  if (expected === undefined) return;
+  const { stages } = expected;
+  ports.watch?.expect({ estimate: expected, stages, secondsOf: () => 0, crowding: 1 });
 }
 
 async function readFile({ file: { name }, drain }: TuneRun, open: Source) {

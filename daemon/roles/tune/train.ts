@@ -80,10 +80,10 @@ export async function train(tuning: Tuning, training: Training): Promise<Outcome
   if (best.step === 0) return noGain;
   // Folding rounds each scale, so only the folded blocks can tell.
   const after = await measureFile(tuning, training, training.fold(factors));
-  const gain = after && gainOf(before.divergences, after.divergences);
-  if (gain === undefined || !isGain(gain)) return noGain;
+  if (after === undefined || !isGain(before.divergences, after.divergences)) return noGain;
+  const gain = gainOf(before.divergences, after.divergences);
   const result = { steps, kld, tuned: { step: best.step, gain } };
-  return { values: { result, before: before.score, after: after?.score }, arrays: [factors] };
+  return { values: { result, before: before.score, after: after.score }, arrays: [factors] };
 }
 
 async function takeSteps(tuning: Tuning, training: Training) {
@@ -107,7 +107,7 @@ async function takeSteps(tuning: Tuning, training: Training) {
     // A file that equals its source has nothing to learn.
     const misses = meanOf(before.divergences) === 0 ? MISSES_MAX : 0;
     let checks: Checks = resumed?.checks ?? { before, best: await check(), misses };
-    while (optimizer.state.step < steps && checks.misses < MISSES_MAX) {
+    while (optimizer.state.step < steps && !isHopeless(checks)) {
       const batch = batchOf(text, optimizer.state.step);
       optimizer.update(await pipeline.gradient(optimizer.factors(), batch));
       const { step, usualNorm, numbers } = optimizer.state;
@@ -125,6 +125,11 @@ async function takeSteps(tuning: Tuning, training: Training) {
   } finally {
     pipeline.close();
   }
+}
+
+/** A run that has gained goes on to its end: most of the gain comes as the rate decays. */
+function isHopeless({ best, misses }: Checks): boolean {
+  return best.step === 0 && misses >= MISSES_MAX;
 }
 
 function withCheck(checks: Checks, check: Checks['best']): Checks {

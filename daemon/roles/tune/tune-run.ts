@@ -27,6 +27,7 @@ import { checkOutput } from './check-output.ts';
 import { foldedFile } from './folded-file.ts';
 import {
   estimate,
+  forecast,
   openInputs,
   type TuneInputs,
   type TunePorts,
@@ -55,7 +56,10 @@ export async function tuneRun(
     const inputs = await openInputs(run);
     reportCalibration(inputs.own, report);
     if (request.dryRun) report({ type: 'estimate', ...(await estimate(inputs.work, ports)) });
-    else outputs = await tune(await prepare(run, inputs, homes));
+    else {
+      await forecast(inputs.work, ports);
+      outputs = await tune(await prepare(run, inputs, homes));
+    }
   } finally {
     homes.close(false);
     for (const each of [source, file]) await each.close();
