@@ -20,7 +20,7 @@ const SCORE_CHUNKS_MAX = 64;
 export function addTuneCommand(program: Command): void {
   const command = program
     .command('tune')
-    .description('train the scales of a GGUF of 2 or 3 bits, for less error at the same size')
+    .description('train the scales of a GGUF of about 2 bits, for less error at the same size')
     .argument('<source>', 'checkpoint directory, unquantized GGUF, or org/name[@revision] on a hub')
     .argument('<file>', 'a GGUF of that model, from any publisher: a path, or org/name:TYPE')
     .requiredOption('-o, --out <file>', 'the tuned GGUF', ggufPath)

@@ -3,6 +3,7 @@
  * Method: each page is searched for them, and docs/commands.md, which is what --help-all says, has the commands.
  */
 
+import { execFileSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -127,6 +128,12 @@ test('the pages have every fault code of the program, and no other', () => {
   );
   expect(unknown).toEqual([]);
   expect(read('docs/errors.md').match(/QD-\d{4}(?= \| \d+ \|)/g)).toEqual([...known].sort());
+});
+
+test('the chart shows the table of docs/quality.md', () => {
+  const script = join(root, 'scripts/quality-chart.mjs');
+  const drawn = execFileSync(process.execPath, [script, '--print'], { encoding: 'utf8' });
+  expect(read('docs/quality.svg')).toBe(drawn);
 });
 
 test('the manual stays short', () => {
