@@ -52,3 +52,11 @@ test('shows each notice once, drops details, and ends with the file and the next
     'import   quantd import out/M-Q8_0.gguf --ollama m',
   ]);
 });
+
+test('leaves the ending of a converted adapter to the full view', () => {
+  const { view, printed, passed } = openView();
+  const events = [{ type: 'copy' }, { type: 'copied' }, { type: 'done' }];
+  for (const event of events) view.show(event as RunEvent);
+  expect(passed).toEqual(events);
+  expect(printed).toEqual([]);
+});

@@ -73,9 +73,13 @@ export class QuietView implements View {
       case 'release':
       case 'recommendation':
       case 'matrix-advice':
-      case 'copied':
       case 'tuned':
         this.#results.push(event);
+        break;
+      case 'copied':
+        // A tuning ends with a summary, and the conversion of an adapter with the full view.
+        this.#results.push(event);
+        this.#full.show(event);
         break;
       case 'score':
         if (this.#has('tuned')) this.#results.push(event);
