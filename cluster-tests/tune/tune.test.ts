@@ -41,8 +41,8 @@ async function run(...args: Parameters<typeof mustRunQuantd>): Promise<RunEvent[
   return parseEvents(await mustRunQuantd(...args)) as RunEvent[];
 }
 
-async function score(file: string): Promise<EventOf<'score'>[]> {
-  const text = [`--chunks=${TEXT.chunks}`, `--ctx=${TEXT.ctx}`];
+async function score(file: string, ...more: string[]): Promise<EventOf<'score'>[]> {
+  const text = [`--chunks=${TEXT.chunks}`, `--ctx=${TEXT.ctx}`, ...more];
   return scoresOf(await run(['score', SOURCE, file, ...text, '--json']));
 }
 
@@ -68,6 +68,11 @@ test('the tuned file has the score that was printed, which is better', async () 
   const [before, after] = scoresOf(alone);
   expect(after?.all.kld.value).toBeLessThan(before?.all.kld.value ?? 0);
   expect(await rescore(at('tuned.gguf'))).toEqual(after?.all);
+  // `score` computes in binary32. `tune` computes in 16-bit integers, on half as many chunks.
+  const [exact] = await score(at('tuned.gguf'), '--human-text', `--chunks=${TEXT.chunks / 2}`);
+  expect(exact?.all.tokens).toBe(after?.all.tokens);
+  const difference = Number(exact?.all.kld.value) - Number(after?.all.kld.value);
+  expect(Math.abs(difference)).toBeLessThan(Number(exact?.all.kld.error) / 10);
 });
 
 test('--best suggests a tuning, which starts from the same score', { tags: 'long' }, async () => {
@@ -214,5 +219,6 @@ describe('the same bytes', { tags: 'long' }, () => {
     const { path = '' } = tunedOf(await run(argsOf('parts.gguf', at(first)))) ?? {};
     expect(path).toMatch(/parts-00001-of-0000[2-9]\.gguf$/);
     expect(await rescore(path)).toEqual(scoresOf(alone)[1]?.all);
+    expect((await score(path))[0]?.all).toEqual((await score(at('tuned.gguf')))[0]?.all);
   });
 });

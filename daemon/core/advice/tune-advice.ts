@@ -7,7 +7,7 @@ import { parseTypeName } from '../recipe/ftypes.ts';
 import { TUNED_ARCHITECTURES } from '../tune/tuned-model.ts';
 import { type MadeFile, usable } from './best-file.ts';
 
-// Of the ftype's default block type: IQ2_M and Q2_K have gained, and Q3_K_M has not.
+// Bits per weight of an ftype's default block type. Tuning improved IQ2_M and Q2_K, but not Q3_K_M.
 const BITS_MAX = 3;
 
 function isSmall({ ftype }: MadeFile): boolean {

@@ -9,8 +9,9 @@ import { BATCH_CHUNKS, type TuningText } from './tuning-text.ts';
 
 /** A step runs each layer forward, again before its adjoint, and backward. */
 export const STEP_PASSES = 3;
-// In multiplications of I8: one of I16, and decoding and rounding a weight for a chunk. docs/internals/costs.md
+// Costs are in units of one I8 multiplication (docs/internals/costs.md).
 const I16_COST = 2;
+// Each chunk decodes and rounds every weight.
 const WEIGHT_COST = 200;
 // The benchmark's matmul is small, and spends much of its time rounding its operands.
 const LARGE_MATMUL_SPEEDUP = 1.6;

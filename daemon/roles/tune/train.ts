@@ -107,7 +107,7 @@ async function takeSteps(tuning: Tuning, training: Training) {
     // A file that equals its source has nothing to learn.
     const misses = meanOf(before.divergences) === 0 ? MISSES_MAX : 0;
     let checks: Checks = resumed?.checks ?? { before, best: await check(), misses };
-    while (optimizer.state.step < steps && !isHopeless(checks)) {
+    while (optimizer.state.step < steps && !shouldStopEarly(checks)) {
       const batch = batchOf(text, optimizer.state.step);
       optimizer.update(await pipeline.gradient(optimizer.factors(), batch));
       const { step, usualNorm, numbers } = optimizer.state;
@@ -127,8 +127,8 @@ async function takeSteps(tuning: Tuning, training: Training) {
   }
 }
 
-/** A run that has gained goes on to its end: most of the gain comes as the rate decays. */
-function isHopeless({ best, misses }: Checks): boolean {
+/** A run that has beaten its input runs to the end, because checks are noisy until the rate has decayed. */
+function shouldStopEarly({ best, misses }: Checks): boolean {
   return best.step === 0 && misses >= MISSES_MAX;
 }
 
