@@ -236,6 +236,18 @@ test('tensors made without importance are named if their types would use it', ()
   expect(coverageNotices(importance({}), [], [{ types }])).toEqual([]);
 });
 
+test('an output matrix without an entry is named unless every output refines it', () => {
+  const output = (type: BlockTypeName, isRefined: boolean) => ({
+    types: new Map([['output.weight', type]]),
+    isRefined,
+  });
+  const notices = (...outputs: ReturnType<typeof output>[]): string =>
+    coverageNotices(importance({}), [], outputs).join();
+  expect(notices(output('Q6_K', true))).toBe('');
+  expect(notices(output('Q6_K', true), output('Q6_K', false))).toContain('output.weight');
+  expect(notices(output('IQ1_M', true))).toContain('output.weight');
+});
+
 describe('the keys of an output', () => {
   const values = (changes: Partial<Importance>, compat: 'none' | 'llama-quantize'): unknown[] =>
     importanceKeys(importance(changes), compat).map(({ key, value }) => [

@@ -8,13 +8,15 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
+import type { Method } from '../../../proto/requests/requests.ts';
 import { assert } from '../../util/assert.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
 import type { TypeAssignment } from '../models/categories.ts';
-import { categoryOf } from '../models/categories.ts';
+import { categoryOf, outputTensor } from '../models/categories.ts';
 import type { ModelTensor } from '../models/family.ts';
 import { sourceType } from '../models/row-groups.ts';
 import { importanceFaults } from './faults.ts';
+import { isRefinable } from './gram.ts';
 
 /** The weights of one tensor. */
 export interface TensorImportance {
@@ -115,17 +117,27 @@ export function checkSizes(
   }
 }
 
+interface OutputTypes {
+  readonly types: ReadonlyMap<string, BlockTypeName>;
+  readonly isRefined?: boolean;
+  readonly method?: Method;
+}
+
 /** Notices about uses of the matrix that the user may not expect. */
 export function coverageNotices(
   { tensors: covered, misfits }: Importance,
   tensors: readonly ModelTensor[],
-  outputs: readonly { readonly types: ReadonlyMap<string, BlockTypeName> }[],
+  outputs: readonly OutputTypes[],
 ): string[] {
   // A tensor that keeps its type is copied.
   const stored = new Map(tensors.map((tensor) => [tensor.name, sourceType(tensor)]));
   const weighted = new Set<string>();
-  for (const [name, type] of outputs.flatMap(({ types }) => [...types])) {
-    if (usesImportance(type) && stored.get(name) !== type) weighted.add(name);
+  for (const { types, isRefined, method } of outputs) {
+    for (const [name, type] of types) {
+      // The output matrix has a Gram matrix even without an entry, and that calibrates it.
+      if (name === outputTensor && isRefined && isRefinable(type, method)) continue;
+      if (usesImportance(type) && stored.get(name) !== type) weighted.add(name);
+    }
   }
   // Embeddings are looked up, not multiplied: no imatrix has them.
   const missing = [...weighted].filter((name) => {
