@@ -7,6 +7,7 @@
  * One seed is told event by event; of many only those that fail.
  */
 
+import { spawnSync } from 'node:child_process';
 import { parseArgs } from 'node:util';
 import { printChances } from './chances.ts';
 import {
@@ -18,6 +19,10 @@ import {
   simulateStream,
   simulateStreamedMeasure,
 } from './simulate.ts';
+
+// Node never frees a combined AbortSignal that still has a listener. A simulated crash leaves such signals behind,
+// and they keep its whole run in memory.
+const SEEDS_PER_PROCESS = 500;
 
 const { values } = parseArgs({
   options: {
@@ -53,6 +58,8 @@ if (values.seed !== undefined) {
 
 const from = Number(values.from);
 const count = Number(values.count);
+if (count > SEEDS_PER_PROCESS) process.exit(runInBatches() ? 0 : 1);
+
 const startMs = performance.now();
 let failed = 0;
 let events = 0;
@@ -68,6 +75,17 @@ console.log(
   `${count} seeds, ${failed} failed, ${(count / seconds).toFixed(1)} seeds/s, ${Math.round(events / count)} events a seed`,
 );
 process.exit(failed === 0 ? 0 : 1);
+
+/** @returns whether all seeds passed */
+function runInBatches(): boolean {
+  let hasPassed = true;
+  for (let done = 0; done < count; done += SEEDS_PER_PROCESS) {
+    const batch = [`--from=${from + done}`, `--count=${Math.min(SEEDS_PER_PROCESS, count - done)}`];
+    const args = [...process.argv.slice(1), ...batch];
+    if (spawnSync(process.execPath, args, { stdio: 'inherit' }).status !== 0) hasPassed = false;
+  }
+  return hasPassed;
+}
 
 function summary({ seed, violation, scenario, tasks, events, virtualMs }: Outcome): string {
   const { kind, workers } = scenario;
