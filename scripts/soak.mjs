@@ -95,7 +95,7 @@ const parts = [
     'cluster-tests/cluster/random-kills.test.ts',
   ],
   [
-    'plans of 29 published models, and the best file of two layers of real width',
+    'plans of published models, and the best file of two layers of real width',
     'node_modules/vitest/vitest.mjs',
     'run',
     'cluster-tests/published/real-shapes.test.ts',
