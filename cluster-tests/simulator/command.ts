@@ -64,13 +64,15 @@ export async function runCommand(life: Life, command: Command): Promise<void> {
 }
 
 async function runStages(life: Life, command: Command, ports: CoordinatorPorts, homes: Homes) {
-  const { scenario, plant, account, measuring, streaming, damaged, drain, offloading } = command;
+  const { scenario, plant, account, leases, measuring, streaming, damaged, drain, offloading } =
+    command;
   const { process, build } = life;
   const { world } = process;
   // It may begin again, and measure after it has quantized.
-  command.leases.clear();
+  leases.clear();
   const windows = streaming?.open(life, drain) ?? singleWindow;
-  const found = await measuring?.measure(life, { ...ports, offloading }, { homes, windows, drain });
+  const stage = { homes, windows, drain, leases };
+  const found = await measuring?.measure(life, { ...ports, offloading }, stage);
   const model = found?.model ?? command.model;
   if (model.outputs.length > 0) {
     const isOlder = build.salt !== 0;

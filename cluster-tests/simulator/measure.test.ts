@@ -28,6 +28,8 @@ testSeeds(WHAT, { from: 5, to: 40, tags: 'long' }, simulateMeasure, AGAIN);
 testSeeds(WHAT, { from: 1000218, to: 1000218, tags: 'long' }, simulateMeasure, AGAIN);
 // The run fails while the coordinator relays a download.
 testSeeds(WHAT, { from: 1000268, to: 1000268 }, simulateMeasure, AGAIN);
+// A worker returns while the finalists are made, and gets tasks although it keeps no blocks.
+testSeeds(WHAT, { from: 1000839, to: 1000839, tags: 'long' }, simulateMeasure, AGAIN);
 // The only chunk of the last group turns out bad after a worker has kept its Gram matrices.
 testSeeds(WHAT, { from: 1001928, to: 1001928, tags: 'long' }, simulateMeasure, AGAIN);
 

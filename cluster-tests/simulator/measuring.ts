@@ -24,6 +24,7 @@ import { KeptMeasurements } from './fakes/durable-files.ts';
 import { fakeForward } from './fakes/forward.ts';
 import { FakeHub } from './fakes/hub.ts';
 import { fakeSource } from './fakes/source.ts';
+import type { LeaseAccount } from './lease-account.ts';
 import {
   CHUNK_TOKENS,
   calibrationIds,
@@ -57,6 +58,14 @@ const fullCache: MeasurePorts['finished'] = {
     if (length > 0) throw new RangeError('the cache is too small');
   },
 };
+
+/** What the stages of one attempt at the command share. */
+interface Attempt {
+  readonly homes: Homes;
+  readonly windows: Windows;
+  readonly drain: AbortSignal;
+  readonly leases: LeaseAccount;
+}
 
 export class Measuring {
   readonly #world: World;
@@ -163,7 +172,7 @@ export class Measuring {
   async measure(
     life: Life,
     own: CoordinatorPorts & GuestPorts,
-    { homes, windows, drain }: { homes: Homes; windows: Windows; drain: AbortSignal },
+    { homes, windows, drain, leases }: Attempt,
   ) {
     const { process, build } = life;
     const { checkpoint, model, fileDigests, files } = this.#model;
@@ -204,9 +213,10 @@ export class Measuring {
     const calibration = await openCalibrator(opened, windows);
     const { calibrator } = calibration;
     const parts = { world: this.#model, source, ports, context, repeats, allocate };
+    const runSearch = () => leases.duringSearch(() => search(parts));
     homes.overlapsPasses = isBest && searches;
     const measuring = calibrate(calibration, []);
-    const searching = homes.overlapsPasses ? search(parts) : undefined;
+    const searching = homes.overlapsPasses ? runSearch() : undefined;
     await Promise.allSettled([measuring, searching]);
     const measured = await measuring;
     this.#world.tell(() => `${process.name} has measured all`);
@@ -214,7 +224,7 @@ export class Measuring {
     assert(measured.measuredAt === undefined, 'nothing was finished before');
     if (searches) {
       await measured.cache();
-      this.figures = await (searching ?? search(parts));
+      this.figures = await (searching ?? runSearch());
     }
     const digests = measured.moments?.entries.flatMap((entry) => entry.digests) ?? [];
     // Each must be found, or be measured again.
