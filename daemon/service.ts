@@ -37,6 +37,7 @@ import { openRebuildFolder } from './adapters/disk/rebuild-folder.ts';
 import { openReleaseFolder } from './adapters/disk/release-folder.ts';
 import { readHistory } from './adapters/disk/run-records.ts';
 import { openSource, openSourceFile } from './adapters/disk/source-directory.ts';
+import { withWeights } from './adapters/disk/weights-file.ts';
 import { openPublishTarget } from './adapters/hub/hub-publish.ts';
 import type { Pace } from './adapters/hub/open-hub.ts';
 import { isHubSource, openHub, transportOf } from './adapters/hub/open-hub.ts';
@@ -147,6 +148,7 @@ export class Service implements LocalService {
       textDirectory: settings.textDirectory,
       freeSpaceOf: outputFreeSpace,
       dataDirectory: settings.dataDirectory,
+      withWeights: (bytes, use) => withWeights(settings.dataDirectory, bytes, use),
       machine: settings.name,
       spentSeconds: () => {
         const { user, system } = process.cpuUsage();

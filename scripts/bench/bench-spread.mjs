@@ -44,10 +44,10 @@ const model = {
     ? { layers: 'SF', hidden: 256, heads: 4, dense: 256 }
     : { layers: 'SSSSF', hidden: 512, heads: 8, dense: 1536 }),
 };
-// With these tokens, a byte of output takes as much computing as one of a real 8B does by default.
+// With the default tokens, a byte of output takes as much computing as one of a real 8B.
 const options = smoke
   ? ['--type', 'Q4_K_M', '--chunks', '2', '--ctx', '16', '--score-chunks', '1']
-  : ['--chunks', '96', '--score-chunks', '28'];
+  : [];
 
 /** @param {number[]} numbers */
 const sum = (numbers) => numbers.reduce((total, one) => total + one, 0);

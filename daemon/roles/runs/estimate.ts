@@ -34,7 +34,7 @@ import { guestGainText } from '../../core/spread/guest-gain.ts';
 import type { PlacedWeight } from '../../ports/index.ts';
 import { inTurns } from '../../util/in-turns.ts';
 import { reportCalibration } from '../inputs/open-calibration.ts';
-import { benchmarkMatmul } from '../shared/benchmark-matmul.ts';
+import { benchmarkMatmul, multipliedWeights, syntheticWeight } from '../shared/benchmark-matmul.ts';
 import {
   type BusyClock,
   benchmarkHashing,
@@ -292,19 +292,29 @@ async function timePass(
     };
   };
   const speed = await ports.multiplicationsPerSecond();
+  const timedSpeed =
+    (await matmulSpeed(forward, locate, ports)) ?? (await syntheticSpeed(forward, ports));
   const inMemory = residentPart(model, disk.pagesSums);
   return {
     layers,
     mayCut: (boundary) => model.boundaries[boundary] !== undefined,
     stageRam: (from, to, threads) => stageMemory(inMemory, { from, to, chunks, threads }),
-    // Where the weights are not here yet, synthetic ones give nearly the same result.
-    multiplicationsPerSecond: (await matmulSpeed(forward, locate, ports)) ?? LAYER_SHARE * speed,
+    multiplicationsPerSecond: timedSpeed ?? LAYER_SHARE * speed,
     speed,
     gramBytes: gramBytes(model.statistics.flat()),
     replicas,
     positions: model.positions,
     chunks,
   };
+}
+
+/** For weights that are not here yet. The announced speed would not do: a pass in integers is much faster. */
+async function syntheticSpeed(forward: Forward, ports: RunPorts): Promise<number | undefined> {
+  const timing = ports.withWeights(multipliedWeights(), (path) =>
+    matmulSpeed(forward, (weight) => syntheticWeight(weight, path), ports),
+  );
+  // If the disk is full, the plan says so.
+  return await timing.catch(() => undefined);
 }
 
 async function matmulSpeed(

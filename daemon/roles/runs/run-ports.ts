@@ -105,6 +105,11 @@ export interface RunPorts
   >;
   /** The directory for downloaded sources and stored sums. */
   readonly dataDirectory: string;
+  /** Gives `use` the path of a temporary file with these weights, since kernels read weights from files. */
+  readonly withWeights: <Result>(
+    bytes: Uint8Array,
+    use: (path: string) => Promise<Result>,
+  ) => Promise<Result>;
 }
 
 /** An output that a later run makes from another source, and that this run's plan and checks count. */

@@ -58,9 +58,19 @@ const SYNTHETIC_TOKENS = 256;
 const SYNTHETIC_RUNS = 20;
 const SYNTHETIC_RUNS_MS = 100;
 
-/** The content of the file for `benchmarkMultiplying`. */
+/** The content of the file for `benchmarkMultiplying` and `syntheticWeight`. */
 export function multipliedWeights(): Uint8Array {
   return syntheticSource(SYNTHETIC_ROWS * SYNTHETIC_COLUMNS);
+}
+
+/** A BF16 matrix of the weight's shape, which repeats the file at `path`. */
+export function syntheticWeight({ tensor, shape }: Weight, path: string): PlacedWeight {
+  const [columns = 1, rows = 1] = shape;
+  const fileRows = Math.max(1, Math.floor((SYNTHETIC_ROWS * SYNTHETIC_COLUMNS) / columns));
+  const pieces = Array.from({ length: Math.ceil(rows / fileRows) }, (_, index) => {
+    return { path, offset: 0, rows: Math.min(fileRows, rows - index * fileRows) };
+  });
+  return { weight: { tensor, type: 'BF16', isKeptF32: false, shape: [columns, rows] }, pieces };
 }
 
 /** Without a precision, the speed that machines announce: see Hello.multiplicationsPerSecond. */
