@@ -199,7 +199,7 @@ function writePage(name, result) {
     '# The last soak',
     '',
     `Made by \`npm run soak\`, with Node ${process.versions.node}; the table of the first part is`,
-    '[quantizers-result.md](quantizers-result.md).',
+    '[quantizers-result.md](quantizers-result.md). Some times include other work on the same machine.',
     '',
     '| | part | result | time | commit | machine |',
     '|---|---|---|---|---|---|',

@@ -95,7 +95,7 @@ test.each([
   ['four machines', [1, 1, 1, 1], LAN_BYTES_PER_SECOND, 37.5],
   ['eight machines', [1, 1, 1, 1, 1, 1, 1, 1], LAN_BYTES_PER_SECOND, 33],
   ['four, of which one is slow', [1, 1, 1, 1 / 3], LAN_BYTES_PER_SECOND, 41.5],
-  ['four over Wi-Fi', [1, 1, 1, 1], WIFI_BYTES_PER_SECOND, 80],
+  ['four over Wi-Fi', [1, 1, 1, 1], WIFI_BYTES_PER_SECOND, 74.5],
 ])(
   '%s: %j at %d bytes a second take at most %d minutes',
   async (_, speeds, bytesPerSecond, most) => {
