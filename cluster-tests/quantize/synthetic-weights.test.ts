@@ -26,7 +26,7 @@ test.each(['I8', 'I16'] as const)('synthetic weights are timed in %s', async (pr
     return scratch.remove();
   });
   const prepareLayer = vi.spyOn(kernels, 'prepareLayer');
-  // The rows are no multiple of those in the file.
+  // The row count is not a multiple of the file's, so the last piece is short.
   const weight: Weight = { tensor: 'up', type: 'F32', isKeptF32: false, shape: [2560, 500] };
   const layer = { weights: [weight], operations: [{ kind: 'product', weight: 'up' }], precision };
   const forward = { layers: [layer] } as unknown as Forward;
