@@ -173,15 +173,30 @@ async function releaseBest() {
   await mustQuantd('studio', ['release', MIX_SOURCE, ...outputs, '--ctx', '64', '--chunks', '4']);
 }
 
-/** The commands whose results the next version corrects: all finished, and the last also interrupted. */
+/** The commands whose results the next version corrects: all finished, and a mix also interrupted. */
 async function leaveCorrected() {
-  const { CORRECTED_COMMANDS, writeCorrectedSources } = await load('released/corrected.ts');
+  const { CORRECTED_COMMANDS, interruptedCommand, writeCorrectedSources } =
+    await load('released/corrected.ts');
   writeCorrectedSources(join(root, 'fixtures'), '/srv');
-  const commands = CORRECTED_COMMANDS[version];
-  for (const { args } of commands) await mustQuantd('porch', [...args, '--out', 'finished']);
+  const interrupted = interruptedCommand(version);
+  const commands = (CORRECTED_COMMANDS[version] ?? []).map(({ args }) => args);
+  for (const args of [...commands, interrupted])
+    await mustQuantd('porch', [...args, '--out', 'finished']);
   process.env.QUANTD_ISA = 'scalar';
-  await killPast('cellar', 'measure', 0, [...commands.at(-1).args, '--out', 'begun']);
+  await killPast('cellar', 'measure', 0, [...interrupted, '--out', 'begun']);
   delete process.env.QUANTD_ISA;
+}
+
+/** A tuned file, and the same tuning killed after a few steps. */
+async function leaveTunings() {
+  const { TUNING } = await load('released/streams.ts');
+  await mustQuantd('studio', ['quantize', MIX_SOURCE, '--type', 'Q2_K', '--out', TUNING[0]]);
+  const tune = ['tune', MIX_SOURCE, ...TUNING, '--out'];
+  await mustQuantd('studio', [...tune, 'tuned/finished.gguf']);
+  const { last } = await quantd('loft', [...tune, 'tuned/resumed.gguf'], (event) => {
+    if (event.type === 'held-out' && event.step >= 3) end('loft', 'SIGKILL');
+  });
+  if (last.type === 'done') throw new Error('tune was over before it was killed');
 }
 
 /** Kills a measurement, a run of `--best`, and an output whose measurement is complete. */
@@ -222,6 +237,7 @@ async function record() {
   await leaveReleases();
   await releaseMix();
   await releaseBest();
+  await leaveTunings();
   await leaveCorrected();
   await leaveUnfinished();
 
@@ -239,6 +255,8 @@ async function record() {
     'finished',
     'begun',
     'shed',
+    'loft',
+    'tuned',
     'unfinished',
   ];
   const kept = [...folders, 'token', 'text.txt', ...Object.keys(recipes)];

@@ -15,7 +15,7 @@ function quantize(correction: Correction, args: string): CorrectedCommand {
   return { correction, args: ['quantize', ...args.split(' ')] };
 }
 
-/** By the last version without the correction. The last command of each is also recorded as interrupted. */
+/** By the last version without the correction. */
 export const CORRECTED_COMMANDS: Readonly<Record<string, readonly CorrectedCommand[]>> = {
   '0.4.0': [
     quantize('phi3-name', 'Phi-3.5-mini-instruct --type Q2_K'),
@@ -27,6 +27,14 @@ export const CORRECTED_COMMANDS: Readonly<Record<string, readonly CorrectedComma
     quantize('training-data', 'llama --size Q2_K --calibration context.jsonl --ctx 64 --chunks 8'),
   ],
 };
+
+/** The mix that is also recorded as killed while it calibrates: a corrected one, if that version has any. */
+export function interruptedCommand(version: string): readonly string[] {
+  const mix = CORRECTED_COMMANDS[version]?.find(
+    ({ args }) => args.includes('--size') || args.includes('--fits'),
+  );
+  return mix?.args ?? `quantize llama --size Q2_K ${CALIBRATION}`.split(' ');
+}
 
 /** Writes the checkpoints and texts that the commands name into `directory`. */
 export function writeCorrectedSources(fixtures: string, directory: string): void {

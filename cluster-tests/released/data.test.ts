@@ -39,8 +39,8 @@ import {
 import { digestsOf } from '../support/cluster-run.ts';
 import { makeNetwork, type TestNetwork, whyNoNamespaces } from '../support/network/namespaces.ts';
 import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
-import { CORRECTED_COMMANDS, writeCorrectedSources } from './corrected.ts';
-import { INTERRUPTED_BEST } from './streams.ts';
+import { CORRECTED_COMMANDS, interruptedCommand, writeCorrectedSources } from './corrected.ts';
+import { INTERRUPTED_BEST, TUNING } from './streams.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const SOURCE = join(root, 'fixtures', 'tiny-gemma4-e');
@@ -254,7 +254,7 @@ describe.each(versions)('data of %s', (version) => {
           ? (['finished', 'latent-imatrix.gguf', '.quantd/latent-imatrix.gguf.runs'] as const)
           : (['begun', '.quantd/outputs.json'] as const);
       for (const file of files) cpSync(at(folder, file), at('solo', file));
-      await run('new-solo', ...(corrected.at(-1)?.args ?? []), '--out', 'solo', '--solo');
+      await run('new-solo', ...interruptedCommand(version), '--out', 'solo', '--solo');
       const resumed = [...digestsOf(at('solo'))];
       expect(resumed.some(([file]) => file.endsWith('_MIX.gguf'))).toBe(true);
       expect([...digestsOf(at('finished'))]).toEqual(expect.arrayContaining(resumed));
@@ -280,9 +280,30 @@ describe.each(versions)('data of %s', (version) => {
     test('a --best run that was killed between two layers resumes with the same bytes', async () => {
       const args = ['quantize', join(root, 'fixtures/published/qwen3'), ...INTERRUPTED_BEST];
       const [resumed] = (await run('shed', ...args, '--out', 'unfinished/best'))('done');
-      const [fresh] = (await run('new-shed', ...args, '--method', '3', '--out', 'best'))('done');
+      const method = version === '0.5.0' ? '3' : '4';
+      const [fresh] = (await run('new-shed', ...args, '--method', method, '--out', 'best'))('done');
       expect(digestsOf(at('unfinished', 'best'))).toEqual(digestsOf(at('best')));
       expect(resumed?.unitsMade).toBeLessThan(fresh?.unitsMade ?? 0);
+    });
+  }
+
+  // `tune` came with 0.6.0.
+  if (versions.indexOf(version) >= versions.indexOf('0.6.0')) {
+    const tune = ['tune', join(root, 'fixtures/published/qwen3'), ...TUNING, '--out'];
+
+    test('repeating a finished tuning trains nothing, and keeps its file', async () => {
+      const before = digestsOf(at('tuned'));
+      expect(before.has('finished.gguf')).toBe(true);
+      const events = await run('studio', ...tune, 'tuned/finished.gguf');
+      expect(events('held-out')).toEqual([]);
+      expect(digestsOf(at('tuned'))).toEqual(before);
+    });
+
+    test('a killed tuning resumes with the same bytes', async () => {
+      const events = await run('loft', ...tune, 'tuned/resumed.gguf');
+      expect(JSON.stringify(events('notice'))).toMatch(/resuming after step \d/);
+      const digests = digestsOf(at('tuned'));
+      expect(digests.get('resumed.gguf')).toBe(digests.get('finished.gguf'));
     });
   }
 

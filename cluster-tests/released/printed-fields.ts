@@ -18,6 +18,7 @@ const COMMANDS = [
   'release MODEL --name M --type Q4_0 --calibration default --chunks 2 --ctx 64 --score-chunks 1 --out .',
   'verify M-GGUF',
   'inspect M-GGUF/M-Q4_0.gguf',
+  'tune MODEL M-GGUF/M-Q4_0.gguf --steps 8 --ctx 64 --score-chunks 2 --out tuned.gguf',
   'plan MODEL --type Q4_K_M',
   'choose MODEL --fits 1GB',
 ];

@@ -22,6 +22,7 @@ import { RECORDED_IN, STREAMED_MODEL, STREAMS, streamedRepository } from './stre
 const VERSIONS = [
   { version: '0.4.0', method: '2' },
   { version: '0.5.0', method: '3' },
+  { version: '0.6.0', method: '4' },
 ];
 const cases = VERSIONS.flatMap((release) => STREAMS.map((stream) => ({ ...release, ...stream })));
 const repository = streamedRepository(join(root, 'fixtures'));

@@ -13,6 +13,9 @@ const TEXT = ['--calibration', 'default', '--chunks', '4', '--ctx', '16'];
 /** The options of a run in windows that scripts/record-data.mjs kills. Its source is on the disk. */
 export const INTERRUPTED_BEST = '--type Q2_K --best --no-score --chunks 16 --ctx 128'.split(' ');
 
+/** The tuning that scripts/record-data.mjs both finishes and kills: the arguments after its source. */
+export const TUNING = 'tuned/input.gguf --steps 12 --ctx 64 --score-chunks 2'.split(' ');
+
 /** Each has a data directory of its name, and its outputs in NAME-out. It is killed in that download. */
 export const STREAMS = [
   { name: 'plain', download: 1, options: ['--type', 'Q2_K'] },
