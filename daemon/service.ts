@@ -59,6 +59,7 @@ import { inspectFile, inspectRemote } from './roles/inputs/inspect.ts';
 import { openModelSource } from './roles/lora/open-adapter.ts';
 import type { MeasureTools } from './roles/measure/prepare-measure.ts';
 import { RunQueue } from './roles/queue/run-queue.ts';
+import { applyRecordedVersion } from './roles/recorded-version.ts';
 import { choose } from './roles/runs/choose.ts';
 import { clean } from './roles/runs/clean.ts';
 import { Costs } from './roles/runs/costs.ts';
@@ -256,12 +257,13 @@ export class Service implements LocalService {
 
   async #carryOut(
     run: number,
-    request: RunRequest,
+    submitted: RunRequest,
     report: Report,
     drain: AbortSignal,
     isSpread: boolean,
   ): Promise<void> {
-    const costs = new Costs(this.#ports, () => this.#kernels.spent());
+    const { request, ports: commandPorts } = await applyRecordedVersion(submitted, this.#ports);
+    const costs = new Costs(commandPorts, () => this.#kernels.spent());
     const watch = this.watches.begin(run, request, () => costs.now(), report);
     const masked = (text: string): string => withoutTextNames(text, [request]);
     const note = (event: RunEvent): void => {
@@ -277,7 +279,7 @@ export class Service implements LocalService {
     }
     try {
       await this.#peers?.probed();
-      const ports = { ...this.#ports, ...costs.ports, watch };
+      const ports = { ...commandPorts, ...costs.ports, watch };
       const runOrdinary = (): Promise<void> => this.#start(request, ports, note, drain);
       const spreads = isSpread && (request.kind === 'release' || request.kind === 'quantize');
       if (spreads && isTrial(request)) {

@@ -7,11 +7,11 @@
  */
 
 /** The versions whose results differ from the next one's. 0.3.0 also stands for those before it. */
-export const COMPAT_VERSIONS = ['0.3.0', '0.4.0', '0.5.0'] as const;
+export const COMPAT_VERSIONS = ['0.3.0', '0.4.0', '0.5.0', '0.6.0'] as const;
 export type CompatVersion = (typeof COMPAT_VERSIONS)[number];
 
 /** The first version with today's results. With the next correction it joins the list above. */
-export const LAST_CORRECTED_VERSION = '0.6.0';
+export const LAST_CORRECTED_VERSION = '0.7.0';
 
 interface CorrectionEntry {
   /** The last version without the correction. */
@@ -120,7 +120,13 @@ export function correctionsOf(version: CompatVersion | undefined): Corrections {
 
 /** The inverse of `correctionsOf`. */
 export function compatVersionOf(corrections: Corrections): CompatVersion | undefined {
+  if (corrections.size === ALL_CORRECTIONS.size) return undefined;
   return COMPAT_VERSIONS.find((version) => correctionsOf(version).size === corrections.size);
+}
+
+/** Parses a version that a run has recorded. @returns undefined if it has today's results */
+export function parseCompatVersion(recorded: string): CompatVersion | undefined {
+  return COMPAT_VERSIONS.find((version) => version === recorded);
 }
 
 export function uncorrectedNotice(name: Correction): string {

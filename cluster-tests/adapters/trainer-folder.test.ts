@@ -1,6 +1,6 @@
 /** Goal: whatever a trainer has saved is applied, or named with the way to apply it. Method: edited fixtures. */
 
-import { cpSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs';
+import { cpSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, test } from 'vitest';
 import { uncorrectedNotice } from '../../proto/corrections.ts';
@@ -234,6 +234,10 @@ test('a finished command of 0.5.0 keeps its file, though its adapter is now read
     for (const name of ['longer', 'zero'] as const) {
       await run(name, { compatVersion: '0.5.0' });
       const before = readFileSync(join(out, `${name}-Q8_0.gguf`));
+      expect(await run(name)).toContain(sources[name][1]);
+      // 0.5.0 did not record its commands.
+      const records = join(out, '.quantd', 'outputs.json');
+      writeFileSync(records, readFileSync(records, 'utf8').replace(/,"command":"\w+"/g, ''));
       const repeated = await run(name);
       expect(repeated).toContain(sources[name][1]);
       expect(repeated).toContain('"type":"done"');

@@ -1,8 +1,11 @@
 /**
- * Repeats a command of 0.5.0 whose source is now read differently, or refused.
+ * Repeats a command of 0.6.0 or earlier whose source is now read differently, or refused.
  *
- * A run learns which version began its outputs only after it has read its source. So it first reads the source as
- * of today, and starts again if that ends in a `NewRefusal` and the outputs are an earlier version's.
+ * Those versions did not record their commands, so a run can recognize their outputs only after it has read its
+ * source. It first reads the source as of today, and starts again if that ends in a `NewRefusal` and the outputs are
+ * an earlier version's.
+ *
+ * Frozen: later versions are looked up by recorded-version.ts.
  */
 
 import { ALL_CORRECTIONS, type CompatVersion, compatVersionOf } from '../../proto/corrections.ts';
@@ -17,24 +20,38 @@ import { readHeaders, withSession } from './runs/session.ts';
 
 type VersionPorts = RunPorts & ExistingPorts;
 
+// Each of these accepted sources that the next version refuses.
+const EARLIER_READERS = ['0.6.0', '0.5.0'] as const;
+
+/** Ports that open adapters as the given version did. */
+export function readAsVersion<Ports extends RunPorts>(
+  compatVersion: CompatVersion | undefined,
+  ports: Ports,
+): Ports {
+  const openSource: RunPorts['openSource'] = (source, options) =>
+    ports.openSource(source, { compatVersion, ...options });
+  return { ...ports, openSource };
+}
+
 export async function keepEarlierReading<Ports extends VersionPorts>(
   request: RunRequest,
   ports: Ports,
   drain: AbortSignal,
   run: (request: RunRequest, ports: Ports) => Promise<void>,
 ): Promise<void> {
-  const findVersion = () =>
-    findEarlierVersion(request, ports, drain).catch((error: unknown) => {
-      if (error instanceof FaultError && !drain.aborted) return undefined;
-      throw error;
-    });
-  const readAs = (compatVersion: CompatVersion | undefined): Ports => ({
-    ...ports,
-    openSource: (source, options) => ports.openSource(source, { compatVersion, ...options }),
-  });
+  const findVersion = async (): Promise<CompatVersion | undefined> => {
+    for (const reader of EARLIER_READERS) {
+      try {
+        return await findEarlierVersion(request, reader, ports, drain);
+      } catch (error) {
+        if (!(error instanceof FaultError) || drain.aborted) throw error;
+      }
+    }
+    return undefined;
+  };
   // A lockfile names its version, so nothing has to be tried.
   if (request.kind === 'reproduce' || (request.kind === 'verify' && request.source !== undefined)) {
-    return await run(request, readAs(await findVersion()));
+    return await run(request, readAsVersion(await findVersion(), ports));
   }
   try {
     await run(request, ports);
@@ -42,12 +59,13 @@ export async function keepEarlierReading<Ports extends VersionPorts>(
     const compatVersion = error instanceof NewRefusal ? await findVersion() : undefined;
     if (compatVersion === undefined) throw error;
     const earlier = { ...request, compatVersion };
-    await run(earlier, readAs(compatVersion));
+    await run(earlier, readAsVersion(compatVersion, ports));
   }
 }
 
 async function findEarlierVersion(
   request: RunRequest,
+  reader: CompatVersion,
   ports: VersionPorts,
   drain: AbortSignal,
 ): Promise<CompatVersion | undefined> {
@@ -63,7 +81,7 @@ async function findEarlierVersion(
   // The names of the outputs depend on the model.
   const command = { ...request, kind: 'quantize', dryRun: true } as const;
   const silent = { ports, report: () => undefined, drain };
-  return await withSession({ ...command, compatVersion: '0.5.0' }, silent, async (session) => {
+  return await withSession({ ...command, compatVersion: reader }, silent, async (session) => {
     const headers = await readHeaders(session);
     const own = findDestination(command, headers, session.source, ports);
     const destination =

@@ -17,8 +17,8 @@ import type { RunRequest } from '../requests/requests.ts';
 export const RUNS_FOLDER = 'runs';
 export const LAST_RUN_FILE = 'last';
 
-/** Versions 2 to 4 added optional fields, so an earlier record reads as it is. */
-export const RECORD_VERSION = 4;
+/** Versions 2 to 5 added optional fields, so an earlier record reads as it is. */
+export const RECORD_VERSION = 5;
 
 /** Dry runs are numbered apart, so that the user's runs have consecutive numbers. */
 export const DRY_RUNS_FROM = 1_000_000_000;
@@ -30,13 +30,15 @@ export const DRY_RUNS_FROM = 1_000_000_000;
 export type RunState = 'waits' | 'runs' | 'paused' | 'stopped' | 'done' | 'failed';
 
 export interface RunRecord {
-  readonly v: 1 | 2 | 3 | typeof RECORD_VERSION;
+  readonly v: 1 | 2 | 3 | 4 | typeof RECORD_VERSION;
   /** Never used again in the same data directory. */
   readonly run: number;
   readonly state: RunState;
   readonly request: RunRequest;
   /** Set if an earlier version began the run, which then keeps that version's results. */
   readonly compatVersion?: CompatVersion | undefined;
+  /** The `LAST_CORRECTED_VERSION` of the daemon that first started the run. Absent before format 5. */
+  readonly beganWith?: string;
   /** Whether it runs in parallel with others, without waiting. */
   readonly isBeside: boolean;
   /** Whether an idle machine may take the whole run, and the machines that have it. */
@@ -93,7 +95,7 @@ export function parseRecord(text: string): RunRecord | undefined {
     const record = JSON.parse(text) as Partial<RunRecord> | null;
     const isWhole =
       record?.v !== undefined &&
-      [1, 2, 3, RECORD_VERSION].includes(record.v) &&
+      [1, 2, 3, 4, RECORD_VERSION].includes(record.v) &&
       typeof record.run === 'number' &&
       typeof record.state === 'string' &&
       typeof record.request?.kind === 'string';

@@ -4,6 +4,7 @@
  *   PureLock + where its inputs are on this machine ──▶ requestFromLock ──▶ ReleaseRequest
  */
 
+import { parseCompatVersion } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { LOCK_FILE, type LockedText, type PureLock } from '../../../proto/formats/lockfile.ts';
 import type { ReleaseRequest } from '../../../proto/requests/requests.ts';
@@ -26,9 +27,9 @@ export interface RebuildPaths {
 export function lockedOptions({ wishes: options, quantd }: PureLock): PureLock['wishes'] {
   if (/^0\.[123]\./.test(quantd)) return { ...options, compatVersion: '0.3.0' };
   if (quantd.startsWith('0.4.')) return { ...options, compatVersion: '0.4.0' };
-  // 0.5.0 names the version itself if it has continued an earlier one's release.
-  const { compatVersion = '0.5.0' } = options;
-  return quantd.startsWith('0.5.') ? { ...options, compatVersion } : options;
+  // Later versions name the version themselves if they have continued an earlier one's release.
+  const { compatVersion = parseCompatVersion(quantd.replace(/\.\d+$/, '.0')) } = options;
+  return compatVersion === undefined ? options : { ...options, compatVersion };
 }
 
 export function requestFromLock(lock: PureLock, paths: RebuildPaths): ReleaseRequest {

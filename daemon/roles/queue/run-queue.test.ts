@@ -4,6 +4,7 @@
  */
 
 import { expect, test } from 'vitest';
+import { LAST_CORRECTED_VERSION } from '../../../proto/corrections.ts';
 import type { Report, RunEvent } from '../../../proto/events/events.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import type { RunRecord } from '../../../proto/formats/run-record.ts';
@@ -140,7 +141,8 @@ test.each([
   [1, '0.3.0'],
   [2, '0.4.0'],
   [3, '0.5.0'],
-  [4, undefined],
+  [4, '0.6.0'],
+  [5, undefined],
 ] as const)(
   'a run with a record of format %i, and its plan, keep the results of %s',
   async (v, version) => {
@@ -157,6 +159,20 @@ test.each([
     expect(versions).toEqual([version, version, undefined]);
   },
 );
+
+test('records the version that starts a run, and trusts it over the format', async () => {
+  const times = { asked: '2026-01-01', began: '2026-01-01', secondsBefore: 0 };
+  const record = { run: 1, request: request('/a'), isBeside: false, crashes: 0, ...times };
+  const life = new Life(new Map([[1, { ...record, v: 5, beganWith: '0.6.0', state: 'stopped' }]]));
+  await life.queue.submit(request('/a'), {});
+  await life.queue.submit(request('/b'), { isBeside: true });
+  await settled();
+  expect(life.started[0]).toMatchObject({ compatVersion: '0.6.0' });
+  expect(life.queue.records.map(({ beganWith }) => beganWith)).toEqual([
+    '0.6.0',
+    LAST_CORRECTED_VERSION,
+  ]);
+});
 
 test('a run that was begun before conversations were recognized continues without', async () => {
   const life = new Life(new Map());

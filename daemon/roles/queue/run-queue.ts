@@ -6,7 +6,11 @@
  * Each record is durable before it is reported. Read next: proto/formats/run-record.ts.
  */
 
-import type { CompatVersion } from '../../../proto/corrections.ts';
+import {
+  type CompatVersion,
+  LAST_CORRECTED_VERSION,
+  parseCompatVersion,
+} from '../../../proto/corrections.ts';
 import type { EventOf, RunEvent } from '../../../proto/events/events.ts';
 import { exitCodes, FaultError, type FaultMessage, reasonOf } from '../../../proto/fault.ts';
 import {
@@ -298,9 +302,10 @@ export class RunQueue implements LocalRuns {
 
   #noteBegin(held: Held, machines?: readonly string[]): Promise<void> {
     const began = this.#ports.date().toISOString();
+    const { beganWith = held.record.compatVersion ?? LAST_CORRECTED_VERSION } = held.record;
     this.#change(held, {
       machines,
-      ...(held.record.state === 'waits' && { state: 'runs', began }),
+      ...(held.record.state === 'waits' && { state: 'runs', began, beganWith }),
     });
     return this.#write(held);
   }
@@ -363,16 +368,18 @@ function stopping({ progress }: RunRecord): RunProgress {
   return { stage: 'stopping', bytesDone, bytesTotal };
 }
 
-/** The last version of quantd that wrote each earlier format of the record. */
+/** The last version of quantd that wrote each format without `beganWith`. */
 const WRITERS: ReadonlyMap<number, CompatVersion> = new Map([
   [1, '0.3.0'],
   [2, '0.4.0'],
   [3, '0.5.0'],
+  [4, '0.6.0'],
 ]);
 
 /** The record of a run that continues, without the fault and the time of its last end. */
 function continued({ fault, ended, machines, ...record }: RunRecord): RunRecord {
-  const earlier = record.began === undefined ? undefined : WRITERS.get(record.v);
+  const writer = record.began === undefined ? undefined : WRITERS.get(record.v);
+  const earlier = record.beganWith === undefined ? writer : parseCompatVersion(record.beganWith);
   const { compatVersion = earlier } = record;
   return { ...record, v: RECORD_VERSION, state: 'waits', ...(compatVersion && { compatVersion }) };
 }

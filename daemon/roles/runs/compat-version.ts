@@ -1,14 +1,22 @@
 /**
- * Finds out whether a command repeats one that an earlier version began or finished.
+ * Infers from the files in a folder whether a command continues the work of an earlier version.
  *
  *   the files that each version would write + those that exist ──▶ findCompatVersion
  *
  * Such a run keeps that version's results (proto/corrections.ts), unless it has `--overwrite`.
+ *
+ * Frozen: add no rules for versions after 0.6.0, which record their commands (../recorded-version.ts).
  */
 
 import { SPREAD_STATE_FILE } from '../../../proto/assignment.ts';
-import { type CompatVersion, correctionsOf } from '../../../proto/corrections.ts';
+import {
+  COMPAT_VERSIONS,
+  type CompatVersion,
+  correctionsOf,
+  parseCompatVersion,
+} from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import type { OutputRecord } from '../../../proto/formats/output-records.ts';
 import { matrixName } from '../../core/importance/text-names.ts';
 import { finalistFiles } from '../../core/mix/probes.ts';
 import {
@@ -25,14 +33,15 @@ import {
   type ExistingFile,
   findExisting,
   hasOtherSize,
+  listJournals,
   readRecords,
-  recordedVersion,
 } from './output-records.ts';
 import type { RunPorts } from './run-ports.ts';
 import { type Selection, selectCommand } from './select-outputs.ts';
 import type { Session } from './session.ts';
 
-const NEWEST_FIRST = [undefined, '0.5.0', '0.4.0', '0.3.0'] as const;
+// These versions wrote no record of their files. The newest comes first.
+const UNRECORDED_VERSIONS: readonly (CompatVersion | undefined)[] = ['0.4.0', '0.3.0'];
 // A mix of a tiny model may end this far below its size, since each tensor is a large step.
 const MIX_SHARE_MIN = 0.95;
 
@@ -78,14 +87,14 @@ async function findCompatVersion(
   select: (source: DescribedSource) => Promise<Selection>,
 ): Promise<CompatVersion | undefined> {
   const { request, outDir, ports, locked } = command;
-  if (request.compatVersion !== undefined || request.overwrite) return request.compatVersion;
+  if (isSettled(command)) return request.compatVersion;
   const journals = await listJournals(outDir, ports);
   if (journals === undefined) return locked;
   const records = await readRecords(outDir, ports);
   // These versions have claimed an output, and were stopped before they opened it.
   const claimants: (CompatVersion | undefined)[] = [];
   let hasMix = false;
-  for (const version of NEWEST_FIRST) {
+  for (const version of listCandidates([...records.values()])) {
     const wanted = await listFiles(
       select({ ...source, corrections: correctionsOf(version) }),
       ports,
@@ -127,12 +136,29 @@ async function inferUnrecorded(
 
 /** The same for a command that writes a single file whose name the user has chosen. */
 export async function compatVersionOfFile(
-  { request, outDir, ports }: Command,
+  command: Command,
   file: string,
 ): Promise<CompatVersion | undefined> {
-  if (request.compatVersion !== undefined || request.overwrite) return request.compatVersion;
+  const { request, outDir, ports } = command;
+  if (isSettled(command)) return request.compatVersion;
   const found = (await findExisting(outDir, [{ file }], ports)).get(file);
-  return found && NEWEST_FIRST.find((version) => isMadeBy(version, { file }, found));
+  if (found === undefined) return undefined;
+  return found.record ? parseCompatVersion(found.record.version) : UNRECORDED_VERSIONS[0];
+}
+
+function isSettled({ request, ports }: Command): boolean {
+  return (
+    request.compatVersion !== undefined || request.overwrite || ports.command?.isRecorded === true
+  );
+}
+
+/** Today's version and the earlier ones that may have written to the folder, the newest first. */
+function listCandidates(records: readonly OutputRecord[]): (CompatVersion | undefined)[] {
+  const earlier = COMPAT_VERSIONS.filter(
+    (version) =>
+      UNRECORDED_VERSIONS.includes(version) || records.some((record) => record.version === version),
+  );
+  return [undefined, ...earlier.reverse()];
 }
 
 function isMadeBy(
@@ -141,23 +167,11 @@ function isMadeBy(
   { record, bytes }: ExistingFile,
 ): boolean {
   if (record !== undefined)
-    return recordedVersion(record) === version && !hasOtherSize(record, { mixBytes });
-  // These versions record every file.
-  if (version === undefined || version === '0.5.0') return false;
+    return parseCompatVersion(record.version) === version && !hasOtherSize(record, { mixBytes });
+  if (!UNRECORDED_VERSIONS.includes(version)) return false;
   // Without a record, only the size of a mix tells which version's memory estimate it was made for.
   const isSized = mixBytes !== undefined && parts === 1;
   return !isSized || (bytes <= mixBytes && bytes >= MIX_SHARE_MIN * mixBytes);
-}
-
-/** The files that have a journal; undefined if no run has used the folder. */
-async function listJournals(
-  outDir: string,
-  { openFolder }: RunPorts,
-): Promise<string[] | undefined> {
-  const names = await openFolder(`${outDir}/.quantd`)
-    .list()
-    .catch(() => undefined);
-  return names?.flatMap((name) => /^(.*)\.runs$/.exec(name)?.[1] ?? []);
 }
 
 /** The list is empty if that version would have refused the command; the run itself reports today's refusal. */

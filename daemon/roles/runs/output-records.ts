@@ -1,26 +1,24 @@
 /**
  * Records what each file of an output directory was begun with, so that a later run can repeat it.
  *
- *   DIR/.quantd/outputs.json      by file: the version whose results it has, and the size that a mix aims at
+ *   DIR/.quantd/outputs.json      by file: the command that began it, the version whose results it has,
+ *                                 and the size that a mix aims at
  *
  * Versions before 0.5.0 wrote no such record.
  */
 
-import {
-  COMPAT_VERSIONS,
-  type CompatVersion,
-  LAST_CORRECTED_VERSION,
-} from '../../../proto/corrections.ts';
+import { type CompatVersion, LAST_CORRECTED_VERSION } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import {
   OUTPUT_RECORDS_FILE,
+  OUTPUT_RECORDS_VERSION,
   type OutputRecord,
   outputRecords,
 } from '../../../proto/formats/output-records.ts';
 import type { OutputFileName } from '../../core/run/outputs.ts';
 import type { RunPorts } from './run-ports.ts';
 
-type RecordPorts = Pick<RunPorts, 'openFolder' | 'openFile'>;
+type RecordPorts = Pick<RunPorts, 'openFolder' | 'openFile' | 'command'>;
 
 /** A file that some run has begun or finished. */
 export interface ExistingFile {
@@ -82,8 +80,9 @@ export async function recordOutputs(
   if (begun.length === 0) return;
   const records = await readRecords(outDir, ports);
   const version = request.compatVersion ?? LAST_CORRECTED_VERSION;
-  for (const { file, mixBytes } of begun) records.set(file, { file, version, mixBytes });
-  const text = JSON.stringify({ v: 1, files: [...records.values()] });
+  const command = ports.command?.digest;
+  for (const { file, mixBytes } of begun) records.set(file, { file, version, command, mixBytes });
+  const text = JSON.stringify({ v: OUTPUT_RECORDS_VERSION, files: [...records.values()] });
   await ports.openFolder(outDir).write(OUTPUT_RECORDS_FILE, new TextEncoder().encode(text));
 }
 
@@ -95,7 +94,27 @@ export function hasOtherSize(
   return record.mixBytes !== undefined && mixBytes !== undefined && record.mixBytes !== mixBytes;
 }
 
-/** Undefined if the file has today's results. */
-export function recordedVersion({ version }: OutputRecord): CompatVersion | undefined {
-  return COMPAT_VERSIONS.find((each) => each === version);
+/** The files that have a journal; undefined if no run has used the folder. */
+export async function listJournals(
+  outDir: string,
+  { openFolder }: RecordPorts,
+): Promise<string[] | undefined> {
+  const names = await openFolder(`${outDir}/.quantd`)
+    .list()
+    .catch(() => undefined);
+  return names?.flatMap((name) => /^(.*)\.runs$/.exec(name)?.[1] ?? []);
+}
+
+/** Finds a file that this command has claimed, begun or finished, and that the user has not deleted since. */
+export async function findRecordOfCommand(
+  outDir: string,
+  digest: string,
+  ports: RecordPorts,
+): Promise<OutputRecord | undefined> {
+  const records = [...(await readRecords(outDir, ports)).values()];
+  const own = records.filter(({ command }) => command === digest);
+  if (own.length === 0) return undefined;
+  const existing = await findExisting(outDir, own, ports);
+  const journals = (await listJournals(outDir, ports)) ?? [];
+  return own.find(({ file }) => existing.has(file) || !journals.includes(file));
 }

@@ -58,6 +58,13 @@ export interface SourceOptions {
   readonly signal?: AbortSignal;
 }
 
+/** Identifies a command in the records of its outputs. */
+export interface CommandIdentity {
+  readonly digest: string;
+  /** Whether a record has named its version, so that nothing has to be inferred from its files. */
+  readonly isRecorded: boolean;
+}
+
 export interface RunPorts
   extends MeasureTools,
     GuestPorts,
@@ -65,6 +72,8 @@ export interface RunPorts
     Pick<CalibrationPorts, 'openTokenizer' | 'openTemplate' | 'readTable' | 'textDirectory'>,
     Pick<RecipePorts, 'parseToml'>,
     DescribePorts {
+  /** Absent for commands whose results do not depend on the version. */
+  readonly command?: CommandIdentity;
   /** A path, or a repository after `hf:`. */
   readonly openSource: (source: string, options?: SourceOptions) => Promise<Source>;
   /** Any one file, such as an importance matrix. */
