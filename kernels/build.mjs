@@ -13,19 +13,30 @@
  *     --target=aarch64                      only programs, with $CXX as the cross compiler
  *     --prebuilt                            only build/prebuilds/PLATFORM-ARCH/quantd.node, every set,
  *                                           for other machines; with --target too, then not tested
- *     --into=DIR                            instead of build/kernels
+ *     --zig=PLATFORM-ARCH                   the same for that platform, with $ZIG as the cross compiler
+ *     --into=DIR                            instead of build/kernels; for a prebuilt addon, instead of build
+ *     --cache=DIR                           keeps the objects there, for several checkouts, and deletes none
  *
  * Read next: toolchain.mjs.
  */
 
 import { spawn, spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { parseArgs } from 'node:util';
 import { findFault } from './self-test.mjs';
 import * as toolchain from './toolchain.mjs';
+import { findZig } from './zig.mjs';
 
 const { kernelsDirectory, rootDirectory } = toolchain;
 const { values: options } = parseArgs({
@@ -37,11 +48,17 @@ const { values: options } = parseArgs({
     prebuilt: { type: 'boolean', default: false },
     sanitize: { type: 'boolean', default: false },
     fuzz: { type: 'boolean', default: false },
+    zig: { type: 'string' },
     into: { type: 'string' },
+    cache: { type: 'string' },
   },
 });
-const outDirectory = options.into ?? path.join(rootDirectory, 'build', 'kernels');
-const objectsDirectory = path.join(outDirectory, 'objects');
+const isPrebuilt = options.prebuilt || options.zig !== undefined;
+const outDirectory =
+  options.into === undefined || isPrebuilt
+    ? path.join(rootDirectory, 'build', 'kernels')
+    : options.into;
+const objectsDirectory = options.cache ?? path.join(outDirectory, 'objects');
 const addonFile = path.join(outDirectory, 'quantd.node');
 const stampFile = path.join(outDirectory, 'quantd.json');
 const EXIT_ENVIRONMENT = 3;
@@ -97,14 +114,17 @@ async function inParallel(items, work) {
 
 /** Gives each object a file whose name holds the digest of all it is made from. */
 function nameObjects(objects, { compiler, architecture, sanitize, fuzz }) {
-  const shared = [compiler.command, compiler.version];
+  const shared = [compiler.name, compiler.version];
   const versions = toolchain.packageVersions().join();
   return objects.map((object) => {
     // Include paths differ between machines, so the package versions stand in for them.
-    const flags = object.flags.filter((flag) => !path.isAbsolute(flag)).join(' ');
+    const flags = compiler
+      .compileArgs(object.flags)
+      .filter((flag) => !path.isAbsolute(flag))
+      .join(' ');
     const digest = hashParts(...shared, versions, flags, digestSource(object.source)).slice(0, 16);
     const checked = fuzz ? '-fuzz' : '-sanitize';
-    const kind = `${architecture}${sanitize ? checked : ''}`;
+    const kind = options.zig ?? `${architecture}${sanitize ? checked : ''}`;
     return {
       ...object,
       digest,
@@ -155,19 +175,21 @@ async function compile(objects, compiler) {
   const present = new Set(filesIn(directory));
   const missing = objects.filter(({ file }) => !present.has(path.basename(file)));
   if (missing.length === 0) return;
-  const tell = showProgress(missing);
-  await inParallel(missing, async (object) => {
-    const { name, source, flags, file } = object;
-    const temporary = `${file}.${process.pid}`;
-    const input = path.join(kernelsDirectory, `${source}.cpp`);
-    await run(compiler.command, [...flags, '-c', input, '-o', temporary]);
-    renameSync(temporary, file);
-    // Older objects of the same name are stale.
+  const removeOlder = (name) => {
     for (const old of present) {
       if (old.length === name.length + 19 && old.startsWith(`${name}-`)) {
         rmSync(path.join(directory, old), { force: true });
       }
     }
+  };
+  const tell = showProgress(missing);
+  await inParallel(missing, async (object) => {
+    const { name, source, flags, file } = object;
+    const temporary = `${file}.${process.pid}`;
+    const input = path.join(kernelsDirectory, `${source}.cpp`);
+    await run(compiler.command, [...compiler.compileArgs(flags), '-c', input, '-o', temporary]);
+    renameSync(temporary, file);
+    if (options.cache === undefined) removeOlder(name);
     tell(object);
   });
 }
@@ -175,8 +197,15 @@ async function compile(objects, compiler) {
 async function link(objects, compiler, { into, ...options }) {
   const temporary = `${into}.${process.pid}.tmp`;
   const files = objects.map(({ file }) => file);
-  const flags = toolchain.linkFlags(options);
-  await run(compiler.command, [...files, ...flags, '-o', temporary]);
+  // Linkers for Windows and macOS store the output's name in it, and may write other files beside it.
+  const folder = mkdtempSync(`${into}.`);
+  const output = path.join(folder, path.basename(into));
+  try {
+    await run(compiler.command, [...compiler.linkArgs(files, options), '-o', output]);
+    renameSync(output, temporary);
+  } finally {
+    rmSync(folder, { recursive: true });
+  }
   return temporary;
 }
 
@@ -205,12 +234,19 @@ function writeStamp(stamp) {
 
 /** Builds the addon for other machines, which run its self-test when they load it. */
 async function buildPrebuilt(plan) {
-  const { compiler, architecture, cross } = plan;
-  const parts = [...toolchain.addonSources, ...toolchain.portableSources];
+  const { compiler, cross } = plan;
+  const parts = [
+    ...toolchain.addonSources,
+    ...toolchain.runtimeSources({ ...plan, portable: true }),
+  ];
   const objects = nameObjects(toolchain.planObjects({ ...plan, parts }), plan);
   await compile(objects, compiler);
-  const into = toolchain.prebuiltFile(path.join(rootDirectory, 'build'), architecture);
+  const into = toolchain.prebuiltFile(options.into ?? path.join(rootDirectory, 'build'), plan);
   mkdirSync(path.dirname(into), { recursive: true });
+  if (options.zig)
+    console.log(
+      `linking for ${options.zig}; the first time, zig takes minutes to build its runtime`,
+    );
   const made = await link(objects, compiler, { into, shared: true, portable: true });
   if (!cross) selfTest(made);
   renameSync(made, into);
@@ -220,7 +256,7 @@ async function buildPrebuilt(plan) {
 async function buildAddon(plan) {
   const started = performance.now();
   const { compiler, sets } = plan;
-  const parts = toolchain.addonSources;
+  const parts = [...toolchain.addonSources, ...toolchain.runtimeSources(plan)];
   const objects = nameObjects(toolchain.planObjects({ ...plan, parts }), plan);
   const digest = hashParts(...objects.flatMap((object) => [object.name, object.digest]));
   if (readStamp()?.digest === digest) {
@@ -275,9 +311,22 @@ async function buildProgram(name, plan) {
   console.log(`kernels: built ${path.relative(rootDirectory, into)}`);
 }
 
+function chooseZig(platform) {
+  const zig = findZig(process.env, platform);
+  if (zig !== undefined) return zig;
+  throw new BuildError('zig does not run: set ZIG to its path', EXIT_ENVIRONMENT);
+}
+
 function chooseCompiler(clang) {
   const compiler = toolchain.findCompiler(process.env, { clang });
   if (compiler !== undefined) return compiler;
+  if (process.platform === 'win32') {
+    const advice = `install the package of a release, which needs none, or run: ${toolchain.compilerCommand()}`;
+    throw new BuildError(
+      `there is no C++ compiler: neither zig nor llvm-mingw was found\n${advice}`,
+      EXIT_ENVIRONMENT,
+    );
+  }
   const name = process.env.CXX ?? (clang ? 'clang++' : 'g++');
   const command = clang
     ? 'apt-get install clang-14 libclang-rt-14-dev'
@@ -288,9 +337,9 @@ function chooseCompiler(clang) {
   );
 }
 
-function chooseSets({ compiler, architecture, cross, sanitize }) {
-  const native = toolchain.detectSets(architecture, compiler);
-  const isPortable = cross || options.prebuilt;
+function chooseSets({ compiler, system, architecture, cross, sanitize }) {
+  const native = cross ? [] : toolchain.detectSets(architecture, compiler);
+  const isPortable = cross || isPrebuilt;
   const wanted = (options.isa ?? (isPortable ? 'all' : 'best')).split(',');
   // The programs compare every set with the scalar one.
   if (options.check || options.bench || sanitize) wanted.push('scalar');
@@ -300,20 +349,21 @@ function chooseSets({ compiler, architecture, cross, sanitize }) {
     const last = readStamp();
     if (last?.architecture === architecture) wanted.push(...last.sets);
   }
-  return toolchain.chooseSets(wanted, architecture, native);
+  return toolchain.chooseSets(wanted, { system, architecture }, native);
 }
 
 async function main() {
-  const compiler = chooseCompiler(options.fuzz);
-  const architecture = toolchain.architectureOf(options.target);
-  const cross = architecture !== toolchain.architectureOf(undefined);
+  const compiler = options.zig ? chooseZig(options.zig) : chooseCompiler(options.fuzz);
+  const [system, target] = options.zig?.split('-') ?? [process.platform, options.target];
+  const architecture = toolchain.architectureOf(target);
+  const cross = system !== process.platform || architecture !== toolchain.architectureOf();
   const { fuzz } = options;
   const sanitize = options.sanitize || fuzz;
-  const sets = chooseSets({ compiler, architecture, cross, sanitize });
-  const plan = { compiler, architecture, sets, cross, sanitize, fuzz };
+  const sets = chooseSets({ compiler, system, architecture, cross, sanitize });
+  const plan = { compiler, system, architecture, sets, cross, sanitize, fuzz };
 
   mkdirSync(outDirectory, { recursive: true });
-  if (options.prebuilt) return buildPrebuilt(plan);
+  if (isPrebuilt) return buildPrebuilt(plan);
   // Programs first: `check --hashes` makes what the addon's self-test compares with.
   if (options.check || sanitize) {
     await buildProgram('check', plan);

@@ -8,16 +8,9 @@
 
 #if defined(__x86_64__)
 #include <cpuid.h>
-#if defined(__linux__)
-#include <sys/syscall.h>
-#include <unistd.h>
 #endif
-#elif defined(__aarch64__) && defined(__linux__)
-#include <sys/auxv.h>
-#endif
-#if defined(__APPLE__)
-#include <sys/sysctl.h>
-#endif
+
+#include "system/system.h"
 
 namespace quantd {
 namespace {
@@ -37,17 +30,6 @@ struct Features {
 };
 
 bool Has(uint32_t bits, uint32_t wanted) { return (bits & wanted) == wanted; }
-
-// Linux does not save AMX tile state on a context switch until the process requests it.
-bool AskForTiles() {
-#if defined(__linux__)
-  constexpr int kRequestPermission = 0x1023;
-  constexpr int kTileData = 18;
-  return syscall(SYS_arch_prctl, kRequestPermission, kTileData) == 0;
-#else
-  return false;
-#endif
-}
 
 Features AskCpu() {
   uint32_t a = 0;
@@ -78,7 +60,7 @@ Features AskCpu() {
   const bool bf16 = Has(subleaf1, kBf16);
   // XCR0: 17 the shapes of tiles, 18 the tiles.
   constexpr uint32_t kAmx = 1 << 22 | 1 << 24;
-  const bool amx = avx512 && bf16 && Has(leaf7d, kAmx) && Has(saved, 0x60000) && AskForTiles();
+  const bool amx = avx512 && bf16 && Has(leaf7d, kAmx) && Has(saved, 0x60000) && os::RequestAmx();
   constexpr uint32_t kAmxInt8 = 1 << 25;
   return {.avx2 = avx2,
           .avx512 = avx512,
@@ -98,42 +80,9 @@ const Features& Cpu() {
 
 #elif defined(__aarch64__)
 
-bool HasShaInstructions() {
-#if defined(__linux__)
-  constexpr unsigned long kHwcapSha2 = 1 << 6;
-  return (getauxval(AT_HWCAP) & kHwcapSha2) != 0;
-#else
-  return true;  // Every aarch64 machine of Apple has them.
-#endif
-}
-
-bool HasDotProduct() {
-#if defined(__linux__)
-  constexpr unsigned long kHwcapDotProduct = 1 << 20;
-  return (getauxval(AT_HWCAP) & kHwcapDotProduct) != 0;
-#else
-  return true;  // Likewise.
-#endif
-}
-
-bool HasI8mm() {
-#if defined(__linux__)
-  constexpr unsigned long kHwcap2I8mm = 1 << 13;
-  return (getauxval(AT_HWCAP2) & kHwcap2I8mm) != 0;
-#else
-  int has = 0;
-  size_t bytes = sizeof has;
-  return sysctlbyname("hw.optional.arm.FEAT_I8MM", &has, &bytes, nullptr, 0) == 0 && has != 0;
-#endif
-}
-
-bool HasCrcInstructions() {
-#if defined(__linux__)
-  constexpr unsigned long kHwcapCrc32 = 1 << 7;
-  return (getauxval(AT_HWCAP) & kHwcapCrc32) != 0;
-#else
-  return true;  // Likewise.
-#endif
+const os::ArmFeatures& Cpu() {
+  static const os::ArmFeatures features = os::DetectArmFeatures();
+  return features;
 }
 
 #endif
@@ -190,7 +139,7 @@ struct ShaCodes {
 #if defined(__x86_64__)
     Offer({"sha-ni", Sha256CompressX86, Sha256CompressTwoX86}, Cpu().sha);
 #elif defined(__aarch64__)
-    Offer({"armv8", Sha256CompressArm}, HasShaInstructions());
+    Offer({"armv8", Sha256CompressArm}, Cpu().sha2);
 #endif
     runnable[count++] = {"scalar", Sha256CompressScalar};
   }
@@ -210,7 +159,7 @@ struct CrcCodes {
 #if defined(__x86_64__)
     if (Cpu().crc && !IsFeignedLack("sse4.2")) runnable[count++] = {"sse4.2", ChecksumBlocksX86};
 #elif defined(__aarch64__)
-    if (HasCrcInstructions() && !IsFeignedLack("crc")) {
+    if (Cpu().crc32 && !IsFeignedLack("crc")) {
       runnable[count++] = {"crc", ChecksumBlocksArm};
     }
 #endif
@@ -247,7 +196,7 @@ bool CpuRuns(const char* set) {
          (is("avx512bf16") && Cpu().avx512bf16) || (is("amx") && Cpu().amx) ||
          (is("amxint8") && Cpu().amxint8);
 #else
-  return is("neon") || (is("neondot") && HasDotProduct()) || (is("neoni8mm") && HasI8mm());
+  return is("neon") || (is("neondot") && Cpu().dot_product) || (is("neoni8mm") && Cpu().i8mm);
 #endif
 }
 

@@ -8,6 +8,7 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import path from 'node:path';
+import { findZig, ZIG_VERSION } from './zig.mjs';
 
 export const kernelsDirectory = import.meta.dirname;
 export const rootDirectory = path.dirname(kernelsDirectory);
@@ -64,8 +65,19 @@ export const addonSources = [
   ...within('backward', ['tuned-experts', 'sequence-adjoints']),
   ...within('addon', ['thread-pool', 'addon']),
 ];
-/** An addon for other systems also needs these. */
-export const portableSources = process.platform === 'linux' ? ['addon/glibc-compat'] : [];
+/** What differs between operating systems. */
+const systemSources = {
+  linux: ['system/posix'],
+  darwin: ['system/posix'],
+  win32: ['system/windows', 'system/windows-imports'],
+};
+
+/** The sources that replace functions of the C library in an addon; a `portable` one is for other machines. */
+export function runtimeSources({ compiler, system, portable }) {
+  if (compiler.name === 'zig' || system === 'win32') return ['system/fmaf'];
+  return portable && system === 'linux' ? ['system/glibc-compat'] : [];
+}
+
 export const programs = {
   check: ['checks/check'],
   bench: ['checks/bench'],
@@ -160,6 +172,12 @@ const architectures = {
 };
 
 /**
+ * The sets that quantd never uses on a system. Only Linux is asked for AMX. macOS hides AVX-512 until a thread
+ * has tried it, and no Mac has AVX-VNNI.
+ */
+const unusedSets = { win32: /^amx/, darwin: /^(amx|avx512|avxvnni)/ };
+
+/**
  * The order and choice of instructions where they count; no byte depends on them. Sanitizers do
  * without: unrolled loops hold the same checks several times and take twice as long to compile.
  */
@@ -197,14 +215,25 @@ const clangs = ['clang++', ...[14, 15, 16, 17, 18, 19, 20].map((major) => `clang
 
 /**
  * The first of $CXX, g++, clang++ that runs, or of the clangs alone if `clang`; undefined when none
- * does.
+ * does. On Windows it is zig or the clang of llvm-mingw, because GCC misaligns AVX registers on the stack there.
  */
 export function findCompiler(environment, { clang = false } = {}) {
+  const isWindows = process.platform === 'win32';
+  const zig = isWindows && !environment.CXX ? findZig(environment, 'win32-x64') : undefined;
+  if (zig !== undefined) return zig;
   const candidates = clang ? clangs : ['g++', 'clang++'];
   const wanted = environment.CXX ? [environment.CXX] : candidates;
   for (const command of wanted) {
     const asked = spawnSync(command, ['--version'], { encoding: 'utf8' });
-    if (asked.status === 0) return { command, version: asked.stdout.trim() };
+    if (asked.status !== 0 || (isWindows && !asked.stdout.includes('-windows-gnu'))) continue;
+    return {
+      name: command,
+      command,
+      version: asked.stdout.trim(),
+      nativeArgs: ['-march=native'],
+      compileArgs: (flags) => flags,
+      linkArgs: (objects, options) => [...objects, ...linkFlags(options)],
+    };
   }
   return undefined;
 }
@@ -219,6 +248,7 @@ const installers = {
 
 /** What the user types to get a C++ compiler. */
 export function compilerCommand(release = readRelease()) {
+  if (process.platform === 'win32') return `winget install zig.zig --version ${ZIG_VERSION}`;
   if (process.platform === 'darwin') return 'xcode-select --install';
   const [, names = ''] = /^ID=(.*)$/m.exec(release) ?? [];
   const [, like = ''] = /^ID_LIKE=(.*)$/m.exec(release) ?? [];
@@ -238,8 +268,8 @@ function readRelease() {
 }
 
 /** The architecture a compiler should make code for: x86_64 or aarch64. */
-export function architectureOf(target) {
-  const name = target ?? { x64: 'x86_64', arm64: 'aarch64' }[process.arch] ?? process.arch;
+export function architectureOf(target = process.arch) {
+  const name = { x64: 'x86_64', arm64: 'aarch64' }[target] ?? target;
   if (!Object.hasOwn(architectures, name)) {
     throw new Error(`there are kernels for x86_64 and aarch64, not for ${name}`);
   }
@@ -250,9 +280,10 @@ export function architectureOf(target) {
  * Resolves a list of instruction sets, which may contain `all`, `native` (those that this CPU supports) and `best`
  * (the fastest of those). Each set comes with the extensions of it that this CPU supports.
  */
-export function chooseSets(wanted, architecture, native) {
+export function chooseSets(wanted, { system, architecture }, detected) {
   const { sets } = architectures[architecture];
-  const all = Object.keys(sets);
+  const all = Object.keys(sets).filter((name) => !unusedSets[system]?.test(name));
+  const native = detected.filter((name) => all.includes(name));
   const groups = { all, native, best: quantizingSets(native, architecture).slice(-1) };
   const named = wanted.flatMap((name) => groups[name] ?? name);
   const unknown = named.find((name) => !all.includes(name));
@@ -266,10 +297,14 @@ export function chooseSets(wanted, architecture, native) {
 export function detectSets(architecture, compiler) {
   const { sets } = architectures[architecture];
   const names = Object.keys(sets);
-  const asked = spawnSync(compiler.command, ['-march=native', '-dM', '-E', '-x', 'c++', '-'], {
-    encoding: 'utf8',
-    input: '',
-  });
+  const asked = spawnSync(
+    compiler.command,
+    [...compiler.nativeArgs, '-dM', '-E', '-x', 'c++', '-'],
+    {
+      encoding: 'utf8',
+      input: '',
+    },
+  );
   const defined = asked.status === 0 ? asked.stdout : '';
   return names.filter((name) => sets[name].macros.every((macro) => defined.includes(` ${macro} `)));
 }
@@ -291,6 +326,7 @@ const packageVersion = (name) => JSON.parse(readFileSync(packageFile(name), 'utf
 function addonFlags() {
   return [
     '-DNAPI_VERSION=8',
+    '-DBUILDING_NODE_EXTENSION',
     '-DNAPI_DISABLE_CPP_EXCEPTIONS',
     // A terminating worker runs no JavaScript: settling a promise then fails, which is no bug.
     '-DNODE_API_SWALLOW_UNTHROWABLE_EXCEPTIONS',
@@ -310,7 +346,7 @@ export function packageVersions() {
  * Every object of a program or of the addon: {name, source, flags}, and `fuses` where DET-1.md
  * wants products and sums with one rounding. `parts` are sources besides the common ones.
  */
-export function planObjects({ architecture, sets, parts, sanitize, fuzz }) {
+export function planObjects({ system, architecture, sets, parts, sanitize, fuzz }) {
   const { sets: known, extra } = architectures[architecture];
   const checked = [...sanitizeFlags, ...(fuzz ? ['-fsanitize=fuzzer-no-link'] : [])];
   const base = [...commonFlags, ...(sanitize ? checked : releaseFlags)];
@@ -335,7 +371,7 @@ export function planObjects({ architecture, sets, parts, sanitize, fuzz }) {
   const everything = [...matmulSources, ...integerSources, ...kernelSources, ...forwardSources];
   const kernels = sets.flatMap((set) => (known[set].only ?? everything).map(compiledFor(set)));
   const have = sets.map((set) => `-DQUANTD_HAVE_${set.toUpperCase()}`);
-  const plain = [...commonSources, ...parts].map((source) => ({
+  const plain = [...commonSources, ...systemSources[system], ...parts].map((source) => ({
     name: path.basename(source),
     source,
     flags: [
@@ -355,17 +391,18 @@ export function planObjects({ architecture, sets, parts, sanitize, fuzz }) {
 }
 
 /** Below `directory`, by the names that prebuildify gives: prebuilds/linux-x64/quantd.node. */
-export function prebuiltFile(directory, architecture) {
+export function prebuiltFile(directory, { system, architecture }) {
   const arch = { x86_64: 'x64', aarch64: 'arm64' }[architecture];
-  return path.join(directory, 'prebuilds', `${process.platform}-${arch}`, 'quantd.node');
+  return path.join(directory, 'prebuilds', `${system}-${arch}`, 'quantd.node');
 }
 
 // The C++ library of the system that builds it may be newer than that of the one that loads it.
 const portableFlags = ['-s', '-static-libstdc++', '-Wl,--exclude-libs,ALL,--gc-sections'];
 
 /** How to link a program, or the addon, which Node loads; a `portable` one also runs on other systems. */
-export function linkFlags({ shared, portable, sanitize, cross, fuzzer }) {
+function linkFlags({ shared, portable, sanitize, cross, fuzzer }) {
   const flags = [...(sanitize ? sanitizeFlags : []), ...(fuzzer ? ['-fsanitize=fuzzer'] : [])];
+  if (process.platform === 'win32') return ['-shared', '-static'];
   if (process.platform === 'darwin') {
     return [...flags, ...(shared ? ['-bundle', '-undefined', 'dynamic_lookup'] : [])];
   }

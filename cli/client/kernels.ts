@@ -6,19 +6,23 @@
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { accessSync, constants, existsSync, mkdirSync, readFileSync } from 'node:fs';
+import { accessSync, constants, existsSync, mkdirSync, readdirSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import type { Build } from '../../proto/build.ts';
-import { exitCodes, FaultError } from '../../proto/fault.ts';
+import { exitCodes, FaultError, reasonOf } from '../../proto/fault.ts';
+import type { KernelsFailure } from '../../proto/reports/doctor.ts';
 import { commandFaults } from '../faults.ts';
 
 declare const QUANTD_BUILD: Build;
 
 const ADDON = 'quantd.node';
+const PLATFORM = `${process.platform}-${process.arch}`;
 const CPU_INFO = '/proc/cpuinfo';
+const BLOCKED_HINT =
+  'Smart App Control or a virus scanner may have blocked this unsigned file: check Windows Security, or run quantd in WSL';
 
 /** Tells the user a sentence. */
 export type Notify = (text: string) => void;
@@ -30,9 +34,29 @@ export async function provideKernels(
   notify: Notify,
 ): Promise<string> {
   const addon = kernelsPath(buildDirectory, cache);
-  const script = join(buildDirectory, '../kernels/build.mjs');
-  if (needsBuild(addon)) await build(script, dirname(addon), notify);
-  return addon;
+  if (!needsBuild(addon)) return addon;
+  const prebuilt = explainPrebuilt(buildDirectory);
+  if (prebuilt !== undefined) notify(prebuilt.why);
+  const failure = await build(join(buildDirectory, '../kernels/build.mjs'), dirname(addon), notify);
+  if (failure === undefined) return addon;
+  throw new FaultError(commandFaults.noKernels, {
+    why: prebuilt === undefined ? failure.why : `${prebuilt.why}; ${failure.why}`,
+    hint: prebuilt?.hint ?? failure.hint ?? commandFaults.noKernels.hint,
+  });
+}
+
+/** Why a package's kernels cannot be used. Undefined if they load, or if it came without any. */
+export function explainPrebuilt(buildDirectory: string): KernelsFailure | undefined {
+  const prebuilds = join(dirname(buildDirectory), 'prebuilds');
+  if (!existsSync(prebuilds)) return undefined;
+  const platforms = readdirSync(prebuilds);
+  if (!platforms.includes(PLATFORM)) {
+    return { why: `this package has kernels for ${platforms.join(', ')}, but not for ${PLATFORM}` };
+  }
+  const error = findLoadError(join(prebuilds, PLATFORM, ADDON));
+  if (error === undefined) return undefined;
+  const why = `the prebuilt kernels did not load: ${error}`;
+  return process.platform === 'win32' ? { why, hint: BLOCKED_HINT } : { why };
 }
 
 /** Where the addon is, or is to be built. */
@@ -40,11 +64,10 @@ export function kernelsPath(buildDirectory: string, cache: string | undefined): 
   const own = join(buildDirectory, 'kernels');
   if (!needsBuild(join(own, ADDON))) return join(own, ADDON);
   const home = dirname(buildDirectory);
-  const platform = `${process.platform}-${process.arch}`;
-  const packaged = join(home, 'prebuilds', platform, ADDON);
-  if (canLoad(packaged)) return packaged;
+  const packaged = join(home, 'prebuilds', PLATFORM, ADDON);
+  if (findLoadError(packaged) === undefined) return packaged;
   const { version, commit = '' } = QUANTD_BUILD;
-  const users = ['kernels', version, commit, platform].join('-');
+  const users = ['kernels', version, commit, PLATFORM].join('-');
   const into = cache === undefined || canWrite(home) ? own : join(cache, users);
   return join(into, ADDON);
 }
@@ -81,11 +104,13 @@ function detectSets(): string[] {
   return sets.filter((set) => set === 'scalar' || flags.includes(` ${set}`));
 }
 
-function canLoad(addon: string): boolean {
+function findLoadError(addon: string): string | undefined {
   try {
-    return createRequire(import.meta.url)(addon) !== undefined;
-  } catch {
-    return false;
+    createRequire(import.meta.url)(addon);
+    return undefined;
+  } catch (error) {
+    // Windows and macOS give several lines.
+    return reasonOf(error).replace(/\s+/g, ' ');
   }
 }
 
@@ -98,18 +123,23 @@ function canWrite(folder: string): boolean {
   }
 }
 
-async function build(script: string, into: string, notify: Notify): Promise<void> {
+/** Returns what went wrong, if anything. */
+async function build(
+  script: string,
+  into: string,
+  notify: Notify,
+): Promise<KernelsFailure | undefined> {
   mkdirSync(into, { recursive: true });
   const child = spawn(process.execPath, [script, `--into=${into}`], {
     stdio: ['ignore', 'pipe', 'pipe'],
   });
   createInterface(child.stdout).on('line', notify);
   const [stderr, [status]] = await Promise.all([text(child.stderr), once(child, 'close')]);
-  if (status === 0) return;
+  if (status === 0) return undefined;
   const lines = stderr.trim().split('\n');
   const why = lines.find((line) => /\berror\b/.test(line)) ?? lines.at(-1) ?? '';
-  if (status !== exitCodes.environment) throw new FaultError(commandFaults.noKernels, { why });
+  if (status !== exitCodes.environment) return { why };
   const [reason = '', command] = lines;
   const hint = `${command}; then run this again`;
-  throw new FaultError(commandFaults.noKernels, { why: reason.replace('kernels: ', ''), hint });
+  return { why: reason.replace('kernels: ', ''), hint };
 }

@@ -14,7 +14,7 @@ import { type FaultMessage, reasonOf } from '../../proto/fault.ts';
 import { type Area, type DoctorRequest, type Finding, found } from '../../proto/reports/doctor.ts';
 import type { RunRequest } from '../../proto/requests/requests.ts';
 import { bundledDaemon, cacheDirectory, isFound } from '../client/daemon.ts';
-import { kernelsPath, needsBuild } from '../client/kernels.ts';
+import { explainPrebuilt, kernelsPath, needsBuild } from '../client/kernels.ts';
 import { readRuns } from '../client/run-files.ts';
 import { writeWrapped } from '../format.ts';
 
@@ -37,6 +37,7 @@ export async function examine(
     dataOption: isFound(dataDirectory) ? '' : ` --data ${shellWord(dataDirectory)}`,
     addonPath,
     needsBuild: needsBuild(addonPath),
+    prebuilt: needsBuild(addonPath) ? explainPrebuilt(build) : undefined,
     runs: readRuns(dataDirectory),
   };
   const all = areas.map(async (area) => {

@@ -48,7 +48,13 @@ export class Patient {
     const programs = readdirSync(join(root, 'build')).filter((name) => name.endsWith('.mjs'));
     const built = [...programs, 'chunks'].map((name) => `build/${name}`);
     const filter = (path: string): boolean => !path.endsWith('.map');
-    for (const part of ['cli/quantd', 'package.json', 'kernels/toolchain.mjs', ...built]) {
+    for (const part of [
+      'cli/quantd',
+      'package.json',
+      'kernels/toolchain.mjs',
+      'kernels/zig.mjs',
+      ...built,
+    ]) {
       cpSync(join(root, part), join(this.home, part), { recursive: true, filter });
     }
     this.launcher = join(this.home, 'cli/quantd');

@@ -59,11 +59,12 @@ function quantize(home: string, more: object = {}): ReturnType<typeof spawnSync>
 }
 
 test('without a compiler the fault names the command that brings one', () => {
-  for (const name of ['build', 'toolchain', 'self-test']) {
+  for (const name of ['build', 'toolchain', 'zig', 'self-test']) {
     copyFileSync(join(root, `kernels/${name}.mjs`), at('program/kernels', `${name}.mjs`));
   }
   const { status, stderr } = quantize('root', { CXX: 'no-compiler' });
   expect(stderr).toMatch(/^error\[QD-5101\].*\n {2}cause: .*no-compiler.*\n {2}hint: .*install/m);
+  expect(stderr).toMatch(/cause: the prebuilt kernels did not load: .*prebuilds/);
   expect(status).toBe(3);
 
   const ask = `import(${JSON.stringify(join(root, 'kernels/toolchain.mjs'))}).then((toolchain) =>

@@ -74,12 +74,12 @@ interface Toolchain {
   compilerCommand(): string;
 }
 
-async function checkCompiler({ addonPath }: DoctorRequest): Promise<Finding> {
+async function checkCompiler({ addonPath, prebuilt }: DoctorRequest): Promise<Finding> {
   const file = new URL('../kernels/toolchain.mjs', pathToFileURL(process.argv[1] ?? ''));
   const { findCompiler, compilerCommand } = (await import(file.href)) as Toolchain;
-  const text = 'the kernels are not compiled for this machine yet';
+  const text = prebuilt?.why ?? 'the kernels are not compiled for this machine yet';
   if (findCompiler(process.env) === undefined) {
-    const hint = `an administrator must install one: ${compilerCommand()}`;
+    const hint = prebuilt?.hint ?? `an administrator must install one: ${compilerCommand()}`;
     return found('no-compiler', `${text}, and there is no C++ compiler`, { hint });
   }
   const build = [process.execPath, fileURLToPath(new URL('build.mjs', file))];

@@ -1,20 +1,13 @@
 // The Node-API binding: this folder is the only code that knows about JavaScript.
 //
 //   new Kernels({threads, isa?}) ──▶ quantize(job), sha256(bytes), sha256File(path), …  ──▶ promises
-//   lockFile(descriptor) ──▶ errno, or 0 if the lock is held until the file is closed
-//   mapFile(descriptor, bytes) ──▶ an ArrayBuffer whose pages the system keeps in the file
 //
 // Every argument is checked here, because a kernel checks nothing: an invalid one rejects the
 // promise with a TypeError. Buffers are referenced while a task uses them; their owner must neither
 // write nor transfer them until the promise settles. Read next: promises.h, quantize-tasks.h,
-// digests.h, forward-pass.h.
+// digests.h, forward-pass.h, system-calls.h.
 #include <napi.h>
-#include <sys/file.h>
-#include <sys/mman.h>
-#include <sys/syscall.h>
-#include <unistd.h>
 
-#include <cerrno>
 #include <memory>
 #include <string>
 
@@ -22,9 +15,10 @@
 #include "addon/forward-pass.h"
 #include "addon/merge-task.h"
 #include "addon/quantize-tasks.h"
+#include "addon/system-calls.h"
 #include "dispatch.h"
 #include "self-test.h"
-#include "huge-pages.h"
+#include "system/system.h"
 
 namespace quantd {
 namespace {
@@ -106,16 +100,14 @@ class Border : public Promising<Border> {
       Napi::TypeError::New(env, "bytes is no size").ThrowAsJavaScriptException();
       return env.Undefined();
     }
-    void* const memory =
-        mmap(nullptr, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    if (memory == MAP_FAILED) {
+    void* const memory = os::MapZeros(size);
+    if (memory == nullptr) {
       Napi::Error::New(env, "no memory").ThrowAsJavaScriptException();
       return env.Undefined();
     }
     // This also means fewer segments per disk request.
-    AdviseHugePages(memory, size);
-    return Napi::ArrayBuffer::New(env, memory, size,
-                                  [size](Napi::Env, void* data) { munmap(data, size); });
+    os::AdviseHugePages(memory, size);
+    return WrapMapping(env, memory, size);
   }
 
   // The offset of an array from the start of its page.
@@ -198,50 +190,10 @@ class Border : public Promising<Border> {
   uint32_t threads_ = 0;
 };
 
-// Node has no way to do this. The lock is released with the process, however that ends.
-Napi::Value LockFile(const Napi::CallbackInfo& call) {
-  const Napi::Env env = call.Env();
-  if (!call[0].IsNumber()) {
-    Napi::TypeError::New(env, "no descriptor").ThrowAsJavaScriptException();
-    return env.Undefined();
-  }
-  const int descriptor = call[0].As<Napi::Number>().Int32Value();
-  const int failed = flock(descriptor, LOCK_EX | LOCK_NB);
-  return Napi::Number::New(env, failed == 0 ? 0 : errno);
-}
-
-// Undefined if the file cannot be mapped. Writes to the buffer go to the file.
-Napi::Value MapFile(const Napi::CallbackInfo& call) {
-  const Napi::Env env = call.Env();
-  size_t size = 0;
-  if (!call[0].IsNumber() || !ReadInteger(call[1], 1, 4294967295.0, size)) {
-    Napi::TypeError::New(env, "no descriptor and size").ThrowAsJavaScriptException();
-    return env.Undefined();
-  }
-  const int descriptor = call[0].As<Napi::Number>().Int32Value();
-  void* const memory = mmap(nullptr, size, PROT_READ | PROT_WRITE, MAP_SHARED, descriptor, 0);
-  if (memory == MAP_FAILED) return env.Undefined();
-  return Napi::ArrayBuffer::New(env, memory, size,
-                                [size](Napi::Env, void* data) { munmap(data, size); });
-}
-
-// The descriptor of a new file without a name that is kept in memory; undefined where there are none.
-Napi::Value OpenMemoryFile(const Napi::CallbackInfo& call) {
-#ifdef SYS_memfd_create
-  // Older C libraries have neither the function nor its MFD_CLOEXEC.
-  constexpr unsigned kCloseOnExec = 1;
-  const long descriptor = syscall(SYS_memfd_create, "quantd", kCloseOnExec);
-  if (descriptor >= 0) return Napi::Number::New(call.Env(), static_cast<double>(descriptor));
-#endif
-  return call.Env().Undefined();
-}
-
 Napi::Object Initialize(Napi::Env env, Napi::Object exports) {
   exports.Set("Kernels", Border::Define(env));
   exports.Set("ForwardKernels", ForwardBorder::Define(env));
-  exports.Set("lockFile", Napi::Function::New(env, LockFile, "lockFile"));
-  exports.Set("mapFile", Napi::Function::New(env, MapFile, "mapFile"));
-  exports.Set("openMemoryFile", Napi::Function::New(env, OpenMemoryFile, "openMemoryFile"));
+  ExportSystemCalls(env, exports);
   return exports;
 }
 

@@ -3,8 +3,8 @@
 #include <algorithm>
 
 #include "simd/fp-environment.h"
-#include "priority.h"
 #include "stopwatch.h"
+#include "system/system.h"
 
 namespace quantd {
 namespace {
@@ -133,7 +133,7 @@ Task* Pool::Next(Role role, Task*& second) {
 
 void Pool::Work(Role role) {
   const bool reads = role == Role::kReads;
-  LowerPriority(reads ? kNicenessOfReader : kNiceness);
+  os::LowerPriority(reads ? os::Priority::kReader : os::Priority::kCompute);
   Worker worker;
   worker.pool = this;
   for (;;) {

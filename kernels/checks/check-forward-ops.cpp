@@ -19,6 +19,7 @@
 #include "forward/forward-dispatch.h"
 #include "forward/forward-samples.h"
 #include "forward/forward-self-test.h"
+#include "system/exact-fma.h"
 
 namespace quantd {
 namespace {
@@ -194,6 +195,28 @@ void CheckStored(const ForwardKernels& kernels) {
   printf("%s: stored hashes of the forward pass hold\n", kernels.isa);
 }
 
+// Compares the software fma with the C library's or the CPU's.
+void CheckExactFma() {
+  uint64_t seed = 1;
+  const auto draw = [&seed](uint32_t mask) {
+    seed = seed * 6364136223846793005u + 1442695040888963407u;
+    const uint32_t bits = static_cast<uint32_t>(seed >> 32) & mask;
+    float number;
+    memcpy(&number, &bits, sizeof number);
+    return number;
+  };
+  // Products of 13-bit significands are often ties, which a tiny addend must break. The last mask
+  // gives zeros and infinities.
+  for (const uint32_t mask : {0xFFFFFFFFu, 0xFFFFF800u, 0xFF800000u}) {
+    for (int round = 0; round < 200000; ++round) {
+      const float a = draw(mask), b = draw(mask), c = draw(mask);
+      const float found = ExactFma(a, b, c), wanted = __builtin_fmaf(a, b, c);
+      if (found != found && wanted != wanted) continue;
+      if (memcmp(&found, &wanted, sizeof found) != 0) Fail("wrong rounding", "ExactFma");
+    }
+  }
+}
+
 void PrintHashes() {
   for (uint32_t i = 0; ForwardOperation(i) != nullptr; ++i) {
     char hash[2 * kSha256Bytes + 1];
@@ -205,6 +228,7 @@ void PrintHashes() {
 void CheckAll(bool stored_alone) {
   const FpEnvironment controlled;
   if (!stored_alone) CheckFixedPoint();
+  if (!stored_alone) CheckExactFma();
   for (const ForwardKernels* const* row = RunnableForward(); *row != nullptr; ++row) {
     CheckStored(**row);
     if (stored_alone) continue;

@@ -13,7 +13,7 @@
 #include "executor/micro-batch.h"
 #include "executor/sequence-steps.h"
 #include "executor/token-steps.h"
-#include "huge-pages.h"
+#include "system/system.h"
 
 namespace quantd {
 namespace {
@@ -454,8 +454,8 @@ UbatchReply RunLayer(const PreparedLayer& layer, const Kernels& kernels,
   const Ubatch ubatch = UbatchOf(layer, forward, team.size(), request.chunks, request.positions);
   Arena arena(AlignUp(request.scratch));
   UbatchMemory memory(arena, ubatch);
-  AdviseHugePages(request.scratch, arena.used());
-  if (request.sums != nullptr) AdviseHugePages(request.sums, SumsBytes(layer.spec));
+  os::AdviseHugePages(request.scratch, arena.used());
+  if (request.sums != nullptr) os::AdviseHugePages(request.sums, SumsBytes(layer.spec));
   RunningUbatch running{ubatch, team, stop, {}, request.sums, {}};
   running.is_bad.resize(ubatch.chunks);
   PlaceRegisters(running, request, memory.registers);

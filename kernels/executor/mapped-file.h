@@ -10,9 +10,10 @@
 
 #include <stddef.h>
 #include <stdint.h>
-#include <sys/types.h>
 
 #include <string>
+
+#include "system/system.h"
 
 namespace quantd {
 
@@ -38,12 +39,9 @@ class MappedFile {
   bool IsIntact() const;
 
  private:
-  FileError Map(int file, uint64_t begin, uint64_t end);
-
   // No descriptor stays open: a worker may map tens of thousands of files.
   std::string path_;
-  dev_t device_ = 0;
-  ino_t inode_ = 0;
+  os::FileId id_;
   uint8_t* memory_ = nullptr;
   uint64_t begin_ = 0;  // At the beginning of a page.
   uint64_t end_ = 0;

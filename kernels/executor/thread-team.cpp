@@ -1,7 +1,7 @@
 #include "executor/thread-team.h"
 
 #include "simd/fp-environment.h"
-#include "priority.h"
+#include "system/system.h"
 
 namespace quantd {
 
@@ -50,7 +50,7 @@ void Team::Run(Loop& loop) {
 }
 
 void Team::Serve(size_t member) {
-  LowerPriority();
+  os::LowerPriority(os::Priority::kCompute);
   uint64_t joined = 0;
   std::unique_lock<std::mutex> lock(mutex_);
   for (;;) {

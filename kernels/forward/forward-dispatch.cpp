@@ -111,7 +111,8 @@ Race RaceMatmuls(const MatmulKernel& first, const MatmulKernel& second, size_t t
     const size_t bytes = matmuls.packed_bytes(tokens, kColumns);
     const std::unique_ptr<uint8_t[], Aligned> packed(new (std::align_val_t{64}) uint8_t[bytes]);
     matmuls.pack(rows.data(), tokens, kColumns, packed.get());
-    const CpuStopwatch watch;
+    // CPU time is too coarse on Windows. Taking the best round filters out interruptions.
+    const Stopwatch watch;
     matmuls.multiply(packed.get(), tokens, kColumns, weights.data(), kColumns * 2, kRows,
                       into.data(), kRows);
     return watch.Seconds();

@@ -1,9 +1,5 @@
 #include "hash/read-ahead.h"
 
-#include <errno.h>
-#include <fcntl.h>
-#include <unistd.h>
-
 namespace quantd {
 namespace {
 
@@ -19,7 +15,8 @@ uint8_t* GrowTo(std::vector<uint8_t>& buffer, size_t size) {
 
 }  // namespace
 
-ReadAhead::ReadAhead(int file, uint64_t offset, uint64_t size, std::vector<uint8_t>& buffer)
+ReadAhead::ReadAhead(const os::File& file, uint64_t offset, uint64_t size,
+                     std::vector<uint8_t>& buffer)
     : file_(file),
       offset_(offset),
       end_(size < UINT64_MAX - offset ? offset + size : UINT64_MAX),
@@ -27,29 +24,22 @@ ReadAhead::ReadAhead(int file, uint64_t offset, uint64_t size, std::vector<uint8
       announced_(offset) {}
 
 void ReadAhead::Announce() {
-#ifdef POSIX_FADV_WILLNEED
   if (announced_ >= end_ || announced_ > offset_ + kAheadBytes / 2) return;
   const uint64_t left = end_ - announced_;
   const uint64_t bytes = left < kAheadBytes ? left : kAheadBytes;
   // Only a hint: if it is refused, reading waits as it would have without it.
-  posix_fadvise(file_, static_cast<off_t>(announced_), static_cast<off_t>(bytes),
-                POSIX_FADV_WILLNEED);
+  file_.Prefetch(announced_, static_cast<uint32_t>(bytes));
   announced_ += bytes;
-#endif
 }
 
 ReadStep ReadAhead::Next() {
   Announce();
   const uint64_t left = end_ - offset_;
-  const size_t wanted = left < kReadBytes ? static_cast<size_t>(left) : kReadBytes;
-  for (;;) {
-    const ssize_t got = pread(file_, step_, wanted, static_cast<off_t>(offset_));
-    if (got >= 0) {
-      offset_ += static_cast<uint64_t>(got);
-      return {step_, static_cast<size_t>(got), 0};
-    }
-    if (errno != EINTR) return {nullptr, 0, errno};
-  }
+  const auto wanted = static_cast<uint32_t>(left < kReadBytes ? left : kReadBytes);
+  size_t count = 0;
+  if (const int error = file_.Read(offset_, step_, wanted, count)) return {nullptr, 0, error};
+  offset_ += count;
+  return {step_, count, 0};
 }
 
 }  // namespace quantd

@@ -12,6 +12,8 @@
 
 #include <vector>
 
+#include "system/system.h"
+
 namespace quantd {
 
 struct ReadStep {
@@ -23,7 +25,7 @@ struct ReadStep {
 class ReadAhead {
  public:
   // Bytes [offset, offset + size) of an open file; less where it ends. `buffer` grows to one step.
-  ReadAhead(int file, uint64_t offset, uint64_t size, std::vector<uint8_t>& buffer);
+  ReadAhead(const os::File& file, uint64_t offset, uint64_t size, std::vector<uint8_t>& buffer);
   ReadAhead(const ReadAhead&) = delete;
   ReadAhead& operator=(const ReadAhead&) = delete;
 
@@ -34,7 +36,7 @@ class ReadAhead {
   // Asks the OS to prefetch what comes after the next step.
   void Announce();
 
-  const int file_;
+  const os::File& file_;
   uint64_t offset_;
   const uint64_t end_;
   uint8_t* const step_;

@@ -20,8 +20,15 @@ export interface DoctorRequest {
   readonly addonPath: string;
   /** Whether the next command would compile kernels. */
   readonly needsBuild: boolean;
+  /** Why it would not use those of the package. */
+  readonly prebuilt?: KernelsFailure | undefined;
   readonly hub: HubAccess;
   readonly runs: readonly RunRecord[];
+}
+
+export interface KernelsFailure {
+  readonly why: string;
+  readonly hint?: string;
 }
 
 /**

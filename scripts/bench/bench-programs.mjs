@@ -8,7 +8,7 @@ import { promisify } from 'node:util';
 import { root } from '../load.mjs';
 
 export const libraries = join(root, 'node_modules/@node-llama-cpp/linux-x64/bins/linux-x64');
-// As kernels/priority.h.
+// As kernels/system/posix.cpp.
 const NICENESS = 10;
 // Of /proc, where x86-64 and Arm Linux count CPU time.
 const TICKS_PER_SECOND = 100;

@@ -1,0 +1,115 @@
+// Everything that differs between operating systems. posix.cpp implements it for Linux and macOS,
+// and windows.cpp for Windows.
+//
+// Paths are UTF-8. A descriptor is one of Node's. An error is a positive number that Node can name:
+// errno, or libuv's code on Windows. 0 means success.
+#ifndef QUANTD_SYSTEM_SYSTEM_H_
+#define QUANTD_SYSTEM_SYSTEM_H_
+
+#include <stddef.h>
+#include <stdint.h>
+
+namespace quantd::os {
+
+extern const int kInvalidArgument;  // EINVAL
+extern const int kIsDirectory;      // EISDIR
+extern const int kNoData;           // ENODATA
+
+// ---- files ----
+
+enum class FileKind { kRegular, kDirectory, kOther };
+
+struct FileId {
+  uint64_t device = 0;
+  uint64_t index = 0;
+  bool operator==(const FileId&) const = default;
+};
+
+struct FileStatus {
+  FileKind kind = FileKind::kOther;
+  FileId id;
+  uint64_t size = 0;
+};
+
+// A file that is open for reading. Others may still write, rename or delete it.
+class File {
+ public:
+  File() = default;
+  ~File();
+  File(const File&) = delete;
+  File& operator=(const File&) = delete;
+
+  // Call once. Never waits for the writer of a pipe. On every system, /dev/fd/N is descriptor N.
+  int Open(const char* path);
+  int Stat(FileStatus& status) const;
+  // `count` is 0 at the end of the file.
+  int Read(uint64_t offset, void* into, uint32_t size, size_t& count) const;
+  // `offset` is a multiple of MapAlignment(). The mapping outlives this object.
+  int Map(uint64_t offset, size_t size, void*& memory) const;
+  // Hints for the page cache.
+  void AdviseSequential() const;
+  void Prefetch(uint64_t offset, uint32_t size) const;
+
+ private:
+  intptr_t handle_ = -1;
+};
+
+// Takes an exclusive lock that lasts until the file is closed, and leaves its contents readable.
+// Returns the C library's EAGAIN, as in os.constants.errno, if somebody else has it.
+int LockFile(int descriptor);
+// Keeps unwritten ranges from taking disk space. Only Windows needs to be asked.
+int MakeSparse(int descriptor);
+// The descriptor of a new, unnamed file in memory, or -1 if the system has none.
+int OpenMemoryFile();
+
+// ---- memory ----
+
+size_t MapAlignment();
+// Both return writable, page-aligned memory, or null.
+void* MapZeros(size_t size);
+void* MapDescriptor(int descriptor, size_t size);
+void Unmap(void* memory, size_t size);
+// Hints. The first needs a page-aligned address.
+void PrefetchMapped(void* memory, size_t size);
+void AdviseHugePages(void* memory, size_t size);
+
+// ---- threads and the CPU ----
+
+enum class Priority {
+  kCompute,
+  // For a thread that works briefly between waits, and that all others ultimately wait for.
+  kReader,
+};
+
+// Lets interactive programs run before the calling thread, without confining it to slow cores.
+void LowerPriority(Priority priority);
+// The calling thread's CPU time. On Windows it advances in steps of about 16 ms.
+double ThreadCpuSeconds();
+
+#if defined(__x86_64__)
+// Asks the system to save AMX tiles on context switches, and returns whether it will.
+bool RequestAmx();
+#else
+struct ArmFeatures {
+  bool sha2;
+  bool crc32;
+  bool dot_product;
+  bool i8mm;
+};
+ArmFeatures DetectArmFeatures();
+#endif
+
+// ---- what Node can do by itself everywhere but on Windows; elsewhere these do nothing ----
+
+// Prevents idle sleep until the same thread passes false, or ends.
+void KeepAwake(bool awake);
+// Gives only this user and SYSTEM access to a directory and to what inherits from it. Fails with
+// EPERM if another user owns it, because an owner can always grant itself access again.
+int RestrictToOwner(const char* path);
+// Both are false if it is unknown.
+bool IsLocalDrive(const char* path);
+bool IsOnBattery();
+
+}  // namespace quantd::os
+
+#endif
