@@ -1,13 +1,16 @@
 // @ts-check
 // Bench best: CPU time, peak memory and peak disk of `quantize --best` on one thread, in each checkout in turn.
 //   node scripts/bench/bench-best.mjs [SOURCE] [--type Q4_K_M] [--program CHECKOUT]… [--keep DIR]
+//     --kernels ADDON      also runs this checkout with another quantd.node, such as a package's; repeatable
+//     --rounds N           alternates N times, and compares the median CPU times
+//     --chunks N           calibrates on fewer chunks, for short runs
 // SOURCE is a directory; by default a generated thirtieth of Gemma 4 26B: one layer, and that share of the vocabulary.
 // `npm run setup` must have run in each checkout. Linux only.
-import { mkdirSync } from 'node:fs';
+import { cpSync, mkdirSync, readdirSync, rmSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { load, root } from '../load.mjs';
-import { scratchIn } from './bench-programs.mjs';
+import { median, scratchIn } from './bench-programs.mjs';
 import { measureRun, usageText } from './bench-usage.mjs';
 
 const { values: options, positionals } = parseArgs({
@@ -15,6 +18,9 @@ const { values: options, positionals } = parseArgs({
   options: {
     type: { type: 'string', default: 'Q4_K_M' },
     program: { type: 'string', multiple: true, default: [root] },
+    kernels: { type: 'string', multiple: true, default: [] },
+    rounds: { type: 'string', default: '1' },
+    chunks: { type: 'string' },
     keep: { type: 'string' },
   },
 });
@@ -26,18 +32,54 @@ async function generateGemmaLayer() {
   return path;
 }
 
-const source = positionals[0] ?? (await generateGemmaLayer());
-const work = options.keep ?? scratchIn();
-let firstCpu;
-for (const program of options.program) {
+/** A copy of this checkout's program that loads other kernels. @param {string} addon */
+function copyWithKernels(addon) {
+  const copy = scratchIn();
+  const built = readdirSync(join(root, 'build')).filter((name) =>
+    /\.mjs$|^(chunks|texts)$/.test(name),
+  );
+  for (const part of ['cli/quantd', 'package.json', ...built.map((name) => `build/${name}`)]) {
+    cpSync(join(root, part), join(copy, part), { recursive: true });
+  }
+  cpSync(addon, join(copy, 'build/kernels/quantd.node'));
+  return copy;
+}
+
+/** @param {string} program @param {number} round */
+function measure(program, round) {
   const folder = join(work, basename(program));
+  // Otherwise the run would reuse the results of the last round.
+  if (round > 0)
+    for (const name of ['out', 'data']) rmSync(join(folder, name), { recursive: true });
   mkdirSync(folder, { recursive: true });
   const args = [
     ...['quantize', source, '--type', options.type, '--best', '--threads', '1', '--name', 'model'],
     ...['--out', join(folder, 'out'), '--data', join(folder, 'data'), '--yes'],
+    ...(options.chunks === undefined ? [] : ['--chunks', options.chunks]),
   ];
-  const usage = await measureRun(program, args, folder);
-  firstCpu ??= usage.cpu;
-  const share = Math.round((100 * usage.cpu) / firstCpu);
-  console.log(`${basename(program)} (${share} %): ${usageText(usage)}`);
+  return measureRun(program, args, folder);
+}
+
+const source = positionals[0] ?? (await generateGemmaLayer());
+const work = options.keep ?? scratchIn();
+const rounds = Number(options.rounds);
+const builds = [
+  ...options.program.map((program) => ({ name: basename(program), program })),
+  ...options.kernels.map((addon) => ({ name: addon, program: copyWithKernels(addon) })),
+].map((build) => ({ ...build, seconds: /** @type {number[]} */ ([]) }));
+const [first] = builds;
+
+for (let round = 0; round < rounds; round++) {
+  for (const { name, program, seconds } of builds) {
+    const usage = await measure(program, round);
+    seconds.push(usage.cpu);
+    const share = Math.round((100 * usage.cpu) / first.seconds[round]);
+    console.log(`${name} (${share} %): ${usageText(usage)}`);
+  }
+}
+if (rounds > 1) {
+  for (const { name, seconds } of builds) {
+    const share = (100 * median(seconds)) / median(first.seconds);
+    console.log(`${name}: median ${median(seconds).toFixed(1)} CPU s (${share.toFixed(1)} %)`);
+  }
 }
