@@ -10,7 +10,7 @@ const NAMES = ['sodium-native', 'udx-native'];
 export const nativeParts = {
   name: 'native-parts',
   setup: ({ onLoad }) =>
-    onLoad({ filter: /(sodium|udx)-native\/binding\.js$/ }, ({ path }) => ({
+    onLoad({ filter: /(sodium|udx)-native[\\/]binding\.js$/ }, ({ path }) => ({
       contents: `
         // Seen from chunks/, where all is that a program loads later.
         const file = '../native/' + process.platform + '-' + process.arch + '/${basename(dirname(path))}.node';

@@ -3,7 +3,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { runOrExit } from './setup.mjs';
+import { runNpm } from './setup.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 /** What users are told to take; docker/Dockerfile has the last. */
@@ -33,5 +33,5 @@ export function fetchNode(version, platform = `${process.platform}-${process.arc
 function install(home, name) {
   const flags = ['--force', '--ignore-scripts', '--no-save', '--no-audit', '--no-fund'];
   const args = ['install', '--prefix', home, '--loglevel=error', ...flags, name];
-  runOrExit('npm', args, { stdio: ['ignore', 2, 2] });
+  runNpm(args, { stdio: ['ignore', 2, 2] });
 }

@@ -25,6 +25,7 @@ WHATSOEVER RESULTING FROM LOSS OF USE, DATA OR PROFITS, WHETHER IN AN
 ACTION OF CONTRACT, NEGLIGENCE OR OTHER TORTIOUS ACTION, ARISING OUT OF
 OR IN CONNECTION WITH THE USE OR PERFORMANCE OF THIS SOFTWARE.
 `;
+export const NOTICE_SEPARATOR = `\n${'-'.repeat(80)}\n\n`;
 const PACKAGE = /^(?:.*\/)?node_modules\/(?:@[^/]+\/)?[^/]+(?=\/)/;
 const LICENCE = /^(licen[cs]e|copying|notice)/i;
 // Each lets its code be passed on in a program under another licence, if its text comes along.
@@ -47,7 +48,7 @@ export function readNotice(root, inputs) {
   }
   const parts = [...packagesOf].map(([text, packages]) => `${packages.join('\n')}\n\n${text}\n`);
   const head = 'quantd is licensed under Apache-2.0 (LICENSE). It holds code of these packages:\n';
-  return [head, ...parts, LIBSODIUM].join(`\n${'-'.repeat(80)}\n\n`);
+  return [head, ...parts, LIBSODIUM].join(NOTICE_SEPARATOR);
 }
 
 function readPackage(directory) {

@@ -15,7 +15,7 @@ const DESCRIPTION = [
   ...['name', 'version', 'description', 'license', 'type', 'engines', 'os', 'cpu', 'bin'],
   ...['types', 'exports'],
 ];
-const PROGRAMS = /^checks\/|read-grids/;
+const PROGRAMS = /^checks[\\/]|read-grids/;
 
 /** @param platforms for which it has the native parts of other packages */
 export async function layOutPackage(into, platforms) {

@@ -1,51 +1,75 @@
 // Package: one tarball that installs without a compiler, a registry or Python.
 //   npm run package                 quantd-VERSION.tgz, with kernels for x64 and arm64 on Linux
-//   npm run package -- --here       with those of this machine's architecture alone
+//   npm run package -- --all        also for Windows on x64, and macOS on Arm and x64
+//   npm run package -- --here       only for this machine's platform
+//   npm run package -- --platform win32-x64,linux-x64 [--isa avx2]      only for these, as tests need it
 //   npm run package -- --into DIR
-// What is in it says package-layout.mjs.
-import { cpSync, mkdirSync, readdirSync, rmSync } from 'node:fs';
+// package-layout.mjs says what it contains.
+import { appendFileSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
-import { architectureOf } from '../kernels/toolchain.mjs';
-import { provide } from './debian-packages.mjs';
+import { thisPlatform } from './native-parts.mjs';
+import { NOTICE_SEPARATOR } from './notice.mjs';
 import { layOutPackage } from './package-layout.mjs';
-import { installPackages, runOrExit } from './setup.mjs';
+import { allPlatforms, buildPrebuilt, linuxPlatforms, usesZig } from './packaging/prebuilds.mjs';
+import { readRuntimeLicences } from './packaging/zig-toolchain.mjs';
+import { installPackages, runNpm } from './setup.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
-const staging = join(root, 'build', 'package');
-const prebuilds = join(root, 'build', 'prebuilds');
-// Debian's cross compilers, and the packages they are in.
-const compilers = {
-  x86_64: ['x86_64-linux-gnu-g++', 'g++-x86-64-linux-gnu'],
-  aarch64: ['aarch64-linux-gnu-g++', 'g++-aarch64-linux-gnu'],
-};
-
-function buildKernels(architecture) {
-  const args = ['kernels/build.mjs', '--prebuilt'];
-  if (architecture === architectureOf(undefined)) return runOrExit(process.execPath, args);
-  const [command, debian] = compilers[architecture];
-  if (!provide([command], [debian])) process.exit(3);
-  const env = { ...process.env, CXX: command };
-  runOrExit(process.execPath, [...args, `--target=${architecture}`], { env });
-}
-
 const { values } = parseArgs({
-  options: { here: { type: 'boolean', default: false }, into: { type: 'string', default: root } },
+  options: {
+    all: { type: 'boolean', default: false },
+    here: { type: 'boolean', default: false },
+    platform: { type: 'string' },
+    isa: { type: 'string', default: 'all' },
+    into: { type: 'string', default: root },
+  },
 });
-if (process.platform !== 'linux' && !values.here) {
-  console.error(
-    'kernels for other machines are made on Linux; for this one: npm run package -- --here',
-  );
-  process.exit(3);
+
+function fail(message, status) {
+  console.error(message);
+  process.exit(status);
 }
+
+function choosePlatforms() {
+  if ([values.all, values.here, values.platform].filter(Boolean).length > 1) {
+    fail('choose one of --all, --here and --platform', 2);
+  }
+  if (values.here) return [thisPlatform];
+  if (process.platform !== 'linux') {
+    fail(
+      'kernels for other machines are made on Linux; for this one: npm run package -- --here',
+      3,
+    );
+  }
+  const chosen = values.platform?.split(',') ?? (values.all ? allPlatforms : linuxPlatforms);
+  const unknown = chosen.find((platform) => !allPlatforms.includes(platform));
+  if (unknown !== undefined) fail(`--platform takes ${allPlatforms.join(', ')}, not ${unknown}`, 2);
+  return chosen;
+}
+
+/** `quantd up` in a checkout serves build/package, so a partial package for a test goes elsewhere. */
+function prepareStaging() {
+  if (values.platform === undefined && values.isa === 'all') {
+    const served = join(root, 'build', 'package');
+    rmSync(served, { recursive: true, force: true });
+    return served;
+  }
+  const temporary = mkdtempSync(join(tmpdir(), 'quantd-package-'));
+  process.on('exit', () => rmSync(temporary, { recursive: true }));
+  return temporary;
+}
+
+const platforms = choosePlatforms();
 installPackages(false);
-for (const old of [staging, prebuilds]) rmSync(old, { recursive: true, force: true });
-for (const architecture of values.here ? [architectureOf(undefined)] : Object.keys(compilers)) {
-  buildKernels(architecture);
+const staging = prepareStaging();
+for (const platform of platforms) buildPrebuilt(platform, staging, values.isa);
+await layOutPackage(staging, platforms);
+for (const licence of platforms.some(usesZig) ? readRuntimeLicences() : []) {
+  appendFileSync(join(staging, 'NOTICE'), NOTICE_SEPARATOR + licence);
 }
-await layOutPackage(staging, readdirSync(prebuilds));
-cpSync(prebuilds, join(staging, 'prebuilds'), { recursive: true });
 const into = resolve(values.into);
 mkdirSync(into, { recursive: true });
-runOrExit('npm', ['pack', staging, '--pack-destination', into, '--loglevel=error']);
+runNpm(['pack', staging, '--pack-destination', into, '--loglevel=error']);

@@ -31,7 +31,8 @@ async function becomePackage() {
  * package into the clone, and remove both.
  */
 function replaceLinkToClone() {
-  const link = `${process.env.npm_config_global_prefix}/lib/node_modules/quantd`;
+  const modules = process.platform === 'win32' ? 'node_modules' : 'lib/node_modules';
+  const link = `${process.env.npm_config_global_prefix}/${modules}/quantd`;
   const isLink = lstatSync(link, { throwIfNoEntry: false })?.isSymbolicLink() === true;
   if (!isLink || realpathSync(link) !== realpathSync(root)) return;
   rmSync(link);

@@ -11,6 +11,7 @@ import {
   statSync,
   writeFileSync,
 } from 'node:fs';
+import { delimiter, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { readSelfTests } from '../kernels/self-tests.mjs';
 import { copyNativeParts, nativeParts, thisPlatform } from './native-parts.mjs';
@@ -27,6 +28,17 @@ export function runOrExit(command, args, options = {}) {
   if (status === 0) return;
   if (error) console.error(`${command}: ${error.message}`);
   process.exit(status ?? 3);
+}
+
+/** On Windows npm is a batch file, which only a shell can start, so this runs the script behind it. */
+export function runNpm(args, options = {}) {
+  if (process.platform !== 'win32') return runOrExit('npm', args, options);
+  const script = [dirname(process.execPath), ...(process.env.PATH ?? '').split(delimiter)]
+    .map((folder) => join(folder, 'node_modules/npm/bin/npm-cli.js'))
+    .find(existsSync);
+  if (script !== undefined) return runOrExit(process.execPath, [script, ...args], options);
+  console.error('npm was not found: install Node from https://nodejs.org, which includes it');
+  process.exit(3);
 }
 
 /** Seconds that `work` took, in one decimal. */
@@ -67,7 +79,7 @@ export function installPackages(dev) {
   const foreign = process.platform !== 'linux' || process.arch !== 'x64';
   const force = dev && foreign ? ['--force'] : [];
   console.log('installing packages from npm, up to a minute or two');
-  runOrExit('npm', [
+  runNpm([
     'ci',
     '--ignore-scripts',
     '--no-audit',

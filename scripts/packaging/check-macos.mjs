@@ -1,0 +1,40 @@
+// @ts-check
+// Checks that the kernels compile for macOS without warnings. It neither optimizes nor links: the soak does.
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { addonSources, chooseSets, planObjects } from '../../kernels/toolchain.mjs';
+import { findZig } from '../../kernels/zig.mjs';
+import { runOrExit } from '../setup.mjs';
+import { provideZig } from './zig-toolchain.mjs';
+
+const scratch = mkdtempSync(join(tmpdir(), 'quantd-macos-'));
+process.on('exit', () => rmSync(scratch, { recursive: true }));
+
+/** @param {string} architecture @param {string[]} sets @returns {{ source: string, flags: string[] }[]} */
+const plan = (architecture, sets) =>
+  planObjects({ system: 'darwin', architecture, sets, parts: addonSources });
+
+const armSets = chooseSets(['all'], { system: 'darwin', architecture: 'aarch64' }, []);
+const objectsByPlatform = {
+  'darwin-arm64': plan(
+    'aarch64',
+    armSets.filter((set) => set !== 'scalar'),
+  ),
+  // The other sources do not depend on the system, and the build for Windows compiles them for x86-64.
+  'darwin-x64': plan('x86_64', ['avx2']).filter(({ source }) =>
+    /^(system\/|dispatch)/.test(source),
+  ),
+};
+
+for (const [platform, objects] of Object.entries(objectsByPlatform)) {
+  const zig = findZig({ ZIG: provideZig() }, platform);
+  if (zig === undefined) throw new Error('zig does not run');
+  for (const { source, flags } of objects) {
+    // zig fails with -fsyntax-only, because it expects an output file.
+    const frontEndOnly = ['-Xclang', '-disable-llvm-passes', '-Xclang', '-emit-llvm-bc'];
+    const files = ['-c', `kernels/${source}.cpp`, '-o', join(scratch, 'unused.o')];
+    runOrExit(zig.command, [...zig.compileArgs(flags), ...frontEndOnly, ...files]);
+  }
+  console.log(`${platform}: ${objects.length} sources compile without warnings`);
+}
