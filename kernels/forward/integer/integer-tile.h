@@ -17,8 +17,10 @@ QUANTD_LANE void AddRun(const PackedToken<Precision>* tokens, const PackedRows<P
   for (size_t k = 0; k < kWords; ++k) {
     Words weights[kTileVectors];
     ForTile<1>([&](int, int v) { weights[v] = rows[k][v]; });
+    Words token = {};
     ForTile<T>([&](int t, int v) {
-      const Words token = Words::Set((tokens[t].words + run * kWords)[k]);
+      // Clang would load it again after the inline assembly of each step.
+      if (v == 0) token = Words::Set((tokens[t].words + run * kWords)[k]);
       sums[t][v] = Step::Add(sums[t][v], weights[v], token);
     });
   }
