@@ -59,25 +59,25 @@ inline uint32_t ScheduleWord(const uint32_t ring[16], int i) {
 void Sha256CompressScalar(uint32_t words[8], const uint8_t* blocks, size_t count) {
   for (; count > 0; --count, blocks += kSha256BlockBytes) {
     uint32_t ring[16];
-    uint32_t s[8];
-    memcpy(s, words, sizeof s);
-    // Unrolled, the state stays in registers. Otherwise GCC calls memmove in every round.
+    uint32_t state[8];
+    memcpy(state, words, sizeof state);
+    // Unrolled, the state stays in registers.
 #pragma GCC unroll 64
     for (int i = 0; i < 64; ++i) {
       const uint32_t word = i < 16 ? LoadBigEndian32(blocks + 4 * i) : ScheduleWord(ring, i);
       ring[i % 16] = word;
-      const uint32_t mixed_e = RotateRight(s[4], 6) ^ RotateRight(s[4], 11) ^ RotateRight(s[4], 25);
-      const uint32_t choice = (s[4] & s[5]) ^ (~s[4] & s[6]);
-      const uint32_t first = s[7] + mixed_e + choice + kSha256Rounds[i] + word;
-      const uint32_t mixed_a = RotateRight(s[0], 2) ^ RotateRight(s[0], 13) ^ RotateRight(s[0], 22);
-      const uint32_t majority = s[1] ^ ((s[0] ^ s[1]) & (s[1] ^ s[2]));
-#pragma GCC unroll 7
-      for (int j = 7; j > 0; --j) s[j] = s[j - 1];
-      s[4] += first;
-      s[0] = first + mixed_a + majority;
+      // The indices rotate instead of the words, which Clang would shift through memory.
+      const auto s = [&state, i](int j) -> uint32_t& { return state[(j - i) & 7]; };
+      const uint32_t mixed_e = RotateRight(s(4), 6) ^ RotateRight(s(4), 11) ^ RotateRight(s(4), 25);
+      const uint32_t choice = (s(4) & s(5)) ^ (~s(4) & s(6));
+      const uint32_t first = s(7) + mixed_e + choice + kSha256Rounds[i] + word;
+      const uint32_t mixed_a = RotateRight(s(0), 2) ^ RotateRight(s(0), 13) ^ RotateRight(s(0), 22);
+      const uint32_t majority = s(1) ^ ((s(0) ^ s(1)) & (s(1) ^ s(2)));
+      s(3) += first;
+      s(7) = first + mixed_a + majority;
     }
 #pragma GCC unroll 8
-    for (int j = 0; j < 8; ++j) words[j] += s[j];
+    for (int j = 0; j < 8; ++j) words[j] += state[j];
   }
 }
 
