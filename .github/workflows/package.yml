@@ -1,0 +1,49 @@
+# Builds the package for all platforms, and tests it on each. ci.yml and release.yml call this.
+name: Package
+
+on:
+  workflow_call:
+
+permissions:
+  contents: read
+
+jobs:
+  build:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    # Kernels that are linked on Debian 12 load with glibc 2.28.
+    container: node:22-bookworm
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/prepare
+      - run: npm run package -- --all --into build/dist
+      - run: node scripts/packaging/check-imports.mjs
+      - uses: actions/upload-artifact@v4
+        with:
+          name: package
+          path: build/dist/quantd-*.tgz
+          if-no-files-found: error
+
+  test:
+    needs: build
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [windows-2025, macos-15, macos-15-intel, ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 22
+      - uses: actions/download-artifact@v5
+        with:
+          name: package
+          path: build/dist
+      - run: node scripts/test-package.mjs build/dist/quantd-*.tgz
+        shell: bash
