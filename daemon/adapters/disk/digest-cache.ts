@@ -1,7 +1,7 @@
 /**
  * Caches the SHA-256 of files, because hashing 50 GB takes minutes.
  *
- *   path, size, mtime, inode ──▶ find / remember ──▶ one JSON file
+ *   path, size, mtime, ctime, inode ──▶ find / remember ──▶ one JSON file
  *
  * It can be deleted at any time; a damaged cache counts as empty.
  */
@@ -13,7 +13,6 @@ import type { FileIdentity } from './file-identity.ts';
 import { replaceFile, temporaryPath } from './whole-file.ts';
 
 type Entries = Map<string, string>;
-type Identity = Omit<FileIdentity, 'ctimeNs'>;
 
 // A thousand models of a hundred files; the oldest entries are dropped.
 const ENTRIES_MAX = 100_000;
@@ -32,12 +31,12 @@ export class DigestCache {
   }
 
   /** The digest of the file at `path`, if it is known for this very identity. */
-  async find(path: string, identity: Identity): Promise<string | undefined> {
+  async find(path: string, identity: FileIdentity): Promise<string | undefined> {
     return (await this.#turns.run(() => this.#read())).get(keyOf(path, identity));
   }
 
   /** If the disk refuses, this run continues, and the next one hashes the file again. */
-  async remember(path: string, identity: Identity, digest: string): Promise<void> {
+  async remember(path: string, identity: FileIdentity, digest: string): Promise<void> {
     await this.#turns.run(() => this.#add(keyOf(path, identity), digest)).catch(() => undefined);
   }
 
@@ -62,9 +61,9 @@ export class DigestCache {
   }
 }
 
-/** If inodes change, a file is hashed again: after months nothing else shows whether it is the same. */
-function keyOf(path: string, { bytes, mtimeNs, inode }: Identity): string {
-  return [bytes, mtimeNs, inode, path].join(' ');
+/** A program can restore the mtime after a write, but not the ctime. */
+function keyOf(path: string, { bytes, mtimeNs, ctimeNs, inode }: FileIdentity): string {
+  return [bytes, mtimeNs, ctimeNs, inode, path].join(' ');
 }
 
 function isEntry(entry: unknown): entry is [string, string] {

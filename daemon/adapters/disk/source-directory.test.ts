@@ -233,7 +233,18 @@ test('a file of the last seconds is hashed each time: its mtime cannot tell two 
   expect(hashed).toHaveLength(2);
 });
 
-const identity = { bytes: 1, mtimeNs: 2n, inode: 3n };
+test('hashes a file again if it was rewritten with the same size and mtime', async () => {
+  for (const text of ['a', 'b']) {
+    // File times advance in steps of a few milliseconds.
+    await delay(20);
+    await writeFile(join(dir, 'a'), text);
+    await utimes(join(dir, 'a'), 1_000_000, 1_000_000);
+    const source = await openDir(join(top, 'digests.json'));
+    expect(await source.digest('a')).toBe(createHash('sha256').update(text).digest('hex'));
+  }
+});
+
+const identity = { bytes: 1, mtimeNs: 2n, ctimeNs: 4n, inode: 3n };
 const zeros = '0'.repeat(64);
 
 test.each([
