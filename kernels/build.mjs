@@ -370,6 +370,7 @@ async function main() {
     await buildProgram('check-forward', plan);
     await buildProgram('check-forward-ops', plan);
     await buildProgram('check-executor', plan);
+    await buildProgram('check-backward', plan);
   }
   if (fuzz) await buildProgram('fuzz', plan);
   if (options.bench && !sanitize) await buildProgram('bench', plan);

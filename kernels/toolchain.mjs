@@ -58,11 +58,17 @@ const executorSources = within('executor', [
   ...['thread-team', 'mapped-file', 'layer', 'weights'],
   ...['executor', 'linear', 'moe', 'compare-logits', 'gram', 'head-gram'],
 ]);
+const backwardSources = within('backward', [
+  'backward-dispatch',
+  'matrices',
+  'tuned-layer',
+  'tuned-experts',
+  'sequence-adjoints',
+]);
 export const addonSources = [
   ...within('hash', ['read-ahead', 'piece-hash', 'file-hash']),
   ...executorSources,
-  ...within('backward', ['backward-dispatch', 'matrices', 'tuned-layer']),
-  ...within('backward', ['tuned-experts', 'sequence-adjoints']),
+  ...backwardSources,
   ...within('addon', ['thread-pool', 'addon']),
 ];
 /** What differs between operating systems. */
@@ -85,6 +91,7 @@ export const programs = {
   'check-forward': ['checks/check-forward'],
   'check-forward-ops': ['checks/check-forward-ops'],
   'check-executor': [...executorSources, 'checks/check-executor'],
+  'check-backward': [...executorSources, ...backwardSources, 'checks/check-backward'],
 };
 
 // GCC 12 warns of its own headers: it fills registers that nobody reads.

@@ -17,7 +17,7 @@ const programs = join(root, 'build', 'kernels');
 const oracle = join(root, 'node_modules/@node-llama-cpp/linux-x64/bins/linux-x64/libggml-base.so');
 const soak = process.argv.includes('--soak');
 const FUZZ_SECONDS = 1200;
-const CHECKS = ['check', 'check-forward', 'check-executor', 'check-forward-ops'];
+const CHECKS = ['check', 'check-forward', 'check-executor', 'check-forward-ops', 'check-backward'];
 const ARM = 'aarch64-linux-gnu-';
 const clang = process.env.CXX ?? 'clang++-14';
 
@@ -69,6 +69,7 @@ async function checkArm() {
     program('check-forward', soak ? '--quick' : '--self-test'),
     program('check-executor'),
     program('check-forward-ops'),
+    program('check-backward'),
   ]);
 }
 

@@ -13,6 +13,7 @@
 #include <memory>
 #include <string>
 
+#include "checks/random-layer.h"
 #include "dispatch.h"
 #include "executor/executor.h"
 #include "simd/fp-environment.h"
@@ -47,45 +48,6 @@ enum Tensor : Index {
 [[noreturn]] void Fail(const char* what) {
   fprintf(stderr, "check-executor: %s\n", what);
   exit(1);
-}
-
-// A number in (-1, 1).
-float Next(uint32_t& state) {
-  state = state * 1664525u + 1013904223u;
-  return static_cast<float>(static_cast<int32_t>(state)) * 0x1p-31f;
-}
-
-// Adds a weight after the others in the file, its rows in two adjacent pieces.
-void AddWeight(LayerSpec& layer, FILE* file, const std::string& path, WeightType type,
-               size_t columns, size_t rows, size_t matrices = 1, const StoredForm& form = {}) {
-  const size_t stored = form.alternating == Alternating::kNothing ? columns : 2 * columns;
-  const size_t all = rows * matrices;
-  uint32_t seed = static_cast<uint32_t>(layer.weights.size());
-  const auto start = static_cast<uint64_t>(ftell(file));
-  for (size_t i = 0; i < all * stored; ++i) {
-    // Some that mode B flushes to zero.
-    const float value = i % 1013 == 7 ? 0x1p-70f : Next(seed);
-    uint32_t bits;
-    memcpy(&bits, &value, sizeof bits);
-    const auto half = static_cast<uint16_t>(bits >> 16);
-    if (type == WeightType::kF32) {
-      fwrite(&value, sizeof value, 1, file);
-    } else {
-      fwrite(&half, sizeof half, 1, file);
-    }
-  }
-  const size_t row_bytes = stored * (type == WeightType::kF32 ? 4 : 2);
-  const size_t first = all / 3;
-  WeightSpec spec = {type, false, columns, rows, matrices, {}};
-  spec.form = form;
-  if (first > 0) spec.pieces.push_back({path, start, first});
-  spec.pieces.push_back({path, start + first * row_bytes, all - first});
-  layer.weights.push_back(std::move(spec));
-}
-
-void AddRegister(LayerSpec& layer, size_t width, bool is_state = false) {
-  layer.registers.push_back({width, is_state, is_state ? 0 : layer.scratch_width});
-  if (!is_state) layer.scratch_width += width;
 }
 
 void AddSteps(LayerSpec& layer) {
