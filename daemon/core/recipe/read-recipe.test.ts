@@ -326,3 +326,11 @@ test.each<[string, object, string | undefined, RegExp]>([
 ])('beside a recipe: %s', (_, options, file, reported) => {
   expect(codeOf(options, file)).toMatch(reported);
 });
+
+test.each([
+  ['recipe = "5"', 'is in quotes'],
+  ['recipe = 1\nname = ""\n[[output]]\ntype = "Q8_0"', 'must not be empty'],
+])('explains %j in plain words', (text, why) => {
+  const { faults } = readRecipe(parse(text), placeIn('r.toml', text));
+  expect(faults?.[0]?.detail.why).toContain(why);
+});

@@ -24,7 +24,7 @@ export const recipeFileFaults = {
   otherSchema: {
     code: 'QD-5406',
     exit: exitCodes.usage,
-    what: 'this version does not support the version of the recipe',
+    what: 'the version of the recipe is invalid or unsupported',
     hint: 'update quantd, or write the recipe for version 1: recipe = 1',
   },
   unknownMix: {

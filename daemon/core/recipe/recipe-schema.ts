@@ -57,6 +57,11 @@ export function checkSchema(
   place: Place,
 ): { readonly file: RecipeFile } | { readonly faults: readonly FaultError[] } {
   const stated = valueAt(document, ['recipe']);
+  if (typeof stated === 'string' && /^\d{1,9}$/.test(stated)) {
+    const why = `${shown(stated)} is in quotes, but the version must be a number`;
+    const hint = `remove the quotes: recipe = ${stated}`;
+    return { faults: [new FaultError(faults.otherSchema, { ...place.of(['recipe']), why, hint })] };
+  }
   // In a recipe of another version, other faults would mean nothing.
   if (stated !== undefined && !RECIPE_SCHEMAS.some((known) => known === stated)) {
     const why = `it says ${shown(stated)}; supported: ${RECIPE_SCHEMAS.join(', ')}`;
@@ -77,6 +82,13 @@ function faultsOf(issue: RecipeIssue, document: unknown, place: Place): FaultErr
   }
   if (valueAt(document, path) === undefined) {
     return [new FaultError(faults.keyMissing, place.of(path))];
+  }
+  if (
+    issue.code === 'too_small' &&
+    issue.minimum === 1 &&
+    ['string', 'array'].includes(issue.origin)
+  ) {
+    return [new FaultError(faults.badValue, { ...place.of(path), why: 'it must not be empty' })];
   }
   // For an invalid key the reason is one level deeper.
   const inner = issue.code === 'invalid_key' ? issue.issues[0]?.message : undefined;
