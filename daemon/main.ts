@@ -151,7 +151,7 @@ async function openWork(settings: Settings, log: LogFile) {
   });
   const forwardTools = {
     openForward,
-    openTuning: forwardOpener(settings),
+    openTuning: () => usage.timeTuning(forwardOpener(settings)()),
     int8MultiplicationsPerSecond: multiplyingSpeed(settings, openForward, clock, 'I8'),
     multiplicationsPerSecond,
   };
@@ -352,6 +352,7 @@ async function workForOthers(
   const outputs = openHeldOutputs(join(settings.dataDirectory, 'outputs'), ports.kernels);
   const own = { network, sign, origins, outputs, disk: store, memoryBytes: settings.ramBytes };
   const worker = new Worker({ ...ports, ...tools, ...own });
+  const tuneWorker = new TuneWorker({ ...ports, ...tools, network });
   const { builder } = service;
   const accessTo = assignedAccess({
     ...{ settings, hello, guest: guests.worker, open: service.open.bind(service) },
@@ -359,7 +360,7 @@ async function workForOthers(
   });
   const methods = {
     ...worker.methods,
-    ...new TuneWorker({ ...ports, ...tools, network }).methods,
+    ...tuneWorker.methods,
     ...builder.methods({ links: network, accessTo }),
   };
   const works = new CallHandlers(
@@ -369,7 +370,11 @@ async function workForOthers(
   );
   const stopWorker = await worker.start();
   const stopServing = network.serve(builder.provider);
-  const helps = (): HelpView[] => [...worker.helps, ...builder.helps(network.peers())];
+  const helps = (): HelpView[] => [
+    ...worker.helps,
+    ...tuneWorker.helps,
+    ...builder.helps(network.peers()),
+  ];
   return { helps, works, stop: () => works.stop().then(stopServing).then(stopWorker) };
 }
 

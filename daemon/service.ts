@@ -398,6 +398,7 @@ function joinHelps(helps: readonly HelpView[]): HelpView[] {
       steps: steps + help.steps,
       sourceBytes: sourceBytes + help.sourceBytes,
       outputs: outputs + help.outputs,
+      tunedLayers: help.tunedLayers ?? joined.get(help.machine)?.tunedLayers,
       repository: help.repository ?? joined.get(help.machine)?.repository,
     });
   }

@@ -19,9 +19,10 @@ export function finishedText(help: HelpView): string {
   return `finished ${workText(help) || 'working'} for ${help.machine}`;
 }
 
-function workText({ steps, sourceBytes, outputs, repository }: HelpView): string {
+function workText({ steps, sourceBytes, outputs, repository, tunedLayers }: HelpView): string {
   return [
     ...(repository === undefined ? [] : [`the release of ${repository}`]),
+    ...(tunedLayers === undefined ? [] : [`tuning ${countedText(tunedLayers, 'layer')}`]),
     ...(steps > 0 ? [countedText(steps, 'calibration step')] : []),
     ...(sourceBytes > 0 ? [`${bytesText(sourceBytes)} of quantization`] : []),
     ...(outputs > 0 ? [`${countedText(outputs, 'output')} on this disk`] : []),

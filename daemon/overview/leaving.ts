@@ -13,11 +13,15 @@ export class Leaving {
 
   /** The same methods, which refuse tasks, layers and runs while the machine is leaving. */
   guard({ lease, stage, assign, ...others }: Methods): Methods {
+    const { 'tune-layers': layers, 'tune-pass': pass } = others;
     return {
       ...others,
       lease: lease && this.#guard(lease),
       stage: stage && this.#guard(stage),
       assign: assign && this.#guard(assign),
+      'tune-layers': layers && this.#guard(layers),
+      // A backward pass, which has no factors, finishes a chunk. Refusing the next one frees the layers.
+      'tune-pass': pass && this.#guard(pass, ({ factors }) => factors !== undefined),
     };
   }
 
@@ -32,9 +36,13 @@ export class Leaving {
     }
   }
 
-  #guard<Asked extends Request>(method: Method<Asked>): Method<Asked> {
+  #guard<Asked extends Request>(
+    method: Method<Asked>,
+    isNewTask: (request: Asked) => boolean = () => true,
+  ): Method<Asked> {
     const run: Method<Asked>['run'] = async (work) => {
-      if (this.isLeaving) throw new Error('it leaves the cluster after its tasks');
+      if (this.isLeaving && isNewTask(work.request))
+        throw new Error('it leaves the cluster after its tasks');
       const running = Promise.resolve(method.run(work));
       this.#running.add(running);
       await running.finally(() => this.#running.delete(running));

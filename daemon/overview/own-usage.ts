@@ -6,6 +6,7 @@
 
 import type { Usage } from '../../proto/peer/peer-messages.ts';
 import type { Clock, ForwardKernels, Kernels } from '../ports/index.ts';
+import type { TuningKernels } from '../ports/tuning.ts';
 import { Busy, within } from '../roles/runs/costs.ts';
 
 // Long enough for the gap between two tasks, short enough for somebody who watches.
@@ -52,6 +53,18 @@ export class OwnUsage {
       prepareLayer: async (...wanted) => {
         const layer = await kernels.prepareLayer(...wanted);
         return within(layer, { run: (...job) => this.#busy.during(layer.run(...job)) });
+      },
+    });
+  }
+
+  timeTuning(kernels: TuningKernels): TuningKernels {
+    return within(kernels, {
+      prepareLayer: async (...wanted) => {
+        const layer = await kernels.prepareLayer(...wanted);
+        return within(layer, {
+          forward: (...job) => this.#busy.during(layer.forward(...job)),
+          backward: (...job) => this.#busy.during(layer.backward(...job)),
+        });
       },
     });
   }

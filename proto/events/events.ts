@@ -423,6 +423,8 @@ export interface HelpView {
   readonly sourceBytes: number;
   /** Outputs that it writes. */
   readonly outputs: number;
+  /** Layers that it holds for a tuning. */
+  readonly tunedLayers?: number | undefined;
   /** The repository of a whole run that it computes. */
   readonly repository?: string | undefined;
 }

@@ -5,6 +5,7 @@
  */
 
 import { hex } from '../../../proto/encoding/bytes.ts';
+import type { HelpView } from '../../../proto/events/events.ts';
 import type { PeerId, RunId, TuneLayers, TunePass } from '../../../proto/peer/peer-messages.ts';
 import { ropeAnglesOf } from '../../core/models/forward/rope-angles.ts';
 import { weightSources } from '../../core/plan/layer-source.ts';
@@ -20,7 +21,7 @@ import { PulledWeights } from './pulled-weights.ts';
 import type { PiecePorts } from './source-pieces.ts';
 
 interface TuneWorkerPorts extends PiecePorts {
-  readonly network: Pick<Network, 'pull' | 'serve'>;
+  readonly network: Pick<Network, 'pull' | 'serve' | 'peers'>;
   readonly openTuning: OpenTuning;
 }
 
@@ -42,9 +43,22 @@ export class TuneWorker {
   };
   readonly #ports: TuneWorkerPorts;
   readonly #held = new Map<string, HeldLayers>();
+  /** Includes calls whose weights are still arriving. */
+  readonly #calls = new Set<Work<TuneLayers>>();
 
   constructor(ports: TuneWorkerPorts) {
     this.#ports = ports;
+  }
+
+  /** The layers that it holds for each connected coordinator. */
+  get helps(): HelpView[] {
+    return this.#ports.network.peers().flatMap(({ peer, hello }) => {
+      // An earlier placement may still be closing.
+      const request = [...this.#calls].findLast(({ caller }) => caller === peer)?.request;
+      if (request === undefined) return [];
+      const tunedLayers = request.to - request.from;
+      return { machine: hello.name, steps: 0, sourceBytes: 0, outputs: 0, tunedLayers };
+    });
   }
 
   async #hold(work: Work<TuneLayers>): Promise<void> {
@@ -67,6 +81,7 @@ export class TuneWorker {
     const kernels = ports.openTuning();
     const numbers = new NumberBlobs(ports, run, caller);
     const unpin = ports.store.pin(run);
+    this.#calls.add(work);
     try {
       const stack = await LayerStack.open({ model, kernels, angles, locate, signal }, request);
       const sizes = rangeSizes(model, request);
@@ -74,6 +89,7 @@ export class TuneWorker {
       await work.answer({ kind: 'done' });
       stack.close();
     } finally {
+      this.#calls.delete(work);
       this.#held.delete(keyOf(caller, run));
       numbers.close();
       kernels.close();
