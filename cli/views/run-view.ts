@@ -32,7 +32,7 @@ export function renderPlan(plan: EventOf<'plan'>): string[] {
 }
 
 /** Why files are larger than their types suggest. */
-function renderLarger({ outputs, tensors }: EventOf<'plan'>): string[] {
+export function renderLarger({ outputs, tensors }: EventOf<'plan'>): string[] {
   const larger = outputs.filter(({ fallbacks }) => fallbacks > 0);
   if (larger.length === 0) return [];
   const counts = [...new Set(larger.map(({ fallbacks }) => fallbacks))];

@@ -5,8 +5,8 @@ import type { EventOf, RunEvent } from '../../proto/events/events.ts';
 import { stageLabels } from '../../proto/events/stage-labels.ts';
 import { bytesText, secondsText } from '../format.ts';
 import { pathText } from '../path-text.ts';
-import { gainText, renderTwins } from './choice-view.ts';
-import { barText, renderImportLine } from './run-view.ts';
+import { gainText, renderGpu, renderTwins } from './choice-view.ts';
+import { barText, renderImportLine, renderLarger } from './run-view.ts';
 import { figureText } from './score-view.ts';
 import { renderTuneAdvice, renderTunedSummary } from './tune-view.ts';
 
@@ -38,7 +38,8 @@ export function renderSummary(
     events.findLast((event): event is EventOf<Type> => event.type === type);
   const tuned = findLast('tuned');
   if (tuned !== undefined) return renderTunedSummary(tuned, events);
-  const planned = findLast('plan')?.outputs.map(({ file }) => file) ?? [];
+  const plan = findLast('plan');
+  const planned = plan?.outputs.map(({ file }) => file) ?? [];
   // A run that restarts reports a file again.
   const byPath = new Map(
     events.flatMap((event) => (event.type === 'output' ? [[event.path, event]] : [])),
@@ -55,8 +56,10 @@ export function renderSummary(
     outputs.length === 0 && matrix ? [{ ...matrix, path: pathText(matrix.path) }] : outputs;
   return [
     ...renderRareExperts(findLast('coverage')),
+    ...(plan ? renderLarger(plan) : []),
     ...files.map(renderFile),
     ...(best ? renderQuality(best, outputs.length) : renderTwins(planned).slice(1)),
+    ...(best ? [renderMemory(best)] : []),
     ...renderMatrixAdvice(findLast('matrix-advice')),
     ...renderTuneAdvice(best?.tune),
     ...(hasNextCommand ? renderNextCommands(outputs, best, release) : []),
@@ -83,6 +86,10 @@ function renderQuality(best: EventOf<'recommendation'>, files: number): string[]
     : [...use, `gain     ${gain} than plain ${plain?.name} · ${verdict}`];
 }
 
+function renderMemory({ memoryBytes, context }: EventOf<'recommendation'>): string {
+  return `memory   ${bytesText(memoryBytes)} with a context of ${context} tokens`;
+}
+
 function renderRareExperts(coverage: EventOf<'coverage'> | undefined): string[] {
   const rare = coverage?.layers.reduce((sum, { belowFloor }) => sum + belowFloor, 0) ?? 0;
   if (rare === 0) return [];
@@ -107,5 +114,5 @@ function renderNextCommands(
   if (best === undefined) return renderImportLine(outputs, undefined);
   const path = pathText(best.path);
   const run = best.run.replace(shellWord(best.path), () => shellWord(path));
-  return [`run      ${run}`, ...renderImportLine(outputs, path)];
+  return [`run      ${run}`, ...renderGpu(best), ...renderImportLine(outputs, path)];
 }
