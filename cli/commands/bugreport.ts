@@ -45,7 +45,7 @@ export function addBugreportCommand(program: Command): void {
     .description("write the log and doctor's findings to a file, without secrets")
     .option('-o, --out <file>', 'output file (default: quantd-report-TIME.txt)')
     .option('--dry-run', 'print the whole report instead')
-    .option('--yes', 'do not ask for confirmation')
+    .option('-y, --yes', 'do not ask for confirmation')
     .addHelpText('after', '\nThe report is not sent anywhere.');
   withShared(withHubOptions(command)).action(async (options) => {
     const { json = false, dryRun = false, yes = false } = options;

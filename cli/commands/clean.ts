@@ -24,7 +24,7 @@ export function addCleanCommand(program: Command): void {
       seconds,
     )
     .option('--dry-run', 'only show what would be freed')
-    .option('--yes', 'do not ask for confirmation')
+    .option('-y, --yes', 'do not ask for confirmation')
     .addOption(dataOption())
     .addOption(jsonOption())
     .addHelpText('after', '\nFinished outputs and the files of active runs are never deleted.')

@@ -28,7 +28,7 @@ export function addImatrixCommand(program: Command): void {
     .option('--show-statistics', 'print importance statistics for each tensor')
     .option('--share-calibration', 'record the names of your texts in the file')
     .option('--overwrite', 'overwrite an existing file')
-    .option('--yes', 'do not ask for confirmation')
+    .option('-y, --yes', 'do not ask for confirmation')
     .addHelpText(
       'after',
       '\nWithout --calibration and --in-file it uses the built-in calibration text.',

@@ -23,7 +23,7 @@ export function addPublishCommand(program: Command): void {
     .description('upload a release to a hub in one commit')
     .argument('<folder>', 'release folder')
     .requiredOption('--repo <org/name>', 'repository; it is created if it does not exist')
-    .option('--yes', 'upload without asking for confirmation')
+    .option('-y, --yes', 'upload without asking for confirmation')
     .option('--prune', 'delete files in the repository that are not part of the release')
     .option('--dry-run', 'list the files without uploading them')
     .option('--private', 'create the repository as private')

@@ -62,7 +62,7 @@ export function addQuantizeCommand(program: Command): void {
       '--overwrite',
       'replace the outputs of another run, and an imported model of the same name',
     )
-    .option('--yes', 'do not ask before a run of more than ten minutes')
+    .option('-y, --yes', 'do not ask before a run of more than ten minutes')
     .option('--dry-run', 'show sizes and estimated time; write nothing')
     .option('--plan', 'same as --dry-run')
     .addOption(spreadOption());
@@ -150,7 +150,7 @@ function addConversion(
     .option('--name <model>', "the model's name in metadata")
     .option('--metadata <file>', 'general.* metadata, as JSON or a JSON file', metadataFile)
     .option('--overwrite', 'overwrite an existing file')
-    .option('--yes', 'accepted as in quantize; this command never asks');
+    .option('-y, --yes', 'accepted as in quantize; this command never asks');
   withQueueOptions(withSourceOptions(command)).action((source, options) =>
     submit(options, {
       kind: 'convert',

@@ -22,7 +22,7 @@ export function addReleaseCommand(program: Command): void {
       'build a folder that is ready to upload: GGUFs, imatrix, model card, lockfile, checksums',
     );
   const release = withReleaseOptions(command)
-    .option('--yes', 'do not ask before a run of more than ten minutes')
+    .option('-y, --yes', 'do not ask before a run of more than ten minutes')
     .option('--dry-run', 'show sizes and estimated time; write nothing')
     .addHelpText('after', '\nAfterwards: quantd publish, quantd verify or quantd reproduce.');
   withMoreSources(withQueueOptions(release)).action((first, more, options) => {

@@ -54,7 +54,7 @@ export function withTuneOptions(command: Command) {
       wholeNumber(0, SCORE_CHUNKS_MAX),
       16,
     )
-    .option('--overwrite', 'replace the output of another run')
+    .option('--overwrite', 'train again, and replace an existing output')
     .option('--dry-run', 'only estimate the time, memory and disk');
   return withSourceOptions(described);
 }

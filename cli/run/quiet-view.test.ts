@@ -60,3 +60,38 @@ test('leaves the ending of a converted adapter to the full view', () => {
   expect(passed).toEqual(events);
   expect(printed).toEqual([]);
 });
+
+test('explains an oversized file, and shows the memory and GPU advice', () => {
+  const { view, printed } = openView();
+  const file = { file: 'M.gguf', path: '/out/M.gguf', bytes: 2048 };
+  const onGpu = { gpuBytes: 3072, cpuBytes: 1024 };
+  const events = [
+    { type: 'plan', tensors: 40, outputs: [{ ...file, ftype: 'Q2_K', fallbacks: 13 }] },
+    { type: 'output', ...file },
+    { type: 'recommendation', ...file, run: 'llama-cli', memoryBytes: 4096, context: 512, onGpu },
+    { type: 'done' },
+  ];
+  for (const event of events) view.show(event as RunEvent);
+  expect(printed).toContain(
+    'note     13 of 40 tensors are too narrow for Q2_K, and get a larger type',
+  );
+  expect(printed).toContain('memory   4.00 KiB with a context of 512 tokens');
+  expect(printed).toContain('gpu      add -ngl 999: about 3.00 KiB of VRAM and 1.00 KiB of RAM');
+});
+
+test.each([
+  [0.92, 'gain     8.0 % less error on the scoring text', true],
+  [1.03, 'warning  3.0 % more error on the scoring text', false],
+])('a tuning that scores %d of its input leads with that', (ratio, line, isRecommended) => {
+  const { view, printed } = openView();
+  const tuned = { step: 8, gain: { value: 0.57, error: 0.01 } };
+  const scores = [1, ratio].map((value) => ({
+    type: 'score',
+    all: { kld: { value, error: 0.01 } },
+  }));
+  const events = [{ type: 'tuned', path: '/out/M.gguf', tuned }, ...scores, { type: 'done' }];
+  for (const event of events) view.show(event as RunEvent);
+  expect(printed[0]).toBe(line);
+  expect(printed[1]).toContain('57.0 ± 1.0 %');
+  expect(printed.some((each) => each.startsWith('import'))).toBe(isRecommended);
+});

@@ -317,7 +317,8 @@ class TextView implements View {
     if (this.#isCopy && event.outputs === 0) return ['nothing was written'];
     if (this.#isCopy) return ['', ...renderCopied(this.#copied), '', renderSeconds(event)];
     const scores = renderScores(this.#scores);
-    if (this.#tuned) return [...scores, '', ...renderTuned(this.#tuned), renderSeconds(event)];
+    if (this.#tuned)
+      return [...scores, '', ...renderTuned(this.#tuned, this.#scores), renderSeconds(event)];
     if (event.outputs === 0 && scores.length > 0) return [...scores, '', renderSeconds(event)];
     if (event.outputs === 0 && !this.#hasMatrix)
       return [...this.#advice.slice(1), 'dry run: nothing was written'];

@@ -9,7 +9,7 @@ import { bytesText, countedText, tableText } from '../format.ts';
 
 const texts: Readonly<Record<HeldItem['kind'], string>> = {
   source: 'source',
-  sums: 'partial imatrix sums',
+  sums: 'progress of tune, imatrix or score',
   matrix: 'importance matrices and scores',
   moments: 'Gram matrices for refining',
   pieces: 'weights and activations for another machine',

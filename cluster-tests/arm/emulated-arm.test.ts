@@ -13,6 +13,7 @@ import { endDaemons, startDaemon } from '../support/cluster.ts';
 import { digestsOf, startRun } from '../support/cluster-run.ts';
 import { startCoordinator, startWorkers } from '../support/imatrix-run.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { PINNED_TUNING } from '../tune/pinned-tuning.ts';
 
 const { QUANTD_ARM_PROGRAM: reported = '[]' } = process.env;
 const program = JSON.parse(reported) as string[];
@@ -89,6 +90,21 @@ test(
     console.log(`the Arm machine measured ${steps} steps and made ${units} units`);
     expect(steps).toBeGreaterThan(0);
     expect(units).toBeGreaterThan(0);
+  },
+  RUN_MS_MAX,
+);
+
+test(
+  'an Arm machine tunes a file to the pinned digest',
+  async () => {
+    const { source, quantizeOptions, input, tuneOptions, sha256 } = PINNED_TUNING;
+    const folder = join(scratch.path, 'tune');
+    await mustRunQuantd(['quantize', source, ...quantizeOptions, '--out', folder]);
+    const up = ['up', '--name', 'arm', '--listen', '127.0.0.1:0'];
+    const arm = await startDaemon(up, { data: join(scratch.path, 'tune-data'), program });
+    const files = [source, join(folder, input), '--out', join(folder, 'tuned.gguf')];
+    await startRun(['tune', ...files, ...tuneOptions, '--score-chunks=0', '--json'], arm.data).done;
+    expect(digestsOf(folder).get('tuned.gguf')).toBe(sha256);
   },
   RUN_MS_MAX,
 );

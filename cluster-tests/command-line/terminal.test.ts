@@ -76,7 +76,7 @@ test.skipIf(why !== undefined)('the suggested tuning ends with its file and gain
   const [, command] = /^improve +(quantd tune (?:.*\\\n)*.*)$/m.exec(best.join('\n')) ?? [];
   const lines = await runInTerminal(`${command} --steps 12 ${brief}`);
   expect(lines.join('\n')).toMatch(
-    /^file +small\/\S+-tuned\.gguf .*\ngain +[\d.]+ ± .*\nscore .* before, .* after\nimport /,
+    /^file +small\/\S+-tuned\.gguf .*\ngain .* scoring text\n +[\d.]+ ± .*\nscore .* before, .* after\nimport /m,
   );
 });
 

@@ -14,7 +14,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { type Oracle, openOracle, whyNoOracle } from '../oracle/llama.ts';
 import { digestsOf, startRun } from '../support/cluster-run.ts';
 import { startCoordinator, startWorkers } from '../support/imatrix-run.ts';
-import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
 import { isWithoutRealModel, REAL_MODEL } from '../support/real-model.ts';
 import { soakTest } from '../support/soak.ts';
 import { differences, type Listing, listGguf } from './listing.ts';
@@ -83,6 +83,25 @@ describe.skipIf(await isWithoutRealModel('a real model'))('a real model', () => 
         );
         expect(ours, type).toEqual(official[`${prefix}${type}`]?.tensors);
       }
+    },
+    5 * MINUTES,
+  );
+
+  test(
+    'is refused as the teacher of its fine-tune, even under the same name',
+    async () => {
+      const options = { data, timeoutMs: 5 * MINUTES };
+      const adapter = 'fixtures/trained-adapter';
+      const named = ['--name=SmolLM2-135M-Instruct', '--out', at('merged'), '--keep-source'];
+      await mustRunQuantd(['quantize', adapter, '--type=Q8_0', ...named], options);
+      const dry = ['--out', at('tuned.gguf'), '--dry-run', '--keep-source'];
+      const refused = await runQuantd(
+        ['tune', REAL_MODEL, model('merged', 'Q8_0'), ...dry],
+        options,
+      );
+      expect(refused.stderr).toMatch(/QD-5312.*attn_[qv]\.weight differs/s);
+      await mustRunQuantd(['tune', adapter, model('merged', 'Q8_0'), ...dry], options);
+      await mustRunQuantd(['tune', REAL_MODEL, model('plain', 'Q3_K_M'), ...dry], options);
     },
     5 * MINUTES,
   );

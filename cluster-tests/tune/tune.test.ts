@@ -4,11 +4,13 @@
  */
 
 import { createHash } from 'node:crypto';
-import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import { Client } from '../../cli/client/client.ts';
 import type { tune as libraryTune } from '../../cli/library/api.d.ts';
 import type { EventOf, RunEvent } from '../../proto/events/events.ts';
+import type { Overview } from '../../proto/reports/overview.ts';
 import { whyNoOracle } from '../oracle/llama.ts';
 import { besideLlama, isFar, scoresOf } from '../score/llama-score.ts';
 import { openModel } from '../score/open-model.ts';
@@ -17,12 +19,18 @@ import { endDaemons, startDaemon } from '../support/cluster.ts';
 import { startRun } from '../support/cluster-run.ts';
 import { startHub } from '../support/hub/loopback-hub.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
-import { stagesOf, startCoordinator, startWorkers } from '../support/imatrix-run.ts';
+import {
+  stagesOf,
+  startCoordinator,
+  startWorkers,
+  untilConnected,
+} from '../support/imatrix-run.ts';
 import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
+import { PINNED_TUNING } from './pinned-tuning.ts';
 
-const SOURCE = 'fixtures/published/qwen3-moe';
+const SOURCE = PINNED_TUNING.source;
 const TEXT = { chunks: 4, ctx: 64 };
-const SHORT = ['--steps=12', `--ctx=${TEXT.ctx}`, `--score-chunks=${TEXT.chunks}`];
+const SHORT = [...PINNED_TUNING.tuneOptions, `--score-chunks=${TEXT.chunks}`];
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let alone: RunEvent[];
@@ -54,7 +62,7 @@ async function rescore(file: string) {
 
 beforeAll(async () => {
   scratch = await makeScratch('tune');
-  await mustRunQuantd(['quantize', SOURCE, '--type=BF16,Q2_K', '--name=m', '--out', at('made')]);
+  await mustRunQuantd(['quantize', SOURCE, ...PINNED_TUNING.quantizeOptions, '--out', at('made')]);
   const input = digestOf(made('Q2_K'));
   alone = await run(argsOf('tuned.gguf'));
   expect(digestOf(made('Q2_K'))).toBe(input);
@@ -62,6 +70,10 @@ beforeAll(async () => {
 afterAll(async () => {
   await endDaemons();
   await scratch.remove();
+});
+
+test('the tuned file has the pinned digest', () => {
+  expect(digestOf(at('tuned.gguf'))).toBe(PINNED_TUNING.sha256);
 });
 
 test('the tuned file has the score that was printed, which is better', async () => {
@@ -76,13 +88,14 @@ test('the tuned file has the score that was printed, which is better', async () 
 });
 
 test('--best suggests a tuning, which starts from the same score', { tags: 'long' }, async () => {
-  const both = ['--score-chunks=4', '--json'];
+  const both = ['--score-chunks=4', '--calibration=fixtures/evaluation.txt', '--json'];
   const best = (type: string) =>
     run(['quantize', SOURCE, '--best', `--type=${type}`, '--chunks=2', '--out', at(type), ...both]);
   const adviceOf = (events: readonly RunEvent[]) =>
     events.find((event) => event.type === 'recommendation');
   const events = await best('Q2_K');
   const { source = '', file = '', out = '' } = adviceOf(events)?.tune ?? {};
+  expect(adviceOf(events)?.tune?.calibration).toEqual([join(root, 'fixtures/evaluation.txt')]);
   expect(out).toMatch(/Q2_K_MIXR-tuned\.gguf$/);
   const tuning = await run(['tune', source, file, '--out', out, '--steps=1', ...both]);
   expect(scoresOf(tuning)[0]?.all).toEqual(scoresOf(events)[0]?.all);
@@ -121,6 +134,9 @@ test('a file that gains nothing is not written', async () => {
   const args = argsOf('none.gguf', made('BF16')).filter((word) => word !== '--json');
   expect((await mustRunQuantd(args)).stdout).toMatch(/^no gain .*none was written/m);
   expect(existsSync(at('none.gguf'))).toBe(false);
+  writeFileSync(at('none.gguf'), 'older');
+  expect((await mustRunQuantd([...args, '--overwrite'])).stdout).toContain('is an older file');
+  expect(readFileSync(at('none.gguf'), 'utf8')).toBe('older');
 });
 
 test('a dry run estimates, and writes nothing', async () => {
@@ -139,6 +155,7 @@ test('mistakes are refused before any work', async () => {
     'QD-5321': argsOf('a.gguf', at('lfm2.gguf'), other),
     'QD-5322': [...argsOf('a.gguf'), '--calibration', at('short.txt')],
     'QD-5323': [...argsOf('made/m-Q2_K.gguf'), '--overwrite'],
+    'QD-5324': argsOf('a.gguf', made('BF16'), made('Q2_K')),
     'QD-6001': [...argsOf('tuned.gguf'), '--steps=3'],
     'QD-6002': argsOf('foreign.gguf'),
   };
@@ -147,6 +164,22 @@ test('mistakes are refused before any work', async () => {
     expect(events.at(-1)).toMatchObject({ type: 'fault', code });
     expect(events.filter(({ stage }) => stage === 'measure')).toEqual([]);
   }
+});
+
+test.each([
+  ['chat_template.jinja', () => '{% for m in messages %}{{ m.content }} {% endfor %}'],
+  [
+    'config.json',
+    (path: string) =>
+      JSON.stringify({ ...JSON.parse(readFileSync(path, 'utf8')), rms_norm_eps: 0.01 }),
+  ],
+])('refuses an existing output before any work if %s has changed', async (name, edit) => {
+  const source = at(`edited-${name}`);
+  cpSync(join(root, SOURCE), source, { recursive: true });
+  writeFileSync(join(source, name), edit(join(source, name)));
+  const events = parseEvents(await runQuantd(argsOf('tuned.gguf', made('Q2_K'), source)));
+  expect(events.at(-1)).toMatchObject({ type: 'fault', code: 'QD-6001' });
+  expect(events.filter(({ stage }) => stage === 'measure')).toEqual([]);
 });
 
 describe('the same bytes', { tags: 'long' }, () => {
@@ -174,6 +207,14 @@ describe('the same bytes', { tags: 'long' }, () => {
     expect(again.filter(({ type }) => type === 'held-out')).toEqual([]);
     expect(tunedOf(again)?.tuned).toEqual(tunedOf(alone)?.tuned);
     expect(readdirSync(join(data, 'measurements'))).toEqual([]);
+    const overwritten = await run([...argsOf('resumed.gguf'), '--overwrite'], { data });
+    expect(overwritten.some(isPast(12))).toBe(true);
+    expectSame('resumed.gguf');
+  });
+
+  test('when repeated without the cached result', async () => {
+    const events = await run([...argsOf('tuned.gguf'), '--score-chunks=0']);
+    expect(events.find((event) => event.type === 'copied')?.sha256).toBe(PINNED_TUNING.sha256);
   });
 
   test('on three machines, of which one is killed', async () => {
@@ -221,4 +262,47 @@ describe('the same bytes', { tags: 'long' }, () => {
     expect(await rescore(path)).toEqual(scoresOf(alone)[1]?.all);
     expect((await score(path))[0]?.all).toEqual((await score(at('tuned.gguf')))[0]?.all);
   });
+});
+
+test('a worker shows its layers, rejoins after a restart, and can leave', {
+  tags: 'long',
+}, async () => {
+  const nas = await startCoordinator(scratch.path);
+  const joining = ['join', nas.token, '--name', 'tower', '--threads', '1'];
+  const data = at('tower');
+  const first = await startDaemon(joining, { data });
+  await untilConnected(nas, ['tower']);
+  // The test ends long before the tuning. A short text keeps the source's pass short.
+  writeFileSync(
+    at('text.txt'),
+    readFileSync(join(root, 'fixtures/evaluation.txt'), 'utf8').slice(0, 5000),
+  );
+  const running = startRun(
+    [...argsOf('long/a.gguf'), '--steps=4096', '--calibration', at('text.txt')],
+    nas.data,
+  );
+  running.done.catch(() => undefined);
+  const expectTuning = async (): Promise<void> => {
+    const helps = async () => (await new Client(join(data, 'api.sock')).status())?.helps;
+    await expect
+      .poll(helps, { timeout: 60_000 })
+      .toMatchObject([{ tunedLayers: expect.any(Number) }]);
+  };
+  await expectTuning();
+  const coordinator = new Client(join(nas.data, 'api.sock'));
+  const standing = async () => {
+    const { machines } = (await coordinator.ask('GET', '/v1/overview')) as Overview;
+    return machines.find(({ name }) => name === 'tower')?.why;
+  };
+  await expect.poll(standing, { timeout: 60_000 }).toMatch(/^tuning layers|chunk to tune$/);
+
+  const untilNotice = (text: string) =>
+    running.until((event) => event.type === 'notice' && event.text.includes(text));
+  process.kill(first.pid, 'SIGKILL');
+  await untilNotice('tower no longer takes part');
+  const second = await startDaemon(joining, { data });
+  await expectTuning();
+  await mustRunQuantd(['leave', '--after-task'], second);
+  await untilNotice('it leaves the cluster after its tasks');
+  await nas.stop();
 });

@@ -12,6 +12,7 @@ export interface PieceDigests {
 
 /** The directory of outputs. One process has it at a time. */
 export interface OutputDirectory {
+  readonly path: string;
   freeBytes(): Promise<number>;
   /** Opens or creates `file`, which will have `bytes` bytes. */
   open(file: string, bytes: number, options: OpenOptions): Promise<OutputFile>;

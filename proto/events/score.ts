@@ -94,5 +94,7 @@ export interface TuneAdvice {
   readonly source: string;
   readonly base?: string | undefined;
   readonly file: string;
+  /** The run's own calibration texts, if it had any. */
+  readonly calibration?: readonly string[] | undefined;
   readonly out: string;
 }

@@ -162,6 +162,7 @@ export class FakeDisk {
     if (this.#holder?.isAlive === true) throw new FaultError(diskFaults.locked);
     this.#holder = process;
     return {
+      path: 'out',
       freeBytes: () => process.later(1, 'free bytes', () => 2 ** 40),
       open: (file, bytes, options) =>
         process.later(1, `open ${file}`, () => new FakeOutput(this, process, file, bytes, options)),

@@ -53,6 +53,7 @@ export async function openOutputDirectory(path: string, hasher: Hasher): Promise
     });
   };
   return {
+    path,
     freeBytes: () => freeBytes(path),
     open: (file, bytes, options) =>
       DiskOutput.open({ path, lock, hasher }, file, bytes, options).catch((error: unknown) => {

@@ -221,8 +221,9 @@ export class HubStore {
   async checkSpace(bytes: number): Promise<void> {
     const free = await freeBytes(this.#directory);
     if (bytes === 0 || bytes + RESERVE_BYTES <= free) return;
-    const why = `${bytes} bytes remain to be downloaded, ${free} are free`;
-    throw new FaultError(hubFaults.noSpace, { why });
+    const mib = (count: number): string => `${Math.ceil(count / 2 ** 20)} MiB`;
+    const why = `${mib(bytes)} must be downloaded; free another ${mib(bytes + RESERVE_BYTES - free)}, since quantd keeps ${mib(RESERVE_BYTES)} in reserve`;
+    throw new FaultError(hubFaults.noSpace, { file: this.#directory, why });
   }
 
   async close(): Promise<void> {

@@ -1,6 +1,7 @@
 /** Suggests `quantd tune` for the sizes at which it has a measured gain (docs/tune.md). */
 
 import type { TuneAdvice } from '../../../proto/events/score.ts';
+import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { blockTypes } from '../gguf/block-types.ts';
 import type { Model } from '../models/family.ts';
 import { parseTypeName } from '../recipe/ftypes.ts';
@@ -19,7 +20,7 @@ function isSmall({ ftype }: MadeFile): boolean {
 export function adviseTuning(
   files: readonly (MadeFile & { readonly path: string })[],
   { shape }: Pick<Model, 'shape'>,
-  { source, base }: Pick<TuneAdvice, 'source' | 'base'>,
+  { source, base, calibration }: Pick<QuantizeRequest, 'source' | 'base' | 'calibration'>,
 ): TuneAdvice | undefined {
   if (!TUNED_ARCHITECTURES.includes(shape.architecture)) return undefined;
   const [smallest] = usable(files)
@@ -27,5 +28,12 @@ export function adviseTuning(
     .toSorted((a, b) => a.bytes - b.bytes);
   if (smallest === undefined) return undefined;
   const out = smallest.path.replace(/(-\d{5}-of-\d{5})?(\.gguf)?$/, '-tuned.gguf');
-  return { source, base, file: smallest.path, out };
+  const texts = calibration?.files.map(({ path }) => path) ?? [];
+  return {
+    source,
+    base,
+    file: smallest.path,
+    calibration: texts.length > 0 ? texts : undefined,
+    out,
+  };
 }

@@ -23,7 +23,7 @@ test('each part alone may fit where all of them do not', () => {
       { ...source, disk: one },
     ]),
   ).toBe(
-    '6.00 GiB of outputs and 5.00 GiB of SOURCE must be written to one disk, which has 10.0 GiB free',
+    '6.00 GiB of outputs and 5.00 GiB of SOURCE must be written to one disk, which has 10.0 GiB free; free another 1.07 GiB, since quantd keeps 64.0 MiB in reserve',
   );
 });
 

@@ -30,7 +30,12 @@ export function missingSpace(parts: readonly WrittenPart[]): string | undefined 
     const needed = here.reduce((sum, { bytes }) => sum + bytes, 0);
     if (needed === 0 || needed + RESERVE_BYTES <= freeBytes) continue;
     const each = here.map(({ name, bytes }) => `${sizeText(bytes)} of ${name}`).join(' and ');
-    return `${each} must be written to one disk, which has ${sizeText(freeBytes)} free`;
+    return `${each} must be written to one disk, which has ${sizeText(freeBytes)} free; ${shortfallText(needed, freeBytes)}`;
   }
   return undefined;
+}
+
+export function shortfallText(neededBytes: number, freeBytes: number): string {
+  const missing = sizeText(neededBytes + RESERVE_BYTES - freeBytes);
+  return `free another ${missing}, since quantd keeps ${sizeText(RESERVE_BYTES)} in reserve`;
 }

@@ -21,4 +21,10 @@ export const tuneFaults = {
     what: 'the output would overwrite an input',
     hint: 'choose another --out: quantd tune never changes its inputs',
   },
+  swapped: {
+    code: 'QD-5324',
+    exit: exitCodes.usage,
+    what: 'SOURCE has lower precision than the file to tune, so the arguments seem to be swapped',
+    hint: 'the original model comes first: quantd tune SOURCE FILE.gguf --out tuned.gguf',
+  },
 } as const satisfies Record<string, FaultKind>;

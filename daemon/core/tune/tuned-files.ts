@@ -5,6 +5,9 @@ import { partName } from '../gguf/cut-parts.ts';
 import { mergeMetadata } from '../gguf/layout.ts';
 import type { KeyValue } from '../gguf/metadata.ts';
 import type { GgufPart } from '../gguf/reader.ts';
+import { runId, type Sha256 } from '../ids/unit-id.ts';
+import type { Forward } from '../models/forward.ts';
+import type { TuningText } from './tuning-text.ts';
 
 /** Raise it when the same inputs give other factors. */
 export const TUNE_METHOD = 1;
@@ -46,4 +49,19 @@ export function planTunedFiles(
         gguf.tensors.map((tensor) => ({ file, tensor })),
       ),
     );
+}
+
+/**
+ * Identifies the inputs that the header does not name: the source's config decides its graph, and its tokenizer
+ * and chat template decide the tokens. The output's journal stores this id, so it must not change between versions.
+ */
+export function hiddenInputsId(
+  sha256: Sha256,
+  { embedding, layers, head, tables }: Forward,
+  { calibration, scored }: TuningText,
+): string {
+  const operations = [embedding.layer, ...layers, head].map((layer) => layer.operations);
+  const graph = JSON.stringify([embedding.lookups.map(({ factor }) => factor), operations, tables]);
+  const tokens = calibration.chunks.slice(scored.length).map((chunk) => chunk.join());
+  return runId(sha256, ['tune inputs', graph, ...tokens]);
 }

@@ -20,7 +20,7 @@ import { Schedule } from '../../core/schedule/schedule.ts';
 import type { Clock, Network, OutputDirectory } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { Mutex } from '../../util/mutex.ts';
-import { outputFaults } from '../shared/faults.ts';
+import { checkFreeSpace } from '../shared/free-space.ts';
 import {
   isWorking,
   LOCAL_PEER,
@@ -390,11 +390,7 @@ class Opening {
       0,
     );
     const needed = this.#bytesToWriteHere() + collected;
-    const free = await directory.freeBytes();
-    if (needed === 0 || needed + RESERVE_BYTES <= free) return;
-    throw new FaultError(outputFaults.notEnoughDisk, {
-      why: `${needed} bytes are still to be written, ${free} are free`,
-    });
+    checkFreeSpace(directory.path, needed, await directory.freeBytes());
   }
 
   #nameOf(peer: PeerId): string {

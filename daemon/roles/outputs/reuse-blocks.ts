@@ -9,12 +9,12 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { MappedOutput } from '../../core/plan/assembly-map.ts';
 import type { PreviousExtent } from '../../core/plan/previous-output.ts';
 import type { OutputDirectory, OutputFile } from '../../ports/index.ts';
-import { outputFaults, runFaults } from '../shared/faults.ts';
+import { runFaults } from '../shared/faults.ts';
+import { checkFreeSpace } from '../shared/free-space.ts';
 import type { Progress } from '../shared/progress.ts';
 import { Assembler, beginsAgain, COMMIT_BYTES } from './assembler.ts';
 import { type FoundPrevious, findPrevious, type PreviousFile } from './find-previous.ts';
@@ -215,10 +215,8 @@ class Succession {
 
   async #checkSpace({ allocatedBytes, output }: Assembler): Promise<void> {
     const needed = output.layout.fileBytes - allocatedBytes;
-    const free = await this.#ports.directory.freeBytes();
-    if (needed + RESERVE_BYTES <= free) return;
-    const why = `${needed} bytes are needed to copy it under its new header, ${free} are free`;
-    throw new FaultError(outputFaults.notEnoughDisk, { file: output.file, why });
+    const { directory } = this.#ports;
+    checkFreeSpace(directory.path, needed, await directory.freeBytes());
   }
 
   #checkDrain(): void {

@@ -16,7 +16,6 @@ import {
 } from '../../../proto/formats/lockfile.ts';
 import { HUB_PREFIX } from '../../../proto/hub-name.ts';
 import type { ReproduceRequest } from '../../../proto/requests/release-requests.ts';
-import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
 import { canonicalJson } from '../../core/ids/canonical.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import { OLLAMA_FILES } from '../../core/release/card/ollama-files.ts';
@@ -34,7 +33,7 @@ import { checkSignature, SIGNATURE_BYTES_MAX, type Verify } from '../../core/rel
 import { compareLocks } from '../../core/release/verify/compare-locks.ts';
 import { checkContracts } from '../../core/release/verify/contracts.ts';
 import type { RebuildFolder, ReleaseFolder } from '../../ports/release.ts';
-import { outputFaults } from '../shared/faults.ts';
+import { checkFreeSpace } from '../shared/free-space.ts';
 import { Progress } from '../shared/progress.ts';
 import { compareInputs } from './compare-inputs.ts';
 import { encoded } from './digested-folder.ts';
@@ -230,10 +229,7 @@ function hubSource({ repository, commit }: PureLock['source']): string | undefin
 async function checkSpace(lock: PureLock, place: RebuildFolder): Promise<void> {
   const whole = pureFiles(lock).reduce((sum, { bytes }) => sum + bytes, 0);
   const needed = whole - place.allocatedBytes;
-  const free = await place.freeBytes();
-  if (needed <= 0 || needed + RESERVE_BYTES <= free) return;
-  const why = `${needed} bytes are still to be written, ${free} are free`;
-  throw new FaultError(outputFaults.notEnoughDisk, { file: place.path, why });
+  checkFreeSpace(place.path, needed, await place.freeBytes());
 }
 
 /** Outputs that the release has left on other machines prove nothing here, and stay there. */

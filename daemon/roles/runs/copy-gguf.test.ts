@@ -200,6 +200,7 @@ test('a byte that the disk loses is copied again; a disk that loses it again is 
   const losing =
     (times: number) =>
     (real: OutputDirectory): OutputDirectory => ({
+      path: real.path,
       freeBytes: () => real.freeBytes(),
       succeed: (file) => real.succeed(file),
       unseal: (file) => real.unseal(file),
@@ -255,6 +256,7 @@ test('files in the way stay, and a full disk is reported first', async () => {
   await run(split({ overwrite: true }));
   expect(await codeOfEnd(run(split({ noTensorFirstSplit: true, maxTensors: 3 })))).toBe('QD-6001');
   const full = (real: OutputDirectory): OutputDirectory => ({
+    path: real.path,
     freeBytes: () => Promise.resolve(2000),
     succeed: (file) => real.succeed(file),
     unseal: (file) => real.unseal(file),
@@ -294,6 +296,7 @@ test('whatever step is the last before a crash, the old file or the new one is t
   const crashing =
     (last: number) =>
     (real: OutputDirectory): OutputDirectory => ({
+      path: real.path,
       freeBytes: () => real.freeBytes(),
       succeed: (file) => real.succeed(file),
       unseal: (file) => real.unseal(file),

@@ -9,7 +9,6 @@
 
 import type { Report } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
 import { COPY_BYTES_MAX, type CopiedFile } from '../../core/gguf/copy-plan.ts';
 import { rewriteFaults } from '../../core/gguf/rewrite-faults.ts';
 import { digestFields, type Sha256 } from '../../core/ids/unit-id.ts';
@@ -23,6 +22,7 @@ import type { Clock, Kernels, OutputDirectory, OutputFile, Source } from '../../
 import { Assembler, COMMIT_BYTES } from '../outputs/assembler.ts';
 import type { AssembledOutput } from '../outputs/output-assembler.ts';
 import { outputFaults } from '../shared/faults.ts';
+import { checkFreeSpace } from '../shared/free-space.ts';
 import { Progress } from '../shared/progress.ts';
 
 export interface CopyPorts {
@@ -40,6 +40,8 @@ interface Copy {
   readonly overwrite: boolean;
   /** The one output replaces the source; otherwise no output may. */
   readonly inPlace: boolean;
+  /** A digest of inputs that affect the tensors, but are not named in the header. */
+  readonly inputsId?: string | undefined;
 }
 
 // While one piece is written, others are read and hashed: four buffers keep disk and threads busy.
@@ -66,10 +68,27 @@ export async function copyGguf(
   await checkPlaces(copy);
   const directory = await ports.openOutputs(copy.directory);
   try {
-    return await new Copying(copy, directory, ports, report, drain).run();
+    return await copyInto(directory, copy, ports, report, drain);
   } finally {
     await directory.close();
   }
+}
+
+/** Like `copyGguf`, for a caller that holds the directory's lock and has checked that no output is an input. */
+export function copyInto(
+  directory: OutputDirectory,
+  copy: Copy,
+  ports: CopyPorts,
+  report: Report,
+  drain: AbortSignal,
+): Promise<CopyOutcome> {
+  return new Copying(copy, directory, ports, report, drain).run();
+}
+
+/** The id in a file's journal. It does not cover the tensors, which are compared as they are copied. */
+export function copyId(sha256: Sha256, { layout }: CopiedFile, inputsId?: string): Uint8Array {
+  const inputs = inputsId === undefined ? [] : [inputsId];
+  return digestFields(sha256, ['copy', layout.header, layout.fileBytes, ...inputs]);
 }
 
 /** Neither an output nor its unfinished file may be the source itself. */
@@ -118,7 +137,7 @@ class Copying {
     const outputs = files.map((file) => ({
       ...file,
       extents: outputExtents(file.extents),
-      id: this.#idOf(file),
+      id: copyId(this.#ports.sha256, file, this.#copy.inputsId),
     }));
     const replaced = await this.#examine(outputs);
     const sourceBytes = sum(files.flatMap(({ extents }) => extents));
@@ -138,11 +157,6 @@ class Copying {
     return { sourceBytes, extentsWritten: this.#extentsWritten };
   }
 
-  /** Files with the same header but other tensors have the same id: `#copyExtents` tells them apart. */
-  #idOf({ layout }: CopiedFile): Uint8Array {
-    return digestFields(this.#ports.sha256, ['copy', layout.header, layout.fileBytes]);
-  }
-
   /**
    * Refuses files in the way and too little space, before anything is written. Returns for each output whether
    * an existing file has to be removed.
@@ -159,11 +173,7 @@ class Copying {
       }
     }
     const needed = found.reduce((bytes, { bytesNeeded }) => bytes + bytesNeeded, 0);
-    const free = await this.#directory.freeBytes();
-    if (needed > 0 && needed + RESERVE_BYTES > free) {
-      const why = `${needed} bytes are still to be written, ${free} are free`;
-      throw new FaultError(outputFaults.notEnoughDisk, { why });
-    }
+    checkFreeSpace(this.#copy.directory, needed, await this.#directory.freeBytes());
     return found.map(({ hasToGo }) => hasToGo);
   }
 

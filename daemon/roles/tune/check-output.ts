@@ -1,20 +1,25 @@
 /** Refuses an output that could not be written, before hours of training. */
 
-import { hex } from '../../../proto/encoding/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
 import type { CopiedFile } from '../../core/gguf/copy-plan.ts';
+import { readExtentJournal } from '../../core/plan/extent-journal.ts';
 import { tuneFaults } from '../../core/tune/faults.ts';
-import type { OutputFile } from '../../ports/index.ts';
+import type { OutputDirectory, OutputFile } from '../../ports/index.ts';
+import { copyId } from '../runs/copy-gguf.ts';
 import { outputFaults } from '../shared/faults.ts';
-import type { TuneRun } from './open-inputs.ts';
+import { checkFreeSpace } from '../shared/free-space.ts';
+import type { TuneRun } from './tune-ports.ts';
 
-/** @param temporaryBytes what the run has yet to store in the data directory */
-export async function checkOutput(
-  run: TuneRun,
-  files: readonly CopiedFile[],
-  temporaryBytes: number,
-): Promise<void> {
+/** A file that is already at an output's path. */
+export interface ExistingOutput {
+  readonly file: string;
+  readonly state: OutputFile['state'];
+  /** `unknown`: the header matches, but 0.6.0 did not record the inputs that a header does not name. */
+  readonly inputs: 'same' | 'unknown' | 'other';
+}
+
+/** @throws FaultError QD-5323 */
+export async function checkNotInput(run: TuneRun, files: readonly CopiedFile[]): Promise<void> {
   const { request, ports } = run;
   const { directory } = ports.splitPath(request.out);
   const paths = files.flatMap(({ file }) => [`${directory}/${file}`, `${directory}/${file}.part`]);
@@ -25,21 +30,42 @@ export async function checkOutput(
       }
     }, false);
   }
-  const outputs = await ports.openOutputs(directory);
-  try {
-    for (const planned of request.overwrite ? [] : files) {
-      const there = await outputs.open(planned.file, planned.layout.fileBytes, {
-        overwrite: false,
-      });
-      await checkOurs(planned, there).finally(() => there.close());
-    }
-  } finally {
-    await outputs.close();
-  }
-  await checkSpace(run, files, temporaryBytes);
 }
 
-async function checkSpace(
+/** @throws FaultError QD-6001 or QD-6002 for a file that would have to be replaced without --overwrite */
+export async function findExisting(
+  { request, ports: { sha256 } }: TuneRun,
+  directory: OutputDirectory,
+  files: readonly CopiedFile[],
+  inputsId: string,
+): Promise<ExistingOutput[]> {
+  const compareInputs = async (
+    planned: CopiedFile,
+    opened: OutputFile,
+  ): Promise<ExistingOutput['inputs']> => {
+    if (opened.state !== 'partial' && opened.state !== 'sealed') return 'other';
+    const journal = await opened.readJournal();
+    const hasId = (id: Uint8Array): boolean =>
+      readExtentJournal(sha256, journal, id, planned.extents.length) !== undefined;
+    if (hasId(copyId(sha256, planned, inputsId))) return 'same';
+    return hasId(copyId(sha256, planned)) ? 'unknown' : 'other';
+  };
+  const existing: ExistingOutput[] = [];
+  for (const planned of files) {
+    const { file, layout } = planned;
+    const opened = await directory.open(file, layout.fileBytes, { overwrite: false });
+    const { state } = opened;
+    const inputs = await compareInputs(planned, opened).finally(() => opened.close());
+    if (state !== 'new') existing.push({ file, state, inputs });
+  }
+  const other = existing.find(({ inputs }) => inputs === 'other');
+  if (other === undefined || request.overwrite) return existing;
+  const fault = other.state === 'foreign' ? outputFaults.foreignFile : outputFaults.otherPlan;
+  throw new FaultError(fault, { file: other.file });
+}
+
+/** @param temporaryBytes what the run has yet to store in the data directory */
+export async function checkSpace(
   { request, ports }: TuneRun,
   files: readonly CopiedFile[],
   temporaryBytes: number,
@@ -54,19 +80,6 @@ async function checkSpace(
     if (space === undefined) continue;
     const { disk, freeBytes } = space;
     const needed = (disk === out?.disk ? outBytes : 0) + (disk === data?.disk ? temporaryBytes : 0);
-    if (needed === 0 || needed + RESERVE_BYTES <= freeBytes) continue;
-    const why = `${needed} bytes are still to be written, ${freeBytes} are free`;
-    throw new FaultError(outputFaults.notEnoughDisk, { why });
+    checkFreeSpace(space === out ? directory : ports.dataDirectory, needed, freeBytes);
   }
-}
-
-/** The header names every input, so the same header means the same command. */
-async function checkOurs({ file, layout }: CopiedFile, there: OutputFile): Promise<void> {
-  if (there.state === 'new') return;
-  if (there.state === 'foreign') throw new FaultError(outputFaults.foreignFile, { file });
-  const header = new Uint8Array(layout.header.length);
-  // A crash may have come before the header was written.
-  if (there.bytes < header.length && there.state === 'partial') return;
-  if (there.bytes >= header.length) await there.read(0, header);
-  if (hex(header) !== hex(layout.header)) throw new FaultError(outputFaults.otherPlan, { file });
 }

@@ -2,9 +2,8 @@
 
 import { ALL_CORRECTIONS } from '../../../proto/corrections.ts';
 import type { RunEstimate } from '../../../proto/events/estimate.ts';
-import type { Report } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { calibrationRequest, type TuneRequest } from '../../../proto/requests/requests.ts';
+import { calibrationRequest } from '../../../proto/requests/requests.ts';
 import { forwardOf, tensorsOf } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
 import { describeGguf } from '../../core/models/from-gguf/gguf-model.ts';
@@ -19,28 +18,15 @@ import { placeLayers } from '../../core/tune/placement.ts';
 import { checkTunable, tunedModel } from '../../core/tune/tuned-model.ts';
 import { arrangeText, chunksWanted } from '../../core/tune/tuning-text.ts';
 import type { Source } from '../../ports/index.ts';
-import type { TuningTools } from '../../ports/tuning.ts';
 import { checkArrived, storedInGguf } from '../inputs/check-arrived.ts';
 import { checkpointOfGguf } from '../inputs/describe-source.ts';
 import { openCalibration } from '../inputs/open-calibration.ts';
 import { openGguf } from '../inputs/open-gguf.ts';
-import type { MeasurePorts } from '../measure/prepare-measure.ts';
-import type { RunPorts } from '../runs/run-ports.ts';
-import type { Scored } from '../score/pass.ts';
 import { openText } from '../score/score-files.ts';
 import { describeScoredSource } from '../score/score-run.ts';
+import { checkTeacher, swapHint } from './check-teacher.ts';
 import { listMachines, localMachine } from './pipeline.ts';
-
-export type TunePorts = Omit<RunPorts, 'network'> & MeasurePorts & TuningTools;
-
-export interface TuneRun {
-  readonly request: TuneRequest;
-  readonly source: Scored;
-  readonly file: Scored;
-  readonly ports: TunePorts;
-  readonly report: Report;
-  readonly drain: AbortSignal;
-}
+import type { TunePorts, TuneRun } from './tune-ports.ts';
 
 export type TuneInputs = Awaited<ReturnType<typeof openInputs>>;
 
@@ -57,6 +43,7 @@ export async function openInputs(run: TuneRun) {
   }, false);
   checkSameModel(run.file.name, file.whole, source.described.whole);
   checkTunable(run.file.name, file.whole);
+  await checkTeacher(run, file.whole, source.described.whole);
 
   const texts = await openTexts(run, source.described.whole);
   const checkpoint = file.checkpointOf();
@@ -94,10 +81,13 @@ export async function forecast(work: TuningWork, ports: TunePorts): Promise<void
   ports.watch?.expect({ estimate: expected, stages, secondsOf: () => 0, crowding: 1 });
 }
 
-async function readFile({ file: { name }, drain }: TuneRun, open: Source) {
-  const refuse = (why: string): FaultError =>
-    new FaultError(scoreFaults.unscorable, { file: name, why });
-  if (open.named === undefined) throw refuse('it is not a GGUF');
+async function readFile({ request, file: { name }, drain }: TuneRun, open: Source) {
+  const refuse = (why: string, hint: string = scoreFaults.unscorable.hint): FaultError =>
+    new FaultError(scoreFaults.unscorable, { file: name, why, hint });
+  if (open.named === undefined) {
+    const hint = /\.gguf$/i.test(request.source) ? swapHint(request) : undefined;
+    throw refuse('it is not a GGUF', hint);
+  }
   const parts = await openGguf(open, open.named, drain);
   const kind = companionKind(parts);
   if (kind !== undefined) throw refuse(`it is ${kind}`);

@@ -3,12 +3,14 @@
  *
  *   chunk ──▶ stage ──▶ stage ──▶ head ──▶ comparison        factors' gradient ◀── stage ◀── stage ◀── head
  *
- * If a machine is lost, the others take its layers and the chunks run again. No number depends on where they run.
+ * If a machine is lost, the others take its layers and the chunks run again. One that connects gets layers
+ * before the next batch. No number depends on where they run.
  */
 
+import type { Activity, Snapshot } from '../../core/overview/snapshot.ts';
 import { sourceBytesOf } from '../../core/plan/layer-source.ts';
 import { STEP_PASSES } from '../../core/tune/estimate.ts';
-import { placeLayers, type TuningMachine } from '../../core/tune/placement.ts';
+import { placeLayers, type TuningMachine, type TuningStage } from '../../core/tune/placement.ts';
 import { factorSpan, forTraining, type LayerRange } from '../../core/tune/tuned-model.ts';
 import { BATCH_CHUNKS } from '../../core/tune/tuning-text.ts';
 import type { MeasurePorts } from '../measure/prepare-measure.ts';
@@ -49,6 +51,9 @@ export function listMachines(
   return offer.multiplicationsPerSecond > 0 || others.length === 0 ? [local, ...others] : others;
 }
 
+// A machine that keeps crashing would otherwise stall the run.
+const LOSSES_MAX = 3;
+
 interface Opened {
   readonly stages: readonly TunedLayers[];
   readonly head: LayerStack;
@@ -57,11 +62,18 @@ interface Opened {
 export class Pipeline {
   readonly #tuning: Tuning;
   readonly #lost = new Set<string>();
+  readonly #losses = new Map<string, number>();
+  /** Peers that have connected since the last batch began. */
+  readonly #arrived = new Set<string>();
+  readonly #stopListening: (() => void) | undefined;
   readonly #toClose: TunedLayers[] = [];
   #opened: Opened | undefined;
 
   constructor(tuning: Tuning) {
     this.#tuning = tuning;
+    this.#stopListening = tuning.parts.ports.network?.listen({
+      connected: ({ peer }) => this.#arrived.add(peer),
+    });
   }
 
   /** The numbers of the `compare` operation, for each chunk. */
@@ -94,6 +106,12 @@ export class Pipeline {
   }
 
   close(): void {
+    this.#stopListening?.();
+    this.#tuning.parts.ports.watch?.show(undefined);
+    this.#closeLayers();
+  }
+
+  #closeLayers(): void {
     this.#opened = undefined;
     for (const layers of this.#toClose.splice(0)) layers.close();
   }
@@ -116,6 +134,7 @@ export class Pipeline {
       drain.addEventListener('abort', stop);
       let running: Promise<Result>[] = [];
       try {
+        this.#admitArrived();
         const opened = this.#opened ?? (await this.#open());
         this.#opened = opened;
         const shared = { tuning: this.#tuning, factors, signal: over.signal, ...opened };
@@ -126,24 +145,43 @@ export class Pipeline {
         if (!(error instanceof MachineLost)) throw error;
         const text = `${error.machine.name} no longer takes part, and its layers move: ${error.message}`;
         report({ type: 'notice', text });
-        this.#lost.add(error.machine.peer);
+        const { peer } = error.machine;
+        this.#lost.add(peer);
+        this.#losses.set(peer, (this.#losses.get(peer) ?? 0) + 1);
         this.#opened = undefined;
       } finally {
         drain.removeEventListener('abort', stop);
         over.abort();
         await Promise.allSettled(running);
-        if (this.#opened === undefined) this.close();
+        if (this.#opened === undefined) this.#closeLayers();
       }
     }
+  }
+
+  /** Closes the layers if the machines that have connected change their placement. */
+  #admitArrived(): void {
+    if (this.#arrived.size === 0) return;
+    for (const peer of this.#arrived) {
+      if ((this.#losses.get(peer) ?? 0) < LOSSES_MAX) this.#lost.delete(peer);
+    }
+    const takesLayers = this.#place().some(({ machine }) => this.#arrived.has(machine.peer));
+    this.#arrived.clear();
+    if (takesLayers) this.#closeLayers();
+  }
+
+  #place(): TuningStage[] {
+    const { prepared, ports } = this.#tuning.parts;
+    const layerBytes = prepared.weights.slice(0, -1).map(sourceBytesOf);
+    const local = localMachine(ports, ports.offer.multiplicationsPerSecond || 1);
+    return placeLayers(layerBytes, listMachines(ports, local, this.#lost));
   }
 
   async #open(): Promise<Opened> {
     const { model, prepared, file, ports, report } = this.#tuning.parts;
     const { network } = ports;
-    const layerBytes = prepared.weights.slice(0, -1).map(sourceBytesOf);
-    const local = localMachine(ports, ports.offer.multiplicationsPerSecond || 1);
-    const placed = placeLayers(layerBytes, listMachines(ports, local, this.#lost));
-    if (placed.some(({ machine }) => machine !== local)) {
+    const placed = this.#place();
+    ports.watch?.show(snapshotOf(placed));
+    if (placed.some(({ machine }) => machine.peer !== LOCAL_PEER)) {
       const stages = placed.map(({ from, to, machine }) => ({ from, to, names: [machine.name] }));
       report({ type: 'layers', stages });
     }
@@ -152,9 +190,9 @@ export class Pipeline {
       this.#toClose.push(stack);
       return stack;
     };
-    const head = await openHere({ from: layerBytes.length, to: layerBytes.length + 1 });
+    const head = await openHere({ from: model.layers.length - 1, to: model.layers.length });
     const opening = placed.map(async (stage): Promise<TunedLayers> => {
-      if (stage.machine === local || network === undefined) return await openHere(stage);
+      if (stage.machine.peer === LOCAL_PEER || network === undefined) return await openHere(stage);
       const parts = { model, prepared, file, ports: { ...ports, network } };
       const remote = new RemoteLayers(parts, stage);
       this.#toClose.push(remote);
@@ -164,6 +202,17 @@ export class Pipeline {
     await Promise.allSettled(opening);
     return { stages: await Promise.all(opening), head };
   }
+}
+
+/** What `quantd status` and the dashboard show for each machine. */
+function snapshotOf(placed: readonly TuningStage[]): Snapshot {
+  const waitsFor = 'needs its weights or the next chunk to tune';
+  const machines = new Map<string, Activity>([[LOCAL_PEER, { work: 'tuning', waitsFor }]]);
+  for (const { machine, from, to } of placed) {
+    const layers = to - from === 1 ? `layer ${from}` : `layers ${from} to ${to - 1}`;
+    machines.set(machine.peer, { work: `tuning ${layers}`, waitsFor });
+  }
+  return { machines: () => machines, stuck: () => undefined, share: () => undefined };
 }
 
 interface SharedByChunks extends Opened {

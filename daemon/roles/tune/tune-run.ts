@@ -8,33 +8,27 @@ import type { Report } from '../../../proto/events/events.ts';
 import type { TuneRequest } from '../../../proto/requests/requests.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import { temporaryBytes } from '../../core/tune/estimate.ts';
-import { FIRST_POSITION, SCORED_AS } from '../../core/tune/judge.ts';
-import { planTunedFiles, TUNE_METHOD } from '../../core/tune/tuned-files.ts';
+import { FIRST_POSITION, SCORED_AS, worseScoreWarning } from '../../core/tune/judge.ts';
+import { hiddenInputsId, planTunedFiles, TUNE_METHOD } from '../../core/tune/tuned-files.ts';
 import { tunedModel } from '../../core/tune/tuned-model.ts';
-import type { Source } from '../../ports/index.ts';
+import type { OutputDirectory, Source } from '../../ports/index.ts';
 import { fetchSource } from '../inputs/fetch-source.ts';
 import { reportCalibration } from '../inputs/open-calibration.ts';
-import { findChecked, keepChecked } from '../measure/finished-matrices.ts';
+import { dropChecked, findChecked, keepChecked } from '../measure/finished-matrices.ts';
 import { Homes } from '../measure/homes.ts';
-import { copyGguf } from '../runs/copy-gguf.ts';
+import { copyInto } from '../runs/copy-gguf.ts';
 import { prepareScored, type Scoring } from '../score/pass.ts';
 import { openReference } from '../score/reference.ts';
 import { readModelInfo } from '../score/score-files.ts';
 import { Opened } from '../score/score-run.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
 import { singleWindow } from '../windows/windows.ts';
-import { checkOutput } from './check-output.ts';
+import { checkNotInput, checkSpace, type ExistingOutput, findExisting } from './check-output.ts';
 import { foldedFile } from './folded-file.ts';
-import {
-  estimate,
-  forecast,
-  openInputs,
-  type TuneInputs,
-  type TunePorts,
-  type TuneRun,
-} from './open-inputs.ts';
+import { estimate, forecast, openInputs, type TuneInputs } from './open-inputs.ts';
 import { decodeState, encodeState } from './stored-state.ts';
 import { type Outcome, train } from './train.ts';
+import type { TunePorts, TuneRun } from './tune-ports.ts';
 import { Tuning } from './tuning.ts';
 
 /** @throws FaultError if the run cannot finish; the same request resumes it */
@@ -58,7 +52,11 @@ export async function tuneRun(
     if (request.dryRun) report({ type: 'estimate', ...(await estimate(inputs.work, ports)) });
     else {
       await forecast(inputs.work, ports);
-      outputs = await tune(await prepare(run, inputs, homes));
+      const prepared = await prepare(run, inputs, homes);
+      await checkNotInput(run, prepared.outputs);
+      // The folder stays locked, so that no other run takes the output's name during the training.
+      const directory = await ports.openOutputs(ports.splitPath(request.out).directory);
+      outputs = await tune(prepared, directory).finally(() => directory.close());
     }
   } finally {
     homes.close(false);
@@ -103,13 +101,20 @@ async function prepare(run: TuneRun, inputs: TuneInputs, homes: Homes) {
 }
 
 /** @returns the number of files that were written */
-async function tune(prepared: PreparedRun): Promise<number> {
+async function tune(prepared: PreparedRun, directory: OutputDirectory): Promise<number> {
   const { run, inputs, scoring, source, file, outputs, id, model } = prepared;
   const { request, ports, report, drain } = run;
   const { progress, homes } = scoring.context;
-  const stored = await findChecked(id, ports);
+  const inputsId = hiddenInputsId(ports.sha256, source.pass.forward, inputs.text);
+  const existing = await findExisting(run, directory, outputs, inputsId);
+  const isLegacy = !request.overwrite && existing.some((each) => each.inputs === 'unknown');
+  const stored = await findStored(prepared, existing);
+  if (isLegacy && stored === undefined) {
+    const text = `${request.out} exists, and is kept unless you add --overwrite: this run only checks that it gets the same result`;
+    report({ type: 'notice', text });
+  }
   const isBegun = stored !== undefined || (await source.pass.files.list()).length > 0;
-  await checkOutput(run, outputs, isBegun ? 0 : temporaryBytes(inputs.work));
+  await checkSpace(run, outputs, isBegun ? 0 : temporaryBytes(inputs.work));
 
   const withFile = <Result>(work: (open: Source) => Promise<Result>): Promise<Result> =>
     run.file.use(async (open) => {
@@ -121,11 +126,17 @@ async function tune(prepared: PreparedRun): Promise<number> {
   const write = async (open: Source, outcome: Outcome): Promise<number> => {
     const [factors] = outcome.arrays;
     if (factors !== undefined) {
-      const { directory } = ports.splitPath(request.out);
-      const copy = { source: fold(open, factors), files: outputs, directory, inPlace: false };
-      await copyGguf({ ...copy, overwrite: request.overwrite }, ports, report, drain);
+      const copy = {
+        source: fold(open, factors),
+        files: outputs,
+        directory: directory.path,
+        inPlace: false,
+        overwrite: request.overwrite,
+        inputsId: isLegacy ? undefined : inputsId,
+      };
+      await copyInto(directory, copy, ports, report, drain);
     }
-    reportOutcome(prepared, outcome);
+    reportOutcome(prepared, outcome, existing);
     return factors === undefined ? 0 : outputs.length;
   };
   if (stored !== undefined) return await withFile((open) => write(open, decodeState(stored.bytes)));
@@ -143,7 +154,11 @@ async function tune(prepared: PreparedRun): Promise<number> {
     const parts = { model, reference, prepared: file.pass, file: open, text: inputs.text };
     const tuning = new Tuning({ ...parts, ports, progress, report, drain });
     const outcome = await train(tuning, {
-      ...{ name: run.file.name, steps: request.steps, kinds: inputs.kinds, checkpoints, id },
+      name: run.file.name,
+      steps: request.steps,
+      kinds: inputs.kinds,
+      checkpoints,
+      id,
       fold: (factors) => fold(open, factors),
     }).finally(() => tuning.close());
     await open.checkUnchanged();
@@ -159,7 +174,22 @@ async function tune(prepared: PreparedRun): Promise<number> {
   });
 }
 
-function reportOutcome({ run, inputs, outputs }: PreparedRun, { values }: Outcome): void {
+/** Returns the cached result. `--overwrite` discards it, unless the run was interrupted while writing it out. */
+async function findStored({ run, id }: PreparedRun, existing: readonly ExistingOutput[]) {
+  const stored = await findChecked(id, run.ports);
+  const wasWriting = existing.some(
+    ({ state, inputs }) => state === 'partial' && inputs !== 'other',
+  );
+  if (stored === undefined || !run.request.overwrite || wasWriting) return stored;
+  await dropChecked(id, run.ports);
+  return undefined;
+}
+
+function reportOutcome(
+  { run, inputs, outputs }: PreparedRun,
+  { values }: Outcome,
+  existing: readonly ExistingOutput[],
+): void {
   const { request, file, ports, report } = run;
   const { result, before, after } = values;
   const path = `${ports.splitPath(request.out).directory}/${outputs[0]?.file}`;
@@ -167,4 +197,8 @@ function reportOutcome({ run, inputs, outputs }: PreparedRun, { values }: Outcom
   report({ type: 'tuned', ...result, ...(result.tuned && { path }) });
   if (before) report({ type: 'score', file: file.name, bytes: inputs.work.fileBytes, ...before });
   if (after) report({ type: 'score', file: path, bytes, ...after });
+  const warning = before && after && worseScoreWarning(before.all.kld, after.all.kld);
+  if (warning) report({ type: 'notice', text: warning });
+  if (!result.tuned && existing.some(({ state }) => state !== 'partial'))
+    report({ type: 'notice', text: `${path} is an older file: this run has not replaced it` });
 }

@@ -7,13 +7,14 @@ import { OF_SOURCE } from '../../core/score/passes.ts';
 import type { LayerRange, TunedModel } from '../../core/tune/tuned-model.ts';
 import type { TuningText } from '../../core/tune/tuning-text.ts';
 import type { Source, WeightPiece } from '../../ports/index.ts';
-import type { OpenTuning, TuningKernels } from '../../ports/tuning.ts';
+import type { TuningKernels } from '../../ports/tuning.ts';
 import { assert } from '../../util/assert.ts';
 import { InputEmbeddings } from '../measure/input-embeddings.ts';
-import type { MeasurePorts, Prepared } from '../measure/prepare-measure.ts';
+import type { Prepared } from '../measure/prepare-measure.ts';
 import type { Reference } from '../score/reference.ts';
 import type { Progress } from '../shared/progress.ts';
 import { joinFloats, LayerStack } from './layer-stack.ts';
+import type { TunePorts } from './tune-ports.ts';
 
 export interface TuningParts {
   readonly model: TunedModel;
@@ -23,7 +24,7 @@ export interface TuningParts {
   /** On this machine's disk. */
   readonly file: Source;
   readonly text: TuningText;
-  readonly ports: MeasurePorts & { readonly openTuning: OpenTuning };
+  readonly ports: TunePorts;
   /** Counts layers that a chunk has passed forward. */
   readonly progress: Progress;
   readonly report: Report;
