@@ -329,8 +329,8 @@ test.each<[string, object, string | undefined, RegExp]>([
 
 test.each([
   ['recipe = "5"', 'is in quotes'],
-  ['recipe = 1\nname = ""\n[[output]]\ntype = "Q8_0"', 'must not be empty'],
+  ['recipe = 1\nname = ""\n[[output]]\nftype = "Q8_0"', 'must not be empty'],
 ])('explains %j in plain words', (text, why) => {
-  const { faults } = readRecipe(parse(text), placeIn('r.toml', text));
-  expect(faults?.[0]?.detail.why).toContain(why);
+  const reading = readRecipe(parse(text), placeIn('r.toml', text));
+  expect(reading).toMatchObject({ faults: [{ detail: { why: expect.stringContaining(why) } }] });
 });
