@@ -102,6 +102,18 @@ const CORRECTIONS = {
     after: '0.5.0',
     change: 'makes the best file with method 4, which takes less time',
   },
+  'adapter-targets': {
+    after: '0.6.0',
+    change: "applies an adapter's tensors exactly as its trainer did, or refuses them",
+  },
+  'pruned-keys': {
+    after: '0.6.0',
+    change: 'removes pruned layers from the keys that list or count layers, as llama.cpp needs',
+  },
+  'rotary-range': {
+    after: '0.6.0',
+    change: 'refuses a partial_rotary_factor above 1',
+  },
 } as const satisfies Record<string, CorrectionEntry>;
 
 export type Correction = keyof typeof CORRECTIONS;

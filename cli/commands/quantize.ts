@@ -4,9 +4,10 @@
  *   arguments ──▶ QuantizeRequest ──▶ the daemon
  */
 
-import { statSync } from 'node:fs';
-import { basename, dirname, resolve } from 'node:path';
+import { existsSync, statSync } from 'node:fs';
+import { basename, dirname, resolve, sep } from 'node:path';
 import { type Command, Option } from 'commander';
+import { shellWord } from '../../proto/encoding/escape.ts';
 import { MMPROJ_TYPES } from '../../proto/requests/mmproj-types.ts';
 import { METHOD_NUMBERS, type QuantizeRequest } from '../../proto/requests/requests.ts';
 import { runAndImport } from '../import/import-outputs.ts';
@@ -140,6 +141,15 @@ export function addConvertCommand(program: Command): void {
   addConversion(mmproj, true);
 }
 
+function resolveOutputFile(out: string, command: Pick<Command, 'error'>): string {
+  const path = resolve(out);
+  // Up to 0.6.0 the slash was ignored, and such a command can still be repeated.
+  if ((out.endsWith('/') || out.endsWith(sep)) && !existsSync(path)) {
+    command.error(`error: --out must name a file, such as ${shellWord(`${out}model.gguf`)}`);
+  }
+  return path;
+}
+
 function addConversion(
   typed: Command<[], { type: string; adapterOnly?: true }>,
   mmproj: true | undefined,
@@ -158,7 +168,7 @@ function addConversion(
       adapterOnly: options.adapterOnly,
       ...sourceFields(source, options),
       type: options.type,
-      out: resolve(options.out),
+      out: resolveOutputFile(options.out, command),
       name: options.name,
       metadata: options.metadata,
       overwrite: options.overwrite ?? false,

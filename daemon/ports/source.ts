@@ -1,6 +1,7 @@
 /** The port for reading the files of a model. Re-exported by index.ts. */
 
 import type { Checkpoint, SourceRange, SourceTensor } from '../core/checkpoint/checkpoint.ts';
+import type { MergeVersion } from '../core/lora/merged-files.ts';
 import type { MergedTensor } from '../core/lora/merged-tensor.ts';
 import type { WeightPiece } from './weight-piece.ts';
 
@@ -44,6 +45,7 @@ export interface MergedParts {
   readonly adapter: Source;
   /** Whether 0.5.0 took another base, tokenizer or config for this adapter. */
   readonly isCorrected: boolean;
+  readonly version: MergeVersion;
   /** As the files of the base have them. */
   readonly baseTensors: Pick<Checkpoint, 'tensors' | 'unusable' | 'files' | 'config'>;
   /** The adapter's file with tensors. */

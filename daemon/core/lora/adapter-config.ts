@@ -97,10 +97,10 @@ export class AdapterConfig {
     return Array.isArray(names) && names.some((name) => path.endsWith(String(name)));
   }
 
-  /** Whether the module's weight is among `target_parameters`; patterns then see its name too. */
-  isParameter(path: string): boolean {
+  /** Whether a tensor is among `target_parameters`; patterns then see its whole name. */
+  isParameter(tensor: string): boolean {
     const names = this.values['target_parameters'];
-    return Array.isArray(names) && names.some((name) => `.${path}.weight`.endsWith(`.${name}`));
+    return Array.isArray(names) && names.some((name) => `.${tensor}`.endsWith(`.${name}`));
   }
 
   /** The rows that the trainable tokens of a module replace. */

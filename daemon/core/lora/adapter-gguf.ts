@@ -8,13 +8,13 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import type { SourceTensor } from '../checkpoint/checkpoint.ts';
-import { normalize } from '../checkpoint/normalize/normalize.ts';
-import { familyOf } from '../models/families.ts';
+import { familyOf, normalizeTensors } from '../models/families.ts';
 import type { ModelTensor } from '../models/family.ts';
 import { correctConfig, endsOf, saysTied } from '../models/infer-config.ts';
 import { textConfig } from '../models/kit/hparams.ts';
 import { tensorRows } from '../models/row-groups.ts';
 import { formOf } from '../models/stored-form.ts';
+import { plainName } from '../models/tensor-sources.ts';
 import type { BaseModel } from './base-tensors.ts';
 import { loraFaults } from './faults.ts';
 import {
@@ -24,25 +24,11 @@ import {
   type MergedTensor,
   type Update,
 } from './merged-tensor.ts';
+import type { TargetCorrection } from './target-correction.ts';
 
 const EMBEDDING = 'token_embd.weight';
 // A factor is built in memory, as F32.
 const ELEMENTS_MAX = 2 ** 28;
-
-const LATENT = /^output|\.attn_(?:q_[ab]|kv_a_mqa|[kv]_b)\.|\.indexer\./;
-/**
- * By architecture: the tensors whose factors llama.cpp ignores, rejects or misapplies, as found by comparing
- * logits. The last two architectures could be compared only in part.
- */
-const NOT_APPLIED: Readonly<Record<string, RegExp>> = {
-  gemma4: /^per_layer_|\.ffn_down_exps\./,
-  deepseek2: LATENT,
-  'glm-dsa': LATENT,
-  'glm5-next': /^output|\.(?:attn|ssm)_|\.indexer\./,
-  deepseek4: /./,
-  inkling2_loop: /./,
-  qwen4exp: /./,
-};
 
 /** Rows of a GGUF tensor, before its heads are interleaved, that get consecutive rows of an update. */
 interface Span {
@@ -70,6 +56,9 @@ export interface GgufFactor {
   readonly side: 'left' | 'right';
 }
 
+/** As in LoraRules.applied. */
+export const tensorKind = (name: string): string => name.replace(/^blk\.\d+\.|\.weight$/g, '');
+
 export function needsMerge(
   { file, name }: Pick<SourceTensor, 'file' | 'name'>,
   why: string,
@@ -81,21 +70,33 @@ export function needsMerge(
  * @param changed the tensors that training has changed
  * @throws FaultError QD-2237 with the first change that llama.cpp would not apply
  */
-export function planAdapterGguf(base: BaseModel, changed: readonly MergedTensor[]) {
-  const { architecture, tensors } = describeBase(base);
+export function planAdapterGguf(
+  base: BaseModel,
+  changed: readonly MergedTensor[],
+  correction: TargetCorrection,
+) {
+  const { family, tensors } = describeBase(base);
   const isTied = !tensors.some(({ name }) => name === 'output.weight');
   for (const tensor of changed) checkPlainLora(tensor, isTied);
   const byName = new Map(changed.map((tensor) => [tensor.base.name, tensor]));
-  const pairs = tensors.flatMap((target) => planPair(target, byName, architecture) ?? []);
+  const pairs = tensors.flatMap((target) => planPair(target, byName) ?? []);
+  for (const {
+    target,
+    spans: [span],
+  } of pairs) {
+    if (span === undefined || family.lora?.applied?.includes(tensorKind(target.name))) continue;
+    const why = `llama.cpp may not apply factors for ${target.name} correctly`;
+    correction.refuse(needsMerge(span.update.right.tensor, why));
+  }
   const placed = new Set(pairs.flatMap(({ spans }) => spans.map(({ update }) => update)));
   const lost = changed.flatMap(({ updates }) => updates).find((update) => !placed.has(update));
   if (lost !== undefined) throw needsMerge(lost.right.tensor, 'it is not part of the text model');
-  return { architecture, factors: pairs.flatMap(listFactors) };
+  return { architecture: family.architecture, factors: pairs.flatMap(listFactors) };
 }
 
 /** Needs neither the tokenizer nor any weight. */
 function describeBase(base: BaseModel) {
-  const parts = { ...base, ...normalize(base, base.config) };
+  const parts = { ...base, ...normalizeTensors(base, base.config) };
   const ends = endsOf(parts);
   const isTied = ends.head === undefined || saysTied(base.config);
   const { config } = correctConfig(base.config, ends, { isTied, hasAnswers: true });
@@ -112,7 +113,7 @@ function describeBase(base: BaseModel) {
   const layers = Number(textConfig(config)['num_hidden_layers']);
   const isMtp = ({ name }: ModelTensor) => Number(/^blk\.(\d+)/.exec(name)?.[1]) >= layers;
   return {
-    architecture: family.architecture,
+    family,
     tensors: family.tensors(checkpoint).filter((tensor) => !isMtp(tensor)),
   };
 }
@@ -128,7 +129,7 @@ function checkPlainLora(
     if (magnitudes !== undefined)
       throw needsMerge(magnitudes.tensor, 'the format cannot hold DoRA');
     if (left === undefined) throw needsMerge(right.tensor, 'the format cannot hold biases');
-    if (isTied && /(?:embed_tokens|lm_head)\.weight$/.test(name)) {
+    if (isTied && /(?:embed_tokens|lm_head)\.weight$/.test(plainName(name))) {
       throw needsMerge(right.tensor, "the base model's embedding and head are one tensor");
     }
   }
@@ -137,7 +138,6 @@ function checkPlainLora(
 function planPair(
   target: ModelTensor,
   changed: ReadonlyMap<string, MergedTensor>,
-  architecture: string,
 ): FactorPair | undefined {
   const found = findSpans(target, changed);
   const factor = found[0]?.update.right.tensor;
@@ -145,9 +145,6 @@ function planPair(
   const { groups, run, ...otherSteps } = formOf(target) ?? {};
   if (Object.keys(otherSteps).length > 0) {
     throw needsMerge(factor, `quantd cannot rearrange factors for ${target.name}`);
-  }
-  if (NOT_APPLIED[architecture]?.test(target.name)) {
-    throw needsMerge(factor, `llama.cpp may not apply factors for ${target.name} correctly`);
   }
   const { columns, rowsPerSlice, slices } = tensorRows(target.shape);
   const ranks = new Array<number>(slices).fill(0);

@@ -6,6 +6,7 @@
 
 import type { SourceTensor, UnusableTensor } from '../checkpoint/checkpoint.ts';
 import { isUsable } from '../checkpoint/safetensors.ts';
+import { plainName } from '../models/tensor-sources.ts';
 import type { AdapterConfig } from './adapter-config.ts';
 import { unsupported } from './faults.ts';
 import { dropSpareCopies, normalizeName, refuseSeveralAdapters } from './tensor-names.ts';
@@ -15,6 +16,8 @@ export interface LoraModule {
   readonly a: SourceTensor;
   readonly b: SourceTensor;
   readonly isEmbedding: boolean;
+  /** Set if PEFT has wrapped the module once for each of two parameters. */
+  readonly nesting?: 'inner' | 'outer' | undefined;
   readonly magnitudes?: SourceTensor | undefined;
   readonly bias?: SourceTensor | undefined;
 }
@@ -70,8 +73,16 @@ export function groupTensors(
       addOnce(tokens, name.replace(TOKENS, '').replace(WRAPPERS, ''), tensor);
     } else addOnce(saved, name.replace(WRAPPERS, ''), tensor);
   }
-  const modules = [...parts].map(([path, own]) => checkModule(path, own, config));
+  const modules = [...parts].map(([path, own]) => ({
+    ...checkModule(path, own, config),
+    nesting: findNesting(path, parts),
+  }));
   return { saved, tokens, modules };
+}
+
+function findNesting(path: string, modules: ReadonlyMap<string, unknown>): LoraModule['nesting'] {
+  if (path.endsWith('.base_layer')) return 'inner';
+  return modules.has(`${path}.base_layer`) ? 'outer' : undefined;
 }
 
 function addOnce<Key>(into: Map<Key, SourceTensor>, key: Key, tensor: SourceTensor) {
@@ -94,7 +105,9 @@ function checkModule(
   if (!isDora && magnitudes !== undefined) throw unsupported(magnitudes, 'the adapter is not DoRA');
   if (isDora && bias !== undefined) throw unsupported(bias, 'DoRA has no bias of its own');
   const isEmbedding =
-    format === 'mlx' ? /embed_tokens\w*$/.test(path) : a.name.includes('.lora_embedding_');
+    format === 'mlx'
+      ? /embed_tokens\w*\.weight$/.test(plainName(`${path}.weight`))
+      : a.name.includes('.lora_embedding_');
   if (format === 'peft' && isEmbedding !== b.name.includes('.lora_embedding_')) {
     throw unsupported(b, `it does not belong to ${a.name}`);
   }

@@ -8,7 +8,9 @@
 import type { Checkpoint, UnusableTensor } from '../checkpoint/checkpoint.ts';
 import type { JsonObject } from '../checkpoint/json.ts';
 import { normalize } from '../checkpoint/normalize/normalize.ts';
-import { classOf } from '../checkpoint/normalize/rewrite.ts';
+import type { SavedForms } from '../checkpoint/normalize/saved-forms.ts';
+import { findFamily } from '../models/families.ts';
+import type { LoraRules } from '../models/family.ts';
 import { plainName } from '../models/tensor-sources.ts';
 import { countColumns, countElements } from './merged-tensor.ts';
 
@@ -29,40 +31,51 @@ export interface Target {
 /** The targets whose rows, in turn, are one matrix of the trained model. */
 export type Matrix = readonly Target[];
 
-const ALIASES: Readonly<Record<string, string>> = {
-  gate_proj: 'w1',
-  down_proj: 'w2',
-  up_proj: 'w3',
-};
 const SINGLE_EXPERT = /^(.*\.experts)\.(\d+)\.((?:gate|up|down)_proj)\.weight$/;
-const INTERLEAVED = 'the base model has gate and up of its experts interleaved';
+export const REARRANGED = 'the base model stores it in another layout';
 const QUANTIZED = 'the base model has it quantized';
 
-export const moduleKey = (name: string): string =>
+const moduleKey = (name: string): string =>
   plainName(name)
     .replace(/^model\./, '')
     .replace('.vision_model.', '.');
 
 export class BaseTensors {
-  readonly className: string;
+  readonly rules: LoraRules;
+  readonly savedAs: SavedForms;
   readonly #config: JsonObject;
   readonly #targets = new Map<string, Target>();
   readonly #experts = new Map<string, readonly Matrix[]>();
 
   constructor(base: BaseModel) {
     this.#config = base.config;
-    this.className = classOf(base.config);
-    const { tensors, unusable } = normalize(base, base.config);
+    const family = findFamily(base);
+    this.rules = family?.lora ?? {};
+    this.savedAs = family?.savedAs ?? {};
+    const { tensors, unusable } = normalize(base, base.config, this.savedAs);
     for (const tensor of [...tensors.values(), ...unusable.values()]) {
       const name = tensor.saved?.name ?? tensor.name;
       const stored = base.tensors.get(name);
-      this.add(tensor.name, stored ? locate(tensor, stored) : quantized(tensor));
+      this.#targets.set(
+        moduleKey(tensor.name),
+        stored ? locate(tensor, stored) : quantized(tensor),
+      );
     }
   }
 
-  /** gpt-oss stores each matrix as [in, out], with gate and up interleaved. */
-  get hasTransposedExperts(): boolean {
-    return this.className.startsWith('GptOss');
+  /** The family's own name, without prefixes, for a tensor of any program. */
+  keyOf(name: string): string {
+    const blank = { name, file: '', offset: 0, bytes: 0, dtype: 'F32', shape: [] } as const;
+    const single = { tensors: new Map([[name, blank]]), unusable: new Map() };
+    const [own = name] = normalize(single, this.#config, this.savedAs).tensors.keys();
+    return moduleKey(own);
+  }
+
+  /** Whether the files have each of these experts as [in, out]. */
+  storesTransposed(path: string): boolean {
+    const [, width = 0, hidden] = this.#lookUp(`${path}.down_proj`)?.shape ?? [];
+    const gateUp = this.#lookUp(`${path}.gate_up_proj`)?.shape ?? [];
+    return `${gateUp.slice(1)}` === `${[hidden, 2 * width]}`;
   }
 
   keys(): Iterable<string> {
@@ -70,12 +83,12 @@ export class BaseTensors {
   }
 
   add(name: string, target: Target): void {
-    this.#targets.set(moduleKey(name), target);
+    this.#targets.set(this.keyOf(name), target);
   }
 
   find(name: string): Target | undefined {
     const [, path = '', expert, part] = SINGLE_EXPERT.exec(name) ?? [];
-    if (part === undefined) return this.#lookUp(name);
+    if (part === undefined) return this.#lookUp(name) ?? this.#findHalf(name);
     return this.experts(path, part)[Number(expert)]?.[0];
   }
 
@@ -89,7 +102,7 @@ export class BaseTensors {
 
   #findExperts(path: string, parameter: string): readonly Matrix[] {
     const own = this.#storedExperts(path, parameter);
-    if (own.length > 0 || this.hasTransposedExperts) return own.map((matrix) => [matrix]);
+    if (own.length > 0) return own.map((matrix) => [matrix]);
     if (parameter === 'gate_up_proj') {
       const ups = this.#storedExperts(path, 'up_proj');
       const gates = this.#storedExperts(path, 'gate_proj');
@@ -97,19 +110,29 @@ export class BaseTensors {
     }
     const half = ['gate_proj', 'up_proj'].indexOf(parameter);
     if (half < 0) return [];
-    return this.#storedExperts(path, 'gate_up_proj').map((both) => {
-      const [all = 0, columns = 0] = both.shape;
-      return [{ ...both, firstRow: both.firstRow + (half * all) / 2, shape: [all / 2, columns] }];
-    });
+    const isTransposed = this.storesTransposed(path);
+    return this.#storedExperts(path, 'gate_up_proj').map((both) => [
+      isTransposed ? { ...both, obstacle: REARRANGED } : takeHalf(both, half),
+    ]);
+  }
+
+  #findHalf(name: string): Target | undefined {
+    const { fused } = this.rules;
+    if (fused === undefined) return undefined;
+    const key = this.keyOf(name);
+    for (const [half, module] of fused.halves.entries()) {
+      const both = this.#targets.get(key.replace(`.${module}.weight`, `.${fused.name}.weight`));
+      if (both !== undefined) return takeHalf(both, half);
+    }
+    return undefined;
   }
 
   #storedExperts(path: string, parameter: string): Target[] {
     const name = `${path}.${parameter}`;
     const packed = this.#lookUp(`${name}_blocks`);
     if (packed !== undefined) return [packed];
-    const ofInkling = this.#lookUp(`${path}.w13_weight`);
-    if (ofInkling) return [{ ...ofInkling, obstacle: ofInkling.obstacle ?? INTERLEAVED }];
     const stack = this.#lookUp(name);
+    if (stack?.obstacle !== undefined) return [stack];
     if (stack?.shape.length === 3) {
       const [count = 0, rows = 0, columns = 0] = stack.shape;
       return Array.from({ length: rows * columns && count }, (_, expert) => {
@@ -118,22 +141,23 @@ export class BaseTensors {
     }
     const singles: Target[] = [];
     for (;;) {
-      const lookUp = (part = parameter) => this.#lookUp(`${path}.${singles.length}.${part}.weight`);
-      const single = lookUp() ?? lookUp(ALIASES[parameter]);
+      const single = this.#lookUp(`${path}.${singles.length}.${parameter}.weight`);
       if (single === undefined) return singles;
       singles.push(single);
     }
   }
 
-  /** The normalizers know the names that transformers has only in memory. */
   #lookUp(name: string): Target | undefined {
-    const known = this.#targets.get(moduleKey(name));
+    const known = this.#targets.get(moduleKey(name)) ?? this.#targets.get(this.keyOf(name));
     if (known !== undefined) return known;
-    const blank = { name, file: '', offset: 0, bytes: 0, dtype: 'F32', shape: [] } as const;
-    const single = { tensors: new Map([[name, blank]]), unusable: new Map() };
-    const [renamed = name] = normalize(single, this.#config).tensors.keys();
-    return this.#targets.get(moduleKey(renamed));
+    const isRearranged = this.rules.rearranged?.some((each) => name.endsWith(`.${each}`));
+    return isRearranged ? { name, firstRow: 0, shape: [], obstacle: REARRANGED } : undefined;
   }
+}
+
+function takeHalf(both: Target, half: number): Target {
+  const [all = 0, columns = 0] = both.shape;
+  return { ...both, firstRow: both.firstRow + (half * all) / 2, shape: [all / 2, columns] };
 }
 
 function quantized({ name, shape }: UnusableTensor): Target {

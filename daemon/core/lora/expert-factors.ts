@@ -7,23 +7,35 @@
 import type { SourceTensor } from '../checkpoint/checkpoint.ts';
 import { isJsonObject } from '../checkpoint/config.ts';
 import type { Json, JsonObject } from '../checkpoint/json.ts';
+import { ADAPTER_FILE } from '../checkpoint/unsupported.ts';
 import type { AdapterConfig } from './adapter-config.ts';
 import { type LoraModule, WRAPPERS } from './adapter-modules.ts';
-import type { BaseTensors, Matrix } from './base-tensors.ts';
+import { type BaseTensors, type Matrix, REARRANGED } from './base-tensors.ts';
 import { mismatch, unsupported } from './faults.ts';
 import type { Update } from './merged-tensor.ts';
+import type { TargetCorrection } from './target-correction.ts';
 
 export interface MatrixUpdate extends Required<Pick<Update, 'left' | 'right' | 'rank' | 'scale'>> {
   readonly matrix: Matrix;
 }
 
-const PARAMETERS = ['gate_up_proj', 'down_proj'];
-const MLX_STACK = /^(.*?)\.(?:switch_mlp|experts\.switch_glu|experts)\.((?:gate|up|down)_proj)$/;
+/** The parameters of a stack, in the order in which PEFT wraps them. */
+const GATED = ['gate_up_proj', 'down_proj'];
+const UNGATED = ['up_proj', 'down_proj'];
+const MLX_STACK = /^(.*?)\.(?:switch_mlp|experts\.switch_glu|experts)\.(\w+)$/;
 
 /** The experts of a module of MLX-LM; undefined if the path is not that of experts. */
-export function findMlxExperts(path: string, base: BaseTensors): readonly Matrix[] | undefined {
+export function findMlxExperts(
+  path: string,
+  tensor: SourceTensor,
+  base: BaseTensors,
+  correction: TargetCorrection,
+): readonly Matrix[] | undefined {
   const [, block, parameter] = MLX_STACK.exec(path) ?? [];
-  return parameter === undefined ? undefined : base.experts(`${block}.experts`, parameter);
+  if (parameter === undefined) return undefined;
+  // MLX-LM never holds them transposed.
+  if (base.storesTransposed(`${block}.experts`)) correction.refuse(unsupported(tensor, REARRANGED));
+  return base.experts(`${block}.experts`, parameter);
 }
 
 /** Undefined if the module is not a stack of experts. */
@@ -31,15 +43,45 @@ export function expertUpdates(
   module: LoraModule,
   config: AdapterConfig,
   base: BaseTensors,
+  correction: TargetCorrection,
 ): MatrixUpdate[] | undefined {
   const path = module.path.replace(WRAPPERS, '');
-  const ofMlx = config.format === 'mlx' ? findMlxExperts(path, base) : undefined;
+  const ofMlx =
+    config.format === 'mlx' ? findMlxExperts(path, module.a, base, correction) : undefined;
   if (ofMlx === undefined && !(config.format === 'peft' && path.endsWith('.experts'))) {
     return undefined;
   }
   const extra = module.magnitudes ?? module.bias;
   if (extra !== undefined) throw unsupported(extra, 'stacked experts support only plain LoRA');
-  return ofMlx ? mlxUpdates(module, ofMlx, config) : peftUpdates({ ...module, path }, config, base);
+  if (ofMlx !== undefined) return mlxUpdates(module, ofMlx, config);
+  return peftUpdates({ ...module, path }, config, base, correction);
+}
+
+/** PEFT's names leave out the parameter. Shapes alone cannot tell it: without a gate, up is down transposed. */
+function findParameter(
+  { path, a, b, nesting }: LoraModule,
+  config: AdapterConfig,
+  base: BaseTensors,
+  correction: TargetCorrection,
+): string {
+  const [[, inputs], [outputs]] = [a.shape, b.shape];
+  const parameters = base.experts(path, 'gate_up_proj').length > 0 ? GATED : UNGATED;
+  const fitting = parameters.filter((each) => {
+    const sizes = `${measure(base.experts(path, each), a)}`;
+    return sizes === `${[outputs, inputs]}` || sizes === `${[inputs, outputs]}`;
+  });
+  // What 0.6.0 took.
+  const byShape = fitting.at(-1);
+  if (byShape === undefined) throw misfit(a, b);
+  const [stated, another] =
+    nesting === undefined
+      ? fitting.filter((each) => config.isParameter(`${path}.${each}`))
+      : [fitting.at(nesting === 'inner' ? 0 : -1)];
+  if (stated !== undefined && another === undefined) return correction.choose(stated, byShape);
+  const why = 'target_parameters does not say which matrix of the experts it belongs to';
+  const hint = `list only the trained ones of ${parameters.join(' and ')} there, in ${ADAPTER_FILE}`;
+  correction.refuse(unsupported(a, why, hint));
+  return byShape;
 }
 
 /** Rows and columns of each expert's matrix. */
@@ -74,20 +116,17 @@ function mlxUpdates(
   }));
 }
 
-/** A is [experts · rank, in], and B is [out, rank · experts]. The names leave out the parameter. */
+/** A is [experts · rank, in], and B is [out, rank · experts]. */
 function peftUpdates(
-  { path, a, b }: LoraModule,
+  module: LoraModule,
   config: AdapterConfig,
   base: BaseTensors,
+  correction: TargetCorrection,
 ): MatrixUpdate[] {
+  const { path, a, b } = module;
+  const parameter = findParameter(module, config, base, correction);
   const [stacked = 0, inputs = 0] = a.shape;
   const [outputs = 0] = b.shape;
-  // Gate and up together have twice the elements of down, so at most one parameter fits.
-  const parameter = PARAMETERS.find((each) => {
-    const sizes = `${measure(base.experts(path, each), a)}`;
-    return sizes === `${[outputs, inputs]}` || sizes === `${[inputs, outputs]}`;
-  });
-  if (parameter === undefined) throw misfit(a, b);
   const name = `${path}.${parameter}`;
   const experts = base.experts(path, parameter);
   const rank = stacked / experts.length;
@@ -97,6 +136,11 @@ function peftUpdates(
   if (!fits || !Number.isInteger(rank)) throw misfit(a, b);
   const scale = config.scale(name, rank, a);
   const [rows, columns] = measure(experts, a);
+  if (rows === columns && base.storesTransposed(path) && !base.savedAs.hasTransposedExperts) {
+    correction.refuse(
+      unsupported(a, 'its experts are square, and transformers may or may not transpose them'),
+    );
+  }
   const isTransposed = rows === columns ? isSquareTransposed(a, config, base) : rows === inputs;
   return experts.map((matrix, expert) => {
     const ofInputs = { tensor: a, start: expert * rank * inputs, step: 1, rankStep: inputs };
@@ -121,17 +165,15 @@ function isSquareTransposed(a: SourceTensor, config: AdapterConfig, base: BaseTe
   }
   if (major === 0 && minor < 19) return true;
   const isSwapped = major === 0 && minor === 19 && patch === 0;
-  return base.hasTransposedExperts !== isSwapped;
+  return (base.savedAs.hasTransposedExperts === true) !== isSwapped;
 }
-
-const GROUPED_BY_UNSLOTH = /^(?:Qwen3|Gemma4|GptOss|Glm4|Mixtral|DeepseekV3)/;
 
 /** Whether each expert's columns of B are adjacent, as in earlier versions of Unsloth; PEFT interleaves them. */
 function isGroupedByExpert(
   name: string,
   b: SourceTensor,
   values: JsonObject,
-  { className }: BaseTensors,
+  { rules }: BaseTensors,
 ): boolean {
   const mapping = objectAt(values, 'auto_mapping');
   const holders = [values, mapping].flatMap((holder) => {
@@ -145,7 +187,7 @@ function isGroupedByExpert(
   const isMarked = [values, mapping].some((holder) => holder['unsloth_fused_expert_lora']);
   if (layouts.size === 0 && !isMarked) {
     if (!mapping['unsloth_fixed']) return false;
-    if (GROUPED_BY_UNSLOTH.test(className)) return true;
+    if (rules.isGroupedByUnsloth) return true;
   }
   throw unsupported(b, 'lora_B_layout must say either rank_major or grouped_by_expert');
 }

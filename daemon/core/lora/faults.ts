@@ -1,6 +1,6 @@
 /** Faults of an adapter and its base model. */
 
-import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
+import { exitCodes, type FaultDetail, FaultError, type FaultKind } from '../../../proto/fault.ts';
 import type { UnusableTensor } from '../checkpoint/checkpoint.ts';
 import { checkpointFaults } from '../checkpoint/faults.ts';
 
@@ -34,14 +34,21 @@ export const loraFaults = {
   },
 } as const satisfies Record<string, FaultKind>;
 
+const MLX_HINT = 'merge it with mlx_lm.fuse, and pass that folder';
+
 type Named = Pick<UnusableTensor, 'file' | 'name'>;
 
 export function unsupported({ file, name }: Named, why: string, hint?: string): FaultError {
-  return new FaultError(loraFaults.unsupported, { file, tensor: name, why, hint });
+  const ofMlx = file.endsWith('adapters.safetensors') ? MLX_HINT : undefined;
+  return new FaultError(loraFaults.unsupported, { file, tensor: name, why, hint: hint ?? ofMlx });
 }
 
 export function mismatch({ file, name }: Named, why: string): FaultError {
   return new FaultError(loraFaults.mismatch, { file, tensor: name, why });
+}
+
+export function notAnAdapter(detail: FaultDetail): FaultError {
+  return new FaultError({ ...loraFaults.base, what: 'SOURCE is not an adapter' }, detail);
 }
 
 /** For a tensor without a target. The base model is blamed only if another one could have that target. */
@@ -61,7 +68,7 @@ export function missingTarget(tensor: Named, target: string): FaultError {
   return new FaultError(loraFaults.mismatch, { file: tensor.file, tensor: tensor.name, why, hint });
 }
 
-/** Refuses a source that 0.5.0 may have accepted. If that version began the outputs, its run is repeated instead. */
+/** Refuses a source that an earlier version may have accepted. If that version began the outputs, its run is repeated instead. */
 export class NewRefusal extends FaultError {
   static from(error: unknown): unknown {
     return error instanceof FaultError

@@ -14,8 +14,8 @@ import { ADAPTER_FILE } from '../checkpoint/unsupported.ts';
 import { digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
 import { countElements, type MergedTensor } from './merged-tensor.ts';
 
-/** Raise it with any change to the bytes of a merged file. */
-export const MERGE_VERSION = 1;
+/** A merge has the first version that gave its bytes. 2 differs only in the up projection of ungated experts. */
+export type MergeVersion = 1 | 2;
 
 export const INDEX_FILE = 'model.safetensors.index.json';
 
@@ -90,15 +90,16 @@ export interface MergeInputs {
 }
 
 /** Stands for the SHA-256 of a merged file in unit ids, and is known without computing the file. */
-export function mergedDigest(sha256: Sha256, inputs: MergeInputs): string {
+export function mergedDigest(sha256: Sha256, version: MergeVersion, inputs: MergeInputs): string {
   const { base, baseConfig, adapter, adapterConfig } = inputs;
-  const fields = ['merged', MERGE_VERSION, base, baseConfig, adapter, adapterConfig];
+  const fields = ['merged', version, base, baseConfig, adapter, adapterConfig];
   return hex(digestFields(sha256, fields));
 }
 
 /** The same for every file of the base, from the digests in a lockfile. */
 export function mergedDigests(
   sha256: Sha256,
+  version: MergeVersion,
   adapter: ReadonlyMap<string, string>,
   base: ReadonlyMap<string, string>,
 ): Map<string, string> {
@@ -110,7 +111,7 @@ export function mergedDigests(
   return new Map(
     [...base].map(([file, own]) => [
       mergedFileName(file),
-      mergedDigest(sha256, { ...shared, base: own }),
+      mergedDigest(sha256, version, { ...shared, base: own }),
     ]),
   );
 }

@@ -8,10 +8,11 @@
  */
 
 import type { SourceTensor, UnusableTensor } from '../checkpoint/checkpoint.ts';
+import { restoreKernelShape } from '../checkpoint/normalize/mlx.ts';
 import { saysTied } from '../models/infer-config.ts';
 import type { AdapterConfig } from './adapter-config.ts';
 import { groupTensors, type LoraModule, WRAPPERS } from './adapter-modules.ts';
-import { type BaseModel, BaseTensors, moduleKey, type Target } from './base-tensors.ts';
+import { type BaseModel, BaseTensors, type Target } from './base-tensors.ts';
 import { expertUpdates, findMlxExperts, type MatrixUpdate } from './expert-factors.ts';
 import { mismatch, missingTarget, unsupported } from './faults.ts';
 import {
@@ -21,6 +22,7 @@ import {
   type Replacement,
   type Update,
 } from './merged-tensor.ts';
+import type { TargetCorrection } from './target-correction.ts';
 import { normalizeName } from './tensor-names.ts';
 
 const EMBEDDING = 'model.embed_tokens.weight';
@@ -46,10 +48,12 @@ export function planMerge(
   base: BaseModel,
   adapter: readonly UnusableTensor[],
   config: AdapterConfig,
+  correction: TargetCorrection,
 ): MergedTensor[] {
   const { saved, tokens, modules } = groupTensors(adapter, config);
-  const merge = new Merge(base, config);
-  for (const [name, tensor] of saved) merge.replace(name, tensor);
+  const merge = new Merge(base, config, correction);
+  for (const [name, tensor] of saved)
+    merge.replace(name, config.format === 'mlx' ? restoreKernelShape(tensor) : tensor);
   merge.shareSaved();
   for (const [path, tensor] of tokens) merge.replaceTokens(path, tensor);
   for (const module of modules) merge.addModule(module);
@@ -61,13 +65,15 @@ export function planMerge(
 class Merge {
   readonly base: BaseTensors;
   readonly #config: AdapterConfig;
+  readonly #correction: TargetCorrection;
   readonly #drafts = new Map<string, Draft>();
   /** Set if the base model uses its embedding as its head. */
   readonly #tied: { embedding: Draft; head: Draft; isStored: boolean } | undefined;
 
-  constructor(model: BaseModel, config: AdapterConfig) {
+  constructor(model: BaseModel, config: AdapterConfig, correction: TargetCorrection) {
     this.base = new BaseTensors(model);
     this.#config = config;
+    this.#correction = correction;
     for (const tensor of [...model.tensors.values(), ...model.unusable.values()]) {
       this.#addDraft(tensor.name, tensor);
     }
@@ -83,22 +89,25 @@ class Merge {
 
   replace(name: string, tensor: SourceTensor): void {
     const isMlx = this.#config.format === 'mlx';
-    const experts = isMlx ? findMlxExperts(name.replace(/\.weight$/, ''), this.base) : undefined;
+    const experts = isMlx
+      ? findMlxExperts(name.replace(/\.weight$/, ''), tensor, this.base, this.#correction)
+      : undefined;
     if (experts !== undefined) {
       const targets = experts.flat();
+      if (targets[0]?.obstacle !== undefined) throw unsupported(tensor, targets[0].obstacle);
       checkShape(tensor, [targets.length, ...(targets[0]?.shape ?? [])]);
       for (const [at, target] of targets.entries()) this.#replaceRows(target, tensor, at);
       return;
     }
-    const hasShiftedNorms = isMlx && /^Qwen(?:3_5|4)/.test(this.base.className);
-    if (hasShiftedNorms && name.endsWith('norm.weight')) {
-      throw unsupported(tensor, 'MLX may or may not have added 1 to this norm');
+    if (isMlx && this.base.savedAs.hasShiftedMlxNorms && name.endsWith('norm.weight')) {
+      this.#correction.refuse(unsupported(tensor, 'MLX may or may not have added 1 to this norm'));
     }
     const target = this.#find(name, tensor);
     const draft = this.#draftOf(target, tensor);
     const [rows = 0] = tensor.shape;
-    checkShape(tensor, BY_TOKEN.test(name) ? target.shape.with(0, rows) : target.shape);
-    if (countElements(target.shape) < countElements(draft.shape)) {
+    const isByToken = BY_TOKEN.test(this.base.keyOf(name));
+    checkShape(tensor, isByToken ? target.shape.with(0, rows) : target.shape);
+    if (!isByToken && countElements(target.shape) < countElements(draft.shape)) {
       this.#replaceRows(target, tensor, 0);
     } else if (draft.saved === undefined) this.#save(draft, tensor);
     else throw unsupported(tensor, `${draft.saved.name} is the same tensor`);
@@ -114,6 +123,7 @@ class Merge {
 
   replaceTokens(path: string, from: SourceTensor): void {
     const target = this.#find(`${path}.weight`, from);
+    this.#checkEmbedding(path, from);
     const [rows = 0, columns = 0] = target.shape;
     const tokens = this.#config.tokenRows(path);
     checkShape(from, [tokens.length, columns]);
@@ -129,12 +139,13 @@ class Merge {
     const { a, b, bias, magnitudes, isEmbedding } = module;
     const large = [a, b].find(({ shape }) => countElements(shape) > FACTOR_ELEMENTS_MAX);
     if (large) throw unsupported(large, `it has more than ${FACTOR_ELEMENTS_MAX} elements`);
-    const ofExperts = expertUpdates(module, this.#config, this.base);
+    const ofExperts = expertUpdates(module, this.#config, this.base, this.#correction);
     for (const update of ofExperts ?? []) this.#addUpdate(update);
     if (ofExperts !== undefined) return;
 
     const path = module.path.replace(WRAPPERS, '');
     const target = this.#find(`${path}.weight`, a);
+    this.#checkEmbedding(path, a);
     const update = this.#plainUpdate(path, module, target);
     const [rows = 0, columns = 0] = target.shape;
     const of = isEmbedding && this.#config.format === 'peft' ? 'columns' : 'rows';
@@ -175,10 +186,21 @@ class Merge {
     return [...this.#drafts.values()];
   }
 
+  /** PEFT wraps the whole module, so its changes do not pass through a norm inside it. */
+  #checkEmbedding(path: string, tensor: SourceTensor): void {
+    const isNormalized =
+      this.#config.format === 'peft' && this.base.rules.embedding === 'normalized';
+    if (!isNormalized || this.base.keyOf(`${path}.weight`) !== this.base.keyOf(EMBEDDING)) return;
+    const why =
+      "it bypasses the norm of this model's embedding, so no merged table gives the trained model";
+    const hint = 'train again with embed_tokens only in modules_to_save, or without it';
+    this.#correction.refuse(unsupported(tensor, why, hint));
+  }
+
   #plainUpdate(path: string, { a, b, isEmbedding }: LoraModule, target: Target): MatrixUpdate {
     const config = this.#config;
     if (isEmbedding && config.format === 'peft' && config.peftVersion === '') {
-      if (this.base.className.startsWith('Gemma')) {
+      if (this.base.rules.embedding === 'scaled') {
         throw unsupported(a, "PEFT before 0.18 may not have scaled it as Gemma's embedding is");
       }
     }
@@ -196,7 +218,7 @@ class Merge {
     return {
       matrix: [target],
       rank,
-      scale: config.scale(config.isParameter(path) ? `${path}.weight` : path, rank, a),
+      scale: config.scale(config.isParameter(`${path}.weight`) ? `${path}.weight` : path, rank, a),
       left: { tensor: first, ...(isTransposed ? byRank(rows) : byEntry) },
       right: { tensor: second, ...(isTransposed ? byEntry : byRank(columns)) },
     };
@@ -224,9 +246,11 @@ class Merge {
 
   /** Matrices keep the dtype of the base model. Vectors are F32 in every GGUF, so they are not rounded. */
   #save(draft: Draft, tensor: SourceTensor): void {
-    draft.saved = tensor;
+    const isByToken = BY_TOKEN.test(this.base.keyOf(draft.name));
+    // MLX may have saved the kernels of the base model, with another order of axes.
+    draft.saved = isByToken ? tensor : { ...tensor, shape: draft.shape };
     if (tensor.shape.length < 2) draft.dtype = tensor.dtype;
-    if (!BY_TOKEN.test(draft.name)) return;
+    if (!isByToken) return;
     draft.shape = tensor.shape;
     this.base.add(draft.name, { name: draft.name, firstRow: 0, shape: tensor.shape });
   }
@@ -284,8 +308,8 @@ const IN_LAYER = /^layers\.(\d+)\.(.*)$/;
 /** An adapter for a model with the same widths and fewer layers fits every shape. */
 function checkLayers(modules: readonly LoraModule[], base: BaseTensors): void {
   const adapted = modules.flatMap(({ path, a }) => {
-    const [, layer, module] = IN_LAYER.exec(moduleKey(path)) ?? [];
-    return layer === undefined ? [] : [{ layer, name: `${module}.weight`, a }];
+    const [, layer, name = ''] = IN_LAYER.exec(base.keyOf(`${path}.weight`)) ?? [];
+    return layer === undefined ? [] : [{ layer, name, a }];
   });
   const layers = new Set(adapted.map(({ layer }) => layer));
   // Gemma's checkpoints have keys and values for layers that share those of earlier ones.

@@ -10,7 +10,7 @@ import { HUB_PREFIX, parseHubName } from '../../../proto/hub-name.ts';
 import { checkpointFaults } from '../checkpoint/faults.ts';
 import { indexName, isModelFile } from '../checkpoint/shard-index.ts';
 import { ADAPTER_FILE } from '../checkpoint/unsupported.ts';
-import { loraFaults } from './faults.ts';
+import { loraFaults, notAnAdapter } from './faults.ts';
 
 const PEFT_WEIGHTS = ['adapter_model.safetensors', 'adapter_model.bin'];
 const MLX_WEIGHTS = 'adapters.safetensors';
@@ -85,11 +85,8 @@ export class TrainerFolder {
       if (detail !== undefined) throw new FaultError(checkpointFaults.noTensorFiles, detail);
     }
     if (givenBase === undefined) return;
-    const detail = this.#redirect(
-      'SOURCE is not an adapter, but has one in',
-      this.#findBelow(hasAdapter),
-    );
-    if (detail !== undefined) throw new FaultError(loraFaults.base, detail);
+    const detail = this.#redirect('it has one in', this.#findBelow(hasAdapter));
+    if (detail !== undefined) throw notAnAdapter(detail);
   }
 
   /** For a folder that is read as a model: notices about an adapter in it. */

@@ -18,10 +18,14 @@ const TASK = /(?:ForCausalLM|ForConditionalGeneration|Model)$/;
 /** A class without its task, such as `Qwen3_5Moe`. */
 export const classStem = (name: string): string => name.replace(TASK, '');
 
-export function correctClass(
-  config: JsonObject,
-  classes: readonly string[],
-): { readonly config: JsonObject; readonly notices: readonly string[] } {
+interface CorrectedClass {
+  readonly config: JsonObject;
+  readonly notices: readonly string[];
+  /** Whether config.json names the class of the model without its head. */
+  readonly isInner?: boolean;
+}
+
+export function correctClass(config: JsonObject, classes: readonly string[]): CorrectedClass {
   const { architectures = null } = config;
   const stated = Array.isArray(architectures) ? (architectures[0] ?? null) : architectures;
   const found =
@@ -33,6 +37,7 @@ export function correctClass(
   return {
     config: { ...config, architectures: [found] },
     notices: [`config.json names ${says}: using ${found}`],
+    isInner: stated === `${classStem(found)}Model`,
   };
 }
 
@@ -44,7 +49,10 @@ function unwrapped(
   if (WRAPPER.test(stated)) return byModelType(config, classes);
   // Early conversions have `LLaMAForCausalLM`.
   const inner = stated.replace(/^(?:FSDP)+/, '').toLowerCase();
-  return classes.find((known) => known.toLowerCase() === inner);
+  // Unsloth saves merged multimodal models with the class of their inner model.
+  const outer = inner.replace(/model$/, 'forconditionalgeneration');
+  const findClass = (name: string) => classes.find((known) => known.toLowerCase() === name);
+  return findClass(inner) ?? findClass(outer);
 }
 
 /** `qwen3_5_moe` and `qwen3_5_moe_text` are `Qwen3_5Moe`. */

@@ -10,6 +10,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import type { CalledModel, GivenMetadata } from '../../../proto/requests/requests.ts';
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import type { ConfigReader } from '../checkpoint/config.ts';
+import { normalize } from '../checkpoint/normalize/normalize.ts';
 import { classStem } from './class-name.ts';
 import { deepseek3 } from './families/deepseek3.ts';
 import { deepseek4 } from './families/deepseek4.ts';
@@ -31,7 +32,7 @@ import { minimaxM2 } from './families/minimax-m2.ts';
 import { mistral3 } from './families/mistral3.ts';
 import { mixtral } from './families/mixtral.ts';
 import { museGlimmer } from './families/muse-glimmer.ts';
-import { nemotronH } from './families/nemotron-h.ts';
+import { nemotronH, nemotronHMoe } from './families/nemotron-h.ts';
 import { phi3 } from './families/phi3.ts';
 import { qwen2, qwen25Vl } from './families/qwen/qwen2.ts';
 import { qwen3 } from './families/qwen/qwen3.ts';
@@ -53,7 +54,7 @@ import { countElements, sizeLabel } from './metadata/size-label.ts';
 import { quoted } from './quoted.ts';
 import { otherEncoders } from './tensor-table.ts';
 
-const families: readonly ModelFamily[] = [
+export const families: readonly ModelFamily[] = [
   deepseek3,
   deepseek4,
   flint,
@@ -78,6 +79,7 @@ const families: readonly ModelFamily[] = [
   mixtral,
   museGlimmer,
   nemotronH,
+  nemotronHMoe,
   phi3,
   smollm3,
   spark,
@@ -216,6 +218,14 @@ export function findFamily({ config }: Pick<Checkpoint, 'config'>): ModelFamily 
   return families.find(
     ({ classes, accepts }) => classes.includes(name) && (accepts?.(config) ?? true),
   );
+}
+
+/** Gives stored tensors the names and shapes that their family expects. @throws FaultError QD-2216 */
+export function normalizeTensors(
+  stored: Pick<Checkpoint, 'tensors' | 'unusable'>,
+  config: Checkpoint['config'],
+) {
+  return normalize(stored, config, findFamily({ config })?.savedAs ?? {});
 }
 
 /** Models whose names suggest a supported family, by the stem of their class. */

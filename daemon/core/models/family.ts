@@ -16,6 +16,7 @@ import type {
 } from '../checkpoint/checkpoint.ts';
 import type { ConfigReader } from '../checkpoint/config.ts';
 import type { JsonObject } from '../checkpoint/json.ts';
+import type { SavedForms } from '../checkpoint/normalize/saved-forms.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
 import type { KeyValue } from '../gguf/metadata.ts';
 import type { Forward, Scaling, StoredForm, Weight } from './forward.ts';
@@ -108,11 +109,31 @@ export interface DescribeOptions {
 /** The description of a family; the keys `general.*` are the same for all. */
 export type Described = Omit<Model, 'general'>;
 
+/** What merging or converting an adapter must know beyond the family's names. */
+export interface LoraRules {
+  /**
+   * The GGUF tensors, without layer and suffix, whose factors llama.cpp applies with `--lora`.
+   * cluster-tests/adapters/applied-factors.test.ts proves each entry; `--adapter-only` refuses all others.
+   */
+  readonly applied?: readonly string[];
+  /** What the embedding's module in transformers does with the rows that it has looked up. */
+  readonly embedding?: 'scaled' | 'normalized';
+  /** A stored matrix whose halves some trainers hold as two modules. */
+  readonly fused?: { readonly name: string; readonly halves: readonly [string, string] };
+  /** Tensors of a trainer that are not consecutive rows of the published checkpoint. */
+  readonly rearranged?: readonly string[];
+  /** Whether Unsloth grouped the columns of B by expert, before it began to record their order. */
+  readonly isGroupedByUnsloth?: boolean;
+}
+
 export interface ModelFamily {
   /** `general.architecture`. */
   readonly architecture: string;
   /** The entries of config.json's `architectures` that this file understands. */
   readonly classes: readonly string[];
+  /** The names and layouts that other programs give its tensors. */
+  readonly savedAs?: SavedForms;
+  readonly lora?: LoraRules;
   /** Set if a class has several architectures: whether a checkpoint is of this one. */
   readonly accepts?: (config: JsonObject) => boolean;
   /** Set if other models have the same architecture: whether a GGUF is of this one. */

@@ -66,6 +66,10 @@ export class GgufMetadata {
     return value.type === 'array' ? [...value.value] : this.#wrong(key);
   }
 
+  isList(key: string): boolean {
+    return this.#find(key)?.type === 'array';
+  }
+
   text(key: string): string | undefined {
     const value = this.#find(key);
     return value?.type === 'string' ? value.value : undefined;

@@ -66,7 +66,7 @@ function split<Tensor extends Wanted>(
 /** Files converted from NVFP4 have a factor for each matmul, NAME.scale: one, or one for each expert. */
 function scaleOf<Tensor extends Wanted>(tensor: Tensor): Tensor[] {
   const { name, shape, keepF32 } = tensor;
-  if (keepF32 || !/^blk\..*\.weight$/.test(name)) return [];
+  if (keepF32 || !/^(?:blk\..*|output)\.weight$/.test(name)) return [];
   const [experts = 1] = shape.slice(0, -2);
   const scale = renamed(tensor, scaleName(name), [experts]);
   return [{ ...scale, keepF32: true, parts: undefined }];

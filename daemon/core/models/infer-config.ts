@@ -31,7 +31,7 @@ export function saysTied(config: JsonObject): boolean {
   const { architectures, text_config: text, tie_word_embeddings: outer } = config;
   const name = Array.isArray(architectures) ? String(architectures[0]) : '';
   const inner = isJsonObject(text) ? text['tie_word_embeddings'] : undefined;
-  const own = name.startsWith('Lfm') ? config[LFM_TIED] : undefined;
+  const own = name.startsWith('Lfm') ? (isJsonObject(text) ? text : config)[LFM_TIED] : undefined;
   const flags = /^(?:Gemma|Qwen3VLMoe)/.test(name) ? [outer, inner] : [own, inner, outer];
   return flags.find((word) => typeof word === 'boolean') ?? /^(?:Gemma|Lfm)/.test(name);
 }
@@ -60,7 +60,7 @@ export function correctConfig(
   const changes: Record<string, Json> = {
     ...(isResized && { vocab_size: rows }),
     ...(isTied !== undefined && { tie_word_embeddings: isTied }),
-    ...(isTied !== undefined && LFM_TIED in config && { [LFM_TIED]: isTied }),
+    ...(isTied !== undefined && LFM_TIED in text && { [LFM_TIED]: isTied }),
   };
   if (Object.keys(changes).length === 0) return { config, notices: [] };
   return {

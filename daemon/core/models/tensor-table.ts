@@ -93,7 +93,7 @@ export const foreignMtp: LeaveOut = {
 };
 
 const inputScales: LeaveOut = {
-  pattern: /^blk\..*\.input_scale$/,
+  pattern: /^(?:blk\..*|output)\.input_scale$/,
   reason: 'llama.cpp does not use activation scales',
 };
 
@@ -224,7 +224,11 @@ function takeParts(wanted: Expected, unused: Map<string, Held>): Held[] | undefi
     return takeExperts(wanted, unused);
   }
   if (wanted.optional) return undefined;
-  throw missing(wanted.source, wanted);
+  const first = expertName(wanted.source, 0);
+  throw missing(
+    first,
+    first === wanted.source ? wanted : { ...wanted, shape: wanted.shape.slice(1) },
+  );
 }
 
 function sideBySide(tensor: ModelTensor): ModelTensor {

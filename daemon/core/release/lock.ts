@@ -23,7 +23,7 @@ import type { Digests, SelfTests } from '../../../proto/self-tests.ts';
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import { CONTRACT, digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
 import { REFINED, REFINING } from '../importance/gram.ts';
-import { MERGE_VERSION } from '../lora/merged-files.ts';
+import type { MergeVersion } from '../lora/merged-files.ts';
 import { forwardOf } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
 import { headOptionsOf, measuredModel } from '../models/forward/measured-model.ts';
@@ -45,6 +45,7 @@ interface LockFacts {
   readonly wishes: ReleaseOptions;
   readonly source: PureLock['source'];
   readonly base?: PureLock['base'];
+  readonly mergeVersion?: MergeVersion | undefined;
   readonly calibration: LockedCalibration | undefined;
   readonly imatrix: PureLock['imatrix'];
   readonly moments?: PureLock['moments'];
@@ -104,7 +105,7 @@ function contractsOf(facts: LockFacts): PureLock['contracts'] {
     header: HEADER_RULES,
     quantizers: over(types),
     types,
-    ...(facts.base && { merging: MERGE_VERSION }),
+    ...(facts.base && { merging: facts.mergeVersion }),
     refining: facts.moments && REFINING,
     measuring: { name: CONTRACT, selfTest: over(operations), operations },
   };

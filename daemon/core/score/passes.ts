@@ -9,7 +9,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import { assert } from '../../util/assert.ts';
 import { GROUP_CHUNKS } from '../calibration/chunks.ts';
 import { SUM_BYTES } from '../importance/statistics.ts';
-import { forwardOf, tensorsOf } from '../models/families.ts';
+import { forwardOf, normalizeTensors, tensorsOf } from '../models/families.ts';
 import type { ModelTensor } from '../models/family.ts';
 import { modelFaults } from '../models/faults.ts';
 import { decodeDescription } from '../models/forward/description.ts';
@@ -56,7 +56,7 @@ export interface Pass {
  * @throws FaultError if it describes no model of a known family
  */
 export function passOf(description: Uint8Array, referenceOf = sourcePassOf): Pass {
-  const { checkpoint, fileDigests, positions, pass } = decodeDescription(description);
+  const { checkpoint, fileDigests, positions, pass } = decodeNormalized(description);
   const plain = forwardOf(checkpoint);
   const tensors = new Map(tensorsOf(checkpoint).map((tensor) => [tensor.name, tensor]));
   if (pass.kind === 'imatrix') {
@@ -253,4 +253,14 @@ function lossOf({ operations }: Layer): Extract<Operation, { kind: 'loss' }> {
   const loss = operations.at(-1);
   assert(loss?.kind === 'loss', 'a head ends with its loss');
   return loss;
+}
+
+function decodeNormalized(bytes: Uint8Array) {
+  const described = decodeDescription(bytes);
+  const { checkpoint } = described;
+  if (checkpoint.isGguf) return described;
+  return {
+    ...described,
+    checkpoint: { ...checkpoint, ...normalizeTensors(checkpoint, checkpoint.config) },
+  };
 }

@@ -6,6 +6,7 @@ import type { SourceRange } from '../../core/checkpoint/checkpoint.ts';
 import { loraFaults } from '../../core/lora/faults.ts';
 import { isTokenizer } from '../../core/lora/merged-files.ts';
 import type { Model } from '../../core/models/family.ts';
+import { plainName } from '../../core/models/tensor-sources.ts';
 import { otherEncoders, tiedHead } from '../../core/models/tensor-table.ts';
 import { tokenTypes } from '../../core/models/vocabulary/token-table.ts';
 import type { AdapterChange, MergedParts } from '../../ports/index.ts';
@@ -47,7 +48,9 @@ export async function noteMissingTokens(
   { changes, adapter }: MergedParts,
   { vocabulary }: Model,
 ): Promise<string[]> {
-  const embedding = changes.find(({ name }) => name.endsWith('embed_tokens.weight'))?.tensor;
+  const embedding = changes.find(({ name }) =>
+    plainName(name).endsWith('embed_tokens.weight'),
+  )?.tensor;
   const types = vocabulary.find(({ key }) => key === 'tokenizer.ggml.token_type')?.value;
   if (embedding === undefined || types?.type !== 'array') return [];
   const [rows = 0] = embedding.shape;

@@ -12,11 +12,11 @@ import type { CalledModel, ModelRequest } from '../../../proto/requests/requests
 import { templateOf } from '../../core/calibration/vocabulary.ts';
 import { correctEndTokens } from '../../core/chat/end-tokens.ts';
 import type { Checkpoint, SourceFile } from '../../core/checkpoint/checkpoint.ts';
-import { parseTextFile } from '../../core/checkpoint/config.ts';
+import { ConfigReader, parseTextFile } from '../../core/checkpoint/config.ts';
 import { checkpointFaults } from '../../core/checkpoint/faults.ts';
 import type { StoredTensor } from '../../core/checkpoint/zero-run.ts';
 import type { KeyValue } from '../../core/gguf/metadata.ts';
-import { loraFaults, NewRefusal } from '../../core/lora/faults.ts';
+import { loraFaults, NewRefusal, notAnAdapter } from '../../core/lora/faults.ts';
 import { inheritCard } from '../../core/lora/inherit-card.ts';
 import { TrainerFolder } from '../../core/lora/trainer-folder.ts';
 import { describeModel, forwardOf } from '../../core/models/families.ts';
@@ -35,9 +35,12 @@ import {
   fileStem,
   withoutHybridRules,
 } from '../../core/models/from-gguf/gguf-model.ts';
+import { renumberKeys } from '../../core/models/from-gguf/layer-keys.ts';
 import { pruneLayers } from '../../core/models/from-gguf/prune.ts';
 import { withAliases } from '../../core/models/fused-tensors.ts';
 import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
+import { textConfig } from '../../core/models/kit/hparams.ts';
+import { checkRotaryFactors } from '../../core/models/kit/rope-config.ts';
 import { fileStemOf, findName, type ModelName } from '../../core/models/metadata/model-name.ts';
 import {
   generatesText,
@@ -122,11 +125,7 @@ export async function describeSource(
 ): Promise<DescribedSource> {
   const { merged } = source;
   const corrections = correctionsOf(request.compatVersion);
-  if (merged?.isCorrected && !corrections.has('adapter-files')) {
-    throw new NewRefusal(outputFaults.otherPlan, {
-      why: 'an earlier version read this adapter differently',
-    });
-  }
+  checkReading(source, corrections);
   const found =
     source.named === undefined
       ? await describeDirectory(source, request, ports, signal).catch((error: unknown) => {
@@ -137,10 +136,10 @@ export async function describeSource(
   if (request.base !== undefined && merged === undefined) {
     const hint =
       'leave out --base, or pass the folder that has adapter_config.json and its weights';
-    throw new FaultError(loraFaults.base, { why: 'SOURCE is not an adapter', hint });
+    throw notAnAdapter({ hint });
   }
   const { whole, layers, notices: ofMtp } = selectLayers(found.model, request, corrections);
-  const { model: pruned, perLayerKeys } = pruneLayers(whole, layers);
+  const { model: pruned, notices: ofPruning } = pruneModel(whole, layers, request, corrections);
   const model = corrections.has('fused-names')
     ? { ...pruned, tensors: withAliases(pruned.tensors) }
     : pruned;
@@ -159,10 +158,41 @@ export async function describeSource(
     ...ofMtp,
     ...checkVocabulary(model, found.checkpoint === undefined ? 'gguf' : 'checkpoint'),
     ...(zero.length === 0 ? [] : [zerosNotice(zero)]),
-    ...perLayerKeys.map((key) => `${key} still has a value for each layer that was left out`),
+    ...ofPruning,
   ];
   const { stored, ...described } = found;
   return { ...described, model, whole, corrections, notices };
+}
+
+/** @throws NewRefusal if the source was opened with a correction that the run lacks */
+function checkReading({ merged }: Source, corrections: Corrections): void {
+  const hasOtherFiles = merged?.isCorrected && !corrections.has('adapter-files');
+  const hasOtherTargets = merged?.version === 2 && !corrections.has('adapter-targets');
+  if (hasOtherFiles || hasOtherTargets) {
+    throw new NewRefusal(outputFaults.otherPlan, {
+      why: 'an earlier version read this adapter differently',
+    });
+  }
+}
+
+function pruneModel(
+  whole: Model,
+  layers: readonly number[],
+  request: ModelRequest,
+  corrections: Corrections,
+) {
+  const model = pruneLayers(whole, layers);
+  const { updated, obstacle } = renumberKeys(whole, layers);
+  if (updated.length === 0 && obstacle === undefined) return { model, notices: [] };
+  if (request.kind === 'quantize' && request.compat !== undefined) {
+    const notice =
+      'as with llama-quantize, some keys still count the pruned layers, so llama.cpp may not load the file: leave out --compat';
+    return { model, notices: [notice] };
+  }
+  if (!corrections.has('pruned-keys'))
+    return { model, notices: [uncorrectedNotice('pruned-keys')] };
+  if (obstacle !== undefined) throw NewRefusal.from(obstacle);
+  return { model: { ...model, overrides: [...updated, ...(model.overrides ?? [])] }, notices: [] };
 }
 
 /** Drops the MTP layers if the request asks for that in either way, and returns the layers still to be pruned. */
@@ -204,6 +234,7 @@ async function describeDirectory(
     onBegin: (bytes) => progress?.begin('fetch', bytes),
     onBytes: (bytes) => progress?.add(bytes),
   });
+  if (corrections.has('rotary-range')) checkConfig(checkpoint);
   const card = await readSourceHead(source, ports, signal);
   const { id, from, stem, isGuess } = nameOf(source, request, checkpoint, card.head);
   const called = { id, from };
@@ -242,6 +273,14 @@ async function describeDirectory(
     notices: allNotices,
     stored: storedInCheckpoint(stored),
   };
+}
+
+function checkConfig({ config }: Checkpoint): void {
+  try {
+    checkRotaryFactors(new ConfigReader('config.json', textConfig(config)));
+  } catch (error) {
+    throw NewRefusal.from(error);
+  }
 }
 
 function openRenderer(model: Model, { openTemplate }: DescribePorts) {

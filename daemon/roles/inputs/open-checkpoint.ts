@@ -36,7 +36,6 @@ import {
 } from '../../core/checkpoint/mtp.ts';
 import { hashTensors, withHashes } from '../../core/checkpoint/ngram-hashes.ts';
 import { hasMlxConvolutions } from '../../core/checkpoint/normalize/mlx.ts';
-import { normalize } from '../../core/checkpoint/normalize/normalize.ts';
 import { parseTensorHeader } from '../../core/checkpoint/safetensors.ts';
 import { PIECE_MODEL_BYTES_MAX } from '../../core/checkpoint/sentencepiece-model.ts';
 import {
@@ -54,7 +53,12 @@ import {
 import { refuseQuantized, refuseUnfinished } from '../../core/checkpoint/unsupported.ts';
 import { correctClass } from '../../core/models/class-name.ts';
 import { correctionNotices } from '../../core/models/corrections.ts';
-import { familyOf, knownClasses } from '../../core/models/families.ts';
+import {
+  familyOf,
+  findFamily,
+  knownClasses,
+  normalizeTensors,
+} from '../../core/models/families.ts';
 import { correctConfig, type Ends, endsOf, saysTied } from '../../core/models/infer-config.ts';
 import { type OlderFiles, olderTokenizer } from '../../core/models/vocabulary/legacy-tokenizer.ts';
 import { restoreTokenizer } from '../../core/models/vocabulary/restore-tokenizer.ts';
@@ -99,7 +103,7 @@ export async function openCheckpoint(
   const { index, notices: unreadable } = await readIndex(files);
   const chosen = chooseTensorFiles(files.names, index);
   if (stated === undefined) throw new FaultError(faults.configMissing);
-  const { config, notices: ofClass } = correctClass(stated, knownClasses);
+  const { config, notices: ofClass, isInner } = correctClass(stated, knownClasses);
   const { notices: restored, ...vocabulary } = await readVocabulary(files, config, corrections);
   const chats = chooseTemplates({
     files: await readTemplates(files),
@@ -114,16 +118,21 @@ export async function openCheckpoint(
     chatTemplates: chats.templates,
   };
 
-  const large = await readTensors(files, chosen.files, chosen.index);
+  const large = await readTensors(files, chosen.files, chosen.index, config);
   refuseStrayFile(files.names, [...large.parts.tensors.values()]);
-  const parts = { ...large.parts, ...normalize(large.parts, config) };
+  const parts = { ...large.parts, ...normalizeTensors(large.parts, config) };
   // The family decides whether it can use the MTP layer.
   const essential = withoutMtp(parts);
   refuseUnfinished(essential);
   const ends = endsOf(parts);
   const isTied = await isTiedInstead(source, config, ends, { signal, ...comparing });
   const hasAnswers = small.modules?.some(({ type }) => type === 'Pooling') !== true;
-  const corrected = correctConfig(config, ends, { isTied, hasAnswers });
+  // An inner model may really have been saved without its head, which the family then reports.
+  const lacksHead = isInner && hasAnswers && ends.head === undefined;
+  const corrected = correctConfig(config, ends, {
+    isTied: lacksHead ? undefined : isTied,
+    hasAnswers,
+  });
   const hashes = await readHashes(files, large.parts);
   const checkpoint = { ...small, ...parts, config: withHashes(corrected.config, hashes) };
   const notices = [
@@ -153,9 +162,14 @@ export async function openWeights(source: Source, signal: AbortSignal) {
   const chosen = chooseTensorFiles(files.names, index);
   if (stated === undefined) throw new FaultError(faults.configMissing);
   const { config } = correctClass(stated, knownClasses);
-  const { parts, notices: ofTensors } = await readTensors(files, chosen.files, chosen.index);
+  const { parts, notices: ofTensors } = await readTensors(
+    files,
+    chosen.files,
+    chosen.index,
+    config,
+  );
   refuseStrayFile(files.names, [...parts.tensors.values()]);
-  refuseQuantized(config, withoutMtp(normalize(parts, config)));
+  refuseQuantized(config, withoutMtp(normalizeTensors(parts, config)));
   return {
     ...parts,
     config: withHashes(config, await readHashes(files, parts)),
@@ -196,6 +210,7 @@ async function readTensors(
   files: TopFiles,
   names: readonly string[],
   index: ShardIndex | undefined,
+  config: JsonObject,
 ): Promise<{
   readonly parts: Pick<Checkpoint, 'files' | 'tensors' | 'unusable'>;
   readonly notices: readonly string[];
@@ -210,7 +225,8 @@ async function readTensors(
   const { tensors, unusable, notices } = mergeShards(shards, index);
   const sizes = names.map((file) => ({ file, bytes: files.size(file) }));
   const parts = { files: sizes, tensors, unusable };
-  if (countMtp(parts) > 0 && hasMlxConvolutions([...tensors.values()])) {
+  const { hasShiftedMlxNorms } = findFamily({ config })?.savedAs ?? {};
+  if (hasShiftedMlxNorms && countMtp(parts) > 0 && hasMlxConvolutions([...tensors.values()])) {
     const notice = 'the MTP layer is left out: MLX may or may not have added 1 to its norms';
     return { parts: withoutMtp(parts), notices: [...notices, notice] };
   }

@@ -4,6 +4,7 @@
  *   the adapter + the headers of its base ──▶ core/lora/adapter-gguf.ts ──▶ factors ──▶ copyGguf
  */
 
+import { correctionsOf } from '../../../proto/corrections.ts';
 import { shellWord } from '../../../proto/encoding/escape.ts';
 import type { Report } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
@@ -12,9 +13,10 @@ import type { SourceTensor } from '../../core/checkpoint/checkpoint.ts';
 import { isSourceDtype, type SourceDtype } from '../../core/checkpoint/checkpoint.ts';
 import { planCopy } from '../../core/gguf/copy-plan.ts';
 import { buildFactor, type GgufFactor, planAdapterGguf } from '../../core/lora/adapter-gguf.ts';
-import { loraFaults } from '../../core/lora/faults.ts';
+import { loraFaults, NewRefusal, notAnAdapter } from '../../core/lora/faults.ts';
 import { isPooling, isTemplate, isTokenizer } from '../../core/lora/merged-files.ts';
 import { countElements, type MergedTensor } from '../../core/lora/merged-tensor.ts';
+import { TargetCorrection } from '../../core/lora/target-correction.ts';
 import { TrainerFolder } from '../../core/lora/trainer-folder.ts';
 import { f32, str } from '../../core/models/key-values.ts';
 import { otherEncoders } from '../../core/models/tensor-table.ts';
@@ -24,6 +26,7 @@ import { assert } from '../../util/assert.ts';
 import { fetchFiles, reportRepository } from '../inputs/fetch-source.ts';
 import { copyGguf } from '../runs/copy-gguf.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
+import { numberFaults, outputFaults } from '../shared/faults.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
 import { AdapterValues, convert, elementBytes } from './adapter-values.ts';
 import { isSavedUnchanged } from './merged-rows.ts';
@@ -49,25 +52,23 @@ export async function convertAdapter(
     reportRepository(source, report);
     if (adapter.remote)
       await fetchFiles(adapter.remote, [weightsFile], new Progress(ports.clock, report), drain);
+    const correction = new TargetCorrection(correctionsOf(request.compatVersion));
     const { architecture, factors } = planAdapterGguf(
       merged.baseTensors,
       await selectTrained(merged, ports, drain),
+      correction,
     );
-    const metadata = [
-      str('general.architecture', architecture),
-      str('general.type', 'adapter'),
-      ...(request.name === undefined ? [] : [str('general.name', request.name)]),
-      str('adapter.type', 'lora'),
-      // With 0, llama.cpp does not scale the factors.
-      f32('adapter.lora.alpha', 0),
-    ];
     const tensors = factors.map(({ name, shape }) => {
       const bytes = countElements(shape) * elementBytes(type);
       return { file: name, tensor: { name, shape, type, offset: 0, bytes } };
     });
     const { directory, file } = ports.splitPath(request.out);
-    const output = planCopy(file, metadata, tensors);
-    for (const text of [...(source.notices ?? []), ...(await adviseUse(merged, request))])
+    const output = planCopy(file, listKeys(architecture, request), tensors);
+    for (const text of [
+      ...(source.notices ?? []),
+      ...correction.notices,
+      ...(await adviseUse(merged, request)),
+    ])
       report({ type: 'notice', text });
     const bytes = tensors.reduce((sum, { tensor }) => sum + tensor.bytes, 0);
     const files = [{ file, tensors: tensors.length, bytes: output.layout.fileBytes }];
@@ -108,18 +109,41 @@ export async function convertAdapter(
       outputs: 1,
     });
   } catch (error) {
-    if (!(error instanceof FaultError) || error.kind !== loraFaults.needsMerge) throw error;
-    const hint = `merge it instead: ${formatMergeCommand(request, error.detail.tensor)}`;
-    throw new FaultError(error.kind, { ...error.detail, hint });
+    throw error instanceof FaultError ? explainError(error, request, source) : error;
   } finally {
     await source.close();
   }
 }
 
+function listKeys(architecture: string, request: ConvertRequest) {
+  return [
+    str('general.architecture', architecture),
+    str('general.type', 'adapter'),
+    ...(request.name === undefined ? [] : [str('general.name', request.name)]),
+    str('adapter.type', 'lora'),
+    // With 0, llama.cpp does not scale the factors.
+    f32('adapter.lora.alpha', 0),
+  ];
+}
+
+/** Gives an error the advice that fits this command. */
+function explainError(error: FaultError, request: ConvertRequest, source: Source): unknown {
+  const { kind, detail } = error;
+  if (kind === numberFaults.scaleOverflow)
+    return new FaultError(kind, { ...detail, hint: 'use --type F32' });
+  // The existing file may be what 0.6.0 made of the same adapter.
+  if (kind === outputFaults.otherPlan && source.merged?.version === 2)
+    return NewRefusal.from(error);
+  if (kind !== loraFaults.needsMerge) return error;
+  const hint = `merge it instead: ${formatMergeCommand(request, detail.tensor)}`;
+  const hinted = new FaultError(kind, { ...detail, hint });
+  return error instanceof NewRefusal ? NewRefusal.from(hinted) : hinted;
+}
+
 async function refuseModel(source: Source, request: ConvertRequest): Promise<never> {
   const [hint = 'leave out --adapter-only, or pass the folder that has adapter_config.json'] =
     new TrainerFolder(request.source, await source.list()).noteUnappliedAdapter();
-  throw new FaultError(loraFaults.base, { why: 'SOURCE is not an adapter', hint });
+  throw notAnAdapter({ hint });
 }
 
 function formatMergeCommand({ source, base, out }: ConvertRequest, tensor = ''): string {

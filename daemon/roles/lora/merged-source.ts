@@ -108,7 +108,12 @@ export class MergedSource implements Source {
       base.digest(merged.baseFile, signal, report),
       this.#digestShared(signal),
     ]);
-    return mergedDigest(this.#sha256, { base: own, baseConfig, adapter, adapterConfig });
+    return mergedDigest(this.#sha256, this.merged.version, {
+      base: own,
+      baseConfig,
+      adapter,
+      adapterConfig,
+    });
   }
 
   async isAt(path: string): Promise<boolean> {

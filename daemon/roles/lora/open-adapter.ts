@@ -16,11 +16,14 @@ import { loraFaults, NewRefusal } from '../../core/lora/faults.ts';
 import { layOutFiles } from '../../core/lora/merged-files.ts';
 import type { MergedTensor } from '../../core/lora/merged-tensor.ts';
 import { planMerge } from '../../core/lora/plan-merge.ts';
+import { TargetCorrection } from '../../core/lora/target-correction.ts';
 import { TrainerFolder } from '../../core/lora/trainer-folder.ts';
 import type { Source } from '../../ports/index.ts';
+import { openWeights } from '../inputs/open-checkpoint.ts';
 import { fileIn, readJson } from '../inputs/read-file.ts';
 import { readTensorHeader } from '../inputs/read-pytorch.ts';
 import { findBase, openBase, readBase } from './find-base.ts';
+import { checkSaveFinished } from './interrupted-save.ts';
 import type { Open } from './loose-files.ts';
 import { type MergedPorts, MergedSource } from './merged-source.ts';
 import { chooseSavedFiles } from './saved-files.ts';
@@ -54,6 +57,8 @@ export async function openModelSource(
     const source = await open(name);
     if (source.named !== undefined) return source;
     const folder = new TrainerFolder(name, await source.list());
+    if (folder.path === name)
+      await checkSaveFinished(source, name, open, (each, path) => readHeaders(each, path, options));
     if (folder.isAdapter(options.base))
       return await openAdapter(source, folder, options, { ...ports, open });
     folder.checkModel(options.base);
@@ -84,7 +89,8 @@ async function openAdapter(
   try {
     const { base, name } = await openBase(found, search, ports.open);
     const model = await readBase(base, name, signal);
-    const tensors = planMerge(model, weights, config);
+    const correction = new TargetCorrection(corrections);
+    const tensors = planMerge(model, weights, config, correction);
     const ofScale = checkScale(tensors, config, corrections);
     const saved = await chooseSavedFiles(
       { adapter, base, path: folder.path },
@@ -101,13 +107,27 @@ async function openAdapter(
         weightsFile,
         files: layOutFiles(tensors),
         isCorrected: found.isCorrected || saved.isCorrected,
-        notices: [...found.notices, ...model.notices, ...ofScale, ...saved.notices],
+        version: correction.isApplied ? 2 : 1,
+        notices: [
+          ...found.notices,
+          ...model.notices,
+          ...correction.notices,
+          ...ofScale,
+          ...saved.notices,
+        ],
       },
       ports,
     );
   } catch (error) {
     throw found.isCorrected ? NewRefusal.from(error) : error;
   }
+}
+
+async function readHeaders(source: Source, path: string, options: AdapterOptions): Promise<void> {
+  const { base, signal = new AbortController().signal } = options;
+  const folder = new TrainerFolder(path, await source.list());
+  if (folder.isAdapter(base)) await readWeights(source, folder.findAdapterWeights(true), signal);
+  else await openWeights(source, signal);
 }
 
 async function readWeights(adapter: Source, file: string, signal: AbortSignal) {

@@ -320,6 +320,7 @@ class ReleaseProducer {
         ...(this.#making.previous?.origin ?? repositoryOf(source.merged?.adapter ?? source)),
         files: await this.#inputs.sourceFiles(source, plan, licenseFile),
       },
+      mergeVersion: source.merged?.version,
       base: source.merged && (await this.#lockBase(source.merged, licenseFile)),
     });
     if (head !== undefined) lock.mtp = head.source;

@@ -8,16 +8,17 @@ import { isJsonObject } from '../config.ts';
 import type { Json, JsonObject } from '../json.ts';
 import { type Normalizer, renamed, type Tensor } from './rewrite.ts';
 
-// llama.cpp quantizes activations and the KV cache in its own way.
-const ACTIVATION_SCALE = /\.(?:(?:input|output)_scale|(?<=self_attn\.)[qkv]_scale)$/;
 // Published checkpoints have one or two.
 const GROUPS_MAX = 64;
 
 const objectOf = (value: Json | undefined): JsonObject => (isJsonObject(value) ? value : {});
 
+export const quantizationOf = (config: JsonObject): JsonObject =>
+  objectOf(config['quantization_config'] ?? config['compression_config']);
+
 /** The settings of llm-compressor; undefined for other tools, and for weights that cannot be used as they are. */
 export function compressionOf(config: JsonObject): JsonObject | undefined {
-  const settings = objectOf(config['quantization_config'] ?? config['compression_config']);
+  const settings = quantizationOf(config);
   // With transforms, the weights may expect rotated inputs.
   const isRotated = Object.keys(objectOf(settings['transform_config'])).length > 0;
   return settings['quant_method'] === 'compressed-tensors' && !isRotated ? settings : undefined;
@@ -32,8 +33,7 @@ export const compressedTensors: Normalizer = (tensors, config) => {
   const weights = new Map(
     tensors.filter(({ dtype }) => dtype === 'F8_E4M3').map((each) => [`${each.name}_scale`, each]),
   );
-  return tensors.flatMap((tensor) => {
-    if (ACTIVATION_SCALE.test(tensor.name)) return [];
+  return tensors.map((tensor) => {
     const weight = weights.get(tensor.name);
     const block = weight && blockOf(weight, tensor, schemes);
     return block === undefined ? tensor : renamed(tensor, `${tensor.name}_inv`, { block });

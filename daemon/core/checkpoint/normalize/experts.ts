@@ -1,64 +1,12 @@
 /** Experts under the names that training tools give them. */
 
-import { classOf, concatenated, type Normalizer, renamed, type Tensor } from './rewrite.ts';
+import { concatenated, type Normalizer, renameAll, renamed, type Tensor } from './rewrite.ts';
 
-const isGptOss = (name: string): boolean => name.startsWith('GptOss');
+const WEIGHT_SUFFIX = /(?<=\.experts\.(?:gate_up|gate|up|down)_proj)\.weight$/;
 
 /** Stacked experts are parameters, whose names some tools end like those of linear layers. */
-export const weightSuffix: Normalizer = (tensors, config) => {
-  // The name would not say whether its matrices are transposed.
-  if (isGptOss(classOf(config))) return tensors;
-  const suffix = /(?<=\.experts\.(?:gate_up|gate|up|down)_proj)\.weight$/;
-  return tensors.map((tensor) =>
-    suffix.test(tensor.name) ? renamed(tensor, tensor.name.replace(suffix, '')) : tensor,
-  );
-};
-
-const LINEAR = /(?<=\.block_sparse_moe\.experts\.\d+\.)(?:gate|down|up)_proj/;
-const mixtralNames: Readonly<Record<string, string>> = {
-  gate_proj: 'w1',
-  down_proj: 'w2',
-  up_proj: 'w3',
-};
-
-/** MLX and llm-compressor give Mixtral's projections the names of other families. */
-export const mixtralExperts: Normalizer = (tensors, config) => {
-  if (!classOf(config).startsWith('Mixtral')) return tensors;
-  return tensors.map((tensor) => {
-    const name = tensor.name.replace(LINEAR, (part) => mixtralNames[part] ?? part);
-    return name === tensor.name ? tensor : renamed(tensor, name);
-  });
-};
-
-const MLP = /\.mlp\.(?=gate\.weight$|experts\.|e_score_correction_bias$)/;
-
-/** transformers 5 calls the expert block of Mixtral and MiniMax `mlp`, and mergekit saves it under that name. */
-export const sparseMoeBlock: Normalizer = (tensors, config) => {
-  if (!/^(?:Mixtral|MiniMaxM2)/.test(classOf(config))) return tensors;
-  return tensors.map((tensor) =>
-    MLP.test(tensor.name)
-      ? renamed(tensor, tensor.name.replace(MLP, '.block_sparse_moe.'))
-      : tensor,
-  );
-};
-
-const graniteNames: Readonly<Record<string, string>> = {
-  'router.weight': 'router.layer.weight',
-  'experts.gate_up_proj': 'input_linear.weight',
-  'experts.down_proj': 'output_linear.weight',
-};
-
-/** transformers 5 has other names in memory for Granite's router and experts, and the same shapes. */
-export const graniteExperts: Normalizer = (tensors, config) => {
-  if (!classOf(config).startsWith('GraniteMoe')) return tensors;
-  return tensors.map((tensor) => {
-    const name = tensor.name.replace(
-      /(?<=\.block_sparse_moe\.)\w+\.\w+$/,
-      (part) => graniteNames[part] ?? part,
-    );
-    return name === tensor.name ? tensor : renamed(tensor, name);
-  });
-};
+export const weightSuffix: Normalizer = (tensors) =>
+  renameAll(tensors, (name) => name.replace(WEIGHT_SUFFIX, ''));
 
 // The bias of each expert is a piece of one task, and a lease names at most this many (peer.proto).
 const LINEARS_MAX = 256;
@@ -69,8 +17,7 @@ const STACKED = /^(.*\.experts\.)(gate|down)_proj\.(weight|bias)$/;
  * transformers stacks the experts of gpt-oss, transposes them, and alternates gate and up. Unsloth has a linear
  * layer for each expert; MLX stacks them, but has gate and up apart. Neither transposes.
  */
-export const gptOssExperts: Normalizer = (tensors, config) => {
-  if (!isGptOss(classOf(config))) return tensors;
+export const gptOssExperts: Normalizer = (tensors) => {
   const byName = new Map(tensors.map((tensor) => [tensor.name, tensor]));
   const replaced = new Map<Tensor | undefined, Tensor[]>();
   for (const tensor of tensors) {
@@ -80,10 +27,7 @@ export const gptOssExperts: Normalizer = (tensors, config) => {
     for (const part of found.parts) replaced.set(part, []);
     replaced.set(tensor, [whole]);
   }
-  return tensors.flatMap((tensor) => {
-    const name = tensor.name.replace('.router.linear.', '.router.');
-    return replaced.get(tensor) ?? (name === tensor.name ? tensor : renamed(tensor, name));
-  });
+  return tensors.flatMap((tensor) => replaced.get(tensor) ?? tensor);
 };
 
 interface Projection {

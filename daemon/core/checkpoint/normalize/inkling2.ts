@@ -1,33 +1,28 @@
-/** Inkling 2 has names of its own, packed experts, and the queries of all layers outside of them. */
+/** Inkling 2 has packed experts, and the queries of all layers outside of them. */
 
 import { isJsonObject } from '../config.ts';
 import type { JsonObject } from '../json.ts';
 import { asMicroscaled } from '../microscaled.ts';
-import { classOf, type Normalizer, renamed, type Tensor } from './rewrite.ts';
+import { type Normalizer, renameAll, renamed, splitRows, type Tensor } from './rewrite.ts';
 
-const ends: ReadonlyMap<string, string> = new Map([
-  ['model.embed.weight', 'model.embed_tokens.weight'],
-  ['model.unembed.weight', 'lm_head.weight'],
-]);
 const QUERY = /^model\.attn_res\.(attn|mlp)_queries\.(\d{1,9})$/;
 const EXPERTS = /\.experts\.w(?:13|2)_weight$/;
 const CROSS_PASS = 'model.middle_cycle_cross_pass';
 // As many as a model may have layers.
 const LOOPED_LAYERS_MAX = 1024;
 
-export const inkling2: Normalizer = (tensors, config) => {
-  if (!classOf(config).startsWith('Inkling2')) return tensors;
-  const named = withPackedExperts(tensors).map((tensor) => {
-    const name = usualName(tensor.name);
-    return name === tensor.name ? tensor : renamed(tensor, name);
-  });
-  return withMessageQueries(named, loopStart(config));
+export const inklingLayout: Normalizer = (tensors, config) => {
+  const named = renameAll(withPackedExperts(tensors), moveQueryToLayer);
+  const start = loopStart(config);
+  const inLayers = withMessageQueries(named, start).flatMap((tensor) =>
+    splitMessageQueries(tensor, start),
+  );
+  return withoutPaddingRows(inLayers, config);
 };
 
-function usualName(stored: string): string {
-  const name = stored.replace(/^model\.llm\./, 'model.');
+function moveQueryToLayer(name: string): string {
   const [, branch, number] = QUERY.exec(name) ?? [];
-  if (branch === undefined) return ends.get(name) ?? name;
+  if (branch === undefined) return name;
   // Attention in layer 0 has no earlier state to choose from.
   return `model.layers.${Number(number) + (branch === 'attn' ? 1 : 0)}.${branch}_query`;
 }
@@ -86,4 +81,31 @@ function withMessageQueries(tensors: readonly Tensor[], start: unknown): readonl
     return renamed(joined, `model.layers.${start + n}.message_query`, { pieces });
   });
   return [...tensors.filter((tensor) => tensor !== own && tensor !== kv), ...ofLayers];
+}
+
+/** transformers holds the same rows in one tensor, with a matrix for each looped layer. */
+function splitMessageQueries(tensor: Tensor, start: unknown): Tensor[] {
+  const [length = 0, ...shape] = tensor.shape;
+  const fits = shape.length === 2 && length <= LOOPED_LAYERS_MAX && typeof start === 'number';
+  if (!fits || !tensor.name.endsWith('.message_input.query')) return [tensor];
+  const names = Array.from({ length }, (_, n) => `model.layers.${start + n}.message_query`);
+  return splitRows(tensor, names).map((matrix) => ({ ...matrix, shape }));
+}
+
+/** transformers drops the padding rows of the head, and a GGUF needs as many in the embedding. */
+function withoutPaddingRows(
+  tensors: readonly Tensor[],
+  { text_config: text }: JsonObject,
+): readonly Tensor[] {
+  const [tokens = 0] = tensors.find(({ name }) => name === 'lm_head.weight')?.shape ?? [];
+  if (!isJsonObject(text) || text['unpadded_vocab_size'] !== tokens) return tensors;
+  return tensors.map((tensor) => {
+    const [rows = 0] = tensor.shape;
+    if (!tensor.name.endsWith('model.embed_tokens.weight') || rows <= tokens) return tensor;
+    return {
+      ...tensor,
+      shape: tensor.shape.with(0, tokens),
+      bytes: (tensor.bytes / rows) * tokens,
+    };
+  });
 }

@@ -3,7 +3,7 @@
 import { isJsonObject } from '../config.ts';
 import type { Json, JsonObject } from '../json.ts';
 import { HASH_TENSOR } from '../ngram-hashes.ts';
-import { classOf, type Normalizer, renamed, type Tensor } from './rewrite.ts';
+import { type Normalizer, renamed, type Tensor } from './rewrite.ts';
 
 /** Suffix of a weight's name: the scales of a matrix of I4 or F4, one for every 32 numbers of a row. */
 export const SCALES = '_scales';
@@ -18,12 +18,10 @@ const namesOf = (tensors: readonly Tensor[]) => new Map(tensors.map((each) => [e
 
 /** GLM and DeepSeek V3 store their MTP layer as one more layer. */
 export const lastLayerAsMtp: Normalizer = (tensors, config) => {
-  const model = classOf(config).startsWith('Glm5Next') ? 'model.language_model' : 'model';
-  const layer = `${model}.layers.${textOf(config)['num_hidden_layers']}.`;
-  const hasMtp =
-    /^(?:Glm4Moe|GlmMoeDsa|Glm5Next|DeepseekV3)/.test(classOf(config)) &&
-    tensors.some(({ name }) => name === `${layer}eh_proj.weight`);
-  if (!hasMtp) return tensors;
+  const layer = ['model', 'model.language_model']
+    .map((model) => `${model}.layers.${textOf(config)['num_hidden_layers']}.`)
+    .find((prefix) => tensors.some(({ name }) => name === `${prefix}eh_proj.weight`));
+  if (layer === undefined) return tensors;
   return tensors.map((tensor) =>
     tensor.name.startsWith(layer)
       ? renamed(tensor, `mtp.${tensor.name.slice(layer.length)}`)
@@ -56,8 +54,7 @@ const PACKED = /^(.*\.experts\.\d+\.\w+\.weight)_(packed|scale|shape)$/;
 
 /** Kimi's experts are trained and published in INT4, eight numbers in each I32. */
 export const kimiExperts: Normalizer = (tensors, config) => {
-  const isKimi = /^(?:DeepseekV3|KimiK25)/.test(classOf(config));
-  if (!isKimi || !isKimiScheme(objectOf(textOf(config)['quantization_config']))) return tensors;
+  if (!isKimiScheme(objectOf(textOf(config)['quantization_config']))) return tensors;
   const byName = namesOf(tensors);
   return tensors.flatMap((tensor) => {
     const [, weight, part] = PACKED.exec(tensor.name) ?? [];
@@ -75,21 +72,13 @@ export const kimiExperts: Normalizer = (tensors, config) => {
   });
 };
 
-const deepseekEnds: ReadonlyMap<string, string> = new Map([
-  ['embed.weight', 'model.embed_tokens.weight'],
-  ['head.weight', 'lm_head.weight'],
-]);
-
 /** DeepSeek V4 has a `.scale` beside each matrix of FP8, and of MXFP4, which it stores as I8. */
-export const deepseek4: Normalizer = (tensors, config) => {
-  if (!classOf(config).startsWith('DeepseekV4')) return tensors;
+export const deepseekScales: Normalizer = (tensors) => {
   const byName = namesOf(tensors);
   return tensors.map((tensor) => {
     const [, stem] = /^(.*)\.(?:weight|scale)$/.exec(tensor.name) ?? [];
     const [weight, scales] = ['weight', 'scale'].map((each) => byName.get(`${stem}.${each}`));
-    if (weight !== undefined && scales !== undefined) return withScales(tensor, weight, scales);
-    const end = deepseekEnds.get(tensor.name);
-    return end === undefined ? tensor : renamed(tensor, end);
+    return weight && scales ? withScales(tensor, weight, scales) : tensor;
   });
 };
 
@@ -105,16 +94,6 @@ function withScales(tensor: Tensor, weight: Tensor, scales: Tensor): Tensor {
     ? renamed(tensor, `${weight.name}${SCALES}`)
     : { ...tensor, dtype: 'F4', shape: [rows, 2 * bytes] };
 }
-
-const NGRAM_TABLE = /(?<=\.ngram_embedding\.)weight$/;
-
-/** Qwen publishes its n-gram table in shards, which transformers 5 joins in memory. */
-export const joinedNgramTable: Normalizer = (tensors) =>
-  tensors.map((tensor) =>
-    NGRAM_TABLE.test(tensor.name)
-      ? renamed(tensor, tensor.name.replace(NGRAM_TABLE, 'shard_0.weight'))
-      : tensor,
-  );
 
 /** Their values are in the config by now. */
 export const withoutHashes: Normalizer = (tensors) =>

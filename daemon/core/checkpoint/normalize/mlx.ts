@@ -4,7 +4,7 @@ import { FaultError } from '../../../../proto/fault.ts';
 import { checkpointFaults as faults } from '../faults.ts';
 import { type Normalizer, renamed, type Tensor } from './rewrite.ts';
 
-const STACKED = /\.(?:switch_mlp|experts\.switch_glu)(?=\.(?:gate|up|down)_proj\.weight$)/;
+const STACKED = /\.(?:switch_mlp|experts\.switch_glu)(?=\.\w+\.weight$)/;
 // Four times what the largest published model has; each becomes an object in memory.
 const MATRICES_MAX = 400_000;
 
@@ -27,22 +27,31 @@ export const mlxExperts: Normalizer = (tensors) => {
   });
 };
 
-const isConvolution = ({ name }: Tensor): boolean => name.endsWith('.linear_attn.conv1d.weight');
+const isConvolution = ({ name }: Tensor): boolean => /\.conv(?:1d)?\.weight$/.test(name);
+const hasMovedAxis = ({ shape: [, taps = 0, ...rest] }: Tensor): boolean =>
+  taps > 1 && `${rest}` === '1';
 
-/** Whether it is a Qwen3.5 with the convolutions of MLX: [channels, taps, 1]. */
-export function hasMlxConvolutions(tensors: readonly Tensor[]): boolean {
-  const shapes = tensors.filter(isConvolution).map(({ shape }) => shape);
-  const isMoved = ([, taps = 0, ...rest]: readonly number[]) => taps > 1 && `${rest}` === '1';
-  return shapes.length > 0 && shapes.every(isMoved);
+/** MLX has the kernel of a convolution as [channels, taps, 1]. The elements are in the same order. */
+export function restoreKernelShape<Stored extends Tensor>(tensor: Stored): Stored {
+  if (!isConvolution(tensor) || !hasMovedAxis(tensor)) return tensor;
+  const [channels = 0, taps = 0] = tensor.shape;
+  return { ...tensor, shape: [channels, 1, taps] };
 }
 
-/** Whenever MLX moves that axis, it also adds 1 to the weights of the norms, as transformers does at run time. */
-export const mlxLinearAttention: Normalizer = (tensors) => {
+export function hasMlxConvolutions(tensors: readonly Tensor[]): boolean {
+  const kernels = tensors.filter((tensor) => isConvolution(tensor) && tensor.shape.length === 3);
+  return kernels.length > 0 && kernels.every(hasMovedAxis);
+}
+
+export const mlxConvolutions: Normalizer = (tensors) =>
+  hasMlxConvolutions(tensors) ? tensors.map(restoreKernelShape) : tensors;
+
+/** In some families MLX adds 1 to the weights of the norms whenever it moves that axis. */
+export const mlxNorms: Normalizer = (tensors) => {
   if (!hasMlxConvolutions(tensors)) return tensors;
-  return tensors.map((tensor) => {
-    const { name, shape } = tensor;
-    const [channels = 0, taps = 0] = shape;
-    if (isConvolution(tensor)) return { ...tensor, shape: [channels, 1, taps] };
-    return name.endsWith('norm.weight') ? renamed(tensor, name, { isPlusOne: true }) : tensor;
-  });
+  return tensors.map((tensor) =>
+    tensor.name.endsWith('norm.weight')
+      ? renamed(tensor, tensor.name, { isPlusOne: true })
+      : tensor,
+  );
 };

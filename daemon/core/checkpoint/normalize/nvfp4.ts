@@ -6,11 +6,8 @@
  */
 
 import { asMicroscaled } from '../microscaled.ts';
-import { compressionOf } from './compressed-tensors.ts';
+import { compressionOf, quantizationOf } from './compressed-tensors.ts';
 import { type Normalizer, renamed, type Tensor } from './rewrite.ts';
-
-// llama.cpp quantizes activations and the KV cache in its own way.
-const ACTIVATION_SCALE = /\.(?:input_(?:global_)?scale|k_proj\.k_scale|v_proj\.v_scale)$/;
 
 export const nvfp4: Normalizer = (tensors, config) => {
   const byName = new Map(tensors.map((tensor) => [tensor.name, tensor]));
@@ -31,16 +28,14 @@ export const nvfp4: Normalizer = (tensors, config) => {
       .set(scales, [])
       .set(number, []);
   }
-  if (replaced.size === 0) return tensors;
-  return tensors.flatMap(
-    (tensor) => replaced.get(tensor) ?? (ACTIVATION_SCALE.test(tensor.name) ? [] : tensor),
-  );
+  return tensors.flatMap((tensor) => replaced.get(tensor) ?? tensor);
 };
 
-/** ModelOpt's mixes of types have some matrices in FP8, each with one factor. */
-export const modelOptFp8: Normalizer = (tensors) => {
+/** ModelOpt's FP8, alone or beside NVFP4, has one factor for each matrix. config.json need not mention it. */
+export const modelOptFp8: Normalizer = (tensors, config) => {
+  const method = String(quantizationOf(config)['quant_method'] ?? 'modelopt');
   const hasNvfp4 = tensors.some(({ saved }) => saved?.scales?.multiplier !== undefined);
-  if (!hasNvfp4) return tensors;
+  if (!method.startsWith('modelopt') && !hasNvfp4) return tensors;
   const factors = new Set(
     tensors.filter(({ dtype }) => dtype === 'F8_E4M3').map(({ name }) => `${name}_scale`),
   );

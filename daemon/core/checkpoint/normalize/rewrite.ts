@@ -30,3 +30,21 @@ export function concatenated(parts: readonly (Tensor | undefined)[]): Tensor | u
   const saved = { name: first.name, ...first.saved, pieces };
   return { ...first, bytes: first.bytes * parts.length, saved };
 }
+
+export function renameAll(tensors: readonly Tensor[], rename: (name: string) => string): Tensor[] {
+  return tensors.map((tensor) => {
+    const name = rename(tensor.name);
+    return name === tensor.name ? tensor : renamed(tensor, name);
+  });
+}
+
+/** Cuts a tensor into equal parts along its first dimension. */
+export function splitRows(tensor: Tensor, names: readonly string[]): Tensor[] {
+  const [rows = 0, ...rest] = tensor.shape;
+  if (rows === 0 || rows % names.length !== 0) return [tensor];
+  const shape = [rows / names.length, ...rest];
+  const bytes = tensor.bytes / names.length;
+  return names.map((name, at) =>
+    renamed({ ...tensor, shape, offset: tensor.offset + at * bytes, bytes }, name),
+  );
+}

@@ -2,6 +2,7 @@
 
 import type { ConfigReader } from '../../checkpoint/config.ts';
 import { MTP_TENSOR } from '../../checkpoint/mtp.ts';
+import { kimiExperts, lastLayerAsMtp } from '../../checkpoint/normalize/large-mixtures.ts';
 import type { Register } from '../forward.ts';
 import type { GgufMetadata } from '../gguf-facts.ts';
 import { bool } from '../key-values.ts';
@@ -11,6 +12,7 @@ import { derived, type Hparam, refuse, textConfig, type ValuesOf } from '../kit/
 import { latentAttention } from '../kit/latent-attention.ts';
 import { betaNotices, headMatrices, latentHparams, scoreScale } from '../kit/latent-hparams.ts';
 import type { LayerBuilder } from '../kit/layer-builder.ts';
+import { matrices } from '../kit/matrices.ts';
 import { gatingFunctions, scoredExperts, scoredMoe } from '../kit/scored-experts.ts';
 
 export const latentDecoder = {
@@ -88,6 +90,12 @@ const vocabulary: typeof tokenizerKeys = (checkpoint, rows, options) => {
 export const deepseek3 = defineFamily({
   architecture: 'deepseek2',
   classes: ['DeepseekV3ForCausalLM', 'KimiK25ForConditionalGeneration'],
+  lora: {
+    applied: ['token_embd', 'attn_output', ...matrices.scoredMoe],
+    rearranged: ['embed_q.weight', 'unembed_out.weight'],
+    isGroupedByUnsloth: true,
+  },
+  savedAs: { normalizers: [kimiExperts, lastLayerAsMtp] },
   claims: (facts) => isLatentGguf(facts) && facts.number('nextn_predict_layers', 0) === 0,
   ropeSettings: ['rope_interleave'],
   notices: latentNotices,

@@ -5,7 +5,11 @@
  * earlier tokens. In the first layers a table gives each token its experts.
  */
 
+import { ConfigReader } from '../../checkpoint/config.ts';
+import type { Json } from '../../checkpoint/json.ts';
 import { MTP_TENSOR } from '../../checkpoint/mtp.ts';
+import { deepseekScales } from '../../checkpoint/normalize/large-mixtures.ts';
+import { numberedProjections, type Spellings } from '../../checkpoint/normalize/saved-forms.ts';
 import type { Register } from '../forward.ts';
 import { f32, i32s } from '../key-values.ts';
 import { compressedAttention } from '../kit/compressed-attention.ts';
@@ -26,11 +30,13 @@ import {
   sinkhornConnection,
   sinkhornHead,
   sinkhornHparams,
+  sinkhornSpellings,
   spreadStreams,
 } from '../kit/hyper-connections.ts';
 import { indexerHparams, measured } from '../kit/indexer.ts';
 import { ropeDim } from '../kit/latent-hparams.ts';
 import type { LayerBuilder } from '../kit/layer-builder.ts';
+import { readKinds } from '../kit/layer-kinds.ts';
 import { type Rope, readAngles, readBase, readRope, ropeType } from '../kit/rope-config.ts';
 import { rope } from '../kit/rope-hparams.ts';
 import { routedExperts, scoring, swigluLimit } from '../kit/scored-experts.ts';
@@ -140,9 +146,10 @@ const parts = { gate: 'w1', up: 'w3', down: 'w2' };
 const each = (part: string) => ({ each: `ffn.experts.{E}.${part}.weight` });
 const names = {
   router: 'ffn.gate',
+  gateUp: 'ffn.experts.gate_up_proj',
   gate: each(parts.gate),
   up: each(parts.up),
-  down: each(parts.down),
+  down: { ...each(parts.down), all: `ffn.experts.${parts.down}` },
 };
 
 function mixture(l: LayerBuilder, x: Register, h: V4, n: number): Register {
@@ -165,9 +172,68 @@ function mixture(l: LayerBuilder, x: Register, h: V4, n: number): Register {
   return routed;
 }
 
+const spellings: Spellings = {
+  'embed.weight': 'embed_tokens.weight',
+  'head.weight': 'lm_head.weight',
+  'model.hc_head': 'hc_head',
+  'hc_head.hc_fn': 'hc_head_fn',
+  'hc_head.hc_base': 'hc_head_base',
+  'hc_head.hc_scale': 'hc_head_scale',
+  input_layernorm: 'attn_norm',
+  post_attention_layernorm: 'ffn_norm',
+  self_attn: 'attn',
+  // What save_pretrained makes of kv_norm.
+  'attn.norm': 'attn.kv_norm',
+  sinks: 'attn_sink',
+  q_a_proj: 'wq_a',
+  q_a_norm: 'q_norm',
+  q_b_proj: 'wq_b',
+  kv_proj: 'wkv',
+  o_a_proj: 'wo_a',
+  o_b_proj: 'wo_b',
+  'compressor.indexer.scorer': 'indexer',
+  'compressor.indexer.wq_b': 'indexer.wq_b',
+  'compressor.indexer': 'indexer.compressor',
+  'compressor.gate_proj': 'compressor.wgate',
+  'compressor.kv_norm': 'compressor.norm',
+  position_bias: 'ape',
+  mlp: 'ffn',
+  e_score_correction_bias: 'bias',
+  ...numberedProjections,
+  ...sinkhornSpellings,
+};
+
+/** transformers 5 saves the kinds of layers by name, and RoPE for each kind. */
+function publishedConfig(config: ConfigReader): ConfigReader {
+  if (config.has('compress_ratios') || !config.has('compress_rates')) return config;
+  const rates = { sliding_attention: 0, ...config.object('compress_rates').values };
+  const isHashed = readKinds(config, { hash_moe: true, moe: false }, { key: 'mlp_layer_types' });
+  const ropes = config.object('rope_parameters');
+  const compressed = ropes.object('compress');
+  if (compressed.number('attention_factor', { default: 1 }) !== 1) {
+    refuse(config, 'attention_factor', 'llama.cpp does not scale RoPE in this family');
+  }
+  const {
+    attention_factor: _magnitude,
+    partial_rotary_factor: _share,
+    ...scaling
+  } = compressed.values;
+  return new ConfigReader(config.file, {
+    ...config.values,
+    compress_ratios: readKinds<Json>(config, rates, {}),
+    num_hash_layers: isHashed.lastIndexOf(true) + 1,
+    compress_rope_theta: readBase(compressed),
+    rope_parameters: { ...scaling, rope_theta: readBase(ropes.object('main')) },
+    // It repeats qk_rope_head_dim.
+    partial_rotary_factor: null,
+  });
+}
+
 export const deepseek4 = defineFamily({
   architecture: 'deepseek4',
   classes: ['DeepseekV4ForCausalLM'],
+  savedAs: { spellings, normalizers: [deepseekScales] },
+  config: publishedConfig,
   hparams,
   embed(l, h) {
     spreadStreams(l, h, embeddingRows(l, h, 'embedded'));

@@ -9,6 +9,7 @@ import { experts, mlp, scoredRouter } from '../kit/feed-forward.ts';
 import { derived, fixed, type Hparam, integer, refuse, type ValuesOf } from '../kit/hparams.ts';
 import type { LayerBuilder } from '../kit/layer-builder.ts';
 import { blocksOf, slidingWindow } from '../kit/layer-kinds.ts';
+import { matrices } from '../kit/matrices.ts';
 import { unscaledRope } from '../kit/rope-hparams.ts';
 import { normalizesWeights, scoring } from '../kit/scored-experts.ts';
 
@@ -94,9 +95,11 @@ function mixture(l: LayerBuilder, x: Register, h: ValuesOf<typeof hparams>): Reg
 export const flint = defineFamily({
   architecture: 'flint',
   classes: ['FlintForCausalLM'],
+  savedAs: { spellings: { sinks: 'softmax_offset' } },
   notices: () => [
     "llama.cpp does not split words before a capital as Flint's tokenizer does, so names like getElementById get other tokens; quantd measures as llama.cpp does",
   ],
+  lora: { applied: [...matrices.dense, ...matrices.experts, ...matrices.sharedExpert] },
   hparams,
   layer(l, h, n) {
     const x = l.norm('input_layernorm', 'attn_norm');

@@ -8,6 +8,7 @@ import { embedding } from '../kit/ends.ts';
 import { mlp } from '../kit/feed-forward.ts';
 import { CONTEXT_MAX, fixed, type Hparam, integer, refuse, textConfig } from '../kit/hparams.ts';
 import { localRope, withFlatRope } from '../kit/layer-kinds.ts';
+import { matrices } from '../kit/matrices.ts';
 import { rope } from '../kit/rope-hparams.ts';
 
 /** What the published files leave out. */
@@ -34,6 +35,7 @@ const noSoftcap = 'Gemma 3 is supported without soft-capping';
 export const gemma3 = defineFamily({
   architecture: 'gemma3',
   classes: ['Gemma3ForCausalLM', 'Gemma3ForConditionalGeneration'],
+  lora: { applied: matrices.dense, embedding: 'scaled' },
   config: ({ file, values }) => withFlatRope(file, { ...defaults, ...textConfig(values) }),
   ropeSettings: ['rope_local_base_freq'],
   hparams: {

@@ -16,6 +16,7 @@ import { embedding, logits } from '../kit/ends.ts';
 import { mlp, softmaxRouter } from '../kit/feed-forward.ts';
 import { readHparams } from '../kit/hparams.ts';
 import { BRANCH, HIDDEN, type LayerBuilder, NORMED } from '../kit/layer-builder.ts';
+import { matrices } from '../kit/matrices.ts';
 import { describeVocabulary, suppressedTokens } from '../vocabulary/tokenizer.ts';
 import { type Gemma4, gemma4Hparams } from './gemma4-hparams.ts';
 
@@ -158,6 +159,11 @@ export const gemma4Parts = {
 const text = defineFamily<Gemma4>({
   architecture: 'gemma4',
   classes: ['Gemma4ForConditionalGeneration', 'Gemma4ForCausalLM', UNIFIED_CLASS],
+  lora: {
+    applied: [...matrices.dense, 'inp_gate', 'proj', 'ffn_gate_inp', 'ffn_gate_up_exps'],
+    embedding: 'scaled',
+    isGroupedByUnsloth: true,
+  },
   hparams: gemma4Hparams,
   ...gemma4Parts,
   encoders: (checkpoint, processor) => {

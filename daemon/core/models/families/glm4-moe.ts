@@ -1,5 +1,6 @@
 /** GLM-4.5 to 4.7, and what the later GLMs share with them: the vocabulary and the MTP layer. */
 
+import { lastLayerAsMtp } from '../../checkpoint/normalize/large-mixtures.ts';
 import { attention } from '../kit/attention.ts';
 import { decoder, epsilon } from '../kit/decoder-hparams.ts';
 import {
@@ -10,6 +11,7 @@ import {
 } from '../kit/define-family.ts';
 import type { EndSizes } from '../kit/ends.ts';
 import type { Hparam, ValuesOf } from '../kit/hparams.ts';
+import { matrices } from '../kit/matrices.ts';
 import { type LayerCounts, layers, mtpLayers, withMtpLayer } from '../kit/mtp-layer.ts';
 import { rope, rotated } from '../kit/rope-hparams.ts';
 import { scoredExperts, scoredMoe } from '../kit/scored-experts.ts';
@@ -28,6 +30,7 @@ const vocabulary = withTokenIds(SPECIAL_TOKENS, withRuleName('llama-bpe', 'glm4'
 export function glm<H extends EndSizes & LayerCounts>(layer: FamilyDefinition<H>['layer']) {
   return {
     ...withMtpLayer,
+    savedAs: { normalizers: [lastLayerAsMtp] },
     vocabulary,
     layer,
     mtp(builderAt, h) {
@@ -62,6 +65,10 @@ const hparams = {
 export const glm4Moe = defineFamily({
   architecture: 'glm4moe',
   classes: ['Glm4MoeForCausalLM'],
+  lora: {
+    applied: [...matrices.ends, ...matrices.attention, ...matrices.scoredMoe],
+    isGroupedByUnsloth: true,
+  },
   hparams,
   ...glm<ValuesOf<typeof hparams>>((l, h, n) => {
     const x = l.norm('input_layernorm', 'attn_norm');

@@ -5,6 +5,8 @@
  */
 
 import { ConfigReader } from '../../checkpoint/config.ts';
+import { lastLayerAsMtp } from '../../checkpoint/normalize/large-mixtures.ts';
+import { type Normalizer, splitRows } from '../../checkpoint/normalize/rewrite.ts';
 import type { Register } from '../forward.ts';
 import { bool, bools, f32, u32 } from '../key-values.ts';
 import { epsilon } from '../kit/decoder-hparams.ts';
@@ -23,6 +25,7 @@ import {
   meanOfStreams,
   sinkhornConnection,
   sinkhornHparams,
+  sinkhornSpellings,
   spreadStreams,
 } from '../kit/hyper-connections.ts';
 import { indexerHparams } from '../kit/indexer.ts';
@@ -31,6 +34,7 @@ import { headMatrices } from '../kit/latent-hparams.ts';
 import type { LayerBuilder } from '../kit/layer-builder.ts';
 import { attendingLayers, hybridShape, kvHeadsByLayer, readKinds } from '../kit/layer-kinds.ts';
 import { channelDeltaAttention, STATE_MAX, TAPS } from '../kit/linear-attention.ts';
+import { matrices } from '../kit/matrices.ts';
 import { type LayerCounts, layers, mtpLayers, textLayersOf } from '../kit/mtp-layer.ts';
 import { scoredExperts, scoredMoe, swigluLimit } from '../kit/scored-experts.ts';
 import { latentDecoder } from './deepseek3.ts';
@@ -176,9 +180,18 @@ function indexedAttention(l: LayerBuilder, x: Register, h: Flash): Register {
   });
 }
 
+/** transformers joins the convolutions of q, k and v. */
+const splitConvolutions: Normalizer = (tensors) =>
+  tensors.flatMap((tensor) => {
+    if (!tensor.name.endsWith('.self_attn.conv1d.weight')) return tensor;
+    const names = ['q', 'k', 'v'].map((part) => tensor.name.replace('conv1d', `${part}_conv1d`));
+    return splitRows(tensor, names);
+  });
+
 export const glm5Next = defineFamily({
   architecture: 'glm5-next',
   classes: ['Glm5NextForConditionalGeneration'],
+  lora: { applied: ['token_embd', ...matrices.scoredMoe], rearranged: ['self_attn.conv1d.weight'] },
   config: flatConfig,
   hparams,
   ...glm<Flash>((l, h, n) => {
@@ -193,6 +206,10 @@ export const glm5Next = defineFamily({
       scoredMoe(l, l.norm('post_attention_layernorm', 'ffn_norm', { from }), h, n),
     );
   }),
+  savedAs: {
+    spellings: { ...sinkhornSpellings, 'self_attn.forget_gate': 'self_attn' },
+    normalizers: [splitConvolutions, lastLayerAsMtp],
+  },
   embed: (l, h) => spreadStreams(l, h, embeddingRows(l, h, 'embedded')),
   head: (l, h) =>
     logits(l, h, {

@@ -7,6 +7,7 @@ import { defineFamily } from '../kit/define-family.ts';
 import { type Hparam, LAYERS_MAX, refuse, type ValuesOf } from '../kit/hparams.ts';
 import { indexerHparams, measured } from '../kit/indexer.ts';
 import type { LayerBuilder } from '../kit/layer-builder.ts';
+import { matrices } from '../kit/matrices.ts';
 import { type LayerCounts, layers, mtpLayers, textLayersOf } from '../kit/mtp-layer.ts';
 import { scoredExperts } from '../kit/scored-experts.ts';
 import { isLatentGguf, latentDecoder, latentLayer, latentNotices, notLite } from './deepseek3.ts';
@@ -18,6 +19,11 @@ const lite = { ...common, ...scoredExperts({ scale: 1.8, dense: 1 }), notLite };
 export const glm4MoeLite = defineFamily({
   architecture: 'deepseek2',
   classes: ['Glm4MoeLiteForCausalLM'],
+  lora: {
+    applied: ['token_embd', 'attn_output', ...matrices.scoredMoe],
+    rearranged: ['embed_q.weight', 'unembed_out.weight'],
+    isGroupedByUnsloth: true,
+  },
   claims: isLatentGguf,
   ropeSettings: ['rope_interleave'],
   notices: latentNotices,
@@ -73,6 +79,10 @@ export function indexer(
 export const glmDsa = defineFamily({
   architecture: 'glm-dsa',
   classes: ['GlmMoeDsaForCausalLM'],
+  lora: {
+    applied: ['token_embd', 'attn_output', ...matrices.scoredMoe],
+    rearranged: ['embed_q.weight', 'unembed_out.weight'],
+  },
   ropeSettings: ['rope_interleave'],
   notices: latentNotices,
   hparams: sparse,

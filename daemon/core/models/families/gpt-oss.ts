@@ -7,6 +7,7 @@
  */
 
 import { sourceDtypes } from '../../checkpoint/checkpoint.ts';
+import { gptOssExperts } from '../../checkpoint/normalize/experts.ts';
 import type { ModelTensor } from '../family.ts';
 import { attention } from '../kit/attention.ts';
 import {
@@ -21,6 +22,7 @@ import { defineFamily } from '../kit/define-family.ts';
 import { softmaxRouter } from '../kit/feed-forward.ts';
 import { derived, fixed, type Hparam, integer, refuse, type ValuesOf } from '../kit/hparams.ts';
 import { BRANCH, type LayerBuilder } from '../kit/layer-builder.ts';
+import { matrices } from '../kit/matrices.ts';
 import { rope } from '../kit/rope-hparams.ts';
 import { WHOLE_BYTES_MAX, withForm } from '../stored-form.ts';
 
@@ -60,6 +62,16 @@ type GptOss = ValuesOf<typeof hparams>;
 export const gptOss = defineFamily({
   architecture: 'gpt-oss',
   classes: ['GptOssForCausalLM'],
+  lora: {
+    applied: matrices.sparse,
+    rearranged: ['experts.gate_proj.bias', 'experts.up_proj.bias', 'experts.down_proj.bias'],
+    isGroupedByUnsloth: true,
+  },
+  savedAs: {
+    spellings: { 'router.linear': 'router' },
+    normalizers: [gptOssExperts],
+    hasTransposedExperts: true,
+  },
   hparams,
   layer(l, h, n) {
     const x = l.norm('input_layernorm', 'attn_norm');

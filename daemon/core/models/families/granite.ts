@@ -1,5 +1,6 @@
 /** Granite 3 and 4.1, dense and with experts: a Llama with factors on the embedding, scores, branches and logits. */
 
+import type { Spellings } from '../../checkpoint/normalize/saved-forms.ts';
 import type { Register } from '../forward.ts';
 import { attention } from '../kit/attention.ts';
 import { expertCounts, headDim, llamaDecoder } from '../kit/decoder-hparams.ts';
@@ -8,6 +9,7 @@ import { embedding, logits } from '../kit/ends.ts';
 import { type ExpertNames, mlp, moe } from '../kit/feed-forward.ts';
 import { factor, type ValuesOf } from '../kit/hparams.ts';
 import type { LayerBuilder } from '../kit/layer-builder.ts';
+import { matrices } from '../kit/matrices.ts';
 import { llamaVocabulary } from './llama.ts';
 
 const multiplier = (name: string, key: string) => factor(name, key, { default: 1 });
@@ -47,6 +49,7 @@ function common<H extends Dense>(feedForward: (l: LayerBuilder, x: Register, h: 
 export const granite = defineFamily({
   architecture: 'granite',
   classes: ['GraniteForCausalLM'],
+  lora: { applied: matrices.dense },
   hparams: graniteHparams,
   ...common<Dense>((l, x, h) => mlp(l, x, h.feedForward, { bias: 'optional' })),
 });
@@ -64,9 +67,17 @@ export const graniteExpertNames: ExpertNames = {
   },
 };
 
+export const graniteExpertSpellings: Spellings = {
+  'router.weight': 'router.layer.weight',
+  'experts.gate_up_proj': 'input_linear.weight',
+  'experts.down_proj': 'output_linear.weight',
+};
+
 export const graniteMoe = defineFamily({
   architecture: 'granitemoe',
   classes: ['GraniteMoeForCausalLM'],
+  savedAs: { spellings: graniteExpertSpellings },
+  lora: { applied: matrices.sparse },
   hparams: sparse,
   ...common<ValuesOf<typeof sparse>>((l, x, h) => moe(l, x, h, h.feedForward, graniteExpertNames)),
 });

@@ -12,7 +12,7 @@ import { attention } from '../kit/attention.ts';
 import { expertCounts, sizes } from '../kit/decoder-hparams.ts';
 import { defineFamily } from '../kit/define-family.ts';
 import { mlp, moe } from '../kit/feed-forward.ts';
-import { type Hparam, integer, refuse, type ValuesOf } from '../kit/hparams.ts';
+import { type Hparam, hasTensor, integer, refuse, type ValuesOf } from '../kit/hparams.ts';
 import type { LayerBuilder } from '../kit/layer-builder.ts';
 import {
   attendingLayers,
@@ -22,8 +22,14 @@ import {
   readKinds,
 } from '../kit/layer-kinds.ts';
 import { mamba, mambaHparams } from '../kit/mamba.ts';
+import { matrices } from '../kit/matrices.ts';
 import { rope } from '../kit/rope-hparams.ts';
-import { graniteEnds, graniteExpertNames, graniteHparams } from './granite.ts';
+import {
+  graniteEnds,
+  graniteExpertNames,
+  graniteExpertSpellings,
+  graniteHparams,
+} from './granite.ts';
 
 /** The last two are what transformers 5 saves. */
 const ATTENDS: Readonly<Record<string, boolean>> = {
@@ -98,11 +104,13 @@ const hparams = {
     ...{ taps: 'mamba_d_conv', convolutionBias: 'mamba_conv_bias' },
   }),
   innerSize,
+  // As MLX saves it.
+  isMlpSplit: hasTensor('shared_mlp.gate_proj.weight'),
 };
 type Granite4 = ValuesOf<typeof hparams>;
 
 function mixture(l: LayerBuilder, x: Register, h: Granite4): Register {
-  const parts = { gateUp: 'input_linear', down: 'output_linear' };
+  const parts = { gateUp: h.isMlpSplit ? undefined : 'input_linear', down: 'output_linear' };
   if (h.experts === 0) return mlp(l, x, h.feedForward, { source: 'shared_mlp', parts });
   const routed = moe(l, x, h, h.feedForward, graniteExpertNames);
   const shared = { source: 'shared_mlp', parts, suffix: '_shexp', into: 'shared' };
@@ -131,10 +139,35 @@ function architectureOf({ layer_types: kinds, num_local_experts: experts }: Json
 /** Those of Granite 3 and 4.1 have no keys of Mamba-2. */
 const isGranite4Gguf = (facts: GgufMetadata): boolean => facts.number('ssm.state_size', 0) > 0;
 
-export const granite4 = ['granitehybrid', 'granite', 'granitemoe'].map((architecture) =>
+const appliedByArchitecture = {
+  granitehybrid: [
+    ...matrices.dense,
+    ...matrices.experts,
+    ...matrices.sharedExpert,
+    ...matrices.mamba,
+  ],
+  granite: matrices.dense,
+  granitemoe: matrices.sparse,
+};
+
+export const granite4 = Object.entries(appliedByArchitecture).map(([architecture, applied]) =>
   defineFamily<Granite4>({
     architecture,
     classes: ['GraniteMoeHybridForCausalLM'],
+    lora: {
+      applied,
+      fused: {
+        name: 'shared_mlp.input_linear',
+        halves: ['shared_mlp.gate_proj', 'shared_mlp.up_proj'],
+      },
+    },
+    savedAs: {
+      spellings: {
+        ...graniteExpertSpellings,
+        mlp: 'shared_mlp',
+        'shared_mlp.down_proj': 'shared_mlp.output_linear',
+      },
+    },
     accepts: (config) => architectureOf(config) === architecture,
     claims: architecture === 'granitehybrid' ? undefined : isGranite4Gguf,
     hparams,

@@ -17,6 +17,7 @@ import {
   factor,
   fixed,
   type Hparam,
+  hasTensor,
   integer,
   LAYERS_MAX,
   refuse,
@@ -167,6 +168,8 @@ export const hparams = {
   tokens,
   ...expertCounts('n_routed_experts'),
   expertWidth: derived('expert_feed_forward_length', (h: { feedForward: number }) => h.feedForward),
+  // The published rows of gate and up alternate; transformers holds them one after the other.
+  hasExpertHalves: hasTensor('experts.gate_up_proj'),
   attention,
   heads: ofFirstLayer('heads'),
   kvHeads: ofFirstLayer('kvHeads'),

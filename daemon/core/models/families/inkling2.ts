@@ -2,10 +2,12 @@
  * Inkling 2 Mini. Nothing rotates, and each branch attends to the hidden states of earlier blocks of layers.
  *
  * The middle layers run several times. Every pass starts from the same states, and from the second on controllers
- * mix the results of the pass before into each input. checkpoint/normalize/inkling2.ts gives the tensors these names.
+ * mix the results of the pass before into each input.
  */
 
 import { ConfigReader } from '../../checkpoint/config.ts';
+import { inklingLayout } from '../../checkpoint/normalize/inkling2.ts';
+import type { Spellings } from '../../checkpoint/normalize/saved-forms.ts';
 import type { Visit } from '../forward/visits.ts';
 import type { Register, TensorName } from '../forward.ts';
 import { u32 } from '../key-values.ts';
@@ -262,7 +264,9 @@ function feedForward(step: Step): Register {
   const routing = scoredRouter(l, x, h, { source: 'mlp.gate', bias: 'mlp.gate.bias' });
   const { experts, expertWidth, hidden, expertsUsed: used, gateCap, upCap } = h;
   const gateUp = [experts, 2 * expertWidth, hidden];
-  l.tensor('mlp.experts.w13_weight', 'ffn_gate_up_exps.weight', gateUp, { convert: withOddHalf });
+  if (h.hasExpertHalves) l.tensor('mlp.experts.gate_up_proj', 'ffn_gate_up_exps.weight', gateUp);
+  else
+    l.tensor('mlp.experts.w13_weight', 'ffn_gate_up_exps.weight', gateUp, { convert: withOddHalf });
   l.tensor('mlp.experts.w2_weight', 'ffn_down_exps.weight', [experts, hidden, expertWidth]);
   l.ops.experts({ into: BRANCH, from: x, routing, used, activation: 'situ', gateCap, upCap });
   return shortConvolution(step, BRANCH, 'mlp_sconv', 'ffn_post_conv');
@@ -282,16 +286,84 @@ function beginBlock({ l, h, layer, pass, states }: Step): void {
 
 /** config.json's `eos_token_id` ends both a text and a turn, whatever the tokenizer's files say. */
 const vocabulary: typeof tokenizerKeys = (checkpoint, rows, options) => {
-  const config = new ConfigReader('config.json', textConfig(checkpoint.config));
+  const text = textConfig(checkpoint.config);
+  // transformers saves its default in text_config, even for a vocabulary without that token.
+  const config = new ConfigReader(
+    'config.json',
+    Number(text['eos_token_id']) < rows ? text : checkpoint.config,
+  );
   const id = config.integer('eos_token_id', { min: 0, max: rows - 1 });
   const ends = ['eos', 'eot'].map((name) => u32(`tokenizer.ggml.${name}_token_id`, id));
   const others = withRuleName('gpt-4o', 'inkling2')(checkpoint, rows, options);
   return [...others.filter(({ key }) => ends.every((end) => end.key !== key)), ...ends];
 };
 
+const spellings: Spellings = {
+  // As published.
+  'model.llm': 'model',
+  'model.embed': 'model.embed_tokens',
+  'model.unembed': 'lm_head',
+  // As transformers holds them. PEFT's all-linear includes the vision encoder.
+  'vision_tower.merger.linear_1': 'visual.proj_in',
+  'vision_tower.merger.linear_2': 'visual.proj_out',
+  vision_tower: 'visual.backbone',
+  fc1: 'c_fc',
+  fc2: 'c_proj',
+  'embed_tokens.embed_norm': 'embed_norm',
+  'final_input.query': 'attn_res.output_query',
+  'attention_input.query': 'attn_query',
+  'mlp_input.query': 'mlp_query',
+  input_layernorm: 'attn_norm',
+  q_input_layernorm: 'q_input_norm',
+  k_input_layernorm: 'k_input_norm',
+  v_input_layernorm: 'v_input_norm',
+  post_attention_layernorm: 'mlp_norm',
+  self_attn: 'attn',
+  'q_proj.linear': 'wq_du',
+  'q_proj.norm': 'q_l2_clip',
+  'k_proj.linear': 'wk_dv',
+  'k_proj.sconv': 'k_sconv',
+  'v_proj.linear': 'wv_dv',
+  'v_proj.sconv': 'v_sconv',
+  'o_proj.linear': 'wo_ud',
+  'o_proj.gate_proj': 'gate_attn',
+  sink_proj: 'attn_sink_proj',
+  'relative_position_bias.linear': 'wr_du',
+  'relative_position_bias.norm': 'rel_l2_clip',
+  relative_position_bias: 'rel_logits_proj',
+  post_attention_convolution: 'attn_sconv',
+  post_mlp_convolution: 'mlp_sconv',
+  'conv1d.weight': 'weight',
+  static_weight: 'static_w',
+  'weight_proj.weight': 'weight_proj',
+  e_score_correction_bias: 'bias',
+  'experts.down_proj': 'experts.w2_weight',
+  q_message_gate: 'controllers.attn',
+  k_message_gate: 'controllers.k',
+  v_message_gate: 'controllers.v',
+  mlp_message_gate: 'controllers.mlp',
+  'down_proj.weight': 'down_weight',
+  'forget_gate_proj.weight': 'forget_weight',
+  'message_gate_proj.weight': 'gain_weight',
+};
+
+/** transformers 5 saves three keys under other names. */
+function publishedConfig({ file, values }: ConfigReader): ConfigReader {
+  const text = textConfig(values);
+  return new ConfigReader(file, {
+    model_max_length: text['max_position_embeddings'] ?? null,
+    sconv_kernel_size: text['conv_kernel_size'] ?? null,
+    intermediate_size: text['moe_intermediate_size'] ?? null,
+    ...text,
+  });
+}
+
 export const inkling2 = defineFamily({
   architecture: 'inkling2_loop',
   classes: ['Inkling2LoopForConditionalGeneration'],
+  lora: { embedding: 'normalized', rearranged: ['experts.gate_up_proj', 'message_input.query'] },
+  savedAs: { spellings, normalizers: [inklingLayout] },
+  config: publishedConfig,
   hparams,
   vocabulary,
   embed(l, h) {

@@ -1,5 +1,6 @@
-/** LFM2 and 2.5, dense and with experts. Most layers have a short gated convolution in place of attention. */
+/** LFM2 and 2.5, dense and with experts, and the text part of LFM2-VL. Most layers have a short gated convolution in place of attention. */
 
+import { numberedProjections } from '../../checkpoint/normalize/saved-forms.ts';
 import type { Register } from '../forward.ts';
 import { attention } from '../kit/attention.ts';
 import {
@@ -30,6 +31,7 @@ import {
   readKinds,
 } from '../kit/layer-kinds.ts';
 import { TAPS } from '../kit/linear-attention.ts';
+import { matrices } from '../kit/matrices.ts';
 import { rope } from '../kit/rope-hparams.ts';
 import { scoring } from '../kit/scored-experts.ts';
 
@@ -102,6 +104,7 @@ function common<H extends Shared>(
     // Despite both names, this is the final norm.
     head: (l, h) =>
       logits(l, h, { input: () => l.norm('model.embedding_norm', 'token_embd_norm') }),
+    savedAs: { spellings: numberedProjections },
     shape: hybridShape,
     vocabulary: lfmVocabulary,
   } satisfies Partial<FamilyDefinition<H>>;
@@ -129,7 +132,8 @@ const adjustedWidth: Hparam<number> = {
 
 export const lfm2 = defineFamily<Shared>({
   architecture: 'lfm2',
-  classes: ['Lfm2ForCausalLM'],
+  classes: ['Lfm2ForCausalLM', 'Lfm2VlForConditionalGeneration'],
+  lora: { applied: [...matrices.dense, ...matrices.shortConvolution] },
   hparams: { ...shared, feedForward: adjustedWidth },
   ...common<Shared>((l, x, h) => mlp(l, x, h.feedForward, lfmMlp)),
 });
@@ -161,12 +165,13 @@ const names = {
   gateUp: 'feed_forward.experts.gate_up_proj',
   gate: each('w1'),
   up: each('w3'),
-  down: { ...each('w2'), all: 'feed_forward.experts.down_proj' },
+  down: { ...each('w2'), all: 'feed_forward.experts.w2' },
 };
 
 export const lfm2Moe = defineFamily<Sparse>({
   architecture: 'lfm2moe',
   classes: ['Lfm2MoeForCausalLM'],
+  lora: { applied: [...matrices.dense, ...matrices.experts, ...matrices.shortConvolution] },
   hparams: sparse,
   ...common<Sparse>((l, x, h, n) => {
     if (n < h.denseLayers) return mlp(l, x, h.feedForward, lfmMlp);

@@ -19,6 +19,7 @@ import {
   slidingWindow,
   withFlatRope,
 } from '../kit/layer-kinds.ts';
+import { matrices } from '../kit/matrices.ts';
 import { holderOf, type Rope, readBase, ropeType } from '../kit/rope-config.ts';
 import { rope } from '../kit/rope-hparams.ts';
 import { CONVOLUTION, lfmHparams, lfmMlp, lfmVocabulary, shortConvolution } from './lfm2.ts';
@@ -99,7 +100,9 @@ const hparams = {
 export const lfm3 = defineFamily<ValuesOf<typeof hparams>>({
   architecture: 'lfm3',
   classes: ['Lfm3ForCausalLM'],
+  savedAs: { spellings: { g_proj: 'gate_proj' } },
   config: ({ file, values }) => withFlatRope(file, { ...defaults, ...values }),
+  lora: { applied: [...matrices.dense, ...matrices.shortConvolution, 'attn_gate'] },
   hparams,
   layer(l, h, n) {
     const add = (from: Register, source: string, name: string): void =>

@@ -7,6 +7,7 @@ import { type Decoder, llamaDecoder } from '../kit/decoder-hparams.ts';
 import { defineFamily, tokenizerKeys } from '../kit/define-family.ts';
 import { mlp } from '../kit/feed-forward.ts';
 import type { LayerBuilder } from '../kit/layer-builder.ts';
+import { matrices } from '../kit/matrices.ts';
 
 export function llamaLayer(l: LayerBuilder, h: Decoder): void {
   const x = l.norm('input_layernorm', 'attn_norm');
@@ -28,6 +29,7 @@ export const llamaVocabulary: typeof tokenizerKeys = (checkpoint, rows, options)
 export const llama = defineFamily({
   architecture: 'llama',
   classes: ['LlamaForCausalLM', 'MistralForCausalLM', 'LlamaModel', 'MistralModel'],
+  lora: { applied: matrices.dense },
   hparams: llamaDecoder,
   layer: llamaLayer,
   vocabulary: llamaVocabulary,

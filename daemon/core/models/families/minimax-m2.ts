@@ -5,10 +5,11 @@ import { type Decoder, decoder, expertCounts, headDim } from '../kit/decoder-hpa
 import { defineFamily } from '../kit/define-family.ts';
 import { experts, scoredRouter } from '../kit/feed-forward.ts';
 import { derived, fixed, type Hparam, LAYERS_MAX, refuse } from '../kit/hparams.ts';
+import { matrices } from '../kit/matrices.ts';
 import type { Rope } from '../kit/rope-config.ts';
 import { rope, rotated } from '../kit/rope-hparams.ts';
 import { scoring } from '../kit/scored-experts.ts';
-import { mixtralNames } from './mixtral.ts';
+import { mixtralNames, mixtralSpellings } from './mixtral.ts';
 
 const partialRope: Hparam<Rope, { readonly headDim: number }> = {
   ...rope(),
@@ -33,7 +34,9 @@ const allHeads = 'llama.cpp normalizes q and k over all heads';
 export const minimaxM2 = defineFamily({
   architecture: 'minimax-m2',
   classes: ['MiniMaxM2ForCausalLM'],
+  savedAs: { spellings: mixtralSpellings },
   ropeSettings: ['rotary_dim'],
+  lora: { applied: matrices.sparse },
   hparams: {
     ...decoder,
     ...expertCounts('num_local_experts'),

@@ -4,6 +4,7 @@ import { f32 } from '../key-values.ts';
 import { type Decoder, llamaDecoder } from '../kit/decoder-hparams.ts';
 import { defineFamily } from '../kit/define-family.ts';
 import type { Hparam } from '../kit/hparams.ts';
+import { matrices } from '../kit/matrices.ts';
 import { llamaLayer } from './llama.ts';
 
 const longContext: Hparam<Decoder['rope'], Decoder> = {
@@ -20,6 +21,7 @@ const longContext: Hparam<Decoder['rope'], Decoder> = {
 export const mistral3 = defineFamily({
   architecture: 'mistral3',
   classes: ['Mistral3ForConditionalGeneration', 'Ministral3ForCausalLM'],
+  lora: { applied: matrices.dense },
   hparams: { ...llamaDecoder, longContext },
   layer: llamaLayer,
 });

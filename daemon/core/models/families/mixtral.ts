@@ -1,5 +1,6 @@
 /** Mixtral 8x7B and 8x22B, and merges of that form: a Llama with experts, which has Llama's GGUF architecture. */
 
+import { numberedProjections, type Spellings } from '../../checkpoint/normalize/saved-forms.ts';
 import { attention } from '../kit/attention.ts';
 import {
   epsilon,
@@ -10,6 +11,7 @@ import {
 } from '../kit/decoder-hparams.ts';
 import { defineFamily } from '../kit/define-family.ts';
 import { type ExpertNames, moe } from '../kit/feed-forward.ts';
+import { matrices } from '../kit/matrices.ts';
 import { rope } from '../kit/rope-hparams.ts';
 import { llamaVocabulary } from './llama.ts';
 
@@ -19,14 +21,18 @@ export const mixtralNames: ExpertNames = {
   gate: { each: 'block_sparse_moe.experts.{E}.w1.weight' },
   up: { each: 'block_sparse_moe.experts.{E}.w3.weight' },
   down: {
-    all: 'block_sparse_moe.experts.down_proj',
+    all: 'block_sparse_moe.experts.w2',
     each: 'block_sparse_moe.experts.{E}.w2.weight',
   },
 };
 
+export const mixtralSpellings: Spellings = { mlp: 'block_sparse_moe', ...numberedProjections };
+
 export const mixtral = defineFamily({
   architecture: 'llama',
   classes: ['MixtralForCausalLM'],
+  lora: { applied: matrices.sparse, isGroupedByUnsloth: true },
+  savedAs: { spellings: mixtralSpellings },
   claims: hasExperts,
   hparams: {
     ...llamaDecoder,

@@ -8,7 +8,8 @@ import { embeddingRows, logits } from '../kit/ends.ts';
 import { mlp } from '../kit/feed-forward.ts';
 import { factor, fixed, type Hparam, refuse, type ValuesOf } from '../kit/hparams.ts';
 import { HIDDEN, type LayerBuilder, NORMED } from '../kit/layer-builder.ts';
-import { slidingWindow } from '../kit/layer-kinds.ts';
+import { periodicSliding, slidingWindow } from '../kit/layer-kinds.ts';
+import { matrices } from '../kit/matrices.ts';
 import { generated, unscaledRope } from '../kit/rope-hparams.ts';
 
 const POST_EPSILON = 1e-8;
@@ -44,6 +45,7 @@ const queryFactor: Hparam<number | undefined, Readonly<Record<'layers' | 'headDi
 const hparams = {
   ...sizes,
   ...slidingWindow,
+  sliding: periodicSliding,
   ...{ rotatingLayers, queryFactor },
   activation: fixed('hidden_activation', 'silu', 'it must be silu'),
   epsilon: epsilon(1e-5),
@@ -70,6 +72,7 @@ function gatedAttention(l: LayerBuilder, x: Register, h: Glimmer, n: number): Re
 export const museGlimmer = defineFamily({
   architecture: 'muse-glimmer',
   classes: ['MuseGlimmerForConditionalGeneration'],
+  lora: { applied: [...matrices.dense, 'attn_gate'], embedding: 'normalized' },
   hparams,
   hasZeroCenteredNorms: true,
   embed(l, h) {

@@ -1,10 +1,12 @@
-/** Nemotron 3 and 3.5. A layer has a single branch: Mamba-2, attention without RoPE, or experts without a gate matrix. */
+/** Nemotron-H to 3.5. A layer has a single branch: Mamba-2, attention without RoPE, or an ungated MLP or experts. */
 
+import type { ConfigReader } from '../../checkpoint/config.ts';
+import type { JsonObject } from '../../checkpoint/json.ts';
 import type { Register } from '../forward.ts';
 import { bool, f32, i32s, u32 } from '../key-values.ts';
 import { attention } from '../kit/attention.ts';
 import { epsilon, HEAD_DIM_MAX, headDim, llamaDecoder, sizes } from '../kit/decoder-hparams.ts';
-import { defineFamily } from '../kit/define-family.ts';
+import { defineFamily, type FamilyDefinition, tokenizerKeys } from '../kit/define-family.ts';
 import { logits } from '../kit/ends.ts';
 import { experts, mlp, scoredRouter } from '../kit/feed-forward.ts';
 import {
@@ -26,18 +28,31 @@ import {
   readKinds,
 } from '../kit/layer-kinds.ts';
 import { mamba, mambaHparams } from '../kit/mamba.ts';
+import { matrices } from '../kit/matrices.ts';
 import { layers, mtpLayers, textLayersOf, withMtpLayer } from '../kit/mtp-layer.ts';
 import { type Rope, readBase } from '../kit/rope-config.ts';
 import { expertGroups, routedExperts } from '../kit/scored-experts.ts';
 
-type Kind = 'mamba' | 'attention' | 'moe';
+type FeedForward = 'moe' | 'mlp';
+type Kind = 'mamba' | 'attention' | FeedForward;
 type Layers = { readonly kinds: readonly Kind[]; readonly mtpLayers: number };
 
 const PATTERN = 'hybrid_override_pattern';
-const letters: Readonly<Record<string, Kind>> = { M: 'mamba', '*': 'attention', E: 'moe' };
+const LIST = 'layers_block_type';
+const WIDTHS = 'feed_forward_length';
+const letters: Readonly<Record<string, Kind>> = {
+  M: 'mamba',
+  '*': 'attention',
+  E: 'moe',
+  '-': 'mlp',
+};
 const words: Readonly<Record<string, Kind>> = {
-  ...{ mamba: 'mamba', attention: 'attention', moe: 'moe' },
-  ...{ linear_attention: 'mamba', full_attention: 'attention' },
+  mamba: 'mamba',
+  attention: 'attention',
+  moe: 'moe',
+  mlp: 'mlp',
+  linear_attention: 'mamba',
+  full_attention: 'attention',
 };
 
 /** For each layer of the GGUF; the MTP layer has both attention and experts. */
@@ -46,37 +61,54 @@ const layersOfKind = (h: Layers, wanted: Kind): boolean[] => [
   ...new Array<boolean>(h.mtpLayers).fill(true),
 ];
 
-const kinds: Hparam<Kind[], Layers & { readonly expertWidth: number }> = {
-  read: (config) => {
-    if (config.has('layers_block_type'))
-      return readKinds(config, words, { key: 'layers_block_type' });
-    const pattern = config.string(PATTERN);
-    if (pattern === '' || pattern.length > LAYERS_MAX)
-      config.wrong(PATTERN, `it must name 1 to ${LAYERS_MAX} layers`);
-    const why = 'supported: M, * and E; models with dense layers have another architecture';
-    return [...pattern].map((letter) => letters[letter] ?? refuse(config, PATTERN, why));
-  },
-  write: (_, h) => [
-    i32s(
-      'feed_forward_length',
-      layersOfKind(h, 'moe').map((has) => (has ? h.expertWidth : 0)),
-    ),
-  ],
-  readBack: (facts) => {
-    const widths = facts.numbers('feed_forward_length', blocksOf(facts));
-    const kindOf = (attends: boolean, n: number): Kind => {
-      if (widths[n] !== 0) return 'moe';
-      return attends ? 'attention' : 'mamba';
-    };
-    return { layers_block_type: attendingLayers(facts).map(kindOf).slice(0, textLayersOf(facts)) };
-  },
-};
+const kindsKey = (config: ConfigReader): string => (config.has(LIST) ? LIST : PATTERN);
+
+function readLayers(config: ConfigReader): Kind[] {
+  if (config.has(LIST)) return readKinds(config, words, { key: LIST });
+  const pattern = config.string(PATTERN);
+  if (pattern === '' || pattern.length > LAYERS_MAX)
+    config.wrong(PATTERN, `it must name 1 to ${LAYERS_MAX} layers`);
+  return [...pattern].map(
+    (letter) => letters[letter] ?? refuse(config, PATTERN, 'supported: M, *, E and -'),
+  );
+}
+
+function isDense(config: JsonObject): boolean {
+  const list = config[LIST];
+  return Array.isArray(list) ? list.includes('mlp') : String(config[PATTERN]).includes('-');
+}
+
+function layerKinds<H>(
+  feedForward: FeedForward,
+  widthOf: (h: H) => number,
+): Hparam<Kind[], H & Layers> {
+  return {
+    read: (config) => {
+      const kinds = readLayers(config);
+      if (!kinds.includes('moe') || !kinds.includes('mlp')) return kinds;
+      return refuse(config, kindsKey(config), 'llama.cpp runs either MLPs or experts, not both');
+    },
+    write: (_, h) => [
+      i32s(
+        WIDTHS,
+        layersOfKind(h, feedForward).map((has) => (has ? widthOf(h) : 0)),
+      ),
+    ],
+    readBack: (facts) => {
+      const widths = facts.numbers(WIDTHS, blocksOf(facts));
+      const kindOf = (attends: boolean, n: number): Kind => {
+        if (widths[n] !== 0) return feedForward;
+        return attends ? 'attention' : 'mamba';
+      };
+      return { [LIST]: attendingLayers(facts).map(kindOf).slice(0, textLayersOf(facts)) };
+    },
+  };
+}
 
 const attends: Hparam<boolean[], Layers> = {
   read: (config, h) => {
     if (h.kinds.includes('attention')) return layersOfKind(h, 'attention');
-    const key = config.has('layers_block_type') ? 'layers_block_type' : PATTERN;
-    return refuse(config, key, 'llama.cpp needs a layer with attention');
+    return refuse(config, kindsKey(config), 'llama.cpp needs a layer with attention');
   },
 };
 
@@ -119,9 +151,11 @@ const normEpsilon: Hparam<number> = {
 const { feedForward: _unused, ...others } = sizes;
 const noBias = 'llama.cpp has no such bias';
 
-const hparams = {
-  ...others,
-  ...{ kinds, mtpLayers, epsilon: normEpsilon, rope: unusedRope, kvHeads: kvHeadsByLayer },
+const mixers = {
+  mtpLayers,
+  epsilon: normEpsilon,
+  rope: unusedRope,
+  kvHeads: kvHeadsByLayer,
   // transformers 5 saves no num_hidden_layers.
   layers: { write: layers.write, read: (_: unknown, h: Layers) => h.kinds.length },
   attends,
@@ -133,17 +167,38 @@ const hparams = {
     ...{ taps: 'conv_kernel', convolutionBias: 'use_conv_bias' },
   }),
   innerSize,
-  ...routedExperts(1),
-  groups: expertGroups([1, 1]),
-  sharedWidth: integer('moe_shared_expert_intermediate_size', 'expert_shared_feed_forward_length'),
-  latentWidth,
   activation: fixed('mlp_hidden_act', 'relu2', 'it must be relu2'),
   mambaActivation: fixed('mamba_hidden_act', 'silu', 'it must be silu'),
   fullAttention: fixed('sliding_window', 0, 'llama.cpp uses full attention in every layer'),
   mambaBias: fixed('use_bias', false, noBias),
   mlpBias: fixed('mlp_bias', false, noBias),
 };
-type Nemotron = ValuesOf<typeof hparams>;
+
+const mlpWidth: Hparam<number> = {
+  read: sizes.feedForward.read,
+  readBack: (facts) => ({ intermediate_size: Math.max(...facts.numbers(WIDTHS, blocksOf(facts))) }),
+};
+
+const dense = {
+  ...others,
+  kinds: layerKinds('mlp', (h: { readonly mlpWidth: number }) => h.mlpWidth),
+  ...mixers,
+  mtpLayers: { read: () => 0 },
+  mlpWidth,
+};
+type Dense = ValuesOf<typeof dense>;
+type Shared = Omit<Dense, 'mlpWidth'>;
+
+const sparse = {
+  ...others,
+  kinds: layerKinds('moe', (h: { readonly expertWidth: number }) => h.expertWidth),
+  ...mixers,
+  ...routedExperts(1),
+  groups: expertGroups([1, 1]),
+  sharedWidth: integer('moe_shared_expert_intermediate_size', 'expert_shared_feed_forward_length'),
+  latentWidth,
+};
+type Sparse = ValuesOf<typeof sparse>;
 
 const projection = (part: string) => ({
   all: `mixer.experts.${part}_proj`,
@@ -152,7 +207,7 @@ const projection = (part: string) => ({
 const names = { up: projection('up'), down: projection('down') };
 
 /** @param keepF32 of the router */
-function mixture(l: LayerBuilder, x: Register, h: Nemotron, keepF32 = true): Register {
+function mixture(l: LayerBuilder, x: Register, h: Sparse, keepF32 = true): Register {
   const [groups, groupsUsed] = h.groups;
   const router = { source: 'mixer.gate', bias: 'mixer.gate.e_score_correction_bias', keepF32 };
   const routing = scoredRouter(
@@ -179,31 +234,77 @@ function mixture(l: LayerBuilder, x: Register, h: Nemotron, keepF32 = true): Reg
   return BRANCH;
 }
 
-const branches: Readonly<Record<Kind, (l: LayerBuilder, x: Register, h: Nemotron) => Register>> = {
-  mamba: (l, x, h) => mamba(l, x, h, 'mixer'),
-  attention: (l, x, h) =>
-    attention(l, x, h, { interleaved: true, rope: false, bias: false, names: { module: 'mixer' } }),
-  moe: mixture,
+function selfAttention(l: LayerBuilder, x: Register, h: Shared): Register {
+  return attention(l, x, h, {
+    interleaved: true,
+    rope: false,
+    bias: false,
+    names: { module: 'mixer' },
+  });
+}
+
+function common<H extends Shared>(feedForward: (l: LayerBuilder, x: Register, h: H) => Register) {
+  return {
+    classes: ['NemotronHForCausalLM'],
+    layer(l, h, n) {
+      const x = l.norm('norm', 'attn_norm');
+      if (h.kinds[n] === 'mamba') l.residual(mamba(l, x, h, 'mixer'));
+      else l.residual(h.attends[n] ? selfAttention(l, x, h) : feedForward(l, x, h));
+    },
+    head: (l, h) => logits(l, h, { input: () => l.norm('model.norm_f', 'output_norm') }),
+    shape: hybridShape,
+  } satisfies Partial<FamilyDefinition<H>>;
+}
+
+/** llama.cpp's converter gives the dense models a BOS, whatever their tokenizer says. */
+const vocabularyWithBos: typeof tokenizerKeys = (checkpoint, rows, options) => {
+  const addsBos = bool('tokenizer.ggml.add_bos_token', true);
+  return [
+    ...tokenizerKeys(checkpoint, rows, options).filter(({ key }) => key !== addsBos.key),
+    addsBos,
+  ];
 };
 
-export const nemotronH = defineFamily<Nemotron>({
+export const nemotronH = defineFamily<Dense>({
+  architecture: 'nemotron_h',
+  accepts: isDense,
+  lora: {
+    applied: [...matrices.ends, ...matrices.attention, ...matrices.mamba, 'ffn_up', 'ffn_down'],
+  },
+  hparams: dense,
+  ...common<Dense>((l, x, h) => mlp(l, x, h.mlpWidth, { source: 'mixer', activation: 'relu2' })),
+  vocabulary: vocabularyWithBos,
+});
+
+export const nemotronHMoe = defineFamily<Sparse>({
   architecture: 'nemotron_h_moe',
-  classes: ['NemotronHForCausalLM'],
-  hparams,
-  layer: (l, h, n) => l.residual(branches[h.kinds[n] ?? 'moe'](l, l.norm('norm', 'attn_norm'), h)),
-  head: (l, h) => logits(l, h, { input: () => l.norm('model.norm_f', 'output_norm') }),
+  accepts: (config) => !isDense(config),
+  savedAs: { spellings: { fc1: 'up_proj', fc2: 'down_proj' } },
+  lora: {
+    applied: [
+      ...matrices.ends,
+      ...matrices.attention,
+      ...matrices.mamba,
+      'ffn_gate_inp',
+      'ffn_up_exps',
+      'ffn_down_exps',
+      'ffn_up_shexp',
+      'ffn_down_shexp',
+    ],
+  },
+  hparams: sparse,
+  ...common<Sparse>(mixture),
   // Two layers of the checkpoint are one of the GGUF.
   mtp(builderAt, h) {
     if (h.mtpLayers === 0) return;
     const at = (layer: number, part = '') =>
       builderAt({ source: `mtp.layers.${layer}.`, name: `blk.${h.layers}.${part}` });
     const [first, second, inputs] = [at(0), at(1), at(0, 'nextn.')];
-    branches.attention(first, first.norm('norm', 'attn_norm'), h);
+    selfAttention(first, first.norm('norm', 'attn_norm'), h);
     mixture(second, second.norm('norm', 'post_attention_norm'), h, false);
     inputs.tensor('eh_proj.weight', 'eh_proj.weight', [h.hidden, 2 * h.hidden]);
     for (const name of ['enorm', 'hnorm']) inputs.normWeight(name, name, h.hidden);
     at(1, 'nextn.').normWeight('final_layernorm', 'shared_head_norm', h.hidden);
   },
   leaveOut: withMtpLayer.leaveOut,
-  shape: hybridShape,
 });

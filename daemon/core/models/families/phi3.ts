@@ -10,6 +10,7 @@ import { type Decoder, decoder, epsilon, headDim } from '../kit/decoder-hparams.
 import { defineFamily } from '../kit/define-family.ts';
 import { CONTEXT_MAX, type Hparam, integer, refuse } from '../kit/hparams.ts';
 import { BRANCH } from '../kit/layer-builder.ts';
+import { matrices } from '../kit/matrices.ts';
 import { holderOf, type Rope, readBase, readRotated, ropeType } from '../kit/rope-config.ts';
 import { generated } from '../kit/rope-hparams.ts';
 
@@ -77,6 +78,7 @@ export const phi3 = defineFamily({
   classes: ['Phi3ForCausalLM'],
   ropeSettings: [ORIGINAL, 'long_factor', 'short_factor', 'factor', 'attention_factor'],
   ropeTensors: ['rope_factors_short.weight', 'rope_factors_long.weight'],
+  lora: { applied: [...matrices.ends, 'attn_qkv', 'attn_output', 'ffn_up', 'ffn_down'] },
   hparams: {
     ...decoder,
     headDim: headDim({ isImplicit: true }),

@@ -6,6 +6,7 @@ import { type Decoder, headDim, llamaDecoder } from '../kit/decoder-hparams.ts';
 import { defineFamily } from '../kit/define-family.ts';
 import { mlp } from '../kit/feed-forward.ts';
 import { allButEvery, type Hparam, LAYERS_MAX, refuse } from '../kit/hparams.ts';
+import { matrices } from '../kit/matrices.ts';
 
 /** Whatever a GGUF says, llama.cpp applies RoPE to all layers except every fourth. */
 const rotates: Hparam<boolean[], Decoder> = {
@@ -27,6 +28,7 @@ const rotates: Hparam<boolean[], Decoder> = {
 export const smollm3 = defineFamily({
   architecture: 'smollm3',
   classes: ['SmolLM3ForCausalLM'],
+  lora: { applied: matrices.dense },
   hparams: { ...llamaDecoder, headDim: headDim({ isImplicit: true }), rotates },
   layer(l, h, n) {
     const x = l.norm('input_layernorm', 'attn_norm');

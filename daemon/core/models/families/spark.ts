@@ -7,6 +7,7 @@ import { defineFamily } from '../kit/define-family.ts';
 import { mlp } from '../kit/feed-forward.ts';
 import { fixed, type Hparam } from '../kit/hparams.ts';
 import { localRope, slidingWindow, withFlatRope } from '../kit/layer-kinds.ts';
+import { matrices } from '../kit/matrices.ts';
 import { readRotated } from '../kit/rope-config.ts';
 import { rotated, unscaledRope } from '../kit/rope-hparams.ts';
 
@@ -26,6 +27,7 @@ export const spark = defineFamily({
   architecture: 'spark2_5',
   classes: ['Spark2_5ForCausalLM'],
   config: ({ file, values }) => withFlatRope(file, values),
+  lora: { applied: [...matrices.ends, ...matrices.mlp, 'attn_qkv', 'attn_gate', 'attn_output'] },
   hparams: {
     ...sizes,
     ...slidingWindow,

@@ -11,7 +11,6 @@ import { FaultError } from '../../../../proto/fault.ts';
 import type { Checkpoint, SourceFile, UnusableTensor } from '../../checkpoint/checkpoint.ts';
 import { isJsonObject, parseJsonFile, parseTextFile } from '../../checkpoint/config.ts';
 import type { JsonObject } from '../../checkpoint/json.ts';
-import { normalize } from '../../checkpoint/normalize/normalize.ts';
 import { parseTensorHeader } from '../../checkpoint/safetensors.ts';
 import { mergeShards } from '../../checkpoint/shard-index.ts';
 import { blockTypes, isBlockType, rowBytes } from '../../gguf/block-types.ts';
@@ -68,7 +67,7 @@ interface Description extends PassOptions {
   readonly files: readonly DescribedFile[];
 }
 
-/** The checkpoint without its vocabulary, which the description does not have. */
+/** The checkpoint with its tensors as they are stored, and without its vocabulary. */
 interface DescribedCheckpoint extends PassOptions {
   readonly checkpoint: Checkpoint;
   readonly fileDigests: ReadonlyMap<string, string>;
@@ -117,9 +116,8 @@ export function decodeDescription(bytes: Uint8Array): DescribedCheckpoint {
   const shards = listed.map(({ file, bytes: size, header }) =>
     header instanceof Uint8Array ? parseTensorHeader(file, size, header) : header,
   );
-  const stored = mergeShards(shards, undefined);
+  const { tensors, unusable } = mergeShards(shards, undefined);
   const values = parseJsonFile('config.json', encoder.encode(config));
-  const { tensors, unusable } = isGguf ? stored : normalize(stored, values);
   return {
     checkpoint: {
       ...(isGguf && { isGguf }),

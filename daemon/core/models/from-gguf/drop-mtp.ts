@@ -64,4 +64,4 @@ export function dropMtp(model: Model): Model | undefined {
 }
 
 /** Lists whose length can equal the number of layers by chance. */
-const NOT_PER_LAYER = /\.(?:rope|ple|classifier)\./;
+export const NOT_PER_LAYER: RegExp = /\.(?:rope|ple|classifier)\./;

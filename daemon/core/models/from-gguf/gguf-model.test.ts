@@ -13,6 +13,7 @@ import { type GgufPart, parseGguf } from '../../gguf/reader.ts';
 import { mayBeQuantized } from '../categories.ts';
 import type { Model } from '../family.ts';
 import { describeGguf, fileStem, withoutHybridRules } from './gguf-model.ts';
+import { renumberKeys } from './layer-keys.ts';
 import { pruneLayers } from './prune.ts';
 
 function partOf(request: Parameters<typeof layoutGguf>[0]): GgufPart {
@@ -145,7 +146,7 @@ test('layers are renumbered without a gap', () => {
   fc.assert(
     fc.property(anyChoice, ([layers, dropped]) => {
       const numbers = Array.from({ length: layers }, (_, layer) => layer);
-      const { model } = pruneLayers(layered(numbers), dropped);
+      const model = pruneLayers(layered(numbers), dropped);
       const left = numbers.filter((layer) => !dropped.includes(layer));
       expect(model.tensors.map(({ name }) => name)).toEqual([
         'token_embd.weight',
@@ -167,16 +168,22 @@ test.each([
   [[0, 2, 3, 4], [3], [0, 2, 3]],
   [[0, 2, 3, 4], [0], [0, 1, 2]],
 ])('of the layers %j without %j there are %j', (numbers, dropped, expected) => {
-  const { model } = pruneLayers(layered(numbers), dropped);
+  const model = pruneLayers(layered(numbers), dropped);
   const names = model.tensors.slice(1).map(({ name }) => name);
   expect(names).toEqual(expected.map((layer) => `blk.${layer}.a.weight`));
 });
 
-test('keys with a value for each layer are told of', () => {
-  const perLayer = { type: 'array' as const, of: 'u32' as const, value: [1, 2, 3] };
-  const model = layered([0, 1, 2], { 'llama.heads': perLayer });
-  expect(pruneLayers(model, [1]).perLayerKeys).toEqual(['llama.heads']);
-  expect(pruneLayers(model, [])).toEqual({ model, perLayerKeys: [] });
+test('only lists with a value for each layer lose those of pruned layers', () => {
+  const list = { type: 'array' as const, of: 'u32' as const, value: [1, 2, 3] };
+  const model = layered([0, 1, 2], {
+    'llama.heads': list,
+    'llama.rope.dimension_sections': list,
+    'general.tags': list,
+  });
+  expect(renumberKeys(model, [1]).updated).toEqual([
+    { key: 'llama.heads', value: { ...list, value: [1, 3] } },
+  ]);
+  expect(renumberKeys(model, []).updated).toEqual([]);
 });
 
 test.each([[[3]], [[0, 1, 2]], [[-1]]])('the layers %j cannot be dropped', (layers) => {

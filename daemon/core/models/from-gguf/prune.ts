@@ -5,7 +5,7 @@
  *
  * As `llama-quantize --prune-layers` does: the layers before the first dropped one keep their
  * number, those after it follow on without a gap, and `<architecture>.block_count` counts what is
- * left. Keys that hold a value for each layer are not shortened.
+ * left. layer-keys.ts updates the other keys.
  */
 
 import { FaultError } from '../../../../proto/fault.ts';
@@ -14,33 +14,19 @@ import type { Model, ModelTensor } from '../family.ts';
 import { ggufModelFaults } from '../gguf-faults.ts';
 import { u32 } from '../key-values.ts';
 
-interface PrunedModel {
-  readonly model: Model;
-  /** Keys with a value for each layer, which still include the dropped ones. */
-  readonly perLayerKeys: readonly string[];
-}
-
 /**
  * @param layers numbers from 0, in any order; an empty list changes nothing
  * @throws FaultError QD-3305 when one is not a layer of the model, or no layer would be left
  */
-export function pruneLayers(model: Model, layers: readonly number[]): PrunedModel {
-  if (layers.length === 0) return { model, perLayerKeys: [] };
+export function pruneLayers(model: Model, layers: readonly number[]): Model {
+  if (layers.length === 0) return model;
   const dropped = new Set(layers);
   checkLayers(model, dropped);
   const numbers = newNumbers(model.tensors, dropped);
   const tensors = model.tensors.flatMap((tensor) => renumbered(tensor, dropped, numbers));
   const countKey = `${model.shape.architecture}.block_count`;
-  const perLayerKeys = [...model.general, ...model.parameters].flatMap(({ key, value }) =>
-    value.type === 'array' && value.value.length === model.shape.layers && model.shape.layers > 1
-      ? [key]
-      : [],
-  );
   const left = Math.max(...numbers.values()) + 1;
-  return {
-    model: { ...model, tensors, overrides: [...(model.overrides ?? []), u32(countKey, left)] },
-    perLayerKeys,
-  };
+  return { ...model, tensors, overrides: [...(model.overrides ?? []), u32(countKey, left)] };
 }
 
 function checkLayers({ tensors, shape }: Model, dropped: ReadonlySet<number>): void {

@@ -57,6 +57,8 @@ export interface FamilyDefinition<H>
     ModelFamily,
     | 'architecture'
     | 'classes'
+    | 'savedAs'
+    | 'lora'
     | 'accepts'
     | 'claims'
     | 'ropeSettings'
@@ -132,20 +134,19 @@ export function withTokenIds(
 }
 
 export function defineFamily<H extends Sizes>(family: FamilyDefinition<H>): ModelFamily {
-  const {
-    architecture,
-    classes,
-    accepts,
-    claims,
-    ropeSettings,
-    ropeTensors,
-    encoders,
-    notices,
-    hparams,
-  } = family;
+  const { architecture, classes, hparams } = family;
   const [firstClass = ''] = classes;
   return {
-    ...{ architecture, classes, accepts, claims, ropeSettings, ropeTensors, encoders, notices },
+    architecture,
+    classes,
+    savedAs: family.savedAs,
+    lora: family.lora,
+    accepts: family.accepts,
+    claims: family.claims,
+    ropeSettings: family.ropeSettings,
+    ropeTensors: family.ropeTensors,
+    encoders: family.encoders,
+    notices: family.notices,
     describe: (checkpoint, options = {}) => {
       const { h, config, tensors, leftOut } = open(family, checkpoint);
       const { layers, heads, kvHeads, experts = 0, loop } = h;

@@ -2,6 +2,7 @@
 
 import { outputTensor, tokenEmbedding } from '../categories.ts';
 import type { Register } from '../forward.ts';
+import { scaleName } from '../gguf-forms.ts';
 import { HIDDEN, type LayerBuilder } from './layer-builder.ts';
 
 export interface EndSizes {
@@ -39,6 +40,7 @@ export function logits(l: LayerBuilder, h: EndSizes, options: LogitsOptions = {}
   l.ops.collect(from, weight);
   // The logits are never stored, so their input is scaled, after the importance matrix has seen it.
   if (scale !== 1) l.ops.scale(from, scale);
+  if (l.ops.has(scaleName(weight))) l.ops.multiply(from, scaleName(weight));
   l.ops.loss({ into: 'loss', from, weight, targets: 'targets', softcap });
   l.ops.leave('loss');
 }

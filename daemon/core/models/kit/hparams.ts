@@ -84,6 +84,14 @@ export function derived<H>(key: string, of: (h: H) => number): Hparam<number, H>
   return { read: (_, h) => of(h), write: (value) => [u32(key, value)] };
 }
 
+/** Whether any layer has this tensor, for a layout that only the tensors show. */
+export function hasTensor(name: string): Hparam<boolean> {
+  return {
+    read: (_config, _h, { tensors, unusable }) =>
+      [...tensors.keys(), ...unusable.keys()].some((each) => each.endsWith(`.${name}`)),
+  };
+}
+
 /**
  * A setting of which only one value is supported, usually because llama.cpp has it built in.
  * @param key set if a GGUF of another program may state a different number

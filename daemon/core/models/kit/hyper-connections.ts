@@ -7,6 +7,7 @@
  * Qwen3.8-Flash-Next gates each number of the sum.
  */
 
+import type { Spellings } from '../../checkpoint/normalize/saved-forms.ts';
 import type { Register } from '../forward.ts';
 import { factor, integer } from './hparams.ts';
 import { HIDDEN, type LayerBuilder, NORMED } from './layer-builder.ts';
@@ -58,6 +59,15 @@ export const sinkhornHparams = {
     max: 0.1,
     default: 1e-6,
   }),
+};
+
+export const sinkhornSpellings: Spellings = {
+  'attn_hc.fn': 'hc_attn_fn',
+  'attn_hc.base': 'hc_attn_base',
+  'attn_hc.scale': 'hc_attn_scale',
+  'ffn_hc.fn': 'hc_ffn_fn',
+  'ffn_hc.base': 'hc_ffn_base',
+  'ffn_hc.scale': 'hc_ffn_scale',
 };
 
 export interface SinkhornStreams extends Streams {

@@ -7,7 +7,15 @@ import type { TensorName } from '../forward.ts';
 import { f32, u32 } from '../key-values.ts';
 import { cutOut, withForm } from '../stored-form.ts';
 import { HEAD_DIM_MAX, readHeadDim } from './decoder-hparams.ts';
-import { derived, fixed, type Hparam, integer, refuse, type ValuesOf } from './hparams.ts';
+import {
+  derived,
+  fixed,
+  type Hparam,
+  hasTensor,
+  integer,
+  refuse,
+  type ValuesOf,
+} from './hparams.ts';
 import type { LayerBuilder } from './layer-builder.ts';
 import { holderOf, type Rope, readRope, ropeType } from './rope-config.ts';
 import { parametersOf, rope } from './rope-hparams.ts';
@@ -97,6 +105,8 @@ export const latentHparams = {
   nopeDim,
   ropeDim,
   rope: latentRope,
+  // MLX saves kv_b_proj in the two parts that a GGUF has.
+  hasHeadMatrices: hasTensor('self_attn.embed_q.weight'),
   interleaved: fixed('rope_interleave', true, 'llama.cpp rotates neighbouring dimensions'),
 };
 
@@ -110,9 +120,15 @@ export function scoreScale({ rope: { scaling }, nopeDim: plain, ropeDim: turned 
 /** `kv_b_proj` has the key rows of each head, then its value rows. A GGUF has them apart, the keys transposed. */
 export function headMatrices(
   l: LayerBuilder,
-  h: Pick<Latent, 'heads' | 'kvRank' | 'nopeDim' | 'valueDim'>,
+  h: Pick<Latent, 'heads' | 'kvRank' | 'nopeDim' | 'valueDim' | 'hasHeadMatrices'>,
 ): Record<'keyUp' | 'valueUp', TensorName> {
   const { heads, kvRank, nopeDim: keys, valueDim: values } = h;
+  if (h.hasHeadMatrices) {
+    return {
+      keyUp: l.tensor('self_attn.embed_q.weight', 'attn_k_b.weight', [heads, kvRank, keys]),
+      valueUp: l.tensor('self_attn.unembed_out.weight', 'attn_v_b.weight', [heads, values, kvRank]),
+    };
+  }
   const stride = keys + values;
   const keyUp = l.tensor('self_attn.kv_b_proj.weight', 'attn_k_b.weight', [heads, kvRank, keys], {
     sourceShape: [heads * stride, kvRank],

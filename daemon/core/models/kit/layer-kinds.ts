@@ -9,7 +9,7 @@ import type { JsonObject } from '../../checkpoint/json.ts';
 import type { GgufMetadata } from '../gguf-facts.ts';
 import { bools, f32, i32s } from '../key-values.ts';
 import { sizes } from './decoder-hparams.ts';
-import { CONTEXT_MAX, type Hparam, integer, LAYERS_MAX, refuse } from './hparams.ts';
+import { allButEvery, CONTEXT_MAX, type Hparam, integer, LAYERS_MAX, refuse } from './hparams.ts';
 import { type Rope, readBase } from './rope-config.ts';
 
 export const FULL = 'full_attention';
@@ -82,6 +82,17 @@ const sliding: Hparam<readonly boolean[], { readonly layers: number }> = {
   readBack: (facts) => ({
     layer_types: slidingOf(facts).map((slides) => (slides ? SLIDING : FULL)),
   }),
+};
+
+/** Where llama.cpp also takes a number: the last of every so many layers has full attention. */
+export const periodicSliding: typeof sliding = {
+  ...sliding,
+  readBack: (facts) => {
+    const list = facts.isList(PATTERN)
+      ? slidingOf(facts)
+      : allButEvery(facts.number(PATTERN), blocksOf(facts));
+    return { layer_types: list.map((slides) => (slides ? SLIDING : FULL)) };
+  },
 };
 
 /** Where llama.cpp reads from the file which layers have the window. */

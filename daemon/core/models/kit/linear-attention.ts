@@ -77,7 +77,27 @@ export function linearAttention(
 }
 
 /** Qwen3-Next's form: one matrix has q, k, v and z of each key head in turn, and another has b and a. */
-export function groupedLinearAttention(l: LayerBuilder, x: Register, h: Heads): Register {
+export function groupedLinearAttention(
+  l: LayerBuilder,
+  x: Register,
+  h: Heads & { readonly hasJoinedInput: boolean },
+): Register {
+  const { keyHeads, valueHeads: heads } = h;
+  const each = heads / keyHeads;
+  const { qkv, gate } = h.hasJoinedInput ? projectJoined(l, x, h) : projectApart(l, x, h);
+  const both = l.linear(x, 'linear_attn.in_proj_ba', 'ssm_ba', { into: 'ssm_ba', rows: 2 * heads });
+  l.ops.split(both, { strengths: each, decays: each });
+  return gatedDelta(l, x, h, {
+    qkv,
+    gate,
+    strengths: 'strengths',
+    decays: 'decays',
+    activation: 'silu',
+    isGrouped: true,
+  });
+}
+
+function projectApart(l: LayerBuilder, x: Register, h: Heads): Pick<Projected, 'qkv' | 'gate'> {
   const { keyHeads, valueHeads: heads, stateSize: width, innerSize: values } = h;
   const each = heads / keyHeads;
   const stride = 2 + 2 * each;
@@ -98,16 +118,20 @@ export function groupedLinearAttention(l: LayerBuilder, x: Register, h: Heads): 
     ],
   });
   const gate = l.linear(x, undefined, 'attn_gate', { into: 'attn_gate', rows: values });
-  const both = l.linear(x, 'linear_attn.in_proj_ba', 'ssm_ba', { into: 'ssm_ba', rows: 2 * heads });
-  l.ops.split(both, { strengths: each, decays: each });
-  return gatedDelta(l, x, h, {
-    qkv,
-    gate,
-    strengths: 'strengths',
-    decays: 'decays',
-    activation: 'silu',
-    isGrouped: true,
+  return { qkv, gate };
+}
+
+/** The first GGUFs of Qwen3-Next have the checkpoint's matrix unchanged. */
+function projectJoined(l: LayerBuilder, x: Register, h: Heads): Pick<Projected, 'qkv' | 'gate'> {
+  const { keyHeads, stateSize: width, innerSize } = h;
+  const all = l.linear(x, 'linear_attn.in_proj_qkvz', 'ssm_in', {
+    into: 'ssm_in',
+    rows: 2 * (keyHeads * width + innerSize),
   });
+  const values = innerSize / keyHeads;
+  l.ops.split(all, { queries: width, keys: width, values, attn_gate: values });
+  l.ops.join('attn_qkv', ['queries', 'keys', 'values']);
+  return { qkv: 'attn_qkv', gate: 'attn_gate' };
 }
 
 interface Projected extends Readonly<Record<'qkv' | 'gate' | 'strengths' | 'decays', Register>> {

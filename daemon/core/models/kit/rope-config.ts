@@ -7,7 +7,7 @@
  * to either, so it takes precedence. Read next: rope-angles.ts, which computes the cosines and sines.
  */
 
-import type { ConfigReader } from '../../checkpoint/config.ts';
+import { type ConfigReader, isJsonObject } from '../../checkpoint/config.ts';
 import { frequenciesOf, ln } from '../forward/rope-angles.ts';
 import type { Growth } from '../forward.ts';
 import { quoted } from '../quoted.ts';
@@ -87,6 +87,17 @@ export function readRope(config: ConfigReader, headDim: number, usual: RopeDefau
   const width = readRotated(config, headDim, usual.share);
   const base = readBase(config, usual.base);
   return { ...readAngles(config, base, width ?? headDim), ...(width !== undefined && { width }) };
+}
+
+/** Checks them all, also those that a family ignores or rounds. @throws FaultError QD-2206 */
+export function checkRotaryFactors(config: ConfigReader): void {
+  const parts = partsOf(config);
+  const ofLayerKinds = parts.flatMap((part) =>
+    part.keys().flatMap((key) => (isJsonObject(part.values[key]) ? part.object(key) : [])),
+  );
+  for (const holder of [config, ...parts, ...ofLayerKinds]) {
+    holder.number('partial_rotary_factor', { min: 0, max: 1, default: 1 });
+  }
 }
 
 /** As Rope.width. */

@@ -71,12 +71,12 @@ function differs(file: string, why: string, tensor?: string): Finding {
 
 /** The digests by which units are known, as the lockfile has them. */
 export function lockedDigests(
-  { source, base }: Pick<PureLock, 'source' | 'base'>,
+  { source, base, contracts }: Pick<PureLock, 'source' | 'base' | 'contracts'>,
   files: readonly { readonly file: string }[],
   sha256: Sha256,
 ): Map<string, string> {
   const known = base
-    ? mergedDigests(sha256, digestsByFile(source), digestsByFile(base))
+    ? mergedDigests(sha256, contracts.merging ?? 1, digestsByFile(source), digestsByFile(base))
     : digestsByFile(source);
   // For a file that it does not list, the units get ids that nobody has signed.
   return new Map(files.map(({ file }) => [file, known.get(file) ?? 'unknown']));

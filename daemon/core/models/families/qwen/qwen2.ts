@@ -5,6 +5,7 @@ import { type Decoder, decoder, epsilon, headDim } from '../../kit/decoder-hpara
 import { defineFamily } from '../../kit/define-family.ts';
 import { mlp } from '../../kit/feed-forward.ts';
 import type { LayerBuilder } from '../../kit/layer-builder.ts';
+import { matrices } from '../../kit/matrices.ts';
 import { mropeSections, rope } from '../../kit/rope-hparams.ts';
 
 const hparams = { ...decoder, headDim: headDim({ isImplicit: true }) };
@@ -19,6 +20,7 @@ function layer(l: LayerBuilder, h: Decoder): void {
 export const qwen2 = defineFamily({
   architecture: 'qwen2',
   classes: ['Qwen2ForCausalLM', 'Qwen2Model'],
+  lora: { applied: matrices.dense },
   hparams,
   layer,
 });
@@ -26,6 +28,7 @@ export const qwen2 = defineFamily({
 export const qwen25Vl = defineFamily({
   architecture: 'qwen2vl',
   classes: ['Qwen2_5_VLForConditionalGeneration'],
+  lora: { applied: matrices.dense },
   hparams: {
     ...hparams,
     epsilon: epsilon(1e-5),

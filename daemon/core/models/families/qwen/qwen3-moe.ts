@@ -4,10 +4,12 @@ import { attention } from '../../kit/attention.ts';
 import { decoder, headDim, qwenExperts } from '../../kit/decoder-hparams.ts';
 import { defineFamily } from '../../kit/define-family.ts';
 import { moe } from '../../kit/feed-forward.ts';
+import { matrices } from '../../kit/matrices.ts';
 
 export const qwen3Moe = defineFamily({
   architecture: 'qwen3moe',
   classes: ['Qwen3MoeForCausalLM'],
+  lora: { applied: matrices.sparse, isGroupedByUnsloth: true },
   hparams: { ...decoder, headDim: headDim({ default: 128 }), ...qwenExperts(false) },
   layer(l, h) {
     const x = l.norm('input_layernorm', 'attn_norm');

@@ -10,6 +10,7 @@ import { defineFamily } from '../../kit/define-family.ts';
 import { mlp, moe, softmaxRouter } from '../../kit/feed-forward.ts';
 import type { Hparam, ValuesOf } from '../../kit/hparams.ts';
 import { BRANCH, type LayerBuilder } from '../../kit/layer-builder.ts';
+import { matrices } from '../../kit/matrices.ts';
 import { mropeSections, rope } from '../../kit/rope-hparams.ts';
 import { withForm } from '../../stored-form.ts';
 
@@ -30,6 +31,7 @@ const dense = {
 export const qwen3Vl = defineFamily({
   architecture: 'qwen3vl',
   classes: ['Qwen3VLForConditionalGeneration'],
+  lora: { applied: matrices.dense },
   hparams: dense,
   layer(l, h) {
     l.residual(attention(l, l.norm('input_layernorm', 'attn_norm'), h, { qkNorm: true }));
@@ -78,6 +80,7 @@ function transposedMoe(l: LayerBuilder, x: Register, h: ValuesOf<typeof sparse>)
 export const qwen3VlMoe = defineFamily({
   architecture: 'qwen3vlmoe',
   classes: ['Qwen3VLMoeForConditionalGeneration'],
+  lora: { applied: matrices.sparse, isGroupedByUnsloth: true },
   hparams: sparse,
   layer(l, h) {
     l.residual(attention(l, l.norm('input_layernorm', 'attn_norm'), h, { qkNorm: true }));

@@ -4,11 +4,13 @@ import { attention } from '../../kit/attention.ts';
 import { decoder, headDim } from '../../kit/decoder-hparams.ts';
 import { defineFamily } from '../../kit/define-family.ts';
 import { mlp } from '../../kit/feed-forward.ts';
+import { matrices } from '../../kit/matrices.ts';
 
 export const qwen3 = defineFamily({
   architecture: 'qwen3',
   // The second is what sentence-transformers saves.
   classes: ['Qwen3ForCausalLM', 'Qwen3Model'],
+  lora: { applied: matrices.dense },
   hparams: { ...decoder, headDim: headDim({ default: 128 }) },
   layer(l, h) {
     const x = l.norm('input_layernorm', 'attn_norm');

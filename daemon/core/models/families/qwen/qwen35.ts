@@ -24,6 +24,7 @@ import {
 } from '../../kit/hparams.ts';
 import type { LayerBuilder } from '../../kit/layer-builder.ts';
 import { linearAttention, linearHparams } from '../../kit/linear-attention.ts';
+import { matrices } from '../../kit/matrices.ts';
 import {
   type LayerCounts,
   layers,
@@ -111,6 +112,7 @@ export function hybridLayers<H extends Dense>(
   };
   return {
     hasZeroCenteredNorms: true,
+    savedAs: { hasShiftedMlxNorms: true },
     layer,
     mtp(builderAt, h) {
       if (h.mtpLayers === 0) return;
@@ -128,6 +130,7 @@ export function hybridLayers<H extends Dense>(
 export const qwen35 = defineFamily({
   architecture: 'qwen35',
   classes: ['Qwen3_5ForConditionalGeneration', 'Qwen3_5ForCausalLM'],
+  lora: { applied: [...matrices.dense, ...matrices.linearAttention, 'ssm_alpha', 'ssm_beta'] },
   hparams: dense,
   encoders: describeQwenEncoder,
   ...hybridLayers<ValuesOf<typeof dense>>((l, x, h) => mlp(l, x, h.feedForward)),
@@ -136,6 +139,17 @@ export const qwen35 = defineFamily({
 export const qwen35Moe = defineFamily({
   architecture: 'qwen35moe',
   classes: ['Qwen3_5MoeForConditionalGeneration', 'Qwen3_5MoeForCausalLM'],
+  lora: {
+    applied: [
+      ...matrices.sparse,
+      ...matrices.sharedExpert,
+      'ffn_gate_inp_shexp',
+      ...matrices.linearAttention,
+      'ssm_alpha',
+      'ssm_beta',
+    ],
+    isGroupedByUnsloth: true,
+  },
   hparams: sparse,
   encoders: describeQwenEncoder,
   ...hybridLayers<ValuesOf<typeof sparse>>(sharedMoe),

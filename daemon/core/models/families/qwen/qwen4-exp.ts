@@ -7,6 +7,7 @@
 
 import type { ConfigReader } from '../../../checkpoint/config.ts';
 import { HASH_VALUES_MAX, HASHES } from '../../../checkpoint/ngram-hashes.ts';
+import { withoutHashes } from '../../../checkpoint/normalize/large-mixtures.ts';
 import { describeQwenEncoder } from '../../encoders/qwen.ts';
 import type { Register } from '../../forward.ts';
 import { i32s, u32, u64s } from '../../key-values.ts';
@@ -212,6 +213,12 @@ function layer(l: LayerBuilder, h: FlashNext, n: number): void {
 export const qwen4Exp = defineFamily<FlashNext>({
   architecture: 'qwen4exp',
   classes: ['Qwen4ExpForConditionalGeneration', 'Qwen4ExpForCausalLM'],
+  savedAs: {
+    // The n-gram table is published in shards, which transformers joins.
+    spellings: { 'ngram_embedding.weight': 'ngram_embedding.shard_0.weight' },
+    normalizers: [withoutHashes],
+    hasShiftedMlxNorms: true,
+  },
   hparams,
   hasZeroCenteredNorms: true,
   encoders: describeQwenEncoder,
