@@ -106,6 +106,25 @@ const scale =
       return [{ ...tensor, bytes: Buffer.from(halves.buffer) }, ...beside];
     });
 
+/** Qwen3-Next's first form: q, k, v and z of each of its two key heads in turn. */
+const joinLinearInputs: Change = (tensors) =>
+  tensors.flatMap((tensor) => {
+    if (tensor.name.includes('attn_gate')) return [];
+    const gate = tensors.find(({ name }) => name === tensor.name.replace('attn_qkv', 'attn_gate'));
+    if (gate === undefined || gate === tensor) return [tensor];
+    const start = tensor.bytes.length - gate.bytes.length;
+    const parts = [
+      ...cut(tensor.bytes.subarray(0, start), 2),
+      tensor.bytes.subarray(start),
+      gate.bytes,
+    ];
+    const bytes = Buffer.concat(
+      [0, 1].flatMap((head) => parts.flatMap((part) => cut(part, 2)[head] ?? [])),
+    );
+    const shape = tensor.shape.with(1, Number(tensor.shape[1]) + Number(gate.shape[1]));
+    return [{ ...tensor, name: tensor.name.replace('attn_qkv', 'ssm_in'), shape, bytes }];
+  });
+
 const qkv = fuse('attn_qkv', 'attn_q', 'attn_k', 'attn_v');
 const gateUp = (end = ''): Change => fuse(`ffn_gate_up${end}`, `ffn_gate${end}`, `ffn_up${end}`);
 const linear = [
@@ -117,10 +136,26 @@ test.each<[string, Change[]]>([
   ['qwen2', [qkv, gateUp(), scale(/(qkv|down)\.weight/)]],
   ['qwen35-moe', [...linear, qkv, gateUp('_exps'), gateUp('_shexp'), scale(/_exps\.weight/)]],
   ['qwen3-moe', [scale(/(gate|down)_exps\.weight/)]],
+  ['qwen3-next', [joinLinearInputs]],
+  ['nemotron35', [scale(/^output\.|up_exps\.weight/)]],
   ['gemma4-moe-vision', [splitExperts, gateUp(), scale(/attn_q\./)]],
 ])('%s in another form scores 0', async (family, changes) => {
   const plain = await converted(family);
   const other = await rewritten(plain, `other-${family}.gguf`, ...changes);
+  const events = parseEvents(await quantd('score', plain, other, ...SHORT, '--json'));
+  expect(scoresOf(events).map(({ all }) => all.kld.value)).toEqual([0]);
+});
+
+test("Muse Glimmer's sliding windows may be given by their period", async () => {
+  const [plain, other] = [await converted('muse-glimmer'), at('period.gguf')];
+  await quantd(
+    'quantize',
+    plain,
+    '--type=F32',
+    '--override-kv=muse-glimmer.attention.sliding_window_pattern=int:4',
+    '--out',
+    other,
+  );
   const events = parseEvents(await quantd('score', plain, other, ...SHORT, '--json'));
   expect(scoresOf(events).map(({ all }) => all.kld.value)).toEqual([0]);
 });
