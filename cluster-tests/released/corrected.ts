@@ -3,6 +3,7 @@
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Correction } from '../../proto/corrections.ts';
+import { writeUngatedFactors } from '../adapters/seeded.ts';
 
 interface CorrectedCommand {
   readonly correction: Correction;
@@ -26,6 +27,10 @@ export const CORRECTED_COMMANDS: Readonly<Record<string, readonly CorrectedComma
     quantize('prompt-eos', 'appends-eos --base llama --type Q2_K'),
     quantize('training-data', 'llama --size Q2_K --calibration context.jsonl --ctx 64 --chunks 8'),
   ],
+  '0.6.0': [
+    quantize('adapter-targets', 'up-only --base nemotron --type Q2_K'),
+    quantize('pruned-keys', 'hybrid --type Q2_K --prune-layers 2'),
+  ],
 };
 
 /** The mix that is also recorded as killed while it calibrates: a corrected one, if that version has any. */
@@ -43,6 +48,8 @@ export function writeCorrectedSources(fixtures: string, directory: string): void
     dated: 'published/smollm',
     latent: 'published/deepseek3',
     llama: 'published/llama3',
+    nemotron: 'published/nemotron3',
+    hybrid: 'published/lfm2',
     'appends-eos': 'adapters/llama-lora',
   };
   for (const [name, fixture] of Object.entries(copies)) {
@@ -51,6 +58,7 @@ export function writeCorrectedSources(fixtures: string, directory: string): void
   const template = join(directory, 'dated', 'chat_template.jinja');
   writeFileSync(template, `{{ strftime_now("%Y-%m-%d") }}${readFileSync(template, 'utf8')}`);
   writeTokenizerWithEos(join(directory, 'llama'), join(directory, 'appends-eos'));
+  writeUngatedFactors(join(directory, 'up-only'), ['up_proj']);
   const rows = Array.from({ length: 24 }, (_, count) => ({
     instruction: 'How many files does the folder have?',
     context: `The listing of the folder has ${count} lines.`,
