@@ -19,6 +19,9 @@ const platforms = {
 // A thread has 512 KiB of stack on macOS. The matmul, which has the largest frame, takes about 300.
 const FRAME_BYTES_MAX = 384 * 1024;
 
+// Node provides its functions at load time. Without a name, the addon would hold the path where it was built.
+const MACOS_LINK_FLAGS = ['-undefined', 'dynamic_lookup', '-Wl,-install_name,quantd.node'];
+
 /**
  * zig takes instruction sets only as part of -mcpu, and has its own names for them.
  * @param {string[]} flags @param {string} baseline
@@ -69,7 +72,7 @@ export function findZig(environment, platform) {
       '-s',
       '-shared',
       ...objects,
-      ...(platform.startsWith('darwin-') ? ['-undefined', 'dynamic_lookup'] : []),
+      ...(platform.startsWith('darwin-') ? MACOS_LINK_FLAGS : []),
     ],
   };
 }
