@@ -15,7 +15,7 @@ const root = fileURLToPath(new URL('..', import.meta.url));
 /** @param {string} text */
 const filesWith = (text) =>
   testFiles().filter((file) => readFileSync(`${root}/${file}`, 'utf8').includes(text));
-const HAS_OWN_PART = /\/(memory-pool|stream|stream-option|real-shapes)\.test\.ts$/;
+const HAS_OWN_PART = /\/(memory-pool|stream|stream-option|real-shapes|all-platforms)\.test\.ts$/;
 const parts = [
   [
     '50 million weights a type against llama.cpp',
@@ -146,6 +146,12 @@ const parts = [
     'run',
     'cluster-tests/tune/real-widths.test.ts',
   ],
+  [
+    'the package for five platforms, without a compiler and on emulated Arm',
+    'node_modules/vitest/vitest.mjs',
+    'run',
+    'cluster-tests/install/all-platforms.test.ts',
+  ],
 ];
 
 const page = `${root}/docs/internals/soak.md`;
@@ -158,6 +164,8 @@ if (unknown !== undefined) {
 await setup({ dev: true, isas: 'all' });
 // The image is built without Docker.
 provide(['debootstrap'], ['debootstrap']);
+// The package's imports are read with LLVM's tools.
+provide(['llvm-nm', 'llvm-readobj'], ['llvm']);
 // The whole package has kernels for Arm, which run emulated.
 if (process.arch !== 'arm64')
   provide(['aarch64-linux-gnu-g++', 'qemu-aarch64'], ['g++-aarch64-linux-gnu', 'qemu-user']);

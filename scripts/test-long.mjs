@@ -38,8 +38,10 @@ function isDue({ name, digest }) {
 /** @param {import('./testing/gated-checks.mjs').Check} check @returns {import('./testing/test-report.mjs').Outcome} */
 function installAndRunScript({ script, tools = {} }) {
   const hasTools = provide(Object.keys(tools), Object.values(tools).flat());
-  if (script && spawnSync(process.execPath, [script], { stdio: 'inherit' }).status !== 0)
-    return 'failed';
+  const status = script ? spawnSync(process.execPath, [script], { stdio: 'inherit' }).status : 0;
+  // The script has said which tool to install.
+  if (status === 3 && process.env.CI === undefined) return 'incomplete';
+  if (status !== 0) return 'failed';
   return hasTools ? 'passed' : 'incomplete';
 }
 

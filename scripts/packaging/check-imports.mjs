@@ -80,7 +80,7 @@ for (const platform of readdirSync(prebuilds)) {
     process.exitCode = 1;
   } else {
     console.log(
-      `${platform}: imports ${unbound.length} symbols from Node, the rest from the system`,
+      `${platform}: imports ${new Set(unbound).size} symbols from Node, the rest from the system`,
     );
   }
 }

@@ -37,6 +37,12 @@ export const gatedChecks = [
     },
   },
   {
+    name: 'macos',
+    script: 'scripts/packaging/check-macos.mjs',
+    tests: [],
+    inputs: ['kernels', 'scripts/packaging'],
+  },
+  {
     name: 'quantizers',
     tests: ['quantizers', 'quantizers-iq1', 'quantizers-iq2-iq3'].map(
       (name) => `cluster-tests/oracle/${name}.test.ts`,
