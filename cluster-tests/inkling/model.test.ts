@@ -220,7 +220,7 @@ test('an adapter is merged into a looped layer, but not into packed experts', LO
     '--out',
     at('no.gguf'),
   ]);
-  expect(stderr).toContain('the base model has it quantized');
+  expect(stderr).toContain('the base model stores it in another layout');
 });
 
 test.each<[string, Values, string]>([

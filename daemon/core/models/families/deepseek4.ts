@@ -208,6 +208,11 @@ function publishedConfig(config: ConfigReader): ConfigReader {
   if (config.has('compress_ratios') || !config.has('compress_rates')) return config;
   const rates = { sliding_attention: 0, ...config.object('compress_rates').values };
   const isHashed = readKinds(config, { hash_moe: true, moe: false }, { key: 'mlp_layer_types' });
+  const mtpLayers = config.integer('num_nextn_predict_layers', {
+    min: 0,
+    max: LAYERS_MAX,
+    default: 0,
+  });
   const ropes = config.object('rope_parameters');
   const compressed = ropes.object('compress');
   if (compressed.number('attention_factor', { default: 1 }) !== 1) {
@@ -220,7 +225,10 @@ function publishedConfig(config: ConfigReader): ConfigReader {
   } = compressed.values;
   return new ConfigReader(config.file, {
     ...config.values,
-    compress_ratios: readKinds<Json>(config, rates, {}),
+    compress_ratios: [
+      ...readKinds<Json>(config, rates, {}),
+      ...new Array<number>(mtpLayers).fill(0),
+    ],
     num_hash_layers: isHashed.lastIndexOf(true) + 1,
     compress_rope_theta: readBase(compressed),
     rope_parameters: { ...scaling, rope_theta: readBase(ropes.object('main')) },
