@@ -34,11 +34,15 @@ const networkTests = [
 // These mock modules, timers or the environment, or watch their process, so each needs its own. The
 // others share one, because loading the daemon's modules takes longer than most test files.
 const isolatedTests = [
-  'daemon/adapters/{disk,native}/**/*.test.ts',
+  'daemon/adapters/{disk,native,system}/**/*.test.ts',
   'cluster-tests/oracle/left-out-sets.test.ts',
 ];
 // These download from a hub or a registry.
-const onlineTests = ['cluster-tests/{install,arm}/*.test.ts', 'cluster-tests/*/real-*.test.ts'];
+const onlineTests = [
+  'cluster-tests/{install,arm}/*.test.ts',
+  'cluster-tests/*/real-*.test.ts',
+  'cluster-tests/platforms/wine.test.ts',
+];
 // Node parses these certificates whenever a process starts, and the other tests stay on loopback.
 const env = { NODE_EXTRA_CA_CERTS: '' };
 const exclude = [...configDefaults.exclude, ...soakTests];

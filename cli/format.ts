@@ -102,7 +102,7 @@ export function tableText(raw: readonly (readonly string[])[], right: readonly n
  */
 export function wrapped(text: string, columns: number | undefined, indent: string): string[] {
   if (!columns || text.length <= columns) return [text];
-  if (/(quantd|sudo|\.py) (?!now )\S+ .*--\w|&&/.test(text)) {
+  if (/(quantd|sudo|\.py) (?!now )\S+ .*--\w|&&|^ *& \{/.test(text)) {
     const at = text.search(/(?<=.{21}: )(quantd|sudo|python) /);
     if (at < 0) return [text];
     return [...wrapped(text.slice(0, at - 1), columns, indent), indent + text.slice(at)];
@@ -119,7 +119,9 @@ export function wrapped(text: string, columns: number | undefined, indent: strin
 
 /** Breaks a shell command with backslashes, so that it can still be pasted. An option stays with its value. */
 export function wrappedCommand(label: string, command: string, columns?: number): string[] {
-  if (!columns || label.length + command.length <= columns) return [label + command];
+  // PowerShell and cmd each continue a line in their own way. The dashboard bundles this file, so it cannot use `system`.
+  const canBreak = process.platform !== 'win32';
+  if (!canBreak || !columns || label.length + command.length <= columns) return [label + command];
   const words = command.match(/(?:'[^']*'|"[^"]*"|\\.|\S)+/g) ?? [];
   const options: string[] = [];
   for (const word of words) {

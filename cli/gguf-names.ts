@@ -1,8 +1,9 @@
 /** Reads what the names of GGUF files say: the model, the part, and which mmproj belongs to them. */
 
 import { readdirSync } from 'node:fs';
-import { basename, dirname, join } from 'node:path';
+import { basename, dirname } from 'node:path';
 import { MMPROJ_TYPES } from '../proto/requests/mmproj-types.ts';
+import { join } from './system/paths.ts';
 
 const PART = /-(\d{5})-of-\d{5}(?=\.gguf$)/;
 const TYPE = /[-.](?:[IT]?Q\d|B?F\d\d|MXFP4)\w*$/i;

@@ -9,10 +9,7 @@
 
 import './polyfill.ts';
 import { createHash, randomInt } from 'node:crypto';
-import { rm } from 'node:fs/promises';
-import type { Server } from 'node:http';
 import { dirname, join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { inspect } from 'node:util';
 import type { Build } from '../proto/build.ts';
@@ -41,9 +38,13 @@ import { openHubOrigin, withoutToken } from './adapters/hub/hub-origin.ts';
 import { CACHE_TRIM_MS, trimSourceCache } from './adapters/hub/source-cache.ts';
 import { loadForward } from './adapters/native/forward.ts';
 import { type Addon, loadFileLock, loadKernels } from './adapters/native/kernels.ts';
+import { loadSystemCalls } from './adapters/native/system.ts';
 import { CallHandlers } from './adapters/network/call-handlers.ts';
 import { withCalls } from './adapters/network/calls.ts';
 import { isLateStreamError } from './adapters/network/late-stream-errors.ts';
+import { rm } from './adapters/system/files.ts';
+import { keepAwake } from './adapters/system/keep-awake.ts';
+import { system } from './adapters/system/system.ts';
 import { assignedAccess } from './cluster/assigned-access.ts';
 import type { StartNode } from './cluster/cluster-node.ts';
 import {
@@ -96,6 +97,7 @@ async function main(): Promise<void> {
   });
   const { dataDirectory, nameGiven } = given;
   const lockFile = loadFileLock(given.addonPath);
+  system.useNativeCalls(loadSystemCalls(given.addonPath));
   const { lock, notices } = await openDataDirectory(dataDirectory, lockFile);
   const name = (await keptName(dataDirectory, nameGiven)) ?? given.name;
   const settings = { ...given, name };
@@ -179,6 +181,8 @@ async function openWork(settings: Settings, log: LogFile) {
     diskBytes: () => tools.store.takenBytes,
     helped: () => helps().map(({ machine }) => machine),
   });
+  const isWorking = (): boolean => service.runs.hasWork || (working?.works.size ?? 0) > 0;
+  keepAwake(system, isWorking, log);
   return { kernels, opened, working, service, overviews };
 }
 
@@ -226,7 +230,7 @@ async function begin(
     overviews.close();
     await working?.stop();
     await opened?.cluster.close();
-    await closeServer(server);
+    await server.close();
     kernels.close();
     await rm(path, { force: true });
     if (settings.peering !== undefined) log.write('info', 'the daemon is stopping');
@@ -376,16 +380,6 @@ async function workForOthers(
     ...builder.helps(network.peers()),
   ];
   return { helps, works, stop: () => works.stop().then(stopServing).then(stopWorker) };
-}
-
-// Time for the last messages, in case a reader has stopped reading.
-const FLUSH_MS = 1000;
-
-async function closeServer(server: Server): Promise<void> {
-  const closed = new Promise((resolve) => server.close(resolve));
-  server.closeIdleConnections();
-  await Promise.race([closed, delay(FLUSH_MS)]);
-  server.closeAllConnections();
 }
 
 /**

@@ -4,7 +4,6 @@
  *   LocalService calls ──▶ roles/queue/, roles/inputs/inspect.ts with this machine's adapters
  */
 
-import { spawn } from 'node:child_process';
 import { join, parse } from 'node:path';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { ASSIGNMENTS_FOLDER } from '../proto/assignment.ts';
@@ -44,6 +43,7 @@ import { isHubSource, openHub, transportOf } from './adapters/hub/open-hub.ts';
 import { isDownloadFull, trimSourceCache } from './adapters/hub/source-cache.ts';
 import type { Addon } from './adapters/native/kernels.ts';
 import { pageOutTo } from './adapters/native/page-out.ts';
+import { system } from './adapters/system/system.ts';
 import { openChatTemplate } from './adapters/text/chat-template.ts';
 import { openTextTokenizer } from './adapters/text/text-tokenizer.ts';
 import { parseToml } from './adapters/text/toml.ts';
@@ -161,7 +161,7 @@ export class Service implements LocalService {
       sha256,
       clock,
       splitPath: (path) => {
-        const { dir, base } = parse(path);
+        const { dir, base } = parse(system.toPortablePath(path));
         return { directory: dir, file: base };
       },
       offer: {
@@ -424,7 +424,7 @@ function recipesOf(ports: StartPorts): LocalRecipes {
   };
 }
 
-// Runs the user's command when a run has ended: `sh -c COMMAND`, in the folder where the user typed it, with
+// Runs the user's command when a run has ended, in the folder where the user typed it, with
 // the result in its environment
 
 function notify(record: RunRecord, log: Log): void {
@@ -440,13 +440,7 @@ function notify(record: RunRecord, log: Log): void {
   const fail = (why: string): void => {
     log.write('warn', `the --notify command failed: ${why}`, { run });
   };
-  // The command may run longer than the daemon.
-  const child = spawn('/bin/sh', ['-c', wanted.command], {
-    cwd: wanted.directory,
-    env: { ...process.env, ...told },
-    stdio: 'ignore',
-    detached: true,
-  });
+  const child = system.startShell(wanted.command, wanted.directory, { ...process.env, ...told });
   child.once('error', (error) => fail(error.message));
   child.once('exit', (code, signal) => {
     if (code !== 0) fail(`it exited with ${signal ?? code}`);

@@ -11,6 +11,7 @@ import { exitCodes, FaultError, type FaultKind, reasonOf } from '../proto/fault.
 import { type GuestOptions, parseGuestOptions } from '../proto/requests/guest-options.ts';
 import { accessOfEnvironment } from '../proto/requests/hub-access.ts';
 import type { HubAccess } from '../proto/requests/requests.ts';
+import { system } from './adapters/system/system.ts';
 import { LISTEN_MAX, parseAnnounced, parseListen } from './cluster/listen-addresses.ts';
 import type { MachineSettings } from './cluster/open-cluster.ts';
 import type { Peering } from './cluster/reachability.ts';
@@ -57,8 +58,6 @@ const RAM_BYTES_MIN = 64 * 1024 * 1024;
 const RAM_BYTES_DEFAULT_MAX = 1024 * 1024 * 1024;
 // The rest is for the daemon itself, the page cache of the weights, and other programs.
 const RAM_SHARE_MAX = 0.75;
-// The limit for the path of a socket on macOS, the shortest of our systems, with its terminating NUL.
-const SOCKET_PATH_BYTES_MAX = 103;
 // They come first in an invite, which has space for eight addresses.
 const ANNOUNCED_MAX = 4;
 // llama.cpp has the same limit; more is probably a typing error.
@@ -107,8 +106,8 @@ export function parseSettings(
 
 /** The absolute path of a data directory. */
 export function parseData(text: string): string {
-  const directory = resolve(text);
-  if (Buffer.byteLength(socketPath(directory)) <= SOCKET_PATH_BYTES_MAX) return directory;
+  const directory = system.toPortablePath(resolve(text));
+  if (Buffer.byteLength(socketPath(directory)) <= system.localApi.pathBytesMax) return directory;
   throw new FaultError(settingsFaults.badArgument, {
     why: '--data is too long a path for a socket',
     hint: 'choose a shorter one: --data DIR, or QUANTD_DATA',

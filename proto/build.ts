@@ -20,7 +20,7 @@ export const COMMIT: RegExp = /^[0-9a-f]{7,64}(-dirty)?$/;
 
 export const UPGRADE = 'git pull && npm run setup';
 
-// The coordinator serves its own program: cli/views/cluster-view.ts.
+// The coordinator serves its own program: cli/views/install-lines.ts.
 const SERVED = 'quantd up --lan on the newer one prints the line that installs it';
 
 /** The hint after a message that another version may have sent. */

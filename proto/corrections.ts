@@ -114,6 +114,10 @@ const CORRECTIONS = {
     after: '0.6.0',
     change: 'refuses a partial_rotary_factor above 1',
   },
+  'line-endings': {
+    after: '0.6.0',
+    change: 'reads CRLF in chat template files as LF, so that core.autocrlf changes no output',
+  },
 } as const satisfies Record<string, CorrectionEntry>;
 
 export type Correction = keyof typeof CORRECTIONS;

@@ -20,7 +20,7 @@ export const handledFaults = {
     code: 'QD-2526',
     exit: exitCodes.input,
     what: "HF_HUB_OFFLINE is set, and the hub's cache on this machine lacks a file",
-    hint: 'with a connection: hf download org/name, or env -u HF_HUB_OFFLINE quantd …',
+    hint: 'with a connection: hf download org/name, or unset HF_HUB_OFFLINE',
   },
   badTemplate: {
     code: 'QD-8432',

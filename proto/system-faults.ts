@@ -32,7 +32,7 @@ export const systemFaults = inArea('disk', {
     code: 'QD-6110',
     exit: exitCodes.environment,
     what: 'permission denied',
-    hint: 'choose a directory of your own, or ask its owner: ls -ld shows who that is',
+    hint: 'choose a directory of your own, or ask its owner; on Windows, also close programs that have the file open',
   },
   fileTooLarge: {
     code: 'QD-6111',
@@ -50,7 +50,7 @@ export const systemFaults = inArea('disk', {
     code: 'QD-6113',
     exit: exitCodes.environment,
     what: 'the disk reported an I/O error',
-    hint: 'check dmesg, and choose a directory on another disk',
+    hint: 'check the system log (dmesg on Linux), and choose a directory on another disk',
   },
 });
 

@@ -16,7 +16,9 @@ import type { GgufModelReport } from '../../proto/reports/gguf-model.ts';
 import type { CleanReport, CleanRequest } from '../../proto/reports/held-data.ts';
 import type { InspectReport } from '../../proto/reports/inspect.ts';
 import type { HubAccess, RunRequest, RunSubmission } from '../../proto/requests/requests.ts';
+import { codeOf } from '../../proto/system-faults.ts';
 import { commandFaults } from '../faults.ts';
+import { system } from '../system/system.ts';
 
 const LOOK_MS = 100;
 // The old daemon finishes its tasks before the next one starts.
@@ -183,24 +185,20 @@ export class Client {
     return text === '' ? undefined : JSON.parse(text);
   }
 
-  #send(method: string, path: string, body?: unknown): Promise<IncomingMessage> {
+  async #send(method: string, path: string, body?: unknown): Promise<IncomingMessage> {
     // Before the request starts: without its body the daemon would wait for a minute.
     const text = body === undefined ? undefined : JSON.stringify(body);
-    return new Promise((resolve, reject) => {
-      const sent = request(
-        {
-          socketPath: this.#socketPath,
-          method,
-          path,
-          headers: { host: 'localhost', 'content-type': 'application/json' },
-        },
-        resolve,
-      );
-      sent.on('error', (error: NodeJS.ErrnoException) => {
-        reject(DISCONNECTED.has(error.code) ? this.#lostError() : error);
+    const headers = { host: 'localhost', 'content-type': 'application/json' };
+    try {
+      const socket = await system.connectToDaemon(this.#socketPath);
+      return await new Promise((resolve, reject) => {
+        request({ createConnection: () => socket, method, path, headers }, resolve)
+          .on('error', reject)
+          .end(text);
       });
-      sent.end(text);
-    });
+    } catch (error) {
+      throw DISCONNECTED.has(codeOf(error)) ? this.#lostError() : error;
+    }
   }
 }
 

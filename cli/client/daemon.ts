@@ -7,10 +7,10 @@
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { closeSync, existsSync, fstatSync, ftruncateSync, openSync, statSync } from 'node:fs';
-import { mkdtemp, rm } from 'node:fs/promises';
+import { closeSync, existsSync, fstatSync, openSync, statSync, truncateSync } from 'node:fs';
+import { mkdtemp } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { dirname, join, resolve } from 'node:path';
+import { dirname } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
@@ -19,6 +19,8 @@ import { FaultError, type FaultMessage, isOneOf } from '../../proto/fault.ts';
 import { handledFaults } from '../../proto/handled-faults.ts';
 import { commandFaults } from '../faults.ts';
 import { writeLines } from '../format.ts';
+import { rm } from '../system/files.ts';
+import { join, resolve } from '../system/paths.ts';
 import { Client, ReportedFault } from './client.ts';
 import { type Notify, provideKernels } from './kernels.ts';
 
@@ -61,7 +63,7 @@ const ownPaths = await import('env-paths').then(
   ({ default: envPaths }) => envPaths('quantd', { suffix: '' }),
   () => undefined,
 );
-const ownDirectory = ownPaths?.data;
+const ownDirectory = ownPaths && resolve(ownPaths.data);
 export const cacheDirectory: string | undefined = ownPaths?.cache;
 
 /** @throws FaultError where none is named and the user has no home directory */
@@ -182,12 +184,17 @@ export async function stopIdleDaemon(
 ): Promise<Found | undefined> {
   const found = await findDaemon(directory);
   if (found?.status.manner === undefined || stays(found)) return found;
+  await stopDaemon(found.client, directory);
+  return undefined;
+}
+
+/** Asks a daemon to stop, and waits until it has released its directory. */
+export async function stopDaemon(client: Client, directory: string): Promise<void> {
   // It may be exiting already.
-  await found.client.end().catch(() => undefined);
+  await client.end().catch(() => undefined);
   const endMs = performance.now() + START_MS_MAX;
   // The daemon removes its lock last.
   while (existsSync(join(directory, 'lock')) && performance.now() < endMs) await delay(LOOK_MS);
-  return undefined;
 }
 
 /** Whether a daemon could not start because another has the data directory. */
@@ -243,6 +250,7 @@ export async function startDaemon(
   return spawn(process.execPath, [...program, ...args], {
     stdio: ['pipe', 'pipe', 'inherit'],
     detached,
+    windowsHide: true,
   });
 }
 
@@ -257,6 +265,7 @@ async function startShared(
   const child = spawn(process.execPath, [...program, ...args], {
     stdio: ['ignore', 'pipe', errors ?? 'ignore'],
     detached: true,
+    windowsHide: true,
     cwd: '/',
   });
   if (errors !== undefined) closeSync(errors);
@@ -271,8 +280,9 @@ async function startShared(
 /** A file for crash output from V8 or the kernels; undefined before the directory exists. */
 function openErrors(directory: string): number | undefined {
   try {
-    const file = openSync(join(directory, 'daemon.err'), 'a', 0o600);
-    if (fstatSync(file).size > ERRORS_BYTES_MAX) ftruncateSync(file);
+    const path = join(directory, 'daemon.err');
+    const file = openSync(path, 'a', 0o600);
+    if (fstatSync(file).size > ERRORS_BYTES_MAX) truncateSync(path);
     return file;
   } catch {
     return undefined;

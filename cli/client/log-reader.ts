@@ -5,8 +5,8 @@
  */
 
 import { open, readdir } from 'node:fs/promises';
-import { join } from 'node:path';
 import { type LogEntry, logFileName, logNumbers } from '../../proto/formats/log-entry.ts';
+import { join } from '../system/paths.ts';
 
 const NEWLINE = 0x0a;
 

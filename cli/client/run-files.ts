@@ -5,7 +5,6 @@
  */
 
 import { readdirSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import type { RunEvent } from '../../proto/events/events.ts';
 import {
   hasEnded,
@@ -17,6 +16,7 @@ import {
   recordNumbers,
 } from '../../proto/formats/run-record.ts';
 import { handledFaults } from '../../proto/handled-faults.ts';
+import { join } from '../system/paths.ts';
 import { type Client, ReportedFault } from './client.ts';
 
 /** Sorted by number. */

@@ -6,7 +6,6 @@
 
 import { readFile, writeFile } from 'node:fs/promises';
 import { cpus, release } from 'node:os';
-import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import { type Build, buildText } from '../../proto/build.ts';
 import { printable } from '../../proto/encoding/escape.ts';
@@ -25,6 +24,7 @@ import { withShared } from '../options/shared-options.ts';
 import { hubOf, withHubOptions } from '../options/source-options.ts';
 import { isAnsweredYes } from '../run/confirm-run.ts';
 import { renderFindings } from '../run/run-doctor.ts';
+import { join, resolve } from '../system/paths.ts';
 import { examineAreas } from './doctor.ts';
 import { renderEntry } from './logs.ts';
 
@@ -115,6 +115,8 @@ function runLine({ run, asked, state, request, fault }: RunRecord): string {
 
 /** The home directory contains the user's name. */
 function withoutHome(text: string): string {
-  const home = join(process.env['HOME'] ?? '', '/');
-  return home === '/' ? text : text.replaceAll(home, '~/');
+  const home = join(process.env['HOME'] ?? process.env['USERPROFILE'] ?? '', '/');
+  if (home === '/') return text;
+  // Windows' own errors have backslashes.
+  return text.replaceAll(home, '~/').replaceAll(home.replaceAll('/', '\\'), '~/');
 }

@@ -22,6 +22,7 @@ import {
 import { withShared } from '../options/shared-options.ts';
 import { contextTokens, memorySize } from '../options/size-options.ts';
 import { sourceFields, withBaseOption, withHubOptions } from '../options/source-options.ts';
+import { resolve } from '../system/paths.ts';
 import { renderGpu } from '../views/choice-view.ts';
 import { scoreChunksOf, withScoringOptions } from './score.ts';
 
@@ -52,7 +53,7 @@ export function addChooseCommand(program: Command): void {
       ...sourceFields(source, options),
       fitsBytes,
       context: options.fitsCtx,
-      out: process.cwd(),
+      out: resolve(),
       scoreChunks: scoreChunksOf(
         withScoringOptions(new Command()).parse([], { from: 'user' }).opts(),
       ),

@@ -7,6 +7,7 @@ import { connect, dataDirectory, findDaemon } from '../client/daemon.ts';
 import { print, printJson } from '../format.ts';
 import { wholeNumber } from '../options/option-values.ts';
 import { dataOption, jsonOption } from '../options/shared-options.ts';
+import { system } from '../system/system.ts';
 
 export function addDashboardCommand(program: Command): void {
   program
@@ -22,7 +23,8 @@ export function addDashboardCommand(program: Command): void {
         (await findDaemon(dataDirectory(data))) ?? (await connect({ data }));
       const { url, once } = (await client.ask('POST', '/v1/page', { port })) as PageAddress;
       if (json === true) return printJson({ type: 'dashboard', url });
-      const opener = open && process.stdout.isTTY ? openerOf(process.env) : undefined;
+      const browser = process.env['BROWSER'] || system.findBrowser(process.env);
+      const opener = open && process.stdout.isTTY ? browser : undefined;
       const { port: at } = new URL(url);
       print([
         url,
@@ -41,12 +43,3 @@ export function addDashboardCommand(program: Command): void {
 }
 
 const DETACHED = { stdio: 'ignore', detached: true } as const;
-
-/** The program that opens an address; undefined if there is no display. */
-function openerOf(environment: NodeJS.ProcessEnv): string | undefined {
-  const { BROWSER, DISPLAY, WAYLAND_DISPLAY, WSL_DISTRO_NAME, SSH_CONNECTION } = environment;
-  if (BROWSER) return BROWSER;
-  if (WSL_DISTRO_NAME) return 'explorer.exe';
-  if (process.platform === 'darwin') return SSH_CONNECTION ? undefined : 'open';
-  return DISPLAY || WAYLAND_DISPLAY ? 'xdg-open' : undefined;
-}

@@ -1,6 +1,5 @@
 /** `quantd doctor`: checks this machine for problems and suggests fixes. Read next: run-doctor.ts. */
 
-import { resolve } from 'node:path';
 import { Argument, type Command } from 'commander';
 import { exitCodes } from '../../proto/fault.ts';
 import { AREAS } from '../../proto/reports/doctor.ts';
@@ -10,6 +9,7 @@ import { checkOllama } from '../import/check-ollama.ts';
 import { withShared } from '../options/shared-options.ts';
 import { hubOf, withHubOptions } from '../options/source-options.ts';
 import { type AreaFinding, examine, renderFindings } from '../run/run-doctor.ts';
+import { resolve } from '../system/paths.ts';
 
 // Only the command line has a client for Ollama.
 const ALL_AREAS = [...AREAS, 'ollama'] as const;

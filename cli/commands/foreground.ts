@@ -4,7 +4,6 @@
  *   options ──▶ startForeground ──▶ client, ended ──▶ followCluster
  */
 
-import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Command, OptionValues } from 'commander';
 import type { Status } from '../../proto/events/events.ts';
@@ -28,6 +27,8 @@ import { collect } from '../options/option-values.ts';
 import { dataOption, jsonOption, type None, type OptionsOf } from '../options/shared-options.ts';
 import { hubOf, withHubOptions } from '../options/source-options.ts';
 import { HelpLines } from '../run/worker-progress.ts';
+import { join } from '../system/paths.ts';
+import { system } from '../system/system.ts';
 import { Outages, renderChange } from '../views/cluster-view.ts';
 import { visitLines } from '../views/guest-view.ts';
 import { hearYes } from './guests.ts';
@@ -102,8 +103,11 @@ export async function startForeground(
   const { url = '', token = '', login = '' } = hubOf(options);
   const named = login === '' ? token : '';
   Object.assign(process.env, { HF_ENDPOINT: url, HF_TOKEN: named, HF_TOKEN_PATH: login });
-  // In the same process group, so that Ctrl-C reaches the daemon itself.
-  const child = await startDaemon(bundledDaemon(), args, false);
+  // If possible in the same process group, so that Ctrl-C reaches the daemon itself.
+  const child = await startDaemon(bundledDaemon(), args, !system.hasSignals);
+  // The daemon may have exited already.
+  child.stdin?.on('error', () => undefined);
+  const stop = (): void => void child.stdin?.end('end\n');
   let isEnding = false;
   const ended = new Promise<number>((resolve, reject) => {
     child.once('exit', (code, signal) => {
@@ -115,11 +119,12 @@ export async function startForeground(
   ended.catch(() => undefined);
   for (const signal of ['SIGINT', 'SIGTERM'] as const) {
     process.on(signal, () => {
+      const mustKill = isEnding && !system.hasSignals;
       isEnding = true;
       // On Ctrl-C a terminal signals the daemon too, but a container only its first process. A message on the
       // pipe does not count as a second signal, which would mean "exit now".
-      if (signal === 'SIGTERM') child.kill(signal);
-      else child.stdin?.end('end\n');
+      if (signal === 'SIGTERM' || mustKill) child.kill(signal);
+      else stop();
     });
   }
   const status = await readiness(child).catch(async (error: unknown) => {
@@ -139,7 +144,7 @@ export async function startForeground(
     ended,
     isWorker,
     isEnding: () => isEnding,
-    stop: () => child.kill('SIGTERM'),
+    stop,
   };
 }
 

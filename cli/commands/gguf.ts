@@ -4,11 +4,13 @@
  *   arguments ──▶ GgufRequest ──▶ the daemon
  */
 
-import { basename, join, resolve } from 'node:path';
+import { basename } from 'node:path';
 import { type Command, Option } from 'commander';
 import { collect, partBytes, wholeNumber } from '../options/option-values.ts';
 import { withDaemonOptions } from '../options/shared-options.ts';
 import { submit } from '../run/submit.ts';
+import { join, resolve } from '../system/paths.ts';
+import { system } from '../system/system.ts';
 
 export function addGgufCommands(program: Command): void {
   withDaemonOptions(splitCommand(program)).action((file, options) => {
@@ -113,5 +115,7 @@ function editMetadataCommand(program: Command) {
 
 /** A path that ends in a slash is a directory: the parts are named after the file. */
 function prefixOf(file: string, out: string): string {
-  return out.endsWith('/') ? join(resolve(out), basename(file, '.gguf')) : resolve(out);
+  return system.toPortablePath(out).endsWith('/')
+    ? join(resolve(out), basename(file, '.gguf'))
+    : resolve(out);
 }

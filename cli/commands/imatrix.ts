@@ -4,13 +4,13 @@
  *   arguments ──▶ MakeImatrixRequest ──▶ the daemon
  */
 
-import { resolve } from 'node:path';
 import { type Command, Option } from 'commander';
 import { calibrationOf, withCalibrationOptions } from '../options/calibration-options.ts';
 import { paths } from '../options/option-values.ts';
 import { withQueueOptions } from '../options/shared-options.ts';
 import { matrixFile, sourceFields, withSourceOptions } from '../options/source-options.ts';
 import { submit } from '../run/submit.ts';
+import { resolve } from '../system/paths.ts';
 
 export function addImatrixCommand(program: Command): void {
   const command = program

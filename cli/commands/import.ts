@@ -4,7 +4,6 @@
  *   arguments ──▶ Target ──▶ cli/import/
  */
 
-import { resolve } from 'node:path';
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { connect } from '../client/daemon.ts';
 import { importModel } from '../import/import-model.ts';
@@ -12,6 +11,7 @@ import { openLmStudio } from '../import/lm-studio.ts';
 import { openOllama } from '../import/ollama.ts';
 import type { Target } from '../import/target.ts';
 import { type OptionsOf, withShared } from '../options/shared-options.ts';
+import { resolve } from '../system/paths.ts';
 
 export function addImportCommand(program: Command): void {
   const named = program

@@ -15,6 +15,7 @@ import { commandFaults } from '../faults.ts';
 import { print, printJson } from '../format.ts';
 import { mountedPath } from '../options/windows-path.ts';
 import { readInput, readPasted } from '../read-stdin.ts';
+import { system } from '../system/system.ts';
 import { firewallLines, isDhtAddress } from '../views/cluster-view.ts';
 import {
   type Foreground,
@@ -173,7 +174,7 @@ function waitingText(
   return [
     `${name} (${fingerprint}) is waiting for a coordinator on this network.`,
     `There: quantd up --lan, then quantd approve ${fingerprint}`,
-    ...firewallLines(listens),
+    ...firewallLines(system, listens),
   ];
 }
 

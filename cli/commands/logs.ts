@@ -4,7 +4,6 @@
  *   <data>/log ──▶ LogReader ──▶ text or NDJSON, continuously with --follow
  */
 
-import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { exitCodes } from '../../proto/fault.ts';
@@ -14,6 +13,7 @@ import { LogReader } from '../client/log-reader.ts';
 import { printJson, printVerbatim, writeLines } from '../format.ts';
 import { wholeNumber } from '../options/option-values.ts';
 import { dataOption, jsonOption } from '../options/shared-options.ts';
+import { join } from '../system/paths.ts';
 
 // Soon enough for a person who waits.
 const FOLLOW_INTERVAL_MS = 250;

@@ -4,7 +4,6 @@
  *   arguments ──▶ PublishRequest ──▶ the daemon
  */
 
-import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { exitCodes } from '../../proto/fault.ts';
 import type { PublishRequest } from '../../proto/requests/publish-request.ts';
@@ -16,6 +15,7 @@ import { hubOf, withHubOptions } from '../options/source-options.ts';
 import { isAnsweredYes, type Terminal } from '../run/confirm-run.ts';
 import { showRun } from '../run/show-run.ts';
 import { submit } from '../run/submit.ts';
+import { resolve } from '../system/paths.ts';
 
 export function addPublishCommand(program: Command): void {
   const command = program

@@ -5,7 +5,7 @@
  */
 
 import { existsSync, statSync } from 'node:fs';
-import { basename, dirname, resolve, sep } from 'node:path';
+import { basename, dirname, sep } from 'node:path';
 import { type Command, Option } from 'commander';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { MMPROJ_TYPES } from '../../proto/requests/mmproj-types.ts';
@@ -43,6 +43,7 @@ import {
 } from '../options/source-options.ts';
 import { showPlan } from '../run/confirm-run.ts';
 import { submit } from '../run/submit.ts';
+import { resolve } from '../system/paths.ts';
 import { openTarget, withTargetOptions } from './import.ts';
 import { type ScoringOptions, scoreChunksOf, withScoringOptions } from './score.ts';
 

@@ -4,7 +4,6 @@
  *   arguments of quantize ──▶ ReleaseRequest ──▶ the daemon
  */
 
-import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import type { ReleaseRequest } from '../../proto/requests/requests.ts';
 import { givenFile, list } from '../options/option-values.ts';
@@ -12,6 +11,7 @@ import { type OptionsOf, spreadOption, withQueueOptions } from '../options/share
 import { headFields, sourcesOf, withMoreSources } from '../options/source-options.ts';
 import { showPlan } from '../run/confirm-run.ts';
 import { submit } from '../run/submit.ts';
+import { resolve } from '../system/paths.ts';
 import { recipeFields, type Usage, withRecipeOptions } from './quantize.ts';
 import { scoreChunksOf, withScoringOptions } from './score.ts';
 

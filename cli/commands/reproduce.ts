@@ -4,7 +4,6 @@
  *   arguments ──▶ ReproduceRequest ──▶ the daemon
  */
 
-import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { list } from '../options/option-values.ts';
 import { withQueueOptions } from '../options/shared-options.ts';
@@ -16,6 +15,7 @@ import {
   withSourceOptions,
 } from '../options/source-options.ts';
 import { submit } from '../run/submit.ts';
+import { resolve } from '../system/paths.ts';
 
 // Differs from the release's own file of attestations, because the command may run in the release folder.
 const ATTEST_FILE = 'rebuilt-here.ndjson';

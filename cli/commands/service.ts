@@ -1,7 +1,7 @@
 /**
  * `quantd service`: runs `quantd up` whenever the machine runs.
  *
- *   options of up ──▶ a systemd unit or a launchd agent ──▶ started, now and after each restart
+ *   options of up ──▶ a systemd unit, a launchd agent or a scheduled task ──▶ started, now and after each restart
  */
 
 import { existsSync, realpathSync, rmSync } from 'node:fs';
@@ -11,7 +11,7 @@ import { dataDirectory, stopIdleDaemon, waitForDaemon } from '../client/daemon.t
 import { commandFaults } from '../faults.ts';
 import { print } from '../format.ts';
 import { managerOf } from '../service/service-manager.ts';
-import { stableCommand } from '../service/service-unit.ts';
+import { system } from '../system/system.ts';
 import { type ForegroundOptions, machineArgs, withMachineOptions } from './foreground.ts';
 
 export function addServiceCommands(program: Command): void {
@@ -26,7 +26,7 @@ export function addServiceCommands(program: Command): void {
         throw new FaultError(commandFaults.badUsage, { why: '--hub-token-file', hint });
       }
       const directory = dataDirectory(options.data);
-      const manager = managerOf(process.platform);
+      const manager = managerOf(system.serviceManager);
       const isOurs = existsSync(manager.path);
       if (!isOurs && (await stopIdleDaemon(directory)) !== undefined) {
         const hint = 'stop it first: Ctrl-C in the terminal of quantd up';
@@ -52,7 +52,7 @@ export function addServiceCommands(program: Command): void {
     .command('remove')
     .description('stop and remove the service; data and runs are kept')
     .action(async () => {
-      const manager = managerOf(process.platform);
+      const manager = managerOf(system.serviceManager);
       if (!existsSync(manager.path)) return print([`there is no service: ${manager.path}`]);
       await manager.remove();
       print(['the service has been stopped and removed']);
@@ -63,9 +63,11 @@ export function addServiceCommands(program: Command): void {
 function upArgs(directory: string, options: ForegroundOptions): string[] {
   // A version manager may have put a link into a directory that the next restart empties.
   const launcher = realpathSync(process.argv[1] ?? '');
-  return stableCommand(process.execPath, launcher, [
+  return [
+    process.execPath,
+    launcher,
     ...['up', '--no-invite', '--data', directory],
     ...machineArgs(options),
     ...(options.hubUrl ? [`--hub-url=${options.hubUrl}`] : []),
-  ]);
+  ];
 }

@@ -4,13 +4,13 @@
  *   arguments ──▶ TuneRequest ──▶ the daemon
  */
 
-import { resolve } from 'node:path';
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import type { TuneRequest } from '../../proto/requests/requests.ts';
 import { givenFile, list, wholeNumber } from '../options/option-values.ts';
 import { type OptionsOf, withGroup, withQueueOptions } from '../options/shared-options.ts';
 import { sourceFields, sourceOf, withSourceOptions } from '../options/source-options.ts';
 import { submit } from '../run/submit.ts';
+import { resolve } from '../system/paths.ts';
 
 const DEFAULT_TEXT = 'default';
 // The same bounds as in the local API, so that the error can name the option.

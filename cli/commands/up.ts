@@ -6,6 +6,7 @@ import type { ClusterView, InviteMade } from '../../proto/reports/cluster.ts';
 import { dataDirectory, isFound, stopIdleDaemon } from '../client/daemon.ts';
 import { commandFaults } from '../faults.ts';
 import { print, printJson } from '../format.ts';
+import { system } from '../system/system.ts';
 import { addressText, firewallLines, renderInvite, renderPeers } from '../views/cluster-view.ts';
 import { renderStatus } from '../views/status-view.ts';
 import {
@@ -82,7 +83,7 @@ function renderUp(
     ...renderStatus(status, directory),
     `machine  ${view.name} (${view.fingerprint}) · ${placeText(view)}`,
     ...where,
-    ...firewallLines(view.listens, invite?.package),
+    ...firewallLines(system, view.listens, invite?.package),
     ...others,
     '',
     ...(invite === undefined ? closedText(view, options) : renderInvite(invite, Date.now())),

@@ -5,12 +5,12 @@
  */
 
 import { randomInt } from 'node:crypto';
-import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { wholeNumber } from '../options/option-values.ts';
 import { withDaemonOptions } from '../options/shared-options.ts';
 import { sourceFields, withSourceOptions } from '../options/source-options.ts';
 import { submit } from '../run/submit.ts';
+import { resolve } from '../system/paths.ts';
 
 const SPOT_DEFAULT = 16;
 const SEED_MAX = 2 ** 32 - 1;

@@ -1,9 +1,11 @@
 /** The area `ollama` of `quantd doctor`. */
 
 import { existsSync } from 'node:fs';
-import { delimiter, join } from 'node:path';
+import { delimiter } from 'node:path';
 import { FaultError } from '../../proto/fault.ts';
 import { type Finding, fine, found } from '../../proto/reports/doctor.ts';
+import { join } from '../system/paths.ts';
+import { system } from '../system/system.ts';
 import { hasJinja, isOlder, OLDEST } from './ollama.ts';
 import { OllamaApi, parseOllamaHost } from './ollama-api.ts';
 
@@ -11,7 +13,12 @@ const TIMEOUT_MS = 5000;
 
 export async function checkOllama(): Promise<Finding[]> {
   const { OLLAMA_HOST: host, PATH = '' } = process.env;
-  if (!host && !PATH.split(delimiter).some((folder) => existsSync(join(folder, 'ollama'))))
+  if (
+    !host &&
+    !PATH.split(delimiter).some((folder) =>
+      existsSync(join(folder, system.executableName('ollama'))),
+    )
+  )
     return [fine('not in PATH, and OLLAMA_HOST is not set; only --ollama needs it')];
   try {
     const version = await OllamaApi.readVersion(parseOllamaHost(host), TIMEOUT_MS);

@@ -4,7 +4,6 @@
  *   the run's plan ──▶ Target.checkPlan ──▶ the run ──▶ its outputs ──▶ importModel
  */
 
-import { join } from 'node:path';
 import type { EventOf } from '../../proto/events/events.ts';
 import type { QuantizeRequest, RunSubmission } from '../../proto/requests/requests.ts';
 import type { Client } from '../client/client.ts';
@@ -12,6 +11,7 @@ import { writeLines } from '../format.ts';
 import { isMmproj, modelFiles } from '../gguf-names.ts';
 import type { Screen } from '../run/screen.ts';
 import { showRun } from '../run/show-run.ts';
+import { join } from '../system/paths.ts';
 import { importModel } from './import-model.ts';
 import type { Target } from './target.ts';
 

@@ -1,12 +1,14 @@
 /** Copies a model into LM Studio's models folder, which lists files as PUBLISHER/MODEL/FILE.gguf. */
 
 import { constants, createWriteStream, existsSync, readFileSync, statSync } from 'node:fs';
-import { copyFile, mkdir, open, rename, rm } from 'node:fs/promises';
+import { chmod, copyFile, mkdir, open } from 'node:fs/promises';
 import { homedir } from 'node:os';
-import { basename, isAbsolute, join } from 'node:path';
+import { basename, isAbsolute } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { FaultError } from '../../proto/fault.ts';
 import { modelName } from '../gguf-names.ts';
+import { rename, rm } from '../system/files.ts';
+import { join } from '../system/paths.ts';
 import { importFaults } from './faults.ts';
 import { hashFile, readChunks } from './read-chunks.ts';
 import type { ImportContext, Imported, ImportSource, Target } from './target.ts';
@@ -123,6 +125,8 @@ async function copy(from: string, to: string, context: ImportContext): Promise<v
   await copyFile(from, to, constants.COPYFILE_FICLONE_FORCE).catch(() =>
     pipeline(readChunks(from, 'copy', context), createWriteStream(to)),
   );
-  const handle = await open(to, 'r');
+  // Windows flushes only writable handles, and a clone of a read-only file is read-only.
+  await chmod(to, statSync(to).mode | constants.S_IWUSR).catch(() => undefined);
+  const handle = await open(to, 'r+');
   await handle.sync().finally(() => handle.close());
 }

@@ -8,11 +8,13 @@
 
 import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { basename, dirname, join } from 'node:path';
+import { mkdtemp } from 'node:fs/promises';
+import { basename, dirname } from 'node:path';
 import { FaultError } from '../../proto/fault.ts';
 import type { GgufModelReport } from '../../proto/reports/gguf-model.ts';
 import { commandFaults } from '../faults.ts';
+import { rm } from '../system/files.ts';
+import { join } from '../system/paths.ts';
 import { importFaults } from './faults.ts';
 import { OllamaApi, OllamaError, parseOllamaHost } from './ollama-api.ts';
 import { type ChosenFormat, chooseFormat, comparePrompts } from './ollama-format.ts';

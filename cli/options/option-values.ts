@@ -5,12 +5,13 @@
  */
 
 import { closeSync, existsSync, openSync, readSync } from 'node:fs';
-import { resolve } from 'node:path';
 import { InvalidArgumentError } from 'commander';
 import { decodeText, encodingHint } from '../../proto/encoding/decode-text.ts';
 import { reasonOf } from '../../proto/fault.ts';
 import { MMPROJ_TYPES, type MmprojType } from '../../proto/requests/mmproj-types.ts';
 import type { GivenMetadata } from '../../proto/requests/requests.ts';
+import { resolve } from '../system/paths.ts';
+import { system } from '../system/system.ts';
 
 /** Adds comma-separated values to those of earlier uses of the option. */
 export function list(text: string, before: readonly string[]): string[] {
@@ -67,7 +68,7 @@ export function tensorTypes(text: string, before: readonly string[]): string[] {
 
 /** A file for a request: the daemon works in another folder. */
 export function givenFile(given: string): { readonly path: string; readonly given: string } {
-  return { path: resolve(given), given };
+  return { path: resolve(given), given: system.toPortablePath(given) };
 }
 
 /** Comma-separated paths, as llama.cpp's tools take them; a path that exists with its comma is one file. */

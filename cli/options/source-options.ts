@@ -6,13 +6,15 @@
 
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import { homedir } from 'node:os';
-import { dirname, join, resolve } from 'node:path';
+import { dirname } from 'node:path';
 import { type Command, InvalidArgumentError, Option, type OptionValues } from 'commander';
 import { handledFaults } from '../../proto/handled-faults.ts';
 import { HUB_PREFIX, nameOfAddress, parseHubName, splitTag } from '../../proto/hub-name.ts';
 import { accessOfEnvironment } from '../../proto/requests/hub-access.ts';
 import type { HubAccess } from '../../proto/requests/requests.ts';
 import { ReportedFault } from '../client/client.ts';
+import { join, resolve } from '../system/paths.ts';
+import { system } from '../system/system.ts';
 import { givenFile, textOf } from './option-values.ts';
 import type { None, OptionsOf } from './shared-options.ts';
 import { mountedPath } from './windows-path.ts';
@@ -113,7 +115,7 @@ export function sourcesOf(
 
 /** An importance matrix: a path, or a file of a repository. */
 export function matrixFile(given: string): { readonly path: string; readonly given: string } {
-  const [folder = ''] = given.split('/');
+  const [folder = ''] = system.toPortablePath(given).split('/');
   // A mistyped name in a folder that exists is a missing file, not a name to look up on a hub.
   const isPath = folder === '' || existsSync(folder) || mountedPath(given) !== undefined;
   if (isPath) return givenFile(given);
@@ -143,9 +145,7 @@ export function sourceFields(
   const usesHub = isAdapter || paths.some((path) => path.startsWith(HUB_PREFIX));
   const hub = usesHub ? hubOf(options) : undefined;
   const base =
-    isAdapter && options.base === undefined
-      ? { workingDirectory: process.cwd() }
-      : baseField(options);
+    isAdapter && options.base === undefined ? { workingDirectory: resolve() } : baseField(options);
   return { source, ...base, hub, keepSource: options.keepSource };
 }
 
@@ -165,7 +165,7 @@ export function hubOf({ hubUrl, hubTokenFile }: HubOptions): HubAccess {
 
 /** A path from the environment; in configuration files no shell has expanded `~` and `$HOME`. */
 function expanded(path: string | undefined): string | undefined {
-  return path?.replace(/^~(?=\/|$)|\$HOME\b|\$\{HOME\}/g, () => homedir()) || undefined;
+  return path?.replace(/^~(?=[/\\]|$)|\$HOME\b|\$\{HOME\}/g, () => homedir()) || undefined;
 }
 
 /** The folder in which Hugging Face's own tools keep files of the user. */

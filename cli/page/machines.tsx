@@ -3,7 +3,7 @@
 import { useRef, useState } from 'preact/hooks';
 import type { InviteMade } from '../../proto/reports/cluster.ts';
 import type { MachineLine, Overview } from '../../proto/reports/overview.ts';
-import { installLine } from '../views/cluster-view.ts';
+import { listInstallLines } from '../views/install-lines.ts';
 import { sinceText, spaceText, stateLabel, whyText } from '../views/overview-view.ts';
 import { Action } from './action.tsx';
 
@@ -101,9 +101,10 @@ function NextMachine({ overview: { mayInvite, invites, role, from } }: { overvie
         <div key={invite.id}>
           <Copy what="Type this on the next machine" line={join} />
           {invite.needsInternet && <Copy what="On another network" line={`${join} --internet`} />}
-          {invite.package && (
-            <Copy what="If quantd is not installed" line={installLine(invite.package, join)} />
-          )}
+          {invite.package &&
+            listInstallLines(invite.package, join).map(({ systems, line }) => (
+              <Copy key={systems} what={`If quantd is not installed, on ${systems}`} line={line} />
+            ))}
           <p class="quiet">The invite is for one machine, until {sinceText(invite.expires)}.</p>
         </div>
       )}

@@ -1,12 +1,13 @@
 /** Keeps the models of one command from writing the same files. */
 
 import { readFileSync } from 'node:fs';
-import { basename, join } from 'node:path';
+import { basename } from 'node:path';
 import { FaultError } from '../../proto/fault.ts';
 import type { QuantizeRequest, ReleaseRequest, RunRequest } from '../../proto/requests/requests.ts';
 import { commandFaults } from '../faults.ts';
 import { UNNAMED } from '../gguf-names.ts';
 import { pathText } from '../path-text.ts';
+import { join } from '../system/paths.ts';
 
 type NamedRequest = QuantizeRequest | ReleaseRequest;
 

@@ -41,7 +41,7 @@ afterEach(() => {
 });
 
 test('launchd takes a service again with other options, and lets it go', async () => {
-  const manager = managerOf('darwin');
+  const manager = managerOf('launchd');
   await manager.install(['node', 'quantd', 'up'], home);
   expect(loaded()).toContain('<string>up</string>');
   await manager.install(['node', 'quantd', 'up', '--lan'], home);

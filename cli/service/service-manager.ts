@@ -1,18 +1,30 @@
 /**
- * Installs and removes a service with systemd or launchd.
+ * Installs and removes a service with systemd, launchd or Task Scheduler.
  *
- *   a platform ──▶ managerOf ──▶ install, remove
+ *   its name ──▶ managerOf ──▶ install, remove
  */
 
 import { spawnSync } from 'node:child_process';
-import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
-import { homedir, userInfo } from 'node:os';
-import { dirname, join } from 'node:path';
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { homedir, hostname, userInfo } from 'node:os';
+import { dirname, normalize } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { FaultError } from '../../proto/fault.ts';
+import { findDaemon, stopDaemon } from '../client/daemon.ts';
 import { commandFaults } from '../faults.ts';
-import { AGENT_LABEL, launchdAgent, STOP_SECONDS, systemdUnit, UNIT_NAME } from './service-unit.ts';
+import { join } from '../system/paths.ts';
+import type { System } from '../system/system-interface.ts';
+import {
+  AGENT_LABEL,
+  launchdAgent,
+  STOP_SECONDS,
+  scheduledTask,
+  stableCommand,
+  systemdUnit,
+  TASK_NAME,
+  UNIT_NAME,
+} from './service-unit.ts';
 
 interface Manager {
   /** The path of the file that describes the service. */
@@ -28,8 +40,8 @@ interface Manager {
   logCommand(directory: string): string;
 }
 
-export function managerOf(platform: NodeJS.Platform): Manager {
-  return platform === 'darwin' ? launchd() : systemd();
+export function managerOf(name: System['serviceManager']): Manager {
+  return { systemd, launchd, 'task-scheduler': taskScheduler }[name]();
 }
 
 const LOOK_MS = 200;
@@ -50,7 +62,7 @@ function launchd(): Manager {
   return {
     path,
     install: async (argv, directory) => {
-      write(path, launchdAgent(argv, logOf(directory)));
+      write(path, launchdAgent(stabilize(argv), logOf(directory)));
       await end();
       run('launchctl', 'bootstrap', domain, path);
       return [];
@@ -70,7 +82,7 @@ function systemd(): Manager {
   return {
     path,
     install: async (argv) => {
-      write(path, systemdUnit(argv));
+      write(path, systemdUnit(stabilize(argv)));
       systemctl('daemon-reload');
       systemctl('enable', UNIT_NAME);
       systemctl('restart', UNIT_NAME);
@@ -89,7 +101,45 @@ function systemd(): Manager {
   };
 }
 
-function write(path: string, text: string): void {
+function taskScheduler(): Manager {
+  const path = join(homedir(), 'AppData', 'Local', 'quantd', 'service.xml');
+  const directoryFile = join(dirname(path), 'service-data.txt');
+  const { username } = userInfo();
+  // All users of a machine share one list of tasks.
+  const task = ['/tn', `${TASK_NAME}-${username}`];
+  /** Task Scheduler can only kill, so the daemon is first asked to finish its tasks. */
+  const end = async (): Promise<void> => {
+    if (!existsSync(directoryFile)) return;
+    const directory = readFileSync(directoryFile, 'utf8');
+    const daemon = await findDaemon(directory);
+    if (daemon !== undefined) await stopDaemon(daemon.client, directory);
+    spawnSync('schtasks', ['/end', ...task]);
+  };
+  return {
+    path,
+    install: async (argv, directory) => {
+      const user = `${process.env['USERDOMAIN'] ?? hostname()}\\${username}`;
+      write(path, Buffer.from(`\ufeff${scheduledTask(argv, user)}`, 'utf16le'));
+      await end();
+      run('schtasks', '/create', ...task, '/xml', normalize(path), '/f');
+      write(directoryFile, directory);
+      run('schtasks', '/run', ...task);
+      return ['it runs while you are signed in'];
+    },
+    remove: async () => {
+      await end();
+      run('schtasks', '/delete', ...task, '/f');
+      for (const file of [path, directoryFile]) rmSync(file, { force: true });
+    },
+    logCommand: (directory) => `quantd logs --data ${shellWord(directory)}`,
+  };
+}
+
+function stabilize([node = '', launcher = '', ...args]: readonly string[]): string[] {
+  return stableCommand(node, launcher, args);
+}
+
+function write(path: string, text: string | Uint8Array): void {
   mkdirSync(dirname(path), { recursive: true });
   writeFileSync(path, text);
 }

@@ -1,5 +1,5 @@
 /**
- * Generates the systemd unit or launchd agent that runs `quantd up`.
+ * Generates the systemd unit, launchd agent or scheduled task that runs `quantd up`.
  *
  *   node, launcher, arguments ──▶ stableCommand ──▶ systemdUnit, launchdAgent ──▶ the text of a file
  */
@@ -8,6 +8,7 @@ import { shellWord } from '../../proto/encoding/escape.ts';
 
 export const UNIT_NAME = 'quantd.service';
 export const AGENT_LABEL = 'quantd';
+export const TASK_NAME = 'quantd';
 
 // The daemon finishes and writes its current tasks before it ends.
 export const STOP_SECONDS = 120;
@@ -62,7 +63,7 @@ function systemdWord(word: string): string {
   return /^[\w@:,./=+-]+$/.test(word) ? word : `"${escaped}"`;
 }
 
-/** An agent for `launchctl`. */
+/** An agent for `launchctl`. launchd throttles every process type but Interactive. */
 export function launchdAgent(args: readonly string[], log: string): string {
   const strings = args.map((word) => `    <string>${xmlText(word)}</string>`).join('\n');
   return `<?xml version="1.0" encoding="UTF-8"?>
@@ -75,6 +76,8 @@ export function launchdAgent(args: readonly string[], log: string): string {
   <array>
 ${strings}
   </array>
+  <key>ProcessType</key>
+  <string>Interactive</string>
   <key>RunAtLoad</key>
   <true/>
   <key>KeepAlive</key>
@@ -89,6 +92,39 @@ ${strings}
 </dict>
 </plist>
 `;
+}
+
+/**
+ * A task for `schtasks`. A headless conhost gives it no window. By default a task is killed after three days or on
+ * battery, and has a low priority for I/O.
+ */
+export function scheduledTask(args: readonly string[], user: string): string {
+  return `<?xml version="1.0" encoding="UTF-16"?>
+<Task version="1.2" xmlns="http://schemas.microsoft.com/windows/2004/02/mit/task">
+  <Triggers>
+    <LogonTrigger>
+      <UserId>${xmlText(user)}</UserId>
+    </LogonTrigger>
+  </Triggers>
+  <Settings>
+    <DisallowStartIfOnBatteries>false</DisallowStartIfOnBatteries>
+    <StopIfGoingOnBatteries>false</StopIfGoingOnBatteries>
+    <ExecutionTimeLimit>PT0S</ExecutionTimeLimit>
+    <Priority>5</Priority>
+  </Settings>
+  <Actions>
+    <Exec>
+      <Command>conhost.exe</Command>
+      <Arguments>--headless ${xmlText(args.map(windowsArgument).join(' '))}</Arguments>
+    </Exec>
+  </Actions>
+</Task>
+`;
+}
+
+/** Backslashes are special only before a quote. */
+function windowsArgument(word: string): string {
+  return `"${word.replace(/\\+(?="|$)/g, '$&$&').replaceAll('"', '\\"')}"`;
 }
 
 function xmlText(text: string): string {

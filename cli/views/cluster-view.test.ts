@@ -2,6 +2,7 @@
 
 import { expect, test } from 'vitest';
 import type { ClusterView, InviteView, MemberView } from '../../proto/reports/cluster.ts';
+import { system } from '../system/system.ts';
 import {
   firewallLines,
   nearbyLine,
@@ -53,8 +54,8 @@ test('in a narrow terminal the peers get two tables that fit', () => {
 
 test('a firewall is opened by one line, where others can come at all', () => {
   const listens = ['/ip4/127.0.0.1/tcp/9/p2p/a', '/ip4/192.168.1.10/tcp/7421/p2p/a'];
-  expect(firewallLines(listens).join()).toContain('ufw allow 7421/tcp');
-  expect(firewallLines(listens.slice(0, 1))).toEqual([]);
+  expect(firewallLines(system, listens).join()).toContain('ufw allow 7421/tcp');
+  expect(firewallLines(system, listens.slice(0, 1))).toEqual([]);
 });
 
 test('a name that a shell would take apart is not what to type', () => {

@@ -17,6 +17,7 @@ import type {
 } from '../../proto/reports/cluster.ts';
 import { bytesText, countedText, secondsText, tableText } from '../format.ts';
 import { guestChanges, guestLines, visitLines } from './guest-view.ts';
+import { listInstallLines } from './install-lines.ts';
 
 const states = {
   none: 'not in a cluster',
@@ -96,7 +97,7 @@ function upgradeLines({ members, package: served }: ClusterView): string[] {
   const older = members.filter(({ version }) => version !== undefined && isOlder(version, own));
   if (older.length === 0 || served === undefined) return [];
   const names = older.map(({ name }) => name).join(', ');
-  return [`This installs quantd ${own} on ${names}:`, `  ${installLine(served, 'quantd join')}`];
+  return [`This installs quantd ${own} on ${names}:`, ...renderInstallLines(served, 'quantd join')];
 }
 
 /** Machines that are waiting for approval here. */
@@ -193,10 +194,17 @@ export function renderInvite(invite: InviteMade, nowMs: number): string[] {
 function fetchLines(served: PackageView): string[] {
   return [
     'If quantd is not installed, this fetches it from here, checks it, and then asks for the invite qd1…:',
-    '',
-    `  ${installLine(served, 'quantd join -')}`,
+    ...renderInstallLines(served, 'quantd join -'),
     '',
   ];
+}
+
+function renderInstallLines(served: PackageView, next: string): string[] {
+  return listInstallLines(served, next).flatMap(({ systems, line }) => [
+    '',
+    `On ${systems}:`,
+    `  ${line}`,
+  ]);
 }
 
 const isLoopback = (address: string): boolean => /^\/ip4\/127\.|^\/ip6\/::1\//.test(address);
@@ -205,14 +213,17 @@ export function isLoopbackOnly({ listens }: Pick<ClusterView, 'listens'>): boole
   return listens.every(isLoopback);
 }
 
-/** The command that opens the ports in a firewall; none if only this machine can connect. */
-export function firewallLines(listens: readonly string[], served?: PackageView): string[] {
+/** How to open the ports in the firewall; nothing if only this machine can connect. */
+export function firewallLines(
+  system: { firewallHint(ports: readonly string[]): string },
+  listens: readonly string[],
+  served?: PackageView,
+): string[] {
   const outer = listens.find((address) => !isLoopback(address));
   const port = outer === undefined ? undefined : /\/tcp\/(\d+)/.exec(outer)?.[1];
   if (port === undefined) return [];
   const ports = [port, ...(served === undefined ? [] : [new URL(served.url).port])];
-  const words = ports.map((each) => `--add-port=${each}/tcp`).join(' ');
-  return [`firewall sudo ufw allow ${ports.join()}/tcp, or: sudo firewall-cmd ${words}`];
+  return [`firewall ${system.firewallHint(ports)}`];
 }
 
 /** The changes that a person wants to see while a daemon runs. */
@@ -266,13 +277,4 @@ function connection(member: MemberView): string {
   return member.isConnected
     ? `connected · ${member.isa} · ${countedText(member.threads ?? 0, 'thread')} · ${bytesText(member.bytesPerSecond ?? 0)}/s`
     : 'offline';
-}
-
-// The command that installs this quantd on a machine with none or another version.
-
-/** Downloads, checks and installs quantd, then runs `next`. */
-export function installLine({ url, sha256 }: PackageView, next: string): string {
-  const name = new URL(url).pathname.slice(1);
-  const check = `echo '${sha256}  ${name}' | sha256sum -c`;
-  return `curl -fO '${url}' && ${check} && npm install -g ./${name} && ${next}`;
 }

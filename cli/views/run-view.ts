@@ -4,12 +4,13 @@
  *   RunEvent ──▶ renderPlan, renderProgress, renderOutputs ──▶ lines
  */
 
-import { dirname, relative } from 'node:path';
+import { dirname } from 'node:path';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import type { EventOf } from '../../proto/events/events.ts';
 import { layersText, stageLabels } from '../../proto/events/stage-labels.ts';
 import { bytesText, countedText, countText, secondsText, tableText } from '../format.ts';
 import { modelFiles, suggestName, UNNAMED } from '../gguf-names.ts';
+import { relative } from '../system/paths.ts';
 
 /** The commit of the repository that a run uses. */
 export function renderRepository({ repository, commit }: EventOf<'repository'>): string {

@@ -143,7 +143,7 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
     const users: User[] = [];
     try {
       for (const { prefix } of network.hosts) {
-        const commands = ['curl', 'sha256sum'];
+        const commands = ['curl', 'sha256sum', 'tar', 'gzip'];
         users.push(await makeUser(process.execPath, { commands, before: prefix }));
       }
       const [nas, laptop] = users;

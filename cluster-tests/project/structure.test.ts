@@ -87,6 +87,22 @@ describe('layers', () => {
     expect(core.filter((file) => file.split('/').length === 3)).toEqual([]);
   });
 
+  test('core/ and roles/ never ask which system they run on', () => {
+    const files = typescript.filter((file) =>
+      /^daemon\/(core|roles)\/.*(?<!\.test)\.ts$/.test(file),
+    );
+    expect(linesWith(files, /process\.platform|proto\/system\//)).toEqual([]);
+  });
+
+  test('files are renamed and deleted with retries, and the CLI makes portable paths', () => {
+    const program = typescript.filter(
+      (file) => /^(daemon|cli)\//.test(file) && !/\/(system|installer)\/|\.test\.ts$/.test(file),
+    );
+    expect(linesWith(program, /\b(rename|rm)\b.* from 'node:fs\/promises'/)).toEqual([]);
+    const cli = program.filter((file) => file.startsWith('cli/'));
+    expect(linesWith(cli, /\b(resolve|relative)\b.* from 'node:path'/)).toEqual([]);
+  });
+
   test('ports are types', () => {
     expect(
       linesWith(
@@ -254,7 +270,13 @@ test('lines reach a terminal through writeLines alone', () => {
   // The others write questions, a recipe that comes with quantd, and a mark of their own.
   const others = linesWith(cli, /console\.|\.write\((?!`\$\{JSON\.stringify)/);
   expect([...new Set(others.map((place) => place.replace(/:\d+$/, '')))].sort()).toEqual([
-    ...['cli/commands/recipe.ts', 'cli/format.ts', 'cli/read-stdin.ts', 'cli/run/confirm-run.ts'],
+    ...[
+      'cli/commands/recipe.ts',
+      'cli/format.ts',
+      'cli/installer/main.ts',
+      'cli/read-stdin.ts',
+      'cli/run/confirm-run.ts',
+    ],
   ]);
 });
 

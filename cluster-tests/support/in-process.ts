@@ -7,7 +7,6 @@
  */
 
 import { EventEmitter } from 'node:events';
-import http from 'node:http';
 import { createRequire, isBuiltin } from 'node:module';
 import process from 'node:process';
 import { PassThrough, Readable } from 'node:stream';
@@ -75,13 +74,8 @@ export async function runInProcess(
     stderr: new PassThrough(),
   });
   const printed = Promise.all([text(own.stdout), text(own.stderr)]);
-  // A command's connections must end with it: the next daemon may listen at the same path.
-  const agent = new http.Agent({ keepAlive: true });
-  const request = (options: http.RequestOptions, onAnswer: () => void) =>
-    http.request({ ...options, agent }, onAnswer);
   const builtins: Record<string, unknown> = {
     'node:process': own,
-    'node:http': { ...http, request },
     'node:module': { createRequire: () => load },
   };
   const load = (name: string): unknown => builtins[name] ?? requireBuiltin(name);
@@ -93,7 +87,6 @@ export async function runInProcess(
     });
   } finally {
     clearTimeout(timer);
-    agent.destroy();
   }
   own.stdout.end();
   own.stderr.end();

@@ -8,6 +8,7 @@
 
 import { setTimeout as delay } from 'node:timers/promises';
 import { FaultError, reasonOf } from '../../proto/fault.ts';
+import { WINDOWS_FIREWALL_HINT } from '../../proto/system/firewall.ts';
 import { DialError } from '../adapters/network/dial-error.ts';
 import type { PeerNode } from '../adapters/network/peer-node.ts';
 import { isDhtAddress } from '../core/membership/address.ts';
@@ -121,7 +122,7 @@ function unreachable(error: unknown, { addresses }: InviteToken): FaultError {
     ? 'the invite is used up, revoked or older than the network key; create a new one there: quantd invite'
     : obstacles.has('closed')
       ? 'start quantd up --lan there; if it is running, its port has changed: create a new invite with quantd invite'
-      : `is it running, on this network, and does its firewall allow TCP port ${portOf(addresses)}? For a container or WSL, use the address of its host: quantd join TOKEN --at HOST:PORT`;
+      : `is it running, on this network, and does its firewall allow TCP port ${portOf(addresses)}? If it runs Windows, ${WINDOWS_FIREWALL_HINT}. For a container or WSL, use the address of its host: quantd join TOKEN --at HOST:PORT`;
   const elsewhere = 'if it is on another network: quantd join TOKEN --internet. If not: ';
   const hint = obstacles.has('unasked') ? elsewhere + here : here;
   return new FaultError(joinFaults.unreachable, { why: cause.message, hint }, { cause });

@@ -9,14 +9,13 @@
 import { isIP } from 'node:net';
 import type { networkInterfaces } from 'node:os';
 import { FaultError } from '../../proto/fault.ts';
+import { listLanAddresses } from '../adapters/system/lan-interfaces.ts';
 import { plainAddress } from '../core/membership/address.ts';
 import { listenFaults } from './listen-faults.ts';
 
 const PORT_MAX = 65_535;
 // More addresses than a machine has interfaces.
 export const LISTEN_MAX = 8;
-// Interfaces of containers and virtual machines, which lead to no other machine.
-const INNER = /^(docker|br-|veth|virbr|vmnet|lxc|cni|flannel|podman)/;
 
 interface ListenOptions {
   readonly lan: boolean;
@@ -31,7 +30,7 @@ export function listenAddresses(
   interfaces: ReturnType<typeof networkInterfaces>,
 ): string[] {
   const chosen = listen.map((text) => parseListen(text).replace(/\/tcp\/0$/, `/tcp/${port}`));
-  const lanAddresses = lan ? privateAddresses(interfaces) : [];
+  const lanAddresses = lan ? listLanAddresses(interfaces).filter(isPrivate) : [];
   if (lan && lanAddresses.length === 0 && chosen.length === 0) {
     throw new FaultError(listenFaults.noLan);
   }
@@ -81,15 +80,6 @@ export function parseListen(text: string): string {
 
 function multiaddrText(host: string, port: number): string {
   return `/ip${isIP(host)}/${host}/tcp/${port}`;
-}
-
-/** Addresses of interfaces that lead to other machines, in ranges that routers do not forward. */
-function privateAddresses(interfaces: ReturnType<typeof networkInterfaces>): string[] {
-  return Object.entries(interfaces)
-    .filter(([name]) => !INNER.test(name))
-    .flatMap(([, entries = []]) => entries)
-    .filter(({ address, internal }) => !internal && isPrivate(address))
-    .map(({ address }) => address);
 }
 
 // RFC 1918, link-local and shared addresses (carriers, overlays) of IPv4; unique local ones of IPv6. An

@@ -5,7 +5,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { type GuestOptions, parseGuestOptions } from '../../proto/requests/guest-options.ts';
-import { onBattery, whyPause } from './pauses.ts';
+import { isDischarging } from '../adapters/system/linux.ts';
+import { whyPause } from './pauses.ts';
 
 const parse = (options: GuestOptions) => parseGuestOptions(options, (option) => new Error(option));
 const idle = { hour: 12, isOnBattery: false, othersShare: 0 };
@@ -57,11 +58,11 @@ test.runIf(process.platform === 'linux')('a mouse or a USB port is no battery', 
     'POWER_SUPPLY_TYPE=USB\nPOWER_SUPPLY_SCOPE=System\nPOWER_SUPPLY_STATUS=Discharging\n',
   );
   add('BAT0', 'POWER_SUPPLY_STATUS=Charging\n');
-  expect(await onBattery(supplies)).toBe(false);
+  expect(await isDischarging(supplies)).toBe(false);
   add('BAT0', 'POWER_SUPPLY_TYPE=Battery\nPOWER_SUPPLY_STATUS=Discharging\n');
-  expect(await onBattery(supplies)).toBe(true);
+  expect(await isDischarging(supplies)).toBe(true);
   add('BAT0', 'POWER_SUPPLY_STATUS=Discharging\n');
   writeFileSync(join(supplies, 'BAT0', 'type'), 'Battery\n');
-  expect(await onBattery(supplies)).toBe(true);
+  expect(await isDischarging(supplies)).toBe(true);
   rmSync(supplies, { recursive: true });
 });

@@ -4,11 +4,8 @@
  *   clock, power supply, processor times ──▶ whyPause, every ten seconds
  */
 
-import { execFile } from 'node:child_process';
-import { readdir, readFile } from 'node:fs/promises';
 import { cpus } from 'node:os';
-import { join } from 'node:path';
-import { promisify } from 'node:util';
+import { system } from '../adapters/system/system.ts';
 import type { Clock } from '../ports/index.ts';
 import { every } from '../roles/shared/interval.ts';
 
@@ -49,7 +46,7 @@ export function watchPauses(
   const notify = (othersShare: number): void =>
     pause(whyPause(options, { hour: new Date().getHours(), isOnBattery, othersShare }));
   const look = async (othersShare: number): Promise<void> => {
-    isOnBattery = await onBattery();
+    isOnBattery = await system.isOnBattery();
     notify(othersShare);
   };
   notify(0);
@@ -70,22 +67,4 @@ function processorTimes(): { readonly allMs: number; readonly othersMs: number }
     idleMs += times.idle;
   }
   return { allMs: busyMs + idleMs, othersMs: busyMs - (user + system) / 1000 };
-}
-
-/** Never rejects: a machine that reports nothing counts as having no battery. */
-export async function onBattery(supplies = '/sys/class/power_supply'): Promise<boolean> {
-  if (process.platform === 'darwin') {
-    const said = await promisify(execFile)('/usr/bin/pmset', ['-g', 'batt']).catch(() => undefined);
-    return said?.stdout.includes("'Battery Power'") === true;
-  }
-  for (const supply of await readdir(supplies).catch(() => [])) {
-    const read = (file: string) => readFile(join(supplies, supply, file), 'utf8').catch(() => '');
-    const facts = await read('uevent');
-    // The battery of a mouse has the scope Device.
-    if (!/_STATUS=Discharging$/m.test(facts) || /_SCOPE=Device$/m.test(facts)) continue;
-    // A USB-C port that powers a device discharges too. Older kernels have the type only in a file of its own.
-    const type = /^POWER_SUPPLY_TYPE=(.*)$/m.exec(facts)?.[1] ?? (await read('type'));
-    if (type.trim() === 'Battery') return true;
-  }
-  return false;
 }

@@ -4,6 +4,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Checkup, LinkCheck, MemberView } from '../../proto/reports/cluster.ts';
 import { type DoctorRequest, type Finding, fine, found } from '../../proto/reports/doctor.ts';
+import { anyFirewallHint } from '../../proto/system/firewall.ts';
 import { loadIdentity, openClusterStore, readPeerPort } from '../adapters/disk/cluster-store.ts';
 import { cryptography } from '../adapters/disk/cryptography.ts';
 import { isLoopback } from '../cluster/listen-addresses.ts';
@@ -88,7 +89,7 @@ function* checkRunning({ view, links }: Checkup): Iterable<Finding> {
   const names = unheard.map(({ name }) => name).join(', ');
   const text = `multicast does not reach ${names}: join --nearby fails, and so does finding a new address`;
   yield found('no-multicast', text, {
-    hint: 'allow it on both machines (sudo ufw allow 5353/udp) and in the router, or give the coordinator a fixed address',
+    hint: `give the coordinator a fixed address, or allow multicast in the router and on both machines: ${anyFirewallHint(5353, 'udp')}`,
   });
 }
 
@@ -130,7 +131,7 @@ function* checkLink(member: MemberView, link: LinkCheck, ownPort: number): Itera
   }
   if (link.passes === 'small') {
     yield found('large-packets', `small packets pass to ${name} and back, but large ones do not`, {
-      hint: 'turn jumbo frames off on both machines: sudo ip link set INTERFACE mtu 1500',
+      hint: 'turn jumbo frames off on both machines; on Linux: sudo ip link set INTERFACE mtu 1500',
     });
   }
   if (link.there === 'blocked') {
@@ -147,7 +148,7 @@ function* checkLink(member: MemberView, link: LinkCheck, ownPort: number): Itera
 }
 
 function openPort(machine: string, port: number): string {
-  return `an administrator of ${machine} must open its firewall: sudo ufw allow ${port}/tcp, or: sudo firewall-cmd --add-port=${port}/tcp`;
+  return `an administrator of ${machine} must open its firewall: ${anyFirewallHint(port)}`;
 }
 
 function portOf(addresses: readonly string[]): number {

@@ -1,18 +1,18 @@
 /** Checks the data directory and the folder for outputs, their file systems, and what runs have left there. */
 
 import { existsSync } from 'node:fs';
-import { access, constants, stat, statfs } from 'node:fs/promises';
+import { access, constants, statfs } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { shellWord } from '../../proto/encoding/escape.ts';
 import { hasEnded } from '../../proto/formats/run-record.ts';
 import { type DoctorRequest, type Finding, fine, found } from '../../proto/reports/doctor.ts';
 import { type CleanReport, cleanRequest, type HeldItem } from '../../proto/reports/held-data.ts';
 import { systemMessage } from '../../proto/system-faults.ts';
-import { checkDataDirectory, isOpenToOthers } from '../adapters/disk/data-directory.ts';
+import { checkDataDirectory } from '../adapters/disk/data-directory.ts';
 import { openDurableFolders } from '../adapters/disk/durable-files.ts';
 import { namesIn } from '../adapters/disk/file-access.ts';
 import { openHeldData } from '../adapters/disk/held-data.ts';
 import { nameOf } from '../adapters/disk/lock-owner.ts';
+import { system } from '../adapters/system/system.ts';
 import { sizeText } from '../core/estimate/size-text.ts';
 import { clean } from '../roles/runs/clean.ts';
 import { ofFault } from './findings.ts';
@@ -48,7 +48,8 @@ export async function* checkDisk(request: DoctorRequest): AsyncIterable<Finding>
 async function* checkPlace(path: string, option: '--data' | '--out'): AsyncIterable<Finding> {
   const other = `choose another folder with ${option}`;
   let nearest = path;
-  while (!existsSync(nearest)) nearest = dirname(nearest);
+  // A drive letter may not exist.
+  while (!existsSync(nearest) && nearest !== dirname(nearest)) nearest = dirname(nearest);
   try {
     await access(join(nearest, '/'), constants.W_OK | constants.X_OK);
   } catch (error) {
@@ -72,10 +73,10 @@ async function* checkPlace(path: string, option: '--data' | '--out'): AsyncItera
       hint: `use --split-max-size 3G, or ${other}`,
     });
   }
-  const system = WITHOUT_SOCKETS.get(type);
+  const fileSystem = WITHOUT_SOCKETS.get(type);
   // Only writing would tell for certain.
-  if (option === '--data' && system !== undefined && !existsSync(join(path, 'api.sock'))) {
-    const text = `${path} is on ${system}, which may not support the socket that the daemon needs`;
+  if (option === '--data' && fileSystem !== undefined && !existsSync(join(path, 'api.sock'))) {
+    const text = `${path} is on ${fileSystem}, which may not support the socket that the daemon needs`;
     yield found('no-sockets', text, { hint: `if commands fail with QD-7003, ${other}` });
   }
 }
@@ -88,10 +89,10 @@ async function* checkData(request: DoctorRequest): AsyncIterable<Finding> {
     yield ofFault('data-refused', error);
     return;
   }
-  if (existsSync(join(path, 'identity')) && isOpenToOthers((await stat(path)).mode)) {
+  if (existsSync(join(path, 'identity')) && (await system.isOpenToOthers(path))) {
     yield found('data-open', `other users can read ${path}, which holds this machine's key`, {
       hint: 'restrict its permissions',
-      command: `chmod 700 ${shellWord(path)}`,
+      command: system.shell.restrictToOwner(path),
     });
   }
   // Only the daemon knows what its runs are using.
@@ -141,7 +142,7 @@ async function* checkOutputs(folder: string, request: DoctorRequest): AsyncItera
   if (parts.length === 0) return;
   yield found('unfinished-outputs', `an interrupted run has left unfinished files in ${folder}`, {
     hint: 'the same command continues them; delete them if you do not want that',
-    command: `rm ${parts.map(shellWord).join(' ')}`,
+    command: system.shell.remove(parts),
   });
 }
 

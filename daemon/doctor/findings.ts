@@ -19,6 +19,6 @@ export function* checkClock(other: string, aheadSeconds: number): Iterable<Findi
   const minutes = Math.round(Math.abs(aheadSeconds) / 60);
   const where = aheadSeconds > 0 ? 'behind' : 'ahead of';
   yield found('clock', `this machine's clock is ${minutes} minutes ${where} that of ${other}`, {
-    hint: 'invites expire by the clock; on the machine whose time is wrong: sudo timedatectl set-ntp true',
+    hint: 'invites expire by the clock; let the machine whose time is wrong set it automatically; on Linux: sudo timedatectl set-ntp true',
   });
 }

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
 import { namesIn } from '../adapters/disk/file-access.ts';
 import { isAlive, type LockOwner, readOwner, whoWeAre } from '../adapters/disk/lock-owner.ts';
+import { system } from '../adapters/system/system.ts';
 import { socketPath } from '../settings.ts';
 
 // Longer than the daemon tries its members (cluster/connectivity-check.ts), shorter than the command waits.
@@ -22,10 +23,11 @@ export async function askDaemon<Answer>(
 ): Promise<Answer | undefined> {
   if ((await lockHolder(directory))?.isSuspended === true) return undefined;
   try {
+    const socket = await system.localApi.connect(socketPath(directory));
     const answer = await new Promise<IncomingMessage>((resolve, reject) => {
       const method = body === undefined ? 'GET' : 'POST';
       const signal = AbortSignal.timeout(ANSWER_MS_MAX);
-      request({ socketPath: socketPath(directory), path, method, signal }, resolve)
+      request({ createConnection: () => socket, path, method, signal }, resolve)
         .on('error', reject)
         .end(JSON.stringify(body));
     });

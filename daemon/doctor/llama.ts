@@ -6,7 +6,8 @@ import { codeOf } from '../../proto/system-faults.ts';
 
 // It looks for graphics cards first.
 const START_MS_MAX = 6000;
-const INSTALL = 'brew install llama.cpp, or a release from https://github.com/ggml-org/llama.cpp';
+const INSTALL =
+  'brew install llama.cpp, winget install llama.cpp, or a release from https://github.com/ggml-org/llama.cpp';
 
 export async function* checkLlama(): AsyncIterable<Finding> {
   // llama.cpp's installer gives one program with subcommands.

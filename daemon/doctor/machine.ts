@@ -1,16 +1,16 @@
 /** Checks settings, CPU and kernels, memory, the open file limit, and the running daemon. */
 
-import { availableParallelism, freemem } from 'node:os';
+import { availableParallelism } from 'node:os';
 import { dirname } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { type Build, buildText } from '../../proto/build.ts';
-import { shellWord } from '../../proto/encoding/escape.ts';
 import type { Status } from '../../proto/events/events.ts';
 import { FaultError } from '../../proto/fault.ts';
 import { type DoctorRequest, type Finding, fine, found } from '../../proto/reports/doctor.ts';
 import { loadForward } from '../adapters/native/forward.ts';
 import { kernelFaults } from '../adapters/native/kernel-faults.ts';
 import { loadKernels } from '../adapters/native/kernels.ts';
+import { system } from '../adapters/system/system.ts';
 import { sizeText } from '../core/estimate/size-text.ts';
 import { planRegisters } from '../core/models/forward/registers.ts';
 import { memoryBytes, parseData, parseLog } from '../settings.ts';
@@ -54,16 +54,16 @@ function checkKernels(addonPath: string): Finding {
     }
     return found('isa-slow', `QUANTD_ISA chooses the slowest kernels of ${isas.join(', ')}`, {
       hint: 'remove it, unless the others fail their self-test',
-      command: 'unset QUANTD_ISA',
+      command: system.shell.unsetVariable('QUANTD_ISA'),
     });
   } catch (error) {
     switch (error instanceof FaultError && error.kind) {
       case kernelFaults.isaUnavailable:
-        return ofFault('isa-unavailable', error, 'unset QUANTD_ISA');
+        return ofFault('isa-unavailable', error, system.shell.unsetVariable('QUANTD_ISA'));
       case kernelFaults.addonBroken:
-        return ofFault('kernels-broken', error, `rm ${shellWord(addonPath)}`);
+        return ofFault('kernels-broken', error, system.shell.remove([addonPath]));
       default:
-        return ofFault('kernels-wrong', error, 'export QUANTD_ISA=scalar');
+        return ofFault('kernels-wrong', error, system.shell.setVariable('QUANTD_ISA', 'scalar'));
     }
   }
 }
@@ -85,14 +85,13 @@ async function checkCompiler({ addonPath, prebuilt }: DoctorRequest): Promise<Fi
   const build = [process.execPath, fileURLToPath(new URL('build.mjs', file))];
   return found('kernels-missing', text, {
     hint: 'the first run compiles them in a minute or two, or you can compile them now',
-    command: [...build, `--into=${dirname(addonPath)}`].map(shellWord).join(' '),
+    command: system.shell.run([...build, `--into=${dirname(addonPath)}`]),
   });
 }
 
 function checkMemory(): Finding {
   const total = memoryBytes();
-  // Only Linux counts the page cache as free.
-  const free = process.platform === 'linux' ? Math.min(freemem(), total) : total;
+  const free = Math.min(system.availableMemory(), total);
   if (free >= MEMORY_BYTES_MIN) return fine(`${sizeText(total)} of memory`);
   return found('little-memory', `quantd can use only ${sizeText(free)} of memory`, {
     hint: "stop other programs or raise the container's limit; until then use --ram 64MiB --threads 1",
@@ -109,11 +108,11 @@ async function* checkDaemon({ dataDirectory }: DoctorRequest): AsyncIterable<Fin
       hint: isSuspended
         ? 'it is suspended: resume it'
         : 'unless it is just starting or stopping, kill it: the next one continues its runs',
-      command: `kill -${isSuspended ? 'CONT' : 'KILL'} ${pid}`,
+      command: isSuspended ? `kill -CONT ${pid}` : system.shell.kill(pid),
     });
     return;
   }
-  const command = `kill ${status.pid}`;
+  const command = system.shell.stop(status.pid);
   if (buildText(status) !== buildText(QUANTD_BUILD)) {
     yield found('daemon-other-version', `the running daemon is quantd ${buildText(status)}`, {
       hint: 'stop it, and start it as before: it continues its runs',

@@ -38,8 +38,21 @@ export function jsonLine(value: object): string {
   return `${JSON.stringify(value).replace(UNPRINTABLE, units)}\n`;
 }
 
-/** A word that a POSIX shell reads as `text`, quoted where it has to be. */
+/** A word that both a POSIX shell and PowerShell read as `text`. Only the former can read unprintable characters. */
 export function shellWord(text: string): string {
+  if (text.search(UNPRINTABLE) >= 0) return posixWord(text);
+  // PowerShell also takes typographic quotes for quotes, and a leading @ for a variable.
+  if (!/['‘-‛]/.test(text)) return text.startsWith('@') ? `'${text}'` : posixWord(text);
+  if (!/["“-„$`\\!]/.test(text)) return `"${text}"`;
+  // PowerShell joins the quoted parts of a word that starts without a quote.
+  const [bare = ''] = /^[\w./:-]*/.exec(text) ?? [];
+  const quote = (part: string, apostrophes?: string): string =>
+    apostrophes ? `"${part}"` : `'${part}'`;
+  return bare + text.slice(bare.length).replace(/(['‘-‛]+)|[^'‘-‛]+/g, quote);
+}
+
+/** A word that a POSIX shell reads as `text`. The files of a release use it, so its result must not change. */
+export function posixWord(text: string): string {
   if (/^[\w./:@%+,-][\w./:=@%+,-]*$/.test(text)) return text;
   const quoted = (part: string): string => `'${part.replaceAll("'", `'\\''`)}'`;
   // `$(…)` drops line breaks at its end, so those are appended after it.

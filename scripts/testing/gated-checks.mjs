@@ -82,6 +82,20 @@ export const gatedChecks = [
     ],
   },
   {
+    name: 'wine',
+    tests: ['cluster-tests/platforms/wine.test.ts'],
+    inputs: [
+      'kernels',
+      'cli/client',
+      'cli/system',
+      'proto/system',
+      ...['disk', 'native', 'system'].map((name) => `daemon/adapters/${name}`),
+      'cluster-tests/platforms',
+      ...listImports('scripts/package.mjs'),
+    ],
+    tools: { wine: ['wine', 'wine64'] },
+  },
+  {
     name: 'browser',
     tests: ['cluster-tests/dashboard/page.test.ts'],
     inputs: [

@@ -3,12 +3,12 @@
  *
  *   socket in the data directory ──▶ proto/events/events.ts requests ──▶ LocalService (index.ts)
  *
- * Other users cannot open the socket's directory, and the only other way in is the page (page-server.ts).
+ * Other users cannot connect (adapters/system), and the only other way in is the page (page-server.ts).
  */
 
-import { chmod, rm } from 'node:fs/promises';
 import type { Server } from 'node:http';
 import { dirname } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { createAdaptorServer } from '@hono/node-server';
 import { type Context, Hono, type HonoRequest } from 'hono';
 import { bodyLimit } from 'hono/body-limit';
@@ -31,6 +31,7 @@ import { inspectRequest, runSubmission } from '../../../proto/requests/requests.
 import { systemMessage } from '../../../proto/system-faults.ts';
 import type { LocalService, Log } from '../../ports/index.ts';
 import type { LocalRuns, Submitted } from '../../ports/queue.ts';
+import { system } from '../system/system.ts';
 import { apiFaults, messageOf, parseBody } from './api-faults.ts';
 import { type LocalOverviews, overviewRoutes } from './overview-api.ts';
 import type { PageServer } from './page-server.ts';
@@ -52,12 +53,16 @@ interface ApiParts {
   readonly end: () => void;
 }
 
+interface LocalApi {
+  close(): Promise<void>;
+}
+
 /** Serves `service` at the socket `path`, and replaces the socket of a dead daemon. */
 export async function serveLocalApi(
   path: string,
   service: LocalService & { readonly recipes: LocalRecipes; readonly runs: LocalRuns },
   { cluster, overviews, page, log, onRequest, endWorkForOthers, end }: ApiParts,
-): Promise<Server> {
+): Promise<LocalApi> {
   const { runs } = service;
   const app = new Hono();
   app.use((_, next) => whileAnswering(next, onRequest));
@@ -119,18 +124,21 @@ export async function serveLocalApi(
   return server;
 }
 
-async function listen(app: Hono, path: string): Promise<Server> {
-  await rm(path, { force: true });
+// Time for the last messages, in case a reader has stopped reading.
+const FLUSH_MS = 1000;
+
+async function listen(app: Hono, path: string): Promise<LocalApi> {
   const server = createAdaptorServer({ fetch: app.fetch }) as Server;
-  await new Promise<void>((resolve, reject) => {
-    server.once('error', (cause) => {
-      const why = systemMessage(cause);
-      reject(new FaultError(apiFaults.noSocket, { file: dirname(path), why }, { cause }));
-    });
-    server.listen(path, resolve);
+  const stopListening = await system.localApi.listen(server, path).catch((cause: unknown) => {
+    const why = systemMessage(cause);
+    throw new FaultError(apiFaults.noSocket, { file: dirname(path), why }, { cause });
   });
-  await chmod(path, 0o600);
-  return server;
+  return {
+    close: async () => {
+      await Promise.race([stopListening(), delay(FLUSH_MS)]);
+      server.closeAllConnections();
+    },
+  };
 }
 
 // Shorter than any daemon's idle timeout.

@@ -9,7 +9,7 @@
  */
 
 import { randomBytes, timingSafeEqual } from 'node:crypto';
-import { readFile, rm, stat, writeFile } from 'node:fs/promises';
+import { readFile, stat, writeFile } from 'node:fs/promises';
 import type { Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
@@ -20,6 +20,7 @@ import * as z from 'zod';
 import { FaultError } from '../../../proto/fault.ts';
 import type { PageAddress } from '../../../proto/reports/overview.ts';
 import { systemMessage } from '../../../proto/system-faults.ts';
+import { rm } from '../system/files.ts';
 import { apiFaults } from './api-faults.ts';
 
 /** By name; scripts/page.mjs makes them. */

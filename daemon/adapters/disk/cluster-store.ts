@@ -9,13 +9,15 @@
  */
 
 import { randomBytes } from 'node:crypto';
-import { readFile, rename, rm, stat } from 'node:fs/promises';
+import { readFile, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { exitCodes, FaultError, type FaultKind, inArea, reasonOf } from '../../../proto/fault.ts';
 import { codeOf } from '../../../proto/system-faults.ts';
 import type { ClusterStore, Identity } from '../../ports/index.ts';
+import { rename, rm } from '../system/files.ts';
+import { system } from '../system/system.ts';
 import { identityOf, SEED_BYTES } from './cryptography.ts';
-import { replaceFile, syncDirectory, temporaryPath } from './whole-file.ts';
+import { replaceFile, temporaryPath } from './whole-file.ts';
 
 // Enough for thousands of members; quantd never writes a larger file.
 const CLUSTER_BYTES_MAX = 32 * 1024 * 1024;
@@ -44,7 +46,7 @@ export async function setIdentityAside(directory: string): Promise<void> {
       throw fault(clusterStoreFaults.cannotKeep, path, error);
     });
   }
-  await syncDirectory(directory);
+  await system.syncDirectory(directory);
 }
 
 export function openClusterStore(directory: string): ClusterStore {
@@ -65,7 +67,7 @@ export function openClusterStore(directory: string): ClusterStore {
       await rm(path, { force: true }).catch((error: unknown) => {
         throw fault(clusterStoreFaults.cannotKeep, path, error);
       });
-      await syncDirectory(directory);
+      await system.syncDirectory(directory);
     },
   };
 }

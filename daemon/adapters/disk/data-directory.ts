@@ -8,11 +8,13 @@
  * 1.
  */
 
-import { chmod, readdir, readFile, rm, stat } from 'node:fs/promises';
+import { readdir, readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { UPGRADE } from '../../../proto/build.ts';
 import { exitCodes, FaultError, inArea } from '../../../proto/fault.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
+import { rm } from '../system/files.ts';
+import { system } from '../system/system.ts';
 import { ifThere } from './file-access.ts';
 import { type Lock, type LockDescriptor, takeLock } from './lock-file.ts';
 import { makeFolder } from './make-folder.ts';
@@ -20,9 +22,6 @@ import { diskFault, diskFaults } from './output-faults.ts';
 import { isTemporaryName, replaceFile } from './whole-file.ts';
 
 const FORMAT = 1;
-const OTHERS_MAY = 0o077;
-// In such a directory, as in /tmp, others can add files, but neither replace nor open ours.
-const STICKY = 0o1000;
 /** The names that daemons use; they also leave temporary files. */
 const OURS = new Set([
   ...['version', 'identity', 'cluster', 'peer-port', 'lock', 'log', 'api.sock'],
@@ -93,10 +92,6 @@ export async function checkDataDirectory(path: string): Promise<void> {
   }
 }
 
-export function isOpenToOthers(mode: number): boolean {
-  return (mode & OTHERS_MAY) !== 0 && (mode & STICKY) === 0;
-}
-
 /** As diskFault, for users who may not have chosen the directory: they can always name another. */
 function dataFault(error: unknown, path: string): FaultError {
   const fault = diskFault(error, path);
@@ -126,12 +121,14 @@ async function demandOwn(path: string, names: readonly string[]): Promise<void> 
 
 /** Returns a notice if that is impossible. */
 async function closeToOthers(path: string, names: readonly string[]): Promise<string | undefined> {
-  const mode = async (): Promise<number> => (await stat(path)).mode;
-  if (process.getuid === undefined || ((await mode()) & OTHERS_MAY) === 0) return undefined;
   // A directory with other files too is more than a data directory, and keeps its permissions.
-  if (names.every(isOurs)) await chmod(path, 0o700).catch(() => undefined);
-  if (!isOpenToOthers(await mode())) return undefined;
-  return `other users of this machine can read ${path}, which holds its key: chmod 700 ${path}; if the file system has no permissions, choose another --data`;
+  const isOpen = names.every(isOurs)
+    ? !(await system.restrictToOwner(path))
+    : await system.isOpenToOthers(path);
+  // Permissions that cannot be read are worth one notice.
+  if (!(isOpen ?? !names.includes('version'))) return undefined;
+  const access = isOpen ? 'can read' : 'may be able to read';
+  return `other users of this machine ${access} ${path}, which holds its key: ${system.shell.restrictToOwner(path)}; if the file system has no permissions, choose another --data`;
 }
 
 /** The root of a mounted disk counts as empty. */

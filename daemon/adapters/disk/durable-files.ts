@@ -4,12 +4,14 @@
  *   DIR/<id>/<name>      written to a temporary file, synced, renamed, the directory synced
  */
 
-import { mkdir, readFile, rename, rm } from 'node:fs/promises';
+import { mkdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { DurableFiles, DurableFolders } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
+import { rename, rm } from '../system/files.ts';
+import { system } from '../system/system.ts';
 import { namesIn } from './file-access.ts';
-import { replaceFile, syncDirectory } from './whole-file.ts';
+import { replaceFile } from './whole-file.ts';
 
 const PRIVATE = { mode: 0o700 } as const;
 // Ids are digests that quantd has made.
@@ -53,10 +55,10 @@ export function openDurableFolders(directory: string): DurableFolders {
       list: () => listIn(path(id)),
     }),
     list: async () => (await namesIn(directory)).filter(isId),
-    path: (id, name) => join(path(id), name),
+    path: (id, name) => system.toPortablePath(join(path(id), name)),
     rename: async (id, to) => {
       await rename(path(id), path(to));
-      await syncDirectory(directory);
+      await system.syncDirectory(directory);
     },
   };
 }

@@ -7,10 +7,11 @@
  * any that has long been unused.
  */
 
-import { mkdir, readdir, readFile, rm, stat, utimes } from 'node:fs/promises';
+import { mkdir, readdir, readFile, stat, utimes } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { FinishedFiles } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
+import { rm } from '../system/files.ts';
 import { replaceFile } from './whole-file.ts';
 
 // Importance matrices of dense models take a few megabytes, those of the largest a few hundred.

@@ -4,10 +4,12 @@
  *   DIR/<name>      written to a temporary file, synced, renamed, the folder synced
  */
 
-import { appendFile, readdir, readFile, rm } from 'node:fs/promises';
+import { appendFile, readdir, readFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { FolderFiles } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
+import { rm } from '../system/files.ts';
+import { system } from '../system/system.ts';
 import { allocatedBytes, ifThere } from './file-access.ts';
 import { makeFolder } from './make-folder.ts';
 import { diskFault } from './output-faults.ts';
@@ -19,7 +21,8 @@ const NAME = /^\.?[A-Za-z0-9][A-Za-z0-9._-]*(\/[A-Za-z0-9][A-Za-z0-9._-]*)?$/;
 /** The files in `directory`, which the first write creates. */
 export function openFolderFiles(directory: string): FolderFiles {
   const at = async <Result>(name: string, work: (path: string) => Promise<Result>) => {
-    assert(NAME.test(name), `${name} is no name of a file in a release`);
+    const isValid = NAME.test(name) && system.isValidPath(name);
+    assert(isValid, `${name} is no name of a file in a release`);
     return await work(join(directory, name)).catch((error: unknown) => {
       throw diskFault(error, name);
     });

@@ -8,11 +8,12 @@
  * not pinned.
  */
 
-import { mkdir, open, readdir, rename, rm, stat, writeFile } from 'node:fs/promises';
+import { mkdir, open, readdir, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { exitCodes, FaultError, type FaultKind, reasonOf } from '../../../proto/fault.ts';
 import type { FragmentStore, OfferedDisk } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
+import { rename, rm } from '../system/files.ts';
 import { fill, sizeOf } from './file-access.ts';
 
 const fragmentStoreFaults = {

@@ -6,11 +6,12 @@
  * Read next: roles/runs/clean.ts, which decides what is deleted.
  */
 
-import { lstat, readdir, rm, rmdir } from 'node:fs/promises';
+import { lstat, readdir, rmdir } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { ASSIGNMENTS_FOLDER } from '../../../proto/assignment.ts';
 import { GRAM_INDEX, GRAM_KEPT, type HeldItem } from '../../../proto/reports/held-data.ts';
 import type { FragmentStore, HeldData } from '../../ports/index.ts';
+import { rm } from '../system/files.ts';
 import { namesIn } from './file-access.ts';
 import { isFolderInUse } from './folders-in-use.ts';
 

@@ -6,10 +6,12 @@
  * A release is the outputs of one plan: those on this machine are in one folder, as a user would have them.
  */
 
-import { rm, rmdir } from 'node:fs/promises';
-import { basename, join } from 'node:path';
+import { rmdir } from 'node:fs/promises';
+import { join } from 'node:path';
 import type { HeldOutputs } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
+import { rm } from '../system/files.ts';
+import { system } from '../system/system.ts';
 import { namesIn, sizeOf } from './file-access.ts';
 import { releaseFolder, takeFolder } from './folders-in-use.ts';
 import { openOutputDirectory } from './output-files.ts';
@@ -27,7 +29,7 @@ export function openHeldOutputs(
   };
   const path = (release: string, file: string): string => {
     assert(
-      file !== '' && basename(file) === file && !file.startsWith('.'),
+      system.isValidPath(file) && !file.includes('/') && !file.startsWith('.'),
       `${file} is no name of an output`,
     );
     return join(folder(release), file);

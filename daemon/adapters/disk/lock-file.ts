@@ -11,11 +11,13 @@
  */
 
 import { constants } from 'node:fs';
-import { type FileHandle, open, readFile, rm, stat, statfs, writeFile } from 'node:fs/promises';
-import { constants as system } from 'node:os';
+import { type FileHandle, open, readFile, stat, writeFile } from 'node:fs/promises';
+import { constants as osConstants } from 'node:os';
 import { setTimeout as pause } from 'node:timers/promises';
 import { FaultError } from '../../../proto/fault.ts';
 import { codeOf } from '../../../proto/system-faults.ts';
+import { rm } from '../system/files.ts';
+import { system } from '../system/system.ts';
 import { isAlive, type LockOwner, nameOf, readOwner, spell, whoWeAre } from './lock-owner.ts';
 import { diskFault, diskFaults } from './output-faults.ts';
 
@@ -39,15 +41,9 @@ const BEAT_MS = 5_000;
 const OWNER_BYTES_MAX = 1024;
 // A drive may be busy with other files for this long.
 const BEATS_MISSED_MAX = 3;
-// Results of `statfs`: ext4, xfs, btrfs, f2fs, zfs, bcachefs, tmpfs, overlayfs, FAT, exFAT and NTFS. Only
-// one machine can write there at a time.
-const LOCAL_TYPES: ReadonlySet<number> = new Set([
-  ...[0xef53, 0x58465342, 0x9123683e, 0xf2f52010, 0x2fc12fc1, 0xca451a4e],
-  ...[0x01021994, 0x794c7630, 0x4d44, 0x2011bab0, 0x7366746e],
-]);
 
 // The second is what Linux returns for a file on SMB.
-const LOCKED: ReadonlySet<number> = new Set([system.errno.EAGAIN, system.errno.EACCES]);
+const LOCKED: ReadonlySet<number> = new Set([osConstants.errno.EAGAIN, osConstants.errno.EACCES]);
 
 /** Takes the lock at `path`, whose directory exists. Throws `diskFaults.locked` if another process has it. */
 export async function takeLock(
@@ -110,7 +106,7 @@ class FileLock implements Lock {
   }
 
   async #settle(isNew: boolean, isLocked: boolean): Promise<void> {
-    const isCertain = isLocked && LOCAL_TYPES.has((await statfs(this.#path)).type);
+    const isCertain = isLocked && (await system.isLocalDisk(this.#path));
     const hasWaited = !isNew && (await this.#outwait(isLocked, isCertain));
     // On a full disk the kernel's lock is enough; otherwise nobody could delete anything.
     await this.#write().catch((error: unknown) => {
@@ -213,5 +209,5 @@ export async function isAt(path: string, file: FileHandle): Promise<boolean> {
     stat(path, { bigint: true }).catch(() => undefined),
     file.stat({ bigint: true }),
   ]);
-  return there?.ino === own.ino && there.dev === own.dev;
+  return there !== undefined && system.isSameFile(there, own);
 }

@@ -9,7 +9,7 @@
  */
 
 import { constants } from 'node:fs';
-import { chmod, type FileHandle, open, rename, rm, stat } from 'node:fs/promises';
+import { chmod, type FileHandle, open, stat, truncate } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { FaultError } from '../../../proto/fault.ts';
 import { codeOf } from '../../../proto/system-faults.ts';
@@ -20,6 +20,9 @@ import type {
   OutputFile,
   PieceDigests,
 } from '../../ports/index.ts';
+import { KeyedMutex } from '../../util/keyed-mutex.ts';
+import { rename, rm } from '../system/files.ts';
+import { system } from '../system/system.ts';
 import { DirectFile, type PageMemory } from './direct-file.ts';
 import type { FileHasher } from './direct-hash.ts';
 import { hashDirect } from './direct-hash.ts';
@@ -27,7 +30,7 @@ import { fill, freeBytes, ifThere } from './file-access.ts';
 import { isAt, type Lock, type LockDescriptor, takeLock } from './lock-file.ts';
 import { makeFolder } from './make-folder.ts';
 import { diskFault, diskFaults } from './output-faults.ts';
-import { syncDirectory } from './whole-file.ts';
+import { replaceFile } from './whole-file.ts';
 
 type Hasher = Pick<Kernels, 'sha256File'> &
   FileHasher &
@@ -103,6 +106,8 @@ class DiskOutput implements OutputFile {
   /** The same file for direct access, if that is possible. */
   #direct: DirectFile | undefined;
   #journal: FileHandle | undefined;
+  /** Other outputs may read this one while `seal` reopens it. */
+  readonly #handles = new KeyedMutex();
 
   private constructor(
     { name, final, part, journal }: Paths,
@@ -128,6 +133,7 @@ class DiskOutput implements OutputFile {
     bytes: number,
     { overwrite, successor = false }: OpenOptions,
   ): Promise<DiskOutput> {
+    checkName(name);
     const paths = pathsOf(directory, successor ? successorOf(name) : name);
     const rest = { bytes, hasher, lock };
     if (overwrite) {
@@ -164,11 +170,12 @@ class DiskOutput implements OutputFile {
   async resume(journalBytes: number): Promise<void> {
     if (this.state !== 'partial') return;
     await this.#guard(async () => {
-      await this.#journal?.truncate(journalBytes);
+      // Windows cannot truncate through a handle that appends.
+      await truncate(this.#journalPath, journalBytes);
       await this.#open().truncate(this.#bytes);
       // The process that started the journal may have been killed before its name was durable.
-      await syncDirectory(dirname(this.#journalPath));
-      await syncDirectory(dirname(this.#final));
+      await system.syncDirectory(dirname(this.#journalPath));
+      await system.syncDirectory(dirname(this.#final));
     });
   }
 
@@ -182,18 +189,14 @@ class DiskOutput implements OutputFile {
       // The new file gets the permissions of the one that it replaces.
       const replaced = await sizeOf(this.#final);
       if (replaced !== undefined) await part.chmod(replaced.mode & 0o777);
+      system.makeSparse(part.fd);
       await part.truncate(this.#bytes);
       await this.#write(0, header);
       await part.sync();
-      await syncDirectory(dirname(this.#final));
+      await system.syncDirectory(dirname(this.#final));
       // It appears with its whole header: a torn one might be taken for the journal of another run.
-      const draft = `${this.#journalPath}.new`;
-      await rm(draft, { force: true });
-      this.#journal = await open(draft, 'ax');
-      await this.#journal.appendFile(journal);
-      await this.#journal.sync();
-      await rename(draft, this.#journalPath);
-      await syncDirectory(dirname(this.#journalPath));
+      await replaceFile(this.#journalPath, journal, { partial: `${this.#journalPath}.new` });
+      this.#journal = await open(this.#journalPath, 'a');
     });
   }
 
@@ -229,7 +232,8 @@ class DiskOutput implements OutputFile {
   }
 
   async read(offset: number, into: Uint8Array): Promise<void> {
-    await this.#guard(() => readFully(this.#open(), offset, into, this.#name));
+    const read = () => readFully(this.#open(), offset, into, this.#name);
+    await this.#guard(() => this.#handles.take(String(offset), read));
   }
 
   async hash(
@@ -276,9 +280,14 @@ class DiskOutput implements OutputFile {
         const why = 'the file that this run wrote no longer exists';
         throw new FaultError(diskFaults.takenOver, { file: this.#path, why });
       }
-      await rename(this.#path, this.#final);
-      this.#path = this.#final;
-      await syncDirectory(dirname(this.#final));
+      await this.#handles.takeAll(async () => {
+        // Windows may refuse to rename an open file.
+        await this.close();
+        await rename(this.#path, this.#final);
+        this.#path = this.#final;
+        await this.#openParts(this.#final, constants.O_RDONLY);
+      });
+      await system.syncDirectory(dirname(this.#final));
     });
   }
 
@@ -329,6 +338,17 @@ function pathsOf(directory: string, name: string): Paths {
   return { name, final, part: `${final}.part`, journal };
 }
 
+/** A name may come from a peer or a lockfile. */
+function checkName(file: string): void {
+  if (system.isValidPath(file)) return;
+  const why = 'this system does not allow that file name';
+  throw new FaultError(diskFaults.cannotWrite, {
+    file,
+    why,
+    hint: 'choose another with --name or --out',
+  });
+}
+
 function successorOf(name: string): string {
   return `${name}.next`;
 }
@@ -348,7 +368,7 @@ async function remove(paths: Paths, isWhole: boolean): Promise<void> {
   const { final, part, journal } = paths;
   const [, , log] = await sizesOf(paths);
   await rm(journal, { force: true });
-  if (log !== undefined) await syncDirectory(dirname(journal));
+  if (log !== undefined) await system.syncDirectory(dirname(journal));
   for (const path of isWhole ? [part, final] : [part]) await rm(path, { force: true });
 }
 
@@ -362,14 +382,14 @@ async function succeed(directory: string, name: string): Promise<void> {
     if (replaced !== undefined) await chmod(next.final, replaced.mode & 0o777);
     await rename(next.final, own.final);
   }
-  await syncDirectory(dirname(own.final));
+  await system.syncDirectory(dirname(own.final));
   await endSuccession(directory, name);
 }
 
 async function unseal(directory: string, name: string): Promise<void> {
   const { final, part } = pathsOf(directory, name);
   await rename(final, part);
-  await syncDirectory(dirname(final));
+  await system.syncDirectory(dirname(final));
 }
 
 /** The file has its name already; its journal follows here. */
@@ -378,7 +398,7 @@ async function endSuccession(directory: string, name: string): Promise<void> {
   const [sealed, part, log] = await sizesOf(next);
   if (log === undefined || sealed !== undefined || part !== undefined) return;
   await rename(next.journal, own.journal);
-  await syncDirectory(dirname(own.journal));
+  await system.syncDirectory(dirname(own.journal));
 }
 
 async function sizeOf(

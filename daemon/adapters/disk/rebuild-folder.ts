@@ -6,10 +6,11 @@
  * quantd resumes or removes a directory only if its marker file names the same release.
  */
 
-import { readdir, readFile, rm, rmdir, stat, writeFile } from 'node:fs/promises';
+import { readdir, readFile, rmdir, stat, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { FaultError } from '../../../proto/fault.ts';
 import type { RebuildFolder } from '../../ports/release.ts';
+import { rm } from '../system/files.ts';
 import { allocatedBytes, freeBytes, ifThere } from './file-access.ts';
 import { makeFolder } from './make-folder.ts';
 import { diskFault } from './output-faults.ts';

@@ -13,6 +13,7 @@ import { basename, dirname, join, sep } from 'node:path';
 import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
 import { codeOf } from '../../../proto/system-faults.ts';
 import type { FolderEntry, ReleaseFile, ReleaseFolder } from '../../ports/release.ts';
+import { system } from '../system/system.ts';
 import type { FileHasher } from './direct-hash.ts';
 import { fill } from './file-access.ts';
 
@@ -31,7 +32,7 @@ export async function openReleaseFolder(path: string, hasher: FileHasher): Promi
   const named = found.isFile() ? basename(path) : undefined;
   const root = await faultsOf(path, () => realpath(named === undefined ? path : dirname(path)));
   return {
-    path: root,
+    path: system.toPortablePath(root),
     named,
     list: () => listFolder(root),
     open: (file) => openInside(root, file, { hasher, mayLead: file === named }),
@@ -80,7 +81,7 @@ async function inside(
     if (codeOf(error) !== 'ENOENT') throw error;
     return { refused: 'missing' };
   }
-  if (!mayLead && !path.startsWith(root + sep))
+  if (!mayLead && !path.startsWith(join(root, sep)))
     return { refused: 'a link that points outside the folder' };
   const found = await stat(path);
   return found.isFile() ? { path, bytes: found.size } : { refused: 'not a regular file' };

@@ -10,10 +10,11 @@
 
 import { type BigIntStats, constants, type Dirent } from 'node:fs';
 import { type FileHandle, open, readdir, realpath, stat } from 'node:fs/promises';
-import { basename, dirname, join } from 'node:path';
+import { basename, dirname, join, relative } from 'node:path';
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';
 import { codeOf, systemFault, systemFaults } from '../../../proto/system-faults.ts';
 import type { Kernels, Source, SourceEntry } from '../../ports/index.ts';
+import { system } from '../system/system.ts';
 import { DigestCache } from './digest-cache.ts';
 import { fill } from './file-access.ts';
 import { type FileIdentity, identityOf, isOneFile, isUntouched } from './file-identity.ts';
@@ -109,8 +110,9 @@ export async function openSourceFile(path: string): Promise<SingleFile> {
 /** A hub's cache keeps a repository as models--ORG--NAME/snapshots/COMMIT. */
 function placeOf(root: string, folder: string): NonNullable<Source['place']> {
   const snapshot = /[/\\]models--([^/\\]+)[/\\]snapshots[/\\][^/\\]+$/.exec(root);
-  const parent = dirname(root);
-  const isHome = parent === process.env['HOME'] || /^\/(?:home|Users)(?:\/[^/]+)?$/.test(parent);
+  const parent = system.toPortablePath(dirname(root));
+  const isHome =
+    parent === process.env['HOME'] || /^(?:[A-Z]:)?\/(?:home|Users)(?:\/[^/]+)?$/.test(parent);
   if (snapshot?.[1] === undefined)
     return { folder, ...(isHome ? {} : { parent: basename(parent) }) };
   return { folder, repository: snapshot[1].replace('--', '/') };
@@ -166,7 +168,7 @@ class SourceDirectory implements Source {
 
   path(file: string): string {
     this.#used.add(file);
-    return join(this.#root, file);
+    return system.toPortablePath(join(this.#root, file));
   }
 
   async digest(
@@ -217,7 +219,10 @@ class SourceDirectory implements Source {
   }
 
   async #checkOpened(path: string, handle: FileHandle): Promise<void> {
-    this.#compare(path.slice(this.#root.length + 1), await handle.stat({ bigint: true }));
+    this.#compare(
+      system.toPortablePath(relative(this.#root, path)),
+      await handle.stat({ bigint: true }),
+    );
   }
 
   #compare(file: string, found: BigIntStats): void {

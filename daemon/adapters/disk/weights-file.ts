@@ -1,6 +1,7 @@
 /** A temporary file with synthetic weights, since the kernels read weights from files. */
 
-import { rm, writeFile } from 'node:fs/promises';
+import { writeFile } from 'node:fs/promises';
+import { rm } from '../system/files.ts';
 import { temporaryPath } from './whole-file.ts';
 
 /** @param use gets the path of a file with the bytes */

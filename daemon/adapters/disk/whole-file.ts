@@ -5,8 +5,10 @@
  */
 
 import { randomUUID } from 'node:crypto';
-import { open, rename, rm } from 'node:fs/promises';
+import { open } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import { rename, rm } from '../system/files.ts';
+import { system } from '../system/system.ts';
 
 interface ReplaceOptions {
   /** Permissions, reduced by the umask; by default for everybody. */
@@ -38,7 +40,7 @@ export async function replaceFile(
     await rm(partial, { force: true }).catch(() => undefined);
     throw error;
   }
-  await syncDirectory(dirname(path));
+  await system.syncDirectory(dirname(path));
 }
 
 /** A path in `directory` that no other writer uses. */
@@ -49,10 +51,4 @@ export function temporaryPath(directory: string): string {
 /** Whether `temporaryPath` made this name. A user may keep other files in the same directory. */
 export function isTemporaryName(name: string): boolean {
   return /^\.quantd-[0-9a-f-]{36}\.tmp$/.test(name);
-}
-
-/** Makes the names in the directory durable. */
-export async function syncDirectory(path: string): Promise<void> {
-  const directory = await open(path, 'r');
-  await directory.sync().finally(() => directory.close());
 }

@@ -94,7 +94,7 @@ describe('what may not', () => {
       'an-org/gated',
       undefined,
       'QD-2504',
-      /accept its licence at http:.*an-org\/gated, then: HF_TOKEN/,
+      /accept its licence at http:.*an-org\/gated, then set HF_TOKEN/,
     ],
     ['an-org/gated', 'hf_other', 'QD-2505', /accept its licence at http:.*an-org\/gated/],
     ['an-org/open', 'hf_nobody', 'QD-2506', /token/],

@@ -10,6 +10,7 @@
 
 import { readdir, readFile, readlink, realpath, stat } from 'node:fs/promises';
 import { basename, join, relative } from 'node:path';
+import { system } from '../system/system.ts';
 import { COMMIT, fileOfEntry, type HubFile } from './hub-file.ts';
 
 type HashFile = (path: string) => Promise<Uint8Array>;
@@ -28,7 +29,7 @@ export class HubCache {
 
   /** The commit of a revision when somebody last asked the hub. */
   async commitOf(revision: string): Promise<string | undefined> {
-    if (revision.split('/').includes('..')) return undefined;
+    if (!system.isValidPath(revision)) return undefined;
     const stated = COMMIT.test(revision)
       ? revision
       : (await orNothing(readFile(join(this.#directory, 'refs', revision), 'utf8')))?.trim();
@@ -50,7 +51,7 @@ export class HubCache {
       const isNamed = COMMIT.test(named) && !(SHA256.test(commit) && size <= GIT_BYTES_MAX);
       const oid = isNamed ? named : Buffer.from(await hashFile(place)).toString('hex');
       const digest = SHA256.test(oid) ? { lfs: { oid, size } } : { oid };
-      const path = relative(root, place);
+      const path = system.toPortablePath(relative(root, place));
       files.set(path, fileOfEntry({ path, size, ...digest }));
     }
     return files;

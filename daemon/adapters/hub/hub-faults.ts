@@ -14,7 +14,7 @@ export const hubFaults = {
     code: 'QD-2502',
     exit: exitCodes.input,
     what: 'the repository does not exist, or is private',
-    hint: 'check the spelling (did you mean a path?); for a private one: HF_TOKEN=hf_… quantd …',
+    hint: 'check the spelling (did you mean a path?); for a private one, set HF_TOKEN',
   },
   revisionMissing: {
     code: 'QD-2503',
@@ -27,7 +27,7 @@ export const hubFaults = {
     areas: ['hub'],
     exit: exitCodes.input,
     what: 'the repository is gated, and no token was given',
-    hint: 'accept its licence on its page, then: HF_TOKEN=hf_… quantd …, or --hub-token-file FILE',
+    hint: 'accept its licence on its page, then set HF_TOKEN, or use --hub-token-file FILE',
   },
   licenceNotAccepted: {
     code: 'QD-2505',
@@ -40,13 +40,13 @@ export const hubFaults = {
     areas: ['hub'],
     exit: exitCodes.input,
     what: 'the hub rejects the token',
-    hint: 'create a token with read access (write access to publish) in your account settings; public repositories need none: env -u HF_TOKEN quantd …',
+    hint: 'create a token with read access (write access to publish) in your account settings; public repositories need none: unset HF_TOKEN',
   },
   forbidden: {
     code: 'QD-2524',
     exit: exitCodes.input,
     what: 'the hub, or a proxy in front of it, denies access to this repository',
-    hint: 'ask its administrator, or choose another with --hub-url; a token may help: HF_TOKEN=hf_… quantd …',
+    hint: 'ask its administrator, or choose another with --hub-url; a token may help: set HF_TOKEN',
   },
   disabled: {
     code: 'QD-2528',

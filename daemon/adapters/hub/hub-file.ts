@@ -5,6 +5,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
+import { system } from '../system/system.ts';
 import { hubFaults } from './hub-faults.ts';
 import type { HubReply } from './hub-transport.ts';
 
@@ -66,6 +67,25 @@ export function fileOfReply(path: string, { response, headers }: HubReply): HubF
   const hasLongIds = SHA256.test(firstHeader(headers, 'x-repo-commit') ?? '');
   const isLfs = SHA256.test(oid) && !(hasLongIds && response.ok);
   return fileOfEntry({ path, size, ...(isLfs ? { lfs: { oid, size } } : { oid }) });
+}
+
+/**
+ * Refuses files that this system cannot store under their names: on Windows, `C:x` or `NUL` would leave the folder.
+ * @throws FaultError QD-2516
+ */
+export function checkStorable(
+  files: readonly string[],
+  rules: Pick<typeof system, 'isValidPath' | 'foldPath'> = system,
+): void {
+  const seen = new Map<string, string>();
+  for (const file of files) {
+    if (!rules.isValidPath(file)) {
+      throw badListing(file, 'this system does not allow that file name');
+    }
+    const other = seen.get(rules.foldPath(file)) ?? file;
+    if (other !== file) throw badListing(file, `this system cannot tell its name from ${other}`);
+    seen.set(rules.foldPath(file), file);
+  }
 }
 
 export function badListing(file: string, why: string): FaultError {

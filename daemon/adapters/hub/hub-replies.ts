@@ -109,7 +109,7 @@ function hintOf(kind: FaultKind, { page, expired }: Asked): string | undefined {
     return `accept its licence at ${page}, then run the same command again`;
   }
   if (kind === hubFaults.tokenWanted) {
-    return `accept its licence at ${page}, then: HF_TOKEN=hf_… quantd …, or --hub-token-file FILE`;
+    return `accept its licence at ${page}, then set HF_TOKEN, or use --hub-token-file FILE`;
   }
   return undefined;
 }

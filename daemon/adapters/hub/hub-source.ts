@@ -23,7 +23,7 @@ import {
 import type { HubCache } from './hub-cache.ts';
 import { hubFaults } from './hub-faults.ts';
 import { type FetchOptions, fetchFiles, fetchRange } from './hub-fetch.ts';
-import type { HubFile } from './hub-file.ts';
+import { checkStorable, type HubFile } from './hub-file.ts';
 import { Outage } from './hub-outage.ts';
 import { type HubRepository, readInto } from './hub-repository.ts';
 import type { HubStore } from './hub-store.ts';
@@ -63,6 +63,7 @@ export async function openHubSource(
   const { cache, name } = options;
   if (name.file !== undefined) repository.file(name.file);
   const files = [...repository.files].filter(([path]) => isWanted(path, name.file));
+  checkStorable(files.map(([path]) => path));
   for (const [, file] of cache === undefined ? [] : files) {
     const path = await cache?.pathOf(file, repository.commit);
     if (path !== undefined) await store.borrow(file, path);

@@ -16,8 +16,6 @@ import {
   mkdir,
   open,
   readFile,
-  rename,
-  rm,
   rmdir,
   symlink,
   writeFile,
@@ -30,7 +28,8 @@ import { Mutex } from '../../util/mutex.ts';
 import { fill, freeBytes, sizeOf } from '../disk/file-access.ts';
 import { releaseFolder, takeFolder } from '../disk/folders-in-use.ts';
 import { CACHED_MARK, TEMPORARY_MARK } from '../disk/held-data.ts';
-import { syncDirectory } from '../disk/whole-file.ts';
+import { rename, rm } from '../system/files.ts';
+import { system } from '../system/system.ts';
 import { blobName } from './blob-name.ts';
 import { hubFaults } from './hub-faults.ts';
 import type { HubFile } from './hub-file.ts';
@@ -101,15 +100,26 @@ export class HubStore {
     return (await sizeOf(join(this.filesDirectory, file))) === bytes;
   }
 
-  /** Makes a file at another path, `target`, count as complete. */
+  /** Makes a file at another path, `target`, count as complete. If it cannot be linked, it is downloaded. */
   async borrow(file: HubFile, target: string): Promise<void> {
     if (await this.isWhole(file)) return;
     const path = join(this.filesDirectory, file.file);
     await stored(file.file, async () => {
       await mkdir(dirname(path), { recursive: true });
       await rm(path, { force: true });
-      await symlink(target, path);
+      // On Windows a symlink needs a privilege, and Wine only pretends to make one.
+      await symlink(target, path).catch(() => undefined);
+      if (await this.isWhole(file)) return;
+      const mark = this.#borrowedMark(file.file);
+      await mkdir(dirname(mark), { recursive: true });
+      await writeFile(mark, '');
+      await link(target, path).catch(() => rm(mark));
     });
+  }
+
+  /** An empty file that tells a borrowed hard link from a download. */
+  #borrowedMark(file: string): string {
+    return join(this.#directory, 'borrowed', file);
   }
 
   /** As `borrow`, for a file that its owner may delete at any time. If the link fails, the file is downloaded. */
@@ -121,7 +131,9 @@ export class HubStore {
 
   async isBorrowed({ file }: HubFile): Promise<boolean> {
     const found = await lstat(join(this.filesDirectory, file)).catch(() => undefined);
-    return found?.isSymbolicLink() === true;
+    return (
+      found?.isSymbolicLink() === true || (await sizeOf(this.#borrowedMark(file))) !== undefined
+    );
   }
 
   /** The missing parts of a file, in ranges of whole fragments. */
@@ -157,7 +169,7 @@ export class HubStore {
     await stored(file.file, async () => {
       await mkdir(dirname(path), { recursive: true });
       await rename(part.path, path);
-      await syncDirectory(dirname(path));
+      await system.syncDirectory(dirname(path));
       await rm(part.listPath, { force: true });
     });
   }
@@ -194,7 +206,8 @@ export class HubStore {
   async remove({ file }: HubFile): Promise<void> {
     await stored(file, async () => {
       await rm(join(this.filesDirectory, file), { force: true });
-      for (const path of this.#partPaths(file)) await rm(path, { force: true });
+      for (const path of [...this.#partPaths(file), this.#borrowedMark(file)])
+        await rm(path, { force: true });
     });
   }
 
@@ -277,6 +290,7 @@ class PartFile {
     // A line without an end was torn by a crash.
     const whole = isSame ? text.slice(0, text.lastIndexOf('\n') + 1) : head;
     const data = await open(path, isSame ? 'r+' : 'w+', 0o600);
+    system.makeSparse(data.fd);
     const list = await open(listPath, isSame ? 'r+' : 'w+', 0o600);
     await list.truncate(whole.length);
     if (!isSame) await list.write(head, 0);

@@ -88,7 +88,7 @@ export function parseHubUrl(text: string, hasToken: boolean): URL {
   if (hasToken && url.protocol === 'http:' && !isNear) {
     throw new FaultError(hubFaults.badUrl, {
       why: 'the token would be sent without encryption',
-      hint: 'use https, or leave the token out: env -u HF_TOKEN quantd …',
+      hint: 'use https, or leave the token out: unset HF_TOKEN',
     });
   }
   return url;

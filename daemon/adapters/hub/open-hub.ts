@@ -15,6 +15,7 @@ import type { Source } from '../../ports/index.ts';
 import { sizeOf } from '../disk/file-access.ts';
 import { isFolderInUse } from '../disk/folders-in-use.ts';
 import type { SourceDirectoryOptions } from '../disk/source-directory.ts';
+import { system } from '../system/system.ts';
 import { HubCache } from './hub-cache.ts';
 import { hubFaults } from './hub-faults.ts';
 import { sendThrough } from './hub-proxy.ts';
@@ -107,6 +108,7 @@ export async function openHub(source: string, options: OpenHubOptions): Promise<
 /** Spares a second download of the files that another run has complete. */
 async function linkFrom(folder: string, { files }: HubRepository, store: HubStore): Promise<void> {
   for (const file of files.values()) {
+    if (!system.isValidPath(file.file)) continue;
     const path = join(folder, 'files', file.file);
     if ((await sizeOf(path)) === file.bytes) await store.hardLink(file, path);
   }

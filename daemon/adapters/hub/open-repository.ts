@@ -96,7 +96,7 @@ export async function openCachedRepository(
 ): Promise<HubRepository> {
   const commit = await cache?.commitOf(revision);
   if (cache === undefined || commit === undefined) {
-    const hint = `with a connection: hf download ${transport.repository}, or env -u HF_HUB_OFFLINE quantd …`;
+    const hint = `with a connection: hf download ${transport.repository}, or unset HF_HUB_OFFLINE`;
     throw why ?? new FaultError(hubFaults.offline, { file: transport.repository, hint });
   }
   const notice = `${why?.detail.why ?? ''}: using the last downloaded revision from the hub's cache`;

@@ -7,13 +7,14 @@
  */
 
 import { renameSync } from 'node:fs';
-import { rm, rmdir, stat } from 'node:fs/promises';
+import { rmdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { FaultError } from '../../../proto/fault.ts';
 import { parseHubName } from '../../../proto/hub-name.ts';
 import { freeBytes } from '../disk/file-access.ts';
 import { isFolderInUse } from '../disk/folders-in-use.ts';
 import { CACHED_MARK, sourcesIn } from '../disk/held-data.ts';
+import { rm } from '../system/files.ts';
 import { hubFaults } from './hub-faults.ts';
 
 /** How often a daemon looks for sources that have expired. */

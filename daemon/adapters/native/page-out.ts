@@ -7,9 +7,10 @@
  */
 
 import { randomUUID } from 'node:crypto';
-import { open, rm } from 'node:fs/promises';
+import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { PageOut } from '../../ports/index.ts';
+import { rm } from '../system/files.ts';
 
 /** Undefined if it fails. */
 export type MapFile = (descriptor: number, bytes: number) => ArrayBuffer | undefined;

@@ -4,6 +4,7 @@
 
 import type { Multiaddr } from '@multiformats/multiaddr';
 import { reasonOf } from '../../../proto/fault.ts';
+import { system } from '../system/system.ts';
 
 /**
  * silent: no packet comes back, as from a machine that is off or behind a firewall; closed: nothing listens;
@@ -61,11 +62,12 @@ export class DialError extends Error {
         .filter(({ obstacle }) => obstacle === wanted)
         .map(({ address }) => address)
         .join(', ');
+    const permission = system.localNetworkHint === undefined ? '' : ` (${system.localNetworkHint})`;
     const sentences: readonly (readonly [Obstacle, string])[] = [
       ['shut', `${at('shut')} answers, but does not let this machine in`],
       ['closed', `nothing listens at ${at('closed')}`],
       ['silent', `no answer from ${at('silent')}`],
-      ['noWay', `no route to ${at('noWay')}`],
+      ['noWay', `no route to ${at('noWay')}${permission}`],
       ['told', calls.find(({ obstacle }) => obstacle === 'told')?.message ?? ''],
       ['unasked', 'quantd looks for it on other networks only with --internet'],
     ];

@@ -7,6 +7,11 @@
  * transformers looks in the same order; older exports leave an older template in the last file.
  */
 
+import {
+  ALL_CORRECTIONS,
+  type Corrections,
+  uncorrectedNotice,
+} from '../../../proto/corrections.ts';
 import { ConfigReader, isJsonObject, parseJsonFile } from './config.ts';
 import type { JsonObject } from './json.ts';
 
@@ -26,6 +31,7 @@ interface TemplateSources {
   /** The content of chat_template.json, if it exists. */
   readonly json: JsonObject | undefined;
   readonly tokenizerConfig: JsonObject;
+  readonly corrections?: Corrections | undefined;
 }
 
 interface ChosenTemplates {
@@ -43,8 +49,12 @@ export function chooseTemplates({
   files,
   json,
   tokenizerConfig,
+  corrections = ALL_CORRECTIONS,
 }: TemplateSources): ChosenTemplates {
-  const texts = [...files].map(([file, text]): ChatTemplate => {
+  const keepsCrlf =
+    !corrections.has('line-endings') && [...files.values()].some((text) => text.includes('\r\n'));
+  const texts = [...files].map(([file, saved]): ChatTemplate => {
+    const text = keepsCrlf ? saved : saved.replaceAll('\r\n', '\n');
     const name = file.slice(TEMPLATE_FOLDER.length).replace(/\.jinja$/, '');
     return { name: file === TEMPLATE_FILE ? DEFAULT_TEMPLATE : name, text };
   });
@@ -61,6 +71,7 @@ export function chooseTemplates({
   const text = defaultOf(used.templates);
   const other = places.find(({ templates }) => defaultOf(templates) !== text);
   const notices = [
+    ...(keepsCrlf ? [uncorrectedNotice('line-endings')] : []),
     ...(other === undefined
       ? []
       : [`${other.file} has a different chat template from ${used.file}, which is the one used`]),

@@ -4,6 +4,8 @@
  *   .gitattributes ──▶ largeFiles ──▶ file, bytes ──▶ yes or no
  */
 
+import type { Corrections } from '../../../proto/corrections.ts';
+
 // The hub keeps anything larger out of git, whatever the attributes say.
 const GIT_BYTES_MAX: number = 10 * 1024 * 1024;
 
@@ -32,4 +34,11 @@ function matcher(pattern: string): RegExp {
   });
   // A pattern without a slash matches the basename.
   return new RegExp(pattern.includes('/') ? `^${text}$` : `(^|/)${text}$`);
+}
+
+/** The .gitattributes of a release. */
+export function gitAttributes(corrections: Corrections): string {
+  const largeFiles = '*.gguf filter=lfs diff=lfs merge=lfs -text\n';
+  // With core.autocrlf, a clone would fail its checksums.
+  return corrections.has('line-endings') ? `* -text\n${largeFiles}` : largeFiles;
 }

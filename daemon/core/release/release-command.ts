@@ -4,7 +4,7 @@
  *   PureLock + where its files are ──▶ releaseCommand ──▶ text
  */
 
-import { shellWord } from '../../../proto/encoding/escape.ts';
+import { posixWord } from '../../../proto/encoding/escape.ts';
 import type { PureLock } from '../../../proto/formats/lockfile.ts';
 import { defaultDataset } from '../importance/text-names.ts';
 import { isFlatPart } from './card/card-rows.ts';
@@ -27,7 +27,7 @@ export function releaseCommand(lock: PureLock, places: Places): string {
   // A shell variable: only its owner has the text.
   const text = lock.calibration?.privateTexts === undefined ? [] : ['--calibration', '"$TEXT"'];
   const sources = [sourceArg(lock), ...headArgs(lock)];
-  return ['quantd', 'release', ...sources, ...args.map(shellWord), ...text].join(' ');
+  return ['quantd', 'release', ...sources, ...args.map(posixWord), ...text].join(' ');
 }
 
 const one = (option: string, value: string | number | undefined): string[] =>

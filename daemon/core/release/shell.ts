@@ -1,6 +1,6 @@
 /** Renders the options of a release, for the commands that its pages print. */
 
-import { shellWord } from '../../../proto/encoding/escape.ts';
+import { posixWord } from '../../../proto/encoding/escape.ts';
 import type { PureLock } from '../../../proto/formats/lockfile.ts';
 
 type Inputs = Pick<PureLock, 'source' | 'base' | 'mtp' | 'calibration'>;
@@ -18,7 +18,7 @@ export function headArgs({ mtp }: Inputs): string[] {
 function placeWord({ repository, commit }: Inputs['source'], variable: string): string {
   return repository === undefined
     ? `"$${variable}"`
-    : shellWord(`${repository}@${commit ?? 'main'}`);
+    : posixWord(`${repository}@${commit ?? 'main'}`);
 }
 
 /** The variables of `reproduceLine`, and what they stand for. */

@@ -109,6 +109,7 @@ export async function openCheckpoint(
     files: await readTemplates(files),
     json: await files.json('chat_template.json', CHAT_TEMPLATE_BYTES_MAX),
     tokenizerConfig: vocabulary.tokenizerConfig,
+    corrections,
   });
   const small = {
     config,

@@ -43,7 +43,7 @@ export const publishFaults = {
     code: 'QD-6307',
     exit: exitCodes.usage,
     what: 'publishing needs a token',
-    hint: 'HF_TOKEN=hf_… quantd publish …, or --hub-token-file FILE',
+    hint: 'set HF_TOKEN, or use --hub-token-file FILE',
   },
   privateText: {
     code: 'QD-6309',

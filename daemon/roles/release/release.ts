@@ -26,6 +26,7 @@ import { rowsOf } from '../../core/release/card/card-rows.ts';
 import type { CardParts } from '../../core/release/card/card-text.ts';
 import { REBUILT_FILE } from '../../core/release/claims.ts';
 import { sharedLabelWarnings } from '../../core/release/hub-labels.ts';
+import { gitAttributes } from '../../core/release/large-files.ts';
 import { pureLockOf, requestedOptionsOf } from '../../core/release/lock.ts';
 import { pureFiles } from '../../core/release/read-lock.ts';
 import { encodeRemoteOutputs } from '../../core/release/remote-outputs.ts';
@@ -87,7 +88,6 @@ const RUN_FILES = 7;
 const HUB_PARTS = { splitMaxBytes: 20_000_000_000, splitAboveBytes: 45_000_000_000 } as const;
 const PRIVATE_TEXT_NOTICE =
   'the release includes neither your calibration text nor its name: --share-calibration adds both';
-const GIT_ATTRIBUTES = '*.gguf filter=lfs diff=lfs merge=lfs -text\n';
 
 /** The repository and commit of a source. */
 type Origin = Pick<PureLock['source'], 'repository' | 'commit'>;
@@ -336,7 +336,7 @@ class ReleaseProducer {
       const where = { folder, outDir, existing: this.#existing, report: this.#making.report };
       await putOllama(described.model, where, this.#ports);
     }
-    await folder.put('.gitattributes', GIT_ATTRIBUTES);
+    await folder.put('.gitattributes', gitAttributes(described.corrections));
     const whole = { ...lock, card, files: folder.files };
     await this.#writeRemoteOutputs(result.files, folder.raw);
     const attestations = await this.#attestations(plan, log);

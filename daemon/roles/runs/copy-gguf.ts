@@ -260,6 +260,8 @@ class Copying {
         await this.#copyExtents(assembler, output, lost);
       }
       await this.#copy.source.checkUnchanged();
+      // Not every system can replace an open file.
+      if (this.#copy.inPlace) await this.#copy.source.close();
       const sha256 = await assembler.seal();
       const path = `${this.#copy.directory}/${output.file}`;
       const { tensors, fileBytes: bytes } = output.layout;

@@ -4,7 +4,7 @@
  *   lock ──▶ companionSections ──▶ Markdown about the encoders and the MTP head
  */
 
-import { codeBlock, markdownText, shellWord } from '../../../../proto/encoding/escape.ts';
+import { codeBlock, markdownText, posixWord } from '../../../../proto/encoding/escape.ts';
 import type { LockedOutput, PureLock } from '../../../../proto/formats/lockfile.ts';
 import type { MemoryOptions } from '../../advice/memory.ts';
 import { sizeText } from '../../estimate/size-text.ts';
@@ -22,8 +22,8 @@ export function companionSections(
   if (row === undefined) return [];
   const args = {
     remote: `${remoteArgs(row, rows)} ${server}`,
-    local: `-m ${shellWord(row.files[0])} ${server}`,
-    mtmd: `-m ${shellWord(row.files[0])} ${other}`,
+    local: `-m ${posixWord(row.files[0])} ${server}`,
+    mtmd: `-m ${posixWord(row.files[0])} ${other}`,
   };
   const head = outputs.find(({ file }) => file === headFile(model.name));
   const encoders = outputs.filter((each) => each !== head && isCompanion(each.file, model.name));
@@ -49,7 +49,7 @@ function mmprojSection(
     has('mm.a.input_projection.weight') && { name: 'sound', option: '--audio sound.wav' },
   ].filter((input) => input !== false);
   const names = inputs.map(({ name }) => name).join(' and ');
-  const file = shellWord(first.file);
+  const file = posixWord(first.file);
   return [
     `## With ${names}`,
     `For ${names} the model needs a second file, which fits every type above and takes its own size in memory: ` +
@@ -78,7 +78,7 @@ function headSection(head: LockedOutput, { remote, local }: ModelArgs): string {
     'Or with files that you have downloaded:',
     codeBlock('sh', [
       downloadLine(head),
-      `llama-server ${local} -md ${shellWord(head.file)} ${draft}`,
+      `llama-server ${local} -md ${posixWord(head.file)} ${draft}`,
     ]),
   ].join('\n\n');
 }
@@ -88,5 +88,5 @@ function link({ file, bytes }: LockedOutput): string {
 }
 
 function downloadLine({ file }: LockedOutput): string {
-  return `hf download ${REPOSITORY} ${shellWord(file)} --local-dir .`;
+  return `hf download ${REPOSITORY} ${posixWord(file)} --local-dir .`;
 }

@@ -7,8 +7,8 @@
 import {
   codeBlock,
   codeText,
+  posixWord,
   printableLines,
-  shellWord,
 } from '../../../../proto/encoding/escape.ts';
 import { byMemory, recommended } from '../../advice/best-file.ts';
 import {
@@ -47,7 +47,7 @@ export function runSection(rows: readonly CardRow[], use: ModelUse, model: Sized
     'In [LM Studio](https://lmstudio.ai), search for the name of this repository, or open this address:',
     codeBlock('text', [`lmstudio://open_from_hf?model=${REPOSITORY}&file=${file}`]),
     'Or download the file first:',
-    codeBlock('sh', [downloadLine(row), llamaLine(use, `-m ${shellWord(file)}`, options)]),
+    codeBlock('sh', [downloadLine(row), llamaLine(use, `-m ${posixWord(file)}`, options)]),
     ...(split === undefined || row.files.length > 1
       ? []
       : [
@@ -59,7 +59,7 @@ export function runSection(rows: readonly CardRow[], use: ModelUse, model: Sized
 
 /** The options with which llama.cpp downloads this one. */
 export function remoteArgs(row: CardRow, rows: readonly CardRow[]): string {
-  const which = isTag(row, rows) ? `:${row.name}` : ` --hf-file ${shellWord(row.files[0])}`;
+  const which = isTag(row, rows) ? `:${row.name}` : ` --hf-file ${posixWord(row.files[0])}`;
   return `-hf ${REPOSITORY}${which}`;
 }
 
@@ -110,7 +110,7 @@ function downloadLine({ files }: CardRow): string {
   const parts = file.includes('/')
     ? file.replace(/\/.*/, '/*')
     : file.replace(PART_ENDING, '-?????-of-*.gguf');
-  const which = files.length === 1 ? shellWord(file) : `--include "${parts}"`;
+  const which = files.length === 1 ? posixWord(file) : `--include "${parts}"`;
   return `hf download ${REPOSITORY} ${which} --local-dir .`;
 }
 

@@ -1,0 +1,50 @@
+/**
+ * Goal: resuming, streaming and releasing work under the file rules of Windows, some of which Wine does not enforce.
+ * Method: every process loads windows-rules.cjs. If outputs change on purpose, copy the new digests to digests.json.
+ *
+ * @module-tag long
+ */
+
+import { execFileSync } from 'node:child_process';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { launcher, root } from '../support/built.ts';
+import { makeScratch } from '../support/quantd.ts';
+import type { Machine } from './machine.ts';
+import { linuxDigests, prepareMachine, scenarios } from './scenarios.ts';
+
+const RULES = join(root, 'cluster-tests/platforms/windows-rules.cjs');
+
+let scratch: Awaited<ReturnType<typeof makeScratch>>;
+let machine: Machine;
+beforeAll(async () => {
+  scratch = await makeScratch('strict');
+  machine = prepareMachine(scratch.path, {
+    command: [process.execPath, launcher],
+    environment: { NODE_OPTIONS: `--require "${RULES}"` },
+    separator: '/',
+  });
+});
+afterAll(() => scratch.remove());
+
+test('the rules refuse what Windows refuses', () => {
+  const script = `
+    import { open, rename, symlink } from 'node:fs/promises';
+    import { setTimeout } from 'node:timers/promises';
+    const report = (work) => work.then(() => console.log('allowed'), (error) => console.log(error.message));
+    const handle = await open('a', 'a');
+    await report(handle.truncate(0));
+    await report(symlink('a', 'b'));
+    await report(rename('a', 'b'));
+    await setTimeout(50);
+    await report(rename('a', 'b'));
+    await handle.close();
+    await report(rename('a', 'b'));`;
+  const args = ['--require', RULES, '--input-type=module', '--eval', script];
+  const output = execFileSync(process.execPath, args, { cwd: scratch.path, encoding: 'utf8' });
+  expect(output).toMatch(/only appends\n.*privilege\n.*scanner.*\n.*is open\nallowed\n$/);
+});
+
+test.each(Object.entries(scenarios))('%s', async (name, scenario) => {
+  expect(machine.digest(await scenario(machine))).toBe(linuxDigests[name]);
+});
