@@ -6,15 +6,18 @@
 
 import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { blockTypeById } from '../../daemon/core/gguf/block-types.ts';
 import { layoutGguf } from '../../daemon/core/gguf/layout.ts';
+import { factorSpan } from '../../daemon/core/tune/tuned-model.ts';
+import { relativeRms } from '../forward/compare.ts';
 import { type GgufTensor, readGguf } from '../oracle/gguf-file.ts';
 import { scoresOf } from '../score/llama-score.ts';
 import { openModel } from '../score/open-model.ts';
 import { startHub } from '../support/hub/loopback-hub.ts';
 import { memoryRepository } from '../support/hub/repository.ts';
 import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
+import { openStack } from '../tune/open-stack.ts';
 import { published } from './families.ts';
 
 type Tensor = Omit<GgufTensor, 'offset'>;
@@ -137,13 +140,30 @@ test.each<[string, Change[]]>([
   ['qwen35-moe', [...linear, qkv, gateUp('_exps'), gateUp('_shexp'), scale(/_exps\.weight/)]],
   ['qwen3-moe', [scale(/(gate|down)_exps\.weight/)]],
   ['qwen3-next', [joinLinearInputs]],
-  ['nemotron35', [scale(/^output\.|up_exps\.weight/)]],
+  ['nemotron35', [scale(/^output\.|_exps\.weight/)]],
   ['gemma4-moe-vision', [splitExperts, gateUp(), scale(/attn_q\./)]],
 ])('%s in another form scores 0', async (family, changes) => {
   const plain = await converted(family);
   const other = await rewritten(plain, `other-${family}.gguf`, ...changes);
   const events = parseEvents(await quantd('score', plain, other, ...SHORT, '--json'));
   expect(scoresOf(events).map(({ all }) => all.kld.value)).toEqual([0]);
+});
+
+test("Qwen3-Next's first form has the gradient of the usual one", async () => {
+  const gradientOf = async (file: string): Promise<Float32Array> => {
+    const { model, body, activations, inputs, signal, close } = await openStack(file, {
+      positions: 52,
+    });
+    onTestFinished(close);
+    const factors = new Float32Array(factorSpan(model, body).end).fill(1);
+    const passed = await body.forward({ factors, activations, inputs, signal });
+    return (await passed.backward(passed.activations.slice())).activations;
+  };
+  const apart = await converted('qwen3-next');
+  const joined = await rewritten(apart, 'joined.gguf', joinLinearInputs);
+  const expected = await gradientOf(apart);
+  expect(expected.some((value) => value !== 0)).toBe(true);
+  expect(relativeRms(await gradientOf(joined), expected)).toBeLessThan(1e-4);
 });
 
 test("Muse Glimmer's sliding windows may be given by their period", async () => {

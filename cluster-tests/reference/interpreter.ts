@@ -275,8 +275,10 @@ class LayerInterpreter implements LayerRun {
         ? det1.choose(operation, scores, bias)
         : [...this.#row(operation.chosen, token).toSorted()];
     const weights = det1.weigh(operation, scores, chosen);
+    const scaleOf = (expert: number): number =>
+      operation.scales === undefined ? 1 : at(this.#numbers(operation.scales), expert);
     this.experts.push(...chosen);
-    return chosen.flatMap((expert, i) => [expert, at(weights, i)]);
+    return chosen.flatMap((expert, i) => [expert, Math.fround(at(weights, i) * scaleOf(expert))]);
   }
 
   #mix({ into, from, shares, width }: Of<'mix'>, token: number): Float32Array {

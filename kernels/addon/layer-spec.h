@@ -302,7 +302,7 @@ bool ReadStep(const Napi::Value& value, Step& step) {
     step = ChooseStep{f.At("into"), f.At("logits"), f.Integer("used", kUsedMax),
                       f.Applied("scoring"), f.AtOrNone("bias"), f.AtOrNone("chosen"),
                       f.Integer("groups", kWidthMax), f.Integer("groupsUsed", kWidthMax),
-                      f.Truth("normalizes"), f.Real("factor")};
+                      f.Truth("normalizes"), f.Real("factor"), f.AtOrNone("scales")};
   } else if (kind == "apply") {
     step = ApplyStep{f.At("into"), f.Applied("function")};
   } else if (kind == "dot") {

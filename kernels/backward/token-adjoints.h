@@ -139,6 +139,20 @@ void Differentiate(Tape& tape, TapeEntry&, const TakeStep& step) {
   });
 }
 
+// The numbers that the step has left alone keep their gradient.
+void Differentiate(Tape& tape, TapeEntry&, const PutStep& step) {
+  const size_t runs = tape.ubatch.Width(step.into) / step.run;
+  float* const output = tape.Gradient(step.into) + step.first;
+  float* const input = tape.Gradient(step.from);
+  tape.ForEachToken(runs * step.width, [&](size_t token) {
+    for (size_t run = token * runs; run < (token + 1) * runs; ++run) {
+      float* const sum = input + run * step.width;
+      tape.ubatch.forward.add(sum, output + run * step.run, step.width, sum);
+      std::fill_n(output + run * step.run, step.width, 0.0f);
+    }
+  });
+}
+
 void Differentiate(Tape& tape, TapeEntry& entry, const GateStep& step) {
   const size_t width = tape.ubatch.Width(step.into), runs = tape.ubatch.Width(step.gate);
   const float* const gate = entry.before[step.gate];

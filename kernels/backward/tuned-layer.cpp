@@ -5,10 +5,8 @@
 namespace quantd {
 namespace {
 
-// A PutStep is a TakeStep, but has another adjoint.
 template <typename Kind>
 concept Differentiable =
-    !std::is_same_v<Kind, PutStep> &&
     requires(Tape& tape, TapeEntry& entry, const Kind& step) { Differentiate(tape, entry, step); };
 
 // Whether the adjoint of a step covers its options, and its factors fit.

@@ -105,7 +105,7 @@ struct VectorRead {
   bool operator()(const ConvolveStep& step) const { return step.weight == weight; }
   bool operator()(const DeltaStep& step) const { return step.weight == weight; }
   bool operator()(const PoolStep& step) const { return step.weight == weight; }
-  bool operator()(const ChooseStep& step) const { return step.bias == weight; }
+  bool operator()(const ChooseStep& step) const { return step.bias == weight || step.scales == weight; }
   bool operator()(const ConnectStep& step) const {
     return step.scales == weight || step.bias == weight;
   }

@@ -290,6 +290,7 @@ struct ChooseStep {
   size_t groups_used;
   bool normalizes;
   float factor;
+  Index scales = kNone;
 };
 struct ApplyStep {
   Index into;

@@ -201,8 +201,10 @@ class StepCheck {
     return step.scales == kNone ? nullptr : CheckVector(step.scales, experts);
   }
   const char* operator()(const ChooseStep& step) const {
-    const char* const wrong = (*this)(RouteStep{step.into, step.logits, step.used, step.bias});
-    if (wrong != nullptr) return wrong;
+    for (const Index vector : {step.bias, step.scales}) {
+      const char* const wrong = (*this)(RouteStep{step.into, step.logits, step.used, vector});
+      if (wrong != nullptr) return wrong;
+    }
     const size_t experts = Width(step.logits);
     if (experts > kRankedMax || !IsCount(step.groups) || experts % step.groups != 0) {
       return kBadCount;

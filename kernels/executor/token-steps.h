@@ -103,6 +103,10 @@ void RunStep(RunningUbatch& ubatch, const ChooseStep& step) {
       ubatch.ReportBad(token / ubatch.positions);
     }
     ubatch.forward.weigh(router, scores, chosen, weights);
+    if (step.scales != kNone) {
+      const float* const scales = ubatch.Weight(step.scales).Values();
+      for (size_t i = 0; i < step.used; ++i) weights[i] *= scales[chosen[i]];
+    }
     float* const pairs = RowOf(ubatch, step.into, token);
     for (size_t i = 0; i < step.used; ++i) {
       pairs[2 * i] = static_cast<float>(chosen[i]);

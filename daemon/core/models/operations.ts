@@ -197,6 +197,7 @@ export type Operation =
       /** Whether a token's weights add up to `factor`. */
       readonly normalizes: boolean;
       readonly factor: number;
+      readonly scales?: TensorName;
     }
   /** Each run of `into` is a weighted sum of the runs of `from`. §15 */
   | {

@@ -7,11 +7,9 @@
  * consistent.
  */
 
-import { FaultError } from '../../../../proto/fault.ts';
 import { assert } from '../../../util/assert.ts';
 import { isSourceDtype } from '../../checkpoint/checkpoint.ts';
 import type { ModelTensor } from '../family.ts';
-import { modelFaults } from '../faults.ts';
 import type {
   Activation,
   Operation,
@@ -349,17 +347,10 @@ export class LayerWriter extends LayerDraft {
 
   /** Routing by scores. */
   choose(options: Fields<'choose'>): void {
-    if (this.has(scaleName(DOWN))) {
-      const what = 'quantd cannot run experts with scale tensors behind this kind of router';
-      const hint = 'measure the file with llama-perplexity or llama-imatrix';
-      throw new FaultError(
-        { ...modelFaults.unknownTensor, what, hint },
-        { tensor: `${this.weights.prefix}${scaleName(DOWN)}` },
-      );
-    }
     this.hold(options.into, 2 * options.used);
     const [bias, factor] = [this.weights.optional(options.bias), Math.fround(options.factor)];
-    this.operations.push({ kind: 'choose', ...options, bias, factor });
+    const scales = this.weights.optional(scaleName(DOWN));
+    this.operations.push({ kind: 'choose', ...options, bias, factor, scales });
   }
 
   /** The matmuls of the selected experts, with what they collect, and the biases and scales that they have. */
