@@ -37,7 +37,7 @@ import { compatVersionOfFile } from './compat-version.ts';
 import { findDisk, requireSpace, undownloadedBytes, workersDownload } from './disk-space.ts';
 import { requireMemory } from './imatrix/memory-use.ts';
 import { checkImatrixPlace, writeImatrix } from './imatrix/write-imatrix.ts';
-import { recordOutputs } from './output-records.ts';
+import { recordSingleOutput } from './output-records.ts';
 import { keepDefaultText } from './previous-calibration.ts';
 import type { RunPorts } from './run-ports.ts';
 
@@ -134,9 +134,6 @@ async function measureAlone(
     ]);
   }
   const measured = cached ?? (await measure(opened));
-  const outputs = await ports.openOutputs(directory);
-  await recordOutputs(directory, [{ file }], { ...request, compatVersion }, ports).finally(() =>
-    outputs.close(),
-  );
+  await recordSingleOutput({ ...request, compatVersion }, ports);
   return measured;
 }

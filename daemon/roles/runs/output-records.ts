@@ -20,6 +20,11 @@ import type { RunPorts } from './run-ports.ts';
 
 type RecordPorts = Pick<RunPorts, 'openFolder' | 'openFile' | 'command'>;
 
+interface RecordedRequest {
+  readonly overwrite: boolean;
+  readonly compatVersion?: CompatVersion | undefined;
+}
+
 /** A file that some run has begun or finished. */
 export interface ExistingFile {
   readonly bytes: number;
@@ -72,7 +77,7 @@ async function fileSize(path: string, { openFile }: RecordPorts): Promise<number
 export async function recordOutputs(
   outDir: string,
   files: readonly OutputFileName[],
-  request: { readonly overwrite: boolean; readonly compatVersion?: CompatVersion | undefined },
+  request: RecordedRequest,
   ports: RecordPorts,
 ): Promise<void> {
   const kept = request.overwrite ? new Map() : await findExisting(outDir, files, ports);
@@ -84,6 +89,16 @@ export async function recordOutputs(
   for (const { file, mixBytes } of begun) records.set(file, { file, version, command, mixBytes });
   const text = JSON.stringify({ v: OUTPUT_RECORDS_VERSION, files: [...records.values()] });
   await ports.openFolder(outDir).write(OUTPUT_RECORDS_FILE, new TextEncoder().encode(text));
+}
+
+/** Locks the folder of a file that the user has named, and records that file. */
+export async function recordSingleOutput(
+  request: RecordedRequest & { readonly out: string },
+  ports: RecordPorts & Pick<RunPorts, 'openOutputs' | 'splitPath'>,
+): Promise<void> {
+  const { directory, file } = ports.splitPath(request.out);
+  const outputs = await ports.openOutputs(directory);
+  await recordOutputs(directory, [{ file }], request, ports).finally(() => outputs.close());
 }
 
 /** Whether a recorded mix was searched for at another size than the wanted one. */

@@ -17,6 +17,7 @@ import { reportCalibration } from '../inputs/open-calibration.ts';
 import { dropChecked, findChecked, keepChecked } from '../measure/finished-matrices.ts';
 import { Homes } from '../measure/homes.ts';
 import { copyInto } from '../runs/copy-gguf.ts';
+import { recordOutputs } from '../runs/output-records.ts';
 import { prepareScored, type Scoring } from '../score/pass.ts';
 import { openReference } from '../score/reference.ts';
 import { readModelInfo } from '../score/score-files.ts';
@@ -56,7 +57,12 @@ export async function tuneRun(
       await checkNotInput(run, prepared.outputs);
       // The folder stays locked, so that no other run takes the output's name during the training.
       const directory = await ports.openOutputs(ports.splitPath(request.out).directory);
-      outputs = await tune(prepared, directory).finally(() => directory.close());
+      try {
+        await recordOutputs(directory.path, prepared.outputs, request, ports);
+        outputs = await tune(prepared, directory);
+      } finally {
+        await directory.close();
+      }
     }
   } finally {
     homes.close(false);
