@@ -15,7 +15,8 @@ const root = fileURLToPath(new URL('..', import.meta.url));
 /** @param {string} text */
 const filesWith = (text) =>
   testFiles().filter((file) => readFileSync(`${root}/${file}`, 'utf8').includes(text));
-const HAS_OWN_PART = /\/(memory-pool|stream|stream-option|real-shapes|all-platforms)\.test\.ts$/;
+const HAS_OWN_PART =
+  /\/(memory-pool|stream|stream-option|real-shapes|all-platforms|wine)\.test\.ts$/;
 const parts = [
   [
     '50 million weights a type against llama.cpp',
@@ -152,6 +153,12 @@ const parts = [
     'run',
     'cluster-tests/install/all-platforms.test.ts',
   ],
+  [
+    'the package under Wine, with a real model',
+    'node_modules/vitest/vitest.mjs',
+    'run',
+    'cluster-tests/platforms/wine.test.ts',
+  ],
 ];
 
 const page = `${root}/docs/internals/soak.md`;
@@ -164,6 +171,7 @@ if (unknown !== undefined) {
 await setup({ dev: true, isas: 'all' });
 // The image is built without Docker.
 provide(['debootstrap'], ['debootstrap']);
+provide(['wine'], ['wine', 'wine64']);
 // The package's imports are read with LLVM's tools.
 provide(['llvm-nm', 'llvm-readobj'], ['llvm']);
 // The whole package has kernels for Arm, which run emulated.
