@@ -1,17 +1,26 @@
 // @ts-check
 // Checks that the kernels compile for macOS without warnings. It neither optimizes nor links: the soak does.
+import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { availableParallelism, tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { addonSources, chooseSets, planObjects } from '../../kernels/toolchain.mjs';
+import { promisify } from 'node:util';
+import {
+  addonSources,
+  chooseSets,
+  kernelsDirectory,
+  planObjects,
+} from '../../kernels/toolchain.mjs';
 import { findZig } from '../../kernels/zig.mjs';
-import { runOrExit } from '../setup.mjs';
 import { provideZig } from './zig-toolchain.mjs';
+
+// zig fails with -fsyntax-only, because it expects an output file.
+const FRONT_END_ONLY = ['-Xclang', '-disable-llvm-passes', '-Xclang', '-emit-llvm-bc'];
 
 const scratch = mkdtempSync(join(tmpdir(), 'quantd-macos-'));
 process.on('exit', () => rmSync(scratch, { recursive: true }));
 
-/** @param {string} architecture @param {string[]} sets @returns {{ source: string, flags: string[] }[]} */
+/** @param {string} architecture @param {string[]} sets @returns {{ name: string, source: string, flags: string[] }[]} */
 const plan = (architecture, sets) =>
   planObjects({ system: 'darwin', architecture, sets, parts: addonSources });
 
@@ -30,11 +39,22 @@ const objectsByPlatform = {
 for (const [platform, objects] of Object.entries(objectsByPlatform)) {
   const zig = findZig({ ZIG: provideZig() }, platform);
   if (zig === undefined) throw new Error('zig does not run');
-  for (const { source, flags } of objects) {
-    // zig fails with -fsyntax-only, because it expects an output file.
-    const frontEndOnly = ['-Xclang', '-disable-llvm-passes', '-Xclang', '-emit-llvm-bc'];
-    const files = ['-c', `kernels/${source}.cpp`, '-o', join(scratch, 'unused.o')];
-    runOrExit(zig.command, [...zig.compileArgs(flags), ...frontEndOnly, ...files]);
-  }
+  const waiting = objects.values();
+  const compileWaiting = async () => {
+    for (const { name, source, flags } of waiting) {
+      const files = [
+        '-c',
+        join(kernelsDirectory, `${source}.cpp`),
+        '-o',
+        join(scratch, `${name}.o`),
+      ];
+      await promisify(execFile)(zig.command, [
+        ...zig.compileArgs(flags),
+        ...FRONT_END_ONLY,
+        ...files,
+      ]);
+    }
+  };
+  await Promise.all(Array.from({ length: availableParallelism() }, compileWaiting));
   console.log(`${platform}: ${objects.length} sources compile without warnings`);
 }
