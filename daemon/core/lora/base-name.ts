@@ -35,7 +35,11 @@ export function listBaseCandidates(config: AdapterConfig, folder?: string): Base
 /** A relative path starts where the trainer ran, which is usually one or two folders above its output. */
 function listPaths(stated: string, folder: string): string[] {
   if (stated === '' || stated.includes('\0')) return [];
-  if (ROOT.test(stated)) return [stated];
+  const [root] = ROOT.exec(stated) ?? [];
+  // Windows sends the user's credentials to any server that a path names.
+  const isOwnShare = folder.startsWith('//') && ROOT.exec(folder)?.[0] === root;
+  if (stated.startsWith('//') && !isOwnShare) return [];
+  if (root !== undefined) return [stated];
   return ['..', '../..'].map((up) => withoutDots(`${folder}/${up}/${stated}`));
 }
 
