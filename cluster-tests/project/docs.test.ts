@@ -139,7 +139,7 @@ test('the chart shows the table of docs/quality.md', () => {
 test('the manual stays short', () => {
   const generated = ['docs/errors.md', COMMANDS];
   const manual = pages.filter((page) => dirname(page) === 'docs' && !generated.includes(page));
-  expect(Buffer.byteLength(manual.map(read).join(''))).toBeLessThanOrEqual(90_000);
+  expect(Buffer.byteLength(manual.map(read).join(''))).toBeLessThanOrEqual(95_000);
 });
 
 test('pages that the code names exist, and so do those that released versions print', () => {

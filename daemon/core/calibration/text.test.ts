@@ -62,7 +62,7 @@ test('an encoding of Windows is named, with the command that converts it', () =>
   const western = Uint8Array.of(0x93, 0x63, 0x61, 0x66, 0xe9, 0x94);
   expect(faultOf(() => calibrationText("it's.txt", western))).toMatchObject({
     ...{ code: 'QD-8404', byte: 0, why: 'it looks like Windows-1252' },
-    hint: "convert it: iconv -f CP1252 -t UTF-8 'it'\\''s.txt' > 'it'\\''s-utf8.txt'",
+    hint: `convert it: iconv -f CP1252 -t UTF-8 "it's.txt" > "it's-utf8.txt"`,
   });
   const wide = new Uint8Array(Buffer.from('\ufefftext', 'utf16le'));
   expect(faultOf(() => calibrationText('t', wide))).toMatchObject({

@@ -311,7 +311,7 @@ test.each<[string, (name: string) => void, object]>([
     (name) => write(name, 'PK\x03\x04'),
     {
       code: 'QD-8405',
-      hint: expect.stringContaining("'given/it'\\''s.zip' 'conversations*.json'"),
+      hint: expect.stringContaining(`"given/it's.zip" 'conversations*.json'`),
     },
   ],
   ['short', (name) => write(name, 'The whale.'), { code: 'QD-8406', exit: 4 }],
