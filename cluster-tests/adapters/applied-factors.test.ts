@@ -1,6 +1,6 @@
 /**
  * Goal: `--adapter-only` writes only factors that llama.cpp applies.
- * Method: for the tensors in a family's `lora.applied`, the logits with `--lora` against those of the merged file.
+ * Method: for the tensors in a family's `lora.applied`, compares the logits of `--lora` and of the merged file.
  * The soak also tries each kind of tensor alone.
  *
  * @module-tag long

@@ -15,7 +15,7 @@ export const TOKENS = [5, 16, 27, 38, 49, 60, 71, 82];
 export const FORMS = ['transformers', 'peftLinear', 'peftExperts', 'mlx', 'mlxLora'] as const;
 
 export interface Listing {
-  /** Of an adapter. */
+  /** The adapter's config; absent for a checkpoint. */
   readonly config?: object;
   readonly tensors: Shapes;
   readonly logits: readonly number[];

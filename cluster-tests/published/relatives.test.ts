@@ -26,7 +26,7 @@ async function convert(model: Edited, title: string, type: string): Promise<stri
 test("the text part of LFM2-VL is what llama.cpp's converter writes", async () => {
   const ours = await listGguf(await convert(await openPublished('lfm2-vl'), 'text', 'BF16'));
   const official = readJsonFile(join(published, 'lfm2-vl'), 'official.json');
-  // This listing lacks a key that those of the other LFMs have.
+  // This listing lacks a key that the other LFM listings have.
   official.keys['tokenizer.ggml.clean_spaces'] = { type: 'bool', value: false };
   expect(differences(ours, official)).toEqual([]);
 });

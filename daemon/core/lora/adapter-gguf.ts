@@ -56,7 +56,7 @@ export interface GgufFactor {
   readonly side: 'left' | 'right';
 }
 
-/** As in LoraRules.applied. */
+/** The name without its layer and suffix, as LoraRules.applied lists it. */
 export const tensorKind = (name: string): string => name.replace(/^blk\.\d+\.|\.weight$/g, '');
 
 export function needsMerge(

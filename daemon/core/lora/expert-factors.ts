@@ -70,7 +70,7 @@ function findParameter(
     const sizes = `${measure(base.experts(path, each), a)}`;
     return sizes === `${[outputs, inputs]}` || sizes === `${[inputs, outputs]}`;
   });
-  // What 0.6.0 took.
+  // 0.6.0 took the last matrix whose shape fits.
   const byShape = fitting.at(-1);
   if (byShape === undefined) throw misfit(a, b);
   const [stated, another] =

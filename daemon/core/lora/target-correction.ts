@@ -23,7 +23,7 @@ export class TargetCorrection {
     return this.#isOn ? correct : earlier;
   }
 
-  /** Whether the result differs from that of 0.6.0. */
+  /** Whether the result differs from 0.6.0's. */
   get isApplied(): boolean {
     return this.#isOn && this.#makesDifference;
   }

@@ -38,7 +38,7 @@ const SAMPLED_LAYERS = 6;
 const SAMPLED_ROWS = 32;
 // Scale factors could explain most of a smaller matrix.
 const SIDE_MIN = 16;
-// Refining and importance matrices increase the error of the weights to reduce that of the outputs.
+// Refining and importance matrices accept more weight error for less output error.
 const ROUNDING_ERRORS_MAX = 4;
 // At two bits that limit exceeds 1, which is the distance between unrelated matrices.
 const DISTANCE_MAX = 0.92;

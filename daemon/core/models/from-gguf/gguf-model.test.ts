@@ -173,7 +173,7 @@ test.each([
   expect(names).toEqual(expected.map((layer) => `blk.${layer}.a.weight`));
 });
 
-test('only lists with a value for each layer lose those of pruned layers', () => {
+test('pruning shortens only the lists with a value for each layer', () => {
   const list = { type: 'array' as const, of: 'u32' as const, value: [1, 2, 3] };
   const model = layered([0, 1, 2], {
     'llama.heads': list,
