@@ -66,7 +66,8 @@ fs.promises.symlink = () => Promise.reject(refusal('EPERM', 'symlinks need a pri
 
 fs.promises.open = async (path, flags, mode) => {
   const handle = await open(path, flags, mode);
-  const appends = typeof flags === 'number' ? flags & fs.constants.O_APPEND : flags?.startsWith('a');
+  const appends =
+    typeof flags === 'number' ? flags & fs.constants.O_APPEND : flags?.startsWith('a');
   if (appends) handle.truncate = () => Promise.reject(refusal('EPERM', 'the handle only appends'));
   if (flags === 'r' && (await handle.stat()).isFile()) {
     handle.sync = () => Promise.reject(refusal('EPERM', 'the handle is read-only'));
