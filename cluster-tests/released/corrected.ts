@@ -16,7 +16,7 @@ function quantize(correction: Correction, args: string): CorrectedCommand {
   return { correction, args: ['quantize', ...args.split(' ')] };
 }
 
-/** By the last version without the correction. */
+/** The commands, keyed by the last version without their correction. */
 export const CORRECTED_COMMANDS: Readonly<Record<string, readonly CorrectedCommand[]>> = {
   '0.4.0': [
     quantize('phi3-name', 'Phi-3.5-mini-instruct --type Q2_K'),
