@@ -61,6 +61,8 @@ export interface ModelTensor {
   readonly writtenShape?: readonly number[];
   /** Whether converted files always have it as F32 (norms, router, scales). */
   readonly keepF32: boolean;
+  /** Set if mmproj files of every type have it as F16. */
+  readonly keepF16?: boolean;
   /**
    * Rows per head, set if llama.cpp uses interleaved RoPE: the source has each head's rows in two halves, and
    * the GGUF interleaves them: row 0, the first of the second half, row 1, …

@@ -64,8 +64,13 @@ export function planMmproj(encoders: Model, file: string, typeName: string): Out
   };
 }
 
-function typeOf({ name, shape, keepF32 }: ModelTensor, wanted: BlockTypeName): BlockTypeName {
+function typeOf(
+  { name, shape, keepF32, keepF16 }: ModelTensor,
+  wanted: BlockTypeName,
+): BlockTypeName {
+  if (keepF16) return 'F16';
   // llama.cpp's convolutions support only F16 and F32.
-  if (keepF32 || (name.startsWith('v.patch_embd.weight') && wanted !== 'F16')) return 'F32';
+  const isConvolution = /^(?:v\.patch_embd|mm\.patch_merger)\.weight/.test(name);
+  if (keepF32 || (isConvolution && wanted !== 'F16')) return 'F32';
   return (shape[0] ?? 0) % blockTypes[wanted].blockElements === 0 ? wanted : 'F16';
 }

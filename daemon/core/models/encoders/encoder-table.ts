@@ -9,8 +9,9 @@ import { FaultError } from '../../../../proto/fault.ts';
 import type { UnusableTensor } from '../../checkpoint/checkpoint.ts';
 import { ConfigReader, isJsonObject } from '../../checkpoint/config.ts';
 import type { Json, JsonObject } from '../../checkpoint/json.ts';
-import type { ModelShape } from '../family.ts';
+import type { ModelShape, ModelTensor } from '../family.ts';
 import { modelFaults } from '../faults.ts';
+import { withForm } from '../stored-form.ts';
 import { plainName } from '../tensor-sources.ts';
 import { otherEncoders, type SourceShape, type TensorRow } from '../tensor-table.ts';
 
@@ -30,14 +31,15 @@ export const clipShape: ModelShape = {
   experts: 0,
 };
 
-/** Exports of the inner model have no `model.` in front. */
+/** Exports of the inner model have no `model.` in front, and transformers 5 drops `vision_model.` from SigLIP. */
 export function ofEncoders<Tensor extends UnusableTensor>(
   all: ReadonlyMap<string, Tensor>,
 ): Map<string, Tensor> {
   const own = [...all.values()].filter(({ name }) => otherEncoders.pattern.test(name));
   return new Map(
     own.map((tensor) => {
-      const name = `model.${plainName(tensor.name).replace(/^model\./, '')}`;
+      const inner = plainName(tensor.name).replace('.vision_model.', '.');
+      const name = `model.${inner.replace(/^model\./, '')}`;
       return [name, { ...tensor, name }];
     }),
   );
@@ -72,6 +74,12 @@ export function matrix(
 
 export function kept(...row: Parameters<typeof matrix>): Row {
   return { ...matrix(...row), keepF32: true };
+}
+
+/** The checkpoint interleaves the colour channels; llama.cpp wants them planar. */
+export function byColour(tensor: ModelTensor): ModelTensor {
+  const [columns = 0] = tensor.shape;
+  return withForm(tensor, { groups: columns / COLOURS, run: 1 });
 }
 
 /** The image settings: the newer file wins, and has them in an object of their own. */

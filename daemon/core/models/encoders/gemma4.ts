@@ -13,6 +13,7 @@ import { elementsOf } from '../metadata/size-label.ts';
 import { withForm, withRuns } from '../stored-form.ts';
 import { expectTensors, matchTensors, type SourceShape } from '../tensor-table.ts';
 import {
+  byColour,
   COLOURS,
   clipShape,
   demand,
@@ -119,12 +120,6 @@ function readAs(tensor: ModelTensor, shape: readonly number[]): ModelTensor {
 
 /** One row and one task, instead of thousands with a few numbers each. */
 const whole: Row['convert'] = (tensor) => readAs(tensor, [elementsOf(tensor.shape)]);
-
-/** The checkpoint interleaves the colour channels; llama.cpp wants them planar. */
-function byColour(tensor: ModelTensor): ModelTensor {
-  const [columns = 0] = tensor.shape;
-  return withForm(tensor, { groups: columns / COLOURS, run: 1 });
-}
 
 /** The rows of one layer, with the prefixes of its encoder. */
 function layerRows(from: string, to: string, isClipped: boolean) {

@@ -4,41 +4,23 @@
  *   Checkpoint + processor files ──▶ describeQwenEncoder ──▶ tensors and `clip.*`  (read next: plan/mmproj.ts)
  */
 
-import { FaultError } from '../../../../proto/fault.ts';
 import type { Checkpoint } from '../../checkpoint/checkpoint.ts';
 import { ConfigReader } from '../../checkpoint/config.ts';
-import type { KeyValue } from '../../gguf/metadata.ts';
 import type { Described, ModelTensor } from '../family.ts';
-import { modelFaults } from '../faults.ts';
-import { bool, bools, f32, f32s, str, u32 } from '../key-values.ts';
+import { bool, bools, u32 } from '../key-values.ts';
 import { withForm } from '../stored-form.ts';
-import { expectTensors, matchTensors, type SourceShape } from '../tensor-table.ts';
-import {
-  COLOURS,
-  clipShape,
-  demand,
-  kept,
-  LAYERS_MAX,
-  matrix,
-  ofEncoders,
-  PATCH_MAX,
-  type Row,
-  size,
-} from './encoder-table.ts';
+import { COLOURS, demand, kept, LAYERS_MAX, PATCH_MAX, type Row, size } from './encoder-table.ts';
+import { epsilonKey, matchEncoder, type VisionSizes, visionKeys, weightAndBias } from './vision.ts';
 
 /** A token is a square of this many patches each way. */
-const MERGED = 2;
+export const MERGED = 2;
 /** The patch embedding takes this many frames of a video; a picture is repeated. */
-const FRAMES = 2;
+export const FRAMES = 2;
 const DEEPSTACK = 'deepstack_visual_indexes';
 const PATCHES = 'v.patch_embd.weight';
 
-interface Sizes {
-  readonly width: number;
-  readonly feedForward: number;
-  readonly patch: number;
+interface Sizes extends VisionSizes {
   readonly positions: number;
-  readonly textWidth: number;
 }
 
 /** @throws FaultError if a tensor is missing, left over or has a different shape from what config.json says */
@@ -57,43 +39,28 @@ export function describeQwenEncoder(checkpoint: Checkpoint, processor: ConfigRea
   if (deepstack.some((layer, at) => layer >= layers || layer <= (deepstack[at - 1] ?? -1))) {
     config.wrong(DEEPSTACK, `they must be ascending and below ${layers}`);
   }
+  const patch = size(config, 'patch_size', 16, PATCH_MAX);
+  const positions = size(config, 'num_position_embeddings', 2304);
   const sizes = {
+    textWidth: size(text, 'hidden_size'),
+    image: Math.floor(Math.sqrt(positions) * patch),
+    patch,
+    positions,
     width: size(config, 'hidden_size'),
     feedForward: size(config, 'intermediate_size'),
-    patch: size(config, 'patch_size', 16, PATCH_MAX),
-    positions: size(config, 'num_position_embeddings', 2304),
-    textWidth: size(text, 'hidden_size'),
+    layers,
+    heads: size(config, 'num_heads'),
   };
-  const { tensors, leftOut } = matchTensors(
-    expectTensors(tableOf(sizes, deepstack), undefined, layers),
-    { tensors: ofEncoders(checkpoint.tensors), unusable: ofEncoders(checkpoint.unusable) },
-    [],
-  );
-  const key = (name: string): string => `clip.vision.${name}`;
   const isDeepstack = Array.from({ length: layers }, (_, layer) => deepstack.includes(layer));
-  const epsilon = text.number('rms_norm_eps', { min: 1e-12, max: 0.1, default: 1e-6 });
   return {
-    shape: clipShape,
-    tensors: tensors.flatMap((tensor) => byFrame(tensor, sizes)),
-    leftOut,
-    // In the order of llama.cpp's own converter.
+    ...matchEncoder(checkpoint, tableOf(sizes, deepstack), layers),
     parameters: [
-      bool('clip.has_vision_encoder', true),
-      u32(key('projection_dim'), sizes.textWidth),
-      u32(key('image_size'), Math.floor(Math.sqrt(sizes.positions) * sizes.patch)),
-      u32(key('patch_size'), sizes.patch),
-      u32(key('embedding_length'), sizes.width),
-      u32(key('feed_forward_length'), sizes.feedForward),
-      u32(key('block_count'), layers),
-      u32(key('attention.head_count'), size(config, 'num_heads')),
-      ...['image_mean', 'image_std'].map((name) => colours(processor, name)),
-      str('clip.projector_type', 'qwen3vl_merger'),
+      ...visionKeys('qwen3vl_merger', sizes, processor),
       bool('clip.use_gelu', true),
-      u32(key('spatial_merge_size'), MERGED),
-      f32(key('attention.layer_norm_epsilon'), epsilon),
-      bools(key('is_deepstack_layers'), isDeepstack),
+      u32('clip.vision.spatial_merge_size', MERGED),
+      epsilonKey(text, 'rms_norm_eps', 1e-6),
+      bools('clip.vision.is_deepstack_layers', isDeepstack),
     ],
-    vocabulary: [],
   };
 }
 
@@ -104,30 +71,15 @@ export function deepstackLayers(root: ConfigReader): readonly number[] | undefin
   return config?.has(DEEPSTACK) ? config.integers(DEEPSTACK, range) : undefined;
 }
 
-/** There is no safe default: transformers would take those of an earlier Qwen. */
-function colours(processor: ConfigReader, name: string): KeyValue {
-  if (!processor.has(name)) {
-    throw new FaultError(modelFaults.noEncoders, {
-      why: `SOURCE has no preprocessor_config.json with ${name}`,
-      hint: 'copy that file from the base model into SOURCE',
-    });
-  }
-  return f32s(
-    `clip.vision.${name}`,
-    processor.numbers(name, { length: COLOURS, min: 0, max: 255 }),
-  );
-}
-
 function tableOf(sizes: Sizes, deepstack: readonly number[]): Row[] {
   const { width, feedForward, patch, positions, textWidth } = sizes;
   const merged = MERGED * MERGED * width;
-  // A weight and its bias; a norm's weight is a vector.
-  const pair = (source: string, name: string, shape: SourceShape): Row[] => [
-    (shape.length === 1 ? kept : matrix)(`visual.${source}.weight`, `${name}.weight`, shape),
-    kept(`visual.${source}.bias`, `${name}.bias`, shape.slice(0, 1)),
-  ];
+  const pair: typeof weightAndBias = (source, ...rest) =>
+    weightAndBias(`visual.${source}`, ...rest);
   return [
-    ...pair('patch_embed.proj', 'v.patch_embd', [width, COLOURS, FRAMES, patch, patch]),
+    ...pair('patch_embed.proj', 'v.patch_embd', [width, COLOURS, FRAMES, patch, patch], (tensor) =>
+      byFrame(tensor, sizes),
+    ),
     kept('visual.pos_embed.weight', 'v.position_embd.weight', [positions, width]),
     ...pair('blocks.{N}.norm1', 'v.blk.{N}.ln1', [width]),
     ...pair('blocks.{N}.attn.qkv', 'v.blk.{N}.attn_qkv', [3 * width, width]),
@@ -150,8 +102,7 @@ function tableOf(sizes: Sizes, deepstack: readonly number[]): Row[] {
 }
 
 /** llama.cpp has a convolution for each frame. With one colour of a patch as a row, the frames alternate. */
-function byFrame(tensor: ModelTensor, { width, patch }: Sizes): ModelTensor[] {
-  if (tensor.name !== PATCHES) return [tensor];
+export function byFrame(tensor: ModelTensor, { width, patch }: VisionSizes): ModelTensor[] {
   const shapes = {
     shape: [patch * patch, COLOURS * width],
     writtenShape: [patch, patch, COLOURS, width],

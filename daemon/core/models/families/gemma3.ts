@@ -1,5 +1,6 @@
 /** Gemma 3, 270M to 27B; the text part. Five of six layers have a sliding window, and a RoPE base of their own. */
 
+import { describeGemma3Encoder } from '../encoders/siglip.ts';
 import { bool } from '../key-values.ts';
 import { attention } from '../kit/attention.ts';
 import { type Decoder, gemmaTied, headDim, sizes, slidingLayers } from '../kit/decoder-hparams.ts';
@@ -35,6 +36,7 @@ const noSoftcap = 'Gemma 3 is supported without soft-capping';
 export const gemma3 = defineFamily({
   architecture: 'gemma3',
   classes: ['Gemma3ForCausalLM', 'Gemma3ForConditionalGeneration'],
+  encoders: describeGemma3Encoder,
   lora: { applied: matrices.dense, embedding: 'scaled' },
   config: ({ file, values }) => withFlatRope(file, { ...defaults, ...textConfig(values) }),
   ropeSettings: ['rope_local_base_freq'],

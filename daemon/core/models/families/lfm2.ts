@@ -1,6 +1,7 @@
 /** LFM2 and 2.5, dense and with experts, and the text part of LFM2-VL. Most layers have a short gated convolution in place of attention. */
 
 import { numberedProjections } from '../../checkpoint/normalize/saved-forms.ts';
+import { describeLfm2Encoder } from '../encoders/siglip.ts';
 import type { Register } from '../forward.ts';
 import { attention } from '../kit/attention.ts';
 import {
@@ -133,6 +134,7 @@ const adjustedWidth: Hparam<number> = {
 export const lfm2 = defineFamily<Shared>({
   architecture: 'lfm2',
   classes: ['Lfm2ForCausalLM', 'Lfm2VlForConditionalGeneration'],
+  encoders: describeLfm2Encoder,
   lora: { applied: [...matrices.dense, ...matrices.shortConvolution] },
   hparams: { ...shared, feedForward: adjustedWidth },
   ...common<Shared>((l, x, h) => mlp(l, x, h.feedForward, lfmMlp)),

@@ -1,5 +1,6 @@
 /** Mistral 3: Small 3.1 and later, Ministral 3, Devstral Small 2. Its layers are those of Llama. */
 
+import { describePixtralEncoder } from '../encoders/pixtral.ts';
 import { f32 } from '../key-values.ts';
 import { type Decoder, llamaDecoder } from '../kit/decoder-hparams.ts';
 import { defineFamily } from '../kit/define-family.ts';
@@ -21,6 +22,7 @@ const longContext: Hparam<Decoder['rope'], Decoder> = {
 export const mistral3 = defineFamily({
   architecture: 'mistral3',
   classes: ['Mistral3ForConditionalGeneration', 'Ministral3ForCausalLM'],
+  encoders: describePixtralEncoder,
   lora: { applied: matrices.dense },
   hparams: { ...llamaDecoder, longContext },
   layer: llamaLayer,

@@ -1,5 +1,6 @@
 /** Qwen2: Qwen2 and Qwen2.5, 0.5B to 72B, the models that DeepSeek R1 was distilled into, and the text part of Qwen2.5-VL. */
 
+import { describeQwen25Encoder } from '../../encoders/qwen25.ts';
 import { attention } from '../../kit/attention.ts';
 import { type Decoder, decoder, epsilon, headDim } from '../../kit/decoder-hparams.ts';
 import { defineFamily } from '../../kit/define-family.ts';
@@ -28,6 +29,7 @@ export const qwen2 = defineFamily({
 export const qwen25Vl = defineFamily({
   architecture: 'qwen2vl',
   classes: ['Qwen2_5_VLForConditionalGeneration'],
+  encoders: describeQwen25Encoder,
   lora: { applied: matrices.dense },
   hparams: {
     ...hparams,
