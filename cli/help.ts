@@ -31,9 +31,11 @@ const summaries: Readonly<Record<string, Summary>> = {
       'quantize --help',
     ],
   },
-  choose: { examples: ['choose org/name --fits 16GB', 'choose ./checkpoint --fits 8GB'] },
+  choose: {
+    examples: ['choose org/name --fits 16GB', 'choose ./checkpoint --vram 8GB --fits 24GB'],
+  },
   quantize: {
-    options: 'out type best fits calibration base ollama lm-studio overwrite dry-run verbose',
+    options: 'out type best fits vram calibration base ollama lm-studio overwrite dry-run verbose',
     brief: BRIEF_CALIBRATION,
     examples: [
       'quantize org/name --fits 16GB --best --out models',
@@ -56,7 +58,7 @@ const summaries: Readonly<Record<string, Summary>> = {
     ],
   },
   plan: {
-    options: 'type best fits size calibration base out json',
+    options: 'type best fits vram size calibration base out json',
     brief: BRIEF_CALIBRATION,
     examples: ['plan org/name --type Q4_K_M', 'plan org/name --fits 16GB --best'],
   },
@@ -98,7 +100,8 @@ const commandGroups: Readonly<Record<string, Names>> = {
 };
 
 const optionGroups: Readonly<Record<string, Names>> = {
-  'Common options:': 'out type best fits size calibration imatrix base ollama lm-studio dry-run',
+  'Common options:':
+    'out type best fits vram size calibration imatrix base ollama lm-studio dry-run',
   'Quality options:': 'fits-ctx refine keep-moments steps score no-score score-chunks',
   'Calibration options:': `chunks ctx from-chunk chat no-chat parse-special process-output ppl
     no-ppl share-calibration include-weights exclude-weights tied-output min-expert-tokens

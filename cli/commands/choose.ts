@@ -8,7 +8,7 @@ import { totalmem } from 'node:os';
 import { Command } from 'commander';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { exitCodes } from '../../proto/fault.ts';
-import type { ChoiceReport } from '../../proto/reports/choice.ts';
+import type { ChoiceReport, GpuChoice, TypeChoice } from '../../proto/reports/choice.ts';
 import { connect } from '../client/daemon.ts';
 import {
   bytesText,
@@ -20,10 +20,16 @@ import {
   wrappedCommand,
 } from '../format.ts';
 import { withShared } from '../options/shared-options.ts';
-import { contextTokens, memorySize } from '../options/size-options.ts';
+import {
+  contextTokens,
+  gpuOf,
+  memoryArgument,
+  memorySize,
+  VRAM_HELP,
+} from '../options/size-options.ts';
 import { sourceFields, withBaseOption, withHubOptions } from '../options/source-options.ts';
 import { resolve } from '../system/paths.ts';
-import { renderGpu } from '../views/choice-view.ts';
+import { renderGpu, renderReserves } from '../views/gpu-view.ts';
 import { scoreChunksOf, withScoringOptions } from './score.ts';
 
 // The rest is for the system and other programs.
@@ -41,6 +47,7 @@ export function addChooseCommand(program: Command): void {
       "free VRAM or RAM of the machine that will run it, such as 8GB (default: 3/4 of this machine's RAM)",
       memorySize,
     )
+    .option('--vram <size>', VRAM_HELP, memorySize)
     .option(
       '--fits-ctx <tokens>',
       'context length that must also fit, such as 32k (default: 8k)',
@@ -49,10 +56,10 @@ export function addChooseCommand(program: Command): void {
     .addHelpText('after', '\nIt downloads only headers, and exits with 3 if no type fits.');
   withShared(withBaseOption(withHubOptions(command))).action(async (source, options) => {
     const fitsBytes = options.fits ?? Math.floor(totalmem() * FREE_SHARE);
+    const memory = gpuOf(options) ?? { fitsBytes, context: options.fitsCtx };
     const request = {
       ...sourceFields(source, options),
-      fitsBytes,
-      context: options.fitsCtx,
+      ...memory,
       out: resolve(),
       scoreChunks: scoreChunksOf(
         withScoringOptions(new Command()).parse([], { from: 'user' }).opts(),
@@ -60,9 +67,11 @@ export function addChooseCommand(program: Command): void {
     };
     const { client } = await connect(options);
     const report = (await client.ask('POST', '/v1/recipes/choose', request)) as ChoiceReport;
-    const args = commandsOf(report, options.fitsCtx !== undefined);
+    const model = `${shellWord(source)}${options.base ? ` --base ${shellWord(options.base)}` : ''}`;
+    const context = options.fitsCtx === undefined ? [] : ['--fits-ctx', String(options.fitsCtx)];
+    const args = commandsOf(report, context);
     const make = (words: readonly string[]): string =>
-      `quantd quantize ${shellWord(source)}${options.base ? ` --base ${shellWord(options.base)}` : ''} ${words.join(' ')} --out .`;
+      `quantd quantize ${model} ${words.join(' ')} --out .`;
     const best = report.best && { ...report.best, make: make(args.quick) };
     const mix = report.mix && args.best && { ...report.mix, make: make(args.best) };
     if (options.json) printJson({ type: 'choice', ...report, best, mix });
@@ -70,14 +79,15 @@ export function addChooseCommand(program: Command): void {
       print([
         ...tableLines(report, options.fits),
         ...(best ? ['', ...adviceLines(best, mix)] : []),
+        ...moreRamLines(report.gpu, [model, ...context].join(' ')),
       ]);
     if (best === undefined) process.exitCode = exitCodes.environment;
   });
 }
 
 function tableLines(report: ChoiceReport, fits: number | undefined): string[] {
-  const { model, elements, fitsBytes, context, types, best, typical, notices } = report;
-  const least = Math.min(...types.map(({ memoryBytes }) => memoryBytes));
+  const { model, elements, gpu, types, best, typical, notices } = report;
+  const columns = gpu ? ['size', 'VRAM', 'RAM', 'speed'] : ['size', 'memory', 'VRAM'];
   const scores = typical.map((_, index) => `KLD[${index + 1}]`);
   // The verdict on the chosen type follows below.
   const isNarrow = (process.stdout.columns || Infinity) < VERDICT_COLUMNS_MIN;
@@ -85,43 +95,94 @@ function tableLines(report: ChoiceReport, fits: number | undefined): string[] {
   const rows = types.map((type) => [
     `${type.ftype === best?.ftype ? '>' : ' '} ${type.ftype}`,
     bytesText(type.bytes),
-    bytesText(type.memoryBytes),
-    bytesText(type.onGpu.gpuBytes),
+    ...memoryCells(type),
     ...typical.map(({ divergences }) => divergences[type.ftype]?.toPrecision(2) ?? '–'),
     type.fits ? verdictText(type) : 'does not fit',
   ]);
-  const whose = fits === undefined ? " (3/4 of this machine's RAM; see --fits)" : '';
   return [
     `model    ${model} · ${countText(elements)} weights`,
-    `memory   ${bytesText(fitsBytes)} of VRAM or RAM${whose} · context of ${context} tokens`,
+    ...memoryLines(report, fits),
     '',
-    ...tableText([['  type', 'size', 'memory', 'VRAM', ...scores, ''], ...rows], [1, 2, 3]),
+    ...tableText(
+      [['  type', ...columns, ...scores, ''], ...rows],
+      columns.map((_, index) => index + 1),
+    ),
     '',
+    ...(gpu ? speedLegend(gpu) : []),
     'KLD is the typical KL divergence from the original, with an imatrix; lower is better, – is unknown',
     ...typical.map(({ model, how }, index) => `  [${index + 1}] ${model}, ${how}`),
     ...notices.map((text) => `note     ${text}`),
-    ...(best ? [] : ['', `none of these types fits: the smallest needs ${bytesText(least)}`]),
+    ...(best
+      ? []
+      : ['', `none of these types fits: the smallest needs ${leastMemoryText(report)}`]),
   ];
+}
+
+function memoryLines(
+  { fitsBytes, gpu, context, types }: ChoiceReport,
+  fits: number | undefined,
+): string[] {
+  const tokens = `context of ${context} tokens`;
+  const offload = types[0]?.offload;
+  if (gpu === undefined || offload === undefined) {
+    const whose = fits === undefined ? " (3/4 of this machine's RAM; see --fits)" : '';
+    return [`memory   ${bytesText(fitsBytes)} of VRAM or RAM${whose} · ${tokens}`];
+  }
+  const ram =
+    gpu.ramBytes === undefined ? 'for all layers' : `and ${bytesText(gpu.ramBytes)} of free RAM`;
+  return [
+    `memory   ${bytesText(gpu.vramBytes)} of VRAM ${ram} · ${tokens}`,
+    ...renderReserves(offload),
+  ];
+}
+
+function memoryCells({ memoryBytes, onGpu, offload, relativeSpeed = 1 }: TypeChoice): string[] {
+  if (offload === undefined) return [bytesText(memoryBytes), bytesText(onGpu.gpuBytes)];
+  return [bytesText(offload.gpuBytes), bytesText(offload.cpuBytes), `${relativeSpeed.toFixed(1)}×`];
+}
+
+function speedLegend({ bandwidth: { vram, ram } }: GpuChoice): string[] {
+  return [
+    `speed is relative to Q4_K_M, assuming ${vram / 1e9} GB/s for VRAM and ${ram / 1e9} GB/s for RAM`,
+    '  IQ2 and IQ3 types in RAM can be slower than this estimate',
+  ];
+}
+
+function leastMemoryText({ types, gpu }: ChoiceReport): string {
+  const needs = types.map(({ memoryBytes, offload }) =>
+    offload ? offload.cpuBytes + offload.hostBytes : memoryBytes,
+  );
+  return `${bytesText(Math.min(...needs))}${gpu ? ' of RAM beside the card' : ''}`;
+}
+
+function moreRamLines(gpu: GpuChoice | undefined, args: string): string[] {
+  if (gpu?.neededRamGb === undefined) return [];
+  return [
+    '',
+    `more     Q4_K_M fits with ${gpu.neededRamGb} GiB of free RAM beside the card`,
+    `try      quantd choose ${args} --vram ${memoryArgument(gpu.vramBytes)} --fits ${gpu.neededRamGb}GB`,
+  ];
+}
+
+function memoryArguments({ fitsBytes, gpu }: ChoiceReport): string[] {
+  if (gpu === undefined) return ['--fits', memoryArgument(fitsBytes)];
+  const ram = gpu.ramBytes === undefined ? [] : ['--fits', memoryArgument(gpu.ramBytes)];
+  return ['--vram', memoryArgument(gpu.vramBytes), ...ram];
 }
 
 /** The commands that make a file for this memory; the second is absent if it would make the same one. */
 function commandsOf(
   report: ChoiceReport,
-  isContextGiven: boolean,
+  context: readonly string[],
 ): { quick: string[]; best?: string[] } {
-  const { best, isCalibrated, quickChunks, fitsBytes, context } = report;
+  const { best, isCalibrated, quickChunks } = report;
   const quick = ['--type', best?.ftype ?? ''];
   // Q8_0 does not use an imatrix.
   if (!isCalibrated || best?.ftype === 'Q8_0') return { quick };
-  const quarters = (4 * fitsBytes) / 1024 ** 3;
-  const fits = Number.isInteger(quarters)
-    ? `${quarters / 4}GB`
-    : `${Math.floor((10 * fitsBytes) / 1024 ** 2) / 10}MB`;
-  const longer = isContextGiven ? ['--fits-ctx', String(context)] : [];
   const chunks = quickChunks === undefined ? [] : ['--chunks', String(quickChunks)];
   return {
     quick: [...quick, '--calibration', 'default', ...chunks],
-    best: ['--fits', fits, ...longer, '--best'],
+    best: [...memoryArguments(report), ...context, '--best'],
   };
 }
 

@@ -33,7 +33,7 @@ import {
   withGroup,
   withQueueOptions,
 } from '../options/shared-options.ts';
-import { sizesOf, withSizeOptions } from '../options/size-options.ts';
+import { gpuOf, sizesOf, withSizeOptions } from '../options/size-options.ts';
 import {
   matrixFile,
   sourceFields,
@@ -338,6 +338,7 @@ export function recipeFields(
     ...sourceFields(source, options, imatrix && [imatrix]),
     types: options.type,
     sizes,
+    gpu: gpuOf(options),
     best,
     refine,
     method,

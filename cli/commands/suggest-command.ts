@@ -47,7 +47,7 @@ export function suggestSynonym(args: readonly string[]): string | undefined {
 /** Options that take comma-separated values. */
 const lists: readonly string[] = ['--type', '--calibration'];
 /** Options that say what to make, in place of --type. */
-const typeSources: readonly string[] = ['--recipe', '--fits', '--size'];
+const typeSources: readonly string[] = ['--recipe', '--fits', '--vram', '--size'];
 const TYPE = /^(I?Q\d|TQ\d|BF16$|F16$|F32$|FP16$|MXFP4|NVFP4|COPY$)[A-Z0-9_,]*$/i;
 
 class Words {

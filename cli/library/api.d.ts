@@ -22,6 +22,8 @@ export interface PlanOptions extends DaemonOptions {
   readonly sizes?: readonly string[] | undefined;
   /** Searches for the best mix that runs in this much VRAM or RAM, such as `16GB`. */
   readonly fits?: string | undefined;
+  /** The size of the graphics card, such as `8GB`. `fits` is then the free RAM beside it. */
+  readonly vram?: string | undefined;
   /** Makes the best file of each type or size, and scores it. */
   readonly best?: boolean | undefined;
   /** Texts for an importance matrix: paths, or `['default']` for the built-in one. */

@@ -31,6 +31,7 @@ const plan = {
   types: texts.optional(),
   sizes: texts.optional(),
   fits: text.optional(),
+  vram: text.optional(),
   best: z.boolean().optional(),
   calibration: texts.optional(),
   chunks: z.int().min(1).optional(),
@@ -98,7 +99,16 @@ export function checkArguments(source: unknown, options: unknown, shape: z.ZodRa
 export function outputOptionsOf(
   options: Api.PlanOptions & Pick<Api.QuantizeOptions, 'overwrite'>,
 ): OptionsOf<typeof withReleaseOptions> {
-  const { types = [], sizes = [], calibration = [], out = '.', fits, chunks, imatrix } = options;
+  const {
+    types = [],
+    sizes = [],
+    calibration = [],
+    out = '.',
+    fits,
+    vram,
+    chunks,
+    imatrix,
+  } = options;
   if (imatrix !== undefined && (options.best || calibration.length > 0)) {
     throw invalidOptions('imatrix cannot be used with best or calibration');
   }
@@ -112,6 +122,7 @@ export function outputOptionsOf(
     type: [...types],
     size: sizes.flatMap((size) => parseValue('sizes', () => fileSizes(size, []))),
     fits: fits === undefined ? undefined : parseValue('fits', () => memorySize(fits)),
+    vram: vram === undefined ? undefined : parseValue('vram', () => memorySize(vram)),
     calibration: [...calibration],
     best: options.best || undefined,
     overwrite: options.overwrite || undefined,

@@ -1,10 +1,13 @@
 /** Options for the target size of a mix, and the memory that a file must fit in. */
 
 import { type Command, InvalidArgumentError } from 'commander';
-import type { QuantizeRequest } from '../../proto/requests/requests.ts';
+import type { GpuMemory, QuantizeRequest } from '../../proto/requests/requests.ts';
 import { wholeNumber } from './option-values.ts';
 
 type Sizes = NonNullable<QuantizeRequest['sizes']>;
+
+export const VRAM_HELP =
+  'size of the graphics card, such as 8GB; --fits is then the free RAM beside it';
 
 export function withSizeOptions(command: Command) {
   return command
@@ -20,6 +23,7 @@ export function withSizeOptions(command: Command) {
       'size the file to run in this much free VRAM or RAM, such as 16GB (here GB means GiB)',
       memorySize,
     )
+    .option('--vram <size>', VRAM_HELP, memorySize)
     .option(
       '--fits-ctx <tokens>',
       'context length that must also fit, such as 32k (default: 8k)',
@@ -27,13 +31,28 @@ export function withSizeOptions(command: Command) {
     );
 }
 
+interface MemoryOptions {
+  readonly fits?: number;
+  readonly vram?: number;
+  readonly fitsCtx?: number;
+}
+
+export function gpuOf({ vram, fits, fitsCtx }: MemoryOptions): GpuMemory | undefined {
+  return vram === undefined ? undefined : { vramBytes: vram, ramBytes: fits, context: fitsCtx };
+}
+
 export function sizesOf(
-  { size, fits, fitsCtx }: { size: Sizes; fits?: number; fitsCtx?: number },
+  options: MemoryOptions & { size: Sizes; type: readonly string[]; recipe?: string },
   command: Pick<Command, 'error'>,
 ): Sizes | undefined {
-  if (fits === undefined && fitsCtx !== undefined) command.error('error: --fits-ctx needs --fits');
-  const all = [...size, ...(fits === undefined ? [] : [{ fitsBytes: fits, context: fitsCtx }])];
-  return all.length === 0 ? undefined : all;
+  const { size, type, recipe, fits, fitsCtx } = options;
+  const gpu = gpuOf(options);
+  if (fits !== undefined) return [...size, gpu ?? { fitsBytes: fits, context: fitsCtx }];
+  if (gpu === undefined && fitsCtx !== undefined)
+    command.error('error: --fits-ctx needs --fits or --vram');
+  if (size.length > 0) return size;
+  // The card alone sets the size only if nothing else does.
+  return gpu !== undefined && type.length === 0 && recipe === undefined ? [gpu] : undefined;
 }
 
 /** As hubs and disks count them, GB are decimal and GiB binary. A name stands for the size of that type. */
@@ -56,6 +75,14 @@ export function memorySize(text: string): number {
   const bytes = Math.floor(Number(number) * 1024 ** (2 + 'MGT'.indexOf(unit.toUpperCase())));
   if (bytes > 0 && Number.isSafeInteger(bytes)) return bytes;
   throw new InvalidArgumentError('Write it with its unit, such as 8GB, 5.5GB or 800MB.');
+}
+
+/** The inverse of `memorySize`; it never rounds up. */
+export function memoryArgument(bytes: number): string {
+  const quarters = (4 * bytes) / 1024 ** 3;
+  return Number.isInteger(quarters)
+    ? `${quarters / 4}GB`
+    : `${Math.floor((10 * bytes) / 1024 ** 2) / 10}MB`;
 }
 
 export function contextTokens(text: string): number {

@@ -1,7 +1,8 @@
 /** Which file to use, and how to run it. */
 
-import type { MemorySplit, Recommendation } from '../../proto/events/score.ts';
+import type { Recommendation } from '../../proto/events/score.ts';
 import { bytesText, wrappedCommand } from '../format.ts';
+import { renderGpu, totalMemory } from './gpu-view.ts';
 import { figureText } from './score-view.ts';
 import { renderTuneAdvice } from './tune-view.ts';
 
@@ -12,8 +13,8 @@ function toSubcommand(command: string): string {
 }
 
 export function renderRecommendation(file: Recommendation, columns?: number): string[] {
-  const { name, bytes, memoryBytes, context, kld, verdict, mmproj, run } = file;
-  const memory = `${bytesText(memoryBytes)} of memory with a context of ${context} tokens`;
+  const { name, bytes, context, kld, verdict, mmproj, run } = file;
+  const memory = `${bytesText(totalMemory(file))} of memory with a context of ${context} tokens`;
   return [
     '',
     `use      ${name} · ${bytesText(bytes)} · ${memory}`,
@@ -55,19 +56,4 @@ export function renderTwins(files: readonly string[]): string[] {
         '',
         ...twins.map((file) => `use      ${file} · refined, to have less error at the same size`),
       ];
-}
-
-export function renderGpu({
-  onGpu,
-  expertsOnCpu,
-}: Partial<Pick<Recommendation, 'onGpu' | 'expertsOnCpu'>>): string[] {
-  // The events that 0.4.0 has stored lack it.
-  if (onGpu === undefined) return [];
-  const whole = `gpu      add -ngl 999: about ${splitText(onGpu)}`;
-  if (expertsOnCpu === undefined) return [whole];
-  return [whole, `         with --cpu-moe too (experts on the CPU): ${splitText(expertsOnCpu)}`];
-}
-
-function splitText({ gpuBytes, cpuBytes }: MemorySplit): string {
-  return `${bytesText(gpuBytes)} of VRAM and ${bytesText(cpuBytes)} of RAM`;
 }

@@ -11,6 +11,7 @@ import { layersText, stageLabels } from '../../proto/events/stage-labels.ts';
 import { bytesText, countedText, countText, secondsText, tableText } from '../format.ts';
 import { modelFiles, suggestName, UNNAMED } from '../gguf-names.ts';
 import { relative } from '../system/paths.ts';
+import { renderReserves, splitText } from './gpu-view.ts';
 
 /** The commit of the repository that a run uses. */
 export function renderRepository({ repository, commit }: EventOf<'repository'>): string {
@@ -28,8 +29,19 @@ export function renderPlan(plan: EventOf<'plan'>): string[] {
     `model    ${plan.model}${fromText(plan)} · ${plan.architecture} · ${plan.tensors} tensors · ${countText(plan.elements)} weights`,
     `plan     ${bytesText(plan.sourceBytes)} to read · ${hereText(plan)}`,
     ...tableText(rows, [1, 2]),
+    ...renderOffload(plan),
     ...renderLarger(plan),
   ];
+}
+
+function renderOffload({ outputs }: EventOf<'plan'>): string[] {
+  const placed = outputs.flatMap(({ ftype, offload }) => (offload ? { ftype, offload } : []));
+  if (placed[0] === undefined) return [];
+  // All parts of a split output have the same figures.
+  const lines = new Set(
+    placed.map(({ ftype, offload }) => `gpu      ${ftype}: about ${splitText(offload)}`),
+  );
+  return [...lines, ...renderReserves(placed[0].offload)];
 }
 
 /** Why files are larger than their types suggest. */

@@ -5,7 +5,8 @@ import type { EventOf, RunEvent } from '../../proto/events/events.ts';
 import { stageLabels } from '../../proto/events/stage-labels.ts';
 import { bytesText, secondsText } from '../format.ts';
 import { pathText } from '../path-text.ts';
-import { gainText, renderGpu, renderTwins } from './choice-view.ts';
+import { gainText, renderTwins } from './choice-view.ts';
+import { renderGpu, totalMemory } from './gpu-view.ts';
 import { barText, renderImportLine, renderLarger } from './run-view.ts';
 import { figureText } from './score-view.ts';
 import { renderTuneAdvice, renderTunedSummary } from './tune-view.ts';
@@ -86,8 +87,8 @@ function renderQuality(best: EventOf<'recommendation'>, files: number): string[]
     : [...use, `gain     ${gain} than plain ${plain?.name} · ${verdict}`];
 }
 
-function renderMemory({ memoryBytes, context }: EventOf<'recommendation'>): string {
-  return `memory   ${bytesText(memoryBytes)} with a context of ${context} tokens`;
+function renderMemory(best: EventOf<'recommendation'>): string {
+  return `memory   ${bytesText(totalMemory(best))} with a context of ${best.context} tokens`;
 }
 
 function renderRareExperts(coverage: EventOf<'coverage'> | undefined): string[] {

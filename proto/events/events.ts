@@ -20,7 +20,7 @@ import type { CalledModel } from '../requests/requests.ts';
 import type { RunEstimate } from './estimate.ts';
 import type { ImportanceStatistics } from './importance-statistics.ts';
 import type { PublishPlan } from './publish-plan.ts';
-import type { CheckedScore, Figure, Recommendation, TuneResult } from './score.ts';
+import type { CheckedScore, Figure, Offload, Recommendation, TuneResult } from './score.ts';
 import type { ReproduceReport, VerifyReport } from './verify.ts';
 
 /** Version of every line that `--json` prints. */
@@ -197,6 +197,8 @@ export type RunEvent =
         readonly fallbacks: number;
         /** The smallest usual memory in which llama.cpp runs it (docs/quantize.md). */
         readonly fitsGb?: number;
+        /** Present with `--vram`. */
+        readonly offload?: Offload;
       })[];
       readonly isa: string;
       readonly threads: number;

@@ -62,6 +62,18 @@ export interface MemorySplit {
   readonly cpuBytes: number;
 }
 
+/** Where llama.cpp's `--fit` puts weights, caches and compute buffers, and what is reserved beside them. */
+export interface Offload extends MemorySplit {
+  /** Whether some layers or experts are in RAM. */
+  readonly isSplit: boolean;
+  /** VRAM for the driver and the desktop. */
+  readonly driverBytes: number;
+  /** VRAM that `--fit` leaves free. */
+  readonly marginBytes: number;
+  /** RAM for the program and its context checkpoints. */
+  readonly hostBytes: number;
+}
+
 /** The file to use, of those that a run has made. */
 export interface Recommendation {
   /** The end of its file's name, such as Q4_K_M_MIXR. */
@@ -76,6 +88,8 @@ export interface Recommendation {
   readonly onGpu: MemorySplit;
   /** Absent for a model without experts. */
   readonly expertsOnCpu?: MemorySplit;
+  /** Present with `--vram`. */
+  readonly offload?: Offload;
   /** Absent if it was not scored. */
   readonly kld?: Figure;
   readonly verdict?: string;

@@ -1,6 +1,6 @@
 /** The answer to `quantd choose`. docs/quantize.md explains it. */
 
-import type { MemorySplit } from '../events/score.ts';
+import type { MemorySplit, Offload } from '../events/score.ts';
 
 export interface TypeChoice {
   readonly ftype: string;
@@ -13,6 +13,10 @@ export interface TypeChoice {
   readonly onGpu: MemorySplit;
   /** Absent for a model without experts. */
   readonly expertsOnCpu?: MemorySplit;
+  /** Present with `--vram`. */
+  readonly offload?: Offload;
+  /** The estimated speed of generation, where Q4_K_M has 1; present with `--vram`. */
+  readonly relativeSpeed?: number;
   readonly fits: boolean;
   readonly verdict: string;
 }
@@ -30,10 +34,22 @@ interface Timed {
   readonly seconds: number | undefined;
 }
 
+export interface GpuChoice {
+  readonly vramBytes: number;
+  readonly ramBytes?: number | undefined;
+  /** The speeds assume these bytes per second. */
+  readonly bandwidth: { readonly vram: number; readonly ram: number };
+  /** The `--fits` with which Q4_K_M would fit, in GiB; absent if it fits already. */
+  readonly neededRamGb?: number | undefined;
+}
+
 export interface ChoiceReport {
   readonly model: string;
   readonly elements: number;
+  /** With `--vram`, the card and the RAM together. */
   readonly fitsBytes: number;
+  /** Present with `--vram`. */
+  readonly gpu?: GpuChoice;
   readonly context: number;
   /** Whether quantd can compute an importance matrix of this model. */
   readonly isCalibrated: boolean;

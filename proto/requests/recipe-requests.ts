@@ -10,7 +10,7 @@
 
 import * as z from 'zod';
 import { hubAccess } from './hub-access.ts';
-import { namedFile } from './requests.ts';
+import { gpuMemory, namedFile, singleMemory } from './requests.ts';
 
 // Longer than any path or name of a type that a person types.
 const text = z.string().min(1).max(4096);
@@ -29,18 +29,19 @@ export const recipeShowRequest = z.strictObject({
 });
 /** `source` is a GGUF. */
 export const recipeFromRequest = z.strictObject({ source: text, hub: hubAccess.optional() });
-export const chooseRequest = z.strictObject({
+const chooseFields = z.strictObject({
   source: text,
   base: text.optional(),
   workingDirectory: text.optional(),
   hub: hubAccess.optional(),
-  /** Free memory of the machine that will run the model, and the tokens of context that must fit too. */
-  fitsBytes: z.number().int().min(1),
-  context: z.number().int().min(1).optional(),
   /** For the times of the commands: their output directory, and the chunks that `--best` scores. */
   out: text.optional(),
   scoreChunks: z.number().int().min(1).optional(),
 });
+export const chooseRequest = z.union([
+  chooseFields.extend(singleMemory.shape),
+  chooseFields.extend(gpuMemory.shape),
+]);
 
 export type ChooseRequest = z.infer<typeof chooseRequest>;
 export type RecipeFromRequest = z.infer<typeof recipeFromRequest>;

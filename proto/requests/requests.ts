@@ -153,13 +153,28 @@ const mix = z.strictObject({
   /** Whether only the refined file is made. */
   refine: z.literal(true).optional(),
 });
-/** A file size in bytes; the size of an ftype's file; or the memory that runs it with this many tokens of context. */
+/** One pool of free RAM or VRAM, which must also hold this many tokens of context. */
+export const singleMemory = z.strictObject({ fitsBytes: byteCount, context: count.optional() });
+/** The size of a graphics card, and the free RAM beside it. Without RAM, a file fits only if the card holds all layers. */
+export const gpuMemory = z.strictObject({
+  vramBytes: byteCount,
+  ramBytes: byteCount.optional(),
+  context: count.optional(),
+});
+export type GpuMemory = z.infer<typeof gpuMemory>;
+export type MemoryLimit = z.infer<typeof singleMemory> | GpuMemory;
+/** A file size in bytes; the size of an ftype's file; or the memory that runs it. */
 const mixSize = z.union([
   mix.extend({ bytes: byteCount }),
   mix.extend({ type: text }),
-  mix.extend({ fitsBytes: byteCount, context: count.optional() }),
+  mix.extend(singleMemory.shape),
+  mix.extend(gpuMemory.shape),
 ]);
 export type MixSize = z.infer<typeof mixSize>;
+
+export function isMemoryLimit(size: MixSize): size is Extract<MixSize, MemoryLimit> {
+  return 'fitsBytes' in size || 'vramBytes' in size;
+}
 
 export const mmprojTypes = z.array(z.enum(MMPROJ_TYPES)).max(TYPES_MAX);
 
@@ -170,6 +185,8 @@ export const quantizeRequest = z.strictObject({
   types: z.array(text).max(TYPES_MAX).default([]),
   /** The best mix of each size is searched for, and becomes an output of the recipe. */
   sizes: z.array(mixSize).min(1).max(TYPES_MAX).optional(),
+  /** The machine that will run the outputs. It limits their size only if it is among `sizes` too. */
+  gpu: gpuMemory.optional(),
   /** Whether types and sizes stand for the best file of their size; without any, for a range of sizes. */
   best: z.literal(true).optional(),
   /** The file of a recipe, or its content (proto/formats/recipe-file.ts); one output for each that it lists. */

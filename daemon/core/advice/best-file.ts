@@ -6,7 +6,7 @@
 
 import { shellWord } from '../../../proto/encoding/escape.ts';
 import type { FileScore, Overflow, Recommendation } from '../../../proto/events/score.ts';
-import type { MixSize } from '../../../proto/requests/requests.ts';
+import type { MemoryLimit } from '../../../proto/requests/requests.ts';
 import { overflowsOnCpu } from '../importance/overflow.ts';
 import type { Model } from '../models/family.ts';
 import { bestWithin, verdictOf } from './choice.ts';
@@ -21,7 +21,9 @@ import {
   type Sized,
   type TensorTypes,
 } from './memory.ts';
+import { spareBytes } from './memory-limit.ts';
 import { llamaLine, useOf } from './model-use.ts';
+import { placeFile } from './offload.ts';
 
 export interface MadeFile {
   /** The end of its file's name: the type, or what a recipe calls it. */
@@ -33,8 +35,6 @@ export interface MadeFile {
   readonly score: FileScore | undefined;
   readonly overflows?: readonly Overflow[] | undefined;
 }
-
-type Fits = Extract<MixSize, { fitsBytes: number }>;
 
 // The size of Q4_K_M, which most people run.
 const USUAL_BITS = 4.85;
@@ -80,12 +80,13 @@ export function recommended<File extends MadeFile>(
 export function adviceOn(
   files: readonly (MadeFile & { readonly path: string })[],
   model: Model,
-  fits: Fits | undefined,
+  fits: MemoryLimit | undefined,
   encoders?: Recommendation['mmproj'],
 ): Recommendation | undefined {
   const context = fits?.context ?? contextOf(model, FITS_CONTEXT);
-  const fitting = fits && bestWithin(candidatesOf(files, model, context), fits.fitsBytes);
-  const file = fitting?.file ?? recommended(files, model);
+  const fitting = fits ? files.filter((file) => spareBytes(model, file, fits) >= 0) : [];
+  const file =
+    bestWithin(candidatesOf(fitting, model, context), Infinity)?.file ?? recommended(files, model);
   if (file === undefined) return undefined;
   const { name, path, bytes, score } = file;
   const use = useOf(model);
@@ -100,6 +101,7 @@ export function adviceOn(
     memoryBytes: memoryBytes(model, file, context),
     onGpu: onGpu(model, file, context),
     expertsOnCpu: expertsOnCpu(model, file, context),
+    offload: fits && 'vramBytes' in fits ? placeFile(model, file.types, fits).offload : undefined,
     kld: score?.all.kld,
     verdict: score && verdictOf(score.all.kld.value),
     mmproj,

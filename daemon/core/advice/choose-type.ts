@@ -8,6 +8,8 @@ import type { Corrections } from '../../../proto/corrections.ts';
 import { shellWord } from '../../../proto/encoding/escape.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { ChoiceReport, TypeChoice } from '../../../proto/reports/choice.ts';
+import type { GpuMemory, MemoryLimit } from '../../../proto/requests/requests.ts';
+import { assert } from '../../util/assert.ts';
 import { MIX } from '../calibration/text-blend.ts';
 import { sizeText } from '../estimate/size-text.ts';
 import type { Importance } from '../importance/importance.ts';
@@ -31,7 +33,9 @@ import {
   onGpu,
   sizedFile,
 } from './memory.ts';
+import { spareBytes, VRAM_HINT } from './memory-limit.ts';
 import { llamaLine, useOf } from './model-use.ts';
+import { BANDWIDTH, neededRamGb, type Placement, placeFile } from './offload.ts';
 import { typeAdvice } from './type-advice.ts';
 import { typicalScores } from './typical-scores.ts';
 
@@ -40,40 +44,44 @@ interface Question {
   readonly name: string;
   /** The imatrix that a run would compute; undefined if the model cannot be calibrated. */
   readonly importance: Importance | undefined;
-  readonly fitsBytes: number;
-  readonly context?: number | undefined;
+  readonly memory: MemoryLimit;
 }
 
 // From the best to the smallest; `quantd recipe list` has those in between.
 const OFFERED = 'Q8_0 Q6_K Q5_K_M Q4_K_M IQ4_XS Q3_K_M IQ3_M IQ3_XXS Q2_K IQ2_M IQ2_XXS'.split(' ');
+const USUAL_TYPE = 'Q4_K_M';
+// A smaller type gets a notice if it is this many times as fast as the chosen one.
+const SPEEDUP_MIN = 1.3;
 // Enough for a short conversation.
 const SHORT_CONTEXT = 2048;
 
 /** @throws FaultError if the source is quantized already */
 export function chooseType(question: Question): ChoiceReport {
-  const { model, name, fitsBytes, importance } = question;
-  const context = question.context ?? contextOf(model, FITS_CONTEXT);
+  const { model, name, memory, importance } = question;
+  const context = memory.context ?? contextOf(model, FITS_CONTEXT);
   const planned = OFFERED.flatMap((type) => plansOf(type, question));
-  const types = planned.map((plan): TypeChoice => {
+  const choices = planned.map((plan): TypeChoice => {
     const { ftype, file, layout, bitsPerWeight } = plan;
-    const memory = memoryBytes(model, sizedFile(plan), context);
     return {
       ftype: ftype.name,
       file,
       bytes: layout.fileBytes,
       bitsPerWeight,
-      memoryBytes: memory,
+      memoryBytes: memoryBytes(model, sizedFile(plan), context),
       onGpu: onGpu(model, sizedFile(plan), context),
       expertsOnCpu: expertsOnCpu(model, sizedFile(plan), context),
-      fits: memory <= fitsBytes,
+      fits: spareBytes(model, sizedFile(plan), memory) >= 0,
       verdict: typeAdvice[ftype.name],
     };
   });
+  const { types, fitsBytes, gpu } =
+    'vramBytes' in memory
+      ? placeTypes(choices, planned, model, memory)
+      : { types: choices, fitsBytes: memory.fitsBytes, gpu: undefined };
   const best = types.find(({ fits }) => fits);
   const shorter = planned.find(
-    (plan) => memoryBytes(model, sizedFile(plan), SHORT_CONTEXT) <= fitsBytes,
+    (plan) => spareBytes(model, sizedFile(plan), { ...memory, context: SHORT_CONTEXT }) >= 0,
   )?.ftype.name;
-  const bestOnGpu = types.find(({ onGpu }) => onGpu.gpuBytes <= fitsBytes);
   const longest = contextOf(model, context);
   const notices = [
     longest < context && `the model was trained for at most ${longest} tokens`,
@@ -85,15 +93,14 @@ export function chooseType(question: Question): ChoiceReport {
       shorter !== undefined &&
       shorter !== best?.ftype &&
       `with --fits-ctx ${SHORT_CONTEXT}, ${shorter} fits`,
-    bestOnGpu !== undefined &&
-      bestOnGpu !== best &&
-      `if this memory is VRAM, ${bestOnGpu.ftype} fits too: llama.cpp keeps ${sizeText(bestOnGpu.onGpu.cpuBytes)} in RAM`,
+    ...(gpu ? speedNotices(types) : vramNotices(types, fitsBytes)),
     best?.ftype.startsWith('IQ') === true && IQ_OR_K,
   ].filter((text) => text !== false);
   return {
     model: name,
     elements: model.tensors.reduce((sum, { shape }) => sum + elementsOf(shape), 0),
     fitsBytes,
+    gpu,
     context,
     isCalibrated: importance !== undefined,
     // An expert sees only some of the tokens.
@@ -109,21 +116,70 @@ export function chooseType(question: Question): ChoiceReport {
   };
 }
 
+/** @param plans one for each choice */
+function placeTypes(
+  choices: readonly TypeChoice[],
+  plans: readonly OutputPlan[],
+  model: Model,
+  memory: GpuMemory,
+): Pick<ChoiceReport, 'types' | 'fitsBytes' | 'gpu'> {
+  const placements = new Map<string, Placement>(
+    plans.map(({ ftype, types }) => [ftype.name, placeFile(model, [...types], memory)]),
+  );
+  const usual = placements.get(USUAL_TYPE);
+  assert(usual !== undefined, 'the usual type needs no imatrix');
+  const types = choices.map((choice) => {
+    const placement = placements.get(choice.ftype);
+    assert(placement !== undefined, 'each choice has a plan');
+    const { offload, readSeconds } = placement;
+    return { ...choice, offload, relativeSpeed: usual.readSeconds / readSeconds };
+  });
+  const { vramBytes, ramBytes } = memory;
+  const needed = usual.spareBytes < 0 ? neededRamGb(usual.offload) : undefined;
+  return {
+    types,
+    fitsBytes: vramBytes + (ramBytes ?? 0),
+    gpu: { vramBytes, ramBytes, bandwidth: BANDWIDTH, neededRamGb: needed },
+  };
+}
+
+/** The largest file that fits can be much slower than the usual type, or than one that the card holds alone. */
+function speedNotices(types: readonly TypeChoice[]): string[] {
+  const fitting = types.filter(({ fits }) => fits);
+  const [best] = fitting;
+  const faster = fitting.find(({ ftype, offload }) => ftype === USUAL_TYPE || !offload?.isSplit);
+  if (best?.relativeSpeed === undefined || faster?.relativeSpeed === undefined) return [];
+  const speedup = faster.relativeSpeed / best.relativeSpeed;
+  if (speedup < SPEEDUP_MIN) return [];
+  return [`${faster.ftype} should run about ${speedup.toFixed(1)} times as fast as ${best.ftype}`];
+}
+
+/** Without `--vram`, the memory may still be a graphics card. */
+function vramNotices(types: readonly TypeChoice[], fitsBytes: number): string[] {
+  const bestOnGpu = types.find(({ onGpu }) => onGpu.gpuBytes <= fitsBytes);
+  const usual = types.find(({ ftype }) => ftype === USUAL_TYPE);
+  return [
+    bestOnGpu !== undefined &&
+      bestOnGpu !== types.find(({ fits }) => fits) &&
+      `if this memory is VRAM, ${bestOnGpu.ftype} fits too: llama.cpp keeps ${sizeText(bestOnGpu.onGpu.cpuBytes)} in RAM`,
+    usual?.expertsOnCpu !== undefined && !usual.fits && VRAM_HINT,
+  ].filter((text) => text !== false);
+}
+
 /** From the model's headers alone, without the few keys and types that an imatrix changes. */
 export function modelSizes(model: Model, name: string, corrections: Corrections): ModelSizes {
   const fileOf = (type: string) =>
     sizedFile(...plansOf(type, { model, name, importance: undefined }));
   return {
     bytesOf: (type) => fileOf(type).bytes,
-    memoryOf: (type, context = contextOf(model, FITS_CONTEXT)) =>
-      memoryBytes(model, fileOf(type), context, corrections),
+    fits: (type, limit) => spareBytes(model, fileOf(type), limit, corrections) >= 0,
   };
 }
 
 /** One plan, or none for a type that cannot be made without an imatrix. */
 function plansOf(
   type: string,
-  { model, name, importance }: Omit<Question, 'fitsBytes'>,
+  { model, name, importance }: Omit<Question, 'memory'>,
 ): OutputPlan[] {
   const ftype = parseFtype(type);
   if (importance === undefined && requirementsOf(ftype).needsImportance) return [];

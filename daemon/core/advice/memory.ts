@@ -26,7 +26,7 @@ export const MACHINES_GB = [
 // Keys and values are binary16 unless a user asks for less.
 const ELEMENT_BYTES = 2;
 // llama.cpp's micro-batch size. It allocates its KV cache in steps of 256 positions.
-const BATCH_TOKENS = 512;
+export const BATCH_TOKENS = 512;
 const CACHE_STEP = 256;
 // Code, vocabulary and stacks: llama-cli takes 75 MiB on top of the file and the cache of a small model.
 const PROGRAM_BYTES = 100 * 1024 ** 2;
@@ -106,10 +106,15 @@ export function onGpu(model: Sized, file: SizedFile, context: number): MemorySpl
   const sizeOf = (table: string): number =>
     tensorBytes(model, file.types, (name) => name === table);
   const tables = sizeOf(tokenEmbedding) + sizeOf(PER_LAYER_TABLE) - lazyBytes(model, file.types);
-  const cpuBytes = tables + CHECKPOINTS * checkpointBytes(model, context) + PROGRAM_BYTES;
+  const cpuBytes = tables + hostOverheadBytes(model, context);
   const isTied = !file.types.some(([name]) => name === outputTensor);
   const copy = isTied ? sizeOf(tokenEmbedding) : 0;
   return { gpuBytes: memoryBytes(model, file, context) - cpuBytes + copy, cpuBytes };
+}
+
+/** Context checkpoints and the program stay in RAM, wherever the layers are. */
+export function hostOverheadBytes(model: Sized, context: number): number {
+  return CHECKPOINTS * checkpointBytes(model, context) + PROGRAM_BYTES;
 }
 
 /** With llama.cpp's `--cpu-moe` too; undefined for a model without experts. */
@@ -129,15 +134,18 @@ function tensorBytes(
   types: TensorTypes,
   isCounted: (name: string) => boolean,
 ): number {
-  const counted = new Map(types.flatMap(([name, type]) => (isCounted(name) ? [[name, type]] : [])));
-  let bytes = 0;
-  for (const { name, shape } of model.tensors) {
-    const type = counted.get(name);
-    if (type === undefined) continue;
+  const counted = types.filter(([name]) => isCounted(name));
+  return tensorSizes(model, counted).reduce((sum, { bytes }) => sum + bytes, 0);
+}
+
+export function tensorSizes(model: Sized, types: TensorTypes): { name: string; bytes: number }[] {
+  const byName = new Map(types.map(([name, type]) => [name, type]));
+  return model.tensors.flatMap(({ name, shape }) => {
+    const type = byName.get(name);
+    if (type === undefined) return [];
     const { blockBytes, blockElements } = blockTypes[parseBlockType(type)];
-    bytes += (elementsOf(shape) * blockBytes) / blockElements;
-  }
-  return bytes;
+    return { name, bytes: (elementsOf(shape) * blockBytes) / blockElements };
+  });
 }
 
 /** Latent attention reads its values from the cache of its keys. */
@@ -165,11 +173,21 @@ export function checkpointBytes(model: Sized, context: number): number {
 }
 
 /** The convolution inputs and states of recurrent layers, in binary32; they do not grow with the context. */
-function recurrentBytes(model: Sized): number {
+function recurrentBytes(model: Sized, layers = loadedLayers(model)): number {
+  return 4 * stateNumbers(model) * layers.filter((layer) => isRecurrent(model, layer)).length;
+}
+
+/** llama.cpp loads MTP layers only if they draft. */
+export function loadedLayers(model: Sized): number[] {
   const blocks =
     (numberAt(model, 'block_count') ?? 0) - (numberAt(model, 'nextn_predict_layers') ?? 0);
-  const layers = Array.from({ length: Math.min(blocks, LAYERS_MAX) }, (_, layer) => layer);
-  return 4 * stateNumbers(model) * layers.filter((layer) => isRecurrent(model, layer)).length;
+  return Array.from({ length: Math.min(blocks, LAYERS_MAX) }, (_, layer) => layer);
+}
+
+/** The KV cache or the recurrent state of one layer. */
+export function layerStateBytes(model: Sized, layer: number, context: number): number {
+  const isCounted = (other: number): boolean => other === layer;
+  return cacheBytes(model, context, { isCounted }) + recurrentBytes(model, [layer]);
 }
 
 /** Of one layer: LFM's convolution, GLM's linear attention, or else Mamba's and Qwen's. */
@@ -224,8 +242,8 @@ export function cacheBytes(
   const window = Math.min(context, (at('sliding_window') ?? context) + BATCH_TOKENS);
   let bytes = 0;
   for (let layer = 0; layer < Math.min(layers, LAYERS_MAX); layer++) {
+    if (!isCounted(layer) || !hasAttention(model, layer)) continue;
     const heads = at('head_count', layer) ?? 0;
-    if (!hasAttention(model, layer) || !isCounted(layer)) continue;
     const slides = isSliding(model, layer);
     const widthOf = (name: string): number =>
       (slides ? at(`${name}_swa`) : undefined) ?? at(name) ?? hiddenOf(model) / heads;
@@ -274,7 +292,7 @@ function valueAt({ general, parameters, shape }: Sized, name: string): MetadataV
 }
 
 /** The value for a layer, if the key has one per layer. */
-function numberAt(model: Sized, name: string, layer = 0): number | undefined {
+export function numberAt(model: Sized, name: string, layer = 0): number | undefined {
   const value = valueAt(model, name);
   const found = value?.type === 'array' ? value.value.at(layer) : value?.value;
   return typeof found === 'number' ? found : undefined;

@@ -6,6 +6,8 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import { assert } from '../../util/assert.ts';
+import { sizedFile } from '../advice/memory.ts';
+import { spareBytes } from '../advice/memory-limit.ts';
 import { sizeText } from '../estimate/size-text.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
 import { GRID_TYPE } from '../importance/channel-scales.ts';
@@ -174,8 +176,9 @@ function costsOf(
   });
 }
 
-/** Headers and padding depend a little on the types, so the budget is corrected until the files fit. */
-function mixOf(target: Target, costs: readonly Costs[], { plan }: Mixing): RecipeOutput {
+/** Headers, padding and placement depend on the types, so the budget is corrected until the files fit. */
+function mixOf(target: Target, costs: readonly Costs[], mixing: Mixing): RecipeOutput {
+  const { plan } = mixing;
   const items = costs.map(({ choices }) => choices);
   const smallest = outputOf(target, costs, []);
   let space = target.bytes - bytesOf(plan(smallest));
@@ -186,17 +189,29 @@ function mixOf(target: Target, costs: readonly Costs[], { plan }: Mixing): Recip
       costs,
       allocateWithin(target.timeMax, items, least + space, (SLACK * target.bytes) / 2),
     );
-    const over = bytesOf(plan(output)) - target.bytes;
+    const over = excessBytes(target, output, mixing);
     if (over <= 0) return output;
     const used = output.options.tensorTypes.reduce((sum, { type }, at) => {
       return sum + (items[at]?.find((choice) => choice.type === type)?.bytes ?? 0);
     }, 0);
     space = used - least - over;
   }
-  if (bytesOf(plan(smallest)) <= target.bytes) return smallest;
+  if (excessBytes(target, smallest, mixing) <= 0) return smallest;
   throw new FaultError(mixFaults.tooSmall, {
     why: `the smallest has ${bytesOf(plan(smallest))} bytes`,
   });
+}
+
+function excessBytes(
+  { bytes, gpuLimit }: Target,
+  output: RecipeOutput,
+  { model, plan }: Mixing,
+): number {
+  const file = sizedFile(...plan(output));
+  const spare = gpuLimit === undefined ? 0 : spareBytes(model, file, gpuLimit);
+  if (spare >= 0) return file.bytes - bytes;
+  // Saved bytes may come from the other memory, so tiny steps could take many rounds.
+  return Math.max(-spare, (SLACK * bytes) / 2);
 }
 
 function outputOf(

@@ -11,15 +11,17 @@ import {
   uncorrectedNotice,
 } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { Method, MixSize } from '../../../proto/requests/requests.ts';
-import { assert } from '../../util/assert.ts';
 import {
-  contextOf,
-  FITS_CONTEXT,
-  lazyBytes,
-  memoryBytes,
-  PER_LAYER_TABLE,
-} from '../advice/memory.ts';
+  type GpuMemory,
+  isMemoryLimit,
+  type MemoryLimit,
+  type Method,
+  type MixSize,
+} from '../../../proto/requests/requests.ts';
+import { assert } from '../../util/assert.ts';
+import { lazyBytes, PER_LAYER_TABLE } from '../advice/memory.ts';
+import { spareBytes, VRAM_HINT } from '../advice/memory-limit.ts';
+import { neededRamGb, placeFile } from '../advice/offload.ts';
 import { sizeText } from '../estimate/size-text.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../gguf/block-types.ts';
 import type { Importance, TensorImportance } from '../importance/importance.ts';
@@ -69,6 +71,8 @@ export interface Target {
   readonly method: Method | undefined;
   /** The total size of its files. */
   readonly bytes: number;
+  /** It must also fit this card and RAM, which depends on its types as well as its size. */
+  readonly gpuLimit: GpuMemory | undefined;
   readonly free: readonly FreeTensor[];
   /** What a token may take in these tensors, as speed.ts counts it; method 1 has no limit. */
   readonly timeMax: number;
@@ -134,22 +138,38 @@ export function bytesOf(files: readonly OutputPlan[]): number {
   return files.reduce((sum, { layout }) => sum + layout.fileBytes, 0);
 }
 
-type Fits = Extract<MixSize, { fitsBytes: number }>;
-
-/** The size of the file that `--fits` allows, with the tables of the largest ordinary type that fits. */
+/** The size of the file that a memory allows, with the tables of the largest ordinary type that fits. */
 function fittingBytes(
-  { fitsBytes, context }: Fits,
+  limit: MemoryLimit,
   bySize: readonly Ordinary[],
   { model, corrections }: Pick<Mixing, 'model' | 'corrections'>,
-): { readonly bytes: number; readonly below: Ordinary | undefined; readonly leastMemory: number } {
-  const tokens = context ?? contextOf(model, FITS_CONTEXT);
-  const memories = bySize.map(({ bytes, types }) =>
-    memoryBytes(model, { bytes, types: [...types] }, tokens, corrections),
+): { readonly bytes: number; readonly below: Ordinary | undefined; readonly missingBytes: number } {
+  const spares = bySize.map(({ bytes, types }) =>
+    spareBytes(model, { bytes, types: [...types] }, limit, corrections),
   );
-  const index = memories.findIndex((memory) => memory <= fitsBytes);
+  const index = spares.findIndex((spare) => spare >= 0);
   const below = bySize[index];
-  const bytes = below === undefined ? 0 : below.bytes + fitsBytes - (memories[index] ?? 0);
-  return { bytes, below, leastMemory: memories.at(-1) ?? 0 };
+  const bytes = below === undefined ? 0 : below.bytes + (spares[index] ?? 0);
+  return { bytes, below, missingBytes: -(spares.at(-1) ?? 0) };
+}
+
+/** @param need what the smallest type lacks, such as "even IQ2_XXS needs 1 GiB more" */
+function tooLittleMemory(need: string, limit: MemoryLimit, mixing: Mixing): FaultError {
+  const { model } = mixing;
+  if ('fitsBytes' in limit) {
+    const why = `${need} memory than the ${sizeText(limit.fitsBytes)} that you gave`;
+    const hasExperts = model.tensors.some(({ name }) => isOfExperts(name));
+    const hint = `${mixFaults.tooSmall.hint}; ${VRAM_HINT}`;
+    return new FaultError(mixFaults.tooSmall, { why, ...(hasExperts && { hint }) });
+  }
+  const { offload } = placeFile(model, [...ordinaryOf('Q4_K_M', mixing).types], limit);
+  const reserved = sizeText(offload.driverBytes + offload.marginBytes);
+  const why =
+    limit.ramBytes === undefined
+      ? `${need} VRAM than the card has, after ${reserved} for the driver and llama.cpp's margin`
+      : `${need} RAM than the ${sizeText(limit.ramBytes)} that you gave`;
+  const hint = `repeat the command with --fits ${neededRamGb(offload)}GB: that much free RAM beside the card holds a file of Q4_K_M's size`;
+  return new FaultError(mixFaults.tooSmall, { why, hint });
 }
 
 interface Sizing {
@@ -165,12 +185,11 @@ function sizeMix(size: MixSize, bySize: readonly Ordinary[], mixing: Mixing): Si
   const [largest, smallest] = [bySize[0], bySize.at(-1)];
   assert(largest !== undefined && smallest !== undefined, 'there are ordinary types');
   const isAbove = (bytes: number): boolean => largest.bytes < bytes * (1 - SLACK);
-  if ('fitsBytes' in size) {
-    const { bytes, below, leastMemory } = fittingBytes(size, bySize, mixing);
+  if (isMemoryLimit(size)) {
+    const { bytes, below, missingBytes } = fittingBytes(size, bySize, mixing);
     if (below === undefined) {
-      const missing = sizeText(leastMemory - size.fitsBytes);
-      const why = `even ${smallest.ftype.name} (${sizeText(smallest.bytes)}) needs ${missing} more memory than the ${sizeText(size.fitsBytes)} that you gave`;
-      throw new FaultError(mixFaults.tooSmall, { why });
+      const need = `even ${smallest.ftype.name} (${sizeText(smallest.bytes)}) needs ${sizeText(missingBytes)} more`;
+      throw tooLittleMemory(need, size, mixing);
     }
     const roomy = isAbove(bytes) ? ['even Q8_0 fits this memory, so the mix has its size'] : [];
     return { asked: bytes, below, notices: [...roomy, ...keptSizeNotices(size, bySize, mixing)] };
@@ -195,7 +214,7 @@ function sizeMix(size: MixSize, bySize: readonly Ordinary[], mixing: Mixing): Si
 }
 
 /** For a run that keeps an earlier version's memory estimate, if today's gives another size. */
-function keptSizeNotices(size: Fits, bySize: readonly Ordinary[], mixing: Mixing): string[] {
+function keptSizeNotices(size: MemoryLimit, bySize: readonly Ordinary[], mixing: Mixing): string[] {
   const { model, corrections } = mixing;
   const bytesWith = (names: Iterable<Correction>): number =>
     fittingBytes(size, bySize, { model, corrections: new Set(names) }).bytes;
@@ -222,7 +241,7 @@ function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing):
   const active = activeWeights(mixing.model, mixing.forward);
   // A table that is read from the disk keeps its type: bytes that it gave up would take memory elsewhere.
   const isLazy =
-    'fitsBytes' in size && lazyBytes(mixing.model, [...below.types], mixing.corrections) > 0;
+    isMemoryLimit(size) && lazyBytes(mixing.model, [...below.types], mixing.corrections) > 0;
   const tensors = tensorsOf({ below, isSmall, isLazy }, active, mixing);
   const rival = ordinary.find((one) => one.ftype.name === ftype.name) ?? nearest;
   return {
@@ -232,6 +251,7 @@ function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing):
     refine,
     method: size.method,
     bytes,
+    gpuLimit: 'vramBytes' in size ? size : undefined,
     notices,
     ...tensors,
     timeMax: size.method ? timeLimit(rival, { bytes, ...tensors }, active) : Infinity,

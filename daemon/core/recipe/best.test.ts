@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { quantizeRequest } from '../../../proto/requests/requests.ts';
-import { expandBest } from './best.ts';
+import { expandBest, type ModelSizes } from './best.ts';
 import { completeRequest } from './complete-request.ts';
 
 const requestOf = (fields: object) =>
@@ -9,7 +9,10 @@ const WIDE = { Q8_0: 850, Q6_K: 660, Q5_K_M: 570, Q4_K_M: 490, Q3_K_M: 400, Q2_K
 
 function expanded(fields: object, bytes: Record<string, number> = WIDE) {
   const bytesOf = (type: string): number => bytes[type] ?? 0;
-  const model = { bytesOf, memoryOf: (type: string) => bytesOf(type) + 100 };
+  const model: ModelSizes = {
+    bytesOf,
+    fits: (type, limit) => 'fitsBytes' in limit && bytesOf(type) + 100 <= limit.fitsBytes,
+  };
   const { types, sizes } = expandBest(requestOf(fields), model, 2).request;
   return { types, sizes };
 }

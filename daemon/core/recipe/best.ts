@@ -6,7 +6,13 @@
  * The rest of a run sees only sizes and refined outputs. Both take the default text unless one is given.
  */
 
-import type { Method, MixSize, QuantizeRequest } from '../../../proto/requests/requests.ts';
+import {
+  isMemoryLimit,
+  type MemoryLimit,
+  type Method,
+  type MixSize,
+  type QuantizeRequest,
+} from '../../../proto/requests/requests.ts';
 import { blockTypes } from '../gguf/block-types.ts';
 import { type Ftype, parseTypeName } from './ftypes.ts';
 
@@ -20,8 +26,8 @@ const STEP_MIN = 0.02;
 export interface ModelSizes {
   /** The size of the file of a plain type. */
   readonly bytesOf: (type: string) => number;
-  /** The memory that runs that file. */
-  readonly memoryOf: (type: string, context: number | undefined) => number;
+  /** Whether that file runs in this memory. */
+  readonly fits: (type: string, limit: MemoryLimit) => boolean;
 }
 
 /** What `--best` and the names that end in _MIXR make of a size. */
@@ -40,8 +46,7 @@ export function expandBest(
 ): { readonly request: QuantizeRequest; readonly notices: readonly string[] } {
   const { best, refine, recipe, types, sizes = [], method = defaultMethod } = request;
   const bestOf = (size: MixSize): MixSize => refinedMix(size, method);
-  const isRoomy = (size: MixSize): boolean =>
-    'fitsBytes' in size && model.memoryOf('Q8_0', size.context) <= size.fitsBytes;
+  const isRoomy = (size: MixSize): boolean => isMemoryLimit(size) && model.fits('Q8_0', size);
   const hasOnlySizes = types.length === 0 && recipe === undefined;
   // A mix as large as Q8_0 would leave `--refine` nothing to do.
   const isBlocked = refine && hasOnlySizes && sizes.length > 0 && sizes.every(isRoomy);

@@ -60,7 +60,7 @@ export async function choose(
           expectImportance(outputs.request, undefined, described, ports),
         ),
       );
-      const report = chooseType({ ...memory, ...described, importance });
+      const report = chooseType({ ...described, memory, importance });
       if (report.best === undefined) return report;
       // Q8_0 does not use an imatrix, and no mix would be better.
       const isImproved = report.isCalibrated && report.best.ftype !== 'Q8_0';

@@ -7,6 +7,7 @@
 import type { RunEvent } from '../../../proto/events/events.ts';
 import type { LockedGram } from '../../../proto/formats/lockfile.ts';
 import { fitsGb, sizedFile } from '../../core/advice/memory.ts';
+import { placeFile } from '../../core/advice/offload.ts';
 import { gramOf } from '../../core/importance/gram.ts';
 import { coverageNotices, type Importance } from '../../core/importance/importance.ts';
 import { findOverflows, overflowWarnings } from '../../core/importance/overflow.ts';
@@ -136,14 +137,22 @@ export function summarize({ file, ftype, layout, bitsPerWeight }: OutputPlan) {
 
 /** @param bytesDone by output */
 export function planEvent(
-  { described, ports, head }: PlanInputs,
+  { spec, described, ports, head }: PlanInputs,
   { plan, outputs }: OutputsPlan,
   bytesDone: readonly number[] = [],
 ): RunEvent {
   const { model, name, called } = described;
   const { kernels, offer } = ports;
   const elements = model.tensors.reduce((sum, { shape }) => sum + elementsOf(shape), 0);
-  const fileOf = (type: string) => sizedFile(...outputs.filter((one) => one.name === type));
+  const gpu = spec.request.kind === 'quantize' ? spec.request.gpu : undefined;
+  const memoryOf = (output: OutputPlan) => {
+    if (isCompanion(output.file, name)) return {};
+    const file = sizedFile(...outputs.filter((part) => part.name === output.name));
+    return {
+      fitsGb: fitsGb(model, file),
+      offload: gpu && placeFile(model, file.types, gpu).offload,
+    };
+  };
   return {
     type: 'plan',
     model: name,
@@ -158,7 +167,7 @@ export function planEvent(
       ...outputs.map((output, index) => ({
         ...summarize(output),
         bytesDone: bytesDone[index] ?? 0,
-        fitsGb: isCompanion(output.file, name) ? undefined : fitsGb(model, fileOf(output.name)),
+        ...memoryOf(output),
         fallbacks: output.fallbacks,
       })),
       ...(head ? [head.output] : []),

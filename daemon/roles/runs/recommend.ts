@@ -1,8 +1,8 @@
-/** Ends a run of `--best` with the file to use, its score, and the command that runs it. */
+/** Ends a run of `--best` or `--vram` with the file to use, its score, and the command that runs it. */
 
 import type { CheckedScore, Recommendation } from '../../../proto/events/score.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
-import type { MixSize } from '../../../proto/requests/requests.ts';
+import { isMemoryLimit, type MixSize } from '../../../proto/requests/requests.ts';
 import { adviceOn, noGainWarning } from '../../core/advice/best-file.ts';
 import { adviseTuning } from '../../core/advice/tune-advice.ts';
 import { findOverflows, mergeOverflows } from '../../core/importance/overflow.ts';
@@ -110,7 +110,8 @@ export function recommend(
     if (plain !== undefined && plain.kld.value <= kld.value)
       report({ type: 'notice', text: noGainWarning({ name, kld }, plain) });
   }
-  const memory = sizes.find((size) => 'fitsBytes' in size);
+  const gpu = spec.request.kind === 'quantize' ? spec.request.gpu : undefined;
+  const memory = gpu ?? sizes.find(isMemoryLimit);
   const advice = adviceOn(files, described.model, memory, firstMmproj(run, result));
   if (advice === undefined) return;
   // A tuned file is no part of a release, and is made from a file on this machine.

@@ -75,7 +75,7 @@ export async function runCommand(
     );
     if (request.kind === 'quantize' && request.dryRun) return await reportPlan(run);
     const result = await makeOutputs(run);
-    if (command.kind === 'quantize' && command.best)
+    if (command.kind === 'quantize' && (command.best || command.gpu))
       recommend(run, result, await scoreOutputs(run, result), command.sizes);
     await finishRun(run, result);
   });

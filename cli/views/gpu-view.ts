@@ -1,0 +1,37 @@
+/** Shows how a file is split between a graphics card and RAM. */
+
+import type { MemorySplit, Offload, Recommendation } from '../../proto/events/score.ts';
+import { bytesText } from '../format.ts';
+
+export function totalMemory({ memoryBytes, offload }: Recommendation): number {
+  return offload ? offload.gpuBytes + offload.cpuBytes + offload.hostBytes : memoryBytes;
+}
+
+export function renderReserves({ driverBytes, marginBytes, hostBytes }: Offload): string[] {
+  return [
+    `reserve  VRAM: ${bytesText(driverBytes)} for the driver, ${bytesText(marginBytes)} that llama.cpp leaves free`,
+    `         RAM: ${bytesText(hostBytes)} for the program and its context checkpoints`,
+  ];
+}
+
+export function renderGpu({
+  onGpu,
+  expertsOnCpu,
+  offload,
+}: Partial<Pick<Recommendation, 'onGpu' | 'expertsOnCpu' | 'offload'>>): string[] {
+  if (offload !== undefined) {
+    return [
+      `gpu      about ${splitText(offload)}, placed by llama.cpp`,
+      '         do not add -ngl or --cpu-moe, which turn off its --fit',
+    ];
+  }
+  // The events that 0.4.0 has stored lack it.
+  if (onGpu === undefined) return [];
+  const whole = `gpu      add -ngl 999: about ${splitText(onGpu)}`;
+  if (expertsOnCpu === undefined) return [whole];
+  return [whole, `         with --cpu-moe too (experts on the CPU): ${splitText(expertsOnCpu)}`];
+}
+
+export function splitText({ gpuBytes, cpuBytes }: MemorySplit): string {
+  return `${bytesText(gpuBytes)} of VRAM and ${bytesText(cpuBytes)} of RAM`;
+}
