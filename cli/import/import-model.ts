@@ -87,6 +87,8 @@ async function describeSource(
       'the file has no chat template, so the model will only continue text. To add one: quantd retouch FILE --chat-template TEMPLATE --in-place',
     );
   }
+  if (model.use === 'reranker')
+    view.note('the model is a reranker: for its scores, use llama-server --reranking');
   if (model.use === 'chat' && model.addsEos) {
     view.note(
       `the file appends EOS to every prompt, so answers may be empty. To fix it: quantd retouch ${shellWord(model.paths[0] ?? path)} --set tokenizer.ggml.add_eos_token=bool:false --in-place, then import it with --overwrite`,

@@ -51,8 +51,12 @@ export function renderImported(
   isQuiet = false,
 ): string[] {
   const { program, name, file, mmproj, changed, version, chatFormat, folder } = imported;
+  // Ollama has no interactive mode for a model that embeds.
+  const text = use === 'embedding' ? ' "Text to embed"' : '';
   const run =
-    program === 'ollama' ? `run      ollama run ${name}` : `run      choose ${name} in LM Studio`;
+    program === 'ollama'
+      ? `run      ollama run ${name}${text}`
+      : `run      choose ${name} in LM Studio`;
   const lacksTools = chatFormat === 'template' && use === 'chat';
   if (isQuiet) return [...(lacksTools ? [`note     ${toolsText(version)}`] : []), run];
   const files = [file, mmproj ?? []].flat().map((path) => basename(path));

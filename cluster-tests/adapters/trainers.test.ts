@@ -53,7 +53,8 @@ const kernels = openKernels();
 afterAll(() => kernels.close());
 
 test('every family has a listing of each form, or a reason', async () => {
-  const unlisted = new Set(families);
+  // Encoder-only models have no logits; embedders/adapters.test.ts compares their merged weights.
+  const unlisted = new Set(families.filter(({ isEncoderOnly }) => !isEncoderOnly));
   for (const name of listedModels) {
     expect(Object.keys(readListings(name)), name).toEqual(FORMS);
     unlisted.delete(familyOf({ config: (await openListedModel(name)).json('config.json') }));

@@ -50,7 +50,7 @@ const contextWord = {
 const ggmlF32 = 0;
 const ggmlF16 = 1;
 
-const tasks = { quantize, tokenize, logits, metadata, endTokens };
+const tasks = { quantize, tokenize, logits, embed, metadata, endTokens };
 const llama = bind();
 checkDefaults();
 
@@ -78,6 +78,8 @@ function bind() {
     ...bindInference(lib),
     quantizeDefaults: lib.func('QuantizeParams llama_model_quantize_default_params()'),
     isEnd: lib.func('bool llama_vocab_is_eog(void *vocabulary, int32 token)'),
+    setEmbeddings: lib.func('void llama_set_embeddings(void *context, bool isOn)'),
+    pooled: lib.func('void *llama_get_embeddings_seq(void *context, int32 sequence)'),
     loadAdapter: lib.func('void *llama_adapter_lora_init(void *model, const char *path)'),
     setAdapters: lib.func(
       'int32 llama_set_adapters_lora(void *context, void **adapters, size_t count, float *scales)',
@@ -214,12 +216,35 @@ function logits({ model: file, sequences, positions, lora }) {
     const vocabulary = llama.vocabularySize(llama.vocabulary(model));
     const adapter = lora && llama.loadAdapter(model, lora);
     if (adapter === null) throw new Error('llama.cpp refuses to load the adapter');
-    return sequences.map((ids) => decodeOnce(model, vocabulary, ids, positions, adapter));
+    return sequences.map((ids) =>
+      withContext(model, ids, (context) => {
+        if (adapter) llama.setAdapters(context, [adapter], 1, Float32Array.of(1));
+        decode(context, ids);
+        const wanted = positions === 'all' ? [...ids.keys()] : [ids.length - 1];
+        return wanted.map((index) => readFloats(llama.logits(context, index), vocabulary));
+      }),
+    );
   });
 }
 
+function embed({ model: file, sequences, width }) {
+  return withModel(file, (model) =>
+    sequences.map((ids) =>
+      withContext(model, ids, (context) => {
+        llama.setEmbeddings(context, true);
+        decode(context, ids);
+        return readFloats(llama.pooled(context, 0), width);
+      }),
+    ),
+  );
+}
+
+function readFloats(pointer, count) {
+  return Float32Array.from(koffi.decode(pointer, koffi.array('float', count)));
+}
+
 /** A fresh context for each sequence, so that none sees the cache of another. */
-function decodeOnce(model, vocabulary, ids, positions, adapter) {
+function withContext(model, ids, use) {
   const params = llama.contextDefaults();
   params.words[contextWord.contextTokens] = Math.max(64, ids.length);
   params.words[contextWord.batchTokens] = Math.max(64, ids.length);
@@ -232,28 +257,24 @@ function decodeOnce(model, vocabulary, ids, positions, adapter) {
   // Its threads wait by spinning, which is slow where others compute too.
   llama.setThreads(context, 1, 1);
   try {
-    if (adapter) llama.setAdapters(context, [adapter], 1, Float32Array.of(1));
-    const code = llama.decode(context, {
-      tokenCount: ids.length,
-      tokens: Int32Array.from(ids),
-      embeddings: null,
-      positions: Int32Array.from(ids, (_, index) => index),
-      // Null means: every token belongs to sequence 0.
-      sequenceCounts: null,
-      sequences: null,
-      wanted: new Int8Array(ids.length).fill(1),
-    });
-    if (code !== 0) throw new Error(`llama_decode returned ${code}`);
-    const first = positions === 'all' ? 0 : ids.length - 1;
-    const rows = [];
-    for (let index = first; index < ids.length; index++) {
-      const row = llama.logits(context, index);
-      rows.push(Float32Array.from(koffi.decode(row, koffi.array('float', vocabulary))));
-    }
-    return rows;
+    return use(context);
   } finally {
     llama.close(context);
   }
+}
+
+function decode(context, ids) {
+  const code = llama.decode(context, {
+    tokenCount: ids.length,
+    tokens: Int32Array.from(ids),
+    embeddings: null,
+    positions: Int32Array.from(ids, (_, index) => index),
+    // Null means: every token belongs to sequence 0.
+    sequenceCounts: null,
+    sequences: null,
+    wanted: new Int8Array(ids.length).fill(1),
+  });
+  if (code !== 0) throw new Error(`llama_decode returned ${code}`);
 }
 
 function metadata({ model: file }) {

@@ -97,6 +97,12 @@ export interface Oracle {
     sequences: readonly (readonly number[])[],
     lora?: string,
   ): Promise<Float32Array[][]>;
+  /** For each sequence of token ids, its pooled vector before normalization, or a reranker's scores. */
+  embed(
+    model: string,
+    sequences: readonly (readonly number[])[],
+    width: number,
+  ): Promise<Float32Array[]>;
   /** The tokens at which llama.cpp stops generating. */
   endTokens(model: string): Promise<number[]>;
   /** The scalar metadata as llama.cpp prints it, in the file's order; arrays are abridged. */
@@ -149,6 +155,9 @@ export function openOracle({ threads = 2 }: { readonly threads?: number } = {}):
         positions: 'all',
         lora,
       })) as Float32Array[][];
+    },
+    async embed(model, sequences, width) {
+      return (await call('embed', { model, sequences, width })) as Float32Array[];
     },
     async endTokens(model) {
       return (await call('endTokens', { model })) as number[];

@@ -26,12 +26,12 @@ export interface Stored {
 
 const WEIGHTS = 'model.safetensors';
 // What transformers 5 saves.
-const SAVED = /^(?!golden|official|ids-|.*-4\.json)/;
+const SAVED = /^(?!golden|official|ids-|.*-4\.json|\d_\w+$)/;
 
 /** @param overlay a folder whose files replace the model's */
 export async function openPublished(name: string, overlay?: string): Promise<Edited> {
   const folder = join(published, name);
-  const names = (await readdir(folder)).filter((file) => SAVED.test(file));
+  const names = (await readdir(folder, { recursive: true })).filter((file) => SAVED.test(file));
   const read = async (file: string) => [file, await readFile(join(folder, file))] as const;
   const files = new Map<string, Uint8Array>(await Promise.all(names.map(read)));
   for (const file of overlay === undefined ? [] : await readdir(overlay)) {

@@ -81,7 +81,9 @@ function encoded(type: number | undefined, values: readonly unknown[]): Buffer {
       bytes.writeInt32LE(Number(value));
       return bytes;
     }
-    if (typeof value !== 'string') throw new Error('only lists of i32 and of texts are long');
+    if (valueTypes[type ?? -1] === 'u8') return Buffer.of(Number(value));
+    if (valueTypes[type ?? -1] === 'f32') return Buffer.from(Float32Array.of(Number(value)).buffer);
+    if (typeof value !== 'string') throw new Error('no long list has this type');
     const length = Buffer.alloc(8);
     length.writeBigUInt64LE(BigInt(Buffer.byteLength(value)));
     return Buffer.concat([length, Buffer.from(value)]);

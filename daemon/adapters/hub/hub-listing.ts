@@ -35,9 +35,23 @@ const USUAL_FILES = [
   ...['tokenizer.model', 'vocab.json', 'merges.txt', 'chat_template.jinja', 'chat_template.json'],
   ...['additional_chat_templates/tool_use.jinja', 'additional_chat_templates/rag.jinja'],
   ...['preprocessor_config.json', 'processor_config.json', 'tiktoken.model', 'tekken.json'],
-  ...['modules.json', '1_Pooling/config.json', '1_LogitScore/config.json'],
+  ...[
+    'modules.json',
+    '1_Pooling/config.json',
+    '1_LogitScore/config.json',
+    'sentencepiece.bpe.model',
+  ],
   ...['adapter_model.safetensors', 'adapter_model.bin', 'adapters.safetensors'],
   ...['README.md', 'LICENSE', 'LICENSE.txt', 'LICENSE.md', 'COPYING'],
+];
+// These are looked for only beside modules.json.
+const EMBEDDER_FILES = [
+  'config_sentence_transformers.json',
+  'sentence_bert_config.json',
+  '2_Dense/config.json',
+  '2_Dense/model.safetensors',
+  '3_Dense/config.json',
+  '3_Dense/model.safetensors',
 ];
 const PYTORCH_INDEX = 'pytorch_model.bin.index.json';
 const PART = /^(.*-)(\d{5})(-of-(\d{5})\.gguf)$/;
@@ -90,6 +104,7 @@ export async function listByNames(
     }
   };
   await ask(named === undefined ? USUAL_FILES : partsOfName(named));
+  if (files.has('modules.json')) await ask(EMBEDDER_FILES);
   const hasWeights = files.has('model.safetensors') || files.has(INDEX_FILE);
   if (files.has('config.json') && !hasWeights) await ask(['pytorch_model.bin', PYTORCH_INDEX]);
   const index = files.get(INDEX_FILE) ?? files.get(PYTORCH_INDEX);

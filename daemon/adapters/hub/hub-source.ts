@@ -28,12 +28,13 @@ import { Outage } from './hub-outage.ts';
 import { type HubRepository, readInto } from './hub-repository.ts';
 import type { HubStore } from './hub-store.ts';
 
-// Of these files only the header is downloaded before there is a plan; all others are small.
-const TENSOR_FILE = /\.(safetensors|gguf|bin)$/;
+// Of these files only the header is downloaded before there is a plan; all others are small, Dense modules too.
+const TENSOR_FILE = /(?<!_Dense\/model)\.(safetensors|gguf|bin)$/;
 // Deeper folders have the same model for other programs (onnx/, original/) or files of its training, except for
-// what sentence-transformers does with it (1_Pooling/config.json); .gitattributes and the like belong to tools
+// what sentence-transformers does with it (1_Pooling/, 2_Dense/); .gitattributes and the like belong to tools
 // that manage a repository.
-const CHECKPOINT_FILE = /^(?:(?:additional_chat_templates\/)?[^./][^/]*|\d+_\w+\/config\.json)$/;
+const CHECKPOINT_FILE =
+  /^(?:(?:additional_chat_templates\/)?[^./][^/]*|\d+_\w+\/config\.json|\d+_Dense\/model\.safetensors)$/;
 
 interface HubSourceOptions extends SourceDirectoryOptions {
   readonly name: HubName;

@@ -8,6 +8,7 @@ import { shellWord } from '../../../proto/encoding/escape.ts';
 import type { FileScore, Overflow, Recommendation } from '../../../proto/events/score.ts';
 import type { MemoryLimit } from '../../../proto/requests/requests.ts';
 import { overflowsOnCpu } from '../importance/overflow.ts';
+import { isEncoderOnly } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
 import { bestWithin, verdictOf } from './choice.ts';
 import {
@@ -71,6 +72,9 @@ export function recommended<File extends MadeFile>(
   files: readonly File[],
   model: Sized,
 ): File | undefined {
+  // Smaller types save little on these models.
+  const exact = isEncoderOnly(model.shape) && files.find(({ ftype }) => ftype === 'Q8_0');
+  if (exact) return exact;
   const best = byMemory(files, model).filter((file) => file !== undefined);
   const distance = ({ bitsPerWeight }: File): number => Math.abs(bitsPerWeight - USUAL_BITS);
   return (best.length > 0 ? best : usable(files)).toSorted((a, b) => distance(a) - distance(b))[0];

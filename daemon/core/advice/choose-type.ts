@@ -15,6 +15,7 @@ import { sizeText } from '../estimate/size-text.ts';
 import type { Importance } from '../importance/importance.ts';
 import { parseCompat } from '../importance/importance-keys.ts';
 import { isOfExperts } from '../models/categories.ts';
+import { isEncoderOnly } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
 import { ggufModelFaults } from '../models/gguf-faults.ts';
 import { elementsOf } from '../models/metadata/size-label.ts';
@@ -85,7 +86,10 @@ export function chooseType(question: Question): ChoiceReport {
   const longest = contextOf(model, context);
   const notices = [
     longest < context && `the model was trained for at most ${longest} tokens`,
+    isEncoderOnly(model.shape) &&
+      'Q8_0 is the right choice for an embedder or reranker: it is nearly exact, and smaller types save little',
     importance === undefined &&
+      !isEncoderOnly(model.shape) &&
       'quantd cannot compute an importance matrix for this model; without --imatrix, expect more loss than shown',
     planned.some(({ fallbacks }) => fallbacks > 0) &&
       'some rows are not a multiple of 256, so K and IQ types are larger than usual and lose less',

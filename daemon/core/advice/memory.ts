@@ -11,6 +11,7 @@ import type { MemorySplit } from '../../../proto/events/score.ts';
 import { blockTypes } from '../gguf/block-types.ts';
 import type { MetadataValue } from '../gguf/metadata.ts';
 import { isOfExperts, outputTensor, tokenEmbedding } from '../models/categories.ts';
+import { isEncoderOnly } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
 import { elementsOf } from '../models/metadata/size-label.ts';
 import { parseBlockType } from '../recipe/ftypes.ts';
@@ -159,6 +160,11 @@ function isLatent(model: Sized): boolean {
  */
 export function memoryOptions(model: Sized, context: number): MemoryOptions {
   const other = `-c ${context}`;
+  if (isEncoderOnly(model.shape)) {
+    // Bidirectional attention needs a whole text in one micro-batch.
+    const batch = context > BATCH_TOKENS ? ` -b ${context} -ub ${context}` : '';
+    return { cli: other, server: `${other}${batch}`, other };
+  }
   const hasCheckpoints = CHECKPOINTED_KEYS.some((key) => numberAt(model, key));
   if (!hasCheckpoints) return { cli: other, server: other, other };
   // The prompt cache would hold up to 8 GiB, and each of the server's four slots has its own window.

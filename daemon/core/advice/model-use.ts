@@ -16,6 +16,8 @@ export function useOf(model: Pick<Model, 'general' | 'parameters' | 'vocabulary'
   const keys = [...model.general, ...model.parameters, ...model.vocabulary];
   const pooling = keys.find(({ key }) => key.endsWith('.pooling_type'))?.value.value ?? 0;
   if (pooling !== 0) return pooling === RANK ? 'reranker' : 'embedding';
+  // llama.cpp's converter gives BERT rerankers no pooling.
+  if (keys.some(({ key }) => key.endsWith('.classifier.output_labels'))) return 'reranker';
   return keys.some(({ key }) => key === 'tokenizer.chat_template') ? 'chat' : 'completion';
 }
 

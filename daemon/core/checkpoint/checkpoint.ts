@@ -6,6 +6,7 @@
 
 import type { ChatTemplate } from './chat-templates.ts';
 import type { JsonObject } from './json.ts';
+import type { SentenceSettings } from './sentence-settings.ts';
 
 /** How a source tensor's elements are stored. Others are rejected by name. */
 export const sourceDtypes = { BF16: 2, F16: 2, F32: 4 } as const;
@@ -80,8 +81,13 @@ export interface SourceFile {
 export interface SentenceModule {
   /** Its class, such as `Pooling`. */
   readonly type: string;
+  /** Its folder, which is also the prefix of its tensors: `2_Dense/linear.weight`. */
+  readonly path: string;
   readonly config: JsonObject;
 }
+
+/** Whether a file has the weights of a Dense module of sentence-transformers. */
+export const isDenseFile = (file: string): boolean => /^\d+_Dense\/model\.safetensors$/.test(file);
 
 export interface Checkpoint {
   /** Set if the tensors are those of a GGUF, with their names there. */
@@ -92,8 +98,12 @@ export interface Checkpoint {
   readonly tokenizerConfig: JsonObject;
   /** The bytes of tokenizer.model, which only some families read. */
   readonly pieceModel?: Uint8Array;
+  /** The bytes of sentencepiece.bpe.model. */
+  readonly unigramModel?: Uint8Array;
   /** Those of modules.json, if there is one. */
   readonly modules?: readonly SentenceModule[];
+  /** Only encoder-only families read these. */
+  readonly sentenceSettings?: SentenceSettings;
   /** By name; programs use the one called default. */
   readonly chatTemplates: readonly ChatTemplate[];
   /** Every tensor file, sorted by name. */

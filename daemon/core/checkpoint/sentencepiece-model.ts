@@ -3,13 +3,15 @@
  *
  *   bytes ──▶ parsePieceModel ──▶ PieceModel  (read next: vocabulary/sentence-piece.ts)
  *
- * The file is one protobuf message, of which three fields are read: the pieces (1), and the kind of
- * the vocabulary (2, its field 3).
+ * The file is one protobuf message, of which three fields are read: the pieces (1), the kind of
+ * the vocabulary (2, its field 3), and the normalizer (3).
  */
 
 import { FaultError } from '../../../proto/fault.ts';
 import { checkpointFaults } from './faults.ts';
 
+/** XLM-RoBERTa's file, which is Unigram despite its name. */
+export const UNIGRAM_MODEL = 'sentencepiece.bpe.model';
 // Published ones take up to 5 MB.
 export const PIECE_MODEL_BYTES_MAX = 64_000_000;
 const PIECES_MAX = 2 ** 22;
@@ -22,7 +24,15 @@ export interface Piece {
   readonly type: number;
 }
 
+export interface PieceNormalizer {
+  /** SentencePiece's compiled table of replacements; it may be empty. */
+  readonly charsMap: Uint8Array;
+  readonly addsSpace: boolean;
+  readonly collapsesSpaces: boolean;
+}
+
 interface PieceModel {
+  readonly normalizer: PieceNormalizer;
   readonly pieces: readonly Piece[];
   /** Whether pairs are merged, as llama.cpp does; other kinds choose whole words. */
   readonly merges: boolean;
@@ -30,6 +40,7 @@ interface PieceModel {
 
 const PIECE = 1;
 const TRAINER = 2;
+const NORMALIZER = 3;
 const MODEL_TYPE = 3;
 const UNIGRAM = 1;
 const BPE = 2;
@@ -43,17 +54,16 @@ export function parsePieceModel(file: string, bytes: Uint8Array): PieceModel {
   const pieces: Piece[] = [];
   // The format's default.
   let kind = UNIGRAM;
+  let normalizer: Uint8Array = new Uint8Array();
   for (const { field, value } of fieldsOf(bytes, fail)) {
     if (!(value instanceof Uint8Array)) continue;
     if (field === PIECE) pieces.push(pieceOf(value, fail));
     if (pieces.length > PIECES_MAX) return fail(`more than ${PIECES_MAX} tokens`);
-    if (field !== TRAINER) continue;
-    for (const trainer of fieldsOf(value, fail)) {
-      if (trainer.field === MODEL_TYPE) kind = Number(trainer.value);
-    }
+    if (field === NORMALIZER) normalizer = value;
+    if (field === TRAINER) kind = parseKind(value, fail) ?? kind;
   }
   if (pieces.length === 0) return fail('it has no tokens');
-  return { pieces, merges: kind === BPE };
+  return { pieces, merges: kind === BPE, normalizer: parseNormalizer(normalizer, fail) };
 }
 
 type Fail = (why: string) => never;
@@ -68,6 +78,26 @@ function pieceOf(bytes: Uint8Array, fail: Fail): Piece {
     else if (field === 3) type = Number(value);
   }
   return { text: text ?? fail('a token has no text'), score, type };
+}
+
+function parseKind(trainer: Uint8Array, fail: Fail): number | undefined {
+  let kind: number | undefined;
+  for (const { field, value } of fieldsOf(trainer, fail)) {
+    if (field === MODEL_TYPE) kind = Number(value);
+  }
+  return kind;
+}
+
+function parseNormalizer(bytes: Uint8Array, fail: Fail): PieceNormalizer {
+  let charsMap: Uint8Array = new Uint8Array();
+  let addsSpace = true;
+  let collapsesSpaces = true;
+  for (const { field, value } of fieldsOf(bytes, fail)) {
+    if (field === 2 && value instanceof Uint8Array) charsMap = value;
+    else if (field === 3) addsSpace = value !== 0n;
+    else if (field === 4) collapsesSpaces = value !== 0n;
+  }
+  return { charsMap, addsSpace, collapsesSpaces };
 }
 
 interface Field {

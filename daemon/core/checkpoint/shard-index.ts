@@ -127,7 +127,7 @@ export function refuseStrayFile(
   const pytorch = names.find((name) => pytorchName.test(name));
   const [first] = tensors;
   if (pytorch === undefined || first === undefined || isPytorchFile(first.file)) return;
-  if (tensors.some(({ name }) => name.includes('layers.'))) return;
+  if (tensors.some(({ name }) => /layers?\./.test(name))) return;
   throw new FaultError(faults.severalWithoutIndex, {
     why: `${shown(first.file)} was read, but has no layers`,
     hint: `move it out of the folder, so that ${pytorch} is read`,

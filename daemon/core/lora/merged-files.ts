@@ -8,8 +8,9 @@
  */
 
 import { isTemplateFile } from '../checkpoint/chat-templates.ts';
-import { isSourceDtype, sourceDtypes } from '../checkpoint/checkpoint.ts';
+import { isDenseFile, isSourceDtype, sourceDtypes } from '../checkpoint/checkpoint.ts';
 import { HEADER_LENGTH_BYTES } from '../checkpoint/safetensors.ts';
+import { INPUT_FILE, PROMPTS_FILE } from '../checkpoint/sentence-settings.ts';
 import { ADAPTER_FILE } from '../checkpoint/unsupported.ts';
 import { digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
 import { countElements, type MergedTensor } from './merged-tensor.ts';
@@ -105,15 +106,18 @@ export function mergedDigests(
 ): Map<string, string> {
   const shared = {
     baseConfig: base.get('config.json') ?? '',
-    adapter: [...adapter].find(([file]) => TENSOR_FILE.test(file))?.[1] ?? '',
+    adapter: [...adapter].find(([file]) => TENSOR_FILE.test(file) && !isDenseFile(file))?.[1] ?? '',
     adapterConfig: adapter.get(ADAPTER_FILE) ?? '',
   };
-  return new Map(
+  const digests = new Map(
     [...base].map(([file, own]) => [
       mergedFileName(file),
       mergedDigest(sha256, version, { ...shared, base: own }),
     ]),
   );
+  // Dense modules are not merged: the adapter's files replace the base model's.
+  for (const [file, own] of [...base, ...adapter]) if (isDenseFile(file)) digests.set(file, own);
+  return digests;
 }
 
 const TENSOR_FILE = /\.(?:safetensors|bin)$/;
@@ -138,12 +142,18 @@ export function chooseSmallFiles(
   hasTemplate: boolean,
 ): { readonly base: string[]; readonly adapter: string[] } {
   const adapter = files.adapter.filter(
-    (file) => isTokenizer(file) || isTemplate(file) || OTHERS.test(file),
+    (file) =>
+      isTokenizer(file) ||
+      isTemplate(file) ||
+      OTHERS.test(file) ||
+      isDenseFile(file) ||
+      [PROMPTS_FILE, INPUT_FILE].includes(file),
   );
   const hasVocabulary = adapter.some((file) => VOCABULARY.test(file));
   const isReplaced = (file: string): boolean =>
     adapter.includes(file) ||
     (hasVocabulary && isTokenizer(file) && file !== 'tokenizer_config.json') ||
     (hasTemplate && isTemplate(file));
-  return { adapter, base: files.base.filter((file) => !isReplaced(file) && !WEIGHTS.test(file)) };
+  const isMerged = (file: string): boolean => WEIGHTS.test(file) && !isDenseFile(file);
+  return { adapter, base: files.base.filter((file) => !isReplaced(file) && !isMerged(file)) };
 }

@@ -13,7 +13,8 @@ import { quoted } from './quoted.ts';
 /** Trainers that save the wrapper instead of the model write its class. */
 const WRAPPER =
   /^(?:FullyShardedDataParallel|(?:Distributed)?DataParallel|OptimizedModule|DeepSpeedEngine)$/;
-const TASK = /(?:ForCausalLM|ForConditionalGeneration|Model)$/;
+const TASK =
+  /(?:ForCausalLM|ForConditionalGeneration|ForMaskedLM|ForSequenceClassification|Model)$/;
 
 /** A class without its task, such as `Qwen3_5Moe`. */
 export const classStem = (name: string): string => name.replace(TASK, '');

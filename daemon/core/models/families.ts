@@ -14,6 +14,10 @@ import { normalize } from '../checkpoint/normalize/normalize.ts';
 import { classStem } from './class-name.ts';
 import { deepseek3 } from './families/deepseek3.ts';
 import { deepseek4 } from './families/deepseek4.ts';
+import { bert, xlmRoberta } from './families/embedders/bert.ts';
+import { embeddingGemma } from './families/embedders/embedding-gemma.ts';
+import { modernBert } from './families/embedders/modern-bert.ts';
+import { nomicBert } from './families/embedders/nomic-bert.ts';
 import { flint } from './families/flint.ts';
 import { gemma3 } from './families/gemma3.ts';
 import { gemma4 } from './families/gemma4.ts';
@@ -93,6 +97,11 @@ export const families: readonly ModelFamily[] = [
   qwen35,
   qwen35Moe,
   qwen4Exp,
+  bert,
+  xlmRoberta,
+  modernBert,
+  nomicBert,
+  embeddingGemma,
 ];
 
 export const knownClasses: readonly string[] = families.flatMap(({ classes }) => classes);
@@ -119,7 +128,7 @@ export function describeModel(
 ): Model {
   const purpose = options.isKeptAsChat
     ? undefined
-    : purposeOf(checkpoint, { name, card: options.card });
+    : purposeOf(checkpoint, { name, card: options.card }, findFamily(checkpoint));
   const described = withPurpose(
     familyOf(checkpoint).describe(withQuestion(checkpoint, purpose), options),
     purpose,
@@ -199,9 +208,15 @@ export function tensorsOf(checkpoint: Checkpoint): readonly ModelTensor[] {
   return tensors;
 }
 
-/** The family of a GGUF's architecture; `facts` decide between several. */
+export function isEncoderOnly({ architecture }: Pick<Model['shape'], 'architecture'>): boolean {
+  return families.some((family) => family.architecture === architecture && family.isEncoderOnly);
+}
+
+/** The family that runs a GGUF's architecture; `facts` decide between several. */
 export function familyNamed(architecture: string, facts?: GgufMetadata): ModelFamily | undefined {
-  const named = families.filter((family) => family.architecture === architecture);
+  const named = families.filter(
+    (family) => family.architecture === architecture && !family.isEncoderOnly,
+  );
   return (
     named.find(({ claims }) => facts && claims?.(facts)) ?? named.find(({ claims }) => !claims)
   );

@@ -136,6 +136,10 @@ export interface ModelFamily {
   /** The names and layouts that other programs give its tensors. */
   readonly savedAs?: SavedForms;
   readonly lora?: LoraRules;
+  /** Set for embedders and rerankers with bidirectional attention, which have no forward pass. */
+  readonly isEncoderOnly?: boolean;
+  /** Whether llama.cpp applies the Dense modules of sentence-transformers with this architecture. */
+  readonly hasDenseModules?: boolean;
   /** Set if a class has several architectures: whether a checkpoint is of this one. */
   readonly accepts?: (config: JsonObject) => boolean;
   /** Set if other models have the same architecture: whether a GGUF is of this one. */

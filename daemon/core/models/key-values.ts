@@ -18,6 +18,10 @@ export function f32(key: string, value: number): KeyValue {
   return { key, value: { type: 'f32', value } };
 }
 
+export function u8s(key: string, value: Uint8Array): KeyValue {
+  return { key, value: { type: 'array', of: 'u8', value } };
+}
+
 export function i32s(key: string, value: readonly number[]): KeyValue {
   return { key, value: { type: 'array', of: 'i32', value } };
 }

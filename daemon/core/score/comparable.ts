@@ -4,7 +4,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import type { MetadataValue } from '../gguf/metadata.ts';
 import type { GgufPart } from '../gguf/reader.ts';
 import { byKey } from '../gguf/split.ts';
-import { familyOfGguf } from '../models/families.ts';
+import { familyOfGguf, isEncoderOnly } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
 import { scoreFaults } from './faults.ts';
 
@@ -14,9 +14,10 @@ const OTHER_TOKENS_SHARE_MAX = 0.1;
 /** Undefined if the model can be scored. */
 export function whyNotScored(model: Model): string | undefined {
   const { architecture } = model.shape;
-  if (familyOfGguf(model) === undefined) return `unsupported architecture ${architecture}`;
   const pools = Boolean(metadataOf(model, `${architecture}.pooling_type`)?.value);
-  return pools ? 'it embeds or ranks texts, and predicts no tokens' : undefined;
+  if (pools || isEncoderOnly(model.shape))
+    return 'it embeds or ranks texts, and predicts no tokens';
+  return familyOfGguf(model) === undefined ? `unsupported architecture ${architecture}` : undefined;
 }
 
 /** What a GGUF is, if it is one of the files that accompany text models; else undefined. */

@@ -19,7 +19,7 @@ import type { KeyValue } from '../../core/gguf/metadata.ts';
 import { loraFaults, NewRefusal, notAnAdapter } from '../../core/lora/faults.ts';
 import { inheritCard } from '../../core/lora/inherit-card.ts';
 import { TrainerFolder } from '../../core/lora/trainer-folder.ts';
-import { describeModel, forwardOf } from '../../core/models/families.ts';
+import { describeModel, forwardOf, isEncoderOnly } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
 import { modelFaults } from '../../core/models/faults.ts';
 import { type ChannelGroup, channelGroupsOf } from '../../core/models/forward/channel-groups.ts';
@@ -41,6 +41,7 @@ import { withAliases } from '../../core/models/fused-tensors.ts';
 import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
 import { textConfig } from '../../core/models/kit/hparams.ts';
 import { checkRotaryFactors } from '../../core/models/kit/rope-config.ts';
+import { listEmbedderLimits } from '../../core/advice/embedder-limits.ts';
 import { fileStemOf, findName, type ModelName } from '../../core/models/metadata/model-name.ts';
 import {
   generatesText,
@@ -156,6 +157,7 @@ export async function describeSource(
     ...found.notices,
     ...(merged ? await checkTextApplied(merged, found.model, signal) : []),
     ...ofMtp,
+    ...listEmbedderLimits(model),
     ...checkVocabulary(model, found.checkpoint === undefined ? 'gguf' : 'checkpoint'),
     ...(zero.length === 0 ? [] : [zerosNotice(zero)]),
     ...ofPruning,
@@ -249,9 +251,11 @@ async function describeDirectory(
   });
   const isTyped = from === 'option' || request.metadata?.['general.name'] !== undefined;
   const named = withPhi3Name(described, checkpoint, { isTyped, corrections });
-  const { model, notices: ofEnds } = generatesText(checkpoint, { name: id, card: card.head })
-    ? correctEndTokens(named.model, checkpoint, openRenderer(described, ports), corrections)
-    : { model: named.model, notices: [] };
+  const isDecoder = !isEncoderOnly(described.shape);
+  const { model, notices: ofEnds } =
+    isDecoder && generatesText(checkpoint, { name: id, card: card.head })
+      ? correctEndTokens(named.model, checkpoint, openRenderer(described, ports), corrections)
+      : { model: named.model, notices: [] };
   const leftOut = model.leftOut.map(leftOutNotice);
   const { files } = checkpoint;
   const found = source.remote?.notices ?? [];
@@ -265,7 +269,7 @@ async function describeDirectory(
   return {
     model,
     checkpoint,
-    measured: () => checkpoint,
+    measured: isDecoder ? () => checkpoint : undefined,
     name: stem,
     called,
     card: card.head,

@@ -8,12 +8,13 @@
 import type { Corrections } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { chooseTemplates, isTemplateFile } from '../../core/checkpoint/chat-templates.ts';
-import type {
-  Checkpoint,
-  SentenceModule,
-  SourceRange,
-  SourceTensor,
-  UnusableTensor,
+import {
+  type Checkpoint,
+  isDenseFile,
+  type SentenceModule,
+  type SourceRange,
+  type SourceTensor,
+  type UnusableTensor,
 } from '../../core/checkpoint/checkpoint.ts';
 import {
   CHAT_TEMPLATE_BYTES_MAX,
@@ -37,7 +38,12 @@ import {
 import { hashTensors, withHashes } from '../../core/checkpoint/ngram-hashes.ts';
 import { hasMlxConvolutions } from '../../core/checkpoint/normalize/mlx.ts';
 import { parseTensorHeader } from '../../core/checkpoint/safetensors.ts';
-import { PIECE_MODEL_BYTES_MAX } from '../../core/checkpoint/sentencepiece-model.ts';
+import {
+  INPUT_FILE,
+  PROMPTS_FILE,
+  parseSentenceSettings,
+} from '../../core/checkpoint/sentence-settings.ts';
+import { PIECE_MODEL_BYTES_MAX, UNIGRAM_MODEL } from '../../core/checkpoint/sentencepiece-model.ts';
 import {
   chooseTensorFiles,
   INDEX_BYTES_MAX,
@@ -71,6 +77,7 @@ import {
 } from '../../core/models/vocabulary/tekken.ts';
 import { TIKTOKEN, TIKTOKEN_BYTES_MAX } from '../../core/models/vocabulary/tiktoken.ts';
 import type { Source } from '../../ports/index.ts';
+import { type Comparison, isSame, SAMPLE_BYTES } from './compare-tensors.ts';
 import { type FileReader, fileIn, readBytes } from './read-file.ts';
 import { readTensorHeader } from './read-pytorch.ts';
 
@@ -111,23 +118,29 @@ export async function openCheckpoint(
     tokenizerConfig: vocabulary.tokenizerConfig,
     corrections,
   });
+  const family = findFamily({ config });
   const small = {
     config,
     generationConfig: await files.json('generation_config.json', CONFIG_BYTES_MAX),
     ...vocabulary,
     ...(await readModules(files)),
+    ...(family?.isEncoderOnly && (await readEmbedderFiles(files))),
     chatTemplates: chats.templates,
   };
 
   const large = await readTensors(files, chosen.files, chosen.index, config);
   refuseStrayFile(files.names, [...large.parts.tensors.values()]);
-  const parts = { ...large.parts, ...normalizeTensors(large.parts, config) };
+  const stored = family?.hasDenseModules
+    ? await addDenseModules(files, large.parts, small.modules)
+    : large.parts;
+  const parts = { ...stored, ...normalizeTensors(stored, config) };
   // The family decides whether it can use the MTP layer.
   const essential = withoutMtp(parts);
   refuseUnfinished(essential);
   const ends = endsOf(parts);
   const isTied = await isTiedInstead(source, config, ends, { signal, ...comparing });
-  const hasAnswers = small.modules?.some(({ type }) => type === 'Pooling') !== true;
+  const hasAnswers =
+    !family?.isEncoderOnly && small.modules?.some(({ type }) => type === 'Pooling') !== true;
   // An inner model may really have been saved without its head, which the family then reports.
   const lacksHead = isInner && hasAnswers && ends.head === undefined;
   const corrected = correctConfig(config, ends, {
@@ -149,7 +162,7 @@ export async function openCheckpoint(
     ...restored,
     ...correctionNotices(checkpoint),
   ];
-  return { checkpoint, stored: large.parts, notices };
+  return { checkpoint, stored, notices };
 }
 
 /**
@@ -207,13 +220,15 @@ const MERGES = 'merges.txt';
 // Each header is a round trip to a hub, and large models have hundreds. A hostile one may take 25 MB.
 const HEADERS_AT_ONCE = 8;
 
+type Weights = Pick<Checkpoint, 'files' | 'tensors' | 'unusable'>;
+
 async function readTensors(
   files: TopFiles,
   names: readonly string[],
   index: ShardIndex | undefined,
   config: JsonObject,
 ): Promise<{
-  readonly parts: Pick<Checkpoint, 'files' | 'tensors' | 'unusable'>;
+  readonly parts: Weights;
   readonly notices: readonly string[];
 }> {
   const shards: (readonly (SourceTensor | UnusableTensor)[])[] = [];
@@ -324,9 +339,49 @@ async function readModules(files: TopFiles): Promise<Pick<Checkpoint, 'modules'>
   for (const entry of listed.slice(0, MODULES_MAX)) {
     const { type, path } = isJsonObject(entry) ? entry : {};
     const config = await files.json(`${path}/config.json`, CONFIG_BYTES_MAX);
-    modules.push({ type: String(type).replace(/^.*\./, ''), config: config ?? {} });
+    modules.push({
+      type: String(type).replace(/^.*\./, ''),
+      path: String(path),
+      config: config ?? {},
+    });
   }
   return { modules };
+}
+
+async function readEmbedderFiles(
+  files: TopFiles,
+): Promise<Pick<Checkpoint, 'unigramModel' | 'sentenceSettings'>> {
+  return {
+    unigramModel: files.names.includes(UNIGRAM_MODEL)
+      ? await files.bytes(UNIGRAM_MODEL, PIECE_MODEL_BYTES_MAX)
+      : undefined,
+    sentenceSettings: parseSentenceSettings(
+      await files.json(PROMPTS_FILE, CONFIG_BYTES_MAX),
+      await files.json(INPUT_FILE, CONFIG_BYTES_MAX),
+    ),
+  };
+}
+
+async function addDenseModules(
+  files: TopFiles,
+  model: Weights,
+  modules: readonly SentenceModule[] = [],
+): Promise<Weights> {
+  const sizes = [];
+  const shards = [];
+  for (const { path } of modules.filter(({ type }) => type === 'Dense')) {
+    const file = `${path}/model.safetensors`;
+    const bytes = files.size(file);
+    if (bytes === 0)
+      throw new FaultError(faults.shardMissing, { file, why: `${MODULES} names its folder` });
+    sizes.push({ file, bytes });
+    shards.push(
+      (await files.header(file)).map((each) => ({ ...each, name: `${path}/${each.name}` })),
+    );
+  }
+  shards.push([...model.tensors.values(), ...model.unusable.values()]);
+  const { tensors, unusable } = mergeShards(shards, undefined);
+  return { files: [...sizes, ...model.files], tensors, unusable };
 }
 
 /** The chat templates that are files of their own, by path. */
@@ -375,7 +430,9 @@ class TopFiles {
     const templates = entries.filter(({ file }) => isTemplateFile(file)).slice(0, TEMPLATES_MAX);
     this.names = top.map(({ file }) => file);
     this.templates = templates.map(({ file }) => file);
-    const modules = entries.filter(({ file }) => MODULE_CONFIG.test(file)).slice(0, MODULES_MAX);
+    const modules = entries
+      .filter(({ file }) => MODULE_CONFIG.test(file) || isDenseFile(file))
+      .slice(0, MODULES_MAX);
     const all = [...top, ...templates, ...modules];
     this.#sizes = new Map(all.map(({ file, bytes }) => [file, bytes]));
     this.#source = source;
@@ -412,55 +469,4 @@ class TopFiles {
   #reader(file: string): FileReader {
     return fileIn(this.#source, file, this.size(file), this.#signal);
   }
-}
-
-// Checks whether two tensors of a source are identical, such as an output head that repeats the embedding. Most
-// heads differ in their first rows. Bytes read from a hub are kept, not downloaded again.
-
-// Few requests to a hub, and little memory.
-const STEP_BYTES = 16 << 20;
-// In each sample, two out of three numbers differ if one of the tensors was trained.
-const SAMPLES = 3;
-const SAMPLE_BYTES = 1 << 16;
-
-interface Comparison {
-  readonly signal?: AbortSignal;
-  /** Whether sampling is enough, as in a dry run. */
-  readonly isSampled: boolean;
-  /** Called with the byte count before both tensors are read in full. */
-  readonly onBegin?: (bytes: number) => void;
-  /** Called with the number of bytes read. */
-  readonly onBytes?: (bytes: number) => void;
-}
-
-async function isSame(
-  source: Pick<Source, 'read'>,
-  one: SourceRange,
-  other: SourceRange,
-  { signal, isSampled, onBegin, onBytes }: Comparison,
-): Promise<boolean> {
-  if (one.bytes !== other.bytes) return false;
-  if (one.file === other.file && one.offset === other.offset) return true;
-  const read = async ({ file, offset }: SourceRange, at: number, bytes: number) => {
-    const into = new Uint8Array(bytes);
-    await source.read(file, offset + at, into, signal);
-    return into;
-  };
-  const isSameAt = async (at: number, wanted: number): Promise<boolean> => {
-    const bytes = Math.min(wanted, one.bytes - at);
-    const [first, second] = await Promise.all([read(one, at, bytes), read(other, at, bytes)]);
-    return Buffer.compare(first, second) === 0;
-  };
-  for (let sample = 0; sample < SAMPLES; sample++) {
-    const last = Math.max(0, one.bytes - SAMPLE_BYTES);
-    const at = Math.floor((sample * last) / (SAMPLES - 1));
-    if (!(await isSameAt(at, SAMPLE_BYTES))) return false;
-  }
-  if (isSampled) return true;
-  onBegin?.(2 * one.bytes);
-  for (let at = 0; at < one.bytes; at += STEP_BYTES) {
-    if (!(await isSameAt(at, STEP_BYTES))) return false;
-    onBytes?.(2 * Math.min(STEP_BYTES, one.bytes - at));
-  }
-  return true;
 }

@@ -13,7 +13,7 @@ import {
   type MatrixEntry,
   sortedByName,
 } from '../../core/importance/importance-matrix.ts';
-import { forwardOf } from '../../core/models/families.ts';
+import { forwardOf, isEncoderOnly } from '../../core/models/families.ts';
 import { headOptionsOf, measuredModel } from '../../core/models/forward/measured-model.ts';
 import { finalStatistics } from '../../core/models/forward/visits.ts';
 import type { Statistic } from '../../core/models/forward.ts';
@@ -70,9 +70,16 @@ export function measureRequestOf(
   };
 }
 
+const encoderOnly = {
+  ...measureFaults.gguf,
+  what: 'Q8_0 is the right choice for this embedder or reranker, which quantd does not calibrate',
+  hint: 'use --type Q8_0 without --best, --size, --fits, --refine and --calibration; it is small and nearly exact',
+};
+
 /** @throws FaultError QD-5305 */
 export function measuredOf({ measured, whole }: DescribedSource): Checkpoint {
   if (measured !== undefined) return measured();
+  if (isEncoderOnly(whole.shape)) throw new FaultError(encoderOnly);
   throw new FaultError(measureFaults.gguf, {
     why: whyNotMeasured(whole) ?? whole.shape.architecture,
   });
@@ -83,6 +90,8 @@ export function checkRunnable(
   { sizes, calibration, imatrix }: QuantizeRequest,
   described: DescribedSource,
 ): void {
+  if (calibration && imatrix === undefined && isEncoderOnly(described.whole.shape))
+    throw new FaultError(encoderOnly);
   if (described.measured !== undefined || !(sizes || calibration?.moments)) return;
   // The search has its own error for models that cannot be scored.
   if (imatrix !== undefined && whyNotScored(described.whole) !== undefined) return;

@@ -17,6 +17,7 @@ import { parseJsonFile } from '../../core/checkpoint/config.ts';
 import { ADAPTER_FILE } from '../../core/checkpoint/unsupported.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import type { Model } from '../../core/models/family.ts';
+import { listEmbedderLimits } from '../../core/advice/embedder-limits.ts';
 import { type CardFacts, sectionOf } from '../../core/release/card/card.ts';
 import { PICTURE_FILE, pictureOf } from '../../core/release/card/card-chart.ts';
 import { rowsOf } from '../../core/release/card/card-rows.ts';
@@ -137,7 +138,7 @@ export async function putCard(
   const { folder, own, existing } = where;
   const use = useOf(model);
   const chatFormat = use === 'chat' ? await chatFormatOf(model, ports) : undefined;
-  const section = sectionOf({ ...facts, use, chatFormat });
+  const section = sectionOf({ ...facts, use, chatFormat, differences: listEmbedderLimits(model) });
   const made = headOf({ ...facts, use, hasMatrix: lock.imatrix !== undefined });
   const edited = await editedCard(where, ports);
   const before = await folder.raw.read(MADE_HEAD_FILE);

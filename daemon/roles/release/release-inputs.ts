@@ -8,10 +8,15 @@ import type { CalibrationFile, EventOf, Report } from '../../../proto/events/eve
 import { FaultError } from '../../../proto/fault.ts';
 import type { LockedCalibration, PureLock } from '../../../proto/formats/lockfile.ts';
 import type { ReleaseRequest } from '../../../proto/requests/requests.ts';
+import { isDenseFile } from '../../core/checkpoint/checkpoint.ts';
+import { INPUT_FILE, PROMPTS_FILE } from '../../core/checkpoint/sentence-settings.ts';
+import { UNIGRAM_MODEL } from '../../core/checkpoint/sentencepiece-model.ts';
 import { ADAPTER_FILE } from '../../core/checkpoint/unsupported.ts';
 import { CONTRACT, hex } from '../../core/ids/unit-id.ts';
 import { withoutNames } from '../../core/importance/hide-names.ts';
 import { datasetsOf, defaultDataset, matrixName } from '../../core/importance/text-names.ts';
+import { isEncoderOnly } from '../../core/models/families.ts';
+import type { Model } from '../../core/models/family.ts';
 import { TEKKEN, usesTekken } from '../../core/models/vocabulary/tekken.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import { calibrationOptions } from '../../core/release/lock.ts';
@@ -40,12 +45,19 @@ const MANIFEST_FILE = 'calibration/MANIFEST.json';
 const SMALL_FILES =
   /^((config|generation_config|(pre)?processor_config|special_tokens_map|added_tokens|vocab|modules|tokenizer.*|.*\.index)\.json|\d+_\w+\/config\.json|merges\.txt|chat_template\.(jinja|json)|additional_chat_templates\/[^/]+\.jinja|(tokenizer|tiktoken)\.model|README\.md)$/;
 
-/** tekken.json counts only where it is read, so that releases of checkpoints that also have tokenizer.json reproduce. */
-function smallFilesOf(entries: readonly { readonly file: string }[]): string[] {
+const isEmbedderFile = (file: string): boolean =>
+  [PROMPTS_FILE, INPUT_FILE, UNIGRAM_MODEL].includes(file) || isDenseFile(file);
+
+/** Some files count only where they are read, so that earlier releases of checkpoints that have them reproduce. */
+function smallFilesOf(
+  entries: readonly { readonly file: string }[],
+  isEmbedder: boolean,
+): string[] {
   const files = entries.map(({ file }) => file);
   return [
     ...files.filter((file) => SMALL_FILES.test(file)),
     ...(usesTekken(files) ? [TEKKEN] : []),
+    ...(isEmbedder ? files.filter(isEmbedderFile) : []),
   ];
 }
 
@@ -75,6 +87,7 @@ export class ReleaseInputs {
   readonly #ports: InputPorts;
   readonly #report: Report;
   readonly #signal: AbortSignal;
+  #isEmbedder = false;
   #license: Uint8Array | undefined;
   readonly #digests = new Map<Source, ReadonlyMap<string, string>>();
 
@@ -93,11 +106,12 @@ export class ReleaseInputs {
   }
 
   /** Reads what the end of the run needs of a source, which may be out of reach by then. */
-  async readFirst(source: Source): Promise<void> {
+  async readFirst(source: Source, { shape }: Model): Promise<void> {
+    this.#isEmbedder = isEncoderOnly(shape);
     if (source.named !== undefined) return;
     for (const part of source.merged ? [source.merged.adapter, source.merged.base] : [source]) {
       const entries = await part.list();
-      const small = smallFilesOf(entries);
+      const small = smallFilesOf(entries, this.#isEmbedder);
       const digests = new Map<string, string>();
       for (const { file } of entries) {
         if (!LICENSE_FILES.includes(file) && !small.includes(file)) continue;
@@ -242,7 +256,7 @@ export class ReleaseInputs {
     licenseFile: string | undefined,
   ): Promise<SourceFiles> {
     const entries = await source.list();
-    const small = smallFilesOf(entries);
+    const small = smallFilesOf(entries, this.#isEmbedder);
     const isWanted = (file: string): boolean =>
       weights.has(file) ||
       (source.named === undefined &&

@@ -18,6 +18,7 @@ import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { Comparison } from '../../../proto/reports/guests.ts';
 import type { QuantizeRequest, ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { peerIdOf } from '../../core/membership/peer-id.ts';
+import { isEncoderOnly } from '../../core/models/families.ts';
 import { headFile } from '../../core/plan/mmproj.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import type { Recipe } from '../../core/recipe/recipe.ts';
@@ -218,8 +219,8 @@ class ReleaseProducer {
   async open(session: Session, commandRecipe: Recipe | undefined): Promise<OpenRelease> {
     const { source, request } = session;
     const ports = this.#ports;
-    await this.#inputs.readFirst(source);
     const headers = await readHeaders(session);
+    await this.#inputs.readFirst(source, headers.model);
     const { previousNames } = findDestination(request, headers, source, ports);
     const destination = releaseDestination(this.#request.out, headers.name, previousNames);
     const { outDir, previousDirs } = destination;
@@ -252,7 +253,8 @@ class ReleaseProducer {
         const scores = new Map(
           outputs.map(({ file, score, overflows }) => [file, score && { ...score, overflows }]),
         );
-        if (this.quantize.best) recommend(run, result, { outputs: scores }, this.quantize.sizes);
+        if (this.quantize.best || isEncoderOnly(run.described.model.shape))
+          recommend(run, result, { outputs: scores }, this.quantize.sizes);
         await finishRun(run, result);
         return outputs;
       },
@@ -415,6 +417,7 @@ class ReleaseProducer {
       programUrl: this.#ports.programUrl,
       model: described.model,
       source: await readSourceCard(source, described, this.#request, lock, drain),
+      sentenceSettings: described.checkpoint?.sentenceSettings,
       coverage: findEvent(result, 'coverage'),
       perplexity: findEvent(result, 'perplexity'),
     };

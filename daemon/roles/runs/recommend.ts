@@ -1,4 +1,4 @@
-/** Ends a run of `--best` or `--vram` with the file to use, its score, and the command that runs it. */
+/** Ends a run of `--best`, `--vram` or an embedder with the file to use, its score, and the command that runs it. */
 
 import type { CheckedScore, Recommendation } from '../../../proto/events/score.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
@@ -78,7 +78,7 @@ async function scoreWithPlainTypes(
 export function recommend(
   run: PassInputs,
   result: RunResult,
-  scores: Scores,
+  scores: Scores = NO_SCORES,
   sizes: readonly MixSize[] = [],
 ): void {
   const { spec, described, report } = run;

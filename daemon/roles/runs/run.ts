@@ -14,6 +14,7 @@
 import type { Report } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { ModelRequest } from '../../../proto/requests/requests.ts';
+import { isEncoderOnly } from '../../core/models/families.ts';
 import type { Outputs } from '../../core/run/outputs.ts';
 import type { Measured, Reused } from '../measure/measure.ts';
 import { doneEvent } from '../shared/progress.ts';
@@ -77,6 +78,7 @@ export async function runCommand(
     const result = await makeOutputs(run);
     if (command.kind === 'quantize' && (command.best || command.gpu))
       recommend(run, result, await scoreOutputs(run, result), command.sizes);
+    else if (isEncoderOnly(run.described.model.shape)) recommend(run, result);
     await finishRun(run, result);
   });
 }

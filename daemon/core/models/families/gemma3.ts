@@ -4,10 +4,18 @@ import { describeGemma3Encoder } from '../encoders/siglip.ts';
 import { bool } from '../key-values.ts';
 import { attention } from '../kit/attention.ts';
 import { type Decoder, gemmaTied, headDim, sizes, slidingLayers } from '../kit/decoder-hparams.ts';
-import { defineFamily, tokenizerKeys } from '../kit/define-family.ts';
+import { defineFamily, type FamilyDefinition, tokenizerKeys } from '../kit/define-family.ts';
 import { embedding } from '../kit/ends.ts';
 import { mlp } from '../kit/feed-forward.ts';
-import { CONTEXT_MAX, fixed, type Hparam, integer, refuse, textConfig } from '../kit/hparams.ts';
+import {
+  CONTEXT_MAX,
+  fixed,
+  type Hparam,
+  integer,
+  refuse,
+  textConfig,
+  type ValuesOf,
+} from '../kit/hparams.ts';
 import { localRope, withFlatRope } from '../kit/layer-kinds.ts';
 import { matrices } from '../kit/matrices.ts';
 import { rope } from '../kit/rope-hparams.ts';
@@ -33,27 +41,30 @@ const scale: Hparam<number, Pick<Decoder, 'layers' | 'hidden' | 'heads' | 'headD
 
 const noSoftcap = 'Gemma 3 is supported without soft-capping';
 
-export const gemma3 = defineFamily({
+const hparams = {
+  activation: fixed('hidden_activation', 'gelu_pytorch_tanh', 'it must be gelu_pytorch_tanh'),
+  causal: fixed('use_bidirectional_attention', false, 'text attention that is not causal'),
+  scoreCap: fixed('attn_logit_softcapping', 0, noSoftcap),
+  logitCap: fixed('final_logit_softcapping', 0, noSoftcap, 'final_logit_softcapping'),
+  ...sizes,
+  tied: gemmaTied,
+  headDim: headDim({ default: 256 }),
+  rope: rope({ base: 1e6, lacksFactors: true }),
+  localRope,
+  window: integer('sliding_window', 'attention.sliding_window', { max: CONTEXT_MAX }),
+  sliding: slidingLayers(6),
+  scale,
+};
+
+/** EmbeddingGemma shares most of it. */
+export const gemma3Definition = {
   architecture: 'gemma3',
   classes: ['Gemma3ForCausalLM', 'Gemma3ForConditionalGeneration'],
   encoders: describeGemma3Encoder,
   lora: { applied: matrices.dense, embedding: 'scaled' },
   config: ({ file, values }) => withFlatRope(file, { ...defaults, ...textConfig(values) }),
   ropeSettings: ['rope_local_base_freq'],
-  hparams: {
-    activation: fixed('hidden_activation', 'gelu_pytorch_tanh', 'it must be gelu_pytorch_tanh'),
-    causal: fixed('use_bidirectional_attention', false, 'text attention that is not causal'),
-    scoreCap: fixed('attn_logit_softcapping', 0, noSoftcap),
-    logitCap: fixed('final_logit_softcapping', 0, noSoftcap, 'final_logit_softcapping'),
-    ...sizes,
-    tied: gemmaTied,
-    headDim: headDim({ default: 256 }),
-    rope: rope({ base: 1e6, lacksFactors: true }),
-    localRope,
-    window: integer('sliding_window', 'attention.sliding_window', { max: CONTEXT_MAX }),
-    sliding: slidingLayers(6),
-    scale,
-  },
+  hparams,
   hasZeroCenteredNorms: true,
   embed: (l, h) => embedding(l, h, Math.sqrt(h.hidden)),
   layer(l, h, n) {
@@ -70,4 +81,6 @@ export const gemma3 = defineFamily({
     const keys = tokenizerKeys(checkpoint, rows, options);
     return [...keys.filter(({ key }) => key !== noPrefix.key), noPrefix];
   },
-});
+} satisfies FamilyDefinition<ValuesOf<typeof hparams>>;
+
+export const gemma3 = defineFamily<ValuesOf<typeof hparams>>(gemma3Definition);

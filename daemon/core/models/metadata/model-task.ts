@@ -1,9 +1,9 @@
 /**
- * Recognizes embedding models and rerankers, whose class is that of a chat model.
+ * Recognizes embedding models and rerankers, many of which have the class of a chat model.
  *
  *   modules.json, model card, name ──▶ purposeOf ──▶ Purpose ──▶ withPurpose ──▶ what a GGUF says of it
  *
- * An embedding model gives one vector for a text. A reranker is asked whether a document answers a query, and
+ * An embedding model gives one vector for a text. Qwen's reranker is asked whether a document answers a query, and
  * gives how much more likely its answer is yes than no: only these two rows of its head are needed.
  */
 
@@ -12,7 +12,8 @@ import { assert } from '../../../util/assert.ts';
 import type { Checkpoint, SentenceModule } from '../../checkpoint/checkpoint.ts';
 import { ConfigReader } from '../../checkpoint/config.ts';
 import { classOf } from '../../checkpoint/normalize/rewrite.ts';
-import type { Described, ModelTensor } from '../family.ts';
+import { PROMPTS_FILE } from '../../checkpoint/sentence-settings.ts';
+import type { Described, ModelFamily, ModelTensor } from '../family.ts';
 import { modelFaults } from '../faults.ts';
 import { strings, u32 } from '../key-values.ts';
 import { quoted } from '../quoted.ts';
@@ -20,6 +21,8 @@ import { firstToken } from '../vocabulary/token-table.ts';
 
 export type Purpose =
   | { readonly kind: 'embedding'; readonly pooling: number }
+  /** A reranker with a head of its own, which its family converts. */
+  | { readonly kind: 'classifier' }
   /** The tokens of the two answers: their texts, and their rows in the head. */
   | { readonly kind: 'reranker'; readonly answers: readonly Answer[] };
 
@@ -35,9 +38,10 @@ interface Known {
 }
 
 const MODULES = 'modules.json';
+const MEAN = 1;
 /** `pooling_type` by the name in newer files; older ones have a key for each. */
 const poolings: ReadonlyMap<string, number> = new Map([
-  ['mean', 1],
+  ['mean', MEAN],
   ['cls', 2],
   ['lasttoken', 3],
 ]);
@@ -56,20 +60,34 @@ const QWEN3_VL = 'Qwen3VLForConditionalGeneration';
  * Undefined for a model that generates text.
  * @throws FaultError QD-2307 for a module of sentence-transformers that llama.cpp lacks
  */
-export function purposeOf(checkpoint: Checkpoint, known: Known): Purpose | undefined {
+export function purposeOf(
+  checkpoint: Checkpoint,
+  known: Known,
+  family?: ModelFamily,
+): Purpose | undefined {
   const { modules = [], config } = checkpoint;
   const pooling = modules.find(({ type }) => type === 'Pooling');
-  if (pooling !== undefined) {
-    const unknown = modules.find(
-      ({ type }) => !/^(?:Transformer|Pooling|Normalize|Dropout)$/.test(type),
+  if (pooling !== undefined || family?.isEncoderOnly) {
+    const unknown = modules.find(({ type }) =>
+      type === 'Dense'
+        ? !family?.hasDenseModules
+        : !/^(?:Transformer|Pooling|Normalize|Dropout)$/.test(type),
     );
     if (unknown !== undefined) refuse(`a module ${quoted(unknown.type)}`);
-    return { kind: 'embedding', pooling: poolingOf(pooling) };
+    if (isClassifier(checkpoint)) return { kind: 'classifier' };
+    return { kind: 'embedding', pooling: pooling ? poolingOf(pooling) : MEAN };
   }
   const score = modules.find(({ type }) => type === 'LogitScore');
   const isQwen = ['Qwen3ForCausalLM', QWEN3_VL].includes(classOf(config));
   if (!isQwen || (score === undefined && !isCalledReranker(known))) return undefined;
   return { kind: 'reranker', answers: answersOf(checkpoint, score) };
+}
+
+export function isClassifier({ config, modules = [] }: Checkpoint): boolean {
+  return (
+    classOf(config).endsWith('ForSequenceClassification') &&
+    !modules.some(({ type }) => type === 'Pooling')
+  );
 }
 
 export function isVlReranker(checkpoint: Checkpoint, known: Known): boolean {
@@ -152,6 +170,8 @@ export function withPurpose(described: Described, purpose: Purpose | undefined):
   if (purpose.kind === 'embedding') {
     return { ...described, parameters: [...parameters, u32(pooling, purpose.pooling)] };
   }
+  if (purpose.kind === 'classifier')
+    return { ...described, parameters: [...parameters, u32(pooling, RANK)] };
   const { answers } = purpose;
   const labels = strings(
     `${shape.architecture}.classifier.output_labels`,
@@ -167,7 +187,7 @@ export function withPurpose(described: Described, purpose: Purpose | undefined):
 /** What the user should know of a GGUF that does not chat, or of one that should not. */
 export function purposeNotices(
   { parameters }: Pick<Described, 'parameters'>,
-  { modules = [] }: Pick<Checkpoint, 'modules'>,
+  { modules = [], sentenceSettings }: Pick<Checkpoint, 'modules' | 'sentenceSettings'>,
 ): readonly string[] {
   const pooling = parameters.find(({ key }) => key.endsWith('.pooling_type'))?.value.value;
   if (pooling === undefined) {
@@ -177,9 +197,17 @@ export function purposeNotices(
         ]
       : [];
   }
-  return pooling === RANK
-    ? ['the model is a reranker: run it with llama-server --reranking']
-    : ['the model is an embedding model: run it with llama-server --embeddings'];
+  if (pooling === RANK) return ['the model is a reranker: run it with llama-server --reranking'];
+  const { config = {} } = modules.find(({ type }) => type === 'Pooling') ?? {};
+  return [
+    'the model is an embedding model: run it with llama-server --embeddings',
+    Object.keys(config).length === 0 &&
+      'no pooling is configured, so the mean is used: if the original has modules.json and folders such as 1_Pooling, copy them here',
+    Boolean(sentenceSettings?.prompts.size) &&
+      `the model expects a prompt in front of each text, which llama.cpp does not add: see ${PROMPTS_FILE}`,
+    config['include_prompt'] === false &&
+      'llama.cpp also pools the tokens of a prompt, which the original leaves out (include_prompt)',
+  ].filter((text) => text !== false);
 }
 
 const HEAD = 'output.weight';

@@ -41,14 +41,9 @@ export function describeByteLevel(
   checkKind(tokenizer);
   const table = readTokens(tokenizer, config, rows);
   const frame = readFrame(tokenizer);
-  const types = typesOf(table, rows);
   const ids = specialIds(checkpoint.config, config, table.added, rows, frame?.last);
   return [
-    str('tokenizer.ggml.model', 'gpt2'),
-    str('tokenizer.ggml.pre', preTokenizerOf(tokenizer, preTokenizer)),
-    strings('tokenizer.ggml.tokens', paddedTokens(table, types)),
-    i32s('tokenizer.ggml.token_type', types),
-    strings('tokenizer.ggml.merges', readMerges(tokenizer, table.base)),
+    ...byteLevelTokenKeys(tokenizer, table, rows, preTokenizerOf(tokenizer, preTokenizer)),
     ...ids.filter(({ isNamed }) => isNamed).map(({ entry }) => entry),
     ...ids.filter(({ isNamed }) => !isNamed).map(({ entry }) => entry),
     ...(frame === undefined ? [] : frameKeys(frame)),
@@ -59,6 +54,22 @@ export function describeByteLevel(
     ...(frame === undefined
       ? [bool('tokenizer.ggml.add_bos_token', config.boolean('add_bos_token', { default: false }))]
       : []),
+  ];
+}
+
+export function byteLevelTokenKeys(
+  tokenizer: ConfigReader,
+  table: TokenTable,
+  rows: number,
+  rule: string,
+): KeyValue[] {
+  const types = typesOf(table, rows);
+  return [
+    str('tokenizer.ggml.model', 'gpt2'),
+    str('tokenizer.ggml.pre', rule),
+    strings('tokenizer.ggml.tokens', paddedTokens(table, types)),
+    i32s('tokenizer.ggml.token_type', types),
+    strings('tokenizer.ggml.merges', readMerges(tokenizer, table.base)),
   ];
 }
 

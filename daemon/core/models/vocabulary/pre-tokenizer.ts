@@ -264,7 +264,7 @@ function splitBy({ pattern, behavior, invert }: JsonObject): Omit<Rule, 'type'> 
 }
 
 /** A step alone, or those of a sequence. */
-function stepsOf(value: Json | undefined, list: string): readonly JsonObject[] {
+export function stepsOf(value: Json | undefined, list: string): readonly JsonObject[] {
   if (!isJsonObject(value)) return [];
   if (value['type'] !== 'Sequence') return [value];
   const steps = value[list];

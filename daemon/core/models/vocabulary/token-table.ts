@@ -210,6 +210,11 @@ function withoutSpaces(part: string): string {
   return part.includes(' ') ? part.replaceAll(' ', SPACE_IN_PART) : part;
 }
 
+/** @throws FaultError QD-2401 */
+export function refuseTokenizer(key: string, why: string): never {
+  throw new FaultError(tokenizerFaults.tokenizerKind, { file: 'tokenizer.json', key, why });
+}
+
 function repeatedId(tokenizer: ConfigReader, id: number, text: string, other: string): FaultError {
   return new FaultError(tokenizerFaults.tokenIds, {
     file: tokenizer.file,

@@ -13,6 +13,7 @@ import type { PureLock } from '../../../../proto/formats/lockfile.ts';
 import { recommended } from '../../advice/best-file.ts';
 import { contextOf, FITS_CONTEXT, memoryOptions, type Sized } from '../../advice/memory.ts';
 import type { ModelUse } from '../../advice/model-use.ts';
+import type { SentenceSettings } from '../../checkpoint/sentence-settings.ts';
 import type { Model } from '../../models/family.ts';
 import { isOfEncoders } from '../../models/tensor-table.ts';
 import { parseFtype } from '../../recipe/ftypes.ts';
@@ -21,6 +22,7 @@ import { releaseMethod } from '../lock.ts';
 import { reproduceLine, variablesOf } from '../shell.ts';
 import { choiceSection, qualitySection } from './card-choice.ts';
 import { companionSections } from './card-companions.ts';
+import { promptsSection } from './card-prompts.ts';
 import { type CardRow, rowsOf } from './card-rows.ts';
 import { chatSection, runSection } from './card-run.ts';
 import { wrongValue } from './lint-card.ts';
@@ -38,6 +40,9 @@ export interface CardFacts {
   readonly use: ModelUse;
   /** A conversation as the model's template writes it. */
   readonly chatFormat: string | undefined;
+  readonly sentenceSettings?: SentenceSettings | undefined;
+  /** Where llama.cpp is known to differ from the original. */
+  readonly differences?: readonly string[];
   /** Undefined if nothing was measured, or the model has no experts. */
   readonly coverage:
     | { readonly floor: number; readonly layers: readonly LayerCoverage[] }
@@ -58,6 +63,7 @@ export function sectionOf(facts: CardFacts): string {
     runSection(rows, facts.use, model),
     ...companionSections(lock, recommended(rows, model), rows, options),
     chatSection(facts.chatFormat),
+    facts.use === 'embedding' ? promptsSection(facts.sentenceSettings) : '',
     qualitySection(rows, releaseMethod(lock.wishes) !== undefined),
     madeSection(facts, rows),
     coverageSection(facts),
@@ -207,12 +213,13 @@ function reproduceSection({ lock, programUrl }: CardFacts): string {
   ].join('\n');
 }
 
-function limitsSection({ lock, model, coverage }: CardFacts): string {
+function limitsSection({ lock, model, coverage, differences = [] }: CardFacts): string {
   const few = coverage?.layers.reduce((sum, { belowFloor }) => sum + belowFloor, 0) ?? 0;
   const hasEncoders = model.leftOut.some(isOfEncoders);
   const isTextOnly = hasEncoders && !lock.wishes.mmproj?.length;
   const isScored = lock.outputs.some(({ score }) => score !== undefined);
   const lines = [
+    ...differences.map((text) => `- ${text}.`),
     ...(isTextOnly ? ['- Text only: the vision and audio encoders are not in these files.'] : []),
     ...(isScored ? [] : ['- These files were not scored: the verdicts are those of their types.']),
     ...(lock.imatrix === undefined ? ['- Made without an importance matrix.'] : []),

@@ -1,0 +1,33 @@
+/** Lists where llama.cpp is known to differ from the original of an encoder-only model, for notices and the model card. */
+
+import { isEncoderOnly } from '../models/families.ts';
+import type { Model } from '../models/family.ts';
+
+export function listEmbedderLimits({ shape, general, parameters, vocabulary }: Model): string[] {
+  if (!isEncoderOnly(shape)) return [];
+  const values = new Map(
+    [...general, ...parameters, ...vocabulary].map(({ key, value }) => [key, value]),
+  );
+  const setting = (name: string) => values.get(`tokenizer.ggml.${name}`)?.value;
+  const labels = values.get(`${shape.architecture}.classifier.output_labels`);
+  const scores = labels?.type === 'array' ? labels.value.length : 0;
+  const isWordPiece = setting('model') === 'bert';
+  const lowercases = setting('normalizer.lowercase') !== false;
+  const stripsAccents = (setting('normalizer.strip_accents') ?? lowercases) === true;
+  return [
+    scores > 0 &&
+      Number(setting('token_type_count')) > 1 &&
+      'llama.cpp gives the document the token type of the query, so the scores of a BERT reranker differ from the original, and its ranking may too; XLM-RoBERTa and ModernBERT rerankers are not affected',
+    scores > 1 && `llama-server reports a score for only the first of the ${scores} labels`,
+    isWordPiece &&
+      stripsAccents &&
+      'llama.cpp drops the vowels of Korean and Hindi when it strips accents, so results in these languages differ from the original',
+    isWordPiece &&
+      !(lowercases && stripsAccents) &&
+      'llama.cpp must be recent: older versions, such as build 9222, remove the case and accents that this model distinguishes',
+    setting('model') === 't5' &&
+      'llama.cpp ignores a space at the end of a text, which the original may count as a token',
+    setting('pre') === 'modern-bert' &&
+      'llama.cpp does not normalize Unicode as the original does: send texts in NFC',
+  ].filter((text) => text !== false);
+}
