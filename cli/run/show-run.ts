@@ -207,7 +207,7 @@ class TextView implements View {
   /** Hints that were printed already: a hundred damaged tensors need the same one. */
   readonly #hints = new Set<string>();
   #release: EventOf<'release'> | undefined;
-  #recommended: string | undefined;
+  #recommended: EventOf<'recommendation'> | undefined;
   #isCopy = false;
   #tuned: EventOf<'tuned'> | undefined;
 
@@ -308,7 +308,7 @@ class TextView implements View {
   }
 
   #recommend(event: EventOf<'recommendation'>): void {
-    this.#recommended = event.path;
+    this.#recommended = event;
     this.#advice = renderRecommendation(event, this.#screen.out.columns);
   }
 

@@ -217,12 +217,13 @@ export function renderDone(done: EventOf<'done'>, hasTakenOver: boolean): string
 /** The command that imports the recommended output, or else Q4_K_M or the first; nothing if no model is on this machine. */
 export function renderImportLine(
   outputs: readonly EventOf<'output'>[],
-  recommended: string | undefined,
+  recommended: EventOf<'recommendation'> | undefined,
 ): string[] {
+  if (recommended?.isReranker) return [];
   const local = outputs.filter(({ machine }) => machine === undefined);
   const models = modelFiles(local.map(({ path }) => path));
   const usual = models.find((model) => /-Q4_K_M[.-][^/]*$/.test(model));
-  const path = models.find((model) => model === recommended) ?? usual ?? models[0];
+  const path = models.find((model) => model === recommended?.path) ?? usual ?? models[0];
   return path === undefined ? [] : [renderImport(path)];
 }
 

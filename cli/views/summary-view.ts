@@ -115,5 +115,5 @@ function renderNextCommands(
   if (best === undefined) return renderImportLine(outputs, undefined);
   const path = pathText(best.path);
   const run = best.run.replace(shellWord(best.path), () => shellWord(path));
-  return [`run      ${run}`, ...renderGpu(best), ...renderImportLine(outputs, path)];
+  return [`run      ${run}`, ...renderGpu(best), ...renderImportLine(outputs, { ...best, path })];
 }

@@ -28,3 +28,8 @@ export function readListing(name: string): Listing {
   const isCorrected = existsSync(join(published, name, 'expected-F16.json'));
   return readJson(name, isCorrected ? 'expected-F16.json' : 'official-F16.json');
 }
+
+export function cosine(one: readonly number[], other: readonly number[] | Float32Array): number {
+  const dot = one.reduce((sum, value, at) => sum + value * (other[at] ?? Number.NaN), 0);
+  return dot / Math.hypot(...one) / Math.hypot(...other);
+}

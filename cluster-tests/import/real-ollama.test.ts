@@ -9,6 +9,7 @@ import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { findDaemon } from '../../cli/client/daemon.ts';
+import { cosine, readGolden } from '../embedders/fixtures.ts';
 import { root } from '../support/built.ts';
 import { makeScratch, parseEvents, type Run, runQuantd } from '../support/quantd.ts';
 import { isWithoutRealModel } from '../support/real-model.ts';
@@ -85,6 +86,26 @@ describe.skipIf(isWithoutOllama(NEWEST))(`Ollama ${NEWEST}`, () => {
   useOllama(NEWEST);
 
   test.skipIf(isWithoutModel)('a trained adapter gives its answer and stops', expectTrainedAnswer);
+
+  test.skipIf(isWithoutModel)('an embedder gives the vector of the original', async () => {
+    const name = 'all-MiniLM-L6-v2';
+    const run = await quantd(
+      'quantize',
+      `sentence-transformers/${name}`,
+      '--type',
+      'Q8_0',
+      '--out',
+      name,
+      '--ollama',
+      'vectors',
+    );
+    expect(run).toMatchObject(succeeded);
+    expect(run.stdout).toMatch(/ollama run vectors "Text to embed"\n$/);
+    const [golden] = readGolden(name);
+    const request = { model: 'vectors', input: golden?.text, options: { num_thread: 1 } };
+    const { embeddings } = await ollama.ask<{ embeddings: number[][] }>('embed', request);
+    expect(cosine(golden?.embedding ?? [], embeddings.flat())).toBeGreaterThan(0.999);
+  });
 
   // By itself Ollama gives the first four no chat format, and the fifth that of Phi-3.
   test.each([

@@ -76,6 +76,8 @@ export interface Offload extends MemorySplit {
 
 /** The file to use, of those that a run has made. */
 export interface Recommendation {
+  /** Set for a reranker, which Ollama cannot serve. */
+  readonly isReranker?: true | undefined;
   /** The end of its file's name, such as Q4_K_M_MIXR. */
   readonly name: string;
   /** Of its first part. */

@@ -109,6 +109,7 @@ export function adviceOn(
     kld: score?.all.kld,
     verdict: score && verdictOf(score.all.kld.value),
     mmproj,
+    isReranker: use === 'reranker' || undefined,
     run: llamaLine(use, args, memoryOptions(model, context)),
   };
 }

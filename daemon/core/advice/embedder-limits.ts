@@ -25,6 +25,9 @@ export function listEmbedderLimits({ shape, general, parameters, vocabulary }: M
     isWordPiece &&
       !(lowercases && stripsAccents) &&
       'llama.cpp must be recent: older versions, such as build 9222, remove the case and accents that this model distinguishes',
+    shape.architecture === 'gemma-embedding' &&
+      !values.has('gemma-embedding.dense_2_feat_in') &&
+      'llama.cpp gets no Dense modules from this source: if the original has 2_Dense and 3_Dense, its vectors are unrelated to these',
     setting('model') === 't5' &&
       'llama.cpp ignores a space at the end of a text, which the original may count as a token',
     setting('pre') === 'modern-bert' &&

@@ -90,11 +90,13 @@ export function checkRunnable(
   { sizes, calibration, imatrix }: QuantizeRequest,
   described: DescribedSource,
 ): void {
-  if (calibration && imatrix === undefined && isEncoderOnly(described.whole.shape))
+  const isEmbedder = isEncoderOnly(described.whole.shape);
+  if (isEmbedder && described.checkpoint && (calibration || sizes))
     throw new FaultError(encoderOnly);
   if (described.measured !== undefined || !(sizes || calibration?.moments)) return;
   // The search has its own error for models that cannot be scored.
   if (imatrix !== undefined && whyNotScored(described.whole) !== undefined) return;
+  if (isEmbedder) throw new FaultError(encoderOnly);
   const fault = {
     ...measureFaults.gguf,
     what: 'mixes and refining need an unquantized source of a supported model family',

@@ -89,16 +89,17 @@ function inLayer(tensor: Expected, n: number): Expected {
 }
 
 function listUnused(checkpoint: Checkpoint): LeaveOut[] {
-  const reason = 'the model does not use its pooler, position ids or pretraining heads';
-  const patterns = [
-    /\.(?:position_ids|token_type_ids|inv_freq)$/,
-    /^(?:pooler|lm_head|decoder|cls\.predictions|cls\.seq_relationship)\./,
-  ];
   // An embedder may be based on a model with a head, which sentence-transformers ignores.
-  if (!classOf(checkpoint.config).endsWith('Model') && !isClassifier(checkpoint)) {
-    patterns.push(/^(?:head|classifier)\./);
-  }
-  return patterns.map((pattern) => ({ pattern, reason }));
+  const ignoresHead = !classOf(checkpoint.config).endsWith('Model') && !isClassifier(checkpoint);
+  const reason = 'the heads of other tasks are not needed';
+  return [
+    {
+      pattern: /\.(?:position_ids|token_type_ids|inv_freq)$/,
+      reason: 'llama.cpp computes positions itself',
+    },
+    { pattern: /^(?:pooler|lm_head|decoder|cls\.predictions|cls\.seq_relationship)\./, reason },
+    ...(ignoresHead ? [{ pattern: /^(?:head|classifier)\./, reason }] : []),
+  ];
 }
 
 /** Names are without `.weight`. Vectors stay in F32. */

@@ -79,7 +79,10 @@ export const embeddingGemma: ModelFamily = {
       }
     },
     // This key affects only decoding, and llama.cpp's converter omits it here.
-    vocabulary: (...all) => gemma3Definition.vocabulary(...all).filter(({ key }) => key !== 'tokenizer.ggml.clean_spaces'),
+    vocabulary: (...all) =>
+      gemma3Definition
+        .vocabulary(...all)
+        .filter(({ key }) => key !== 'tokenizer.ggml.clean_spaces'),
     leaveOut: () => [{ pattern: /^lm_head\./, reason: 'an embedding model needs no output head' }],
   }),
   ...encoderOnly,
