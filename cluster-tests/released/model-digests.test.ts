@@ -12,7 +12,7 @@ import { fileURLToPath } from 'node:url';
 import { afterAll, expect, test } from 'vitest';
 import type { Checkpoint } from '../../daemon/core/checkpoint/checkpoint.ts';
 import { layoutGguf } from '../../daemon/core/gguf/layout.ts';
-import { describeModel, forwardOf } from '../../daemon/core/models/families.ts';
+import { describeModel, familyOf, forwardOf } from '../../daemon/core/models/families.ts';
 import { headOptionsOf, measuredModel } from '../../daemon/core/models/forward/measured-model.ts';
 import { arithmeticOf } from '../../daemon/core/plan/arithmetic.ts';
 import { readSelfTests } from '../../kernels/self-tests.mjs';
@@ -66,8 +66,8 @@ async function digestsOf(name: string): Promise<object> {
       : [name, source.parts.map(({ file, offset, bytes }) => [file, offset, bytes])],
   );
   const described = { header: short(layout.header), tensors: short(JSON.stringify(sources)) };
-  // An MTP head never runs.
-  if (name.endsWith('-assistant')) return described;
+  // MTP heads and encoder-only models never run.
+  if (name.endsWith('-assistant') || familyOf(checkpoint).isEncoderOnly) return described;
   // Learned weights stay zero: no digest depends on them.
   const bytes = Buffer.alloc(layout.fileBytes);
   bytes.set(layout.header);

@@ -9,6 +9,7 @@ import { shellWord } from '../../../proto/encoding/escape.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type { MmprojType } from '../../../proto/requests/mmproj-types.ts';
 import type { CalledModel, ModelRequest } from '../../../proto/requests/requests.ts';
+import { listEmbedderLimits } from '../../core/advice/embedder-limits.ts';
 import { templateOf } from '../../core/calibration/vocabulary.ts';
 import { correctEndTokens } from '../../core/chat/end-tokens.ts';
 import type { Checkpoint, SourceFile } from '../../core/checkpoint/checkpoint.ts';
@@ -41,7 +42,6 @@ import { withAliases } from '../../core/models/fused-tensors.ts';
 import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
 import { textConfig } from '../../core/models/kit/hparams.ts';
 import { checkRotaryFactors } from '../../core/models/kit/rope-config.ts';
-import { listEmbedderLimits } from '../../core/advice/embedder-limits.ts';
 import { fileStemOf, findName, type ModelName } from '../../core/models/metadata/model-name.ts';
 import {
   generatesText,

@@ -18,7 +18,6 @@ import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { Comparison } from '../../../proto/reports/guests.ts';
 import type { QuantizeRequest, ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { peerIdOf } from '../../core/membership/peer-id.ts';
-import { isEncoderOnly } from '../../core/models/families.ts';
 import { headFile } from '../../core/plan/mmproj.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import type { Recipe } from '../../core/recipe/recipe.ts';
@@ -253,8 +252,7 @@ class ReleaseProducer {
         const scores = new Map(
           outputs.map(({ file, score, overflows }) => [file, score && { ...score, overflows }]),
         );
-        if (this.quantize.best || isEncoderOnly(run.described.model.shape))
-          recommend(run, result, { outputs: scores }, this.quantize.sizes);
+        if (this.quantize.best) recommend(run, result, { outputs: scores }, this.quantize.sizes);
         await finishRun(run, result);
         return outputs;
       },
