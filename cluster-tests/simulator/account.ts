@@ -9,7 +9,7 @@ import type { ModelTensor } from '../../daemon/core/models/family.ts';
 import { tensorRows } from '../../daemon/core/models/row-groups.ts';
 import type { OutputRequest } from '../../daemon/core/plan/plan.ts';
 import type { BlobName } from '../../proto/peer/peer-messages.ts';
-import type { DiskWitness } from './fakes/disk.ts';
+import { type DiskWitness, isSideFile } from './fakes/disk.ts';
 import { fakeBlocks } from './fakes/kernels.ts';
 import type { GeneratedModel } from './model.ts';
 import { sha256Hex } from './sha256.ts';
@@ -30,13 +30,10 @@ export class Account {
   readonly sentFiles: Set<string> = new Set();
   readonly #sent = new Map<string, number>();
 
-  constructor(
-    model: Pick<GeneratedModel, 'tensors' | 'files' | 'importance' | 'outputs'>,
-    olderSalt?: number,
-  ) {
+  constructor(model: Omit<GeneratedModel, 'plan'>, olderSalt?: number) {
     const filesOf = (salt: number): Map<string, Uint8Array> =>
       new Map(model.outputs.map((output) => [output.file, expectedBytes(output, model, salt)]));
-    this.expected = filesOf(0);
+    this.expected = model.expected ?? filesOf(0);
     this.#older = olderSalt === undefined ? new Map() : filesOf(olderSalt);
   }
 
@@ -61,6 +58,7 @@ export class Account {
     bytes: Uint8Array,
     how: 'sealed' | 'written' | 'cut',
   ): void {
+    if (isSideFile(file) || this.expected.size === 0) return;
     const expected = this.expected.get(file);
     if (expected === undefined) throw new Violation(`${file} is no output`);
     const older = this.#older.get(file);
@@ -82,10 +80,10 @@ export class Account {
    * What the user is told of a finished file.
    * @param isOlder by the older program
    */
-  seeDigest(output: number, digest: string, isOlder = false): void {
+  seeDigest(output: string, digest: string, isOlder = false): void {
     const files = isOlder ? this.#older : this.expected;
-    const expected = [...files.values()][output] ?? new Uint8Array(0);
-    if (sha256Hex(expected) !== digest)
+    const expected = files.get(output);
+    if (expected !== undefined && sha256Hex(expected) !== digest)
       throw new Violation(`output ${output} is said to be ${digest}`);
   }
 

@@ -4,13 +4,12 @@
  *   scenario.older ──▶ WorldBuild of each process: the older one until its machine starts again
  */
 
-import { releasedOperations } from '../../daemon/core/plan/earlier-kernels.ts';
-import type { Digests } from '../../proto/self-tests.ts';
+import { releasedOperations, releasedTypes } from '../../daemon/core/plan/earlier-kernels.ts';
+import type { Digests, SelfTests } from '../../proto/self-tests.ts';
 
-export interface WorldBuild {
+export interface WorldBuild extends SelfTests {
   /** What decides its numbers, beside weights and states; told in `hello`. */
   readonly salt: number;
-  readonly operations: Digests;
   /** 0.1.0 stores its sums under a name that tells no arithmetic. */
   readonly namesArithmetic: boolean;
 }
@@ -18,11 +17,17 @@ export interface WorldBuild {
 /** `same` and `other` are 0.1.0, whose numbers are those of the newest or not. */
 export type OlderBuild = 'same' | 'other' | 'named';
 
-const otherOperations: Digests = Object.fromEntries(
-  Object.keys(releasedOperations).map((name) => [name, 'f'.repeat(64)]),
-);
+const otherDigests = (digests: Digests): Digests =>
+  Object.fromEntries(Object.keys(digests).map((name) => [name, 'f'.repeat(64)]));
+const otherOperations = otherDigests(releasedOperations);
+const otherTypes = otherDigests(releasedTypes);
 
-const newest: WorldBuild = { salt: 0, operations: releasedOperations, namesArithmetic: true };
+const newest: WorldBuild = {
+  salt: 0,
+  types: releasedTypes,
+  operations: releasedOperations,
+  namesArithmetic: true,
+};
 
 export function buildsOf(older: OlderBuild | undefined): {
   readonly older: WorldBuild;
@@ -39,6 +44,9 @@ export function buildsOf(older: OlderBuild | undefined): {
         newest: { ...newest, operations: otherOperations },
       };
     case 'named':
-      return { older: { ...newest, salt: 1, operations: otherOperations }, newest };
+      return {
+        older: { ...newest, salt: 1, types: otherTypes, operations: otherOperations },
+        newest,
+      };
   }
 }

@@ -7,30 +7,37 @@
  * same command again. The others hold leases. Where the run measures first, measuring.ts has the rest.
  */
 
-import type { Guests, Offloading } from '../../daemon/roles/guests/offloading.ts';
+import { RESERVE_BYTES } from '../../daemon/core/estimate/fit.ts';
+import type { Source } from '../../daemon/ports/index.ts';
+import type { Offloading } from '../../daemon/roles/guests/offloading.ts';
 import { partOfLinks } from '../../daemon/roles/membership/split-links.ts';
 import { PlacementRecord } from '../../daemon/roles/outputs/placement-record.ts';
+import type { Run } from '../../daemon/roles/runs/open-run.ts';
 import { outputFaults, runFaults } from '../../daemon/roles/shared/faults.ts';
+import type { RunEvent } from '../../proto/events/events.ts';
 import { FaultError } from '../../proto/fault.ts';
 import type { PeerId } from '../../proto/peer/peer-messages.ts';
 import { Account } from './account.ts';
 import { buildsOf, type WorldBuild } from './builds.ts';
-import { runCommand } from './command.ts';
-import { hold, type Life, type Plant, type Pool } from './daemons.ts';
+import { generatedJob, runJob } from './command.ts';
+import { hold, type Life, type Plant, runIdOf } from './daemons.ts';
+import { CoordinatorFiles, OUT } from './fakes/coordinator-files.ts';
 import { type DiskWitness, FakeDisk } from './fakes/disk.ts';
-import { keptFiles, stepOf } from './fakes/durable-files.ts';
 import { FragmentDisk } from './fakes/fragment-store.ts';
+import { downloadedRemote } from './fakes/hub.ts';
 import type { KernelSpeed } from './fakes/kernels.ts';
 import { FakeNetwork, peerIdOf, peerOf } from './fakes/network.ts';
+import { fakeSource } from './fakes/source.ts';
 import type { SimulatedGuests } from './guests.ts';
 import { LeaseAccount } from './lease-account.ts';
 import { Machine } from './machine.ts';
 import type { Measuring } from './measuring.ts';
 import type { GeneratedModel } from './model.ts';
 import type { Rng } from './rng.ts';
+import { openPorts } from './run-ports.ts';
 import type { PlannedFailure, Scenario } from './scenario.ts';
 import { hardwareOf, linkOf, timedMachine } from './speeds.ts';
-import type { Streaming } from './streaming.ts';
+import { presetWindows, type Streaming } from './streaming.ts';
 import { Violation } from './violation.ts';
 import { Died, type Process, type World } from './world.ts';
 
@@ -74,7 +81,7 @@ export class Cluster {
   readonly #machines: Machine[] = [];
   /** How many calls each worker works on. */
   readonly #held = new Map<Process, () => number>();
-  readonly #record = new Map<string, Uint8Array>();
+  readonly #files: CoordinatorFiles;
   readonly #builds: ReturnType<typeof buildsOf>;
   #drain = new AbortController();
   #diskSteps = 0;
@@ -113,13 +120,14 @@ export class Cluster {
     this.#plant = plant;
     this.#measuring = measuring;
     this.#streaming = streaming;
+    this.#files = measuring?.files ?? new CoordinatorFiles();
     this.#builds = buildsOf(scenario.older);
     this.account = new Account(model, this.#builds.older.salt || undefined);
     this.#leases = new LeaseAccount(model.plan);
     this.#network = new FakeNetwork(world, {
       sent: (blob, bytes) => this.account.seeSent(blob, bytes),
       said: (from, to, message) => {
-        if (from === COORDINATOR && !simulatedGuests?.isGuest(to))
+        if (from === COORDINATOR && !simulatedGuests?.isGuest(to) && !measuring?.interleavesStages)
           this.#leases.seeSaid(to, message);
       },
       parted: (self, other) => {
@@ -237,19 +245,19 @@ export class Cluster {
 
   /** As a former run of the same command would have: the workers in turn, and this machine. */
   async #placeOutputs(): Promise<void> {
-    const record = new PlacementRecord(keptFiles(this.#record));
+    const [coordinator] = this.#machines;
+    if (coordinator && this.#measuring?.interleavesStages) {
+      // The ids of drafts are unknown here, but a small disk also sends them to the workers.
+      coordinator.disk.freeBytes = RESERVE_BYTES + 2 * this.#outputBytes(COORDINATOR);
+      return;
+    }
+    const files = await this.#files.openPlacements().open(runIdOf(this.#model.plan));
+    const record = new PlacementRecord(files, OUT);
     const machines = [...this.#machines.slice(1), undefined];
     for (const [index, output] of this.#model.plan.outputs.entries()) {
       const peer = machines[index % machines.length]?.name;
       if (peer !== undefined) await record.set(output, { peer, name: peer });
     }
-  }
-
-  #poolOf(process: Process): Pool | undefined {
-    const { outputs } = this.#scenario;
-    if (outputs === undefined) return undefined;
-    const record = keptFiles(this.#record, stepOf(process, 'record', 10));
-    return { record, keepsOutputsRemote: outputs === 'left' };
   }
 
   /** Room for all outputs beside what is offered for the source. */
@@ -282,6 +290,8 @@ export class Cluster {
 
   /** The command is run again after every end but the good one. */
   async #coordinate(life: Life): Promise<void> {
+    // A finished run has deleted its sums, so repeating it would only take time.
+    if (this.#isDone && this.#measuring) return;
     const machine = this.#machines[0];
     this.#drain = new AbortController();
     this.#isThrownAway = false;
@@ -289,8 +299,8 @@ export class Cluster {
     try {
       const home = { ...life, network: partOfLinks(life.network, 'home') };
       const { signal } = this.#drain;
-      await (this.#simulatedGuests?.command(life, (...guests) =>
-        this.#command(home, signal, ...guests),
+      await (this.#simulatedGuests?.command(life, (offloading) =>
+        this.#command(home, signal, offloading),
       ) ?? this.#command(life, signal));
       this.#world.tell(() => `${name} has done all`);
       this.#isDone = true;
@@ -301,7 +311,7 @@ export class Cluster {
       const error = isDrained ? new FaultError(runFaults.interrupted) : thrown;
       if (!(error instanceof FaultError)) throw error;
       // A finished file of the older program is in the way: its owner wants the newer one.
-      const isInTheWay = error.kind.code === outputFaults.otherPlan.code;
+      const isInTheWay = !!this.#scenario.older && error.kind.code === outputFaults.otherPlan.code;
       this.#world.tell(() => `${name} ends: ${error.message}`);
       this.faults.push(error.kind.code);
       if (isInTheWay) life.disk.deleteFinished(error.detail.file ?? '');
@@ -311,29 +321,52 @@ export class Cluster {
     }
   }
 
-  async #command(
-    life: Life,
-    drain: AbortSignal,
-    offloading?: Offloading,
-    openGuests?: () => Promise<Guests>,
-  ): Promise<void> {
+  async #command(life: Life, drain: AbortSignal, offloading?: Offloading): Promise<void> {
     const { process } = life;
-    const { speeds, damaged = -1 } = this.#scenario;
-    if (speeds) await process.later(CONNECTED_MS, 'connected', () => undefined);
-    await runCommand(life, {
-      model: this.#model,
-      scenario: this.#scenario,
-      plant: this.#plant,
-      account: this.account,
-      leases: this.#leases,
-      measuring: this.#measuring,
-      streaming: this.#streaming,
-      damaged: this.#machines[damaged]?.name,
-      drain,
-      openPool: () => this.#poolOf(process),
+    const scenario = this.#scenario;
+    if (scenario.speeds) await process.later(CONNECTED_MS, 'connected', () => undefined);
+    const source = this.#openSource(process);
+    const draw = () =>
+      this.#streaming?.isChecked === false ? 1 : this.#rng.between(0, 999) / 1000;
+    const ports = {
+      ...openPorts(life, { scenario, plant: this.#plant, files: this.#files, source }),
       offloading,
-      openGuests,
-    });
+      repeats: scenario.repeats > 0 ? { share: scenario.repeats, draw } : undefined,
+    };
+    await presetWindows(scenario, ports);
+    const report = (event: RunEvent): void => this.#seeEvent(life, event);
+    const context = { ports, report, drain, observe: (run: Run) => this.#observe(run) };
+    if (this.#measuring) await this.#measuring.run(life, context);
+    else await runJob(generatedJob(this.#model, scenario), context);
+  }
+
+  #openSource(process: Process): Source {
+    const source = fakeSource(process, this.#rng, this.#model.files);
+    // Guests only help with a source that is on a hub.
+    const remote =
+      this.#measuring?.openRemote(process) ?? (this.#simulatedGuests && downloadedRemote);
+    return this.#streaming?.open(process, source) ?? { ...source, remote };
+  }
+
+  get #damaged(): PeerId | undefined {
+    return this.#machines[this.#scenario.damaged ?? -1]?.name;
+  }
+
+  #observe(run: Run): Run {
+    // A run that restarts may calibrate after it has quantized.
+    this.#leases.clear();
+    const onAttested: Run['onAttested'] = (work) => {
+      if ('peer' in work && work.peer === this.#damaged) this.#streaming?.seeBadBlocks();
+    };
+    return { ...run, onAttested, windows: this.#streaming?.observe(run.windows) ?? run.windows };
+  }
+
+  #seeEvent({ process, build }: Life, event: RunEvent): void {
+    if (event.type === 'notice') this.#world.tell(() => `${process.name} says: ${event.text}`);
+    if (event.type === 'output') this.account.seeDigest(event.file, event.sha256, build.salt !== 0);
+    if (event.type !== 'mismatch') return;
+    this.#world.tell(() => `${event.peer} has damaged memory`);
+    if (event.peer !== this.#damaged) throw new Violation(`${event.peer} is wrongly blamed`);
   }
 
   #checkFault(error: FaultError): void {

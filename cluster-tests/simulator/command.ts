@@ -1,115 +1,123 @@
 /**
- * Runs the stages of one simulated command on the coordinator, as roles/runs/ does, with one provenance record.
+ * Runs one simulated command on the coordinator, through the stages of roles/runs/run.ts.
  *
- *   windows ──▶ Measuring.measure ──▶ coordinate;  from the start again if a machine that has run layers is caught
+ *   Job + simulated ports ──▶ openRun ──▶ makeOutputs ──▶ scoreOutputs ──▶ finishRun
  */
 
-import { withCalls } from '../../daemon/adapters/network/calls.ts';
-import type { Plan } from '../../daemon/core/plan/plan.ts';
-import type { Guests, Offloading } from '../../daemon/roles/guests/offloading.ts';
-import { Homes } from '../../daemon/roles/measure/homes.ts';
-import { attempt } from '../../daemon/roles/runs/session.ts';
-import { Provenance } from '../../daemon/roles/shared/provenance.ts';
-import { singleWindow } from '../../daemon/roles/windows/windows.ts';
-import type { RunEvent } from '../../proto/events/events.ts';
-import type { PeerId } from '../../proto/peer/peer-messages.ts';
-import type { Account } from './account.ts';
-import {
-  type CoordinatorPorts,
-  coordinate,
-  kernelsOf,
-  type Life,
-  offerOf,
-  type Plant,
-  type Pool,
-} from './daemons.ts';
-import { fakeSource } from './fakes/source.ts';
-import type { LeaseAccount } from './lease-account.ts';
-import type { Measuring } from './measuring.ts';
+import type { Importance } from '../../daemon/core/importance/importance.ts';
+import { forwardOf } from '../../daemon/core/models/families.ts';
+import type { OutputRequest } from '../../daemon/core/plan/plan.ts';
+import { parseFtype } from '../../daemon/core/recipe/ftypes.ts';
+import type { Outputs } from '../../daemon/core/run/outputs.ts';
+import type { DescribedSource } from '../../daemon/roles/inputs/describe-source.ts';
+import { measuredOf } from '../../daemon/roles/measure/measure-source.ts';
+import { openRun, type Run } from '../../daemon/roles/runs/open-run.ts';
+import type { NamedDestination } from '../../daemon/roles/runs/output-paths.ts';
+import { scoreOutputs } from '../../daemon/roles/runs/recommend.ts';
+import { finishRun, makeOutputs } from '../../daemon/roles/runs/run.ts';
+import type { RunResult } from '../../daemon/roles/runs/seal.ts';
+import { type Session, type SessionContext, withSession } from '../../daemon/roles/runs/session.ts';
+import { ALL_CORRECTIONS } from '../../proto/corrections.ts';
+import { type QuantizeRequest, quantizeRequest } from '../../proto/requests/requests.ts';
+import { OUT, SOURCE } from './fakes/coordinator-files.ts';
 import type { GeneratedModel } from './model.ts';
 import type { Scenario } from './scenario.ts';
-import type { Streaming } from './streaming.ts';
-import { Violation } from './violation.ts';
 
-export interface Command {
-  readonly model: GeneratedModel;
-  readonly scenario: Scenario;
-  readonly plant: Plant;
-  readonly account: Account;
-  readonly leases: LeaseAccount;
-  readonly measuring: Measuring | undefined;
-  readonly streaming: Streaming | undefined;
-  readonly damaged: PeerId | undefined;
-  readonly drain: AbortSignal;
-  readonly openPool: () => Pool | undefined;
-  readonly offloading: Offloading | undefined;
-  readonly openGuests: (() => Promise<Guests>) | undefined;
+/** A request for a model whose headers have been read. */
+export interface Job {
+  readonly request: QuantizeRequest;
+  readonly open: (session: Session) => Promise<Run>;
 }
 
-export async function runCommand(life: Life, command: Command): Promise<void> {
-  const { process, offer } = life;
-  const planted = command.plant.coordinator({ network: life.network, kernels: kernelsOf(life) });
-  const ports = { ...planted, network: withCalls(planted.network, process.clock) };
-  const network = command.scenario.workers === 0 ? undefined : ports.network;
-  const report = (event: RunEvent): void => {
-    if (event.type === 'notice') process.world.tell(() => `${process.name} says: ${event.text}`);
+export interface CommandContext extends SessionContext {
+  /** Lets the simulator observe each attempt at the run. */
+  readonly observe: (run: Run) => Run;
+}
+
+export interface JobResult extends RunResult {
+  readonly scores: Awaited<ReturnType<typeof scoreOutputs>>;
+}
+
+export const destination: NamedDestination = {
+  outDir: OUT,
+  previousDirs: [],
+  previousNames: [],
+  isRelease: false,
+};
+
+export function runJob(job: Job, context: CommandContext): Promise<JobResult> {
+  return withSession(job.request, context, async (session) => {
+    const run = context.observe(await job.open(session));
+    const result = await makeOutputs(run);
+    const scores = await scoreOutputs(run, result);
+    await finishRun(run, result);
+    return { ...result, scores };
+  });
+}
+
+export function baseRequest({ outputs, stream }: Scenario): QuantizeRequest {
+  return quantizeRequest.parse({
+    kind: 'quantize',
+    source: SOURCE,
+    out: OUT,
+    assembly: outputs === 'collected' ? 'pooled' : outputs,
+    stream: stream && true,
+    shareCalibration: true,
+  });
+}
+
+/** Opens a run with given layouts in place of a recipe, so that its bytes are known beforehand. */
+export function openWithLayouts(
+  session: Session,
+  described: DescribedSource,
+  layOut: (importance: Importance | undefined) => readonly OutputRequest[],
+): Promise<Run> {
+  const summary = { ftype: parseFtype('Q8_0'), bitsPerWeight: 8.5, fallbacks: 0, notices: [] };
+  const plan: Outputs['plan'] = (importance) =>
+    layOut(importance).map((output) => ({ ...output, ...summary, name: output.file }));
+  const outputs: Outputs = {
+    request: session.request,
+    plan,
+    planTrial: plan,
+    withMixes: () => outputs,
   };
-  const provenance = new Provenance();
-  for (;;) {
-    const homes = new Homes({ ...ports, network, offer: offerOf(offer) }, report, provenance);
-    const outcome = await attempt(homes, () => runStages(life, command, ports, homes));
-    if (outcome.kind === 'done') return;
-    report({ type: 'notice', text: outcome.reason });
-  }
+  const model = { ...described, loadForward: () => forwardOf(measuredOf(described)) };
+  return openRun(session, { described, model, outputs, destination });
 }
 
-async function runStages(life: Life, command: Command, ports: CoordinatorPorts, homes: Homes) {
-  const { scenario, plant, account, leases, measuring, streaming, damaged, drain, offloading } =
-    command;
-  const { process, build } = life;
-  const { world } = process;
-  // It may begin again, and measure after it has quantized.
-  leases.clear();
-  const windows = streaming?.open(life, drain) ?? singleWindow;
-  const stage = { homes, windows, drain, leases };
-  const found = await measuring?.measure(life, { ...ports, offloading }, stage);
-  const model = found?.model ?? command.model;
-  if (model.outputs.length > 0) {
-    const isOlder = build.salt !== 0;
-    // As in runs/seal.ts: a second matrix replaces what was made with withdrawn sums.
-    const isReplaced =
-      found?.model && offloading?.noteImatrix(model.plan.outputs.map(({ id }) => id).join());
-    const pool = command.openPool();
-    const guests = await command.openGuests?.();
-    const source = fakeSource(process, world.rng, model.files);
-    await coordinate(life, {
-      ...{ ...ports, drain, plant, pool, guests, homes, windows },
-      overwrite: isReplaced || homes.provenance.hasStaleOutputs,
-      model: isOlder ? { ...model, plan: olderPlan(model.plan) } : model,
-      measured: found?.measured,
-      calibrator: found?.calibrator,
-      source: streaming?.watch(source) ?? source,
-      onSealed: (output, digest) => account.seeDigest(output, digest, isOlder),
-      onNotice: (text) => world.tell(() => `${process.name} says: ${text}`),
-      onAttested: (work) => {
-        if ('peer' in work && work.peer === damaged) streaming?.seeBadBlocks();
-      },
-      repeats: {
-        share: scenario.repeats,
-        draw: () => (streaming?.isChecked === false ? 1 : world.rng.between(0, 999) / 1000),
-        onMismatch: ({ peer }) => {
-          world.tell(() => `${peer} has damaged memory`);
-          if (peer !== damaged) throw new Violation(`${peer} is said to have damaged memory`);
-        },
-      },
-    });
-  }
-  homes.close(true);
-  await found?.calibrator.drop();
-}
-
-/** The same ids, and blocks that other kernels make. */
-function olderPlan(plan: Plan): Plan {
-  const arithmetic = 'ab'.repeat(32);
-  return { ...plan, outputs: plan.outputs.map((output) => ({ ...output, arithmetic })) };
+/** Quantizes a generated model with its generated imatrix. */
+export function generatedJob(generated: GeneratedModel, scenario: Scenario): Job {
+  const model = {
+    shape: { architecture: 'simulated', layers: 1, heads: 1, kvHeads: 1, experts: 0 },
+    tensors: generated.tensors,
+    general: [],
+    parameters: [],
+    vocabulary: [],
+    leftOut: [],
+  };
+  const described: DescribedSource = {
+    model,
+    whole: model,
+    name: 'model',
+    files: [...generated.files].map(([file, { length }]) => ({ file, bytes: length })),
+    corrections: ALL_CORRECTIONS,
+    notices: [],
+  };
+  const importance: Importance = {
+    file: 'imatrix.gguf',
+    given: 'imatrix.gguf',
+    dataset: undefined,
+    entries: generated.importance.size,
+    chunks: 1,
+    misfits: new Map(),
+    tensors: generated.importance,
+    notices: [],
+  };
+  return {
+    request: baseRequest(scenario),
+    open: async (session) => {
+      const run = await openWithLayouts(session, described, () => generated.outputs);
+      return { ...run, spec: { ...run.spec, importance } };
+    },
+  };
 }

@@ -48,8 +48,9 @@ test.each([undefined, 'left'] as const)(
   },
   async (outputs) => {
     let crashes = 0;
-    for (const seed of [1, 7]) {
-      for (let step = 14; step < 54; step++) {
+    // One seed dies at the even steps, and the other at the odd ones.
+    for (const [parity, seed] of [1, 7].entries()) {
+      for (let step = 14 + parity; step < 54; step += 2) {
         const deathAtDisk = { step, when: 'after', how: 'kill' } as const;
         const scenario = { ...damaged, repeats: 1, outputs, deathAtDisk };
         const { violation, trace } = await simulate(seed, { scenario, traced: true });

@@ -149,7 +149,7 @@ const defences: (GuestOptions & { name: string; off: () => Partial<GuestOptions>
     off: () => ({
       plant: {
         ...nothingPlanted,
-        assembler: (assembler) => Object.assign(assembler, { invalidate: async () => undefined }),
+        assembler: { invalidate: async () => undefined },
       },
     }),
   },

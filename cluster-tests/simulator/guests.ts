@@ -10,7 +10,7 @@ import { withCalls } from '../../daemon/adapters/network/calls.ts';
 import type { ForwardKernels, Links, Methods } from '../../daemon/ports/index.ts';
 import type { GuestNetwork } from '../../daemon/roles/guests/guest-network.ts';
 import { GuestLedger } from '../../daemon/roles/guests/ledger.ts';
-import { type Guests, Offloading } from '../../daemon/roles/guests/offloading.ts';
+import { Offloading } from '../../daemon/roles/guests/offloading.ts';
 import { partOfLinks } from '../../daemon/roles/membership/split-links.ts';
 import { GuestWorker } from '../../daemon/roles/worker/guest-worker.ts';
 import type { PeerId } from '../../proto/peer/peer-messages.ts';
@@ -53,7 +53,6 @@ export class SimulatedGuests {
   readonly #world: World;
   readonly #all: readonly SimulatedGuest[];
   readonly #first: number;
-  readonly #model: GeneratedModel;
   readonly #hub: FakeHub;
   readonly #visits: Visits;
   readonly #owners = new Map<PeerId, string>();
@@ -69,7 +68,6 @@ export class SimulatedGuests {
   /** @param machines of the cluster, the coordinator and these included */
   constructor(world: World, model: GeneratedModel, visits: Visits, machines: number) {
     this.#world = world;
-    this.#model = model;
     this.#all = visits.guests;
     this.#first = machines - visits.guests.length;
     this.#visits = visits;
@@ -107,7 +105,7 @@ export class SimulatedGuests {
   /** One command of the coordinator's user, which sees no guests in its network. */
   async command(
     { process, network }: Life,
-    work: (offloading: Offloading, forTasks: () => Promise<Guests>) => Promise<void>,
+    work: (offloading: Offloading) => Promise<void>,
   ): Promise<void> {
     const { clock } = process;
     const ledger = await GuestLedger.open(keptFiles(this.#ledger, stepOf(process, 'book', 10)));
@@ -124,11 +122,8 @@ export class SimulatedGuests {
       onNotice: (text) => this.#world.tell(() => `${process.name} says: ${text}`),
     });
     this.#visits.undo?.({ guestNetwork, offloading });
-    const files = [...this.#model.files].map(([file, { length }]) => ({ file, bytes: length }));
-    const units = this.#model.plan.tasks.flatMap(({ extents }) => extents.map(({ unit }) => unit));
-    const forTasks = () => offloading.open({ remote: this.#hub.remote(process) }, files, units);
     await offloading.carry(async () => {
-      await work(offloading, forTasks);
+      await work(offloading);
       this.standing = offloading.standing;
     });
   }

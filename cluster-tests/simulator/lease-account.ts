@@ -17,8 +17,6 @@ export class LeaseAccount {
   readonly #calls = new Map<number, { to: PeerId; task?: number }>();
   /** Whether a task was given, which ends the measuring. */
   #quantizes = false;
-  /** The tasks of a search make its finalists: they belong to another plan, and passes follow them. */
-  #searches = false;
   /** Everyone who was ever given the task. */
   readonly #given = new Map<number, Set<PeerId>>();
   readonly #dead = new Set<PeerId>();
@@ -47,7 +45,7 @@ export class LeaseAccount {
       if (this.#quantizes)
         throw new Violation(`${to} is to measure after the first task was given`);
     }
-    if (request.kind !== 'lease' || this.#searches) return;
+    if (request.kind !== 'lease') return;
     // Each window numbers its own tasks.
     const task = this.#tasks.get(request.extents[0]?.unit ?? '') ?? request.task;
     this.#calls.set(id, { to, task });
@@ -80,16 +78,6 @@ export class LeaseAccount {
   clear(): void {
     this.#calls.clear();
     this.#quantizes = false;
-    this.#searches = false;
-  }
-
-  async duringSearch<Result>(search: () => Promise<Result>): Promise<Result> {
-    this.#searches = true;
-    try {
-      return await search();
-    } finally {
-      this.#searches = false;
-    }
   }
 
   openOf(worker: PeerId): Set<number> {

@@ -1,7 +1,7 @@
 /**
  * Main: runs seeds from the command line.
  *
- *   npm run simulate -- [--measure | --pooled] [--guests | --stream] [--seed N] [--count N] [--from N]
+ *   npm run simulate -- [--measure | --best | --pooled] [--guests | --stream] [--seed N] [--count N] [--from N]
  *   npm run simulate -- --chances
  *
  * One seed is told event by event; of many only those that fail.
@@ -13,10 +13,12 @@ import { printChances } from './chances.ts';
 import {
   type Outcome,
   simulate,
+  simulateBest,
   simulateGuests,
   simulateMeasure,
   simulatePooled,
   simulateStream,
+  simulateStreamedBest,
   simulateStreamedMeasure,
 } from './simulate.ts';
 
@@ -27,6 +29,7 @@ const SEEDS_PER_PROCESS = 500;
 const { values } = parseArgs({
   options: {
     measure: { type: 'boolean', default: false },
+    best: { type: 'boolean', default: false },
     pooled: { type: 'boolean', default: false },
     stream: { type: 'boolean', default: false },
     guests: { type: 'boolean', default: false },
@@ -38,10 +41,12 @@ const { values } = parseArgs({
 });
 const quantize = values.stream ? simulateStream : values.pooled ? simulatePooled : simulate;
 const measure = values.stream ? simulateStreamedMeasure : simulateMeasure;
+const best = values.stream ? simulateStreamedBest : simulateBest;
 const guests = [{ owner: 'a' }, { owner: 'b' }, { owner: 'x', lies: 0.2 }, { owner: 'y', lies: 1 }];
 const withGuests = (seed: number, options = {}): Promise<Outcome> =>
   simulateGuests(seed, { ...options, guests, measures: values.measure });
-const play = values.guests ? withGuests : values.measure ? measure : quantize;
+const trusted = values.best ? best : values.measure ? measure : quantize;
+const play = values.guests ? withGuests : trusted;
 
 if (values.chances) {
   await printChances();
@@ -50,7 +55,7 @@ if (values.chances) {
 
 if (values.seed !== undefined) {
   const outcome = await play(Number(values.seed), { traced: true });
-  for (const line of outcome.trace) console.log(line);
+  console.log(outcome.trace.join('\n'));
   console.log(JSON.stringify(outcome.scenario));
   console.log(summary(outcome));
   process.exit(outcome.violation === undefined ? 0 : 1);

@@ -31,8 +31,8 @@ import { makeScratch } from '../support/quantd.ts';
 import { embedRows, mixAll, NUMBER_TOKEN, passLayer } from './fakes/forward.ts';
 import { sha256Hex } from './sha256.ts';
 
-/** Tokens of a chunk: what is simulated is the way of the states, not their size. */
-export const CHUNK_TOKENS = 4;
+/** The shortest chunk that a request may ask for. */
+export const CHUNK_TOKENS = 16;
 
 // Seven layers of both kinds, with per-layer embeddings and keys and values that later layers share:
 // the hardest cuts there are.

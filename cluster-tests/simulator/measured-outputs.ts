@@ -19,7 +19,7 @@ const FILE = 'world-imatrix.gguf';
 const TYPES: readonly (readonly BlockTypeName[])[] = [['Q4_0'], ['Q5_1', 'Q8_0', 'Q4_0', 'BF16']];
 
 /** As the outputs of a real run: the number of chunks stands in the header, and moves nothing. */
-function outputsOf(model: Model, chunks: number): OutputRequest[] {
+export function outputsOf(model: Model, chunks: number): OutputRequest[] {
   return TYPES.map((choices, index) => {
     const types = new Map<string, BlockTypeName>();
     for (const [at, { name, shape }] of model.tensors.entries()) {
@@ -29,6 +29,7 @@ function outputsOf(model: Model, chunks: number): OutputRequest[] {
       return { name, shape, type: types.get(name) ?? 'F32' };
     });
     const metadata = [
+      { key: 'general.architecture', value: { type: 'string', value: 'simulated' } },
       { key: 'simulated.output', value: { type: 'u32', value: index } },
       { key: 'simulated.chunks', value: { type: 'u32', value: chunks } },
     ] as const;

@@ -1,30 +1,41 @@
 /**
  * Measuring: what a simulated cluster has for measuring, and what must come out of it.
  *
- *   WorldModel + scenario ──▶ Measuring.measure, .toolsOf each worker ──▶ a matrix, compared in check
+ *   WorldModel + scenario ──▶ Measuring.run, .toolsOf each worker ──▶ a matrix, compared in check
  */
 
+import { gramBytes } from '../../daemon/core/importance/gram.ts';
+import type { Importance } from '../../daemon/core/importance/importance.ts';
 import type { MatrixEntry } from '../../daemon/core/importance/importance-matrix.ts';
+import { mergeMatrices } from '../../daemon/core/importance/merge-files.ts';
 import { measuredModel } from '../../daemon/core/models/forward/measured-model.ts';
+import type { Plan } from '../../daemon/core/plan/plan.ts';
 import { LAYER_SHARE } from '../../daemon/core/schedule/homes.ts';
-import type { GuestPorts } from '../../daemon/roles/guests/offloading.ts';
-import { openCalibration } from '../../daemon/roles/inputs/open-calibration.ts';
-import type { Homes } from '../../daemon/roles/measure/homes.ts';
-import { openMeasurement } from '../../daemon/roles/measure/measure.ts';
-import type { MeasurePorts } from '../../daemon/roles/measure/prepare-measure.ts';
-import { calibrate } from '../../daemon/roles/runs/run.ts';
-import { Progress } from '../../daemon/roles/shared/progress.ts';
-import { openCalibrator } from '../../daemon/roles/windows/windowed-calibrator.ts';
-import { isSingle, type Windows } from '../../daemon/roles/windows/windows.ts';
-import { assert } from '../../daemon/util/assert.ts';
+import type { RemoteFiles } from '../../daemon/ports/index.ts';
+import type { DescribedSource } from '../../daemon/roles/inputs/describe-source.ts';
+import { readMatrix } from '../../daemon/roles/inputs/read-imatrix.ts';
+import { openRun } from '../../daemon/roles/runs/open-run.ts';
+import { runCommand } from '../../daemon/roles/runs/run.ts';
+import { selectCommand } from '../../daemon/roles/runs/select-outputs.ts';
+import { ALL_CORRECTIONS } from '../../proto/corrections.ts';
 import type { RunEvent } from '../../proto/events/events.ts';
-import type { CalibrationRequest } from '../../proto/requests/requests.ts';
-import { type CoordinatorPorts, type Life, offerOf, type StageTools } from './daemons.ts';
-import { KeptMeasurements } from './fakes/durable-files.ts';
+import type {
+  CalibrationRequest,
+  MakeImatrixRequest,
+  QuantizeRequest,
+} from '../../proto/requests/requests.ts';
+import {
+  baseRequest,
+  type CommandContext,
+  destination,
+  type Job,
+  openWithLayouts,
+  runJob,
+} from './command.ts';
+import type { Life, StageTools } from './daemons.ts';
+import { CoordinatorFiles, findOutput, OUT, SOURCE, TEXTS } from './fakes/coordinator-files.ts';
 import { fakeForward } from './fakes/forward.ts';
 import { FakeHub } from './fakes/hub.ts';
-import { fakeSource } from './fakes/source.ts';
-import type { LeaseAccount } from './lease-account.ts';
 import {
   CHUNK_TOKENS,
   calibrationIds,
@@ -34,37 +45,31 @@ import {
   spell,
   type WorldModel,
 } from './measured-model.ts';
-import { modelWith, modelWithout } from './measured-outputs.ts';
+import { modelWith, modelWithout, outputsOf } from './measured-outputs.ts';
 import type { GeneratedModel } from './model.ts';
 import type { MeasureScenario } from './scenario.ts';
-import { SCRATCH, search } from './searching.ts';
-import { sha256 } from './sha256.ts';
 import type { Streaming } from './streaming.ts';
 import { Violation } from './violation.ts';
-import type { World } from './world.ts';
+import type { Process, World } from './world.ts';
 
 // So long a user waits for other machines.
 const SHARED_MS_MAX = 60_000;
 const LOOK_MS = 200;
 const MEMORY_BYTES = 1 << 26;
-const SOURCE = 'source/';
+// Enough for the calibration of any scenario, and for the chunks of a score.
+const TEXT_CHUNKS = 256;
+const IMATRIX = 'world-imatrix.gguf';
 const KERNEL_SPEED = { leastMs: 1, bytesPerMs: 10_000 };
 const NO_HEAD = { perplexity: false, output: false };
 
-/** As for the imatrix of the largest models. An empty file stands for a deleted one. */
-const fullCache: MeasurePorts['finished'] = {
-  find: async () => undefined,
-  keep: async (_, { length }) => {
-    if (length > 0) throw new RangeError('the cache is too small');
-  },
-};
-
-/** What the stages of one attempt at the command share. */
-interface Attempt {
-  readonly homes: Homes;
-  readonly windows: Windows;
-  readonly drain: AbortSignal;
-  readonly leases: LeaseAccount;
+/** What a run of `--best` has made. */
+export interface BestResult {
+  readonly plan: Plan;
+  readonly outputs: ReadonlyMap<string, Uint8Array>;
+  readonly imatrix: string;
+  /** Outputs that stay on workers have no score, and a stream scores no plain type. */
+  readonly scores: string;
+  readonly plainScores: string | undefined;
 }
 
 export class Measuring {
@@ -73,13 +78,12 @@ export class Measuring {
   readonly #scenario: MeasureScenario;
   readonly #streaming: Streaming | undefined;
   readonly #hub: FakeHub;
-  readonly #kept: KeptMeasurements;
+  readonly files: CoordinatorFiles = new CoordinatorFiles();
   readonly #notices: string[] = [];
   /** With the salt of whoever made it. */
   #matrix: { readonly spelled: string; readonly gram: string; readonly salt: number } | undefined;
-  #scratch = new Uint8Array(0);
-  /** What the search has found. */
-  figures: string | undefined;
+  #imatrixPath = '';
+  best: BestResult | undefined;
   /** Chunks times layers that were run, on all machines. */
   passed = 0;
   /** When all was measured. */
@@ -91,14 +95,20 @@ export class Measuring {
     this.#model = model;
     this.#scenario = scenario;
     const { hub, calmFromMs } = scenario;
-    this.#kept = new KeptMeasurements(hub !== undefined);
     this.#hub = new FakeHub(world, model.files, { flips: hub?.flips ?? 0, calmFromMs });
   }
 
+  /** Whether passes and tasks alternate. */
+  get interleavesStages(): boolean {
+    return this.#scenario.best !== undefined || this.#streaming !== undefined;
+  }
+
   /** What is to be quantized with the matrix that is expected; without outputs where nothing is. */
-  async expectedModel(): Promise<GeneratedModel> {
-    const { quantizes, chunks, badAt } = this.#scenario;
-    if (!quantizes) return modelWithout(this.#model);
+  async expectedModel(reference?: BestResult): Promise<GeneratedModel> {
+    const { quantizes, chunks, badAt, best } = this.#scenario;
+    if (reference)
+      return { ...modelWithout(this.#model), plan: reference.plan, expected: reference.outputs };
+    if (!quantizes || best) return modelWithout(this.#model);
     return modelWith(this.#model, this.#expected(0), chunks - badAt.size);
   }
 
@@ -134,8 +144,8 @@ export class Measuring {
   }
 
   /** What the machine measures with; the coordinator as well. */
-  toolsOf({ process, fragments, machine, build, speed }: Life): StageTools {
-    const { badAt, chunkMs, slow, isStreamed, hub, damagesLayers } = this.#scenario;
+  toolsOf({ process, disk, fragments, machine, build, speed }: Life): StageTools {
+    const { badAt, chunkMs, slow, isStreamed, hub, damagesLayers, best } = this.#scenario;
     return {
       cacheBytes: isStreamed ? 0 : MEMORY_BYTES,
       openOrigin: async () => {
@@ -148,14 +158,16 @@ export class Measuring {
           salt: damagesLayers ? (speed.salt ?? 0) : build.salt,
           chunkMs: slow?.machine === machine ? slow.times * chunkMs : chunkMs,
           fileOf: (path) => {
-            if (path.startsWith(SOURCE)) return this.#mapSource(path.slice(SOURCE.length));
-            if (path === SCRATCH) return this.#scratch;
-            const [run = '', key = ''] = path.split('/');
-            return fragments.runs.get(run)?.get(key) ?? this.#kept.fileAt(path);
+            const [folder = '', name = ''] = path.split('/');
+            if (folder === SOURCE) return this.#mapSource(name);
+            if (folder === OUT) return findOutput(disk, path);
+            return fragments.runs.get(folder)?.get(name) ?? this.files.measurements.fileAt(path);
           },
           isBad: (layer, chunk) => {
             const number = layerNumber(layer);
             if (number >= 0) this.passed++;
+            // Only the calibration can leave out a chunk.
+            if (best && gramBytes(layer.statistics) === 0) return false;
             return number >= 0 && badAt.get(chunk) === number;
           },
         }),
@@ -168,78 +180,107 @@ export class Measuring {
     return bytes;
   }
 
-  /** The first half of a run; the other, if there is one, quantizes with what it returns. */
-  async measure(
-    life: Life,
-    own: CoordinatorPorts & GuestPorts,
-    { homes, windows, drain, leases }: Attempt,
-  ) {
-    const { process, build } = life;
-    const { checkpoint, model, fileDigests, files } = this.#model;
-    const { hub, quantizes, searches, repeats } = this.#scenario;
-    const report = (event: RunEvent): void => {
-      if (event.type !== 'notice') return;
-      this.#notices.push(event.text);
-      this.#world.tell(() => `${process.name} says: ${event.text}`);
-    };
-    const progress = new Progress(process.clock, report);
-    const ports = { ...this.#ports(life, own), offloading: own.offloading };
+  openRemote(process: Process): RemoteFiles | undefined {
+    return this.#scenario.hub && this.#hub.remote(process);
+  }
+
+  async run(life: Life, plain: CommandContext): Promise<void> {
+    const { best, quantizes, refines, stream } = this.#scenario;
+    const context = this.#extend(life, plain);
     await this.#untilShared(life);
-    const whole = fakeSource(process, this.#world.rng, files);
-    const source = {
-      ...(this.#streaming?.watch(whole) ?? whole),
-      ...(hub && { remote: this.#hub.remote(process) }),
-      path: (file: string) => `${SOURCE}${file}`,
+    const needsStages = quantizes || refines || stream;
+    const result = needsStages ? await runJob(this.#job(), context) : undefined;
+    if (!needsStages) await this.#makeImatrix(context);
+    const path = this.#imatrixPath;
+    const file = await readMatrix(context.ports.openFile, { path, file: IMATRIX });
+    const { entries, chunkCount } = mergeMatrices([file]);
+    const spelled = spell([...entries], chunkCount);
+    const gram = String(result?.imatrix.moments?.entries.flatMap(({ digests }) => digests));
+    this.#matrix = { spelled, gram, salt: life.build.salt };
+    if (!best || result === undefined) return;
+    const { blocks, scores } = result;
+    const read = (name: string) => findOutput(life.disk, name) ?? new Uint8Array(0);
+    this.best = {
+      plan: blocks.plan,
+      outputs: new Map(blocks.outputs.map((output) => [output.file, read(output.file)])),
+      imatrix: `${spelled}\n${gram}`,
+      scores: JSON.stringify([...scores.outputs]),
+      plainScores: scores.plainTypes && JSON.stringify(scores.plainTypes),
     };
-    const described = { model, files: checkpoint.files };
-    const request = { source, checkpoint, described, fileDigests, keepSource: false };
-    const wanted = {
+  }
+
+  #makeImatrix({ ports, report, drain }: CommandContext): Promise<void> {
+    const request: MakeImatrixRequest = {
+      kind: 'imatrix',
+      source: SOURCE,
+      out: `${OUT}/${IMATRIX}`,
+      format: 'gguf',
       calibration: this.#calibration(),
-      purpose: 'simulated',
-      text: await openCalibration(this.#calibration(), model, ports),
-      isNamed: !!own.offloading,
+      inFiles: [],
+      overwrite: true,
+      shareCalibration: true,
+      showStatistics: false,
     };
-    const allocate = (bytes: number): Uint8Array => {
-      this.#scratch = new Uint8Array(bytes);
-      return this.#scratch;
+    return runCommand(request, ports, report, drain);
+  }
+
+  #job(): Job {
+    const { best, quantizes } = this.#scenario;
+    const { model, checkpoint } = this.#model;
+    const described: DescribedSource = {
+      model,
+      whole: model,
+      checkpoint,
+      measured: () => checkpoint,
+      name: 'world',
+      files: checkpoint.files,
+      corrections: ALL_CORRECTIONS,
+      notices: [],
     };
-    const context = { report, progress, drain, homes, windows };
-    const isBest = this.#scenario.isBest === true && hub === undefined && isSingle(windows);
-    const keepsGramAtHomes = isBest && !homes.provenance.hasLostGram;
-    const opened = await openMeasurement({ ...request, ...wanted, keepsGramAtHomes }, ports, {
-      ...context,
-      resumes: quantizes,
-    });
-    const calibration = await openCalibrator(opened, windows);
-    const { calibrator } = calibration;
-    const parts = { world: this.#model, source, ports, context, repeats, allocate };
-    const runSearch = () => leases.duringSearch(() => search(parts));
-    homes.overlapsPasses = isBest && searches;
-    const measuring = calibrate(calibration, []);
-    const searching = homes.overlapsPasses ? runSearch() : undefined;
-    await Promise.allSettled([measuring, searching]);
-    const measured = await measuring;
-    this.#world.tell(() => `${process.name} has measured all`);
-    this.measuredMs = this.#world.nowMs;
-    assert(measured.measuredAt === undefined, 'nothing was finished before');
-    if (searches) {
-      await measured.cache();
-      this.figures = await (searching ?? runSearch());
+    const plain = { ...baseRequest(this.#scenario), calibration: this.#calibration() };
+    if (best === undefined) {
+      const layOut = (importance?: Importance) =>
+        quantizes ? outputsOf(model, importance?.chunks ?? 0) : [];
+      return { request: plain, open: (session) => openWithLayouts(session, described, layOut) };
     }
-    const digests = measured.moments?.entries.flatMap((entry) => entry.digests) ?? [];
-    // Each must be found, or be measured again.
-    for (const digest of isBest ? digests : [])
-      await measured.moments?.fetch(digest ?? '', new AbortController().signal);
-    const { entries, chunkCount } = measured.matrix;
-    const gram = String(digests);
-    this.#matrix = { spelled: spell([...entries], chunkCount), gram, salt: build.salt };
-    if (!quantizes) return { calibrator };
-    return { calibrator, measured, model: await modelWith(this.#model, entries, chunkCount) };
+    const request: QuantizeRequest = {
+      ...plain,
+      best: true,
+      method: best,
+      types: ['Q5_0'],
+      scoreChunks: 2,
+    };
+    return {
+      request,
+      open: async (session) =>
+        openRun(session, await selectCommand(session, request, described, destination)),
+    };
+  }
+
+  /** Adds the ports of a calibration, and listens to its events. */
+  #extend(life: Life, context: CommandContext): CommandContext {
+    const ports = {
+      ...context.ports,
+      ...this.toolsOf(life),
+      openTokenizer: () => ({ encode: async () => calibrationIds(TEXT_CHUNKS).slice(1) }),
+      finished: this.files.openCache(this.#scenario.best !== 4),
+    };
+    const report = (event: RunEvent): void => {
+      context.report(event);
+      if (event.type === 'notice') this.#notices.push(event.text);
+      if (event.type !== 'imatrix') return;
+      this.#world.tell(() => `${life.process.name} has measured all`);
+      this.measuredMs = this.#world.nowMs;
+      this.#imatrixPath = event.path;
+    };
+    return { ...context, ports, report };
   }
 
   /** @throws Violation unless the matrix is that of the chunks, and each bad one was named */
   check(): void {
-    const { chunks, badAt, refines } = this.#scenario;
+    const { chunks, badAt, refines, best } = this.#scenario;
+    // simulate.ts compares such a run with its reference.
+    if (best) return;
     const expected = spell(this.#expected(this.#matrix?.salt ?? 0), chunks - badAt.size);
     if (this.#matrix?.spelled !== expected) {
       throw new Violation('the matrix is not that of the chunks');
@@ -256,8 +297,8 @@ export class Measuring {
 
   /** A user asks for it when the others are there, as a rule: alone it is fetched as a whole. */
   async #untilShared({ process, network }: Life): Promise<void> {
-    const { hub, searches, damagesLayers, workers } = this.#scenario;
-    const needsAll = searches || damagesLayers;
+    const { hub, best, damagesLayers, workers } = this.#scenario;
+    const needsAll = best || damagesLayers;
     if (hub === undefined && !needsAll) return;
     const waitMs = needsAll
       ? SHARED_MS_MAX
@@ -271,43 +312,11 @@ export class Measuring {
   #calibration(): CalibrationRequest {
     const { chunks, replicas, waveChunks, refines } = this.#scenario;
     return {
-      files: [{ path: 'text', given: 'text' }],
+      files: [{ path: `${TEXTS}/text`, given: 'text' }],
       ...{ default: false, chat: false, parseSpecial: false, processOutput: false, ppl: false },
       ...{ ctx: CHUNK_TOKENS, fromChunk: 0, chunks, replicas },
       ...(refines && { moments: true }),
       ...(waveChunks === 0 ? {} : { waveChunks }),
-    };
-  }
-
-  #ports(life: Life, { network, kernels }: CoordinatorPorts): MeasurePorts {
-    const { process, build, fragments, offer } = life;
-    const { chunks, workers } = this.#scenario;
-    return {
-      openFile: async () => ({
-        bytes: 1,
-        read: async (_, into) => {
-          into.fill(0x61);
-        },
-        close: async () => undefined,
-      }),
-      splitPath: (path) => ({ file: path }),
-      openTokenizer: () => ({ encode: async () => calibrationIds(chunks + 1).slice(1) }),
-      openTemplate: () => ({ render: () => '' }),
-      readTable: () => {
-        throw new Error('the simulated text is not a table');
-      },
-      textDirectory: 'text',
-      // Only the text is digested as a file.
-      kernels: { ...kernels, sha256File: async () => sha256(Uint8Array.of(0x61)) },
-      ...{ clock: process.clock, sha256, selfTests: build },
-      offer: offerOf(offer),
-      network: workers === 0 ? undefined : network,
-      ...this.toolsOf(life),
-      multiplicationsPerSecond: async () => offerOf(offer).multiplicationsPerSecond,
-      measurements: this.#kept.openFor(process, build),
-      finished: fullCache,
-      store: fragments.openFor(process),
-      drawNumber: () => this.#world.rng.between(0, 2 ** 31 - 1),
     };
   }
 }

@@ -24,6 +24,8 @@ export interface GeneratedModel {
   readonly importance: ReadonlyMap<string, TensorImportance>;
   readonly outputs: readonly OutputRequest[];
   readonly plan: Plan;
+  /** The bytes of the outputs, if a search chooses their types. */
+  readonly expected?: ReadonlyMap<string, Uint8Array>;
 }
 
 const EVEN_LAYERS = 48;

@@ -7,6 +7,7 @@
  */
 
 import type { ConnectedPeer, Links, NetworkListener } from '../../daemon/ports/index.ts';
+import { Assembler } from '../../daemon/roles/outputs/assembler.ts';
 import { fragmentKey } from '../../daemon/roles/proof/fragment-digests.ts';
 import type { PeerMessage } from '../../proto/peer/peer-messages.ts';
 import { type HolderPorts, nothingPlanted, type OwnKernels, type Plant } from './daemons.ts';
@@ -20,6 +21,8 @@ export interface PlantedBug<Generated = QuantizeScenario> {
   /** The trouble that the lost defence is there for. */
   readonly scenario: Partial<Generated>;
 }
+
+const realWrite = Assembler.prototype.write;
 
 const withTrouble = (trouble: Partial<NetworkTrouble>): Partial<Scenario> => ({
   kind: 'troubled',
@@ -43,9 +46,10 @@ export const plantedBugs: readonly PlantedBug[] = [
     scenario: { ...withTrouble({ wrongBlocks: 0.3 }), workers: 2, coordinatorWorks: false },
     plant: {
       ...nothingPlanted,
-      assembler: (assembler) => {
-        const write = assembler.write.bind(assembler);
-        assembler.write = (extent, bytes) => write(extent, bytes, sha256(bytes));
+      assembler: {
+        write(extent, bytes) {
+          return realWrite.call(this, extent, bytes, sha256(bytes));
+        },
       },
       coordinator: ({ network, kernels }) => {
         const output = new Map<string, Uint8Array>();
@@ -74,9 +78,7 @@ export const plantedBugs: readonly PlantedBug[] = [
     scenario: { kind: 'troubled', badWrites: 0.1 },
     plant: {
       ...nothingPlanted,
-      assembler: (assembler) => {
-        assembler.verify = () => Promise.resolve([]);
-      },
+      assembler: { verify: async () => [] },
     },
   },
   {

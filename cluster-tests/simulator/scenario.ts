@@ -80,6 +80,8 @@ export interface Scenario {
   readonly older: OlderBuild | undefined;
   /** Set for a run in several windows. */
   readonly stream?: StreamScenario;
+  /** Set if a cluster runs `--best` in windows of this many layers, as one machine always does. */
+  readonly storedWindowLayers?: number | undefined;
   /** When each worker starts. */
   readonly startsMs: readonly number[];
   /** From then on nothing goes wrong any more, and everybody is back. */
@@ -107,10 +109,8 @@ export interface MeasureScenario extends Scenario {
   readonly isStreamed: boolean;
   /** Gram matrices are measured too. */
   readonly refines: boolean;
-  /** Probes and scores follow the measurement. */
-  readonly searches: boolean;
-  /** As with `--best`: Gram matrices stay at their homes, and a search runs during the measurement. */
-  readonly isBest?: boolean;
+  /** Set for `--best`: method 2 searches after the calibration, and method 4 before it or beside it. */
+  readonly best: 2 | 4 | undefined;
   /** Outputs are made with what is measured. */
   readonly quantizes: boolean;
   /** The source is a repository: each machine fetches its part, with this share of wrong ranges. */
@@ -122,8 +122,8 @@ const TROUBLE_MS_MAX = 90_000;
 const LAYERS = 7;
 // Of all chunks in one layer, of a machine that is not slow.
 const SLOW_MS_MAX = 6_000;
-/** The chunks that pass each layer in searching.ts: 16 for the source and two probes, 19 for the source and three files. */
-export const SEARCH_CHUNKS = 3 * 16 + 4 * 19;
+// Two groups. All runs of `--best` have the same text, so that they can share a reference run.
+const BEST_CHUNKS = 20;
 
 /** A coordinator that computes, and workers, to which nothing happens. */
 export function calmScenario(workers: number): Scenario {
@@ -188,10 +188,30 @@ export function inventMeasureScenario(rng: Rng): MeasureScenario {
   const outputs = quantizes ? ([undefined, 'left', 'collected'] as const)[chunks % 3] : undefined;
   const badWrites = chunks % 2 === 0 ? 0.02 : 0;
   const refines = chunks % 2 === 1;
-  const searches = drawn.chunkMs % 2 === 0 && hub === undefined && older === undefined;
-  const slow = slowOf({ ...drawn, searches });
-  const work = { refines, searches, quantizes, isBest: chunks % 4 === 1 };
-  return { ...drawn, ...work, hub, slow, far, older, outputs, badWrites };
+  const work = { refines, quantizes, best: undefined };
+  return { ...drawn, ...work, hub, slow: slowOf(drawn), far, older, outputs, badWrites };
+}
+
+/** Turns a measurement into a run of `--best`. The seed chooses its method and its windows. */
+export function bestScenario(
+  seed: number,
+  { badAt, chunkMs, misfortunes, calmFromMs }: MeasureScenario,
+): Partial<MeasureScenario> {
+  // Most failures are planned for the first seconds, and should also hit the later stages.
+  const delayMs = 1000 * ((7 * seed) % 31);
+  return {
+    misfortunes: misfortunes.map((failure) => ({ ...failure, atMs: failure.atMs + delayMs })),
+    calmFromMs: calmFromMs + delayMs,
+    best: seed % 5 === 0 ? 2 : 4,
+    storedWindowLayers: seed % 3 === 0 ? 1 + (seed % 4) : undefined,
+    chunks: BEST_CHUNKS,
+    badAt: new Map(badAt.size > 0 ? [[17, 5]] : []),
+    // The probes are hundreds of chunks.
+    chunkMs: 1 + (chunkMs % 10),
+    refines: true,
+    quantizes: true,
+    older: undefined,
+  };
 }
 
 /** As `older`. Where the coordinator makes blocks itself, nobody needs the first worker. */
@@ -230,12 +250,8 @@ function olderOf(
 function slowOf({
   chunks,
   chunkMs,
-  workers,
-  searches,
-}: Pick<MeasureScenario, 'chunks' | 'chunkMs' | 'workers' | 'searches'>): MeasureScenario['slow'] {
-  // In a cluster, the scheduler has to relieve the slow machine during the search.
-  const passes = chunks + (searches && workers === 0 ? SEARCH_CHUNKS : 0);
-  if (chunks % 4 !== 0 || passes * chunkMs > SLOW_MS_MAX) return undefined;
+}: Pick<MeasureScenario, 'chunks' | 'chunkMs'>): MeasureScenario['slow'] {
+  if (chunks % 4 !== 0 || chunks * chunkMs > SLOW_MS_MAX) return undefined;
   return { machine: chunkMs % 3, times: 10 };
 }
 

@@ -8,16 +8,17 @@
  */
 
 import type { BlockTypeName } from '../../daemon/core/gguf/block-types.ts';
-import { once } from '../../daemon/util/once.ts';
+import { Assembler } from '../../daemon/roles/outputs/assembler.ts';
 import type { Account } from './account.ts';
 import { Cluster } from './cluster.ts';
 import { nothingPlanted, type Plant } from './daemons.ts';
 import { SimulatedGuests, type Visits } from './guests.ts';
 import { worldModel } from './measured-model.ts';
-import { Measuring } from './measuring.ts';
+import { type BestResult, Measuring } from './measuring.ts';
 import { evenModel, inventModel } from './model.ts';
 import { rngOf } from './rng.ts';
 import {
+  bestScenario,
   calmScenario,
   inventMeasureScenario,
   inventScenario,
@@ -103,22 +104,48 @@ function pooled(seed: number): Partial<QuantizeScenario> {
 export async function simulateMeasure(
   seed: number,
   options: SimulateOptions<MeasureScenario> = {},
-): Promise<Outcome & Pick<Measuring, 'passed' | 'measuredMs' | 'figures'>> {
+  reference?: BestResult,
+): Promise<Outcome & Pick<Measuring, 'passed' | 'measuredMs' | 'best'>> {
   const rng = rngOf(seed);
-  // `isBest` changes the order of the stages, so a written scenario never inherits it from its seed.
-  const written = options.scenario && { isBest: false, ...options.scenario };
-  const scenario = { ...inventMeasureScenario(rng), ...written };
+  const scenario = { ...inventMeasureScenario(rng), ...options.scenario };
   const world = new World(rng, options.traced);
   const streaming = scenario.stream && new Streaming(world, await worldModel(), scenario.stream);
   const measuring = new Measuring(world, await worldModel(), scenario, streaming);
-  const model = await measuring.expectedModel();
+  const model = await measuring.expectedModel(reference);
   const outcome = await play(seed, { ...options, scenario, model, world, measuring, streaming });
-  const { passed, measuredMs, figures } = measuring;
-  const isOther =
-    figures !== undefined && scenario.workers > 0 && figures !== (await figuresAlone());
-  const violation =
-    outcome.violation ?? (isOther ? 'the scores are not those of one machine' : undefined);
-  return { ...outcome, violation, passed, measuredMs, figures };
+  const { passed, measuredMs, best } = measuring;
+  return { ...outcome, passed, measuredMs, best };
+}
+
+/** Runs `--best`, whose files, imatrix and scores must equal the results of one undisturbed machine. */
+export async function simulateBest(
+  seed: number,
+  options: SimulateOptions<MeasureScenario> = {},
+): ReturnType<typeof simulateMeasure> {
+  const invented = inventMeasureScenario(rngOf(seed));
+  const scenario = { ...invented, ...bestScenario(seed, invented), ...options.scenario };
+  const reference = await runReference(scenario);
+  const outcome = await simulateMeasure(seed, { ...options, scenario }, reference);
+  const expected = {
+    imatrix: reference.imatrix,
+    scores: scenario.outputs === 'left' ? undefined : reference.scores,
+    plainScores: scenario.outputs === 'left' || scenario.stream ? undefined : reference.plainScores,
+  };
+  const wrong = (['imatrix', 'scores', 'plainScores'] as const).find(
+    (key) => expected[key] !== undefined && expected[key] !== outcome.best?.[key],
+  );
+  return {
+    ...outcome,
+    violation: outcome.violation ?? (wrong && `one machine gets other ${wrong}`),
+  };
+}
+
+export function simulateStreamedBest(
+  seed: number,
+  options: SimulateOptions<MeasureScenario> = {},
+): ReturnType<typeof simulateMeasure> {
+  const scenario = { ...streamed(seed), hub: undefined, ...options.scenario };
+  return simulateBest(seed, { ...options, scenario });
 }
 
 /** Quantizes in several windows; a third of the seeds have outputs on workers' disks. */
@@ -152,14 +179,26 @@ function streamed(seed: number): Partial<Scenario> {
   };
 }
 
-const figuresAlone = once(async () => {
-  const scenario: Partial<MeasureScenario> = {
-    ...{ kind: 'calm', workers: 0, coordinatorWorks: true, startsMs: [], misfortunes: [] },
-    ...{ chunks: 2, chunkMs: 1, badAt: new Map(), searches: true, quantizes: false },
-    ...{ hub: undefined, older: undefined, deathAtDisk: undefined, calmFromMs: 0 },
+const references = new Map<string, BestResult>();
+
+async function runReference({ best, chunks, badAt }: MeasureScenario): Promise<BestResult> {
+  const key = JSON.stringify([best, chunks, [...badAt]]);
+  const known = references.get(key);
+  if (known !== undefined) return known;
+  const machine = {
+    ...calmScenario(0),
+    chunkMs: 1,
+    waveChunks: 0,
+    slow: undefined,
+    hub: undefined,
   };
-  return (await simulateMeasure(1, { scenario })).figures;
-});
+  const scenario = { ...machine, best, chunks, badAt, refines: true, quantizes: true };
+  const outcome = await simulateMeasure(1, { scenario });
+  if (outcome.best === undefined)
+    throw new Violation(`the reference run failed: ${outcome.violation}`);
+  references.set(key, outcome.best);
+  return outcome.best;
+}
 
 export interface GuestOptions extends Visits, SimulateOptions<Scenario> {
   readonly measures?: boolean;
@@ -196,7 +235,6 @@ export async function simulateGuests(
       hub: { flips: 0, hasNoWay: [] },
       quantizes: seed % 4 > 1,
       refines: false,
-      searches: false,
     },
     ...options.scenario,
   };
@@ -228,12 +266,15 @@ async function play(
     );
   };
   process.on('unhandledRejection', onUnheard);
+  const realMethods = Object.getOwnPropertyDescriptors(Assembler.prototype);
+  Object.assign(Assembler.prototype, plant.assembler);
   try {
     await cluster.run();
   } catch (error) {
     violation = error instanceof Error ? (error.stack ?? error.message) : String(error);
     world.tell(() => `FAILED ${violation}`);
   } finally {
+    Object.defineProperties(Assembler.prototype, realMethods);
     process.off('unhandledRejection', onUnheard);
   }
   const { deaths, faults, doneMs, account } = cluster;

@@ -35,7 +35,6 @@ test.each([
     1000373,
   ],
   ['finishes its rechecks when it is interrupted', simulateStream, 1001313],
-  ['probes before it deletes the source', simulateStreamedMeasure, 1000023],
   ['repairs a bad write on the worker that has its source', simulateStreamedMeasure, 1000199],
   ['deletes what workers hold of a pass with a bad chunk', simulateStreamedMeasure, 1000148],
   ['moves one-layer windows off a slow coordinator', simulateStreamedMeasure, 1000175],
@@ -107,7 +106,7 @@ test.each([
       chunkMs: 20,
       badAt: new Map(),
     },
-    ...{ quantizes: true, refines: true, searches: false, slow: undefined, outputs: undefined },
+    ...{ quantizes: true, refines: true, slow: undefined, outputs: undefined },
   };
   const outcome = await simulateStreamedMeasure(1, { scenario, traced: true });
   expect(outcome.violation).toBeUndefined();

@@ -59,11 +59,13 @@ export class FakeDisk {
   readonly outputs: DiskFolder = new DiskFolder();
   /** The journals, in a folder of their own. */
   readonly journals: DiskFolder = new DiskFolder();
+  freeBytes: number = 2 ** 40;
   readonly rng: Rng;
   readonly witness: DiskWitness;
   /** Ends the process that is at the disk. */
   readonly onDeath: () => void;
-  #holder: Process | undefined;
+  /** The process that has locked each folder. */
+  readonly #holders = new Map<string, Process>();
 
   constructor(rng: Rng, witness: DiskWitness, onDeath: () => void) {
     this.onDeath = onDeath;
@@ -158,22 +160,32 @@ export class FakeDisk {
     this.journals.beginSync()();
   }
 
-  openFor(process: Process): OutputDirectory {
-    if (this.#holder?.isAlive === true) throw new FaultError(diskFaults.locked);
-    this.#holder = process;
+  /** @param folder a prefix of the names of its files */
+  openFor(process: Process, folder = ''): OutputDirectory {
+    if (this.#holders.get(folder)?.isAlive === true) throw new FaultError(diskFaults.locked);
+    this.#holders.set(folder, process);
     return {
       path: 'out',
-      freeBytes: () => process.later(1, 'free bytes', () => 2 ** 40),
+      freeBytes: () => process.later(1, 'free bytes', () => this.freeBytes),
       open: (file, bytes, options) =>
-        process.later(1, `open ${file}`, () => new FakeOutput(this, process, file, bytes, options)),
-      succeed: (file) => this.#succeed(process, file),
-      unseal: (file) => process.later(1, `unseal ${file}`, () => this.#unseal(file)),
+        process.later(
+          1,
+          `open ${file}`,
+          () => new FakeOutput(this, process, folder + file, bytes, options),
+        ),
+      succeed: (file) => this.#succeed(process, folder + file),
+      unseal: (file) => process.later(1, `unseal ${file}`, () => this.#unseal(folder + file)),
       close: () => {
-        if (this.#holder === process) this.#holder = undefined;
+        if (this.#holders.get(folder) === process) this.#holders.delete(folder);
         return Promise.resolve();
       },
     };
   }
+}
+
+/** The imatrix and the scratch file of a search have no journal of extents, and are not read back. */
+export function isSideFile(file: string): boolean {
+  return /-(imatrix|finalist)/.test(file);
 }
 
 function successorOf(file: string): string {
@@ -274,14 +286,15 @@ class FakeOutput implements OutputFile {
     this.#refuseOnce();
     const part = this.#open();
     const { rng, trouble } = this.#disk;
-    if (offset > 0) this.#isDirty = true;
+    const isOutput = !isSideFile(this.#file);
+    if (offset > 0 && isOutput) this.#isDirty = true;
     // Whoever kills the process meanwhile finds a beginning of the bytes on the disk.
     const first = rng.between(0, bytes.length);
     part.write(offset, bytes.subarray(0, first));
     await this.#step(`write ${bytes.length} at ${offset}`, () => {
       this.#refuseWhenFull();
       part.write(offset + first, bytes.subarray(first));
-      if (bytes.length > 0 && rng.chance(trouble.badWrites)) {
+      if (isOutput && bytes.length > 0 && rng.chance(trouble.badWrites)) {
         part.write(offset + rng.between(0, bytes.length - 1), rng.bytes(1));
       }
       const named = this.#disk.outputs.entries.get(this.#file);

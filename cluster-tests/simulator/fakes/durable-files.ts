@@ -7,9 +7,7 @@
  */
 
 import type { DurableFiles, DurableFolders } from '../../../daemon/ports/index.ts';
-import { recordsId } from '../../../daemon/roles/measure/earlier-sums.ts';
 import type { WorldBuild } from '../builds.ts';
-import { sha256 } from '../sha256.ts';
 import type { Process } from '../world.ts';
 
 type Step = <T>(what: string, work: () => T) => Promise<T>;
@@ -40,14 +38,7 @@ export function keptFiles(files: Map<string, Uint8Array>, step: Step = atOnce): 
 
 /** What the coordinator's data directory holds of measurements, over all its lives. */
 export class KeptMeasurements {
-  /** Whether there are records of what came from a hub. */
-  readonly #hasRecords: boolean;
   readonly #kept = new Map<string, Map<string, Uint8Array>>();
-  readonly #records = new Set<string>();
-
-  constructor(hasRecords: boolean) {
-    this.#hasRecords = hasRecords;
-  }
 
   /** @param path as `openFor` gives it */
   fileAt(path: string): Uint8Array | undefined {
@@ -59,8 +50,6 @@ export class KeptMeasurements {
     const step = stepOf(process, 'sums', 30);
     return {
       open: async (id) => {
-        if (this.#records.has(id) && !this.#hasRecords) return keptFiles(new Map());
-        this.#records.add(recordsId(sha256, id));
         const name = namesArithmetic ? id : id.slice(0, INPUT_DIGITS);
         const files = this.#kept.get(name) ?? new Map<string, Uint8Array>();
         this.#kept.set(name, files);

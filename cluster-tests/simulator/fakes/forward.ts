@@ -8,6 +8,7 @@
  * chunk: the second token of a chunk is its number.
  */
 
+import { crc32 } from 'node:zlib';
 import { rowBytes } from '../../../daemon/core/gguf/block-types.ts';
 import { countsOffset, gramOffset } from '../../../daemon/core/importance/statistics.ts';
 import type {
@@ -59,10 +60,13 @@ export function fakeForward({
   return {
     isa: 'scalar',
     threads: 1,
-    prepareLayer: (layer, weights, _, signal) =>
-      process.later(chunkMs, 'prepare layer', () => {
+    prepareLayer: async (layer, weights, _, signal) => {
+      signal?.throwIfAborted();
+      // A mapped file stays readable when it is deleted.
+      const mapped = bytesOf(weights);
+      return await process.later(chunkMs, 'prepare layer', () => {
         signal?.throwIfAborted();
-        const prepared = { layer, weights: mixAll(bytesOf(weights)) ^ salt };
+        const prepared = { layer, weights: mixAll(mapped) ^ salt };
         return {
           scratchBytes: (chunks, positions) => 64 * chunks * positions,
           run: (job) =>
@@ -71,9 +75,12 @@ export function fakeForward({
             })),
           close: () => undefined,
         };
-      }),
-    embed: (table, tokens, _, into) =>
-      process.later(1, 'embed', () => embedRows(mixAll(bytesOf([table])) ^ salt, tokens, into)),
+      });
+    },
+    embed: async (table, tokens, _, into) => {
+      const rows = mixAll(bytesOf([table])) ^ salt;
+      await process.later(1, 'embed', () => embedRows(rows, tokens, into));
+    },
     close: () => undefined,
   };
 }
@@ -136,10 +143,14 @@ export function passLayer(
   for (const [index, { register, width }] of layer.leaves.entries()) {
     const numbers = state.get(register);
     assert(numbers?.length === positions * width, `${register} is as long as its tokens`);
-    const kept = Array.from({ length: positions }, (_, token) => numbers[token * width] ?? 0);
-    fill(numbers, mixed ^ (index + 1));
-    if (index > 0 || layer.operations.at(-1)?.kind === 'compare') continue;
-    for (const [token, id] of kept.entries()) numbers[token * width] = id;
+    const keepsIds = index === 0 && layer.operations.at(-1)?.kind !== 'compare';
+    let random = mixed ^ (index + 1);
+    for (let start = 0; start < numbers.length; start += width) {
+      for (let at = start + Number(keepsIds); at < start + width; at++) {
+        random = next(random);
+        numbers[at] = random >>> 8;
+      }
+    }
   }
   if (sums !== undefined) addTo(sums, layer, mixed, positions);
 }
@@ -177,7 +188,7 @@ function addTo(sums: Uint8Array, layer: Layer, mixed: number, positions: number)
   // Numbers of many sizes, so that the order in which they are added shows.
   for (let at = gramOffset(layer.statistics); at < sums.length; at += 4) {
     random = next(random);
-    const added = (1 + (random >>> 8)) / 2 ** (random & 7);
+    const added = (1 + (random >>> 8)) / (1 << (random & 7));
     view.setFloat32(at, view.getFloat32(at, true) + added, true);
   }
 }
@@ -198,20 +209,9 @@ function next(state: number): number {
 }
 
 export function mixAll(parts: readonly Uint8Array[]): number {
-  return parts.reduce((mixed, part) => mix(part, mixed), 0x811c_9dc5);
+  return parts.reduce((mixed, part) => crc32(part, mixed), 0x811c_9dc5);
 }
 
-function mix(bytes: Uint8Array, start: number): number {
-  let state = start;
-  for (const byte of bytes) state = Math.imul(state ^ byte, 0x0100_0193);
-  return state;
-}
-
-/** The same of numbers, all of whose bits count. */
 function mixFloats({ buffer, byteOffset, length }: Float32Array, start: number): number {
-  let state = start;
-  for (const word of new Int32Array(buffer, byteOffset, length)) {
-    state = Math.imul(state ^ word, 0x0100_0193) ^ (state >>> 15);
-  }
-  return state;
+  return crc32(new Uint8Array(buffer, byteOffset, 4 * length), start >>> 0);
 }

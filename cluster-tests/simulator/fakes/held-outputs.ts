@@ -7,17 +7,20 @@ import type { HeldOutputs } from '../../../daemon/ports/index.ts';
 import type { Process } from '../world.ts';
 import type { FakeDisk } from './disk.ts';
 
-/** @param release the only one there is in a simulated run */
-export function fakeHeldOutputs(disk: FakeDisk, process: Process, release: string): HeldOutputs {
+/** @param expected the release at the top of the disk; others, such as drafts, get a folder */
+export function fakeHeldOutputs(disk: FakeDisk, process: Process, expected: string): HeldOutputs {
+  const folderOf = (release: string): string => (release === expected ? '' : `${release}/`);
   return {
     list: () =>
       process.later(1, 'list outputs', () =>
-        [...disk.outputs.entries].map(([name, { length }]) => {
+        [...disk.outputs.entries].map(([path, { length }]) => {
+          const [name = '', release = expected] = path.split('/').reverse();
           return { release, file: name.replace(/\.part$/, ''), bytes: length };
         }),
       ),
-    open: async () => disk.openFor(process),
+    open: async (release) => disk.openFor(process, folderOf(release)),
     path: (_, file) => `${process.name}/${file}`,
-    remove: (_, file) => process.later(1, `remove ${file}`, () => disk.remove(file)),
+    remove: (release, file) =>
+      process.later(1, `remove ${file}`, () => disk.remove(folderOf(release) + file)),
   };
 }

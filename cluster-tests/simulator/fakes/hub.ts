@@ -13,9 +13,10 @@ import { assert } from '../../../daemon/util/assert.ts';
 import type { SourceOrigin } from '../../../proto/peer/peer-messages.ts';
 import { hashInPieces } from '../../support/hub/chain-hash.ts';
 import type { Process, World } from '../world.ts';
+import { unsupported } from './coordinator-files.ts';
 import type { FragmentDisk } from './fragment-store.ts';
 
-const ORIGIN: SourceOrigin = {
+export const ORIGIN: SourceOrigin = {
   hubUrl: 'http://hub',
   repository: 'org/world',
   commit: 'ab'.repeat(20),
@@ -61,7 +62,7 @@ export class FakeHub {
   remote(process: Process): RemoteFiles {
     const reader = this.reader(process);
     return {
-      ...ORIGIN,
+      ...downloadedRemote,
       missingBytes: async () => (this.#isHere ? 0 : 1),
       fetch: () =>
         process.later(100, 'fetch all', () => {
@@ -69,12 +70,20 @@ export class FakeHub {
         }),
       read: (file, offset, into, signal) =>
         reader.read({ file, fileDigest: '' }, offset, into, signal),
-      cachedBytes: async () => 0,
-      evict: () => Promise.reject(new Error('no simulated run streams its source')),
-      forget: async () => undefined,
     };
   }
 }
+
+/** A repository whose files are all on the coordinator's disk. */
+export const downloadedRemote: RemoteFiles = {
+  ...ORIGIN,
+  missingBytes: async () => 0,
+  cachedBytes: async () => 0,
+  fetch: async () => undefined,
+  forget: async () => undefined,
+  read: unsupported,
+  evict: unsupported,
+};
 
 /** Hashes what lies in the store of a machine. */
 export function fakeHasher(process: Process, { runs }: FragmentDisk): PieceHasher['sha256Pieces'] {

@@ -39,6 +39,8 @@ export function fakeBlocks(
     const state = mixOf(source.subarray(row * rowBytesIn, (row + 1) * rowBytesIn)) ^ own;
     mixInto(into.subarray(row * rowBytesOut, (row + 1) * rowBytesOut), state);
   }
+  // A search computes with dequantized rows, so this fixes the sign and most of the exponent.
+  if (type === 'F32') for (let at = 3; at < into.length; at += 4) into[at] = 0x3f;
   return into;
 }
 
@@ -88,10 +90,11 @@ function perform(job: QuantizeJob, salt: number): Awaited<ReturnType<Kernels['qu
   assert(element !== undefined, `${job.element} is a block type`);
   const { columns, rows, source } = job;
   assert(source.length === rows * rowBytes(element, columns), 'the job has its rows');
-  const digests = job.targets.map(({ type: id, into }) => {
+  const digests = job.targets.map(({ type: id, isRefined, into }) => {
     const type = blockTypeById(id);
     assert(type !== undefined, `${id} is a block type`);
-    const blocks = fakeBlocks(source, element, columns, type, job.importance, salt);
+    const gram = isRefined && job.moments ? mixOf(job.moments) : 0;
+    const blocks = fakeBlocks(source, element, columns, type, job.importance, salt + gram);
     assert(blocks.length === into.length, 'the target has the length of its blocks');
     into.set(blocks);
     return sha256(into);

@@ -7,6 +7,7 @@ import { assert } from '../../../daemon/util/assert.ts';
 import type { Rng } from '../rng.ts';
 import { sha256Hex } from '../sha256.ts';
 import type { Process } from '../world.ts';
+import { SOURCE } from './coordinator-files.ts';
 
 export function fakeSource(
   process: Process,
@@ -33,6 +34,7 @@ export function fakeSource(
     },
     digest: (file) => process.later(5, `digest ${file}`, () => sha256Hex(contentOf(file))),
     checkUnchanged: () => process.later(1, 'check source', () => undefined),
+    path: (file) => `${SOURCE}/${file}`,
     close: () => Promise.resolve(),
   };
 }
