@@ -101,6 +101,7 @@ test.each<[string, string, Edit]>([
 test.each<[string, string, Edit]>([
   ['bert', 'no pooling is configured', (model) => model.files.delete('modules.json')],
   ['bert', 'pools the tokens of a prompt', set({ include_prompt: false }, '1_Pooling/config.json')],
+  ['modernbert', 'more memory than estimated', set({ max_position_embeddings: 8192 })],
   ['embeddinggemma', 'no Dense modules', (model) => model.files.delete('modules.json')],
 ])('%s gets a notice: %s', async (name, text, edit) => {
   expect((await describeEdited(name)).notices.join()).not.toContain(text);

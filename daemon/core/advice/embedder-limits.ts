@@ -1,7 +1,11 @@
-/** Lists where llama.cpp is known to differ from the original of an encoder-only model, for notices and the model card. */
+/** Lists the known limits of llama.cpp with an encoder-only model, for notices and the model card. */
 
+import { sizeText } from '../estimate/size-text.ts';
 import { isEncoderOnly } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
+
+// llama-server takes an F32 for each token of a batch and of the vocabulary. memory.ts allows for this many tokens.
+const ESTIMATED_TOKENS = 1024;
 
 export function listEmbedderLimits({ shape, general, parameters, vocabulary }: Model): string[] {
   if (!isEncoderOnly(shape)) return [];
@@ -14,6 +18,8 @@ export function listEmbedderLimits({ shape, general, parameters, vocabulary }: M
   const isWordPiece = setting('model') === 'bert';
   const lowercases = setting('normalizer.lowercase') !== false;
   const stripsAccents = (setting('normalizer.strip_accents') ?? lowercases) === true;
+  const tokens = values.get('tokenizer.ggml.tokens');
+  const batchBytes = tokens?.type === 'array' ? 4 * ESTIMATED_TOKENS * tokens.value.length : 0;
   return [
     scores > 0 &&
       Number(setting('token_type_count')) > 1 &&
@@ -32,5 +38,7 @@ export function listEmbedderLimits({ shape, general, parameters, vocabulary }: M
       'llama.cpp ignores a space at the end of a text, which the original may count as a token',
     setting('pre') === 'modern-bert' &&
       'llama.cpp does not normalize Unicode as the original does: send texts in NFC',
+    Number(values.get(`${shape.architecture}.context_length`)?.value) > ESTIMATED_TOKENS &&
+      `llama-server needs more memory than estimated for requests of over ${ESTIMATED_TOKENS} tokens: about ${sizeText(batchBytes)} for each further ${ESTIMATED_TOKENS}, up to -ub`,
   ].filter((text) => text !== false);
 }
