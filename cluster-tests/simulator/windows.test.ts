@@ -35,7 +35,7 @@ test.each([
     1000373,
   ],
   ['finishes its rechecks when it is interrupted', simulateStream, 1001313],
-  ['repairs a bad write on the worker that has its source', simulateStreamedMeasure, 1000199],
+  ['reads no deleted file to repair a bad write', simulateStreamedMeasure, 1000199],
   ['deletes what workers hold of a pass with a bad chunk', simulateStreamedMeasure, 1000148],
   ['moves one-layer windows off a slow coordinator', simulateStreamedMeasure, 1000175],
   ['redoes blocks from before a crash when it catches a machine', simulateStream, 1001101],

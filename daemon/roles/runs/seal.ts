@@ -118,6 +118,7 @@ async function completeOutputs(
     ...atHomes(run, plan, chains !== undefined),
     plan,
     source: hasInputs ? source : deletedSource(assemblers, ports.clock),
+    fragments: windows.deletesFiles ? undefined : homes.fragmentsOf(source),
     moments: hasInputs ? imatrix.moments : undefined,
     pinning: spec.keepsGramAtHomes ? 'tight' : 'loose',
     runner,
@@ -144,12 +145,11 @@ async function completeOutputs(
 }
 
 /** If no other machine has layers, the schedule is free to use them where it can. */
-function atHomes({ spec, source, homes }: SealInputs, plan: Plan, workersDownload: boolean) {
+function atHomes({ spec, homes }: SealInputs, plan: Plan, workersDownload: boolean) {
   const extents = plan.tasks.flatMap((task) => [...task.extents]);
   const blocks = extents.reduce((sum, { bytes }) => sum + bytes, 0);
   return {
     holds: homes.isShared || workersDownload ? homes.holdsTensors : undefined,
-    fragments: homes.fragmentsOf(source),
     keepers: spec.scoreChunks === undefined ? undefined : homes.reserve(blocks / plan.sourceBytes),
   };
 }
