@@ -57,7 +57,8 @@ if (values.seed !== undefined) {
   const outcome = await play(Number(values.seed), { traced: true });
   console.log(outcome.trace.join('\n'));
   console.log(JSON.stringify(outcome.scenario));
-  console.log(summary(outcome));
+  // Exiting at once would cut off what a pipe has not taken yet.
+  await new Promise((resolve) => process.stdout.write(`${summary(outcome)}\n`, resolve));
   process.exit(outcome.violation === undefined ? 0 : 1);
 }
 

@@ -6,4 +6,4 @@ import { testSeeds } from './test-seeds.ts';
 const WHAT = 'every output is whole, once, whatever happens';
 
 testSeeds(WHAT, { from: 1, to: 30 }, simulate);
-testSeeds(WHAT, { from: 31, to: 250, tags: 'long' }, simulate);
+testSeeds(WHAT, { from: 31, to: 200, tags: 'long' }, simulate);

@@ -7,5 +7,5 @@
 import { simulate } from './simulate.ts';
 import { testSeeds } from './test-seeds.ts';
 
-const seeds = { from: 251, to: 900 };
+const seeds = { from: 201, to: 900 };
 testSeeds('every output is whole, once, whatever happens', seeds, simulate);
