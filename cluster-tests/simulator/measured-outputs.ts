@@ -31,7 +31,8 @@ export function outputsOf(model: Model, chunks: number): OutputRequest[] {
     const metadata = [
       { key: 'general.architecture', value: { type: 'string', value: 'simulated' } },
       { key: 'simulated.output', value: { type: 'u32', value: index } },
-      { key: 'simulated.chunks', value: { type: 'u32', value: chunks } },
+      { key: 'quantize.imatrix.dataset', value: { type: 'string', value: 'text' } },
+      { key: 'quantize.imatrix.chunks_count', value: { type: 'u32', value: chunks } },
     ] as const;
     return {
       file: `world-${index}.gguf`,

@@ -7,7 +7,7 @@
 
 import { expect, test } from 'vitest';
 import { calmNetwork } from './fakes/network.ts';
-import type { MeasureScenario, Scenario } from './scenario.ts';
+import { calmScenario, type MeasureScenario, type Scenario } from './scenario.ts';
 import { type Outcome, simulateStream, simulateStreamedMeasure } from './simulate.ts';
 import { testSeeds } from './test-seeds.ts';
 
@@ -91,6 +91,29 @@ test('they are made again after a crash', { tags: 'long' }, async () => {
   }
   expect(crashes).toBeGreaterThan(0);
 });
+
+test.each([
+  ['one window', undefined],
+  ['several windows', caughtLate.stream],
+])(
+  'a run that has left out a chunk resumes its outputs in %s',
+  { tags: 'long' },
+  async (_, stream) => {
+    const scenario: Partial<MeasureScenario> = {
+      ...calmScenario(0),
+      kind: 'troubled',
+      stream,
+      chunks: 4,
+      chunkMs: 1,
+      badAt: new Map([[1, 0]]),
+      quantizes: true,
+      refines: false,
+      deathAtDisk: { step: 300, when: 'after', how: 'kill' },
+    };
+    const { violation, deaths } = await simulateStreamedMeasure(2, { scenario });
+    expect({ violation, deaths }).toEqual({ violation: undefined, deaths: 1 });
+  },
+);
 
 test.each([
   ['one window', undefined],

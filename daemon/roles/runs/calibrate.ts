@@ -3,9 +3,18 @@
 import type { Calibration } from '../../core/calibration/chunks.ts';
 import { matrixName } from '../../core/importance/text-names.ts';
 import { assert } from '../../util/assert.ts';
-import { type Measured, openMeasurement, type Reused } from '../measure/measure.ts';
+import {
+  type Measured,
+  type OpenedMeasurement,
+  openMeasurement,
+  type Reused,
+} from '../measure/measure.ts';
 import { measureRequestOf } from '../measure/measure-source.ts';
-import { type OpenCalibration, openCalibrator } from '../windows/windowed-calibrator.ts';
+import {
+  type OpenCalibration,
+  openCalibrator,
+  WindowedCalibrator,
+} from '../windows/windowed-calibrator.ts';
 import { requireSpace } from './disk-space.ts';
 import { type Imatrix, toImportance } from './imatrix/run-imatrix.ts';
 import {
@@ -32,8 +41,20 @@ export async function beginCalibration(run: CalibrationInputs): Promise<OpenCali
   );
   const open = await openCalibrator(opened, windows);
   // Repeating a finished command needs no space for sums.
-  if (open.cached === undefined) await checkBeforeMeasuring(run, opened.calibration);
+  if (open.cached !== undefined) return open;
+  if (!(await mayLackChunks(opened, open))) await checkExistingFiles(run, opened.calibration);
+  requireSpace([...run.disk.required, ...run.disk.calibration]);
   return open;
+}
+
+/** A resumed run may have left out bad chunks, so its own files can name fewer than its text has. */
+async function mayLackChunks(
+  { prepared, calibration }: OpenedMeasurement,
+  { calibrator }: OpenCalibration,
+): Promise<boolean> {
+  if (calibrator instanceof WindowedCalibrator)
+    return calibrator.chunks < calibration.chunks.length;
+  return (await prepared.files.list()).length > 0;
 }
 
 export async function saveImatrix(
@@ -71,16 +92,12 @@ function imatrixFile({ spec, described, ports }: CalibrationInputs): ImatrixPlac
   return { ...file, onConflict: hasOne ? 'refuse' : 'keep-both' };
 }
 
-async function checkBeforeMeasuring(
-  run: CalibrationInputs,
-  calibration: Calibration,
-): Promise<void> {
-  const { spec, disk, ports } = run;
+async function checkExistingFiles(run: CalibrationInputs, calibration: Calibration): Promise<void> {
+  const { spec, ports } = run;
   const file = imatrixFile(run);
   await checkImatrixPlace(file, calibration, ports);
   if (file.onConflict === 'keep-both') {
     const files = spec.expected.files.map((output) => output.file);
     await checkCalibratedOutputs(spec.outDir, files, calibration, ports);
   }
-  requireSpace([...disk.required, ...disk.calibration]);
 }
