@@ -179,9 +179,8 @@ function commandsOf(
   const quick = ['--type', best?.ftype ?? ''];
   // Q8_0 does not use an imatrix.
   if (!isCalibrated || best?.ftype === 'Q8_0') return { quick };
-  const chunks = quickChunks === undefined ? [] : ['--chunks', String(quickChunks)];
   return {
-    quick: [...quick, '--calibration', 'default', ...chunks],
+    quick: [...quick, '--calibration', 'default', '--chunks', String(quickChunks)],
     best: [...memoryArguments(report), ...context, '--best'],
   };
 }

@@ -88,7 +88,7 @@ test('choose times a quick command and the best one', async () => {
   const fits = `${Math.floor((10 * (types[0]?.memoryBytes ?? 0)) / 2 ** 20) / 10}MB`;
   const seconds = expect.any(Number);
   expect(await choose('--fits', fits)).toMatchObject({
-    best: { make: expect.stringContaining('--calibration default'), seconds },
+    best: { make: expect.stringContaining('--calibration default --chunks 10'), seconds },
     mix: { make: expect.stringMatching(/ --fits [\d.]+MB --best /), seconds },
   });
 });

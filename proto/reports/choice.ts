@@ -53,8 +53,8 @@ export interface ChoiceReport {
   readonly context: number;
   /** Whether quantd can compute an importance matrix of this model. */
   readonly isCalibrated: boolean;
-  /** The `--chunks` of the default text that a plain type needs; absent if it needs them all. */
-  readonly quickChunks?: number | undefined;
+  /** The `--chunks` of the default text that a plain type needs. */
+  readonly quickChunks: number;
   /** The best first. */
   readonly types: readonly TypeChoice[];
   readonly typical: readonly TypicalScores[];

@@ -14,7 +14,6 @@ import { MIX } from '../calibration/text-blend.ts';
 import { sizeText } from '../estimate/size-text.ts';
 import type { Importance } from '../importance/importance.ts';
 import { parseCompat } from '../importance/importance-keys.ts';
-import { isOfExperts } from '../models/categories.ts';
 import { isEncoderOnly } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
 import { ggufModelFaults } from '../models/gguf-faults.ts';
@@ -107,8 +106,7 @@ export function chooseType(question: Question): ChoiceReport {
     gpu,
     context,
     isCalibrated: importance !== undefined,
-    // An expert sees only some of the tokens.
-    quickChunks: model.tensors.some(({ name }) => isOfExperts(name)) ? undefined : MIX.length,
+    quickChunks: MIX.length,
     types,
     typical: typicalScores,
     best: best && {
