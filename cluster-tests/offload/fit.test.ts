@@ -9,11 +9,12 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { openSourceDirectory } from '../../daemon/adapters/disk/source-directory.ts';
 import { chooseType } from '../../daemon/core/advice/choose-type.ts';
-import { FITS_CONTEXT } from '../../daemon/core/advice/memory.ts';
+import { FITS_CONTEXT, sizedFile } from '../../daemon/core/advice/memory.ts';
 import { placeFile } from '../../daemon/core/advice/offload.ts';
 import type { Importance } from '../../daemon/core/importance/importance.ts';
-import { unmeasuredMix } from '../../daemon/core/mix/finalists.ts';
-import { bytesOf, type Mixing, targetsOf } from '../../daemon/core/mix/targets.ts';
+import { finalistsOf, unmeasuredMix } from '../../daemon/core/mix/finalists.ts';
+import { probesOf } from '../../daemon/core/mix/probes.ts';
+import { bitsOf, bytesOf, type Mixing, targetsOf } from '../../daemon/core/mix/targets.ts';
 import { describeModel, forwardOf } from '../../daemon/core/models/families.ts';
 import { planOutputs } from '../../daemon/core/plan/outputs.ts';
 import { parseFtype } from '../../daemon/core/recipe/ftypes.ts';
@@ -106,6 +107,40 @@ describe.each(['gemma-4-26B-A4B-it', 'Qwen3.5-35B-A3B', 'Qwen3-32B'])('%s', (nam
     expect(bytesOf(mixing.plan(mix)) / target.bytes).toBeGreaterThan(0.97);
     await expectToFit(mixing, mix, MACHINES[machine]);
   });
+});
+
+/** Each bit quarters a tensor's error, and all tensors are equally sensitive. */
+function searchMix(mixing: Mixing) {
+  const [target = expect.unreachable()] = atOnce(
+    targetsOf([{ type: 'Q4_K_M', method: 4 }], mixing),
+  );
+  const probes = probesOf(target.free.map(({ tensor }) => tensor.name)).map((probe) => ({
+    ...probe,
+    divergence: probe.tensors.length,
+  }));
+  const errors = new Map(
+    target.free.map(({ tensor, types }) => [
+      tensor.name,
+      { probe: 1, types: new Map(types.map((type) => [type, 4 ** -bitsOf(type)])) },
+    ]),
+  );
+  const [{ output, estimatedKld } = expect.unreachable()] = finalistsOf(
+    target,
+    { probes, errors },
+    mixing,
+  );
+  return { estimatedKld, types: sizedFile(...mixing.plan(output)).types };
+}
+
+test('a mix for a card has less error, pairs gate and up, and keeps attention on the card', async () => {
+  const mixing = await openShapes('Qwen3.5-35B-A3B');
+  const { estimatedKld, types } = searchMix({ ...mixing, gpu: { vramBytes: 8 * GIB } });
+  expect(estimatedKld).toBeLessThan(searchMix(mixing).estimatedKld);
+  const typesOf = (kind: RegExp) => types.flatMap(([name, type]) => (kind.test(name) ? type : []));
+  expect(typesOf(/ffn_gate_(exps|shexp)/)).toEqual(typesOf(/ffn_up_(exps|shexp)/));
+  const gpu = { vramBytes: 3.5 * GIB };
+  expect(placeFile(mixing.model, types, gpu).shares.dense).toBeLessThan(1);
+  expect(placeFile(mixing.model, searchMix({ ...mixing, gpu }).types, gpu).shares.dense).toBe(1);
 });
 
 const OTHER_CASES = [

@@ -48,7 +48,14 @@ interface Part {
   readonly activeBytes: number;
 }
 
+/** The card holds these shares of the experts' bytes, and of the other layer and output bytes. */
+export interface CardShares {
+  readonly experts: number;
+  readonly dense: number;
+}
+
 export interface Placement {
+  readonly shares: CardShares;
   readonly offload: Offload;
   /** The file could grow by this much and still fit; negative if it does not fit. */
   readonly spareBytes: number;
@@ -76,11 +83,15 @@ export function placeFile(model: Sized, types: TensorTypes, memory: GpuMemory): 
     hostBytes: hostOverheadBytes(model, context),
   };
   const readSeconds = sumActive(onCard) / BANDWIDTH.vram + sumActive(inRam) / BANDWIDTH.ram;
-  if (memory.ramBytes === undefined) return { offload, readSeconds, spareBytes: spareVram };
+  const shares = {
+    experts: sumBytes(onCard.slice(dense.length)) / (sumBytes(experts) || 1),
+    dense: sumBytes(onCard.slice(0, dense.length)) / sumBytes(dense),
+  };
+  if (memory.ramBytes === undefined) return { offload, shares, readSeconds, spareBytes: spareVram };
   const spareRam = memory.ramBytes - offload.cpuBytes - offload.hostBytes;
   // Free VRAM cannot make up for missing RAM, since the input tables never go to the card.
   const spareBytes = spareRam < 0 ? spareRam : spareRam + Math.max(0, spareVram);
-  return { offload, readSeconds, spareBytes };
+  return { offload, shares, readSeconds, spareBytes };
 }
 
 /** The value of `--fits`, in whole GiB, with which a file fits beside the card. */

@@ -8,9 +8,11 @@ import { FaultError } from '../../../proto/fault.ts';
 import { assert } from '../../util/assert.ts';
 import { sizedFile } from '../advice/memory.ts';
 import { spareBytes } from '../advice/memory-limit.ts';
+import { placeFile } from '../advice/offload.ts';
 import { sizeText } from '../estimate/size-text.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
 import { GRID_TYPE } from '../importance/channel-scales.ts';
+import { isOfExperts } from '../models/categories.ts';
 import { elementsOf } from '../models/metadata/size-label.ts';
 import { methodSpec, type Way } from '../recipe/methods.ts';
 import type { TensorType } from '../recipe/overrides.ts';
@@ -18,8 +20,9 @@ import type { RecipeOutput } from '../recipe/recipe.ts';
 import { refinedIfAble } from '../recipe/refined.ts';
 import { defaultOptions } from '../recipe/type-rules.ts';
 import { mixFaults } from './faults.ts';
+import { allocatePaired } from './gate-up.ts';
 import { type Probe, underratedTensors } from './probes.ts';
-import { allocateWithin, type TimedChoice, timeOf } from './speed.ts';
+import { allocateWithin, placedTime, type TimedChoice } from './speed.ts';
 import { bitsOf, bytesOf, type Mixing, SLACK, type Target, tensorBytes } from './targets.ts';
 
 export interface MeasuredProbe extends Probe {
@@ -118,7 +121,7 @@ interface Costs {
 
 /** A tensor costs its error times what a unit of error has cost in its probe. */
 function costsOf(
-  { free, method, refine }: Target,
+  { free, method, refine, shares }: Target,
   { probes, errors, withHeadGram }: Measurements,
   slopeOf: Slope,
 ): Costs[] {
@@ -163,7 +166,7 @@ function costsOf(
     const share = isByHeads ? BY_HEADS_SHARE : 1;
     // If no type can represent it, quantizing will report the value that is too large.
     const choices = (able.length > 0 ? able : types).map((type) => {
-      const time = active * timeOf(type);
+      const time = active * placedTime(tensor.name, type, shares);
       const penalty = underrated.has(tensor.name) && bitsOf(type) < 3 ? twoBitPenalty : 1;
       return {
         type,
@@ -176,19 +179,40 @@ function costsOf(
   });
 }
 
-/** Headers, padding and placement depend on the types, so the budget is corrected until the files fit. */
+const DENSE_CEILINGS = ['Q6_K', 'Q5_K', 'Q4_K', 'Q3_K', 'Q2_K'] as const;
+
+/** Bits outside the experts cost little time only while the card holds them, so they are capped until it does. */
 function mixOf(target: Target, costs: readonly Costs[], mixing: Mixing): RecipeOutput {
+  const { model, gpu, plan } = mixing;
+  const isExpert = target.free.map(({ tensor }) => isOfExperts(tensor.name));
+  let output = fitMix(target, costs, mixing);
+  if (gpu === undefined || target.shares?.dense !== 1 || !isExpert.includes(true)) return output;
+  for (const ceiling of DENSE_CEILINGS) {
+    if (placeFile(model, sizedFile(...plan(output)).types, gpu).shares.dense === 1) break;
+    const capped = costs.map(({ label, choices }, at) => ({
+      label,
+      choices: choices.filter(
+        ({ type }, index) => isExpert[at] || index === 0 || bitsOf(type) <= bitsOf(ceiling),
+      ),
+    }));
+    output = fitMix(target, capped, mixing);
+  }
+  return output;
+}
+
+/** Headers, padding and placement depend on the types, so the budget is corrected until the files fit. */
+function fitMix(target: Target, costs: readonly Costs[], mixing: Mixing): RecipeOutput {
   const { plan } = mixing;
   const items = costs.map(({ choices }) => choices);
   const smallest = outputOf(target, costs, []);
   let space = target.bytes - bytesOf(plan(smallest));
   const least = items.reduce((sum, [first]) => sum + (first?.bytes ?? 0), 0);
+  const names = target.free.map(({ tensor }) => tensor.name);
   while (space >= 0) {
-    const output = outputOf(
-      target,
-      costs,
-      allocateWithin(target.timeMax, items, least + space, (SLACK * target.bytes) / 2),
-    );
+    const allocate = (some: readonly Costs['choices'][]): number[] =>
+      allocateWithin(target.timeMax, some, least + space, (SLACK * target.bytes) / 2);
+    const chosen = mixing.gpu ? allocatePaired(names, items, allocate) : allocate(items);
+    const output = outputOf(target, costs, chosen);
     const over = excessBytes(target, output, mixing);
     if (over <= 0) return output;
     const used = output.options.tensorTypes.reduce((sum, { type }, at) => {

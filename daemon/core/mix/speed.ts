@@ -4,7 +4,9 @@
  *   forward pass + the time of a weight in each type ──▶ time of a token ──▶ the least price of time that meets a limit
  */
 
+import { BANDWIDTH, type CardShares } from '../advice/offload.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../gguf/block-types.ts';
+import { isOfExperts } from '../models/categories.ts';
 import type { Model } from '../models/family.ts';
 import type { Forward } from '../models/forward.ts';
 import { elementsOf } from '../models/metadata/size-label.ts';
@@ -43,8 +45,23 @@ const HALVINGS = 10;
 /** The time of one weight. Types that no search chooses count by their bytes. */
 export function timeOf(type: BlockTypeName): number {
   const known: Partial<Record<BlockTypeName, number>> = PICOSECONDS;
-  const bytesOf = (one: BlockTypeName): number => rowBytes(one, blockTypes.Q4_K.blockElements);
   return known[type] ?? (PICOSECONDS.Q8_0 * bytesOf(type)) / bytesOf('Q8_0');
+}
+
+/** The time of one weight where it lies. A card is limited by its bandwidth, as a CPU is with Q4_K. */
+export function placedTime(
+  tensor: string,
+  type: BlockTypeName,
+  shares: CardShares | undefined,
+): number {
+  if (shares === undefined) return timeOf(type);
+  const share = isOfExperts(tensor) ? shares.experts : shares.dense;
+  const fromRam = (PICOSECONDS.Q4_K * bytesOf(type)) / bytesOf('Q4_K');
+  return share * fromRam * (BANDWIDTH.ram / BANDWIDTH.vram) + (1 - share) * timeOf(type);
+}
+
+function bytesOf(type: BlockTypeName): number {
+  return rowBytes(type, blockTypes.Q4_K.blockElements);
 }
 
 /** By tensor, the weights that one token is multiplied by: few of experts, and none of a table that is only looked up. */

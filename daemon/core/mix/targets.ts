@@ -21,7 +21,7 @@ import {
 import { assert } from '../../util/assert.ts';
 import { lazyBytes, PER_LAYER_TABLE } from '../advice/memory.ts';
 import { spareBytes, VRAM_HINT } from '../advice/memory-limit.ts';
-import { neededRamGb, placeFile } from '../advice/offload.ts';
+import { type CardShares, neededRamGb, placeFile } from '../advice/offload.ts';
 import { sizeText } from '../estimate/size-text.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../gguf/block-types.ts';
 import type { Importance, TensorImportance } from '../importance/importance.ts';
@@ -35,13 +35,15 @@ import { type Ftype, parseFtype } from '../recipe/ftypes.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';
 import { defaultOptions } from '../recipe/type-rules.ts';
 import { mixFaults } from './faults.ts';
-import { activeWeights, SLOWDOWN_MAX, timeOf } from './speed.ts';
+import { activeWeights, placedTime, SLOWDOWN_MAX } from './speed.ts';
 
 export interface Mixing {
   readonly model: Model;
   readonly forward: Forward;
   readonly importance: Importance;
   readonly corrections: Corrections;
+  /** The machine that will run the mixes; absent for a CPU alone. */
+  readonly gpu?: GpuMemory | undefined;
   /** The files of an output, as the run would write them. */
   readonly plan: (output: RecipeOutput) => readonly OutputPlan[];
 }
@@ -73,6 +75,8 @@ export interface Target {
   readonly bytes: number;
   /** It must also fit this card and RAM, which depends on its types as well as its size. */
   readonly gpuLimit: GpuMemory | undefined;
+  /** How much of the nearest ordinary type lies on the card; undefined without one. */
+  readonly shares: CardShares | undefined;
   readonly free: readonly FreeTensor[];
   /** What a token may take in these tensors, as speed.ts counts it; method 1 has no limit. */
   readonly timeMax: number;
@@ -244,6 +248,12 @@ function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing):
     isMemoryLimit(size) && lazyBytes(mixing.model, [...below.types], mixing.corrections) > 0;
   const tensors = tensorsOf({ below, isSmall, isLazy }, active, mixing);
   const rival = ordinary.find((one) => one.ftype.name === ftype.name) ?? nearest;
+  const { gpu } = mixing;
+  const placement = gpu && placeFile(mixing.model, [...rival.types], gpu);
+  const shares = placement?.shares;
+  // If the card holds a type alone, it must hold that type's mix too.
+  const staysOnCard = gpu !== undefined && 'type' in size && !placement?.offload.isSplit;
+  const cardLimit = staysOnCard ? { vramBytes: gpu.vramBytes, context: gpu.context } : undefined;
   return {
     name: `${ftype.name}_MIX`,
     ftype,
@@ -251,23 +261,24 @@ function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing):
     refine,
     method: size.method,
     bytes,
-    gpuLimit: 'vramBytes' in size ? size : undefined,
+    gpuLimit: 'vramBytes' in size ? size : cardLimit,
+    shares,
     notices,
     ...tensors,
-    timeMax: size.method ? timeLimit(rival, { bytes, ...tensors }, active) : Infinity,
+    timeMax: size.method ? timeLimit(rival, { bytes, shares, ...tensors }, active) : Infinity,
   };
 }
 
 /** A mix that is larger than its rival may be slower by as much. */
 function timeLimit(
   rival: Ordinary,
-  { bytes, free }: Pick<Target, 'bytes' | 'free'>,
+  { bytes, free, shares }: Pick<Target, 'bytes' | 'free' | 'shares'>,
   active: ReadonlyMap<string, number>,
 ): number {
   const searched = new Set(free.map(({ tensor }) => tensor.name));
   const slowdown = SLOWDOWN_MAX * Math.max(1, bytes / rival.bytes);
   return [...rival.types].reduce((sum, [name, type]) => {
-    const time = (active.get(name) ?? 0) * timeOf(type);
+    const time = (active.get(name) ?? 0) * placedTime(name, type, shares);
     return sum + time * (searched.has(name) ? slowdown : slowdown - 1);
   }, 0);
 }

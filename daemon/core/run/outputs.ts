@@ -122,7 +122,7 @@ export function* findTargets(
   const why = isPruned ? 'with --prune-layers it is a different model' : whyNotScored(whole);
   if (why !== undefined) throw new FaultError(mixFaults.unmixable, { why });
   const plan: Mixing['plan'] = (output) => outputs.planTrial(importance, output);
-  const mixing = { model, forward: loadForward(), importance, corrections, plan };
+  const mixing = { model, forward: loadForward(), importance, corrections, gpu: request.gpu, plan };
   const sizes = request.sizes.map((size) => ({ method: request.method, ...size }));
   const targets = yield* targetsOf(sizes, mixing);
   if (request.refine && !outputs.plan(importance).some(({ isRefined }) => isRefined))
