@@ -6,11 +6,11 @@
 //     --chunks N           calibrates on fewer chunks, for short runs
 // SOURCE is a directory; by default a generated thirtieth of Gemma 4 26B: one layer, and that share of the vocabulary.
 // `npm run setup` must have run in each checkout. Linux only.
-import { cpSync, mkdirSync, readdirSync, rmSync } from 'node:fs';
+import { mkdirSync, rmSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { load, root } from '../load.mjs';
-import { median, scratchIn } from './bench-programs.mjs';
+import { copyWithKernels, median, scratchIn } from './bench-programs.mjs';
 import { measureRun, usageText } from './bench-usage.mjs';
 
 const { values: options, positionals } = parseArgs({
@@ -30,19 +30,6 @@ async function generateGemmaLayer() {
   const path = join(scratchIn(), 'model');
   await writeLargeLayers(path, false, { layers: 'F', vocabulary: 8704 });
   return path;
-}
-
-/** A copy of this checkout's program that loads other kernels. @param {string} addon */
-function copyWithKernels(addon) {
-  const copy = scratchIn();
-  const built = readdirSync(join(root, 'build')).filter((name) =>
-    /\.mjs$|^(chunks|texts)$/.test(name),
-  );
-  for (const part of ['cli/quantd', 'package.json', ...built.map((name) => `build/${name}`)]) {
-    cpSync(join(root, part), join(copy, part), { recursive: true });
-  }
-  cpSync(addon, join(copy, 'build/kernels/quantd.node'));
-  return copy;
 }
 
 /** @param {string} program @param {number} round */

@@ -1,27 +1,24 @@
 // Bench machines: a cluster of slow machines on this computer. A machine is a daemon of one thread in a
 // network namespace, with a share of a core and a link that is slowed alike.
-import { execFileSync, spawn, spawnSync } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync } from 'node:fs';
 import { get } from 'node:http';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
+import { Cgroup } from './bench-cgroup.mjs';
 
 // A machine's share of a core stands for this many cores.
 const REAL_CORES = 8;
-const PERIOD_US = 50_000;
 // A network card hands over many packets at once. At a slow rate each small one would wake the daemon.
 const MTU = 32_000;
 const START_MS_MAX = 180_000;
 const HUB_ADDRESS = '10.77.0.254';
 // quantd leaves this much of a disk free.
 const RESERVE_BYTES = 64 * 2 ** 20;
-const CGROUPS = '/sys/fs/cgroup';
-const isUnified = !existsSync(join(CGROUPS, 'cpu', 'cpu.cfs_quota_us'));
-const hierarchies = isUnified ? [''] : ['cpu', 'cpuacct'];
 
 const run = (line) => execFileSync(line.split(' ')[0], line.split(' ').slice(1), { stdio: 'pipe' });
 const read = (...path) => readFileSync(join(...path), 'utf8');
@@ -47,7 +44,7 @@ export class Home {
   machines = [];
   #name;
   #options;
-  #groups = [];
+  #groups = new Map();
   #undo = [];
 
   /**
@@ -108,9 +105,7 @@ export class Home {
   sample() {
     const machines = this.machines.map(({ name, pid }) => {
       const net = read(`/proc/${pid}/net/dev`).split('eth0:')[1].trim().split(/\s+/);
-      const cpu = isUnified
-        ? /usage_usec (\d+)/.exec(read(this.#group('', name), 'cpu.stat'))[1] / 1e6
-        : read(this.#group('cpuacct', name), 'cpuacct.usage') / 1e9;
+      const cpu = this.#groups.get(name).cpuSeconds();
       return { cpu, received: Number(net[0]), sent: Number(net[8]) };
     });
     return { seconds: performance.now() / 1000, machines };
@@ -125,16 +120,12 @@ export class Home {
   }
 
   async stop() {
-    const members = () => this.#groups.flatMap((name) => this.#members(name));
-    for (let look = 0; look < 100 && members().length > 0; look++) {
-      spawnSync('kill', ['-KILL', ...members()]);
-      await sleep(200);
-    }
+    await Promise.all([...this.#groups.values()].map((group) => group.killAll()));
     this.undo();
   }
 
   undo() {
-    this.#groups = [];
+    this.#groups.clear();
     for (const step of this.#undo.splice(0).reverse()) {
       try {
         step();
@@ -145,34 +136,16 @@ export class Home {
   }
 
   addGroup(name, share) {
-    for (const hierarchy of hierarchies) {
-      mkdirSync(this.#group(hierarchy, name));
-      this.#undo.push(() => rmdirSync(this.#group(hierarchy, name)));
-    }
-    this.#groups.push(name);
-    const set = (file, value) =>
-      writeFileSync(join(this.#group(hierarchies[0], name), file), `${value}`);
-    // Other work on this computer should not take from a machine's share.
-    set(...(isUnified ? ['cpu.weight', 10_000] : ['cpu.shares', 100_000]));
-    if (share === undefined) return;
-    const quota = Math.round(share * PERIOD_US);
-    if (isUnified) return set('cpu.max', `${quota} ${PERIOD_US}`);
-    set('cpu.cfs_period_us', PERIOD_US);
-    set('cpu.cfs_quota_us', quota);
+    const group = new Cgroup(`${this.#name}-${name}`);
+    this.#undo.push(() => group.remove());
+    this.#groups.set(name, group);
+    if (share !== undefined) group.limit(share);
   }
 
   addNamespace(name) {
     run(`ip netns add ${this.#name}-${name}`);
     this.#undo.push(() => run(`ip netns del ${this.#name}-${name}`));
     run(`ip -n ${this.#name}-${name} link set lo up`);
-  }
-
-  #group(hierarchy, name) {
-    return join(CGROUPS, hierarchy, `${this.#name}-${name}`);
-  }
-
-  #members(name) {
-    return read(this.#group(hierarchies[0], name), 'cgroup.procs').split('\n').filter(Boolean);
   }
 
   #addMachine(share, at) {
@@ -205,13 +178,12 @@ export class Home {
   }
 
   #spawnNode(namespace, args, group) {
-    const enter = hierarchies.map((each) => `echo $$ >${this.#group(each, group)}/cgroup.procs`);
     const command = [
       // `ip netns exec` would hide the cgroup from which a daemon learns its CPU quota.
       ...['nsenter', `--net=/run/netns/${this.#name}-${namespace}`],
       ...[process.execPath, ...args],
     ];
-    const child = spawn('sh', ['-c', `${enter.join('; ')}; exec "$@"`, 'sh', ...command], {
+    const child = spawn('sh', this.#groups.get(group).wrap(command), {
       env: { ...process.env, QUANTD_DHT: 'none' },
       stdio: ['ignore', 'pipe', 'inherit'],
     });

@@ -1,7 +1,7 @@
 // Bench programs: what the benches share. Runs quantd or llama.cpp and takes the time.
 import { execFile, fork } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { setPriority } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
@@ -70,4 +70,17 @@ export async function withLlama(script, argument, work) {
   child.disconnect();
   await ended;
   return result;
+}
+
+/** A copy of this checkout's program that loads other kernels. @param {string} addon */
+export function copyWithKernels(addon) {
+  const copy = scratchIn();
+  const built = readdirSync(join(root, 'build')).filter((name) =>
+    /\.mjs$|^(chunks|texts)$/.test(name),
+  );
+  for (const part of ['cli/quantd', 'package.json', ...built.map((name) => `build/${name}`)]) {
+    cpSync(join(root, part), join(copy, part), { recursive: true });
+  }
+  cpSync(addon, join(copy, 'build/kernels/quantd.node'));
+  return copy;
 }
