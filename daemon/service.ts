@@ -66,14 +66,13 @@ import { Costs } from './roles/runs/costs.ts';
 import { checkRecipe, listRecipes, recipeOfFile, showRecipe } from './roles/runs/recipes.ts';
 import type { SourceOptions } from './roles/runs/run-ports.ts';
 import { outputFaults } from './roles/shared/faults.ts';
+import { countLocalLeases } from './roles/shared/offers.ts';
 import { Builder, type BuilderPorts } from './roles/spread/builder.ts';
 import { Dispatcher } from './roles/spread/dispatcher.ts';
 import { spreadRun } from './roles/spread/spread-run.ts';
 import { type StartPorts, startRun } from './roles/start-run.ts';
 import type { Settings } from './settings.ts';
 
-// Two tasks more than threads: one is being read, one written, and every thread has its own.
-const LEASES_BEYOND_THREADS = 2;
 // Each sample wakes the daemon; at 10 ms that was most of what an idle one cost.
 const DELAY_RESOLUTION_MS = 250;
 
@@ -165,7 +164,7 @@ export class Service implements LocalService {
         return { directory: dir, file: base };
       },
       offer: {
-        leasesMax: settings.threads + LEASES_BEYOND_THREADS,
+        leasesMax: countLocalLeases(settings.threads),
         memoryBytes: settings.ramBytes,
         bytesPerSecond: peers?.bytesPerSecond ?? 1,
         multiplicationsPerSecond: peers?.multiplicationsPerSecond ?? 1,

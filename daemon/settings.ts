@@ -53,9 +53,11 @@ export interface Settings extends MachineSettings {
 // The option has two names on the command line.
 const RAM_OPTION = '--ram (or --max-buffer-size)';
 
-// Enough for two tasks of every kind of tensor; above a gigabyte one machine gains nothing.
+// Enough for two tasks of every kind of tensor.
 const RAM_BYTES_MIN = 64 * 1024 * 1024;
-const RAM_BYTES_DEFAULT_MAX = 1024 * 1024 * 1024;
+// The default grows only where it would leave threads without a task.
+const RAM_BYTES_USUAL = 1024 * 1024 * 1024;
+const RAM_BYTES_PER_THREAD = 64 * 1024 * 1024;
 // The rest is for the daemon itself, the page cache of the weights, and other programs.
 const RAM_SHARE_MAX = 0.75;
 // They come first in an invite, which has space for eight addresses.
@@ -73,9 +75,11 @@ export function parseSettings(
 ): Settings {
   const { values } = readArguments(argv);
   if (values.data === undefined) throw bad('--data', 'is missing');
+  const threads = parseThreads(values.threads, values.peering === undefined ? 1 : 0);
+  const wantedBytes = Math.max(RAM_BYTES_USUAL, threads * RAM_BYTES_PER_THREAD);
   const ramBytes =
     values.ram === undefined
-      ? Math.min(RAM_BYTES_DEFAULT_MAX, Math.max(RAM_BYTES_MIN, Math.floor(memoryBytes() / 4)))
+      ? Math.min(wantedBytes, Math.max(RAM_BYTES_MIN, Math.floor(memoryBytes() / 4)))
       : parseBytes(RAM_OPTION, values.ram);
   if (ramBytes < RAM_BYTES_MIN) throw bad(RAM_OPTION, 'is below 64MiB');
   return {
@@ -90,7 +94,7 @@ export function parseSettings(
         ? Math.max(ramBytes, Math.floor(RAM_SHARE_MAX * memoryBytes()))
         : undefined,
     diskBytes: values.disk === undefined ? undefined : parseBytes('--disk', values.disk),
-    threads: parseThreads(values.threads, values.peering === undefined ? 1 : 0),
+    threads,
     peering: parsePeering(values, environment['QUANTD_DHT']),
     repeatShare: parseShare(values.repeat),
     isa: environment['QUANTD_ISA'],

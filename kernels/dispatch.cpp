@@ -132,7 +132,7 @@ const Sets& KernelSets() {
 }
 
 struct ShaCodes {
-  Sha256Code runnable[2] = {};
+  Sha256Code runnable[3] = {};
   size_t count = 0;
   const char* lacking = nullptr;
   ShaCodes() {
@@ -141,6 +141,8 @@ struct ShaCodes {
 #elif defined(__aarch64__)
     Offer({"armv8", Sha256CompressArm}, Cpu().sha2);
 #endif
+    // Most Intel desktops before 2021 have no SHA instructions.
+    if (HasOpenSslSha256()) runnable[count++] = {"openssl", Sha256CompressOpenSsl};
     runnable[count++] = {"scalar", Sha256CompressScalar};
   }
   [[maybe_unused]] void Offer(const Sha256Code& code, bool supported) {

@@ -34,7 +34,15 @@ const matmulSources = within('forward', ['matmul', 'forward-table']);
 const integerSources = ['forward/integer/integer-matmul'];
 /** Compiled once, for every CPU of the architecture. */
 const commonSources = [
-  ...['dispatch', 'samples', 'self-test', 'job', 'hash/sha256', 'hash/crc32c'],
+  ...[
+    'dispatch',
+    'samples',
+    'self-test',
+    'job',
+    'hash/sha256',
+    'hash/sha256-openssl',
+    'hash/crc32c',
+  ],
   ...[
     'quantize/iq/codebooks',
     'dequantize/stored-rows',
@@ -42,7 +50,7 @@ const commonSources = [
     'refine/refine',
     'refine/keep-grid',
   ],
-  ...['refine/head-feedback', 'lora/merge'],
+  ...['refine/head-feedback', 'refine/finish-gram', 'lora/merge'],
   ...within('forward', [
     'forward-dispatch',
     'forward-self-test',
@@ -66,7 +74,7 @@ const backwardSources = within('backward', [
   'sequence-adjoints',
 ]);
 export const addonSources = [
-  ...within('hash', ['read-ahead', 'piece-hash', 'file-hash']),
+  ...within('hash', ['read-ahead', 'piece-hash', 'file-hash', 'file-checksum']),
   ...executorSources,
   ...backwardSources,
   ...within('addon', ['thread-pool', 'addon']),

@@ -159,6 +159,8 @@ const parts = [
     'run',
     'cluster-tests/platforms/wine.test.ts',
   ],
+  ['--best and tune under ThreadSanitizer', 'scripts/testing/check-races.mjs'],
+  ['200 simulated runs of --best', 'scripts/simulate.mjs', '--best', '--count', '200'],
 ];
 
 const page = `${root}/docs/internals/soak.md`;

@@ -8,8 +8,8 @@ import { loadKernels } from '../../daemon/adapters/native/kernels.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../../daemon/core/gguf/block-types.ts';
 import {
   type Descent,
-  finishGram,
   isRefinable,
+  splitGram,
   squareBytes,
 } from '../../daemon/core/importance/gram.ts';
 import { spansOf } from '../../daemon/core/models/forward/with-gram.ts';
@@ -18,7 +18,7 @@ import { joinBytes } from '../../proto/encoding/bytes.ts';
 import { ggmlNumbers, whyNoGgml } from '../oracle/ggml.ts';
 import { printLeftOut } from '../oracle/left-out-sets.ts';
 import { Random } from '../oracle/sample-rows.ts';
-import { atOnce } from '../support/at-once.ts';
+import { finishGram } from '../reference/finish-gram.ts';
 import { addonPath } from '../support/built.ts';
 
 // More than the lanes of any instruction set, and no multiple of them.
@@ -54,8 +54,10 @@ function gramOf(tokens: readonly Float32Array[]): Uint8Array {
     moments: { tensors: [], matrices: 1 },
   };
   const bytes = new Uint8Array(Float32Array.from([tokens.length, ...sums]).buffer);
-  const steps = finishGram([statistic], bytes)[0]?.matrices[0];
-  return (steps && atOnce(steps)) ?? new Uint8Array(0);
+  const square = new Uint8Array(2 * COLUMNS ** 2);
+  const [span] = splitGram([statistic], bytes)[0]?.matrices[0] ?? [];
+  if (span !== undefined) finishGram({ ...span, square });
+  return square;
 }
 
 const weights = bells(ROWS * COLUMNS, 0.02);

@@ -170,15 +170,21 @@ test('its recipe makes the same file, and kept Gram matrices are used again', as
   expect(eventsOf(events, 'progress').map(({ stage }) => stage)).not.toContain('measure');
 });
 
-test('a run that is killed between its windows resumes', async () => {
-  const command = args('quantize', 'killed', ...BEST);
-  const running = startRun(command, at('killed-data'));
+test.each([
+  { before: 16, after: 1 },
+  { before: 3, after: 64 },
+])('a run that is killed on $before threads resumes on $after', async ({ before, after }) => {
+  const [out, data] = [`killed-${before}`, `killed-data-${before}`];
+  const command = (threads: number): string[] =>
+    args('quantize', out, ...BEST, '--score-chunks', '8', '--threads', String(threads));
+  const running = startRun(command(before), at(data));
   await running.until(measuredPast(0.5));
-  const { pid } = await new Client(at('killed-data', 'api.sock')).status();
+  const { pid } = await new Client(at(data, 'api.sock')).status();
   process.kill(pid, 'SIGKILL');
   await expect(running.done).rejects.toThrow();
-  const events = await run(command, 'killed-data');
-  expect(digestsOf(at('killed'))).toEqual(digestsOf(at('alone')));
+  const events = await run(command(after), data);
+  expect(digestsOf(at(out))).toEqual(digestsOf(at('alone')));
+  expect(eventsOf(events, 'score')[0]?.all).toEqual(eventsOf(alone, 'score')[0]?.all);
   const measured = eventsOf(events, 'progress').filter(({ stage }) => stage === 'measure');
   // The first event starts the bar, and the second adds what was done before.
   expect(measured[1]?.bytesDone).toBeGreaterThanOrEqual(18);

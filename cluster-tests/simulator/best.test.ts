@@ -78,3 +78,13 @@ test('an interrupted search does not calibrate again if the cache cannot take th
   // The calibration runs 20 chunks through seven layers.
   expect(resumed.passed - whole.passed).toBeLessThan(20 * 7);
 });
+
+test('a power cut costs one window, although two are in progress', async () => {
+  const scenario = { ...calm(0), chunkMs: 50, kind: 'troubled', calmFromMs: 600_000 } as const;
+  const whole = await simulateBest(1, { scenario });
+  const deathAtDisk = { step: 200, when: 'after', how: 'power cut' } as const;
+  const resumed = await simulateBest(1, { scenario: { ...scenario, deathAtDisk } });
+  expect(resumed).toMatchObject({ violation: undefined, deaths: 1 });
+  // A window is one layer, which 20 chunks pass.
+  expect(resumed.passed - whole.passed).toBeLessThanOrEqual(20);
+});

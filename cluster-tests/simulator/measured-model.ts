@@ -11,7 +11,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { vocabularyOf } from '../../daemon/core/calibration/vocabulary.ts';
 import type { Checkpoint } from '../../daemon/core/checkpoint/checkpoint.ts';
-import { addGram, finishGram } from '../../daemon/core/importance/gram.ts';
+import { addGram, type GramSpan, splitGram } from '../../daemon/core/importance/gram.ts';
 import type { MatrixEntry } from '../../daemon/core/importance/importance-matrix.ts';
 import type { MeasuredLayer } from '../../daemon/core/importance/measured.ts';
 import { gramOffset, sumsBytes } from '../../daemon/core/importance/statistics.ts';
@@ -23,8 +23,9 @@ import { weightSources } from '../../daemon/core/plan/layer-source.ts';
 import type { Layer, Source, Weight } from '../../daemon/ports/index.ts';
 import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
 import { assert } from '../../daemon/util/assert.ts';
+import { joinBytes } from '../../proto/encoding/bytes.ts';
 import { measuredEntries } from '../imatrix/measured-entries.ts';
-import { atOnce } from '../support/at-once.ts';
+import { finishGram } from '../reference/finish-gram.ts';
 import { writeCheckpoint } from '../support/checkpoints/generate.ts';
 import type { CheckpointSpec } from '../support/checkpoints/spec.ts';
 import { makeScratch } from '../support/quantd.ts';
@@ -161,12 +162,18 @@ export function expectedGram(
       addGram(bytes.subarray(at), group[layer]?.bytes.subarray(at) ?? new Uint8Array(0));
     }
   }
-  const matrices = total.flatMap(({ statistics, bytes }) => finishGram(statistics, bytes));
+  const matrices = total.flatMap(({ statistics, bytes }) => splitGram(statistics, bytes));
   return String(
     matrices.flatMap((each) =>
-      each.matrices.map((steps) => sha256Hex(atOnce(steps) ?? new Uint8Array(0))),
+      each.matrices.map((spans) => sha256Hex(joinBytes(spans.map(finishSpan)))),
     ),
   );
+}
+
+function finishSpan(span: GramSpan): Uint8Array {
+  const square = new Uint8Array(2 * span.width ** 2);
+  finishGram({ ...span, square });
+  return square;
 }
 
 function expectedSums(

@@ -55,14 +55,14 @@ import type { Process, World } from './world.ts';
 // So long a user waits for other machines.
 const SHARED_MS_MAX = 60_000;
 const LOOK_MS = 200;
-const MEMORY_BYTES = 1 << 26;
+const MEMORY_BYTES = 1 << 28;
 // Enough for the calibration of any scenario, and for the chunks of a score.
 const TEXT_CHUNKS = 256;
 const IMATRIX = 'world-imatrix.gguf';
 const KERNEL_SPEED = { leastMs: 1, bytesPerMs: 10_000 };
 const NO_HEAD = { perplexity: false, output: false };
 
-/** What a run of `--best` has made. */
+/** The results of a run of `--best`. */
 export interface BestResult {
   readonly plan: Plan;
   readonly outputs: ReadonlyMap<string, Uint8Array>;

@@ -24,6 +24,8 @@ export function openPorts(life: Life, { scenario, plant, files, source }: PortPa
   const planted = plant.coordinator({ network: life.network, kernels: kernelsOf(life) });
   const network = scenario.workers === 0 ? undefined : withCalls(planted.network, clock);
   const offer = offerOf(life.offer);
+  // With several threads and spare memory, a single machine works on two windows at once.
+  const info = { ...planted.kernels.info, threads: network ? 1 : 4 };
   return {
     machine: process.name,
     clock,
@@ -33,12 +35,13 @@ export function openPorts(life: Life, { scenario, plant, files, source }: PortPa
     drawNumber: () => world.rng.between(0, 2 ** 31 - 1),
 
     // Only texts are hashed as files.
-    kernels: { ...planted.kernels, sha256File: async () => sha256(TEXT) },
+    kernels: { ...planted.kernels, info, sha256File: async () => sha256(TEXT) },
     selfTests: build,
     sha256,
     startDigest: () => createHash('sha256'),
     multiplicationsPerSecond: async () => offer.multiplicationsPerSecond,
     cacheBytes: 0,
+    memoryBytesMax: network ? undefined : 2 ** 32,
 
     dataDirectory: 'data',
     textDirectory: TEXTS,

@@ -129,7 +129,10 @@ test.each([
       chunkMs: 20,
       badAt: new Map(),
     },
-    ...{ quantizes: true, refines: true, slow: undefined, outputs: undefined },
+    quantizes: true,
+    refines: true,
+    slow: undefined,
+    outputs: undefined,
   };
   const outcome = await simulateStreamedMeasure(1, { scenario, traced: true });
   expect(outcome.violation).toBeUndefined();

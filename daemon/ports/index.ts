@@ -17,9 +17,8 @@ import type { CleanReport, CleanRequest, HeldItem } from '../../proto/reports/he
 import type { InspectReport } from '../../proto/reports/inspect.ts';
 import type { HubAccess } from '../../proto/requests/requests.ts';
 import type { TextRule } from '../core/calibration/text-rules.ts';
-import type { Descent } from '../core/importance/gram.ts';
 import type { RegisterPlan } from '../core/models/forward/registers.ts';
-import type { Layer, Scaling, StoredForm, Weight } from '../core/models/forward.ts';
+import type { Layer, Weight } from '../core/models/forward.ts';
 import type { LinkSpeed } from '../core/schedule/transfer-time.ts';
 import type { Calling } from './calls.ts';
 import type { OutputDirectory } from './outputs.ts';
@@ -32,117 +31,20 @@ export type { Layer, Operation, Register, TensorName, Weight } from '../core/mod
 export type { LinkSpeed } from '../core/schedule/transfer-time.ts';
 export type { Calling, CallOptions, Method, Methods, Work } from './calls.ts';
 export type { ChatTemplate } from './chat-template.ts';
+export type {
+  ElementType,
+  GramJob,
+  KernelInfo,
+  Kernels,
+  QuantizeJob,
+  QuantizeResult,
+} from './kernels.ts';
 export type { MergeFactor, MergeJob, MergeKernels } from './lora.ts';
 export type { OpenOptions, OutputDirectory, OutputFile, PieceDigests } from './outputs.ts';
 export type { PublishedFile, PublishedState, PublishTarget, SentFile } from './publish.ts';
 export type { AdapterChange, MergedParts, RemoteFiles, Source, SourceEntry } from './source.ts';
 export type { Table, TableRow } from './tables.ts';
 export type { ComputedPiece, MappedPiece, WeightPiece } from './weight-piece.ts';
-
-/**
- * How a source stores its elements: the name of a GGUF block type. The kernels know
- * F32, F16, BF16, F8_E4M3 and every quantized type that a GGUF may have.
- */
-export type ElementType = string;
-
-export interface QuantizeJob {
-  /** `rows` rows of `columns` elements, each row in whole blocks of `element`, back to back. */
-  readonly source: Uint8Array;
-  readonly element: ElementType;
-  readonly rows: number;
-  readonly columns: number;
-  /**
-   * Of F8_E4M3, whose numbers count as BF16: the factors of all blocks of the matrix follow the rows, of which
-   * the first is its row `firstRow`. Without it they have none.
-   */
-  readonly scaling?: Scaling & { readonly firstRow: number };
-  /** Scales that it stores separately follow the rows. Not together with `headRows`. */
-  readonly form?: StoredForm;
-  /** As that of a ModelTensor: an even number that divides `rows`. */
-  readonly headRows?: number;
-  /**
-   * The weight of each column, the same for every row: `columns` finite numbers ≥ 0. Types that ignore
-   * importance are quantized as without it. At most 2^20 columns.
-   */
-  readonly importance?: Float32Array;
-  /** For refined targets: the finished Gram matrix of the rows' input (core/importance/gram.ts). */
-  readonly moments?: Uint8Array;
-  /** The columns of its spans. Default: `spanOf(columns)`. */
-  readonly gramSpan?: number;
-  /** With this, the descent `refit` rounds by heads. `firstRow` counts through all heads. */
-  readonly headGram?: {
-    readonly values: Uint8Array;
-    readonly width: number;
-    readonly firstRow: number;
-  };
-  /**
-   * A factor > 0 for each column, then for each row, by which the elements are multiplied. `importance` is that of
-   * the results, `moments` that of the source.
-   */
-  readonly channelFactors?: Float32Array;
-  /** One entry for each target type; `into` has exactly the bytes that the type needs. */
-  readonly targets: readonly {
-    readonly type: number;
-    readonly isRefined?: boolean;
-    readonly descent?: Descent;
-    /** Only for Q4_0: blocks whose weights are on a grid of 16 values keep it. */
-    readonly keepsGrid?: boolean;
-    readonly into: Uint8Array;
-  }[];
-}
-
-export type QuantizeResult =
-  | {
-      readonly ok: true;
-      /** SHA-256 of each target's bytes, in order. */
-      readonly digests: readonly Uint8Array[];
-      /** Checksums of the same bytes, as `OutputFile.hash` has them; none if they were not computed. */
-      readonly sums?: readonly Uint8Array[];
-    }
-  /** The first row and column (in the job) that could not be stored, and the target. */
-  | {
-      readonly ok: false;
-      /** `no-grid-point`: a codebook type has no entry for numbers so large (above about 1e12). */
-      readonly reason: 'source-not-finite' | 'scale-overflow' | 'no-grid-point';
-      readonly row: number;
-      readonly column: number;
-      /** Index into `targets`; undefined if the source itself is wrong. */
-      readonly target?: number;
-    };
-
-export interface KernelInfo {
-  /** The instruction set in use: scalar, avx2, avx512 or neon. */
-  readonly isa: string;
-  /** All instruction sets that were built and that this CPU supports. */
-  readonly isas: readonly string[];
-  readonly threads: number;
-  /** The types that have kernels: without importance (plain), and with it (weighted). */
-  readonly quantizers: readonly {
-    readonly type: number;
-    readonly plain: boolean;
-    readonly weighted: boolean;
-  }[];
-}
-
-export interface Kernels {
-  readonly info: KernelInfo;
-  /**
-   * Runs on the addon's own threads; rejects only on a bug: wrong lengths, a type without a
-   * kernel, importance missing where the type requires it.
-   */
-  quantize(job: QuantizeJob): Promise<QuantizeResult>;
-  /** SHA-256 on threads that run no kernels. */
-  sha256(bytes: Uint8Array): Promise<Uint8Array>;
-  /** SHA-256 of a whole file, read on the addon's own threads; `onDone` is called periodically with the progress. */
-  sha256File(
-    path: string,
-    signal?: AbortSignal,
-    onDone?: (bytes: number) => void,
-  ): Promise<Uint8Array>;
-  /** Zeroed, page-aligned memory, for direct writes; without it any memory will do. */
-  memory?(bytes: number): ArrayBuffer;
-  close(): void;
-}
 
 /** The location of a weight: its rows in order, those of the first matrix first. */
 export interface PlacedWeight {
@@ -405,8 +307,8 @@ export interface HeldOutputs {
 export interface DurableFiles {
   list(): Promise<readonly string[]>;
   read(name: string): Promise<Uint8Array | undefined>;
-  /** Resolves when the file is durable. */
-  write(name: string, bytes: Uint8Array): Promise<void>;
+  /** Writes the parts one after the other, and resolves when the file is durable. */
+  write(name: string, ...parts: Uint8Array[]): Promise<void>;
   remove(name: string): Promise<void>;
   /** Removes all files. */
   drop(): Promise<void>;

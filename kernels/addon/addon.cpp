@@ -13,6 +13,7 @@
 
 #include "addon/digests.h"
 #include "addon/forward-pass.h"
+#include "addon/gram-task.h"
 #include "addon/merge-task.h"
 #include "addon/quantize-tasks.h"
 #include "addon/system-calls.h"
@@ -30,7 +31,9 @@ class Border : public Promising<Border> {
     return DefineClass(env, "Kernels",
                        {InstanceMethod<&Border::Quantize>("quantize"),
                         InstanceMethod<&Border::Merge>("merge"),
+                        InstanceMethod<&Border::Gram>("finishGram"),
                         InstanceMethod<&Border::HashBytes>("sha256"),
+                        InstanceMethod<&Border::FileChecksum>("checksum"),
                         InstanceMethod<&Border::HashFileAt>("sha256File"),
                         InstanceMethod<&Border::HashPiecesAt>("sha256Pieces"),
                         InstanceMethod<&Border::HashStep>("sha256Step"),
@@ -71,8 +74,16 @@ class Border : public Promising<Border> {
     return Submit(std::make_unique<MergeTask>(call.Env(), *kernels_), call[0]).promise;
   }
 
+  Napi::Value Gram(const Napi::CallbackInfo& call) {
+    return Submit(std::make_unique<GramTask>(call.Env()), call[0]).promise;
+  }
+
   Napi::Value HashBytes(const Napi::CallbackInfo& call) {
     return Submit(std::make_unique<BytesHashTask>(call.Env(), *sha256_), call[0]).promise;
+  }
+
+  Napi::Value FileChecksum(const Napi::CallbackInfo& call) {
+    return Submit(std::make_unique<FileChecksumTask>(call.Env(), *sha256_), call[0]).promise;
   }
 
   Napi::Value HashFileAt(const Napi::CallbackInfo& call) {

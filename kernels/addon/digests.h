@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "addon/promises.h"
+#include "hash/file-checksum.h"
 #include "hash/file-hash.h"
 #include "stopwatch.h"
 
@@ -51,12 +52,19 @@ class BytesHashTask : public Promised {
     }
   }
 
- private:
+ protected:
   // Between two checks of `stop`.
   static constexpr size_t kStepBytes = 1 << 20;
   const Sha256Code& sha256_;
   Bytes bytes_ = {};
   Digest digest_ = {};
+};
+
+class FileChecksumTask : public BytesHashTask {
+ public:
+  using BytesHashTask::BytesHashTask;
+
+  void Run(Worker&) override { ComputeFileChecksum(sha256_, bytes_.data, bytes_.size, digest_.bytes); }
 };
 
 // An Error with `errno` (positive) and `syscall`, or with `stopped`.

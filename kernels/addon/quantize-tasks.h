@@ -14,6 +14,7 @@
 
 #include "addon/layer-spec.h"
 #include "addon/promises.h"
+#include "executor/thread-team.h"
 #include "job.h"
 #include "stopwatch.h"
 
@@ -103,6 +104,7 @@ class QuantizeTask : public Promised {
   }
 
   void Run(Worker& worker) override {
+    const CoreClaim claim;
     const CpuStopwatch running;
     worker.urgent_seconds = 0;
     ElseUrgent between(worker);

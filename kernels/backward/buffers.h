@@ -4,9 +4,12 @@
 
 #include <string.h>
 
+#include <algorithm>
 #include <map>
 #include <memory>
 #include <new>
+
+#include "executor/thread-team.h"
 
 namespace quantd {
 
@@ -36,15 +39,15 @@ class BufferPool {
     return buffer;
   }
 
-  Buffer Zeros(size_t count) {
+  Buffer Zeros(Team& team, size_t count) {
     Buffer buffer = Take(count);
-    memset(buffer.get(), 0, count * sizeof(float));
+    ForParts(team, count, [&](size_t at, size_t bytes) { memset(&buffer[at], 0, bytes); });
     return buffer;
   }
 
-  Buffer Copy(const float* from, size_t count) {
+  Buffer Copy(Team& team, const float* from, size_t count) {
     Buffer buffer = Take(count);
-    memcpy(buffer.get(), from, count * sizeof(float));
+    ForParts(team, count, [&](size_t at, size_t bytes) { memcpy(&buffer[at], from + at, bytes); });
     return buffer;
   }
 
@@ -55,6 +58,15 @@ class BufferPool {
   }
 
  private:
+  template <typename Work>
+  static void ForParts(Team& team, size_t count, const Work& work) {
+    constexpr size_t kPart = 1 << 15;
+    const std::atomic<bool> never{false};
+    team.ForEach((count + kPart - 1) / kPart, never, [&](size_t index, size_t) {
+      work(index * kPart, std::min(kPart, count - index * kPart) * sizeof(float));
+    });
+  }
+
   static constexpr std::align_val_t kAlignment{64};
   std::multimap<size_t, float*> free_;
 };

@@ -21,6 +21,11 @@ void ForParts(const Tape& tape, Team& team, size_t total, size_t size, const Wor
   });
 }
 
+// The size of the parts that an integer matmul cuts this many rows or columns into.
+size_t IntegerPart(const Team& team, size_t total) {
+  return total < 2 * kIntegerRows * (team.size() - 1) ? kIntegerRowsMin : kIntegerRows;
+}
+
 // At least this many numbers, aligned to 64 bytes.
 float* Reserve(std::vector<float>& memory, size_t count) {
   if (memory.size() < count + 16) memory.resize(count + 16);
@@ -33,7 +38,7 @@ const uint8_t* Pack(const Tape& tape, Team& team, const MatmulKernel& matmuls,
   thread_local std::vector<float> memory;
   auto* const packed = reinterpret_cast<uint8_t*>(
       Reserve(memory, matmuls.packed_bytes(inputs.size(), columns) / sizeof(float)));
-  ForParts(tape, team, inputs.size(), 4 * matmuls.panel_tokens, [&](size_t first, size_t count) {
+  ForParts(tape, team, inputs.size(), PieceTokens(matmuls), [&](size_t first, size_t count) {
     matmuls.pack(&inputs[first], count, columns, packed + matmuls.packed_bytes(first, columns));
   });
   return packed;
@@ -60,7 +65,7 @@ void Multiply(const Tape& tape, Team& team, const WeightRows& rows,
               const std::vector<const float*>& inputs, float* into) {
   const MatmulKernel& matmuls = tape.ubatch.MatmulFor(rows.weight);
   const uint8_t* const packed = Pack(tape, team, matmuls, inputs, rows.weight.columns);
-  ForParts(tape, team, rows.count, kIntegerRows, [&](size_t first, size_t count) {
+  ForParts(tape, team, rows.count, IntegerPart(team, rows.count), [&](size_t first, size_t count) {
     MultiplyRows(matmuls, rows.weight, rows.first + first, count, packed, inputs.size(), into + first,
                  rows.count);
   });
@@ -84,7 +89,7 @@ void AddInputGradient(const Tape& tape, Team& team, const WeightRows& rows, cons
     const IntegerMatmuls& integers = tape.ubatch.forward.integers->In(weight.precision);
     const uint8_t* const packed = Pack(tape, team, tape.ubatch.MatmulFor(weight),
                                        ListRows(gradient + done, tokens, rows.count), depth);
-    ForParts(tape, team, columns, kIntegerRows, [&](size_t first, size_t count) {
+    ForParts(tape, team, columns, IntegerPart(team, columns), [&](size_t first, size_t count) {
       integers.add_transposed(packed, tokens, depth, block + first, stride, count, into + first, columns);
     });
   }
@@ -101,7 +106,8 @@ void ApplyFactors(const Tape& tape, Team& team, const Factors& factors, size_t r
 
 void DifferentiateFactors(const Tape& tape, Team& team, const Factors& factors, size_t runs,
                           const float* outputs, float* gradient) {
-  ForParts(tape, team, factors.count, kFactorColumns, [&](size_t first, size_t count) {
+  const size_t part = factors.count < kFactorColumns * (team.size() - 1) ? kFactorColumns / 4 : kFactorColumns;
+  ForParts(tape, team, factors.count, part, [&](size_t first, size_t count) {
     float sums[kFactorColumns] = {};
     for (size_t at = first; at < runs * factors.count; at += factors.count) {
       tape.backward.add_products(gradient + at, outputs + at, count, sums);

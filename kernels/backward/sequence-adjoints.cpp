@@ -81,8 +81,8 @@ void DifferentiateHead(const Tape& tape, const AttentionHead& head, const Attent
 void Differentiate(Tape& tape, TapeEntry& entry, const AttentionStep& step) {
   const Buffer output = tape.TakeGradient(step.into);
   float* const queries = tape.Gradient(step.queries);
-  const Buffer keys = tape.pool.Zeros(tape.Numbers(step.into));
-  const Buffer values = tape.pool.Zeros(tape.Numbers(step.into));
+  const Buffer keys = tape.pool.Zeros(tape.ubatch.team, tape.Numbers(step.into));
+  const Buffer values = tape.pool.Zeros(tape.ubatch.team, tape.Numbers(step.into));
   const auto key_head = [&](size_t head) { return head / (step.heads / step.key_heads); };
   tape.ubatch.ForEach(step.heads, [&](size_t head, size_t) {
     const size_t at = head * step.width;
@@ -114,7 +114,7 @@ void Differentiate(Tape& tape, TapeEntry& entry, const ConvolveStep& step) {
   Transpose(weight.Values(), taps, width, taps, by_tap.data());
   const std::vector<float> ones(width, 1.0f);
   const Buffer output = tape.TakeGradient(step.into);
-  const Buffer of_sums = tape.pool.Zeros(positions * width);
+  const Buffer of_sums = tape.pool.Zeros(tape.ubatch.team, positions * width);
   tape.ForEachToken(taps * width, [&](size_t position) {
     std::vector<float> sums(width), unused(width);
     for (size_t j = position + 1 < taps ? taps - position - 1 : 0; j < taps; ++j) {
@@ -141,8 +141,8 @@ void Differentiate(Tape& tape, TapeEntry& entry, const DeltaStep& step) {
     return step.is_grouped ? head / (heads / key_heads) : head % key_heads;
   };
   const Buffer output = tape.TakeGradient(step.into);
-  const Buffer queries = tape.pool.Zeros(tape.Numbers(step.into));
-  const Buffer keys = tape.pool.Zeros(tape.Numbers(step.into));
+  const Buffer queries = tape.pool.Zeros(tape.ubatch.team, tape.Numbers(step.into));
+  const Buffer keys = tape.pool.Zeros(tape.ubatch.team, tape.Numbers(step.into));
   float* const values = tape.Gradient(step.into);
   float* const decays = tape.Gradient(step.decays);
   float* const strengths = tape.Gradient(step.strengths);

@@ -31,7 +31,7 @@ struct Tape {
   size_t Numbers(Index index) const { return ubatch.tokens * ubatch.Width(index); }
 
   float* Gradient(Index index) {
-    if (gradients[index] == nullptr) gradients[index] = pool.Zeros(Numbers(index));
+    if (gradients[index] == nullptr) gradients[index] = pool.Zeros(ubatch.team, Numbers(index));
     return gradients[index].get();
   }
 

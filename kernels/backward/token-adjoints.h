@@ -40,7 +40,7 @@ void Differentiate(Tape& tape, TapeEntry& entry, const MatmulStep& step) {
   const MatrixView of_output = {output.get(), rows};
   tape.backward.add_matrix_product(
       {of_output, entry.weight.get(), columns, input, columns, ubatch.tokens, rows, columns});
-  const Buffer of_weight = tape.pool.Zeros(factors.count);
+  const Buffer of_weight = tape.pool.Zeros(tape.ubatch.team, factors.count);
   tape.backward.add_matrix_product({of_output.Transposed(), entry.before[step.from], columns,
                                     of_weight.get(), columns, rows, ubatch.tokens, columns});
   tape.backward.add_products(of_weight.get(), ReadMatrix(tape, step.weight, rows).get(), factors.count,

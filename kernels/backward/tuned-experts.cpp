@@ -2,6 +2,8 @@
 //
 // The executor keeps nothing between its two matmuls, so this has a forward pass of its own. A work
 // item is one expert with all its tokens.
+#include <numeric>
+
 #include "backward/tape.h"
 
 namespace quantd {
@@ -94,7 +96,13 @@ class Experts {
   // work(expert, its rows of gate and up, its rows of outputs) for those that have tokens.
   template <typename Work>
   void ForEachExpert(const Work& work) {
-    tape_.ubatch.ForEach(places_.size(), [&](size_t expert, size_t) {
+    // The busiest experts go first, so that the team does not wait for one of them at the end.
+    std::vector<size_t> order(places_.size());
+    std::iota(order.begin(), order.end(), size_t{0});
+    std::sort(order.begin(), order.end(),
+              [&](size_t a, size_t b) { return places_[a].size() > places_[b].size(); });
+    tape_.ubatch.ForEach(order.size(), [&](size_t index, size_t) {
+      const size_t expert = order[index];
       if (places_[expert].empty()) return;
       const size_t row = row_of_[places_[expert].front()];
       work(expert, &entry_.gate_and_up[row * 2 * inner_], &entry_.outputs[row * hidden_]);

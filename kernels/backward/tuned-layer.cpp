@@ -92,7 +92,7 @@ class Recorder {
     ApplyFactors(tape_, ubatch_.team, factors, 1, entry_.weight.get());
     const Buffer transposed = tape_.pool.Take(factors.count);
     Transpose(entry_.weight.get(), columns, rows, columns, transposed.get());
-    float* const into = Renew(step.into, tape_.pool.Zeros(tape_.Numbers(step.into)));
+    float* const into = Renew(step.into, tape_.pool.Zeros(tape_.ubatch.team, tape_.Numbers(step.into)));
     tape_.backward.add_matrix_product({{ubatch_.Rows(step.from), columns}, transposed.get(), rows, into,
                                        rows, ubatch_.tokens, columns, rows});
   }
@@ -103,7 +103,7 @@ class Recorder {
   }
 
   void operator()(const RouteStep& step) {
-    Renew(step.logits, tape_.pool.Copy(ubatch_.Rows(step.logits), tape_.Numbers(step.logits)));
+    Renew(step.logits, tape_.pool.Copy(tape_.ubatch.team, ubatch_.Rows(step.logits), tape_.Numbers(step.logits)));
     RunInPlace(step.into);
   }
 
@@ -125,7 +125,7 @@ class Recorder {
   }
 
   void RunInPlace(Index into) {
-    Renew(into, tape_.pool.Copy(ubatch_.Rows(into), tape_.Numbers(into)));
+    Renew(into, tape_.pool.Copy(tape_.ubatch.team, ubatch_.Rows(into), tape_.Numbers(into)));
     RunSingleStep(ubatch_, step_, scratch_);
   }
 
@@ -185,7 +185,7 @@ void RunTunedLayer(const PreparedLayer& layer, const ForwardKernels& forward,
   }
 
   for (size_t i = 0; i < states.size(); ++i) {
-    tape.gradients[states[i]] = pool.Copy(request.gradients[i], tape.Numbers(states[i]));
+    tape.gradients[states[i]] = pool.Copy(ubatch.team, request.gradients[i], tape.Numbers(states[i]));
   }
   for (; !entries.empty() && !stop.load(); entries.pop_back()) {
     std::visit(

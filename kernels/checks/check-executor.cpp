@@ -223,7 +223,7 @@ void CheckAll(const std::string& path) {
   const LayerSpec spec = MakeLayer(path);
   const Made wanted = RunAll(spec, *FindForward("scalar"), 1, {kChunks});
   for (const ForwardKernels* const* row = RunnableForward(); *row != nullptr; ++row) {
-    for (const uint32_t threads : {1u, 3u}) {
+    for (const uint32_t threads : {1u, 3u, 16u}) {
       const bool same = RunAll(spec, **row, threads, {kChunks}) == wanted &&
                         RunAll(spec, **row, threads, {1, 2, kChunks - 3}) == wanted;
       printf("%-12s %u threads  %s\n", (*row)->isa, threads, same ? "same" : "DIFFERENT");

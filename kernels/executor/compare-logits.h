@@ -16,8 +16,7 @@ class CompareSteps {
   void Run(RunningUbatch& ubatch, const CompareStep& step) const;
 
  private:
-  size_t member_bytes_ = 0;
-  uint8_t* memory_ = nullptr;  // (members, member_bytes)
+  uint8_t* memory_ = nullptr;
 };
 
 }  // namespace quantd

@@ -127,9 +127,9 @@ class LayerRun {
     const size_t stride = ubatch_.Width(step.from);
     const size_t runs = stride / width;
     const float* const from = ubatch_.Rows(step.from);
-    ubatch_.ForEach(CeilDivide(width, kCollectColumns), [&](size_t block, size_t member) {
-      const size_t column = block * kCollectColumns;
-      const size_t left = width - column;
+    const size_t columns = ubatch_.CollectColumns(width);
+    ubatch_.ForEach(CeilDivide(width, columns), [&](size_t block, size_t member) {
+      const size_t column = block * columns;
       const float** const rows = memory_.collect.rows + member * ubatch_.positions;
       uint8_t* const into =
           ubatch_.sums + SumsOffset(ubatch_.layer.spec, step.statistic, 0, column);
@@ -138,7 +138,7 @@ class LayerRun {
         const float* row = from + chunk * ubatch_.positions * stride + part % runs * width + column;
         for (size_t t = 0; t < ubatch_.positions; ++t, row += stride) rows[t] = row;
         CollectSquares(ubatch_, step.statistic, chunk, rows, ubatch_.positions,
-                       left < kCollectColumns ? left : kCollectColumns,
+                       std::min(columns, width - column),
                        memory_.collect.sums + member * kCollectColumns, into);
       }
     });

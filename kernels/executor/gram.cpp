@@ -11,6 +11,10 @@ namespace {
 // Columns of the input that are packed together, and those that a work item multiplies them by.
 constexpr size_t kStrip = 128;
 constexpr size_t kWorkItemColumns = 960;
+// In integers, a single chunk has too few work items for more threads than this.
+constexpr size_t kThreadsPerTerm = 2;
+// So many packed lines stay in the L2 cache.
+constexpr size_t kLinesMax = 8 * kGramLines;
 // Keeps the weight of a hidden state of zeros finite.
 constexpr double kEpsilon = 0x1p-20;
 // The first token is the attention sink, which all others read. It counts as this share of its chunk.
@@ -33,10 +37,11 @@ GramSteps::GramSteps(Arena& arena, const Ubatch& ubatch) {
     if (spec.gram > 0 && spec.head_width == 0) widest = std::max(widest, spec.Span());
   }
   if (widest == 0) return;
-  weights_ = arena.Take<float>(ubatch.positions);
   if (ubatch.layer.spec.precision != Precision::kFloat) {
     integers_ = &ubatch.forward.integers->In(ubatch.layer.spec.precision).gram;
-    packed_ = arena.Take<uint8_t>(integers_->packed_bytes(ubatch.positions, widest));
+    const size_t terms = std::min(ubatch.chunks, CeilDivide(ubatch.members, kThreadsPerTerm));
+    packed_bytes_ = terms * integers_->packed_bytes(ubatch.positions, widest);
+    packed_ = arena.Take<uint8_t>(packed_bytes_);
     return;
   }
   strip_bytes_ = ubatch.forward.MatmulFor(WeightType::kBF16).packed_bytes(kStrip, ubatch.positions);
@@ -61,47 +66,92 @@ float GramSteps::Weight(const float* hidden, size_t width, size_t streams, const
 
 void GramSteps::Run(RunningUbatch& ubatch, const GramStep& step) {
   if (ubatch.sums == nullptr) return;
+  std::vector<Part> parts;
   for (size_t first = 0; first < ubatch.tokens; first += ubatch.positions) {
-    const float* const rows = ubatch.Rows(step.from) + first * ubatch.Width(step.from);
-    Add(ubatch, step.statistic, 0, rows, ubatch.positions, [&](size_t row) {
-      if (row == 0 && step.weighs_first) return FirstTokenFactor(ubatch, rows, ubatch.Width(step.from));
-      if (step.hidden == kNone) return 1.0f;
-      const size_t width = ubatch.Width(step.hidden);
-      return Weight(ubatch.Rows(step.hidden) + (first + row) * width, width);
-    });
+    parts.push_back({0, first, ubatch.positions});
   }
-}
-
-void GramSteps::AddWeighted(RunningUbatch& ubatch, Index statistic, size_t matrix,
-                            const float* rows, size_t count) {
-  const LayerSpec& layer = ubatch.layer.spec;
-  const StatisticSpec& spec = layer.statistics[statistic];
-  float* into = FindGram(layer, statistic, ubatch.sums) + matrix * (GramNumbers(spec) / spec.gram);
-  *into++ += static_cast<float>(count);
-  const size_t span = spec.Span();
-  for (size_t first = 0; first < spec.columns; first += span) {
-    const size_t width = std::min(span, spec.columns - first);
-    if (integers_ == nullptr) {
-      AddSpan(ubatch, rows + first, spec.columns, count, width, into);
-    } else {
-      AddInIntegers(ubatch, {rows + first, spec.columns, weights_, count, width, packed_}, into);
+  const float* const rows = ubatch.Rows(step.from);
+  const size_t columns = ubatch.Width(step.from);
+  Add(ubatch, step.statistic, rows, parts, [&](size_t token) {
+    if (token % ubatch.positions == 0 && step.weighs_first) {
+      return FirstTokenFactor(ubatch, rows + token * columns, columns);
     }
-    into += Triangle(width);
-  }
-}
-
-void GramSteps::AddInIntegers(RunningUbatch& ubatch, const GramChunk& chunk, float* triangle) const {
-  const size_t strips = CeilDivide(chunk.columns, kIntegerRows);
-  ubatch.ForEach(strips, [&](size_t strip, size_t) { integers_->pack(chunk, strip); });
-  // Neighbours in time share their lines. Work items above the diagonal are empty.
-  ubatch.ForEach(CeilDivide(chunk.columns, kGramLines) * strips, [&](size_t index, size_t) {
-    const size_t top = index / strips * kGramLines;
-    integers_->add(chunk, index % strips, top, std::min(top + kGramLines, chunk.columns), triangle);
+    if (step.hidden == kNone) return 1.0f;
+    const size_t width = ubatch.Width(step.hidden);
+    return Weight(ubatch.Rows(step.hidden) + token * width, width);
   });
 }
 
-void GramSteps::AddSpan(RunningUbatch& ubatch, const float* rows, size_t stride, size_t count,
-                          size_t width, float* triangle) {
+void GramSteps::AddWeighted(RunningUbatch& ubatch, Index statistic, const float* rows,
+                            const std::vector<Part>& parts) {
+  const LayerSpec& layer = ubatch.layer.spec;
+  const StatisticSpec& spec = layer.statistics[statistic];
+  const auto matrix_of = [&](const Part& part) {
+    return FindGram(layer, statistic, ubatch.sums) + part.matrix * (GramNumbers(spec) / spec.gram);
+  };
+  for (const Part& part : parts) *matrix_of(part) += static_cast<float>(part.count);
+  for (size_t first = 0, offset = 1; first < spec.columns; first += spec.Span()) {
+    const size_t width = std::min(spec.Span(), spec.columns - first);
+    std::vector<Term> terms;
+    for (const Part& part : parts) {
+      const GramChunk chunk = {rows + part.first * spec.columns + first, spec.columns,
+                               &weights_[part.first], part.count, width, packed_};
+      terms.push_back({chunk, matrix_of(part) + offset});
+    }
+    if (integers_ == nullptr) {
+      for (const Term& term : terms) AddInFloats(ubatch, term);
+    } else {
+      AddInIntegers(ubatch, terms);
+    }
+    offset += Triangle(width);
+  }
+}
+
+// A batch has as many terms as can be packed at once. A single thread keeps one in its cache instead.
+void GramSteps::AddInIntegers(RunningUbatch& ubatch, std::span<Term> terms) const {
+  while (!terms.empty()) {
+    const size_t most = ubatch.members == 1 ? 1 : terms.size();
+    size_t count = 0;
+    for (size_t used = 0; count < most; ++count) {
+      GramChunk& chunk = terms[count].chunk;
+      chunk.packed = packed_ + used;
+      used += integers_->packed_bytes(chunk.tokens, chunk.columns);
+      if (used > packed_bytes_) break;
+    }
+    AddBatch(ubatch, terms.first(count));
+    terms = terms.subspan(count);
+  }
+}
+
+void GramSteps::AddBatch(RunningUbatch& ubatch, std::span<const Term> terms) const {
+  const size_t columns = terms[0].chunk.columns;
+  const size_t strips = CeilDivide(columns, kIntegerRows);
+  ubatch.ForEach(terms.size() * strips, [&](size_t index, size_t) {
+    integers_->pack(terms[index / strips].chunk, index % strips);
+  });
+  std::vector<std::span<const Term>> by_matrix;
+  for (size_t first = 0, end = 0; first < terms.size(); first = end) {
+    while (end < terms.size() && terms[end].triangle == terms[first].triangle) ++end;
+    by_matrix.push_back(terms.subspan(first, end - first));
+  }
+  size_t lines = kLinesMax;
+  const auto tiles = [&] { return CeilDivide(columns, lines) * strips; };
+  // Half of the tiles lie above the diagonal, and are empty.
+  const size_t wanted = 2 * kWorkItemsWanted * (ubatch.members - 1);
+  while (lines > kGramLines && by_matrix.size() * tiles() < wanted) lines /= 2;
+  // Neighbours in time share their lines.
+  ubatch.ForEach(by_matrix.size() * tiles(), [&](size_t index, size_t) {
+    const size_t top = index % tiles() / strips * lines;
+    for (const auto& [chunk, triangle] : by_matrix[index / tiles()]) {
+      integers_->add(chunk, index % strips, top, std::min(top + lines, columns), triangle);
+    }
+  });
+}
+
+void GramSteps::AddInFloats(RunningUbatch& ubatch, const Term& term) {
+  const GramChunk& chunk = term.chunk;
+  const size_t count = chunk.tokens;
+  const size_t width = chunk.columns;
   const MatmulKernel& matmuls = ubatch.forward.MatmulFor(WeightType::kBF16);
   const size_t strips = CeilDivide(width, kStrip);
   ubatch.ForEach(strips, [&](size_t strip, size_t member) {
@@ -114,7 +164,7 @@ void GramSteps::AddSpan(RunningUbatch& ubatch, const float* rows, size_t stride,
     for (size_t some = 0; some < columns; some += 8) {
       for (size_t t = 0; t < count; ++t) {
         for (size_t c = some; c < std::min(some + 8, columns); ++c) {
-          const float value = rows[t * stride + first + c] * weights_[t];
+          const float value = chunk.rows[t * chunk.stride + first + c] * chunk.factors[t];
           const uint16_t half = Magnitude(value) < 0x1p-55f ? 0 : Bfloat16FromFloat(value);
           turned[c * count + t] = value;
           StoreU16(rounded_ + 2 * ((first + c) * count + t), half);
@@ -133,7 +183,7 @@ void GramSteps::AddSpan(RunningUbatch& ubatch, const float* rows, size_t stride,
     matmuls.multiply(packed_ + strip * strip_bytes_, end - strip * kStrip, count,
                       rounded_ + 2 * column * count, 2 * count, columns, sums, kWorkItemColumns);
     for (size_t row = std::max(strip * kStrip, column); row < end; ++row) {
-      float* const into = triangle + Triangle(row) + column;
+      float* const into = term.triangle + Triangle(row) + column;
       ubatch.forward.add(into, sums + row % kStrip * kWorkItemColumns,
                          std::min(columns, row + 1 - column), into);
     }

@@ -2,10 +2,12 @@
 //
 //   rows of one chunk ──▶ weighted, transposed (as tokens and as weights) ──▶ matmul ──▶ triangle
 //
-// Chunks are added one by one in their order, so that neither micro-batches nor threads change a
+// Each entry gets its chunks in their order, so that neither micro-batches nor threads change a
 // bit.
 #ifndef QUANTD_EXECUTOR_GRAM_H_
 #define QUANTD_EXECUTOR_GRAM_H_
+
+#include <span>
 
 #include "executor/micro-batch.h"
 
@@ -18,15 +20,24 @@ class GramSteps {
 
   void Run(RunningUbatch& ubatch, const GramStep& step);
 
-  // Adds `count` rows of one chunk to a Gram matrix. weigh(row) is Weight of its token.
+  // The rows that one chunk adds to one matrix of a statistic.
+  struct Part {
+    size_t matrix;
+    size_t first;
+    size_t count;
+  };
+
+  // The parts cover `rows` without gaps, sorted by matrix and chunk. weigh(row) is its token's Weight.
   template <typename Weigh>
-  void Add(RunningUbatch& ubatch, Index statistic, size_t matrix, const float* rows, size_t count,
+  void Add(RunningUbatch& ubatch, Index statistic, const float* rows, const std::vector<Part>& parts,
            const Weigh& weigh) {
+    const size_t count = parts.back().first + parts.back().count;
+    weights_.resize(count);
     ubatch.ForEach(CeilDivide(count, kWeighedRows), [&](size_t index, size_t) {
       const size_t first = index * kWeighedRows;
       for (size_t t = first; t < count && t < first + kWeighedRows; ++t) weights_[t] = weigh(t);
     });
-    AddWeighted(ubatch, statistic, matrix, rows, count);
+    AddWeighted(ubatch, statistic, rows, parts);
   }
 
   // Of a token whose hidden state is `hidden`, with `share` times `branch`, if there is one, in
@@ -37,15 +48,22 @@ class GramSteps {
  private:
   static constexpr size_t kWeighedRows = 64;
 
-  void AddWeighted(RunningUbatch& ubatch, Index statistic, size_t matrix, const float* rows,
-                   size_t count);
-  void AddSpan(RunningUbatch& ubatch, const float* rows, size_t stride, size_t count, size_t width,
-               float* triangle);
-  void AddInIntegers(RunningUbatch& ubatch, const GramChunk& chunk, float* triangle) const;
+  // One span of a part's columns, and where it is added.
+  struct Term {
+    GramChunk chunk;
+    float* triangle;
+  };
+
+  void AddWeighted(RunningUbatch& ubatch, Index statistic, const float* rows,
+                   const std::vector<Part>& parts);
+  void AddInFloats(RunningUbatch& ubatch, const Term& term);
+  void AddInIntegers(RunningUbatch& ubatch, std::span<Term> terms) const;
+  void AddBatch(RunningUbatch& ubatch, std::span<const Term> terms) const;
 
   size_t strip_bytes_ = 0;  // Packed.
   size_t numbers_ = 0;      // A member.
-  float* weights_ = nullptr;    // (positions)
+  std::vector<float> weights_;  // One for each row.
+  size_t packed_bytes_ = 0;
   uint8_t* packed_ = nullptr;   // By strip.
   const GramKernel* integers_ = nullptr;  // If set, the following are not needed.
   float* own_ = nullptr;        // (members, numbers)

@@ -1,5 +1,7 @@
 #include "executor/linear.h"
 
+#include <numeric>
+
 #include "simd/rounding.h"
 
 namespace quantd {
@@ -8,8 +10,6 @@ namespace {
 // Multiplications per work item: a few milliseconds with SIMD.
 constexpr size_t kWorkItemMultiplications = 1 << 27;
 constexpr size_t kSpanTokensMax = 256;
-// Work items per thread, so that none waits long for the last.
-constexpr size_t kWorkItemsWanted = 4;
 // Rows of a work item, even if it is the only one.
 constexpr size_t kWorkItemRowsMin = 32;
 // DET-1.md §11.
@@ -44,12 +44,18 @@ size_t SpanTokens(const MatmulKernel& matmuls) {
   return matmuls.panel_tokens * (panels > 0 ? panels : 1);
 }
 
+// A multiple of 16 tokens fills whole cache lines.
+size_t PieceTokens(const MatmulKernel& matmuls) { return std::lcm(matmuls.panel_tokens, size_t{16}); }
+
 WorkItemSize SizeWorkItems(const MatmulKernel& matmuls, size_t columns, size_t rows, size_t span,
                            size_t spans, size_t members) {
   size_t work_item = matmuls.rows_at_a_time;
   if (matmuls.spans_at_a_time > 1) {
-    const size_t parts = std::max(CeilDivide(spans, matmuls.spans_at_a_time),
-                                  CeilDivide(kWorkItemsWanted * members, CeilDivide(rows, work_item)));
+    // Each part of the tokens converts the weights again, so the rows are split first.
+    size_t parts = CeilDivide(spans, matmuls.spans_at_a_time);
+    if (CeilDivide(rows, work_item) * parts < kWorkItemsWanted * members) work_item = kIntegerRowsMin;
+    const size_t wanted = (spans > kWorkItemsWanted ? kWorkItemsWanted : 1) * members;
+    parts = std::max(parts, CeilDivide(wanted, CeilDivide(rows, work_item)));
     return {work_item, span % matmuls.panel_tokens == 0 ? CeilDivide(spans, parts) : 1};
   }
   while (work_item >= 2 * kWorkItemRowsMin &&
@@ -117,12 +123,18 @@ void MatmulSteps::Pack(RunningUbatch& ubatch, Index from, const LoadedWeight& we
   if (is_whole && packed_of_ == from && is_alike) return;
   const Shape shape = ShapeOf(ubatch, weight);
   const float* const numbers = ubatch.Rows(from) + run * weight.columns;
-  ubatch.ForEach(shape.spans, [&](size_t span, size_t member) {
+  const size_t piece = PieceTokens(matmuls);
+  const size_t pieces = CeilDivide(shape.span, piece);
+  ubatch.ForEach(shape.spans * pieces, [&](size_t index, size_t member) {
+    const size_t span = index / pieces;
+    const size_t within = index % pieces * piece;
+    const size_t first = span * shape.span + within;
+    if (first >= ubatch.tokens) return;
+    const size_t tokens = std::min({piece, shape.span - within, ubatch.tokens - first});
     const float** const rows = rows_ + member * span_max_;
-    const size_t first = span * shape.span;
-    const size_t tokens = Least(shape.span, ubatch.tokens - first);
     for (size_t t = 0; t < tokens; ++t) rows[t] = numbers + (first + t) * stride;
-    PackInput(matmuls, weight, rows, tokens, packed_ + span * shape.span_bytes);
+    PackInput(matmuls, weight, rows, tokens,
+              packed_ + span * shape.span_bytes + matmuls.packed_bytes(within, weight.columns));
   });
   packed_of_ = is_whole ? from : kNone;
   packed_for_ = &matmuls;

@@ -11,9 +11,15 @@
 
 namespace quantd {
 
+// With fewer rows, the widest integer tiles would have idle lanes.
+inline constexpr size_t kIntegerRowsMin = 64;
+
 // Tokens that are packed together, in whole panels: enough that what a kernel does to a row before
 // it multiplies by it is amortized.
 size_t SpanTokens(const MatmulKernel& matmuls);
+
+// The tokens that one work item packs. Such pieces of a span, back to back, are the packed span.
+size_t PieceTokens(const MatmulKernel& matmuls);
 
 struct WorkItemSize {
   size_t rows;

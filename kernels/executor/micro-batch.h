@@ -8,8 +8,10 @@
 
 namespace quantd {
 
-// Numbers that a work item of the simple operations takes: a few hundred microseconds.
+// Numbers that a work item of the simple operations takes at most: a few hundred microseconds.
 inline constexpr size_t kWorkItemNumbers = 1 << 16;
+// Work items per thread, so that none waits long for the last.
+inline constexpr size_t kWorkItemsWanted = 4;
 // Columns whose squares are summed together: a few lines of each row, and enough work items for a
 // team.
 inline constexpr size_t kCollectColumns = 128;
@@ -72,11 +74,18 @@ struct RunningUbatch : Ubatch {
   // turn(first, count) for runs of tokens that have some `width` numbers each.
   template <typename WorkItem>
   void ForTokens(size_t width, const WorkItem& work_item) const {
-    const size_t run = width < kWorkItemNumbers ? kWorkItemNumbers / width : 1;
+    const size_t numbers = std::clamp(tokens * width / (kWorkItemsWanted * members),
+                                      kWorkItemNumbers / 16, kWorkItemNumbers);
+    const size_t run = width < numbers ? numbers / width : 1;
     ForEach(CeilDivide(tokens, run), [&](size_t index, size_t) {
       const size_t first = index * run;
       work_item(first, tokens - first < run ? tokens - first : run);
     });
+  }
+
+  // The columns of a work item that sums squares, where a loop has this many in all.
+  size_t CollectColumns(size_t columns) const {
+    return columns / kCollectColumns < members ? kCollectColumns / 4 : kCollectColumns;
   }
 
   // On any thread.

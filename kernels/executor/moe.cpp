@@ -10,6 +10,9 @@ namespace {
 // Rows of a batch: their numbers take tens of MiB, and even 32 tokens an expert give work items for
 // many threads.
 constexpr size_t kBatchRows = 1024;
+// A large team needs more, or it would spend its time waiting at the end of each loop.
+constexpr size_t kThreadRows = 256;
+constexpr size_t kBatchRowsMax = 8192;
 // Experts of a batch whose last panel may be a short one.
 constexpr size_t kShortPanels = 64;
 
@@ -49,7 +52,8 @@ ExpertSteps::Shape ExpertSteps::ShapeOf(const Ubatch& ubatch, const ExpertsStep&
   shape.hidden = up.columns;
   shape.inner = down.columns;
   // A chunk's rows of one expert are never split: their squares are one sum.
-  const size_t wanted = kBatchRows < ubatch.positions ? ubatch.positions : kBatchRows;
+  const size_t wanted =
+      std::max(ubatch.positions, std::clamp(kThreadRows * ubatch.members, kBatchRows, kBatchRowsMax));
   shape.batch_rows = Least(wanted, ubatch.tokens * step.used);
   shape.up = &ubatch.MatmulFor(up);
   shape.down = &ubatch.MatmulFor(down);
@@ -223,10 +227,11 @@ void ExpertSteps::CutSpans(const Shape& shape) {
 }
 
 void ExpertSteps::RunBatch(RunningUbatch& ubatch, const ExpertsStep& step, const Shape& shape) {
-  PackInputs(ubatch, step, shape);
   const float* const from = ubatch.Rows(step.from);
-  Collect(ubatch, step.statistics[0], shape.hidden,
-          [&](size_t row) { return from + token_of_[first_row_ + row] * shape.hidden; });
+  const auto input = [&](size_t row) { return from + token_of_[first_row_ + row] * shape.hidden; };
+  Pack(ubatch, shape, ubatch.Weight(step.gate_up), &Span::up,
+       [&](size_t, size_t row) { return input(row); });
+  Collect(ubatch, step.statistics[0], shape.hidden, input);
   Multiply(ubatch, shape, ubatch.Weight(step.gate_up), step.Parts() * shape.inner, &Span::up, both_);
   GateAndPack(ubatch, step, shape);
   Collect(ubatch, step.statistics[1], shape.inner,
@@ -241,34 +246,34 @@ void ExpertSteps::RunBatch(RunningUbatch& ubatch, const ExpertsStep& step, const
   Combine(ubatch, step, shape);
 }
 
-void ExpertSteps::PackInputs(RunningUbatch& ubatch, const ExpertsStep& step, const Shape& shape) {
-  const float* const from = ubatch.Rows(step.from);
-  ubatch.ForEach(span_count_, [&](size_t index, size_t member) {
-    const Span& span = spans_[index];
+template <typename RowOf>
+void ExpertSteps::Pack(RunningUbatch& ubatch, const Shape& shape, const LoadedWeight& weight,
+                       uint8_t* Span::* packed, const RowOf& of) {
+  const MatmulKernel& matmuls = ubatch.MatmulFor(weight);
+  const size_t piece = PieceTokens(matmuls);
+  const size_t pieces = CeilDivide(shape.span, piece);
+  ubatch.ForEach(span_count_ * pieces, [&](size_t index, size_t member) {
+    const Span& span = spans_[index / pieces];
+    const size_t first = index % pieces * piece;
+    if (first >= span.count) return;
+    const size_t count = Least(piece, span.count - first);
     const float** const rows = rows_ + member * sizes_.span_tokens;
-    const uint32_t* const tokens = token_of_ + first_row_ + span.first;
-    for (size_t t = 0; t < span.count; ++t) rows[t] = from + tokens[t] * shape.hidden;
-    PackInput(*shape.up, ubatch.Weight(step.gate_up), rows, span.count, span.up);
+    for (size_t t = 0; t < count; ++t) rows[t] = of(span.segment->expert, span.first + first + t);
+    PackInput(matmuls, weight, rows, count, span.*packed + matmuls.packed_bytes(first, weight.columns));
   });
 }
 
 void ExpertSteps::GateAndPack(RunningUbatch& ubatch, const ExpertsStep& step, const Shape& shape) {
   const size_t inner = shape.inner;
-  ubatch.ForEach(span_count_, [&](size_t index, size_t member) {
-    const Span& span = spans_[index];
-    const float** const rows = rows_ + member * sizes_.span_tokens;
-    for (size_t t = 0; t < span.count; ++t) {
-      const size_t row = span.first + t;
-      float* const gate = both_ + row * step.Parts() * inner;
-      float* const up = gate + (step.Parts() - 1) * inner;
-      Scale(ubatch, step.gate_scale, span.segment->expert, inner, gate);
-      Scale(ubatch, step.up_scale, span.segment->expert, inner, up);
-      AddBias(ubatch, step.gate_bias, span.segment->expert, gate);
-      AddBias(ubatch, step.up_bias, span.segment->expert, up);
-      Activate(ubatch, step, gate, up, inner, gated_ + row * inner);
-      rows[t] = gated_ + row * inner;
-    }
-    PackInput(*shape.down, ubatch.Weight(step.down), rows, span.count, span.down);
+  Pack(ubatch, shape, ubatch.Weight(step.down), &Span::down, [&](size_t expert, size_t row) {
+    float* const gate = both_ + row * step.Parts() * inner;
+    float* const up = gate + (step.Parts() - 1) * inner;
+    Scale(ubatch, step.gate_scale, expert, inner, gate);
+    Scale(ubatch, step.up_scale, expert, inner, up);
+    AddBias(ubatch, step.gate_bias, expert, gate);
+    AddBias(ubatch, step.up_bias, expert, up);
+    Activate(ubatch, step, gate, up, inner, gated_ + row * inner);
+    return gated_ + row * inner;
   });
 }
 
@@ -296,11 +301,12 @@ void ExpertSteps::Multiply(RunningUbatch& ubatch, const Shape& shape, const Load
 template <typename RowOf>
 void ExpertSteps::Collect(RunningUbatch& ubatch, Index statistic, size_t columns, const RowOf& of) {
   if (ubatch.sums == nullptr) return;
-  const size_t blocks = CeilDivide(columns, kCollectColumns);
+  const size_t block = ubatch.CollectColumns(segment_count_ * columns);
+  const size_t blocks = CeilDivide(columns, block);
   ubatch.ForEach(segment_count_ * blocks, [&](size_t index, size_t member) {
     const Segment& segment = segments_[index / blocks];
-    const size_t column = index % blocks * kCollectColumns;
-    const size_t count = Least(kCollectColumns, columns - column);
+    const size_t column = index % blocks * block;
+    const size_t count = Least(block, columns - column);
     const float** const rows = collect_.rows + member * ubatch.positions;
     double* const sums = collect_.sums + member * kCollectColumns;
     uint8_t* const into =
@@ -320,20 +326,19 @@ void ExpertSteps::Collect(RunningUbatch& ubatch, Index statistic, size_t columns
 void ExpertSteps::AddGram(RunningUbatch& ubatch, const ExpertsStep& step, const Shape& shape,
                              GramSteps& gram) {
   const Segment& last = segments_[segment_count_ - 1];
+  std::vector<GramSteps::Part> parts;
   for (size_t p = segments_[0].pair; p < last.pair + last.pairs; ++p) {
-    const Pair& pair = pairs_[p];
-    const float* const rows = gated_ + (pair.first - first_row_) * shape.inner;
-    gram.Add(ubatch, step.statistics[1], pair.expert, rows, pair.count, [&](size_t t) {
-      const size_t row = pair.first + t;
-      const size_t token = token_of_[row];
-      size_t at = token * step.used;
-      while (row_of_[at] != row) ++at;
-      const size_t width = ubatch.Width(step.hidden);
-      return GramSteps::Weight(ubatch.Rows(step.hidden) + token * width, shape.hidden,
-                               width / shape.hidden, out_ + (row - first_row_) * shape.hidden,
-                               ubatch.Rows(step.routing)[2 * at + 1]);
-    });
+    parts.push_back({pairs_[p].expert, pairs_[p].first - first_row_, pairs_[p].count});
   }
+  gram.Add(ubatch, step.statistics[1], gated_, parts, [&](size_t row) {
+    const size_t token = token_of_[first_row_ + row];
+    size_t at = token * step.used;
+    while (row_of_[at] != first_row_ + row) ++at;
+    const size_t width = ubatch.Width(step.hidden);
+    return GramSteps::Weight(ubatch.Rows(step.hidden) + token * width, shape.hidden,
+                             width / shape.hidden, out_ + row * shape.hidden,
+                             ubatch.Rows(step.routing)[2 * at + 1]);
+  });
 }
 
 void ExpertSteps::Combine(RunningUbatch& ubatch, const ExpertsStep& step, const Shape& shape) {

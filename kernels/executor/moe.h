@@ -82,7 +82,10 @@ class ExpertSteps {
   // Bytes of this many rows of one expert, packed span by span.
   static size_t PackedBytes(const MatmulKernel& matmuls, size_t span, size_t rows, size_t columns);
   void RunBatch(RunningUbatch& ubatch, const ExpertsStep& step, const Shape& shape);
-  void PackInputs(RunningUbatch& ubatch, const ExpertsStep& step, const Shape& shape);
+  // of(expert, row of the batch) returns the row's numbers.
+  template <typename RowOf>
+  void Pack(RunningUbatch& ubatch, const Shape& shape, const LoadedWeight& weight,
+            uint8_t* Span::* packed, const RowOf& of);
   void GateAndPack(RunningUbatch& ubatch, const ExpertsStep& step, const Shape& shape);
   // `packed` is up or down.
   void Multiply(RunningUbatch& ubatch, const Shape& shape, const LoadedWeight& weight, size_t rows,

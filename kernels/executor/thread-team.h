@@ -18,6 +18,16 @@
 
 namespace quantd {
 
+// While this exists, every team computes on one thread less. A quantization that overlaps with a
+// pass thus stays within the user's number of threads.
+class CoreClaim {
+ public:
+  CoreClaim();
+  ~CoreClaim();
+  CoreClaim(const CoreClaim&) = delete;
+  CoreClaim& operator=(const CoreClaim&) = delete;
+};
+
 class Team {
  public:
   // The thread that calls ForEach is one of them, the others sleep between two loops.
@@ -27,7 +37,7 @@ class Team {
   Team(const Team&) = delete;
   Team& operator=(const Team&) = delete;
 
-  uint32_t size() const { return static_cast<uint32_t>(others_.size()) + 1; }
+  uint32_t size() const { return size_; }
 
   // turn(index, member) for each index below `count`, member below size(); returns when all have
   // ended. When `stop` is set, no further work item starts. One caller at a time.
@@ -47,22 +57,25 @@ class Team {
     void (*const call)(const void* context, size_t index, size_t member);
     const void* const context;
     std::atomic<size_t> next;
+
+    bool HasWork() const { return next < count && !stop; }
   };
 
   void Run(Loop& loop);
-  static void TakeWorkItems(Loop& loop, size_t member);
+  void TakeWorkItems(Loop& loop, size_t member) const;
   void Serve(size_t member);
+  bool HasCore(size_t member) const;
+  void WaitForCore(size_t member) const;
 
+  const uint32_t size_;
   std::mutex mutex_;
   std::condition_variable begun_;
   std::condition_variable left_;
   // The loop that may be joined, or null.
   Loop* loop_ = nullptr;
-  // Its number, so that no thread joins twice.
-  uint64_t loops_ = 0;
   // Threads that have joined it, besides the caller.
   size_t inside_ = 0;
-  bool ending_ = false;
+  std::atomic<bool> ending_{false};
   std::vector<std::thread> others_;
 };
 

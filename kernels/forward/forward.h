@@ -43,7 +43,7 @@ struct MatmulKernel {
 inline constexpr size_t kIntegerRows = 128;
 inline constexpr size_t kTransposedDepthMax = 512;
 // A strip of a Gram matrix can be cut at multiples of this many lines.
-inline constexpr size_t kGramLines = 768;
+inline constexpr size_t kGramLines = 96;
 
 // The tokens of one chunk, whose x xᵀ are added to a Gram matrix.
 struct GramChunk {

@@ -55,7 +55,6 @@ inline uint32_t ScheduleWord(const uint32_t ring[16], int i) {
 
 }  // namespace
 
-// Most Intel desktops before 2021 have no SHA instructions, so this is a hot loop.
 void Sha256CompressScalar(uint32_t words[8], const uint8_t* blocks, size_t count) {
   for (; count > 0; --count, blocks += kSha256BlockBytes) {
     uint32_t ring[16];

@@ -52,6 +52,8 @@ void Sha256CompressX86(uint32_t words[8], const uint8_t* blocks, size_t count);
 void Sha256CompressTwoX86(uint32_t first[8], const uint8_t* first_blocks, uint32_t second[8],
                           const uint8_t* second_blocks, size_t count);
 void Sha256CompressArm(uint32_t words[8], const uint8_t* blocks, size_t count);
+bool HasOpenSslSha256();
+void Sha256CompressOpenSsl(uint32_t words[8], const uint8_t* blocks, size_t count);
 
 // The round constants, shared by the three implementations. Aligned for vector loads.
 extern const uint32_t kSha256Rounds[64];

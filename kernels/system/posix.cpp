@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #if defined(__APPLE__)
+#include <dlfcn.h>
 #include <pthread.h>
 #include <sys/sysctl.h>
 #else
@@ -17,6 +18,11 @@
 #endif
 
 #include "system/system.h"
+
+#if !defined(__APPLE__)
+// Calling dlsym instead would require glibc 2.34.
+extern "C" [[gnu::weak, gnu::visibility("default")]] int SHA256_Update(void*, const void*, size_t);
+#endif
 
 namespace quantd::os {
 namespace {
@@ -92,6 +98,14 @@ double ThreadCpuSeconds() {
   timespec now;
   if (clock_gettime(CLOCK_THREAD_CPUTIME_ID, &now) != 0) return 0;
   return static_cast<double>(now.tv_sec) + 1e-9 * static_cast<double>(now.tv_nsec);
+}
+
+OpenSslUpdate FindOpenSslSha256() {
+#if defined(__APPLE__)
+  return reinterpret_cast<OpenSslUpdate>(dlsym(RTLD_DEFAULT, "SHA256_Update"));
+#else
+  return SHA256_Update;
+#endif
 }
 
 void KeepAwake(bool) {}

@@ -99,6 +99,10 @@ struct ArmFeatures {
 ArmFeatures DetectArmFeatures();
 #endif
 
+// OpenSSL's SHA256_Update, or null if the running program does not export it. Node does.
+using OpenSslUpdate = int (*)(void* context, const void* data, size_t size);
+OpenSslUpdate FindOpenSslSha256();
+
 // ---- what Node can do by itself everywhere but on Windows; elsewhere these do nothing ----
 
 // Prevents idle sleep until the same thread passes false, or ends.

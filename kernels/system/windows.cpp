@@ -223,6 +223,11 @@ double ThreadCpuSeconds() {
 
 bool RequestAmx() { return false; }
 
+OpenSslUpdate FindOpenSslSha256() {
+  const FARPROC found = GetProcAddress(GetModuleHandleW(nullptr), "SHA256_Update");
+  return reinterpret_cast<OpenSslUpdate>(reinterpret_cast<void*>(found));
+}
+
 void KeepAwake(bool awake) {
   SetThreadExecutionState(awake ? ES_CONTINUOUS | ES_SYSTEM_REQUIRED : ES_CONTINUOUS);
 }

@@ -7,6 +7,7 @@
  */
 
 import type { DurableFiles, DurableFolders } from '../../../daemon/ports/index.ts';
+import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import type { WorldBuild } from '../builds.ts';
 import type { Process } from '../world.ts';
 
@@ -27,8 +28,8 @@ export function keptFiles(files: Map<string, Uint8Array>, step: Step = atOnce): 
   return {
     list: () => step('list', () => [...files.keys()]),
     read: (name) => step('read', () => files.get(name)?.slice()),
-    write: (name, bytes) => {
-      const copy = bytes.slice();
+    write: (name, ...parts) => {
+      const copy = joinBytes(parts);
       return step('write', () => void files.set(name, copy));
     },
     remove: (name) => step('remove', () => void files.delete(name)),
@@ -56,7 +57,7 @@ export class KeptMeasurements {
         return keptFiles(files, step);
       },
       list: async () => (namesArithmetic ? [...this.#kept.keys()] : []),
-      path: (id, name) => `${id}/${name}`,
+      path: (id, name) => `${namesArithmetic ? id : id.slice(0, INPUT_DIGITS)}/${name}`,
       rename: (id, to) =>
         process.later(1, 'sums: rename', () => {
           this.#kept.set(to, this.#kept.get(id) ?? new Map());

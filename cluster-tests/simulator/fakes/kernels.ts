@@ -15,6 +15,8 @@ import {
 import { usesImportance } from '../../../daemon/core/importance/importance.ts';
 import type { Kernels, QuantizeJob } from '../../../daemon/ports/index.ts';
 import { assert } from '../../../daemon/util/assert.ts';
+import { checksum } from '../../../daemon/util/checksum.ts';
+import { finishGram } from '../../reference/finish-gram.ts';
 import { mixInto } from '../rng.ts';
 import { sha256 } from '../sha256.ts';
 import { typeCosts } from '../speeds.ts';
@@ -78,6 +80,8 @@ export function fakeKernels(
         perform(job, salt),
       ),
     sha256: (bytes) => process.later(digestMs(bytes), 'sha256', () => sha256(bytes)),
+    checksum: async (bytes) => checksum(bytes),
+    finishGram: async (job) => finishGram(job),
     sha256File: () => Promise.reject(new Error('the simulated disk digests its own files')),
     close: () => undefined,
   };

@@ -27,10 +27,10 @@ export function openDurableFiles(...folders: [...string[], string]): DurableFile
   return {
     list: () => namesIn(own),
     read: (name) => readFile(path(name)).catch(() => undefined),
-    write: async (name, bytes) => {
+    write: async (name, ...parts) => {
       // Only these folders are made: if the data directory itself is gone, it must not come back.
       for (const folder of folders) await mkdir(folder, PRIVATE).catch(() => undefined);
-      await replaceFile(path(name), bytes, { mode: 0o600 });
+      await replaceFile(path(name), parts, { mode: 0o600 });
     },
     remove: (name) => rm(path(name), { force: true }),
     drop: () => rm(own, { recursive: true, force: true }),

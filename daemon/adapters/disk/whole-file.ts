@@ -23,14 +23,14 @@ interface ReplaceOptions {
  */
 export async function replaceFile(
   path: string,
-  content: Uint8Array | string,
+  content: Uint8Array | string | readonly Uint8Array[],
   { mode = 0o666, partial = `${path}.part` }: ReplaceOptions = {},
 ): Promise<void> {
   try {
     await rm(partial, { force: true });
     const file = await open(partial, 'wx', mode);
     try {
-      await file.writeFile(content);
+      for (const part of [content].flat()) await file.writeFile(part);
       await file.sync();
     } finally {
       await file.close();

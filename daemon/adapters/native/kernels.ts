@@ -67,6 +67,8 @@ interface NativeKernels {
   readonly spent: ThreadSeconds;
   quantize(job: QuantizeJob): Promise<QuantizeResult>;
   merge: MergeKernels['merge'];
+  finishGram: Kernels['finishGram'];
+  checksum: Kernels['checksum'];
   sha256(bytes: Uint8Array): Promise<Uint8Array>;
   sha256File(path: string): Ticketed<Uint8Array>;
   sha256Pieces(pieces: FilePieces): Ticketed<PieceDigests>;
@@ -90,13 +92,14 @@ type NativeConstructor<Native> = new (options: { threads: number; isa?: string }
 export function loadKernels(options: KernelOptions): Addon {
   const native = construct<NativeKernels>('Kernels', options);
   selfTestOnce(native);
-  // Other machines wait for these digests, so they must not queue behind the kernels.
-  const threads = Math.min(options.threads, HASH_THREADS_MAX);
-  const hasher = construct<NativeKernels>('Kernels', { ...options, threads });
+  // Other machines and the next layer wait for these jobs, so they must not queue behind the quantizers.
+  const hasher = construct<NativeKernels>('Kernels', options);
   return {
     info: native.info,
     quantize: async (job) => native.quantize(job),
     merge: async (job) => native.merge(job),
+    finishGram: (job) => hasher.finishGram(job),
+    checksum: (bytes) => hasher.checksum(bytes),
     sha256: (bytes) => hasher.sha256(bytes),
     sha256File: (path, signal, onDone) =>
       cancellable(native, signal, () => followed(native, native.sha256File(path), onDone)).catch(
@@ -118,9 +121,6 @@ export function loadKernels(options: KernelOptions): Addon {
     },
   };
 }
-
-// Enough for 10 Gbit/s.
-const HASH_THREADS_MAX = 4;
 
 // As often as a progress bar moves.
 const LOOK_MS = 200;

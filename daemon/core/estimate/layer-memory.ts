@@ -35,6 +35,10 @@ const SPARE_KEYS = 512;
 // Rows of a batch of experts, and the experts of a batch whose last panel is a short one.
 const BATCH_ROWS = 1024;
 const SHORT_PANELS = 64;
+// A large team has larger batches, and packs several chunks for a Gram matrix.
+const THREAD_ROWS = 256;
+const BATCH_ROWS_MAX = 8192;
+const THREADS_PER_GRAM_CHUNK = 2;
 // Logits of a token at a time.
 const LOGIT_BLOCK = 256;
 // Every buffer starts on a cache line, and kernels write whole lines past the end of their output.
@@ -60,14 +64,18 @@ export function scratchBytesMost(layer: Layer, size: UbatchSize): number {
 }
 
 /** A chunk of the widest span, packed and rounded; and the strips of 128 columns that threads work on. */
-function gramScratch({ statistics, precision }: Layer, { positions, threads }: UbatchSize): number {
+function gramScratch(
+  { statistics, precision }: Layer,
+  { chunks, positions, threads }: UbatchSize,
+): number {
   const spans = statistics.flatMap(({ moments, columns, headWidth, span }) =>
     moments ? spansOf(columns, headWidth ?? span) : [],
   );
   if (spans.length === 0) return 0;
   if (precision !== undefined) {
-    const blocks = Math.max(...spans) * Math.ceil(positions / 256);
-    return 2 * blocks * INTEGER_BLOCK_BYTES[precision] + FLOAT_BYTES * positions;
+    const blocks = 128 * Math.ceil(Math.max(...spans) / 128) * Math.ceil(positions / 256);
+    const packedChunks = Math.min(chunks, Math.ceil(threads / THREADS_PER_GRAM_CHUNK));
+    return 2 * packedChunks * blocks * INTEGER_BLOCK_BYTES[precision];
   }
   const strips = FLOAT_BYTES * threads * 128 * Math.max(1024, positions);
   return 6 * (Math.max(...spans) + SPAN_TOKENS) * (positions + 32) + strips;
@@ -93,7 +101,10 @@ function operationBytes(operation: Operation, layer: Layer, size: UbatchSize): P
       return { ...nothing, packed, logits };
     }
     case 'compare': {
-      const round = Math.min(SPAN_TOKENS, Math.ceil(tokens / 2) + size.chunks);
+      const round = Math.min(
+        SPAN_TOKENS,
+        operation.first ? tokens : Math.ceil(tokens / 2) + size.chunks,
+      );
       const side = (tensor: string): number =>
         packingOf(layer, tensor).bytes(round) + FLOAT_BYTES * round * LOGIT_BLOCK;
       return { ...nothing, logits: side(operation.weight) + side(operation.sourceWeight) };
@@ -141,11 +152,12 @@ function packedBytes(tokens: number, { spanTokens, bytes }: Packing): number {
 function expertsBytes(
   { gateUp, down, used }: Extract<Operation, { kind: 'experts' }>,
   layer: Layer,
-  { chunks, positions }: UbatchSize,
+  { chunks, positions, threads }: UbatchSize,
 ): number {
   const [inner = 0, hidden = 0, experts = 1] = weightOf(layer, down)?.shape ?? [];
   const assignments = chunks * positions * used;
-  const rows = Math.min(Math.max(BATCH_ROWS, positions), assignments);
+  const teamRows = Math.min(THREAD_ROWS * threads, BATCH_ROWS_MAX);
+  const rows = Math.min(Math.max(BATCH_ROWS, teamRows, positions), assignments);
   const short = Math.min(SHORT_PANELS, experts);
   const packed = (tensor: string): number => {
     const packing = packingOf(layer, tensor);

@@ -129,8 +129,8 @@ function leastBytes(
 // Each machine gets a lease for each thread, and two more: see roles/shared/offers.ts.
 export const LEASES_BEYOND_THREADS = 2;
 
-function threadsOf({ leasesMax }: EstimateOffer): number {
-  return Math.max(1, leasesMax - LEASES_BEYOND_THREADS);
+function threadsOf({ leasesMax, isLocal }: EstimateOffer): number {
+  return Math.max(1, isLocal ? Math.floor(leasesMax / 2) : leasesMax - LEASES_BEYOND_THREADS);
 }
 
 function stagesOf(

@@ -23,19 +23,23 @@ import {
 } from './importance-matrix.ts';
 import { numberBytes } from './weights.ts';
 
-/** The bytes of the file, a few MB at a time. @throws FaultError datTooLarge */
+/** The bytes of the file, a few MB at a time. They can be iterated again. @throws FaultError datTooLarge */
 export function imatrixPieces(
   matrix: ImportanceMatrix,
   format: 'gguf' | 'dat',
 ): Iterable<Uint8Array> {
-  return format === 'dat' ? datPieces(matrix) : ggufPieces(matrix);
+  if (format === 'dat') return { [Symbol.iterator]: () => datPieces(matrix) };
+  const stats = hasSigned(matrix) ? statsOf(matrix.entries) : undefined;
+  return { [Symbol.iterator]: () => ggufPieces(matrix, stats) };
 }
 
 const NAN = [0x00, 0x00, 0xc0, 0x7f];
 
 /** Sums and counts as they are; a matrix with signed sums also gets its stats. */
-function* ggufPieces(matrix: ImportanceMatrix): Generator<Uint8Array> {
-  const stats = hasSigned(matrix) ? statsOf(matrix.entries) : undefined;
+function* ggufPieces(
+  matrix: ImportanceMatrix,
+  stats: ReturnType<typeof statsOf> | undefined,
+): Generator<Uint8Array> {
   const numbers = sortedByName(matrix.entries).flatMap((entry) => {
     const { name, columns, matrices, sums, signed, counts } = entry;
     const own = stats?.get(name);

@@ -85,17 +85,21 @@ export function toBinary32(sums: Uint8Array): Float32Array {
 export function signedToBinary32(sums: Uint8Array): Float32Array {
   const view = viewOf(sums);
   const size = new DataView(new ArrayBuffer(SUM_BYTES));
-  return Float32Array.from({ length: sums.length / SUM_BYTES }, (_, index) => {
-    const at = SUM_BYTES * index;
-    if (view.getInt32(at + 12, true) >= 0) return sumAt(view, at);
-    for (let word = 0, carry = 1; word < SUM_BYTES; word += 4) {
-      const negated = (~view.getUint32(at + word, true) >>> 0) + carry;
-      size.setUint32(word, negated, true);
-      carry = negated >= 2 ** 32 ? 1 : 0;
-    }
-    // The most negative value cannot be negated; only a hostile machine sends it.
-    return size.getInt32(12, true) < 0 ? -(2 ** 63) : -sumAt(size, 0);
-  });
+  const numbers = new Float32Array(sums.length / SUM_BYTES);
+  for (let i = 0; i < numbers.length; i++) numbers[i] = signedSumAt(view, SUM_BYTES * i, size);
+  return numbers;
+}
+
+/** @param size has room for the magnitude of a negative sum */
+function signedSumAt(view: DataView, at: number, size: DataView): number {
+  if (view.getInt32(at + 12, true) >= 0) return sumAt(view, at);
+  for (let word = 0, carry = 1; word < SUM_BYTES; word += 4) {
+    const negated = (~view.getUint32(at + word, true) >>> 0) + carry;
+    size.setUint32(word, negated, true);
+    carry = negated >= 2 ** 32 ? 1 : 0;
+  }
+  // The most negative value cannot be negated; only a hostile machine sends it.
+  return size.getInt32(12, true) < 0 ? -(2 ** 63) : -sumAt(size, 0);
 }
 
 // The value of the lowest bit of each 32-bit word, from the lowest word up.

@@ -1,7 +1,7 @@
 /**
- * Accumulates the Gram matrices Σ x xᵀ of a layer's inputs, and finalizes them for refining.
+ * Accumulates the Gram matrices Σ x xᵀ of a layer's inputs, and splits them into the spans that refining reads.
  *
- *   triangles of binary32, group after group ──▶ addGram ──▶ finishGram ──▶ squares of bfloat16
+ *   triangles of binary32, group after group ──▶ addGram ──▶ splitGram ──▶ Kernels.finishGram ──▶ squares of bfloat16
  *
  * Fixed point would take four times the space, so they are floats, and groups must be added in order.
  * docs/internals/refine.md defines the numbers.
@@ -75,27 +75,38 @@ export function gramBytes(statistics: readonly Statistic[]): number {
 const viewOf = ({ buffer, byteOffset, byteLength }: Uint8Array): DataView =>
   new DataView(buffer, byteOffset, byteLength);
 
-/** Both contain only Gram matrices; `added` are those of the next group. */
+const floatsOf = ({ buffer, byteOffset, length }: Uint8Array): Float32Array =>
+  new Float32Array(buffer, byteOffset, length / NUMBER_BYTES);
+
+/** Both contain only Gram matrices; `added` are the next group's. `into` must be aligned. */
 export function addGram(into: Uint8Array, added: Uint8Array): void {
-  const [a, b] = [viewOf(into), viewOf(added)];
-  for (let at = 0; at < into.length; at += NUMBER_BYTES) {
-    a.setFloat32(at, a.getFloat32(at, true) + b.getFloat32(at, true), true);
-  }
+  if (into.length === 0) return;
+  const sums = floatsOf(into);
+  const more = floatsOf(added.byteOffset % NUMBER_BYTES === 0 ? added : new Uint8Array(added));
+  for (let at = 0; at < sums.length; at++) sums[at] = (sums[at] ?? 0) + (more[at] ?? 0);
 }
 
-interface FinishedGram extends Omit<LockedGram, 'digests'> {
-  /** Each makes the squares of one matrix, which can take seconds; undefined if no token has reached it. */
-  readonly matrices: readonly Generator<void, Uint8Array | undefined>[];
+/** The sums of some adjacent columns of an input. */
+export interface GramSpan {
+  /** The lower triangle, in binary32. */
+  readonly triangle: Uint8Array;
+  readonly width: number;
+  readonly damping: number;
+}
+
+interface AccumulatedGram extends Omit<LockedGram, 'digests'> {
+  /** The spans of each matrix. One that no token has reached has none. */
+  readonly matrices: readonly (readonly GramSpan[])[];
 }
 
 /** @param sums of a layer, over all groups */
-export function finishGram(statistics: readonly Statistic[], sums: Uint8Array): FinishedGram[] {
+export function splitGram(statistics: readonly Statistic[], sums: Uint8Array): AccumulatedGram[] {
   return statistics.flatMap((statistic, index) => {
     const { moments } = statistic;
     if (moments === undefined) return [];
     const own = sums.subarray(sums.length - gramBytes(statistics.slice(index)));
     const matrices = Array.from({ length: moments.matrices }, (_, matrix) =>
-      squaresOf(viewOf(own.subarray(matrix * matrixBytes(statistic))), statistic),
+      splitMatrix(own.subarray(matrix * matrixBytes(statistic)), statistic),
     );
     return { ...gramEntry(statistic), matrices };
   });
@@ -119,81 +130,17 @@ export function withoutGram(statistics: readonly Statistic[]): Statistic[] {
   return statistics.map((each) => (each.moments ? { ...each, moments: undefined } : each));
 }
 
-function* squaresOf(
-  numbers: DataView,
-  { columns, headWidth, span: split }: Statistic,
-): Generator<void, Uint8Array | undefined> {
-  const tokens = numbers.getFloat32(0, true);
-  if (!(tokens > 0)) return undefined;
-  const squares = new Uint16Array(squareBytes(columns, headWidth ?? split) / 2);
-  let [from, to] = [NUMBER_BYTES, 0];
-  for (const span of spansOf(columns, headWidth ?? split)) {
-    const lower = new DataView(numbers.buffer, numbers.byteOffset + from);
-    const damped = split ? Math.min(SPLIT_DAMPING * span, spanOf(columns)) : span;
+function splitMatrix(bytes: Uint8Array, { columns, headWidth, span }: Statistic): GramSpan[] {
+  const tokens = viewOf(bytes).getFloat32(0, true);
+  if (!(tokens > 0)) return [];
+  let end = NUMBER_BYTES;
+  return spansOf(columns, headWidth ?? span).map((width) => {
+    const start = end;
+    end += NUMBER_BYTES * triangle(width);
+    const damped = span ? Math.min(SPLIT_DAMPING * width, spanOf(columns)) : width;
     const damping = Math.max(DAMPING_MIN, (2 * damped) / tokens);
-    yield* writeSquare(lower, span, damping, squares.subarray(to));
-    from += NUMBER_BYTES * triangle(span);
-    to += span * span;
-  }
-  return new Uint8Array(squares.buffer);
-}
-
-// Rows and columns of a tile, whose mirror image stays in the cache.
-const TILE = 16;
-
-/** The mean of the diagonal becomes 1, and then the damping is added to it. */
-function* writeSquare(
-  lower: DataView,
-  span: number,
-  damping: number,
-  square: Uint16Array,
-): Generator<void> {
-  const at = (row: number, column: number): number =>
-    lower.getFloat32(NUMBER_BYTES * (triangle(row) + column), true);
-  let trace = 0;
-  for (let row = 0; row < span; row++) trace += at(row, row);
-  const factor = span / trace;
-  for (let top = 0; top < span; top += TILE) {
-    writeTileRow(lower, span, top, factor, square);
-    yield;
-  }
-  for (let row = 0; row < span; row++) {
-    square[row * span + row] = bfloat16Of(at(row, row) * factor + damping);
-  }
-}
-
-/** The tiles left of the diagonal from row `top` on, and their mirror images. */
-function writeTileRow(
-  lower: DataView,
-  span: number,
-  top: number,
-  factor: number,
-  square: Uint16Array,
-): void {
-  const end = Math.min(top + TILE, span);
-  for (let left = 0; left <= top; left += TILE) {
-    for (let row = top; row < end; row++) {
-      const start = NUMBER_BYTES * triangle(row);
-      const right = Math.min(left + TILE, row);
-      for (let column = left; column < right; column++) {
-        const half = bfloat16Of(lower.getFloat32(start + NUMBER_BYTES * column, true) * factor);
-        square[row * span + column] = half;
-        square[column * span + row] = half;
-      }
-    }
-  }
-}
-
-const single = new Float32Array(1);
-const bits = new Uint32Array(single.buffer);
-
-/** Nearest even; +0 for values that matmul does not accept (kernels/DET-1.md §6). */
-function bfloat16Of(value: number): number {
-  const size = Math.abs(value);
-  if (!(size >= 2 ** -55 && size < 2 ** 32)) return 0;
-  single[0] = value;
-  const word = bits[0] ?? 0;
-  return (word + 0x7fff + ((word >>> 16) & 1)) >>> 16;
+    return { triangle: bytes.subarray(start, end), width, damping };
+  });
 }
 
 /** A Gram matrix for each head of a tensor's rows. */

@@ -35,28 +35,39 @@ export function weighingOf(importance: Float32Array | undefined, columns: number
 
 type Weighing = readonly [whole: Float32Array, cut: Float32Array];
 
+interface Sums {
+  readonly errors: number;
+  readonly squares: number;
+}
+
 /**
  * Quantizers keep outlier columns nearly exact, so by the importance alone such a tensor would seem fine in any
  * type, while ordinary tokens suffer. The error is the mean over both weightings.
  */
 export class ErrorSums {
-  readonly #sums = [0, 1].map(() => ({ errors: 0, squares: 0 }));
+  readonly #sums: [whole: Sums, cut: Sums] = [
+    { errors: 0, squares: 0 },
+    { errors: 0, squares: 0 },
+  ];
 
-  add(rows: Float32Array, rounded: Float32Array, weighing: Weighing): void {
-    for (const [index, sums] of this.#sums.entries()) {
-      const weights = weighing[index] ?? weighing[0];
-      let { errors, squares } = sums;
-      for (let start = 0; start < rows.length; start += weights.length) {
-        for (let column = 0; column < weights.length; column++) {
-          const value = rows[start + column] ?? 0;
-          const weight = weights[column] ?? 0;
-          const error = (rounded[start + column] ?? 0) - value;
-          errors += weight * error * error;
-          squares += weight * value * value;
-        }
+  /** One loop serves both weightings, since each addition waits for the one before. */
+  add(rows: Float32Array, rounded: Float32Array, [whole, cut]: Weighing): void {
+    let { errors, squares } = this.#sums[0];
+    let { errors: cutErrors, squares: cutSquares } = this.#sums[1];
+    for (let start = 0; start < rows.length; start += whole.length) {
+      for (let column = 0; column < whole.length; column++) {
+        const value = rows[start + column] ?? 0;
+        const error = (rounded[start + column] ?? 0) - value;
+        const weight = whole[column] ?? 0;
+        const cutWeight = cut[column] ?? 0;
+        errors += weight * error * error;
+        squares += weight * value * value;
+        cutErrors += cutWeight * error * error;
+        cutSquares += cutWeight * value * value;
       }
-      Object.assign(sums, { errors, squares });
     }
+    this.#sums[0] = { errors, squares };
+    this.#sums[1] = { errors: cutErrors, squares: cutSquares };
   }
 
   get error(): number {

@@ -17,7 +17,7 @@ import type { OutputPlan } from '../plan/outputs.ts';
 import { stateBytes } from '../schedule/layer-costs.ts';
 import type { PassSpec } from './passes.ts';
 import { longestPass, type RunSpec } from './run-spec.ts';
-import type { LayerWindow } from './windows.ts';
+import { joinWindows, type LayerWindow } from './windows.ts';
 
 // Joining the sums of a layer reads and writes all of them: rarely enough to cost little, often enough to save space.
 export const SUMS_FILES_MAX = 8;
@@ -137,6 +137,7 @@ export function storedSourceBytes(
   spec: RunSpec,
   windows: readonly LayerWindow[],
   machines: Machines,
+  overlaps: boolean,
 ): { readonly calibrating: number; readonly scoring: number } {
   const { calibration, score } = spec.passes;
   assert(calibration !== undefined, 'only a calibration needs windows');
@@ -145,10 +146,19 @@ export function storedSourceBytes(
   const scored = 2 * spec.plainTypes.size * (score?.tokens ?? 0);
   const finished = sum(calibration.model.statistics.map(gramOffset)) + matrixBytes(calibration);
   const lastGram = gramBytes(calibration.model.statistics.at(-1) ?? []);
+  const activations = activationBytes(spec, scored);
+  const gram = largestGramBytes(spec, windows);
+  // Overlapping windows leave two sets of Gram matrices, which stay only during the source's pass.
+  const beside = overlaps ? Math.max(2 * gram, activations) : lastGram + activations;
   return {
-    calibrating: sums + activationBytes(spec, calibration.tokens),
-    scoring: finished + lastGram + referenceBytes(spec) + activationBytes(spec, scored),
+    calibrating: sums + (overlaps ? gram : 0) + activationBytes(spec, calibration.tokens),
+    scoring: finished + referenceBytes(spec) + beside,
   };
+}
+
+function largestGramBytes({ passes }: RunSpec, windows: readonly LayerWindow[]): number {
+  const statistics = passes.calibration?.model.statistics ?? [];
+  return Math.max(...windows.map(({ from, to }) => gramBytes(statistics.slice(from, to).flat())));
 }
 
 /** What the first pass stores besides, if it starts during the download. */
@@ -207,19 +217,31 @@ export function windowedFinalistsBytes(spec: RunSpec, share: number): number {
 }
 
 /** The blocks of the plain types that mixes are compared with, in the largest of these windows, or all of them. */
-export function plainTypesBytes(
-  { plainTypes, expected }: RunSpec,
-  windows?: readonly LayerWindow[],
-): number {
-  const files = [...plainTypes.values()].flatMap(
-    (plain) => expected.search?.mixing.plan(plain) ?? [],
-  );
-  if (windows === undefined) return bytesOf(files);
-  const tensors = files.flatMap(({ layout }) => layout.tensors);
-  const inWindow = ({ from, to, tensors: own }: LayerWindow): number => {
+export function plainTypesBytes(spec: RunSpec, windows?: readonly LayerWindow[]): number {
+  return windows ? Math.max(...plainBytesByWindow(spec, windows)) : bytesOf(planPlainTypes(spec));
+}
+
+function planPlainTypes({ plainTypes, expected }: RunSpec): OutputPlan[] {
+  return [...plainTypes.values()].flatMap((plain) => expected.search?.mixing.plan(plain) ?? []);
+}
+
+function plainBytesByWindow(spec: RunSpec, windows: readonly LayerWindow[]): number[] {
+  const tensors = planPlainTypes(spec).flatMap(({ layout }) => layout.tensors);
+  return windows.map(({ from, to, tensors: own }) => {
     // Tied embeddings belong to the last window, but the first reads them too.
     const names = new Set([...own.map(({ name }) => name), from === 0 && to > 0 && tokenEmbedding]);
     return sum(tensors.filter(({ name }) => names.has(name)).map(({ bytes }) => bytes));
-  };
-  return Math.max(...windows.map(inWindow));
+  });
+}
+
+/** Cores idle between two windows of a score, so these also fill the space that the Gram matrices have left. */
+export function joinScoreWindows(spec: RunSpec, windows: readonly LayerWindow[]): LayerWindow[] {
+  const sizes = plainBytesByWindow(spec, windows);
+  const limit = Math.max(...sizes) + largestGramBytes(spec, windows);
+  const joined: LayerWindow[] = [];
+  for (let first = 0, end = 1; first < windows.length; first = end++) {
+    while (end < windows.length && sum(sizes.slice(first, end + 1)) <= limit) end++;
+    joined.push(...joinWindows(windows.slice(first, end), end - first));
+  }
+  return joined;
 }

@@ -52,3 +52,27 @@ export function wantedFiles(model: Model, all: readonly SourceFile[]): SourceFil
   );
   return all.filter(({ file }) => wanted.has(file));
 }
+
+/**
+ * Starts hashing the largest of these files, which takes longest. The others would compete with the run's benchmarks.
+ * @returns the source's `digest`, which joins that work
+ */
+export function hashAhead(
+  source: Pick<Source, 'digest'>,
+  files: readonly SourceFile[],
+  signal: AbortSignal,
+): Pick<Source, 'digest'> {
+  const [largest] = files.toSorted((a, b) => b.bytes - a.bytes);
+  if (largest === undefined) return source;
+  let report: ((bytes: number) => void) | undefined;
+  const hashing = source.digest(largest.file, signal, (bytes) => report?.(bytes));
+  // A run that gets as far as its digests reports the error.
+  hashing.catch(() => undefined);
+  return {
+    digest: (file, drain, onDone) => {
+      if (file !== largest.file) return source.digest(file, drain, onDone);
+      report = onDone;
+      return hashing;
+    },
+  };
+}

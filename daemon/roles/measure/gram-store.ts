@@ -13,12 +13,13 @@ import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import { GRAM_INDEX, GRAM_KEPT } from '../../../proto/reports/held-data.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
 import { hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
-import { finishGram, REFINING } from '../../core/importance/gram.ts';
+import { type GramSpan, REFINING, splitGram, squareBytes } from '../../core/importance/gram.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
 import type { MeasuredLayer } from '../../core/importance/measured.ts';
 import { type VisitedLayers, visitsOf } from '../../core/models/forward/visits.ts';
 import type { Clock, DurableFiles, DurableFolders, Kernels } from '../../ports/index.ts';
-import { inTurns } from '../../util/in-turns.ts';
+import { mapConcurrently } from '../../util/concurrently.ts';
+import { Semaphore } from '../../util/semaphore.ts';
 import { readBytes } from '../inputs/read-file.ts';
 import type { OpenFile } from '../inputs/read-given-file.ts';
 import { GramCache } from '../shared/gram-cache.ts';
@@ -29,8 +30,7 @@ import type { SumsStore } from './sums-store.ts';
 export interface GramPorts {
   readonly measurements: DurableFolders;
   readonly openFile: OpenFile;
-  readonly kernels: Pick<Kernels, 'sha256'>;
-  readonly clock: Pick<Clock, 'now' | 'after'>;
+  readonly kernels: Pick<Kernels, 'info' | 'sha256' | 'finishGram'>;
 }
 
 export interface GramStore {
@@ -59,6 +59,8 @@ interface EarlySums {
 }
 
 const LOOK_MS = 500;
+// Limits the finished matrices in memory. A larger one is finished alone.
+const FINISHING_BYTES_MAX = 64 * 1024 * 1024;
 
 export class GramWriter {
   readonly #id: string;
@@ -133,26 +135,54 @@ export class GramWriter {
   }
 }
 
-/** Finishes the Gram matrices of a layer, and writes each under its digest. */
+/** Finishes the Gram matrices of a layer in parallel, and writes each under its digest. */
 export async function writeGram(
   { statistics, bytes }: MeasuredLayer,
   files: Pick<DurableFiles, 'write'>,
-  { kernels, clock }: Pick<GramPorts, 'kernels' | 'clock'>,
+  { kernels }: Pick<GramPorts, 'kernels'>,
   signal: AbortSignal,
 ): Promise<LockedGram[]> {
-  const entries: LockedGram[] = [];
-  for (const { matrices, ...entry } of finishGram(statistics, bytes)) {
-    const digests: LockedGram['digests'] = [];
-    for (const steps of matrices) {
+  const inputs = splitGram(statistics, bytes);
+  const memory = new Semaphore(FINISHING_BYTES_MAX);
+  const written = new Set<string>();
+  const write = async (spans: readonly GramSpan[]): Promise<string | null> => {
+    if (spans.length === 0) return null;
+    const size = spans.reduce((sum, { width }) => sum + squareBytes(width, width), 0);
+    const release = await memory.take(size);
+    try {
       signal.throwIfAborted();
-      const squares = await inTurns(steps, clock);
-      const digest = squares && hex(await kernels.sha256(squares));
-      if (squares && digest) await files.write(digest, squares);
-      digests.push(digest ?? null);
+      const squares = await finishSpans(spans, new Uint8Array(size), kernels);
+      const digest = hex(await kernels.sha256(squares));
+      // Equal matrices would collide in one temporary file.
+      if (written.has(digest)) return digest;
+      written.add(digest);
+      await files.write(digest, squares);
+      return digest;
+    } finally {
+      release();
     }
-    entries.push({ ...entry, digests });
-  }
-  return entries;
+  };
+  const all = inputs.flatMap(({ matrices }) => matrices);
+  const digests = await mapConcurrently(all, kernels.info.threads, write);
+  return inputs.map(({ matrices, ...entry }) => ({
+    ...entry,
+    digests: digests.splice(0, matrices.length),
+  }));
+}
+
+async function finishSpans(
+  spans: readonly GramSpan[],
+  squares: Uint8Array,
+  kernels: GramPorts['kernels'],
+): Promise<Uint8Array> {
+  let end = 0;
+  const jobs = spans.map((span) => {
+    const start = end;
+    end += squareBytes(span.width, span.width);
+    return kernels.finishGram({ ...span, square: squares.subarray(start, end) });
+  });
+  await Promise.all(jobs);
+  return squares;
 }
 
 export async function findGram(id: string, ports: GramPorts): Promise<GramStore | undefined> {
@@ -195,6 +225,7 @@ export function gramStoreOf(
     if (bytes !== undefined && hex(await kernels.sha256(bytes)) === hex(digest)) return bytes;
     // So the same command measures them again.
     await files.remove(GRAM_INDEX);
+    await files.remove(hex(digest));
     throw new FaultError(systemFaults.gone, {
       why: 'the stored Gram matrices are missing or damaged',
     });

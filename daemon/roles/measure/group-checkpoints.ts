@@ -23,6 +23,8 @@ export interface BegunPorts {
 
 export interface GroupTask extends StageTask {
   readonly group: number;
+  /** The end of a window, where the activations are stored anyway. */
+  readonly storedAt?: number | undefined;
 }
 
 interface Reached {
@@ -54,7 +56,9 @@ export class BegunGroups {
     io: Omit<StageIo, 'reached'>,
     signal: AbortSignal,
   ): Promise<StageResult> {
-    const reached: StageIo['reached'] = (boundary, states) => this.#keep(task, boundary, states);
+    const reached: StageIo['reached'] = async (boundary, states) => {
+      if (boundary !== task.storedAt) await this.#keep(task, boundary, states);
+    };
     const begun = await this.#find(task);
     if (begun === undefined) return await runner.run(task, { ...io, reached }, signal);
     const { boundary, states } = begun;

@@ -37,8 +37,15 @@ export function measureBlobs(
   const relay = new ActivationRelay(network, parts.stop.signal);
   // A blob is pulled block by block, and a few at a time.
   const inputs = new Map<number, Promise<Uint8Array>>();
+  const loadInput = async (chunk: number): Promise<Uint8Array> => {
+    const state = new Uint8Array(
+      stateBytes(model.boundaries[input.boundary] ?? [], model.positions),
+    );
+    await input.read(chunk, state);
+    return state;
+  };
   const readInput = (chunk: number): Promise<Uint8Array> => {
-    const state = inputs.get(chunk) ?? input.read(chunk);
+    const state = inputs.get(chunk) ?? loadInput(chunk);
     inputs.set(chunk, state);
     for (const oldest of [...inputs.keys()].slice(0, -INPUTS_CACHED)) inputs.delete(oldest);
     state.catch((error: unknown) => parts.stop.abort(error));

@@ -41,7 +41,7 @@ import { measureFaults } from './measure-faults.ts';
 import { FarLinks, noticeOf } from './measure-links.ts';
 import { endsWithHead, measureSnapshot } from './measure-snapshot.ts';
 import { OffloadedGroups } from './offloaded-groups.ts';
-import { type OwnStage, openOwnStage } from './own-stage.ts';
+import { type OwnStage, openOwnStage, runOwnLease } from './own-stage.ts';
 import { type Given, PassLeases } from './pass-leases.ts';
 import {
   layerRange,
@@ -123,16 +123,14 @@ export class MeasureCoordinator {
           })
         : undefined;
     this.own = openOwnStage(of, ports, homes.processor);
-    const { stage, embedding, input, kept } = this.own;
+    const { embedding, input, kept } = this.own;
     const served = { of, homes, leases, embedding, input, kept, stop: this.stop };
     this.#blobs =
       network && measureBlobs({ ...served, network, sourcesFor: this.#sourcesFor.bind(this) });
-    const keepSums = this.#keepOwnSums.bind(this);
-    const atHand = { embedding, input, keepSums, pagedSums: of.paged?.allocate };
     this.machines = new Machines<StageLease, typeof COUNTS>({
       cluster: network && { network, run },
       expelled: homes.provenance.expelled,
-      own: (work) => stage.run(work, atHand),
+      own: (work) => runOwnLease(work, this.own, of, this.#keepOwnSums.bind(this)),
       blobs: this.#blobs,
       counts: COUNTS,
       onJoined: (all) => this.#busy.add(this.#join(all)),
@@ -184,7 +182,7 @@ export class MeasureCoordinator {
 
   /** The sums of a complete layer. */
   async sumsOf(layer: number): Promise<Uint8Array> {
-    if (this.#of.paged) return this.#of.paged.total(layer);
+    if (this.#of.paged) return await this.#of.paged.total(layer);
     // A group with no chunks left has no sums.
     const measured = this.#groups.flatMap((chunks, group) =>
       this.#leases.leftOutOf(group).length < chunks ? [group] : [],
@@ -244,10 +242,8 @@ export class MeasureCoordinator {
     if (held !== undefined) await Promise.all(workers.map((each) => this.#findKept(each, held)));
     const here = all.filter(({ gone }) => !gone.aborted);
     for (const { connected } of here) if (connected) this.#links.joined(connected);
-    // Paged sums are added up as they come, so one group runs after the other.
-    const limit = this.#of.paged && { leasesMax: 1 };
     const { homes } = this.#context;
-    const peers = here.map(({ connected }) => ({ ...homes.offerOf(connected), ...limit }));
+    const peers = here.map(({ connected }) => homes.offerOf(connected));
     this.#feed({ kind: 'peers-joined', peers });
   }
 
@@ -420,12 +416,13 @@ export class MeasureCoordinator {
     const released = new Deferred<void>(signal);
     given.release = released.resolve;
     if (storesOutput || !request.leavesState) released.resolve();
-    this.#feed({ kind: 'stage-done', peer, lease, computeMs: report.computeMs });
+    const computeMs = this.#leases.isTimed ? report.computeMs : 0;
+    this.#feed({ kind: 'stage-done', peer, lease, computeMs });
     await Promise.all([...given.sums, released.promise, storesOutput && this.#storeOutput(given)]);
   }
 
   async #storeOutput({ machine, request, signal }: Given): Promise<void> {
-    const parts = { ...this.#ports, of: this.#of, kept: this.own.kept };
+    const parts = { ...this.#ports, of: this.#of };
     if (await storeOutput(machine.peer, request, parts, signal)) this.#outputStored(request.group);
     // The schedule counts on these activations until their machine leaves.
     else if (machine.connected && !signal.aborted) this.machines.join(machine.connected);
@@ -438,7 +435,8 @@ export class MeasureCoordinator {
   async #keepOwnSums(sums: SumsOf, bytes: Uint8Array): Promise<void> {
     const { paged } = this.#of;
     if (paged === undefined) return await this.#intake.store(sums, bytes);
-    await paged.add(sums.layer, bytes);
+    if (sums.group === this.#groups.length - 1) paged.addLast(sums.layer, bytes);
+    else await paged.add(sums.layer, bytes);
     this.#stored(sums);
   }
 

@@ -4,8 +4,9 @@
  *   source or fetched pieces ──▶ Stage;  tokens ──▶ InputEmbeddings
  */
 
+import type { StageLease } from '../../../proto/peer/peer-messages.ts';
 import type { WeightSource } from '../../core/plan/layer-source.ts';
-import type { WeightPiece } from '../../ports/index.ts';
+import type { WeightPiece, Work } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import type { Semaphore } from '../../util/semaphore.ts';
 import type { FileChains } from '../proof/file-chains.ts';
@@ -14,6 +15,7 @@ import { InputEmbeddings } from './input-embeddings.ts';
 import { chunkOf, type MeasurePorts, type Measuring, type PassedModel } from './prepare-measure.ts';
 import { type PassInput, Stage, type Variant } from './stage.ts';
 import { gather } from './stage-io.ts';
+import type { SumsOf } from './sums-intake.ts';
 
 export interface OwnStage {
   readonly embedding: InputEmbeddings;
@@ -40,10 +42,36 @@ export function openOwnStage(of: Measuring, ports: MeasurePorts, processor: Sema
   return { embedding, input: inputOf(of, embedding), stage, kept, close };
 }
 
+export async function runOwnLease(
+  work: Work<StageLease>,
+  { stage, embedding, input }: OwnStage,
+  { window, paged }: Measuring,
+  keep: (of: SumsOf, bytes: Uint8Array) => Promise<void>,
+): Promise<void> {
+  const turn = paged?.queueGroup();
+  const keepSums = async (of: SumsOf, bytes: Uint8Array): Promise<void> => {
+    await keep(of, bytes);
+    if (of.layer === work.request.collect.at(-1)) turn?.end();
+  };
+  const atHand = {
+    embedding,
+    input,
+    window,
+    keepSums,
+    pagedSums: paged?.allocate,
+    turn: turn?.begun,
+  };
+  if (work.request.collect.length === 0) turn?.end();
+  await stage.run(work, atHand).finally(turn?.end);
+}
+
 function inputOf({ window }: Measuring, embedding: InputEmbeddings): PassInput {
   if (window !== undefined && window.from > 0)
-    return { boundary: window.from, read: (chunk) => window.readInput(chunk) };
-  return { boundary: 0, read: async (chunk) => gather(await embedding.state(chunk)) };
+    return { boundary: window.from, read: window.readInput };
+  return {
+    boundary: 0,
+    read: async (chunk, into) => into.set(gather(await embedding.state(chunk))),
+  };
 }
 
 function openOwnWeights(of: Measuring, ports: MeasurePorts) {

@@ -10,6 +10,8 @@ import { addSums } from '../../core/importance/partial-sums.ts';
 import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
 import type { PageOut } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
+import { Deferred } from '../../util/deferred.ts';
+import { Mutex } from '../../util/mutex.ts';
 
 export class PagedSums {
   readonly #statistics: MeasuredModel['statistics'];
@@ -18,6 +20,8 @@ export class PagedSums {
   /** Reused in every window, since only the garbage collector deletes such a file. */
   readonly #files = new Map<string, Promise<Float32Array>>();
   readonly #totals = new Map<number, Uint8Array>();
+  readonly #lastGroups = new Map<number, Uint8Array>();
+  readonly #turns = new Mutex();
   #firstLayer = 0;
 
   /** @param bytes of the largest layer's sums; 0 to keep them in memory */
@@ -31,6 +35,7 @@ export class PagedSums {
   start(firstLayer: number): void {
     this.#firstLayer = firstLayer;
     this.#totals.clear();
+    this.#lastGroups.clear();
   }
 
   /** Gives zeros for the sums of one group; undefined if those count against the offered memory. */
@@ -39,6 +44,16 @@ export class PagedSums {
     return (
       pageOut && (async (layer, bytes) => (await this.#map(pageOut, 'group', layer, bytes)).fill(0))
     );
+  }
+
+  /** Gram matrices are added in the order of the groups, so each group computes when the one before has ended. */
+  queueGroup(): { readonly begun: Promise<void>; readonly end: () => void } {
+    const [begun, ended] = [new Deferred<void>(), new Deferred<void>()];
+    void this.#turns.run(() => {
+      begun.resolve();
+      return ended.promise;
+    });
+    return { begun: begun.promise, end: ended.resolve };
   }
 
   /** In the order of the groups. Sums in memory belong to this object from then on. */
@@ -50,7 +65,15 @@ export class PagedSums {
     this.#totals.set(layer, copy ?? sums);
   }
 
-  total(layer: number): Uint8Array {
+  /** The last group is added only by `total`, so that the pass can end and other work can start. */
+  addLast(layer: number, sums: Uint8Array): void {
+    this.#lastGroups.set(layer, sums);
+  }
+
+  async total(layer: number): Promise<Uint8Array> {
+    const last = this.#lastGroups.get(layer);
+    this.#lastGroups.delete(layer);
+    if (last !== undefined) await this.add(layer, last);
     const total = this.#totals.get(layer);
     assert(total !== undefined, `layer ${layer} has been measured`);
     return total;

@@ -86,6 +86,11 @@ export class PassLeases {
     return ubatchHint(pass, this.measurement.stages.length, GROUP_CHUNKS);
   }
 
+  /** A score that runs early leaves the cores to the quantizers, so its times would make machines look slow. */
+  get isTimed(): boolean {
+    return this.#rank !== RANKS.score;
+  }
+
   descriptionOf(digest: Uint8Array): Uint8Array | undefined {
     const at = this.#digests.findIndex((each) => hex(each) === hex(digest));
     return this.#of.variants[at]?.description;

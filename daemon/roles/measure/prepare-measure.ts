@@ -170,7 +170,7 @@ export interface PassWindow {
   readonly from: number;
   readonly to: number;
   /** The activations before `from`, unless that is the first layer. */
-  readInput(chunk: number): Promise<Uint8Array>;
+  readInput(chunk: number, into: Uint8Array): Promise<unknown>;
   /** The activations before `to`, unless that is the end. */
   writeOutput(chunk: number, state: Uint8Array): Promise<void>;
   hasOutput(chunk: number): boolean;

@@ -31,6 +31,8 @@ export interface StageIo {
    * before and their sums are stored: an interrupted lease can resume there.
    */
   reached(boundary: number, states: readonly (readonly Float32Array[])[]): Promise<void>;
+  /** The lease may read its input at once, but computes only when this has resolved. */
+  readonly turn?: Promise<unknown> | undefined;
   /** Called when all weights are on this machine. */
   prepared?(): void;
   /** Called with the number of chunks that have passed one more layer, unless it only replays them. */
@@ -53,6 +55,18 @@ export function scatter(blob: Uint8Array, into: readonly Float32Array[]): void {
     bytesOfNumbers(numbers).set(blob.subarray(at, at + numbers.byteLength));
     at += numbers.byteLength;
   }
+}
+
+/** Has `read` fill the blob of these registers; a single register is filled in place. */
+export async function readInto(
+  registers: readonly Float32Array[],
+  read: (blob: Uint8Array) => Promise<unknown>,
+): Promise<void> {
+  const [only] = registers;
+  if (registers.length === 1 && only !== undefined) return void (await read(bytesOfNumbers(only)));
+  const blob = new Uint8Array(registers.reduce((sum, { byteLength }) => sum + byteLength, 0));
+  await read(blob);
+  scatter(blob, registers);
 }
 
 /** The registers as one blob; a single register is not copied. */

@@ -27,6 +27,7 @@ import { encodePeaks } from '../../core/score/peaks.ts';
 import { ProbePrefix } from '../../core/score/probe-prefix.ts';
 import type { Clock, LayerJob, PreparedLayer } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
+import { mapConcurrently } from '../../util/concurrently.ts';
 import { Deferred } from '../../util/deferred.ts';
 import { Semaphore } from '../../util/semaphore.ts';
 import { Turn } from '../../util/turn.ts';
@@ -34,6 +35,7 @@ import { Waiters } from '../../util/waiters.ts';
 import { inputName, inputsOf, type StageIo, stageRegisters } from './stage-io.ts';
 import {
   LEASES_AT_A_TIME,
+  passMemory,
   planUbatches,
   UBATCHES_IN_MEMORY,
   type UbatchPlan,
@@ -73,8 +75,6 @@ const REACHED_MS = 30_000;
 const FINISHED_MS = 5000;
 // One request at a time would leave the link idle for a round trip after each chunk.
 const CHUNKS_AT_A_TIME = 3;
-// Those of the search, the calibration and the score.
-const OVERLAPPING_PASSES = 3;
 // Of the offered memory.
 const PREFIX_SHARE = 1 / 8;
 // The same for a lease's micro-batches that wait for weights, unless the user has set a limit.
@@ -251,7 +251,8 @@ export class StageRunner {
     prepared: readonly PreparedLayer[],
     registers: readonly ActivationRegister[],
   ): UbatchPlan {
-    const { model, memoryBytes, memoryBytesMax, cacheBytes, sourceBytes, threads } = this.#parts;
+    const { model, cacheBytes, sourceBytes, threads } = this.#parts;
+    const { memoryBytes, memoryBytesMax } = passMemory(this.#parts, task.rank !== undefined);
     const { positions } = model;
     const inMemory = io.pagedSums ? [] : [...task.collect];
     const sums = inMemory.map((index) => sumsBytes(accumulatedIn(model, index)));
@@ -269,9 +270,9 @@ export class StageRunner {
         ),
       sumsBytesLargest: Math.max(0, ...sums),
       sumsBytes: sums.reduce((sum, bytes) => sum + bytes, 0),
-      memoryBytes: task.rank === undefined ? memoryBytes : memoryBytes / OVERLAPPING_PASSES,
-      memoryBytesMax: memoryBytesMax ?? memoryBytes,
-      spareBytes: Math.min((memoryBytesMax ?? memoryBytes) - memoryBytes, cacheBytes - weights),
+      memoryBytes,
+      memoryBytesMax,
+      spareBytes: Math.min(memoryBytesMax - memoryBytes, cacheBytes - weights),
       // Each micro-batch reads the weights that memory does not hold.
       hint: weights > cacheBytes ? undefined : task.ubatchHint,
       ubatchChunksMax: task.waveChunks === 0 ? task.chunks.length : task.waveChunks,
@@ -345,6 +346,7 @@ export class StageRunner {
     const { progress } = ubatch;
     const mayAdvance = (): boolean =>
       progress.nextLayer < Math.min(from + prepared.length, previous.nextLayer);
+    await stage.io.turn;
     await this.#advance(stage, ubatch, mayAdvance);
     while (progress.nextLayer < to && bad.size === 0) {
       signal.throwIfAborted();
@@ -393,9 +395,9 @@ export class StageRunner {
   async #keep({ bad, to, io }: Stage, ubatch: Ubatch): Promise<void> {
     const cut = this.#parts.model.boundaries[to] ?? [];
     if (bad.size === 0 && cut.length > 0) {
-      for (const [at, chunk] of ubatch.chunks.entries()) {
-        await io.keepState(to, chunk, this.#views(ubatch, cut, at));
-      }
+      await mapConcurrently(ubatch.chunks, CHUNKS_AT_A_TIME, (chunk, at) =>
+        io.keepState(to, chunk, this.#views(ubatch, cut, at)),
+      );
     }
     this.#reuse(ubatch);
   }

@@ -38,9 +38,10 @@ import { assert } from '../../util/assert.ts';
 import type { Semaphore } from '../../util/semaphore.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import type { BlobStore, KeptBlob } from './blob-store.ts';
-import { BegunGroups, type BegunPorts } from './group-checkpoints.ts';
+import { BegunGroups, type BegunPorts, type GroupTask } from './group-checkpoints.ts';
 import type { InputEmbeddings } from './input-embeddings.ts';
-import { bytesOfNumbers, gather, type StageIo, scatter } from './stage-io.ts';
+import type { PassWindow } from './prepare-measure.ts';
+import { gather, readInto, type StageIo, scatter } from './stage-io.ts';
 import { StageRunner } from './stage-runner.ts';
 
 export interface StagePorts extends BegunPorts {
@@ -85,7 +86,7 @@ interface StageModel {
 
 export interface PassInput {
   readonly boundary: number;
-  read(chunk: number): Promise<Uint8Array>;
+  read(chunk: number, into: Uint8Array): Promise<unknown>;
 }
 
 /** What a lease need not exchange with the coordinator. */
@@ -93,6 +94,9 @@ interface AtHand {
   readonly embedding?: Pick<InputEmbeddings, 'inputs'>;
   /** The activations before the first layer that runs. */
   readonly input?: PassInput;
+  /** Takes the activations that leave the window. */
+  readonly window?: PassWindow | undefined;
+  readonly turn?: StageIo['turn'];
   readonly pagedSums?: StageIo['pagedSums'];
   readonly keepSums?: (
     of: Pick<SumsHeld, 'layer' | 'group' | 'leftOut'>,
@@ -147,7 +151,11 @@ export class Stage {
   }
 
   /** Runs a lease with the weights of its variant. Those of variants that no lease runs are closed. */
-  async #compute(lease: StageLease, io: Omit<StageIo, 'reached'>, signal: AbortSignal) {
+  async #compute(
+    lease: StageLease & Pick<GroupTask, 'storedAt'>,
+    io: Omit<StageIo, 'reached'>,
+    signal: AbortSignal,
+  ) {
     const { variant: index = 0 } = lease;
     for (const [other, { leases }] of this.#variants) {
       if (leases === 0 && other !== index) this.#closeVariant(other);
@@ -198,6 +206,7 @@ export class Stage {
     const io: Omit<StageIo, 'reached'> = {
       ...this.#reading(work, atHand),
       pagedSums: atHand.pagedSums,
+      turn: atHand.turn,
       prepared: () => {
         report.hasWeights = true;
         work.part(report);
@@ -212,6 +221,7 @@ export class Stage {
       keepState: async (boundary, chunk, registers) => {
         if (!leavesState) return;
         const bytes = gather(registers);
+        if (boundary === atHand.window?.to) return await atHand.window.writeOutput(chunk, bytes);
         const blob = { kind: 'state', run, boundary, chunk, bytes: bytes.length } as const;
         await kept.keep(blob, bytes);
         states.push(blob);
@@ -236,7 +246,8 @@ export class Stage {
       },
     };
     try {
-      const result = await this.#compute(work.request, io, work.signal);
+      const lease = { ...work.request, storedAt: atHand.window?.to };
+      const result = await this.#compute(lease, io, work.signal);
       await work.answer({ ...report, ...result });
     } finally {
       for (const blob of [...states, ...sums.splice(0)]) await kept.release(blob);
@@ -251,7 +262,8 @@ export class Stage {
     const { boundaries, layers, positions } = this.model;
     return {
       readState: async (boundary, chunk, into, signal) => {
-        if (boundary === input?.boundary) return scatter(await input.read(chunk), into);
+        if (boundary === input?.boundary)
+          return await readInto(into, (blob) => input.read(chunk, blob));
         const bytes = stateBytes(boundaries[boundary] ?? [], positions);
         await this.#fill(work, { kind: 'state', run, boundary, chunk, bytes }, into, signal);
       },
@@ -279,18 +291,17 @@ export class Stage {
     signal: AbortSignal,
   ): Promise<void> {
     const { network, kept, clock } = this.#ports;
-    const bytes =
-      into.length === 1 && into[0] ? bytesOfNumbers(into[0]) : new Uint8Array(blob.bytes);
-    for (;;) {
-      signal.throwIfAborted();
-      const sources = blob.kind === 'state' ? work.request.inputs : [];
-      const isOwn = blob.kind === 'state' && sources.includes(network?.self ?? LOCAL_PEER);
-      const own = isOwn && (await kept.read(blob, 0, blob.bytes));
-      if (own) return scatter(own, into);
-      if (await this.#pull(sources, work.caller, blob, bytes, signal)) break;
-      await new Promise<void>((resolve) => clock.after(ASK_AGAIN_MS, resolve));
-    }
-    if (into.length > 1) scatter(bytes, into);
+    await readInto(into, async (bytes) => {
+      for (;;) {
+        signal.throwIfAborted();
+        const sources = blob.kind === 'state' ? work.request.inputs : [];
+        const isOwn = blob.kind === 'state' && sources.includes(network?.self ?? LOCAL_PEER);
+        const own = isOwn && (await kept.read(blob, 0, blob.bytes));
+        if (own) return bytes.set(own);
+        if (await this.#pull(sources, work.caller, blob, bytes, signal)) return;
+        await new Promise<void>((resolve) => clock.after(ASK_AGAIN_MS, resolve));
+      }
+    });
   }
 
   /** False if the activations are not ready yet, or their worker is gone and the schedule will name another. */
@@ -324,6 +335,9 @@ function checkLease(lease: StageLease, { layers, boundaries }: MeasuredModel): S
 // A worker has a file for each piece, and Linux allows a process 65,530 mappings.
 const MAPPINGS_MAX = 16_384;
 
+// Each window of a pass opens its weights again.
+const ropeAngles = new WeakMap<MeasuredModel, readonly RopeAngles[]>();
+
 /**
  * Holds a stage's layers in memory, ready to run. Weights stay mapped: the OS evicts pages that are not needed. Layers
  * beyond the limit are mapped for each slice, which costs little beside reading so many weights from the disk.
@@ -344,7 +358,9 @@ export class StageWeights {
     this.#mappings = mappings;
     this.variant = variant;
     this.#kernels = kernels;
-    this.#angles = forward.tables.map((table) => ropeAnglesOf(table, model.positions));
+    this.#angles =
+      ropeAngles.get(model) ?? forward.tables.map((table) => ropeAnglesOf(table, model.positions));
+    ropeAngles.set(model, this.#angles);
   }
 
   /**

@@ -6,6 +6,7 @@
 import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import { expect, test, vi } from 'vitest';
+import { finishGram } from '../../../cluster-tests/reference/finish-gram.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
 import { sumsBytes } from '../../core/importance/statistics.ts';
 import type { Statistic } from '../../core/models/forward.ts';
@@ -15,7 +16,8 @@ import { SumsStore } from './sums-store.ts';
 
 const sha256 = async (bytes: Uint8Array): Promise<Uint8Array> =>
   createHash('sha256').update(bytes).digest();
-const ports = { kernels: { sha256 }, clock: { now: () => 0, after: () => () => undefined } };
+const kernels = { sha256, info: { threads: 2 }, finishGram };
+const ports = { kernels, clock: { now: () => 0, after: () => () => undefined } };
 const statistics: Statistic[][] = [
   [{ names: ['a'], matrices: 1, columns: 3 }],
   [{ names: ['b', 'c'], matrices: 2, columns: 2 }],

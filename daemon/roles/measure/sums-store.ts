@@ -262,7 +262,11 @@ export class SumsStore {
   }
 
   async #write(parts: Header, bytes: Uint8Array): Promise<void> {
-    const header = new TextEncoder().encode(JSON.stringify(parts));
+    // The padding aligns the sums, so that they can be added without a copy.
+    const json = JSON.stringify(parts);
+    const header = new TextEncoder().encode(
+      json.padEnd(LENGTH_BYTES * Math.ceil(json.length / LENGTH_BYTES)),
+    );
     const length = new Uint8Array(LENGTH_BYTES);
     new DataView(length.buffer).setUint32(0, header.length, true);
     const file = addChecksum([length, header, bytes]);

@@ -5,6 +5,8 @@ import { expect, test } from 'vitest';
 import { FaultError } from '../../../proto/fault.ts';
 import {
   LEASES_AT_A_TIME,
+  leastUbatchBytes,
+  passMemory,
   planUbatches,
   UBATCHES_IN_MEMORY,
   type UbatchSizes,
@@ -92,4 +94,17 @@ test('without --ram, a large layer takes what it needs, up to what the machine h
   expect(sliceWith(8192 * MIB)).toBe(2);
   expect(sliceWith(312 * MIB)).toBe(1);
   expect(() => sliceWith(311 * MIB)).toThrow('QD-5301');
+});
+
+test('three overlapping passes stay within --ram together', () => {
+  fc.assert(
+    fc.property(anySizes, (sizes) => {
+      const plan = () =>
+        planUbatches({ ...sizes, ...passMemory(sizes, true), ubatchChunksMax: 16 });
+      if (3 * leastUbatchBytes(sizes) > sizes.memoryBytes)
+        return void expect(plan).toThrow(FaultError);
+      const { waveChunks, sliceChunks } = plan();
+      expect(3 * heldBytes(sizes, waveChunks, sliceChunks)).toBeLessThanOrEqual(sizes.memoryBytes);
+    }),
+  );
 });

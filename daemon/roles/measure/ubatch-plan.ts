@@ -7,6 +7,7 @@
  * the first layer of the stage to the last. Neither changes the result.
  */
 
+import type { Memory } from '../../core/run/disk-use.ts';
 import { notEnoughMemory } from './measure-faults.ts';
 
 export interface UbatchSizes {
@@ -46,6 +47,18 @@ export const LEASES_AT_A_TIME = 2;
 // So each expert gets a few hundred tokens, and its weights are read once for all of them.
 const SLICE_TOKENS = 4096;
 
+// The search, the calibration and the score each have one.
+const OVERLAPPING_PASSES = 3;
+
+/** A pass that overlaps with others has a fixed share of both limits, so together they stay within them. */
+export function passMemory(
+  { memoryBytes, memoryBytesMax = memoryBytes }: Memory,
+  overlaps: boolean,
+) {
+  const passes = overlaps ? OVERLAPPING_PASSES : 1;
+  return { memoryBytes: memoryBytes / passes, memoryBytesMax: memoryBytesMax / passes };
+}
+
 /** @throws FaultError notEnoughMemory */
 export function planUbatches(offered: UbatchSizes): UbatchPlan {
   const sizes = { ...offered, memoryBytes: memoryLimit(offered) };
@@ -80,7 +93,16 @@ export function leastUbatchBytes(sizes: LeastSizes): number {
   return Math.min(neededBytes(sizes, 1, 1), neededBytes(sizes, sizes.chunks, 1));
 }
 
-type LeastSizes = Pick<
+/** With more memory than this, the plan stays the same. */
+export function mostUbatchBytes(sizes: LeastSizes, positions: number): number {
+  return neededBytes(
+    sizes,
+    sizes.chunks,
+    Math.min(sizes.chunks, Math.ceil(SLICE_TOKENS / positions)),
+  );
+}
+
+export type LeastSizes = Pick<
   UbatchSizes,
   'chunks' | 'stateBytes' | 'scratchBytes' | 'sumsBytesLargest' | 'sumsBytes'
 >;

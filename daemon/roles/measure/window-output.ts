@@ -4,13 +4,10 @@ import type { PeerId, StageLease } from '../../../proto/peer/peer-messages.ts';
 import { stateBytes } from '../../core/schedule/layer-costs.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import { retry } from '../shared/retry.ts';
-import type { BlobStore } from './blob-store.ts';
 import type { MeasurePorts, Measuring } from './prepare-measure.ts';
 
 interface OutputParts extends Pick<MeasurePorts, 'network' | 'clock'> {
   readonly of: Pick<Measuring, 'model' | 'window'>;
-  /** Has the activations of this machine's own leases. */
-  readonly kept: BlobStore;
 }
 
 // One chunk at a time would leave the link idle during each round trip and each sync.
@@ -23,13 +20,14 @@ const CHUNKS_AT_A_TIME = 4;
 export async function storeOutput(
   peer: PeerId,
   { run, to: boundary, chunks }: StageLease,
-  { of: { model, window }, kept, network, clock }: OutputParts,
+  { of: { model, window }, network, clock }: OutputParts,
   signal: AbortSignal,
 ): Promise<boolean> {
+  // This machine's leases write them as they end.
+  if (peer === LOCAL_PEER || network === undefined) return true;
   const bytes = stateBytes(model.boundaries[boundary] ?? [], model.positions);
   const read = async (chunk: number): Promise<Uint8Array | undefined> => {
     const blob = { kind: 'state', run, boundary, chunk, bytes } as const;
-    if (peer === LOCAL_PEER || network === undefined) return await kept.read(blob, 0, bytes);
     const state = new Uint8Array(bytes);
     const pull = () => network.pull([peer], blob, state, { signal });
     return await retry(pull, clock, signal).then(

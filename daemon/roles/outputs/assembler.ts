@@ -18,6 +18,7 @@ import {
 } from '../../core/plan/extent-journal.ts';
 import type { OutputExtentIndex } from '../../core/plan/extent-list.ts';
 import type { OutputDirectory, OutputFile } from '../../ports/index.ts';
+import { mapConcurrently } from '../../util/concurrently.ts';
 import { Mutex } from '../../util/mutex.ts';
 import { outputFaults } from '../shared/faults.ts';
 import type {
@@ -28,7 +29,12 @@ import type {
 } from './output-assembler.ts';
 import { type Expected, equal, type Piece, ReadBack } from './read-back.ts';
 
+/** The checksum of every extent that this process has made, by its digest. It is much quicker to verify. */
+export type Checksums = Map<string, Uint8Array>;
+
 interface AssemblerPorts {
+  /** An output shares them with its draft. */
+  readonly checksums?: Checksums | undefined;
   readonly directory: OutputDirectory;
   readonly sha256: Sha256;
   readonly onNotice?: ((text: string) => void) | undefined;
@@ -37,6 +43,9 @@ interface AssemblerPorts {
 // The most written bytes that a crash may lose, for all of a role's open outputs or for each one: the smallest
 // batch that a disk writes at full speed.
 export const COMMIT_BYTES: number = 32 * 1024 * 1024;
+
+// Each needs buffers for direct I/O. More than are kept for reuse would keep the garbage collector busy.
+export const EXTENTS_AT_A_TIME = 8;
 
 /** The notice for a file whose blocks were computed by different kernels. */
 export function beginsAgain(file: string): string {
@@ -51,8 +60,7 @@ export class Assembler implements OutputAssembler {
   readonly #ports: AssemblerPorts;
   /** Digest of every extent on disk, by index. */
   readonly #digests: Map<OutputExtentIndex, Uint8Array>;
-  /** The checksum of every extent that this process has made, by index. */
-  readonly #sums = new Map<OutputExtentIndex, Uint8Array>();
+  readonly #checksums: Checksums;
   #written: StoredExtent[] = [];
   /** Written extents that the journal must not list. */
   readonly #invalidated = new Set<OutputExtentIndex>();
@@ -81,6 +89,7 @@ export class Assembler implements OutputAssembler {
     this.#file = file;
     this.#digests = digests;
     this.#ports = ports;
+    this.#checksums = ports.checksums ?? new Map();
     this.#sealed = file.state === 'sealed';
   }
 
@@ -197,8 +206,7 @@ export class Assembler implements OutputAssembler {
     // The part that was verified may include these bytes.
     if (this.holds(extent)) this.#readBack = undefined;
     await this.#file.write(offset, bytes);
-    if (sum === undefined) this.#sums.delete(extent);
-    else this.#sums.set(extent, sum.slice());
+    if (sum !== undefined) this.#checksums.set(hex(digest), sum.slice());
     this.#invalidated.delete(extent);
     this.#written.push({ extent, digest: digest.slice() });
     this.#pending.add(extent);
@@ -263,11 +271,11 @@ export class Assembler implements OutputAssembler {
     extents: readonly OutputExtentIndex[],
     signal: AbortSignal,
   ): Promise<OutputExtentIndex[]> {
-    const lost: OutputExtentIndex[] = [];
-    for (const extent of extents) {
+    const intact = await mapConcurrently(extents, EXTENTS_AT_A_TIME, (extent) => {
       const { offset, bytes } = this.#extent(extent);
-      if (!(await this.#isIntact({ offset, bytes, extent }, signal))) lost.push(extent);
-    }
+      return this.#isIntact({ offset, bytes, extent }, signal);
+    });
+    const lost = extents.filter((_, at) => !intact[at]);
     if (lost.length > 0) this.forget(lost);
     return lost;
   }
@@ -347,7 +355,7 @@ export class Assembler implements OutputAssembler {
       return { kind: 'digest', value: this.#ports.sha256(this.#fixedBytes(offset, bytes)) };
     }
     const digest = this.#digests.get(extent);
-    const sum = digest && this.#sums.get(extent);
+    const sum = digest && this.#checksums.get(hex(digest));
     return sum === undefined ? { kind: 'digest', value: digest } : { kind: 'sum', value: sum };
   }
 

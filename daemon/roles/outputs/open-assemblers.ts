@@ -30,7 +30,7 @@ import {
   plannedShares,
 } from '../shared/offers.ts';
 import { waitForPeers } from '../shared/wait-for-peers.ts';
-import { Assembler } from './assembler.ts';
+import { Assembler, type Checksums } from './assembler.ts';
 import { assemblyFaults } from './assembly-faults.ts';
 import type { OutputAssembler } from './output-assembler.ts';
 import type { PlacedBefore, PlacedOn, PlacementRecord } from './placement-record.ts';
@@ -46,10 +46,11 @@ interface OpenAssemblersParts {
   /** Undefined if this machine works alone: then it writes every output. */
   readonly spread?: SpreadParts;
   readonly sha256: Sha256;
+  readonly checksums?: Checksums;
   readonly onNotice?: ((text: string) => void) | undefined;
 }
 
-export interface TakingOver extends Pick<TakeOverPorts, 'progress' | 'drain'> {
+export interface TakingOver extends Pick<TakeOverPorts, 'progress' | 'drain' | 'memory'> {
   /** Other directories, which may have outputs under earlier names. */
   readonly places: readonly { readonly name: string; readonly directory: OutputDirectory }[];
   readonly onTaken: (taken: TakenOver) => void;
@@ -417,8 +418,8 @@ class Opening {
   }
 
   async #openHere(index: number, output: PlannedOutput): Promise<void> {
-    const { directory, overwrite, sha256, onNotice } = this.#parts;
-    const ports = { directory, sha256, onNotice };
+    const { directory, overwrite, sha256, checksums, onNotice } = this.#parts;
+    const ports = { directory, sha256, checksums, onNotice };
     const assembler = await Assembler.open(output, overwrite, ports);
     const digest = this.#finished.get(output.file);
     if (digest !== undefined) assembler.wasRead(digest);

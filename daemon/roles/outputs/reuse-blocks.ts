@@ -12,16 +12,18 @@ import { FaultError } from '../../../proto/fault.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { MappedOutput } from '../../core/plan/assembly-map.ts';
 import type { PreviousExtent } from '../../core/plan/previous-output.ts';
-import type { OutputDirectory, OutputFile } from '../../ports/index.ts';
+import type { Kernels, OutputDirectory, OutputFile } from '../../ports/index.ts';
+import { mapConcurrently } from '../../util/concurrently.ts';
 import { runFaults } from '../shared/faults.ts';
 import { checkFreeSpace } from '../shared/free-space.ts';
 import type { Progress } from '../shared/progress.ts';
-import { Assembler, beginsAgain, COMMIT_BYTES } from './assembler.ts';
+import { Assembler, beginsAgain, COMMIT_BYTES, EXTENTS_AT_A_TIME } from './assembler.ts';
 import { type FoundPrevious, findPrevious, type PreviousFile } from './find-previous.ts';
 
 export interface TakeOverPorts {
   readonly directory: OutputDirectory;
   readonly sha256: Sha256;
+  readonly memory?: Kernels['memory'];
   readonly progress: Pick<Progress, 'begin' | 'add'>;
   /** Ends it early; blocks that have moved stay. */
   readonly drain: AbortSignal;
@@ -104,13 +106,14 @@ function isSame(one: MappedOutput, other: MappedOutput): boolean {
   return hex(one.id) === hex(other.id);
 }
 
-// Each needs a buffer for direct I/O. More than are kept for reuse would keep the garbage collector busy.
-const COPIES_AT_A_TIME = 8;
+// Direct I/O needs no copy if bytes have the same offset within a page in memory as in the file.
+const PAGE_BYTES = 4096;
 
 class Succession {
   readonly #output: MappedOutput;
   readonly #previous: FoundPrevious | undefined;
   readonly #ports: TakeOverPorts;
+  readonly #idleBuffers: ArrayBuffer[] = [];
 
   constructor(output: MappedOutput, previous: FoundPrevious | undefined, ports: TakeOverPorts) {
     this.#output = output;
@@ -155,11 +158,9 @@ class Succession {
     try {
       for (const batch of batchesFromEnd(missing, batchBytes)) {
         this.#checkDrain();
-        const waiting = batch.values();
-        const copyAll = async (): Promise<void> => {
-          for (const extent of waiting) await this.#copy(extent, file, successor);
-        };
-        await Promise.all(Array.from({ length: COPIES_AT_A_TIME }, copyAll));
+        await mapConcurrently(batch, EXTENTS_AT_A_TIME, (each) =>
+          this.#copy(each, file, successor),
+        );
         await successor.commit();
         // Of this last batch, the successor may have everything already.
         const first = batch.at(-1);
@@ -175,7 +176,9 @@ class Succession {
     from: OutputFile,
     successor: Assembler,
   ): Promise<void> {
-    const content = new Uint8Array(bytes);
+    const buffer = this.#takeBuffer(PAGE_BYTES + bytes);
+    const place = this.#output.extents[extent]?.offset ?? 0;
+    const content = new Uint8Array(buffer, place % PAGE_BYTES, bytes);
     try {
       await from.read(offset, content);
     } catch (error) {
@@ -185,7 +188,14 @@ class Succession {
     }
     // The verification of the output shows whether the bytes are right.
     await successor.write(extent, content, digest);
+    this.#idleBuffers.push(buffer);
     this.#ports.progress.add(bytes);
+  }
+
+  #takeBuffer(bytes: number): ArrayBuffer {
+    const idle = this.#idleBuffers.pop();
+    if (idle !== undefined && idle.byteLength >= bytes) return idle;
+    return this.#ports.memory?.(bytes) ?? new ArrayBuffer(bytes);
   }
 
   /** Verifies the successor of a finished file; false if blocks have to be recomputed. */

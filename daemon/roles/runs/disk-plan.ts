@@ -15,6 +15,7 @@ import {
   calibrationBytes,
   canShareSums,
   finalistsBytes,
+  joinScoreWindows,
   type Memory,
   matrixBytes,
   overlapBytes,
@@ -52,6 +53,7 @@ import {
   unwrittenBytes,
   workersDownload,
 } from './disk-space.ts';
+import { canRefineInBackground } from './imatrix/memory-use.ts';
 import type { DiskPlan, DiskRun, RunPorts } from './run-ports.ts';
 
 interface Disks {
@@ -138,12 +140,16 @@ async function planStored(run: DiskRun, disks: Disks): Promise<DiskWindows> {
   const smallest = cutLayers(run);
   const download = { name: 'SOURCE', bytes: disks.missing, disk: disks.data };
   const partsWith = (layers: number): WrittenPart[] =>
-    storedParts(run, disks, joinWindows(smallest, layers));
+    storedParts(run, disks, joinWindows(smallest, layers), false);
   const fitting = largestWindow(run, disks, (layers) => [download, ...partsWith(layers)]);
   const layers = await state.readJson(WINDOW_LAYERS, Math.max(1, fitting));
   const windows = joinWindows(smallest, layers);
+  const overlapping = storedParts(run, disks, windows, true);
+  const overlaps =
+    canOverlapWindows(run) &&
+    missingSpace([disks.outputs, download, ...headParts(run, disks), ...overlapping]) === undefined;
   const disk: DiskPlan = {
-    temporary: [download, ...partsWith(layers)],
+    temporary: [download, ...(overlaps ? overlapping : partsWith(layers))],
     required: [disks.outputs, download, ...headParts(run, disks)],
     // What a resumed run has stored is no longer free, and must not count twice.
     calibration: state.has(WINDOW_LAYERS) ? [] : partsWith(layers),
@@ -154,10 +160,16 @@ async function planStored(run: DiskRun, disks: Disks): Promise<DiskWindows> {
   const parts = { ...describeDownload(run, windows), start };
   const stored = {
     disk,
-    windows: storedWindows(parts),
+    windows: { ...storedWindows(parts), overlaps },
     state: new WindowState(state, ports.sha256),
   };
   return withOverlap(run, disks, stored, () => new EarlyWindows(parts));
+}
+
+/** In a cluster, the homes of a window end with it. */
+function canOverlapWindows({ spec, ports }: DiskRun): boolean {
+  const hasThreads = ports.kernels.info.threads > 1;
+  return ports.network() === undefined && hasThreads && canRefineInBackground(spec, ports);
 }
 
 /** Lets a single machine compute during the download. A cluster would send each layer to its home twice. */
@@ -200,15 +212,17 @@ function storedParts(
   { spec, ports }: DiskRun,
   { data, out, workers }: Disks,
   windows: readonly LayerWindow[],
+  overlaps: boolean,
 ): WrittenPart[] {
   const machines = { workers, ...memoryLimits(ports) };
-  const { calibrating, scoring } = storedSourceBytes(spec, windows, machines);
+  const { calibrating, scoring } = storedSourceBytes(spec, windows, machines, overlaps);
   const sums = Math.max(calibrating, scoring);
+  const scored = overlaps ? joinScoreWindows(spec, windows) : windows;
   const freed = data?.id === out?.id ? sums - scoring : 0;
   return [
     { name: 'sums', bytes: sums, disk: data },
     { name: 'matrix', bytes: matrixBytes(spec.passes.calibration), disk: out },
-    { name: 'finalists', bytes: Math.max(0, plainTypesBytes(spec, windows) - freed), disk: out },
+    { name: 'finalists', bytes: Math.max(0, plainTypesBytes(spec, scored) - freed), disk: out },
   ];
 }
 

@@ -14,6 +14,7 @@ import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import { estimating, wholeSeconds } from '../../core/estimate/estimate-run.ts';
 import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
 import { slowdownOf, underLoad } from '../../core/estimate/load.ts';
+import { estimatePassSpeed } from '../../core/estimate/pass-speed.ts';
 import type {
   EstimateOffer,
   EstimateRequest,
@@ -299,7 +300,11 @@ async function timePass(
     layers,
     mayCut: (boundary) => model.boundaries[boundary] !== undefined,
     stageRam: (from, to, threads) => stageMemory(inMemory, { from, to, chunks, threads }),
-    multiplicationsPerSecond: timedSpeed ?? LAYER_SHARE * speed,
+    multiplicationsPerSecond: estimatePassSpeed(
+      timedSpeed ?? LAYER_SHARE * speed,
+      ports.kernels.info.threads,
+      forward.layers[0]?.precision,
+    ),
     speed,
     gramBytes: gramBytes(model.statistics.flat()),
     replicas,

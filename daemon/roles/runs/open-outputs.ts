@@ -128,8 +128,9 @@ async function placeOutputs(
       const name = ports.splitPath(previous).file;
       places.push({ name, directory: await ports.openOutputs(previous) });
     }
-    const takingOver = { progress, drain, places, onTaken };
-    const parts = { plan, directory, overwrite, sha256, onNotice, takingOver, spread };
+    const takingOver = { progress, drain, places, onTaken, memory: ports.kernels.memory };
+    const { checksums } = run.homes.provenance;
+    const parts = { plan, directory, overwrite, sha256, checksums, onNotice, takingOver, spread };
     return await openAssemblers(parts);
   } finally {
     await Promise.all(places.map((previous) => previous.directory.close()));

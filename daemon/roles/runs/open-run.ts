@@ -9,7 +9,7 @@ import type { Source } from '../../ports/index.ts';
 import { inTurns } from '../../util/in-turns.ts';
 import { once } from '../../util/once.ts';
 import { type DescribedSource, modelRead } from '../inputs/describe-source.ts';
-import { fingerprint } from '../inputs/fingerprint.ts';
+import { digestFiles, hashAhead, wantedFiles } from '../inputs/fingerprint.ts';
 import { type OpenedCalibration, openCalibration } from '../inputs/open-calibration.ts';
 import type { Homes } from '../measure/homes.ts';
 import { checkRunnable } from '../measure/measure-source.ts';
@@ -57,7 +57,7 @@ interface RunOptions extends ReleaseParts {
   readonly text?: OpenedCalibration | undefined;
 }
 
-/** Reads no weight and writes nothing. @throws FaultError if the model or a given file does not allow the request */
+/** Writes no output. @throws FaultError if the model or a given file does not allow the request */
 export async function openRun(
   session: Session,
   { described, model, outputs, destination }: Selection,
@@ -67,6 +67,11 @@ export async function openRun(
   const { request } = outputs;
   if (request.kind === 'quantize') checkRunnable(request, described);
   const calibration = request.kind === 'quantize' ? request.calibration : undefined;
+  const read = modelRead({ ...described, model: calibration ? described.whole : described.model });
+  const listFiles = () => wantedFiles(read, described.files);
+  const hashed = hashesAhead(session, request)
+    ? hashAhead(source, listFiles(), session.closing)
+    : source;
   const options = { signal: drain, corrections: described.corrections };
   // A measurement includes the layers that the outputs leave out.
   const text =
@@ -88,8 +93,13 @@ export async function openRun(
       session.report(event);
   };
   const progress = new Progress(ports.clock, report);
-  const read = modelRead({ ...described, model: calibration ? described.whole : described.model });
-  const digests = once(() => fingerprint(source, read, described.files, progress, drain));
+  const digests = once(() => digestFiles(hashed, listFiles(), progress, drain));
   const context = { report, progress, drain, homes, ports, startMs };
   return { ...context, ...release, spec, source, described, text, digests, disk, windows, state };
+}
+
+/** A hub knows its digests, and a plan needs none. */
+function hashesAhead({ source, ports }: Session, request: Session['request']): boolean {
+  const isPlan = request.kind === 'quantize' && request.dryRun;
+  return !isPlan && source.remote === undefined && ports.kernels.info.threads > 1;
 }

@@ -9,6 +9,9 @@
  *   choose types ─────────────┬─▶ quantize ──▶ seal ─┬─▶ score
  *   calibrate ────────────────┘                      │
  *   the source's pass of the score ──────────────────┘
+ *
+ * A single machine with several threads quantizes each window while it calibrates the next, and runs the source's pass
+ * while it seals.
  */
 
 import type { Report } from '../../../proto/events/events.ts';
@@ -18,6 +21,7 @@ import { isEncoderOnly } from '../../core/models/families.ts';
 import type { Outputs } from '../../core/run/outputs.ts';
 import type { Measured, Reused } from '../measure/measure.ts';
 import { doneEvent } from '../shared/progress.ts';
+import { BlocksQueue } from '../windows/blocks-queue.ts';
 import type { BadChunks, Calibrator } from '../windows/calibrator.ts';
 import { runTasks, type SweepContext, sweep, type WindowTask } from '../windows/sweep.ts';
 import {
@@ -35,6 +39,7 @@ import { keepEarlierResults } from './compat-version.ts';
 import { openDrafts } from './drafts.ts';
 import { reportPlan } from './estimate.ts';
 import { forecast } from './forecast.ts';
+import { canOverlapPasses } from './imatrix/memory-use.ts';
 import type { Imatrix } from './imatrix/run-imatrix.ts';
 import { Lookahead } from './lookahead.ts';
 import { makeImatrix } from './make-imatrix.ts';
@@ -44,7 +49,7 @@ import { planBlocks } from './plan-blocks.ts';
 import { preflight } from './preflight.ts';
 import { recommend, scoreOutputs } from './recommend.ts';
 import type { RunPorts } from './run-ports.ts';
-import { referenceTasks, runReference } from './score-stage.ts';
+import { referenceTasks, runReference, runReferenceAlone } from './score-stage.ts';
 import { openFinalOutputs, type RunResult, seal } from './seal.ts';
 import { beginSearch, chooseTypes, fetchForSearch } from './search/search-mixes.ts';
 import { beginShortPass } from './search/short-pass.ts';
@@ -93,6 +98,8 @@ export async function makeOutputs(run: Run, onPlanned?: () => Promise<void>): Pr
       : await calibrateThenChoose(run);
     const result = await quantize(run, chosen, onPlanned);
     await chosen.joinReference?.();
+    // The score uses their space for larger windows.
+    if (run.windows.overlaps) await chosen.imatrix.moments?.forget(false);
     return result;
   } finally {
     await lookahead.stop();
@@ -127,12 +134,15 @@ async function chooseThenCalibrate(run: Run, lookahead: Lookahead): Promise<Chos
   homes.planFor(await forecast(run, spec.passes));
   const probes = await fetchForSearch(run);
   const shortPass = await beginShortPass(run, (await beginSearch(run)).shortPass);
-  const overlaps = isSingle(windows) && homes.isShared;
+  const overlaps = isSingle(windows) && homes.isShared && canOverlapPasses(spec, run.ports);
   const joinCalibration = overlaps ? lookahead.start(calibrateAll) : undefined;
-  const joinReference = overlaps ? lookahead.start(runReference) : undefined;
+  let joinReference = overlaps ? lookahead.start(runReference) : undefined;
   const importance = await shortPass.estimateImportance(await calibrate(shortPass, probes));
   const outputs = await chooseTypes(run, importance);
   const { calibrator, measured } = await (joinCalibration?.() ?? calibrateAll(run, outputs));
+  // Copying and verifying the drafts keeps only one core busy.
+  if (windows.overlaps && measured.measuredAt === undefined)
+    joinReference = lookahead.start(runReferenceAlone);
   const imatrix = await saveImatrix(run, measured);
   return { outputs, imatrix, calibrators: [shortPass.calibrator, calibrator], joinReference };
 }
@@ -184,18 +194,26 @@ async function runWindows(
   const firstRefined = context.windows.all.find((window) => blocks?.needsGram(window));
   const calibration = await calibrator?.createTask(firstRefined);
   const tasks = [calibration, blocks, ...ahead].filter((task) => task !== undefined);
-  for await (const { window, due } of sweep(context, tasks)) {
-    if (calibration && due.includes(calibration)) {
-      const bad = await calibration.run(window);
+  const queue = blocks && new BlocksQueue(blocks);
+  try {
+    for await (const { window, due } of sweep(context, tasks)) {
+      const calibrating = calibration && due.includes(calibration) ? calibration : undefined;
+      const bad = await calibrating?.run(window);
       if (bad !== undefined) return bad;
+      const refining = await queue?.advance();
+      await calibrating?.store(window, refining);
+      if (blocks && due.includes(blocks)) queue?.add(window);
+      if (!context.windows.overlaps) await queue?.finish();
+      for (const task of ahead.filter((each) => due.includes(each))) await task.run(window);
     }
-    if (blocks && due.includes(blocks)) await blocks.run(window);
-    for (const task of ahead.filter((each) => due.includes(each))) await task.run(window);
+    await queue?.finish();
+    return undefined;
+  } finally {
+    await queue?.settle();
   }
-  return undefined;
 }
 
-export async function calibrate(
+async function calibrate(
   calibration: OpenCalibration,
   ahead: readonly WindowTask[],
 ): Promise<Measured | Reused> {
@@ -231,7 +249,7 @@ async function calibrateAndQuantize(
 }
 
 /** Quantizes the windows that the drafts lack. `seal` quantizes a single window, so that each output is sealed as soon as it is complete. */
-export async function quantizeRest(
+async function quantizeRest(
   { windows, homes }: SweepContext,
   request: BlocksRequest,
   imatrix: WindowImatrix,

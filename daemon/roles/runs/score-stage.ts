@@ -2,7 +2,9 @@
 
 import type { CheckedScore } from '../../../proto/events/score.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import { joinScoreWindows } from '../../core/run/disk-use.ts';
 import { scoredChunks } from '../../core/run/passes.ts';
+import { Homes } from '../measure/homes.ts';
 import {
   readModelInfo,
   referenceAhead,
@@ -12,6 +14,7 @@ import {
 } from '../score/score-files.ts';
 import { Progress } from '../shared/progress.ts';
 import { runTasks, type WindowTask } from '../windows/sweep.ts';
+import { singleWindow } from '../windows/windows.ts';
 import type { PassInputs } from './open-run.ts';
 
 /** @throws FaultError if the model or a file cannot be scored, or the run cannot finish */
@@ -20,7 +23,9 @@ export async function scoreRunFiles(
   files: readonly Scored[],
   downloads: ScoreOptions['source']['downloads'],
 ): Promise<CheckedScore[]> {
-  const { spec, source, described, windows, homes, ports, report, drain } = run;
+  const { spec, source, described, homes, ports, report, drain } = run;
+  const { all, overlaps } = run.windows;
+  const windows = overlaps ? { ...run.windows, all: joinScoreWindows(spec, all) } : run.windows;
   const context = { report, drain, homes, windows, progress: new Progress(ports.clock, report) };
   const model: Scored = { name: described.name, use: (work) => work(source) };
   const known = await readModelInfo(model.name, source, described, context);
@@ -50,6 +55,12 @@ export async function runReference(run: PassInputs): Promise<void> {
     // The score will hit the same fault, and report it.
     if (!(error instanceof FaultError)) throw error;
   }
+}
+
+/** The same on a single machine, whatever windows its other work has. */
+export async function runReferenceAlone(run: PassInputs): Promise<void> {
+  const homes = new Homes({ ...run.ports, network: undefined }, run.report);
+  await runReference({ ...run, homes, windows: singleWindow });
 }
 
 async function planReference(run: PassInputs): Promise<WindowTask[]> {

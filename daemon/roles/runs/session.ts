@@ -17,6 +17,8 @@ export interface Session extends RunContext {
   readonly homes: Homes;
   readonly execution: Execution;
   readonly startMs: number;
+  /** Aborts with `drain`, and before the source is closed. */
+  readonly closing: AbortSignal;
 }
 
 export type SessionContext = Pick<Session, 'ports' | 'report' | 'drain'> &
@@ -36,6 +38,7 @@ export async function withSession<Result>(
     signal: drain,
   });
   const provenance = new Provenance();
+  const closed = new AbortController();
   try {
     for (;;) {
       const homes = new Homes({ ...ports, network: ports.network() }, report, provenance);
@@ -49,12 +52,14 @@ export async function withSession<Result>(
         homes,
         execution,
         startMs,
+        closing: AbortSignal.any([drain, closed.signal]),
       };
       const outcome = await attempt(homes, () => use(session));
       if (outcome.kind === 'done') return outcome.result;
       report({ type: 'notice', text: outcome.reason });
     }
   } finally {
+    closed.abort();
     await source.close();
   }
 }
@@ -64,7 +69,7 @@ type Outcome<Result> =
   | { readonly kind: 'restart'; readonly reason: string };
 
 /** Runs the stages once. Before a restart, it deletes the results of tainted passes. */
-export async function attempt<Result>(
+async function attempt<Result>(
   homes: Homes,
   runStages: () => Promise<Result>,
 ): Promise<Outcome<Result>> {

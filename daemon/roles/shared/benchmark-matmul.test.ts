@@ -9,7 +9,8 @@ import type { ForwardKernels, LayerJob, PlacedWeight } from '../../ports/index.t
 import { benchmarkMatmul, benchmarkMultiplying, multipliedWeights } from './benchmark-matmul.ts';
 import type { BusyClock } from './benchmark-types.ts';
 
-const MULTIPLICATIONS = 256 * 256 * 1024;
+// Each of two threads gets 256 rows.
+const MULTIPLICATIONS = 2 * 256 * 256 * 1024;
 
 function kernelsOf(
   times: readonly number[],
@@ -60,12 +61,12 @@ test('the least time of some matmuls counts', async () => {
   expect(made.jobs).toHaveLength(20);
   // What is multiplied lies in the file, and as many tokens go through as are counted.
   const [weight] = made.placed;
-  expect(weight?.pieces).toEqual([{ path: 'weights', offset: 0, rows: 256 }]);
+  expect(weight?.pieces).toEqual(Array(2).fill({ path: 'weights', offset: 0, rows: 256 }));
   expect(weight?.weight.type).toBe('BF16');
   expect(multipliedWeights().length).toBe(2 * 256 * 1024);
   const [job] = made.jobs;
   expect(job?.state.get('from')?.length).toBe(256 * 1024);
-  expect(job?.state.get('into')?.length).toBe(256 * 256);
+  expect(job?.state.get('into')?.length).toBe(2 * 256 * 256);
 });
 
 test('a slow machine multiplies twice', async () => {

@@ -80,9 +80,10 @@ export async function benchmarkMultiplying(
   clock: BusyClock,
   precision?: Layer['precision'],
 ): Promise<number> {
-  const shape = [SYNTHETIC_COLUMNS, SYNTHETIC_ROWS];
+  // With work for every thread, hyperthreads slow each other down as they do in a run.
+  const shape = [SYNTHETIC_COLUMNS, SYNTHETIC_ROWS * kernels.threads];
   const weight: Weight = { tensor: 'made', type: 'BF16', isKeptF32: false, shape };
-  const placed = { weight, pieces: [{ path, offset: 0, rows: SYNTHETIC_ROWS }] };
+  const placed = syntheticWeight(weight, path);
   const matmul = {
     placed,
     precision,

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import type { Clock, Kernels, QuantizeJob } from '../../ports/index.ts';
+import { Mutex } from '../../util/mutex.ts';
 import { benchmarkSpeed } from './benchmark-speed.ts';
 
 // Goal: the rating is that of the fastest job, whatever the neighbours do. Method: kernels whose
@@ -17,6 +18,8 @@ test('the least time counts, for all threads together', async () => {
       return { ok: true, digests: [] } as const;
     },
     sha256: async () => new Uint8Array(),
+    checksum: async () => new Uint8Array(0),
+    finishGram: async () => undefined,
     sha256File: async () => new Uint8Array(),
     close: () => undefined,
   } satisfies Kernels;
@@ -46,6 +49,8 @@ test('a machine that is far too busy is not measured for long', async () => {
       return { ok: true, digests: [] } as const;
     },
     sha256: async () => new Uint8Array(),
+    checksum: async () => new Uint8Array(0),
+    finishGram: async () => undefined,
     sha256File: async () => new Uint8Array(),
     close: () => undefined,
   } satisfies Kernels;
@@ -54,4 +59,20 @@ test('a machine that is far too busy is not measured for long', async () => {
   expect(jobs).toBe(2);
   // Each job has had a processor for 2 ms of its second.
   expect(await benchmarkSpeed(kernels, clock, () => jobs / 500)).toBe(500 * 64 * 1024);
+});
+
+test('two hyperthreads that take turns at a core count as one', async () => {
+  let nowMs = 0;
+  const core = new Mutex();
+  const kernels = {
+    info: { isa: 'scalar', isas: [], threads: 2, quantizers: [] },
+    quantize: () =>
+      core.run(async () => {
+        await new Promise((resolve) => setImmediate(resolve));
+        nowMs += 1;
+        return { ok: true, digests: [] } as const;
+      }),
+  };
+  const clock: Clock = { now: () => nowMs, after: () => () => undefined };
+  expect(await benchmarkSpeed(kernels, clock)).toBe(64 * 1024 * 1000);
 });

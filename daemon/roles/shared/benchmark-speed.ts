@@ -1,7 +1,7 @@
 /**
  * Benchmarks how many source bytes per second this machine quantizes, all threads together.
  *
- *   Kernels ──▶ small jobs, each timed ──▶ bytes a second
+ *   Kernels ──▶ rounds of small jobs on all threads ──▶ bytes a second
  *
  * The minimum time counts, since other programs can only add to it. So a machine never seems faster than it is,
  * and does not seem slow permanently because it was busy once.
@@ -17,12 +17,13 @@ const SOURCE_BYTES: number = ROWS * COLUMNS * 2;
 // The most common type; slower than the plain types, and faster than the codebook types.
 const TYPE = 'Q4_K';
 const REPETITIONS_MIN = 20;
+const JOBS_PER_THREAD = 4;
 // On a machine as busy as this, more iterations would not help.
 const MEASURE_MS_MAX = 1500;
 
 /** @param cpuSeconds CPU time used by this process */
 export async function benchmarkSpeed(
-  kernels: Kernels,
+  kernels: Pick<Kernels, 'info' | 'quantize'>,
   clock: Clock,
   cpuSeconds?: () => number,
 ): Promise<number> {
@@ -32,10 +33,13 @@ export async function benchmarkSpeed(
   let leastMs = Number.POSITIVE_INFINITY;
   const startSeconds = cpuSeconds?.() ?? 0;
   let count = 0;
+  // A single job could have a core to itself, which would count its hyperthread as another.
+  const jobsEach = threads === 1 ? 1 : JOBS_PER_THREAD;
   while (count < REPETITIONS_MIN * threads) {
-    count += threads;
-    const jobs = Array.from({ length: threads }, () => timed(kernels, source, clock));
-    leastMs = Math.min(leastMs, ...(await Promise.all(jobs)));
+    count += jobsEach * threads;
+    const roundMs = clock.now();
+    await Promise.all(Array.from({ length: jobsEach * threads }, () => runJob(kernels, source)));
+    leastMs = Math.min(leastMs, Math.max(clock.now() - roundMs, 1e-3) / jobsEach);
     if (clock.now() - startMs > MEASURE_MS_MAX) break;
   }
   // On a very busy machine every job has waited for a processor.
@@ -44,9 +48,8 @@ export async function benchmarkSpeed(
   return Math.round((SOURCE_BYTES * threads * 1000) / leastMs);
 }
 
-async function timed(kernels: Kernels, source: Uint8Array, clock: Clock): Promise<number> {
+async function runJob(kernels: Pick<Kernels, 'quantize'>, source: Uint8Array): Promise<void> {
   const { type, into } = target();
-  const startMs = clock.now();
   await kernels.quantize({
     source,
     element: 'BF16',
@@ -54,7 +57,6 @@ async function timed(kernels: Kernels, source: Uint8Array, clock: Clock): Promis
     columns: COLUMNS,
     targets: [{ type, into }],
   });
-  return Math.max(clock.now() - startMs, 1e-3);
 }
 
 function target(): { type: number; into: Uint8Array } {

@@ -39,6 +39,8 @@ function machine(load: number): { kernels: Kernels; clock: BusyClock; jobs: Quan
         spentMs += 4;
         return new Uint8Array(32);
       },
+      checksum: async () => new Uint8Array(0),
+      finishGram: async () => undefined,
       sha256File: async () => new Uint8Array(),
       close: () => undefined,
     },

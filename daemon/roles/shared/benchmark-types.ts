@@ -148,13 +148,18 @@ class Timer {
     const weights = isWeighted || needsWeights ? new Float32Array(columns).fill(1) : undefined;
     const source = await this.#sourceOf(element);
     const { threads } = this.#kernels.info;
+    const shared = jobOf(source, element, types, weights, refined);
+    const jobs = Array.from({ length: threads }, () => ({
+      ...shared,
+      targets: shared.targets.map((target) => ({
+        ...target,
+        into: new Uint8Array(target.into.length),
+      })),
+    }));
     const startMs = this.#clock.now();
     let leastMs = Number.POSITIVE_INFINITY;
     for (let iteration = 0; iteration < ITERATIONS_MAX; iteration++) {
       if (iteration >= ITERATIONS_MIN && this.#clock.now() - startMs > ITERATIONS_MS) break;
-      const jobs = Array.from({ length: threads }, () =>
-        jobOf(source, element, types, weights, refined),
-      );
       const iterationMs = await timed(this.#clock, threads, () =>
         Promise.all(jobs.map((job) => this.#kernels.quantize(job))),
       );

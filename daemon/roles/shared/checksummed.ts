@@ -28,6 +28,15 @@ export async function checkedBody(
 ): Promise<Uint8Array | undefined> {
   if (file === undefined) return undefined;
   const body = file.subarray(DIGEST_BYTES);
-  const stated = statedChecksum(file);
-  return hex(checksum(body)) === stated || hex(await sha256(body)) === stated ? body : undefined;
+  return (await isIntact(file, body, { checksum, sha256 })) ? body : undefined;
+}
+
+/** Whether the body matches the checksum at the start of its file. */
+export async function isIntact(
+  head: Uint8Array,
+  body: Uint8Array,
+  hashes: Readonly<Record<'checksum' | 'sha256', Hash>>,
+): Promise<boolean> {
+  const stated = statedChecksum(head);
+  return hex(await hashes.checksum(body)) === stated || hex(await hashes.sha256(body)) === stated;
 }

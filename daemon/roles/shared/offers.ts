@@ -29,6 +29,11 @@ export const LOCAL_PEER = 'local';
 // Each peer gets a lease for each thread, plus this many to overlap pulling and answering.
 const LEASES_BEYOND_THREADS = 2;
 
+/** Each thread has a second task ready, which it can start while the main thread is busy. */
+export function countLocalLeases(threads: number): number {
+  return threads + Math.max(threads, LEASES_BEYOND_THREADS);
+}
+
 export function localOffer({ leasesMax, memoryBytes, bytesPerSecond }: Offer): PeerOffer {
   return {
     peer: LOCAL_PEER,

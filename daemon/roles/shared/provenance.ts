@@ -55,6 +55,8 @@ export class Provenance {
   /** By file: the positions of extents that it had when it was opened. Any machine may have made them. */
   readonly #resumed = new Map<string, Set<number>>();
   readonly #discards: (() => Promise<unknown>)[] = [];
+  /** The checksums of the extents that this machine has made, by their digests. */
+  readonly checksums = new Map<string, Uint8Array>();
   #shares: BlocksShare[] = [];
   /** Also those that guests made, or that an earlier run had made too. */
   unitsMade = 0;

@@ -29,7 +29,13 @@ export class BadChunks extends Error {
   }
 }
 
-export type CalibrationTask = WindowTask<BadChunks | undefined>;
+export interface CalibrationTask extends WindowTask<BadChunks | undefined> {
+  /**
+   * Makes the results of the window that has just run durable.
+   * @param refining an earlier window whose Gram matrices are still in use
+   */
+  store(window: LayerWindow, refining: LayerWindow | undefined): Promise<void>;
+}
 
 export interface Calibrator {
   readonly isFinished: boolean;
@@ -101,6 +107,7 @@ export class WholeCalibrator implements Calibrator {
       readsSource: true,
       needs: (window) => window === ALL_LAYERS || this.#early?.needs(window) === true,
       run: (window) => this.#run(window).catch(catchBadChunks),
+      store: async (window) => await this.#early?.advance(window),
     };
   }
 
@@ -124,11 +131,7 @@ export class WholeCalibrator implements Calibrator {
   async #run(window: LayerWindow): Promise<undefined> {
     const { request, context } = this.#opened;
     const early = this.#early;
-    if (window !== ALL_LAYERS) {
-      await early?.run(window);
-      await early?.advance(window);
-      return;
-    }
+    if (window !== ALL_LAYERS) return void (await early?.run(window));
     if (early !== undefined && early.boundary > 0 && !early.isFinished) {
       await fetchSource(request.source, request.described, context.progress, context.drain);
       early.beginProgress();

@@ -1,23 +1,41 @@
 /** Stores the intermediate results of a run in several windows, each with a checksum: they cannot cheaply be made again. */
 
 import { FaultError } from '../../../proto/fault.ts';
+import { DIGEST_BYTES } from '../../../proto/peer/peer-messages.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
 import { type Field, runId, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { DurableFiles, DurableFolders, Kernels } from '../../ports/index.ts';
-import { addChecksum, checkedBody } from '../shared/checksummed.ts';
+import { mapConcurrently } from '../../util/concurrently.ts';
+import { KeyedMutex } from '../../util/keyed-mutex.ts';
+import { readBytes } from '../inputs/read-file.ts';
+import type { OpenFile } from '../inputs/read-given-file.ts';
+import { isIntact } from '../shared/checksummed.ts';
 
 export interface CheckedPorts {
   readonly measurements: DurableFolders;
-  readonly kernels: Pick<Kernels, 'sha256'>;
+  readonly openFile: OpenFile;
+  readonly kernels: Pick<Kernels, 'sha256' | 'checksum'>;
   readonly sha256: Sha256;
 }
 
+// Node has four threads for files.
+export const REMOVALS_AT_A_TIME = 4;
+
 export class CheckedFiles {
+  readonly #id: string;
   readonly #files: DurableFiles;
   readonly #ports: CheckedPorts;
   readonly #names: Set<string>;
+  /** Two machines may deliver the same chunk. */
+  readonly #writing = new KeyedMutex();
 
-  private constructor(files: DurableFiles, names: readonly string[], ports: CheckedPorts) {
+  private constructor(
+    id: string,
+    files: DurableFiles,
+    names: readonly string[],
+    ports: CheckedPorts,
+  ) {
+    this.#id = id;
     this.#files = files;
     this.#names = new Set(names);
     this.#ports = ports;
@@ -25,27 +43,45 @@ export class CheckedFiles {
 
   /** @param folder all that its contents depend on */
   static async open(folder: readonly Field[], ports: CheckedPorts): Promise<CheckedFiles> {
-    const files = await ports.measurements.open(runId(ports.sha256, ['stream', ...folder]));
-    return new CheckedFiles(files, await files.list(), ports);
+    const id = runId(ports.sha256, ['stream', ...folder]);
+    const files = await ports.measurements.open(id);
+    return new CheckedFiles(id, files, await files.list(), ports);
   }
 
   has(key: string): boolean {
     return this.#names.has(this.#nameOf(key));
   }
 
-  /** @throws FaultError if the file is missing or damaged; then the folder is emptied, so that its work is redone */
-  async read(key: string): Promise<Uint8Array> {
-    const file = await this.#files.read(this.#nameOf(key));
-    const body = await checkedBody(file, (bytes) => this.#ports.kernels.sha256(bytes));
+  /**
+   * @param into receives the body, which saves a copy
+   * @throws FaultError if the file is missing or damaged; then the folder is emptied, so that its work is redone
+   */
+  async read(key: string, into?: Uint8Array): Promise<Uint8Array> {
+    const body = await this.#readBody(key, into).catch(() => undefined);
     if (body !== undefined) return body;
     await this.drop();
     const why = 'stored results of earlier layers are missing or damaged';
     throw new FaultError(systemFaults.gone, { why });
   }
 
+  async #readBody(key: string, into: Uint8Array | undefined): Promise<Uint8Array | undefined> {
+    const { measurements, openFile, kernels } = this.#ports;
+    const file = await openFile(measurements.path(this.#id, this.#nameOf(key)));
+    try {
+      const head = await readBytes(file, 0, DIGEST_BYTES);
+      const body = into ?? new Uint8Array(file.bytes - head.length);
+      await file.read(head.length, body);
+      return (await isIntact(head, body, kernels)) ? body : undefined;
+    } finally {
+      await file.close();
+    }
+  }
+
   async write(key: string, body: Uint8Array): Promise<void> {
-    await this.#files.write(this.#nameOf(key), addChecksum([body]));
-    this.#names.add(this.#nameOf(key));
+    const name = this.#nameOf(key);
+    const head = await this.#ports.kernels.checksum(body);
+    await this.#writing.take(name, () => this.#files.write(name, head, body));
+    this.#names.add(name);
   }
 
   /** @param missing the value if there is no such file */
@@ -65,10 +101,11 @@ export class CheckedFiles {
   /** Deletes all other files. */
   async keepOnly(keys: readonly string[]): Promise<void> {
     const kept = new Set(keys.map((key) => this.#nameOf(key)));
-    for (const name of [...this.#names].filter((each) => !kept.has(each))) {
+    const others = [...this.#names].filter((each) => !kept.has(each));
+    await mapConcurrently(others, REMOVALS_AT_A_TIME, async (name) => {
       await this.#files.remove(name);
       this.#names.delete(name);
-    }
+    });
   }
 
   async drop(): Promise<void> {

@@ -46,6 +46,13 @@ export interface BlocksRequest {
   readonly drain: AbortSignal;
 }
 
+export interface WindowPlan extends Pick<WindowImatrix, 'moments'> {
+  readonly window: LayerWindow;
+  readonly plan: Plan;
+  /** The index of each of the plan's outputs among all outputs. */
+  readonly lacking: readonly number[];
+}
+
 export const blocksLost = {
   code: 'QD-6007',
   areas: ['disk', 'cluster'],
@@ -101,10 +108,15 @@ export class WindowBlocks implements WindowTask {
   }
 
   async run(window: LayerWindow): Promise<void> {
+    await this.make(await this.plan(window));
+  }
+
+  /** One window at a time can be made, but the next may be planned meanwhile. */
+  async make(planned: WindowPlan): Promise<void> {
+    const { plan, moments } = planned;
     const { source, coordination, homes, drain } = this.#request;
     const { kernels, clock, cluster, repeats, onNotice } = coordination;
-    const imatrix = await this.#readImatrix(window);
-    const plan = await this.#plan(window, imatrix);
+    this.#openParts(planned);
     if (this.#failure !== undefined) throw this.#failure.error;
     const ids = plan.outputs.map(({ id }) => id);
     const run = homes.open(runId(this.#request.tensors.sha256, ['step', ...ids]));
@@ -113,7 +125,7 @@ export class WindowBlocks implements WindowTask {
       ...coordination,
       plan,
       source,
-      moments: imatrix.moments,
+      moments,
       assemblers: [...this.#current.values()],
       runner: new TaskRunner(kernels),
       cluster: cluster && { ...cluster, run },
@@ -136,8 +148,9 @@ export class WindowBlocks implements WindowTask {
     homes.provenance.noteWork(await coordinator.run(drain).finally(() => this.#current.clear()));
   }
 
-  async #plan(window: LayerWindow, { importance, moments }: WindowImatrix): Promise<Plan> {
-    const { tensors, outputs, mapped, assemblers, coordination } = this.#request;
+  async plan(window: LayerWindow): Promise<WindowPlan> {
+    const { tensors, outputs, coordination } = this.#request;
+    const { importance, moments } = await this.#readImatrix(window);
     const lacking = this.#lacking(window);
     const own = lacking.flatMap((index) => outputs[index] ?? []);
     const planned = planning({
@@ -147,14 +160,17 @@ export class WindowBlocks implements WindowTask {
       importance: importance?.tensors,
       gramOf: gramOf(moments?.entries ?? []),
     });
-    const plan = await inTurns(planned, coordination.clock);
+    return { window, lacking, moments, plan: await inTurns(planned, coordination.clock) };
+  }
+
+  #openParts({ plan, lacking }: WindowPlan): void {
+    const { mapped, assemblers } = this.#request;
     for (const [at, index] of lacking.entries()) {
       const [part, whole] = [plan.outputs[at], mapped[index]];
       assert(part !== undefined && whole !== undefined, 'each output is planned');
       const assembler = () => assemblers[index] as OutputAssembler;
       this.#current.set(index, new OutputPart(part, whole, assembler));
     }
-    return plan;
   }
 
   /** The next sweep remakes the bad blocks of earlier windows. The coordinator remakes this window's. */

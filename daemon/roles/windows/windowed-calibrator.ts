@@ -1,7 +1,7 @@
 /**
  * Computes an importance matrix in several windows.
  *
- *   windowed-pass.ts ──▶ sums of a window's layers ──▶ their entries, which stay; their Gram matrices, until the next window
+ *   windowed-pass.ts ──▶ sums of a window's layers ──▶ their entries, which stay; their Gram matrices, until they are used
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -15,7 +15,9 @@ import { gramOffset } from '../../core/importance/statistics.ts';
 import { isLastVisit, visitsOf } from '../../core/models/forward/visits.ts';
 import type { Statistic } from '../../core/models/forward.ts';
 import { addsInPlace, pagedSumsBytes } from '../../core/run/disk-use.ts';
-import type { LayerWindow } from '../../core/run/windows.ts';
+import { ALL_LAYERS, type LayerWindow } from '../../core/run/windows.ts';
+import { assert } from '../../util/assert.ts';
+import { mapConcurrently } from '../../util/concurrently.ts';
 import { once } from '../../util/once.ts';
 import {
   dropChecked,
@@ -52,12 +54,14 @@ import {
   prepareLocalPass,
   WholeCalibrator,
 } from './calibrator.ts';
-import { CheckedFiles } from './checked-files.ts';
+import { CheckedFiles, REMOVALS_AT_A_TIME } from './checked-files.ts';
 import type { SweepContext } from './sweep.ts';
 import { WindowedPass } from './windowed-pass.ts';
 import { isSingle, type Windows } from './windows.ts';
 
 const LEFT_OUT = 'left out';
+
+type LayerRange = Pick<LayerWindow, 'from' | 'to'>;
 
 export interface OpenCalibration extends SweepContext {
   readonly calibrator: Calibrator;
@@ -71,7 +75,7 @@ export async function openCalibrator(
 ): Promise<OpenCalibration> {
   const calibrator = isSingle(windows)
     ? await WholeCalibrator.open(opened)
-    : await WindowedCalibrator.open(opened, windows.all);
+    : await WindowedCalibrator.open(opened, windows);
   return {
     calibrator,
     cached: await calibrator.findCached(),
@@ -82,7 +86,7 @@ export async function openCalibrator(
 
 export class WindowedCalibrator implements Calibrator {
   readonly #opened: OpenedMeasurement;
-  readonly #windows: readonly LayerWindow[];
+  readonly #windows: Windows;
   /** The sums of each finished layer, and the digests of its Gram matrices; of a looped layer, the total of its visits so far. */
   readonly #layers: CheckedFiles;
   readonly #gramFolder: string;
@@ -92,11 +96,7 @@ export class WindowedCalibrator implements Calibrator {
   /** Whether a run with `--keep-moments` has left the Gram matrices of all layers. */
   hasAllGram = false;
 
-  private constructor(
-    opened: OpenedMeasurement,
-    windows: readonly LayerWindow[],
-    layers: CheckedFiles,
-  ) {
+  private constructor(opened: OpenedMeasurement, windows: Windows, layers: CheckedFiles) {
     const { sha256, offer, memoryBytesMax, pageOut } = opened.ports;
     const { model } = opened.prepared;
     this.#opened = opened;
@@ -104,12 +104,12 @@ export class WindowedCalibrator implements Calibrator {
     this.#layers = layers;
     this.#gramFolder = runId(sha256, ['streamed moments', opened.name]);
     const memory = { memoryBytes: offer.memoryBytes, memoryBytesMax };
-    const bytes = pagedSumsBytes(model, windows, memory);
-    const isInPlace = addsInPlace(model, windows, memory);
+    const bytes = pagedSumsBytes(model, windows.all, memory);
+    const isInPlace = addsInPlace(model, windows.all, memory);
     this.#paged = isInPlace ? new PagedSums(model, bytes, pageOut) : undefined;
   }
 
-  static async open(opened: OpenedMeasurement, windows: readonly LayerWindow[]) {
+  static async open(opened: OpenedMeasurement, windows: Windows) {
     const layers = await CheckedFiles.open(['sums', opened.name], opened.ports);
     const calibrator = new WindowedCalibrator(opened, windows, layers);
     calibrator.#leftOut = await layers.readJson(LEFT_OUT, []);
@@ -147,19 +147,26 @@ export class WindowedCalibrator implements Calibrator {
   }
 
   async createTask(refined?: LayerWindow): Promise<CalibrationTask> {
-    const { ports, context } = this.#opened;
     const windowed = await this.#openPass();
     const { boundary, tokens } = windowed;
     const isLost = boundary > 0 && !this.#layers.has(`gram/${boundary - 1}`);
-    if (isLost || (refined !== undefined && boundary > refined.to)) await windowed.drop();
-    context.homes.provenance.noteResult(() => this.#discard());
+    if (isLost || !(await this.#hasGram({ from: refined?.from ?? boundary, to: boundary })))
+      await windowed.drop();
+    this.#opened.context.homes.provenance.noteResult(() => this.#discard());
     const beginProgress = once(async () => windowed.beginProgress());
+    let ran: PassResult | undefined;
     const run = async (window: LayerWindow): Promise<undefined> => {
       await beginProgress();
-      await (await ports.measurements.open(this.#gramFolder)).drop();
+      if (!this.#windows.overlaps) await this.#dropGramExcept(undefined);
       this.#paged?.start(window.from);
-      const { shares, stateBytes, sumsOf } = await windowed.run(window);
+      ran = await windowed.run(window);
+    };
+    const store: CalibrationTask['store'] = async (window, refining) => {
+      assert(ran !== undefined, 'the window has run');
+      const { shares, stateBytes, sumsOf } = ran;
+      ran = undefined;
       this.#results.push({ shares, stateBytes });
+      await this.#dropGramExcept(refining);
       for (const layer of this.#listLayers(window)) await this.#keep(layer, await sumsOf(layer));
       await windowed.advance(window);
       await windowed.pass.store.clear();
@@ -173,6 +180,7 @@ export class WindowedCalibrator implements Calibrator {
       readsSource: true,
       needs: (window) => windowed.needs(window),
       run: (window) => run(window).catch(catchBadChunks),
+      store,
     };
   }
 
@@ -187,14 +195,12 @@ export class WindowedCalibrator implements Calibrator {
   /** The results of a window that has been measured. */
   async read(window: LayerWindow): Promise<{ entries: MatrixEntry[]; moments?: GramStore }> {
     const entries: MatrixEntry[] = [];
-    const gram: LockedGram[] = [];
     const model = { ...this.#opened.prepared.model, statistics: this.#statistics };
     for (const layer of this.#listLayers(window)) {
       const measured = await addVisits(model, layer, (at) => this.#layers.read(`sums/${at}`));
       if (measured !== undefined) entries.push(...layerEntries(measured));
-      gram.push(...(await this.#layers.readJson(`gram/${layer}`, [])));
     }
-    return { entries, moments: await this.#openGram(gram) };
+    return { entries, moments: await this.#openGram(await this.#readGramEntries(window)) };
   }
 
   async finish(): Promise<Measured> {
@@ -207,9 +213,7 @@ export class WindowedCalibrator implements Calibrator {
       noting,
     );
     for (const event of sharesEvents(this.#results)) context.report(event);
-    const gram: LockedGram[] = [];
-    for (const layer of statistics.keys())
-      gram.push(...(await this.#layers.readJson(`gram/${layer}`, [])));
+    const gram = await this.#readGramEntries(ALL_LAYERS);
     const cache = async (): Promise<void> => {
       await keepFinished(name, { matrix, events: events.filter(isMatrixEvent) }, ports);
       await keepChecked(this.#gramFolder, new TextEncoder().encode(JSON.stringify(gram)), ports);
@@ -237,7 +241,7 @@ export class WindowedCalibrator implements Calibrator {
     return this.#opened.prepared.model.statistics.map(withoutGram);
   }
 
-  #listLayers({ from, to }: LayerWindow): number[] {
+  #listLayers({ from, to }: LayerRange): number[] {
     return [...this.#opened.prepared.model.layers.keys()].slice(from, to);
   }
 
@@ -255,7 +259,7 @@ export class WindowedCalibrator implements Calibrator {
     const pass = await prepareLocalPass(this.#opened, prepared);
     const paged = this.#paged;
     const own = paged ? { ...ports, network: undefined } : ports;
-    return await WindowedPass.open({ ...pass, paged, leftOut }, this.#windows, own, context);
+    return await WindowedPass.open({ ...pass, paged, leftOut }, this.#windows.all, own, context);
   }
 
   async #keep(layer: number, bytes: Uint8Array): Promise<void> {
@@ -270,6 +274,31 @@ export class WindowedCalibrator implements Calibrator {
     else await this.#layers.write(`total/${layer}`, total);
     await this.#layers.write(`sums/${layer}`, bytes.subarray(0, gramOffset(statistics)));
     await this.#layers.writeJson(`gram/${layer}`, writer.entries);
+  }
+
+  async #readGramEntries(layers: LayerRange): Promise<LockedGram[]> {
+    const entries: LockedGram[] = [];
+    for (const layer of this.#listLayers(layers))
+      entries.push(...(await this.#layers.readJson(`gram/${layer}`, [])));
+    return entries;
+  }
+
+  async #listGramFiles(layers: LayerRange): Promise<string[]> {
+    const entries = await this.#readGramEntries(layers);
+    return entries.flatMap(({ digests }) => digests.filter((digest) => digest !== null));
+  }
+
+  async #hasGram(layers: LayerRange): Promise<boolean> {
+    const folder = await this.#opened.ports.measurements.open(this.#gramFolder);
+    const stored = new Set(await folder.list());
+    return (await this.#listGramFiles(layers)).every((name) => stored.has(name));
+  }
+
+  async #dropGramExcept(window: LayerWindow | undefined): Promise<void> {
+    const folder = await this.#opened.ports.measurements.open(this.#gramFolder);
+    const kept = new Set(window && (await this.#listGramFiles(window)));
+    const others = (await folder.list()).filter((name) => !kept.has(name));
+    await mapConcurrently(others, REMOVALS_AT_A_TIME, (name) => folder.remove(name));
   }
 
   async #openGram(entries: readonly LockedGram[]): Promise<GramStore | undefined> {

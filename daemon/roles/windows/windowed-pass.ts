@@ -123,7 +123,7 @@ export class WindowedPass {
     return {
       from,
       to,
-      readInput: (chunk) => activations.read(`${from}/${chunk}`),
+      readInput: (chunk, into) => activations.read(`${from}/${chunk}`, into),
       writeOutput: (chunk, state) => activations.write(`${to}/${chunk}`, state),
       hasOutput: (chunk) => activations.has(`${to}/${chunk}`),
     };

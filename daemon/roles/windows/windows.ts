@@ -13,6 +13,8 @@ export interface Windows {
   readonly layers: Pick<RunWork, 'layers' | 'mayCut'>;
   /** Whether files are deleted after their last window, so that each sweep is another download. */
   readonly deletesFiles: boolean;
+  /** Whether there are threads, memory and disk space to work on two windows at once. */
+  readonly overlaps?: boolean;
   /** Whether a download has the progress bar now. */
   readonly isDownloading: boolean;
   /** The windows that can run while a source that stays is downloaded. Their `fetch` ends with the download. */

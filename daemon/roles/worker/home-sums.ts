@@ -13,15 +13,15 @@ import { hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
 import { encodeFinishedSums } from '../../core/importance/finished-sums.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
 import type { Statistic } from '../../core/models/forward.ts';
-import type { Clock, DurableFiles, FragmentStore, Kernels } from '../../ports/index.ts';
+import type { Clock, DurableFiles, FragmentStore } from '../../ports/index.ts';
 import { Mutex } from '../../util/mutex.ts';
-import { writeGram } from '../measure/gram-store.ts';
+import { type GramPorts, writeGram } from '../measure/gram-store.ts';
 import type { SumsOf } from '../measure/sums-intake.ts';
 import { SumsStore } from '../measure/sums-store.ts';
 
 interface HomeSumsPorts {
   readonly store: FragmentStore;
-  readonly kernels: Pick<Kernels, 'sha256'>;
+  readonly kernels: GramPorts['kernels'];
   readonly clock: Clock;
 }
 
@@ -110,9 +110,12 @@ async function filesIn(store: FragmentStore, folder: RunId): Promise<DurableFile
       const into = new Uint8Array(sizes.get(name) ?? 0);
       return (await store.read(folder, name, into)) ? into : undefined;
     },
-    write: async (name, bytes) => {
-      await store.put(folder, name, bytes);
-      sizes.set(name, bytes.length);
+    write: async (name, ...parts) => {
+      await store.put(folder, name, ...parts);
+      sizes.set(
+        name,
+        parts.reduce((sum, { length }) => sum + length, 0),
+      );
     },
     remove: (name) => store.remove(folder, name),
     drop: () => store.drop(folder),

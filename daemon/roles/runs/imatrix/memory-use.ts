@@ -4,11 +4,18 @@ import { GROUP_CHUNKS } from '../../../core/calibration/chunks.ts';
 import { SCRATCH_EXCESS_MAX, scratchBytesMost } from '../../../core/estimate/layer-memory.ts';
 import { sumsBytes } from '../../../core/importance/statistics.ts';
 import type { MeasuredModel } from '../../../core/models/forward/measured-model.ts';
+import { ROW_GROUP_BYTES_MAX } from '../../../core/models/row-groups.ts';
 import type { PassSpec } from '../../../core/run/passes.ts';
+import type { RunSpec } from '../../../core/run/run-spec.ts';
 import { notEnoughMemory } from '../../measure/measure-faults.ts';
 import { stageRegisters } from '../../measure/stage-io.ts';
-import { leastUbatchBytes } from '../../measure/ubatch-plan.ts';
-import { isWorking } from '../../shared/offers.ts';
+import {
+  type LeastSizes,
+  leastUbatchBytes,
+  mostUbatchBytes,
+  passMemory,
+} from '../../measure/ubatch-plan.ts';
+import { countLocalLeases, isWorking } from '../../shared/offers.ts';
 import type { RunPorts } from '../run-ports.ts';
 
 interface StageSize {
@@ -23,11 +30,15 @@ interface StageSize {
  * The memory that is enough to run a stage: see stage-runner.ts.
  * @param scratchShare scales the scratch memory, which is an upper bound until the weights are loaded
  */
-export function stageMemory(
+export function stageMemory(model: MeasuredModel, stage: StageSize, scratchShare = 1): number {
+  return leastUbatchBytes(sizeStage(model, stage, scratchShare));
+}
+
+function sizeStage(
   model: MeasuredModel,
   { from, to, chunks, threads }: StageSize,
   scratchShare = 1,
-): number {
+): LeastSizes {
   const { positions } = model;
   const indexes = Array.from({ length: to - from }, (_, at) => from + at);
   const widths = stageRegisters(model, indexes).reduce((sum, { width }) => sum + width, 0);
@@ -37,13 +48,13 @@ export function stageMemory(
     Math.max(
       ...layers.map((layer) => scratchBytesMost(layer, { chunks: count, positions, threads })),
     );
-  return leastUbatchBytes({
+  return {
     chunks: Math.min(GROUP_CHUNKS, chunks),
     stateBytes: positions * widths * Float32Array.BYTES_PER_ELEMENT,
     scratchBytes: (count) => Math.floor(scratchShare * scratchBytes(count)),
     sumsBytesLargest: Math.max(0, ...sums),
     sumsBytes: sums.reduce((sum, bytes) => sum + bytes, 0),
-  });
+  };
 }
 
 /** The part of a model that is in memory: without its sums, if those are paged. */
@@ -69,4 +80,50 @@ export function requireMemory(pass: PassSpec, pagesSums: boolean, ports: RunPort
   const { threads } = ports.kernels.info;
   const all = { from: 0, to: model.layers.length, chunks: pass.chunks, threads };
   throw notEnoughMemory({ positions: model.positions, needed: stageMemory(model, all), limit });
+}
+
+/** An upper bound on the memory of the tasks that a machine quantizes at a time. */
+function taskBytes({ expected }: RunSpec, threads: number): number {
+  return countLocalLeases(threads) * (1 + expected.files.length) * ROW_GROUP_BYTES_MAX;
+}
+
+/** Whether each pass fits in its share of every machine's memory, and the last one also beside the quantizers. */
+export function canOverlapPasses(spec: RunSpec, ports: RunPorts): boolean {
+  const { offer, memoryBytesMax, kernels } = ports;
+  const workers = ports.network()?.peers().filter(isWorking) ?? [];
+  const machines = workers.map(({ hello: { threads, ramBytes, ramBytesMax } }) => {
+    return { threads, memoryBytes: ramBytes, memoryBytesMax: ramBytesMax };
+  });
+  if (offer.multiplicationsPerSecond > 0)
+    machines.push({
+      threads: kernels.info.threads,
+      memoryBytes: offer.memoryBytes,
+      memoryBytesMax,
+    });
+  const { search, calibration, score } = spec.passes;
+  const passes = [search, calibration, score].filter((pass) => pass !== undefined);
+  return machines.every(({ threads, ...memory }) => {
+    const share = passMemory(memory, true).memoryBytesMax;
+    const quantizing = Math.min(memory.memoryBytes, taskBytes(spec, threads));
+    const fits = ({ model, chunks }: PassSpec): boolean =>
+      stageMemory(model, { from: 0, to: model.layers.length, chunks, threads }) <= share;
+    return (
+      passes.every(fits) && share + quantizing <= (memory.memoryBytesMax ?? memory.memoryBytes)
+    );
+  });
+}
+
+/** Whether this machine has the memory to refine one window while it calibrates another. */
+export function canRefineInBackground(
+  spec: RunSpec,
+  { offer, memoryBytesMax = offer.memoryBytes, kernels }: RunPorts,
+): boolean {
+  if (spec.passes.calibration === undefined) return false;
+  const { model, chunks } = spec.passes.calibration;
+  const { threads } = kernels.info;
+  const sizes = sizeStage(model, { from: 0, to: model.layers.length, chunks, threads });
+  const calibrating = mostUbatchBytes(sizes, model.positions);
+  const refining = Math.min(offer.memoryBytes, taskBytes(spec, threads));
+  // The total of the groups so far is in memory, and so are the finished Gram matrices of the earlier window.
+  return calibrating + refining + 2 * sizes.sumsBytesLargest <= memoryBytesMax;
 }

@@ -54,7 +54,8 @@ export async function writeImatrix(
   { openOutputs, openFile, startDigest }: WritePorts,
   measuredAt?: Date,
 ): Promise<EventOf<'imatrix'>> {
-  const { bytes, sha256 } = digestOf(imatrixPieces(matrix, format), startDigest());
+  const pieces = imatrixPieces(matrix, format);
+  const { bytes, sha256 } = digestOf(pieces, startDigest());
   const directory = await openOutputs(outDir);
   let name = wanted;
   try {
@@ -73,7 +74,7 @@ export async function writeImatrix(
       const file = await directory.open(name, bytes, { overwrite: true });
       await file.restart(new TextEncoder().encode(sha256), new Uint8Array(0));
       let offset = 0;
-      for (const piece of imatrixPieces(matrix, format)) {
+      for (const piece of pieces) {
         await file.write(offset, piece);
         offset += piece.length;
       }

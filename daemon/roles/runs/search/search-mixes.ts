@@ -41,6 +41,7 @@ import { withRefined } from '../../../core/recipe/refined.ts';
 import { renderRecipe } from '../../../core/recipe/render-recipe.ts';
 import { findTargets, type MixTargets, type Outputs } from '../../../core/run/outputs.ts';
 import { assert } from '../../../util/assert.ts';
+import { mapConcurrently } from '../../../util/concurrently.ts';
 import { inTurns } from '../../../util/in-turns.ts';
 import { channelsOf } from '../../inputs/describe-source.ts';
 import { fetchSource } from '../../inputs/fetch-source.ts';
@@ -59,6 +60,8 @@ import { planTrials, removeTrials, withTrials } from './trial-files.ts';
 
 // A run with a given imatrix searches on two rounds of the default text's kinds.
 const DEFAULT_CHUNKS = 20;
+// More samples at a time would saturate the main thread, which the probes need between two layers.
+const THREADS_PER_SAMPLE = 16;
 
 type SearchInputs = PassInputs & Pick<Run, 'text' | 'state'>;
 
@@ -319,11 +322,13 @@ class Search {
       importance: this.#mixing.importance.tensors,
       sha256: ports.sha256,
     });
-    const errors = new Map<string, TensorErrors>();
-    for (const one of free) {
+    const distinct = free.filter(
+      ({ tensor }, at) => free.findIndex((other) => other.tensor.name === tensor.name) === at,
+    );
+    const atATime = Math.ceil(ports.kernels.info.threads / THREADS_PER_SAMPLE);
+    const errors = await mapConcurrently(distinct, atATime, async (one) => {
       if (drain.aborted)
         throw new FaultError(runFaults.interrupted, { why: 'no mix has been found yet' });
-      if (errors.has(one.tensor.name)) continue;
       const types = new Set(
         free.flatMap(({ tensor, types: own }) => (tensor === one.tensor ? own : [])),
       );
@@ -333,12 +338,10 @@ class Search {
         method,
         scaling: scales.scalingOf(one.tensor.name, new Map()),
       };
-      errors.set(
-        one.tensor.name,
-        await sampleErrors(wanted, { source, kernels: ports.kernels }, drain),
-      );
-    }
-    return errors;
+      const sampled = await sampleErrors(wanted, { source, kernels: ports.kernels }, drain);
+      return [one.tensor.name, sampled] as const;
+    });
+    return new Map(errors);
   }
 
   /** Computes each finalist's KL divergence, unless there is only one. All are made from one read of the source. */

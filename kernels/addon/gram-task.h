@@ -1,0 +1,61 @@
+// Finishes one span of a Gram matrix for JavaScript (GramJob in daemon/ports/index.ts).
+//
+// Part of addon.cpp, split out for length; nothing else includes it.
+#ifndef QUANTD_ADDON_GRAM_TASK_H_
+#define QUANTD_ADDON_GRAM_TASK_H_
+
+#include <napi.h>
+
+#include <string>
+
+#include "addon/layer-spec.h"
+#include "addon/promises.h"
+#include "refine/finish-gram.h"
+#include "refine/refine.h"
+
+namespace quantd {
+namespace {
+
+class GramTask : public Promised {
+ public:
+  using Promised::Promised;
+
+  // Returns an empty string, or what is wrong with the job.
+  std::string Read(const Napi::Value& argument) {
+    Fields fields(argument);
+    width_ = fields.Integer("width", kWidthMax);
+    if (!fields.fits) return "width does not fit";
+    const Napi::Value damping = fields.Get("damping");
+    if (!damping.IsNumber()) return "damping is not a number";
+    damping_ = damping.As<Napi::Number>().DoubleValue();
+    if (!Take(fields.Get("triangle"), sizeof(float) * Triangle(width_), triangle_)) {
+      return "triangle does not fit";
+    }
+    const bool fits = Take(fields.Get("square"), 2 * width_ * width_, square_);
+    return fits && !Overlap(triangle_, square_) ? "" : "square does not fit";
+  }
+
+  void Run(Worker&) override { FinishGram(triangle_.data, width_, damping_, square_.data); }
+
+  void Settle(Napi::Env env) override { deferred.Resolve(env.Undefined()); }
+
+ private:
+  // Keeps the sizes far from overflow.
+  static constexpr size_t kWidthMax = 1 << 20;
+
+  bool Take(const Napi::Value& array, size_t size, Bytes& bytes) {
+    if (!ReadBytes(array, bytes).empty() || bytes.size != size) return false;
+    Keep(array, bytes);
+    return true;
+  }
+
+  size_t width_ = 0;
+  double damping_ = 0;
+  Bytes triangle_ = {};
+  Bytes square_ = {};
+};
+
+}  // namespace
+}  // namespace quantd
+
+#endif
