@@ -106,12 +106,12 @@ export class ReleaseInputs {
   }
 
   /** Reads what the end of the run needs of a source, which may be out of reach by then. */
-  async readFirst(source: Source, { shape }: Model): Promise<void> {
-    this.#isEmbedder = isEncoderOnly(shape);
+  async readFirst(source: Source): Promise<void> {
     if (source.named !== undefined) return;
     for (const part of source.merged ? [source.merged.adapter, source.merged.base] : [source]) {
       const entries = await part.list();
-      const small = smallFilesOf(entries, this.#isEmbedder);
+      // The model is not known yet, so this includes an embedder's files.
+      const small = smallFilesOf(entries, true);
       const digests = new Map<string, string>();
       for (const { file } of entries) {
         if (!LICENSE_FILES.includes(file) && !small.includes(file)) continue;
@@ -122,6 +122,10 @@ export class ReleaseInputs {
         this.#license ??= await readSmall(part, file, TEXT_BYTES_MAX, this.#signal);
       }
     }
+  }
+
+  noteModel({ shape }: Model): void {
+    this.#isEmbedder = isEncoderOnly(shape);
   }
 
   /** Copies the licence; returns the name of the copy. */

@@ -218,8 +218,9 @@ class ReleaseProducer {
   async open(session: Session, commandRecipe: Recipe | undefined): Promise<OpenRelease> {
     const { source, request } = session;
     const ports = this.#ports;
+    await this.#inputs.readFirst(source);
     const headers = await readHeaders(session);
-    await this.#inputs.readFirst(source, headers.model);
+    this.#inputs.noteModel(headers.model);
     const { previousNames } = findDestination(request, headers, source, ports);
     const destination = releaseDestination(this.#request.out, headers.name, previousNames);
     const { outDir, previousDirs } = destination;
