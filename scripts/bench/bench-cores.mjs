@@ -8,11 +8,11 @@
 //     --core N             the real core to use
 //     --keep DIR           keeps the outputs, the samples and the digests
 //   node scripts/bench/bench-cores.mjs --check      measures programs with a known serial share
-import { copyFileSync, existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { copyFileSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { root } from '../load.mjs';
-import { runQuantd, scratchIn } from './bench-programs.mjs';
+import { hashSource, scratchIn } from './bench-programs.mjs';
 import { emulateCores, pinSampler } from './bench-sampler.mjs';
 
 /** @typedef {import('./bench-sampler.mjs').Sample} Sample */
@@ -25,7 +25,6 @@ const CONTROLS = [
   { parallel: 4, serial: 0, rounds: 16 },
 ];
 const CONTROL_ERROR_MAX = 0.1;
-const DIGESTS = 'source-digests.json';
 
 const { values: options, positionals: words } = parseArgs({
   allowPositionals: true,
@@ -79,23 +78,13 @@ async function checkControls(cores) {
   }
 }
 
-/** Returns the digest cache of a data directory that has read the source. @param {string} source */
-async function hashSource(source) {
-  const [data, out] = [join(work, 'hashed'), join(work, 'hashed-out')];
-  if (!existsSync(join(data, DIGESTS))) {
-    await runQuantd(['quantize', source, '--type', 'Q4_0', '--name', 'model', '--out', out], data);
-    rmSync(out, { recursive: true });
-  }
-  return join(data, DIGESTS);
-}
-
 /** @param {string} program @param {number} cores */
 async function measure(program, cores) {
   const folder = join(work, `${basename(program)}-${cores}`);
   const data = join(folder, 'data');
   rmSync(folder, { recursive: true, force: true });
   mkdirSync(data, { recursive: true, mode: 0o700 });
-  if (digests !== undefined) copyFileSync(digests, join(data, DIGESTS));
+  if (digests !== undefined) copyFileSync(digests, join(data, basename(digests)));
   const out = join(folder, words[0] === 'tune' ? 'tuned.gguf' : 'out');
   const quantd = [process.execPath, join(program, 'cli/quantd'), ...words];
   const settings = ['--threads', String(cores), '--data', data, '--out', out, '--json', '--yes'];
@@ -129,7 +118,7 @@ if (process.platform !== 'linux' || process.getuid?.() !== 0) {
 }
 const coreCounts = options.threads.split(',').map(Number);
 const work = options.keep ?? scratchIn();
-const digests = options.hashed === undefined ? undefined : await hashSource(options.hashed);
+const digests = options.hashed === undefined ? undefined : await hashSource(options.hashed, work);
 pinSampler(options.core);
 if (options.check) for (const cores of coreCounts) await checkControls(cores);
 else await compareAll();

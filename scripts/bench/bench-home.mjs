@@ -1,9 +1,8 @@
-// Bench of a home: what several machines gain beside one, with the ratio of compute to bandwidth that 8 cores
-// have on 1 Gbit/s. Needs root, cgroups, ip and tc. docs/speed.md has the results.
+// Compares clusters of emulated machines, each with eight cores, with one such machine. Needs root, cgroups, ip and tc.
 //   node scripts/bench/bench-home.mjs [--smoke] [--cases=release,imatrix,quantize,short,best,best-dense,best-moe,streamed,…]
-//     [--clusters=1,2,4,8,wifi,slow,uneven]
-//     --program=DIR  another checkout, set up      --core=0.2   each machine's share of a core
-//     --keep=DIR     saves events and logs         --quota=1.6  cores for all clusters that run at a time
+//     [--clusters=2,4,8,wifi,slow,uneven]
+//     --program=DIR  another checkout, set up      --source=DIR  replaces the model of each case
+//     --keep=DIR     saves events and logs         --quota=1.6   the real cores that a cluster may use
 // QUANTD_ISA=avx2 holds all machines to that instruction set, with which they compute longer for the same bytes.
 import { createHash } from 'node:crypto';
 import * as fs from 'node:fs';
@@ -12,8 +11,8 @@ import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { load, root } from '../load.mjs';
 import { setup } from '../setup.mjs';
-import { Home, whyNoMachines } from './bench-machines.mjs';
-import { scratchIn } from './bench-programs.mjs';
+import { CORES, Home, whyNoMachines } from './bench-machines.mjs';
+import { hashSource, scratchIn } from './bench-programs.mjs';
 import { drawTimeline } from './bench-timeline.mjs';
 
 const { values: given } = parseArgs({
@@ -22,16 +21,17 @@ const { values: given } = parseArgs({
     cases: { type: 'string', default: 'quantize,imatrix,release' },
     clusters: { type: 'string' },
     program: { type: 'string' },
-    core: { type: 'string' },
+    source: { type: 'string' },
     quota: { type: 'string', default: '1.6' },
     keep: { type: 'string' },
   },
 });
 const { smoke, keep } = given;
-const core = Number(given.core ?? (smoke ? 0.4 : 0.2));
-const SAMPLE_MS = 1000;
+const BASELINE = '1';
+// Both are in emulated time.
+const SAMPLE_MS = 100;
 // Asking takes some of the coordinator's share.
-const ACTIVITIES_MS = 3000;
+const ACTIVITIES_MS = 1000;
 const GRANITE = 'ibm-granite/granite-3.1-1b-a400m-instruct';
 const SMOL = 'HuggingFaceTB/SmolLM2-1.7B-Instruct';
 const REPOSITORY = 'bench/bench';
@@ -196,12 +196,12 @@ function rowOf(stage, spans, home, sourceBytes) {
     home.machines.map((_, at) =>
       sum(spans.map(([from, to]) => to.machines[at][key] - from.machines[at][key])),
     );
-  const [cpu, sent, received] = ['cpu', 'sent', 'received'].map(used);
+  const [cpu, main, sent, received] = ['cpu', 'main', 'sent', 'received'].map(used);
   const traffic = [sent[0], received[0], sum(sent)].map((bytes) => bytes / sourceBytes);
-  const figures = [seconds, cpu[0], sum(cpu), ...traffic].map((each) =>
+  const figures = [seconds, main[0], cpu[0], sum(cpu), ...traffic].map((each) =>
     each.toFixed(2).padStart(9),
   );
-  const busy = home.machines.map(({ share }, at) => Math.round((100 * cpu[at]) / share / seconds));
+  const busy = home.machines.map(({ cores }, at) => Math.round((100 * cpu[at]) / cores / seconds));
   return `  ${stage.padEnd(12)}${figures.join('')}   ${busy.join(' ')}`;
 }
 
@@ -211,13 +211,20 @@ function printRun(title, { marks, samples, events }, home, source) {
   const sourceBytes = bytesIn(source);
   const spans = marks.slice(0, -1).map((mark, at) => [mark, marks[at + 1]]);
   console.log(`\n${title}; traffic in sizes of the source, ${(sourceBytes / 1e6).toFixed(0)} MB`);
-  console.log('  stage         seconds  CPU 1st  CPU all  1st out   1st in all sent   busy %');
+  console.log(
+    '  stage         seconds 1st main  CPU 1st  CPU all  1st out   1st in all sent   busy %',
+  );
   for (const stage of new Set(spans.map(([from]) => from.stage))) {
     const own = spans.filter(([from]) => from.stage === stage);
     console.log(rowOf(stage, own, home, sourceBytes));
   }
   console.log(rowOf('all', spans, home, sourceBytes));
-  if (home.machines.length > 1) console.log(drawTimeline(samples, home.machines));
+  const [from, to] = [marks[0].machines[0], marks.at(-1).machines[0]];
+  const carried = Math.max(to.sent - from.sent, to.received - from.received);
+  console.log(
+    `  the first link alone needs ${(carried / home.machines[0].bytesPerSecond).toFixed(1)} s`,
+  );
+  console.log(drawTimeline(samples, home.machines));
   for (const event of events) {
     if (event.type === 'layers') console.log(`  layers: ${event.stages.map(stageText).join(', ')}`);
     if (event.type === 'notice') console.log(`  note: ${event.text}`);
@@ -237,8 +244,8 @@ function startSampling(home, stageNow) {
     activities = await home.activities().catch(() => new Map());
   };
   const timers = [
-    setInterval(() => isStopping || sample(), SAMPLE_MS).unref(),
-    setInterval(ask, ACTIVITIES_MS).unref(),
+    setInterval(() => isStopping || sample(), SAMPLE_MS / home.rate).unref(),
+    setInterval(ask, ACTIVITIES_MS / home.rate).unref(),
   ];
   return { samples, stopSampling: () => timers.forEach(clearInterval) };
 }
@@ -247,20 +254,24 @@ async function runCase(name, cluster, home, source) {
   const { command, plan, without = [], workBytes } = cases[name];
   const out = fs.mkdtempSync(join(scratch, 'out-'));
   const hub = workBytes === undefined ? [] : ['--hub-url', await home.startHub(source, REPOSITORY)];
-  const args = (words) => [...words(workBytes === undefined ? source : REPOSITORY, out), ...hub];
+  const options = cluster === BASELINE ? [...hub, '--solo'] : hub;
+  const args = (words) => [
+    ...words(workBytes === undefined ? source : REPOSITORY, out),
+    ...options,
+  ];
   const estimate = (await home.command(args(plan))).find(({ type }) => type === 'estimate');
   const stages = estimate?.stages.filter(({ stage }) => !without.includes(stage));
-  const marks = [];
+  const marks = [{ stage: 'prepare', ...home.sample() }];
   const { samples, stopSampling } = startSampling(home, () => marks.at(-1)?.stage);
   const events = await home.command(args(command), ({ type, stage }) => {
-    const begun = marks.length === 0 ? 'prepare' : type === 'progress' && stage;
-    if (begun && begun !== marks.at(-1)?.stage) marks.push({ stage: begun, ...home.sample() });
+    if (type === 'progress' && stage !== marks.at(-1).stage)
+      marks.push({ stage, ...home.sample() });
   });
   stopSampling();
   marks.push(home.sample());
   const isa = process.env.QUANTD_ISA ? `, ${process.env.QUANTD_ISA}` : '';
   printRun(`${name}, cluster ${cluster}${isa}`, { marks, samples, events }, home, source);
-  const kept = JSON.stringify({ core, estimate, events, marks, samples });
+  const kept = JSON.stringify({ estimate, events, marks, samples });
   if (keep) fs.writeFileSync(join(keep, `${name}-${cluster}.json`), kept);
   const digest = events.some(({ type }) => type === 'done') ? await digestOf(out) : undefined;
   fs.rmSync(out, { recursive: true });
@@ -269,23 +280,22 @@ async function runCase(name, cluster, home, source) {
 }
 
 /** Each case has new machines, with the disks that it needs. */
-async function runCluster(cluster, sources) {
-  for (const [name, source] of sources) await runOnMachines(name, cluster, source);
-}
-
 async function runOnMachines(name, cluster, source) {
   const { speeds, megabits } = clusters[cluster];
   const { workBytes } = cases[name];
   const home = new Home(`quantd${process.pid}-${cluster}`, {
     program: join(resolve(given.program ?? root), 'cli/quantd'),
     scratch: join(scratch, `${name}-${cluster}`),
-    shares: speeds.map((speed) => core * speed),
+    rate: Number(given.quota) / (CORES * sum(speeds)),
+    digests: await hashSource(source, join(scratch, name)),
     megabits,
     diskBytes: workBytes && Math.round(bytesIn(source) / 2) + workBytes,
   });
   homes.add(home);
   try {
     await home.start();
+    for (const speed of speeds.slice(1)) await home.join({ speed });
+    await home.throttle();
     results.push(await runCase(name, cluster, home, source));
   } finally {
     for (const machine of keep ? home.machines : []) {
@@ -297,31 +307,6 @@ async function runOnMachines(name, cluster, source) {
   }
 }
 
-/** Starts each cluster as soon as the quota has room for it. */
-async function runAll(names, sources) {
-  const running = new Map();
-  const coresOf = (name) => core * sum(clusters[name].speeds);
-  for (const waiting = [...names]; waiting.length + running.size > 0; ) {
-    const free = Number(given.quota) - sum([...running.keys()].map(coresOf));
-    const at = waiting.findIndex((name) => running.size === 0 || coresOf(name) <= free + 1e-9);
-    if (at < 0) {
-      await Promise.race(running.values());
-      continue;
-    }
-    const [name] = waiting.splice(at, 1);
-    const failed = (error) => {
-      console.error(`cluster ${name} FAILED: ${error.message}`);
-      process.exitCode = 1;
-    };
-    running.set(
-      name,
-      runCluster(name, sources)
-        .catch(failed)
-        .then(() => running.delete(name)),
-    );
-  }
-}
-
 function printSummary(names, sources) {
   console.log(
     '\ncase            cluster  seconds  speed-up  predicted s  speed-up  SHA-256 of the files',
@@ -330,11 +315,10 @@ function printSummary(names, sources) {
     const own = names.flatMap((cluster) =>
       results.filter((result) => result.name === name && result.cluster === cluster),
     );
-    const alone = own.find(({ cluster }) => cluster === '1');
+    const alone = own.find(({ cluster }) => cluster === BASELINE);
     for (const result of own) {
       const pair = (key, width) =>
-        result[key].toFixed(1).padStart(width) +
-        (alone ? (alone[key] / result[key]).toFixed(2) : '').padStart(10);
+        result[key].toFixed(1).padStart(width) + (alone[key] / result[key]).toFixed(2).padStart(10);
       const figures = `${pair('seconds', 8)}${pair('predicted', 13)}  ${result.digest ?? 'FAILED'}`;
       console.log(`${name.padEnd(16)}${result.cluster.padEnd(8)}${figures}`);
     }
@@ -350,7 +334,7 @@ function chosen(list, known) {
   return [...new Set(list.split(','))];
 }
 
-const clusterNames = chosen(given.clusters ?? (smoke ? '1,2' : '1,8,4,wifi,slow'), clusters);
+const clusterNames = chosen(`${given.clusters ?? (smoke ? '2' : '4')},${BASELINE}`, clusters);
 const caseNames = chosen(given.cases, cases);
 const why = whyNoMachines();
 if (why !== undefined) {
@@ -374,8 +358,10 @@ for (const signal of ['SIGINT', 'SIGTERM']) {
 if (keep) fs.mkdirSync(keep, { recursive: true });
 const sources = new Map();
 for (const name of caseNames) {
-  const source = await cases[name].source();
+  const source = given.source ?? (await cases[name].source());
   if (source !== undefined) sources.set(name, source);
 }
-await runAll(clusterNames, sources);
+for (const [name, source] of sources) {
+  for (const cluster of clusterNames) await runOnMachines(name, cluster, source);
+}
 printSummary(clusterNames, sources);

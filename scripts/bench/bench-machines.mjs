@@ -1,21 +1,21 @@
-// Bench machines: a cluster of slow machines on this computer. A machine is a daemon of one thread in a
-// network namespace, with a share of a core and a link that is slowed alike.
+// Emulates a cluster in slow motion. A machine is a daemon of eight threads in a network namespace. Each thread
+// gets a small share of a real core, and the links and the daemon's clock are slowed by the same factor.
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, readFileSync } from 'node:fs';
+import { copyFileSync, mkdirSync, readFileSync } from 'node:fs';
 import { get } from 'node:http';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { Cgroup } from './bench-cgroup.mjs';
 
-// A machine's share of a core stands for this many cores.
-const REAL_CORES = 8;
+export const CORES = 8;
+const NEW_THREADS_MS = 100;
 // A network card hands over many packets at once. At a slow rate each small one would wake the daemon.
 const MTU = 32_000;
-const START_MS_MAX = 180_000;
+const START_MS_MAX = 600_000;
 const HUB_ADDRESS = '10.77.0.254';
 // quantd leaves this much of a disk free.
 const RESERVE_BYTES = 64 * 2 ** 20;
@@ -29,7 +29,7 @@ export function whyNoMachines() {
   const name = `quantd${process.pid}-trial`;
   const trial = new Home(name, {});
   try {
-    trial.addGroup('trial', 1);
+    trial.addGroup('trial').limit(1, 1);
     trial.addNamespace('trial');
     run(`tc -n ${name}-trial qdisc add dev lo root tbf rate 1mbit burst 64k latency 400ms`);
     return undefined;
@@ -46,36 +46,61 @@ export class Home {
   #options;
   #groups = new Map();
   #undo = [];
+  #epochMs = Date.now();
+  #limiter;
+  #hubUrl;
 
   /**
-   * @param options `program`, `scratch`, `shares` of a core for each machine, the real `megabits` of a link, and
-   * optionally the `diskBytes` that each data directory can take
+   * @param options `program`, `scratch`, the `rate` of emulated seconds per real one, and the `megabits` of a link;
+   * optionally the `diskBytes` that each data directory can take, and the coordinator's file of source `digests`
    */
   constructor(name, options) {
     this.#name = name;
     this.#options = options;
   }
 
+  get rate() {
+    return this.#options.rate;
+  }
+
+  /** Starts the coordinator. */
   async start() {
-    const { shares } = this.#options;
+    const { digests } = this.#options;
     this.addGroup('commands');
     this.addNamespace('switch');
     run(`ip -n ${this.#name}-switch link add br0 up mtu ${MTU} type bridge`);
-    this.machines = shares.map((share, at) => this.#addMachine(share, at));
-    const [first, ...others] = this.machines;
-    await this.#startDaemon(first, ['up', '--no-invite']);
-    const [invited] = await this.command(['invite', '--uses', `${shares.length}`]);
-    const { token } = invited.invite ?? invited;
-    // Two at a time, which version 0.3.0 manages too.
-    for (let at = 0; at < others.length; at += 2) {
-      const pair = others.slice(at, at + 2);
-      await Promise.all(pair.map((machine) => this.#startDaemon(machine, ['join', token])));
+    const first = this.#addMachine({});
+    if (digests) copyFileSync(digests, join(first.data, basename(digests)));
+    await this.#startDaemon(first, ['up', '--no-invite', `--listen=${first.address}:7421`]);
+  }
+
+  /** @param {{ speed?: number, guest?: { down: number, up: number }, args?: string[] }} options */
+  async join({ speed, guest, args = [] }) {
+    const machine = this.#addMachine({ speed, guest });
+    const [{ token }] = await this.command(['invite', '--role', guest ? 'guest' : 'worker']);
+    const role = guest ? '--busy=100' : `--listen=${machine.address}:7421`;
+    await this.#startDaemon(machine, ['join', token, role, ...args]);
+  }
+
+  /** Waits for all machines, and slows them down. They start at full speed to save time. */
+  async throttle() {
+    const endMs = Date.now() + START_MS_MAX;
+    while (!(await this.#isConnected())) {
+      if (Date.now() > endMs) throw new Error('not all machines have connected');
+      await sleep(3000);
     }
-    for (const endMs = Date.now() + START_MS_MAX; Date.now() < endMs; await sleep(1000)) {
-      const [{ members }] = await this.command(['peers']);
-      if (members.filter(({ isConnected }) => isConnected).length === shares.length) return;
-    }
-    throw new Error('not all machines have connected');
+    const { rate } = this.#options;
+    for (const { group, speed } of this.machines) group.limit(rate * speed, CORES);
+    const limitThreads = () => {
+      for (const { group, pid, speed } of this.machines) group.limitThreads(pid, rate * speed);
+    };
+    limitThreads();
+    this.#limiter = setInterval(limitThreads, NEW_THREADS_MS);
+  }
+
+  async #isConnected() {
+    const [{ members }] = await this.command(['peers']);
+    return members.filter(({ isConnected }) => isConnected).length === this.machines.length;
   }
 
   /** Runs a command on the first machine, outside of its quota. @returns its events */
@@ -98,17 +123,18 @@ export class Home {
       'commands',
     );
     const [url] = await once(lines, 'line', { signal: AbortSignal.timeout(START_MS_MAX) });
+    this.#hubUrl = url;
     return url;
   }
 
-  /** CPU seconds and bytes of each machine so far. */
+  /** The emulated time, and the CPU seconds and bytes of each machine so far. */
   sample() {
-    const machines = this.machines.map(({ name, pid }) => {
+    const machines = this.machines.map(({ group, pid }) => {
       const net = read(`/proc/${pid}/net/dev`).split('eth0:')[1].trim().split(/\s+/);
-      const cpu = this.#groups.get(name).cpuSeconds();
-      return { cpu, received: Number(net[0]), sent: Number(net[8]) };
+      const main = Number.parseInt(read(`/proc/${pid}/schedstat`), 10) / 1e9;
+      return { cpu: group.cpuSeconds(), main, received: Number(net[0]), sent: Number(net[8]) };
     });
-    return { seconds: performance.now() / 1000, machines };
+    return { seconds: (this.#options.rate * performance.now()) / 1000, machines };
   }
 
   /** What each machine does or waits for, by its name, as `quantd status` says. */
@@ -120,6 +146,7 @@ export class Home {
   }
 
   async stop() {
+    clearInterval(this.#limiter);
     await Promise.all([...this.#groups.values()].map((group) => group.killAll()));
     this.undo();
   }
@@ -135,11 +162,11 @@ export class Home {
     }
   }
 
-  addGroup(name, share) {
+  addGroup(name) {
     const group = new Cgroup(`${this.#name}-${name}`);
     this.#undo.push(() => group.remove());
     this.#groups.set(name, group);
-    if (share !== undefined) group.limit(share);
+    return group;
   }
 
   addNamespace(name) {
@@ -148,55 +175,64 @@ export class Home {
     run(`ip -n ${this.#name}-${name} link set lo up`);
   }
 
-  #addMachine(share, at) {
-    const { shares, megabits, scratch, diskBytes } = this.#options;
+  #addMachine({ speed = 1, guest }) {
+    const { rate, megabits, scratch, diskBytes } = this.#options;
+    const at = this.machines.length;
     const [name, address] = [`m${at}`, `10.77.0.${at + 1}`];
     const [hub, own] = [`${this.#name}-switch`, `${this.#name}-${name}`];
     this.addNamespace(name);
-    this.addGroup(name, share);
+    // A guest's queue would hold only three large packets, and drop so many that its link breaks.
+    const mtu = guest ? 4000 : MTU;
     run(
-      `ip -n ${hub} link add ${name} mtu ${MTU} type veth peer name eth0 mtu ${MTU} netns ${own}`,
+      `ip -n ${hub} link add ${name} mtu ${MTU} type veth peer name eth0 mtu ${mtu} netns ${own}`,
     );
     run(`ip -n ${hub} link set ${name} master br0 up`);
     run(`ip -n ${own} addr add ${address}/24 dev eth0`);
     run(`ip -n ${own} link set eth0 up`);
-    const kilobits = Math.round((1000 * megabits * shares[0]) / REAL_CORES);
-    const limit = `root tbf rate ${kilobits}kbit burst 64k latency 400ms`;
-    run(`tc -n ${hub} qdisc add dev ${name} ${limit}`);
-    run(`tc -n ${own} qdisc add dev eth0 ${limit}`);
+    const { down, up } = guest ?? { down: megabits, up: megabits };
+    const limit = (real) =>
+      `root tbf rate ${Math.round(1000 * real * rate)}kbit burst 64k latency 400ms`;
+    run(`tc -n ${hub} qdisc add dev ${name} ${limit(down)}`);
+    run(`tc -n ${own} qdisc add dev eth0 ${limit(up)}`);
     const disk = join(scratch, name);
     mkdirSync(disk, { recursive: true });
     if (diskBytes !== undefined) {
       execFileSync('mount', ['-t', 'tmpfs', '-o', `size=${diskBytes + RESERVE_BYTES}`, name, disk]);
       this.#undo.push(() => execFileSync('umount', [disk]));
     }
-    return { name, address, share, bytesPerSecond: 125 * kilobits, data: join(disk, 'data') };
+    const data = join(disk, 'data');
+    mkdirSync(data, { mode: 0o700 });
+    const [group, cores] = [this.addGroup(name), speed * CORES];
+    this.machines.push({ name, address, group, speed, cores, bytesPerSecond: 125_000 * up, data });
+    return this.machines[at];
   }
 
-  #spawn({ name, data }, args, group) {
-    return this.#spawnNode(name, [this.#options.program, ...args, '--data', data, '--json'], group);
+  #spawn({ name, data }, args, group, env) {
+    const words = [this.#options.program, ...args, '--data', data, '--json'];
+    return this.#spawnNode(name, words, group, env);
   }
 
-  #spawnNode(namespace, args, group) {
-    const command = [
-      // `ip netns exec` would hide the cgroup from which a daemon learns its CPU quota.
-      ...['nsenter', `--net=/run/netns/${this.#name}-${namespace}`],
-      ...[process.execPath, ...args],
-    ];
-    const child = spawn('sh', this.#groups.get(group).wrap(command), {
-      env: { ...process.env, QUANTD_DHT: 'none' },
+  #spawnNode(namespace, args, group, env) {
+    const enter = ['nsenter', `--net=/run/netns/${this.#name}-${namespace}`];
+    const child = spawn('sh', this.#groups.get(group).wrap([...enter, process.execPath, ...args]), {
+      env: { ...process.env, QUANTD_DHT: 'none', HF_ENDPOINT: this.#hubUrl, ...env },
       stdio: ['ignore', 'pipe', 'inherit'],
     });
     return { child, lines: createInterface({ input: child.stdout }) };
   }
 
   async #startDaemon(machine, args) {
-    const own = ['--name', machine.name, '--listen', `${machine.address}:7421`];
-    const { diskBytes = 4 * 2 ** 30 } = this.#options;
-    const offer = ['--threads=1', `--disk=${Math.floor(diskBytes / 2 ** 20)}MiB`];
-    const { child, lines } = this.#spawn(machine, [...args, ...own, ...offer], machine.name);
+    const { name, speed } = machine;
+    const { rate, diskBytes = 8 * 2 ** 30 } = this.#options;
+    const offer = [`--threads=${CORES}`, `--disk=${Math.floor(diskBytes / 2 ** 20)}MiB`];
+    const preload = new URL('bench-clock.mjs', import.meta.url);
+    const env = {
+      BENCH_CLOCK: JSON.stringify({ rate, speed, cores: CORES, epochMs: this.#epochMs }),
+      NODE_OPTIONS: `${process.env.NODE_OPTIONS ?? ''} --import=${preload}`,
+    };
+    const { child, lines } = this.#spawn(machine, [...args, '--name', name, ...offer], name, env);
     const [line] = await once(lines, 'line', { signal: AbortSignal.timeout(START_MS_MAX) });
-    if (JSON.parse(line).type === 'fault') throw new Error(`${machine.name}: ${line}`);
+    if (JSON.parse(line).type === 'fault') throw new Error(`${name}: ${line}`);
     machine.pid = child.pid;
   }
 }

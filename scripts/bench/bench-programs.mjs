@@ -84,3 +84,14 @@ export function copyWithKernels(addon) {
   cpSync(addon, join(copy, 'build/kernels/quantd.node'));
   return copy;
 }
+
+/** Returns the digest cache of a data directory in `work` that has read the source. @param {string} source @param {string} work */
+export async function hashSource(source, work) {
+  const [data, out] = [join(work, 'hashed'), join(work, 'hashed-out')];
+  const digests = join(data, 'source-digests.json');
+  if (!existsSync(digests)) {
+    await runQuantd(['quantize', source, '--type', 'Q4_0', '--name', 'model', '--out', out], data);
+    rmSync(out, { recursive: true });
+  }
+  return digests;
+}

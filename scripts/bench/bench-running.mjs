@@ -1,4 +1,4 @@
-// Bench running: how fast llama.cpp runs some GGUFs on one thread, in turns. docs/internals/tuning.md has results.
+// Bench running: how fast llama.cpp runs some GGUFs on one thread, in turns. docs/internals/settings.md has results.
 //   node scripts/bench/bench-running.mjs FILE…
 import { basename, resolve } from 'node:path';
 import { hasLlama, median, withLlama } from './bench-programs.mjs';

@@ -3,10 +3,10 @@
 // of each sample is divided by the number of threads that could run. docs/internals/benchmarks.md has the limits.
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { closeSync, openSync, readdirSync, readSync } from 'node:fs';
+import { closeSync, openSync, readSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Cgroup } from './bench-cgroup.mjs';
+import { Cgroup, listThreads } from './bench-cgroup.mjs';
 
 /**
  * @typedef {object} Sample
@@ -30,7 +30,7 @@ class ThreadStates {
 
   /** @param {readonly string[]} processes */
   findRunnable(processes) {
-    const paths = new Set(processes.flatMap(listThreads));
+    const paths = new Set(processes.flatMap(listThreadPaths));
     for (const [path, file] of this.#files) {
       if (paths.has(path)) continue;
       closeSync(file);
@@ -54,12 +54,8 @@ class ThreadStates {
 }
 
 /** @param {string} pid */
-function listThreads(pid) {
-  try {
-    return readdirSync(`/proc/${pid}/task`).map((thread) => `/proc/${pid}/task/${thread}`);
-  } catch {
-    return [];
-  }
+function listThreadPaths(pid) {
+  return listThreads(pid).map((thread) => `/proc/${pid}/task/${thread}`);
 }
 
 /** A sample sees all threads at the same instant if it preempts them on their core. @param {string} core */

@@ -2,15 +2,13 @@
 // Bench of a queue: `release --best --spread` of eight models from a hub, on members and with guests, beside one
 // machine without `--spread`. Machines and links are scaled as in bench-home.mjs. Needs root, cgroups, ip and tc.
 //   node scripts/bench/bench-spread.mjs [--smoke] [--clusters=1,4,wifi,guests] [--core=0.2]
-import { execFileSync, spawn } from 'node:child_process';
-import { once } from 'node:events';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { load, root } from '../load.mjs';
 import { setup } from '../setup.mjs';
-import { Home, whyNoMachines } from './bench-machines.mjs';
+import { CORES, Home, whyNoMachines } from './bench-machines.mjs';
 import { scratchIn } from './bench-programs.mjs';
 
 /** @typedef {{ machines: number, megabits: number, guests?: { down: number, up: number } }} Cluster */
@@ -24,7 +22,6 @@ const { values: given } = parseArgs({
 });
 const { smoke } = given;
 const program = join(root, 'cli/quantd');
-const START_MS_MAX = 180_000;
 const core = Number(given.core ?? (smoke ? 0.4 : 0.2));
 
 /** The Mbit/s are those of the real home. @type {Record<string, Cluster>} */
@@ -63,75 +60,28 @@ function readReleases(out) {
   };
 }
 
-/** A machine's share of a core stands for 8 cores. @param {number} megabits */
-const kilobitsOf = (megabits) => Math.round((1000 * megabits * core) / 8);
-
-/**
- * Unlike the machines that a home starts itself, it may use the hub, and may be a guest with an invite of its own.
- * @param {{ home: Home, prefix: string, hubUrl: string }} place @param {Cluster} cluster @param {number} at
- */
-async function addMachine({ home, prefix, hubUrl }, { megabits, guests }, at) {
-  const [name, address] = [`m${at}`, `10.77.0.${at + 1}`];
-  const [hub, own] = [`${prefix}-switch`, `${prefix}-${name}`];
-  const { down, up } = guests ?? { down: megabits, up: megabits };
-  const limit = (/** @type {number} */ rate) =>
-    `root tbf rate ${kilobitsOf(rate)}kbit burst 64k latency 400ms`;
-  // A guest's queue would hold only three large packets, and drop so many that its link breaks.
-  const mtu = guests ? 4000 : 32_000;
-  home.addNamespace(name);
-  home.addGroup(name, core);
-  for (const line of [
-    `ip -n ${hub} link add ${name} mtu 32000 type veth peer name eth0 mtu ${mtu} netns ${own}`,
-    `ip -n ${hub} link set ${name} master br0 up`,
-    `ip -n ${own} addr add ${address}/24 dev eth0`,
-    `ip -n ${own} link set eth0 up`,
-    `tc -n ${hub} qdisc add dev ${name} ${limit(down)}`,
-    `tc -n ${own} qdisc add dev eth0 ${limit(up)}`,
-  ]) {
-    const [tool = '', ...words] = line.split(' ');
-    execFileSync(tool, words);
-  }
-  const [{ token }] = await home.command(['invite', '--role', guests ? 'guest' : 'worker']);
-  const role = guests
-    ? ['--busy=100', ...repositories.map((repository) => `--agree=${repository}`)]
-    : [`--listen=${address}:7421`];
-  const enter = ['', 'cpu', 'cpuacct']
-    .map((hierarchy) => join('/sys/fs/cgroup', hierarchy, own, 'cgroup.procs'))
-    .filter((path) => fs.existsSync(path))
-    .map((path) => `echo $$ >${path}; `);
-  const command = [
-    ...['nsenter', `--net=/run/netns/${own}`, process.execPath, program, 'join', token, ...role],
-    ...[`--name=${name}`, '--threads=1', '--ram=1GiB', '--disk=4GiB', '--json'],
-    `--data=${join(scratch, own)}`,
-  ];
-  const { stdout } = spawn('sh', ['-c', `${enter.join('')}exec "$@"`, 'sh', ...command], {
-    env: { ...process.env, QUANTD_DHT: 'none', HF_ENDPOINT: hubUrl },
-    stdio: ['ignore', 'pipe', 'inherit'],
-  });
-  const [line] = await once(stdout, 'data', { signal: AbortSignal.timeout(START_MS_MAX) });
-  if (String(line).includes('"type":"fault"')) throw new Error(`${name}: ${line}`);
-}
-
 /** @param {string} name @param {Cluster} cluster */
 async function runCluster(name, cluster) {
-  const { machines, megabits } = cluster;
-  const prefix = `quantd${process.pid}-${name}`;
-  const home = new Home(prefix, {
+  const { machines, megabits, guests } = cluster;
+  const home = new Home(`quantd${process.pid}-${name}`, {
     program,
     scratch: join(scratch, name),
-    shares: [core],
+    rate: core / CORES,
     megabits,
   });
   homes.add(home);
   try {
     await home.start();
     const hubUrl = await home.startHub(source, repositories.join());
-    for (let at = 1; at < machines; at++) await addMachine({ home, prefix, hubUrl }, cluster, at);
+    const agreed = guests ? repositories.map((repository) => `--agree=${repository}`) : [];
+    const member = { guest: guests, args: ['--ram=1GiB', ...agreed] };
+    for (let at = 1; at < machines; at++) await home.join(member);
+    await home.throttle();
     const out = join(scratch, `out-${name}`);
     const command = ['release', ...repositories, '--best', ...options, '--yes'];
     command.push('--hub-url', hubUrl, '--out', out);
-    const startMs = performance.now();
-    const secondsSoFar = () => (performance.now() - startMs) / 1000;
+    const start = home.sample().seconds;
+    const secondsSoFar = () => home.sample().seconds - start;
     await home.command(machines > 1 ? [...command, '--spread'] : command, (event) => {
       if (event.type === 'fault') console.log(`${name} FAILED: ${JSON.stringify(event)}`);
       if (event.type !== 'done') return;
@@ -198,7 +148,7 @@ for (const { name, seconds, bytes, sums } of results) {
   const { guests, machines = 0 } = clusters[name] ?? {};
   const gain = alone ? (alone.seconds / seconds).toFixed(2) : '';
   // If guests made every release: one copy of the outputs, over all their lines.
-  const lines = guests && (machines - 1) * 125 * kilobitsOf(guests.up);
+  const lines = guests && (machines - 1) * 125_000 * guests.up;
   const limit = lines ? `  ${(bytes / lines).toFixed(1)} s` : '';
   console.log(`${name.padEnd(7)}${seconds.toFixed(1).padStart(9)}${gain.padStart(10)}${limit}`);
   if (sums.length === repositories.length && sums.join() === results[0]?.sums.join()) continue;

@@ -4,7 +4,7 @@
 /**
  * @typedef {{ cpu: number, sent: number, received: number, why?: string }} Usage totals so far, and what `quantd status` says
  * @typedef {{ seconds: number, stage?: string, machines: Usage[] }} Sample
- * @typedef {{ name: string, share: number, bytesPerSecond: number }} Machine
+ * @typedef {{ name: string, cores: number, bytesPerSecond: number }} Machine
  * @typedef {{ cpu: number, out: number, in: number, why: string }} Load shares of the processor and of the link
  */
 
@@ -15,12 +15,12 @@ const PARTLY = 0.4;
 const LETTERS = 'abcdefghijklmnopqrstuvwxyz';
 
 /** @param {Sample} from @param {Sample} to @param {Machine} machine @param {number} at @returns {Load} */
-function loadBetween(from, to, { share, bytesPerSecond }, at) {
+function loadBetween(from, to, { cores, bytesPerSecond }, at) {
   const seconds = to.seconds - from.seconds;
   const used = (/** @type {'cpu' | 'sent' | 'received'} */ key) =>
     ((to.machines[at]?.[key] ?? 0) - (from.machines[at]?.[key] ?? 0)) / seconds;
   return {
-    cpu: used('cpu') / share,
+    cpu: used('cpu') / cores,
     out: used('sent') / bytesPerSecond,
     in: used('received') / bytesPerSecond,
     why: to.machines[at]?.why ?? '',
