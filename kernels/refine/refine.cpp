@@ -38,7 +38,7 @@ constexpr float ShrinkageOf(uint32_t format) {
   }
 }
 
-// With the stored damping, blocks overfit the calibration text: docs/internals/tuning.md.
+// With the stored damping, blocks overfit the calibration text: docs/internals/settings.md.
 std::optional<Damping> ExtraDamping(Descent descent, uint32_t format) {
   if (descent == Descent::kRefit) return Damping{1.5f, 1.5f};
   if (descent == Descent::kFast && IsIq2OrIq3(format)) return Damping{3, 0};

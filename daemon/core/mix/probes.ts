@@ -92,7 +92,7 @@ export function probesOf(
 
 /**
  * The tensors that are more sensitive than their probes show: queries and keys, since a probe has little context, and
- * the first and the last layer, which share a band with others. docs/internals/tuning.md has the measurements.
+ * the first and the last layer, which share a band with others. docs/internals/settings.md has the measurements.
  */
 export function underratedTensors(names: readonly string[]): Set<string> {
   const lastLayer = names.reduce((last, name) => Math.max(last, layerOf(name) ?? 0), 0);
