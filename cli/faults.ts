@@ -1,14 +1,10 @@
 /** Faults that commands find by themselves, without a daemon. */
 
 import { exitCodes, type FaultKind } from '../proto/fault.ts';
+import { handledFaults } from '../proto/handled-faults.ts';
 
 export const commandFaults = {
-  badUsage: {
-    code: 'QD-1002',
-    exit: exitCodes.usage,
-    what: 'invalid command line',
-    hint: 'run quantd --help for the commands, or quantd COMMAND --help for their options',
-  },
+  badUsage: handledFaults.badUsage,
   alreadyRuns: {
     code: 'QD-1003',
     exit: exitCodes.environment,

@@ -405,6 +405,9 @@ function endOn(isChild: boolean, end: () => void, lifetime: Lifetime): void {
   }
 }
 
+// The command may be interrupted before it has read the status. The daemon then exits when it is idle.
+process.stdout.on('error', () => undefined);
+
 main().catch((error: unknown) => {
   const why = `it cannot start: ${String(error)}`;
   const known = error instanceof FaultError ? error : new FaultError(apiFaults.unexpected, { why });

@@ -339,7 +339,7 @@ export class Service implements LocalService {
   }
 
   status(): Status {
-    const { dataDirectory, name, ramBytes, diskBytes } = this.#settings;
+    const { dataDirectory, name, ramBytes, ramBytesMax, diskBytes } = this.#settings;
     const { isa, isas, threads } = this.#kernels.info;
     // The measured delay includes the interval of the measurement.
     const eventLoopDelayMs = this.#delay.percentile(99) / 1e6 - DELAY_RESOLUTION_MS;
@@ -354,6 +354,7 @@ export class Service implements LocalService {
       isas,
       threads,
       ramBytes,
+      ramBytesMax,
       diskBytes: diskBytes ?? null,
       residentBytes: process.memoryUsage.rss(),
       manner: this.#settings.manner,

@@ -62,6 +62,8 @@ const objectsDirectory = options.cache ?? path.join(outDirectory, 'objects');
 const addonFile = path.join(outDirectory, 'quantd.node');
 const stampFile = path.join(outDirectory, 'quantd.json');
 const EXIT_ENVIRONMENT = 3;
+// A pipe, such as the one to the first quantd command, gets a line this often.
+const PROGRESS_MS = 10_000;
 // A first guess of the CPU seconds per object, on a slow machine.
 const SECONDS_EACH = { '-O3': 5, '-O2': 1.5 };
 
@@ -147,7 +149,7 @@ const timeText = (seconds) =>
     ? `${Math.max(1, Math.ceil(seconds / 10))}0 seconds`
     : `${Math.round(seconds / 60)} minutes`;
 
-/** Prints an estimate, and on a terminal the progress. @returns a callback for each finished object */
+/** Prints an estimate, and then the progress. @returns a callback for each finished object */
 function showProgress(objects) {
   const { stdout } = process;
   const estimateSeconds = ({ flags }) => SECONDS_EACH[flags.includes('-O3') ? '-O3' : '-O2'];
@@ -155,16 +157,19 @@ function showProgress(objects) {
   const guess = total / Math.min(objects.length, os.availableParallelism());
   stdout.write(`compiling the kernels, up to ${timeText(guess)} on an idle machine\n`);
   const started = performance.now();
-  let [made, done] = [0, 0];
+  let [made, done, reported] = [0, 0, started];
   return (object) => {
     made += 1;
     done += estimateSeconds(object);
-    if (!stdout.isTTY) return;
     const left = (((performance.now() - started) / 1000) * (total - done)) / done;
     // The first few objects say little about the rest.
     const estimate = done < total / 5 ? '' : ` · ${timeText(left)} left`;
-    const line = `${made} of ${objects.length}${estimate} `;
-    stdout.write(`\r${made < objects.length ? line : ''}\x1b[K`);
+    const line = `compiled ${made} of ${objects.length} files${estimate}`;
+    if (stdout.isTTY) stdout.write(`\r${made < objects.length ? line : ''}\x1b[K`);
+    else if (performance.now() - reported >= PROGRESS_MS) {
+      reported = performance.now();
+      stdout.write(`${line}\n`);
+    }
   };
 }
 

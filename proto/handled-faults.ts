@@ -3,6 +3,12 @@
 import { exitCodes, type FaultKind } from './fault.ts';
 
 export const handledFaults = {
+  badUsage: {
+    code: 'QD-1002',
+    exit: exitCodes.usage,
+    what: 'invalid command line',
+    hint: 'run quantd --help for the commands, or quantd COMMAND --help for their options',
+  },
   sourceMissing: {
     code: 'QD-6201',
     exit: exitCodes.input,

@@ -7,7 +7,7 @@
 import type { Command } from 'commander';
 import type { CleanReport } from '../../proto/reports/held-data.ts';
 import { connect, dataDirectory } from '../client/daemon.ts';
-import { print, printJson } from '../format.ts';
+import { print, printJson, printVerbatim } from '../format.ts';
 import { seconds } from '../options/option-values.ts';
 import { dataOption, jsonOption } from '../options/shared-options.ts';
 import { isAnsweredYes } from '../run/confirm-run.ts';
@@ -30,16 +30,19 @@ export function addCleanCommand(program: Command): void {
     .addHelpText('after', '\nFinished outputs and the files of active runs are never deleted.')
     .action(async (options) => {
       const { json = false, all = false, olderThan = 0, yes = false } = options;
-      const { client } = await connect(options);
-      const ask = (dryRun: boolean): Promise<CleanReport> =>
-        client.clean({ dryRun, all, olderThanSeconds: olderThan });
+      const ask = async (dryRun: boolean): Promise<CleanReport> => {
+        // An idle daemon may have exited while the user read the question.
+        const { client } = await connect(options);
+        return await client.clean({ dryRun, all, olderThanSeconds: olderThan });
+      };
       if (json) {
         const dryRun = options.dryRun === true;
         printJson({ type: 'clean', dryRun, ...(await ask(dryRun)) });
         return;
       }
       const found = await ask(true);
-      print(renderHeld(found, dataDirectory(options.data)));
+      // A table's rows must not be wrapped like sentences.
+      printVerbatim(renderHeld(found, dataDirectory(options.data)));
       if (options.dryRun === true || found.freed.length === 0) return;
       const { stdin, stderr } = process;
       const isAsked = !yes && stdin.isTTY === true && stderr.isTTY === true;

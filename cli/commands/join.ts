@@ -188,8 +188,8 @@ function joinedText({ coordinator, fingerprint, role, seconds, waitsFor }: Joine
   return [
     `joined ${coordinator} (${fingerprint}) as ${role} in ${seconds.toFixed(1)} s`,
     role === 'guest'
-      ? 'This machine fetches and computes nothing until you agree to a model. Ctrl-C stops it,'
-      : 'This machine receives weights and texts of the runs that it helps with. Ctrl-C stops it,',
-    'quantd join resumes, quantd leave ends the membership.',
+      ? 'This machine fetches and computes nothing until you agree to a model.'
+      : 'This machine receives weights and texts of the runs that it helps with.',
+    'Ctrl-C stops it, quantd join resumes, quantd leave ends the membership.',
   ];
 }

@@ -317,6 +317,18 @@ function methodOf(
   return METHOD_NUMBERS.find((number) => String(number) === method);
 }
 
+/** Only the daemon reads the recipe, so it decides whether there is a calibration for `--chunks`. */
+function calibrationFields(
+  options: QuantizeOptions,
+  needsText: boolean,
+  command: Usage,
+): Pick<QuantizeRequest, 'calibration' | 'recipeChunks'> {
+  const { chunks, ...others } = options;
+  const usesRecipe = options.recipe !== undefined && options.calibration.length === 0;
+  if (!usesRecipe) return { calibration: calibrationOf(options, needsText, command) };
+  return { calibration: calibrationOf(others, needsText, command), recipeChunks: chunks };
+}
+
 /** The fields of a request that `withRecipeOptions` describes. */
 export function recipeFields(
   source: string,
@@ -360,7 +372,7 @@ export function recipeFields(
     pruneLayers: options.pruneLayers,
     noMtp: options.noMtp,
     imatrix,
-    calibration: calibrationOf(options, needsText, command),
+    ...calibrationFields(options, needsText, command),
     shareCalibration: options.shareCalibration,
     includeWeights: options.includeWeights,
     excludeWeights: options.excludeWeights,

@@ -14,11 +14,11 @@ const LABEL_GAP = 8;
 export function Speed({ speeds, stage }: { speeds: RunView['speeds']; stage: string }) {
   const place = useRef<HTMLDivElement>(null);
   const chart = useRef<uPlot>(null);
-  const isSteps = countsSteps(stage);
+  const unit = unitOf(stage);
   useEffect(() => {
     const element = place.current;
     if (element === null) return;
-    const made = new uPlot(optionsOf(element, isSteps), [[], []], element);
+    const made = new uPlot(optionsOf(element, unit), [[], []], element);
     const sizes = new ResizeObserver(() =>
       made.setSize({ width: element.clientWidth, height: HEIGHT }),
     );
@@ -31,11 +31,11 @@ export function Speed({ speeds, stage }: { speeds: RunView['speeds']; stage: str
       theme.onchange = null;
       made.destroy();
     };
-  }, [isSteps]);
+  }, [unit]);
   useEffect(() => {
     chart.current?.setData([speeds.map(([at]) => at), speeds.map(([, speed]) => speed)]);
   }, [speeds]);
-  const now = `${stageLabels(stage)} at ${speedText(speeds.at(-1)?.[1] ?? 0, isSteps)}`;
+  const now = `${stageLabels(stage)} at ${speedText(speeds.at(-1)?.[1] ?? 0, unit)}`;
   return (
     <figure>
       <div ref={place} class="chart" aria-hidden="true" />
@@ -44,8 +44,16 @@ export function Speed({ speeds, stage }: { speeds: RunView['speeds']; stage: str
   );
 }
 
-function speedText(speed: number, isSteps: boolean): string {
-  return isSteps ? `${speed} steps/s` : `${bytesText(speed)}/s`;
+type Unit = 'bytes' | 'steps' | 'layers';
+
+function unitOf(stage: string): Unit {
+  // In a tuning, "steps" are the training steps.
+  if (stage === 'tune') return 'layers';
+  return countsSteps(stage) ? 'steps' : 'bytes';
+}
+
+function speedText(speed: number, unit: Unit): string {
+  return unit === 'bytes' ? `${bytesText(speed)}/s` : `${speed} ${unit}/s`;
 }
 
 /** Room for the longest label of an axis. uPlot asks once before it has any. */
@@ -53,7 +61,7 @@ function labelWidth(_: uPlot, labels: readonly string[] | null): number {
   return LABEL_GAP + CHARACTER_WIDTH * Math.max(0, ...(labels ?? []).map(({ length }) => length));
 }
 
-function optionsOf(element: HTMLElement, isSteps: boolean): uPlot.Options {
+function optionsOf(element: HTMLElement, unit: Unit): uPlot.Options {
   // Read at every redraw, since the theme may change.
   const colour = (name: string) => () => getComputedStyle(element).getPropertyValue(name);
   const axis = { stroke: colour('--quiet'), ticks: { show: false }, font: '12px system-ui' };
@@ -74,8 +82,8 @@ function optionsOf(element: HTMLElement, isSteps: boolean): uPlot.Options {
       },
       {
         ...{ ...axis, grid: { stroke: colour('--line'), width: 1 }, size: labelWidth, space: 28 },
-        ...(isSteps ? {} : { incrs: binary }),
-        values: (_, all) => all.map((speed) => speedText(speed, isSteps)),
+        ...(unit === 'bytes' ? { incrs: binary } : {}),
+        values: (_, all) => all.map((speed) => speedText(speed, unit)),
       },
     ],
   };

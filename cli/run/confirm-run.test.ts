@@ -63,8 +63,8 @@ test('a long run is asked about, with its estimate, and only a yes begins it', a
   const yes = await ask({ events, answer: 'y\n' });
   expect(yes.mayGoOn).toBe(true);
   expect(yes.asked).toMatchObject([{ kind: 'quantize', dryRun: true }]);
-  expect(yes.shown).toContain('about 10 m 01 s');
-  expect(yes.said).toContain('this takes about 10 m 01 s: continue? [y/N]');
+  expect(yes.shown).toContain('about 10 minutes');
+  expect(yes.said).toContain('this takes about 10 minutes: continue? [y/N]');
   expect((await ask({ events, answer: 'Yes\n' })).mayGoOn).toBe(true);
   for (const answer of ['n\n', '\n', 'yeah\n', undefined]) {
     const no = await ask({ events, ...(answer === undefined ? {} : { answer }) });
@@ -76,7 +76,7 @@ test('only a long run or a large one is asked about, and the question says why',
   const why = (seconds: number | null, sourceBytes: number): string | undefined =>
     whyAsked({ seconds, sourceBytes, outputBytes: 0 });
   expect([600, 601].map((seconds) => why(seconds, 1e12))).toEqual([
-    ...[undefined, 'this takes about 10 m 01 s'],
+    ...[undefined, 'this takes about 10 minutes'],
   ]);
   expect(why(null, 3e8)).toBeUndefined();
   expect(why(null, 2e10)).toMatch(/^this reads and writes 18.6 GiB, .* unknown$/);

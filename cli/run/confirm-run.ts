@@ -16,7 +16,7 @@ import type {
   TuneRequest,
 } from '../../proto/requests/requests.ts';
 import type { Client } from '../client/client.ts';
-import { bytesText, secondsText, writeLines } from '../format.ts';
+import { bytesText, wrapped, writeLines } from '../format.ts';
 import type { Screen } from './screen.ts';
 import { showEvents, showRun } from './show-run.ts';
 
@@ -47,11 +47,17 @@ type Extent = Pick<RunEstimate, 'seconds' | 'sourceBytes' | 'outputBytes'>;
 /** Why to ask before the run; undefined if it is neither long nor large. */
 export function whyAsked({ seconds, sourceBytes, outputBytes }: Extent): string | undefined {
   if (seconds !== null) {
-    return seconds > ASKED_SECONDS_MIN ? `this takes about ${secondsText(seconds)}` : undefined;
+    return seconds > ASKED_SECONDS_MIN ? `this takes about ${roundedTimeText(seconds)}` : undefined;
   }
   const bytes = sourceBytes + outputBytes;
   if (bytes < ASKED_BYTES_MIN) return undefined;
   return `this reads and writes ${bytesText(bytes)}, and how long it takes is unknown`;
+}
+
+/** An estimate is good for about two digits. */
+function roundedTimeText(seconds: number): string {
+  const minutes = 5 * Math.round(seconds / 300);
+  return minutes <= 90 ? `${minutes} minutes` : `${Number((seconds / 3600).toPrecision(2))} hours`;
 }
 
 // Back to the start of the line, and clear it.
@@ -120,10 +126,11 @@ export function isAnsweredYes(
   { in: input, err: output }: Pick<Terminal, 'in' | 'err'>,
 ): Promise<boolean> {
   const asking = createInterface({ input, output });
+  const lines = wrapped(question.trimEnd(), output.columns && output.columns - ' yes '.length, '');
   return new Promise((resolve) => {
     asking.once('SIGINT', () => asking.close());
     asking.once('close', () => resolve(false));
-    asking.question(question, (answer) => {
+    asking.question(`${lines.join('\n')} `, (answer) => {
       resolve(/^y(es)?$/i.test(answer.trim()));
       asking.close();
     });

@@ -34,7 +34,7 @@ test('the bar is that of the whole run, without its time in the queue', () => {
     'waiting behind run 3 (quantd runs)',
     'hashing the source: 50 %',
     '[######..................]  25 % · 1 m 15 s left · searching for a mix',
-    '[######..................]  25 % · 4 m 30 s left · calibrating',
+    '[######..................]  26 % · 4 m 30 s left · calibrating',
     '[######################..]  90 % · 10 s left · scoring',
   ]);
 });
@@ -51,6 +51,20 @@ test('shows each notice once, drops details, and ends with the file and the next
     'file     out/M-Q8_0.gguf · 2.00 KiB',
     'import   quantd import out/M-Q8_0.gguf --ollama m',
   ]);
+});
+
+test('hides notices that are details, and says what other machines have contributed', () => {
+  const { view, printed, passed } = openView();
+  const events = [
+    { type: 'notice', text: 'about adapters', kind: 'detail' },
+    { type: 'output', file: 'M.gguf', path: '/out/M.gguf', bytes: 2048 },
+    { type: 'done', contribution: { passes: 0.744, quantizing: 0.7 } },
+  ];
+  for (const event of events) view.show(event as RunEvent);
+  expect(passed).toEqual([]);
+  expect(printed).toContain(
+    'cluster  other machines did 74 % of the inference and 70 % of the quantizing',
+  );
 });
 
 test('leaves the ending of a converted adapter to the full view', () => {

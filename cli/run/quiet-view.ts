@@ -33,6 +33,8 @@ export class QuietView implements View {
   #startMs: number;
   #isWaiting = false;
   #share = 0;
+  /** The run's time when that share was computed. */
+  #seconds = 0;
 
   /** @param full shows what is worth a line even here */
   constructor(screen: Screen, bar: Bar | undefined, full: View) {
@@ -59,7 +61,7 @@ export class QuietView implements View {
         this.#showProgress(event);
         break;
       case 'notice':
-        if (!this.#notices.has(event.text)) this.#full.show(event);
+        if (event.kind !== 'detail' && !this.#notices.has(event.text)) this.#full.show(event);
         this.#notices.add(event.text);
         break;
       case 'moves':
@@ -114,8 +116,11 @@ export class QuietView implements View {
     this.#isWaiting = false;
     if (secondsLeft !== undefined) {
       const seconds = (Date.now() - this.#startMs) / 1000;
-      // The estimate may grow, but a bar that shrinks looks like lost work.
-      this.#share = Math.max(this.#share, seconds / (seconds + secondsLeft) || 0);
+      // If the estimate grows, the bar slows down. One that shrinks or stops looks like lost work.
+      const step = Math.max(0, seconds - this.#seconds);
+      const advanced = this.#share + (1 - this.#share) * (step / (step + secondsLeft) || 0);
+      this.#share = Math.max(advanced, seconds / (seconds + secondsLeft) || 0);
+      this.#seconds = seconds;
     }
     this.#bar?.(renderRunProgress(event, this.#share, this.#screen.err.columns || 80));
   }
@@ -124,7 +129,10 @@ export class QuietView implements View {
     if (this.#has('output') || this.#has('imatrix') || this.#has('tuned')) {
       this.#bar?.clear();
       const { out, importsOutputs } = this.#screen;
-      writeWrapped(out, renderSummary(this.#results, { hasNextCommand: !importsOutputs }));
+      writeWrapped(
+        out,
+        renderSummary([...this.#results, done], { hasNextCommand: !importsOutputs }),
+      );
     } else this.#full.show(done);
   }
 }

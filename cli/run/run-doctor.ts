@@ -71,7 +71,8 @@ async function check(script: string, area: Area, request: DoctorRequest): Promis
   }
   const hint =
     'check whether the machine is overloaded or a disk is hanging (top, sudo dmesg); if not, report it: quantd bugreport';
-  return [...findings, found('check-failed', `the checks did not finish: ${why}`, { hint })];
+  const problem = signal.aborted ? 'check-timeout' : 'check-failed';
+  return [...findings, found(problem, `the checks did not finish: ${why}`, { hint })];
 }
 
 /** One line for an area without problems; else each problem with its remedy. */

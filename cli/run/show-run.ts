@@ -27,6 +27,7 @@ import {
 import { renderMix } from '../views/mix-view.ts';
 import {
   renderAssembly,
+  renderContribution,
   renderCopied,
   renderCopy,
   renderDone,
@@ -47,8 +48,9 @@ import {
 } from '../views/run-view.ts';
 import { renderAdvice, renderScore, renderScores } from '../views/score-view.ts';
 import { renderStatistics } from '../views/statistics-view.ts';
+import { renderReady } from '../views/summary-view.ts';
 import { renderHeldOut, renderTuned } from '../views/tune-view.ts';
-import { renderFinding, renderVerdict } from '../views/verify-view.ts';
+import { Findings } from '../views/verify-view.ts';
 import { JsonEvents } from './json-events.ts';
 import { withOwnName } from './local-name.ts';
 import { QuietView } from './quiet-view.ts';
@@ -204,8 +206,7 @@ class TextView implements View {
   #hasMatrix = false;
   #hasTakenOver = false;
   #hasVerdict = false;
-  /** Hints that were printed already: a hundred damaged tensors need the same one. */
-  readonly #hints = new Set<string>();
+  readonly #findings = new Findings();
   #release: EventOf<'release'> | undefined;
   #recommended: EventOf<'recommendation'> | undefined;
   #isCopy = false;
@@ -253,12 +254,12 @@ class TextView implements View {
         this.#recommend(event);
         break;
       case 'finding':
-        this.#lines(renderFinding(event, this.#hints));
+        this.#lines(this.#findings.render(event));
         break;
       case 'reproduced':
       case 'verified':
         this.#hasVerdict = true;
-        this.#lines(renderVerdict(event));
+        this.#lines(this.#findings.renderVerdict(event));
         break;
       case 'copy':
         this.#isCopy = true;
@@ -322,8 +323,13 @@ class TextView implements View {
     if (event.outputs === 0 && scores.length > 0) return [...scores, '', renderSeconds(event)];
     if (event.outputs === 0 && !this.#hasMatrix)
       return [...this.#advice.slice(1), 'dry run: nothing was written'];
-    if (event.outputs === 0) return ['', renderSeconds(event)];
-    const ending = [...renderWork(event), renderDone(event, this.#hasTakenOver)];
+    if (event.outputs === 0)
+      return ['', ...renderContribution(event.contribution), renderSeconds(event)];
+    const ending = [
+      ...renderWork(event),
+      ...renderContribution(event.contribution),
+      renderDone(event, this.#hasTakenOver),
+    ];
     const release = this.#release === undefined ? [] : renderRelease(this.#release);
     return [
       '',
@@ -371,6 +377,8 @@ function statelessLines(event: RunEvent, columns: number | undefined): readonly 
       return [`machine  ${event.machines.join(', ') || 'none: waiting for an idle one'}`];
     case 'repository':
       return [renderRepository(event)];
+    case 'ready':
+      return renderReady(event);
     case 'mix':
       return renderMix(event);
     case 'layers':

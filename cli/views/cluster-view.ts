@@ -15,6 +15,7 @@ import type {
   PackageView,
   Revoked,
 } from '../../proto/reports/cluster.ts';
+import { distinctName } from '../../proto/reports/cluster.ts';
 import { bytesText, countedText, secondsText, tableText } from '../format.ts';
 import { guestChanges, guestLines, visitLines } from './guest-view.ts';
 import { listInstallLines } from './install-lines.ts';
@@ -50,7 +51,8 @@ function memberTable(members: readonly MemberView[], columns: number | undefined
   const whole = tableText(rows, [5, 6, 7]);
   if (!columns || whole.every((line) => line.length <= columns)) return whole;
   const identities = rows.map((row) => row.slice(0, DETAILS_FROM));
-  const details = rows.map((row) => row.toSpliced(1, DETAILS_FROM - 1));
+  const names = ['name', ...members.map((member) => distinctName(member, members))];
+  const details = rows.map((row, at) => [names[at] ?? '', ...row.slice(DETAILS_FROM)]);
   return [...tableText(identities, []), '', ...tableText(details, [2, 3, 4])];
 }
 

@@ -11,6 +11,7 @@ import type {
   RunEstimate,
 } from '../../proto/events/estimate.ts';
 import { streamText } from '../../proto/events/estimate.ts';
+import { distinctName } from '../../proto/reports/cluster.ts';
 import { bytesText, secondsText, tableText } from '../format.ts';
 
 const WIDTH = 80;
@@ -43,10 +44,11 @@ function renderPeers(peers: readonly EstimatedPeer[]): string[] {
     const [name = '', share = '', ...rest] = row;
     return [`  ${name}`, share, ...(measures ? [layers] : []), ...rest];
   };
-  const rows = peers.map((peer) => {
+  const named = peers.map((peer) => ({ ...peer, name: shortened(peer.name) }));
+  const rows = named.map((peer) => {
     const { layers, diskBytes, diskOffered, ramBytes, ramOffered, seconds } = peer;
     const row = [
-      shortened(peer.name),
+      distinctName(peer, named),
       `${(100 * peer.share).toFixed(0)} %`,
       ofText(diskBytes, diskOffered),
       ofText(ramBytes, ramOffered),

@@ -54,6 +54,8 @@ export function headline({ state, stage, seconds, secondsLeft, limit }: RunView)
 /** `quantizing: 1.20 GiB of 3.00 GiB left`; undefined if no stage has started, or all have ended. */
 export function leftText({ stage, left, total }: RunView): string | undefined {
   if (stage === null || total === 0) return undefined;
+  // Its progress counts layers, which would be mistaken for `--steps`.
+  if (stage === 'tune') return `${stageLabels(stage)}: ${Math.ceil((100 * left) / total)} % left`;
   const amount = countsSteps(stage)
     ? `${left} of ${countedText(total, 'step')}`
     : `${bytesText(left)} of ${bytesText(total)}`;

@@ -6,7 +6,7 @@
 
 import { dirname } from 'node:path';
 import { shellWord } from '../../proto/encoding/escape.ts';
-import type { EventOf } from '../../proto/events/events.ts';
+import type { Contribution, EventOf } from '../../proto/events/events.ts';
 import { layersText, stageLabels } from '../../proto/events/stage-labels.ts';
 import { bytesText, countedText, countText, secondsText, tableText } from '../format.ts';
 import { modelFiles, suggestName, UNNAMED } from '../gguf-names.ts';
@@ -127,6 +127,13 @@ export function renderWork({ peers }: EventOf<'done'>): string[] {
   return [...tableText([['machine', 'read', 'made'], ...rows], [1, 2]), ''];
 }
 
+export function renderContribution({ passes, quantizing }: Contribution = {}): string[] {
+  const partText = (share: number | undefined, work: string): string[] =>
+    share === undefined ? [] : [`${Math.round(100 * share)} % of the ${work}`];
+  const parts = [...partText(passes, 'inference'), ...partText(quantizing, 'quantizing')];
+  return parts.length > 0 ? [`cluster  other machines did ${parts.join(' and ')}`] : [];
+}
+
 function hereText({ threads, isa }: EventOf<'plan'>): string {
   if (threads === 0) return 'computed by other machines';
   return `${countedText(threads, 'thread')} · ${isa}`;
@@ -144,10 +151,10 @@ export function renderProgress(progress: EventOf<'progress'>, width: number): st
     stageLabels(stage).padEnd(19),
     barText(share),
     `${(share * 100).toFixed(0).padStart(3)} %`,
-    ...(stage === 'search'
+    ...(stage === 'search' || stage === 'tune'
       ? []
       : [
-          stage === 'measure' || stage === 'score' || stage === 'tune'
+          stage === 'measure' || stage === 'score'
             ? stepsText(progress)
             : `${bytesText(bytesPerSecond)}/s`,
         ]),

@@ -49,7 +49,7 @@ export function renderStatus(
     `quantd ${buildText(status)} · ${status.name} · pid ${status.pid} · up ${secondsText(status.uptimeSeconds)}`,
     `data     ${status.dataDirectory}`,
     `threads  ${status.threads} · ${status.isa}`,
-    `memory   ${bytesText(status.residentBytes)} in use · up to ${bytesText(status.ramBytes)} for runs`,
+    `memory   ${bytesText(status.residentBytes)} in use · up to ${bytesText(status.ramBytesMax ?? status.ramBytes)} for runs`,
     ...(held === undefined ? [] : renderDisk(held)),
     // A daemon that was started before an upgrade does not report it.
     ...(status.helps ?? []).map(workingText),

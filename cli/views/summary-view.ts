@@ -7,7 +7,7 @@ import { bytesText, secondsText } from '../format.ts';
 import { pathText } from '../path-text.ts';
 import { gainText, renderTwins } from './choice-view.ts';
 import { renderGpu, totalMemory } from './gpu-view.ts';
-import { barText, renderImportLine, renderLarger } from './run-view.ts';
+import { barText, renderContribution, renderImportLine, renderLarger } from './run-view.ts';
 import { figureText } from './score-view.ts';
 import { renderTuneAdvice, renderTunedSummary } from './tune-view.ts';
 
@@ -61,6 +61,7 @@ export function renderSummary(
     ...files.map(renderFile),
     ...(best ? renderQuality(best, outputs.length) : renderTwins(planned).slice(1)),
     ...(best ? [renderMemory(best)] : []),
+    ...renderContribution(findLast('done')?.contribution),
     ...renderMatrixAdvice(findLast('matrix-advice')),
     ...renderTuneAdvice(best?.tune),
     ...(hasNextCommand ? renderNextCommands(outputs, best, release) : []),
@@ -114,6 +115,22 @@ function renderNextCommands(
     return [`publish  quantd publish ${shellWord(pathText(release.path))} --repo ORG/NAME`];
   if (best === undefined) return renderImportLine(outputs, undefined);
   const path = pathText(best.path);
-  const run = best.run.replace(shellWord(best.path), () => shellWord(path));
-  return [`run      ${run}`, ...renderGpu(best), ...renderImportLine(outputs, { ...best, path })];
+  return [
+    renderRunCommand(best),
+    ...renderGpu(best),
+    ...renderImportLine(outputs, { ...best, path }),
+  ];
+}
+
+function renderRunCommand({ run, path }: Pick<EventOf<'ready'>, 'run' | 'path'>): string {
+  return `run      ${run.replace(shellWord(path), () => shellWord(pathText(path)))}`;
+}
+
+export function renderReady(ready: EventOf<'ready'>): string[] {
+  return [
+    `ready    ${pathText(ready.path)} · ${bytesText(ready.bytes)}`,
+    '         You can already try it in another terminal, while quantd scores it:',
+    renderRunCommand(ready),
+    '',
+  ];
 }

@@ -1,24 +1,37 @@
 /**
  * The findings and the result of a verification, as text.
  *
- *   finding, verified, reproduced events ──▶ renderFinding, renderVerdict ──▶ lines
+ *   finding, verified, reproduced events ──▶ Findings ──▶ lines
  */
 
 import type { EventOf } from '../../proto/events/events.ts';
 import { bytesText, countedText } from '../format.ts';
 import { renderFault } from './fault-view.ts';
 
-/** @param printedHints hints that were printed already; the finding's own is added */
-export function renderFinding(finding: EventOf<'finding'>, printedHints: Set<string>): string[] {
-  const hint = printedHints.has(finding.hint) ? '' : finding.hint;
-  printedHints.add(hint);
-  const [first = '', ...rest] = renderFault({ ...finding, hint });
-  return [finding.severity === 'warning' ? first.replace(/^error/, 'warning') : first, ...rest];
-}
+// Nearly every `--best` release lacks its Gram matrices, so this warning says nothing about the files.
+const NO_GRAM_CODE = 'QD-6549';
 
-/** The last lines of a verification, or of a comparison with a rebuilt release. */
-export function renderVerdict(event: EventOf<'verified'> | EventOf<'reproduced'>): string[] {
-  return event.type === 'verified' ? renderVerified(event) : renderReproduced(event);
+export class Findings {
+  /** Hints that were printed already: a hundred damaged tensors need the same one. */
+  readonly #hints = new Set<string>();
+  #notes = 0;
+
+  render(finding: EventOf<'finding'>): string[] {
+    if (finding.code === NO_GRAM_CODE) {
+      this.#notes++;
+      return [`note     refined blocks were not recomputed: ${finding.hint}`];
+    }
+    const hint = this.#hints.has(finding.hint) ? '' : finding.hint;
+    this.#hints.add(hint);
+    const [first = '', ...rest] = renderFault({ ...finding, hint });
+    return [finding.severity === 'warning' ? first.replace(/^error/, 'warning') : first, ...rest];
+  }
+
+  /** The last lines of a verification, or of a comparison with a rebuilt release. */
+  renderVerdict(event: EventOf<'verified'> | EventOf<'reproduced'>): string[] {
+    if (event.type === 'reproduced') return renderReproduced(event);
+    return renderVerified({ ...event, warnings: event.warnings - this.#notes });
+  }
 }
 
 function renderVerified(report: EventOf<'verified'>): string[] {

@@ -5,7 +5,7 @@
  * @module-tag long
  */
 
-import { readdirSync, readFileSync } from 'node:fs';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { RunEvent } from '../../proto/events/events.ts';
@@ -43,6 +43,10 @@ test('one scored file, which its name makes again in a release that is reproduce
     run: expect.stringContaining(`-m ${at(`best/${file}`)} `),
     expertsOnCpu: { gpuBytes: expect.any(Number) },
   });
+  const scoring = events.findIndex((event) => event.type === 'progress' && event.stage === 'score');
+  expect(events.slice(0, scoring).find(({ type }) => type === 'ready')).toMatchObject({
+    run: events.find((event) => event.type === 'recommendation')?.run,
+  });
   expect(JSON.stringify(events)).toContain('LoRA adapters of the original model do not fit');
   await run('release', 'named', '--type', 'q5_k_m_mixr,Q4_0_R', '--method', '4', '--no-score');
   expect(filesIn('named/m-GGUF').sort()).toEqual(['m-Q4_0_R.gguf', file]);
@@ -50,6 +54,33 @@ test('one scored file, which its name makes again in a release that is reproduce
   expect(bytes.equals(readFileSync(at(`best/${file}`)))).toBe(true);
   const again = ['reproduce', at('named/m-GGUF'), '--source', MODEL];
   await mustRunQuantd(again, { data: at('data') });
+});
+
+test("--chunks overrides a recipe's calibration, and is refused if there is none", async () => {
+  const recipe = at('chunks.toml');
+  const output = '[[output]]\nftype = "Q4_0"\n';
+  const args = [
+    'quantize',
+    MODEL,
+    '--recipe',
+    recipe,
+    '--chunks',
+    '2',
+    '--out',
+    at('chunks'),
+    '--json',
+  ];
+  const quantize = async () => parseEvents(await runQuantd(args, { data: at('data') }));
+  writeFileSync(recipe, `recipe = 1\n${output}`);
+  expect((await quantize()).at(-1)).toMatchObject({
+    code: 'QD-1002',
+    why: '--chunks needs --calibration',
+  });
+  writeFileSync(
+    recipe,
+    `recipe = 1\n[calibration]\ndefault = true\nctx = 16\nchunks = 5\n${output}`,
+  );
+  expect(await quantize()).toContainEqual(expect.objectContaining({ type: 'imatrix', chunks: 2 }));
 });
 
 test.each(['--best', '--refine'])('%s makes Q8_0 where it fits, without measuring', async (way) => {

@@ -105,9 +105,10 @@ test('the command tells of it, and of the seed that it drew', async () => {
 });
 
 test('the folder above a release gets the command for the release', async () => {
-  const { code, stderr } = await runQuantd(['verify', scratch.path], { data });
+  const { code, stdout, stderr } = await runQuantd(['verify', scratch.path], { data });
   expect(code).toBe(6);
   expect(stderr).toContain(`quantd verify ${folder}\n`);
+  expect(stdout).toBe('');
 });
 
 describe('a change', () => {

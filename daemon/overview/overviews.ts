@@ -10,6 +10,7 @@ import type { Status } from '../../proto/events/events.ts';
 import { FaultError } from '../../proto/fault.ts';
 import { isTrial, type RunRecord, takesTurns } from '../../proto/formats/run-record.ts';
 import type { ClusterView, Left, MemberView } from '../../proto/reports/cluster.ts';
+import { distinctName } from '../../proto/reports/cluster.ts';
 import type {
   MachineLine,
   Overview,
@@ -190,7 +191,9 @@ export class Overviews implements LocalOverviews {
   }
 
   #limit(stage: string, { watch: { snapshot, activities }, load }: Watched): RunView['limit'] {
-    const { name, members } = this.#view();
+    const view = this.#view();
+    const { members } = view;
+    const name = distinctName(members.find(({ isSelf }) => isSelf) ?? view, members);
     const isShared = activities !== undefined && stage !== 'verify';
     const working = members.filter(({ peer, isSelf, threads }) => {
       return threads !== 0 && activities?.has(isSelf ? LOCAL_PEER : peer);
@@ -198,7 +201,7 @@ export class Overviews implements LocalOverviews {
     const machines = working.map((member) => {
       const { computing = 0 } = this.#usageOf(member) ?? {};
       const hasWork = activities?.get(member.isSelf ? LOCAL_PEER : member.peer)?.work !== undefined;
-      return { name: member.name, isLocal: member.isSelf, computing, hasWork };
+      return { name: distinctName(member, members), isLocal: member.isSelf, computing, hasWork };
     });
     return limitOf({
       ...{ stage, name, disk: load.of('disk'), stuck: snapshot?.stuck() },
@@ -241,7 +244,7 @@ export class Overviews implements LocalOverviews {
 
   /** A machine in no cluster is the only member of its own. */
   #view(): ClusterView {
-    const { name, threads, ramBytes, diskBytes } = this.#parts.settings;
+    const { name, threads, ramBytes, ramBytesMax, diskBytes } = this.#parts.settings;
     const view: ClusterView = this.#parts.cluster?.view() ?? {
       ...{ state: 'none', name, fingerprint: '', listens: [], mdns: false },
       ...{ members: [], nearby: [], offers: [] },
@@ -249,7 +252,13 @@ export class Overviews implements LocalOverviews {
     if (view.members.some(({ isSelf }) => isSelf)) return view;
     const self: MemberView = {
       ...{ peer: '', name: view.name, fingerprint: view.fingerprint, role: 'coordinator' },
-      ...{ isSelf: true, isConnected: true, addresses: [], threads, ramBytes, diskBytes },
+      isSelf: true,
+      isConnected: true,
+      addresses: [],
+      threads,
+      ramBytes,
+      ramBytesMax,
+      diskBytes,
     };
     return { ...view, members: [self] };
   }

@@ -202,8 +202,8 @@ const isDone = ({ cells }: RunView['tensors'][number]): boolean => !/[ow]/.test(
 function noticesOf(event: RunEvent): string[] {
   if (event.type === 'mismatch')
     return [`${event.name} computed wrong blocks of ${event.tensor}: its memory may be faulty`];
-  // The bottleneck reports that, and only while it is true.
-  return event.type === 'notice' && event.kind !== 'waiting' ? [event.text] : [];
+  // Details are left out. The bottleneck reports waiting, and only while it lasts.
+  return event.type === 'notice' && event.kind === undefined ? [event.text] : [];
 }
 
 function coverageOf({ floor, layers }: EventOf<'coverage'>): RunView['coverage'] {

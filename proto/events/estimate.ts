@@ -34,6 +34,8 @@ export interface EstimateFault {
 /** One machine's part in the run. */
 export interface EstimatedPeer {
   readonly name: string;
+  /** Set for the workers of a tuning. */
+  readonly fingerprint?: string | undefined;
   /** Whether this is the machine that has SOURCE and writes the outputs. */
   readonly isLocal: boolean;
   /** Its share of the quantized source bytes, 0 to 1. */

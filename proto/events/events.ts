@@ -139,8 +139,19 @@ export type Report = (event: RunEvent) => void;
 
 export type EventOf<T extends RunEvent['type']> = Extract<RunEvent, { type: T }>;
 
-/** `waiting`: tasks have no worker, which may be over by the time the notice is read. */
-export type NoticeKind = 'waiting';
+/**
+ * `waiting`: tasks have no worker, which may be over by the time the notice is read.
+ * `detail`: few users need it, so a terminal shows it only with `--verbose`.
+ */
+export type NoticeKind = 'waiting' | 'detail';
+
+/** The shares of a run's work that other machines have done, 0 to 1; undefined for work that the run did not have. */
+export interface Contribution {
+  /** Counted in tokens × layers. */
+  readonly passes?: number | undefined;
+  /** Counted in units. */
+  readonly quantizing?: number | undefined;
+}
 
 export type RunEvent =
   | {
@@ -315,6 +326,8 @@ export type RunEvent =
     }
   /** `path` is the tuned file, or its first part. */
   | ({ readonly type: 'tuned'; readonly path?: string } & TuneResult)
+  /** A file of `--best` is finished, and can be used while it is scored. */
+  | ({ readonly type: 'ready' } & Pick<Recommendation, 'path' | 'bytes' | 'run'>)
   /** Only with `--best`. */
   | ({ readonly type: 'recommendation' } & Recommendation)
   /** The search for a mix has ended. */
@@ -410,6 +423,8 @@ export type RunEvent =
       readonly outputs: number;
       /** Every machine that has worked for the run. */
       readonly peers: readonly PeerWork[];
+      /** Set if other machines have helped. */
+      readonly contribution?: Contribution | undefined;
       /** In the order in which they started. */
       readonly stages?: readonly StageCosts[];
     }
@@ -440,6 +455,8 @@ export interface Status extends Build {
   readonly isas: readonly string[];
   readonly threads: number;
   readonly ramBytes: number;
+  /** Without `--ram`: the memory that a layer may take if it needs more than `ramBytes`. */
+  readonly ramBytesMax?: number | undefined;
   readonly diskBytes: number | null;
   readonly residentBytes: number;
   /** The options of a daemon that a command has started and that ends by itself. */

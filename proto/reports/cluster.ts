@@ -169,3 +169,14 @@ export interface Left {
   /** What this machine had stored for the others. */
   readonly freed: readonly HeldItem[];
 }
+
+interface Named {
+  readonly name: string;
+  readonly fingerprint?: string | undefined;
+}
+
+/** Adds the fingerprint if several machines have this name. */
+export function distinctName({ name, fingerprint }: Named, all: readonly Named[]): string {
+  const isShared = all.filter((other) => other.name === name).length > 1;
+  return isShared && fingerprint ? `${name} (${fingerprint})` : name;
+}

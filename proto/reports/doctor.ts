@@ -38,6 +38,8 @@ export interface KernelsFailure {
 export const problems = {
   /** The checks of an area did not finish. */
   'check-failed': 'fault',
+  /** The checks of an area took too long, as on a busy machine. */
+  'check-timeout': 'warning',
   /** A variable or an option has an unusable value. */
   'bad-setting': 'fault',
   /** The kernels are not compiled yet. */

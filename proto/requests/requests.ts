@@ -215,6 +215,8 @@ export const quantizeRequest = z.strictObject({
   imatrix: namedFile.optional(),
   /** Computes an importance matrix first. Cannot be combined with `imatrix`. */
   calibration: calibrationRequest.optional(),
+  /** `--chunks` for the calibration that the recipe asks for, if `calibration` is not set. */
+  recipeChunks: z.int().min(1).optional(),
   shareCalibration,
   /** Uses only the imatrix entries whose names contain one of these, or all others. */
   includeWeights: z.array(text).max(OPTIONS_MAX).default([]),

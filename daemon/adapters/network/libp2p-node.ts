@@ -304,8 +304,8 @@ function membersOnly(registrar: Registrar, gate: Gate): Registrar {
     getProtocols: () => registrar.getProtocols(),
     getHandler: (protocol) => registrar.getHandler(protocol),
     getTopologies: (protocol) => registrar.getTopologies(protocol),
-    use: (protocol, middleware) => registrar.use(protocol, middleware),
-    unuse: (protocol) => registrar.unuse(protocol),
+    use: registrar.use.bind(registrar),
+    unuse: registrar.unuse.bind(registrar),
     getMiddleware: (protocol) => registrar.getMiddleware(protocol),
   };
 }

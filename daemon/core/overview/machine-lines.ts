@@ -120,7 +120,11 @@ function memberLine(member: MemberView, facts: MachineFacts): UntimedLine {
     ...(isConnected
       ? (spreadStanding(member, facts) ?? standingOf(member, usage?.computing, facts))
       : absenceOf(member)),
-    memory: { offered: member.ramBytes, used: usage?.memoryBytes, needed: needed?.ramBytes },
+    memory: {
+      offered: member.ramBytesMax ?? member.ramBytes,
+      used: usage?.memoryBytes,
+      needed: needed?.ramBytes,
+    },
     disk: { offered, used: usage?.diskBytes, needed: needed?.diskBytes },
   };
 }

@@ -3,10 +3,11 @@
  *
  *   QuantizeRequest + Recipe of the file ──▶ completeRequest ──▶ a request that needs no file, Recipe
  *
- * A setting given in both must agree: an option is never silently ignored.
+ * A setting given in both must agree, except that `--chunks` wins. An option is never silently ignored.
  */
 
 import { FaultError } from '../../../proto/fault.ts';
+import { handledFaults } from '../../../proto/handled-faults.ts';
 import {
   type CalibrationRequest,
   calibrationRequest,
@@ -48,7 +49,7 @@ export interface CompleteRequest {
  *   wrong with the options
  */
 export function completeRequest(asked: QuantizeRequest, file: Recipe | undefined): CompleteRequest {
-  const { recipe: _, ...request } = withNamedMixes(asked);
+  const { recipe: _, recipeChunks, ...request } = withNamedMixes(asked);
   if (request.types.length === 0) {
     if (file === undefined && request.sizes === undefined && !request.best)
       throw new FaultError(faults.nothingAsked);
@@ -56,7 +57,8 @@ export function completeRequest(asked: QuantizeRequest, file: Recipe | undefined
   }
   const stated = file?.outputs ?? [];
   const outputs = withRefined([...stated, ...outputsOfOptions(request)], request);
-  const calibration = calibrationFor(request, outputs, file?.calibration);
+  const chunks = recipeChunks ?? request.calibration?.chunks;
+  const calibration = withChunks(calibrationFor(request, outputs, file?.calibration), chunks);
   return {
     stated,
     request: { ...request, calibration, ...(file === undefined ? {} : { recipe: inline(file) }) },
@@ -66,6 +68,16 @@ export function completeRequest(asked: QuantizeRequest, file: Recipe | undefined
       ...(calibration === undefined ? {} : { calibration: recipeCalibration(calibration) }),
     },
   };
+}
+
+function withChunks(
+  calibration: CalibrationRequest | undefined,
+  chunks: number | undefined,
+): CalibrationRequest | undefined {
+  if (chunks === undefined) return calibration;
+  if (calibration === undefined)
+    throw new FaultError(handledFaults.badUsage, { why: '--chunks needs --calibration' });
+  return calibrationRequest.parse({ ...calibration, chunks });
 }
 
 /** The method that decides how the run calibrates, searches and scores. */
@@ -159,6 +171,7 @@ function isContradiction(
   // The text comes from the command line, unless the recipe names it.
   if (field === 'default') return stated.default && !asked.default;
   if (field === 'mixed') return stated.mixed === true && asked.mixed !== true;
+  if (field === 'chunks') return false;
   // It changes no other entry.
   if (field === 'tiedOutput') return false;
   // An option with its default value counts as not given.

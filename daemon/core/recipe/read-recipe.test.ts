@@ -302,7 +302,6 @@ test.each<[string, object, string | undefined, RegExp]>([
   ['a text', { calibration: text }, measuring, /"chunks":50/],
   ['the default text', { calibration: { default: true } }, measuring, /"chunks":50,"default":true/],
   ['the same number', { calibration: { ...text, chunks: 50 } }, measuring, /"chunks":50/],
-  ['another number', { calibration: { ...text, chunks: 51 } }, measuring, /QD-5413 key chunks/],
   ['a number it leaves out', { calibration: { ...text, ctx: 64 } }, measuring, /QD-5413 key ctx/],
   ['a matrix instead', { imatrix: { path: '/i', given: 'i' } }, measuring, /^\{$/],
   [

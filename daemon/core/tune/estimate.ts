@@ -120,6 +120,7 @@ export function estimateTuning(
     const range = { from: stage?.from ?? 0, to: stage?.to ?? 0 };
     return {
       name: machine.name,
+      fingerprint: machine.fingerprint,
       isLocal,
       share: bytesOf(range) / bytesOf(body),
       ...(stage && { layers: range }),

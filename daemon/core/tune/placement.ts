@@ -7,6 +7,7 @@ import { BATCH_CHUNKS } from './tuning-text.ts';
 export interface TuningMachine {
   readonly peer: PeerId;
   readonly name: string;
+  readonly fingerprint?: string;
   /** Multiplications per second, above 0. */
   readonly speed: number;
   /** The weights that it has memory and disk for. */

@@ -375,6 +375,7 @@ export class MeasureCoordinator {
     given.passed += steps;
     this.machines.share(given.machine.peer).steps += steps;
     this.#context.progress.add(steps);
+    this.#context.homes.provenance.notePassWork(machine.peer, steps * this.#of.model.positions);
     const layers = request.keepsSums ? request.collect.slice(given.kept, kept) : [];
     given.kept += layers.length;
     for (const layer of layers) this.#kept(machine, { ...request, layer });

@@ -117,10 +117,7 @@ class Verification {
       await source?.remote?.forget(true);
       await source?.close();
     }
-    if (this.#faults > 0) {
-      const hint = await this.#suggestSubfolder(folder);
-      throw new FaultError(releaseFaults.mismatch, { why: this.#countText(), hint });
-    }
+    if (this.#faults > 0) throw new FaultError(releaseFaults.mismatch, { why: this.#countText() });
     this.#report(doneEvent(clock, startMs));
   }
 
@@ -130,6 +127,9 @@ class Verification {
     // Other files may have changed with the lockfile, and would be blamed for it.
     const newer = documents.findings.find(({ kind }) => kind === releaseFaults.newerLock);
     if (newer !== undefined) throw new FaultError(newer.kind, newer.detail);
+    const hint = await this.#suggestSubfolder(folder);
+    if (hint !== undefined)
+      throw new FaultError(releaseFaults.mismatch, { why: 'this folder has no lockfile', hint });
     this.#tell(documents.findings);
     const entries = await folder.list();
     // Naming the lockfile means the whole folder.

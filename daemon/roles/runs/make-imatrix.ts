@@ -84,7 +84,7 @@ export async function makeImatrix(
     homes.close(false);
     await source?.close();
   }
-  report(doneEvent(ports.clock, startMs));
+  report({ ...doneEvent(ports.clock, startMs), contribution: homes.provenance.contribution });
 }
 
 function onConflict({ overwrite }: MakeImatrixRequest): 'replace' | 'refuse' {

@@ -75,12 +75,12 @@ export function layOut(
     ...(importance?.notices ?? []),
     ...(importance === undefined ? [] : coverageNotices(importance, tensors, outputs)),
     ...outputs.flatMap((output) => output.notices),
-    ...scalingNotices(run, outputs),
     ...outputs.flatMap(({ file, types }) =>
       overflowWarnings(file, findOverflows(types, importance)),
     ),
   ]);
   for (const text of notices) run.report({ type: 'notice', text });
+  for (const notice of scalingNotices(run, outputs)) run.report(notice);
   return outputs;
 }
 

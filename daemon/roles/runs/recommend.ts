@@ -30,7 +30,7 @@ const NO_SCORES: Scores = { outputs: new Map() };
 export async function scoreOutputs(run: PassInputs, result: RunResult): Promise<Scores> {
   const { blocks, files } = result;
   const { spec, ports, report } = run;
-  if (spec.scoreChunks === undefined || files.left.outputs.length > 0) return NO_SCORES;
+  if (!willScore(run, result)) return NO_SCORES;
   const scored = groupParts(run, blocks.outputs).map(({ file: name, parts }): Scored => {
     const entries = parts.map(({ file, layout }) => {
       return { file, bytes: layout.fileBytes, sha256: files.sealed.get(file) ?? '' };
@@ -82,7 +82,57 @@ export function recommend(
   sizes: readonly MixSize[] = [],
 ): void {
   const { spec, described, report } = run;
-  const files = groupParts(run, result.blocks.outputs).map((output) => {
+  const files = describeFiles(run, result, scores);
+  const made = files.flatMap(({ name, bytes, score }) =>
+    score ? { name, bytes, kld: score.all.kld } : [],
+  );
+  const plainOf = (mix: string): PlainScore | undefined => {
+    const type = spec.plainTypes.get(mix)?.name ?? mix.replace(/_MIXR$/, '');
+    const known = [...(scores.plainTypes ?? []), ...made];
+    return type === mix ? undefined : known.find(({ name }) => name === type);
+  };
+  for (const { name, kld } of made) {
+    const plain = plainOf(name);
+    if (plain !== undefined && plain.kld.value <= kld.value)
+      report({ type: 'notice', text: noGainWarning({ name, kld }, plain) });
+  }
+  const advice = chooseFile(run, result, files, sizes);
+  if (advice === undefined) return;
+  // A tuned file is no part of a release, and is made from a file on this machine.
+  const canTune = !spec.isRelease && result.files.left.outputs.length === 0;
+  const tune = canTune ? adviseTuning(files, described.model, spec.request) : undefined;
+  report({ type: 'recommendation', ...advice, plain: plainOf(advice.name), tune });
+}
+
+/** Scoring takes a third of a run, and the user need not wait for it. */
+export function reportReady(
+  run: PassInputs,
+  result: RunResult,
+  sizes: readonly MixSize[] = [],
+): void {
+  if (!willScore(run, result)) return;
+  const file = chooseFile(run, result, describeFiles(run, result, NO_SCORES), sizes);
+  if (file) run.report({ type: 'ready', path: file.path, bytes: file.bytes, run: file.run });
+}
+
+function willScore({ spec }: PassInputs, { files }: RunResult): boolean {
+  return spec.scoreChunks !== undefined && files.left.outputs.length === 0;
+}
+
+function chooseFile(
+  run: PassInputs,
+  result: RunResult,
+  files: ReturnType<typeof describeFiles>,
+  sizes: readonly MixSize[],
+): Recommendation | undefined {
+  const { request } = run.spec;
+  const gpu = request.kind === 'quantize' ? request.gpu : undefined;
+  const memory = gpu ?? sizes.find(isMemoryLimit);
+  return adviceOn(files, run.described.model, memory, firstMmproj(run, result));
+}
+
+function describeFiles(run: PassInputs, result: RunResult, scores: Scores) {
+  return groupParts(run, result.blocks.outputs).map((output) => {
     const { name, ftype, bitsPerWeight, parts, file } = output;
     const types = parts.flatMap((part) => [...part.types]);
     const score = scores.outputs.get(file);
@@ -97,27 +147,6 @@ export function recommend(
       overflows: mergeOverflows(findOverflows(types, result.imatrix.importance), score?.overflows),
     };
   });
-  const made = files.flatMap(({ name, bytes, score }) =>
-    score ? { name, bytes, kld: score.all.kld } : [],
-  );
-  const plainOf = (mix: string): PlainScore | undefined => {
-    const type = spec.plainTypes.get(mix)?.name ?? mix.replace(/_MIXR$/, '');
-    const known = [...(scores.plainTypes ?? []), ...made];
-    return type === mix ? undefined : known.find(({ name }) => name === type);
-  };
-  for (const { name, kld } of made) {
-    const plain = plainOf(name);
-    if (plain !== undefined && plain.kld.value <= kld.value)
-      report({ type: 'notice', text: noGainWarning({ name, kld }, plain) });
-  }
-  const gpu = spec.request.kind === 'quantize' ? spec.request.gpu : undefined;
-  const memory = gpu ?? sizes.find(isMemoryLimit);
-  const advice = adviceOn(files, described.model, memory, firstMmproj(run, result));
-  if (advice === undefined) return;
-  // A tuned file is no part of a release, and is made from a file on this machine.
-  const canTune = !spec.isRelease && result.files.left.outputs.length === 0;
-  const tune = canTune ? adviseTuning(files, described.model, spec.request) : undefined;
-  report({ type: 'recommendation', ...advice, plain: plainOf(advice.name), tune });
 }
 
 function outputPath({ spec }: PassInputs, { files: { left } }: RunResult, file: string): string {

@@ -47,7 +47,7 @@ import { openRun, type Run } from './open-run.ts';
 import { findDestination } from './output-paths.ts';
 import { planBlocks } from './plan-blocks.ts';
 import { preflight } from './preflight.ts';
-import { recommend, scoreOutputs } from './recommend.ts';
+import { recommend, reportReady, scoreOutputs } from './recommend.ts';
 import type { RunPorts } from './run-ports.ts';
 import { referenceTasks, runReference, runReferenceAlone } from './score-stage.ts';
 import { openFinalOutputs, type RunResult, seal } from './seal.ts';
@@ -81,9 +81,10 @@ export async function runCommand(
     );
     if (request.kind === 'quantize' && request.dryRun) return await reportPlan(run);
     const result = await makeOutputs(run);
-    if (command.kind === 'quantize' && (command.best || command.gpu))
+    if (command.kind === 'quantize' && (command.best || command.gpu)) {
+      reportReady(run, result, command.sizes);
       recommend(run, result, await scoreOutputs(run, result), command.sizes);
-    else if (isEncoderOnly(run.described.model.shape)) recommend(run, result);
+    } else if (isEncoderOnly(run.described.model.shape)) recommend(run, result);
     await finishRun(run, result);
   });
 }
@@ -291,6 +292,7 @@ export async function finishRun(run: Run, result: RunResult): Promise<void> {
     sourceBytesRead: peers.reduce((sum, peer) => sum + peer.sourceBytes, 0),
     unitsMade,
     peers,
+    contribution: homes.provenance.contribution,
     outputs: blocks.outputs.length + (head ? 1 : 0),
   });
 }

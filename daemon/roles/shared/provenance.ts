@@ -6,10 +6,12 @@
  * Every result of a pass depends on every machine before it in the pipeline, so none of them can be saved.
  */
 
+import type { Contribution } from '../../../proto/events/events.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { MappedOutput } from '../../core/plan/assembly-map.ts';
 import type { OutputExtentIndex, OutputExtents } from '../../core/plan/extent-list.ts';
 import { addShares, type Share } from './machines.ts';
+import { LOCAL_PEER } from './offers.ts';
 
 /** A whole output, its draft, or the part of either that one window makes. */
 interface Output extends Pick<MappedOutput, 'file' | 'layout'> {
@@ -58,6 +60,8 @@ export class Provenance {
   /** The checksums of the extents that this machine has made, by their digests. */
   readonly checksums = new Map<string, Uint8Array>();
   #shares: BlocksShare[] = [];
+  /** Tokens × layers of all passes. */
+  readonly #passWork = { own: 0, all: 0 };
   /** Also those that guests made, or that an earlier run had made too. */
   unitsMade = 0;
   /** Whether outputs that the run opened before a restart are in its way. */
@@ -75,6 +79,15 @@ export class Provenance {
     return this.#shares;
   }
 
+  /** Undefined if this machine has done everything. */
+  get contribution(): Contribution | undefined {
+    const remainder = (own: number, all: number) => (all > 0 ? 1 - own / all : undefined);
+    const ownUnits = this.#shares.find(({ peer }) => peer === LOCAL_PEER)?.units ?? 0;
+    const passes = remainder(this.#passWork.own, this.#passWork.all);
+    const quantizing = remainder(ownUnits, this.unitsMade);
+    return passes || quantizing ? { passes, quantizing } : undefined;
+  }
+
   get hasTaintedPasses(): boolean {
     return [...this.#expelled].some((peer) => this.#ranLayers.has(peer));
   }
@@ -85,6 +98,12 @@ export class Provenance {
 
   notePass(peer: PeerId): void {
     this.#ranLayers.add(peer);
+  }
+
+  /** @param work tokens × layers */
+  notePassWork(peer: PeerId, work: number): void {
+    this.#passWork.all += work;
+    if (peer === LOCAL_PEER) this.#passWork.own += work;
   }
 
   /** @param discard deletes a stored result of this run's passes */

@@ -7,6 +7,7 @@
  * before the next batch. No number depends on where they run.
  */
 
+import { fingerprintOf } from '../../core/membership/peer-id.ts';
 import type { Activity, Snapshot } from '../../core/overview/snapshot.ts';
 import { sourceBytesOf } from '../../core/plan/layer-source.ts';
 import { STEP_PASSES } from '../../core/tune/estimate.ts';
@@ -35,7 +36,7 @@ export function localMachine(
 
 /** Those that can take layers. Over the internet, a step would wait for its activations. */
 export function listMachines(
-  { network, offer }: MeasurePorts,
+  { network, offer, sha256 }: MeasurePorts,
   local: TuningMachine,
   lost: ReadonlySet<string> = new Set(),
 ): TuningMachine[] {
@@ -44,6 +45,7 @@ export function listMachines(
     .map(({ peer, hello }) => ({
       peer,
       name: hello.name,
+      fingerprint: fingerprintOf(peer, sha256),
       speed: hello.multiplicationsPerSecond,
       bytes: Math.min(hello.ramBytesMax ?? hello.ramBytes, hello.diskBytes),
     }))

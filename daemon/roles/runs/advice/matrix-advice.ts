@@ -1,5 +1,6 @@
 /** Advice about a run's importance matrix: how long a missing one would take, and the effects of scaling by it. */
 
+import type { EventOf } from '../../../../proto/events/events.ts';
 import { FaultError } from '../../../../proto/fault.ts';
 import { adapterNotices, givenMatrixNotices } from '../../../core/advice/scaling-notices.ts';
 import { blockTypes } from '../../../core/gguf/block-types.ts';
@@ -18,13 +19,15 @@ const TOKENS = 70 * 512;
 export function scalingNotices(
   { spec: { request }, described, source }: Pick<Run, 'spec' | 'source' | 'described'>,
   outputs: readonly OutputPlan[],
-): string[] {
+): EventOf<'notice'>[] {
   const names = outputs.filter(({ method }) => method !== undefined).map(({ name }) => name);
   const isScaled = names.length > 0 && channelsOf(described).length > 0;
   const hasGivenMatrix = request.kind === 'quantize' && request.imatrix !== undefined;
+  const details = adapterNotices(isScaled && source.merged === undefined ? names : []);
+  const warnings = hasGivenMatrix ? givenMatrixNotices(described.model) : [];
   return [
-    ...adapterNotices(isScaled && source.merged === undefined ? names : []),
-    ...(hasGivenMatrix ? givenMatrixNotices(described.model) : []),
+    ...details.map((text) => ({ type: 'notice', text, kind: 'detail' }) as const),
+    ...warnings.map((text) => ({ type: 'notice', text }) as const),
   ];
 }
 
