@@ -125,7 +125,7 @@ function openLog({ dataDirectory, name, logsMessages, hub }: Settings): LogFile 
 }
 
 // Hashing so few bytes takes less time than handing them to another thread and back.
-const HASHED_HERE_BYTES_MAX = 256 * 1024;
+const HASHED_HERE_BYTES_MAX = 32 * 1024;
 
 /** Everything that executes runs, for this machine and for others. */
 async function openWork(settings: Settings, log: LogFile) {

@@ -75,6 +75,7 @@ const backwardSources = within('backward', [
 ]);
 export const addonSources = [
   ...within('hash', ['read-ahead', 'piece-hash', 'file-hash', 'file-checksum']),
+  'transfer/packed-weights',
   ...executorSources,
   ...backwardSources,
   ...within('addon', ['thread-pool', 'addon']),

@@ -63,7 +63,7 @@ test('a long run is asked about, with its estimate, and only a yes begins it', a
   const yes = await ask({ events, answer: 'y\n' });
   expect(yes.mayGoOn).toBe(true);
   expect(yes.asked).toMatchObject([{ kind: 'quantize', dryRun: true }]);
-  expect(yes.shown).toContain('about 10 minutes');
+  expect(yes.shown).toContain('about 10 m 01 s');
   expect(yes.said).toContain('this takes about 10 minutes: continue? [y/N]');
   expect((await ask({ events, answer: 'Yes\n' })).mayGoOn).toBe(true);
   for (const answer of ['n\n', '\n', 'yeah\n', undefined]) {

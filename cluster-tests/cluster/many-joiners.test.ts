@@ -16,7 +16,7 @@ import { attemptJoin } from '../../daemon/cluster/join-attempt.ts';
 import { decodeToken } from '../../daemon/core/membership/token.ts';
 import { Membership } from '../../daemon/roles/membership/membership.ts';
 import { endDaemons, startDaemon } from '../support/cluster.ts';
-import { madeHello, sha256 } from '../support/network/loopback-nodes.ts';
+import { madeHello, transferKernels } from '../support/network/loopback-nodes.ts';
 import { makeScratch } from '../support/quantd.ts';
 
 const JOINERS = 32;
@@ -42,7 +42,7 @@ test(`${JOINERS} machines that join at once all get in`, async () => {
       store,
       wallClock: Date.now,
     });
-    const basis = { identity: identity.privateKey, hello: madeHello, sha256 };
+    const basis = { identity: identity.privateKey, hello: madeHello, kernels: transferKernels };
     return { membership, basis, startNode: PeerNode.start, mdns: false, name, version };
   });
   const asked = (await Promise.all(joiners)).map((joiner) => attemptJoin(joiner, token));

@@ -31,6 +31,7 @@ import {
   startDaemon,
   untilCluster,
 } from '../support/cluster.ts';
+import { transferKernels } from '../support/network/loopback-nodes.ts';
 import { connectQuantd, makeScratch, parseEvents, runQuantd } from '../support/quantd.ts';
 
 const { sha256 } = cryptography;
@@ -246,7 +247,7 @@ describe('with one coordinator', () => {
         },
         roleOf: () => undefined,
         admitsStrangers: () => false,
-        sha256: async (bytes) => sha256(bytes),
+        kernels: transferKernels,
       });
       try {
         const answer = await node.ask(target, protocol, request, AbortSignal.timeout(5000));

@@ -23,6 +23,7 @@ import { defaultOptions } from '../../daemon/core/recipe/type-rules.ts';
 import { optionsOf } from '../../daemon/roles/inputs/output-options.ts';
 import { ALL_CORRECTIONS } from '../../proto/corrections.ts';
 import { type Method, quantizeRequest } from '../../proto/requests/requests.ts';
+import { sumErrors } from '../reference/sum-errors.ts';
 import { openModel } from '../score/open-model.ts';
 import { atOnce } from '../support/at-once.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
@@ -188,10 +189,9 @@ test('an exact giant column does not hide the error of the others', () => {
   const importance = new Float32Array(256).fill(1).fill(1e9, 0, 1);
   const sums = new ErrorSums();
   const rows = new Float32Array(256).fill(1);
-  sums.add(
-    rows,
+  sumErrors(
+    { source: rows, sums: sums.bytes, ...weighingOf(importance, 256) },
     rows.map((_, column) => (column === 0 ? 1 : 1.5)),
-    weighingOf(importance, 256),
   );
   expect(sums.error).toBeCloseTo((0.25 * 255) / (255 + 64) / 2, 5);
 });

@@ -2,6 +2,7 @@
 
 import { triangle as triangleSize } from '../../daemon/core/models/forward/with-gram.ts';
 import type { GramJob } from '../../daemon/ports/index.ts';
+import { checksum } from '../../daemon/util/checksum.ts';
 
 export function finishGram({ triangle, width, damping, square }: GramJob): void {
   const lower = new DataView(triangle.buffer, triangle.byteOffset);
@@ -31,3 +32,15 @@ function toBfloat16(value: number): number {
   const word = bits[0] ?? 0;
   return (word + 0x7fff + ((word >>> 16) & 1)) >>> 16;
 }
+
+export function addGram(into: Uint8Array, added: Uint8Array): void {
+  const copyFloats = (bytes: Uint8Array) => new Float32Array(new Uint8Array(bytes).buffer);
+  const terms = copyFloats(added);
+  into.set(new Uint8Array(copyFloats(into).map((sum, at) => sum + (terms[at] ?? 0)).buffer));
+}
+
+/** The kernels that stored sums need, without the addon. */
+export const sumsKernels = {
+  addGram: async (into: Uint8Array, added: Uint8Array) => addGram(into, added),
+  checksum: async (...parts: Uint8Array[]) => checksum(Buffer.concat(parts)),
+};

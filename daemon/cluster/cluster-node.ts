@@ -32,7 +32,7 @@ export type OpenPort = (
   start: (listen: readonly string[]) => Promise<PeerNode>,
 ) => Promise<PeerNode>;
 /** The options that all nodes of this machine share. */
-export type NodeBasis = Pick<NodeOptions, 'identity' | 'hello' | 'sha256' | 'log'>;
+export type NodeBasis = Pick<NodeOptions, 'identity' | 'hello' | 'kernels' | 'log'>;
 
 interface ClusterNodeOptions {
   readonly membership: Membership;

@@ -70,7 +70,7 @@ interface ClusterOptions {
   readonly internet: Internet;
   /** Undefined if other machines cannot download quantd from this one. */
   readonly offer: PackageOffer | undefined;
-  readonly sha256: (bytes: Uint8Array) => Promise<Uint8Array>;
+  readonly kernels: NodeBasis['kernels'];
   readonly log: Log;
   /** Reports a failure that no command is waiting for. */
   readonly complain: (sentence: string) => void;
@@ -97,14 +97,14 @@ export class Cluster implements LocalCluster {
   readonly #begunMs: number;
 
   constructor(options: ClusterOptions) {
-    const { membership, hello, sha256, startNode, mdns, reach, log, complain } = options;
+    const { membership, hello, kernels, startNode, mdns, reach, log, complain } = options;
     this.#options = options;
     this.#begunMs = options.clock.now();
     this.#membership = membership;
     this.#admission = new Admission(membership, hello.version);
     this.#network = options.guests.home;
     this.#absences = new Absences(this.#network, membership.ports.wallClock);
-    this.#basis = { identity: membership.ports.identity.privateKey, hello, sha256, log };
+    this.#basis = { identity: membership.ports.identity.privateKey, hello, kernels, log };
     logMembers(membership, log);
     this.#startMember = (node) => startNode(options.internet.through(node));
     this.#clusterNode = new ClusterNode({

@@ -24,7 +24,7 @@ import { Internet } from '../adapters/wan/internet.ts';
 import { CONTRACT, type Sha256 } from '../core/ids/unit-id.ts';
 import { cleanName } from '../core/membership/names.ts';
 import { programDigest } from '../core/plan/used-kernels.ts';
-import type { Clock, Kernels, Log } from '../ports/index.ts';
+import type { Clock, Kernels, Log, TransferKernels } from '../ports/index.ts';
 import type { GuestLedger } from '../roles/guests/ledger.ts';
 import { Membership } from '../roles/membership/membership.ts';
 import { benchmarkSpeed } from '../roles/shared/benchmark-speed.ts';
@@ -61,7 +61,7 @@ export interface MachineSettings extends Build {
 export interface OpenClusterOptions {
   readonly settings: MachineSettings;
   readonly peering: Peering;
-  readonly kernels: Kernels;
+  readonly kernels: Kernels & TransferKernels;
   readonly sha256: Sha256;
   readonly clock: Clock;
   readonly startNode: StartNode;
@@ -130,7 +130,7 @@ export async function openCluster(options: OpenClusterOptions): Promise<OpenedCl
     offer: isOffering
       ? new PackageOffer(settings.buildDirectory, buildOf(settings), log)
       : undefined,
-    sha256: (bytes) => kernels.sha256(bytes),
+    kernels,
     log,
     complain,
   });

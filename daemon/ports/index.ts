@@ -33,11 +33,13 @@ export type { Calling, CallOptions, Method, Methods, Work } from './calls.ts';
 export type { ChatTemplate } from './chat-template.ts';
 export type {
   ElementType,
+  ErrorsJob,
   GramJob,
   KernelInfo,
   Kernels,
   QuantizeJob,
   QuantizeResult,
+  TransferKernels,
 } from './kernels.ts';
 export type { MergeFactor, MergeJob, MergeKernels } from './lora.ts';
 export type { OpenOptions, OutputDirectory, OutputFile, PieceDigests } from './outputs.ts';
@@ -239,7 +241,8 @@ export interface Network extends Links, Calling {}
 export interface BlobProvider {
   /**
    * Bytes [offset, offset + bytes) of a blob, within its length; undefined if it is not here or
-   * `to` may not have it. They do not change as long as the blob is offered.
+   * `to` may not have it. They do not change as long as the blob is offered. A `source` block must be
+   * a copy, because the network packs it in place.
    */
   read(
     to: ConnectedPeer,
@@ -306,6 +309,7 @@ export interface HeldOutputs {
  */
 export interface DurableFiles {
   list(): Promise<readonly string[]>;
+  /** The caller may change the bytes. */
   read(name: string): Promise<Uint8Array | undefined>;
   /** Writes the parts one after the other, and resolves when the file is durable. */
   write(name: string, ...parts: Uint8Array[]): Promise<void>;

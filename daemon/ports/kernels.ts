@@ -1,6 +1,7 @@
 /** The port of the kernels that quantize and hash. */
 
 import type { Descent, GramSpan } from '../core/importance/gram.ts';
+import type { ColumnWeights } from '../core/mix/errors.ts';
 import type { Scaling, StoredForm } from '../core/models/forward.ts';
 
 /**
@@ -93,6 +94,27 @@ export interface GramJob extends GramSpan {
   readonly square: Uint8Array;
 }
 
+export interface ErrorsJob extends ColumnWeights {
+  /** The id of the blocks' type. */
+  readonly type: number;
+  readonly blocks: Uint8Array;
+  readonly rows: number;
+  readonly columns: number;
+  readonly source: Float32Array;
+  /** The factors of the columns, if they were scaled before they were quantized. */
+  readonly scales?: Float32Array | undefined;
+  /** The bytes of the `ErrorSums` to add to. */
+  readonly sums: Uint8Array;
+}
+
+/** What the network does to each block, on other threads. The caller leaves the block alone meanwhile. */
+export interface TransferKernels extends Pick<Kernels, 'sha256' | 'checksum'> {
+  /** Packs BF16 weights into the start of their block. @returns their new length; undefined leaves other bytes as they are */
+  packWeights(block: Uint8Array): Promise<number | undefined>;
+  /** The reverse. @returns false if the packed bytes are invalid */
+  unpackWeights(block: Uint8Array, packedBytes: number): Promise<boolean>;
+}
+
 export interface Kernels {
   readonly info: KernelInfo;
   /**
@@ -100,12 +122,18 @@ export interface Kernels {
    * kernel, importance missing where the type requires it.
    */
   quantize(job: QuantizeJob): Promise<QuantizeResult>;
+  /** Dequantizes blocks, and adds their squared errors in binary64, in the order of the elements. */
+  sumErrors(job: ErrorsJob): Promise<void>;
+  /** The checksum that `quantize` would give these blocks, if it gives any. */
+  sumExtent?(blocks: Uint8Array): Promise<Uint8Array>;
+  /** Adds binary32 values in place, on the threads that hash. */
+  addGram(into: Uint8Array, added: Uint8Array): Promise<void>;
   /** Scales, damps and rounds a Gram matrix, on the threads that hash. */
   finishGram(job: GramJob): Promise<void>;
   /** SHA-256 on threads that run no quantizers. */
   sha256(bytes: Uint8Array): Promise<Uint8Array>;
-  /** The checksum of util/checksum.ts, on the same threads. */
-  checksum(bytes: Uint8Array): Promise<Uint8Array>;
+  /** The checksum of util/checksum.ts over consecutive parts, on the same threads. */
+  checksum(...parts: Uint8Array[]): Promise<Uint8Array>;
   /** SHA-256 of a whole file, read on the addon's own threads; `onDone` is called periodically with the progress. */
   sha256File(
     path: string,

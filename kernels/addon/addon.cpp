@@ -12,9 +12,11 @@
 #include <string>
 
 #include "addon/digests.h"
+#include "addon/errors-task.h"
 #include "addon/forward-pass.h"
 #include "addon/gram-task.h"
 #include "addon/merge-task.h"
+#include "addon/packing-tasks.h"
 #include "addon/quantize-tasks.h"
 #include "addon/system-calls.h"
 #include "dispatch.h"
@@ -31,9 +33,14 @@ class Border : public Promising<Border> {
     return DefineClass(env, "Kernels",
                        {InstanceMethod<&Border::Quantize>("quantize"),
                         InstanceMethod<&Border::Merge>("merge"),
+                        InstanceMethod<&Border::GramSum>("addGram"),
                         InstanceMethod<&Border::Gram>("finishGram"),
+                        InstanceMethod<&Border::SumErrors>("sumErrors"),
+                        InstanceMethod<&Border::SumExtent>("sumExtent"),
+                        InstanceMethod<&Border::Pack>("packWeights"),
+                        InstanceMethod<&Border::Unpack>("unpackWeights"),
                         InstanceMethod<&Border::HashBytes>("sha256"),
-                        InstanceMethod<&Border::FileChecksum>("checksum"),
+                        InstanceMethod<&Border::ChecksumParts>("checksum"),
                         InstanceMethod<&Border::HashFileAt>("sha256File"),
                         InstanceMethod<&Border::HashPiecesAt>("sha256Pieces"),
                         InstanceMethod<&Border::HashStep>("sha256Step"),
@@ -74,15 +81,35 @@ class Border : public Promising<Border> {
     return Submit(std::make_unique<MergeTask>(call.Env(), *kernels_), call[0]).promise;
   }
 
+  Napi::Value GramSum(const Napi::CallbackInfo& call) {
+    return Submit(std::make_unique<GramSumTask>(call.Env()), call[0]).promise;
+  }
+
   Napi::Value Gram(const Napi::CallbackInfo& call) {
     return Submit(std::make_unique<GramTask>(call.Env()), call[0]).promise;
+  }
+
+  Napi::Value SumErrors(const Napi::CallbackInfo& call) {
+    return Submit(std::make_unique<ErrorsTask>(call.Env(), *kernels_), call[0]).promise;
+  }
+
+  Napi::Value SumExtent(const Napi::CallbackInfo& call) {
+    return Submit(std::make_unique<ExtentSumTask>(call.Env(), Codes()), call[0]).promise;
+  }
+
+  Napi::Value Pack(const Napi::CallbackInfo& call) {
+    return Submit(std::make_unique<PackTask>(call.Env()), call[0]).promise;
+  }
+
+  Napi::Value Unpack(const Napi::CallbackInfo& call) {
+    return Submit(std::make_unique<UnpackTask>(call.Env()), call[0]).promise;
   }
 
   Napi::Value HashBytes(const Napi::CallbackInfo& call) {
     return Submit(std::make_unique<BytesHashTask>(call.Env(), *sha256_), call[0]).promise;
   }
 
-  Napi::Value FileChecksum(const Napi::CallbackInfo& call) {
+  Napi::Value ChecksumParts(const Napi::CallbackInfo& call) {
     return Submit(std::make_unique<FileChecksumTask>(call.Env(), *sha256_), call[0]).promise;
   }
 

@@ -64,7 +64,46 @@ class FileChecksumTask : public BytesHashTask {
  public:
   using BytesHashTask::BytesHashTask;
 
-  void Run(Worker&) override { ComputeFileChecksum(sha256_, bytes_.data, bytes_.size, digest_.bytes); }
+  // The consecutive parts of a file.
+  std::string Read(const Napi::Value& value) {
+    if (!value.IsArray()) return "parts is not an array";
+    const auto list = value.As<Napi::Array>();
+    for (uint32_t i = 0; i < list.Length(); ++i) {
+      const std::string wrong = BytesHashTask::Read(list.Get(i));
+      if (!wrong.empty()) return wrong;
+      parts_.push_back(bytes_);
+    }
+    return "";
+  }
+
+  void Run(Worker&) override {
+    FileChecksum checksum(sha256_);
+    for (const Bytes& part : parts_) checksum.Update(part.data, part.size);
+    checksum.Finish(digest_.bytes);
+  }
+
+ private:
+  std::vector<Bytes> parts_;
+};
+
+// The checksum that a quantization gives its blocks.
+class ExtentSumTask : public BytesHashTask {
+ public:
+  ExtentSumTask(Napi::Env env, const DigestCodes& codes)
+      : BytesHashTask(env, codes.sha256), code_(codes.checksum) {}
+
+  void Run(Worker&) override {
+    Checksum state;
+    ChecksumStart(state);
+    ChecksumUpdate(code_, state, bytes_.data, bytes_.size);
+    ChecksumFinish(state, sum_.bytes);
+  }
+
+  void Settle(Napi::Env env) override { deferred.Resolve(ToUint8Array(env, sum_)); }
+
+ private:
+  const ChecksumCode& code_;
+  Sum sum_ = {};
 };
 
 // An Error with `errno` (positive) and `syscall`, or with `stopped`.

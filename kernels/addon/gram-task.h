@@ -1,4 +1,4 @@
-// Finishes one span of a Gram matrix for JavaScript (GramJob in daemon/ports/index.ts).
+// Adds and finishes Gram matrices for JavaScript (daemon/ports/kernels.ts).
 //
 // Part of addon.cpp, split out for length; nothing else includes it.
 #ifndef QUANTD_ADDON_GRAM_TASK_H_
@@ -15,6 +15,31 @@
 
 namespace quantd {
 namespace {
+
+class GramSumTask : public Promised {
+ public:
+  using Promised::Promised;
+
+  std::string Read(const Napi::Value& argument) {
+    Fields fields(argument);
+    const Napi::Value into = fields.Get("into");
+    const Napi::Value added = fields.Get("added");
+    const bool fits = ReadBytes(into, into_).empty() && ReadBytes(added, added_).empty() &&
+                      into_.size == added_.size && into_.size % sizeof(float) == 0;
+    if (!fits || Overlap(into_, added_)) return "the sums do not fit";
+    Keep(into, into_);
+    Keep(added, added_);
+    return "";
+  }
+
+  void Run(Worker&) override { AddGram(added_.data, into_.size / sizeof(float), into_.data); }
+
+  void Settle(Napi::Env env) override { deferred.Resolve(env.Undefined()); }
+
+ private:
+  Bytes into_ = {};
+  Bytes added_ = {};
+};
 
 class GramTask : public Promised {
  public:

@@ -27,8 +27,8 @@ struct CrcTables {
 constexpr CrcTables kTables;
 
 // zlib's CRC-32.
-uint32_t Crc32(const uint8_t* bytes, size_t size) {
-  uint32_t crc = ~0u;
+uint32_t Crc32(uint32_t before, const uint8_t* bytes, size_t size) {
+  uint32_t crc = ~before;
   for (; size >= kSlices; size -= kSlices, bytes += kSlices) {
     uint32_t next = 0;
 #pragma GCC unroll 16
@@ -44,16 +44,28 @@ uint32_t Crc32(const uint8_t* bytes, size_t size) {
 
 }  // namespace
 
-void ComputeFileChecksum(const Sha256Code& sha256, const uint8_t* bytes, size_t size,
-                         uint8_t checksum[kSha256Bytes]) {
-  Sha256 state;
-  Sha256Start(state);
-  Sha256Update(sha256, state, bytes, std::min(size, kHeadBytes));
-  for (size_t at = kHeadBytes; at < size; at += kBlockBytes) {
-    const uint32_t crc = Crc32(bytes + at, std::min(kBlockBytes, size - at));
-    Sha256Update(sha256, state, reinterpret_cast<const uint8_t*>(&crc), sizeof crc);
+void FileChecksum::Update(const uint8_t* bytes, size_t size) {
+  size_t at = std::min(size, kHeadBytes - head_bytes_);
+  if (at > 0) Sha256Update(sha256_, state_, bytes, at);
+  head_bytes_ += at;
+  while (at < size) {
+    const size_t step = std::min(kBlockBytes - block_bytes_, size - at);
+    crc_ = Crc32(crc_, bytes + at, step);
+    at += step;
+    block_bytes_ += step;
+    if (block_bytes_ == kBlockBytes) EndBlock();
   }
-  Sha256Finish(sha256, state, checksum);
+}
+
+void FileChecksum::Finish(uint8_t checksum[kSha256Bytes]) {
+  if (block_bytes_ > 0) EndBlock();
+  Sha256Finish(sha256_, state_, checksum);
+}
+
+void FileChecksum::EndBlock() {
+  Sha256Update(sha256_, state_, reinterpret_cast<const uint8_t*>(&crc_), sizeof crc_);
+  block_bytes_ = 0;
+  crc_ = 0;
 }
 
 }  // namespace quantd

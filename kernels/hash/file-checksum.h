@@ -6,8 +6,22 @@
 
 namespace quantd {
 
-void ComputeFileChecksum(const Sha256Code& sha256, const uint8_t* bytes, size_t size,
-                         uint8_t checksum[kSha256Bytes]);
+class FileChecksum {
+ public:
+  explicit FileChecksum(const Sha256Code& sha256) : sha256_(sha256) { Sha256Start(state_); }
+
+  void Update(const uint8_t* bytes, size_t size);
+  void Finish(uint8_t checksum[kSha256Bytes]);
+
+ private:
+  void EndBlock();
+
+  const Sha256Code& sha256_;
+  Sha256 state_;
+  size_t head_bytes_ = 0;
+  size_t block_bytes_ = 0;
+  uint32_t crc_ = 0;
+};
 
 }  // namespace quantd
 

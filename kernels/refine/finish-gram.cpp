@@ -21,6 +21,16 @@ uint16_t Narrow(double value) {
 
 }  // namespace
 
+void AddGram(const uint8_t* added, size_t count, uint8_t* into) {
+  for (size_t at = 0; at < count * sizeof(float); at += sizeof(float)) {
+    float sum, term;
+    memcpy(&sum, into + at, sizeof sum);
+    memcpy(&term, added + at, sizeof term);
+    sum += term;
+    memcpy(into + at, &sum, sizeof sum);
+  }
+}
+
 void FinishGram(const uint8_t* triangle, size_t width, double damping, uint8_t* square) {
   const auto at = [&](size_t row, size_t column) -> double {
     float value;

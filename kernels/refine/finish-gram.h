@@ -7,6 +7,9 @@
 
 namespace quantd {
 
+// Adds `count` binary32 values. Neither buffer has to be aligned, but they must not overlap.
+void AddGram(const uint8_t* added, size_t count, uint8_t* into);
+
 // Scales a lower triangle of binary32 until its diagonal has the mean 1, adds the damping to the
 // diagonal, and writes the symmetric matrix in bfloat16. Neither buffer has to be aligned.
 void FinishGram(const uint8_t* triangle, size_t width, double damping, uint8_t* square);

@@ -319,7 +319,7 @@ function readValue(reading: Reading, field: FieldTable, path: string): Value {
       return checkNumber(field, numberOf(reader), path);
     default:
       // A copy, so that the frame can be freed.
-      return checkBytes(field, Uint8Array.from(reader.bytes()), path);
+      return checkBytes(field, new Uint8Array(reader.bytes()), path);
   }
 }
 

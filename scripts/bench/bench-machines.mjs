@@ -23,6 +23,11 @@ const RESERVE_BYTES = 64 * 2 ** 20;
 const run = (line) => execFileSync(line.split(' ')[0], line.split(' ').slice(1), { stdio: 'pipe' });
 const read = (...path) => readFileSync(join(...path), 'utf8');
 
+async function askDaemon({ data }, path) {
+  const [answer] = await once(get({ socketPath: join(data, 'api.sock'), path }), 'response');
+  return await json(answer);
+}
+
 /** Why this computer cannot hold such machines; undefined if it can. */
 export function whyNoMachines() {
   if (process.platform !== 'linux' || process.getuid() !== 0) return 'it needs root on Linux';
@@ -139,9 +144,7 @@ export class Home {
 
   /** What each machine does or waits for, by its name, as `quantd status` says. */
   async activities() {
-    const socketPath = join(this.machines[0].data, 'api.sock');
-    const [answer] = await once(get({ socketPath, path: '/v1/overview' }), 'response');
-    const { machines } = await json(answer);
+    const { machines } = await askDaemon(this.machines[0], '/v1/overview');
     return new Map(machines.map(({ name, why }) => [name, why]));
   }
 
@@ -230,9 +233,9 @@ export class Home {
       BENCH_CLOCK: JSON.stringify({ rate, speed, cores: CORES, epochMs: this.#epochMs }),
       NODE_OPTIONS: `${process.env.NODE_OPTIONS ?? ''} --import=${preload}`,
     };
-    const { child, lines } = this.#spawn(machine, [...args, '--name', name, ...offer], name, env);
+    const { lines } = this.#spawn(machine, [...args, '--name', name, ...offer], name, env);
     const [line] = await once(lines, 'line', { signal: AbortSignal.timeout(START_MS_MAX) });
     if (JSON.parse(line).type === 'fault') throw new Error(`${name}: ${line}`);
-    machine.pid = child.pid;
+    machine.pid = (await askDaemon(machine, '/v1/status')).pid;
   }
 }

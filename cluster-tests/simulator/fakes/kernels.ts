@@ -15,8 +15,8 @@ import {
 import { usesImportance } from '../../../daemon/core/importance/importance.ts';
 import type { Kernels, QuantizeJob } from '../../../daemon/ports/index.ts';
 import { assert } from '../../../daemon/util/assert.ts';
-import { checksum } from '../../../daemon/util/checksum.ts';
-import { finishGram } from '../../reference/finish-gram.ts';
+import { finishGram, sumsKernels } from '../../reference/finish-gram.ts';
+import { sumErrors } from '../../reference/sum-errors.ts';
 import { mixInto } from '../rng.ts';
 import { sha256 } from '../sha256.ts';
 import { typeCosts } from '../speeds.ts';
@@ -80,7 +80,12 @@ export function fakeKernels(
         perform(job, salt),
       ),
     sha256: (bytes) => process.later(digestMs(bytes), 'sha256', () => sha256(bytes)),
-    checksum: async (bytes) => checksum(bytes),
+    ...sumsKernels,
+    sumErrors: async (job) => {
+      const type = blockTypeById(job.type) ?? 'F32';
+      const rounded = fakeBlocks(job.blocks, type, job.columns, 'F32', undefined, salt);
+      sumErrors(job, new Float32Array(rounded.slice().buffer));
+    },
     finishGram: async (job) => finishGram(job),
     sha256File: () => Promise.reject(new Error('the simulated disk digests its own files')),
     close: () => undefined,

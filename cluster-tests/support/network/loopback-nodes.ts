@@ -11,8 +11,10 @@ import { createLibp2p, type Libp2pOptions } from 'libp2p';
 import { keyedHandshakes, streamWindow } from '../../../daemon/adapters/network/libp2p-node.ts';
 import type { NodeOptions } from '../../../daemon/adapters/network/node-options.ts';
 import { PeerNode } from '../../../daemon/adapters/network/peer-node.ts';
-import type { BlobProvider, Links } from '../../../daemon/ports/index.ts';
+import type { BlobProvider, Links, TransferKernels } from '../../../daemon/ports/index.ts';
+import { checksum } from '../../../daemon/util/checksum.ts';
 import type { Hello, MemberRole, PeerId } from '../../../proto/peer/peer-messages.ts';
+import { packWeights, unpackWeights } from '../../reference/packed-weights.ts';
 
 export interface Identity {
   readonly peer: PeerId;
@@ -51,6 +53,20 @@ export async function sha256(bytes: Uint8Array): Promise<Uint8Array> {
   return createHash('sha256').update(bytes).digest();
 }
 
+export const transferKernels: TransferKernels = {
+  sha256,
+  checksum: async (...parts) => checksum(Buffer.concat(parts)),
+  packWeights: async (block) => {
+    const packed = packWeights(block);
+    block.set(packed ?? []);
+    return packed?.length;
+  },
+  unpackWeights: async (block, packedBytes) => {
+    unpackWeights(new Uint8Array(block.subarray(0, packedBytes)), block);
+    return true;
+  },
+};
+
 /** Everyone of `members` is a worker; `changes` replaces what a test is about. */
 export async function loopbackNode(
   identity: Identity,
@@ -67,7 +83,7 @@ export async function loopbackNode(
     hello: madeHello,
     roleOf: (peer) => roles.get(peer),
     admitsStrangers: () => false,
-    sha256,
+    kernels: transferKernels,
     ...changes,
   });
 }
@@ -94,7 +110,7 @@ export async function until(claim: () => boolean, milliseconds = 10_000): Promis
 export function serving(blob: Uint8Array): BlobProvider {
   return {
     read: async (_to, name, offset, bytes) =>
-      name.bytes === blob.length ? blob.subarray(offset, offset + bytes) : undefined,
+      name.bytes === blob.length ? new Uint8Array(blob.subarray(offset, offset + bytes)) : undefined,
   };
 }
 

@@ -4,13 +4,13 @@
  *   DIR/<id>/<name>      written to a temporary file, synced, renamed, the directory synced
  */
 
-import { mkdir, readFile } from 'node:fs/promises';
+import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { DurableFiles, DurableFolders } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { rename, rm } from '../system/files.ts';
 import { system } from '../system/system.ts';
-import { namesIn } from './file-access.ts';
+import { namesIn, readAll } from './file-access.ts';
 import { replaceFile } from './whole-file.ts';
 
 const PRIVATE = { mode: 0o700 } as const;
@@ -26,7 +26,7 @@ export function openDurableFiles(...folders: [...string[], string]): DurableFile
   };
   return {
     list: () => namesIn(own),
-    read: (name) => readFile(path(name)).catch(() => undefined),
+    read: (name) => readAll(path(name)).catch(() => undefined),
     write: async (name, ...parts) => {
       // Only these folders are made: if the data directory itself is gone, it must not come back.
       for (const folder of folders) await mkdir(folder, PRIVATE).catch(() => undefined);

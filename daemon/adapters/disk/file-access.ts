@@ -1,12 +1,12 @@
 /** Helpers for files that may be missing, short or large. */
 
 import type { FileHandle } from 'node:fs/promises';
-import { readdir, stat, statfs } from 'node:fs/promises';
+import { open, readdir, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { codeOf } from '../../../proto/system-faults.ts';
 
 // An abort is noticed between two reads, so within a few milliseconds.
-const READ_BYTES_MAX = 8 << 20;
+const STEP_BYTES_MAX = 8 << 20;
 
 /** Undefined if there is no such file. */
 export async function ifThere<Result>(work: Promise<Result>): Promise<Result | undefined> {
@@ -28,12 +28,37 @@ export async function fill(
   let done = 0;
   while (done < into.length) {
     signal?.throwIfAborted();
-    const length = Math.min(READ_BYTES_MAX, into.length - done);
+    const length = Math.min(STEP_BYTES_MAX, into.length - done);
     const { bytesRead } = await file.read(into, done, length, offset + done);
     if (bytesRead === 0) break;
     done += bytesRead;
   }
   return done;
+}
+
+/** Node's `readFile` and `writeFile` return to the main thread after every 512 KiB. */
+export async function readAll(path: string): Promise<Uint8Array> {
+  const file = await open(path, 'r');
+  try {
+    const bytes = Buffer.allocUnsafeSlow((await file.stat()).size);
+    return bytes.subarray(0, await fill(file, 0, bytes));
+  } finally {
+    await file.close();
+  }
+}
+
+/** Appends the parts in large steps. */
+export async function writeAll(file: FileHandle, parts: readonly Uint8Array[]): Promise<void> {
+  for (const part of parts) {
+    for (let done = 0; done < part.length; ) {
+      const { bytesWritten } = await file.write(
+        part,
+        done,
+        Math.min(STEP_BYTES_MAX, part.length - done),
+      );
+      done += bytesWritten;
+    }
+  }
 }
 
 /** Undefined if the file is missing or cannot be examined. */

@@ -8,13 +8,13 @@
  * not pinned.
  */
 
-import { mkdir, open, readdir, stat, writeFile } from 'node:fs/promises';
+import { mkdir, open, readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { exitCodes, FaultError, type FaultKind, reasonOf } from '../../../proto/fault.ts';
 import type { FragmentStore, OfferedDisk } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { rename, rm } from '../system/files.ts';
-import { fill, sizeOf } from './file-access.ts';
+import { fill, sizeOf, writeAll } from './file-access.ts';
 
 const fragmentStoreFaults = {
   full: {
@@ -100,7 +100,8 @@ export class DiskFragmentStore implements FragmentStore, OfferedDisk {
     try {
       await mkdir(join(this.#directory, run), { recursive: true, mode: 0o700 });
       const before = (await sizeOf(path)) ?? 0;
-      await writeFile(partial, parts);
+      const file = await open(partial, 'w');
+      await writeAll(file, parts).finally(() => file.close());
       await rename(partial, path);
       kept.bytes -= before;
     } catch (error) {

@@ -9,6 +9,7 @@ import { open } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { rename, rm } from '../system/files.ts';
 import { system } from '../system/system.ts';
+import { writeAll } from './file-access.ts';
 
 interface ReplaceOptions {
   /** Permissions, reduced by the umask; by default for everybody. */
@@ -30,7 +31,7 @@ export async function replaceFile(
     await rm(partial, { force: true });
     const file = await open(partial, 'wx', mode);
     try {
-      for (const part of [content].flat()) await file.writeFile(part);
+      await writeAll(file, typeof content === 'string' ? [Buffer.from(content)] : [content].flat());
       await file.sync();
     } finally {
       await file.close();

@@ -19,6 +19,7 @@ import type {
   PieceDigests,
   QuantizeJob,
   QuantizeResult,
+  TransferKernels,
 } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import type { PageMemory } from '../disk/direct-file.ts';
@@ -46,7 +47,7 @@ interface ThreadSeconds {
   readonly wait: number;
 }
 
-export interface Addon extends Kernels, MergeKernels, FileHasher, PageMemory {
+export interface Addon extends Kernels, MergeKernels, TransferKernels, FileHasher, PageMemory {
   readonly lockFile: LockDescriptor;
   readonly mapFile: MapFile;
   sha256Step: StepHasher['sha256Step'];
@@ -68,7 +69,12 @@ interface NativeKernels {
   quantize(job: QuantizeJob): Promise<QuantizeResult>;
   merge: MergeKernels['merge'];
   finishGram: Kernels['finishGram'];
-  checksum: Kernels['checksum'];
+  sumErrors: Kernels['sumErrors'];
+  sumExtent(blocks: Uint8Array): Promise<Uint8Array>;
+  packWeights: TransferKernels['packWeights'];
+  unpackWeights(job: { block: Uint8Array; packedBytes: number }): Promise<boolean>;
+  addGram(job: { into: Uint8Array; added: Uint8Array }): Promise<void>;
+  checksum(parts: Uint8Array[]): Promise<Uint8Array>;
   sha256(bytes: Uint8Array): Promise<Uint8Array>;
   sha256File(path: string): Ticketed<Uint8Array>;
   sha256Pieces(pieces: FilePieces): Ticketed<PieceDigests>;
@@ -99,7 +105,12 @@ export function loadKernels(options: KernelOptions): Addon {
     quantize: async (job) => native.quantize(job),
     merge: async (job) => native.merge(job),
     finishGram: (job) => hasher.finishGram(job),
-    checksum: (bytes) => hasher.checksum(bytes),
+    sumErrors: (job) => native.sumErrors(job),
+    sumExtent: (blocks) => hasher.sumExtent(blocks),
+    packWeights: (block) => hasher.packWeights(block),
+    unpackWeights: (block, packedBytes) => hasher.unpackWeights({ block, packedBytes }),
+    addGram: (into, added) => hasher.addGram({ into, added }),
+    checksum: (...parts) => hasher.checksum(parts),
     sha256: (bytes) => hasher.sha256(bytes),
     sha256File: (path, signal, onDone) =>
       cancellable(native, signal, () => followed(native, native.sha256File(path), onDone)).catch(

@@ -10,7 +10,7 @@
 import { setMaxListeners } from 'node:events';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import { type BlobName, FRAGMENT_BYTES, type PeerId } from '../../../proto/peer/peer-messages.ts';
-import { checksum } from '../../util/checksum.ts';
+import type { TransferKernels } from '../../ports/index.ts';
 import { BLOCKS_ASKED_MAX } from './block-limits.ts';
 import type { BlockStream } from './block-stream.ts';
 import type { BlockStreamPool } from './block-stream-pool.ts';
@@ -28,7 +28,7 @@ const OVER = new Error('the pull is over');
 
 interface PullOptions {
   readonly pool: BlockStreamPool;
-  readonly sha256: (bytes: Uint8Array) => Promise<Uint8Array>;
+  readonly kernels: TransferKernels;
   readonly refused: Tally;
   readonly sources: readonly PeerId[];
   readonly blob: BlobName;
@@ -145,7 +145,7 @@ class Pull {
   }
 
   async #fetch(stream: BlockStream, source: Source, block: number): Promise<boolean> {
-    const { blob, into, digests, sha256, refused } = this.#options;
+    const { blob, into, digests, kernels, refused } = this.#options;
     const offset = block * FRAGMENT_BYTES;
     const bytes = Math.min(FRAGMENT_BYTES, blob.bytes - offset);
     const place = into.subarray(offset, offset + bytes);
@@ -153,10 +153,12 @@ class Pull {
     const isDigestKnown = known !== undefined;
     const reply = await stream.pull({ blob, offset, bytes, isDigestKnown }, place);
     if (reply === 'absent') return false;
-    const digest = isDigestKnown ? await sha256(place) : checksum(place);
+    const { packedBytes } = reply;
+    const isValid = packedBytes === undefined || (await kernels.unpackWeights(place, packedBytes));
+    const digest = await (isDigestKnown ? kernels.sha256(place) : kernels.checksum(place));
     this.#over.signal.throwIfAborted();
     const expected = known ?? reply.digest;
-    const right = expected !== undefined && Buffer.compare(digest, expected) === 0;
+    const right = isValid && expected !== undefined && Buffer.compare(digest, expected) === 0;
     if (!right) refused.add(source.peer, 1);
     return right;
   }

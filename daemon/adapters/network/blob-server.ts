@@ -11,15 +11,13 @@ import type { Connection, Stream } from '@libp2p/interface';
 import { decode, encode } from 'it-length-prefixed';
 import { pipe } from 'it-pipe';
 import { joinBytes } from '../../../proto/encoding/bytes.ts';
-import { packWeights } from '../../../proto/encoding/packed-weights.ts';
 import {
   BLOCK_REQUEST_BYTES_MAX,
   decodeBlockRequest,
   encodeBlockReply,
 } from '../../../proto/peer/peer-codec.ts';
 import type { BlockReply, BlockRequest, PeerId } from '../../../proto/peer/peer-messages.ts';
-import type { BlobProvider, ConnectedPeer } from '../../ports/index.ts';
-import { checksum } from '../../util/checksum.ts';
+import type { BlobProvider, ConnectedPeer, TransferKernels } from '../../ports/index.ts';
 import { Semaphore } from '../../util/semaphore.ts';
 import { BLOCK_STREAMS_MAX, BLOCKS_ASKED_MAX } from './block-limits.ts';
 import { type Chunk, received, sendAll } from './byte-streams.ts';
@@ -46,6 +44,7 @@ interface ServerOptions {
   readonly links: ControlLinks;
   readonly sent: Tally;
   readonly meter: LinkMeter;
+  readonly kernels: TransferKernels;
   readonly guests?: GuestBudget;
 }
 
@@ -97,7 +96,7 @@ export class BlobServer {
   /** @throws if the peer may have nothing at all */
   async read(peer: PeerId, request: BlockRequest): Promise<Block> {
     const { blob, offset, bytes, isDigestKnown } = request;
-    const { guests, meter } = this.#options;
+    const { guests, meter, kernels } = this.#options;
     const giveBack = await (guests?.take(peer, bytes) ?? this.#budget.take(bytes));
     try {
       const to = await this.#member(peer);
@@ -105,21 +104,21 @@ export class BlobServer {
         const found = await provider.read(to, blob, offset, bytes);
         if (found === undefined) continue;
         if (found.length !== bytes) throw new Error('a provider returned the wrong length');
-        const packed = blob.kind === 'source' ? packWeights(found) : undefined;
-        const body = packed ?? found;
+        const digest = isDigestKnown ? undefined : await kernels.checksum(found);
+        const packedBytes = blob.kind === 'source' ? await kernels.packWeights(found) : undefined;
+        const body = found.subarray(0, packedBytes);
         const sent = (): void => {
           this.#options.sent.add(peer, body.length);
           meter.add(peer, body.length);
           provider.sent?.(to, blob, bytes);
         };
-        const digest = isDigestKnown ? undefined : checksum(found);
         // A provider may wait for activations, and that time says nothing about the link.
         meter.begin(peer);
         const release = (): void => {
           giveBack();
           meter.end(peer);
         };
-        const reply = { bytes, digest, packedBytes: packed?.length };
+        const reply = { bytes, digest, packedBytes };
         return { found: { bytes: body, reply }, sent, release };
       }
       return { found: undefined, sent: () => undefined, release: giveBack };

@@ -9,13 +9,12 @@
 
 import type { Connection, Stream, StreamMessageEvent } from '@libp2p/interface';
 import { encode } from 'it-length-prefixed';
-import { unpackWeights } from '../../../proto/encoding/packed-weights.ts';
 import {
   BLOCK_REPLY_BYTES_MAX,
   decodeBlockReply,
   encodeBlockRequest,
 } from '../../../proto/peer/peer-codec.ts';
-import type { BlockRequest } from '../../../proto/peer/peer-messages.ts';
+import type { BlockReply, BlockRequest } from '../../../proto/peer/peer-messages.ts';
 import { assert } from '../../util/assert.ts';
 import { BLOCK_PROTOCOL, BLOCKS_ASKED_MAX } from './block-limits.ts';
 
@@ -24,16 +23,15 @@ const STALL_MS_MAX = 20_000;
 
 const OPEN_MS_MAX = 5000;
 
-/** The sender's digest, if it was requested. */
-type ReceivedBlock = { readonly digest: Uint8Array | undefined } | 'absent';
+type ReceivedBlock = BlockReply | 'absent';
 
 interface Asked {
   readonly into: Uint8Array;
-  /** Takes the bytes that follow the reply: `into` itself, unless they are packed. */
+  /** Takes the bytes that follow the reply: `into`, or its start if they are packed. */
   body: Uint8Array;
   filled: number;
   /** The reply's fields, once its bytes start. */
-  reply: { readonly digest: Uint8Array | undefined } | undefined;
+  reply: BlockReply | undefined;
   readonly resolve: (block: ReceivedBlock) => void;
   readonly reject: (error: Error) => void;
 }
@@ -44,7 +42,6 @@ export class BlockStream {
   readonly #asked: Asked[] = [];
   /** The reply, byte by byte: its length first. */
   readonly #words: number[] = [];
-  #packed = new Uint8Array(0);
   #timer: NodeJS.Timeout | undefined;
 
   static async open(
@@ -74,7 +71,7 @@ export class BlockStream {
     return this.#asked.length === 0;
   }
 
-  /** Resolves when `into` is full, or the peer does not have the block. The caller checks the bytes. */
+  /** Resolves when the block has arrived, or the peer does not have it. The caller unpacks and checks the bytes. */
   async pull(request: BlockRequest, into: Uint8Array): Promise<ReceivedBlock> {
     assert(into.length === request.bytes, 'a block has its place');
     assert(this.#asked.length < BLOCKS_ASKED_MAX, 'no more blocks are asked for than allowed');
@@ -120,7 +117,6 @@ export class BlockStream {
         at += step;
       }
       if (asked.reply !== undefined && asked.filled === asked.body.length) {
-        if (asked.body !== asked.into) unpackWeights(asked.body, asked.into);
         this.#asked.shift();
         asked.resolve(asked.reply);
       }
@@ -139,10 +135,8 @@ export class BlockStream {
     } else if (reply.bytes !== asked.into.length || (reply.packedBytes ?? 0) >= reply.bytes) {
       throw new Error('a reply has the wrong length');
     } else {
-      asked.reply = { digest: reply.digest };
-      if (reply.packedBytes === undefined) return;
-      if (this.#packed.length < reply.packedBytes) this.#packed = new Uint8Array(reply.bytes);
-      asked.body = this.#packed.subarray(0, reply.packedBytes);
+      asked.reply = reply;
+      asked.body = asked.into.subarray(0, reply.packedBytes);
     }
   }
 
@@ -153,8 +147,8 @@ export class BlockStream {
   }
 
   #watch(): void {
-    clearTimeout(this.#timer);
-    this.#timer = setTimeout(() => {
+    this.#timer?.refresh();
+    this.#timer ??= setTimeout(() => {
       if (!this.idle) this.#fail(new Error('no data received'));
     }, STALL_MS_MAX);
     this.#timer.unref();

@@ -11,8 +11,10 @@ import type { Stream, StreamMessageEvent } from '@libp2p/interface';
 
 export type Chunk = StreamMessageEvent['data'];
 
-/** Bytes that are sent at a time: few enough that other streams get their turn. */
-const CHUNK_BYTES_MAX = 256 * 1024;
+const NOISE_PAYLOAD_BYTES = 65_519;
+const YAMUX_HEADER_BYTES = 12;
+/** Bytes that are sent at a time: whole Noise messages, and few enough that other streams get their turn. */
+const CHUNK_BYTES_MAX = 4 * NOISE_PAYLOAD_BYTES - YAMUX_HEADER_BYTES;
 
 /**
  * Chunks as they arrive, until the far end closes its side; throws if the stream is reset.

@@ -2,7 +2,7 @@
 
 import type { ComponentLogger, Transport } from '@libp2p/interface';
 import type { Hello, MemberRole, PeerId } from '../../../proto/peer/peer-messages.ts';
-import type { Log } from '../../ports/index.ts';
+import type { Log, TransferKernels } from '../../ports/index.ts';
 
 /** The network key changes when a member is removed; members that were offline have the old one. */
 export interface NetworkKey {
@@ -29,8 +29,7 @@ export interface NodeOptions {
   readonly ownerOf?: (peer: PeerId) => string | undefined;
   /** Whether non-members may connect now, and use the protocols that are open to them. */
   readonly admitsStrangers: () => boolean;
-  /** SHA-256, if possible on other threads; the bytes do not change until it resolves. */
-  readonly sha256: (bytes: Uint8Array) => Promise<Uint8Array>;
+  readonly kernels: TransferKernels;
   /** Called when a member is refused: it has another version or contract, or sent invalid messages. */
   readonly onRefused?: (peer: PeerId, why: string, version?: string) => void;
   /** Called when another machine, at `host`, has the identity of a connected member; it is refused. */

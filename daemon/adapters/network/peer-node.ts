@@ -100,7 +100,7 @@ export class PeerNode {
     unguard: () => void,
   ) {
     const { libp2p } = node;
-    const { sha256 } = options;
+    const { kernels } = options;
     this.self = libp2p.peerId.toString();
     this.#node = node;
     this.#discovered = discovered;
@@ -124,7 +124,7 @@ export class PeerNode {
     this.#pool = new BlockStreamPool(this.#links, this.#received, this.#probes.from);
     const guests = new GuestBudget(options.ownerOf);
     const [links, sent, meter] = [this.#links, this.#sent, this.#probes.to];
-    this.#server = new BlobServer({ links, sent, meter, guests });
+    this.#server = new BlobServer({ links, sent, meter, guests, kernels });
     discovered.add((peer, addresses) => this.#redial.discovered(peer, addresses));
     const once = { maxInboundStreams: 2, maxOutboundStreams: 2 };
     // Both protocols are registered when `handle` returns; it rejects only for a protocol that has a handler.
@@ -145,7 +145,7 @@ export class PeerNode {
       bulk,
     );
     this.#probeLinks(gate);
-    this.network = this.#port(sha256);
+    this.network = this.#port(kernels);
   }
 
   /** Resolves when the links that are up now have been measured. */
@@ -279,7 +279,7 @@ export class PeerNode {
     }
   }
 
-  #port(sha256: NodeOptions['sha256']): Links {
+  #port(kernels: NodeOptions['kernels']): Links {
     return {
       self: this.self,
       peers: (): readonly ConnectedPeer[] => this.#links.peers(),
@@ -301,7 +301,7 @@ export class PeerNode {
         assert(digests === undefined || digests.length === blocks, 'each block has its digest');
         await pullBlob({
           pool: this.#pool,
-          sha256,
+          kernels,
           refused: this.#refused,
           sources: sources.filter((peer) => peer !== this.self),
           blob,

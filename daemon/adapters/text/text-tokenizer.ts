@@ -47,12 +47,25 @@ function* wordsOf(vocabulary: TextVocabulary, specials: readonly string[]): Gene
   const { rule } = vocabulary;
   if (rule === 'llama') return new SentencePiece(vocabulary, specials);
   if (rule === 'gemma4') {
-    const merge = yield* openMerger({ ...vocabulary, of: 'characters', wholeWords: false });
+    const merge = yield* shareMerger(vocabulary, 'characters', false);
     return new GemmaBpe(merge, vocabulary, specials);
   }
   const { wholeWords } = preTokenizers[rule];
-  const merge = yield* openMerger({ ...vocabulary, of: 'bytes', wholeWords });
+  const merge = yield* shareMerger(vocabulary, 'bytes', wholeWords);
   return new ByteLevelBpe(merge, preTokenizers[rule], specials);
+}
+
+// A text with conversations has two tokenizers, which differ only in their special tokens.
+const mergers = new WeakMap<TextVocabulary, Merge>();
+
+function* shareMerger(
+  vocabulary: TextVocabulary,
+  of: 'characters' | 'bytes',
+  wholeWords: boolean,
+): Generator<void, Merge> {
+  const merge = mergers.get(vocabulary) ?? (yield* openMerger({ ...vocabulary, of, wholeWords }));
+  mergers.set(vocabulary, merge);
+  return merge;
 }
 
 /** Tokenizes long texts section by section, and lets other work run in between. */

@@ -112,7 +112,9 @@ function between(entry: MatrixEntry, before: MatrixEntry): Partial<EntryStats> {
 }
 
 function sumOf(values: Float64Array): number {
-  return values.reduce((sum, value) => sum + value, 0);
+  let sum = 0;
+  for (let i = 0; i < values.length; i++) sum += values[i] ?? 0;
+  return sum;
 }
 
 function ratio(over: number, under: number): number {
@@ -124,7 +126,9 @@ function ratio(over: number, under: number): number {
  * millions.
  */
 function ln(x: number): number {
-  let [rest, doublings] = [x, 0];
+  let rest = x;
+  let doublings = 0;
+  for (; rest < 1 / 32; doublings -= 5) rest *= 32;
   for (; rest >= Math.SQRT2; doublings++) rest /= 2;
   for (; rest < Math.SQRT1_2; doublings--) rest *= 2;
   const z = (rest - 1) / (rest + 1);

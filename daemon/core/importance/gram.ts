@@ -75,17 +75,6 @@ export function gramBytes(statistics: readonly Statistic[]): number {
 const viewOf = ({ buffer, byteOffset, byteLength }: Uint8Array): DataView =>
   new DataView(buffer, byteOffset, byteLength);
 
-const floatsOf = ({ buffer, byteOffset, length }: Uint8Array): Float32Array =>
-  new Float32Array(buffer, byteOffset, length / NUMBER_BYTES);
-
-/** Both contain only Gram matrices; `added` are the next group's. `into` must be aligned. */
-export function addGram(into: Uint8Array, added: Uint8Array): void {
-  if (into.length === 0) return;
-  const sums = floatsOf(into);
-  const more = floatsOf(added.byteOffset % NUMBER_BYTES === 0 ? added : new Uint8Array(added));
-  for (let at = 0; at < sums.length; at++) sums[at] = (sums[at] ?? 0) + (more[at] ?? 0);
-}
-
 /** The sums of some adjacent columns of an input. */
 export interface GramSpan {
   /** The lower triangle, in binary32. */

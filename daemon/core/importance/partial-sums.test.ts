@@ -1,7 +1,6 @@
 import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { atOnce } from '../../../cluster-tests/support/at-once.ts';
 import type { FaultError } from '../../../proto/fault.ts';
 import { hex } from '../ids/unit-id.ts';
 import type { Statistic } from '../models/forward.ts';
@@ -15,7 +14,7 @@ import {
   groupsOf,
   unionOf,
 } from './group-set.ts';
-import { type LayerSums, mergeSums, sumsDigest } from './partial-sums.ts';
+import { addIntegerSums, type LayerSums, sumsDigest } from './partial-sums.ts';
 import {
   COUNT_MAX,
   countsOffset,
@@ -111,7 +110,7 @@ describe('merging', () => {
             const [one] = parts.splice(pick % parts.length, 1);
             const [other] = parts.splice((pick >> 4) % Math.max(1, parts.length), 1);
             if (one === undefined) continue;
-            parts.push(other === undefined ? one : atOnce(mergeSums(statistics, one, other)));
+            parts.push(other === undefined ? one : merge(one, other));
           }
           const [whole, ...rest] = parts;
           expect(rest).toEqual([]);
@@ -121,24 +120,16 @@ describe('merging', () => {
     );
   });
 
-  test('refuses what overflows, what overlaps and what is of another layer', () => {
+  test('refuses an overflow and sums of another size', () => {
     const one = single(0, 0);
     const large = single(0, 1);
     large.bytes.fill(0xff, SUM_BYTES, 2 * SUM_BYTES - 1);
     large.bytes[2 * SUM_BYTES - 1] = 0x7f;
-    const before = one.bytes.slice();
-    expect(codeOf(() => atOnce(mergeSums(statistics, one, large)))).toBe('QD-4322');
-    expect(one.bytes).toEqual(before);
-    const overlapping = { ...single(0, 2), groups: groupSet([0, 2]) };
-    expect(() => atOnce(mergeSums(statistics, one, overlapping))).toThrow('disjoint');
-    expect(() => atOnce(mergeSums(statistics, one, single(1, 2)))).toThrow('one layer');
+    expect(codeOf(() => merge(one, large))).toBe('QD-4322');
     const short = { ...single(0, 2), bytes: one.bytes.subarray(8) };
-    expect(() => atOnce(mergeSums(statistics, one, short))).toThrow('one size');
-    const [, experts] = viewStatistics(
-      statistics,
-      atOnce(mergeSums(statistics, one, single(0, 1))).bytes,
-    );
-    expect(readCounts(experts?.counts ?? before)).toEqual([11, 13, 15]);
+    expect(() => merge(one, short)).toThrow('one size');
+    const [, experts] = viewStatistics(statistics, merge(one, single(0, 1)).bytes);
+    expect(readCounts(experts?.counts ?? new Uint8Array(0))).toEqual([11, 13, 15]);
     expect(COUNT_MAX).toBeLessThan(2 ** 53 / 1000);
   });
 });
@@ -170,3 +161,9 @@ test('a digest says layer, groups and bytes', () => {
   const again = { layer: 0, groups: groupSet([1, 0, 1]) };
   expect(hex(sumsDigest(sha256, again, sha256(new TextEncoder().encode('a'))))).toBe(digests[0]);
 });
+
+function merge(one: LayerSums, other: LayerSums): LayerSums {
+  const bytes = one.bytes.slice();
+  addIntegerSums(statistics, bytes, other.bytes);
+  return { layer: one.layer, groups: unionOf(one.groups, other.groups), bytes };
+}

@@ -1,7 +1,7 @@
 /**
  * Merges partial sums, the statistics of one layer over some groups of chunks.
  *
- *   LayerSums of any peers, in any order ──▶ mergeSums ──▶ the sums of all groups
+ *   LayerSums of any peers, in any order ──▶ addIntegerSums ──▶ the sums of all groups
  *
  * Sums are integers, so merging is adding, and only disjoint sets of groups may be added.
  * roles/measure/sums-store.ts tracks who has which groups.
@@ -13,8 +13,7 @@ import { CONTRACT, digestFields, type Sha256 } from '../ids/unit-id.ts';
 import type { Statistic } from '../models/forward.ts';
 import { importanceFaults } from './faults.ts';
 import { addFixed } from './fixed-point.ts';
-import { addGram } from './gram.ts';
-import { areDisjoint, encodeGroups, type GroupSet, unionOf } from './group-set.ts';
+import { encodeGroups, type GroupSet } from './group-set.ts';
 import { COUNT_BYTES, countsOffset, gramOffset, placeOfSum } from './statistics.ts';
 
 /** The statistics of one layer over a set of groups. */
@@ -37,28 +36,8 @@ export function sumsDigest(
   return digestFields(sha256, [CONTRACT, 'sums', layer, ...encodeGroups(groups), bytesDigest]);
 }
 
-/**
- * The sums of two disjoint sets of groups of one layer, as new bytes. With Gram matrices, `other` must be the
- * group that follows those of `one`.
- * @throws FaultError sumsOverflow
- */
-export function* mergeSums(
-  statistics: readonly Statistic[],
-  one: LayerSums,
-  other: LayerSums,
-): Generator<void, LayerSums> {
-  assert(one.layer === other.layer, 'only sums of one layer are merged');
-  assert(areDisjoint(one.groups, other.groups), 'only disjoint groups are merged');
-  const bytes = new Uint8Array(one.bytes);
-  // With Gram matrices, each step can take a second.
-  yield;
-  addSums(statistics, bytes, other.bytes);
-  yield;
-  return { layer: one.layer, groups: unionOf(one.groups, other.groups), bytes };
-}
-
-/** Like `mergeSums`, but in place and at once. @throws FaultError sumsOverflow */
-export function addSums(
+/** Adds sums and counts in place, and leaves Gram matrices to the kernels. @throws FaultError sumsOverflow */
+export function addIntegerSums(
   statistics: readonly Statistic[],
   into: Uint8Array,
   added: Uint8Array,
@@ -71,7 +50,6 @@ export function addSums(
   }
   const gram = gramOffset(statistics);
   addCounts(into.subarray(end, gram), added.subarray(end, gram));
-  addGram(into.subarray(gram), added.subarray(gram));
 }
 
 function addCounts(into: Uint8Array, added: Uint8Array): void {

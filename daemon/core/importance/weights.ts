@@ -20,11 +20,8 @@ export function readNumbers(bytes: Uint8Array): Float32Array {
 
 /** The reverse, the same on every machine, since a unit's id depends on it. */
 export function numberBytes(numbers: Float32Array): Uint8Array {
-  const bytes = new Uint8Array(4 * numbers.length);
-  const view = new DataView(bytes.buffer);
-  // Avoids entries(), which would allocate a pair for each of millions of numbers.
-  for (let i = 0; i < numbers.length; i++) view.setFloat32(4 * i, numbers[i] ?? 0, true);
-  return bytes;
+  // All supported processors are little-endian.
+  return new Uint8Array(numbers.slice().buffer);
 }
 
 export interface Weights {

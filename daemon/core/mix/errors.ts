@@ -27,17 +27,15 @@ export function sampleOf(tensor: ModelTensor): RowGroup[] {
 }
 
 /** The importance with outliers clipped; without an imatrix, all columns have equal weight. */
-export function weighingOf(importance: Float32Array | undefined, columns: number): Weighing {
+export function weighingOf(importance: Float32Array | undefined, columns: number): ColumnWeights {
   const whole = importance ?? new Float32Array(columns).fill(1);
   const most = OUTLIER_TIMES * (whole.toSorted()[columns >> 1] ?? 0);
-  return [whole, whole.map((weight) => Math.min(weight, most))];
+  return { whole, clipped: whole.map((weight) => Math.min(weight, most)) };
 }
 
-type Weighing = readonly [whole: Float32Array, cut: Float32Array];
-
-interface Sums {
-  readonly errors: number;
-  readonly squares: number;
+export interface ColumnWeights {
+  readonly whole: Float32Array;
+  readonly clipped: Float32Array;
 }
 
 /**
@@ -45,35 +43,14 @@ interface Sums {
  * type, while ordinary tokens suffer. The error is the mean over both weightings.
  */
 export class ErrorSums {
-  readonly #sums: [whole: Sums, cut: Sums] = [
-    { errors: 0, squares: 0 },
-    { errors: 0, squares: 0 },
-  ];
-
-  /** One loop serves both weightings, since each addition waits for the one before. */
-  add(rows: Float32Array, rounded: Float32Array, [whole, cut]: Weighing): void {
-    let { errors, squares } = this.#sums[0];
-    let { errors: cutErrors, squares: cutSquares } = this.#sums[1];
-    for (let start = 0; start < rows.length; start += whole.length) {
-      for (let column = 0; column < whole.length; column++) {
-        const value = rows[start + column] ?? 0;
-        const error = (rounded[start + column] ?? 0) - value;
-        const weight = whole[column] ?? 0;
-        const cutWeight = cut[column] ?? 0;
-        errors += weight * error * error;
-        squares += weight * value * value;
-        cutErrors += cutWeight * error * error;
-        cutSquares += cutWeight * value * value;
-      }
-    }
-    this.#sums[0] = { errors, squares };
-    this.#sums[1] = { errors: cutErrors, squares: cutSquares };
-  }
+  readonly #sums = new Float64Array(4);
+  /** The kernels add to these. */
+  readonly bytes: Uint8Array = new Uint8Array(this.#sums.buffer);
 
   get error(): number {
-    return this.#sums.reduce(
-      (sum, { errors, squares }) => sum + (squares && errors / squares / 2),
-      0,
+    const [errors = 0, squares = 0, clippedErrors = 0, clippedSquares = 0] = this.#sums;
+    return (
+      (squares && errors / squares / 2) + (clippedSquares && clippedErrors / clippedSquares / 2)
     );
   }
 }

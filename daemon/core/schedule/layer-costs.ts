@@ -4,13 +4,15 @@
  *   MeasuredModel + bytes of its weights ──▶ layerCosts ──▶ stages.ts
  */
 
-import { PACKED_SHARE } from '../../../proto/encoding/packed-weights.ts';
 import { GROUP_CHUNKS } from '../calibration/chunks.ts';
 import { sumsBytes } from '../importance/statistics.ts';
 import type { MeasuredModel } from '../models/forward/measured-model.ts';
 import { layerNumber } from '../models/forward/visits.ts';
 import type { ActivationRegister, Weight } from '../models/forward.ts';
 import type { LayerCost } from './stages.ts';
+
+// BF16 weights travel in 12 bits: kernels/transfer/packed-weights.h.
+const PACKED_SHARE = 12 / 16;
 
 /** The size of one chunk's activations at a boundary. */
 export function stateBytes(registers: readonly ActivationRegister[], positions: number): number {

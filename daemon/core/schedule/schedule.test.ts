@@ -234,6 +234,15 @@ test('leases respect the memory a peer offers, and a peer that holds nothing get
   expect(leasesFor(1, 100)).toBe(1);
 });
 
+test('a worker gets new leases in batches, and the rest at the end', () => {
+  const schedule = new Schedule(samplePlan(10));
+  const countLeases = (event: ScheduleEvent): number => schedule.step(event, 0).filter(({ kind }) => kind === 'lease').length;
+  expect(countLeases(joined({ leasesMax: 6, leaseBatch: 3 }))).toBe(6);
+  const extents = [0, 1] as TaskExtentIndex[];
+  const counts = [0, 1, 2, 3, 4, 5].map((task) => countLeases({ kind: 'task-answered', peer: 'p', task, extents }));
+  expect(counts).toEqual([0, 0, 3, 0, 0, 1]);
+});
+
 test('a drained schedule hands out nothing and says when all leases have come back', () => {
   const plan = samplePlan(6);
   const schedule = new Schedule(plan);

@@ -287,7 +287,9 @@ export class Schedule {
     if (this.#draining) return [];
     const effects: ScheduleEffect[] = [];
     for (const peer of this.#peers.values()) {
-      if (peer.closedUntilMs > 0) continue;
+      const { leasesMax, leaseBatch = 1 } = peer.offer;
+      if (peer.closedUntilMs > 0 || peer.leased.size > Math.max(0, leasesMax - leaseBatch))
+        continue;
       for (let task = this.#next(peer); task !== undefined; task = this.#next(peer)) {
         effects.push(this.#lease(peer, task));
       }

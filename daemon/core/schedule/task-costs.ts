@@ -19,6 +19,8 @@ export interface PeerOffer {
   /** Leases that it may hold at a time, and the memory that they may take together. */
   readonly leasesMax: number;
   readonly memoryBytes: number;
+  /** It gets new leases only when it has room for this many, so that they share a message. Default: 1. */
+  readonly leaseBatch?: number;
   /** Work per second; with 0 it gets only tasks that read no source. */
   readonly speed: number;
   /** Source bytes it has space for; a peer that reads SOURCE itself needs none. */

@@ -7,6 +7,7 @@
 import type { StateBlob, SumsBlob } from '../../../proto/peer/peer-messages.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { Clock, FragmentStore } from '../../ports/index.ts';
+import { allocateUncleared } from '../../util/allocate.ts';
 import { KeyedMutex } from '../../util/keyed-mutex.ts';
 import { Waiters } from '../../util/waiters.ts';
 
@@ -59,7 +60,7 @@ export class BlobStore {
     if (!this.#producers.has(key)) return undefined;
     const whole = this.#inMemory.get(key);
     if (whole !== undefined) return whole.subarray(offset, offset + bytes);
-    const into = new Uint8Array(bytes);
+    const into = allocateUncleared(bytes);
     return (await this.#ports.store.readPart(blob.run, key, offset, into)) ? into : undefined;
   }
 

@@ -20,7 +20,7 @@ import { addChecksum, checkedBody } from '../shared/checksummed.ts';
 
 interface FinishedPorts {
   readonly finished: FinishedFiles;
-  readonly kernels: Pick<Kernels, 'sha256'>;
+  readonly kernels: Pick<Kernels, 'sha256' | 'checksum'>;
   readonly sha256: Sha256;
 }
 
@@ -71,7 +71,7 @@ export async function findChecked(
   { finished, kernels }: FinishedPorts,
 ): ReturnType<FinishedFiles['find']> {
   const file = await finished.find(name);
-  const body = await checkedBody(file?.bytes, (bytes) => kernels.sha256(bytes));
+  const body = await checkedBody(file?.bytes, kernels);
   return file && body && { ...file, bytes: body };
 }
 

@@ -18,6 +18,7 @@ import {
 import { pieceKey } from '../../core/plan/file-segments.ts';
 import { fragmentsOf, type LayerPiece } from '../../core/plan/layer-source.ts';
 import type { Network } from '../../ports/index.ts';
+import { allocateUncleared } from '../../util/allocate.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import { digestAt } from '../proof/origin-pieces.ts';
 import type { Homes } from './homes.ts';
@@ -76,7 +77,7 @@ export class LayerFragments {
     const piece = this.#pieces.get(pieceKey(blob));
     if (piece === undefined) return undefined;
     const { chains } = this.#parts;
-    const into = new Uint8Array(bytes);
+    const into = allocateUncleared(bytes);
     if (chains === undefined) await piece.source.read(piece.file, piece.offset + offset, into);
     else await chains.relay(piece.file, piece.offset + offset, into);
     return into;

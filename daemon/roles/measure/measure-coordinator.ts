@@ -323,6 +323,8 @@ export class MeasureCoordinator {
     this.#context.homes.provenance.notePass(peer);
     try {
       const { connected } = machine;
+      const built = this.#of.variants[request.variant ?? 0]?.built;
+      if (built) await built.then(() => signal.throwIfAborted());
       if (connected && !this.#of.chains && !request.outputs?.ids.length) {
         this.#blobs?.hashAhead(request);
         given.endTurn = await this.#context.homes.sending.wait(connected, request, signal);

@@ -25,7 +25,6 @@ import {
   sortedByName,
 } from '../../core/importance/importance-matrix.ts';
 import { layerEntries, type MeasuredLayer } from '../../core/importance/measured.ts';
-import { addSums } from '../../core/importance/partial-sums.ts';
 import { readCounts, viewStatistics } from '../../core/importance/statistics.ts';
 import { datasetsOf } from '../../core/importance/text-names.ts';
 import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
@@ -41,6 +40,7 @@ import { once } from '../../util/once.ts';
 import type { GuestPorts, Guests } from '../guests/offloading.ts';
 import { reportCalibration } from '../inputs/open-calibration.ts';
 import type { FileChains } from '../proof/file-chains.ts';
+import { addSums } from '../shared/add-sums.ts';
 import { runFaults } from '../shared/faults.ts';
 import { addShares } from '../shared/machines.ts';
 import { RemoteGram } from '../shared/remote-gram.ts';
@@ -243,7 +243,7 @@ export async function runPass(
   try {
     if (needsChains(of)) of.chains?.start((error) => coordinator.stop.abort(error));
     await coordinator.run();
-    const chunks = await cover(coordinator, of, context);
+    const chunks = await cover(coordinator, of, ports, context);
     const chains = await prove(of, drain);
     // Downloaded weights are in the folder of the pass; others in that of the homes.
     isSealed = resumes && of.chains !== undefined ? undefined : true;
@@ -328,6 +328,7 @@ async function prove(
 async function cover(
   coordinator: MeasureCoordinator,
   { model, calibration, options }: Measuring,
+  { kernels }: MeasurePorts,
   { report, progress }: MeasureContext,
 ): Promise<number> {
   const floor = options.minExpertTokens;
@@ -335,7 +336,7 @@ async function cover(
   const all = chunks + calibration.reserve.length;
   const groupsAvailable = Math.ceil(all / GROUP_CHUNKS);
   while (floor !== undefined) {
-    const { experts } = await finish((layer) => coordinator.sumsOf(layer), model);
+    const { experts } = await finish((layer) => coordinator.sumsOf(layer), model, { kernels });
     const groupsDone = Math.ceil(chunks / GROUP_CHUNKS);
     const decision = decideCoverage({ floor, layers: experts, groupsDone, groupsAvailable });
     if (decision.kind === 'enough') break;
@@ -366,7 +367,7 @@ function coverageEvent(experts: readonly ExpertCounts[], floor = FLOOR_TOKENS): 
 const EXPERTS_NAMED_MAX = 32;
 
 /** Where the results of each layer go. */
-interface Keeping extends Pick<MeasurePorts, 'pageOut'> {
+interface Keeping extends Pick<MeasurePorts, 'pageOut' | 'kernels'> {
   readonly writer?: GramWriter | undefined;
 }
 
@@ -395,13 +396,14 @@ export async function addVisits(
   { layers, statistics: all }: VisitedLayers,
   layer: number,
   sumsOf: PassResult['sumsOf'],
+  kernels: MeasurePorts['kernels'],
 ): Promise<MeasuredLayer | undefined> {
   const [first = layer, ...later] = visitsOf(layers, layer);
   if ((later.at(-1) ?? first) !== layer) return undefined;
   const statistics = all[layer] ?? [];
   const sums = await sumsOf(first);
   const bytes = later.length > 0 ? new Uint8Array(sums) : sums;
-  for (const visit of later) addSums(statistics, bytes, await sumsOf(visit));
+  for (const visit of later) await addSums(statistics, bytes, await sumsOf(visit), kernels);
   return { statistics, bytes };
 }
 
@@ -409,7 +411,7 @@ export async function addVisits(
 async function finish(
   sumsOf: PassResult['sumsOf'],
   model: MeasuredModel,
-  { writer, pageOut }: Keeping = {},
+  { writer, pageOut, kernels }: Keeping,
 ): Promise<{
   readonly entries: readonly MatrixEntry[];
   readonly experts: readonly ExpertCounts[];
@@ -421,7 +423,7 @@ async function finish(
   let losses: MeasuredLayer | undefined;
   // One layer at a time, since together they are large.
   for (const layer of model.statistics.keys()) {
-    const measured = await addVisits(model, layer, sumsOf);
+    const measured = await addVisits(model, layer, sumsOf, kernels);
     if (measured === undefined) continue;
     entries.push(...(await pagedOut(layerEntries(measured), pageOut)));
     await writer?.add(measured, layer);

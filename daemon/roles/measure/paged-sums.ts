@@ -6,15 +6,16 @@
  * They are not durable, so a crash costs the window in progress.
  */
 
-import { addSums } from '../../core/importance/partial-sums.ts';
 import type { MeasuredModel } from '../../core/models/forward/measured-model.ts';
-import type { PageOut } from '../../ports/index.ts';
+import type { Kernels, PageOut } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { Deferred } from '../../util/deferred.ts';
 import { Mutex } from '../../util/mutex.ts';
+import { addSums } from '../shared/add-sums.ts';
 
 export class PagedSums {
   readonly #statistics: MeasuredModel['statistics'];
+  readonly #kernels: Pick<Kernels, 'addGram'>;
   readonly #bytes: number;
   readonly #pageOut: PageOut | undefined;
   /** Reused in every window, since only the garbage collector deletes such a file. */
@@ -25,7 +26,13 @@ export class PagedSums {
   #firstLayer = 0;
 
   /** @param bytes of the largest layer's sums; 0 to keep them in memory */
-  constructor({ statistics }: MeasuredModel, bytes: number, pageOut: PageOut | undefined) {
+  constructor(
+    { statistics }: MeasuredModel,
+    bytes: number,
+    pageOut: PageOut | undefined,
+    kernels: Pick<Kernels, 'addGram'>,
+  ) {
+    this.#kernels = kernels;
     this.#statistics = statistics;
     this.#bytes = bytes;
     this.#pageOut = bytes > 0 ? pageOut : undefined;
@@ -59,7 +66,8 @@ export class PagedSums {
   /** In the order of the groups. Sums in memory belong to this object from then on. */
   async add(layer: number, sums: Uint8Array): Promise<void> {
     const total = this.#totals.get(layer);
-    if (total !== undefined) return addSums(this.#statistics[layer] ?? [], total, sums);
+    if (total !== undefined)
+      return addSums(this.#statistics[layer] ?? [], total, sums, this.#kernels);
     const copy = this.#pageOut && (await this.#map(this.#pageOut, 'total', layer, sums.length));
     copy?.set(sums);
     this.#totals.set(layer, copy ?? sums);

@@ -53,7 +53,8 @@ export class PassLeases {
   constructor(of: Measuring, homes: Homes, sha256: Sha256) {
     const { run, model, weights, calibration, variants, options, chains } = of;
     this.#of = of;
-    this.#rank = homes.overlapsPasses ? RANKS[of.stage] : undefined;
+    const overlaps = homes.overlapsPasses || variants.some(({ built }) => built);
+    this.#rank = overlaps ? RANKS[of.stage] : undefined;
     this.#digests = variants.map(({ description }) => sha256(description));
     this.groups = variants.flatMap(() => groupSizes(calibration.chunks.length));
     const { from, to } = layerRange(of);

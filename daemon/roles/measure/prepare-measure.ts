@@ -142,6 +142,8 @@ export interface PassedModel extends Prepared {
   readonly locate?: (piece: LayerPiece) => Promise<WeightPiece[]>;
   /** Frees what `locate` has stored; it is called after each window. */
   readonly release?: (() => Promise<void>) | undefined;
+  /** Set if its blocks are made while the pass runs the files before it. */
+  readonly built?: Promise<unknown> | undefined;
   /** As in StageLease. */
   readonly outputs?: readonly string[] | undefined;
 }

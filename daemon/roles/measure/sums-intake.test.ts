@@ -6,6 +6,7 @@
 import { createHash } from 'node:crypto';
 import { expect, test } from 'vitest';
 import { madeStatistics, madeModel as model } from '../../../cluster-tests/forward/made-layers.ts';
+import { sumsKernels } from '../../../cluster-tests/reference/finish-gram.ts';
 import { sumsBytes } from '../../core/importance/statistics.ts';
 import type { DurableFiles } from '../../ports/index.ts';
 import { SumsIntake, type SumsOf } from './sums-intake.ts';
@@ -13,14 +14,14 @@ import { SumsStore } from './sums-store.ts';
 
 const sha256 = async (bytes: Uint8Array): Promise<Uint8Array> =>
   createHash('sha256').update(bytes).digest();
-const storePorts = { kernels: { sha256 }, clock: { now: () => 0, after: () => () => undefined } };
+const storePorts = { kernels: { ...sumsKernels, sha256 } };
 
 function filesInMemory(): DurableFiles {
   const files = new Map<string, Uint8Array>();
   return {
     list: async () => [...files.keys()],
-    read: async (name) => files.get(name),
-    write: async (name, bytes) => void files.set(name, bytes.slice()),
+    read: async (name) => files.get(name)?.slice(),
+    write: async (name, ...parts) => void files.set(name, new Uint8Array(Buffer.concat(parts))),
     remove: async (name) => void files.delete(name),
     drop: async () => files.clear(),
   };

@@ -6,7 +6,7 @@
 import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import { expect, test, vi } from 'vitest';
-import { finishGram } from '../../../cluster-tests/reference/finish-gram.ts';
+import { finishGram, sumsKernels } from '../../../cluster-tests/reference/finish-gram.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
 import { sumsBytes } from '../../core/importance/statistics.ts';
 import type { Statistic } from '../../core/models/forward.ts';
@@ -16,7 +16,7 @@ import { SumsStore } from './sums-store.ts';
 
 const sha256 = async (bytes: Uint8Array): Promise<Uint8Array> =>
   createHash('sha256').update(bytes).digest();
-const kernels = { sha256, info: { threads: 2 }, finishGram };
+const kernels = { ...sumsKernels, sha256, info: { threads: 2 }, finishGram };
 const ports = { kernels, clock: { now: () => 0, after: () => () => undefined } };
 const statistics: Statistic[][] = [
   [{ names: ['a'], matrices: 1, columns: 3 }],
@@ -33,11 +33,11 @@ class Files implements DurableFiles {
   }
 
   async read(name: string): Promise<Uint8Array | undefined> {
-    return this.files.get(name);
+    return this.files.get(name)?.slice();
   }
 
-  async write(name: string, bytes: Uint8Array): Promise<void> {
-    this.files.set(name, bytes.slice());
+  async write(name: string, ...parts: Uint8Array[]): Promise<void> {
+    this.files.set(name, new Uint8Array(Buffer.concat(parts)));
   }
 
   async remove(name: string): Promise<void> {
@@ -107,7 +107,7 @@ test('Gram matrices are added in the order of their groups, however they arrive 
       await store.join(0, () => true);
     }
     expect(files.files.size).toBe(1);
-    const { buffer } = await store.sums(0, groupSet(groups));
+    const { buffer } = (await store.sums(0, groupSet(groups))).slice();
     expect([...new Float32Array(buffer)]).toEqual([7, terms.reduce((a, b) => Math.fround(a + b))]);
   });
   await fc.assert(adds, { seed: 44 });

@@ -12,22 +12,28 @@ import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
 import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import { checkFinishedSums, readGramEntries } from '../../core/importance/finished-sums.ts';
-import { type GroupSet, groupCount, groupSet, groupsOf } from '../../core/importance/group-set.ts';
-import { type LayerSums, mergeSums } from '../../core/importance/partial-sums.ts';
+import {
+  areDisjoint,
+  type GroupSet,
+  groupCount,
+  groupSet,
+  groupsOf,
+  unionOf,
+} from '../../core/importance/group-set.ts';
+import type { LayerSums } from '../../core/importance/partial-sums.ts';
 import { checkSums, gramOffset, sumsBytes } from '../../core/importance/statistics.ts';
 import type { Statistic } from '../../core/models/forward.ts';
 import { SUMS_FILES_MAX } from '../../core/run/disk-use.ts';
-import type { Clock, DurableFiles, Kernels } from '../../ports/index.ts';
+import type { DurableFiles, Kernels } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
-import { inTurns } from '../../util/in-turns.ts';
 import { Mutex } from '../../util/mutex.ts';
-import { addChecksum, checkedBody, statedChecksum } from '../shared/checksummed.ts';
+import { addSums } from '../shared/add-sums.ts';
+import { checkedBody, statedChecksum } from '../shared/checksummed.ts';
 import type { GramAtHome } from '../shared/remote-gram.ts';
 
 /** Gram matrices take seconds to hash and add, which must not block the event loop. */
 interface SumsPorts {
-  readonly kernels: Pick<Kernels, 'sha256'>;
-  readonly clock: Pick<Clock, 'now' | 'after'>;
+  readonly kernels: Pick<Kernels, 'sha256' | 'checksum' | 'addGram'>;
 }
 
 interface Stored extends Header {
@@ -240,8 +246,7 @@ export class SumsStore {
   async ofGroup(layer: number, group: number): Promise<Uint8Array> {
     const stored = this.#stored.find((each) => each.layer === layer && each.groups[0] === group);
     assert(stored !== undefined, `layer ${layer} has the list of group ${group}`);
-    // A copy, which is aligned.
-    return new Uint8Array(await this.#readBytes(stored));
+    return await this.#readBytes(stored);
   }
 
   #inOrder(layer: number): Stored[] {
@@ -251,28 +256,31 @@ export class SumsStore {
 
   async #sum(layer: number, parts: readonly Stored[]): Promise<LayerSums> {
     const statistics = this.#statistics[layer] ?? [];
-    let whole: LayerSums | undefined;
+    let bytes: Uint8Array | undefined;
+    let groups: GroupSet = [];
     for (const stored of parts) {
-      const part = { layer, groups: groupSet(stored.groups), bytes: await this.#readBytes(stored) };
-      whole = whole ? await inTurns(mergeSums(statistics, whole, part), this.#ports.clock) : part;
+      assert(areDisjoint(groups, groupSet(stored.groups)), 'no group is added twice');
+      groups = unionOf(groups, groupSet(stored.groups));
+      const added = await this.#readBytes(stored);
+      if (bytes === undefined) bytes = added;
+      else await addSums(statistics, bytes, added, this.#ports.kernels);
     }
-    // A copy is aligned, and so is the result of merging.
-    if (whole && parts.length === 1) return { ...whole, bytes: new Uint8Array(whole.bytes) };
-    return whole ?? { layer, groups: [], bytes: new Uint8Array(sumsBytes(statistics)) };
+    return { layer, groups, bytes: bytes ?? new Uint8Array(sumsBytes(statistics)) };
   }
 
   async #write(parts: Header, bytes: Uint8Array): Promise<void> {
-    // The padding aligns the sums, so that they can be added without a copy.
+    // The padding aligns the sums, so that they can be read without a copy.
     const json = JSON.stringify(parts);
     const header = new TextEncoder().encode(
       json.padEnd(LENGTH_BYTES * Math.ceil(json.length / LENGTH_BYTES)),
     );
     const length = new Uint8Array(LENGTH_BYTES);
     new DataView(length.buffer).setUint32(0, header.length, true);
-    const file = addChecksum([length, header, bytes]);
-    const name = statedChecksum(file);
-    await this.#files.write(name, file);
-    this.#stored.push({ ...parts, name, bytes: file.length });
+    const checksum = await this.#ports.kernels.checksum(length, header, bytes);
+    const name = statedChecksum(checksum);
+    const file = [checksum, length, header, bytes];
+    await this.#files.write(name, ...file);
+    this.#stored.push({ ...parts, name, bytes: file.reduce((sum, part) => sum + part.length, 0) });
   }
 
   async #remove(stored: Stored): Promise<void> {
@@ -286,7 +294,8 @@ export class SumsStore {
       const why = 'stored results of the measurement are missing or damaged';
       throw new FaultError(systemFaults.gone, { why });
     }
-    return read.bytes;
+    // Earlier versions did not pad the header.
+    return read.bytes.byteOffset % LENGTH_BYTES === 0 ? read.bytes : new Uint8Array(read.bytes);
   }
 
   async #checked(name: string, file: Uint8Array | undefined): Promise<Stored | undefined> {
@@ -309,7 +318,7 @@ export class SumsStore {
     file: Uint8Array | undefined,
   ): Promise<{ header: Header; bytes: Uint8Array } | undefined> {
     if (file === undefined || statedChecksum(file) !== name) return undefined;
-    const body = await checkedBody(file, (bytes) => this.#ports.kernels.sha256(bytes));
+    const body = await checkedBody(file, this.#ports.kernels);
     if (body === undefined || body.length < LENGTH_BYTES) return undefined;
     const length = new DataView(body.buffer, body.byteOffset).getUint32(0, true);
     const end = LENGTH_BYTES + length;

@@ -30,7 +30,7 @@ export interface CoordinatorParts extends Watched {
   readonly moments?: Omit<GramStore, 'entries' | 'forget'>;
   readonly offer: Offer;
   readonly runner: TaskRunner;
-  readonly kernels: Pick<Kernels, 'sha256'>;
+  readonly kernels: Pick<Kernels, 'sha256' | 'sumExtent'>;
   /** One for each output of the plan, in its order; replaced when the output moves. */
   readonly assemblers: readonly OutputAssembler[];
   readonly provenance: Provenance;

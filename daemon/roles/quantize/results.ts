@@ -72,7 +72,9 @@ export class Results {
       const content = await pulled.catch((error) =>
         Promise.reject(new RefusedError(reasonOf(error))),
       );
-      await this.#place(extent, { ...made, content }, signal);
+      // Verifying the output is serial, and a checksum halves its time.
+      const sum = await kernels.sumExtent?.(content);
+      await this.#place(extent, { ...made, content, sum }, signal);
     } finally {
       giveBack();
     }

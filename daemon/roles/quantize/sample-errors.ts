@@ -1,7 +1,7 @@
 /**
  * Quantizes a few rows of a tensor to each type, and compares them with the source.
  *
- *   core/mix/errors.ts says which rows ──▶ binary32 ──▶ blocks of each type ──▶ binary32 ──▶ TensorErrors
+ *   core/mix/errors.ts says which rows ──▶ binary32 ──▶ blocks of each type ──▶ TensorErrors
  */
 
 import { joinBytes } from '../../../proto/encoding/bytes.ts';
@@ -19,7 +19,7 @@ import type { TensorErrors } from '../../core/mix/finalists.ts';
 import type { FreeTensor } from '../../core/mix/targets.ts';
 import { tensorRows } from '../../core/models/row-groups.ts';
 import { PROBE_TYPE } from '../../core/score/passes.ts';
-import type { Kernels, Source } from '../../ports/index.ts';
+import type { ErrorsJob, Kernels, Source } from '../../ports/index.ts';
 import { TaskRunner } from './task-runner.ts';
 
 interface Sampled extends Pick<FreeTensor, 'tensor' | 'importance' | 'types'> {
@@ -53,19 +53,19 @@ export async function sampleErrors(
     const weights = sliceOf(importance, slice)?.weights;
     // The factor of a row changes no relative error.
     const scales = scaling?.of(slice).columns;
-    const [plain, kept, ...rounded] = await Promise.all([
-      roundedTo(PROBE_TYPE, { rows, columns }, kernels),
-      method && roundedTo(GRID_TYPE, { rows, columns, keepsGrid: true }, kernels),
-      ...types.map((type) => roundedTo(type, { rows, columns, weights, scales }, kernels)),
+    const sample = {
+      source: rows,
+      rows: rows.length / columns,
+      columns,
+      ...weighingOf(weights, columns),
+    };
+    await Promise.all([
+      addErrors(probe, sample, { type: PROBE_TYPE }, kernels),
+      method && addErrors(grid, sample, { type: GRID_TYPE, keepsGrid: true }, kernels),
+      ...[...sums].map(async ([type, own]) => {
+        if (!(await addErrors(own, sample, { type, weights, scales }, kernels))) unable.add(type);
+      }),
     ]);
-    const weighing = weighingOf(weights, columns);
-    if (plain !== undefined) probe.add(rows, plain, weighing);
-    if (kept !== undefined) grid.add(rows, kept, weighing);
-    for (const [at, type] of types.entries()) {
-      const numbers = rounded[at];
-      if (numbers === undefined) unable.add(type);
-      else sums.get(type)?.add(rows, numbers, weighing);
-    }
   }
   const errors = [...sums].map(
     ([type, { error }]) => [type, unable.has(type) ? Infinity : error] as const,
@@ -74,44 +74,36 @@ export async function sampleErrors(
 }
 
 interface Rounding {
-  readonly rows: Float32Array;
-  readonly columns: number;
+  readonly type: BlockTypeName;
   readonly weights?: Float32Array;
   /** Of the columns while they are rounded. */
   readonly scales?: Digested;
   readonly keepsGrid?: boolean;
 }
 
-/** Undefined if the type cannot hold the numbers. */
-async function roundedTo(
-  type: BlockTypeName,
-  of: Rounding,
+/** @returns false if the type cannot hold the numbers */
+async function addErrors(
+  sums: ErrorSums,
+  sample: Omit<ErrorsJob, 'type' | 'blocks' | 'scales' | 'sums'>,
+  rounding: Rounding,
   kernels: Kernels,
-): Promise<Float32Array | undefined> {
-  const { columns, scales, keepsGrid } = of;
-  const importance = usesImportance(type) ? of.weights : undefined;
-  const shape = { rows: of.rows.length / columns, columns };
-  const blocks = new Uint8Array(shape.rows * rowBytes(type, columns));
-  const made = await kernels.quantize({
-    ...shape,
-    source: new Uint8Array(of.rows.buffer, of.rows.byteOffset, of.rows.byteLength),
+): Promise<boolean> {
+  const { source, rows, columns } = sample;
+  const { scales, keepsGrid } = rounding;
+  const type = blockTypes[rounding.type].id;
+  const importance = usesImportance(rounding.type) ? rounding.weights : undefined;
+  const blocks = new Uint8Array(rows * rowBytes(rounding.type, columns));
+  const { ok } = await kernels.quantize({
+    source: new Uint8Array(source.buffer),
     element: 'F32',
+    rows,
+    columns,
     importance,
     ...(scales &&
-      scaledJob({ columns: scales }, { group: { ...shape, rowStart: 0 }, columns }, importance)),
-    targets: [{ type: blockTypes[type].id, keepsGrid, into: blocks }],
+      scaledJob({ columns: scales }, { group: { rows, rowStart: 0 }, columns }, importance)),
+    targets: [{ type, keepsGrid, into: blocks }],
   });
-  if (!made.ok) return undefined;
-  const rounded = new Float32Array(of.rows.length);
-  const targets = [{ type: blockTypes.F32.id, into: new Uint8Array(rounded.buffer) }];
-  await kernels.quantize({ ...shape, source: blocks, element: type, targets });
-  if (scales !== undefined) divideColumns(rounded, columns, scales.values);
-  return rounded;
-}
-
-function divideColumns(rows: Float32Array, columns: number, scales: Float32Array): void {
-  for (let start = 0; start < rows.length; start += columns) {
-    for (let column = 0; column < columns; column++)
-      rows[start + column] = (rows[start + column] ?? 0) / (scales[column] ?? 1);
-  }
+  if (ok)
+    await kernels.sumErrors({ ...sample, type, blocks, scales: scales?.values, sums: sums.bytes });
+  return ok;
 }

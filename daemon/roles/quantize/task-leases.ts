@@ -8,6 +8,7 @@ import { type FilePiece, pieceKey, taskPieces } from '../../core/plan/file-segme
 import { keptExtents } from '../../core/plan/kept-blocks.ts';
 import { leaseOf } from '../../core/plan/leased-task.ts';
 import type { BlobProvider } from '../../ports/index.ts';
+import { allocateUncleared } from '../../util/allocate.ts';
 import { FragmentDigests } from '../proof/fragment-digests.ts';
 import { partOf } from '../shared/machines.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
@@ -17,6 +18,10 @@ type Parts = Pick<
   CoordinatorParts,
   'plan' | 'source' | 'kernels' | 'assemblers' | 'proof' | 'moments' | 'fragments' | 'keepers'
 > & { readonly cluster?: Pick<NonNullable<CoordinatorParts['cluster']>, 'network' | 'run'> };
+
+// With these limits, a lease fits in a frame.
+const INLINE_COLUMNS_MAX = 3072;
+const INLINE_PIECES_MAX = 4;
 
 export class TaskLeases implements BlobProvider {
   readonly #parts: Parts;
@@ -32,9 +37,10 @@ export class TaskLeases implements BlobProvider {
   async leaseFor(peer: PeerId, index: number, extents: readonly TaskExtentIndex[]): Promise<Lease> {
     const { plan, cluster, proof, assemblers, keepers } = this.#parts;
     const { importance, factors, extents: all } = plan.tasks[index] ?? {};
-    for (const numbers of [importance, factors?.columns, factors?.rows]) {
-      if (numbers !== undefined) this.#weights.set(hex(numbers.digest), numbers.values);
-    }
+    const vectors = [importance, factors?.columns, factors?.rows].filter(
+      (one) => one !== undefined,
+    );
+    for (const { digest, values } of vectors) this.#weights.set(hex(digest), values);
     const fragments: (readonly Uint8Array[])[] = [];
     // This machine reads the source itself, and needs no digests of it.
     for (const piece of peer === LOCAL_PEER ? [] : taskPieces(plan, index)) {
@@ -49,7 +55,11 @@ export class TaskLeases implements BlobProvider {
       origin: proof?.chains.origin,
       assemblers: [...new Set(placements.flatMap(({ output }) => assemblers[output]?.peer ?? []))],
     });
-    return keepers?.has(peer) ? { ...lease, keep: keptExtents(plan, index, extents) } : lease;
+    return {
+      ...lease,
+      keep: keepers?.has(peer) ? keptExtents(plan, index, extents) : undefined,
+      inline: peer === LOCAL_PEER ? undefined : inlineVectors(lease, vectors),
+    };
   }
 
   /** Whether another machine than this one keeps the task's Gram matrices. */
@@ -83,9 +93,20 @@ export class TaskLeases implements BlobProvider {
       return this.#parts.moments?.read(hex(blob.digest), offset, bytes);
     const piece = blob.kind === 'source' && this.#pieces.get(pieceKey(blob));
     if (!piece) return undefined;
-    const into = new Uint8Array(bytes);
+    const into = allocateUncleared(bytes);
     if (proof === undefined) await source.read(piece.file, piece.offset + offset, into);
     else await proof.chains.relay(piece.file, piece.offset + offset, into);
     return into;
   }
+}
+
+/** A pull costs the main thread more than these bytes do. */
+function inlineVectors(
+  { shape, pieces }: Lease,
+  all: readonly { readonly values: Float32Array }[],
+): Lease['inline'] {
+  const isExpert = shape.length > 2;
+  if (!isExpert || pieces.length > INLINE_PIECES_MAX) return undefined;
+  const short = all.filter(({ values }) => values.length <= INLINE_COLUMNS_MAX);
+  return { vectors: short.map(({ values }) => numberBytes(values)) };
 }

@@ -14,7 +14,8 @@ import {
 } from '../score/score-files.ts';
 import { Progress } from '../shared/progress.ts';
 import { runTasks, type WindowTask } from '../windows/sweep.ts';
-import { singleWindow } from '../windows/windows.ts';
+import { isSingle, singleWindow } from '../windows/windows.ts';
+import { canOverlapPasses } from './imatrix/memory-use.ts';
 import type { PassInputs } from './open-run.ts';
 
 /** @throws FaultError if the model or a file cannot be scored, or the run cannot finish */
@@ -32,12 +33,18 @@ export async function scoreRunFiles(
   const options: ScoreOptions = {
     source: { ...model, ...known, downloads, keepSource: spec.request.keepSource === true },
     files,
+    overlapsBuilds: overlapsPasses(run),
     ...scoreOptions(run),
     corrections: described.corrections,
     // A card must not recommend a file that was never checked for overflow.
     ...(spec.isRelease && { needsCheck: true }),
   };
   return await scoreFiles(options, { ...ports, network: ports.network() }, context);
+}
+
+/** Whether a cluster has later work running for the machines that would be idle. */
+export function overlapsPasses({ spec, windows, homes, ports }: PassInputs): boolean {
+  return isSingle(windows) && homes.isShared && canOverlapPasses(spec, ports);
 }
 
 /** A stream runs the score's pass through the source early, which saves a download. */

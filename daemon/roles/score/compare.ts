@@ -8,6 +8,7 @@ import { GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import type { Peaks } from '../../core/importance/overflow.ts';
 import { type LayerPiece, sourceBytesOf } from '../../core/plan/layer-source.ts';
+import { ALL_LAYERS } from '../../core/run/windows.ts';
 import { OF_SOURCE } from '../../core/score/passes.ts';
 import { decodePeaks } from '../../core/score/peaks.ts';
 import type { Source, WeightPiece } from '../../ports/index.ts';
@@ -18,7 +19,15 @@ import type { SumsStore } from '../measure/sums-store.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
 import { runTasks } from '../windows/sweep.ts';
 import { singleWindow } from '../windows/windows.ts';
-import { createScoringTask, listsOf, type ModelInfo, type Scored, type Scoring } from './pass.ts';
+import {
+  createScoringTask,
+  isListed,
+  listsOf,
+  type ModelInfo,
+  type Scored,
+  type Scoring,
+  type ScoringPass,
+} from './pass.ts';
 import type { Reference } from './reference.ts';
 
 export interface ComparedFile {
@@ -72,15 +81,7 @@ export async function compare<File extends ComparedFile>(
       const names = files.map(({ scored }) => scored.name);
       const fetching = { run, store, chains: undefined, isRunOn: () => false };
       const pass = { ...sums, ...fetching, names, variants, reference: reference.stateOf };
-      // Finalists and outputs on other machines take space here, so only one window of them is stored.
-      const windows = variants.some(({ release }) => release) ? context.windows : singleWindow;
-      const task = await createScoringTask(pass, { ...scoring, context: { ...context, windows } });
-      const builds = new Set(files.flatMap(({ scored }) => scored.build ?? []));
-      const building = [...builds].map((build) => ({ ...task, tokens: 0, run: build }));
-      return await runTasks({ ...context, windows }, [
-        ...building,
-        { ...task, readsSource: false },
-      ]);
+      return await buildAndRun(pass, files, scoring);
     }
     await file.scored.use(async (own) => {
       await fetchSource(own, file.described, context.progress, context.drain);
@@ -100,6 +101,35 @@ export async function compare<File extends ComparedFile>(
     await take(file, numbers, await readPeaks(file.prepared, store, groups));
   }
   await sums.files.drop();
+}
+
+async function buildAndRun(
+  pass: ScoringPass,
+  files: readonly ComparedFile[],
+  scoring: Scoring,
+): Promise<void> {
+  const builds = new Set(files.flatMap(({ scored }) => scored.build ?? []));
+  // Finalists and outputs on other machines take space here, so only one window of them is stored.
+  const windows = pass.variants.some(({ release }) => release)
+    ? scoring.context.windows
+    : singleWindow;
+  const context = { ...scoring.context, windows };
+  if (!scoring.overlapsBuilds) {
+    const task = await createScoringTask(pass, { ...scoring, context });
+    const building = [...builds].map((build) => ({ ...task, tokens: 0, run: build }));
+    return await runTasks(context, [...building, { ...task, readsSource: false }]);
+  }
+  if (isListed({ ...pass, calibration: scoring.calibration })) return;
+  const built = Promise.all([...builds].map((build) => build(ALL_LAYERS)));
+  const variants = pass.variants.map((variant, at) =>
+    files[at]?.scored.build ? { ...variant, built } : variant,
+  );
+  const running = createScoringTask({ ...pass, variants }, { ...scoring, context }).then((task) =>
+    task.run(ALL_LAYERS),
+  );
+  // Both use the scratch file, which the caller deletes.
+  await Promise.allSettled([built, running]);
+  await Promise.all([built, running]);
 }
 
 /** The largest of all groups; none in the pass of a search. */

@@ -56,6 +56,8 @@ export interface ModelInfo {
 export interface Scoring {
   readonly stage: 'search' | 'score';
   readonly arithmetic: ScoreArithmetic;
+  /** Whether trials are quantized while the other files pass. It needs a single window. */
+  readonly overlapsBuilds?: boolean | undefined;
   readonly calibration: Calibration;
   readonly ports: MeasurePorts;
   readonly context: Omit<MeasureContext, 'resumes'> & SweepContext;
@@ -79,7 +81,7 @@ export async function prepareScored(
 }
 
 /** A pass with its weights, and the name of each variant. */
-type ScoringPass = Omit<Measuring, 'calibration' | 'options' | 'stage'> & {
+export type ScoringPass = Omit<Measuring, 'calibration' | 'options' | 'stage'> & {
   readonly names: readonly string[];
 };
 

@@ -137,12 +137,11 @@ export async function openReference(
         return `${OF_SOURCE}${own}` === file && offset <= at && at + into.length <= offset + bytes;
       });
       assert(piece !== undefined, 'a file needs only the output matrix of its source');
-      const bytes = await copy.read(nameOf(piece));
-      if (bytes === undefined)
-        throw new FaultError(systemFaults.gone, {
-          file: ports.measurements.path(folder, nameOf(piece)),
-        });
-      into.set(bytes.subarray(at - piece.offset).subarray(0, into.length));
+      const path = ports.measurements.path(folder, nameOf(piece));
+      const stored = await ports.openFile(path).catch((cause: unknown) => {
+        throw new FaultError(systemFaults.gone, { file: path }, { cause });
+      });
+      await stored.read(at - piece.offset, into).finally(() => stored.close());
     },
     drop: () => copy.drop(),
   };

@@ -47,6 +47,7 @@ export interface ScoreOptions {
   readonly corrections: Corrections;
   /** Whether a stored score that was not checked for overflow must be computed again. */
   readonly needsCheck?: true;
+  readonly overlapsBuilds?: Scoring['overlapsBuilds'];
   readonly roundsActivations?: true | undefined;
   /** The default is one of the bundled texts: model-written or human-written. */
   readonly text:
@@ -76,12 +77,13 @@ export async function scoreFiles(
   context: Context,
 ): Promise<CheckedScore[]> {
   const { report, drain } = context;
-  const { source, files, stage, arithmetic, needsCheck, roundsActivations } = options;
+  const { source, files, stage, arithmetic, overlapsBuilds, needsCheck, roundsActivations } =
+    options;
   const { model } = source.described;
   const { calibration, kinds, notices } = await openText(options, model, ports, drain);
   for (const notice of notices) report({ type: 'notice', text: notice });
   const steps = new Progress(ports.clock, report);
-  const scoring = { stage, arithmetic, calibration, ports, steps, context };
+  const scoring = { stage, arithmetic, overlapsBuilds, calibration, ports, steps, context };
   const first = await source.use(
     (open) =>
       prepareScored({ ...source, source: open }, scoring, { kind: 'reference', ...arithmetic }),

@@ -40,6 +40,8 @@ function machine(load: number): { kernels: Kernels; clock: BusyClock; jobs: Quan
         return new Uint8Array(32);
       },
       checksum: async () => new Uint8Array(0),
+      addGram: async () => undefined,
+      sumErrors: async () => undefined,
       finishGram: async () => undefined,
       sha256File: async () => new Uint8Array(),
       close: () => undefined,

@@ -5,6 +5,8 @@ import { DIGEST_BYTES } from '../../../proto/peer/peer-messages.ts';
 import { checksum } from '../../util/checksum.ts';
 
 type Hash = (bytes: Uint8Array) => Promise<Uint8Array> | Uint8Array;
+/** SHA-256 was the checksum of versions before 0.6.0. */
+type Hashes = Readonly<Record<'checksum' | 'sha256', Hash>>;
 
 /** @param parts of the body, which is copied only once */
 export function addChecksum(parts: readonly Uint8Array[]): Uint8Array {
@@ -18,24 +20,21 @@ export function statedChecksum(file: Uint8Array): string {
   return hex(file.subarray(0, DIGEST_BYTES));
 }
 
-/**
- * Undefined if the file is missing or damaged.
- * @param sha256 the checksum of versions before 0.6.0
- */
+/** Undefined if the file is missing or damaged. */
 export async function checkedBody(
   file: Uint8Array | undefined,
-  sha256: Hash,
+  hashes: Hashes,
 ): Promise<Uint8Array | undefined> {
   if (file === undefined) return undefined;
   const body = file.subarray(DIGEST_BYTES);
-  return (await isIntact(file, body, { checksum, sha256 })) ? body : undefined;
+  return (await isIntact(file, body, hashes)) ? body : undefined;
 }
 
 /** Whether the body matches the checksum at the start of its file. */
 export async function isIntact(
   head: Uint8Array,
   body: Uint8Array,
-  hashes: Readonly<Record<'checksum' | 'sha256', Hash>>,
+  hashes: Hashes,
 ): Promise<boolean> {
   const stated = statedChecksum(head);
   return hex(await hashes.checksum(body)) === stated || hex(await hashes.sha256(body)) === stated;

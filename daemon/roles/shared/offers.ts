@@ -26,12 +26,20 @@ export interface PlannedShare {
 
 /** The coordinator's name for itself in its reports. */
 export const LOCAL_PEER = 'local';
-// Each peer gets a lease for each thread, plus this many to overlap pulling and answering.
+// This many overlap reading and writing with computing.
 const LEASES_BEYOND_THREADS = 2;
+const LEASE_BATCH_MAX = 16;
+// The control link has to buffer them all.
+const REMOTE_LEASES_MAX = 160;
 
 /** Each thread has a second task ready, which it can start while the main thread is busy. */
 export function countLocalLeases(threads: number): number {
   return threads + Math.max(threads, LEASES_BEYOND_THREADS);
+}
+
+/** One batch is on its way back, and one waits for threads. */
+export function countRemoteLeases(threads: number): number {
+  return Math.min(REMOTE_LEASES_MAX, threads + 2 * Math.min(threads, LEASE_BATCH_MAX));
 }
 
 export function localOffer({ leasesMax, memoryBytes, bytesPerSecond }: Offer): PeerOffer {
@@ -49,7 +57,8 @@ export function localOffer({ leasesMax, memoryBytes, bytesPerSecond }: Offer): P
 export function offerOf({ peer, hello, link }: ConnectedPeer, outputBytes = 0): PeerOffer {
   return {
     peer,
-    leasesMax: hello.threads + LEASES_BEYOND_THREADS,
+    leasesMax: countRemoteLeases(hello.threads),
+    leaseBatch: Math.min(hello.threads, LEASE_BATCH_MAX),
     memoryBytes: hello.ramBytes,
     speed: hello.bytesPerSecond,
     link: link(),

@@ -1,8 +1,9 @@
 /** Repeats a pull that may fail because of a broken connection or a busy machine. */
 
 import { hex } from '../../../proto/encoding/bytes.ts';
-import type { BlobName, PeerId } from '../../../proto/peer/peer-messages.ts';
+import { type BlobName, FRAGMENT_BYTES, type PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { Clock, Kernels, Network } from '../../ports/index.ts';
+import { allocateUncleared } from '../../util/allocate.ts';
 
 const PATIENCE = { attempts: 5, pauseMs: 1000 };
 
@@ -39,8 +40,11 @@ export async function pullChecked(
   signal: AbortSignal,
   patience = PATIENCE,
 ): Promise<Uint8Array> {
-  const into = new Uint8Array(blob.bytes);
+  const into = allocateUncleared(blob.bytes);
   const pull = async (): Promise<void> => {
+    // The digest of a single block saves both machines its checksum.
+    if (blob.bytes > 0 && blob.bytes <= FRAGMENT_BYTES)
+      return await network.pull(sources, blob, into, { signal, digests: [digest] });
     await network.pull(sources, blob, into, { signal });
     if (hex(await kernels.sha256(into)) === hex(digest)) return;
     throw new Error(`the ${blob.kind} does not match its digest`);

@@ -140,9 +140,7 @@ function withCheck(checks: Checks, check: Checks['best']): Checks {
 /** Undefined if there is no intact checkpoint. */
 async function resume(tuning: Tuning, { steps, checkpoints, id }: Training) {
   const { model, text, ports, progress, report } = tuning.parts;
-  const stored = await checkedBody(await checkpoints.read(id), (body) =>
-    ports.kernels.sha256(body),
-  );
+  const stored = await checkedBody(await checkpoints.read(id), ports.kernels);
   if (stored === undefined) return undefined;
   const { values, arrays }: Checkpoint = decodeState(stored);
   const { checks, step, usualNorm } = values;

@@ -10,7 +10,6 @@ import { runId } from '../../core/ids/unit-id.ts';
 import { withoutGram } from '../../core/importance/gram.ts';
 import type { MatrixEntry } from '../../core/importance/importance-matrix.ts';
 import { layerEntries } from '../../core/importance/measured.ts';
-import { addSums } from '../../core/importance/partial-sums.ts';
 import { gramOffset } from '../../core/importance/statistics.ts';
 import { isLastVisit, visitsOf } from '../../core/models/forward/visits.ts';
 import type { Statistic } from '../../core/models/forward.ts';
@@ -45,6 +44,7 @@ import {
 } from '../measure/measure.ts';
 import { measureFaults } from '../measure/measure-faults.ts';
 import { PagedSums } from '../measure/paged-sums.ts';
+import { addSums } from '../shared/add-sums.ts';
 import { addShares } from '../shared/machines.ts';
 import {
   type BadChunks,
@@ -106,7 +106,9 @@ export class WindowedCalibrator implements Calibrator {
     const memory = { memoryBytes: offer.memoryBytes, memoryBytesMax };
     const bytes = pagedSumsBytes(model, windows.all, memory);
     const isInPlace = addsInPlace(model, windows.all, memory);
-    this.#paged = isInPlace ? new PagedSums(model, bytes, pageOut) : undefined;
+    this.#paged = isInPlace
+      ? new PagedSums(model, bytes, pageOut, opened.ports.kernels)
+      : undefined;
   }
 
   static async open(opened: OpenedMeasurement, windows: Windows) {
@@ -197,7 +199,12 @@ export class WindowedCalibrator implements Calibrator {
     const entries: MatrixEntry[] = [];
     const model = { ...this.#opened.prepared.model, statistics: this.#statistics };
     for (const layer of this.#listLayers(window)) {
-      const measured = await addVisits(model, layer, (at) => this.#layers.read(`sums/${at}`));
+      const measured = await addVisits(
+        model,
+        layer,
+        (at) => this.#layers.read(`sums/${at}`),
+        this.#opened.ports.kernels,
+      );
       if (measured !== undefined) entries.push(...layerEntries(measured));
     }
     return { entries, moments: await this.#openGram(await this.#readGramEntries(window)) };
@@ -268,7 +275,7 @@ export class WindowedCalibrator implements Calibrator {
     const statistics = model.statistics[layer] ?? [];
     const earlier = this.#visitBefore(layer);
     const total = earlier === undefined ? bytes : await this.#layers.read(`total/${earlier}`);
-    if (earlier !== undefined) addSums(statistics, total, bytes);
+    if (earlier !== undefined) await addSums(statistics, total, bytes, ports.kernels);
     const writer = new GramWriter(this.#gramFolder, ports, context.drain);
     if (isLastVisit(model.layers, layer)) await writer.add({ statistics, bytes: total });
     else await this.#layers.write(`total/${layer}`, total);

@@ -13,16 +13,15 @@ import { hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
 import { encodeFinishedSums } from '../../core/importance/finished-sums.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
 import type { Statistic } from '../../core/models/forward.ts';
-import type { Clock, DurableFiles, FragmentStore } from '../../ports/index.ts';
+import type { DurableFiles, FragmentStore, Kernels } from '../../ports/index.ts';
 import { Mutex } from '../../util/mutex.ts';
-import { type GramPorts, writeGram } from '../measure/gram-store.ts';
+import { writeGram } from '../measure/gram-store.ts';
 import type { SumsOf } from '../measure/sums-intake.ts';
 import { SumsStore } from '../measure/sums-store.ts';
 
 interface HomeSumsPorts {
   readonly store: FragmentStore;
-  readonly kernels: GramPorts['kernels'];
-  readonly clock: Clock;
+  readonly kernels: Kernels;
 }
 
 type Statistics = readonly (readonly Statistic[])[];

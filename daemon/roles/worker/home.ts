@@ -11,14 +11,18 @@ import { hex } from '../../../proto/encoding/bytes.ts';
 import type { Lease, RunId } from '../../../proto/peer/peer-messages.ts';
 import { partsOf } from '../../core/plan/kept-blocks.ts';
 import type { LayerPiece } from '../../core/plan/layer-source.ts';
-import type { FragmentStore, WeightPiece } from '../../ports/index.ts';
-import { checksum } from '../../util/checksum.ts';
+import type { FragmentStore, Kernels, WeightPiece } from '../../ports/index.ts';
 import { KeyedMutex } from '../../util/keyed-mutex.ts';
 
 interface KeptExtent {
   readonly unit: string;
   readonly offset: number;
   readonly bytes: number;
+}
+
+interface HomePorts {
+  readonly store: FragmentStore;
+  readonly kernels: Pick<Kernels, 'checksum'>;
 }
 
 export class Home {
@@ -28,24 +32,26 @@ export class Home {
   /** By those keys: two passes may need a piece at once. */
   readonly pulls = new KeyedMutex();
   readonly #store: FragmentStore;
+  readonly #kernels: HomePorts['kernels'];
   /** By output and offset. */
   readonly #extents = new Map<string, Map<number, KeptExtent>>();
   readonly #sorted = new Map<string, readonly KeptExtent[]>();
 
-  constructor(run: RunId, store: FragmentStore) {
+  constructor(run: RunId, { store, kernels }: HomePorts) {
+    this.#kernels = kernels;
     this.run = run;
     this.#store = store;
   }
 
-  markChecked(key: string, piece: Uint8Array): void {
-    this.checked.set(key, hex(checksum(piece)));
+  async markChecked(key: string, piece: Uint8Array): Promise<void> {
+    this.checked.set(key, hex(await this.#kernels.checksum(piece)));
   }
 
   /** Whether the piece was checked before and has not changed, which is quicker to tell than its digests. */
   async readChecked(key: string, into: Uint8Array): Promise<boolean> {
     const known = this.checked.get(key);
     if (known === undefined || !(await this.#store.read(this.run, key, into))) return false;
-    return hex(checksum(into)) === known;
+    return hex(await this.#kernels.checksum(into)) === known;
   }
 
   /** Never rejects: a pass pulls the blocks that did not fit on the disk. */

@@ -33,7 +33,7 @@ export class PulledWeights {
 
   constructor(parts: PulledWeightsParts) {
     this.#parts = parts;
-    this.#passing = new Home(parts.run, parts.store);
+    this.#passing = new Home(parts.run, parts);
   }
 
   /** Resolves with the paths of each weight's pieces, once all are here. */
@@ -100,7 +100,7 @@ export class PulledWeights {
       if (folder.checked.has(key)) return;
       const isNew = await takePiece(this.#parts, this.#parts, piece, into, signal, folder.run);
       if (isNew) await store.put(folder.run, key, into);
-      folder.markChecked(key, into);
+      await folder.markChecked(key, into);
     });
   }
 }

@@ -10,6 +10,7 @@ import { tensorRows } from '../../core/models/row-groups.ts';
 import { attestedBytes } from '../../core/plan/attestation.ts';
 import { readLease } from '../../core/plan/leased-task.ts';
 import type { Work } from '../../ports/index.ts';
+import { allocateUncleared } from '../../util/allocate.ts';
 import type { Semaphore } from '../../util/semaphore.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
 import type { Fetched, OriginPieces } from '../proof/origin-pieces.ts';
@@ -64,8 +65,14 @@ export async function runLease(
   const giveBack = await ports.memory.take(task.memoryBytes);
   try {
     signal.throwIfAborted();
-    const pulled = async (count: number, digest: Uint8Array | undefined) =>
-      digest && { digest, values: await numbersOf(lease, { digest, count }, run, ports) };
+    const inline = new Map(lease.inline?.vectors.map((bytes) => [hex(ports.sha256(bytes)), bytes]));
+    const pulled = async (count: number, digest: Uint8Array | undefined) => {
+      if (digest === undefined) return undefined;
+      const bytes = inline.get(hex(digest));
+      if (bytes?.length === count * Float32Array.BYTES_PER_ELEMENT)
+        return { digest, values: new Float32Array(new Uint8Array(bytes).buffer) };
+      return { digest, values: await numbersOf(lease, { digest, count }, run, ports) };
+    };
     const importance = await pulled(task.columns, lease.importance);
     const factors = task.factors && {
       columns: await pulled(task.columns, lease.columnFactors),
@@ -105,7 +112,7 @@ async function gramOf(
   { over }: LeasesOfRun,
   ports: LeasePorts,
 ): Promise<Uint8Array> {
-  const own = new Uint8Array(bytes);
+  const own = allocateUncleared(bytes);
   const isHere = await ports.store.read(run, hex(digest), own);
   if (isHere && hex(await ports.kernels.sha256(own)) === hex(digest)) return own;
   const blob = { kind: 'importance', run, digest, bytes } as const;

@@ -26,7 +26,7 @@ export interface PullPorts {
 
 export interface PiecePorts extends PullPorts {
   readonly store: FragmentStore;
-  readonly kernels: Pick<Kernels, 'sha256'>;
+  readonly kernels: Pick<Kernels, 'sha256' | 'checksum'>;
   readonly sha256: Sha256;
 }
 

@@ -71,7 +71,7 @@ export class TuneWorker {
     if (from >= to || to > pass.forward.layers.length)
       throw new Error('the model has no such layers');
     const angles = pass.forward.tables.map((table) => ropeAnglesOf(table, model.positions));
-    const home = new Home(run, ports.store);
+    const home = new Home(run, ports);
     const own = { run, home, sources: [caller], variant: undefined, scored: new Map() };
     const weights = new PulledWeights({ ...ports, ...own });
     const locate = (layer: number) => {

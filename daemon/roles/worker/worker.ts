@@ -151,7 +151,7 @@ export class Worker {
       steps: 0,
       sourceBytes: 0,
       over: new AbortController(),
-      home: new Home(run, store),
+      home: new Home(run, this.#ports),
       unpin: [store.pin(run), store.pin(sumsFolder(sha256, run))],
       weights: new Map(),
       made: new Map(),

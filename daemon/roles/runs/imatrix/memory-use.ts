@@ -15,7 +15,7 @@ import {
   mostUbatchBytes,
   passMemory,
 } from '../../measure/ubatch-plan.ts';
-import { countLocalLeases, isWorking } from '../../shared/offers.ts';
+import { countLocalLeases, countRemoteLeases, isWorking } from '../../shared/offers.ts';
 import type { RunPorts } from '../run-ports.ts';
 
 interface StageSize {
@@ -83,8 +83,8 @@ export function requireMemory(pass: PassSpec, pagesSums: boolean, ports: RunPort
 }
 
 /** An upper bound on the memory of the tasks that a machine quantizes at a time. */
-function taskBytes({ expected }: RunSpec, threads: number): number {
-  return countLocalLeases(threads) * (1 + expected.files.length) * ROW_GROUP_BYTES_MAX;
+function taskBytes({ expected }: RunSpec, leases: number): number {
+  return leases * (1 + expected.files.length) * ROW_GROUP_BYTES_MAX;
 }
 
 /** Whether each pass fits in its share of every machine's memory, and the last one also beside the quantizers. */
@@ -104,7 +104,8 @@ export function canOverlapPasses(spec: RunSpec, ports: RunPorts): boolean {
   const passes = [search, calibration, score].filter((pass) => pass !== undefined);
   return machines.every(({ threads, ...memory }) => {
     const share = passMemory(memory, true).memoryBytesMax;
-    const quantizing = Math.min(memory.memoryBytes, taskBytes(spec, threads));
+    const leases = Math.max(countLocalLeases(threads), countRemoteLeases(threads));
+    const quantizing = Math.min(memory.memoryBytes, taskBytes(spec, leases));
     const fits = ({ model, chunks }: PassSpec): boolean =>
       stageMemory(model, { from: 0, to: model.layers.length, chunks, threads }) <= share;
     return (
@@ -123,7 +124,7 @@ export function canRefineInBackground(
   const { threads } = kernels.info;
   const sizes = sizeStage(model, { from: 0, to: model.layers.length, chunks, threads });
   const calibrating = mostUbatchBytes(sizes, model.positions);
-  const refining = Math.min(offer.memoryBytes, taskBytes(spec, threads));
+  const refining = Math.min(offer.memoryBytes, taskBytes(spec, countLocalLeases(threads)));
   // The total of the groups so far is in memory, and so are the finished Gram matrices of the earlier window.
   return calibrating + refining + 2 * sizes.sumsBytesLargest <= memoryBytesMax;
 }

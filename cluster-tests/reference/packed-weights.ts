@@ -1,15 +1,7 @@
-/**
- * Packs BF16 weights into 12 bits each for the network, without loss.
- *
- *   base (4 bytes) │ 12 bytes for each group of 16 │ exceptions: a group's index (4 bytes) and its 16 bytes
- *
- * Nearly all weights of a matrix are within 16 exponents. Less the base, they have four zero bits, and six weights
- * carry two more in those.
- */
+/** The reference for kernels/transfer/packed-weights.h. Network tests use it in place of the addon. */
 
 const GROUP_BYTES = 16;
 const PACKED_BYTES = 12;
-export const PACKED_SHARE: number = PACKED_BYTES / GROUP_BYTES;
 const WORD_BYTES = 4;
 const EXCEPTION_BYTES = WORD_BYTES + GROUP_BYTES;
 // The upper half of the exponent, in both weights of a word.
