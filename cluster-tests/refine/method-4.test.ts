@@ -126,7 +126,11 @@ test.skipIf(whyNoOracle() !== undefined).each([
 test('a cluster makes the same file in one window, and its release reproduces', async () => {
   const coordinator = await startCoordinator(scratch.path);
   await startWorkers(scratch.path, coordinator, [{ name: 'a' }, { name: 'b', isa: 'scalar' }]);
-  await startRun(args('release', 'release', ...BEST, '--score-chunks', '1'), coordinator.data).done;
+  const words = args('release', 'release', ...BEST, '--score-chunks', '1');
+  const { contribution } = await startRun(words, coordinator.data).done;
+  // This coordinator offers no threads.
+  expect(contribution).toEqual({ passes: 1, quantizing: 1 });
+  expect(eventsOf(alone, 'done')[0]).not.toHaveProperty('contribution');
   const folder = at('release', 'm-GGUF');
   expect(digestsOf(folder)).toEqual(digestsOf(at('alone')));
   const { lock } = lockFile.parse(

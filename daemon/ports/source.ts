@@ -17,6 +17,8 @@ export interface Source {
   read(file: string, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void>;
   /** SHA-256 of the whole file, lower-case hex; remembered until its size or time changes. */
   digest(file: string, signal?: AbortSignal, onDone?: (bytes: number) => void): Promise<string>;
+  /** Whether `digest` would answer without reading the file. */
+  hasDigest?(file: string): Promise<boolean>;
   /** The path of a file, so that it can be mapped; undefined if the files are not on this machine. */
   path?(file: string): string;
   /** Whether the file at an absolute path is one of these, under whatever name; for files on a disk. */

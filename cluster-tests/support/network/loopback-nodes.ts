@@ -110,7 +110,9 @@ export async function until(claim: () => boolean, milliseconds = 10_000): Promis
 export function serving(blob: Uint8Array): BlobProvider {
   return {
     read: async (_to, name, offset, bytes) =>
-      name.bytes === blob.length ? new Uint8Array(blob.subarray(offset, offset + bytes)) : undefined,
+      name.bytes === blob.length
+        ? new Uint8Array(blob.subarray(offset, offset + bytes))
+        : undefined,
   };
 }
 

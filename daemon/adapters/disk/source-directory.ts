@@ -188,6 +188,13 @@ class SourceDirectory implements Source {
     return digest;
   }
 
+  async hasDigest(file: string): Promise<boolean> {
+    const identity = this.#files.get(file);
+    if (identity === undefined) return false;
+    const path = await faultsOf(file, () => realpath(join(this.#root, file)));
+    return (await this.#cache?.find(path, identity)) !== undefined;
+  }
+
   async isAt(path: string): Promise<boolean> {
     const found = await stat(path, { bigint: true }).catch(() => undefined);
     if (found === undefined) return false;

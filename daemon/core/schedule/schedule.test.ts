@@ -236,10 +236,13 @@ test('leases respect the memory a peer offers, and a peer that holds nothing get
 
 test('a worker gets new leases in batches, and the rest at the end', () => {
   const schedule = new Schedule(samplePlan(10));
-  const countLeases = (event: ScheduleEvent): number => schedule.step(event, 0).filter(({ kind }) => kind === 'lease').length;
+  const countLeases = (event: ScheduleEvent): number =>
+    schedule.step(event, 0).filter(({ kind }) => kind === 'lease').length;
   expect(countLeases(joined({ leasesMax: 6, leaseBatch: 3 }))).toBe(6);
   const extents = [0, 1] as TaskExtentIndex[];
-  const counts = [0, 1, 2, 3, 4, 5].map((task) => countLeases({ kind: 'task-answered', peer: 'p', task, extents }));
+  const counts = [0, 1, 2, 3, 4, 5].map((task) =>
+    countLeases({ kind: 'task-answered', peer: 'p', task, extents }),
+  );
   expect(counts).toEqual([0, 0, 3, 0, 0, 1]);
 });
 

@@ -172,6 +172,11 @@ export async function benchmarkRun(
   return { request: { ...request, slowdown: slowdownOf(crowding * quota) }, crowding };
 }
 
+async function listUnhashed({ described: { files }, source }: Run) {
+  const known = await Promise.all(files.map(({ file }) => source.hasDigest?.(file)));
+  return files.filter((_, at) => !known[at]);
+}
+
 async function estimateRequest(
   run: Run,
   { plan, outputs }: OutputsPlan,
@@ -213,7 +218,7 @@ async function estimateRequest(
     hashing: {
       bytesPerSecond: await benchmarkHashing(kernels, clock),
       threads: kernels.info.threads,
-      files: hashedFiles(described.files, plan),
+      files: hashedFiles(await listUnhashed(run), plan),
     },
     measuring,
     layers: described.whole.shape.layers,
