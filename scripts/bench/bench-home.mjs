@@ -254,11 +254,7 @@ async function runCase(name, cluster, home, source) {
   const { command, plan, without = [], workBytes } = cases[name];
   const out = fs.mkdtempSync(join(scratch, 'out-'));
   const hub = workBytes === undefined ? [] : ['--hub-url', await home.startHub(source, REPOSITORY)];
-  const options = cluster === BASELINE ? [...hub, '--solo'] : hub;
-  const args = (words) => [
-    ...words(workBytes === undefined ? source : REPOSITORY, out),
-    ...options,
-  ];
+  const args = (words) => [...words(workBytes === undefined ? source : REPOSITORY, out), ...hub];
   const estimate = (await home.command(args(plan))).find(({ type }) => type === 'estimate');
   const stages = estimate?.stages.filter(({ stage }) => !without.includes(stage));
   const marks = [{ stage: 'prepare', ...home.sample() }];
@@ -293,7 +289,7 @@ async function runOnMachines(name, cluster, source) {
   });
   homes.add(home);
   try {
-    await home.start();
+    await (cluster === BASELINE ? home.startAlone() : home.start());
     for (const speed of speeds.slice(1)) await home.join({ speed });
     await home.throttle();
     results.push(await runCase(name, cluster, home, source));

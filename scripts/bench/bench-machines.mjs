@@ -16,6 +16,8 @@ const NEW_THREADS_MS = 100;
 // A network card hands over many packets at once. At a slow rate each small one would wake the daemon.
 const MTU = 32_000;
 const START_MS_MAX = 600_000;
+// As in cli/client/daemon.ts.
+const HEAP_OPTION = '--heap-growing-percent=200';
 const HUB_ADDRESS = '10.77.0.254';
 // quantd leaves this much of a disk free.
 const RESERVE_BYTES = 64 * 2 ** 20;
@@ -68,15 +70,17 @@ export class Home {
     return this.#options.rate;
   }
 
-  /** Starts the coordinator. */
+  /** Starts the coordinator of a cluster. */
   async start() {
-    const { digests } = this.#options;
-    this.addGroup('commands');
-    this.addNamespace('switch');
-    run(`ip -n ${this.#name}-switch link add br0 up mtu ${MTU} type bridge`);
-    const first = this.#addMachine({});
-    if (digests) copyFileSync(digests, join(first.data, basename(digests)));
-    await this.#startDaemon(first, ['up', '--no-invite', `--listen=${first.address}:7421`]);
+    const first = this.#addFirstMachine();
+    const up = ['up', '--no-invite', `--listen=${first.address}:7421`];
+    await this.#startDaemon(first, this.#commandLine(up));
+  }
+
+  /** Starts a daemon without a cluster, as a command does. Only such a one overlaps its windows. */
+  async startAlone() {
+    const daemon = join(this.#options.program, '../../build/daemon.mjs');
+    await this.#startDaemon(this.#addFirstMachine(), [HEAP_OPTION, daemon]);
   }
 
   /** @param {{ speed?: number, guest?: { down: number, up: number }, args?: string[] }} options */
@@ -84,13 +88,13 @@ export class Home {
     const machine = this.#addMachine({ speed, guest });
     const [{ token }] = await this.command(['invite', '--role', guest ? 'guest' : 'worker']);
     const role = guest ? '--busy=100' : `--listen=${machine.address}:7421`;
-    await this.#startDaemon(machine, ['join', token, role, ...args]);
+    await this.#startDaemon(machine, this.#commandLine(['join', token, role, ...args]));
   }
 
   /** Waits for all machines, and slows them down. They start at full speed to save time. */
   async throttle() {
     const endMs = Date.now() + START_MS_MAX;
-    while (!(await this.#isConnected())) {
+    while (this.machines.length > 1 && !(await this.#isConnected())) {
       if (Date.now() > endMs) throw new Error('not all machines have connected');
       await sleep(3000);
     }
@@ -111,7 +115,8 @@ export class Home {
   /** Runs a command on the first machine, outside of its quota. @returns its events */
   async command(args, onEvent = (_event) => undefined) {
     const events = [];
-    for await (const line of this.#spawn(this.machines[0], args, 'commands').lines) {
+    const { lines } = this.#spawn(this.machines[0], this.#commandLine(args), 'commands');
+    for await (const line of lines) {
       events.push(JSON.parse(line));
       onEvent(events.at(-1));
     }
@@ -178,6 +183,16 @@ export class Home {
     run(`ip -n ${this.#name}-${name} link set lo up`);
   }
 
+  #addFirstMachine() {
+    const { digests } = this.#options;
+    this.addGroup('commands');
+    this.addNamespace('switch');
+    run(`ip -n ${this.#name}-switch link add br0 up mtu ${MTU} type bridge`);
+    const first = this.#addMachine({});
+    if (digests) copyFileSync(digests, join(first.data, basename(digests)));
+    return first;
+  }
+
   #addMachine({ speed = 1, guest }) {
     const { rate, megabits, scratch, diskBytes } = this.#options;
     const at = this.machines.length;
@@ -210,9 +225,12 @@ export class Home {
     return this.machines[at];
   }
 
+  #commandLine(args) {
+    return [this.#options.program, ...args, '--json'];
+  }
+
   #spawn({ name, data }, args, group, env) {
-    const words = [this.#options.program, ...args, '--data', data, '--json'];
-    return this.#spawnNode(name, words, group, env);
+    return this.#spawnNode(name, [...args, '--data', data], group, env);
   }
 
   #spawnNode(namespace, args, group, env) {
@@ -235,7 +253,8 @@ export class Home {
     };
     const { lines } = this.#spawn(machine, [...args, '--name', name, ...offer], name, env);
     const [line] = await once(lines, 'line', { signal: AbortSignal.timeout(START_MS_MAX) });
-    if (JSON.parse(line).type === 'fault') throw new Error(`${name}: ${line}`);
+    const { type, fault } = JSON.parse(line);
+    if (type === 'fault' || fault) throw new Error(`${name}: ${line}`);
     machine.pid = (await askDaemon(machine, '/v1/status')).pid;
   }
 }
