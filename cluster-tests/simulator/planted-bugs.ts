@@ -64,8 +64,8 @@ export const plantedBugs: readonly PlantedBug[] = [
                 for (const { unit, digest } of message.result.made) output.set(unit, digest);
                 return message;
               }),
-            pull: async (sources, blob, into, options) => {
-              await network.pull(sources, blob, into, options);
+            pull: async (sources, blob, into, { signal }) => {
+              await network.pull(sources, blob, into, { signal });
               if (blob.kind === 'extent') trust.believe(into, output.get(blob.unit));
             },
           },
@@ -240,8 +240,9 @@ function trustingPulls(network: Links, trust: Trust, kind: 'importance' | 'sums'
   return {
     ...forward(network),
     pull: async (sources, blob, into, options) => {
-      await network.pull(sources, blob, into, options);
-      if (blob.kind === kind) trust.believe(into, blob.digest);
+      if (blob.kind !== kind) return await network.pull(sources, blob, into, options);
+      await network.pull(sources, blob, into, { signal: options.signal });
+      trust.believe(into, blob.digest);
     },
   };
 }
