@@ -60,6 +60,12 @@ test('kernels that compute wrong bytes, or crash', async () => {
   await patient.finds('machine', { 'check-failed': /SIGILL.*quantd bugreport/ });
 });
 
+test('checks that take too long are only a warning', async () => {
+  const patient = await Patient.make();
+  patient.pretend(`process.dlopen = () => process.kill(process.pid, 'SIGSTOP');`);
+  await patient.finds('machine', { 'check-timeout': /no answer in 9 s.*overloaded/ });
+});
+
 test('a daemon that is suspended, of another version, and offers too much memory', async () => {
   const patient = await Patient.make();
   await patient.upgrade();
