@@ -5,11 +5,10 @@
  */
 
 import type { EventOf } from '../../proto/events/events.ts';
+import { isOneOf } from '../../proto/fault.ts';
+import { harmlessFaults } from '../../proto/reports/findings.ts';
 import { bytesText, countedText } from '../format.ts';
 import { renderFault } from './fault-view.ts';
-
-// Nearly every `--best` release lacks its Gram matrices, so this warning says nothing about the files.
-const NO_GRAM_CODE = 'QD-6549';
 
 export class Findings {
   /** Hints that were printed already: a hundred damaged tensors need the same one. */
@@ -17,7 +16,7 @@ export class Findings {
   #notes = 0;
 
   render(finding: EventOf<'finding'>): string[] {
-    if (finding.code === NO_GRAM_CODE) {
+    if (isOneOf(finding, [harmlessFaults.noGram])) {
       this.#notes++;
       return [`note     refined blocks were not recomputed: ${finding.hint}`];
     }

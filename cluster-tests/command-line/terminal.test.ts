@@ -58,15 +58,21 @@ async function runInTerminal(command: string): Promise<string[]> {
 const BEST =
   'quantd quantize gemma --type Q4_K_M --best --chunks 2 --ctx 64 --score-chunks 2 --out models --ollama mine';
 
-test.skipIf(why !== undefined)('--best --ollama leaves at most ten lines', async () => {
-  const lines = await runInTerminal(BEST);
-  expect(lines.length, lines.join('\n')).toBeLessThanOrEqual(10);
-  expect(lines.filter((line) => line.length > 80)).toEqual([]);
-  expect(lines.join('\n')).toMatch(
-    /^file +models\/\S+_MIXR\.gguf · [\d.]+ .iB\ngain +\d+ % \w+ error than plain Q4_K_M/m,
-  );
-  expect(lines.at(-1)).toBe('run      ollama run mine');
-});
+test.skipIf(why !== undefined)(
+  '--best --ollama prints its file early, and little else',
+  async () => {
+    const lines = await runInTerminal(BEST);
+    const ready = /^ready +models\/.*\n.*already try it.*\nrun +llama-cli .*\n(?: .*\n)?\n/m;
+    expect(lines.join('\n')).toMatch(ready);
+    const rest = lines.join('\n').replace(ready, '');
+    expect(rest.split('\n').length, rest).toBeLessThanOrEqual(10);
+    expect(lines.filter((line) => line.length > 80)).toEqual([]);
+    expect(lines.join('\n')).toMatch(
+      /^file +models\/\S+_MIXR\.gguf · [\d.]+ .iB\ngain +\d+ % \w+ error than plain Q4_K_M/m,
+    );
+    expect(lines.at(-1)).toBe('run      ollama run mine');
+  },
+);
 
 test.skipIf(why !== undefined)('the suggested tuning ends with its file and gain', async () => {
   const brief = '--ctx 64 --score-chunks 2';

@@ -93,7 +93,7 @@ beforeAll(async () => {
   writeFileSync(at('work/template.jinja'), '{{ messages }}');
   await shell(`set -e
     quantd quantize SOURCE --type Q4_K_M --name name --out GGUF --calibration default --chunks 2
-    for file in FILE a b; do cp GGUF/name-Q4_K_M.gguf $file.gguf; done
+    for file in FILE a b download; do cp GGUF/name-Q4_K_M.gguf $file.gguf; done
     quantd imatrix SOURCE --chunks 2 --out GGUF/imatrix.gguf
     quantd imatrix SOURCE --chunks 3 --format dat --out b.dat`);
   cpSync(at('work'), at('files'), { recursive: true });

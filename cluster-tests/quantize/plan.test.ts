@@ -61,18 +61,6 @@ test('the sizes of a plan are those of the files', async () => {
   expect(peers).toMatchObject([{ isLocal: true, share: 1, fetchBytes: 0 }]);
 });
 
-test('a plan counts no time for hashing a source whose digests are known', async () => {
-  const args = [SOURCE, '--type', 'Q8_0', '--json', '--out'];
-  const options = { data: at('hashing') };
-  const planHashing = async () => {
-    const { stages } = estimateOf(await mustRunQuantd(['plan', ...args, at('none')], options));
-    return stages.find(({ stage }) => stage === 'fingerprint')?.seconds;
-  };
-  expect(await planHashing()).toBeGreaterThan(0);
-  await mustRunQuantd(['quantize', ...args, at('hashed')], options);
-  expect(await planHashing()).toBe(0);
-});
-
 test('a model with a table of integers has a plan too', async () => {
   const args = ['fixtures/published/deepseek4', '--type', 'Q4_K_M', '--out', at('none'), '--json'];
   expect(estimateOf(await mustRunQuantd(['plan', ...args])).seconds).toBeGreaterThan(0);

@@ -220,7 +220,9 @@ test('a digest is remembered while the file stands, across runs and through link
   expect(await (await openDir(cache)).digest('a')).toBe(digest);
   expect(hashed).toHaveLength(1);
 
+  expect(await (await openDir(cache)).hasDigest?.('a')).toBe(true);
   await utimes(join(dir, 'a'), 1_000_000, 1_000_001);
+  expect(await (await openDir(cache)).hasDigest?.('a')).toBe(false);
   expect(await (await openDir(cache)).digest('a')).toBe(digest);
   expect(hashed).toHaveLength(2);
 });

@@ -6,6 +6,7 @@
 
 import { UPGRADE } from '../../../proto/build.ts';
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
+import { harmlessFaults } from '../../../proto/reports/findings.ts';
 
 const { mismatch } = exitCodes;
 const again = 'get the file again from where the release is published';
@@ -222,12 +223,7 @@ export const releaseFaults = {
     what: 'this version writes the headers of the outputs differently',
     hint: 'the tensors are still compared; compare the metadata yourself',
   },
-  noGram: {
-    code: 'QD-6549',
-    exit: mismatch,
-    what: 'refined blocks were not recomputed, because their Gram matrices are not on this machine',
-    hint: 'quantd reproduce computes the Gram matrices and compares every byte',
-  },
+  noGram: harmlessFaults.noGram,
   notReproduced: {
     code: 'QD-6540',
     exit: mismatch,

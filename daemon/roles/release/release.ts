@@ -32,7 +32,7 @@ import { pureFiles } from '../../core/release/read-lock.ts';
 import { encodeRemoteOutputs } from '../../core/release/remote-outputs.ts';
 import { RECIPE_FILE } from '../../core/release/shell.ts';
 import type { Verify } from '../../core/release/signature.ts';
-import type { FolderFiles, Identity, MergedParts, Source } from '../../ports/index.ts';
+import type { FolderFiles, Identity, MergedParts } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import { madeEncoders } from '../inputs/open-encoders.ts';
@@ -66,6 +66,7 @@ import {
   joinExisting,
 } from './existing-release.ts';
 import { gatherComparisons } from './gather-comparisons.ts';
+import { type Origin, repositoryOf } from './origin.ts';
 import { putOllama } from './put-ollama.ts';
 import { gatherClaims, readGiven } from './rebuilders.ts';
 import { putCard, readOwnCard, readSourceCard } from './release-card.ts';
@@ -90,8 +91,6 @@ const PRIVATE_TEXT_NOTICE =
   'the release includes neither your calibration text nor its name: --share-calibration adds both';
 
 /** The repository and commit of a source. */
-type Origin = Pick<PureLock['source'], 'repository' | 'commit'>;
-
 /** What `reproduce` takes from the old lockfile, since nothing here determines it. */
 export interface PreviousRelease {
   /** The origin of a source whose files all match the old lockfile. */
@@ -492,9 +491,4 @@ class ReleaseProducer {
       await directory.close();
     }
   }
-}
-
-/** The repository and commit of the source; none for local files. */
-function repositoryOf({ remote }: Source): Origin {
-  return remote === undefined ? {} : { repository: remote.repository, commit: remote.commit };
 }

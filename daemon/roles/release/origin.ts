@@ -1,0 +1,11 @@
+/** Where a release's source came from, as its lockfile records it. */
+
+import type { PureLock } from '../../../proto/formats/lockfile.ts';
+import type { Source } from '../../ports/index.ts';
+
+export type Origin = Pick<PureLock['source'], 'repository' | 'commit'>;
+
+/** The repository and commit of the source; none for local files. */
+export function repositoryOf({ remote }: Source): Origin {
+  return remote === undefined ? {} : { repository: remote.repository, commit: remote.commit };
+}
