@@ -16,7 +16,7 @@ const NEW_THREADS_MS = 100;
 // A network card hands over many packets at once. At a slow rate each small one would wake the daemon.
 const MTU = 32_000;
 const START_MS_MAX = 600_000;
-// As in cli/client/daemon.ts.
+// cli/client/daemon.ts starts every daemon with this option.
 const HEAP_OPTION = '--heap-growing-percent=200';
 const HUB_ADDRESS = '10.77.0.254';
 // quantd leaves this much of a disk free.
