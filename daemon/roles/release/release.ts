@@ -90,7 +90,6 @@ const HUB_PARTS = { splitMaxBytes: 20_000_000_000, splitAboveBytes: 45_000_000_0
 const PRIVATE_TEXT_NOTICE =
   'the release includes neither your calibration text nor its name: --share-calibration adds both';
 
-/** The repository and commit of a source. */
 /** What `reproduce` takes from the old lockfile, since nothing here determines it. */
 export interface PreviousRelease {
   /** The origin of a source whose files all match the old lockfile. */
