@@ -5,10 +5,13 @@
  */
 
 import { randomInt } from 'node:crypto';
+import { existsSync, readdirSync } from 'node:fs';
 import type { Command } from 'commander';
+import { LOCK_FILE } from '../../proto/formats/lockfile.ts';
 import { wholeNumber } from '../options/option-values.ts';
 import { withDaemonOptions } from '../options/shared-options.ts';
 import { sourceFields, withSourceOptions } from '../options/source-options.ts';
+import { showRun } from '../run/show-run.ts';
 import { submit } from '../run/submit.ts';
 import { resolve } from '../system/paths.ts';
 
@@ -33,13 +36,28 @@ export function addVerifyCommand(program: Command): void {
     .addHelpText('after', '\nLists every problem and exits with 6 if there are any.');
   withDaemonOptions(withSourceOptions(command)).action((release, options) => {
     const { source, signer, spot } = options;
-    return submit(options, {
+    const request = {
       kind: 'verify',
       release: resolve(release),
       spot,
       seed: options.seed ?? randomInt(SEED_DRAWN_MAX),
       ...(source === undefined ? {} : sourceFields(source, options)),
       signer,
-    });
+    } as const;
+    // There, the findings would distract from the error that names the right folder.
+    const hidden = isAboveRelease(request.release) ? (['finding', 'verified'] as const) : [];
+    return submit(options, request, (client, submission, terminal) =>
+      showRun(client, submission, { ...terminal, hidden }),
+    );
   });
+}
+
+function isAboveRelease(path: string): boolean {
+  const hasLockfile = (folder: string): boolean => existsSync(`${folder}/${LOCK_FILE}`);
+  try {
+    return !hasLockfile(path) && readdirSync(path).some((name) => hasLockfile(`${path}/${name}`));
+  } catch {
+    // It is a file, or the daemon will say why it cannot be read.
+    return false;
+  }
 }

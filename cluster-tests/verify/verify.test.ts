@@ -109,6 +109,8 @@ test('the folder above a release gets the command for the release', async () => 
   expect(code).toBe(6);
   expect(stderr).toContain(`quantd verify ${folder}\n`);
   expect(stdout).toBe('');
+  const json = await runQuantd(['verify', scratch.path, '--json'], { data });
+  expect(json.stdout).toMatch(/"type":"finding".*"type":"verified".*"type":"fault"/s);
 });
 
 describe('a change', () => {

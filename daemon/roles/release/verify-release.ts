@@ -117,7 +117,11 @@ class Verification {
       await source?.remote?.forget(true);
       await source?.close();
     }
-    if (this.#faults > 0) throw new FaultError(releaseFaults.mismatch, { why: this.#countText() });
+    if (this.#faults > 0) {
+      const hint = await this.#suggestSubfolder(folder);
+      const why = hint === undefined ? this.#countText() : 'this folder has no lockfile';
+      throw new FaultError(releaseFaults.mismatch, { why, hint });
+    }
     this.#report(doneEvent(clock, startMs));
   }
 
@@ -127,9 +131,6 @@ class Verification {
     // Other files may have changed with the lockfile, and would be blamed for it.
     const newer = documents.findings.find(({ kind }) => kind === releaseFaults.newerLock);
     if (newer !== undefined) throw new FaultError(newer.kind, newer.detail);
-    const hint = await this.#suggestSubfolder(folder);
-    if (hint !== undefined)
-      throw new FaultError(releaseFaults.mismatch, { why: 'this folder has no lockfile', hint });
     this.#tell(documents.findings);
     const entries = await folder.list();
     // Naming the lockfile means the whole folder.
