@@ -67,7 +67,7 @@ export function writeWrapped(
 const LABEL = /^(?=[a-z]* +\S)[a-z ]{8} (?=\S)/;
 const COMMAND = /^(?:quantd|llama[\w-]*|ollama|curl|sudo|rm|chmod) \S/;
 
-function wrapLine(line: string, columns: number | undefined): string[] {
+export function wrapLine(line: string, columns: number | undefined): string[] {
   const label = (LABEL.exec(line) ?? /^ *(?:[a-z]+: )?/.exec(line))?.[0] ?? '';
   const text = line.slice(label.length);
   // A sentence may start with the program's name too.

@@ -53,6 +53,24 @@ test('shows each notice once, drops details, and ends with the file and the next
   ]);
 });
 
+test.each([
+  ['done', []],
+  ['fault', ['ready', 'fault']],
+  ['placement', ['ready']],
+])('a file that is ready outlives the bar only without a summary: %s', (type, expected) => {
+  const { view, bars, passed } = openView();
+  const file = {
+    file: 'M.gguf',
+    path: '/out/M.gguf',
+    bytes: 2048,
+    run: 'llama-cli -m /out/M.gguf',
+  };
+  for (const each of ['output', 'ready', type]) view.show({ type: each, ...file } as RunEvent);
+  view.end();
+  expect(bars.at(-1)).toContain('run      llama-cli -m /out/M.gguf');
+  expect(passed.map((event) => event.type)).toEqual(expected);
+});
+
 test('hides notices that are details, and says what other machines have contributed', () => {
   const { view, printed, passed } = openView();
   const events = [

@@ -4,11 +4,12 @@
  *   RunEvent ──▶ progress, a detail that is dropped, part of the summary, or the full view
  */
 
+import { printable } from '../../proto/encoding/escape.ts';
 import type { EventOf, RunEvent } from '../../proto/events/events.ts';
 import { isQueued } from '../../proto/formats/run-record.ts';
 import type { RunRequest } from '../../proto/requests/requests.ts';
-import { writeWrapped } from '../format.ts';
-import { renderRunProgress, renderSummary } from '../views/summary-view.ts';
+import { wrapLine, writeWrapped } from '../format.ts';
+import { renderReady, renderRunProgress, renderSummary } from '../views/summary-view.ts';
 import type { Bar, Screen, View } from './screen.ts';
 
 const DETAILS: ReadonlySet<RunEvent['type']> = new Set([
@@ -30,6 +31,9 @@ export class QuietView implements View {
   #results: RunEvent[] = [];
   /** A run that is planned twice repeats its notices. */
   readonly #notices = new Set<string>();
+  /** The finished files stand above the bar, until the summary replaces them. */
+  #ready: EventOf<'ready'>[] = [];
+  #barText = '';
   #startMs: number;
   #isWaiting = false;
   #share = 0;
@@ -60,6 +64,10 @@ export class QuietView implements View {
       case 'progress':
         this.#showProgress(event);
         break;
+      case 'ready':
+        this.#ready.push(event);
+        this.#draw();
+        break;
       case 'notice':
         if (event.kind !== 'detail' && !this.#notices.has(event.text)) this.#full.show(event);
         this.#notices.add(event.text);
@@ -67,6 +75,7 @@ export class QuietView implements View {
       case 'moves':
         // The next daemon reports them again.
         this.#results = [];
+        this.#ready = [];
         break;
       case 'plan':
       case 'coverage':
@@ -96,13 +105,29 @@ export class QuietView implements View {
       case 'done':
         this.#showEnding(event);
         break;
+      case 'fault':
+        this.#printReady();
+        this.#full.show(event);
+        break;
       default:
         this.#full.show(event);
     }
   }
 
   end(): void {
+    this.#printReady();
     this.#full.end();
+  }
+
+  /** A run that stops while it scores has no summary, but its files are complete. */
+  #printReady(): void {
+    for (const event of this.#ready.splice(0)) this.#full.show(event);
+  }
+
+  #draw(): void {
+    const { columns } = this.#screen.err;
+    const ready = this.#ready.flatMap(renderReady).flatMap((line) => wrapLine(line, columns));
+    this.#bar?.([...ready.map(printable), this.#barText].join('\n'));
   }
 
   #has(type: RunEvent['type']): boolean {
@@ -122,10 +147,12 @@ export class QuietView implements View {
       this.#share = Math.max(advanced, seconds / (seconds + secondsLeft) || 0);
       this.#seconds = seconds;
     }
-    this.#bar?.(renderRunProgress(event, this.#share, this.#screen.err.columns || 80));
+    this.#barText = renderRunProgress(event, this.#share, this.#screen.err.columns || 80);
+    this.#draw();
   }
 
   #showEnding(done: EventOf<'done'>): void {
+    this.#ready = [];
     if (this.#has('output') || this.#has('imatrix') || this.#has('tuned')) {
       this.#bar?.clear();
       const { out, importsOutputs } = this.#screen;

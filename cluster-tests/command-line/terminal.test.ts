@@ -6,7 +6,7 @@
  */
 
 import { spawnSync } from 'node:child_process';
-import { symlinkSync } from 'node:fs';
+import { readFileSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { findDaemon } from '../../cli/client/daemon.ts';
@@ -45,6 +45,7 @@ async function runInTerminal(command: string): Promise<string[]> {
     spawnSync('tmux', ['-S', socket, ...args], { cwd: scratch.path, env, encoding: 'utf8' }).stdout;
   const read = (): string[] => tmux('capture-pane', '-p', '-J').trimEnd().split(/ *\n/);
   tmux('new-session', '-d', '-x', '80', '-y', '100', `${command}; echo exit $?; sleep 600`);
+  tmux('pipe-pane', `cat > '${at('drawn')}'`);
   try {
     await expect.poll(() => read().at(-1), { timeout: 200_000, interval: 500 }).toMatch(/^exit/);
     const lines = read();
@@ -59,13 +60,13 @@ const BEST =
   'quantd quantize gemma --type Q4_K_M --best --chunks 2 --ctx 64 --score-chunks 2 --out models --ollama mine';
 
 test.skipIf(why !== undefined)(
-  '--best --ollama prints its file early, and little else',
+  '--best --ollama shows its file early, and leaves at most ten lines',
   async () => {
     const lines = await runInTerminal(BEST);
-    const ready = /^ready +models\/.*\n.*already try it.*\nrun +llama-cli .*\n(?: .*\n)?\n/m;
-    expect(lines.join('\n')).toMatch(ready);
-    const rest = lines.join('\n').replace(ready, '');
-    expect(rest.split('\n').length, rest).toBeLessThanOrEqual(10);
+    expect(readFileSync(at('drawn'), 'utf8')).toMatch(
+      /ready +models\/.*already try it.*run +llama-cli .*scoring/s,
+    );
+    expect(lines.length, lines.join('\n')).toBeLessThanOrEqual(10);
     expect(lines.filter((line) => line.length > 80)).toEqual([]);
     expect(lines.join('\n')).toMatch(
       /^file +models\/\S+_MIXR\.gguf · [\d.]+ .iB\ngain +\d+ % \w+ error than plain Q4_K_M/m,
