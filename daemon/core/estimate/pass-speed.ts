@@ -1,18 +1,19 @@
 /** Corrects a timed matmul for what a short benchmark cannot see. docs/internals/estimates.md has the sources. */
 
-import type { Layer } from '../models/forward.ts';
+import type { Forward } from '../models/forward.ts';
 
 // Amdahl's law: the main thread's work between layers, and the waiting at the end of each parallel loop.
-const SERIAL_SHARE = 0.04;
+const SERIAL_SHARES = { dense: 0.015, experts: 0.04 };
 // Integer matmuls are so fast that decoding weights and storing activations count for more.
-const INTEGER_SHARE = 0.75;
+const INTEGER_SHARES = { dense: 0.85, experts: 0.75 };
 
 /** @param timed multiplications per second, as if every thread were always busy */
-export function estimatePassSpeed(
-  timed: number,
-  threads: number,
-  precision: Layer['precision'],
-): number {
-  const sustained = precision === undefined ? timed : INTEGER_SHARE * timed;
-  return sustained / (1 + SERIAL_SHARE * (threads - 1));
+export function estimatePassSpeed(timed: number, threads: number, forward: Forward): number {
+  const kind = isDense(forward) ? 'dense' : 'experts';
+  const share = forward.layers[0]?.precision === undefined ? 1 : INTEGER_SHARES[kind];
+  return (share * timed) / (1 + SERIAL_SHARES[kind] * (threads - 1));
+}
+
+export function isDense({ layers }: Pick<Forward, 'layers'>): boolean {
+  return layers.every(({ operations }) => operations.every(({ kind }) => kind !== 'experts'));
 }

@@ -96,6 +96,7 @@ export interface EstimateRequest {
     readonly pass: MeasuringWork;
     readonly passes: number;
     readonly sizes: number;
+    readonly skipped?: RunWork['searchSkips'];
   };
   /** Whether the calibration runs beside the search, and its Gram matrices stay at their homes. */
   readonly overlapsPasses?: boolean;
@@ -181,6 +182,7 @@ export function runWorkOf(request: EstimateRequest): RunWork | undefined {
     slowdown: request.slowdown,
     measureTokens: tokensOf(measuring),
     searchTokens: (searching?.passes ?? 0) * tokensOf(searching?.pass),
+    searchSkips: searching?.skipped,
     scoreTokens: scorePasses(request) * tokensOf(scoring),
     quantizing: (seconds * pass.speed) / plan.sourceBytes,
     returned: blocks / plan.sourceBytes,

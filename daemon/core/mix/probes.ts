@@ -143,6 +143,20 @@ export function searchTokens(probes: number, method: MethodSpec): SearchTokens {
   };
 }
 
+/** For each layer, the tokens of the probes that start behind it, from cached activations (score/probe-prefix.ts). */
+export function countSkippedTokens(
+  probes: readonly Probe[],
+  { probeTokens }: MethodSpec,
+  layers: number,
+): number[] {
+  const starts = probes.map(({ tensors }) =>
+    Math.min(...tensors.map((name) => layerOf(name) ?? 0)),
+  );
+  return Array.from({ length: layers }, (_, layer) => {
+    return starts.filter((start) => start > layer).length * GROUP_CHUNKS * probeTokens;
+  });
+}
+
 /** The scratch file of a search, and those that earlier versions have used. */
 export function finalistFiles(model: string): { readonly file: string }[] {
   return FINALIST_NAMES.map((name) => ({ file: `${model}-${name}.gguf` }));

@@ -11,7 +11,7 @@ import {
   type QuantizeRequest,
 } from '../../../proto/requests/requests.ts';
 import { CHUNKS_MIN, GROUP_CHUNKS } from '../calibration/chunks.ts';
-import { FINALIST_TOKENS, probesOf, searchTokens } from '../mix/probes.ts';
+import { countSkippedTokens, FINALIST_TOKENS, probesOf, searchTokens } from '../mix/probes.ts';
 import { mayBeQuantized } from '../models/categories.ts';
 import type { Model } from '../models/family.ts';
 import {
@@ -38,10 +38,16 @@ export interface PassSpec {
   readonly replicas: number;
 }
 
+/** The pass of one finalist; `tokens` counts the probes and the finalists of all sizes. */
+interface SearchSpec extends PassSpec {
+  readonly sizes: number;
+  /** For each layer, the share of the tokens that skip it. */
+  readonly skipped: readonly number[];
+}
+
 export interface Passes {
   readonly calibration?: PassSpec | undefined;
-  /** The pass of one finalist; `tokens` counts the probes and the finalists of all sizes. */
-  readonly search?: (PassSpec & { readonly sizes: number }) | undefined;
+  readonly search?: SearchSpec | undefined;
   /** The pass of the source, or of one file. A plan has it even if the run does not score. */
   readonly score?: PassSpec | undefined;
 }
@@ -86,14 +92,17 @@ function planSearch(
   { model, whole, loadForward }: SourceModel,
   method: MethodSpec,
   sizes: number,
-): Passes['search'] {
+): SearchSpec {
   const text = calibrationRequest.parse({ ppl: true, ctx: FINALIST_TOKENS });
   const forward = inPrecision(method.search.precision, loadForward());
   const pass = planPass(forward, whole, text, GROUP_CHUNKS);
   const matrices = model.tensors.filter((one) => mayBeQuantized(one.name, one.shape, model.shape));
   const names = matrices.map(({ name }) => name);
-  const tokens = searchTokens(probesOf(names, method).length, method);
-  return { ...pass, sizes, tokens: tokens.shortPass + tokens.probes + sizes * tokens.finalists };
+  const probes = probesOf(names, method);
+  const parts = searchTokens(probes.length, method);
+  const tokens = parts.shortPass + parts.probes + sizes * parts.finalists;
+  const skipped = countSkippedTokens(probes, method, pass.layers.length);
+  return { ...pass, sizes, tokens, skipped: skipped.map((count) => count / tokens) };
 }
 
 /** `--score-chunks` counts half of each chunk, so a method that scores nearly all positions needs half as many. */

@@ -19,6 +19,7 @@ export function describedWork(spec: RunSpec, passes: Passes): RunWork | undefine
     mayCut: (boundary) => pass.model.boundaries[boundary] !== undefined,
     measureTokens: passes.calibration?.tokens ?? 0,
     searchTokens: passes.search?.tokens ?? 0,
+    searchSkips: passes.search?.skipped,
     scoreTokens: (1 + files) * scored,
     quantizing: 0,
     returned: 0,

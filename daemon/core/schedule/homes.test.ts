@@ -60,6 +60,13 @@ test('a short first pass is placed for the stages after it, whichever comes firs
   ]);
 });
 
+test('the machines whose layers most probes skip get more of them', () => {
+  const pass = requestOf([GIGABIT, GIGABIT, GIGABIT], 500);
+  const searchSkips = layers.map((_, layer) => (layer < 16 ? 0.5 : 0));
+  const work = { ...pass, searchTokens: 400_000, scoreTokens: 0, quantizing: 0, returned: 0 };
+  expect(sharesOf(withWorkAhead(pass, { ...work, searchSkips }, 'search'))).toEqual([8, 8, 4, 4]);
+});
+
 test('a window with a short pass is shared out if its blocks are refined', () => {
   const pass = requestOf([GIGABIT, GIGABIT, GIGABIT], 50);
   const window = { ...pass, layers: layers.slice(0, 8), firstLayer: 4, tokens: 50 };

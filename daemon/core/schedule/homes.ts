@@ -282,6 +282,8 @@ export interface RunWork
   /** Those of a calibration that is still to come when another stage places the layers. Default: none. */
   readonly measureTokens?: number;
   readonly searchTokens: number;
+  /** For each layer, the share of the search's tokens that skip it. Default: none. */
+  readonly searchSkips?: readonly number[] | undefined;
   readonly scoreTokens: number;
 }
 
@@ -299,7 +301,8 @@ export function withWorkAhead(pass: HomesRequest, work: RunWork, stage: HomeStag
   // A calibration seldom multiplies by the output matrix, which all later passes do.
   const layers = work.layers.map((layer, at) => {
     const now = pass.layers[at]?.multiplications ?? 0;
-    const mean = (own * now + tokens * layer.multiplications) / (own + tokens);
+    const later = tokens - searching * (work.searchSkips?.[at] ?? 0);
+    const mean = (own * now + later * layer.multiplications) / (own + tokens);
     return { ...layer, multiplications: tokens > 0 ? mean : layer.multiplications };
   });
   // A calibration that runs beside the search makes one long first pass with it.

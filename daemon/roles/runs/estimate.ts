@@ -90,19 +90,18 @@ export async function estimate(
   begunMs: number,
 ): Promise<RunEstimate> {
   const { clock } = run.ports;
+  const planning = (clock.now() - begunMs) / 1000;
   const { request } = await benchmarkRun(run, planned, run.spec.passes);
   const loaded = underLoad(await inTurns(estimating(request), clock), request.slowdown ?? 1);
-  const found = withDisks(withPlanning(loaded, (clock.now() - begunMs) / 1000), request, run);
+  // Each of these stages describes the model, reads a text and plans, but only the first has benchmarks.
+  const setup = { fingerprint: (clock.now() - begunMs) / 1000, search: planning, score: planning };
+  const found = withDisks(withSetup(loaded, setup), request, run);
   return run.head ? withHead(found, run.head) : found;
 }
 
-// Each of these describes the model, reads a text and plans, as the dry run has done.
-const PLANNING_STAGES = new Set(['fingerprint', 'search', 'score']);
-
-function withPlanning(estimate: RunEstimate, planning: number): RunEstimate {
+function withSetup(estimate: RunEstimate, setup: Readonly<Record<string, number>>): RunEstimate {
   const stages = estimate.stages.map(({ stage, seconds }) => {
-    const isPlanned = seconds !== null && PLANNING_STAGES.has(stage);
-    return { stage, seconds: isPlanned ? seconds + planning : seconds };
+    return { stage, seconds: seconds === null ? null : seconds + (setup[stage] ?? 0) };
   });
   return { ...estimate, stages, seconds: estimate.seconds === null ? null : wholeSeconds(stages) };
 }
@@ -193,6 +192,7 @@ async function estimateRequest(
     pass: await timePass(run, plan, search),
     passes: search.tokens / (search.chunks * search.model.positions),
     sizes: search.sizes,
+    skipped: search.skipped,
   };
   const offers = offersOf(ports, costs, measuring ?? scoring ?? searching?.pass);
   const [first] = run.windows.all;
@@ -308,7 +308,7 @@ async function timePass(
     multiplicationsPerSecond: estimatePassSpeed(
       timedSpeed ?? LAYER_SHARE * speed,
       ports.kernels.info.threads,
-      forward.layers[0]?.precision,
+      forward,
     ),
     speed,
     gramBytes: gramBytes(model.statistics.flat()),

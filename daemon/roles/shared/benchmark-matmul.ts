@@ -9,6 +9,7 @@
  * benchmark-types.ts the minimum time counts, or CPU time on a busy machine.
  */
 
+import { isDense } from '../../core/estimate/pass-speed.ts';
 import { LayerWriter } from '../../core/models/forward/layer-writer.ts';
 import type { Forward, Layer, Weight } from '../../core/models/forward.ts';
 import { LAYER_SHARE } from '../../core/schedule/homes.ts';
@@ -43,10 +44,8 @@ export async function benchmarkMatmul(
     iterations: ITERATIONS,
     iterationsMs: ITERATIONS_MS,
   };
-  const isDense = layers.every(({ operations }) =>
-    operations.every(({ kind }) => kind !== 'experts'),
-  );
-  const share = isDense && matmul.precision !== undefined ? DENSE_INTEGER_SHARE : LAYER_SHARE;
+  const share =
+    isDense({ layers }) && matmul.precision !== undefined ? DENSE_INTEGER_SHARE : LAYER_SHARE;
   return share * (await perSecond(matmul, kernels, clock));
 }
 
