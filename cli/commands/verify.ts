@@ -44,7 +44,7 @@ export function addVerifyCommand(program: Command): void {
       ...(source === undefined ? {} : sourceFields(source, options)),
       signer,
     } as const;
-    // There, the findings would distract from the error that names the right folder.
+    // Above a release, the findings would distract from the error that names the right folder.
     const hidden = isAboveRelease(request.release) ? (['finding', 'verified'] as const) : [];
     return submit(options, request, (client, submission, terminal) =>
       showRun(client, submission, { ...terminal, hidden }),

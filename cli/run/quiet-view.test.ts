@@ -57,7 +57,7 @@ test.each([
   ['done', []],
   ['fault', ['ready', 'fault']],
   ['placement', ['ready']],
-])('a file that is ready outlives the bar only without a summary: %s', (type, expected) => {
+])('prints a finished file only if the run ends without a summary: %s', (type, expected) => {
   const { view, bars, passed } = openView();
   const file = {
     file: 'M.gguf',

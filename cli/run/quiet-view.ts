@@ -31,7 +31,7 @@ export class QuietView implements View {
   #results: RunEvent[] = [];
   /** A run that is planned twice repeats its notices. */
   readonly #notices = new Set<string>();
-  /** The finished files stand above the bar, until the summary replaces them. */
+  /** The finished files are shown above the bar until the summary replaces them. */
   #ready: EventOf<'ready'>[] = [];
   #barText = '';
   #startMs: number;

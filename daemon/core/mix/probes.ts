@@ -143,7 +143,7 @@ export function searchTokens(probes: number, method: MethodSpec): SearchTokens {
   };
 }
 
-/** For each layer, the tokens of the probes that start behind it, from cached activations (score/probe-prefix.ts). */
+/** For each layer, the tokens of the probes that start after it, from cached activations (score/probe-prefix.ts). */
 export function countSkippedTokens(
   probes: readonly Probe[],
   { probeTokens }: MethodSpec,
