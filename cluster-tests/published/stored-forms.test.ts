@@ -3,7 +3,7 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { layoutGguf } from '../../daemon/core/gguf/layout.ts';
-import { BadLease, leaseOf, readLease } from '../../daemon/core/plan/leased-task.ts';
+import { BadLease, describeTask, leaseOf, readLease } from '../../daemon/core/plan/leased-task.ts';
 import { planConversion } from '../../daemon/core/plan/outputs.ts';
 import { planRun } from '../../daemon/core/plan/plan.ts';
 import { parseBlockType, parseFtype } from '../../daemon/core/recipe/ftypes.ts';
@@ -124,16 +124,12 @@ test.each(['qwen35', 'gpt-oss', 'deepseek3-fp8', 'kimi-k2', 'deepseek4', 'qwen4-
     for (const [index, { group, extents }] of plan.tasks.entries()) {
       const fragments = group.ranges.map(() => [new Uint8Array(32)]);
       const wanted = extents.map((_, at) => at);
-      const lease = leaseOf(plan, index, wanted, {
-        run: '',
-        sources: [],
-        assemblers: [],
-        fragments,
-      });
+      const leased = describeTask(plan, { task: index, extents: wanted }, fragments);
+      const lease = leaseOf([leased], { run: '', sources: [], assemblers: [] });
       const ranges = group.ranges.map(({ file, offset, bytes }) => ({ file, offset, bytes }));
-      expect(readLease(lease, sha256).group).toEqual({ ...group, ranges });
-      const form = { ...lease.form, isOdd: !lease.form?.isOdd };
-      expect(() => readLease({ ...lease, form }, sha256)).toThrow(BadLease);
+      expect(readLease(lease, sha256)[0]?.group).toEqual({ ...group, ranges });
+      const form = { ...leased.form, isOdd: !leased.form?.isOdd };
+      expect(() => readLease({ ...lease, tasks: [{ ...leased, form }] }, sha256)).toThrow(BadLease);
     }
   },
 );

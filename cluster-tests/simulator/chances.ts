@@ -7,13 +7,14 @@
  */
 
 import { attestedBytes } from '../../daemon/core/plan/attestation.ts';
+import { leaseOf } from '../../daemon/core/plan/leased-task.ts';
 import type { CallOptions, Network } from '../../daemon/ports/index.ts';
 import { CrossCheck, type Job } from '../../daemon/roles/guests/cross-check.ts';
 import { GuestLedger } from '../../daemon/roles/guests/ledger.ts';
 import { Offloading } from '../../daemon/roles/guests/offloading.ts';
 import { Deferred } from '../../daemon/util/deferred.ts';
 import { OfflineError, RefusedError } from '../../proto/peer/peer-faults.ts';
-import type { Lease, MadeUnit } from '../../proto/peer/peer-messages.ts';
+import type { Lease, LeasedTask, MadeUnit } from '../../proto/peer/peer-messages.ts';
 import { falseSignature, isSigned } from './daemons.ts';
 import { keptFiles } from './fakes/durable-files.ts';
 import { peerOf } from './fakes/network.ts';
@@ -71,7 +72,7 @@ export async function playLiars(
     ...{
       index,
       what: '',
-      request: { kind: 'lease', task: index } as Lease,
+      request: leaseOf([{ task: index } as LeasedTask], { run: '', sources: [], assemblers: [] }),
       units: [units[index] ?? ''],
     },
     ...{ claimOf: (answer) => answer, seconds: () => 1, read: async () => undefined },
@@ -150,7 +151,7 @@ function guestsOf(world: World, { count, isGang, lies, fail, jobMs = 100 }: Liar
     if (Number(to) < count && (fail === 'leaving' || fail === 'refusal')) {
       throw new (fail === 'leaving' ? OfflineError : RefusedError)('no');
     }
-    const made = madeOf(asked.task, lieOf(Number(to), asked.task));
+    const made = asked.tasks.flatMap(({ task }) => madeOf(task, lieOf(Number(to), task)));
     await new Promise<void>((done) =>
       world.at(rng.between(jobMs / 2, 1.5 * jobMs), undefined, 'made', done),
     );

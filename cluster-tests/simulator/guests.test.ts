@@ -191,8 +191,9 @@ const defences: (GuestOptions & { name: string; off: () => Partial<GuestOptions>
             ...options,
             use: (answer) => {
               if (request.kind !== 'lease') return options?.use?.(answer);
-              firsts.set(request.task, firsts.get(request.task) ?? answer);
-              return options?.use?.(firsts.get(request.task) as typeof answer);
+              const task = request.tasks[0]?.task ?? 0;
+              firsts.set(task, firsts.get(task) ?? answer);
+              return options?.use?.(firsts.get(task) as typeof answer);
             },
           });
         Object.assign(network, { call: echo });

@@ -7,7 +7,7 @@
 import { expect, test } from 'vitest';
 import { layoutGguf } from '../../daemon/core/gguf/layout.ts';
 import type { TaskExtentIndex } from '../../daemon/core/plan/extent-list.ts';
-import { leaseOf } from '../../daemon/core/plan/leased-task.ts';
+import { describeTask, leaseOf } from '../../daemon/core/plan/leased-task.ts';
 import { planRun } from '../../daemon/core/plan/plan.ts';
 import type { Links } from '../../daemon/ports/index.ts';
 import type { Lease, MemberRole, PeerMessage } from '../../proto/peer/peer-messages.ts';
@@ -42,12 +42,8 @@ function leaseFor(assemblers: readonly string[]): Lease {
   const outputs = [{ file: 'w.gguf', types, layout }];
   const plan = planRun({ tensors: [tensor], outputs, fileDigests, sha256 });
   const fragments = [[sha256(content)]];
-  return leaseOf(plan, 0, [0] as TaskExtentIndex[], {
-    run: RUN,
-    sources: [COORDINATOR],
-    assemblers,
-    fragments,
-  });
+  const leased = describeTask(plan, { task: 0, extents: [0] as TaskExtentIndex[] }, fragments);
+  return leaseOf([leased], { run: RUN, sources: [COORDINATOR], assemblers });
 }
 
 test('blocks go to the machines that the latest copy of the lease names', async () => {
@@ -78,7 +74,7 @@ test('blocks go to the machines that the latest copy of the lease names', async 
   await world.pass(1000);
 
   const takers = async (): Promise<string[]> => {
-    const [{ unit = '', bytes = 0 } = {}] = lease.extents;
+    const [{ unit = '', bytes = 0 } = {}] = lease.tasks.flatMap(({ extents }) => extents);
     const blob = { kind: 'extent', run: RUN, unit, bytes } as const;
     const served = new Set<string>();
     for (const [peer, asking] of members) {

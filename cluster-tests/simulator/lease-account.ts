@@ -13,8 +13,8 @@ export class LeaseAccount {
   readonly #plan: Plan;
   /** By unit. */
   readonly #tasks: ReadonlyMap<string, number>;
-  /** By the id of an open call: its worker, and its task or none if it is for layers. */
-  readonly #calls = new Map<number, { to: PeerId; task?: number }>();
+  /** By the id of an open call: its worker, and its tasks or none if it is for layers. */
+  readonly #calls = new Map<number, { to: PeerId; tasks?: number[] }>();
   /** Whether a task was given, which ends the measuring. */
   #quantizes = false;
   /** Everyone who was ever given the task. */
@@ -47,10 +47,12 @@ export class LeaseAccount {
     }
     if (request.kind !== 'lease') return;
     // Each window numbers its own tasks.
-    const task = this.#tasks.get(request.extents[0]?.unit ?? '') ?? request.task;
-    this.#calls.set(id, { to, task });
-    this.#seeLease(to, task, this.openOf(to));
-    if ([...this.#calls.values()].some((call) => call.to === to && call.task === undefined)) {
+    const tasks = request.tasks.map(
+      ({ task, extents }) => this.#tasks.get(extents[0]?.unit ?? '') ?? task,
+    );
+    this.#calls.set(id, { to, tasks });
+    for (const task of tasks) this.#seeLease(to, task, this.openOf(to));
+    if ([...this.#calls.values()].some((call) => call.to === to && call.tasks === undefined)) {
       throw new Violation(`${to} is given tasks while it measures`);
     }
   };
@@ -82,7 +84,7 @@ export class LeaseAccount {
 
   openOf(worker: PeerId): Set<number> {
     return new Set(
-      [...this.#calls.values()].flatMap(({ to, task = [] }) => (to === worker ? task : [])),
+      [...this.#calls.values()].flatMap(({ to, tasks = [] }) => (to === worker ? tasks : [])),
     );
   }
 

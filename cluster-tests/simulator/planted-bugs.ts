@@ -275,7 +275,7 @@ function trustStore({ network, kernels, store }: HolderPorts): HolderPorts {
       listen: (listener) =>
         listenTo(network, listener, (message) => {
           if (message.kind !== 'call' || message.request.kind !== 'lease') return message;
-          for (const piece of message.request.pieces)
+          for (const piece of message.request.tasks.flatMap(({ pieces }) => pieces))
             fragments.set(fragmentKey(sha256, piece), piece.fragments);
           return message;
         }),

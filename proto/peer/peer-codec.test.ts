@@ -18,7 +18,7 @@ import {
   FRAME_BYTES_MAX,
 } from './peer-codec.ts';
 import type { BlobName } from './peer-messages.ts';
-import { FRAGMENT_BYTES, type Lease, type PeerMessage } from './peer-messages.ts';
+import { FRAGMENT_BYTES, type Lease, type LeasedTask, type PeerMessage } from './peer-messages.ts';
 
 /** Decodes, and tells whether it was refused in the way it must be. */
 function refused(decode: () => unknown): boolean {
@@ -185,9 +185,7 @@ describe('hostile frames', () => {
     });
   }
 
-  const lease: Lease = {
-    kind: 'lease',
-    run: '0'.repeat(32),
+  const task: LeasedTask = {
     task: 1,
     tensor: 'blk.0.attn_q.weight',
     element: 'BF16',
@@ -203,29 +201,39 @@ describe('hostile frames', () => {
         fragments: [new Uint8Array(32), new Uint8Array(32)],
       },
     ],
-    sources: ['12D3KooW'.padEnd(52, 'x')],
     extents: [{ unit: '2'.repeat(64), type: 'Q4_K', bytes: 144 }],
-    assemblers: [],
   };
-  const [piece] = lease.pieces;
-  const [leased] = lease.extents;
+  const lease: Lease = {
+    kind: 'lease',
+    run: '0'.repeat(32),
+    sources: ['12D3KooW'.padEnd(52, 'x')],
+    assemblers: [],
+    tasks: [task],
+  };
+  const withTask = (changes: Partial<LeasedTask>): Lease => ({
+    ...lease,
+    tasks: [{ ...task, ...changes }],
+  });
+  const [piece] = task.pieces;
+  const [leased] = task.extents;
   if (piece === undefined || leased === undefined) throw new Error('the lease has its parts');
   const leases: Record<string, Lease> = {
-    'a digest of 31 bytes': { ...lease, pieces: [{ ...piece, fileDigest: '1'.repeat(62) }] },
-    'a piece of no bytes': { ...lease, pieces: [{ ...piece, bytes: 0, fragments: [] }] },
-    'a piece of a terabyte': { ...lease, pieces: [{ ...piece, bytes: 2 ** 40 }] },
-    'a number above 2^53': { ...lease, rowStart: 2 ** 60 },
-    'five dimensions': { ...lease, shape: [1, 1, 1, 1, 1] },
-    'a dimension of 0': { ...lease, shape: [256, 0] },
-    'no rows': { ...lease, rows: 0 },
-    'no name': { ...lease, tensor: '' },
-    'a name that moves the cursor': { ...lease, tensor: 'blk\u001b[2J' },
-    'a name without end': { ...lease, tensor: 'x'.repeat(2000) },
+    'a digest of 31 bytes': withTask({ pieces: [{ ...piece, fileDigest: '1'.repeat(62) }] }),
+    'a piece of no bytes': withTask({ pieces: [{ ...piece, bytes: 0, fragments: [] }] }),
+    'a piece of a terabyte': withTask({ pieces: [{ ...piece, bytes: 2 ** 40 }] }),
+    'a number above 2^53': withTask({ rowStart: 2 ** 60 }),
+    'five dimensions': withTask({ shape: [1, 1, 1, 1, 1] }),
+    'a dimension of 0': withTask({ shape: [256, 0] }),
+    'no rows': withTask({ rows: 0 }),
+    'no name': withTask({ tensor: '' }),
+    'a name that moves the cursor': withTask({ tensor: 'blk\u001b[2J' }),
+    'a name without end': withTask({ tensor: 'x'.repeat(2000) }),
     'a peer that is none': { ...lease, sources: ['../../etc/passwd'] },
     'too many sources': { ...lease, sources: new Array(65).fill(lease.sources[0]) },
     'an assembler that is none': { ...lease, assemblers: ['/dns4/evil'] },
-    'too many runs': { ...lease, extents: new Array(65).fill(leased) },
-    'importance of 5 bytes': { ...lease, importance: new Uint8Array(5) },
+    'too many tasks': { ...lease, tasks: new Array(9).fill(task) },
+    'too many runs': withTask({ extents: new Array(65).fill(leased) }),
+    'importance of 5 bytes': withTask({ importance: new Uint8Array(5) }),
   };
   for (const [what, message] of Object.entries(leases)) {
     test(`a lease with ${what}`, () => {
@@ -263,10 +271,12 @@ describe('hostile frames', () => {
 
   // Goal: no frame is worth much more memory than itself. Method: the densest lists that a frame
   // can hold, each entry two bytes long; the decoder must give up early in them.
+  const inTask: typeof request = (message, fields) => request(message, field(2, fields));
   const lists: Record<string, [within: typeof request, message: number, list: number]> = {
-    pieces: [request, 2, 8],
+    tasks: [request, 2, 2],
+    pieces: [inTask, 2, 8],
     sources: [request, 2, 9],
-    runs: [request, 2, 10],
+    runs: [inTask, 2, 10],
     made: [result, 2, 3],
     records: [field, 8, 1],
   };

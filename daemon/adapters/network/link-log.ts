@@ -10,7 +10,7 @@
 import type { PeerId, PeerMessage } from '../../../proto/peer/peer-messages.ts';
 import type { ConnectedPeer, Log } from '../../ports/index.ts';
 
-/** Numbers of a list that are logged: enough to follow a task, few enough for a line. */
+/** Numbers of a list that are logged: enough to follow a call, few enough for a line. */
 const NUMBERS_MAX = 8;
 
 export type Way = 'in' | 'out';
@@ -61,7 +61,7 @@ export class LinkLog {
   }
 }
 
-/** The numbers of a message, as `task=12`; no text and no bytes. */
+/** The numbers of a message, as `id=12`; no text and no bytes. */
 function numbersOf(message: object): string[] {
   return (Object.entries(message) as [string, unknown][]).flatMap(([key, value]) => {
     if (typeof value === 'number') return `${key}=${value}`;

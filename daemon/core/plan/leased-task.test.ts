@@ -1,13 +1,19 @@
 import { createHash } from 'node:crypto';
 import fc from 'fast-check';
-import { expect, test } from 'vitest';
-import { mostOf } from '../../../proto/peer/peer-codec.ts';
-import { FRAGMENT_BYTES, type Lease, type SourcePiece } from '../../../proto/peer/peer-messages.ts';
+import { assert, expect, test } from 'vitest';
+import { encodePeerMessage, mostOf } from '../../../proto/peer/peer-codec.ts';
+import {
+  FRAGMENT_BYTES,
+  type LeasedTask,
+  type SourcePiece,
+} from '../../../proto/peer/peer-messages.ts';
 import { layoutGguf } from '../gguf/layout.ts';
+import { numberBytes } from '../importance/weights.ts';
 import type { ModelTensor } from '../models/family.ts';
 import type { TaskExtentIndex } from './extent-list.ts';
-import { BadLease, leaseOf, readLease } from './leased-task.ts';
-import { type Plan, planRun } from './plan.ts';
+import { batchTasks, listInlineVectors } from './lease-batches.ts';
+import { BadLease, describeTask, leaseOf, readLease } from './leased-task.ts';
+import { type Plan, planRun, type Task } from './plan.ts';
 
 const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
 
@@ -53,14 +59,23 @@ function samplePlan(columns: number, rows: number, slices: number): Plan {
 
 // No piece is longer than a fragment.
 const fragments = Array.from({ length: 8 }, () => [new Uint8Array(32)]);
-const terms = { run: '0'.repeat(32), sources: ['p'], assemblers: ['q'], fragments };
+const terms = { run: '0'.repeat(32), sources: ['p'], assemblers: ['q'] };
+
+const send = (plan: Plan, task: number, extents: readonly number[]): LeasedTask =>
+  describeTask(plan, { task, extents: extents as TaskExtentIndex[] }, fragments);
+
+function receive(leased: LeasedTask): Task {
+  const [task] = readLease(leaseOf([leased], terms), sha256);
+  assert(task !== undefined, 'the lease has a task');
+  return task;
+}
 
 test('a lease names no more machines with outputs than a message may', () => {
   const assemblers = Array.from(
     { length: 2 * mostOf('Lease', 'assemblers') },
     (_, index) => `peer ${index}`,
   );
-  const lease = leaseOf(samplePlan(256, 4, 1), 0, [0 as TaskExtentIndex], { ...terms, assemblers });
+  const lease = leaseOf([send(samplePlan(256, 4, 1), 0, [0])], { ...terms, assemblers });
   expect(lease.assemblers).toEqual(assemblers.slice(0, mostOf('Lease', 'assemblers')));
 });
 
@@ -75,7 +90,7 @@ test('a lease read on another machine is the same task, unit by unit', () => {
         plan.tasks.forEach((task, index) => {
           const all = task.extents.map((_, extent) => extent);
           for (const wanted of [all, all.slice(0, 1), all.slice(1)]) {
-            const read = readLease(leaseOf(plan, index, wanted, terms), sha256);
+            const read = receive(send(plan, index, wanted));
             expect(read.extents.map(({ unit }) => unit)).toEqual(
               wanted.map((extent) => task.extents[extent]?.unit),
             );
@@ -113,7 +128,7 @@ test('so is one for the bias of rotated heads, whose numbers change places', () 
     fileDigests: new Map([[part.file, 'aa'.repeat(32)]]),
     sha256,
   });
-  const read = readLease(leaseOf(plan, 0, [0 as TaskExtentIndex], terms), sha256);
+  const read = receive(send(plan, 0, [0]));
   expect(read).toMatchObject({ columns: 1, group: { rows: 64 }, tensor: { headRows: 32 } });
   expect(read.extents.map(({ unit }) => unit)).toEqual(
     plan.tasks[0]?.extents.map(({ unit }) => unit),
@@ -122,11 +137,8 @@ test('so is one for the bias of rotated heads, whose numbers change places', () 
 
 test('weights are asked for only where the blocks depend on them', () => {
   const plan = samplePlan(256, 4, 1);
-  const extents = [0, 1] as TaskExtentIndex[];
-  expect(leaseOf(plan, 0, extents.slice(0, 1), terms).importance).toEqual(
-    plan.tasks[0]?.importance?.digest,
-  );
-  expect(leaseOf(plan, 0, extents.slice(1), terms).importance).toBeUndefined();
+  expect(send(plan, 0, [0]).importance).toEqual(plan.tasks[0]?.importance?.digest);
+  expect(send(plan, 0, [1]).importance).toBeUndefined();
 });
 
 test('so is one for numbers of eight bits, whose factors go with every row group', () => {
@@ -155,21 +167,21 @@ test('so is one for numbers of eight bits, whose factors go with every row group
   for (const [index, task] of plan.tasks.entries()) {
     const fragmentsOf = ({ bytes }: { readonly bytes: number }): Uint8Array[] =>
       Array.from({ length: Math.ceil(bytes / FRAGMENT_BYTES) }, () => new Uint8Array(32));
-    const leased = { ...terms, fragments: task.group.ranges.map(fragmentsOf) };
-    const sent = leaseOf(plan, index, [0 as TaskExtentIndex], leased);
-    const read = readLease(sent, sha256);
+    const wanted = { task: index, extents: [0 as TaskExtentIndex] };
+    const sent = describeTask(plan, wanted, task.group.ranges.map(fragmentsOf));
+    const read = receive(sent);
     expect(read.group).toEqual(task.group);
     expect(read.extents.map(({ unit }) => unit)).toEqual(task.extents.map(({ unit }) => unit));
     const other = { ...scaling, rows: 64 };
-    expect(() => readLease({ ...sent, scaling: other }, sha256)).toThrow(BadLease);
+    expect(() => receive({ ...sent, scaling: other })).toThrow(BadLease);
   }
 });
 
-const lease = (changes: Partial<Lease>): Lease => ({
-  ...leaseOf(samplePlan(256, 4, 2), 1, [0, 1] as TaskExtentIndex[], terms),
+const lease = (changes: Partial<LeasedTask>): LeasedTask => ({
+  ...send(samplePlan(256, 4, 2), 1, [0, 1]),
   ...changes,
 });
-const changed = (change: (piece: SourcePiece) => Partial<SourcePiece>): Partial<Lease> => ({
+const changed = (change: (piece: SourcePiece) => Partial<SourcePiece>): Partial<LeasedTask> => ({
   pieces: lease({}).pieces.map((piece) => ({ ...piece, ...change(piece) })),
 });
 const swapped = lease({}).extents.map((extent, at, extents) => ({
@@ -178,7 +190,7 @@ const swapped = lease({}).extents.map((extent, at, extents) => ({
 }));
 const longer = lease({}).extents.map((extent) => ({ ...extent, bytes: extent.bytes + 1 }));
 
-test.each<[string, Partial<Lease>]>([
+test.each<[string, Partial<LeasedTask>]>([
   ['another tensor under the same ids', { tensor: 'blk.4.ffn_up_exps.weight' }],
   ['other rows under the same ids', { rowStart: 0 }],
   ['other weights under the same ids', { importance: new Uint8Array(32) }],
@@ -200,5 +212,31 @@ test.each<[string, Partial<Lease>]>([
   ['the id of another unit', { extents: swapped }],
   ['more source than a row group ever has', { shape: [2 ** 30, 4, 2] }],
 ])('%s is no lease', (_, changes) => {
-  expect(() => readLease(lease(changes), sha256)).toThrow(BadLease);
+  expect(() => receive(lease(changes))).toThrow(BadLease);
+});
+
+test('the limits on memory apply to all tasks of a lease together', () => {
+  const large = lease(changed(() => ({ bytes: 9 * FRAGMENT_BYTES })));
+  const read = (tasks: LeasedTask[]) => () => readLease(leaseOf(tasks, terms), sha256);
+  expect(read(new Array(8).fill(large))).toThrow('too many source bytes');
+  expect(read([])).toThrow('no tasks');
+});
+
+test.each([
+  { experts: 'Granite 3.1', columns: 1024, rows: 512, sizes: [8, 2] },
+  { experts: 'Qwen3 30B', columns: 2048, rows: 768, sizes: [2, 2, 2, 2, 2] },
+  { experts: 'few rows and long vectors', columns: 3072, rows: 4, sizes: [4, 4, 2] },
+])('experts of $experts share leases that fit in a frame', ({ columns, rows, sizes }) => {
+  const plan = samplePlan(columns, rows, 10);
+  const wanted = plan.tasks.map(({ extents }, task) => ({ task, extents: [...extents.keys()] }));
+  const batches = batchTasks(plan, wanted);
+  expect(batches.flat()).toEqual(wanted);
+  expect(batches.map(({ length }) => length)).toEqual(sizes);
+  for (const batch of batches) {
+    const tasks = batch.map((each) => describeTask(plan, each, fragments));
+    const inline = batch.flatMap(({ task }) => plan.tasks[task] ?? []).flatMap(listInlineVectors);
+    const vectors = inline.map(({ values }) => numberBytes(values));
+    const request = { ...leaseOf(tasks, terms), inline: { vectors } };
+    expect(() => encodePeerMessage({ kind: 'call', id: 1, request })).not.toThrow();
+  }
 });

@@ -1,7 +1,7 @@
 /**
- * Converts a task to and from its wire form, the lease.
+ * Converts tasks to and from their wire form, the lease.
  *
- *   Task + fragment digests ──▶ leaseOf ──▶ Lease ──▶ readLease ──▶ Task   (on another machine)
+ *   Task + fragment digests ──▶ describeTask ──▶ leaseOf ──▶ Lease ──▶ readLease ──▶ Task[]   (on another machine)
  *
  * A received lease is untrusted. The receiver computes the unit ids from the parameters itself, so that no
  * result can get the wrong id, and checks every length that it will allocate.
@@ -12,6 +12,7 @@ import {
   FRAGMENT_BYTES,
   type Lease,
   type LeasedExtent,
+  type LeasedTask,
   type PeerId,
   type RunId,
   type SourceOrigin,
@@ -43,25 +44,34 @@ import { type TaskExtentIndex, taskExtents } from './extent-list.ts';
 import { digestOf, type Extent, isMadeWithImportance, type Plan, type Task } from './plan.ts';
 import { factorFields, quantizeUnit, sourceFields } from './quantize-unit.ts';
 
+/** A task of the plan, and the extents that are asked for. */
+export interface WantedTask {
+  readonly task: number;
+  readonly extents: readonly TaskExtentIndex[];
+}
+
 /** Everything of a lease that does not follow from the plan. */
 interface LeaseTerms {
   readonly run: RunId;
   readonly sources: readonly PeerId[];
   /** Machines that may pull the results, other than the coordinator. */
   readonly assemblers: readonly PeerId[];
-  /** For each range of the task's row group the digests of its fragments. */
-  readonly fragments: readonly (readonly Uint8Array[])[];
   /** The hub from which the peer downloads the ranges: then nobody knows their fragments yet. */
   readonly origin?: SourceOrigin;
 }
 
-/** The lease that asks for the extents `wanted` (by index in the task) of a task of `plan`. */
-export function leaseOf(
+export function leaseOf(tasks: readonly LeasedTask[], terms: LeaseTerms): Lease {
+  // The others get the results from the coordinator.
+  const assemblers = terms.assemblers.slice(0, mostOf('Lease', 'assemblers'));
+  return { kind: 'lease', ...terms, assemblers, tasks };
+}
+
+/** @param fragments for each range of the task's row group, the digests of its fragments */
+export function describeTask(
   plan: Plan,
-  index: number,
-  wanted: readonly TaskExtentIndex[],
-  { run, sources, assemblers, fragments, origin }: LeaseTerms,
-): Lease {
+  { task: index, extents: wanted }: WantedTask,
+  fragments: readonly (readonly Uint8Array[])[] = [],
+): LeasedTask {
   const task = plan.tasks[index];
   if (task === undefined) throw new Error(`the plan has no task ${index}`);
   const { tensor, group, extents, importance } = task;
@@ -84,8 +94,6 @@ export function leaseOf(
   const isWeighted = leased.some(({ type }) => isMadeWithImportance(type, sourceType(tensor)));
   const isRefined = leased.some((extent) => extent.isRefined);
   return {
-    kind: 'lease',
-    run,
     task: index,
     tensor: tensor.name,
     element: sourceType(tensor),
@@ -102,11 +110,7 @@ export function leaseOf(
       bytes,
       fragments: fragments[at] ?? [],
     })),
-    sources,
     extents: leased,
-    // The others get it from the coordinator.
-    assemblers: assemblers.slice(0, mostOf('Lease', 'assemblers')),
-    origin,
     ...(importance === undefined || !isWeighted ? {} : { importance: importance.digest }),
     moments: isRefined ? task.moments?.digest : undefined,
     gramSpan: isRefined ? task.moments?.span : undefined,
@@ -134,89 +138,102 @@ export class BadLease extends Error {
 }
 
 /**
- * The task that a lease asks for; its importance, factors and Gram matrices have no values yet.
+ * The tasks that a lease asks for; their importance, factors and Gram matrices have no values yet.
  * @throws BadLease if lengths, types and unit ids contradict each other
  */
-export function readLease(lease: Lease, sha256: Sha256): Task {
-  const element = blockTypeOf(lease.element);
-  demand(lease.shape.length >= 1, 'no shape');
-  const { columns, rowsPerSlice, slices } = tensorRows(lease.shape, lease.headRows);
-  demand(lease.rows >= 1, 'no rows');
-  const slice = Math.floor(lease.rowStart / rowsPerSlice);
-  const last = lease.rowStart + lease.rows - 1;
+export function readLease(lease: Lease, sha256: Sha256): Task[] {
+  const pieces = lease.tasks.flatMap((task) => task.pieces);
+  const extents = lease.tasks.flatMap((task) => task.extents);
+  demand(lease.tasks.length > 0, 'no tasks');
+  demand(extents.length <= mostOf('LeaseAnswer', 'made'), 'too many extents');
+  demand(sumBytes(pieces) <= SOURCE_BYTES_MAX, 'too many source bytes');
+  demand(sumBytes(extents) <= RESULT_BYTES_MAX, 'too many result bytes');
+  return lease.tasks.map((task) => readTask(task, lease.origin !== undefined, sha256));
+}
+
+function sumBytes(parts: readonly { readonly bytes: number }[]): number {
+  return parts.reduce((sum, { bytes }) => sum + bytes, 0);
+}
+
+function readTask(leased: LeasedTask, hasOrigin: boolean, sha256: Sha256): Task {
+  const element = blockTypeOf(leased.element);
+  demand(leased.shape.length >= 1, 'no shape');
+  const { columns, rowsPerSlice, slices } = tensorRows(leased.shape, leased.headRows);
+  demand(leased.rows >= 1, 'no rows');
+  const slice = Math.floor(leased.rowStart / rowsPerSlice);
+  const last = leased.rowStart + leased.rows - 1;
   demand(slice < slices && Math.floor(last / rowsPerSlice) === slice, 'rows beyond their slice');
   demand(columns % blockTypes[element].blockElements === 0, 'rows that are not whole blocks');
-  const { headRows } = lease;
+  const { headRows } = leased;
   const tensor: ModelTensor = {
-    name: lease.tensor,
-    shape: lease.shape,
+    name: leased.tensor,
+    shape: leased.shape,
     keepF32: false,
     headRows,
-    source: sourceOf(element, lease),
+    source: sourceOf(element, leased),
   };
   const together = matrixRows(tensor);
-  demand((lease.rowStart % together) + lease.rows <= together, 'rows beyond their factors');
-  demand(hasValidForm(lease, columns, rowsPerSlice), 'a form that does not fit its rows');
-  demand(hasValidStride(lease, columns, rowsPerSlice), 'matrices that overlap');
+  demand((leased.rowStart % together) + leased.rows <= together, 'rows beyond their factors');
+  demand(hasValidForm(leased, columns, rowsPerSlice), 'a form that does not fit its rows');
+  demand(hasValidStride(leased, columns, rowsPerSlice), 'matrices that overlap');
   const sourceBytes =
-    lease.rows * (sourceRowBytes(tensor, columns) + scaleBytes(tensor, columns)) +
+    leased.rows * (sourceRowBytes(tensor, columns) + scaleBytes(tensor, columns)) +
     factorBytes(tensor) +
     tensorScaleCount(tensor) * Float32Array.BYTES_PER_ELEMENT;
-  demand(sourceBytes <= SOURCE_BYTES_MAX, 'too many source bytes');
-  demand(headRows === undefined || hasWholeHeads(lease, headRows), 'rows that are not whole heads');
-  for (const { offset, bytes, fragments } of lease.pieces) {
+  demand(
+    headRows === undefined || hasWholeHeads(leased, headRows),
+    'rows that are not whole heads',
+  );
+  for (const { offset, bytes, fragments } of leased.pieces) {
     demand(offset <= Number.MAX_SAFE_INTEGER - bytes, 'a piece that ends above 2^53');
     // A lease with an origin has no fragments for pieces that the worker downloads.
-    const isBare = lease.origin !== undefined && fragments.length === 0;
+    const isBare = hasOrigin && fragments.length === 0;
     demand(
       isBare || fragments.length === Math.ceil(bytes / FRAGMENT_BYTES),
       'fragments for other bytes',
     );
   }
-  const found = lease.pieces.reduce((sum, { bytes }) => sum + bytes, 0);
-  demand(found === sourceBytes, 'pieces whose length does not match the rows');
+  demand(sumBytes(leased.pieces) === sourceBytes, 'pieces whose length does not match the rows');
   const group: RowGroup = {
-    rowStart: lease.rowStart,
-    rows: lease.rows,
-    ranges: lease.pieces.map(({ file, offset, bytes }) => ({ file, offset, bytes })),
+    rowStart: leased.rowStart,
+    rows: leased.rows,
+    ranges: leased.pieces.map(({ file, offset, bytes }) => ({ file, offset, bytes })),
     sourceBytes,
   };
-  const factors = factorsOf(lease);
+  const factors = factorsOf(leased);
   demand(!factors || Math.max(columns, rowsPerSlice) <= CHANNELS_MAX, 'too many scaled channels');
-  demand(!lease.importance || columns <= CHANNELS_MAX, 'too many weighted columns');
+  demand(!leased.importance || columns <= CHANNELS_MAX, 'too many weighted columns');
   demand(!factors || !blockTypes[element].quantized, 'quantized blocks that are scaled');
-  const extents = extentsOf(lease, tensor, sha256);
+  const extents = extentsOf(leased, tensor, sha256);
   demand(extents.length > 0, 'no extents');
-  const resultBytes = extents.reduce((sum, { bytes }) => sum + bytes, 0);
-  demand(resultBytes <= RESULT_BYTES_MAX, 'too many result bytes');
   const importance =
-    lease.importance === undefined
+    leased.importance === undefined
       ? {}
-      : { importance: { digest: lease.importance, values: new Float32Array(0) } };
+      : { importance: { digest: leased.importance, values: new Float32Array(0) } };
   return {
     tensor,
     group,
     columns,
     extents: taskExtents(extents),
-    memoryBytes: sourceBytes + resultBytes,
+    memoryBytes: sourceBytes + sumBytes(extents),
     ...importance,
     ...(factors && { factors }),
-    moments: lease.moments && { digest: lease.moments, span: lease.gramSpan },
-    ...(lease.headGram && { headGram: lease.headGram }),
+    moments: leased.moments && { digest: leased.moments, span: leased.gramSpan },
+    ...(leased.headGram && { headGram: leased.headGram }),
   };
 }
 
-function factorsOf({ columnFactors, rowFactors }: Lease): ChannelFactors | undefined {
+function factorsOf({ columnFactors, rowFactors }: LeasedTask): ChannelFactors | undefined {
   const [columns, rows] = [columnFactors, rowFactors].map(
     (digest) => digest && { digest, values: new Float32Array(0) },
   );
   return (columns ?? rows) && { columns, rows };
 }
 
-function extentsOf(lease: Lease, tensor: ModelTensor, sha256: Sha256): Extent[] {
-  const inputs = [...sourceFields(tensor, lease.pieces), ...factorFields(factorsOf(lease))];
-  const { moments, gramSpan, headGram, headRows } = lease;
-  const { columns, rowsPerSlice, slices } = tensorRows(lease.shape, headRows);
+function extentsOf(leased: LeasedTask, tensor: ModelTensor, sha256: Sha256): Extent[] {
+  const inputs = [...sourceFields(tensor, leased.pieces), ...factorFields(factorsOf(leased))];
+  const { moments, gramSpan, headGram, headRows } = leased;
+  const { columns, rowsPerSlice, slices } = tensorRows(leased.shape, headRows);
   const element = sourceType(tensor);
   demand((gramSpan ?? 0) % SPAN_STEP === 0, 'a span that cuts through blocks');
   demand(
@@ -227,7 +244,7 @@ function extentsOf(lease: Lease, tensor: ModelTensor, sha256: Sha256): Extent[] 
     const isMatrix = slices === 1 && rowsPerSlice <= CHANNELS_MAX;
     demand(isMatrix && rowsPerSlice % headGram.width === 0, 'heads that do not fit the rows');
   }
-  return lease.extents.map((extent) => {
+  return leased.extents.map((extent) => {
     const { isRefined, keepsGrid } = extent;
     // peer.proto lets only the known values through.
     const descent = extent.descent as Descent | undefined;
@@ -237,21 +254,21 @@ function extentsOf(lease: Lease, tensor: ModelTensor, sha256: Sha256): Extent[] 
       'blocks that cannot be refined',
     );
     demand(!keepsGrid || type === GRID_TYPE, 'blocks that cannot keep a grid');
-    const isWeighted = lease.importance !== undefined && isMadeWithImportance(type, element);
+    const isWeighted = leased.importance !== undefined && isMadeWithImportance(type, element);
     const unit = quantizeUnit(sha256, {
-      tensor: lease.tensor,
-      group: lease,
+      tensor: leased.tensor,
+      group: leased,
       columns,
       type,
       inputs,
       headRows,
-      ...(isWeighted ? { importance: lease.importance } : {}),
+      ...(isWeighted ? { importance: leased.importance } : {}),
       moments: isRefined ? moments : undefined,
       headGram,
       descent,
       keepsGrid,
     });
-    checkExtent(extent, unit, lease.rows * rowBytes(type, columns), columns, type);
+    checkExtent(extent, unit, leased.rows * rowBytes(type, columns), columns, type);
     return {
       unit,
       type,
@@ -266,7 +283,7 @@ function extentsOf(lease: Lease, tensor: ModelTensor, sha256: Sha256): Extent[] 
 
 function sourceOf(
   element: BlockTypeName,
-  { scaling, form: declared }: Lease,
+  { scaling, form: declared }: LeasedTask,
 ): ModelTensor['source'] {
   // peer.proto lets only the known values through.
   const form = declared as StoredForm | undefined;
@@ -284,7 +301,7 @@ function sourceOf(
 }
 
 /** Only unquantized rows can be reordered. */
-function hasWholeHeads({ element, rowStart, rows }: Lease, headRows: number): boolean {
+function hasWholeHeads({ element, rowStart, rows }: LeasedTask, headRows: number): boolean {
   return (
     isSourceDtype(element) &&
     headRows % 2 === 0 &&
@@ -293,7 +310,11 @@ function hasWholeHeads({ element, rowStart, rows }: Lease, headRows: number): bo
   );
 }
 
-function hasValidStride({ scaling, form }: Lease, columns: number, rowsPerSlice: number): boolean {
+function hasValidStride(
+  { scaling, form }: LeasedTask,
+  columns: number,
+  rowsPerSlice: number,
+): boolean {
   if (scaling === undefined) return true;
   const { stride, start = 0, partRows } = scaling;
   if (stride === undefined) return scaling.start === undefined && !form?.isTransposed;
@@ -301,26 +322,34 @@ function hasValidStride({ scaling, form }: Lease, columns: number, rowsPerSlice:
 }
 
 /** As the kernels want it (kernels/dequantize/stored-rows.cpp). */
-function hasValidForm(lease: Lease, columns: number, rowsPerSlice: number): boolean {
-  const form = lease.form as StoredForm | undefined;
+function hasValidForm(leased: LeasedTask, columns: number, rowsPerSlice: number): boolean {
+  const form = leased.form as StoredForm | undefined;
   if (form === undefined) return true;
-  if (columns > FORM_COLUMNS_MAX || !hasValidRows(form, lease, rowsPerSlice)) return false;
+  if (columns > FORM_COLUMNS_MAX || !hasValidRows(form, leased, rowsPerSlice)) return false;
   if ((form.hasMultiplier || form.hasDivisor) && form.microscaled !== 'NVFP4') return false;
-  if (form.hasHalvesApart || form.integers) return isValidAlone(lease, columns);
+  if (form.hasHalvesApart || form.integers) return isValidAlone(leased, columns);
   const { alternating, groups, run = 0 } = form;
   if (groups !== undefined && columns % (groups * run) !== 0) return false;
-  if (form.hasScalesApart || form.microscaled) return hasValidScales(form, lease, columns);
-  return isSourceDtype(lease.element) && !(lease.scaling && alternating);
+  if (form.hasScalesApart || form.microscaled) return hasValidScales(form, leased, columns);
+  return isSourceDtype(leased.element) && !(leased.scaling && alternating);
 }
 
-function hasValidRows(form: StoredForm, { headRows, rows }: Lease, rowsPerSlice: number): boolean {
+function hasValidRows(
+  form: StoredForm,
+  { headRows, rows }: LeasedTask,
+  rowsPerSlice: number,
+): boolean {
   const { alternating, hasOddHalf, isTransposed, microscaled } = form;
   if ((headRows !== undefined && !microscaled) || !hasValidAlternation(form)) return false;
   if (isReadWhole(form) && rows !== rowsPerSlice) return false;
   return !hasOddHalf || (alternating === 'rows' && !isTransposed && rowsPerSlice % 2 === 0);
 }
 
-function hasValidScales(form: StoredForm, { element, scaling }: Lease, columns: number): boolean {
+function hasValidScales(
+  form: StoredForm,
+  { element, scaling }: LeasedTask,
+  columns: number,
+): boolean {
   const { hasScalesApart, microscaled, groups } = form;
   if (!hasScalesApart || scaling !== undefined || !keepsRowsWhole(form)) return false;
   if (microscaled === undefined) return element === 'MXFP4' && !groups;
@@ -331,12 +360,12 @@ function hasValidAlternation({
   alternating,
   isOdd,
   isTransposed,
-}: NonNullable<Lease['form']>): boolean {
+}: NonNullable<LeasedTask['form']>): boolean {
   return alternating ? alternating !== 'halves' || isTransposed === true : !isOdd;
 }
 
 /** Halves and INT4 combine with no other step. */
-function isValidAlone({ form = {}, element, scaling }: Lease, columns: number): boolean {
+function isValidAlone({ form = {}, element, scaling }: LeasedTask, columns: number): boolean {
   const steps = Object.values(form).filter(Boolean).length;
   if (scaling !== undefined) return false;
   if (form.hasHalvesApart) return steps === 1 && isSourceDtype(element) && columns % 2 === 0;

@@ -59,8 +59,8 @@ const SENDING_WORK = 2;
 const RECEIVING_WORK = 2.5;
 // The same for weights and activations, which also interrupt a pass.
 const PASS_MOVING_WORK = 3;
-// The messages and signatures of a lease cost as much as sending this many bytes.
-const LEASE_BYTES = 500_000;
+// A task's pull and its share of a lease cost as much as sending this many bytes.
+const LEASE_BYTES = 300_000;
 // The model is rough, so the coordinator gives work away only if that clearly saves it time.
 const SENDING_SHARE_MAX = 0.7;
 

@@ -370,9 +370,9 @@ export class MeasureCoordinator {
     return given?.request.inputs ?? [];
   }
 
-  #reported(given: Given, { passed, sums, kept = 0, hasWeights }: StageReport): void {
+  #reported(given: Given, { passed, sums, kept = 0, hasMostWeights }: StageReport): void {
     const { machine, request } = given;
-    if (hasWeights) given.endTurn?.();
+    if (hasMostWeights) given.endTurn?.();
     const steps = Math.max(0, passed - given.passed);
     given.passed += steps;
     this.machines.share(given.machine.peer).steps += steps;

@@ -26,7 +26,7 @@ export class SendOrder {
     this.#turns.clear();
   }
 
-  /** Resolves when the lease may be sent, with the function to call when its machine has the weights. */
+  /** Resolves when the lease may be sent, with the function to call when its machine has most of the weights. */
   async wait(to: ConnectedPeer, lease: StageLease, signal: AbortSignal): Promise<() => void> {
     const key = `${to.peer} ${lease.from}`;
     const speeds = this.#network?.peers().map(({ link }) => link().toBytesPerSecond) ?? [];

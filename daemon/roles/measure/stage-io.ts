@@ -33,8 +33,8 @@ export interface StageIo {
   reached(boundary: number, states: readonly (readonly Float32Array[])[]): Promise<void>;
   /** The lease may read its input at once, but computes only when this has resolved. */
   readonly turn?: Promise<unknown> | undefined;
-  /** Called when all weights are on this machine. */
-  prepared?(): void;
+  /** Called when at most the last layer is still arriving. */
+  onLastWeights?(): void;
   /** Called with the number of chunks that have passed one more layer, unless it only replays them. */
   passed(chunks: number): void;
   /** Allocates a layer's sums in a mapped file, where they do not count against the offered memory. */

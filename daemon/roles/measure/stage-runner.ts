@@ -230,11 +230,11 @@ export class StageRunner {
     const indexes = Array.from({ length: task.to - task.from }, (_, at) => task.from + at);
     const prepared = [await awaitLayer(task, task.from, signal)];
     const arriving = (async () => {
-      for (const index of indexes.slice(1)) {
-        prepared.push(await awaitLayer(task, index, signal));
+      for (const index of indexes) {
+        if (index === task.to - 1) io.onLastWeights?.();
+        prepared[index - task.from] ??= await awaitLayer(task, index, signal);
         this.#waiting.wake('layer');
       }
-      io.prepared?.();
     })();
     if (task.rank === undefined) await arriving;
     else arriving.catch(fail);

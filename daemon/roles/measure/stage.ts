@@ -195,7 +195,7 @@ export class Stage {
     let reportedMs = Number.NEGATIVE_INFINITY;
     const report = {
       ...{ kind: 'stage', passed: 0, sums: [] as Uint8Array[], bad: [], computeMs: 0 },
-      ...{ kept: 0, hasWeights: false as boolean },
+      ...{ kept: 0, hasMostWeights: false as boolean },
     } satisfies StageReport;
     const [states, sums]: [KeptBlob[], KeptBlob[]] = [[], []];
     work.onCall = () => {
@@ -207,8 +207,8 @@ export class Stage {
       ...this.#reading(work, atHand),
       pagedSums: atHand.pagedSums,
       turn: atHand.turn,
-      prepared: () => {
-        report.hasWeights = true;
+      onLastWeights: () => {
+        report.hasMostWeights = true;
         work.part(report);
       },
       passed: (chunks) => {

@@ -201,7 +201,7 @@ async function use(
       fragments.push(...(found?.fragments ?? []));
     }
   }
-  if (user !== LOCAL_PEER) expect(proof.claim(user, task, fragments)).toBe(true);
+  if (user !== LOCAL_PEER) expect(proof.claim(user, [task], fragments)).toBe(true);
   tamper(machines.get(user)?.kept ?? new Map());
   proof.used(user, task);
 }

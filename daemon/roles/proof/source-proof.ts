@@ -62,8 +62,8 @@ export class SourceProof implements Pick<Source, 'read'> {
    * Notes the fragments of the pieces from which a peer has made a task.
    * @returns whether there is a fragment for each MiB of them
    */
-  claim(peer: PeerId, task: number, fragments: readonly Uint8Array[]): boolean {
-    const pieces = taskPieces(this.#plan, task);
+  claim(peer: PeerId, tasks: readonly number[], fragments: readonly Uint8Array[]): boolean {
+    const pieces = tasks.flatMap((task) => taskPieces(this.#plan, task));
     const counts = pieces.map(({ bytes }) => fragmentSizes(bytes).length);
     if (counts.reduce((sum, count) => sum + count, 0) !== fragments.length) return false;
     let at = 0;

@@ -11,9 +11,11 @@ import { RefusedError } from '../../../proto/peer/peer-faults.ts';
 import type { Lease, LeaseAnswer, PeerId } from '../../../proto/peer/peer-messages.ts';
 import { attestedBytes } from '../../core/plan/attestation.ts';
 import type { OutputExtentIndex, TaskExtentIndex } from '../../core/plan/extent-list.ts';
+import { batchTasks } from '../../core/plan/lease-batches.ts';
+import type { WantedTask } from '../../core/plan/leased-task.ts';
 import type { Task } from '../../core/plan/plan.ts';
 import { limitTexts } from '../../core/schedule/balance.ts';
-import { Schedule, type ScheduleEffect, type ScheduleEvent } from '../../core/schedule/schedule.ts';
+import { Schedule, type ScheduleEvent } from '../../core/schedule/schedule.ts';
 import type { Work } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { Deferred } from '../../util/deferred.ts';
@@ -29,7 +31,7 @@ import type { CoordinatorParts } from './coordinator-parts.ts';
 import { OffloadedTasks } from './offloaded-tasks.ts';
 import { QuantizeSnapshot } from './quantize-snapshot.ts';
 import { Rechecks } from './rechecks.ts';
-import { type Made, Results } from './results.ts';
+import { allEnded, type Made, Results } from './results.ts';
 import { TaskLeases } from './task-leases.ts';
 
 export type { CoordinatorParts, OwnWork, RunCoordination } from './coordinator-parts.ts';
@@ -54,8 +56,8 @@ export class Coordinator {
   /** A failure stops new leases; running work is left to finish, so that no write is torn. */
   readonly #busy = new TaskGroup((error) => this.#stop.abort(error));
   readonly #stop = new AbortController();
-  /** By peer and task: ends a call that another machine has overtaken. */
-  readonly #calls = new Map<string, AbortController>();
+  /** By peer and task: tells its call that another machine has finished the task. */
+  readonly #releases = new Map<string, () => void>();
   readonly #verifyAttempts = new Map<number, number>();
   readonly #reading = new Set<OutputAssembler>();
   readonly #ended = new Deferred<void>(this.#stop.signal);
@@ -97,8 +99,8 @@ export class Coordinator {
         ...{ ...parts, ...parts.guests, schedule: this.#schedule, stop: this.#stop },
         results: this.#results,
         makeHere: (task, extents, signal = this.#stop.signal) =>
-          this.#make(LOCAL_PEER, task, extents, signal, (made) =>
-            this.#write(LOCAL_PEER, task, made, signal),
+          this.#make(LOCAL_PEER, [{ task, extents }], signal, (made) =>
+            this.#write(LOCAL_PEER, [task], made, signal),
           ),
         onMade: (...made) => {
           this.#answered(...made);
@@ -113,7 +115,7 @@ export class Coordinator {
       machines: this.#machines,
       hasRemoteGram: (task) => this.#leases.hasRemoteGram(task),
       make: (peer, task, signal, use) =>
-        this.#make(peer, task, [...this.#task(task).extents.keys()], signal, use),
+        this.#make(peer, [{ task, extents: [...this.#task(task).extents.keys()] }], signal, use),
       onLost: (output, extents) => this.#feed({ kind: 'extents-lost', output, extents }),
       stop: this.#stop,
     });
@@ -236,52 +238,68 @@ export class Coordinator {
     if (this.#stop.signal.aborted) return;
     const effects = this.#schedule.step(event, this.#parts.clock.now());
     this.#snapshot.note(event);
+    const leased = new Map<PeerId, WantedTask[]>();
     for (const effect of effects) {
-      if (effect.kind === 'lease') this.#busy.add(this.#lease(effect));
-      else if (effect.kind === 'release') this.#calls.get(`${effect.peer} ${effect.task}`)?.abort();
+      if (effect.kind === 'lease')
+        leased.set(effect.peer, [...(leased.get(effect.peer) ?? []), effect]);
+      else if (effect.kind === 'release') this.#releases.get(`${effect.peer} ${effect.task}`)?.();
       else if (effect.kind === 'seal') this.#busy.add(this.#seal(effect.output));
       else this.#ended.resolve();
     }
+    for (const [peer, tasks] of leased) {
+      const batches =
+        peer === LOCAL_PEER ? tasks.map((task) => [task]) : batchTasks(this.#parts.plan, tasks);
+      for (const batch of batches) this.#busy.add(this.#lease(peer, batch));
+    }
   }
 
-  async #lease({ peer, task, extents }: Extract<ScheduleEffect, { kind: 'lease' }>): Promise<void> {
+  /** The call is cancelled once other machines have finished all its tasks. */
+  async #lease(peer: PeerId, batch: readonly WantedTask[]): Promise<void> {
     const machine = this.#machines.here.get(peer);
     assert(machine !== undefined, 'the schedule knows who is here');
-    const [key, overtaken] = [`${peer} ${task}`, new AbortController()];
+    const [open, overtaken] = [new Set(batch), new AbortController()];
     const signal = AbortSignal.any([overtaken.signal, machine.gone, this.#stop.signal]);
-    this.#calls.set(key, overtaken);
-    try {
-      await this.#make(peer, task, extents, signal, (made) =>
-        this.#write(peer, task, made, signal),
-      );
-      if (!signal.aborted) this.#answered(peer, task, extents);
-    } catch (error) {
-      if (!signal.aborted) {
-        this.#machines.refused(peer, 'is not accepting work at the moment', error);
-        this.#feed({ kind: 'task-declined', peer, task });
-      }
+    for (const wanted of batch) {
+      this.#releases.set(`${peer} ${wanted.task}`, () => {
+        this.#releases.delete(`${peer} ${wanted.task}`);
+        open.delete(wanted);
+        if (open.size === 0) overtaken.abort();
+      });
     }
-    if (this.#calls.get(key) === overtaken) this.#calls.delete(key);
+    const tasks = batch.map(({ task }) => task);
+    let isRefused = false;
+    try {
+      await this.#make(peer, batch, signal, (made) => this.#write(peer, tasks, made, signal));
+    } catch (error) {
+      isRefused = !signal.aborted;
+      if (isRefused) this.#machines.refused(peer, 'is not accepting work at the moment', error);
+    }
+    for (const { task, extents } of signal.aborted ? [] : open) {
+      this.#releases.delete(`${peer} ${task}`);
+      if (isRefused) this.#feed({ kind: 'task-declined', peer, task });
+      else this.#answered(peer, task, extents);
+    }
     await this.#commitWhereDue();
   }
 
   /** Has a machine compute extents, which it keeps until `use` has finished. */
   async #make(
     peer: PeerId,
-    task: number,
-    extents: readonly TaskExtentIndex[],
+    batch: readonly WantedTask[],
     signal: AbortSignal,
     use: (answer: LeaseAnswer) => Promise<void>,
   ): Promise<void> {
     const machine = this.#machines.here.get(peer);
-    this.#machines.share(peer).leases++;
-    const lease = await this.#leases.leaseFor(peer, task, extents);
-    if (lease.moments) await this.#leases.provideGram(peer, task, signal);
+    this.#machines.share(peer).leases += batch.length;
+    const lease = await this.#leases.leaseFor(peer, batch);
+    for (const { task, moments } of lease.tasks)
+      if (moments) await this.#leases.provideGram(peer, task, signal);
     await machine?.call(lease, {
       signal,
       use: (answer) => {
         const { made, signature } = answer;
-        const isAll = lease.extents.every(({ unit }) => made.some((each) => each.unit === unit));
+        const extents = lease.tasks.flatMap((task) => task.extents);
+        const isAll = extents.every(({ unit }) => made.some((each) => each.unit === unit));
         const isSigned =
           peer === LOCAL_PEER ||
           this.#parts.cluster?.isSigned(peer, attestedBytes(made), signature);
@@ -293,9 +311,11 @@ export class Coordinator {
 
   async #makeHere({ request, signal, answer }: Work<Lease>): Promise<void> {
     const { runner, source, proof, moments } = this.#parts;
-    const planned = this.#task(request.task);
-    const task = request.moments && moments ? await moments.cache.fill(planned) : planned;
-    const units = new Set(request.extents.map(({ unit }) => unit));
+    const [leased] = request.tasks;
+    assert(leased !== undefined && request.tasks.length === 1, 'local tasks are not batched');
+    const planned = this.#task(leased.task);
+    const task = leased.moments && moments ? await moments.cache.fill(planned) : planned;
+    const units = new Set(leased.extents.map(({ unit }) => unit));
     const wanted = task.extents.flatMap(({ unit }, index) => (units.has(unit) ? [index] : []));
     await runner.run(task, wanted, proof ?? source, signal, (extents) => {
       const made = extents.map(({ extent, bytes: content, digest, sum }): Made => {
@@ -307,25 +327,28 @@ export class Coordinator {
 
   async #write(
     peer: PeerId,
-    task: number,
+    tasks: readonly number[],
     answer: LeaseAnswer,
     signal: AbortSignal,
   ): Promise<void> {
     const { proof, onAttested } = this.#parts;
     const { signature, fragments = [], detour } = answer;
     this.#machines.detour(peer, detour);
-    if (peer !== LOCAL_PEER && proof?.claim(peer, task, fragments) === false) {
+    if (peer !== LOCAL_PEER && proof?.claim(peer, tasks, fragments) === false) {
       throw new RefusedError('it did not report what it downloaded');
     }
-    proof?.used(peer, task);
     const made = answer.made.map(({ unit, digest }) => ({ unit, digest }));
-    this.#offloaded?.onMemberResult(task, made);
+    for (const task of tasks) {
+      proof?.used(peer, task);
+      this.#offloaded?.onMemberResult(task, made);
+    }
     try {
-      await this.#results.write(peer, task, answer.made, signal);
+      await allEnded(tasks.map((task) => this.#results.write(peer, task, answer.made, signal)));
     } finally {
       // Some of its bytes may be in an output even after a failure.
-      this.#repeats?.written(task, { peer, made, signature });
-      const isUsed = this.#task(task).extents.some((extent) => this.#results.isHeld(extent));
+      for (const task of tasks) this.#repeats?.written(task, { peer, made, signature });
+      const extents = tasks.flatMap((task) => [...this.#task(task).extents]);
+      const isUsed = extents.some((extent) => this.#results.isHeld(extent));
       if (isUsed) onAttested?.(peer === LOCAL_PEER ? { made } : { peer, made, signature });
     }
   }

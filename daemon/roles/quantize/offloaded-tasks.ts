@@ -13,7 +13,7 @@ import { numberBytes } from '../../core/importance/weights.ts';
 import type { Attestation } from '../../core/plan/attestation.ts';
 import type { OutputExtentIndex, TaskExtentIndex } from '../../core/plan/extent-list.ts';
 import { taskPieces } from '../../core/plan/file-segments.ts';
-import { leaseOf } from '../../core/plan/leased-task.ts';
+import { describeTask, leaseOf } from '../../core/plan/leased-task.ts';
 import type { Task } from '../../core/plan/plan.ts';
 import { guestSeconds, savingTime, workOf } from '../../core/schedule/guest-work.ts';
 import type { Schedule } from '../../core/schedule/schedule.ts';
@@ -41,7 +41,7 @@ interface OffloadedTasksParts extends CoordinatorParts, Guests {
 const PLAIN_FIELDS: ReadonlySet<string> = new Set([
   ...['kind', 'run', 'task', 'tensor', 'element', 'shape', 'rowStart', 'rows', 'headRows'],
   ...['scaling', 'form', 'pieces', 'sources', 'extents', 'assemblers', 'origin', 'importance'],
-  ...['unit', 'type', 'bytes'],
+  ...['tasks', 'unit', 'type', 'bytes'],
 ]);
 
 export class OffloadedTasks {
@@ -93,8 +93,11 @@ export class OffloadedTasks {
     await this.#crossCheck?.stop(isSealed);
   }
 
+  /** @param made may include the units of other tasks */
   onMemberResult(task: number, made: readonly MadeUnit[]): void {
-    this.#crossCheck?.onMemberResult(task, made);
+    const units = new Set<string>(this.#parts.plan.tasks[task]?.extents.map(({ unit }) => unit));
+    const own = made.filter(({ unit }) => units.has(unit));
+    this.#crossCheck?.onMemberResult(task, own);
   }
 
   /**
@@ -168,13 +171,14 @@ export class OffloadedTasks {
     const extents = schedule.wanted(index);
     if (cluster === undefined || extents.length === 0) return undefined;
     const { run, network } = cluster;
-    const terms = { run, sources: [network.self], assemblers: [], fragments: [] };
-    const request = leaseOf(plan, index, extents, { ...terms, origin: this.#ask?.origin });
-    if (![request, ...request.extents].every(isPlain)) return undefined;
-    const units = request.extents.map(({ unit }) => unit);
+    const terms = { run, sources: [network.self], assemblers: [], origin: this.#ask?.origin };
+    const leased = describeTask(plan, { task: index, extents });
+    const request = leaseOf([leased], terms);
+    if (![request, leased, ...leased.extents].every(isPlain)) return undefined;
+    const units = leased.extents.map(({ unit }) => unit);
     return {
       ...{ index, request, units },
-      what: `rows ${request.rowStart} to ${request.rowStart + request.rows - 1} of ${request.tensor}`,
+      what: `rows ${leased.rowStart} to ${leased.rowStart + leased.rows - 1} of ${leased.tensor}`,
       claimOf: ({ made, signature }) => ({ made, signature }),
       seconds: (session) => guestSeconds(session, workOf([task])),
       read: async (_, blob, ...part) => {
@@ -186,7 +190,7 @@ export class OffloadedTasks {
       take: async (pull, attestation) => {
         const made: Made[] = [];
         for (const { unit, digest } of attestation.made) {
-          const { bytes = 0 } = request.extents.find((extent) => extent.unit === unit) ?? {};
+          const { bytes = 0 } = leased.extents.find((extent) => extent.unit === unit) ?? {};
           const blob = {
             kind: 'extent',
             run,

@@ -98,7 +98,7 @@ export class QuantizeSnapshot implements Snapshot {
   tensors(): MapRow[] {
     const leased = new Set(
       [...this.#machines.here.values()].flatMap(({ calls }) =>
-        [...calls].map(({ request }) => request.task),
+        [...calls].flatMap(({ request }) => request.tasks.map(({ task }) => task)),
       ),
     );
     const left = this.#left;

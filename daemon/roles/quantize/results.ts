@@ -91,7 +91,7 @@ export class Results {
 }
 
 /** Waits for all even if one fails: afterwards their bytes are used for another task. */
-async function allEnded(writes: readonly Promise<void>[]): Promise<void> {
+export async function allEnded(writes: readonly Promise<void>[]): Promise<void> {
   await Promise.allSettled(writes);
   await Promise.all(writes);
 }

@@ -1,12 +1,12 @@
-/** Describes a task to another machine, and serves the bytes that it needs. */
+/** Describes tasks to another machine, and serves the bytes that they need. */
 
-import type { BlobName, Lease, PeerId } from '../../../proto/peer/peer-messages.ts';
+import type { BlobName, Lease, LeasedTask, PeerId } from '../../../proto/peer/peer-messages.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import { numberBytes } from '../../core/importance/weights.ts';
-import type { TaskExtentIndex } from '../../core/plan/extent-list.ts';
 import { type FilePiece, pieceKey, taskPieces } from '../../core/plan/file-segments.ts';
 import { keptExtents } from '../../core/plan/kept-blocks.ts';
-import { leaseOf } from '../../core/plan/leased-task.ts';
+import { listInlineVectors, listVectors } from '../../core/plan/lease-batches.ts';
+import { describeTask, leaseOf, type WantedTask } from '../../core/plan/leased-task.ts';
 import type { BlobProvider } from '../../ports/index.ts';
 import { allocateUncleared } from '../../util/allocate.ts';
 import { FragmentDigests } from '../proof/fragment-digests.ts';
@@ -19,10 +19,6 @@ type Parts = Pick<
   'plan' | 'source' | 'kernels' | 'assemblers' | 'proof' | 'moments' | 'fragments' | 'keepers'
 > & { readonly cluster?: Pick<NonNullable<CoordinatorParts['cluster']>, 'network' | 'run'> };
 
-// With these limits, a lease fits in a frame.
-const INLINE_COLUMNS_MAX = 3072;
-const INLINE_PIECES_MAX = 4;
-
 export class TaskLeases implements BlobProvider {
   readonly #parts: Parts;
   readonly #fragments: FragmentDigests;
@@ -34,32 +30,36 @@ export class TaskLeases implements BlobProvider {
     this.#fragments = parts.fragments ?? new FragmentDigests(parts.source, parts.kernels);
   }
 
-  async leaseFor(peer: PeerId, index: number, extents: readonly TaskExtentIndex[]): Promise<Lease> {
-    const { plan, cluster, proof, assemblers, keepers } = this.#parts;
-    const { importance, factors, extents: all } = plan.tasks[index] ?? {};
-    const vectors = [importance, factors?.columns, factors?.rows].filter(
-      (one) => one !== undefined,
+  async leaseFor(peer: PeerId, wanted: readonly WantedTask[]): Promise<Lease> {
+    const { plan, cluster, proof, assemblers } = this.#parts;
+    const tasks = wanted.flatMap(({ task }) => plan.tasks[task] ?? []);
+    for (const { digest, values } of tasks.flatMap(listVectors))
+      this.#weights.set(hex(digest), values);
+    const described = await Promise.all(wanted.map((each) => this.#describe(peer, each)));
+    const placements = wanted.flatMap(({ task, extents }) =>
+      extents.flatMap((extent) => plan.tasks[task]?.extents[extent]?.placements ?? []),
     );
-    for (const { digest, values } of vectors) this.#weights.set(hex(digest), values);
-    const fragments: (readonly Uint8Array[])[] = [];
-    // This machine reads the source itself, and needs no digests of it.
-    for (const piece of peer === LOCAL_PEER ? [] : taskPieces(plan, index)) {
-      fragments.push((await (proof ? proof.chains.kept(piece) : this.#fragments.of(piece))) ?? []);
-      this.#pieces.set(pieceKey(piece), piece);
-    }
-    const placements = extents.flatMap((extent) => all?.[extent]?.placements ?? []);
-    const lease = leaseOf(plan, index, extents, {
+    const lease = leaseOf(described, {
       run: cluster?.run ?? '',
       sources: [cluster?.network.self ?? LOCAL_PEER],
-      fragments,
       origin: proof?.chains.origin,
       assemblers: [...new Set(placements.flatMap(({ output }) => assemblers[output]?.peer ?? []))],
     });
-    return {
-      ...lease,
-      keep: keepers?.has(peer) ? keptExtents(plan, index, extents) : undefined,
-      inline: peer === LOCAL_PEER ? undefined : inlineVectors(lease, vectors),
-    };
+    if (peer === LOCAL_PEER) return lease;
+    const inline = new Set(tasks.flatMap(listInlineVectors).map(({ values }) => values));
+    return { ...lease, inline: { vectors: [...inline].map((values) => numberBytes(values)) } };
+  }
+
+  async #describe(peer: PeerId, wanted: WantedTask): Promise<LeasedTask> {
+    const { plan, proof, keepers } = this.#parts;
+    const fragments: (readonly Uint8Array[])[] = [];
+    // This machine reads the source itself, and needs no digests of it.
+    for (const piece of peer === LOCAL_PEER ? [] : taskPieces(plan, wanted.task)) {
+      fragments.push((await (proof ? proof.chains.kept(piece) : this.#fragments.of(piece))) ?? []);
+      this.#pieces.set(pieceKey(piece), piece);
+    }
+    const keep = keepers?.has(peer) ? keptExtents(plan, wanted.task, wanted.extents) : undefined;
+    return { ...describeTask(plan, wanted, fragments), keep };
   }
 
   /** Whether another machine than this one keeps the task's Gram matrices. */
@@ -98,15 +98,4 @@ export class TaskLeases implements BlobProvider {
     else await proof.chains.relay(piece.file, piece.offset + offset, into);
     return into;
   }
-}
-
-/** A pull costs the main thread more than these bytes do. */
-function inlineVectors(
-  { shape, pieces }: Lease,
-  all: readonly { readonly values: Float32Array }[],
-): Lease['inline'] {
-  const isExpert = shape.length > 2;
-  if (!isExpert || pieces.length > INLINE_PIECES_MAX) return undefined;
-  const short = all.filter(({ values }) => values.length <= INLINE_COLUMNS_MAX);
-  return { vectors: short.map(({ values }) => numberBytes(values)) };
 }

@@ -42,6 +42,12 @@ export interface MadeExtent {
   readonly sum?: Uint8Array;
 }
 
+interface TaskResult {
+  readonly extents: readonly MadeExtent[];
+  /** Afterwards, their bytes are overwritten by another task. */
+  readonly release: () => void;
+}
+
 // The disk takes whole pages of memory directly if they have the same offset within a page as in the file. No
 // two views share a cache line either, which would slow the threads down.
 const PAGE_BYTES = 4096;
@@ -110,14 +116,31 @@ export class TaskRunner {
     signal: AbortSignal,
     keep: (extents: readonly MadeExtent[]) => Promise<void>,
   ): Promise<void> {
-    const made = this.#ahead.get(keyOf(task));
-    this.#ahead.delete(keyOf(task));
-    if (made !== undefined) return await keep(made.filter(({ extent }) => wanted.includes(extent)));
-    const arena = this.#takeArena(task);
+    const { extents, release } = await this.compute(task, wanted, source, signal);
     try {
-      await keep(await this.#make(task, wanted, source, arena, signal));
+      await keep(extents);
     } finally {
-      this.#idle.push(arena);
+      release();
+    }
+  }
+
+  /** Like `run`, for a caller that holds the extents of several tasks at once. */
+  async compute(
+    task: Task,
+    wanted: readonly TaskExtentIndex[],
+    source: Pick<Source, 'read'>,
+    signal: AbortSignal,
+  ): Promise<TaskResult> {
+    const made = this.#ahead.get(keyOf(task))?.filter(({ extent }) => wanted.includes(extent));
+    this.#ahead.delete(keyOf(task));
+    if (made !== undefined) return { extents: made, release: () => undefined };
+    const arena = this.#takeArena(task);
+    const release = (): void => void this.#idle.push(arena);
+    try {
+      return { extents: await this.#make(task, wanted, source, arena, signal), release };
+    } catch (error) {
+      release();
+      throw error;
     }
   }
 

@@ -83,6 +83,9 @@ function expectedGram({ passes }: RunSpec): LockedGram[] {
   return unmeasuredGram(passes.calibration?.model.statistics.flat() ?? []);
 }
 
+// A search and a score plan their own files, but reuse the model's description and read a shorter text.
+const LATER_PLANNING_SHARE = 0.4;
+
 /** @param begunMs when planning began */
 export async function estimate(
   run: Run,
@@ -93,8 +96,8 @@ export async function estimate(
   const planning = (clock.now() - begunMs) / 1000;
   const { request } = await benchmarkRun(run, planned, run.spec.passes);
   const loaded = underLoad(await inTurns(estimating(request), clock), request.slowdown ?? 1);
-  // Each of these stages describes the model, reads a text and plans, but only the first has benchmarks.
-  const setup = { fingerprint: (clock.now() - begunMs) / 1000, search: planning, score: planning };
+  const later = LATER_PLANNING_SHARE * planning;
+  const setup = { fingerprint: (clock.now() - begunMs) / 1000, search: later, score: later };
   const found = withDisks(withSetup(loaded, setup), request, run);
   return run.head ? withHead(found, run.head) : found;
 }

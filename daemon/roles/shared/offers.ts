@@ -37,9 +37,9 @@ export function countLocalLeases(threads: number): number {
   return threads + Math.max(threads, LEASES_BEYOND_THREADS);
 }
 
-/** One batch is on its way back, and one waits for threads. */
+/** Besides the running tasks, one batch is being pulled, one is on its way, and one waits for threads. */
 export function countRemoteLeases(threads: number): number {
-  return Math.min(REMOTE_LEASES_MAX, threads + 2 * Math.min(threads, LEASE_BATCH_MAX));
+  return Math.min(REMOTE_LEASES_MAX, threads + 3 * Math.min(threads, LEASE_BATCH_MAX));
 }
 
 export function localOffer({ leasesMax, memoryBytes, bytesPerSecond }: Offer): PeerOffer {

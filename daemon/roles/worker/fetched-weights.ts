@@ -16,7 +16,7 @@ import type { LayerPiece, WeightSource } from '../../core/plan/layer-source.ts';
 import type { WeightPiece } from '../../ports/index.ts';
 import type { OriginPieces } from '../proof/origin-pieces.ts';
 import { retry } from '../shared/retry.ts';
-import { type PullPorts, provideAll, pullPiece } from './source-pieces.ts';
+import { PieceQueue, type PullPorts, pullPiece } from './source-pieces.ts';
 
 interface FetchedWeightsParts extends PullPorts {
   readonly run: RunId;
@@ -29,6 +29,7 @@ interface FetchedWeightsParts extends PullPorts {
 
 export class FetchedWeights {
   readonly #parts: FetchedWeightsParts;
+  readonly #queue = new PieceQueue();
   /** Fragments of the pieces that this process has downloaded, or has read again and found complete. */
   readonly #fragments = new Map<string, readonly Uint8Array[]>();
   readonly #layers = new Map<number, readonly LayerPiece[]>();
@@ -48,7 +49,7 @@ export class FetchedWeights {
     const { folder, origins } = this.#parts;
     const pieces = sources.flatMap((source) => source.pieces);
     const waiting = pieces.filter((piece) => !this.#fragments.has(pieceKey(piece)));
-    await provideAll(waiting, (piece, into) => this.#provide(piece, into, signal));
+    await this.#queue.provideAll(waiting, (piece, into) => this.#provide(piece, into, signal));
     this.#layers.set(layer, pieces);
     await this.#tell(layer, signal);
     return sources.map((source) =>

@@ -5,13 +5,14 @@ import { keptFiles } from '../../../cluster-tests/simulator/fakes/durable-files.
 import { rngOf } from '../../../cluster-tests/simulator/rng.ts';
 import { sha256 } from '../../../cluster-tests/simulator/sha256.ts';
 import { Process, World } from '../../../cluster-tests/simulator/world.ts';
-import type { Ask, Lease, Request } from '../../../proto/peer/peer-messages.ts';
+import type { Ask, LeasedTask, Request } from '../../../proto/peer/peer-messages.ts';
+import { leaseOf } from '../../core/plan/leased-task.ts';
 import type { BlobProvider, Links, Method, Methods } from '../../ports/index.ts';
 import { type GuestOptions, GuestWorker } from './guest-worker.ts';
 
 const origin = { hubUrl: 'http://hub', repository: 'org/name', commit: 'ab'.repeat(20) };
 const ask: Ask = { kind: 'ask', origin, bytes: 1000 };
-const lease = { kind: 'lease', origin } as Lease;
+const lease = leaseOf([], { run: '', sources: [], assemblers: [], origin });
 const endless = { most: 1, run: () => new Promise<void>(() => undefined) };
 const FILE = { file: 'a', fileDigest: '' };
 
@@ -164,7 +165,8 @@ test('bytes that it downloads again count too, and then its user is asked again'
 test('it refuses a lease with a Gram matrix', async () => {
   const { guest, call } = await guestWith();
   await guest.agree({ ...origin, bytes: 1000 });
-  expect(await call({ ...lease, moments: new Uint8Array(32) })()).toMatch(/no Gram matrices/);
+  const tasks = [{}, { moments: new Uint8Array(32) }] as LeasedTask[];
+  expect(await call({ ...lease, tasks })()).toMatch(/no Gram matrices/);
 });
 
 test('it pulls no weights from the coordinator', async () => {

@@ -230,7 +230,7 @@ export class GuestWorker {
       throw new Error('its user has not agreed to this model');
     }
     // Each may take a gigabyte beyond the offered memory, and no honest coordinator sends one.
-    if (request.kind === 'lease' && request.moments)
+    if (request.kind === 'lease' && request.tasks.some(({ moments }) => moments))
       throw new Error('a guest takes no Gram matrices');
     if (this.#pause !== undefined) throw new Error(`it is paused ${this.#pause}`);
     const paused = new Deferred<void>();

@@ -8,7 +8,7 @@
  */
 
 import { hex } from '../../../proto/encoding/bytes.ts';
-import type { Lease, RunId } from '../../../proto/peer/peer-messages.ts';
+import type { LeasedTask, RunId } from '../../../proto/peer/peer-messages.ts';
 import { partsOf } from '../../core/plan/kept-blocks.ts';
 import type { LayerPiece } from '../../core/plan/layer-source.ts';
 import type { FragmentStore, Kernels, WeightPiece } from '../../ports/index.ts';
@@ -55,7 +55,7 @@ export class Home {
   }
 
   /** Never rejects: a pass pulls the blocks that did not fit on the disk. */
-  async keep({ keep, extents }: Lease, made: ReadonlyMap<string, Uint8Array>): Promise<void> {
+  async keep({ keep, extents }: LeasedTask, made: ReadonlyMap<string, Uint8Array>): Promise<void> {
     for (const [index, { unit }] of keep ? extents.entries() : []) {
       const blocks = made.get(unit);
       if (blocks === undefined) continue;

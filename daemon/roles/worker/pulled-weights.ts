@@ -13,7 +13,7 @@ import type { WeightPiece } from '../../ports/index.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
 import { retry } from '../shared/retry.ts';
 import { Home } from './home.ts';
-import { type From, type PiecePorts, provideAll, takePiece } from './source-pieces.ts';
+import { type From, type PiecePorts, PieceQueue, takePiece } from './source-pieces.ts';
 
 interface PulledWeightsParts extends PiecePorts, From {
   readonly home: Home;
@@ -28,6 +28,7 @@ interface Checked extends LayerPiece {
 
 export class PulledWeights {
   readonly #parts: PulledWeightsParts;
+  readonly #queue = new PieceQueue();
   /** The pieces of scored files, which no later stage needs. */
   readonly #passing: Home;
 
@@ -46,7 +47,9 @@ export class PulledWeights {
     const isMissing = (piece: LayerPiece): boolean => this.#find(piece) === undefined;
     if (pieces.some(isMissing)) {
       const checked = await this.#withFragments(layer, pieces, signal);
-      await provideAll(checked.filter(isMissing), (...piece) => this.#provide(...piece, signal));
+      await this.#queue.provideAll(checked.filter(isMissing), (...piece) =>
+        this.#provide(...piece, signal),
+      );
     }
     return sources.map((source) => source.pieces.flatMap((piece) => this.#find(piece) ?? []));
   }

@@ -1,14 +1,20 @@
 /**
- * Computes one task for another machine.
+ * Computes the tasks of a lease for another machine.
  *
  *   lease ──▶ memory ──▶ source (own store, else pulled or downloaded) ──▶ TaskRunner ──▶ answer ──▶ released
  */
 
 import { hex } from '../../../proto/encoding/bytes.ts';
-import type { Lease, SourcePiece } from '../../../proto/peer/peer-messages.ts';
+import type {
+  Lease,
+  LeasedTask,
+  MadeUnit,
+  SourcePiece,
+} from '../../../proto/peer/peer-messages.ts';
 import { tensorRows } from '../../core/models/row-groups.ts';
 import { attestedBytes } from '../../core/plan/attestation.ts';
 import { readLease } from '../../core/plan/leased-task.ts';
+import type { Task } from '../../core/plan/plan.ts';
 import type { Work } from '../../ports/index.ts';
 import { allocateUncleared } from '../../util/allocate.ts';
 import type { Semaphore } from '../../util/semaphore.ts';
@@ -40,6 +46,21 @@ export interface LeasesOfRun {
   sourceBytes: number;
 }
 
+interface LeaseContext {
+  readonly lease: Lease;
+  /** The vectors that came with the lease, by their digest. */
+  readonly inline: ReadonlyMap<string, Uint8Array>;
+  readonly run: LeasesOfRun;
+  readonly ports: LeasePorts;
+  readonly signal: AbortSignal;
+}
+
+interface ComputedTask {
+  readonly made: readonly (MadeUnit & { readonly bytes: Uint8Array })[];
+  readonly used: readonly Fetched[];
+  readonly release: () => void;
+}
+
 // The coordinator decides how many weights a run has. This holds those of a few hundred matrices.
 const CACHED_BYTES_MAX = 8 * 1024 * 1024;
 
@@ -49,11 +70,44 @@ export async function runLease(
   ports: LeasePorts,
 ): Promise<void> {
   const { request: lease, signal } = work;
-  const task = readLease(lease, ports.sha256);
-  // The task reads the pieces of its lease, in their order.
+  const tasks = readLease(lease, ports.sha256);
+  const inline = new Map(lease.inline?.vectors.map((bytes) => [hex(ports.sha256(bytes)), bytes]));
+  const giveBack = await ports.memory.take(tasks.reduce((sum, task) => sum + task.memoryBytes, 0));
+  const context = { lease, inline, run, ports, signal };
+  const computing = lease.tasks.flatMap((leased, at) =>
+    tasks[at] ? computeTask(tasks[at], leased, context) : [],
+  );
+  try {
+    const results = await Promise.all(computing);
+    const made = results.flatMap((result) => result.made);
+    const used = results.flatMap((result) => result.used);
+    run.made.set(work, new Map(made.map(({ unit, bytes }) => [unit, bytes])));
+    await work.answer({
+      kind: 'lease',
+      made,
+      signature: ports.sign(attestedBytes(made)),
+      fragments: lease.origin && used.flatMap(({ fragments }) => fragments),
+      detour: used.find(({ detour }) => detour !== undefined)?.detour,
+    });
+  } finally {
+    run.made.delete(work);
+    // If one task has failed, the others may still be using their memory.
+    await Promise.allSettled(computing.map(async (result) => (await result).release()));
+    giveBack();
+  }
+}
+
+async function computeTask(
+  task: Task,
+  leased: LeasedTask,
+  context: LeaseContext,
+): Promise<ComputedTask> {
+  const { lease, run, ports, signal } = context;
+  signal.throwIfAborted();
+  // The task reads its pieces in their order.
   const used: Fetched[] = [];
   const read = async (_file: string, _offset: number, into: Uint8Array): Promise<void> => {
-    const piece = lease.pieces[used.length];
+    const piece = leased.pieces[used.length];
     if (piece?.bytes !== into.length)
       throw new Error('the lease names no such piece of its source');
     // Without fragments, the answer has to report those of a download.
@@ -62,46 +116,31 @@ export async function runLease(
       (await run.home.readChecked(fragmentKey(ports.sha256, piece), into));
     used.push(isChecked ? piece : await readPiece(lease, piece, into, ports, signal));
   };
-  const giveBack = await ports.memory.take(task.memoryBytes);
-  try {
-    signal.throwIfAborted();
-    const inline = new Map(lease.inline?.vectors.map((bytes) => [hex(ports.sha256(bytes)), bytes]));
-    const pulled = async (count: number, digest: Uint8Array | undefined) => {
-      if (digest === undefined) return undefined;
-      const bytes = inline.get(hex(digest));
-      if (bytes?.length === count * Float32Array.BYTES_PER_ELEMENT)
-        return { digest, values: new Float32Array(new Uint8Array(bytes).buffer) };
-      return { digest, values: await numbersOf(lease, { digest, count }, run, ports) };
-    };
-    const importance = await pulled(task.columns, lease.importance);
-    const factors = task.factors && {
-      columns: await pulled(task.columns, lease.columnFactors),
-      rows: await pulled(tensorRows(lease.shape).rowsPerSlice, lease.rowFactors),
-    };
-    const all = [...task.extents.keys()];
-    run.moments ??= new GramCache((...gram) => gramOf(lease, ...gram, run, ports));
-    const filled = await run.moments.fill({ ...task, importance, factors });
-    await ports.runner.run(filled, all, { read }, signal, async (extents) => {
-      const made = extents.map((each) => ({
-        ...each,
-        unit: task.extents[each.extent]?.unit ?? '',
-      }));
-      const blocks = new Map(made.map(({ unit, bytes }) => [unit, bytes]));
-      run.made.set(work, blocks);
-      await run.home.keep(lease, blocks);
-      run.sourceBytes += task.group.sourceBytes;
-      await work.answer({
-        kind: 'lease',
-        made,
-        signature: ports.sign(attestedBytes(made)),
-        fragments: lease.origin && used.flatMap(({ fragments }) => fragments),
-        detour: used.find(({ detour }) => detour !== undefined)?.detour,
-      });
-    });
-  } finally {
-    run.made.delete(work);
-    giveBack();
-  }
+  const filled = await loadValues(task, context);
+  const all = [...task.extents.keys()];
+  const { extents, release } = await ports.runner.compute(filled, all, { read }, signal);
+  const made = extents.map((each) => ({ ...each, unit: task.extents[each.extent]?.unit ?? '' }));
+  await run.home.keep(leased, new Map(made.map(({ unit, bytes }) => [unit, bytes])));
+  run.sourceBytes += task.group.sourceBytes;
+  return { made, used, release };
+}
+
+/** The task with the values of its importance, factors and Gram matrices. */
+async function loadValues(task: Task, { lease, inline, run, ports }: LeaseContext): Promise<Task> {
+  const load = async (count: number, digest: Uint8Array | undefined) => {
+    if (digest === undefined) return undefined;
+    const bytes = inline.get(hex(digest));
+    if (bytes?.length === count * Float32Array.BYTES_PER_ELEMENT)
+      return { digest, values: new Float32Array(new Uint8Array(bytes).buffer) };
+    return { digest, values: await numbersOf(lease, { digest, count }, run, ports) };
+  };
+  const importance = await load(task.columns, task.importance?.digest);
+  const factors = task.factors && {
+    columns: await load(task.columns, task.factors.columns?.digest),
+    rows: await load(tensorRows(task.tensor.shape).rowsPerSlice, task.factors.rows?.digest),
+  };
+  run.moments ??= new GramCache((...gram) => gramOf(lease, ...gram, run, ports));
+  return await run.moments.fill({ ...task, importance, factors });
 }
 
 /** It is here already if this machine has measured the layer. */

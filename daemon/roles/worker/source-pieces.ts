@@ -1,7 +1,7 @@
 /**
  * Pulls pieces of a source from other machines, and stores them on this one's disk.
  *
- *   piece ──▶ own store, compared with its fragments, else pulled into it        pieces ──▶ provideAll
+ *   piece ──▶ own store, compared with its fragments, else pulled into it        pieces ──▶ PieceQueue
  *
  * Read next: run-lease.ts (for quantizing), pulled-weights.ts and fetched-weights.ts (for measuring).
  */
@@ -16,6 +16,7 @@ import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import { pieceKey } from '../../core/plan/file-segments.ts';
 import type { LayerPiece } from '../../core/plan/layer-source.ts';
 import type { Clock, FragmentStore, Kernels, Network } from '../../ports/index.ts';
+import { Semaphore } from '../../util/semaphore.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
 import { retry } from '../shared/retry.ts';
 
@@ -39,25 +40,35 @@ export interface From {
 /** Without fragments if they are unknown. */
 type Piece = Omit<SourcePiece, 'file'>;
 
-// While one piece is written, the next arrives.
-const PIECES_AT_A_TIME = 3;
+// While some pieces are checked and written, others arrive.
+const PIECES_AT_A_TIME = 6;
 
-/** @param provide gets a buffer of the piece's length, which is used again afterwards */
-export async function provideAll<Piece extends LayerPiece>(
-  pieces: readonly Piece[],
-  provide: (piece: Piece, into: Uint8Array) => Promise<void>,
-): Promise<void> {
-  // Gate and up of gpt-oss are the same pieces, which two lanes would fetch at once.
-  const waiting = [...new Map(pieces.map((piece) => [pieceKey(piece), piece])).values()];
-  const most = waiting.reduce((bytes, piece) => Math.max(bytes, piece.bytes), 0);
-  const lane = async (): Promise<void> => {
-    // One buffer for all pieces: new ones would keep the garbage collector busy.
-    const buffer = new Uint8Array(waiting.length === 0 ? 0 : most);
-    for (let piece = waiting.shift(); piece !== undefined; piece = waiting.shift()) {
-      await provide(piece, buffer.subarray(0, piece.bytes));
-    }
-  };
-  await Promise.all(Array.from({ length: PIECES_AT_A_TIME }, lane));
+/** Fetches layers in the order of the requests, so that the first can run early. The link does not pause between two. */
+export class PieceQueue {
+  readonly #lanes = new Semaphore(PIECES_AT_A_TIME);
+
+  /** @param provide gets a buffer of the piece's length, which is used again afterwards */
+  async provideAll<Piece extends LayerPiece>(
+    pieces: readonly Piece[],
+    provide: (piece: Piece, into: Uint8Array) => Promise<void>,
+  ): Promise<void> {
+    // Gate and up of gpt-oss are the same pieces, which two lanes would fetch at once.
+    const waiting = [...new Map(pieces.map((piece) => [pieceKey(piece), piece])).values()];
+    const most = waiting.reduce((bytes, piece) => Math.max(bytes, piece.bytes), 0);
+    const lane = async (): Promise<void> => {
+      const release = await this.#lanes.take(1);
+      try {
+        // One buffer for all pieces: new ones would keep the garbage collector busy.
+        const buffer = new Uint8Array(waiting.length === 0 ? 0 : most);
+        for (let piece = waiting.shift(); piece !== undefined; piece = waiting.shift()) {
+          await provide(piece, buffer.subarray(0, piece.bytes));
+        }
+      } finally {
+        release();
+      }
+    };
+    await Promise.all(Array.from({ length: Math.min(PIECES_AT_A_TIME, waiting.length) }, lane));
+  }
 }
 
 export async function pullPiece(

@@ -79,7 +79,8 @@ export class Worker {
       },
       lease: {
         most: 1024,
-        name: ({ run, extents }) => `${run} ${extents.map(({ unit }) => unit)}`,
+        name: ({ run, tasks }) =>
+          `${run} ${tasks.flatMap(({ extents }) => extents.map(({ unit }) => unit))}`,
         run: (work) => this.#within(work, (shared) => runLease(work, shared, this.#ports)),
       },
       stage: {
