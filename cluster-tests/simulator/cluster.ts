@@ -248,6 +248,9 @@ export class Cluster {
     const [coordinator] = this.#machines;
     if (coordinator && this.#measuring?.interleavesStages) {
       // The ids of drafts are unknown here, but a small disk also sends them to the workers.
+      // Without a reliable worker, no disk would have space for them.
+      const { workers, frail } = this.#scenario;
+      if (workers === 1 && frail !== undefined) return;
       coordinator.disk.freeBytes = RESERVE_BYTES + 2 * this.#outputBytes(COORDINATOR);
       return;
     }

@@ -38,6 +38,7 @@ test.each([
   ['reads no deleted file to repair a bad write', simulateStreamedMeasure, 1000199],
   ['deletes what workers hold of a pass with a bad chunk', simulateStreamedMeasure, 1000148],
   ['moves one-layer windows off a slow coordinator', simulateStreamedMeasure, 1000175],
+  ['repairs a bad write in the header of a draft', simulateStreamedMeasure, 1000011],
   ['redoes blocks from before a crash when it catches a machine', simulateStream, 1001101],
 ])('a stream %s', { tags: 'long' }, async (_, simulate, seed) => {
   expect((await simulate(seed)).violation).toBeUndefined();

@@ -7,10 +7,10 @@
  * never the bytes, which may contain a network key.
  */
 
-import type { PeerId, PeerMessage } from '../../../proto/peer/peer-messages.ts';
+import type { PeerId, PeerMessage, Request } from '../../../proto/peer/peer-messages.ts';
 import type { ConnectedPeer, Log } from '../../ports/index.ts';
 
-/** Numbers of a list that are logged: enough to follow a call, few enough for a line. */
+/** Numbers of a list that are logged: enough to follow a task, few enough for a line. */
 const NUMBERS_MAX = 8;
 
 export type Way = 'in' | 'out';
@@ -50,9 +50,8 @@ export class LinkLog {
     const inner = message.kind === 'reply' ? message.result : request;
     const kind = inner === undefined ? message.kind : `${message.kind} ${inner.kind}`;
     const what = way === 'in' ? `got ${kind} from` : `sent ${kind} to`;
-    const text = [`${what} ${name}: ${bytes} bytes`, ...numbersOf({ ...message, ...inner })].join(
-      ' ',
-    );
+    const numbers = numbersOf({ ...message, ...inner, task: listTasks(request) });
+    const text = [`${what} ${name}: ${bytes} bytes`, ...numbers].join(' ');
     this.#log.write('debug', text, { run, peer: name, bytes });
   }
 
@@ -61,7 +60,11 @@ export class LinkLog {
   }
 }
 
-/** The numbers of a message, as `id=12`; no text and no bytes. */
+function listTasks(request: Request | undefined): number[] {
+  return request?.kind === 'lease' ? request.tasks.map(({ task }) => task) : [];
+}
+
+/** The numbers of a message, as `task=12`; no text and no bytes. */
 function numbersOf(message: object): string[] {
   return (Object.entries(message) as [string, unknown][]).flatMap(([key, value]) => {
     if (typeof value === 'number') return `${key}=${value}`;

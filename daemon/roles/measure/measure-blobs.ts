@@ -71,9 +71,12 @@ export function measureBlobs(
       if (variant >= variants.length || chunk >= chunks.length + reserve.length) return undefined;
       if (blob.kind === 'source') return await fragments.readSource(blob, ...part);
       const isOwn = blob.kind === 'state' && sourcesFor(peer, blob).includes(network.self);
-      return isOwn
-        ? await kept.read(blob, ...part)
-        : partOf(await whole(peer, blob), blob.bytes, ...part);
+      if (isOwn) return await kept.read(blob, ...part);
+      // The pass may end meanwhile, and delete the weights of the embeddings.
+      const found = await whole(peer, blob).catch((error: unknown) =>
+        parts.stop.signal.aborted ? undefined : Promise.reject(error),
+      );
+      return partOf(found, blob.bytes, ...part);
     },
   };
 }

@@ -106,7 +106,9 @@ export class Assembler implements OutputAssembler {
     const begin = async (): Promise<Assembler> => {
       const head = journalHead(sha256, output.id, output.extents.length, output.arithmetic);
       await file.restart(head, header);
-      return new Assembler(output, file, new Map(), ports);
+      const assembler = new Assembler(output, file, new Map(), ports);
+      await assembler.#verifyHeader();
+      return assembler;
     };
     try {
       if (file.state === 'foreign') {
@@ -278,6 +280,15 @@ export class Assembler implements OutputAssembler {
     const lost = extents.filter((_, at) => !intact[at]);
     if (lost.length > 0) this.forget(lost);
     return lost;
+  }
+
+  /** A draft is recognized by its header, so a bad write there cannot wait for the final verification. */
+  async #verifyHeader(): Promise<void> {
+    const { header } = this.output.layout;
+    const written = new Uint8Array(header.length);
+    await this.#file.read(0, written);
+    if (equal(written, header)) return;
+    await this.#repair([{ offset: 0, bytes: header.length }], new AbortController().signal);
   }
 
   async #isIntact(piece: Piece, signal: AbortSignal): Promise<boolean> {
