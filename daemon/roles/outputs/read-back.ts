@@ -98,10 +98,7 @@ export class ReadBack {
 const BATCH_PIECES_MAX = 4096;
 
 export function equal(a: Uint8Array | undefined, b: Uint8Array | undefined): boolean {
-  return (
-    a !== undefined &&
-    b !== undefined &&
-    a.length === b.length &&
-    a.every((byte, index) => byte === b[index])
-  );
+  if (a === undefined || a.length !== b?.length) return false;
+  for (let at = 0; at < a.length; at++) if (a[at] !== b[at]) return false;
+  return true;
 }

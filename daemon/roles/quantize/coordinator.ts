@@ -29,6 +29,7 @@ import { LOCAL_PEER, localOffer, offerOf, plannedShares } from '../shared/offers
 import type { BlocksShare, BlocksWork } from '../shared/provenance.ts';
 import type { CoordinatorParts } from './coordinator-parts.ts';
 import { OffloadedTasks } from './offloaded-tasks.ts';
+import { OpenLeases } from './open-leases.ts';
 import { QuantizeSnapshot } from './quantize-snapshot.ts';
 import { Rechecks } from './rechecks.ts';
 import { allEnded, type Made, Results } from './results.ts';
@@ -56,8 +57,7 @@ export class Coordinator {
   /** A failure stops new leases; running work is left to finish, so that no write is torn. */
   readonly #busy = new TaskGroup((error) => this.#stop.abort(error));
   readonly #stop = new AbortController();
-  /** By peer and task: tells its call that another machine has finished the task. */
-  readonly #releases = new Map<string, () => void>();
+  readonly #openLeases = new OpenLeases();
   readonly #verifyAttempts = new Map<number, number>();
   readonly #reading = new Set<OutputAssembler>();
   readonly #ended = new Deferred<void>(this.#stop.signal);
@@ -242,7 +242,7 @@ export class Coordinator {
     for (const effect of effects) {
       if (effect.kind === 'lease')
         leased.set(effect.peer, [...(leased.get(effect.peer) ?? []), effect]);
-      else if (effect.kind === 'release') this.#releases.get(`${effect.peer} ${effect.task}`)?.();
+      else if (effect.kind === 'release') this.#openLeases.release(effect.peer, effect.task);
       else if (effect.kind === 'seal') this.#busy.add(this.#seal(effect.output));
       else this.#ended.resolve();
     }
@@ -253,29 +253,23 @@ export class Coordinator {
     }
   }
 
-  /** The call is cancelled once other machines have finished all its tasks. */
   async #lease(peer: PeerId, batch: readonly WantedTask[]): Promise<void> {
     const machine = this.#machines.here.get(peer);
     assert(machine !== undefined, 'the schedule knows who is here');
-    const [open, overtaken] = [new Set(batch), new AbortController()];
-    const signal = AbortSignal.any([overtaken.signal, machine.gone, this.#stop.signal]);
-    for (const wanted of batch) {
-      this.#releases.set(`${peer} ${wanted.task}`, () => {
-        this.#releases.delete(`${peer} ${wanted.task}`);
-        open.delete(wanted);
-        if (open.size === 0) overtaken.abort();
-      });
-    }
+    const lease = this.#openLeases.open(peer, batch);
+    const signal = AbortSignal.any([lease.overtaken.signal, machine.gone, this.#stop.signal]);
     const tasks = batch.map(({ task }) => task);
     let isRefused = false;
     try {
+      if (peer !== LOCAL_PEER) await this.#openLeases.waitForMemory(peer);
       await this.#make(peer, batch, signal, (made) => this.#write(peer, tasks, made, signal));
     } catch (error) {
       isRefused = !signal.aborted;
       if (isRefused) this.#machines.refused(peer, 'is not accepting work at the moment', error);
+    } finally {
+      this.#openLeases.close(lease);
     }
-    for (const { task, extents } of signal.aborted ? [] : open) {
-      this.#releases.delete(`${peer} ${task}`);
+    for (const { task, extents } of signal.aborted ? [] : lease.needed) {
       if (isRefused) this.#feed({ kind: 'task-declined', peer, task });
       else this.#answered(peer, task, extents);
     }
