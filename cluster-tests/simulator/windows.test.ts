@@ -39,6 +39,7 @@ test.each([
   ['deletes what workers hold of a pass with a bad chunk', simulateStreamedMeasure, 1000148],
   ['moves one-layer windows off a slow coordinator', simulateStreamedMeasure, 1000175],
   ['repairs a bad write in the header of a draft', simulateStreamedMeasure, 1000011],
+  ['waits for a worker that has space for its outputs', simulateStreamedMeasure, 1000395],
   ['redoes blocks from before a crash when it catches a machine', simulateStream, 1001101],
 ])('a stream %s', { tags: 'long' }, async (_, simulate, seed) => {
   expect((await simulate(seed)).violation).toBeUndefined();

@@ -29,7 +29,7 @@ import {
   offerOf,
   plannedShares,
 } from '../shared/offers.ts';
-import { waitForPeers } from '../shared/wait-for-peers.ts';
+import { CONNECT_MS_MAX, waitForPeers } from '../shared/wait-for-peers.ts';
 import { Assembler, type Checksums } from './assembler.ts';
 import { assemblyFaults } from './assembly-faults.ts';
 import type { OutputAssembler } from './output-assembler.ts';
@@ -342,7 +342,12 @@ class Opening {
     const { spread } = this.#parts;
     if (spread?.isWanted !== true) return waiting.map(() => LOCAL_PEER);
     const sizes = waiting.map(({ layout }) => ({ bytes: layout.fileBytes }));
-    const places = placeOutputs(sizes, await this.#spaces(spread));
+    let places = placeOutputs(sizes, await this.#spaces(spread));
+    if (places.includes(undefined)) {
+      // A daemon that resumes a run may still be dialling the machines that have space.
+      await new Promise<void>((resolve) => spread.clock.after(CONNECT_MS_MAX, resolve));
+      places = placeOutputs(sizes, await this.#spaces(spread));
+    }
     return places.map((peer, at) => {
       if (peer !== undefined) return peer;
       const refusals = [...this.#refusals].map(([each, why]) => `${this.#nameOf(each)}: ${why}`);

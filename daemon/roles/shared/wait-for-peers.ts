@@ -12,7 +12,7 @@ interface UntilHerePorts {
   readonly clock: Pick<Clock, 'after'>;
 }
 
-const CONNECT_MS_MAX = 5000;
+export const CONNECT_MS_MAX = 5000;
 const LOOK_MS = 250;
 
 /** Resolves when all of them are connected, or after five seconds. */
