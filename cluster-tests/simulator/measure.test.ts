@@ -161,9 +161,15 @@ describe('of five machines and 100 chunks', { tags: 'long' }, () => {
   test('machines that move continue where they are, also without a way to each other', async () => {
     const what = { kind: 'move' } as const;
     const misfortunes = [1, 2, 3].map((machine) => ({ atMs: 2_500 * machine, machine, what }));
-    const outcome = await simulateMeasure(1, { scenario: { ...home, misfortunes } });
-    expect(outcome.violation).toBeUndefined();
-    expect(outcome.measuredMs).toBeLessThan(60_000);
+    // Single seeds take 20 to 60 s.
+    const seeds = [1, 2, 3, 4];
+    let totalMs = 0;
+    for (const seed of seeds) {
+      const outcome = await simulateMeasure(seed, { scenario: { ...home, misfortunes } });
+      expect(outcome.violation).toBeUndefined();
+      totalMs += outcome.measuredMs;
+    }
+    expect(totalMs / seeds.length).toBeLessThan(45_000);
   });
 
   test('bad chunks are taken out of every layer, also where a whole group is bad', async () => {
