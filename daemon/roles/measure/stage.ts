@@ -194,8 +194,13 @@ export class Stage {
     const { run, group, leftOut, leavesState } = checkLease(work.request, this.model);
     let reportedMs = Number.NEGATIVE_INFINITY;
     const report = {
-      ...{ kind: 'stage', passed: 0, sums: [] as Uint8Array[], bad: [], computeMs: 0 },
-      ...{ kept: 0, hasMostWeights: false as boolean },
+      kind: 'stage',
+      passed: 0,
+      sums: [] as Uint8Array[],
+      bad: [],
+      computeMs: 0,
+      kept: 0,
+      hasMostWeights: false as boolean,
     } satisfies StageReport;
     const [states, sums]: [KeptBlob[], KeptBlob[]] = [[], []];
     work.onCall = () => {
