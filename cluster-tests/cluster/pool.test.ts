@@ -33,7 +33,7 @@ const TYPES = 'F32,F16,BF16,Q4_0,Q5_1,Q8_0,Q2_K,Q3_K_M,Q4_K_S,Q4_K_M,Q5_K_M,Q6_K
 const SLOW = { QUANTD_ISA: 'scalar' };
 const THREADS = 1;
 /** Leases of a worker at a time, as the coordinator gives them. */
-const LEASES_MAX = THREADS + 3;
+const LEASES_MAX = THREADS + 2;
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let reference: Map<string, string>;

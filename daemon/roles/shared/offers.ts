@@ -37,9 +37,11 @@ export function countLocalLeases(threads: number): number {
   return threads + Math.max(threads, LEASES_BEYOND_THREADS);
 }
 
-/** Besides the running tasks, one batch is being pulled, one is on its way, and one waits for threads. */
+/** One batch is on its way back, and one waits for threads. Finished tasks also wait for the last of their lease. */
 export function countRemoteLeases(threads: number): number {
-  return Math.min(REMOTE_LEASES_MAX, threads + 3 * Math.min(threads, LEASE_BATCH_MAX));
+  const batch = Math.min(threads, LEASE_BATCH_MAX);
+  const finished = threads > 1 ? batch : 0;
+  return Math.min(REMOTE_LEASES_MAX, threads + 2 * batch + finished);
 }
 
 export function localOffer({ leasesMax, memoryBytes, bytesPerSecond }: Offer): PeerOffer {
