@@ -5,7 +5,7 @@
  * @module-tag long
  */
 
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { eightBitNames, models } from '../published/families.ts';
@@ -224,15 +224,50 @@ soakTest(
   },
 );
 
-test('chunks that overflow are left out', async () => {
-  const repository = serve('tiny-gemma4', 3, ({ name, bytes, shape: [rows = 1] }) => {
+function serveOverflowing(): Repository {
+  return serve('tiny-gemma4', 3, ({ name, bytes, shape: [rows = 1] }) => {
     const row = bytes.length / rows;
     // The largest BF16, for a token that a few chunks have.
     if (name.endsWith('embed_tokens.weight')) bytes.fill(0x7f, 400 * row, 401 * row);
   });
-  const options = ['--type', 'Q4_K_M_R', '--token-embedding-type', 'BF16', ...CALIBRATION];
-  const { events } = await compare(repository, options);
+}
+
+const OVERFLOWING = ['--type', 'Q4_K_M_R', '--token-embedding-type', 'BF16', ...CALIBRATION];
+
+test('chunks that overflow are left out', async () => {
+  const { events } = await compare(serveOverflowing(), OVERFLOWING);
   expect(JSON.stringify(events)).toContain('the calibration starts again');
+});
+
+test('a run that has left out chunks resumes after its sums are lost', async () => {
+  const { name } = serveOverflowing();
+  const data = at('lost-sums');
+  const args = [
+    'quantize',
+    name,
+    '--hub-url',
+    hub.url,
+    '--out',
+    at(name),
+    '--json',
+    ...OVERFLOWING,
+  ];
+  const daemon = await startDaemon(['up', '--threads', '1'], { data });
+  await startRun(args, data).until(
+    (event) => event.type === 'progress' && event.stage === 'quantize' && event.bytesDone > 0,
+  );
+  await daemon.kill();
+  // As after a corrupt download. Only folders with sums or Gram matrices have several files.
+  const measurements = join(data, 'measurements');
+  const folders = readdirSync(measurements).map((id) => join(measurements, id));
+  const sums = folders.filter((folder) => readdirSync(folder).length > 1);
+  expect(sums).not.toEqual([]);
+  for (const folder of sums) rmSync(folder, { recursive: true });
+
+  await startDaemon(['up'], { data });
+  const resumed = startRun(args, data);
+  await resumed.done;
+  expect(resumed.events.find((event) => event.type === 'imatrix')?.chunks).toBeLessThan(18);
 });
 
 test('a wrong shard, and later a damaged block, each stop the run; the same command finishes it', async () => {

@@ -3,19 +3,11 @@
 import type { Calibration } from '../../core/calibration/chunks.ts';
 import { matrixName } from '../../core/importance/text-names.ts';
 import { assert } from '../../util/assert.ts';
-import {
-  type Measured,
-  type OpenedMeasurement,
-  openMeasurement,
-  type Reused,
-} from '../measure/measure.ts';
+import { type Measured, openMeasurement, type Reused } from '../measure/measure.ts';
 import { measureRequestOf } from '../measure/measure-source.ts';
-import {
-  type OpenCalibration,
-  openCalibrator,
-  WindowedCalibrator,
-} from '../windows/windowed-calibrator.ts';
+import { type OpenCalibration, openCalibrator } from '../windows/windowed-calibrator.ts';
 import { requireSpace } from './disk-space.ts';
+import { hasLeftOutChunks, noteLeftOutChunks } from './imatrix/left-out-chunks.ts';
 import { type Imatrix, toImportance } from './imatrix/run-imatrix.ts';
 import {
   checkCalibratedOutputs,
@@ -42,30 +34,21 @@ export async function beginCalibration(run: CalibrationInputs): Promise<OpenCali
   const open = await openCalibrator(opened, windows);
   // Repeating a finished command needs no space for sums.
   if (open.cached !== undefined) return open;
-  if (!(await mayLackChunks(opened, open))) await checkExistingFiles(run, opened.calibration);
+  if (!(await hasLeftOutChunks(run))) await checkExistingFiles(run, opened.calibration);
   requireSpace([...run.disk.required, ...run.disk.calibration]);
   return open;
-}
-
-/** A resumed run may have left out bad chunks, so its own files can name fewer than its text has. */
-async function mayLackChunks(
-  { prepared, calibration }: OpenedMeasurement,
-  { calibrator }: OpenCalibration,
-): Promise<boolean> {
-  if (calibrator instanceof WindowedCalibrator)
-    return calibrator.chunks < calibration.chunks.length;
-  return (await prepared.files.list()).length > 0;
 }
 
 export async function saveImatrix(
   run: CalibrationInputs,
   result: Measured | Reused,
 ): Promise<Imatrix> {
-  const { spec, described, homes, ports, report } = run;
-  assert(spec.request.kind === 'quantize', 'only a quantization calibrates');
+  const { spec, described, text, homes, ports, report } = run;
+  assert(spec.request.kind === 'quantize' && !!text, 'only a quantization calibrates');
   const { matrix, measuredAt, moments, draftId } = result;
   const measured = result.measuredAt === undefined ? result : undefined;
   homes.endLater(measured?.chains);
+  if (matrix.chunkCount < text.calibration.chunks.length) await noteLeftOutChunks(run);
   const written = await writeImatrix(matrix, imatrixFile(run), ports, measuredAt);
   const replacesEarlier = ports.offloading?.noteImatrix(written.sha256);
   report(written);

@@ -39,6 +39,7 @@ import { keepEarlierResults } from './compat-version.ts';
 import { openDrafts } from './drafts.ts';
 import { reportPlan } from './estimate.ts';
 import { forecast } from './forecast.ts';
+import { noteLeftOutChunks } from './imatrix/left-out-chunks.ts';
 import type { Imatrix } from './imatrix/run-imatrix.ts';
 import { Lookahead } from './lookahead.ts';
 import { makeImatrix } from './make-imatrix.ts';
@@ -243,7 +244,9 @@ async function calibrateAndQuantize(
     } finally {
       await drafts?.close(bad !== undefined || run.homes.provenance.hasTaintedPasses);
     }
-    if (bad !== undefined) await calibrator.restart(bad);
+    if (bad === undefined) continue;
+    await noteLeftOutChunks(run);
+    await calibrator.restart(bad);
   }
   return await calibrator.finish();
 }
