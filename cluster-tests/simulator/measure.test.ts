@@ -161,12 +161,14 @@ describe('of five machines and 100 chunks', { tags: 'long' }, () => {
   test('machines that move continue where they are, also without a way to each other', async () => {
     const what = { kind: 'move' } as const;
     const misfortunes = [1, 2, 3].map((machine) => ({ atMs: 2_500 * machine, machine, what }));
-    // Single seeds take 20 to 60 s.
+    // Some seeds would add a power cut.
+    const scenario = { ...home, misfortunes, deathAtDisk: undefined };
     const seeds = [1, 2, 3, 4];
     let totalMs = 0;
     for (const seed of seeds) {
-      const outcome = await simulateMeasure(seed, { scenario: { ...home, misfortunes } });
+      const outcome = await simulateMeasure(seed, { scenario });
       expect(outcome.violation).toBeUndefined();
+      expect(outcome.measuredMs).toBeLessThan(60_000);
       totalMs += outcome.measuredMs;
     }
     expect(totalMs / seeds.length).toBeLessThan(45_000);
