@@ -143,7 +143,8 @@ export function passLayer(
   for (const [index, { register, width }] of layer.leaves.entries()) {
     const numbers = state.get(register);
     assert(numbers?.length === positions * width, `${register} is as long as its tokens`);
-    const keepsIds = index === 0 && layer.operations.at(-1)?.kind !== 'compare';
+    // A register that the layer does not read may hold anything, since buffers are reused.
+    const keepsIds = index === 0 && layer.reads.some((read) => read.register === register);
     let random = mixed ^ (index + 1);
     for (let start = 0; start < numbers.length; start += width) {
       for (let at = start + Number(keepsIds); at < start + width; at++) {
