@@ -88,3 +88,9 @@ test('a power cut costs one window, although two are in progress', async () => {
   // A window is one layer, which 20 chunks pass.
   expect(resumed.passed - whole.passed).toBeLessThanOrEqual(20);
 });
+
+test('the run restarts if a worker asks for a Gram matrix that it lost in a power cut', async () => {
+  const { violation, trace } = await simulateBest(82, { traced: true });
+  expect(violation).toBeUndefined();
+  expect(trace.some((line) => line.includes('the calibration runs again'))).toBe(true);
+});

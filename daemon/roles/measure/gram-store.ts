@@ -24,6 +24,7 @@ import { readBytes } from '../inputs/read-file.ts';
 import type { OpenFile } from '../inputs/read-given-file.ts';
 import { GramCache } from '../shared/gram-cache.ts';
 import { every } from '../shared/interval.ts';
+import { LostGram } from '../shared/provenance.ts';
 import type { RemoteGram } from '../shared/remote-gram.ts';
 import type { SumsStore } from './sums-store.ts';
 
@@ -237,8 +238,14 @@ export function gramStoreOf(
     fetch,
     read: async (digest, offset, bytes) => {
       if (!names.has(digest)) return undefined;
-      // Even a home may ask, if its own copy is damaged.
-      await fetch(digest, forgotten.signal);
+      try {
+        // Even a home may ask, if its own copy is damaged.
+        await fetch(digest, forgotten.signal);
+      } catch (error) {
+        // The asking machine's lease fails, and the next one restarts the run.
+        if (error instanceof LostGram) return undefined;
+        throw error;
+      }
       const file = await openFile(measurements.path(id, digest));
       return await readBytes(file, offset, bytes).finally(() => file.close());
     },
