@@ -5,9 +5,9 @@ import { matrixName } from '../../core/importance/text-names.ts';
 import { assert } from '../../util/assert.ts';
 import { type Measured, openMeasurement, type Reused } from '../measure/measure.ts';
 import { measureRequestOf } from '../measure/measure-source.ts';
+import { CheckedFiles } from '../windows/checked-files.ts';
 import { type OpenCalibration, openCalibrator } from '../windows/windowed-calibrator.ts';
 import { requireSpace } from './disk-space.ts';
-import { hasLeftOutChunks, noteLeftOutChunks } from './imatrix/left-out-chunks.ts';
 import { type Imatrix, toImportance } from './imatrix/run-imatrix.ts';
 import {
   checkCalibratedOutputs,
@@ -18,6 +18,8 @@ import {
 import type { PassInputs, Run } from './open-run.ts';
 
 type CalibrationInputs = PassInputs & Pick<Run, 'text' | 'disk'>;
+
+const LEFT_OUT = 'left out';
 
 /** @throws FaultError if the calibration could not finish */
 export async function beginCalibration(run: CalibrationInputs): Promise<OpenCalibration> {
@@ -37,6 +39,25 @@ export async function beginCalibration(run: CalibrationInputs): Promise<OpenCali
   if (!(await hasLeftOutChunks(run))) await checkExistingFiles(run, opened.calibration);
   requireSpace([...run.disk.required, ...run.disk.calibration]);
   return open;
+}
+
+/**
+ * The files of a run that has left out bad chunks name fewer chunks than its text has. Without this marker, they would
+ * look like another run's when the command is repeated.
+ */
+export async function noteLeftOutChunks(run: PassInputs): Promise<void> {
+  const folder = await openMarkerFolder(run);
+  await folder.write(LEFT_OUT, new Uint8Array(0));
+}
+
+async function hasLeftOutChunks(run: PassInputs): Promise<boolean> {
+  const folder = await openMarkerFolder(run);
+  return folder.has(LEFT_OUT);
+}
+
+/** The marker has its own folder, because it has to outlive the sums. */
+function openMarkerFolder({ spec, described, ports }: PassInputs): Promise<CheckedFiles> {
+  return CheckedFiles.open([LEFT_OUT, spec.outDir, described.name], ports);
 }
 
 export async function saveImatrix(

@@ -34,12 +34,11 @@ import { type OpenCalibration, WindowedCalibrator } from '../windows/windowed-ca
 import { isSingle } from '../windows/windows.ts';
 import { adviseGrid } from './advice/grid-advice.ts';
 import { adviseMatrix } from './advice/matrix-advice.ts';
-import { beginCalibration, saveImatrix } from './calibrate.ts';
+import { beginCalibration, noteLeftOutChunks, saveImatrix } from './calibrate.ts';
 import { keepEarlierResults } from './compat-version.ts';
 import { openDrafts } from './drafts.ts';
 import { reportPlan } from './estimate.ts';
 import { forecast } from './forecast.ts';
-import { noteLeftOutChunks } from './imatrix/left-out-chunks.ts';
 import type { Imatrix } from './imatrix/run-imatrix.ts';
 import { Lookahead } from './lookahead.ts';
 import { makeImatrix } from './make-imatrix.ts';
