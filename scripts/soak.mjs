@@ -218,6 +218,7 @@ function writePage(name, result) {
     '',
     `Made by \`npm run soak\`, with Node ${process.versions.node}; the table of the first part is`,
     '[quantizers-result.md](quantizers-result.md). Some times include other work on the same machine.',
+    'Results with a remark were entered by hand.',
     '',
     '| | part | result | time | commit | machine |',
     '|---|---|---|---|---|---|',

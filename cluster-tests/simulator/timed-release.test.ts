@@ -1,7 +1,7 @@
 /**
  * Goal: more machines make a large release faster, and none makes it slower.
  * Method: the real schedulers with the shapes of Gemma-4-26B-A4B in six types, each refined too, on machines of 8
- * cores that take the processor times of docs/internals/costs.md (timed-release.ts).
+ * cores, with fixed CPU times for the stages (timed-release.ts).
  *
  * @module-tag long
  */
