@@ -7,11 +7,11 @@
  */
 
 /** The versions whose results differ from the next one's. 0.3.0 also stands for those before it. */
-export const COMPAT_VERSIONS = ['0.3.0', '0.4.0', '0.5.0', '0.6.0'] as const;
+export const COMPAT_VERSIONS = ['0.3.0', '0.4.0', '0.5.0', '0.6.0', '0.7.0'] as const;
 export type CompatVersion = (typeof COMPAT_VERSIONS)[number];
 
 /** The first version with today's results. With the next correction it joins the list above. */
-export const LAST_CORRECTED_VERSION = '0.7.0';
+export const LAST_CORRECTED_VERSION = '0.8.0';
 
 interface CorrectionEntry {
   /** The last version without the correction. */
@@ -117,6 +117,18 @@ const CORRECTIONS = {
   'line-endings': {
     after: '0.6.0',
     change: 'reads CRLF in chat template files as LF, so that core.autocrlf changes no output',
+  },
+  'embedder-tokens': {
+    after: '0.7.0',
+    change: "applies an embedder's added words and lowercasing as sentence-transformers does",
+  },
+  'embedder-settings': {
+    after: '0.7.0',
+    change: 'applies is_causal and the settings of sentence-transformers, or refuses them',
+  },
+  'pruned-pattern': {
+    after: '0.7.0',
+    change: 'keeps what each layer does when others are pruned, or refuses',
   },
 } as const satisfies Record<string, CorrectionEntry>;
 

@@ -19,7 +19,7 @@ export const SIGNATURE_FILE = 'quantd.lock.json.sig';
  * attestations.ndjson, calibration/MANIFEST.json. Raise it with the first change of a field, new ones
  * included, after a release of quantd: older programs then say that a newer one is needed.
  */
-export const LOCK_SCHEMA = 6;
+export const LOCK_SCHEMA = 7;
 /** More than the tensors of forty outputs of the largest models take. */
 export const LOCK_BYTES_MAX: number = 256 * 1024 * 1024;
 
