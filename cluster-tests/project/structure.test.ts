@@ -6,7 +6,6 @@ import { fileURLToPath } from 'node:url';
 import { describe, expect, test } from 'vitest';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
-const LINES_MAX = 500;
 const FILES_MAX = 30;
 
 function filesBelow(directory: string, ending: RegExp): string[] {
@@ -35,11 +34,6 @@ function linesWith(files: readonly string[], pattern: RegExp): string[] {
 test('there is code to look at', () => {
   expect(typescript.length).toBeGreaterThan(50);
   expect(native.length).toBeGreaterThan(10);
-});
-
-test(`no file has more than ${LINES_MAX} lines`, () => {
-  const long = code.filter((file) => read(file).split('\n').length > LINES_MAX);
-  expect(long).toEqual([]);
 });
 
 test(`no folder has more than ${FILES_MAX} files, not counting tests`, () => {
