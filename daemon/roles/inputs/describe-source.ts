@@ -36,8 +36,6 @@ import {
   fileStem,
   withoutHybridRules,
 } from '../../core/models/from-gguf/gguf-model.ts';
-import { renumberKeys } from '../../core/models/from-gguf/layer-keys.ts';
-import { pruneLayers } from '../../core/models/from-gguf/prune.ts';
 import { withAliases } from '../../core/models/fused-tensors.ts';
 import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
 import { textConfig } from '../../core/models/kit/hparams.ts';
@@ -60,6 +58,7 @@ import { checkArrived, storedInCheckpoint, storedInGguf, zerosNotice } from './c
 import type { CalibrationPorts } from './open-calibration.ts';
 import { openCheckpoint } from './open-checkpoint.ts';
 import { openGguf } from './open-gguf.ts';
+import { pruneModel } from './prune-model.ts';
 import { readSmall } from './read-file.ts';
 
 export interface DescribedSource {
@@ -140,7 +139,8 @@ export async function describeSource(
     throw notAnAdapter({ hint });
   }
   const { whole, layers, notices: ofMtp } = selectLayers(found.model, request, corrections);
-  const { model: pruned, notices: ofPruning } = pruneModel(whole, layers, request, corrections);
+  const compat = request.kind === 'quantize' ? request.compat : undefined;
+  const { model: pruned, notices: ofPruning } = pruneModel(whole, layers, corrections, compat);
   const model = corrections.has('fused-names')
     ? { ...pruned, tensors: withAliases(pruned.tensors) }
     : pruned;
@@ -175,26 +175,6 @@ function checkReading({ merged }: Source, corrections: Corrections): void {
       why: 'an earlier version read this adapter differently',
     });
   }
-}
-
-function pruneModel(
-  whole: Model,
-  layers: readonly number[],
-  request: ModelRequest,
-  corrections: Corrections,
-) {
-  const model = pruneLayers(whole, layers);
-  const { updated, obstacle } = renumberKeys(whole, layers);
-  if (updated.length === 0 && obstacle === undefined) return { model, notices: [] };
-  if (request.kind === 'quantize' && request.compat !== undefined) {
-    const notice =
-      'as with llama-quantize, some keys still count the pruned layers, so llama.cpp may not load the file: leave out --compat';
-    return { model, notices: [notice] };
-  }
-  if (!corrections.has('pruned-keys'))
-    return { model, notices: [uncorrectedNotice('pruned-keys')] };
-  if (obstacle !== undefined) throw NewRefusal.from(obstacle);
-  return { model: { ...model, overrides: [...updated, ...(model.overrides ?? [])] }, notices: [] };
 }
 
 /** Drops the MTP layers if the request asks for that in either way, and returns the layers still to be pruned. */

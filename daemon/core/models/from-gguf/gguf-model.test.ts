@@ -180,10 +180,10 @@ test('pruning shortens only the lists with a value for each layer', () => {
     'llama.rope.dimension_sections': list,
     'general.tags': list,
   });
-  expect(renumberKeys(model, [1]).updated).toEqual([
+  expect(renumberKeys(model, [1])).toEqual([
     { key: 'llama.heads', value: { ...list, value: [1, 3] } },
   ]);
-  expect(renumberKeys(model, []).updated).toEqual([]);
+  expect(renumberKeys(model, [])).toEqual([]);
 });
 
 test.each([[[3]], [[0, 1, 2]], [[-1]]])('the layers %j cannot be dropped', (layers) => {

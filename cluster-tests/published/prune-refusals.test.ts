@@ -1,0 +1,39 @@
+/** Goal: the pruning of a checkpoint is refused with its reason. prune-layers.test.ts checks the reasons with llama.cpp. */
+
+import { expect, test } from 'vitest';
+import { uncorrectedNotice } from '../../proto/corrections.ts';
+import { openPublished } from './edited.ts';
+
+async function prune(name: string, pruneLayers: readonly number[], options: object = {}) {
+  const checkpoint = await openPublished(name);
+  return await checkpoint.describe({ kind: 'quantize', overrideKv: [], pruneLayers, ...options });
+}
+
+test.each([
+  ['lfm2', [1], 'no full-attention layer'],
+  ['lfm2', [0, 2], 'no recurrent layer'],
+  ['lfm3', [3], 'no sliding-window layer'],
+  ['gemma4-e-unused-kv', [1], 'columns for every layer'],
+  ['qwen4-exp', [0], 'n-gram table'],
+  ['glm-dsa', [0, 1], 'no indexer'],
+  ['glm-dsa', [1], 'layer 2 uses the indexer of layer 1'],
+  ['inkling2', [1], 'blocks of a fixed length'],
+  ['gemma3', [2], 'layer 5 would become layer 4'],
+  ['gpt-oss', [0], 'full attention to layers 1, 3'],
+  ['smollm3', [1], 'without RoPE to layers 3, 7'],
+  ['qwen3-vl', [1], 'image features'],
+  ['deepseek4', [1, 3], 'no layer with an indexer'],
+])('refuses to prune %s by layers %j', async (name, layers, why) => {
+  await expect(prune(name, layers)).rejects.toThrow(new RegExp(`QD-3305.*${why}`, 's'));
+});
+
+test('a run of 0.7.0 keeps its pruned file and its keys, with a notice', async () => {
+  const { model, notices } = await prune('smollm3', [1], { compatVersion: '0.7.0' });
+  expect(notices).toContain(uncorrectedNotice('pruned-pattern'));
+  expect(model.overrides?.map(({ value }) => value.value)).toEqual([[true, true, false, true], 4]);
+});
+
+test('--compat prunes layers that shift a pattern, with a warning', async () => {
+  const { notices } = await prune('gemma3', [2], { compat: 'llama-quantize' });
+  expect(notices.join()).toContain('although layer 5 would become layer 4');
+});

@@ -1,0 +1,57 @@
+/** Applies `--prune-layers` so that each remaining layer computes what it did, or refuses. */
+
+import { type Corrections, uncorrectedNotice } from '../../../proto/corrections.ts';
+import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
+import { NewRefusal } from '../../core/lora/faults.ts';
+import { families } from '../../core/models/families.ts';
+import type { Model } from '../../core/models/family.ts';
+import { lowerLastCounts, renumberKeys } from '../../core/models/from-gguf/layer-keys.ts';
+import { pruneLayers } from '../../core/models/from-gguf/prune.ts';
+import { PruneChecks } from '../../core/models/from-gguf/prune-checks.ts';
+
+const STALE_KEYS =
+  'as with llama-quantize, some keys still count the pruned layers, so llama.cpp may not load the file: leave out --compat';
+
+/** @throws FaultError QD-3305 */
+export function pruneModel(
+  whole: Model,
+  layers: readonly number[],
+  corrections: Corrections,
+  compat: QuantizeRequest['compat'],
+): { readonly model: Model; readonly notices: readonly string[] } {
+  if (layers.length === 0) return { model: whole, notices: [] };
+  const model = pruneLayers(whole, layers);
+  const checks = new PruneChecks(whole);
+  const keys = renumberKeys(whole, layers);
+  const lastCounts = lowerLastCounts(whole, layers);
+  const obstacle = checks.findObstacle(layers);
+  const change = checks.findChange(layers);
+  const isStale = keys.length > 0 || obstacle !== undefined;
+  if (compat !== undefined)
+    return { model, notices: noteCompat(isStale || lastCounts.length > 0, change) };
+  if (isStale && !corrections.has('pruned-keys'))
+    return { model, notices: [uncorrectedNotice('pruned-keys')] };
+  if (obstacle !== undefined) throw NewRefusal.from(checks.explainRefusal(layers, obstacle));
+  const overrides = [...keys, ...(model.overrides ?? [])];
+  if ((change !== undefined || lastCounts.length > 0) && !corrections.has('pruned-pattern'))
+    return { model: { ...model, overrides }, notices: [uncorrectedNotice('pruned-pattern')] };
+  if (change !== undefined) throw NewRefusal.from(checks.explainRefusal(layers, change));
+  return {
+    model: { ...model, overrides: [...lastCounts, ...overrides] },
+    notices: [...checks.noteOlderBuilds(layers), ...noteUnknownArchitecture(whole)],
+  };
+}
+
+function noteCompat(hasStaleKeys: boolean, change: string | undefined): string[] {
+  const notices = hasStaleKeys ? [STALE_KEYS] : [];
+  if (change !== undefined)
+    notices.push(`as with llama-quantize, the layers are pruned although ${change}`);
+  return notices;
+}
+
+function noteUnknownArchitecture({ shape }: Model): string[] {
+  if (families.some(({ architecture }) => architecture === shape.architecture)) return [];
+  return [
+    "pruning is untested with this architecture, and llama.cpp may derive a layer's settings from its number: check the file with llama-perplexity",
+  ];
+}
