@@ -9,6 +9,7 @@ import { Command } from 'commander';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { exitCodes } from '../../proto/fault.ts';
 import type { ChoiceReport, GpuChoice, TypeChoice } from '../../proto/reports/choice.ts';
+import { gpuArguments, memoryArgument } from '../../proto/requests/memory-arguments.ts';
 import { connect } from '../client/daemon.ts';
 import {
   bytesText,
@@ -20,13 +21,7 @@ import {
   wrappedCommand,
 } from '../format.ts';
 import { withShared } from '../options/shared-options.ts';
-import {
-  contextTokens,
-  gpuOf,
-  memoryArgument,
-  memorySize,
-  VRAM_HELP,
-} from '../options/size-options.ts';
+import { contextTokens, gpuOf, memorySize, VRAM_HELP } from '../options/size-options.ts';
 import { sourceFields, withBaseOption, withHubOptions } from '../options/source-options.ts';
 import { resolve } from '../system/paths.ts';
 import { renderGpu, renderReserves } from '../views/gpu-view.ts';
@@ -165,9 +160,7 @@ function moreRamLines(gpu: GpuChoice | undefined, args: string): string[] {
 }
 
 function memoryArguments({ fitsBytes, gpu }: ChoiceReport): string[] {
-  if (gpu === undefined) return ['--fits', memoryArgument(fitsBytes)];
-  const ram = gpu.ramBytes === undefined ? [] : ['--fits', memoryArgument(gpu.ramBytes)];
-  return ['--vram', memoryArgument(gpu.vramBytes), ...ram];
+  return gpu === undefined ? ['--fits', memoryArgument(fitsBytes)] : gpuArguments(gpu);
 }
 
 /** The commands that make a file for this memory; the second is absent if it would make the same one. */

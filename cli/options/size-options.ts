@@ -77,14 +77,6 @@ export function memorySize(text: string): number {
   throw new InvalidArgumentError('Write it with its unit, such as 8GB, 5.5GB or 800MB.');
 }
 
-/** The inverse of `memorySize`; it never rounds up. */
-export function memoryArgument(bytes: number): string {
-  const quarters = (4 * bytes) / 1024 ** 3;
-  return Number.isInteger(quarters)
-    ? `${quarters / 4}GB`
-    : `${Math.floor((10 * bytes) / 1024 ** 2) / 10}MB`;
-}
-
 export function contextTokens(text: string): number {
   return wholeNumber(1)(text.replace(/^(\d{1,6})k$/i, (_, count) => String(count * 1024)));
 }

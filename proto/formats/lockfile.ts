@@ -9,7 +9,12 @@
 import * as z from 'zod';
 import { COMMIT } from '../build.ts';
 import { fileScore, overflow } from '../events/score.ts';
-import { calibrationRequest, mmprojTypes, quantizeRequest } from '../requests/requests.ts';
+import {
+  calibrationRequest,
+  gpuMemory,
+  mmprojTypes,
+  quantizeRequest,
+} from '../requests/requests.ts';
 import { recipeFile } from './recipe-file.ts';
 
 export const LOCK_FILE = 'quantd.lock.json';
@@ -122,6 +127,8 @@ const lockedOutput = digestedFile.extend({
   score: fileScore.optional(),
   /** Found by the imatrix or the score; absent without any. Of a split output the first part has them. */
   overflows: z.array(overflow).optional(),
+  /** The `--vram`, `--fits` and `--fits-ctx` that a mix was made for. Of a split output the first part has them. */
+  gpu: gpuMemory.optional(),
   /** SHA-256 of everything in front of the tensor data, padding included. */
   header: sha256,
   /** In the order of the file: name, type and SHA-256 of each tensor. */

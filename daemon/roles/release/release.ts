@@ -70,6 +70,7 @@ import { type Origin, repositoryOf } from './origin.ts';
 import { putOllama } from './put-ollama.ts';
 import { gatherClaims, readGiven } from './rebuilders.ts';
 import { putCard, readOwnCard, readSourceCard } from './release-card.ts';
+import { explainOtherGpu, recordGpus } from './release-gpu.ts';
 import { checkNames, type InputPorts, ReleaseInputs } from './release-inputs.ts';
 import { RemoteOutputReader } from './remote-output-reader.ts';
 import { scoreOutputs, withScores } from './score-outputs.ts';
@@ -100,6 +101,8 @@ export interface PreviousRelease {
   readonly head: Origin | undefined;
   /** Whether it has files for Ollama, which earlier versions did not write. */
   readonly hasOllama: boolean;
+  /** They name the graphics cards that its mixes were made for. */
+  readonly outputs: readonly LockedOutput[];
   /** The number of keys that the card mentions. */
   readonly rebuilt: number;
   /** Whether it contains the texts, and the names of texts and matrix. */
@@ -136,7 +139,12 @@ export function release(
 ): Promise<void> {
   return withRelease(asked, ports, { report, drain, previous }, async (opened) => {
     if (asked.dryRun) await reportPlan(opened.run);
-    else await opened.finish(await opened.makeOutputs());
+    else {
+      const result = await opened.makeOutputs().catch((error: unknown) => {
+        throw explainOtherGpu(error, asked, opened.existing);
+      });
+      await opened.finish(result);
+    }
   });
 }
 
@@ -326,6 +334,7 @@ class ReleaseProducer {
     lock.outputs = delivered
       ? withScores(result, lock, delivered.scores)
       : await scoreOutputs(run, result, lock, this.#existing);
+    Object.assign(lock, recordGpus(lock, spec, this.#request, this.#earlier));
     for (const text of sharedLabelWarnings(rowsOf(lock).map(({ name }) => name)))
       report({ type: 'notice', text });
     const compared = delivered?.comparisons ?? run.ports.offloading?.standing ?? [];
@@ -353,6 +362,11 @@ class ReleaseProducer {
     // The release is complete, without that line.
     if (rebuilt.refused !== undefined) throw rebuilt.refused;
     return lock.outputs;
+  }
+
+  /** The release that this one reproduces or extends. */
+  get #earlier(): PreviousRelease | PureLock | undefined {
+    return this.#making.previous ?? this.#existing;
   }
 
   async #putOptions(

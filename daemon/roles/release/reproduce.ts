@@ -281,6 +281,7 @@ async function make(
     rebuilt: lock.rebuilt ?? 0,
     isNamed,
     hasOllama,
+    outputs: lock.outputs,
   };
   await release(requestFromLock(lock, paths), own, note, drain, previous);
   if (done === undefined) throw new Error('a finished release must report a done event');

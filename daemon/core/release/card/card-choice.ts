@@ -6,6 +6,8 @@
 
 import { markdownText } from '../../../../proto/encoding/escape.ts';
 import type { Figure, FileScore } from '../../../../proto/events/score.ts';
+import { memoryArgument } from '../../../../proto/requests/memory-arguments.ts';
+import type { GpuMemory } from '../../../../proto/requests/requests.ts';
 import { byMemory, usable } from '../../advice/best-file.ts';
 import { IQ_OR_K, verdictOf } from '../../advice/choice.ts';
 import {
@@ -16,6 +18,7 @@ import {
   memoryBytes,
   type Sized,
 } from '../../advice/memory.ts';
+import { placeFile } from '../../advice/offload.ts';
 import { typeAdvice } from '../../advice/type-advice.ts';
 import { sizeText } from '../../estimate/size-text.ts';
 import { overflowsOnCpu } from '../../importance/overflow.ts';
@@ -25,23 +28,25 @@ import type { CardRow } from './card-rows.ts';
 
 const CONTEXTS = [4096, 32_768];
 
-export function choiceSection(rows: readonly CardRow[], model: Sized): string {
+export function choiceSection(rows: readonly CardRow[], model: Sized, gpu?: GpuMemory): string {
+  const showsCpuMoe = gpu === undefined && hasExperts(rows, model);
   const context = contextOf(model, FITS_CONTEXT);
   const hasIq = rows.some(({ ftype }) => ftype.startsWith('IQ'));
   return [
     '## Which file',
     usable(rows).length === 0 ? '' : machineTable(rows, model),
     `Memory is the VRAM of your GPU, or RAM if you run on the CPU. Count only what other programs leave free. The table assumes a context of ${tokensText(context)} tokens.`,
-    fileTable(rows, model),
+    fileTable(rows, model, showsCpuMoe),
     legendOf(rows),
     "Memory covers the file, the context and llama.cpp's buffers." +
-      (hasExperts(rows, model)
+      (showsCpuMoe
         ? ` With \`--cpu-moe\` and a context of ${tokensText(context)}, the GPU needs only the VRAM shown, and the experts take the rest in RAM.`
         : '') +
       (contextOf(model, Infinity) < Math.max(...CONTEXTS)
         ? ` The model's longest context is ${tokensText(contextOf(model, Infinity))} tokens.`
         : ''),
     ...(hasIq ? [IQ_OR_K] : []),
+    ...(gpu ? describePlacement(rows, model, gpu) : []),
   ]
     .filter((text) => text !== '')
     .join('\n\n');
@@ -82,11 +87,11 @@ function machineTable(rows: readonly CardRow[], model: Sized): string {
   return tableOf(['free memory', 'use', 'quality'], lines);
 }
 
-function fileTable(rows: readonly CardRow[], model: Sized): string {
+function fileTable(rows: readonly CardRow[], model: Sized, showsCpuMoe: boolean): string {
   const contexts = [...new Set(CONTEXTS.map((wanted) => contextOf(model, wanted)))];
   const isScored = rows.some(({ score }) => score !== undefined);
   const memories = contexts.map((context) => `memory, ${tokensText(context)} context`);
-  const gpu = hasExperts(rows, model) ? ['VRAM with `--cpu-moe`'] : [];
+  const gpu = showsCpuMoe ? ['VRAM with `--cpu-moe`'] : [];
   const scores = isScored ? ['KL divergence', 'same top token'] : [];
   const lines = rows.map((row) => {
     const { name, files, bytes, bitsPerWeight, score } = row;
@@ -110,6 +115,32 @@ function fileTable(rows: readonly CardRow[], model: Sized): string {
     ['file', 'size', 'bits per weight', ...memories, ...gpu, ...scores, 'verdict'],
     lines,
   );
+}
+
+/** @param usual the card for the files that were not made for one */
+function describePlacement(rows: readonly CardRow[], model: Sized, usual: GpuMemory): string[] {
+  const memoryText = (bytes: number): string => memoryArgument(bytes).replace(/[GM]B/, ' $&');
+  const mixes = rows.flatMap(({ name, gpu }) => {
+    if (gpu === undefined) return [];
+    const ram = gpu.ramBytes === undefined ? '' : `, and ${memoryText(gpu.ramBytes)} of free RAM`;
+    return `**${markdownText(name)}** was made for a graphics card with ${memoryText(gpu.vramBytes)} of VRAM${ram}.`;
+  });
+  const lines = rows.map(({ name, types, gpu = usual }) => {
+    const { gpuBytes, cpuBytes } = placeFile(model, types, gpu).offload;
+    const context = gpu.context ?? contextOf(model, FITS_CONTEXT);
+    return [
+      markdownText(name),
+      memoryText(gpu.vramBytes),
+      `\`-c ${context}\``,
+      sizeText(gpuBytes),
+      sizeText(cpuBytes),
+    ];
+  });
+  return [
+    '### On a graphics card',
+    ...mixes,
+    tableOf(['file', 'card', 'context', 'in VRAM', 'in RAM'], lines),
+  ];
 }
 
 function hasExperts([row]: readonly CardRow[], model: Sized): boolean {

@@ -5,6 +5,7 @@
  */
 
 import type { PureLock } from '../../../../proto/formats/lockfile.ts';
+import type { GpuMemory } from '../../../../proto/requests/requests.ts';
 import type { MadeFile } from '../../advice/best-file.ts';
 import { isCompanion } from '../../plan/mmproj.ts';
 
@@ -13,6 +14,8 @@ export interface CardRow extends MadeFile {
   readonly files: readonly [string, ...string[]];
   /** What a recipe says of it. */
   readonly note: string | undefined;
+  /** The graphics card that a mix was made for. */
+  readonly gpu?: GpuMemory | undefined;
 }
 
 /** The suffix of part names. */
@@ -36,10 +39,10 @@ export function rowsOf(lock: Pick<PureLock, 'model' | 'outputs' | 'wishes'>): Ca
     const elements = parts.reduce((sum, part) => sum + part.bytes / part.bitsPerWeight, 0);
     const files = [first.file, ...parts.slice(1).map(({ file }) => file)] as const;
     const note = stated.find((output) => (output.name ?? output.ftype) === name)?.note;
-    const { ftype, score, overflows } = first;
+    const { ftype, score, overflows, gpu } = first;
     const types = parts.flatMap(({ tensors }) => tensors);
     const bitsPerWeight = bytes / elements;
-    return [{ name, ftype, score, overflows, types, files, bytes, bitsPerWeight, note }];
+    return [{ name, ftype, score, overflows, types, files, bytes, bitsPerWeight, note, gpu }];
   });
   return rows.sort((a, b) => b.bytes - a.bytes);
 }

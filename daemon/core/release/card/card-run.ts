@@ -10,6 +10,7 @@ import {
   posixWord,
   printableLines,
 } from '../../../../proto/encoding/escape.ts';
+import type { GpuMemory } from '../../../../proto/requests/requests.ts';
 import { byMemory, recommended } from '../../advice/best-file.ts';
 import {
   contextOf,
@@ -27,8 +28,15 @@ import { ANY_REPOSITORY as REPOSITORY } from './card-text.ts';
 
 // llama.cpp takes files with such names for companions of a model.
 const COMPANION = /mmproj|imatrix|mtp-|eagle3-|dflash-|dspark-/;
+const AUTOMATIC_PLACEMENT =
+  'llama.cpp splits the file between VRAM and RAM by itself. Do not add `-ngl` or `--cpu-moe`, which turn off its `--fit`.';
 
-export function runSection(rows: readonly CardRow[], use: ModelUse, model: Sized): string {
+export function runSection(
+  rows: readonly CardRow[],
+  use: ModelUse,
+  model: Sized,
+  gpu?: GpuMemory,
+): string {
   const row = recommended(rows, model);
   if (row === undefined) return '';
   const options = memoryOptions(model, contextOf(model, FITS_CONTEXT));
@@ -42,7 +50,7 @@ export function runSection(rows: readonly CardRow[], use: ModelUse, model: Sized
     '[llama.cpp](https://github.com/ggml-org/llama.cpp) downloads the file and runs it:',
     codeBlock('sh', [llamaLine(use, remoteArgs(row, rows), options)]),
     'If your llama.cpp is a single program, write `llama cli` for `llama-cli`, `llama serve` for `llama-server`, and `llama completion` for `llama-completion`.',
-    gpuText(row, model),
+    gpu === undefined ? gpuText(row, model) : AUTOMATIC_PLACEMENT,
     ...(use === 'chat' || use === 'completion' ? ollamaLines(row, rows, model) : []),
     'In [LM Studio](https://lmstudio.ai), search for the name of this repository, or open this address:',
     codeBlock('text', [`lmstudio://open_from_hf?model=${REPOSITORY}&file=${file}`]),

@@ -59,8 +59,8 @@ export function sectionOf(facts: CardFacts): string {
   const sections = [
     `${origin(lock)}${author || (lock.base ? ',' : '')} as GGUF files that ${rebuildersText(lock)} can rebuild to the byte.`,
     lock.base === undefined ? '' : 'Below, "the original" is the merged model, not its base.',
-    choiceSection(rows, model),
-    runSection(rows, facts.use, model),
+    choiceSection(rows, model, lock.wishes.gpu),
+    runSection(rows, facts.use, model, lock.wishes.gpu),
     ...companionSections(lock, recommended(rows, model), rows, options),
     chatSection(facts.chatFormat),
     facts.use === 'embedding' ? promptsSection(facts.sentenceSettings) : '',
