@@ -20,7 +20,14 @@ const WAIT_MS = 60_000;
 const TABS_MAX = 30;
 
 export function launch(): Promise<Browser> {
-  const args = ['--disable-gpu', '--disable-quic', '--disable-background-networking'];
+  const args = [
+    '--disable-gpu',
+    '--disable-quic',
+    '--disable-background-networking',
+    // Some of its services ignore that switch, so no other name or address resolves.
+    '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1',
+    '--no-proxy-server',
+  ];
   return chromium.launch({ executablePath, args });
 }
 

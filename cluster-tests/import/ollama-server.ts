@@ -1,27 +1,33 @@
-/** Installs the real Ollama from conda-forge into build/, and runs it on loopback with a home of its own. */
+/**
+ * Installs the real Ollama from conda-forge into build/, and runs it in a network namespace of its own: it may
+ * contact its vendor even with OLLAMA_NO_CLOUD.
+ *
+ *   a free port of loopback ──▶ a Unix socket ──▶ Ollama's port inside the namespace
+ */
 
-import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync } from 'node:fs';
-import { type AddressInfo, createServer } from 'node:net';
+import { mkdir, rm } from 'node:fs/promises';
+import { type AddressInfo, connect, createServer } from 'node:net';
 import { join } from 'node:path';
-import { vi } from 'vitest';
-import { root } from '../support/built.ts';
-import { untilWeDie, whyFails } from '../support/privileges.ts';
+import { pipeline } from 'node:stream';
+import { expect, vi } from 'vitest';
+import { provideProgram } from '../support/install/conda.ts';
+import { makeNetwork, whyNoNamespaces } from '../support/network/namespaces.ts';
 
-const prefixOf = (version: string): string => join(root, 'build', 'ollama', version);
-const programOf = (version: string): string => join(prefixOf(version), 'bin', 'ollama');
+const INNER_PORT = 11_434;
+const INNER_RELAY = `net.createServer((client) => {
+  stream.pipeline(client, net.connect(${INNER_PORT}, '127.0.0.1'), client, () => {});
+}).listen(process.argv[1])`;
 
-/** Whether to skip the tests of a version because it cannot be installed; the reason is printed. */
+const provideOllama = (version: string): string | undefined =>
+  provideProgram(`ollama=${version}=cpu*`, 'bin/ollama');
+
+/** Whether to skip the tests of a version because it cannot be isolated or installed; the reason is printed. */
 export function isWithoutOllama(version: string): boolean {
-  if (existsSync(programOf(version))) return false;
-  const install = ['create', '-q', '-y', '-p', prefixOf(version), '--override-channels'];
-  const reason =
-    process.platform === 'linux'
-      ? whyFails('micromamba', ...install, '-c', 'conda-forge', `ollama=${version}=cpu*`)
-      : 'this system is not Linux';
-  if (reason !== undefined) console.warn(`Ollama ${version}: left out, ${reason}`);
-  return reason !== undefined;
+  const reason = whyNoNamespaces();
+  if (reason === undefined) return provideOllama(version) === undefined;
+  console.warn(`Ollama ${version}: left out without a network namespace, ${reason}`);
+  return true;
 }
 
 export interface OllamaServer {
@@ -33,29 +39,40 @@ export interface OllamaServer {
 }
 
 export async function startOllama(version: string, home: string): Promise<OllamaServer> {
-  const host = `127.0.0.1:${await findFreePort()}`;
-  const [command, ...args] = [...untilWeDie, programOf(version), 'serve'];
-  const env = { PATH: process.env['PATH'], HOME: home, OLLAMA_HOST: host, OLLAMA_NO_CLOUD: '1' };
-  const server = spawn(command, args, { env, stdio: 'ignore' });
-  const exit = once(server, 'exit');
+  const program = provideOllama(version) ?? expect.unreachable();
+  await mkdir(home, { recursive: true });
+  const network = await makeNetwork(1);
+  const [isolated = expect.unreachable()] = network.hosts;
+  const env = {
+    PATH: process.env['PATH'],
+    HOME: home,
+    OLLAMA_HOST: `127.0.0.1:${INNER_PORT}`,
+    OLLAMA_NO_CLOUD: '1',
+  };
+  const socket = join(home, 'relay.sock');
+  isolated.spawn(program, ['serve'], { env, stdio: 'ignore' });
+  isolated.spawn(process.execPath, ['-e', INNER_RELAY, socket], { env, stdio: 'ignore' });
+  const relay = createServer((client) =>
+    pipeline(client, connect(socket), client, () => undefined),
+  );
+  await once(relay.listen(0, '127.0.0.1'), 'listening');
+  const host = `127.0.0.1:${(relay.address() as AddressInfo).port}`;
   const ask = async <Answer>(path: string, body?: object): Promise<Answer> => {
     const request = body && { method: 'POST', body: JSON.stringify(body) };
     const response = await fetch(`http://${host}/api/${path}`, request);
     if (!response.ok) throw new Error(`${path}: ${await response.text()}`);
     return (await response.json()) as Answer;
   };
-  await vi.waitFor(() => ask('version'), { timeout: 60_000, interval: 100 });
   const stop = async (): Promise<void> => {
-    server.kill();
-    await exit;
+    relay.close();
+    await network.remove();
+    await rm(socket, { force: true });
   };
+  try {
+    await vi.waitFor(() => ask('version'), { timeout: 60_000, interval: 100 });
+  } catch (error) {
+    await stop();
+    throw error;
+  }
   return { host, ask, stop };
-}
-
-async function findFreePort(): Promise<number> {
-  const server = createServer().listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const { port } = server.address() as AddressInfo;
-  await once(server.close(), 'close');
-  return port;
 }

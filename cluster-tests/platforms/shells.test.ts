@@ -83,6 +83,7 @@ describe.each(shells)('$name', ({ systems, syntax, program }) => {
       HOME: folder,
       LANG: 'C.UTF-8',
       POWERSHELL_TELEMETRY_OPTOUT: '1',
+      POWERSHELL_UPDATECHECK: 'Off',
       npm_config_prefix: folder,
       npm_config_offline: 'true',
       ...environment,
