@@ -23,6 +23,7 @@ import {
   startDaemon,
   untilCluster,
 } from '../support/cluster.ts';
+import { digestsOf } from '../support/cluster-run.ts';
 import {
   type Host,
   makeNetwork,
@@ -30,7 +31,7 @@ import {
   whyNoNamespaces,
 } from '../support/network/namespaces.ts';
 import { requireOrSkip, whyFails } from '../support/privileges.ts';
-import { makeScratch, runQuantd } from '../support/quantd.ts';
+import { makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let network: TestNetwork;
@@ -274,12 +275,17 @@ describe.skipIf(requireOrSkip('networks of a home', whyNot))('in a home', () => 
     const tokens = ['--chunks', '32', '--ctx', '64'];
     const args = ['--type', 'q4_k_m', '--calibration', 'default', ...tokens, '--yes'];
     const out = join(scratch.path, 'jumbo-out');
-    const run = await runQuantd(
-      ['quantize', 'fixtures/tiny-gemma4', ...args, '--out', out, '--json'],
-      { data: coordinator.data },
-    );
-    expect(run.code, run.stdout).toBe(0);
-    expect(run.stdout).toContain('jumbo is left out because its connection keeps dropping');
+    const command = ['quantize', 'fixtures/tiny-gemma4', ...args, '--out'];
+    const countLosses = async (): Promise<number> => {
+      const { stdout } = await mustRunQuantd(['logs'], { data: coordinator.data });
+      return stdout.split('jumbo is disconnected').length - 1;
+    };
+    const before = await countLosses();
+    await mustRunQuantd([...command, out], { data: coordinator.data });
+    // The coordinator may take over the layers after one loss, or exclude the worker after three.
+    await expect.poll(countLosses, { timeout: 60_000, interval: 500 }).toBeGreaterThan(before);
+    await mustRunQuantd([...command, `${out}-alone`]);
+    expect(digestsOf(out)).toEqual(digestsOf(`${out}-alone`));
   });
 
   test('IPv6 alone, packets that get lost and a link that dies again and again hold up no run', async () => {
