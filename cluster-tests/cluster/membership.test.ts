@@ -20,7 +20,8 @@ import { clusterClient } from '../../cli/client/cluster-client.ts';
 import type { Connection } from '../../cli/client/daemon.ts';
 import { cryptography, identityOf } from '../../daemon/adapters/disk/cryptography.ts';
 import { PeerNode } from '../../daemon/adapters/network/peer-node.ts';
-import { JOIN_PROTOCOL, LEAVE_PROTOCOL } from '../../daemon/cluster/cluster-node.ts';
+import { JOIN_PROTOCOL } from '../../daemon/cluster/cluster-node.ts';
+import { LEAVE_PROTOCOL } from '../../daemon/cluster/leave.ts';
 import { peerIdOf } from '../../daemon/core/membership/peer-id.ts';
 import { decodeToken, encodeToken, type InviteToken } from '../../daemon/core/membership/token.ts';
 import {
@@ -390,6 +391,8 @@ test('a machine that leaves is no longer a member, and may join again', async ()
   const alone = await untilCluster(nas, (view) => view.members.length === 1, 'tower has gone');
   expect(alone.epoch).toBe(1);
   expect(await encoder.ended).toBe(0);
+  const repeated = await runQuantd(['leave'], { data: encoder.data });
+  expect(repeated).toMatchObject({ code: 0, stdout: 'this machine is not in a cluster\n' });
 
   const again = await join1(nas.token, 'tower again', encoder.data);
   await untilCluster(nas, (view) => connectedNames(view).join() === 'tower again', 'it is back');

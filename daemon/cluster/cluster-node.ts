@@ -8,23 +8,20 @@
 
 import { setTimeout as delay } from 'node:timers/promises';
 import { GUEST_EPOCH } from '../../proto/peer/peer-messages.ts';
-import type { AskTarget, NodeOptions, PeerNode } from '../adapters/network/peer-node.ts';
+import type { NodeOptions, PeerNode } from '../adapters/network/peer-node.ts';
 import type { ClusterState, NetworkKey } from '../core/membership/cluster-state.ts';
 import type { Admission } from '../roles/membership/admission.ts';
 import { type Membership, newestKey } from '../roles/membership/membership.ts';
 import type { StableNetwork } from '../roles/membership/stable-network.ts';
 import { Mutex } from '../util/mutex.ts';
 import { answerCheckups } from './connectivity-check.ts';
+import { Departures, LEAVE_PROTOCOL } from './leave.ts';
 
 export const JOIN_PROTOCOL = '/quantd/join/1';
-export const LEAVE_PROTOCOL = '/quantd/leave/1';
 
 // Time for the last messages to members before their connections close. A member that misses them gets
 // them on its next connection.
 const FLUSH_MS = 250;
-// If both machines dial each other at once, one connection is closed along with the request on it.
-const GOODBYES_MAX = 2;
-const GOODBYE_PAUSE_MS = 1000;
 
 export type StartNode = (options: NodeOptions) => Promise<PeerNode>;
 /** Starts to listen, at the last port or at another if that is taken. */
@@ -51,6 +48,7 @@ interface ClusterNodeOptions {
 
 export class ClusterNode {
   readonly #options: ClusterNodeOptions;
+  readonly #departures: Departures;
   #node: PeerNode | undefined;
   #cluster = '';
   #epoch = 0;
@@ -63,6 +61,7 @@ export class ClusterNode {
 
   constructor(options: ClusterNodeOptions) {
     this.#options = options;
+    this.#departures = new Departures(options.membership, options.admission);
     this.#stopFollowing = options.membership.onChange(() => {
       // `begin` reports its failures itself; others go to the log.
       if (!this.#isPaused) this.#settle(FLUSH_MS).catch(options.onTrouble);
@@ -88,25 +87,6 @@ export class ClusterNode {
   async close(): Promise<void> {
     this.#stopFollowing();
     await this.pause();
-  }
-
-  /** Tells the cluster owner that this machine leaves; false if the owner cannot be reached. */
-  async sayGoodbye(signal: AbortSignal): Promise<boolean> {
-    const { membership } = this.#options;
-    const { state } = membership;
-    if (this.#node === undefined || state === undefined) return false;
-    const target: AskTarget = {
-      peer: state.cluster,
-      addresses: state.addresses[state.cluster] ?? [],
-    };
-    for (let attempt = 0; attempt < GOODBYES_MAX && !signal.aborted; attempt++) {
-      const asked = this.#node?.ask(target, LEAVE_PROTOCOL, new Uint8Array(), signal);
-      if (await asked?.catch(() => undefined)) return true;
-      await delay(GOODBYE_PAUSE_MS);
-      // The owner first sends the record that removes this machine, which may end the connection.
-      if (membership.roleOf(membership.self) === undefined) return true;
-    }
-    return false;
   }
 
   #settle(delayMs: number): Promise<void> {
@@ -137,7 +117,7 @@ export class ClusterNode {
         serviceTag: serviceTag(membership, state.cluster),
         roleOf: (peer) => membership.roleOf(peer),
         ownerOf: membership.isOwner ? (peer) => membership.ownerOf(peer) : undefined,
-        admitsStrangers: () => admission.isOpen,
+        admitsStrangers: (peer) => admission.isOpen || this.#departures.isRecent(peer),
         onRefused: this.#options.onRefused,
         onUnreachable: this.#options.onUnreachable,
         onDuplicate: this.#options.onDuplicate,
@@ -151,10 +131,7 @@ export class ClusterNode {
     node.answer(JOIN_PROTOCOL, 'strangers', (from, request) =>
       admission.answerJoin(from, request, node.epochOf(from) === GUEST_EPOCH),
     );
-    node.answer(LEAVE_PROTOCOL, 'members', async (from) => {
-      if (membership.isOwner) await admission.release(from);
-      return new Uint8Array();
-    });
+    node.answer(LEAVE_PROTOCOL, 'strangers', (from) => this.#departures.confirm(from));
     answerCheckups(node, membership);
     network.use(node.network);
   }

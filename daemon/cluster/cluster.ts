@@ -36,6 +36,7 @@ import { Admission, type Departed } from '../roles/membership/admission.ts';
 import { checkInvite } from '../roles/membership/joining.ts';
 import { MemberExchange } from '../roles/membership/member-exchange.ts';
 import type { Membership } from '../roles/membership/membership.ts';
+import { Mutex } from '../util/mutex.ts';
 import { Absences, duplicateText } from './absences.ts';
 import { AddressBook } from './address-book.ts';
 import { askedAddresses } from './asked-addresses.ts';
@@ -44,12 +45,11 @@ import { viewCluster, viewInvite, viewMembers, viewNearby } from './cluster-view
 import { checkLinks } from './connectivity-check.ts';
 import { addressesForGuests, type Guests } from './guests.ts';
 import { attemptJoin } from './join-attempt.ts';
+import { requestLeave } from './leave.ts';
 import type { PackageOffer } from './package-offer.ts';
 import { Meeting } from './pairing.ts';
 import type { Reachability } from './reachability.ts';
 
-// After this time the machine leaves without telling the coordinator, which shows it as offline.
-const GOODBYE_MS_MAX = 6000;
 // Usually enough until the coordinator greets a new member.
 const GREETING_MS = 5000;
 // A busy machine takes longer, and there is no reason to report yet.
@@ -94,6 +94,7 @@ export class Cluster implements LocalCluster {
   #stopLooking: () => void = () => undefined;
   #isClosed = false;
   #isLeaving = false;
+  readonly #leaving = new Mutex();
   readonly #begunMs: number;
 
   constructor(options: ClusterOptions) {
@@ -344,8 +345,13 @@ export class Cluster implements LocalCluster {
     return this.#meeting.approve(which);
   }
 
-  async leave(end: boolean, free?: () => Promise<Left['freed']>): Promise<Left> {
-    if (this.#membership.state === undefined) throw new FaultError(clusterFaults.nothingToResume);
+  leave(end: boolean, free?: () => Promise<Left['freed']>): Promise<Left> {
+    return this.#leaving.run(() => this.#leave(end, free));
+  }
+
+  async #leave(end: boolean, free?: () => Promise<Left['freed']>): Promise<Left> {
+    if (this.#membership.state === undefined)
+      return { wasMember: false, wasTold: false, freed: [] };
     const { isOwner } = this.#membership;
     const others = this.#membership.require().roster.members().length - 1;
     if (isOwner && others > 0 && !end) throw new FaultError(clusterFaults.endsCluster);
@@ -353,14 +359,15 @@ export class Cluster implements LocalCluster {
     try {
       // A machine that cannot listen or ask the DHT can still leave.
       if (!isOwner) await this.#begin().catch((error: unknown) => this.#note(error));
-      const signal = AbortSignal.timeout(GOODBYE_MS_MAX);
-      const wasTold = isOwner || (await this.#clusterNode.sayGoodbye(signal));
+      const wasTold =
+        isOwner ||
+        (await requestLeave(this.#membership, this.#clusterNode, this.#options.complain));
       await this.#meeting.close();
       await this.#clusterNode.pause();
       const freed = (await free?.()) ?? [];
       // Last, since `quantd join` ends the daemon once it sees this.
       await this.#membership.forget();
-      return { wasTold, freed };
+      return { wasMember: true, wasTold, freed };
     } finally {
       this.#isLeaving = false;
     }

@@ -1,8 +1,8 @@
 /**
  * Decides which peers may connect, and which protocols they may use.
  *
- * Members may always connect; non-members only while an invite is valid, and only for the protocols meant for
- * them; and so may a peer to which this node is sending a request.
+ * Members may always connect; non-members only while an invite is valid or just after they have left, and only for the
+ * protocols meant for them; and so may a peer to which this node is sending a request.
  */
 
 import type { MemberRole, PeerId } from '../../../proto/peer/peer-messages.ts';
@@ -23,7 +23,7 @@ export class Gate {
   }
 
   admitsInbound(peer: PeerId): boolean {
-    return this.roleOf(peer) !== undefined || this.#options.admitsStrangers();
+    return this.roleOf(peer) !== undefined || this.#options.admitsStrangers(peer);
   }
 
   admitsOutbound(peer: PeerId): boolean {

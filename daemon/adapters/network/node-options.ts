@@ -27,8 +27,8 @@ export interface NodeOptions {
   readonly roleOf: (peer: PeerId) => MemberRole | undefined;
   /** The invite that a guest came with; only for a node that has the guests' key. */
   readonly ownerOf?: (peer: PeerId) => string | undefined;
-  /** Whether non-members may connect now, and use the protocols that are open to them. */
-  readonly admitsStrangers: () => boolean;
+  /** Whether this non-member may connect now, and use the protocols that are open to strangers. */
+  readonly admitsStrangers: (peer: PeerId) => boolean;
   readonly kernels: TransferKernels;
   /** Called when a member is refused: it has another version or contract, or sent invalid messages. */
   readonly onRefused?: (peer: PeerId, why: string, version?: string) => void;
