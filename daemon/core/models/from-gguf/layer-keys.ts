@@ -11,6 +11,7 @@ const LAST_LAYER_COUNTS = ['attention.shared_kv_layers', 'nextn_predict_layers']
 
 /** @param model with all of its layers */
 export function renumberKeys(model: Model, pruned: readonly number[]): KeyValue[] {
+  if (pruned.length === 0) return [];
   const { architecture, layers } = model.shape;
   // Some lists leave out the MTP layers.
   const lengths = [layers, layers - mtpLayerNumbers(model).length];
