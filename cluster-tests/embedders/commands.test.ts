@@ -8,6 +8,7 @@ import { published } from '../published/families.ts';
 import { startHub } from '../support/hub/loopback-hub.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
 import { makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
+import { MEAN_POOLING, openVariant } from './variants.ts';
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 const at = (name: string): string => join(scratch.path, name);
@@ -85,4 +86,38 @@ test('a release of an adapter has its prompts and the Dense modules of its base,
   expect(readFileSync(lock, 'utf8')).toContain('3_Dense/model.safetensors');
   await quantd('verify', at('tuned-GGUF'), '--source', adapter);
   await quantd('reproduce', lock, '--source', adapter, '--out', at('again'));
+});
+
+test("a chat model's adapter brings its attention mask and settings to the run and the card", {
+  tags: 'long',
+}, async () => {
+  const base = await (await openVariant('qwen3', MEAN_POOLING)).write(scratch.path);
+  const adapter = writeAdapter(
+    at('decoder'),
+    { ...PEFT, base_model_name_or_path: base },
+    {
+      'layers.0.mlp.up_proj.lora_A.weight': [2, 256],
+      'layers.0.mlp.up_proj.lora_B.weight': [160, 2],
+    },
+  );
+  writeFileSync(join(adapter, 'config.json'), '{"is_causal":false}');
+  writeFileSync(
+    join(adapter, 'config_sentence_transformers.json'),
+    '{"prompts":{"query":"find: "},"truncate_dim":16,"<img>":1}',
+  );
+  await mustRunQuantd(['release', adapter, '--type', 'Q8_0', '--out', scratch.path]);
+  const card = readFileSync(at('decoder-GGUF/README.md'), 'utf8');
+  for (const text of ['-ub 1024', '"find: "', 'first 16 dimensions', '\\<img\\>'])
+    expect(card).toContain(text);
+  expect(readFileSync(at('decoder-GGUF/quantd.lock.json'), 'utf8')).toContain(
+    'config_sentence_transformers.json',
+  );
+
+  const gguf = at('decoder.gguf');
+  const { stdout } = await mustRunQuantd(['quantize', adapter, '--type', 'F16', '--out', gguf]);
+  expect(stdout).toContain(`llama-server -m ${gguf} -c 1024 -b 1024 -ub 1024`);
+  for (const source of [adapter, gguf]) {
+    const run = await runQuantd(['imatrix', source, '--calibration', 'default', '--out', at('no')]);
+    expect(run.stderr).toContain('cannot calibrate a model with bidirectional attention');
+  }
 });

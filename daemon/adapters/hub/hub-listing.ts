@@ -48,6 +48,7 @@ const USUAL_FILES = [
 const EMBEDDER_FILES = [
   'config_sentence_transformers.json',
   'sentence_bert_config.json',
+  'vocab.txt',
   '2_Dense/config.json',
   '2_Dense/model.safetensors',
   '3_Dense/config.json',

@@ -1,44 +1,76 @@
-/** Lists the known limits of llama.cpp with an encoder-only model, for notices and the model card. */
+/** Tells the user of an embedder or reranker how to run it, and where llama.cpp differs from the original. */
 
+import type { Checkpoint } from '../checkpoint/checkpoint.ts';
+import { PROMPTS_FILE } from '../checkpoint/sentence-settings.ts';
 import { sizeText } from '../estimate/size-text.ts';
-import { isEncoderOnly } from '../models/families.ts';
+import { byKey } from '../gguf/split.ts';
 import type { Model } from '../models/family.ts';
+import { findPooling, listPoolingModes, poolingTypes } from '../models/metadata/pooling.ts';
+import { contextOf, FITS_CONTEXT, memoryOptions, needsWholeBatch, numberAt } from './memory.ts';
+import { countLabels, isEmbedder, useOf } from './model-use.ts';
+import { listSentenceLimits } from './sentence-limits.ts';
+import { listTokenizerLimits } from './tokenizer-limits.ts';
 
 // llama-server takes an F32 for each token of a batch and of the vocabulary. memory.ts allows for this many tokens.
 const ESTIMATED_TOKENS = 1024;
 
-export function listEmbedderLimits({ shape, general, parameters, vocabulary }: Model): string[] {
-  if (!isEncoderOnly(shape)) return [];
-  const values = new Map(
-    [...general, ...parameters, ...vocabulary].map(({ key, value }) => [key, value]),
-  );
-  const setting = (name: string) => values.get(`tokenizer.ggml.${name}`)?.value;
-  const labels = values.get(`${shape.architecture}.classifier.output_labels`);
-  const scores = labels?.type === 'array' ? labels.value.length : 0;
-  const isWordPiece = setting('model') === 'bert';
-  const lowercases = setting('normalizer.lowercase') !== false;
-  const stripsAccents = (setting('normalizer.strip_accents') ?? lowercases) === true;
+/** Both the run and the model card show these. @param checkpoint undefined if the source is a GGUF */
+export function listEmbedderLimits(model: Model, checkpoint: Checkpoint | undefined): string[] {
+  if (!isEmbedder(model)) return [];
+  return [
+    ...listModelLimits(model),
+    ...(checkpoint === undefined ? [] : listSentenceLimits(model, checkpoint)),
+    ...listTokenizerLimits(model, checkpoint),
+  ];
+}
+
+function listModelLimits(model: Model): string[] {
+  const { shape, general, parameters, vocabulary } = model;
+  const values = byKey([...general, ...parameters, ...vocabulary]);
+  // The two labels of Qwen's rerankers make up one score.
+  const scores = values.has('tokenizer.chat_template.rerank') ? 1 : countLabels(model);
   const tokens = values.get('tokenizer.ggml.tokens');
   const batchBytes = tokens?.type === 'array' ? 4 * ESTIMATED_TOKENS * tokens.value.length : 0;
   return [
     scores > 0 &&
-      Number(setting('token_type_count')) > 1 &&
+      Number(values.get('tokenizer.ggml.token_type_count')?.value) > 1 &&
       'llama.cpp gives the document the token type of the query, so the scores of a BERT reranker differ from the original, and its ranking may too; XLM-RoBERTa and ModernBERT rerankers are not affected',
     scores > 1 && `llama-server reports a score for only the first of the ${scores} labels`,
-    isWordPiece &&
-      stripsAccents &&
-      'llama.cpp drops the vowels of Korean and Hindi when it strips accents, so results in these languages differ from the original',
-    isWordPiece &&
-      !(lowercases && stripsAccents) &&
-      'llama.cpp must be recent: older versions, such as build 9222, remove the case and accents that this model distinguishes',
     shape.architecture === 'gemma-embedding' &&
       !values.has('gemma-embedding.dense_2_feat_in') &&
       'llama.cpp gets no Dense modules from this source: if the original has 2_Dense and 3_Dense, its vectors are unrelated to these',
-    setting('model') === 't5' &&
-      'llama.cpp ignores a space at the end of a text, which the original may count as a token',
-    setting('pre') === 'modern-bert' &&
-      'llama.cpp does not normalize Unicode as the original does: send texts in NFC',
-    Number(values.get(`${shape.architecture}.context_length`)?.value) > ESTIMATED_TOKENS &&
+    values.get('modern-bert.hidden_activation')?.value === 'silu' &&
+      "llama.cpp must be recent: older versions, such as build 9222, use GELU in place of this model's SiLU",
+    model.isBidirectionalDecoder === true &&
+      numberAt(model, 'pooling_type') === poolingTypes.lasttoken &&
+      'llama-server (build 9222) gives this model a wrong vector if a text starts like an earlier one: add --pooling none, and take the last vector that /embeddings returns',
+    needsWholeBatch(model) &&
+      contextOf(model, FITS_CONTEXT) > ESTIMATED_TOKENS &&
       `llama-server needs more memory than estimated for requests of over ${ESTIMATED_TOKENS} tokens: about ${sizeText(batchBytes)} for each further ${ESTIMATED_TOKENS}, up to -ub`,
+  ].filter((text) => text !== false);
+}
+
+/** Only the run shows these; the card has sections for the command and the prompts. */
+export function listPurposeNotices(
+  model: Model,
+  { modules = [], sentenceSettings }: Checkpoint,
+): string[] {
+  if (!isEmbedder(model)) {
+    return [
+      modules.some(({ type }) => type === 'LogitScore') &&
+        'the model is a reranker, but not of the Qwen3 family: its GGUF generates text instead of scores',
+      model.isBidirectionalDecoder === true &&
+        'the model has bidirectional attention (is_causal), but no pooling: if it is an embedder, copy its modules.json and 1_Pooling here',
+    ].filter((text) => text !== false);
+  }
+  const { server } = memoryOptions(model, contextOf(model, FITS_CONTEXT));
+  if (useOf(model) === 'reranker')
+    return [`the model is a reranker: run it with llama-server --reranking ${server}`];
+  return [
+    `the model is an embedding model: run it with llama-server --embeddings ${server}`,
+    listPoolingModes(findPooling(modules)).length === 0 &&
+      'no pooling is configured, so the mean is used: if the original has modules.json and folders such as 1_Pooling, copy them here',
+    Boolean(sentenceSettings?.prompts.size) &&
+      `the model expects a prompt in front of each text, which llama.cpp does not add: see ${PROMPTS_FILE}`,
   ].filter((text) => text !== false);
 }

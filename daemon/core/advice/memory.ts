@@ -13,6 +13,7 @@ import type { MetadataValue } from '../gguf/metadata.ts';
 import { isOfExperts, outputTensor, tokenEmbedding } from '../models/categories.ts';
 import { isEncoderOnly } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
+import { poolingTypes } from '../models/metadata/pooling.ts';
 import { elementsOf } from '../models/metadata/size-label.ts';
 import { parseBlockType } from '../recipe/ftypes.ts';
 
@@ -160,16 +161,22 @@ function isLatent(model: Sized): boolean {
  */
 export function memoryOptions(model: Sized, context: number): MemoryOptions {
   const other = `-c ${context}`;
-  if (isEncoderOnly(model.shape)) {
-    // Bidirectional attention needs a whole text in one micro-batch.
-    const batch = context > BATCH_TOKENS ? ` -b ${context} -ub ${context}` : '';
-    return { cli: other, server: `${other}${batch}`, other };
-  }
-  const hasCheckpoints = CHECKPOINTED_KEYS.some((key) => numberAt(model, key));
-  if (!hasCheckpoints) return { cli: other, server: other, other };
+  const batch =
+    needsWholeBatch(model) && context > BATCH_TOKENS ? ` -b ${context} -ub ${context}` : '';
+  const hasCheckpoints =
+    !isEncoderOnly(model.shape) && CHECKPOINTED_KEYS.some((key) => numberAt(model, key));
+  if (!hasCheckpoints) return { cli: other, server: `${other}${batch}`, other };
   // The prompt cache would hold up to 8 GiB, and each of the server's four slots has its own window.
   const cli = `${other} --ctx-checkpoints ${CHECKPOINTS} --cache-ram 0`;
-  return { cli, server: `${cli} -np 1`, other };
+  return { cli, server: `${cli} -np 1${batch}`, other };
+}
+
+/** Whether a text must fit into one micro-batch. llama-server can split it only for a causal model's last token. */
+export function needsWholeBatch(model: Sized): boolean {
+  if (isEncoderOnly(model.shape) || valueAt(model, 'attention.causal')?.value === false)
+    return true;
+  const pooling = numberAt(model, 'pooling_type') ?? 0;
+  return pooling !== 0 && pooling !== poolingTypes.lasttoken;
 }
 
 /** A context checkpoint copies what llama.cpp cannot rewind: the cache of sliding layers and recurrent states. */

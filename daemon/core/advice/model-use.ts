@@ -4,21 +4,32 @@
  *   Model ──▶ useOf ──▶ llamaLine
  */
 
+import { isEncoderOnly } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
+import { poolingTypes } from '../models/metadata/pooling.ts';
 import type { MemoryOptions } from './memory.ts';
 
 export type ModelUse = 'chat' | 'completion' | 'embedding' | 'reranker';
 
-// The `pooling_type` of rerankers; 0 means none.
-const RANK = 4;
-
 export function useOf(model: Pick<Model, 'general' | 'parameters' | 'vocabulary'>): ModelUse {
   const keys = [...model.general, ...model.parameters, ...model.vocabulary];
   const pooling = keys.find(({ key }) => key.endsWith('.pooling_type'))?.value.value ?? 0;
-  if (pooling !== 0) return pooling === RANK ? 'reranker' : 'embedding';
+  if (pooling !== 0) return pooling === poolingTypes.rank ? 'reranker' : 'embedding';
   // llama.cpp's converter gives BERT rerankers no pooling.
   if (keys.some(({ key }) => key.endsWith('.classifier.output_labels'))) return 'reranker';
   return keys.some(({ key }) => key === 'tokenizer.chat_template') ? 'chat' : 'completion';
+}
+
+/** Rerankers count too. */
+export function isEmbedder(model: Model): boolean {
+  return isEncoderOnly(model.shape) || ['embedding', 'reranker'].includes(useOf(model));
+}
+
+export function countLabels({ general, parameters }: Model): number {
+  const labels = [...general, ...parameters].find(({ key }) =>
+    key.endsWith('.classifier.output_labels'),
+  )?.value;
+  return labels?.type === 'array' ? labels.value.length : 0;
 }
 
 /** @param file the options that name the model */

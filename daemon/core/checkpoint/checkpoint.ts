@@ -86,6 +86,8 @@ export interface SentenceModule {
   readonly config: JsonObject;
 }
 
+export const isModuleConfig = (file: string): boolean => /^\d+_\w+\/config\.json$/.test(file);
+
 /** Whether a file has the weights of a Dense module of sentence-transformers. */
 export const isDenseFile = (file: string): boolean => /^\d+_Dense\/model\.safetensors$/.test(file);
 
@@ -102,8 +104,10 @@ export interface Checkpoint {
   readonly unigramModel?: Uint8Array;
   /** Those of modules.json, if there is one. */
   readonly modules?: readonly SentenceModule[];
-  /** Only encoder-only families read these. */
+  /** Set for encoder-only families, and for other embedders and rerankers that have modules. */
   readonly sentenceSettings?: SentenceSettings;
+  /** The optional files that were looked for because the model is an embedder. */
+  readonly embedderFiles?: readonly string[];
   /** By name; programs use the one called default. */
   readonly chatTemplates: readonly ChatTemplate[];
   /** Every tensor file, sorted by name. */

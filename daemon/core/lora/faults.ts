@@ -54,8 +54,10 @@ export function notAnAdapter(detail: FaultDetail): FaultError {
 /** For a tensor without a target. The base model is blamed only if another one could have that target. */
 export function missingTarget(tensor: Named, target: string): FaultError {
   if (/^(?:score|classifier|qa_outputs|v_head)\./.test(target)) {
-    const why = 'it is the head of a classifier or reward model, which quantd does not convert';
-    return unsupported(tensor, why, 'run this model with transformers');
+    const why = 'it is the head of a classifier or reward model, which the base model lacks';
+    const hint =
+      "for a BERT, XLM-RoBERTa or ModernBERT reranker, save the result of PEFT's merge_and_unload() with its tokenizer, and pass that folder; otherwise run this model with transformers";
+    return unsupported(tensor, why, hint);
   }
   if (/\.experts\.(?:gate_up|down)_projs\./.test(target)) {
     const hint = 'merge it with save_pretrained_merged of Unsloth, and pass that folder';

@@ -1,12 +1,13 @@
 /**
  * Compares the config.json that a trainer has saved beside an adapter with that of the base model.
  *
- * Trainers change RoPE and the context length, and those are applied. The rest of the file describes the model
+ * Trainers change RoPE, the context length and `is_causal`, and those are applied. The rest of the file describes the model
  * as it was loaded, perhaps quantized or as another class, so other differences only get a notice.
  */
 
 import { isJsonObject } from '../checkpoint/config.ts';
 import type { Json, JsonObject } from '../checkpoint/json.ts';
+import { findFamily } from '../models/families.ts';
 import { textConfig } from '../models/kit/hparams.ts';
 import { quoted } from '../models/quoted.ts';
 
@@ -28,6 +29,9 @@ export function applyTrainedConfig(base: JsonObject, trained: JsonObject): Train
   const changes = findRopeChanges(before, after);
   const [context = 0, trainedContext = 0] = [before[CONTEXT], after[CONTEXT]];
   if (Number(trainedContext) > Number(context)) changes[CONTEXT] = trainedContext;
+  const wasCausal = before['is_causal'] ?? !findFamily({ config: base })?.isEncoderOnly;
+  const { is_causal: isCausal = null } = after;
+  if (isCausal !== null && isCausal !== wasCausal) changes['is_causal'] = isCausal;
   const others = Object.keys(after).filter((key) => {
     const isCompared = !ROPE.test(key) && !IRRELEVANT.test(key) && !(key in changes);
     return isCompared && key in before && after[key] !== null && !isEqual(before[key], after[key]);
@@ -43,7 +47,8 @@ export function applyTrainedConfig(base: JsonObject, trained: JsonObject): Train
   const config = isJsonObject(text)
     ? { ...base, text_config: { ...text, ...changes } }
     : { ...base, ...changes };
-  return { config, notices };
+  const settings = `${'is_causal' in changes ? 'attention mask, ' : ''}RoPE settings and context length`;
+  return { config, notices: [`using the ${settings} of the adapter's config.json`, ...notices] };
 }
 
 function findRopeChanges(before: JsonObject, after: JsonObject): Record<string, Json> {

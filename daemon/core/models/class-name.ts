@@ -8,13 +8,14 @@
  */
 
 import type { JsonObject } from '../checkpoint/json.ts';
+import { classOf } from '../checkpoint/normalize/rewrite.ts';
 import { quoted } from './quoted.ts';
 
 /** Trainers that save the wrapper instead of the model write its class. */
 const WRAPPER =
   /^(?:FullyShardedDataParallel|(?:Distributed)?DataParallel|OptimizedModule|DeepSpeedEngine)$/;
 const TASK =
-  /(?:ForCausalLM|ForConditionalGeneration|ForMaskedLM|ForSequenceClassification|Model)$/;
+  /(?:ForCausalLM|ForConditionalGeneration|ForMaskedLM|ForPreTraining|ForSequenceClassification|Model)$/;
 
 /** A class without its task, such as `Qwen3_5Moe`. */
 export const classStem = (name: string): string => name.replace(TASK, '');
@@ -40,6 +41,14 @@ export function correctClass(config: JsonObject, classes: readonly string[]): Co
     notices: [`config.json names ${says}: using ${found}`],
     isInner: stated === `${classStem(found)}Model`,
   };
+}
+
+/** sentence-transformers saves a decoder without its head, as in `LlamaModel`. */
+export function withDecoderClass(config: JsonObject, classes: readonly string[]): JsonObject {
+  const stated = classOf(config);
+  const decoder = stated.replace(/(?:Text)?Model$/, 'ForCausalLM');
+  const isKnown = classes.includes(classOf(correctClass(config, classes).config));
+  return !isKnown && classes.includes(decoder) ? { ...config, architectures: [decoder] } : config;
 }
 
 function unwrapped(

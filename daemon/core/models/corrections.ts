@@ -12,7 +12,7 @@ import { ConfigReader } from '../checkpoint/config.ts';
 import { findFamily } from './families.ts';
 import { textConfig } from './kit/hparams.ts';
 import { ropeNotices } from './kit/rope-config.ts';
-import { quoted } from './quoted.ts';
+import { quotedList } from './quoted.ts';
 import { ruleNotices } from './vocabulary/pre-tokenizer.ts';
 import { tokensWithoutRow } from './vocabulary/token-table.ts';
 
@@ -40,7 +40,7 @@ function rowNotices(
   const added = new ConfigReader('tokenizer_config.json', tokenizerConfig);
   const texts = tokensWithoutRow(tokenizer, added, rows);
   if (texts.length === 0) return [];
-  const names = texts.slice(0, NAMES_MAX).map(quoted).join(', ');
-  const more = texts.length > NAMES_MAX ? ` and ${texts.length - NAMES_MAX} more` : '';
-  return [`tokens dropped because the embedding has no row for them: ${names}${more}`];
+  return [
+    `tokens dropped because the embedding has no row for them: ${quotedList(texts, NAMES_MAX)}`,
+  ];
 }

@@ -248,6 +248,18 @@ const LOOKALIKES: ReadonlyMap<string, string> = new Map([
   ['DeepseekV32', 'DeepSeek V3.2, which differs from V3 and V4'],
 ]);
 
+/** Hints for common classes that llama.cpp's converter does not know either. */
+const CLASS_HINTS: readonly (readonly [RegExp, string])[] = [
+  [
+    /^MPNet/,
+    'llama.cpp cannot run MPNet either: use sentence-transformers, or a BERT embedder such as all-MiniLM-L12-v2',
+  ],
+  [
+    /^RobertaForMaskedLM$/,
+    "llama.cpp cannot run RoBERTa with this head. To embed texts, load and save it with sentence-transformers: llama.cpp's converter knows the resulting class, RobertaModel",
+  ],
+];
+
 /** @throws FaultError QD-2301 */
 export function familyOf({ config }: Pick<Checkpoint, 'config'>): ModelFamily {
   const { architectures } = config;
@@ -260,6 +272,7 @@ export function familyOf({ config }: Pick<Checkpoint, 'config'>): ModelFamily {
   throw new FaultError(modelFaults.unknownArchitecture, {
     file: 'config.json',
     key: 'architectures',
+    hint: CLASS_HINTS.find(([pattern]) => pattern.test(String(architecture)))?.[1],
     why:
       typeof architecture === 'string'
         ? `${quoted(architecture)}${lookalike ? ` is ${lookalike}` : ''}; supported: ${known}`

@@ -99,6 +99,8 @@ export interface Model {
   readonly fileType?: KeyValue;
   /** Number of files of the source, if that is a GGUF. */
   readonly shards?: number;
+  /** Set if a decoder attends in both directions, which quantd's forward pass cannot do. */
+  readonly isBidirectionalDecoder?: true;
   /** Groups of source tensors that no output contains, with the reason for the user. */
   readonly leftOut: readonly { readonly count: number; readonly reason: string }[];
 }

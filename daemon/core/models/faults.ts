@@ -83,10 +83,17 @@ export const modelFaults = {
   unsupportedConfig: {
     code: 'QD-2307',
     exit: exitCodes.input,
-    what: 'config.json uses a feature that a GGUF of this architecture cannot express',
-    hint: convertElsewhere,
+    what: 'the model uses a feature that a GGUF of this architecture cannot express',
+    hint: 'llama.cpp cannot run this model: use transformers or sentence-transformers. Changing the setting, or using a converter that ignores it, gives wrong results',
   },
 } as const satisfies Record<string, FaultKind>;
+
+/** QD-2307 for a limit of quantd, which llama.cpp may not have. */
+export const unimplementedConfig: FaultKind = {
+  ...modelFaults.unsupportedConfig,
+  what: 'the model uses a feature that this version does not convert',
+  hint: `if llama.cpp supports it, ${convertElsewhere}`,
+};
 
 export const tokenizerFaults = {
   tokenizerKind: {

@@ -9,3 +9,9 @@ const QUOTED_CHARACTERS_MAX = 80;
 export function quoted(text: string): string {
   return printable(JSON.stringify(text.slice(0, QUOTED_CHARACTERS_MAX)));
 }
+
+/** Quotes the first few texts, and counts the rest. */
+export function quotedList(texts: readonly string[], shownMax = 12): string {
+  const shown = texts.slice(0, shownMax).map(quoted).join(', ');
+  return texts.length > shownMax ? `${shown} and ${texts.length - shownMax} more` : shown;
+}

@@ -15,7 +15,7 @@ const OTHER_TOKENS_SHARE_MAX = 0.1;
 export function whyNotScored(model: Model): string | undefined {
   const { architecture } = model.shape;
   const pools = Boolean(metadataOf(model, `${architecture}.pooling_type`)?.value);
-  if (pools || isEncoderOnly(model.shape))
+  if (pools || model.isBidirectionalDecoder || isEncoderOnly(model.shape))
     return 'it embeds or ranks texts, and predicts no tokens';
   return familyOfGguf(model) === undefined ? `unsupported architecture ${architecture}` : undefined;
 }

@@ -9,7 +9,7 @@ import { shellWord } from '../../../proto/encoding/escape.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type { MmprojType } from '../../../proto/requests/mmproj-types.ts';
 import type { CalledModel, ModelRequest } from '../../../proto/requests/requests.ts';
-import { listEmbedderLimits } from '../../core/advice/embedder-limits.ts';
+import { listEmbedderLimits, listPurposeNotices } from '../../core/advice/embedder-limits.ts';
 import { templateOf } from '../../core/calibration/vocabulary.ts';
 import { correctEndTokens } from '../../core/chat/end-tokens.ts';
 import type { Checkpoint, SourceFile } from '../../core/checkpoint/checkpoint.ts';
@@ -22,7 +22,7 @@ import { inheritCard } from '../../core/lora/inherit-card.ts';
 import { TrainerFolder } from '../../core/lora/trainer-folder.ts';
 import { describeModel, forwardOf, isEncoderOnly } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
-import { modelFaults } from '../../core/models/faults.ts';
+import { modelFaults, unimplementedConfig } from '../../core/models/faults.ts';
 import { type ChannelGroup, channelGroupsOf } from '../../core/models/forward/channel-groups.ts';
 import { isLastVisit } from '../../core/models/forward/visits.ts';
 import { dropMtp, mtpLayerNumbers } from '../../core/models/from-gguf/drop-mtp.ts';
@@ -41,11 +41,7 @@ import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
 import { textConfig } from '../../core/models/kit/hparams.ts';
 import { checkRotaryFactors } from '../../core/models/kit/rope-config.ts';
 import { fileStemOf, findName, type ModelName } from '../../core/models/metadata/model-name.ts';
-import {
-  generatesText,
-  isVlReranker,
-  purposeNotices,
-} from '../../core/models/metadata/model-task.ts';
+import { generatesText, isVlReranker } from '../../core/models/metadata/model-task.ts';
 import { withPhi3Name } from '../../core/models/metadata/phi3-name.ts';
 import { checkVocabulary } from '../../core/models/vocabulary/check-vocabulary.ts';
 import { parseKeyOverride } from '../../core/plan/key-overrides.ts';
@@ -55,6 +51,7 @@ import { outputFaults, runFaults } from '../shared/faults.ts';
 import type { Progress } from '../shared/progress.ts';
 import { checkTextApplied, noteMissingTokens } from './check-adapter.ts';
 import { checkArrived, storedInCheckpoint, storedInGguf, zerosNotice } from './check-arrived.ts';
+import { correctEmbedder, markBidirectionalGguf } from './correct-embedder.ts';
 import type { CalibrationPorts } from './open-calibration.ts';
 import { openCheckpoint } from './open-checkpoint.ts';
 import { openGguf } from './open-gguf.ts';
@@ -157,7 +154,7 @@ export async function describeSource(
     ...found.notices,
     ...(merged ? await checkTextApplied(merged, found.model, signal) : []),
     ...ofMtp,
-    ...listEmbedderLimits(model),
+    ...listEmbedderLimits(model, found.checkpoint),
     ...checkVocabulary(model, found.checkpoint === undefined ? 'gguf' : 'checkpoint'),
     ...(zero.length === 0 ? [] : [zerosNotice(zero)]),
     ...ofPruning,
@@ -230,10 +227,11 @@ async function describeDirectory(
     preTokenizer: statedPreTokenizer(request),
   });
   const isTyped = from === 'option' || request.metadata?.['general.name'] !== undefined;
-  const named = withPhi3Name(described, checkpoint, { isTyped, corrections });
-  const isDecoder = !isEncoderOnly(described.shape);
+  const corrected = correctEmbedder(described, checkpoint, corrections);
+  const named = withPhi3Name(corrected.model, checkpoint, { isTyped, corrections });
+  const isCausal = !isEncoderOnly(described.shape) && !corrected.model.isBidirectionalDecoder;
   const { model, notices: ofEnds } =
-    isDecoder && generatesText(checkpoint, { name: id, card: card.head })
+    isCausal && generatesText(checkpoint, { name: id, card: card.head })
       ? correctEndTokens(named.model, checkpoint, openRenderer(described, ports), corrections)
       : { model: named.model, notices: [] };
   const leftOut = model.leftOut.map(leftOutNotice);
@@ -244,17 +242,20 @@ async function describeDirectory(
   const allNotices = [
     ...[...found, ...notices, ...card.notices, ...unnamed, ...named.notices, ...ofEnds],
     ...(isKeptAsChat ? [uncorrectedNotice('vl-reranker')] : []),
-    ...[...purposeNotices(model, checkpoint), ...leftOut],
+    ...corrected.notices,
+    ...listPurposeNotices(model, checkpoint),
+    ...leftOut,
   ];
   return {
     model,
     checkpoint,
-    measured: isDecoder ? () => checkpoint : undefined,
+    measured: isCausal ? () => checkpoint : undefined,
     name: stem,
     called,
     card: card.head,
     files,
-    notices: allNotices,
+    // Several settings may report the same missing correction.
+    notices: [...new Set(allNotices)],
     stored: storedInCheckpoint(stored),
   };
 }
@@ -281,9 +282,9 @@ function withConversionHint(
   { remote, merged }: Source,
   { source }: ModelRequest,
 ): unknown {
-  if (!(error instanceof FaultError)) return error;
+  if (!(error instanceof FaultError) || error.detail.hint !== undefined) return error;
   const hasOneQueryMatrix =
-    error.kind === modelFaults.unsupportedConfig && error.detail.key === 'q_lora_rank';
+    error.kind === unimplementedConfig && error.detail.key === 'q_lora_rank';
   if (error.kind !== modelFaults.unknownArchitecture && !hasOneQueryMatrix) return error;
   if (merged)
     return new FaultError(error.kind, { ...error.detail, hint: loraFaults.unsupported.hint });
@@ -292,7 +293,7 @@ function withConversionHint(
   const command = `python convert_hf_to_gguf.py ${remote ? '--remote ' : ''}${shellWord(model)} --outtype bf16 --outfile ${gguf}`;
   const hint =
     'quantize and release work from its GGUF, also with --imatrix FILE from llama-imatrix; calibration, scores, mixes and --refine do not. ' +
-    `Convert it with llama.cpp: ${command}`;
+    `If llama.cpp supports the model, convert it: ${command}`;
   return new FaultError(error.kind, { ...error.detail, hint });
 }
 
@@ -327,7 +328,7 @@ async function describeFile(
   }
   const latest = describeGguf(parts);
   const uncorrected = corrections.has('hybrid-ggufs') ? undefined : withoutHybridRules(latest);
-  const whole = uncorrected ?? latest;
+  const whole = markBidirectionalGguf(uncorrected ?? latest, corrections);
   const isAsked = request.kind === 'quantize' && request.compat !== undefined;
   const hidden = isAsked ? [] : whole.general.filter(hasPath);
   const model = { ...whole, general: whole.general.filter((entry) => !hidden.includes(entry)) };

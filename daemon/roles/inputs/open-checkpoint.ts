@@ -5,24 +5,19 @@
  *   Source ──▶ openCheckpoint ──▶ Checkpoint + notices  (read next: core/models/family.ts)
  */
 
-import type { Corrections } from '../../../proto/corrections.ts';
+import { ALL_CORRECTIONS, type Corrections } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { chooseTemplates, isTemplateFile } from '../../core/checkpoint/chat-templates.ts';
-import {
-  type Checkpoint,
-  isDenseFile,
-  type SentenceModule,
-  type SourceRange,
-  type SourceTensor,
-  type UnusableTensor,
+import { chooseTemplates } from '../../core/checkpoint/chat-templates.ts';
+import type {
+  Checkpoint,
+  SentenceModule,
+  SourceTensor,
+  UnusableTensor,
 } from '../../core/checkpoint/checkpoint.ts';
 import {
   CHAT_TEMPLATE_BYTES_MAX,
   CONFIG_BYTES_MAX,
-  isJsonObject,
-  isList,
   parseJsonFile,
-  parseJsonValue,
   parseTextFile,
   TOKENIZER_BYTES_MAX,
 } from '../../core/checkpoint/config.ts';
@@ -37,12 +32,6 @@ import {
 } from '../../core/checkpoint/mtp.ts';
 import { hashTensors, withHashes } from '../../core/checkpoint/ngram-hashes.ts';
 import { hasMlxConvolutions } from '../../core/checkpoint/normalize/mlx.ts';
-import { parseTensorHeader } from '../../core/checkpoint/safetensors.ts';
-import {
-  INPUT_FILE,
-  PROMPTS_FILE,
-  parseSentenceSettings,
-} from '../../core/checkpoint/sentence-settings.ts';
 import { PIECE_MODEL_BYTES_MAX, UNIGRAM_MODEL } from '../../core/checkpoint/sentencepiece-model.ts';
 import {
   chooseTensorFiles,
@@ -57,7 +46,8 @@ import {
   withoutFiles,
 } from '../../core/checkpoint/shard-index.ts';
 import { refuseQuantized, refuseUnfinished } from '../../core/checkpoint/unsupported.ts';
-import { correctClass } from '../../core/models/class-name.ts';
+import { NewRefusal } from '../../core/lora/faults.ts';
+import { correctClass, withDecoderClass } from '../../core/models/class-name.ts';
 import { correctionNotices } from '../../core/models/corrections.ts';
 import {
   familyOf,
@@ -66,7 +56,13 @@ import {
   normalizeTensors,
 } from '../../core/models/families.ts';
 import { correctConfig, type Ends, endsOf, saysTied } from '../../core/models/infer-config.ts';
-import { type OlderFiles, olderTokenizer } from '../../core/models/vocabulary/legacy-tokenizer.ts';
+import { resolveNormalizer } from '../../core/models/vocabulary/embedder-normalizer.ts';
+import {
+  type OlderFiles,
+  olderTokenizer,
+  WORD_PIECES,
+  WORD_PIECES_BYTES_MAX,
+} from '../../core/models/vocabulary/legacy-tokenizer.ts';
 import { restoreTokenizer } from '../../core/models/vocabulary/restore-tokenizer.ts';
 import { withSpecialMap } from '../../core/models/vocabulary/special-tokens.ts';
 import {
@@ -77,9 +73,9 @@ import {
 } from '../../core/models/vocabulary/tekken.ts';
 import { TIKTOKEN, TIKTOKEN_BYTES_MAX } from '../../core/models/vocabulary/tiktoken.ts';
 import type { Source } from '../../ports/index.ts';
-import { type Comparison, isSame, SAMPLE_BYTES } from './compare-tensors.ts';
-import { type FileReader, fileIn, readBytes } from './read-file.ts';
-import { readTensorHeader } from './read-pytorch.ts';
+import { type Comparison, isSame } from './compare-tensors.ts';
+import { MODULES, readEmbedderFiles, readModules } from './read-embedder.ts';
+import { TopFiles } from './top-files.ts';
 
 interface OpenOptions extends Pick<Comparison, 'isSampled' | 'onBegin' | 'onBytes'> {
   /** All by default. */
@@ -101,7 +97,7 @@ interface OpenedCheckpoint {
 export async function openCheckpoint(
   source: Source,
   signal?: AbortSignal,
-  { corrections, ...comparing }: OpenOptions = { isSampled: false },
+  { corrections = ALL_CORRECTIONS, ...comparing }: OpenOptions = { isSampled: false },
 ): Promise<OpenedCheckpoint> {
   const entries = await source.list();
   refusePytorchFolder(entries.map(({ file }) => file));
@@ -110,8 +106,18 @@ export async function openCheckpoint(
   const { index, notices: unreadable } = await readIndex(files);
   const chosen = chooseTensorFiles(files.names, index);
   if (stated === undefined) throw new FaultError(faults.configMissing);
-  const { config, notices: ofClass, isInner } = correctClass(stated, knownClasses);
-  const { notices: restored, ...vocabulary } = await readVocabulary(files, config, corrections);
+  const { config, notices: ofClass, isInner } = readClass(files, stated);
+  const { modules, notices: ofModules } = await readModules(files, corrections);
+  const embedder = await readEmbedderFiles(files, { config, modules }, corrections).catch(
+    (error: unknown) => {
+      throw NewRefusal.from(error);
+    },
+  );
+  const { notices: restored, ...vocabulary } = await readVocabulary(
+    files,
+    { config, ...embedder },
+    corrections,
+  );
   const chats = chooseTemplates({
     files: await readTemplates(files),
     json: await files.json('chat_template.json', CHAT_TEMPLATE_BYTES_MAX),
@@ -122,9 +128,9 @@ export async function openCheckpoint(
   const small = {
     config,
     generationConfig: await files.json('generation_config.json', CONFIG_BYTES_MAX),
+    modules,
+    ...embedder,
     ...vocabulary,
-    ...(await readModules(files)),
-    ...(family?.isEncoderOnly && (await readEmbedderFiles(files))),
     chatTemplates: chats.templates,
   };
 
@@ -153,6 +159,7 @@ export async function openCheckpoint(
     ...unreadable,
     ...chosen.notices,
     ...ofClass,
+    ...ofModules,
     ...chats.notices,
     ...(usesTekken(files.names) && chats.templates.length === 0 ? [TEMPLATE_NOTICE] : []),
     ...codeNotices(files.names, small),
@@ -175,7 +182,7 @@ export async function openWeights(source: Source, signal: AbortSignal) {
   const { index, notices } = await readIndex(files);
   const chosen = chooseTensorFiles(files.names, index);
   if (stated === undefined) throw new FaultError(faults.configMissing);
-  const { config } = correctClass(stated, knownClasses);
+  const { config } = readClass(files, stated);
   const { parts, notices: ofTensors } = await readTensors(
     files,
     chosen.files,
@@ -189,6 +196,11 @@ export async function openWeights(source: Source, signal: AbortSignal) {
     config: withHashes(config, await readHashes(files, parts)),
     notices: [...notices, ...chosen.notices, ...ofTensors],
   };
+}
+
+function readClass({ names }: TopFiles, stated: JsonObject) {
+  const config = names.includes(MODULES) ? withDecoderClass(stated, knownClasses) : stated;
+  return correctClass(config, knownClasses);
 }
 
 function readHashes(files: TopFiles, { unusable }: Pick<Checkpoint, 'unusable'>) {
@@ -216,6 +228,8 @@ const TOKENIZER = 'tokenizer.json';
 const TOKENIZER_CONFIG = 'tokenizer_config.json';
 const PIECE_MODEL = 'tokenizer.model';
 const MERGES = 'merges.txt';
+// Older repositories have no tokenizer.json to download.
+const SAVE_TOKENIZER = `make it from ${UNIGRAM_MODEL}, in the model's folder: python -c "from transformers import AutoTokenizer; AutoTokenizer.from_pretrained('.').save_pretrained('.')"`;
 
 // Each header is a round trip to a hub, and large models have hundreds. A hostile one may take 25 MB.
 const HEADERS_AT_ONCE = 8;
@@ -282,10 +296,10 @@ async function readIndex(files: TopFiles): Promise<{ index?: ShardIndex; notices
 /** @throws FaultError QD-2225 if a required tokenizer file is missing */
 async function readVocabulary(
   files: TopFiles,
-  config: JsonObject,
-  corrections: Corrections | undefined,
+  { config, sentenceSettings }: Pick<Checkpoint, 'config' | 'sentenceSettings'>,
+  corrections: Corrections,
 ): Promise<
-  Pick<Checkpoint, 'tokenizer' | 'tokenizerConfig' | 'pieceModel'> &
+  Pick<Checkpoint, 'tokenizer' | 'tokenizerConfig' | 'pieceModel' | 'sentenceSettings'> &
     Pick<OpenedCheckpoint, 'notices'>
 > {
   const own = await files.json(TOKENIZER_CONFIG, CONFIG_BYTES_MAX);
@@ -302,12 +316,28 @@ async function readVocabulary(
   const tokenizer = whole ?? (await readOlder(files, { config, tokenizerConfig, pieceModel }));
   // Some other families have a tokenizer of their own kind, and no tokenizer.json to download.
   if (tokenizer === undefined && config['architectures']) familyOf({ config });
-  if (tokenizer === undefined) throw new FaultError(faults.tokenizerMissing, { file: TOKENIZER });
+  if (tokenizer === undefined) {
+    const hint = files.names.includes(UNIGRAM_MODEL) ? SAVE_TOKENIZER : undefined;
+    throw new FaultError(faults.tokenizerMissing, { file: TOKENIZER, hint });
+  }
   // Whatever saved tokenizer.json saved this file too, and it may contain the chat template.
   if (own === undefined && whole !== undefined) {
     throw new FaultError(faults.tokenizerMissing, { file: TOKENIZER_CONFIG });
   }
-  return { ...restoreTokenizer({ tokenizer, tokenizerConfig }, config, corrections), pieceModel };
+  const resolved = sentenceSettings
+    ? resolveNormalizer({ config, tokenizer, tokenizerConfig }, sentenceSettings, corrections)
+    : { tokenizer, notices: [] };
+  const restored = restoreTokenizer(
+    { tokenizer: resolved.tokenizer, tokenizerConfig },
+    config,
+    corrections,
+  );
+  return {
+    ...resolved,
+    ...restored,
+    pieceModel,
+    notices: [...resolved.notices, ...restored.notices],
+  };
 }
 
 async function readOlder(
@@ -320,46 +350,12 @@ async function readOlder(
     ...known,
     vocabulary: await files.json('vocab.json', TOKENIZER_BYTES_MAX),
     merges: await text(MERGES, TOKENIZER_BYTES_MAX),
+    wordPieces: findFamily(known)?.isEncoderOnly
+      ? await text(WORD_PIECES, WORD_PIECES_BYTES_MAX)
+      : undefined,
     ranks: await text(TIKTOKEN, TIKTOKEN_BYTES_MAX),
     added: await files.json('added_tokens.json', CONFIG_BYTES_MAX),
   });
-}
-
-const MODULES = 'modules.json';
-const MODULE_CONFIG = /^\d+_\w+\/config\.json$/;
-// Published models have up to five.
-const MODULES_MAX = 16;
-
-/** What sentence-transformers does with the model, if it was saved by it. */
-async function readModules(files: TopFiles): Promise<Pick<Checkpoint, 'modules'>> {
-  if (!files.names.includes(MODULES)) return {};
-  const listed = parseJsonValue(MODULES, await files.bytes(MODULES, CONFIG_BYTES_MAX));
-  if (!isList(listed)) return {};
-  const modules: SentenceModule[] = [];
-  for (const entry of listed.slice(0, MODULES_MAX)) {
-    const { type, path } = isJsonObject(entry) ? entry : {};
-    const config = await files.json(`${path}/config.json`, CONFIG_BYTES_MAX);
-    modules.push({
-      type: String(type).replace(/^.*\./, ''),
-      path: String(path),
-      config: config ?? {},
-    });
-  }
-  return { modules };
-}
-
-async function readEmbedderFiles(
-  files: TopFiles,
-): Promise<Pick<Checkpoint, 'unigramModel' | 'sentenceSettings'>> {
-  return {
-    unigramModel: files.names.includes(UNIGRAM_MODEL)
-      ? await files.bytes(UNIGRAM_MODEL, PIECE_MODEL_BYTES_MAX)
-      : undefined,
-    sentenceSettings: parseSentenceSettings(
-      await files.json(PROMPTS_FILE, CONFIG_BYTES_MAX),
-      await files.json(INPUT_FILE, CONFIG_BYTES_MAX),
-    ),
-  };
 }
 
 async function addDenseModules(
@@ -408,65 +404,4 @@ function codeNotices(
     [code > 0, `${code} Python ${code === 1 ? 'file is' : 'files are'} not run`],
   ];
   return noticed.filter(([applies]) => applies).map(([, notice]) => notice);
-}
-
-// Published models have one to three.
-const TEMPLATES_MAX = 32;
-
-/** The files at the top of a source, read whole or by their header, its chat templates and modules. */
-class TopFiles {
-  readonly names: readonly string[];
-  readonly templates: readonly string[];
-  readonly #source: Source;
-  readonly #sizes: ReadonlyMap<string, number>;
-  readonly #signal: AbortSignal | undefined;
-
-  constructor(
-    source: Source,
-    entries: Awaited<ReturnType<Source['list']>>,
-    signal: AbortSignal | undefined,
-  ) {
-    const top = entries.filter(({ file }) => !file.includes('/'));
-    const templates = entries.filter(({ file }) => isTemplateFile(file)).slice(0, TEMPLATES_MAX);
-    this.names = top.map(({ file }) => file);
-    this.templates = templates.map(({ file }) => file);
-    const modules = entries
-      .filter(({ file }) => MODULE_CONFIG.test(file) || isDenseFile(file))
-      .slice(0, MODULES_MAX);
-    const all = [...top, ...templates, ...modules];
-    this.#sizes = new Map(all.map(({ file, bytes }) => [file, bytes]));
-    this.#source = source;
-    this.#signal = signal;
-  }
-
-  size(file: string): number {
-    return this.#sizes.get(file) ?? 0;
-  }
-
-  async bytes(file: string, bytesMax: number): Promise<Uint8Array> {
-    const bytes = this.size(file);
-    if (bytes > bytesMax) {
-      const why = `${bytes} bytes, the limit is ${bytesMax}`;
-      throw new FaultError(faults.fileTooLarge, { file, why });
-    }
-    return await readBytes(this.#reader(file), 0, bytes);
-  }
-
-  async json(file: string, bytesMax: number): Promise<JsonObject | undefined> {
-    if (!this.#sizes.has(file)) return undefined;
-    return parseJsonFile(file, await this.bytes(file, bytesMax));
-  }
-
-  async header(file: string): Promise<readonly (SourceTensor | UnusableTensor)[]> {
-    const header = await readTensorHeader(this.#reader(file), file);
-    return parseTensorHeader(file, this.size(file), header);
-  }
-
-  async beginning({ file, offset, bytes }: SourceRange): Promise<Uint8Array> {
-    return await readBytes(this.#reader(file), offset, Math.min(bytes, SAMPLE_BYTES));
-  }
-
-  #reader(file: string): FileReader {
-    return fileIn(this.#source, file, this.size(file), this.#signal);
-  }
 }

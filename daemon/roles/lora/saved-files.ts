@@ -77,9 +77,6 @@ export async function chooseSavedFiles(
   if (config !== undefined) generated.set(CONFIG, encodeJson(config));
   const isReplaced = (file: string) =>
     generated.has(file) || (pooling.length > 0 && isPooling(file));
-  const applied = config
-    ? ["using the RoPE settings and context length of the adapter's config.json"]
-    : [];
   return {
     adapter,
     small: {
@@ -87,7 +84,7 @@ export async function chooseSavedFiles(
       adapter: [...small.adapter, ...pooling],
     },
     generated,
-    notices: [...above.notices, ...applied, ...notices],
+    notices: [...above.notices, ...notices],
     isCorrected,
   };
 }

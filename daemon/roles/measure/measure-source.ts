@@ -76,9 +76,15 @@ const encoderOnly = {
   hint: 'use --type Q8_0 without --best, --size, --fits, --refine and --calibration; it is small and nearly exact',
 };
 
+const bidirectional = {
+  ...encoderOnly,
+  what: 'quantd cannot calibrate a model with bidirectional attention',
+};
+
 /** @throws FaultError QD-5305 */
 export function measuredOf({ measured, whole }: DescribedSource): Checkpoint {
   if (measured !== undefined) return measured();
+  if (whole.isBidirectionalDecoder) throw new FaultError(bidirectional);
   if (isEncoderOnly(whole.shape)) throw new FaultError(encoderOnly);
   throw new FaultError(measureFaults.gguf, {
     why: whyNotMeasured(whole) ?? whole.shape.architecture,
@@ -90,6 +96,8 @@ export function checkRunnable(
   { sizes, calibration, imatrix }: QuantizeRequest,
   described: DescribedSource,
 ): void {
+  if (described.whole.isBidirectionalDecoder && (calibration || sizes))
+    throw new FaultError(bidirectional);
   const isEmbedder = isEncoderOnly(described.whole.shape);
   if (isEmbedder && described.checkpoint && (calibration || sizes))
     throw new FaultError(encoderOnly);

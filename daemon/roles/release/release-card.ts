@@ -11,7 +11,6 @@ import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type { PureLock } from '../../../proto/formats/lockfile.ts';
 import type { Comparison } from '../../../proto/reports/guests.ts';
 import type { ReleaseRequest } from '../../../proto/requests/requests.ts';
-import { listEmbedderLimits } from '../../core/advice/embedder-limits.ts';
 import { useOf } from '../../core/advice/model-use.ts';
 import { templateOf } from '../../core/calibration/vocabulary.ts';
 import { parseJsonFile } from '../../core/checkpoint/config.ts';
@@ -138,7 +137,7 @@ export async function putCard(
   const { folder, own, existing } = where;
   const use = useOf(model);
   const chatFormat = use === 'chat' ? await chatFormatOf(model, ports) : undefined;
-  const section = sectionOf({ ...facts, use, chatFormat, differences: listEmbedderLimits(model) });
+  const section = sectionOf({ ...facts, use, chatFormat });
   const made = headOf({ ...facts, use, hasMatrix: lock.imatrix !== undefined });
   const edited = await editedCard(where, ports);
   const before = await folder.raw.read(MADE_HEAD_FILE);

@@ -15,14 +15,14 @@ import { ADAPTER_FILE } from '../../core/checkpoint/unsupported.ts';
 import { CONTRACT, hex } from '../../core/ids/unit-id.ts';
 import { withoutNames } from '../../core/importance/hide-names.ts';
 import { datasetsOf, defaultDataset, matrixName } from '../../core/importance/text-names.ts';
-import { isEncoderOnly } from '../../core/models/families.ts';
-import type { Model } from '../../core/models/family.ts';
+import { WORD_PIECES } from '../../core/models/vocabulary/legacy-tokenizer.ts';
 import { TEKKEN, usesTekken } from '../../core/models/vocabulary/tekken.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import { calibrationOptions } from '../../core/release/lock.ts';
 import { makeFaults } from '../../core/release/make-faults.ts';
 import { PLAIN_NAME } from '../../core/release/rebuild.ts';
 import type { FolderFiles, MergedParts, Source } from '../../ports/index.ts';
+import type { DescribedSource } from '../inputs/describe-source.ts';
 import { readSmall } from '../inputs/read-file.ts';
 import { readGivenFile } from '../inputs/read-given-file.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
@@ -45,19 +45,20 @@ const MANIFEST_FILE = 'calibration/MANIFEST.json';
 const SMALL_FILES =
   /^((config|generation_config|(pre)?processor_config|special_tokens_map|added_tokens|vocab|modules|tokenizer.*|.*\.index)\.json|\d+_\w+\/config\.json|merges\.txt|chat_template\.(jinja|json)|additional_chat_templates\/[^/]+\.jinja|(tokenizer|tiktoken)\.model|README\.md)$/;
 
-const isEmbedderFile = (file: string): boolean =>
-  [PROMPTS_FILE, INPUT_FILE, UNIGRAM_MODEL].includes(file) || isDenseFile(file);
+const EMBEDDER_FILES = [PROMPTS_FILE, INPUT_FILE, UNIGRAM_MODEL, WORD_PIECES];
 
 /** Some files count only where they are read, so that earlier releases of checkpoints that have them reproduce. */
 function smallFilesOf(
   entries: readonly { readonly file: string }[],
-  isEmbedder: boolean,
+  embedderFiles: readonly string[],
 ): string[] {
   const files = entries.map(({ file }) => file);
   return [
     ...files.filter((file) => SMALL_FILES.test(file)),
     ...(usesTekken(files) ? [TEKKEN] : []),
-    ...(isEmbedder ? files.filter(isEmbedderFile) : []),
+    ...(embedderFiles.length > 0
+      ? files.filter((file) => embedderFiles.includes(file) || isDenseFile(file))
+      : []),
   ];
 }
 
@@ -87,7 +88,7 @@ export class ReleaseInputs {
   readonly #ports: InputPorts;
   readonly #report: Report;
   readonly #signal: AbortSignal;
-  #isEmbedder = false;
+  #embedderFiles: readonly string[] = [];
   #license: Uint8Array | undefined;
   readonly #digests = new Map<Source, ReadonlyMap<string, string>>();
 
@@ -111,7 +112,7 @@ export class ReleaseInputs {
     for (const part of source.merged ? [source.merged.adapter, source.merged.base] : [source]) {
       const entries = await part.list();
       // The model is not known yet, so this includes an embedder's files.
-      const small = smallFilesOf(entries, true);
+      const small = smallFilesOf(entries, EMBEDDER_FILES);
       const digests = new Map<string, string>();
       for (const { file } of entries) {
         if (!LICENSE_FILES.includes(file) && !small.includes(file)) continue;
@@ -124,8 +125,8 @@ export class ReleaseInputs {
     }
   }
 
-  noteModel({ shape }: Model): void {
-    this.#isEmbedder = isEncoderOnly(shape);
+  noteModel({ checkpoint }: DescribedSource): void {
+    this.#embedderFiles = checkpoint?.embedderFiles ?? [];
   }
 
   /** Copies the licence; returns the name of the copy. */
@@ -260,7 +261,7 @@ export class ReleaseInputs {
     licenseFile: string | undefined,
   ): Promise<SourceFiles> {
     const entries = await source.list();
-    const small = smallFilesOf(entries, this.#isEmbedder);
+    const small = smallFilesOf(entries, this.#embedderFiles);
     const isWanted = (file: string): boolean =>
       weights.has(file) ||
       (source.named === undefined &&

@@ -17,6 +17,7 @@ import { REMOTE_OUTPUTS_FILE } from '../../../proto/formats/remote-outputs-recor
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { Comparison } from '../../../proto/reports/guests.ts';
 import type { QuantizeRequest, ReleaseRequest } from '../../../proto/requests/requests.ts';
+import { listEmbedderLimits } from '../../core/advice/embedder-limits.ts';
 import { peerIdOf } from '../../core/membership/peer-id.ts';
 import { headFile } from '../../core/plan/mmproj.ts';
 import type { Plan } from '../../core/plan/plan.ts';
@@ -226,7 +227,6 @@ class ReleaseProducer {
     const ports = this.#ports;
     await this.#inputs.readFirst(source);
     const headers = await readHeaders(session);
-    this.#inputs.noteModel(headers.model);
     const { previousNames } = findDestination(request, headers, source, ports);
     const destination = releaseDestination(this.#request.out, headers.name, previousNames);
     const { outDir, previousDirs } = destination;
@@ -238,6 +238,7 @@ class ReleaseProducer {
       destination,
       locked,
     );
+    this.#inputs.noteModel(described);
     const checked = await checkRequest(await this.#complete(outDir, described), ports);
     const selection = await selectOutputs(session, described, destination, checked, commandRecipe);
     const { openFolder } = ports;
@@ -429,6 +430,7 @@ class ReleaseProducer {
       model: described.model,
       source: await readSourceCard(source, described, this.#request, lock, drain),
       sentenceSettings: described.checkpoint?.sentenceSettings,
+      differences: listEmbedderLimits(described.model, described.checkpoint),
       coverage: findEvent(result, 'coverage'),
       perplexity: findEvent(result, 'perplexity'),
     };

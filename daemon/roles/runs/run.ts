@@ -17,7 +17,7 @@
 import type { Report } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { ModelRequest } from '../../../proto/requests/requests.ts';
-import { isEncoderOnly } from '../../core/models/families.ts';
+import { isEmbedder } from '../../core/advice/model-use.ts';
 import type { Outputs } from '../../core/run/outputs.ts';
 import type { Measured, Reused } from '../measure/measure.ts';
 import { doneEvent } from '../shared/progress.ts';
@@ -83,7 +83,7 @@ export async function runCommand(
     if (command.kind === 'quantize' && (command.best || command.gpu)) {
       reportReady(run, result, command.sizes);
       recommend(run, result, await scoreOutputs(run, result), command.sizes);
-    } else if (isEncoderOnly(run.described.model.shape)) recommend(run, result);
+    } else if (isEmbedder(run.described.model)) recommend(run, result);
     await finishRun(run, result);
   });
 }

@@ -59,7 +59,9 @@ export function demand(config: ConfigReader, fixed: Readonly<Record<string, Json
   for (const [key, value] of Object.entries(fixed)) {
     if (!config.has(key) || config.values[key] === value) continue;
     const why = `llama.cpp runs the encoder with this set to ${value}`;
-    throw new FaultError(modelFaults.unsupportedConfig, { file: config.file, key, why });
+    const hint =
+      'llama.cpp cannot run this encoder: convert only the text model, with --mmproj none';
+    throw new FaultError(modelFaults.unsupportedConfig, { file: config.file, key, why, hint });
   }
 }
 

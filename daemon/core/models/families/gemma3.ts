@@ -1,5 +1,7 @@
 /** Gemma 3, 270M to 27B; the text part. Five of six layers have a sliding window, and a RoPE base of their own. */
 
+import type { JsonObject } from '../../checkpoint/json.ts';
+import { classOf } from '../../checkpoint/normalize/rewrite.ts';
 import { describeGemma3Encoder } from '../encoders/siglip.ts';
 import { bool } from '../key-values.ts';
 import { attention } from '../kit/attention.ts';
@@ -56,10 +58,19 @@ const hparams = {
   scale,
 };
 
+/** Causal embedders have the same class. */
+export function isEmbeddingGemma(config: JsonObject): boolean {
+  return (
+    classOf(config) === 'Gemma3TextModel' &&
+    textConfig(config)['use_bidirectional_attention'] === true
+  );
+}
+
 /** EmbeddingGemma shares most of it. */
 export const gemma3Definition = {
   architecture: 'gemma3',
-  classes: ['Gemma3ForCausalLM', 'Gemma3ForConditionalGeneration'],
+  classes: ['Gemma3ForCausalLM', 'Gemma3ForConditionalGeneration', 'Gemma3TextModel'],
+  accepts: (config) => !isEmbeddingGemma(config),
   encoders: describeGemma3Encoder,
   lora: { applied: matrices.dense, embedding: 'scaled' },
   config: ({ file, values }) => withFlatRope(file, { ...defaults, ...textConfig(values) }),

@@ -34,6 +34,7 @@ export function whyNotMeasured(model: Model): string | undefined {
     tensors,
   } = model;
   if (familyOfGguf(model) === undefined) return `unsupported architecture ${architecture}`;
+  if (model.isBidirectionalDecoder) return 'its attention is bidirectional';
   const packed = tensors.flatMap(storedTensor).find(
     // gpt-oss and DeepSeek V4 are not published in higher precision.
     ({ name, dtype }) =>

@@ -24,7 +24,8 @@ interface Sizes {
   readonly heads: number;
 }
 
-interface EmbedderDefinition<H> extends Pick<ModelFamily, 'architecture' | 'classes' | 'savedAs'> {
+interface EmbedderDefinition<H>
+  extends Pick<ModelFamily, 'architecture' | 'classes' | 'savedAs' | 'ropeSettings' | 'notices'> {
   readonly hparams: Hparams<H>;
   readonly config?: (root: ConfigReader) => ConfigReader;
   /** The tensors before and after the layers. */
@@ -161,6 +162,9 @@ export const encoder = {
   heads: sizes.heads,
   bidirectional,
 };
+
+/** The approximations of GELU differ by less than any quantization does. */
+export const isGelu = (name: string): boolean => /^gelu(?:_new|_fast|_pytorch_tanh)?$/.test(name);
 
 export function layerNormEpsilon(name: string, otherwise: number): Hparam<number> {
   return float(name, 'attention.layer_norm_epsilon', { min: 1e-20, max: 0.1, default: otherwise });

@@ -13,7 +13,7 @@ import { type ConfigReader, isJsonObject } from '../../checkpoint/config.ts';
 import type { JsonObject } from '../../checkpoint/json.ts';
 import type { KeyValue } from '../../gguf/metadata.ts';
 import type { ModelTensor } from '../family.ts';
-import { modelFaults } from '../faults.ts';
+import { modelFaults, unimplementedConfig } from '../faults.ts';
 import type { GgufMetadata } from '../gguf-facts.ts';
 import { f32, u32 } from '../key-values.ts';
 
@@ -109,13 +109,20 @@ export function fixed(
   };
   return {
     read: (config) => {
-      if (stated(config) !== value) refuse(config, name, why);
+      if (stated(config) === value) return;
+      if (key !== undefined) refuseUnimplemented(config, name, why);
+      refuse(config, name, why);
     },
     readBack: (facts) => (key === undefined ? {} : { [name]: facts.number(key, Number(value)) }),
   };
 }
 
-/** @throws FaultError QD-2307 */
+/** Refuses a setting that llama.cpp may support. @throws FaultError QD-2307 */
+export function refuseUnimplemented({ file }: ConfigReader, key: string, why: string): never {
+  throw new FaultError(unimplementedConfig, { file, key, why });
+}
+
+/** Refuses a setting that llama.cpp cannot follow. @throws FaultError QD-2307 */
 export function refuse({ file }: Pick<ConfigReader, 'file'>, key: string, why: string): never {
   throw new FaultError(modelFaults.unsupportedConfig, { file, key, why });
 }

@@ -14,6 +14,7 @@ import {
   hasTensor,
   integer,
   refuse,
+  refuseUnimplemented,
   type ValuesOf,
 } from './hparams.ts';
 import type { LayerBuilder } from './layer-builder.ts';
@@ -32,7 +33,11 @@ const queryRank: Hparam<number> = {
   ...statedRank,
   read: (config, h, checkpoint) =>
     config.values['q_lora_rank'] === null
-      ? refuse(config, 'q_lora_rank', 'quantd does not support the form with a single query matrix')
+      ? refuseUnimplemented(
+          config,
+          'q_lora_rank',
+          'quantd does not support the form with a single query matrix',
+        )
       : statedRank.read(config, h, checkpoint),
 };
 
@@ -75,7 +80,7 @@ const latentRope: Hparam<Rope, Widths> = {
   read: (config, h) => {
     const type = ropeType(config);
     if (type !== 'default' && type !== 'yarn')
-      refuse(config, 'rope_type', 'this family supports default and yarn');
+      refuseUnimplemented(config, 'rope_type', 'this family supports default and yarn');
     const { base, factors, growth } = readRope(withUsualBetas(config), h.ropeDim, {});
     const { scaling } = readRope(config, h.ropeDim, {});
     if (scaling?.type === 'yarn' && (scaling.logMultiplier !== 1 || growth !== undefined)) {

@@ -10,7 +10,7 @@ import type { ModelTensor } from '../family.ts';
 import type { RopeTable } from '../forward.ts';
 import type { GgufMetadata } from '../gguf-facts.ts';
 import { bool, f32, i32s, str, u32 } from '../key-values.ts';
-import { derived, type Hparam, refuse, WIDTH_MAX } from './hparams.ts';
+import { derived, type Hparam, refuse, refuseUnimplemented, WIDTH_MAX } from './hparams.ts';
 import {
   holderOf,
   type Rope,
@@ -50,7 +50,7 @@ export function unscaledRope(options: RopeDefaults = {}): ReturnType<typeof rope
     read: (config, { headDim }) =>
       ropeType(config) === 'default'
         ? readRope(config, headDim, options)
-        : refuse(config, 'rope_type', 'this family supports only default'),
+        : refuseUnimplemented(config, 'rope_type', 'this family supports only default'),
   };
 }
 

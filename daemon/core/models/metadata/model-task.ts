@@ -12,12 +12,12 @@ import { assert } from '../../../util/assert.ts';
 import type { Checkpoint, SentenceModule } from '../../checkpoint/checkpoint.ts';
 import { ConfigReader } from '../../checkpoint/config.ts';
 import { classOf } from '../../checkpoint/normalize/rewrite.ts';
-import { PROMPTS_FILE } from '../../checkpoint/sentence-settings.ts';
 import type { Described, ModelFamily, ModelTensor } from '../family.ts';
-import { modelFaults } from '../faults.ts';
+import { modelFaults, unimplementedConfig } from '../faults.ts';
 import { strings, u32 } from '../key-values.ts';
 import { quoted } from '../quoted.ts';
 import { firstToken } from '../vocabulary/token-table.ts';
+import { findPooling, poolingTypes, readPoolingType } from './pooling.ts';
 
 export type Purpose =
   | { readonly kind: 'embedding'; readonly pooling: number }
@@ -37,23 +37,6 @@ interface Known {
   readonly card: unknown;
 }
 
-const MODULES = 'modules.json';
-const MEAN = 1;
-/** `pooling_type` by the name in newer files; older ones have a key for each. */
-const poolings: ReadonlyMap<string, number> = new Map([
-  ['mean', MEAN],
-  ['cls', 2],
-  ['lasttoken', 3],
-]);
-const olderPoolings: Readonly<Record<string, string>> = {
-  pooling_mode_cls_token: 'cls',
-  pooling_mode_max_tokens: 'max',
-  pooling_mode_mean_tokens: 'mean',
-  pooling_mode_mean_sqrt_len_tokens: 'mean_sqrt_len_tokens',
-  pooling_mode_weightedmean_tokens: 'weightedmean',
-  pooling_mode_lasttoken: 'lasttoken',
-};
-const RANK = 4;
 const QWEN3_VL = 'Qwen3VLForConditionalGeneration';
 
 /**
@@ -66,16 +49,16 @@ export function purposeOf(
   family?: ModelFamily,
 ): Purpose | undefined {
   const { modules = [], config } = checkpoint;
-  const pooling = modules.find(({ type }) => type === 'Pooling');
+  const pooling = findPooling(modules);
   if (pooling !== undefined || family?.isEncoderOnly) {
     const unknown = modules.find(({ type }) =>
       type === 'Dense'
         ? !family?.hasDenseModules
         : !/^(?:Transformer|Pooling|Normalize|Dropout)$/.test(type),
     );
-    if (unknown !== undefined) refuse(`a module ${quoted(unknown.type)}`);
+    if (unknown !== undefined) refuseModule(unknown);
     if (isClassifier(checkpoint)) return { kind: 'classifier' };
-    return { kind: 'embedding', pooling: pooling ? poolingOf(pooling) : MEAN };
+    return { kind: 'embedding', pooling: readPoolingType(pooling) };
   }
   const score = modules.find(({ type }) => type === 'LogitScore');
   const isQwen = ['Qwen3ForCausalLM', QWEN3_VL].includes(classOf(config));
@@ -107,16 +90,17 @@ export function generatesText(checkpoint: Checkpoint, known: Known): boolean {
   return !isEmbedder && purposeOf(checkpoint, known) === undefined;
 }
 
-function refuse(why: string): never {
-  throw new FaultError(modelFaults.unsupportedConfig, { file: MODULES, why });
+function refuseModule({ type }: SentenceModule): never {
+  const hint = /^(?:Dense|LayerNorm)$/.test(type)
+    ? `use sentence-transformers; or remove ${type} and the modules after it from modules.json, send "embd_normalize": -1 to llama-server, and apply them to its vectors in your program`
+    : undefined;
+  const why = `llama.cpp cannot run a module ${quoted(type)} with this model`;
+  throw new FaultError(modelFaults.unsupportedConfig, { file: 'modules.json', why, hint });
 }
 
-function poolingOf({ config }: SentenceModule): number {
-  const { pooling_mode: named } = config;
-  const older = Object.keys(olderPoolings).filter((key) => config[key] === true);
-  const modes = named === undefined ? older.map((key) => olderPoolings[key]) : [named].flat();
-  const mode = modes.length === 0 ? 'mean' : modes.join(' and ');
-  return poolings.get(mode) ?? refuse(`pooling by ${quoted(mode)}`);
+function refuseHead(why: string): never {
+  const hint = 'use a BF16 copy of the reranker, with its own tokenizer';
+  throw new FaultError(unimplementedConfig, { why, hint });
 }
 
 /** Qwen's own rerankers can be recognized only by name and card. */
@@ -171,7 +155,7 @@ export function withPurpose(described: Described, purpose: Purpose | undefined):
     return { ...described, parameters: [...parameters, u32(pooling, purpose.pooling)] };
   }
   if (purpose.kind === 'classifier')
-    return { ...described, parameters: [...parameters, u32(pooling, RANK)] };
+    return { ...described, parameters: [...parameters, u32(pooling, poolingTypes.rank)] };
   const { answers } = purpose;
   const labels = strings(
     `${shape.architecture}.classifier.output_labels`,
@@ -179,35 +163,9 @@ export function withPurpose(described: Described, purpose: Purpose | undefined):
   );
   return {
     ...described,
-    parameters: [...parameters, u32(pooling, RANK), labels],
+    parameters: [...parameters, u32(pooling, poolingTypes.rank), labels],
     tensors: withAnswers(tensors, answers),
   };
-}
-
-/** What the user should know of a GGUF that does not chat, or of one that should not. */
-export function purposeNotices(
-  { parameters }: Pick<Described, 'parameters'>,
-  { modules = [], sentenceSettings }: Pick<Checkpoint, 'modules' | 'sentenceSettings'>,
-): readonly string[] {
-  const pooling = parameters.find(({ key }) => key.endsWith('.pooling_type'))?.value.value;
-  if (pooling === undefined) {
-    return modules.some(({ type }) => type === 'LogitScore')
-      ? [
-          'the model is a reranker, but not of the Qwen3 family: its GGUF generates text instead of scores',
-        ]
-      : [];
-  }
-  if (pooling === RANK) return ['the model is a reranker: run it with llama-server --reranking'];
-  const { config = {} } = modules.find(({ type }) => type === 'Pooling') ?? {};
-  return [
-    'the model is an embedding model: run it with llama-server --embeddings',
-    Object.keys(config).length === 0 &&
-      'no pooling is configured, so the mean is used: if the original has modules.json and folders such as 1_Pooling, copy them here',
-    Boolean(sentenceSettings?.prompts.size) &&
-      `the model expects a prompt in front of each text, which llama.cpp does not add: see ${PROMPTS_FILE}`,
-    config['include_prompt'] === false &&
-      'llama.cpp also pools the tokens of a prompt, which the original leaves out (include_prompt)',
-  ].filter((text) => text !== false);
 }
 
 const HEAD = 'output.weight';
@@ -224,11 +182,12 @@ function withAnswers(
   assert(source?.kind === 'checkpoint', 'a checkpoint has an embedding');
   const [stored] = source.parts;
   assert(stored !== undefined, 'a head is one tensor');
-  if ((source.scaling?.rows ?? rows) < rows) refuse('its head is FP8 with several scale factors');
-  if (source.form?.microscaled) refuse(`its head is ${source.form.microscaled}`);
+  if ((source.scaling?.rows ?? rows) < rows)
+    refuseHead('its head is FP8 with several scale factors');
+  if (source.form?.microscaled) refuseHead(`its head is ${source.form.microscaled}`);
   const bytes = stored.bytes / rows;
   const parts = answers.map(({ id, text }) => {
-    if (id >= rows) refuse(`the answer ${quoted(text)} has no row in the head`);
+    if (id >= rows) refuseHead(`the answer ${quoted(text)} has no row in the head`);
     return { ...stored, shape: [1, width], offset: stored.offset + id * bytes, bytes };
   });
   const classifier: ModelTensor = {

@@ -10,7 +10,7 @@
 import { FaultError } from '../../../../proto/fault.ts';
 import type { Model } from '../family.ts';
 import { tokenizerFaults } from '../faults.ts';
-import { quoted } from '../quoted.ts';
+import { quotedList } from '../quoted.ts';
 import { printableByte, tokenTypes } from './token-table.ts';
 
 const SAMPLE = 'The quick brown fox jumps over the lazy dog, 1234567890 times.\n"Café?" 你好 🙂';
@@ -52,19 +52,15 @@ export function checkVocabulary(model: Model, source: 'checkpoint' | 'gguf'): st
   const isFatal = source === 'gguf' ? missing.includes(' ') : missing.length > 0;
   if (kind === 'llama' && isFatal) {
     throw new FaultError(tokenizerFaults.byteTokens, {
-      why: `llama.cpp would abort on ${listOf(missing)}`,
+      why: `llama.cpp would abort on ${quotedList(missing, CHARACTERS_SHOWN_MAX)}`,
       hint: "convert the checkpoint with the base model's tokenizer.json in its folder",
     });
   }
   const lost = characters.filter((each) => !encode(each).every(decodes));
   if (lost.length === 0) return [];
-  return [`the vocabulary cannot encode and decode some ordinary characters: ${listOf(lost)}`];
-}
-
-function listOf(characters: readonly string[]): string {
-  const more = characters.length - CHARACTERS_SHOWN_MAX;
-  const shown = characters.slice(0, CHARACTERS_SHOWN_MAX).map(quoted).join(', ');
-  return more > 0 ? `${shown} and ${more} more` : shown;
+  return [
+    `the vocabulary cannot encode and decode some ordinary characters: ${quotedList(lost, CHARACTERS_SHOWN_MAX)}`,
+  ];
 }
 
 function byteToken(byte: number): string {

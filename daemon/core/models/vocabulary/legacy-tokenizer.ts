@@ -1,7 +1,7 @@
 /**
  * Builds tokenizer.json from the legacy files that trainers saved before it existed.
  *
- *   tokenizer.model, tiktoken.model, or vocab.json and merges.txt ──▶ olderTokenizer ──▶ tokenizer.json
+ *   tokenizer.model, tiktoken.model, vocab.txt, or vocab.json and merges.txt ──▶ olderTokenizer ──▶ tokenizer.json
  *
  * transformers does the same when it opens such a checkpoint. Read next: sentence-piece.ts, byte-level.ts.
  */
@@ -11,10 +11,15 @@ import { ConfigReader, isJsonObject } from '../../checkpoint/config.ts';
 import { checkpointFaults } from '../../checkpoint/faults.ts';
 import type { Json, JsonObject } from '../../checkpoint/json.ts';
 import { parsePieceModel } from '../../checkpoint/sentencepiece-model.ts';
+import { buildBertNormalizer, isBertTokenizer } from './embedder-normalizer.ts';
 import { stepsOfRule } from './pre-tokenizer.ts';
-import { specialTexts } from './special-tokens.ts';
+import { specialTexts, textOf } from './special-tokens.ts';
 import { ofTiktoken, TIKTOKEN } from './tiktoken.ts';
 import { tokenTypes } from './token-table.ts';
+
+export const WORD_PIECES = 'vocab.txt';
+// Half a million tokens take about 5 MB.
+export const WORD_PIECES_BYTES_MAX = 8_000_000;
 
 export interface OlderFiles {
   readonly config: JsonObject;
@@ -27,6 +32,8 @@ export interface OlderFiles {
   readonly vocabulary: JsonObject | undefined;
   /** The text of merges.txt. */
   readonly merges: string | undefined;
+  /** The text of vocab.txt. */
+  readonly wordPieces?: string;
   /** The content of added_tokens.json, from text to id. */
   readonly added: JsonObject | undefined;
 }
@@ -43,6 +50,7 @@ export function olderTokenizer(files: OlderFiles): JsonObject | undefined {
     if (files.ranks !== undefined) return ofTiktoken(files.ranks, files.tokenizerConfig);
     throw new FaultError(checkpointFaults.tokenizerMissing, { file: TIKTOKEN });
   }
+  if (files.wordPieces !== undefined) return ofWordPieces(files.wordPieces, files);
   if (vocabulary === undefined || merges === undefined) return undefined;
   const lines = merges.split(/\r?\n/).filter((line) => line !== '');
   const isTitled = lines[0]?.startsWith('#version') === true;
@@ -76,6 +84,32 @@ function ofPieces(bytes: Uint8Array, files: OlderFiles): JsonObject {
     model: { type: 'BPE', byte_fallback: true, vocab, merges: [] },
     added_tokens: [...marks, ...addedTokens(files)],
     normalizer: { type: 'Prepend', prepend: '▁' },
+  };
+}
+
+function ofWordPieces(text: string, files: OlderFiles): JsonObject {
+  if (!isBertTokenizer(files)) {
+    throw new FaultError(checkpointFaults.tokenizerMissing, {
+      file: 'tokenizer.json',
+      why: `${WORD_PIECES} is enough only for BertTokenizer; other classes may split words in ways that llama.cpp lacks`,
+      hint: 'download tokenizer.json if the model has one; otherwise run it with sentence-transformers',
+    });
+  }
+  const lines = text.replace(/\r?\n$/, '').split(/\r?\n/);
+  const ids = new Map(lines.map((token, id) => [token, id]));
+  const [cls = '', sep = '', ...others] = ['cls', 'sep', 'unk', 'pad', 'mask'].map(
+    (name) => textOf(files.tokenizerConfig[`${name}_token`]) ?? `[${name.toUpperCase()}]`,
+  );
+  const special = [cls, sep, ...others].flatMap((content) => {
+    const id = ids.get(content);
+    return id === undefined ? [] : { id, content, special: true };
+  });
+  return {
+    model: { type: 'WordPiece', vocab: Object.fromEntries(ids) },
+    added_tokens: [...special, ...addedTokens(files)],
+    normalizer: buildBertNormalizer(files.tokenizerConfig),
+    pre_tokenizer: { type: 'BertPreTokenizer' },
+    post_processor: { type: 'BertProcessing', cls: [cls], sep: [sep] },
   };
 }
 

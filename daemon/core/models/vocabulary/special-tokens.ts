@@ -111,7 +111,7 @@ function entriesOf(group: Json | undefined): Json[] {
 }
 
 /** A token is written as its text, or as an object with the text as `content`. */
-function textOf(token: Json | undefined): string | undefined {
+export function textOf(token: Json | undefined): string | undefined {
   const { content } = isJsonObject(token) ? token : { content: token };
   return typeof content === 'string' ? content : undefined;
 }

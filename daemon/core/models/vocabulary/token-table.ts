@@ -88,13 +88,17 @@ function configuredTokens(config: ConfigReader): readonly Json[] {
   });
 }
 
+export function listAddedTokens(tokenizer: ConfigReader, tokenizerConfig: ConfigReader): Json[] {
+  return [...addedTokens(tokenizer), ...configuredTokens(tokenizerConfig)];
+}
+
 /** The added tokens for which the embedding has no row: no model can have learned to use them. */
 export function tokensWithoutRow(
   tokenizer: ConfigReader,
   tokenizerConfig: ConfigReader,
   rows: number,
 ): readonly string[] {
-  const all = [...addedTokens(tokenizer), ...configuredTokens(tokenizerConfig)];
+  const all = listAddedTokens(tokenizer, tokenizerConfig);
   const beyond = all.filter((token) => isBeyond(token, rows)).map(contentOf);
   return [...new Set(beyond)].filter((text) => typeof text === 'string');
 }
@@ -212,7 +216,9 @@ function withoutSpaces(part: string): string {
 
 /** @throws FaultError QD-2401 */
 export function refuseTokenizer(key: string, why: string): never {
-  throw new FaultError(tokenizerFaults.tokenizerKind, { file: 'tokenizer.json', key, why });
+  const hint =
+    "check that the tokenizer is the model's own; if it is, run the model with sentence-transformers";
+  throw new FaultError(tokenizerFaults.tokenizerKind, { file: 'tokenizer.json', key, why, hint });
 }
 
 function repeatedId(tokenizer: ConfigReader, id: number, text: string, other: string): FaultError {

@@ -49,7 +49,7 @@ function convertToken({ tokens, base, special }: TokenTable, id: number, lowerca
   if (special.has(text)) return { text, type: tokenTypes.control };
   if (base.has(text))
     return { text: text.startsWith('##') ? text.slice(2) : `▁${text}`, type: tokenTypes.normal };
-  // llama.cpp finds an added token either literally, or with ▁ after it has lowercased the text and split it into words.
+  // This covers lowercase ASCII words; added-words.ts corrects the others.
   const isWord = (lowercases && /^[a-z\d]+$/.test(text)) || base.has(`##${text}`);
   return { text: isWord ? `▁${text}` : text, type: tokenTypes.userDefined };
 }

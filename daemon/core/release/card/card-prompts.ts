@@ -1,11 +1,11 @@
-/** Tells the callers of an embedder what sentence-transformers does with a text, since no GGUF records that. */
+/** Lists the prompts of an embedder, since no GGUF records them. */
 
 import { codeBlock, codeText, printableLines } from '../../../../proto/encoding/escape.ts';
 import type { SentenceSettings } from '../../checkpoint/sentence-settings.ts';
 
 export function promptsSection(settings: SentenceSettings | undefined): string {
   if (settings === undefined) return '';
-  const { prompts, defaultPrompt, maxTokens, lowercases } = settings;
+  const { prompts, defaultPrompt } = settings;
   const lines = [...prompts].map(([name, text]) =>
     printableLines(`${JSON.stringify(name)}: ${JSON.stringify(text)}`),
   );
@@ -21,9 +21,6 @@ export function promptsSection(settings: SentenceSettings | undefined): string {
           "The model's settings list no prompts. If its original card names any, your program must add them.",
         ]),
     defaultPrompt !== undefined && `The default is ${codeText(defaultPrompt)}.`,
-    lowercases && 'The original converts texts to lowercase first.',
-    maxTokens !== undefined &&
-      `The original truncates texts to ${maxTokens} tokens, but llama.cpp does not.`,
   ]
     .filter((text) => text !== false)
     .join('\n\n');

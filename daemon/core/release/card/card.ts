@@ -219,7 +219,7 @@ function limitsSection({ lock, model, coverage, differences = [] }: CardFacts): 
   const isTextOnly = hasEncoders && !lock.wishes.mmproj?.length;
   const isScored = lock.outputs.some(({ score }) => score !== undefined);
   const lines = [
-    ...differences.map((text) => `- ${text}.`),
+    ...differences.map((text) => `- ${markdownText(text)}.`),
     ...(isTextOnly ? ['- Text only: the vision and audio encoders are not in these files.'] : []),
     ...(isScored ? [] : ['- These files were not scored: the verdicts are those of their types.']),
     ...(lock.imatrix === undefined ? ['- Made without an importance matrix.'] : []),

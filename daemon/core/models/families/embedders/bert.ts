@@ -5,6 +5,7 @@ import {
   bertNames,
   defineEmbedder,
   encoder,
+  isGelu,
   labels,
   layerNormEpsilon,
   tokenTypeCount,
@@ -19,8 +20,7 @@ import { describeBertVocabulary } from '../../vocabulary/bert-vocabulary.ts';
 const activation: Hparam<void> = {
   read: (config) => {
     const name = config.string('hidden_act', { default: 'gelu' });
-    if (!/^gelu(?:_new|_fast|_pytorch_tanh)?$/.test(name))
-      refuse(config, 'hidden_act', 'it must be gelu');
+    if (!isGelu(name)) refuse(config, 'hidden_act', 'it must be gelu');
   },
 };
 
@@ -44,16 +44,16 @@ function positionTable({ positions, firstPosition: start }: Positions, hidden: n
 }
 
 interface Variant {
-  readonly stem: string;
+  readonly classes: readonly string[];
   readonly firstPosition: Hparam<number, Positions>;
   /** The two layers of a reranker's head. */
   readonly head: readonly [string, string];
 }
 
-function defineBert({ stem, firstPosition, head }: Variant) {
+function defineBert({ classes, firstPosition, head }: Variant) {
   return defineEmbedder({
     architecture: 'bert',
-    classes: [`${stem}Model`, `${stem}ForMaskedLM`, `${stem}ForSequenceClassification`],
+    classes,
     savedAs: bertNames,
     hparams: {
       activation,
@@ -96,13 +96,13 @@ function defineBert({ stem, firstPosition, head }: Variant) {
 }
 
 export const bert = defineBert({
-  stem: 'Bert',
+  classes: ['BertModel', 'BertForMaskedLM', 'BertForPreTraining', 'BertForSequenceClassification'],
   firstPosition: { read: () => 0 },
   head: ['pooler.dense', 'classifier'],
 });
 
 export const xlmRoberta = defineBert({
-  stem: 'XLMRoberta',
+  classes: ['XLMRobertaModel', 'XLMRobertaForMaskedLM', 'XLMRobertaForSequenceClassification'],
   firstPosition: {
     read: (config, h) =>
       config.integer('pad_token_id', { min: 0, max: h.positions - 2, default: 1 }) + 1,

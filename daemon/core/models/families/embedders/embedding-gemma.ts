@@ -7,7 +7,7 @@ import { u32 } from '../../key-values.ts';
 import { encoderOnly } from '../../kit/define-embedder.ts';
 import { defineFamily } from '../../kit/define-family.ts';
 import { type Hparam, refuse, type ValuesOf, WIDTH_MAX } from '../../kit/hparams.ts';
-import { gemma3Definition } from '../gemma3.ts';
+import { gemma3Definition, isEmbeddingGemma } from '../gemma3.ts';
 
 interface Dense {
   readonly path: string;
@@ -55,13 +55,8 @@ const dense: Hparam<readonly Dense[], { readonly hidden: number }> = {
     ]),
 };
 
-const causal: Hparam<void> = {
-  read: (config) => {
-    const key = 'use_bidirectional_attention';
-    if (!config.boolean(key, { default: false }))
-      refuse(config, key, 'it must be true, as in EmbeddingGemma');
-  },
-};
+// `accepts` has checked the setting that Gemma 3 refuses.
+const causal: Hparam<void> = { read: () => undefined };
 
 const hparams = { ...gemma3Definition.hparams, causal, dense };
 
@@ -70,6 +65,7 @@ export const embeddingGemma: ModelFamily = {
     ...gemma3Definition,
     architecture: 'gemma-embedding',
     classes: ['Gemma3TextModel'],
+    accepts: isEmbeddingGemma,
     lora: { embedding: 'scaled' },
     hparams,
     head(l, h) {

@@ -7,6 +7,7 @@ import {
   bertNames,
   defineEmbedder,
   encoder,
+  isGelu,
   labels,
   layerNormEpsilon,
   weight,
@@ -20,6 +21,7 @@ import {
   integer,
   LAYERS_MAX,
   refuse,
+  refuseUnimplemented,
 } from '../../kit/hparams.ts';
 import { FULL, localRope, readKinds, SLIDING, withFlatRope } from '../../kit/layer-kinds.ts';
 import { readBase, ropeType } from '../../kit/rope-config.ts';
@@ -38,7 +40,7 @@ const ropeBase: Hparam<number> = {
   read: (config) =>
     ropeType(config) === 'default'
       ? readBase(config)
-      : refuse(config, 'rope_type', 'this family supports only default'),
+      : refuseUnimplemented(config, 'rope_type', 'this family supports only default'),
   write: (base) => [f32('rope.freq_base', base), str('rope.scaling.type', 'none')],
 };
 
@@ -61,9 +63,14 @@ const interval: Hparam<number, { readonly layers: number }> = {
   write: (every) => [u32('attention.sliding_window_pattern', every)],
 };
 
-const activation: Hparam<void> = {
-  ...fixed('hidden_activation', 'gelu', 'it must be gelu'),
-  write: () => [str('hidden_activation', 'gelu')],
+const activation: Hparam<string> = {
+  read: (config) => {
+    const name = config.string('hidden_activation', { default: 'gelu' });
+    if (isGelu(name)) return 'gelu';
+    if (name === 'silu' || name === 'swish') return 'silu';
+    return refuseUnimplemented(config, 'hidden_activation', 'supported: gelu and silu');
+  },
+  write: (name) => [str('hidden_activation', name)],
 };
 
 const NO_BIAS = 'llama.cpp has no such bias in ModernBERT';

@@ -11,9 +11,18 @@ import {
   weight,
   weightAndBias,
 } from '../../kit/define-embedder.ts';
-import { CONTEXT_MAX, fixed, type Hparam, integer, refuse } from '../../kit/hparams.ts';
+import {
+  CONTEXT_MAX,
+  fixed,
+  type Hparam,
+  integer,
+  refuseUnimplemented,
+} from '../../kit/hparams.ts';
+import { readBase, ropeType } from '../../kit/rope-config.ts';
 import { unscaledRope } from '../../kit/rope-hparams.ts';
 import { describeBertVocabulary } from '../../vocabulary/bert-vocabulary.ts';
+
+const BASE = 1000;
 
 const OLDER_NAMES = {
   hidden_size: 'n_embd',
@@ -41,7 +50,6 @@ const UNSUPPORTED = [
   'mlp_fc2_bias',
   'rotary_emb_interleaved',
   'rotary_emb_scale_base',
-  'rotary_scaling_factor',
   'moe_every_n_layers',
 ];
 
@@ -49,8 +57,23 @@ const variants: Hparam<void> = {
   read: (config) => {
     const key = UNSUPPORTED.find((each) => config.values[each]);
     if (key !== undefined)
-      refuse(config, key, 'only the layout of nomic-embed-text 1 and 1.5 is supported');
+      refuseUnimplemented(
+        config,
+        key,
+        'only the layout of nomic-embed-text 1 and 1.5 is supported',
+      );
   },
+};
+
+const plainRope = unscaledRope({ base: BASE });
+
+/** Dynamic NTK scaling starts beyond the trained context, where the GGUF's context ends. */
+const rope: typeof plainRope = {
+  ...plainRope,
+  read: (config, h, checkpoint) =>
+    ropeType(config) === 'dynamic'
+      ? { base: readBase(config, BASE) }
+      : plainRope.read(config, h, checkpoint),
 };
 
 export const nomicBert = defineEmbedder({
@@ -58,6 +81,13 @@ export const nomicBert = defineEmbedder({
   classes: ['NomicBertModel'],
   savedAs: bertNames,
   config: withCurrentNames,
+  ropeSettings: ['rotary_emb_base', 'rotary_emb_fraction', 'rotary_scaling_factor', 'factor'],
+  notices: (config) =>
+    config.values['rotary_scaling_factor'] || ropeType(config) === 'dynamic'
+      ? [
+          'ignoring dynamic NTK scaling, which llama.cpp lacks: it affects only texts beyond the trained context',
+        ]
+      : [],
   hparams: {
     variants,
     activation: fixed('activation_function', 'swiglu', 'it must be swiglu'),
@@ -70,7 +100,7 @@ export const nomicBert = defineEmbedder({
       default: 2048,
     }),
     headDim: headDim(),
-    rope: unscaledRope({ base: 1000 }),
+    rope,
     tokenTypeCount,
   },
   ends: (h) => [
