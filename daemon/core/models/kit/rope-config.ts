@@ -11,7 +11,7 @@ import { type ConfigReader, isJsonObject } from '../../checkpoint/config.ts';
 import { frequenciesOf, ln } from '../forward/rope-angles.ts';
 import type { Growth } from '../forward.ts';
 import { quoted } from '../quoted.ts';
-import { refuse } from './hparams.ts';
+import { refuse, refuseUnimplemented } from './hparams.ts';
 
 export interface Rope {
   /** Set for partial RoPE: how many leading dimensions of a head are rotated. */
@@ -144,6 +144,8 @@ export function readAngles(config: ConfigReader, base: number, width: number): R
       };
     case 'llama3':
       return { base, factors: llama3Factors(scaling, { base, width, positions: positions() }) };
+    case 'longrope':
+      return refuseUnimplemented(config, 'rope_type', 'longrope is supported only for Phi');
     default:
       return refuse(
         config,

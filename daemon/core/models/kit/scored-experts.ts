@@ -15,6 +15,7 @@ import {
   integer,
   LAYERS_MAX,
   refuse,
+  refuseUnimplemented,
   type ValuesOf,
 } from './hparams.ts';
 import type { LayerBuilder } from './layer-builder.ts';
@@ -24,7 +25,10 @@ export const gatingFunctions = { sigmoid: 2, sqrtsoftplus: 4 } as const;
 
 export function scoring(name: keyof typeof gatingFunctions): Hparam<void> {
   return {
-    read: fixed('scoring_func', name, `it must be ${name}`).read,
+    read: (config) => {
+      if (config.string('scoring_func', { default: name }) !== name)
+        refuseUnimplemented(config, 'scoring_func', `it must be ${name}`);
+    },
     // Without the key llama.cpp guesses from the size of the model.
     write: () => [u32('expert_gating_func', gatingFunctions[name])],
   };

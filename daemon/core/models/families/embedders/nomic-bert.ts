@@ -16,6 +16,7 @@ import {
   fixed,
   type Hparam,
   integer,
+  refuse,
   refuseUnimplemented,
 } from '../../kit/hparams.ts';
 import { readBase, ropeType } from '../../kit/rope-config.ts';
@@ -50,18 +51,14 @@ const UNSUPPORTED = [
   'mlp_fc2_bias',
   'rotary_emb_interleaved',
   'rotary_emb_scale_base',
-  'moe_every_n_layers',
 ];
 
 const variants: Hparam<void> = {
   read: (config) => {
+    const why = 'only the layout of nomic-embed-text 1 and 1.5 is supported';
+    if (config.values['moe_every_n_layers']) refuseUnimplemented(config, 'moe_every_n_layers', why);
     const key = UNSUPPORTED.find((each) => config.values[each]);
-    if (key !== undefined)
-      refuseUnimplemented(
-        config,
-        key,
-        'only the layout of nomic-embed-text 1 and 1.5 is supported',
-      );
+    if (key !== undefined) refuse(config, key, why);
   },
 };
 
