@@ -26,7 +26,9 @@ export function silenceLayers(
     if (name.includes('.layer_output_scale.')) return fill(tensor, () => 1);
     // Hyper-connections: 8 gates, then the logits of a 4 × 4 matrix that mixes the streams.
     if (/\.hc_\w+_base\./.test(name))
-      return fill(tensor, (index) => ((index - 8) % 5 === 0 ? 30 : 0));
+      return fill(tensor, (index) => ((index - 8) % 5 === 0 ? 30 : 0.1));
+    // Negligible weights, since long runs of zeros can look like an incomplete download.
+    if (tensor.type === 0 && BRANCH_OUTPUT.test(name)) return fill(tensor, () => 1e-20);
     return BRANCH_OUTPUT.test(name) ? { ...tensor, bytes: Buffer.alloc(bytes.length) } : tensor;
   };
   return { metadata, tensors: tensors.map(silence) };

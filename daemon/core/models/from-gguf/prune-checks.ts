@@ -132,6 +132,8 @@ export class PruneChecks {
     const deepstack = this.#facts.number('n_deepstack_layers', 0);
     if (pruned.some((layer) => layer < deepstack))
       return `llama.cpp adds image features after each layer below ${deepstack}`;
+    if (deepstack > 0 && kept.length <= deepstack)
+      return 'no layer would be left to read the last image features';
     const firstSharing = this.#shape.layers - this.#facts.number('attention.shared_kv_layers', 0);
     const source = pruned.find((layer) => layer === firstSharing - 1 || layer === firstSharing - 2);
     if (source !== undefined && kept.some((layer) => layer >= firstSharing))
