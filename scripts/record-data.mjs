@@ -3,11 +3,20 @@
 //
 // It runs in namespaces of its own: /srv is an empty folder there, so that no path of this machine is
 // in the data, and a disk is as small as it has to be for outputs to go to another machine.
+// The record stays small by leaving out what earlier ones cover and has not changed since: method 1 and tuning.
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
+import { basename, join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { load } from './load.mjs';
@@ -23,6 +32,7 @@ const ADDRESS = '127.0.0.1:21861';
 const TTL = '3660d';
 // Enough for the chunks that are asked for below.
 const TEXT_BYTES = 1500;
+const JOURNAL_HEAD_BYTES = 48;
 
 const recipes = {
   'every-field.toml': `# Every field that a recipe of version 1 can have.
@@ -57,21 +67,6 @@ leave-output-tensor = false
 pure = true
 note = "for tests alone"
 `,
-  'fields-of-2.toml': `# The fields that version 2 has added.
-recipe = 2
-
-[calibration]
-default = true
-mixed = true
-tied-output = true
-
-[[output]]
-name = "refined"
-ftype = "Q4_K_M"
-tensors = [{ pattern = "attn_v", type = "Q6_K", why = "values matter most" }]
-refine = true
-weigh-embeddings = true
-`,
   'fewest-fields.toml': 'recipe = 1\n[[output]]\nftype = "Q4_K_M"\n',
 };
 
@@ -85,6 +80,7 @@ if (checkout === undefined) {
 }
 const program = resolve(checkout, 'cli/quantd');
 const { version } = JSON.parse(readFileSync(resolve(checkout, 'package.json'), 'utf8'));
+const { interruptedBest, prunedRelease } = await load('released/streams.ts');
 if (process.env[INSIDE] === undefined) enter();
 else await record();
 
@@ -121,9 +117,9 @@ async function mustQuantd(machine, args) {
 }
 
 /** Starts `quantd up` or `quantd join`; resolves with the first thing it says. */
-function startDaemon(name, args) {
+function startDaemon(name, args, threads = 1) {
   return new Promise((resolve, reject) => {
-    const ended = quantd(name, [...args, '--name', name, '--threads', '1'], resolve);
+    const ended = quantd(name, [...args, '--name', name, '--threads', `${threads}`], resolve);
     ended.then(({ code }) => reject(new Error(`${name} ended with ${code}`)), reject);
   });
 }
@@ -150,21 +146,14 @@ async function leaveReleases() {
   mkdirSync('/srv/small-disk');
   // Room for a matrix beside the 64 MiB that quantd leaves free, and for no output.
   execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=65736k', 'tmpfs', '/srv/small-disk']);
-  const pruned = ['--pure', '--token-embedding-type', 'TQ1_0', '--prune-layers', '1,2,3'];
-  for (const options of [MEASURED, ['--name', 'Pruned', '--type', 'TQ1_0', ...pruned]]) {
-    await mustQuantd('nas', ['release', SOURCE, ...options, '--out', 'small-disk', '--leave']);
-  }
+  const pruned = prunedRelease(version);
+  for (const args of [
+    [SOURCE, ...MEASURED],
+    [basename(pruned.fixture), ...pruned.options],
+  ])
+    await mustQuantd('nas', ['release', ...args, '--out', 'small-disk', '--leave']);
   cpSync('/srv/small-disk', '/srv/releases', { recursive: true });
   for (const machine of ['attic', 'nas']) end(machine, 'SIGTERM');
-}
-
-/** A scored release of a mix and its refined twin. The machine stores the matrix and the scores. */
-async function releaseMix() {
-  const source = `/srv/${MIX_SOURCE}`;
-  cpSync(join(root, 'fixtures/published', MIX_SOURCE), source, { recursive: true });
-  const outputs = '--name Mixed --size Q2_K --refine --score-chunks 2 --out releases'.split(' ');
-  const text = '--calibration default --ctx 64 --chunks 4'.split(' ');
-  await mustQuantd('studio', ['release', source, ...outputs, ...text]);
 }
 
 /** A release of the best file, by the best method of that version. */
@@ -187,16 +176,31 @@ async function leaveCorrected() {
   delete process.env.QUANTD_ISA;
 }
 
-/** A tuned file, and the same tuning killed after a few steps. */
-async function leaveTunings() {
-  const { TUNING } = await load('released/streams.ts');
-  await mustQuantd('studio', ['quantize', MIX_SOURCE, '--type', 'Q2_K', '--out', TUNING[0]]);
-  const tune = ['tune', MIX_SOURCE, ...TUNING, '--out'];
-  await mustQuantd('studio', [...tune, 'tuned/finished.gguf']);
-  const { last } = await quantd('loft', [...tune, 'tuned/resumed.gguf'], (event) => {
-    if (event.type === 'held-out' && event.step >= 3) end('loft', 'SIGKILL');
+/** Kills `--best` once it has stored the blocks of its first window. No event says when that is. */
+async function killBestWithBlocks() {
+  const journal = `/srv/unfinished/best/.quantd/${MIX_SOURCE}-Q2_K_MIXR.gguf.runs`;
+  const polling = setInterval(() => {
+    const bytes = statSync(journal, { throwIfNoEntry: false })?.size ?? 0;
+    if (bytes <= JOURNAL_HEAD_BYTES) return;
+    clearInterval(polling);
+    end('shed', 'SIGKILL');
+  }, 1);
+  const args = ['quantize', MIX_SOURCE, ...interruptedBest(version), '--out', 'unfinished/best'];
+  const { last } = await quantd('shed', args).finally(() => clearInterval(polling));
+  if (last.type === 'done') throw new Error('--best was done before it was killed');
+}
+
+/** Kills both machines of a cluster when `--best` has calibrated, and the Gram matrices are at the worker. */
+async function killClusterBest() {
+  process.env.QUANTD_ISA = 'scalar';
+  // A coordinator without threads gives every layer to its worker.
+  const { invite } = await startDaemon('barn', UP, 0);
+  await startDaemon('stable', ['join', invite.token]);
+  const args = ['quantize', MIX_SOURCE, ...interruptedBest(version), '--out', 'unfinished/cluster'];
+  const { last } = await quantd('barn', args, ({ type }) => {
+    if (type === 'plan') for (const machine of ['barn', 'stable']) end(machine, 'SIGKILL');
   });
-  if (last.type === 'done') throw new Error('tune was over before it was killed');
+  if (last.type === 'done') throw new Error('the cluster was done before it was killed');
 }
 
 /** Kills a measurement, a run of `--best`, and an output whose measurement is complete. */
@@ -212,14 +216,7 @@ async function leaveUnfinished() {
     '--out',
     'unfinished/matrix.gguf',
   ]);
-  const { INTERRUPTED_BEST } = await load('released/streams.ts');
-  await killPast('shed', 'measure', 0.5, [
-    'quantize',
-    MIX_SOURCE,
-    ...INTERRUPTED_BEST,
-    '--out',
-    'unfinished/best',
-  ]);
+  await killBestWithBlocks();
   const quantize = ['quantize', SOURCE, ...MEASURED, '--out', 'unfinished', '--threads', '1'];
   // What is under way when a run is told to end is durable; what a killed one wrote since is not.
   await quantd('desk', quantize, (event, command) => {
@@ -230,16 +227,16 @@ async function leaveUnfinished() {
 
 async function record() {
   cpSync(join(root, 'fixtures', SOURCE), `/srv/${SOURCE}`, { recursive: true });
+  cpSync(join(root, 'fixtures/published', MIX_SOURCE), `/srv/${MIX_SOURCE}`, { recursive: true });
   for (const [file, text] of Object.entries(recipes)) writeFileSync(`/srv/${file}`, text);
   const text = readFileSync(join(root, 'fixtures/evaluation.txt'));
   writeFileSync('/srv/text.txt', text.subarray(0, TEXT_BYTES));
   await startDaemon('nas', UP);
   await leaveReleases();
-  await releaseMix();
   await releaseBest();
-  await leaveTunings();
   await leaveCorrected();
   await leaveUnfinished();
+  await killClusterBest();
 
   const folder = join(root, 'fixtures/released', version);
   mkdirSync(folder, { recursive: true });
@@ -255,8 +252,8 @@ async function record() {
     'finished',
     'begun',
     'shed',
-    'loft',
-    'tuned',
+    'barn',
+    'stable',
     'unfinished',
   ];
   const kept = [...folders, 'token', 'text.txt', ...Object.keys(recipes)];

@@ -1,6 +1,6 @@
 /** Commands whose results were corrected after a release. scripts/record-data.mjs runs them, and data.test.ts repeats them. */
 
-import { cpSync, readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Correction } from '../../proto/corrections.ts';
 import { writeUngatedFactors } from '../adapters/seeded.ts';
@@ -8,6 +8,8 @@ import { writeUngatedFactors } from '../adapters/seeded.ts';
 interface CorrectedCommand {
   readonly correction: Correction;
   readonly args: readonly string[];
+  /** The error code, if a new run of the command is refused. */
+  readonly refusal?: string;
 }
 
 const CALIBRATION = '--calibration default --ctx 64 --chunks 4';
@@ -31,6 +33,11 @@ export const CORRECTED_COMMANDS: Readonly<Record<string, readonly CorrectedComma
     quantize('adapter-targets', 'up-only --base nemotron --type Q2_K'),
     quantize('pruned-keys', 'hybrid --type Q2_K --prune-layers 2'),
   ],
+  '0.7.0': [
+    quantize('embedder-tokens', 'lowercased --type Q4_0'),
+    quantize('embedder-settings', 'bidirectional --type Q2_K'),
+    { ...quantize('pruned-pattern', 'nope --type Q2_K --prune-layers 1'), refusal: 'QD-3305' },
+  ],
 };
 
 /** The mix that is also recorded as killed while it calibrates: a corrected one, if that version has any. */
@@ -50,6 +57,9 @@ export function writeCorrectedSources(fixtures: string, directory: string): void
     llama: 'published/llama3',
     nemotron: 'published/nemotron3',
     hybrid: 'published/lfm2',
+    lowercased: 'published/bert',
+    bidirectional: 'published/qwen3',
+    nope: 'published/smollm3',
     'appends-eos': 'adapters/llama-lora',
   };
   for (const [name, fixture] of Object.entries(copies)) {
@@ -59,6 +69,7 @@ export function writeCorrectedSources(fixtures: string, directory: string): void
   writeFileSync(template, `{{ strftime_now("%Y-%m-%d") }}${readFileSync(template, 'utf8')}`);
   writeTokenizerWithEos(join(directory, 'llama'), join(directory, 'appends-eos'));
   writeUngatedFactors(join(directory, 'up-only'), ['up_proj']);
+  writeEmbedderSettings(join(directory, 'lowercased'), join(directory, 'bidirectional'));
   const rows = Array.from({ length: 24 }, (_, count) => ({
     instruction: 'How many files does the folder have?',
     context: `The listing of the folder has ${count} lines.`,
@@ -78,4 +89,24 @@ function writeTokenizerWithEos(base: string, adapter: string): void {
   processor.single.push({ SpecialToken: { id, type_id: 0 } });
   processor.special_tokens[id] = { id, ids: [393], tokens: [id] };
   writeFileSync(join(adapter, 'tokenizer.json'), JSON.stringify(tokenizer));
+}
+
+/** A cased BERT whose texts sentence-transformers lowercases, and a Qwen3 embedder without a causal mask. */
+function writeEmbedderSettings(bert: string, qwen: string): void {
+  const read = (...path: string[]) => JSON.parse(readFileSync(join(...path), 'utf8'));
+  const write = (folder: string, file: string, value: unknown): void =>
+    writeFileSync(join(folder, file), JSON.stringify(value));
+  const update = (folder: string, file: string, fields: object): void =>
+    write(folder, file, { ...read(folder, file), ...fields });
+
+  const { normalizer } = read(bert, 'tokenizer.json');
+  update(bert, 'tokenizer.json', { normalizer: { ...normalizer, lowercase: false } });
+  update(bert, 'tokenizer_config.json', { do_lower_case: false });
+  write(bert, 'sentence_bert_config.json', { do_lower_case: true });
+
+  rmSync(join(qwen, 'chat_template.jinja'));
+  mkdirSync(join(qwen, '1_Pooling'));
+  update(qwen, 'config.json', { is_causal: false });
+  write(qwen, 'modules.json', read(bert, 'modules.json').slice(0, 2));
+  write(qwen, '1_Pooling/config.json', { pooling_mode: 'mean' });
 }

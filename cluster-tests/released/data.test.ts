@@ -18,7 +18,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { uncorrectedNotice } from '../../proto/corrections.ts';
 import type { RunEvent } from '../../proto/events/events.ts';
 import { LOCK_FILE, type LockedOutput, type LockFile } from '../../proto/formats/lockfile.ts';
@@ -38,9 +38,10 @@ import {
 } from '../support/cluster.ts';
 import { digestsOf } from '../support/cluster-run.ts';
 import { makeNetwork, type TestNetwork, whyNoNamespaces } from '../support/network/namespaces.ts';
-import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
+import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
+import { sampleCases } from '../support/soak.ts';
 import { CORRECTED_COMMANDS, interruptedCommand, writeCorrectedSources } from './corrected.ts';
-import { INTERRUPTED_BEST, TUNING } from './streams.ts';
+import { interruptedBest, isSince, prunedRelease, TUNING } from './streams.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const SOURCE = join(root, 'fixtures', 'tiny-gemma4-e');
@@ -85,8 +86,13 @@ function lockedTensors(output: LockedOutput | undefined): ReadonlyMap<string, st
   return new Map(output?.tensors.map(([name, , sha256]) => [name, sha256]));
 }
 
-describe.each(versions)('data of %s', (version) => {
-  const isBefore030 = ['0.1.0', '0.2.0'].includes(version);
+// The first release, the last one with method 1 and a tuning, and the latest.
+const usual = ['0.1.0', '0.6.0', ...versions.slice(-1)];
+
+describe.each(sampleCases(versions, usual))('data of %s', (version) => {
+  const isBefore030 = !isSince(version, '0.3.0');
+  const pruned = prunedRelease(version);
+  const prunedSource = join(root, 'fixtures', pruned.fixture);
   let scratch: Awaited<ReturnType<typeof makeScratch>>;
   const at = (...names: string[]): string => join(scratch.path, ...names);
   beforeAll(async () => {
@@ -113,7 +119,7 @@ describe.each(versions)('data of %s', (version) => {
     JSON.parse(readFileSync(at('releases', release, LOCK_FILE), 'utf8')) as LockFile;
   const measured = '--recipe every-field.toml --calibration text.txt --name Measured'.split(' ');
 
-  test.each(['every-field.toml', 'fewest-fields.toml'])('recipe %s is one', async (file) => {
+  test.each(['every-field.toml', 'fewest-fields.toml'])('recipe %s is valid', async (file) => {
     await run('desk', 'recipe', 'check', file);
   });
 
@@ -164,58 +170,64 @@ describe.each(versions)('data of %s', (version) => {
     expect(made('reproduced')).toMatchObject([{ isSame: true }]);
   });
 
-  test.each(['Measured-GGUF', 'Pruned-GGUF'])(
+  test.each([
+    ['Measured-GGUF', SOURCE],
+    ['Pruned-GGUF', prunedSource],
+  ])(
     'release %s, of which an output lies on another machine, is verified and made again',
-    async (release) => {
+    async (release, source) => {
       const verified = await run('desk', 'verify', at('releases', release));
       expect(verified('finding').map(({ code }) => code)).toEqual([IS_ELSEWHERE, OTHER_VERSION]);
       expect(verified('verified')).toMatchObject([{ left: 1, faults: 0 }]);
       const lock = at('releases', release, LOCK_FILE);
       const isPrivate = lockOf(release).lock.calibration?.privateTexts !== undefined;
       const text = isPrivate ? ['--calibration', 'text.txt'] : [];
-      const made = await run('desk', 'reproduce', lock, '--source', SOURCE, ...text);
+      const made = await run('desk', 'reproduce', lock, '--source', source, ...text);
       expect(made('reproduced')).toMatchObject([{ isSame: true, differences: 0 }]);
     },
   );
 
-  // Mixes, refining and scores came with 0.3.0.
-  describe.skipIf(isBefore030)('a scored mix and its refined twin', () => {
-    const source = join(root, 'fixtures', 'published', 'qwen3');
-    const release = (...names: string[]): string => at('releases', 'Mixed-GGUF', ...names);
+  // Mixes, refining and scores came with 0.3.0. Since 0.7.0 the record has only the best release.
+  describe.skipIf(isBefore030 || isSince(version, '0.7.0'))(
+    'a scored mix and its refined twin',
+    () => {
+      const source = join(root, 'fixtures', 'published', 'qwen3');
+      const release = (...names: string[]): string => at('releases', 'Mixed-GGUF', ...names);
 
-    test('recipes of version 2 are read', async () => {
-      await run('studio', 'recipe', 'check', 'fields-of-2.toml');
-      await run('studio', 'recipe', 'check', release('recipe.toml'));
-    });
+      test('recipes of version 2 are read', async () => {
+        await run('studio', 'recipe', 'check', 'fields-of-2.toml');
+        await run('studio', 'recipe', 'check', release('recipe.toml'));
+      });
 
-    test('are verified, and made again with the same scores', async () => {
-      // The archive leaves out the text that comes with quantd.
-      const text = 'quantd-default-2.jsonl';
-      cpSync(join(root, 'daemon', 'texts', text), release('calibration', text));
-      const { lock } = lockOf('Mixed-GGUF');
-      expect(lock).toMatchObject({ contracts: { refining: { version: 1 } } });
-      const verified = await run('studio', 'verify', release(), '--source', source);
-      expect(verified('finding').map(({ code }) => code)).toEqual([OTHER_VERSION, IS_REFINED]);
-      const made = await run('studio', 'reproduce', release(LOCK_FILE), '--source', source);
-      expect(made('reproduced')).toMatchObject([{ isSame: true, differences: 0 }]);
-      expect(made('score')).toMatchObject(lock.outputs.map(({ score }) => ({ ...score })));
-    });
+      test('are verified, and made again with the same scores', async () => {
+        // The archive leaves out the text that comes with quantd.
+        const text = 'quantd-default-2.jsonl';
+        cpSync(join(root, 'daemon', 'texts', text), release('calibration', text));
+        const { lock } = lockOf('Mixed-GGUF');
+        expect(lock).toMatchObject({ contracts: { refining: { version: 1 } } });
+        const verified = await run('studio', 'verify', release(), '--source', source);
+        expect(verified('finding').map(({ code }) => code)).toEqual([OTHER_VERSION, IS_REFINED]);
+        const made = await run('studio', 'reproduce', release(LOCK_FILE), '--source', source);
+        expect(made('reproduced')).toMatchObject([{ isSame: true, differences: 0 }]);
+        expect(made('score')).toMatchObject(lock.outputs.map(({ score }) => ({ ...score })));
+      });
 
-    test('stored scores are reused', async () => {
-      const { outputs } = lockOf('Mixed-GGUF').lock;
-      const files = outputs.map(({ file }) => release(file));
-      const score = async (machine: string) => {
-        const events = await run(machine, 'score', source, ...files, '--chunks', '2');
-        expect(events('score')).toMatchObject(outputs.map(({ score }) => ({ ...score })));
-        return events('progress').map(({ stage }) => stage);
-      };
-      expect(await score('studio')).not.toContain('score');
-      expect(await score('new-studio')).toContain('score');
-    });
-  });
+      test('stored scores are reused', async () => {
+        const { outputs } = lockOf('Mixed-GGUF').lock;
+        const files = outputs.map(({ file }) => release(file));
+        const score = async (machine: string) => {
+          const events = await run(machine, 'score', source, ...files, '--chunks', '2');
+          expect(events('score')).toMatchObject(outputs.map(({ score }) => ({ ...score })));
+          return events('progress').map(({ stage }) => stage);
+        };
+        expect(await score('studio')).not.toContain('score');
+        expect(await score('new-studio')).toContain('score');
+      });
+    },
+  );
 
   // `--best` and method 2 came with 0.4.0.
-  describe.skipIf(isBefore030 || version === '0.3.0')('best files and corrected results', () => {
+  describe.skipIf(!isSince(version, '0.4.0'))('best files and corrected results', () => {
     const noticesOf = (events: Awaited<ReturnType<typeof run>>): string[] =>
       events('notice').map(({ text }) => text);
 
@@ -232,13 +244,23 @@ describe.each(versions)('data of %s', (version) => {
 
     test.each(corrected)(
       'repeating a command keeps its files despite $correction, until --overwrite',
-      async ({ args, correction }) => {
+      async ({ args, correction, refusal }) => {
         const command = [...args, '--out', 'finished'];
         const before = digestsOf(at('finished'));
         expect(noticesOf(await run('desk', ...command))).toContain(uncorrectedNotice(correction));
         expect(digestsOf(at('finished'))).toEqual(before);
         cpSync(at('finished'), at(correction), { recursive: true });
-        await run('desk', ...args, '--out', correction, '--overwrite');
+        const overwrite = [...args, '--out', correction, '--overwrite'];
+        if (refusal !== undefined) {
+          const { stderr } = await runQuantd(overwrite, {
+            data: at('desk'),
+            directory: scratch.path,
+          });
+          expect(stderr).toContain(refusal);
+          expect(digestsOf(at(correction))).toEqual(before);
+          return;
+        }
+        await run('desk', ...overwrite);
         const remade = digestsOf(at(correction));
         expect(remade).not.toEqual(before);
         const again = await run('desk', ...args, '--out', correction);
@@ -261,7 +283,8 @@ describe.each(versions)('data of %s', (version) => {
     });
 
     test('attach prints the summary of a finished --best run', async () => {
-      const printed = await mustRunQuantd(['attach', '2'], { data: at('studio') });
+      const number = isSince(version, '0.7.0') ? '1' : '2';
+      const printed = await mustRunQuantd(['attach', number], { data: at('studio') });
       expect(printed.stdout).toMatch(/^use +Q2_K_MIXR/m);
     });
 
@@ -276,9 +299,13 @@ describe.each(versions)('data of %s', (version) => {
   });
 
   // Method 3 came with 0.5.0.
-  if (!isBefore030 && !['0.3.0', '0.4.0'].includes(version)) {
+  if (isSince(version, '0.5.0')) {
     test('a --best run that was killed between two layers resumes with the same bytes', async () => {
-      const args = ['quantize', join(root, 'fixtures/published/qwen3'), ...INTERRUPTED_BEST];
+      const args = [
+        'quantize',
+        join(root, 'fixtures/published/qwen3'),
+        ...interruptedBest(version),
+      ];
       const [resumed] = (await run('shed', ...args, '--out', 'unfinished/best'))('done');
       const method = version === '0.5.0' ? '3' : '4';
       const [fresh] = (await run('new-shed', ...args, '--method', method, '--out', 'best'))('done');
@@ -287,8 +314,8 @@ describe.each(versions)('data of %s', (version) => {
     });
   }
 
-  // `tune` came with 0.6.0.
-  if (versions.indexOf(version) >= versions.indexOf('0.6.0')) {
+  // `tune` came with 0.6.0, and its format has not changed since.
+  if (version === '0.6.0') {
     const tune = ['tune', join(root, 'fixtures/published/qwen3'), ...TUNING, '--out'];
 
     test('repeating a finished tuning trains nothing, and keeps its file', async () => {
@@ -313,7 +340,7 @@ describe.each(versions)('data of %s', (version) => {
     cpSync(at('releases', 'Pruned-GGUF'), whole, { recursive: true });
     rmSync(join(whole, REMOTE_OUTPUTS_FILE));
     cpSync(join(leftFolder(), file), join(whole, file));
-    const events = await run('desk', 'verify', whole, '--source', SOURCE);
+    const events = await run('desk', 'verify', whole, '--source', prunedSource);
     expect(events('finding').map(({ code }) => code)).toEqual([OTHER_VERSION]);
     expect(events('verified')).toMatchObject([{ types: 'source', faults: 0 }]);
   });
@@ -324,6 +351,30 @@ describe.each(versions)('data of %s', (version) => {
       readFileSync(at('releases', 'Pruned-GGUF', REMOTE_OUTPUTS_FILE), 'utf8'),
     ) as RemoteOutputsRecord;
     return at('attic', 'outputs', release);
+  }
+
+  if (isSince(version, '0.7.0')) {
+    test('a --best run that was killed in a cluster resumes with the same bytes', async () => {
+      const network = whyNoNamespaces() === undefined ? await makeNetwork(1) : undefined;
+      onTestFinished(async () => {
+        await endDaemons();
+        await network?.remove();
+      });
+      const prefix = network?.hosts[0]?.prefix ?? [];
+      cpSync(join(root, 'fixtures/published/qwen3'), at('qwen3'), { recursive: true });
+      const record = at('barn', 'runs', '1.json');
+      writeFileSync(record, readFileSync(record, 'utf8').replaceAll('/srv', scratch.path));
+      await startDaemon(['up', '--listen', ADDRESS, '--threads', '0'], {
+        data: at('barn'),
+        prefix,
+      });
+      await startDaemon(['join', '--threads', '1'], { data: at('stable'), prefix });
+      const resumed = await run('barn', 'attach', '1');
+      expect(resumed('done')[0]?.peers).toMatchObject([{ name: 'stable' }]);
+      const args = ['quantize', 'qwen3', ...interruptedBest(version), '--method', '4'];
+      await run('new-shed', ...args, '--out', 'alone');
+      expect(digestsOf(at('unfinished', 'cluster'))).toEqual(digestsOf(at('alone')));
+    });
   }
 
   describe('a cluster', () => {
@@ -348,18 +399,23 @@ describe.each(versions)('data of %s', (version) => {
     });
     afterAll(() => network?.remove());
 
-    test('lets a new machine in by a token of then', async () => {
+    test('admits a new machine with an old token', async () => {
       const { first } = await start('new', 'join', readFileSync(at('token'), 'utf8').trim());
       expect(first).toMatchObject({ type: 'joined', coordinator: 'nas', role: 'worker' });
     });
 
     test('collects what a release has left on its other machine', async () => {
-      const pruned = ['--pure', '--token-embedding-type', 'TQ1_0', '--prune-layers', '1,2,3'];
-      const requested = ['--name', 'Pruned', '--type', 'TQ1_0', ...pruned, '--out', 'releases'];
       const { outputs } = lockOf('Pruned-GGUF').lock;
       const left = leftFolder();
       expect(existsSync(left)).toBe(true);
-      const events = await run('nas', 'release', SOURCE, ...requested);
+      const events = await run(
+        'nas',
+        'release',
+        prunedSource,
+        ...pruned.options,
+        '--out',
+        'releases',
+      );
       expect(events('done')).toMatchObject([{ unitsMade: 0 }]);
       for (const output of outputs) {
         const file = at('releases', 'Pruned-GGUF', output.file);

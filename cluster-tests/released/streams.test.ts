@@ -16,6 +16,7 @@ import { endDaemons } from '../support/cluster.ts';
 import { digestsOf } from '../support/cluster-run.ts';
 import { type LoopbackHub, startHub } from '../support/hub/loopback-hub.ts';
 import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
+import { sampleCases } from '../support/soak.ts';
 import { RECORDED_IN, STREAMED_MODEL, STREAMS, streamedRepository } from './streams.ts';
 
 // With the method that --best used.
@@ -23,8 +24,11 @@ const VERSIONS = [
   { version: '0.4.0', method: '2' },
   { version: '0.5.0', method: '3' },
   { version: '0.6.0', method: '4' },
+  { version: '0.7.0', method: '4' },
 ];
-const cases = VERSIONS.flatMap((release) => STREAMS.map((stream) => ({ ...release, ...stream })));
+const cases = sampleCases(VERSIONS, VERSIONS.slice(-1)).flatMap((release) =>
+  STREAMS.map((stream) => ({ ...release, ...stream })),
+);
 const repository = streamedRepository(join(root, 'fixtures'));
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let hub: LoopbackHub;

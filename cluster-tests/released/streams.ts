@@ -1,4 +1,4 @@
-/** The streamed runs that scripts/record-streams.mjs interrupts, and streams.test.ts resumes. */
+/** The runs that scripts/record-streams.mjs and record-data.mjs record, and the tests here resume. */
 
 import { join } from 'node:path';
 import type { Repository } from '../support/hub/repository.ts';
@@ -10,10 +10,28 @@ export const RECORDED_IN = '/srv';
 
 const TEXT = ['--calibration', 'default', '--chunks', '4', '--ctx', '16'];
 
-/** The options of a run in windows that scripts/record-data.mjs kills. Its source is on the disk. */
-export const INTERRUPTED_BEST = '--type Q2_K --best --no-score --chunks 16 --ctx 128'.split(' ');
+/** The options of the `--best` runs that scripts/record-data.mjs kills. Their source is on the disk. */
+export function interruptedBest(version: string): string[] {
+  // Short chunks keep the stored activations small.
+  const ctx = isSince(version, '0.7.0') ? 16 : 128;
+  return `--type Q2_K --best --no-score --chunks 16 --ctx ${ctx}`.split(' ');
+}
 
-/** The tuning that scripts/record-data.mjs both finishes and kills: the arguments after its source. */
+/** The fixture and options of the smaller release that is left on another machine. */
+export function prunedRelease(version: string): { fixture: string; options: string[] } {
+  // Gemma 4's E models can no longer be pruned.
+  const [fixture, layers] = isSince(version, '0.7.0')
+    ? ['published/qwen3', '1']
+    : ['tiny-gemma4-e', '1,2,3'];
+  const options = `--name Pruned --type TQ1_0 --pure --token-embedding-type TQ1_0 --prune-layers ${layers}`;
+  return { fixture, options: options.split(' ') };
+}
+
+export function isSince(version: string, first: string): boolean {
+  return version.localeCompare(first, 'en', { numeric: true }) >= 0;
+}
+
+/** The tuning that the data of 0.6.0 has, both finished and killed: the arguments after its source. */
 export const TUNING = 'tuned/input.gguf --steps 12 --ctx 64 --score-chunks 2'.split(' ');
 
 /** Each has a data directory of its name, and its outputs in NAME-out. It is killed in that download. */
