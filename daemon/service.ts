@@ -35,7 +35,7 @@ import { openOutputDirectory, outputFreeSpace } from './adapters/disk/output-fil
 import { openRebuildFolder } from './adapters/disk/rebuild-folder.ts';
 import { openReleaseFolder } from './adapters/disk/release-folder.ts';
 import { readHistory } from './adapters/disk/run-records.ts';
-import { openSource, openSourceFile } from './adapters/disk/source-directory.ts';
+import { openSource, openSourceFile } from './adapters/disk/source/source-directory.ts';
 import { withWeights } from './adapters/disk/weights-file.ts';
 import { openPublishTarget } from './adapters/hub/hub-publish.ts';
 import type { Pace } from './adapters/hub/open-hub.ts';
@@ -207,7 +207,7 @@ export class Service implements LocalService {
     const { dataDirectory } = this.#settings;
     const hashFile: Addon['sha256File'] = (...asked) => this.#kernels.sha256File(...asked);
     const hashing = { hashFile, digestCache: join(dataDirectory, 'source-digests.json') };
-    if (!isHubSource(source)) return openSource(source, hashing);
+    if (!isHubSource(source)) return openSource(source, { ...hashing, signal });
     this.#log.hide(access.token);
     const directory = join(dataDirectory, 'hub');
     return openHub(source, {

@@ -3,7 +3,7 @@
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import { afterAll, beforeAll } from 'vitest';
-import { openSource } from '../../daemon/adapters/disk/source-directory.ts';
+import { openSource } from '../../daemon/adapters/disk/source/source-directory.ts';
 import { loadKernels } from '../../daemon/adapters/native/kernels.ts';
 import { openChatTemplate } from '../../daemon/adapters/text/chat-template.ts';
 import { parseYaml } from '../../daemon/adapters/text/yaml.ts';

@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { build } from 'esbuild';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { openSourceDirectory } from '../../daemon/adapters/disk/source-directory.ts';
+import { openSourceDirectory } from '../../daemon/adapters/disk/source/source-directory.ts';
 import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
 import { FaultError } from '../../proto/fault.ts';
 import { copyFixture } from './case.ts';

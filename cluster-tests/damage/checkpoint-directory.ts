@@ -4,7 +4,7 @@
  *   directory ──▶ readCheckpoint ──▶ Checkpoint
  */
 
-import { openSourceDirectory } from '../../daemon/adapters/disk/source-directory.ts';
+import { openSourceDirectory } from '../../daemon/adapters/disk/source/source-directory.ts';
 import type { Checkpoint } from '../../daemon/core/checkpoint/checkpoint.ts';
 import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
 

@@ -4,7 +4,7 @@
  *   node open-once.mjs DIRECTORY ──▶ {"code", "cpuSeconds", "grownBytes"}
  */
 
-import { openSourceDirectory } from '../../daemon/adapters/disk/source-directory.ts';
+import { openSourceDirectory } from '../../daemon/adapters/disk/source/source-directory.ts';
 import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
 import { FaultError } from '../../proto/fault.ts';
 import { peakBytes, startOfPeak } from './peak-memory.ts';

@@ -8,7 +8,7 @@
  */
 
 import { join } from 'node:path';
-import { openSourceDirectory } from '../../daemon/adapters/disk/source-directory.ts';
+import { openSourceDirectory } from '../../daemon/adapters/disk/source/source-directory.ts';
 import { describeModel, forwardOf } from '../../daemon/core/models/families.ts';
 import { ropeAnglesOf } from '../../daemon/core/models/forward/rope-angles.ts';
 import type { Weight } from '../../daemon/core/models/forward.ts';

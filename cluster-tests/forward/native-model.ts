@@ -10,7 +10,7 @@
  */
 
 import { join } from 'node:path';
-import { openSourceDirectory } from '../../daemon/adapters/disk/source-directory.ts';
+import { openSourceDirectory } from '../../daemon/adapters/disk/source/source-directory.ts';
 import { type ForwardAddon, loadForward } from '../../daemon/adapters/native/forward.ts';
 import { readCounts, sumsBytes, viewStatistics } from '../../daemon/core/importance/statistics.ts';
 import { describeModel, forwardOf } from '../../daemon/core/models/families.ts';

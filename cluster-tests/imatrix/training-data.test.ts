@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { openSource, openSourceFile } from '../../daemon/adapters/disk/source-directory.ts';
+import { openSource, openSourceFile } from '../../daemon/adapters/disk/source/source-directory.ts';
 import { openChatTemplate } from '../../daemon/adapters/text/chat-template.ts';
 import { readTable } from '../../daemon/adapters/text/tables.ts';
 import { openTextTokenizer } from '../../daemon/adapters/text/text-tokenizer.ts';

@@ -7,7 +7,7 @@
 
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { openSourceDirectory } from '../../daemon/adapters/disk/source-directory.ts';
+import { openSourceDirectory } from '../../daemon/adapters/disk/source/source-directory.ts';
 import { chooseType } from '../../daemon/core/advice/choose-type.ts';
 import { FITS_CONTEXT, sizedFile } from '../../daemon/core/advice/memory.ts';
 import { placeFile } from '../../daemon/core/advice/offload.ts';

@@ -11,7 +11,7 @@ import { open, readdir, readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { gguf } from '@huggingface/gguf';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { openSourceDirectory } from '../../daemon/adapters/disk/source-directory.ts';
+import { openSourceDirectory } from '../../daemon/adapters/disk/source/source-directory.ts';
 import { blockTypes } from '../../daemon/core/gguf/block-types.ts';
 import { describeModel } from '../../daemon/core/models/families.ts';
 import type { Model } from '../../daemon/core/models/family.ts';

@@ -3,7 +3,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { openSource } from '../../daemon/adapters/disk/source-directory.ts';
+import { openSource } from '../../daemon/adapters/disk/source/source-directory.ts';
 import { openTextTokenizer } from '../../daemon/adapters/text/text-tokenizer.ts';
 import { type Vocabulary, vocabularyOf } from '../../daemon/core/calibration/vocabulary.ts';
 import { describeModel } from '../../daemon/core/models/families.ts';

@@ -7,7 +7,7 @@ import { spawnSync } from 'node:child_process';
 import { cp, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { openSourceDirectory } from '../../daemon/adapters/disk/source-directory.ts';
+import { openSourceDirectory } from '../../daemon/adapters/disk/source/source-directory.ts';
 import { imageProcessor } from '../../daemon/core/models/encoders/encoder-table.ts';
 import { describeEncoders } from '../../daemon/core/models/families.ts';
 import { planMmproj } from '../../daemon/core/plan/mmproj.ts';

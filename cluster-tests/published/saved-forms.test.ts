@@ -7,7 +7,7 @@
 import { cp, mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { openSource } from '../../daemon/adapters/disk/source-directory.ts';
+import { openSource } from '../../daemon/adapters/disk/source/source-directory.ts';
 import { describeModel } from '../../daemon/core/models/families.ts';
 import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
 import { writeCheckpoint } from '../support/checkpoints/generate.ts';

@@ -4,7 +4,7 @@
  *   directory ──▶ loadModel ──▶ Model: its lists of operations and its weights by name
  */
 
-import { openSourceDirectory } from '../../daemon/adapters/disk/source-directory.ts';
+import { openSourceDirectory } from '../../daemon/adapters/disk/source/source-directory.ts';
 import { isSourceDtype, type SourceDtype } from '../../daemon/core/checkpoint/checkpoint.ts';
 import { describeModel, forwardOf } from '../../daemon/core/models/families.ts';
 import type { ModelTensor } from '../../daemon/core/models/family.ts';

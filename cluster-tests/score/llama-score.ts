@@ -6,7 +6,7 @@
 
 import { createHash } from 'node:crypto';
 import { basename, join } from 'node:path';
-import { openSourceFile } from '../../daemon/adapters/disk/source-directory.ts';
+import { openSourceFile } from '../../daemon/adapters/disk/source/source-directory.ts';
 import { openChatTemplate } from '../../daemon/adapters/text/chat-template.ts';
 import { readTable } from '../../daemon/adapters/text/tables.ts';
 import { openTextTokenizer } from '../../daemon/adapters/text/text-tokenizer.ts';

@@ -1,6 +1,6 @@
 /** Open model: the model in a GGUF, and its checkpoint, without a daemon. */
 
-import { openSource } from '../../daemon/adapters/disk/source-directory.ts';
+import { openSource } from '../../daemon/adapters/disk/source/source-directory.ts';
 import type { Checkpoint } from '../../daemon/core/checkpoint/checkpoint.ts';
 import type { Model } from '../../daemon/core/models/family.ts';
 import { describeGguf } from '../../daemon/core/models/from-gguf/gguf-model.ts';

@@ -9,7 +9,7 @@
 import { hash } from 'node:crypto';
 import { join } from 'node:path';
 import { beforeAll, expect, test } from 'vitest';
-import { openSourceDirectory } from '../../daemon/adapters/disk/source-directory.ts';
+import { openSourceDirectory } from '../../daemon/adapters/disk/source/source-directory.ts';
 import { gramBytes, gramOf, unmeasuredGram } from '../../daemon/core/importance/gram.ts';
 import { parseCompat } from '../../daemon/core/importance/importance-keys.ts';
 import { describeModel, forwardOf } from '../../daemon/core/models/families.ts';

@@ -13,18 +13,23 @@ export interface Source {
   readonly notices?: readonly string[];
   /** Every regular file below the directory, by relative path; of a GGUF its parts. */
   list(): Promise<readonly SourceEntry[]>;
-  /** Fills `into` from `offset`; a fault if the file ends early. */
+  /** Fills `into` from `offset`; a fault if the file ends early, or has changed since `list`. */
   read(file: string, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void>;
   /** SHA-256 of the whole file, lower-case hex; remembered until its size or time changes. */
   digest(file: string, signal?: AbortSignal, onDone?: (bytes: number) => void): Promise<string>;
   /** Whether `digest` would answer without reading the file. */
   hasDigest?(file: string): Promise<boolean>;
+  /** Whether a file's ctime has moved. Then its digest does not vouch for what was read before it was hashed. */
+  wasTouched?(): boolean;
   /** The path of a file, so that it can be mapped; undefined if the files are not on this machine. */
   path?(file: string): string;
   /** Whether the file at an absolute path is one of these, under whatever name; for files on a disk. */
   isAt?(path: string): Promise<boolean>;
-  /** Throws the fault `source-changed` if a file has changed since `list`. */
-  checkUnchanged(): Promise<void>;
+  /**
+   * Throws QD-6208 if this file, or by default any file in use, has changed since `list`. Call it after computing on a
+   * mapped file, before the result is used.
+   */
+  checkUnchanged(file?: string): Promise<void>;
   /** Set for a repository: its files are on this machine only after `fetch`. */
   readonly remote?: RemoteFiles;
   /** Set for a directory: its name, and its repository if it is a snapshot in a hub's cache. */

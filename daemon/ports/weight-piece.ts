@@ -17,4 +17,6 @@ export interface MappedPiece {
   readonly offset: number;
   /** 0 where it has the factors of the rows before it, back to the last such piece. */
   readonly rows: number;
+  /** Throws if the file has changed. Set for files that other programs may write to. */
+  readonly checkUnchanged?: () => Promise<void>;
 }

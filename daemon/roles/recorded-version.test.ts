@@ -5,7 +5,7 @@ import { basename, dirname, join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { runRequest } from '../../proto/requests/requests.ts';
 import { openFolderFiles } from '../adapters/disk/folder-files.ts';
-import { openSourceFile } from '../adapters/disk/source-directory.ts';
+import { openSourceFile } from '../adapters/disk/source/source-directory.ts';
 import { applyRecordedVersion } from './recorded-version.ts';
 import { recordOutputs } from './runs/output-records.ts';
 import type { RunPorts } from './runs/run-ports.ts';

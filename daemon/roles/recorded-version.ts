@@ -37,7 +37,7 @@ export async function applyRecordedVersion<Request extends RunRequest, Ports ext
   };
 }
 
-async function locateOutputs(
+export async function locateOutputs(
   request: RunRequest,
   { openFolder, splitPath }: RunPorts,
 ): Promise<OutputLocation | undefined> {

@@ -2,8 +2,11 @@
 
 import type { Report } from '../../proto/events/events.ts';
 import { FaultError } from '../../proto/fault.ts';
+import { isTrial } from '../../proto/formats/run-record.ts';
 import type { RunRequest } from '../../proto/requests/requests.ts';
+import { SourceModified } from '../../proto/source-changed.ts';
 import type { TuningTools } from '../ports/tuning.ts';
+import { discardUnfinished } from './discard-unfinished.ts';
 import { type GuestPorts, Offloading } from './guests/offloading.ts';
 import { fetchMatrices } from './inputs/fetch-matrices.ts';
 import { keepEarlierReading } from './keep-earlier-reading.ts';
@@ -59,6 +62,9 @@ export async function startRun(
       await offloading.carry(() => start({ ...ports, offloading }));
     } else await start(ports);
   } catch (error) {
+    // The parts hold no wrong block, so a failure to delete them must not hide the real fault.
+    if (error instanceof SourceModified && !isTrial(asked))
+      await discardUnfinished(asked, own).catch(() => undefined);
     // A read from a disk or hub that was cancelled throws the signal's own reason.
     if (!drain.aborted || error instanceof FaultError) throw error;
     throw new FaultError(runFaults.interrupted, {}, { cause: error });

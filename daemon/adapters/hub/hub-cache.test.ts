@@ -5,7 +5,7 @@
 
 import { createHash } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
-import { cp, mkdir, readdir, readFile, rename, symlink, writeFile } from 'node:fs/promises';
+import { cp, mkdir, readdir, readFile, rename, symlink, utimes, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join, relative } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
@@ -112,6 +112,15 @@ test('files of the cache are used where they lie', async () => {
   await source.remote?.forget(false);
   expect(hub.served.size).toBe(0);
   expect(await cached()).toEqual(before);
+});
+
+test('a blob that is overwritten after it was verified fails the next check and read', async () => {
+  const source = await open();
+  await source.remote?.fetch([TENSORS], () => undefined, new AbortController().signal);
+  await writeFile(blobOf(TENSORS), contents[TENSORS].toUpperCase());
+  await utimes(blobOf(TENSORS), 1, 1);
+  await expect(source.checkUnchanged()).rejects.toThrow('QD-6208');
+  await expect(source.read(TENSORS, 0, new Uint8Array(1))).rejects.toThrow('QD-6208');
 });
 
 test('files that the cache lacks or has only in part are fetched', async () => {

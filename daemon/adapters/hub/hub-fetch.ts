@@ -21,7 +21,7 @@ export interface FetchOptions {
   /** Called with the number of new bytes on the disk. */
   readonly onBytes: (bytes: number) => void;
   /** Called when a downloaded file is verified. */
-  readonly onFile?: ((file: string) => void) | undefined;
+  readonly onFile?: ((file: string) => void | Promise<void>) | undefined;
   readonly signal?: AbortSignal;
 }
 
@@ -58,7 +58,12 @@ export async function fetchFiles(
         await fetchRange(repository, store, file, range, { onBytes, signal: stop.signal });
       }
       if (!next.done()) continue;
-      finishing.push(store.finish(file, stop.signal).then(() => onFile?.(file.file), fail));
+      finishing.push(
+        store
+          .finish(file, stop.signal)
+          .then(() => onFile?.(file.file))
+          .catch(fail),
+      );
     }
   };
   try {

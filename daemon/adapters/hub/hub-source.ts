@@ -15,11 +15,8 @@ import type { HubName } from '../../../proto/hub-name.ts';
 import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
 import type { RemoteFiles, Source, SourceEntry } from '../../ports/index.ts';
 import { KeyedMutex } from '../../util/keyed-mutex.ts';
-import {
-  isPartOf,
-  openSourceDirectory,
-  type SourceDirectoryOptions,
-} from '../disk/source-directory.ts';
+import { type HashOptions, PinnedFiles } from '../disk/source/pinned-files.ts';
+import { isPartOf } from '../disk/source/source-directory.ts';
 import type { HubCache } from './hub-cache.ts';
 import { hubFaults } from './hub-faults.ts';
 import { type FetchOptions, fetchFiles, fetchRange } from './hub-fetch.ts';
@@ -36,7 +33,7 @@ const TENSOR_FILE = /(?<!_Dense\/model)\.(safetensors|gguf|bin)$/;
 const CHECKPOINT_FILE =
   /^(?:(?:additional_chat_templates\/)?[^./][^/]*|\d+_\w+\/config\.json|\d+_Dense\/model\.safetensors)$/;
 
-interface HubSourceOptions extends SourceDirectoryOptions {
+interface HubSourceOptions extends HashOptions {
   readonly name: HubName;
   /** Whether downloaded files stay for the next run. */
   readonly keep: boolean;
@@ -85,10 +82,8 @@ class HubSource implements Source {
   readonly #store: HubStore;
   readonly #files: ReadonlyMap<string, HubFile>;
   readonly #options: HubSourceOptions;
-  /** The files that are complete here; opened again when there are more. */
-  #local: Promise<Source> | undefined;
-  /** Earlier ones, which somebody may still be reading. */
-  readonly #before: Promise<Source>[] = [];
+  /** The files that are complete here. */
+  readonly #local: PinnedFiles;
   #isClosed = false;
   readonly #verified = new Set<HubFile>();
   /** One download at a time, so that the next one uses its files. Reads of different files may overlap. */
@@ -105,6 +100,7 @@ class HubSource implements Source {
     this.#store = store;
     this.#files = files;
     this.#options = options;
+    this.#local = new PinnedFiles(store.filesDirectory, options);
     const { notify, dryRun, signal } = options;
     const outage = notify && !dryRun ? new Outage(notify, signal) : undefined;
     // Not while headers are read: a storage that a firewall blocks is reported at once.
@@ -155,7 +151,7 @@ class HubSource implements Source {
     if (!isTensorFile && !this.#verified.has(entry)) {
       await this.#bring([entry], { onBytes: () => undefined, signal });
     }
-    await (await this.#whole()).read(file, offset, into, signal);
+    await this.#local.read(file, offset, into, signal);
   }
 
   /** Reads a range, and stores nothing that is not here already. */
@@ -167,7 +163,7 @@ class HubSource implements Source {
   ): Promise<void> {
     const entry = this.#file(file);
     if (await this.#store.isWhole(entry)) {
-      await (await this.#whole()).read(file, offset, into, signal);
+      await this.#local.read(file, offset, into, signal);
       return;
     }
     const first = Math.floor(offset / FRAGMENT_BYTES);
@@ -192,11 +188,11 @@ class HubSource implements Source {
     const entry = this.#file(file);
     if (entry.sha256 !== undefined) return entry.sha256;
     await this.#bring([entry], { onBytes: () => undefined, signal });
-    return (await this.#whole()).digest(file, signal);
+    return this.#local.digest(file, signal);
   }
 
-  async checkUnchanged(): Promise<void> {
-    await (await this.#whole()).checkUnchanged();
+  checkUnchanged(file?: string): Promise<void> {
+    return this.#local.checkUnchanged(file);
   }
 
   async close(): Promise<void> {
@@ -205,7 +201,7 @@ class HubSource implements Source {
       if (!this.#isClosed && this.#options.dryRun === true) await this.#forget(true);
       if (this.#isClosed) return;
       this.#isClosed = true;
-      await this.#closeLocal();
+      await this.#local.close();
       await this.#store.close();
     } finally {
       this.#options.onClosed?.();
@@ -216,23 +212,6 @@ class HubSource implements Source {
     const found = this.#files.get(file);
     if (found === undefined) throw new FaultError(hubFaults.fileMissing, { file });
     return found;
-  }
-
-  #whole(): Promise<Source> {
-    this.#local ??= openSourceDirectory(this.#store.filesDirectory, this.#options);
-    return this.#local;
-  }
-
-  async #closeLocal(): Promise<void> {
-    this.#retireLocal();
-    for (const opened of await Promise.allSettled(this.#before.splice(0))) {
-      if (opened.status === 'fulfilled') await opened.value.close();
-    }
-  }
-
-  #retireLocal(): void {
-    if (this.#local !== undefined) this.#before.push(this.#local);
-    this.#local = undefined;
   }
 
   /** Downloads the needed fragments of an incomplete tensor file, and stores them. */
@@ -283,11 +262,12 @@ class HubSource implements Source {
       if (missing > 0 && this.#options.dryRun !== true) await this.#store.uncache();
       // Its header has been read already, and may have been wrong.
       const read = replaced.find((file) => TENSOR_FILE.test(file));
-      const onFile = (file: string): void => {
-        this.#retireLocal();
-        if (read === undefined) options.onFile?.(file);
+      const onFile = async (file: string): Promise<void> => {
+        // From here on, the file must stay as it was verified.
+        await this.#local.checkUnchanged(file);
+        if (read === undefined) await options.onFile?.(file);
       };
-      for (const file of files) if (await this.#store.isWhole(file)) onFile(file.file);
+      for (const file of files) if (await this.#store.isWhole(file)) await onFile(file.file);
       await fetchFiles(this.#repository, this.#store, unsure, { ...options, onFile });
       for (const file of unsure) this.#verified.add(file);
       if (read !== undefined) throw new FaultError(hubFaults.cacheDiffers, { file: read });
@@ -308,9 +288,12 @@ class HubSource implements Source {
     const isBorrowed = await this.#store.isBorrowed(file);
     try {
       await this.#checkKept(file, signal);
+      // Every dry run links to our own downloads, which moves their ctime.
+      if (!isBorrowed) this.#local.ignoreCtime(file.file);
       return true;
     } catch (error) {
       const isOther = error instanceof FaultError && error.kind === hubFaults.digestMismatch;
+      if (isOther) await this.#local.unpin(file.file);
       if (isBorrowed && isOther) return false;
       throw error;
     }
@@ -323,16 +306,16 @@ class HubSource implements Source {
       await this.#store.verify(file, this.path(file.file), signal);
       return;
     }
-    const found = await (await this.#whole()).digest(file.file, signal);
+    const found = await this.#local.digest(file.file, signal);
     if (found !== file.sha256) throw await this.#store.refuse(file, found);
   }
 
   async #evict(files: ReadonlyMap<string, number>): Promise<void> {
-    // The space of a file is free only once it is closed.
-    await this.#closeLocal();
     for (const [name, headerBytes] of files) {
       const file = this.#file(name);
       this.#verified.delete(file);
+      // The space of a file is free only once it is closed.
+      await this.#local.unpin(name);
       await this.#store.evict(file, headerBytes);
     }
   }
@@ -340,7 +323,7 @@ class HubSource implements Source {
   async #forget(isDry: boolean): Promise<void> {
     if (this.#options.keep || (isDry && !this.#store.isNew)) return;
     this.#isClosed = true;
-    await this.#closeLocal();
+    await this.#local.close();
     const { trimCache } = this.#options;
     if (isDry || trimCache === undefined) await this.#store.drop();
     else await this.#store.cache().then(trimCache);

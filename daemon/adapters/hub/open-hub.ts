@@ -14,7 +14,7 @@ import type { HubAccess } from '../../../proto/requests/requests.ts';
 import type { Source } from '../../ports/index.ts';
 import { sizeOf } from '../disk/file-access.ts';
 import { isFolderInUse } from '../disk/folders-in-use.ts';
-import type { SourceDirectoryOptions } from '../disk/source-directory.ts';
+import type { HashOptions } from '../disk/source/pinned-files.ts';
 import { system } from '../system/system.ts';
 import { HubCache } from './hub-cache.ts';
 import { hubFaults } from './hub-faults.ts';
@@ -34,7 +34,7 @@ const LOOK_POLL_MS = 100;
 /** Folders that a dry run has open. It ends soon, so a run waits for it. */
 const lookedAt = new Set<string>();
 
-interface OpenHubOptions extends SourceDirectoryOptions {
+interface OpenHubOptions extends HashOptions {
   /** The directory for downloaded files: `<directory>/<org>--<name>/<commit>`. */
   readonly directory: string;
   readonly access: HubAccess;

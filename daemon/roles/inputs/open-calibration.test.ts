@@ -13,7 +13,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { correctionsOf, uncorrectedNotice } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { type CalibrationRequest, calibrationRequest } from '../../../proto/requests/requests.ts';
-import { openSource, openSourceFile } from '../../adapters/disk/source-directory.ts';
+import { openSource, openSourceFile } from '../../adapters/disk/source/source-directory.ts';
 import { openChatTemplate } from '../../adapters/text/chat-template.ts';
 import { readTable } from '../../adapters/text/tables.ts';
 import { openTextTokenizer } from '../../adapters/text/text-tokenizer.ts';

@@ -2,7 +2,7 @@
 
 import { join } from 'node:path';
 import { afterEach, expect, test } from 'vitest';
-import { openSourceDirectory } from '../../adapters/disk/source-directory.ts';
+import { openSourceDirectory } from '../../adapters/disk/source/source-directory.ts';
 import { HEADER_LENGTH_BYTES } from '../../core/checkpoint/safetensors.ts';
 import type { Source } from '../../ports/index.ts';
 import { openCheckpoint } from './open-checkpoint.ts';

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { markdownText } from '../../../proto/encoding/escape.ts';
 import { quantizeRequest } from '../../../proto/requests/requests.ts';
-import { openSourceFile } from '../../adapters/disk/source-directory.ts';
+import { openSourceFile } from '../../adapters/disk/source/source-directory.ts';
 import { parseToml } from '../../adapters/text/toml.ts';
 import { openRecipe } from './open-recipe.ts';
 

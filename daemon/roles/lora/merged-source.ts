@@ -25,6 +25,7 @@ import type {
   WeightPiece,
 } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
+import { mapPiece } from '../shared/mapped-weights.ts';
 import { AdapterValues } from './adapter-values.ts';
 import { MergedRows, type RowKernels } from './merged-rows.ts';
 
@@ -121,6 +122,11 @@ export class MergedSource implements Source {
     return (await base.isAt?.(path)) === true || (await adapter.isAt?.(path)) === true;
   }
 
+  wasTouched(): boolean {
+    const { base, adapter } = this.#inputs;
+    return [base, adapter].some((source) => source.wasTouched?.());
+  }
+
   async checkUnchanged(): Promise<void> {
     await this.#inputs.adapter.checkUnchanged();
     await this.#inputs.base.checkUnchanged();
@@ -170,11 +176,9 @@ export class MergedSource implements Source {
     const { base, saved, dtype, replacements, updates } = tensor;
     const stored = saved ?? base;
     const isStored = stored.dtype === dtype && replacements.length + updates.length === 0;
-    const path = isStored
-      ? this.#inputs[saved ? 'adapter' : 'base'].path?.(stored.file)
-      : undefined;
-    if (path !== undefined) return { path, offset: stored.offset + offset - tensor.offset, rows };
-    return { rows, bytes, read: (at, into) => this.read(file, offset + at, into) };
+    const place = { file: stored.file, offset: stored.offset + offset - tensor.offset, rows };
+    const mapped = isStored ? mapPiece(this.#inputs[saved ? 'adapter' : 'base'], place) : undefined;
+    return mapped ?? { rows, bytes, read: (at, into) => this.read(file, offset + at, into) };
   }
 
   /** A merged file is here when its file of the base model and the adapter are. */

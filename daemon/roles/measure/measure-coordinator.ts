@@ -133,6 +133,7 @@ export class MeasureCoordinator {
       own: (work) => runOwnLease(work, this.own, of, this.#keepOwnSums.bind(this)),
       blobs: this.#blobs,
       counts: COUNTS,
+      stop: this.stop,
       onJoined: (all) => this.#busy.add(this.#join(all)),
       onLeft: (peer) => {
         this.#feed({ kind: 'peer-left', peer });

@@ -10,6 +10,7 @@ import type { WeightPiece, Work } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import type { Semaphore } from '../../util/semaphore.ts';
 import type { FileChains } from '../proof/file-chains.ts';
+import { guardMappedWeights, mapPiece } from '../shared/mapped-weights.ts';
 import { BlobStore } from './blob-store.ts';
 import { InputEmbeddings } from './input-embeddings.ts';
 import { chunkOf, type MeasurePorts, type Measuring, type PassedModel } from './prepare-measure.ts';
@@ -31,8 +32,9 @@ const EMBEDDING_THREADS = 1;
 export function openOwnStage(of: Measuring, ports: MeasurePorts, processor: Semaphore): OwnStage {
   const { embedding, variantOf, close: closeWeights } = openOwnWeights(of, ports);
   const kept = new BlobStore({ ...ports, memoryBytes: ports.offer.memoryBytes });
+  const openForward = () => guardMappedWeights(ports.openForward());
   const stage = new Stage(
-    { ...ports, kept, processor, memoryBytes: ports.offer.memoryBytes },
+    { ...ports, openForward, kept, processor, memoryBytes: ports.offer.memoryBytes },
     { run: of.run, first: variantOf(), open: async ({ variant }) => variantOf(variant) },
   );
   const close = (): void => {
@@ -76,7 +78,7 @@ function inputOf({ window }: Measuring, embedding: InputEmbeddings): PassInput {
 
 function openOwnWeights(of: Measuring, ports: MeasurePorts) {
   const { reference, forward, model, chains, calibration } = of;
-  const embeddingKernels = ports.openForward(EMBEDDING_THREADS);
+  const embeddingKernels = guardMappedWeights(ports.openForward(EMBEDDING_THREADS));
   const locatePieces = (
     wanted: readonly WeightSource[],
     passed: PassedModel,
@@ -147,8 +149,7 @@ async function placesOf(
   for (const { pieces } of wanted) {
     const placed: WeightPiece[] = [];
     for (const piece of pieces) {
-      const path = source.path?.(piece.file);
-      const own = path === undefined ? source.merged?.locate(piece) : { ...piece, path };
+      const own = mapPiece(source, piece) ?? source.merged?.locate(piece);
       const found = locate === undefined ? own && [own] : await locate(piece);
       assert(found !== undefined, 'a checkpoint lies in files');
       placed.push(...found);

@@ -82,6 +82,7 @@ export class Coordinator {
       own: (work) => this.#makeHere(work),
       blobs: this.#leases,
       counts: COUNTS,
+      stop: this.#stop,
       onJoined: (machines) => {
         const peers = machines.map(({ peer, connected }) =>
           connected ? offerOf(connected, outputBytes?.get(peer)) : localOffer(parts.offer),

@@ -32,7 +32,7 @@ import {
   splitRequest,
 } from '../../../proto/requests/gguf-requests.ts';
 import { openOutputDirectory } from '../../adapters/disk/output-files.ts';
-import { openSource, openSourceFile } from '../../adapters/disk/source-directory.ts';
+import { openSource, openSourceFile } from '../../adapters/disk/source/source-directory.ts';
 import { loadKernels } from '../../adapters/native/kernels.ts';
 import { COPY_BYTES_MAX } from '../../core/gguf/copy-plan.ts';
 import { layoutGguf } from '../../core/gguf/layout.ts';

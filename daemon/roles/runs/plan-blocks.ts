@@ -60,6 +60,7 @@ export async function planBlocks(
     await runner.runAhead(ahead.tasks, source, ports.offer, stop);
   });
   const hashed = planning({ ...unhashed, fileDigests: await run.digests() });
+  if (source.wasTouched?.()) runner.discardAhead();
   return { request: chosen.request, outputs, plan: await inTurns(hashed, ports.clock), runner };
 }
 
@@ -105,10 +106,7 @@ export function planRequest(
   };
 }
 
-/**
- * Hashing a file takes one core, so a machine that makes new outputs alone works meanwhile. It
- * quantizes the hashed bytes if the source does not change, which is checked before sealing.
- */
+/** Hashing a file takes one core, so a machine that makes new outputs alone works meanwhile. */
 async function whileHashing(
   { spec, source, digests, ports }: PlanInputs,
   outputs: readonly OutputPlan[],

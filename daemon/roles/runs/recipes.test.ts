@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, expect, test } from 'vitest';
 import { quantizeRequest } from '../../../proto/requests/requests.ts';
-import { openSource, openSourceFile } from '../../adapters/disk/source-directory.ts';
+import { openSource, openSourceFile } from '../../adapters/disk/source/source-directory.ts';
 import { openChatTemplate } from '../../adapters/text/chat-template.ts';
 import { parseToml } from '../../adapters/text/toml.ts';
 import { parseYaml } from '../../adapters/text/yaml.ts';

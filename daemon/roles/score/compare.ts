@@ -17,6 +17,7 @@ import { fetchSource } from '../inputs/fetch-source.ts';
 import { openSums, type PassedModel, type Prepared } from '../measure/prepare-measure.ts';
 import type { SumsStore } from '../measure/sums-store.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
+import { mapPiece } from '../shared/mapped-weights.ts';
 import { runTasks } from '../windows/sweep.ts';
 import { singleWindow } from '../windows/windows.ts';
 import {
@@ -164,10 +165,11 @@ function variantOf(
     await ports.store.put(run, key, bytes);
   };
   const locate = async (piece: LayerPiece): Promise<WeightPiece[]> => {
-    const { file, offset, rows } = piece;
+    const { file, rows } = piece;
     if (file.startsWith(OF_SOURCE)) return [{ path: reference.pathOf(piece), offset: 0, rows }];
     if (scored.locate !== undefined) return await scored.locate(piece);
-    if (own.path !== undefined) return [{ path: own.path(file), offset, rows }];
+    const mapped = mapPiece(own, piece);
+    if (mapped !== undefined) return [mapped];
     // The file is on another machine: this one stores what its own layers need.
     const key = fragmentKey(ports.sha256, piece);
     if (!copies.has(key)) copies.set(key, copy(key, piece));
@@ -180,5 +182,6 @@ function variantOf(
   };
   const release = scored.locate ? scored.release : own.path ? undefined : dropCopies;
   const ids = [...prepared.fileDigests.keys()].flatMap((file) => scored.outputIds?.get(file) ?? []);
-  return { ...prepared, source: { read }, locate, release, outputs: ids.slice(0, PARTS_MAX) };
+  const source = { read, checkUnchanged: () => own.checkUnchanged() };
+  return { ...prepared, source, locate, release, outputs: ids.slice(0, PARTS_MAX) };
 }

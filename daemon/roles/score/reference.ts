@@ -93,7 +93,6 @@ async function storeReference(
     for (const piece of pieces) {
       const bytes = new Uint8Array(piece.bytes);
       await read(piece.file, piece.offset, bytes, context.drain);
-      await source.checkUnchanged();
       await copy.write(nameOf(piece), bytes);
     }
   };

@@ -9,6 +9,7 @@
 import { isOneOf } from '../../../proto/fault.ts';
 import { RefusedError } from '../../../proto/peer/peer-faults.ts';
 import type { PeerId, Request, ResultOf, RunId } from '../../../proto/peer/peer-messages.ts';
+import { isSourceChanged } from '../../../proto/source-changed.ts';
 import type { Activity } from '../../core/overview/snapshot.ts';
 import type { BlobProvider, CallOptions, ConnectedPeer, Network, Work } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
@@ -60,6 +61,8 @@ interface MachinesParts<Asked extends Request, Counts> {
   readonly onJoined: (machines: readonly Machine<Asked>[]) => void;
   readonly onLeft: (peer: PeerId) => void;
   readonly onNotice: (text: string) => void;
+  /** Aborted here if the source changes, since workers would ask for its bytes forever. */
+  readonly stop: AbortController;
 }
 
 export class Machines<Asked extends Request, Counts> {
@@ -93,13 +96,13 @@ export class Machines<Asked extends Request, Counts> {
   }
 
   start(): void {
-    const { cluster, blobs, onJoined } = this.#parts;
+    const { cluster, onJoined } = this.#parts;
     if (cluster !== undefined) {
       this.#stops = [
         cluster.network.serve({
           read: async (to, blob, ...part) =>
             this.#here.has(to.peer) && blob.run === cluster.run
-              ? blobs?.read(to, blob, ...part)
+              ? this.#readBlob(to, blob, ...part)
               : undefined,
           sent: (to, blob, bytes) => {
             if (blob.kind === 'source') this.share(to.peer).sourceBytes += bytes;
@@ -195,6 +198,17 @@ export class Machines<Asked extends Request, Counts> {
   detour(peer: PeerId, why: string | undefined): void {
     const what = 'receives its part of the source from this machine';
     if (why !== undefined && !this.#notices.has(`${peer} ${what}`)) this.#notice(peer, what, why);
+  }
+
+  async #readBlob(...pull: Parameters<BlobProvider['read']>): Promise<Uint8Array | undefined> {
+    const { blobs, stop } = this.#parts;
+    try {
+      return await blobs?.read(...pull);
+    } catch (error) {
+      if (!isSourceChanged(error)) throw error;
+      stop.abort(error);
+      return undefined;
+    }
   }
 
   #notice(peer: PeerId, what: string, why: string): void {

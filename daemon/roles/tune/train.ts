@@ -87,7 +87,7 @@ export async function train(tuning: Tuning, training: Training): Promise<Outcome
 }
 
 async function takeSteps(tuning: Tuning, training: Training) {
-  const { model, text, report } = tuning.parts;
+  const { model, text, file, report } = tuning.parts;
   const { steps, checkpoints, id } = training;
   const resumed = await resume(tuning, training);
   const before = resumed?.checks.before ?? (await measureFile(tuning, training));
@@ -119,6 +119,8 @@ async function takeSteps(tuning: Tuning, training: Training) {
         values: { checks, step, usualNorm },
         arrays: [numbers, factors],
       };
+      // The step has run on the mapped file.
+      await file.checkUnchanged();
       await checkpoints.write(id, addChecksum([encodeState(checkpoint)]));
     }
     return { ...checks, factors, steps: optimizer.state.step };

@@ -4,6 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { constants } from 'node:fs';
 import {
+  chmod,
   link,
   mkdir,
   mkdtemp,
@@ -21,8 +22,8 @@ import { basename, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import fc from 'fast-check';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { codeOfEnd } from '../../../cluster-tests/support/fault-code.ts';
-import type { Source } from '../../ports/index.ts';
+import { codeOfEnd } from '../../../../cluster-tests/support/fault-code.ts';
+import type { Source } from '../../../ports/index.ts';
 import { DigestCache } from './digest-cache.ts';
 import { OpenFiles } from './open-files.ts';
 import { openSource, openSourceDirectory, openSourceFile } from './source-directory.ts';
@@ -201,7 +202,79 @@ test('a file that is cut while it is open ends in a fault, not in zeros', async 
   const source = await openDir();
   await source.read('a', 0, new Uint8Array(4));
   await truncate(join(dir, 'a'), 2);
-  expect(await codeOfEnd(source.read('a', 0, new Uint8Array(4)))).toBe('QD-6207');
+  expect(await codeOfEnd(source.read('a', 0, new Uint8Array(4)))).toBe('QD-6208');
+});
+
+/** Overwrites the file in place and restores its mtime, as `rsync --inplace --times` does. */
+async function writeWithFixedMtime(text: string): Promise<void> {
+  // File times advance in steps of a few milliseconds.
+  await delay(20);
+  await writeFile(join(dir, 'a'), text);
+  await utimes(join(dir, 'a'), 1_000_000, 1_000_000);
+}
+
+async function readText(source: Source): Promise<string> {
+  const into = Buffer.alloc(3);
+  await source.read('a', 0, into);
+  return into.toString();
+}
+
+/** A source whose only file has been hashed, and is open. */
+async function openInUse(hash = hashFile): Promise<Source> {
+  await writeWithFixedMtime('old');
+  const source = await openSourceDirectory(dir, { hashFile: hash });
+  sources.push(source);
+  await source.digest('a');
+  expect(await readText(source)).toBe('old');
+  return source;
+}
+
+test.each([
+  ['a new mtime', () => writeFile(join(dir, 'a'), 'new')],
+  ['its mtime restored', () => writeWithFixedMtime('new')],
+])(
+  'reading an open file that was overwritten with %s fails, even once it is restored',
+  async (_, change) => {
+    const source = await openInUse();
+    await change();
+    expect(await codeOfEnd(readText(source))).toBe('QD-6208');
+    await writeWithFixedMtime('old');
+    expect(await codeOfEnd(readText(source))).toBe('QD-6208');
+    expect(await codeOfEnd(source.checkUnchanged('a'))).toBe('QD-6208');
+  },
+);
+
+test('chmod and a new link cost one more hash, and fail no read', async () => {
+  const source = await openInUse();
+  await delay(20);
+  await chmod(join(dir, 'a'), 0o400);
+  await link(join(dir, 'a'), join(top, 'b'));
+  expect(await Promise.all([readText(source), readText(source)])).toEqual(['old', 'old']);
+  await source.checkUnchanged();
+  expect(hashed).toHaveLength(2);
+});
+
+test('a read is repeated if the file is restored while it is hashed again', async () => {
+  const source = await openInUse(async (path) => {
+    if (hashed.length === 1) await writeWithFixedMtime('old');
+    return await hashFile(path);
+  });
+  await writeWithFixedMtime('new');
+  expect(await readText(source)).toBe('old');
+});
+
+test('a write during the first hash gives the new digest, and discredits earlier reads', async () => {
+  await writeWithFixedMtime('old');
+  const source = await openSourceDirectory(dir, {
+    hashFile: async (path) => {
+      const digest = await hashFile(path);
+      if (hashed.length === 1) await writeWithFixedMtime('new');
+      return digest;
+    },
+  });
+  expect(source.wasTouched?.()).toBe(false);
+  expect(await source.digest('a')).toBe(createHash('sha256').update('new').digest('hex'));
+  expect(source.wasTouched?.()).toBe(true);
 });
 
 test('an abort stops a read', async () => {
@@ -276,7 +349,7 @@ test('digests that are remembered at the same time are all kept', async () => {
 test('no more files stay open than allowed, and none is closed under a reader', async () => {
   const paths = Array.from({ length: 10 }, (_, index) => join(dir, `${index}`));
   await Promise.all(paths.map((path) => writeFile(path, path)));
-  const files = new OpenFiles(3, async () => undefined);
+  const files = new OpenFiles(3);
   const readAll = () =>
     Promise.all(paths.map((path) => files.use(path, (handle) => handle.readFile('utf8'))));
   expect(await readAll()).toEqual(paths);
@@ -289,7 +362,7 @@ test('no more files stay open than allowed, and none is closed under a reader', 
 test('a file that waits for its reader is not closed to make space', async () => {
   const paths = ['0', '1', '2', '3'].map((name) => join(dir, name));
   await Promise.all(paths.map((path) => writeFile(path, 'abc')));
-  const files = new OpenFiles(2, async () => undefined);
+  const files = new OpenFiles(2);
   const [slow = '', ...others] = paths;
   const size = await files.use(slow, async (handle) => {
     for (const path of others) await files.use(path, (other) => other.stat());
@@ -300,7 +373,7 @@ test('a file that waits for its reader is not closed to make space', async () =>
 });
 
 test('a file that cannot be opened is tried again the next time', async () => {
-  const files = new OpenFiles(3, async () => undefined);
+  const files = new OpenFiles(3);
   const size = (path: string) => files.use(path, async (handle) => (await handle.stat()).size);
   await expect(size(join(dir, 'a'))).rejects.toThrow('ENOENT');
   await writeFile(join(dir, 'a'), 'abc');

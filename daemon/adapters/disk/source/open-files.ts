@@ -16,15 +16,10 @@ export class OpenFiles {
   // Sorted by last use, the oldest first.
   readonly #files = new Map<string, OpenFile>();
   readonly #filesMax: number;
-  readonly #check: (path: string, handle: FileHandle) => Promise<void>;
 
-  /**
-   * @param filesMax how many stay open; more are open only while all of them are in use
-   * @param check runs after each opening; if it throws, the file is closed again
-   */
-  constructor(filesMax: number, check: (path: string, handle: FileHandle) => Promise<void>) {
+  /** @param filesMax how many stay open; more are open only while all of them are in use */
+  constructor(filesMax: number) {
     this.#filesMax = filesMax;
-    this.#check = check;
   }
 
   get count(): number {
@@ -48,6 +43,12 @@ export class OpenFiles {
     }
   }
 
+  async closeFile(path: string): Promise<void> {
+    const file = this.#files.get(path);
+    this.#files.delete(path);
+    if (file !== undefined) await closeQuietly(file);
+  }
+
   async close(): Promise<void> {
     const files = [...this.#files.values()];
     this.#files.clear();
@@ -55,15 +56,11 @@ export class OpenFiles {
   }
 
   async #open(path: string): Promise<FileHandle> {
-    let handle: FileHandle | undefined;
     try {
       // Without O_NONBLOCK, opening a pipe in the file's place would wait until someone writes to it.
-      handle = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
-      await this.#check(path, handle);
-      return handle;
+      return await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
     } catch (error) {
       this.#files.delete(path);
-      await handle?.close();
       throw error;
     }
   }

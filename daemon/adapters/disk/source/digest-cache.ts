@@ -8,9 +8,9 @@
 
 import { readFile, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { Mutex } from '../../util/mutex.ts';
+import { Mutex } from '../../../util/mutex.ts';
+import { replaceFile, temporaryPath } from '../whole-file.ts';
 import type { FileIdentity } from './file-identity.ts';
-import { replaceFile, temporaryPath } from './whole-file.ts';
 
 type Entries = Map<string, string>;
 

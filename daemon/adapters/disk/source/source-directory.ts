@@ -4,43 +4,26 @@
  *   path ──▶ openSource ──▶ Source (index.ts): list, read, digest, checkUnchanged
  *
  * Links to files are followed, because the Hugging Face cache keeps a snapshot as links into its
- * blobs; links to directories are not. Each file is compared with what `list` saw whenever it is
- * opened or hashed, so that a replaced file is noticed. Read next: file-identity.ts.
+ * blobs; links to directories are not. Every file must stay as `list` saw it. Read next: pinned-files.ts.
  */
 
-import { type BigIntStats, constants, type Dirent } from 'node:fs';
-import { type FileHandle, open, readdir, realpath, stat } from 'node:fs/promises';
-import { basename, dirname, join, relative } from 'node:path';
-import { FaultError, type FaultKind } from '../../../proto/fault.ts';
-import { codeOf, systemFault, systemFaults } from '../../../proto/system-faults.ts';
-import type { Kernels, Source, SourceEntry } from '../../ports/index.ts';
-import { system } from '../system/system.ts';
-import { DigestCache } from './digest-cache.ts';
-import { fill } from './file-access.ts';
-import { type FileIdentity, identityOf, isOneFile, isUntouched } from './file-identity.ts';
-import { OpenFiles } from './open-files.ts';
+import { constants, type Dirent } from 'node:fs';
+import { open, readdir, realpath, stat } from 'node:fs/promises';
+import { basename, dirname, join } from 'node:path';
+import { FaultError } from '../../../../proto/fault.ts';
+import type { Source, SourceEntry } from '../../../ports/index.ts';
+import { system } from '../../system/system.ts';
+import { type FileIdentity, identityOf, isOneFile } from './file-identity.ts';
+import { type HashOptions, PinnedFiles } from './pinned-files.ts';
 import { sourceFaults } from './source-faults.ts';
-
-export interface SourceDirectoryOptions {
-  /** SHA-256 of the file at an absolute path. */
-  readonly hashFile: Kernels['sha256File'];
-  /** The JSON file that remembers digests; without it nothing is remembered. */
-  readonly digestCache?: string;
-}
+import { faultsOf, readFully, statOf } from './source-io.ts';
 
 // The largest checkpoints have 200 files; some also contain examples.
 const FILES_MAX = 10_000;
 // A Hub repository rarely nests more than 2 deep.
 const DEPTH_MAX = 8;
-// Few enough for a process that may open 256 files and also has outputs and peers.
-const OPEN_FILES_MAX = 32;
 // The files of a checkpoint or a GGUF.
 const MODEL_FILE = /\.(safetensors|gguf|json|jinja|model|txt)$/;
-// Users may edit these while their model is being quantized; they are read in full beforehand.
-const WORDS = /^(?:README\.md|LICENSE(?:\.\w+)?|COPYING)$/;
-
-// Some file systems round mtime to 2 s: a second change within that time would not show.
-const MTIME_GRAIN_MS = 2_000;
 
 /**
  * Opens a directory as a checkpoint, or a file as a GGUF. A .safetensors file or pytorch_model.bin stands for
@@ -48,7 +31,7 @@ const MTIME_GRAIN_MS = 2_000;
  * @param path as the user gave it
  * @throws FaultError if it is missing, or neither
  */
-export async function openSource(path: string, options: SourceDirectoryOptions): Promise<Source> {
+export async function openSource(path: string, options: HashOptions): Promise<Source> {
   const found = await statOf(path, path, sourceFaults.sourceMissing);
   if (!found.isFile()) return openSourceDirectory(path, options);
   if (!WEIGHTS.test(basename(path))) return openParts(path, options);
@@ -62,7 +45,7 @@ export async function openSource(path: string, options: SourceDirectoryOptions):
  */
 export async function openSourceDirectory(
   path: string,
-  options: SourceDirectoryOptions,
+  options: HashOptions,
   isWanted: (file: string) => boolean = () => true,
 ): Promise<Source> {
   const found = await statOf(path, path, sourceFaults.sourceMissing);
@@ -73,7 +56,7 @@ export async function openSourceDirectory(
   return new SourceDirectory({ root, files, notices, folder: basename(path) }, options);
 }
 
-async function openParts(path: string, options: SourceDirectoryOptions): Promise<Source> {
+async function openParts(path: string, options: HashOptions): Promise<Source> {
   const root = await faultsOf(path, () => realpath(dirname(path)));
   const named = basename(path);
   const files = await listParts(root, named);
@@ -132,67 +115,43 @@ class SourceDirectory implements Source {
   readonly notices: readonly string[];
   readonly #root: string;
   readonly #files: ReadonlyMap<string, FileIdentity>;
-  readonly #hashFile: SourceDirectoryOptions['hashFile'];
-  readonly #cache: DigestCache | undefined;
-  readonly #open: OpenFiles;
-  /** Files that were opened or hashed, not only listed. */
-  readonly #used = new Set<string>();
+  readonly #pinned: PinnedFiles;
 
-  constructor(
-    { root, files, notices, folder, named }: Found,
-    { hashFile, digestCache }: SourceDirectoryOptions,
-  ) {
+  constructor({ root, files, notices, folder, named }: Found, options: HashOptions) {
     if (named !== undefined) this.named = named;
     this.place = placeOf(root, folder);
     this.notices = notices;
     this.#root = root;
     this.#files = files;
-    this.#hashFile = hashFile;
-    this.#cache = digestCache === undefined ? undefined : new DigestCache(digestCache);
-    this.#open = new OpenFiles(OPEN_FILES_MAX, (file, handle) => this.#checkOpened(file, handle));
+    this.#pinned = new PinnedFiles(root, options, async (file) => {
+      const identity = files.get(file);
+      if (identity === undefined) throw new FaultError(sourceFaults.fileMissing, { file });
+      return identity;
+    });
   }
 
   async list(): Promise<readonly SourceEntry[]> {
     return [...this.#files].map(([file, { bytes }]) => ({ file, bytes }));
   }
 
-  async read(file: string, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void> {
-    const { bytes } = this.#use(file);
-    if (offset + into.length > bytes) throw shorter(file, offset + into.length, bytes);
-    await faultsOf(file, () =>
-      this.#open.use(join(this.#root, file), (handle) =>
-        readFully(handle, { file, offset, into, signal }),
-      ),
-    );
+  read(file: string, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void> {
+    return this.#pinned.read(file, offset, into, signal);
   }
 
   path(file: string): string {
-    this.#used.add(file);
     return system.toPortablePath(join(this.#root, file));
   }
 
-  async digest(
-    file: string,
-    signal?: AbortSignal,
-    onDone?: (bytes: number) => void,
-  ): Promise<string> {
-    const identity = this.#use(file);
-    const path = await faultsOf(file, () => realpath(join(this.#root, file)));
-    await this.#checkFile(file);
-    const known = await this.#cache?.find(path, identity);
-    if (known !== undefined) return known;
-    const hash = await faultsOf(file, () => this.#hashFile(path, signal, onDone));
-    await this.#checkFile(file);
-    const digest = Buffer.from(hash).toString('hex');
-    if (isSettled(identity)) await this.#cache?.remember(path, identity, digest);
-    return digest;
+  digest(file: string, signal?: AbortSignal, onDone?: (bytes: number) => void): Promise<string> {
+    return this.#pinned.digest(file, signal, onDone);
   }
 
   async hasDigest(file: string): Promise<boolean> {
-    const identity = this.#files.get(file);
-    if (identity === undefined) return false;
-    const path = await faultsOf(file, () => realpath(join(this.#root, file)));
-    return (await this.#cache?.find(path, identity)) !== undefined;
+    return this.#files.has(file) && (await this.#pinned.hasDigest(file));
+  }
+
+  wasTouched(): boolean {
+    return this.#pinned.wasTouched;
   }
 
   async isAt(path: string): Promise<boolean> {
@@ -205,36 +164,12 @@ class SourceDirectory implements Source {
     });
   }
 
-  async checkUnchanged(): Promise<void> {
-    for (const file of this.#used) if (!WORDS.test(file)) await this.#checkFile(file);
+  checkUnchanged(file?: string): Promise<void> {
+    return this.#pinned.checkUnchanged(file);
   }
 
-  async close(): Promise<void> {
-    await this.#open.close();
-  }
-
-  #use(file: string): FileIdentity {
-    const identity = this.#files.get(file);
-    if (identity === undefined) throw new FaultError(sourceFaults.fileMissing, { file });
-    this.#used.add(file);
-    return identity;
-  }
-
-  async #checkFile(file: string): Promise<void> {
-    const found = await statOf(join(this.#root, file), file, sourceFaults.sourceChanged);
-    this.#compare(file, found);
-  }
-
-  async #checkOpened(path: string, handle: FileHandle): Promise<void> {
-    this.#compare(
-      system.toPortablePath(relative(this.#root, path)),
-      await handle.stat({ bigint: true }),
-    );
-  }
-
-  #compare(file: string, found: BigIntStats): void {
-    const isUnchanged = found.isFile() && isUntouched(this.#use(file), identityOf(found));
-    if (!isUnchanged) throw new FaultError(sourceFaults.sourceChanged, { file });
+  close(): Promise<void> {
+    return this.#pinned.close();
   }
 }
 
@@ -311,57 +246,6 @@ async function listFile(
   if (found.isFile()) return [[file, identityOf(found)]];
   if (!MODEL_FILE.test(file) || (entry.isSymbolicLink() && found.isDirectory())) return [];
   throw new FaultError(sourceFaults.notRegular, { file });
-}
-
-function isSettled({ mtimeNs }: FileIdentity): boolean {
-  return Date.now() - Number(mtimeNs / 1_000_000n) > MTIME_GRAIN_MS;
-}
-
-interface ReadPlace {
-  readonly file: string;
-  readonly offset: number;
-  readonly into: Uint8Array;
-  readonly signal: AbortSignal | undefined;
-}
-
-async function readFully(
-  handle: FileHandle,
-  { file, offset, into, signal }: ReadPlace,
-): Promise<void> {
-  const end = offset + (await fill(handle, offset, into, signal));
-  if (end < offset + into.length) throw shorter(file, offset + into.length, end);
-}
-
-function shorter(file: string, wanted: number, bytes: number): FaultError {
-  const why = `it ends at byte ${bytes}, expected at least ${wanted}`;
-  return new FaultError(sourceFaults.fileShorter, { file, why });
-}
-
-/** Follows links. `absent` is the fault if nothing is there. */
-async function statOf(path: string, file: string, absent: FaultKind): Promise<BigIntStats> {
-  try {
-    return await stat(path, { bigint: true });
-  } catch (error) {
-    const code = codeOf(error);
-    const isAbsent = code === 'ENOENT' || code === 'ELOOP' || code === 'ENOTDIR';
-    const kind = isAbsent ? absent : sourceFaults.readFailed;
-    throw new FaultError(kind, { file, why: code }, { cause: error });
-  }
-}
-
-/** Turns the system's errors for a file into faults; everything else passes unchanged. */
-async function faultsOf<Result>(file: string, action: () => Promise<Result>): Promise<Result> {
-  try {
-    return await action();
-  } catch (error) {
-    const code = codeOf(error);
-    if (code === 'ENOENT') throw new FaultError(sourceFaults.sourceChanged, { file });
-    if (!/^E[A-Z0-9]+$/.test(code)) throw error;
-    const known = systemFault(error, { file });
-    // This fault is about the process, not about SOURCE.
-    if (known?.kind === systemFaults.tooManyFiles) throw known;
-    throw new FaultError(sourceFaults.readFailed, { file, why: code }, { cause: error });
-  }
 }
 
 // Finds the files that downloaders leave beside an incomplete file.

@@ -21,7 +21,7 @@ export function identityOf({ size, mtimeNs, ctimeNs, ino }: BigIntStats): FileId
   return { bytes: Number(size), mtimeNs, ctimeNs, inode: ino };
 }
 
-/** Whether the file at a path is unchanged. Another file in its place would have a later change time. */
+/** Whether it is still the same file, with the same size and mtime. Another file in its place would have a later ctime. */
 export function isUntouched(before: FileIdentity, after: FileIdentity): boolean {
   const isAlike = before.bytes === after.bytes && before.mtimeNs === after.mtimeNs;
   return isAlike && (before.inode === after.inode || before.ctimeNs === after.ctimeNs);

@@ -1,7 +1,8 @@
 /** Faults of the directory that SOURCE names: QD-62xx. */
 
-import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
-import { handledFaults } from '../../../proto/handled-faults.ts';
+import { exitCodes, type FaultKind } from '../../../../proto/fault.ts';
+import { handledFaults } from '../../../../proto/handled-faults.ts';
+import { sourceChanged } from '../../../../proto/source-changed.ts';
 
 export const sourceFaults = {
   sourceMissing: handledFaults.sourceMissing,
@@ -35,12 +36,7 @@ export const sourceFaults = {
     what: 'a file of SOURCE is shorter than it should be',
     hint: 'the download is incomplete: resume it with hf download REPO --local-dir SOURCE',
   },
-  sourceChanged: {
-    code: 'QD-6208',
-    exit: exitCodes.input,
-    what: 'a file of SOURCE changed while it was in use',
-    hint: 'let the download or the copy finish, then run the command again',
-  },
+  sourceChanged,
   tooManyFiles: {
     code: 'QD-6209',
     exit: exitCodes.input,

@@ -1,0 +1,193 @@
+/**
+ * Reads and hashes the files of a source, and fails instead of returning bytes of a file that has changed.
+ *
+ *   first use ──▶ size, times and inode are pinned ──▶ compared after every read and every hash
+ *
+ * A write updates the file's times before its bytes, so a check that follows a read vouches for that read. A new ctime
+ * alone may come from chmod, or from a write whose mtime was restored: then the file is hashed again.
+ */
+
+import type { BigIntStats } from 'node:fs';
+import { realpath } from 'node:fs/promises';
+import { join } from 'node:path';
+import { SourceModified } from '../../../../proto/source-changed.ts';
+import type { Kernels } from '../../../ports/index.ts';
+import { DigestCache } from './digest-cache.ts';
+import { type FileIdentity, identityOf, isUntouched } from './file-identity.ts';
+import { OpenFiles } from './open-files.ts';
+import { sourceFaults } from './source-faults.ts';
+import { faultsOf, readFully, shorter, statOf } from './source-io.ts';
+
+export interface HashOptions {
+  /** SHA-256 of the file at an absolute path. */
+  readonly hashFile: Kernels['sha256File'];
+  /** The JSON file that remembers digests; without it nothing is remembered. */
+  readonly digestCache?: string;
+  /** Cancels hashing a file again. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+interface Pin {
+  readonly file: string;
+  /** Its ctime advances when a change has proved harmless. */
+  identity: FileIdentity;
+  /** The digest that callers have been given, and may have stored results under. */
+  digest?: string | undefined;
+  /** Concurrent checks share one hash. */
+  rehashing?: Promise<string> | undefined;
+  /** Stays set when the file is restored, since results from the other bytes may still be in memory. */
+  isModified: boolean;
+}
+
+// Few enough for a process that may open 256 files and also has outputs and peers.
+const OPEN_FILES_MAX = 32;
+// Users may edit these while their model is being quantized; they are read in full beforehand.
+const DOCUMENTS = /^(?:README\.md|LICENSE(?:\.\w+)?|COPYING)$/;
+// Some file systems round mtime to 2 s: a second change within that time would not show.
+const MTIME_GRAIN_MS = 2_000;
+// Enough for chown, chmod and a new link in a row. A file whose ctime keeps moving counts as modified.
+const ATTEMPTS_MAX = 4;
+
+export class PinnedFiles {
+  /** As in Source. */
+  wasTouched = false;
+  readonly #root: string;
+  readonly #options: HashOptions;
+  readonly #identify: (file: string) => Promise<FileIdentity>;
+  readonly #cache: DigestCache | undefined;
+  readonly #open = new OpenFiles(OPEN_FILES_MAX);
+  readonly #pins = new Map<string, Pin>();
+
+  /** @param identify gives the state that a file must keep; by default, its state at the first use */
+  constructor(
+    root: string,
+    options: HashOptions,
+    identify?: (file: string) => Promise<FileIdentity>,
+  ) {
+    const { digestCache } = options;
+    this.#root = root;
+    this.#options = options;
+    this.#identify = identify ?? (async (file) => identityOf(await this.#stat(file)));
+    this.#cache = digestCache === undefined ? undefined : new DigestCache(digestCache);
+  }
+
+  async read(file: string, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void> {
+    const pin = await this.#pin(file);
+    const { bytes } = pin.identity;
+    if (offset + into.length > bytes) throw shorter(file, offset + into.length, bytes);
+    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+      const { ctimeNs } = pin.identity;
+      await faultsOf(file, () =>
+        this.#open.use(join(this.#root, file), async (handle) => {
+          try {
+            await readFully(handle, { file, offset, into, signal });
+          } finally {
+            // A change is also the better explanation for a failed read.
+            await this.#check(pin, await handle.stat({ bigint: true }));
+          }
+        }),
+      );
+      // A new hash only vouches for the reads that follow it.
+      if (pin.identity.ctimeNs === ctimeNs) return;
+    }
+    throw markModified(pin);
+  }
+
+  async digest(
+    file: string,
+    signal?: AbortSignal,
+    onDone?: (bytes: number) => void,
+  ): Promise<string> {
+    return await this.#hash(await this.#pin(file), signal, onDone);
+  }
+
+  /** Whether the cache has the file's digest. */
+  async hasDigest(file: string): Promise<boolean> {
+    const cached = await this.#cache?.find(await this.#resolve(file), await this.#identify(file));
+    return cached !== undefined;
+  }
+
+  /** Checks one file, which pins it, or all files that have been used. */
+  async checkUnchanged(only?: string): Promise<void> {
+    const files = only ? [only] : [...this.#pins.keys()].filter((file) => !DOCUMENTS.test(file));
+    for (const file of files) await this.#check(await this.#pin(file), await this.#stat(file));
+  }
+
+  /** Call it before the file is deleted or replaced on purpose. Its next use pins it again. */
+  async unpin(file: string): Promise<void> {
+    this.#pins.delete(file);
+    await this.#open.closeFile(join(this.#root, file));
+  }
+
+  /** From now on a new ctime alone is accepted without hashing the file. */
+  ignoreCtime(file: string): void {
+    const pin = this.#pins.get(file);
+    if (pin !== undefined) pin.digest = undefined;
+  }
+
+  close(): Promise<void> {
+    return this.#open.close();
+  }
+
+  async #pin(file: string): Promise<Pin> {
+    const identity = this.#pins.get(file)?.identity ?? (await this.#identify(file));
+    const pin = this.#pins.get(file) ?? { file, identity, isModified: false };
+    this.#pins.set(file, pin);
+    return pin;
+  }
+
+  async #check(pin: Pin, found: BigIntStats): Promise<void> {
+    const { ctimeNs } = compare(pin, found);
+    if (pin.digest === undefined || ctimeNs === pin.identity.ctimeNs) return;
+    pin.rehashing ??= this.#hash(pin, this.#options.signal).finally(() => {
+      pin.rehashing = undefined;
+    });
+    await pin.rehashing;
+  }
+
+  /** Hashes the file while its ctime stands still, and pins that ctime with the digest. */
+  async #hash(pin: Pin, signal?: AbortSignal, onDone?: (bytes: number) => void): Promise<string> {
+    const { file } = pin;
+    const path = await this.#resolve(file);
+    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+      const before = compare(pin, await this.#stat(file));
+      const cached = await this.#cache?.find(path, before);
+      const hashFile = () => this.#options.hashFile(path, signal, onDone);
+      const digest = cached ?? Buffer.from(await faultsOf(file, hashFile)).toString('hex');
+      if (pin.digest !== undefined && digest !== pin.digest) break;
+      if (compare(pin, await this.#stat(file)).ctimeNs !== before.ctimeNs) continue;
+      this.wasTouched ||= before.ctimeNs !== pin.identity.ctimeNs;
+      pin.identity = before;
+      pin.digest = digest;
+      if (cached === undefined && isSettled(before))
+        await this.#cache?.remember(path, before, digest);
+      return digest;
+    }
+    throw markModified(pin);
+  }
+
+  #stat(file: string): Promise<BigIntStats> {
+    return statOf(join(this.#root, file), file, sourceFaults.sourceChanged);
+  }
+
+  #resolve(file: string): Promise<string> {
+    return faultsOf(file, () => realpath(join(this.#root, file)));
+  }
+}
+
+/** @throws SourceModified if more than the ctime has changed */
+function compare(pin: Pin, found: BigIntStats): FileIdentity {
+  const identity = identityOf(found);
+  if (pin.isModified || !found.isFile() || !isUntouched(pin.identity, identity))
+    throw markModified(pin);
+  return identity;
+}
+
+function markModified(pin: Pin): SourceModified {
+  pin.isModified = true;
+  return new SourceModified(pin.file);
+}
+
+function isSettled({ mtimeNs }: FileIdentity): boolean {
+  return Date.now() - Number(mtimeNs / 1_000_000n) > MTIME_GRAIN_MS;
+}

@@ -1,0 +1,58 @@
+/** System calls on the files of a source, with their errors turned into faults. */
+
+import type { BigIntStats } from 'node:fs';
+import { type FileHandle, stat } from 'node:fs/promises';
+import { FaultError, type FaultKind } from '../../../../proto/fault.ts';
+import { codeOf, systemFault, systemFaults } from '../../../../proto/system-faults.ts';
+import { fill } from '../file-access.ts';
+import { sourceFaults } from './source-faults.ts';
+
+interface ReadPlace {
+  readonly file: string;
+  readonly offset: number;
+  readonly into: Uint8Array;
+  readonly signal: AbortSignal | undefined;
+}
+
+export async function readFully(
+  handle: FileHandle,
+  { file, offset, into, signal }: ReadPlace,
+): Promise<void> {
+  const end = offset + (await fill(handle, offset, into, signal));
+  if (end < offset + into.length) throw shorter(file, offset + into.length, end);
+}
+
+export function shorter(file: string, wanted: number, bytes: number): FaultError {
+  const why = `it ends at byte ${bytes}, expected at least ${wanted}`;
+  return new FaultError(sourceFaults.fileShorter, { file, why });
+}
+
+/** Follows links. `absent` is the fault if nothing is there. */
+export async function statOf(path: string, file: string, absent: FaultKind): Promise<BigIntStats> {
+  try {
+    return await stat(path, { bigint: true });
+  } catch (error) {
+    const code = codeOf(error);
+    const isAbsent = code === 'ENOENT' || code === 'ELOOP' || code === 'ENOTDIR';
+    const kind = isAbsent ? absent : sourceFaults.readFailed;
+    throw new FaultError(kind, { file, why: code }, { cause: error });
+  }
+}
+
+/** Turns the system's errors for a file into faults; everything else passes unchanged. */
+export async function faultsOf<Result>(
+  file: string,
+  action: () => Promise<Result>,
+): Promise<Result> {
+  try {
+    return await action();
+  } catch (error) {
+    const code = codeOf(error);
+    if (code === 'ENOENT') throw new FaultError(sourceFaults.sourceChanged, { file });
+    if (!/^E[A-Z0-9]+$/.test(code)) throw error;
+    const known = systemFault(error, { file });
+    // This fault is about the process, not about SOURCE.
+    if (known?.kind === systemFaults.tooManyFiles) throw known;
+    throw new FaultError(sourceFaults.readFailed, { file, why: code }, { cause: error });
+  }
+}

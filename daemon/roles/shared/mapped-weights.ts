@@ -1,0 +1,50 @@
+/** Keeps results from a changed source out of a forward pass, which maps its weights and so bypasses `Source.read`. */
+
+import type { ForwardKernels, PlacedWeight, Source } from '../../ports/index.ts';
+import type { MappedPiece } from '../../ports/weight-piece.ts';
+
+interface SourceRows {
+  readonly file: string;
+  readonly offset: number;
+  readonly rows: number;
+}
+
+/** @returns undefined if the source has no files on this machine */
+export function mapPiece(
+  source: Pick<Source, 'path' | 'checkUnchanged'>,
+  { file, offset, rows }: SourceRows,
+): MappedPiece | undefined {
+  const path = source.path?.(file);
+  if (path === undefined) return undefined;
+  return { path, offset, rows, checkUnchanged: () => source.checkUnchanged(file) };
+}
+
+/** Checks the weights' files after every call, also a failed one: a change explains a NaN or a short file. */
+export function guardMappedWeights(kernels: ForwardKernels): ForwardKernels {
+  return {
+    isa: kernels.isa,
+    threads: kernels.threads,
+    embed: (table, ...job) => kernels.embed(table, ...job).finally(createCheck([table])),
+    prepareLayer: async (layer, weights, ...rest) => {
+      const check = createCheck(weights);
+      try {
+        const prepared = await kernels.prepareLayer(layer, weights, ...rest);
+        return {
+          scratchBytes: (...size) => prepared.scratchBytes(...size),
+          run: (...job) => prepared.run(...job).finally(check),
+          close: () => prepared.close(),
+        };
+      } catch (error) {
+        await check();
+        throw error;
+      }
+    },
+    close: () => kernels.close(),
+  };
+}
+
+function createCheck(weights: readonly PlacedWeight[]): () => Promise<unknown> {
+  const mapped = weights.flatMap(({ pieces }) => pieces).filter((piece) => 'path' in piece);
+  const byPath = new Map(mapped.map((piece) => [piece.path, piece]));
+  return () => Promise.all([...byPath.values()].map((piece) => piece.checkUnchanged?.()));
+}

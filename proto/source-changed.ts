@@ -1,0 +1,21 @@
+/** The fault for a source that changes during a run. Adapters raise it, and roles react to it. */
+
+import { exitCodes, FaultError, type FaultKind } from './fault.ts';
+
+export const sourceChanged: FaultKind = {
+  code: 'QD-6208',
+  exit: exitCodes.input,
+  what: 'a file of SOURCE changed while it was in use',
+  hint: 'let the download or the copy finish, then run the command again; add --overwrite if files were already finished from other weights',
+};
+
+/** The file was modified or replaced. A missing file has the same code, but its drive may only be unplugged. */
+export class SourceModified extends FaultError {
+  constructor(file: string) {
+    super(sourceChanged, { file });
+  }
+}
+
+export function isSourceChanged(error: unknown): error is FaultError {
+  return error instanceof FaultError && error.kind === sourceChanged;
+}
