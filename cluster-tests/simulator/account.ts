@@ -26,6 +26,8 @@ export class Account {
   readonly named: Map<string, Set<string>> = new Map();
   /** Bytes that left a machine for another, by kind of blob. */
   readonly sentBytes: Map<BlobName['kind'], number> = new Map();
+  /** The same for sums, by the id of their pass. */
+  readonly sentSums: Map<string, number> = new Map();
   /** The digests of the files of which pieces were sent. */
   readonly sentFiles: Set<string> = new Set();
   readonly #sent = new Map<string, number>();
@@ -81,14 +83,18 @@ export class Account {
    * @param isOlder by the older program
    */
   seeDigest(output: string, digest: string, isOlder = false): void {
+    if (isSideFile(output) || this.expected.size === 0) return;
     const files = isOlder ? this.#older : this.expected;
     const expected = files.get(output);
-    if (expected !== undefined && sha256Hex(expected) !== digest)
+    if (expected === undefined) throw new Violation(`${output} is no output`);
+    if (sha256Hex(expected) !== digest)
       throw new Violation(`output ${output} is said to be ${digest}`);
   }
 
   readonly seeSent = (blob: BlobName, bytes: number): void => {
     this.sentBytes.set(blob.kind, (this.sentBytes.get(blob.kind) ?? 0) + bytes);
+    if (blob.kind === 'sums')
+      this.sentSums.set(blob.run, (this.sentSums.get(blob.run) ?? 0) + bytes);
     if (blob.kind !== 'source') return;
     this.sentFiles.add(blob.fileDigest);
     const key = `${blob.fileDigest} ${blob.offset} ${blob.bytes}`;

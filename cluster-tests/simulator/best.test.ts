@@ -7,21 +7,25 @@
  */
 
 import { expect, test } from 'vitest';
-import { worldModel } from './measured-model.ts';
-import { calmScenario, type MeasureScenario } from './scenario.ts';
+import { gramBytes } from '../../daemon/core/importance/gram.ts';
+import { measuredModel } from '../../daemon/core/models/forward/measured-model.ts';
+import { expectEvents, findEventMs } from './expect-events.ts';
+import { CHUNK_TOKENS, worldModel } from './measured-model.ts';
+import { calmCalibration, type MeasureScenario } from './scenario.ts';
 import { simulateBest, simulateStreamedBest } from './simulate.ts';
+import { testSeeds } from './test-seeds.ts';
 
 const calm = (workers: number): Partial<MeasureScenario> => ({
-  ...calmScenario(workers),
+  ...calmCalibration(workers),
   best: 4,
-  storedWindowLayers: undefined,
-  chunkMs: 5,
-  replicas: 1,
-  waveChunks: 0,
-  badAt: new Map(),
-  slow: undefined,
-  hub: undefined,
 });
+
+testSeeds(
+  '--best gives the results of one machine despite random failures',
+  { from: 1, to: 10 },
+  simulateBest,
+  'npm run simulate -- --best --seed',
+);
 
 test.each([2, 4] as const)('method %i keeps each layer on one machine', async (best) => {
   const scenario = { ...calm(2), best };
@@ -37,6 +41,61 @@ test.each([2, 4] as const)('method %i keeps each layer on one machine', async (b
   expect(trace.some((line) => line.includes('"keepsSums":true'))).toBe(true);
   const looksAhead = trace.some((line) => line.includes('"rank":1'));
   expect(looksAhead).toBe(best === 4);
+  expect(trace.some((line) => line.includes('finalist'))).toBe(true);
+});
+
+test('Gram matrices stay at their homes if no other machine needs them', async () => {
+  const { violation, account, trace } = await simulateBest(1, { scenario: calm(2), traced: true });
+  expect(violation).toBeUndefined();
+  // The calibration is the pass that runs beside the search with rank 1.
+  const lease = trace.find((line) => /"rank":1/.test(line) && /"keepsSums":true/.test(line)) ?? '';
+  const run = /"run":"(\w+)"/.exec(lease)?.[1] ?? 'none';
+  const [, sumsBytes = Number.NaN] = [...account.sentSums].find(([id]) => id.startsWith(run)) ?? [];
+  const head = { perplexity: false, output: false, signed: true, moments: true } as const;
+  const { statistics } = measuredModel((await worldModel()).forward, CHUNK_TOKENS, head);
+  // The workers have over half of the layers.
+  const sent = sumsBytes + (account.sentBytes.get('importance') ?? 0);
+  expect(sent).toBeLessThan(gramBytes(statistics.flat()) / 4);
+});
+
+test('a search repeats no chunk on a machine that is far slower than it offers', async () => {
+  const prompt = await simulateBest(1, { scenario: calm(0) });
+  const scenario = { ...calm(0), slow: { machine: 0, times: 1000 }, calmFromMs: 100_000_000 };
+  const slow = await simulateBest(1, { scenario });
+  expect(slow).toMatchObject({ violation: undefined, passed: prompt.passed });
+  expect(slow.measuredMs).toBeGreaterThan(60 * 60_000);
+});
+
+test('a worker with little memory gets no more tasks than fit', async () => {
+  const scenario = { ...calm(2), workerRamBytes: 12_000 };
+  const outcome = await simulateBest(1, { scenario, traced: true });
+  expectEvents(outcome, [/→ worker\d .*"kind":"lease"/]);
+});
+
+test('a worker may return while the finalists are made', async () => {
+  const scenario = { ...calm(2), best: 2, kind: 'troubled', calmFromMs: 120_000 } as const;
+  const write = /finalist-1.gguf: write/;
+  const lease = /→ worker1 .*"kind":"lease"/;
+  const atMs = findEventMs(await simulateBest(1, { scenario, traced: true }), lease);
+  const misfortunes = [{ atMs, machine: 1, what: { kind: 'kill', awayMs: 10 } }] as const;
+  const outcome = await simulateBest(1, { scenario: { ...scenario, misfortunes }, traced: true });
+  expectEvents(outcome, [/worker1 is killed/, /coordinator – worker1 connected/, write]);
+});
+
+test('a stream of method 2 probes before it deletes the source', async () => {
+  const scenario = { ...calm(1), best: 2 } as const;
+  const outcome = await simulateStreamedBest(2, { scenario, traced: true });
+  // The calibration has two groups of chunks, so a third belongs to the probes.
+  expectEvents(outcome, [/begins a download/, /→ worker1 .*"group":2,/, /has measured all/]);
+});
+
+test('repeating a finished --best command keeps its files and scores', async () => {
+  const outcome = await simulateBest(1, {
+    scenario: { ...calm(0), isRepeated: true },
+    traced: true,
+  });
+  expectEvents(outcome, [/has done all/, /has done all/]);
+  expect(outcome.faults).toEqual([]);
 });
 
 test.each([

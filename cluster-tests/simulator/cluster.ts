@@ -27,7 +27,7 @@ import { FragmentDisk } from './fakes/fragment-store.ts';
 import { downloadedRemote } from './fakes/hub.ts';
 import type { KernelSpeed } from './fakes/kernels.ts';
 import { FakeNetwork, peerIdOf, peerOf } from './fakes/network.ts';
-import { fakeSource } from './fakes/source.ts';
+import { fakeSource, SourceWriter } from './fakes/source.ts';
 import type { SimulatedGuests } from './guests.ts';
 import { LeaseAccount } from './lease-account.ts';
 import { Machine } from './machine.ts';
@@ -82,6 +82,7 @@ export class Cluster {
   /** How many calls each worker works on. */
   readonly #held = new Map<Process, () => number>();
   readonly #files: CoordinatorFiles;
+  readonly #sourceWriter: SourceWriter;
   readonly #builds: ReturnType<typeof buildsOf>;
   #drain = new AbortController();
   #diskSteps = 0;
@@ -121,13 +122,14 @@ export class Cluster {
     this.#measuring = measuring;
     this.#streaming = streaming;
     this.#files = measuring?.files ?? new CoordinatorFiles();
+    this.#sourceWriter = measuring?.sourceWriter ?? new SourceWriter(world);
     this.#builds = buildsOf(scenario.older);
     this.account = new Account(model, this.#builds.older.salt || undefined);
-    this.#leases = new LeaseAccount(model.plan);
+    this.#leases = new LeaseAccount(model.plan, measuring?.stageOrder ?? 'sequential');
     this.#network = new FakeNetwork(world, {
       sent: (blob, bytes) => this.account.seeSent(blob, bytes),
       said: (from, to, message) => {
-        if (from === COORDINATOR && !simulatedGuests?.isGuest(to) && !measuring?.interleavesStages)
+        if (from === COORDINATOR && !simulatedGuests?.isGuest(to))
           this.#leases.seeSaid(to, message);
       },
       parted: (self, other) => {
@@ -149,7 +151,7 @@ export class Cluster {
 
   /** @throws Violation, or what the roles threw and should not have */
   async run(): Promise<void> {
-    const { calmFromMs, startsMs, misfortunes } = this.#scenario;
+    const { calmFromMs, startsMs, misfortunes, isRepeated } = this.#scenario;
     const [coordinator, ...workers] = this.#machines;
     if (this.#scenario.outputs !== undefined) await this.#placeOutputs();
     coordinator?.startIn(10);
@@ -159,15 +161,29 @@ export class Cluster {
     }
     this.#world.at(calmFromMs, undefined, 'calm', () => this.#calm());
     const recoveryMs = RECOVERY_MS_MAX + (this.#measuring === undefined ? 0 : MEASURE_MS_MAX);
-    const inTime = this.#world.at(calmFromMs + recoveryMs, undefined, 'too late', () => {
+    await this.#runUntilDone(calmFromMs, recoveryMs);
+    this.#checkEnd();
+    if (isRepeated) await this.#repeatCommand(recoveryMs);
+    await this.#checkAftermath();
+  }
+
+  async #runUntilDone(troubleMs: number, recoveryMs: number): Promise<void> {
+    const inTime = this.#world.at(troubleMs + recoveryMs, undefined, 'too late', () => {
       throw new Violation(`not done ${recoveryMs} ms after the last trouble`);
     });
     const end = await this.#world.run(() => this.#isDone);
     if (end !== 'over') throw new Violation(end);
     inTime();
     this.#measuring?.check();
-    this.#checkEnd();
-    await this.#checkAftermath();
+  }
+
+  /** The account refuses a file that is sealed twice, or has other bytes. */
+  async #repeatCommand(recoveryMs: number): Promise<void> {
+    const [coordinator] = this.#machines;
+    this.#isDone = false;
+    coordinator?.leave();
+    coordinator?.startIn(AGAIN_MS);
+    await this.#runUntilDone(this.#scenario.calmFromMs, recoveryMs);
   }
 
   #build(index: number): Machine {
@@ -246,7 +262,7 @@ export class Cluster {
   /** As a former run of the same command would have: the workers in turn, and this machine. */
   async #placeOutputs(): Promise<void> {
     const [coordinator] = this.#machines;
-    if (coordinator && this.#measuring?.interleavesStages) {
+    if (coordinator && this.#measuring?.stageOrder === 'interleaved') {
       // The ids of drafts are unknown here, but a small disk also sends them to the workers.
       // Without a reliable worker, no disk would have space for them.
       const { workers, frail } = this.#scenario;
@@ -293,7 +309,7 @@ export class Cluster {
 
   /** The command is run again after every end but the good one. */
   async #coordinate(life: Life): Promise<void> {
-    // A finished run has deleted its sums, so repeating it would only take time.
+    // Calibrating again takes long, so only `isRepeated` asks for it.
     if (this.#isDone && this.#measuring) return;
     const machine = this.#machines[0];
     this.#drain = new AbortController();
@@ -328,6 +344,7 @@ export class Cluster {
     const { process } = life;
     const scenario = this.#scenario;
     if (scenario.speeds) await process.later(CONNECTED_MS, 'connected', () => undefined);
+    await this.#sourceWriter.waitUntilRestored(process);
     const source = this.#openSource(process);
     const draw = () =>
       this.#streaming?.isChecked === false ? 1 : this.#rng.between(0, 999) / 1000;
@@ -344,7 +361,7 @@ export class Cluster {
   }
 
   #openSource(process: Process): Source {
-    const source = fakeSource(process, this.#rng, this.#model.files);
+    const source = fakeSource(process, this.#rng, this.#model.files, this.#sourceWriter);
     // Guests only help with a source that is on a hub.
     const remote =
       this.#measuring?.openRemote(process) ?? (this.#simulatedGuests && downloadedRemote);
@@ -367,6 +384,9 @@ export class Cluster {
   #seeEvent({ process, build }: Life, event: RunEvent): void {
     if (event.type === 'notice') this.#world.tell(() => `${process.name} says: ${event.text}`);
     if (event.type === 'output') this.account.seeDigest(event.file, event.sha256, build.salt !== 0);
+    const endsStage =
+      event.type === 'mix' || (event.type === 'output' && event.file.includes('_MIX'));
+    if (endsStage) this.#leases.beginStage();
     if (event.type !== 'mismatch') return;
     this.#world.tell(() => `${event.peer} has damaged memory`);
     if (event.peer !== this.#damaged) throw new Violation(`${event.peer} is wrongly blamed`);
@@ -426,6 +446,9 @@ export class Cluster {
       case 'full disk':
         machine.disk.trouble.fullUntilMs = this.#world.nowMs + what.forMs;
         machine.fragments.fullUntilMs = this.#world.nowMs + what.forMs;
+        break;
+      case 'changed source':
+        this.#sourceWriter.overwrite(what.forMs);
         break;
       case 'interrupt':
         this.#world.tell(() => `${COORDINATOR} is interrupted`);

@@ -10,10 +10,11 @@ import { describe, expect, test } from 'vitest';
 import { sumsBytes } from '../../daemon/core/importance/statistics.ts';
 import { measuredModel } from '../../daemon/core/models/forward/measured-model.ts';
 import type { OlderBuild } from './builds.ts';
+import { expectEvents } from './expect-events.ts';
 import { calmNetwork } from './fakes/network.ts';
 import { CHUNK_TOKENS, worldModel } from './measured-model.ts';
-import { calmScenario, type MeasureScenario } from './scenario.ts';
-import { simulateMeasure } from './simulate.ts';
+import { calmCalibration, type MeasureScenario } from './scenario.ts';
+import { simulateMeasure, simulateStreamedMeasure } from './simulate.ts';
 import { testSeeds } from './test-seeds.ts';
 
 const LAYERS = 7;
@@ -22,18 +23,59 @@ const HEAD = { perplexity: false, output: false, signed: true } as const;
 const WHAT = 'the matrix is right whatever happens';
 const AGAIN = 'npm run simulate -- --measure --seed';
 
-testSeeds(WHAT, { from: 1, to: 4 }, simulateMeasure, AGAIN);
-testSeeds(WHAT, { from: 5, to: 25, tags: 'long' }, simulateMeasure, AGAIN);
-// A late layer finds a bad chunk after the Gram matrices of earlier ones have been added up and collected.
-testSeeds(WHAT, { from: 1000218, to: 1000218, tags: 'long' }, simulateMeasure, AGAIN);
-// The run fails while the coordinator relays a download.
-testSeeds(WHAT, { from: 1000268, to: 1000268 }, simulateMeasure, AGAIN);
-// The only chunk of the last group turns out bad after a worker has kept its Gram matrices.
-testSeeds(WHAT, { from: 1001928, to: 1001928, tags: 'long' }, simulateMeasure, AGAIN);
+testSeeds(WHAT, { from: 1, to: 2 }, simulateMeasure, AGAIN);
+testSeeds(WHAT, { from: 3, to: 25, tags: 'long' }, simulateMeasure, AGAIN);
 
-// Leases are answered late, a far link is slow, and a slow coordinator has to hand its layers to a worker.
-for (const seed of [1000071, 1000112, 1000175])
-  testSeeds(WHAT, { from: seed, to: seed, tags: 'long' }, simulateMeasure, AGAIN);
+test.each([
+  [
+    'the run fails while the coordinator relays a download',
+    1000268,
+    [/worker1 asks coordinator for source/, /ends: QD-6102/],
+  ],
+  [
+    'the only chunk of the last group turns out bad after a worker has kept its sums',
+    1001928,
+    [/"chunks":\[32\].*"keepsSums":true/, /chunk 32 produces NaN/],
+  ],
+  ['a remote link is too slow for layers', 1000112, [/worker1 is not used for measuring/]],
+])('the imatrix is right if %s', { tags: 'long' }, async (_, seed, events) => {
+  expectEvents(await simulateMeasure(seed, { traced: true }), events);
+});
+
+test('a bad chunk in the last layer is taken out of the Gram matrices that workers keep', {
+  tags: 'long',
+}, async () => {
+  const scenario = { ...calmCalibration(2), badAt: new Map([[1, LAYERS - 1]]) };
+  const outcome = await simulateMeasure(1, { scenario, traced: true });
+  expectEvents(outcome, [/← worker\d .*"kept":[1-9]/, /chunk 1 produces NaN/]);
+});
+
+test('a slow coordinator hands layers to its worker', { tags: 'long' }, async () => {
+  const scenario = {
+    ...calmCalibration(1),
+    chunks: 100,
+    chunkMs: 200,
+    refines: false,
+    quantizes: false,
+    slow: { machine: 0, times: 10 },
+  };
+  const outcome = await simulateMeasure(1, { scenario, traced: true });
+  expectEvents(outcome, [/local is \d+ times slower/, /→ worker1 .*"from":[01],"to":7/]);
+});
+
+test.each([
+  ['one window', simulateMeasure],
+  ['a stream', simulateStreamedMeasure],
+])(
+  'repeating a finished calibrating command keeps its files: %s',
+  { tags: 'long' },
+  async (_, simulate) => {
+    const scenario = { ...calmCalibration(1), isRepeated: true };
+    const outcome = await simulate(2, { scenario, traced: true });
+    expectEvents(outcome, [/has done all/, /has done all/]);
+    expect(outcome.faults).toEqual([]);
+  },
+);
 
 // Goal: who stops a long measurement neither waits for the group that is under way nor loses it.
 // Method: two groups, each of 112 s in seven layers; a layer of 16 s ends before the machine stops.
@@ -66,24 +108,13 @@ test.each([0, 1])(
 );
 
 test('a worker adds up its Gram matrices before it sends them', async () => {
-  const scenario: Partial<MeasureScenario> = {
-    ...calmScenario(2),
-    chunks: 50,
-    chunkMs: 5,
-    waveChunks: 0,
-    replicas: 1,
-    badAt: new Map(),
-    slow: undefined,
-    hub: undefined,
-    refines: true,
-    quantizes: false,
-  };
-  const { violation, account } = await simulateMeasure(1, { scenario });
-  expect(violation).toBeUndefined();
+  const scenario = { ...calmCalibration(2), chunks: 50, quantizes: false };
+  const outcome = await simulateMeasure(1, { scenario, traced: true });
+  expectEvents(outcome, [/"group":0,.*"keepsSums":true/, /"group":3,.*"keepsSums":true/]);
   const { forward } = await worldModel();
   const { statistics } = measuredModel(forward, CHUNK_TOKENS, { ...HEAD, moments: true });
-  // There are four groups.
-  expect(account.sentBytes.get('sums')).toBeLessThan(2 * sumsBytes(statistics.flat()));
+  // Of four groups, two machines send their layers' sums once.
+  expect(outcome.account.sentBytes.get('sums')).toBeLessThan(sumsBytes(statistics.flat()));
 });
 
 describe('of five machines and 100 chunks', { tags: 'long' }, () => {
@@ -228,12 +259,18 @@ describe('of five machines and 100 chunks', { tags: 'long' }, () => {
     const times = { chunks: 200, chunkMs: 200, calmFromMs: 10_000_000, network: calmNetwork };
     const even = { ...quiet, ...times, waveChunks: 0, isStreamed: false };
     const slow = { machine: 2, times: 10 };
-    const prompt = await simulateMeasure(2, { scenario: even });
-    const delayed = await simulateMeasure(2, { scenario: { ...even, slow } });
-    expect([prompt.violation, delayed.violation]).toEqual([undefined, undefined]);
-    expect(delayed.measuredMs).toBeLessThan(1.5 * prompt.measuredMs);
-    // Run twice is what it had begun when that became known.
-    expect(delayed.passed).toBeLessThanOrEqual(200 * LAYERS + 16 * LAYERS);
+    const slowdowns: number[] = [];
+    for (const seed of [1, 2, 3, 4]) {
+      const prompt = await simulateMeasure(seed, { scenario: even });
+      const delayed = await simulateMeasure(seed, { scenario: { ...even, slow } });
+      expect([prompt.violation, delayed.violation]).toEqual([undefined, undefined]);
+      // Only what it had begun when its speed became known runs twice.
+      expect(delayed.passed).toBeLessThanOrEqual(200 * LAYERS + 16 * LAYERS);
+      slowdowns.push(delayed.measuredMs / prompt.measuredMs);
+    }
+    // The cost depends on how many layers that machine was given.
+    expect(Math.max(...slowdowns)).toBeLessThan(1.65);
+    expect(slowdowns.reduce((sum, each) => sum + each) / slowdowns.length).toBeLessThan(1.5);
   });
 
   test('upgraded in the middle: no sums of two arithmetics are added, and those of one are kept', async () => {

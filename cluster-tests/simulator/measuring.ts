@@ -36,6 +36,8 @@ import type { Life, StageTools } from './daemons.ts';
 import { CoordinatorFiles, findOutput, OUT, SOURCE, TEXTS } from './fakes/coordinator-files.ts';
 import { fakeForward } from './fakes/forward.ts';
 import { FakeHub } from './fakes/hub.ts';
+import { SourceWriter } from './fakes/source.ts';
+import type { StageOrder } from './lease-account.ts';
 import {
   CHUNK_TOKENS,
   calibrationIds,
@@ -79,6 +81,7 @@ export class Measuring {
   readonly #streaming: Streaming | undefined;
   readonly #hub: FakeHub;
   readonly files: CoordinatorFiles = new CoordinatorFiles();
+  readonly sourceWriter: SourceWriter;
   readonly #notices: string[] = [];
   /** With the salt of whoever made it. */
   #matrix: { readonly spelled: string; readonly gram: string; readonly salt: number } | undefined;
@@ -92,15 +95,15 @@ export class Measuring {
   constructor(world: World, model: WorldModel, scenario: MeasureScenario, streaming?: Streaming) {
     this.#streaming = streaming;
     this.#world = world;
+    this.sourceWriter = new SourceWriter(world);
     this.#model = model;
     this.#scenario = scenario;
     const { hub, calmFromMs } = scenario;
     this.#hub = new FakeHub(world, model.files, { flips: hub?.flips ?? 0, calmFromMs });
   }
 
-  /** Whether passes and tasks alternate. */
-  get interleavesStages(): boolean {
-    return this.#scenario.best !== undefined || this.#streaming !== undefined;
+  get stageOrder(): StageOrder {
+    return this.#scenario.best || this.#streaming ? 'interleaved' : 'sequential';
   }
 
   /** What is to be quantized with the matrix that is expected; without outputs where nothing is. */
@@ -128,7 +131,7 @@ export class Measuring {
     const offered = isIdle ? 0 : this.#world.rng.between(800, 1_200) / 1000;
     const offer = {
       threads: 1,
-      ramBytes: MEMORY_BYTES,
+      ramBytes: (isCoordinator ? undefined : this.#scenario.workerRamBytes) ?? MEMORY_BYTES,
       diskBytes: (this.#scenario.refines ? 16 : 4) * sourceBytes,
       bytesPerSecond: Math.ceil(offered * 1000 * KERNEL_SPEED.bytesPerMs),
       multiplicationsPerSecond: Math.ceil(offered * this.#matmulSpeed()),
@@ -163,6 +166,7 @@ export class Measuring {
             if (folder === OUT) return findOutput(disk, path);
             return fragments.runs.get(folder)?.get(name) ?? this.files.measurements.fileAt(path);
           },
+          isOverwritten: (path) => this.sourceWriter.isChanged && path.startsWith(`${SOURCE}/`),
           isBad: (layer, chunk) => {
             const number = layerNumber(layer);
             if (number >= 0) this.passed++;
@@ -247,7 +251,8 @@ export class Measuring {
       ...plain,
       best: true,
       method: best,
-      types: ['Q5_0'],
+      // At the larger size, method 2 has several finalists to make and score.
+      types: [best === 2 ? 'Q5_1' : 'Q5_0'],
       scoreChunks: 2,
     };
     return {
@@ -297,8 +302,8 @@ export class Measuring {
 
   /** A user asks for it when the others are there, as a rule: alone it is fetched as a whole. */
   async #untilShared({ process, network }: Life): Promise<void> {
-    const { hub, best, damagesLayers, workers } = this.#scenario;
-    const needsAll = best || damagesLayers;
+    const { hub, best, damagesLayers, awaitsWorkers, workers } = this.#scenario;
+    const needsAll = best || damagesLayers || awaitsWorkers;
     if (hub === undefined && !needsAll) return;
     const waitMs = needsAll
       ? SHARED_MS_MAX

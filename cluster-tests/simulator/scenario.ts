@@ -21,6 +21,8 @@ type Failure =
   | { readonly kind: 'move' }
   /** Ctrl-C at the coordinator. */
   | { readonly kind: 'interrupt' }
+  /** Another program overwrites the coordinator's source, and then restores it. */
+  | { readonly kind: 'changed source'; readonly forMs: number }
   | { readonly kind: 'full disk'; readonly forMs: number };
 
 export interface PlannedFailure {
@@ -82,6 +84,8 @@ export interface Scenario {
   readonly stream?: StreamScenario;
   /** Set if a cluster runs `--best` in windows of this many layers, as one machine always does. */
   readonly storedWindowLayers?: number | undefined;
+  /** The user runs the command again when it has finished. */
+  readonly isRepeated?: boolean;
   /** When each worker starts. */
   readonly startsMs: readonly number[];
   /** From then on nothing goes wrong any more, and everybody is back. */
@@ -105,6 +109,10 @@ export interface MeasureScenario extends Scenario {
   readonly slow: { readonly machine: number; readonly times: number } | undefined;
   /** The damaged machine miscomputes its layers too, which only wrong blocks give away. */
   readonly damagesLayers?: boolean;
+  /** The user waits for all workers before running the command. */
+  readonly awaitsWorkers?: boolean;
+  /** The memory that each worker offers, if it is scarce. */
+  readonly workerRamBytes?: number;
   /** Weights do not fit into memory. */
   readonly isStreamed: boolean;
   /** Gram matrices are measured too. */
@@ -135,6 +143,24 @@ export function calmScenario(workers: number): Scenario {
   };
 }
 
+/** The same for a short calibration of a local source, with Gram matrices and outputs. */
+export function calmCalibration(workers: number): Partial<MeasureScenario> {
+  return {
+    ...calmScenario(workers),
+    awaitsWorkers: true,
+    storedWindowLayers: undefined,
+    chunks: BEST_CHUNKS,
+    chunkMs: 5,
+    replicas: 1,
+    waveChunks: 0,
+    badAt: new Map(),
+    slow: undefined,
+    hub: undefined,
+    refines: true,
+    quantizes: true,
+  };
+}
+
 export function inventScenario(rng: Rng): QuantizeScenario {
   const kind = rng.pick(['calm', 'one death', ...Array<'troubled'>(6).fill('troubled')] as const);
   const workers = kind === 'one death' ? rng.between(2, WORKERS_MAX) : rng.between(0, WORKERS_MAX);
@@ -148,7 +174,10 @@ export function inventScenario(rng: Rng): QuantizeScenario {
     network: isTroubled && rng.chance(0.7) ? inventNetwork(rng) : calmNetwork,
     hintCopies: 1,
     badWrites: isTroubled && rng.chance(0.25) ? rng.pick([0.01, 0.03, 0.1]) : 0,
-    misfortunes: inventMisfortunes(rng, kind, workers, calmFromMs),
+    misfortunes: [
+      ...inventMisfortunes(rng, kind, workers, calmFromMs),
+      ...inventSourceChange(kind, calmFromMs),
+    ],
     deathAtDisk: isTroubled && rng.chance(0.4) ? inventDeath(rng) : undefined,
     fullAtWrite: undefined,
     outputs: undefined,
@@ -188,7 +217,7 @@ export function inventMeasureScenario(rng: Rng): MeasureScenario {
   const outputs = quantizes ? ([undefined, 'left', 'collected'] as const)[chunks % 3] : undefined;
   const badWrites = chunks % 2 === 0 ? 0.02 : 0;
   const refines = chunks % 2 === 1;
-  const work = { refines, quantizes, best: undefined };
+  const work = { refines, quantizes, best: undefined, isRepeated: quantizes && chunks % 5 === 0 };
   return { ...drawn, ...work, hub, slow: slowOf(drawn), far, older, outputs, badWrites };
 }
 
@@ -270,6 +299,13 @@ function inventRestarts(rng: Rng, { kind, calmFromMs }: Scenario): PlannedFailur
   }));
 }
 
+/** It draws no numbers, so that the other seeds keep their runs. */
+function inventSourceChange(kind: Scenario['kind'], calmFromMs: number): PlannedFailure[] {
+  if (kind !== 'troubled' || ![3, 4].includes(calmFromMs % 11)) return [];
+  const atMs = Math.ceil(calmFromMs / (2 + (calmFromMs % 29)));
+  return [{ atMs, machine: 0, what: { kind: 'changed source', forMs: atMs } }];
+}
+
 function inventDeath(rng: Rng): DeathAtDisk {
   const when = rng.pick(['before', 'after'] as const);
   const how = rng.pick(['kill', 'power cut'] as const);
@@ -331,6 +367,7 @@ function generateFailure(rng: Rng, kind: Failure['kind']): Failure {
       return { kind, awayMs: rng.skewed(10, 60_000) };
     case 'stall':
     case 'broken links':
+    case 'changed source':
     case 'full disk':
       return { kind, forMs: rng.skewed(10, 60_000) };
     case 'disconnect':

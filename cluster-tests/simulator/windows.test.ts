@@ -6,8 +6,9 @@
  */
 
 import { expect, test } from 'vitest';
+import { expectEvents } from './expect-events.ts';
 import { calmNetwork } from './fakes/network.ts';
-import { calmScenario, type MeasureScenario, type Scenario } from './scenario.ts';
+import { calmCalibration, calmScenario, type MeasureScenario, type Scenario } from './scenario.ts';
 import { type Outcome, simulateStream, simulateStreamedMeasure } from './simulate.ts';
 import { testSeeds } from './test-seeds.ts';
 
@@ -22,27 +23,70 @@ testSeeds(
   `${AGAIN} --measure --seed`,
 );
 
+const DAMAGE = new RegExp(CAUGHT);
+const DOWNLOAD = /begins a download/;
+
 test.each([
-  ['leaves a worker the space of the output that it holds', simulateStream, 1000797],
   [
     'redoes wrong blocks of an output that was offline when they were found',
-    simulateStream,
     1001202,
+    [DAMAGE, /ends: .*worker1 is offline/, DOWNLOAD],
   ],
   [
-    'redoes wrong blocks that were on their way when it restarted',
-    simulateStreamedMeasure,
-    1000373,
+    'finishes its rechecks when it is interrupted',
+    1001313,
+    [/is interrupted/, DAMAGE, /ends: QD-1301/],
   ],
-  ['finishes its rechecks when it is interrupted', simulateStream, 1001313],
-  ['reads no deleted file to repair a bad write', simulateStreamedMeasure, 1000199],
-  ['deletes what workers hold of a pass with a bad chunk', simulateStreamedMeasure, 1000148],
-  ['moves one-layer windows off a slow coordinator', simulateStreamedMeasure, 1000175],
-  ['repairs a bad write in the header of a draft', simulateStreamedMeasure, 1000011],
-  ['waits for a worker that has space for its outputs', simulateStreamedMeasure, 1000395],
-  ['redoes blocks from before a crash when it catches a machine', simulateStream, 1001101],
-])('a stream %s', { tags: 'long' }, async (_, simulate, seed) => {
-  expect((await simulate(seed)).violation).toBeUndefined();
+  [
+    'redoes blocks from before a crash when it catches a machine',
+    1001101,
+    [/coordinator is killed/, DAMAGE, DOWNLOAD],
+  ],
+])('a stream %s', async (_, seed, events) => {
+  expectEvents(await simulateStream(seed, { traced: true }), events);
+});
+
+test('a stream sends no source to a worker whose disk is full with an output', async () => {
+  const outcome = await simulateStream(1000797, { traced: true });
+  expectEvents(outcome, [/→ worker1 .*"assemble"/, /→ worker1 .*"seal"/]);
+  expect(outcome.account.sentBytes.has('source')).toBe(false);
+});
+
+test.each([
+  [
+    'redoes wrong blocks that were on their way when it restarted',
+    1000373,
+    [/→ worker\d .*"write"/, DAMAGE, /starts again without it/, DOWNLOAD],
+  ],
+  [
+    'reads no deleted file to repair a bad write',
+    1000199,
+    [/has measured all/, /bad write/, /ends: QD-6007/, DOWNLOAD],
+  ],
+  [
+    'deletes what workers hold of a pass with a bad chunk',
+    1000148,
+    [/→ worker\d .*"keepsSums":true/, /produces NaN.*starts again/, DOWNLOAD],
+  ],
+  [
+    'moves one-layer windows off a slow coordinator',
+    1000175,
+    [/→ worker1 .*"request":{"kind":"stage".*"from":[1-6]/],
+  ],
+  [
+    'waits for a worker that has space for its outputs',
+    1000395,
+    [/coordinator is killed/, /coordinator starts/, /worker1 connected/, /→ worker1 .*"assemble"/],
+  ],
+])('a calibrating stream %s', { tags: 'long' }, async (_, seed, events) => {
+  expectEvents(await simulateStreamedMeasure(seed, { traced: true }), events);
+});
+
+test('a stream repairs a bad write in the header of a draft', { tags: 'long' }, async () => {
+  const scenario = { ...calmCalibration(0), chunks: 2, badWrites: 0.3, calmFromMs: 300 };
+  const outcome = await simulateStreamedMeasure(1, { scenario, traced: true });
+  expectEvents(outcome, [/\.gguf: bad write at 0$/, /has measured all/]);
+  expect(outcome.faults).toEqual([]);
 });
 
 const caughtLate: Partial<Scenario> = {
@@ -58,12 +102,15 @@ const lineOf = ({ trace }: Outcome, text: string): number =>
 test('bad writes are repaired without another download', async () => {
   const badDisk = { badWrites: 0.05, calmFromMs: 600_000 };
   const scenario = { ...caughtLate, ...badDisk, damaged: undefined, repeats: 0 };
+  let badWrites = 0;
   // Every third seed has its outputs on workers, which read them back only at the end.
   for (const seed of [1, 2, 4, 5]) {
     const outcome = await simulateStream(seed, { scenario, traced: true });
     expect(outcome, `seed ${seed}`).toMatchObject({ violation: undefined, faults: [] });
     expect(outcome.trace.filter((line) => line.includes('begins a download'))).toHaveLength(1);
+    badWrites += outcome.trace.filter((line) => line.includes('bad write')).length;
   }
+  expect(badWrites).toBeGreaterThan(0);
 });
 
 // Only a machine that gets more work can be caught later; the files of the other seeds stay wrong.
@@ -80,7 +127,7 @@ test('blocks of earlier windows are made again, in one more download', async () 
   expect(caught).toBeGreaterThan(2);
 });
 
-test('they are made again after a crash', { tags: 'long' }, async () => {
+test('wrong blocks of earlier windows are made again after a crash', { tags: 'long' }, async () => {
   let crashes = 0;
   for (let step = 10; step < 130; step += 6) {
     const deathAtDisk = { step, when: 'after', how: 'power cut' } as const;

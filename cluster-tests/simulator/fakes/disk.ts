@@ -296,6 +296,8 @@ class FakeOutput implements OutputFile {
       part.write(offset + first, bytes.subarray(first));
       if (isOutput && bytes.length > 0 && rng.chance(trouble.badWrites)) {
         part.write(offset + rng.between(0, bytes.length - 1), rng.bytes(1));
+        const { world, name } = this.#process;
+        world.tell(() => `${name} ${this.#file}: bad write at ${offset}`);
       }
       const named = this.#disk.outputs.entries.get(this.#file);
       if (named === part) this.#disk.witness.named(this.#file, part.bytes, 'written');

@@ -42,6 +42,8 @@ interface FakeForwardParts {
   readonly chunkMs: number;
   /** The bytes of a file, as they are on this machine's disk now. */
   readonly fileOf: (path: string) => Uint8Array | undefined;
+  /** Whether another program has overwritten a file just now, which shows through a mapping. */
+  readonly isOverwritten: (path: string) => boolean;
   /** Whether a chunk leaves a number that is not finite in this layer. */
   readonly isBad: (layer: Layer, chunk: number) => boolean;
 }
@@ -51,12 +53,16 @@ export function fakeForward({
   salt,
   chunkMs,
   fileOf,
+  isOverwritten,
   isBad,
 }: FakeForwardParts): ForwardKernels {
   const bytesOf = (placed: readonly PlacedWeight[]): Uint8Array[] =>
     placed.flatMap(({ weight, pieces }) =>
       pieces.map((piece) => pieceBytes(weight, piece, fileOf)),
     );
+  const countOverwritten = (placed: readonly PlacedWeight[]): number =>
+    placed.filter(({ pieces }) => pieces.some((each) => 'path' in each && isOverwritten(each.path)))
+      .length;
   return {
     isa: 'scalar',
     threads: 1,
@@ -66,19 +72,19 @@ export function fakeForward({
       const mapped = bytesOf(weights);
       return await process.later(chunkMs, 'prepare layer', () => {
         signal?.throwIfAborted();
-        const prepared = { layer, weights: mixAll(mapped) ^ salt };
+        const mixed = mixAll(mapped) ^ salt;
         return {
           scratchBytes: (chunks, positions) => 64 * chunks * positions,
           run: (job) =>
             process.compute(chunkMs * job.chunks, 'run layer', () => ({
-              bad: runLayer(prepared, job, isBad),
+              bad: runLayer({ layer, weights: mixed ^ countOverwritten(weights) }, job, isBad),
             })),
           close: () => undefined,
         };
       });
     },
     embed: async (table, tokens, _, into) => {
-      const rows = mixAll(bytesOf([table])) ^ salt;
+      const rows = mixAll(bytesOf([table])) ^ salt ^ countOverwritten([table]);
       await process.later(1, 'embed', () => embedRows(rows, tokens, into));
     },
     close: () => undefined,
