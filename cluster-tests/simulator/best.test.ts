@@ -85,8 +85,9 @@ test('a worker may return while the finalists are made', async () => {
 test('a stream of method 2 probes before it deletes the source', async () => {
   const scenario = { ...calm(1), best: 2 } as const;
   const outcome = await simulateStreamedBest(2, { scenario, traced: true });
-  // The calibration has two groups of chunks, so a third belongs to the probes.
-  expectEvents(outcome, [/begins a download/, /→ worker1 .*"group":2,/, /has measured all/]);
+  expectEvents(outcome, [/begins a download/, /has measured all/, /finalist/]);
+  // The probes share the calibration's download. The finalists and the output take one each.
+  expect(outcome.trace.filter((line) => line.includes('begins a download'))).toHaveLength(3);
 });
 
 test('repeating a finished --best command keeps its files and scores', async () => {
