@@ -164,7 +164,6 @@ function addMemberCommands(program: Command): void {
         const left = (await client.ask('POST', '/v1/cluster/leave', { end, afterTask })) as Left;
         const { freed } = left;
         if (options.json === true) return printJson({ type: 'left', ...left });
-        if (left.wasMember === false) return print(['this machine is not in a cluster']);
         const unconfirmed =
           'the cluster owner did not confirm: if it still lists this machine, run quantd revoke NAME there';
         print(['this machine has left its cluster', ...(left.wasTold ? [] : [unconfirmed])]);

@@ -392,7 +392,7 @@ test('a machine that leaves is no longer a member, and may join again', async ()
   expect(alone.epoch).toBe(1);
   expect(await encoder.ended).toBe(0);
   const repeated = await runQuantd(['leave'], { data: encoder.data });
-  expect(repeated).toMatchObject({ code: 0, stdout: 'this machine is not in a cluster\n' });
+  expect(repeated.stderr).toContain('QD-8241');
 
   const again = await join1(nas.token, 'tower again', encoder.data);
   await untilCluster(nas, (view) => connectedNames(view).join() === 'tower again', 'it is back');

@@ -350,8 +350,7 @@ export class Cluster implements LocalCluster {
   }
 
   async #leave(end: boolean, free?: () => Promise<Left['freed']>): Promise<Left> {
-    if (this.#membership.state === undefined)
-      return { wasMember: false, wasTold: false, freed: [] };
+    if (this.#membership.state === undefined) throw new FaultError(clusterFaults.nothingToResume);
     const { isOwner } = this.#membership;
     const others = this.#membership.require().roster.members().length - 1;
     if (isOwner && others > 0 && !end) throw new FaultError(clusterFaults.endsCluster);
@@ -367,7 +366,7 @@ export class Cluster implements LocalCluster {
       const freed = (await free?.()) ?? [];
       // Last, since `quantd join` ends the daemon once it sees this.
       await this.#membership.forget();
-      return { wasMember: true, wasTold, freed };
+      return { wasTold, freed };
     } finally {
       this.#isLeaving = false;
     }

@@ -164,8 +164,6 @@ export interface Approved {
 }
 
 export interface Left {
-  /** False if there was nothing to leave. Daemons before 0.8.0 leave it out. */
-  readonly wasMember?: boolean;
   /** Whether the cluster owner has confirmed; otherwise it may still list this machine, as offline. */
   readonly wasTold: boolean;
   /** What this machine had stored for the others. */
