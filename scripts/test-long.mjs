@@ -17,6 +17,8 @@ import {
 import { runTests } from './testing/run-tests.mjs';
 import { hasLong, testFiles } from './testing/test-files.mjs';
 
+/** @typedef {import('./testing/test-report.mjs').Outcome} Outcome */
+
 const { values, positionals: named } = parseArgs({
   options: { all: { type: 'boolean' } },
   allowPositionals: true,
@@ -35,7 +37,7 @@ function isDue({ name, digest }) {
   return false;
 }
 
-/** @param {import('./testing/gated-checks.mjs').Check} check @returns {import('./testing/test-report.mjs').Outcome} */
+/** @param {import('./testing/gated-checks.mjs').Check} check @returns {Outcome} */
 function installAndRunScript({ script, tools = {} }) {
   const hasTools = provide(Object.keys(tools), Object.values(tools).flat());
   const status = script ? spawnSync(process.execPath, [script], { stdio: 'inherit' }).status : 0;
@@ -45,36 +47,48 @@ function installAndRunScript({ script, tools = {} }) {
   return hasTools ? 'passed' : 'incomplete';
 }
 
+/**
+ * Records a check's result as soon as its last part has ended, so that an interrupted run keeps it.
+ * @param {(typeof due)[number]} check @param {Outcome} outcome of its script, or of one of its files
+ */
+function addOutcome({ name, tests, digest, outcomes }, outcome) {
+  outcomes.push(outcome);
+  if (outcome === 'failed') {
+    recordResult(name, undefined);
+    console.log(`check ${name}: failed`);
+  } else if (outcomes.filter((each) => each === 'passed').length === 1 + tests.length) {
+    recordResult(name, digest);
+    console.log(`check ${name}: passed; commit ${RECORD}`);
+  }
+}
+
 // The digests come first, so that an edit during the run is not recorded as tested.
-const due = gatedChecks.map((check) => ({ ...check, digest: digestInputs(check) })).filter(isDue);
+const due = gatedChecks
+  .map((check) => ({
+    ...check,
+    digest: digestInputs(check),
+    outcomes: /** @type {Outcome[]} */ ([]),
+  }))
+  .filter(isDue);
 await setup({ dev: true });
 provide(['ip', 'nft'], ['iproute2', 'nftables']);
 provide(['tmux', 'zsh', 'fish'], ['tmux', 'zsh', 'fish']);
 // exFAT is a file system without sockets.
 provide(['mount.exfat-fuse', 'mkfs.exfat'], ['exfat-fuse', 'exfatprogs']);
-const scripts = due.map(installAndRunScript);
+for (const check of due) addOutcome(check, installAndRunScript(check));
 
 const gated = gatedChecks.flatMap(({ tests }) => tests);
 const ungated =
   named.length > 0 ? [] : testFiles().filter((file) => hasLong(file) && !gated.includes(file));
-const { hasPassed, results } = await runTests(
-  [...ungated, ...due.flatMap(({ tests }) => tests)],
-  'long',
-);
+const { hasPassed } = await runTests([...ungated, ...due.flatMap(({ tests }) => tests)], 'long', {
+  onResult({ file, outcome }) {
+    const check = due.find(({ tests }) => tests.includes(file));
+    if (check !== undefined) addOutcome(check, outcome);
+  },
+});
 
-for (const [index, { name, tests, digest }] of due.entries()) {
-  const outcomes = [
-    scripts[index],
-    ...tests.map((test) => results.find(({ file }) => file === test)?.outcome),
-  ];
-  if (outcomes.includes('failed')) {
-    recordResult(name, undefined);
-    console.log(`check ${name}: failed`);
-  } else if (outcomes.every((outcome) => outcome === 'passed')) {
-    recordResult(name, digest);
-    console.log(`check ${name}: passed; commit ${RECORD}`);
-  } else {
-    console.log(`check ${name}: no pass is recorded, because it did not run completely`);
-  }
+for (const { name, digest } of due) {
+  if (readPasses()[name] !== digest)
+    console.log(`check ${name}: no pass is recorded, because it failed or did not run completely`);
 }
-process.exitCode = hasPassed && !scripts.includes('failed') ? 0 : 1;
+process.exitCode = hasPassed && !due.some(({ outcomes }) => outcomes.includes('failed')) ? 0 : 1;

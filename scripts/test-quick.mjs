@@ -37,5 +37,5 @@ function whyNot(file) {
 }
 for (const file of files.filter(whyNot)) console.log(`left out, ${whyNot(file)}: ${file}`);
 const running = files.filter((file) => !whyNot(file));
-const { hasPassed } = await runTests(running, '!long', [options]);
+const { hasPassed } = await runTests(running, '!long', { lanes: [options] });
 process.exitCode = hasPassed ? 0 : 1;

@@ -23,6 +23,12 @@ const tinyModels = readdirSync(join(root, 'fixtures'))
   .filter((name) => name.startsWith('tiny-'))
   .map((name) => `fixtures/${name}`);
 
+/** @param {string} folder @param {string[]} names */
+const pathsIn = (folder, ...names) => names.map((name) => `${folder}/${name}`);
+/** @param {string} folder @param {string[]} names */
+const testsIn = (folder, ...names) =>
+  names.map((name) => `cluster-tests/${folder}/${name}.test.ts`);
+
 /** @type {Check[]} */
 export const gatedChecks = [
   {
@@ -44,10 +50,13 @@ export const gatedChecks = [
   },
   {
     name: 'quantizers',
-    tests: ['quantizers', 'quantizers-iq1', 'quantizers-iq2-iq3'].map(
-      (name) => `cluster-tests/oracle/${name}.test.ts`,
-    ),
-    inputs: ['kernels', 'fixtures/tiny-gemma4'],
+    tests: testsIn('oracle', 'quantizers', 'quantizers-iq1', 'quantizers-iq2-iq3'),
+    inputs: [
+      ...pathsIn('kernels', 'quantize', 'dequantize', 'simd', 'addon/quantize-tasks.h'),
+      ...pathsIn('kernels', 'job.cpp', 'job.h', 'dispatch.cpp', 'dispatch.h'),
+      ...pathsIn('kernels', 'formats.h', 'kernels.h', 'toolchain.mjs'),
+      'fixtures/tiny-gemma4',
+    ],
   },
   {
     name: 'forward',
@@ -62,6 +71,49 @@ export const gatedChecks = [
       'fixtures/published',
       'fixtures/evaluation.txt',
       ...tinyModels,
+    ],
+  },
+  {
+    name: 'families',
+    tests: [
+      ...testsIn('published', 'families', 'official-sources', 'variants', 'real-shapes'),
+      ...testsIn('published', 'other-programs', 'nvfp4', 'vision-encoders'),
+      ...testsIn('forward', 'mixtures', 'oracle-self'),
+      ...testsIn('mix', 'families'),
+    ],
+    inputs: [
+      'kernels',
+      ...pathsIn('daemon/core', 'models', 'checkpoint', 'gguf', 'recipe', 'mix', 'plan'),
+      'daemon/roles/inputs',
+      ...pathsIn('cluster-tests', 'forward', 'oracle'),
+      ...pathsIn('fixtures', 'published', 'real-shapes', 'saved-by'),
+    ],
+  },
+  {
+    name: 'adapters',
+    tests: testsIn('adapters', 'adapter-only', 'applied-factors', 'families', 'logits', 'trainers'),
+    inputs: [
+      'kernels/lora',
+      ...pathsIn('daemon/core', 'lora', 'models', 'checkpoint'),
+      'daemon/roles/lora',
+      ...pathsIn('fixtures', 'adapters', 'published', 'trainers'),
+    ],
+  },
+  {
+    name: 'downloads',
+    tests: testsIn('download', 'hub-pool', 'outage', 'overlap', 'stream', 'stream-cluster'),
+    inputs: [
+      ...pathsIn('daemon/adapters', 'hub', 'disk'),
+      ...pathsIn('daemon/roles', 'windows', 'proof', 'runs', 'measure', 'worker'),
+    ],
+  },
+  {
+    name: 'spread',
+    tests: testsIn('spread', 'best', 'guests', 'members', 'quantize'),
+    inputs: [
+      'daemon/core/spread',
+      'daemon/cluster',
+      ...pathsIn('daemon/roles', 'spread', 'guests', 'queue', 'release', 'runs'),
     ],
   },
   {
@@ -133,10 +185,17 @@ function listFiles(path) {
     .flatMap((name) => listFiles(join(path, name)));
 }
 
+/** The locked dependencies, without quantd's own version. */
+function readDependencies() {
+  const { packages } = JSON.parse(readFileSync(join(root, 'package-lock.json'), 'utf8'));
+  delete packages[''].version;
+  return JSON.stringify(packages);
+}
+
 /** @param {Check} check */
 export function digestInputs({ tests, inputs }) {
-  const files = ['package-lock.json', ...tests.flatMap(listImports), ...inputs.flatMap(listFiles)];
-  const hash = createHash('sha256');
+  const files = [...tests.flatMap(listImports), ...inputs.flatMap(listFiles)];
+  const hash = createHash('sha256').update(readDependencies());
   for (const file of [...new Set(files)].sort()) {
     const bytes = readFileSync(join(root, file));
     hash.update(`${file} ${bytes.length}\n`).update(bytes);

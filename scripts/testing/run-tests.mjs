@@ -3,9 +3,11 @@
 // @ts-check
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
+import { REPORT_FD } from './test-report.mjs';
 
 /** @typedef {import('./test-report.mjs').FileResult} FileResult */
 
@@ -24,9 +26,11 @@ const LANES = [
 /**
  * @param {string[]} files
  * @param {'long' | '!long'} tags
- * @param {string[][]} lanes the options of each vitest process
+ * @param {object} [options]
+ * @param {string[][]} [options.lanes] the options of each vitest process
+ * @param {(result: FileResult) => void} [options.onResult] called as each file ends
  */
-export async function runTests(files, tags, lanes = LANES) {
+export async function runTests(files, tags, { lanes = LANES, onResult = () => {} } = {}) {
   if (!existsSync(vitest)) {
     console.error('packages are missing; install them: npm ci');
     process.exit(3);
@@ -34,16 +38,15 @@ export async function runTests(files, tags, lanes = LANES) {
   // Without a file, vitest would run all of them.
   if (files.length === 0) return { hasPassed: true, results: [] };
   const args = [`--tags-filter=${tags}`, ...files];
-  const runs = await Promise.all(lanes.map((lane, index) => runLane([...lane, ...args], index)));
+  const runs = await Promise.all(lanes.map((lane) => runLane([...lane, ...args], onResult)));
   const results = runs.flatMap((run) => run.results).sort((a, b) => b.seconds - a.seconds);
   writeTimes(results, tags === 'long' ? 'long-test-times.tsv' : 'test-times.tsv');
   printSummary(results);
   return { hasPassed: results.length > 0 && runs.every(({ status }) => status === 0), results };
 }
 
-/** @param {string[]} args @param {number} index */
-async function runLane(args, index) {
-  const report = join(root, 'build', `test-report-${process.pid}-${index}.json`);
+/** @param {string[]} args @param {(result: FileResult) => void} onResult */
+async function runLane(args, onResult) {
   const reporters = ['--reporter=default', '--reporter=./scripts/testing/test-report.mjs'];
   const child = spawn(
     process.execPath,
@@ -51,16 +54,21 @@ async function runLane(args, index) {
     {
       cwd: root,
       // On a terminal, each process would redraw the other's lines.
-      stdio: ['ignore', 'pipe', 'inherit'],
+      stdio: ['ignore', 'pipe', 'inherit', 'pipe'],
       // npm's warnings would hide the failures.
-      env: { ...process.env, npm_config_loglevel: 'error', QUANTD_TEST_REPORT: report },
+      env: { ...process.env, npm_config_loglevel: 'error' },
     },
   );
-  child.stdout.pipe(process.stdout);
-  const [status] = await once(child, 'close');
+  child.stdout?.pipe(process.stdout);
   /** @type {FileResult[]} */
-  const results = existsSync(report) ? JSON.parse(readFileSync(report, 'utf8')) : [];
-  rmSync(report, { force: true });
+  const results = [];
+  const report = /** @type {import('node:stream').Readable} */ (child.stdio[REPORT_FD]);
+  createInterface(report).on('line', (line) => {
+    const result = JSON.parse(line);
+    results.push(result);
+    onResult(result);
+  });
+  const [status] = await once(child, 'close');
   return { status, results };
 }
 

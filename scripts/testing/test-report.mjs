@@ -1,4 +1,4 @@
-// A vitest reporter that writes the outcome and times of each file to $QUANTD_TEST_REPORT, for run-tests.mjs.
+// A vitest reporter that writes the outcome and times of each file as a line of JSON, for run-tests.mjs.
 // @ts-check
 import { writeFileSync } from 'node:fs';
 
@@ -9,29 +9,32 @@ import { writeFileSync } from 'node:fs';
  * @typedef {import('vitest/node').TestModule} TestModule
  */
 
+export const REPORT_FD = 3;
+
 export default class TestReport {
   #isLong = false;
+  #isCleanRun = () => true;
 
   /** @param {import('vitest/node').Vitest} vitest */
   onInit(vitest) {
     this.#isLong = vitest.config.tagsFilter?.join() === 'long';
+    this.#isCleanRun = () => vitest.state.getUnhandledErrors().length === 0;
   }
 
-  /** @param {TestModule[]} modules @param {unknown[]} unhandledErrors */
-  onTestRunEnd(modules, unhandledErrors) {
-    const results = modules.map((module) => this.#describe(module, unhandledErrors.length === 0));
-    writeFileSync(process.env['QUANTD_TEST_REPORT'] ?? '', JSON.stringify(results));
+  /** @param {TestModule} module */
+  onTestModuleEnd(module) {
+    writeFileSync(REPORT_FD, `${JSON.stringify(this.#describe(module))}\n`);
   }
 
-  /** @param {TestModule} module @param {boolean} isCleanRun @returns {FileResult} */
-  #describe(module, isCleanRun) {
+  /** @param {TestModule} module @returns {FileResult} */
+  #describe(module) {
     const { collectDuration, setupDuration, duration } = module.diagnostic();
     const tests = [...module.children.allTests()].filter(
       ({ tags }) => tags.includes('long') === this.#isLong,
     );
     const required = tests.filter(({ tags }) => !tags.includes('soak'));
     const isComplete =
-      isCleanRun &&
+      this.#isCleanRun() &&
       required.length > 0 &&
       required.every((test) => test.result().state === 'passed');
     const unlessFailed = isComplete ? 'passed' : 'incomplete';
