@@ -16,7 +16,7 @@ const root = fileURLToPath(new URL('..', import.meta.url));
 const filesWith = (text) =>
   testFiles().filter((file) => readFileSync(`${root}/${file}`, 'utf8').includes(text));
 const HAS_OWN_PART =
-  /\/(memory-pool|stream|stream-option|real-shapes|all-platforms|wine)\.test\.ts$/;
+  /\/(memory-pool|stream|stream-option|outage|same-bytes|same-bytes-gguf|real-shapes|all-platforms|wine)\.test\.ts$/;
 const parts = [
   [
     '50 million weights a type against llama.cpp',
@@ -109,7 +109,7 @@ const parts = [
     'cluster-tests/download/outage.test.ts',
   ],
   [
-    'all cases of the long tests that CI samples',
+    'all cases of the tests that CI samples',
     'node_modules/vitest/vitest.mjs',
     'run',
     ...filesWith('support/soak.ts').filter((file) => !HAS_OWN_PART.test(file)),

@@ -1,10 +1,15 @@
-/** Goal: on a BF16 base, an adapter's own GGUF gives the logits of the merged file, or is refused. Method: llama.cpp. */
+/**
+ * Goal: on a BF16 base, an adapter's own GGUF gives the logits of the merged file, or is refused. Method: llama.cpp.
+ *
+ * @module-tag long
+ */
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { openOracle, whyNoOracle } from '../oracle/llama.ts';
 import { makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
+import { sampleEvery } from '../support/soak.ts';
 import { adapters, copyAdapter, readJsonFile } from './fixtures.ts';
 import { drop } from './in-process.ts';
 
@@ -61,16 +66,21 @@ describe.skipIf(whyNoOracle() !== undefined)('in llama.cpp', () => {
     ['gemma4-lora', 'F32'],
     ['qwen35-lora', 'F32'],
   ])(title, compare);
-  test.each([
-    ['llama-embedding', 'F32'],
-    ['llama-patterns', 'F16'],
-    ['llama-rslora', 'BF16'],
-    ['gemma4-experts', 'F32'],
-    ['qwen35-experts', 'F32'],
-    ['qwen35-mlx', 'F16'],
-    ['mixtral-experts', 'F32'],
-    ['granite-experts', 'F32'],
-  ])(title, { tags: 'long' }, compare);
+  test.each(
+    sampleEvery(
+      [
+        ['llama-embedding', 'F32'],
+        ['llama-patterns', 'F16'],
+        ['llama-rslora', 'BF16'],
+        ['gemma4-experts', 'F32'],
+        ['qwen35-experts', 'F32'],
+        ['qwen35-mlx', 'F16'],
+        ['mixtral-experts', 'F32'],
+        ['granite-experts', 'F32'],
+      ],
+      2,
+    ),
+  )(title, compare);
 });
 
 test.each([

@@ -1,6 +1,8 @@
 /**
  * Goal: every kind of run makes the same files from an adapter as from its merged checkpoint.
  * Method: real daemons and the loopback hub; plain-merge.ts writes the merged checkpoint.
+ *
+ * @module-tag long
  */
 
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
@@ -22,7 +24,6 @@ const CALIBRATED = ['--calibration', 'default', '--chunks', '18', '--ctx', '16']
 const REFINED = ['--type', 'Q4_K_M,BF16', '--refine', '--process-output', ...CALIBRATED];
 const BEST = ['--type', 'Q4_K_M', '--best', '--score-chunks', '1', ...CALIBRATED];
 const BASE = join(published, 'qwen35-moe');
-const long = { tags: 'long' };
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let hub: LoopbackHub;
@@ -99,7 +100,7 @@ test('--adapter-only downloads little of the base', async () => {
   expect(hub.served.get(weights)).toBeLessThan(large.bytes.length / 4);
 });
 
-test('--best, with the adapter and its base on a hub; also streamed', long, async () => {
+test('--best, with the adapter and its base on a hub; also streamed', async () => {
   const { results } = await quantize(at('merged'), BEST);
   expect(Object.keys(results).join()).toContain('score of');
   const streamed = await quantize('test-org/tuned', [...BEST, '--stream']);
@@ -109,7 +110,7 @@ test('--best, with the adapter and its base on a hub; also streamed', long, asyn
   expect((await quantize('test-org/tuned', BEST)).results).toEqual(results);
 });
 
-test('a cluster, with only the base on a hub', long, async () => {
+test('a cluster, with only the base on a hub', async () => {
   const limits = ['--threads', '1', '--listen', '127.0.0.1:0'];
   const nas = await startDaemon(['up', '--name', 'nas', '--threads', '0', ...limits.slice(2)], {
     data: at('nas'),
@@ -124,7 +125,7 @@ test('a cluster, with only the base on a hub', long, async () => {
   expect(results).toEqual((await quantize(at('merged'), REFINED)).results);
 });
 
-test('a release names both, and is verified and reproduced', long, async () => {
+test('a release names both, and is verified and reproduced', async () => {
   const run = (...args: string[]) =>
     mustRunQuantd([...args, '--hub-url', hub.url], { data: at('alone') });
   await run(
@@ -163,14 +164,14 @@ test('a release names both, and is verified and reproduced', long, async () => {
   );
 });
 
-test('the release of a local adapter is listed under its real base', long, async () => {
+test('the release of a local adapter is listed under its real base', async () => {
   const args = ['release', at('tuned'), '--type', 'Q8_0', '--no-score', '--out', at('local')];
   await mustRunQuantd([...args, '--hub-url', hub.url], { data: at('alone') });
   const card = readFileSync(at('local/tuned-GGUF/README.md'), 'utf8');
   expect(card).toContain('base_model: test-org/base\nbase_model_relation: finetune');
 });
 
-test('score takes an adapter', long, async () => {
+test('score takes an adapter', async () => {
   const run = (...args: string[]) => mustRunQuantd(args, { data: at('alone') });
   await run('convert', at('merged'), '--type', 'BF16', '--out', at('merged.gguf'));
   const score = async (...source: string[]) => {
@@ -184,7 +185,7 @@ test('score takes an adapter', long, async () => {
   expect(scores).not.toEqual(await score(BASE));
 });
 
-test('the commands that only read headers take --base', long, async () => {
+test('the commands that only read headers take --base', async () => {
   const source = [at('tuned'), '--base', BASE];
   const options = { data: at('alone') };
   await mustRunQuantd(

@@ -1,4 +1,8 @@
-/** Goal: whatever a trainer has saved is applied, or named with the way to apply it. Method: edited fixtures. */
+/**
+ * Goal: whatever a trainer has saved is applied, or named with the way to apply it. Method: edited fixtures.
+ *
+ * @module-tag long
+ */
 
 import { cpSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';

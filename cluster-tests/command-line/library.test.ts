@@ -1,6 +1,8 @@
 /**
  * Goal: the library gives what the commands give, as typed results, and stops when it is told to.
  * Method: the built bundle beside the command line; Hugging Face's reader checks what it says of a file.
+ *
+ * @module-tag long
  */
 
 import { existsSync, readFileSync } from 'node:fs';
@@ -66,7 +68,7 @@ test('inspect and score describe a file', async () => {
   });
 });
 
-test('a best release has scores, and verifies', { tags: 'long' }, async () => {
+test('a best release has scores, and verifies', async () => {
   const options = { types: ['Q4_K_M'], best: true, chunks: 2, scoreChunks: 2 };
   const { path, files } = await release(SOURCE, { ...options, out: at('release'), data });
   const best = files.find(({ file }) => file.endsWith('_MIXR.gguf'));

@@ -1,4 +1,8 @@
-/** Goal: what a user types wrong, or has in the way, ends in a code, a reason and a hint. */
+/**
+ * Goal: what a user types wrong, or has in the way, ends in a code, a reason and a hint.
+ *
+ * @module-tag long
+ */
 
 import { execFileSync, spawnSync } from 'node:child_process';
 import {

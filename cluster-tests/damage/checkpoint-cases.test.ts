@@ -2,6 +2,8 @@
  * Goal: every damaged checkpoint ends in its own fault, at once, and takes no memory to speak of.
  * Method: damage a fresh copy of a fixture and open it as a command would; the large ones in a
  * process of their own, so that its peak of memory is theirs alone.
+ *
+ * @module-tag long
  */
 
 import { execFile } from 'node:child_process';

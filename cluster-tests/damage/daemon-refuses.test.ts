@@ -1,6 +1,6 @@
 /**
  * Goal: whatever is wrong with a checkpoint, a user gets its code, no file has a final name, and the
- * daemon's memory stays what it was. Method: every damage case through one daemon, as commands do.
+ * daemon's memory stays what it was. Method: the damage cases through one daemon, as commands do.
  *
  * @module-tag long
  */
@@ -11,6 +11,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Connection } from '../../cli/client/daemon.ts';
 import { connectQuantd, makeScratch } from '../support/quantd.ts';
+import { sampleEvery } from '../support/soak.ts';
 import { smallGguf } from './any-gguf.ts';
 import { copyFixture, type DamageCase } from './case.ts';
 import { checkpointCases } from './checkpoint-cases.ts';
@@ -67,7 +68,7 @@ async function codeOf(source: string): Promise<string | undefined> {
   }
 }
 
-test.each([...checkpointCases, ...modelCases])(
+test.each(sampleEvery([...checkpointCases, ...modelCases], 4))(
   '$name: $code',
   async ({ code, damage }: DamageCase) => {
     await rm(join(scratch.path, 'out'), { recursive: true, force: true });

@@ -2,6 +2,8 @@
  * Goal: whatever is wrong with a GGUF that is to be quantized, or with what is asked of it, a user
  * gets a code and no file has a final name. Method: every damage case, and sets of parts that do
  * not belong together, through one daemon, as commands do.
+ *
+ * @module-tag long
  */
 
 import { existsSync, readdirSync } from 'node:fs';

@@ -2,6 +2,8 @@
  * Goal: whatever is wrong with an importance matrix, a user gets its code, and no output is begun.
  * Method: every case through one daemon, as the command does; and random damage to whole files,
  * which must end in a fault or in weights that the kernels may be given.
+ *
+ * @module-tag long
  */
 
 import { createHash } from 'node:crypto';

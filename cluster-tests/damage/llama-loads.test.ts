@@ -2,6 +2,8 @@
  * Goal: what the family makes of a checkpoint is what llama.cpp understands. Method: each fixture
  * is written as a GGUF of F32 tensors, without our kernels, and llama.cpp's token ids and logits
  * are compared with recorded ones, which came from an independent converter.
+ *
+ * @module-tag long
  */
 
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';

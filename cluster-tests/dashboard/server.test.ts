@@ -1,6 +1,8 @@
 /**
  * Goal: only who has its address gets anything of the page, and an open page keeps its daemon.
  * Method: plain HTTP requests to daemons of the test's own.
+ *
+ * @module-tag long
  */
 
 import { existsSync } from 'node:fs';
@@ -103,9 +105,7 @@ test('every address is refused without the token, with a foreign Host or a forei
   }
 });
 
-test('a daemon stays while a page is open, and the next one continues serving it', {
-  tags: 'long',
-}, async () => {
+test('a daemon stays while a page is open, and the next one continues serving it', async () => {
   const data = join(scratch.path, 'idle');
   const first = await connectQuantd(data, ['--idle', '3']);
   const { url } = (await first.client.ask('POST', '/v1/page', {})) as PageAddress;

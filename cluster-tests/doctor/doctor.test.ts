@@ -1,4 +1,8 @@
-/** Goal: a healthy machine has six lines, a failed run says what the checks find, a report has no secret. */
+/**
+ * Goal: a healthy machine has six lines, a failed run says what the checks find, a report has no secret.
+ *
+ * @module-tag long
+ */
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';

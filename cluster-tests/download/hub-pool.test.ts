@@ -35,6 +35,7 @@ import {
 } from '../support/hub/loopback-hub.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { sampleEvery } from '../support/soak.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const CHECKPOINT = join(root, 'fixtures/tiny-gemma4');
@@ -214,10 +215,15 @@ test('measured on the way, each machine fetches its own part, once', async () =>
   }
 });
 
-test.each([
-  ['measured', ['--calibration', 'default', '--chunks', '17', '--ctx', '32']],
-  ['plain', []],
-])('the scores of a %s release use the weights that are downloaded already', async (name, more) => {
+test.each(
+  sampleEvery(
+    [
+      ['measured', ['--calibration', 'default', '--chunks', '17', '--ctx', '32']],
+      ['plain', []],
+    ],
+    2,
+  ),
+)('the scores of a %s release use the weights that are downloaded already', async (name, more) => {
   // With a single worker no layer moves, however busy this computer is.
   const desk = await startDaemon(
     ['up', '--threads', '0', '--repeat', '0', '--listen', '127.0.0.1:0'],

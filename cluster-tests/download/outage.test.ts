@@ -16,6 +16,7 @@ import { digestsOf, startRun } from '../support/cluster-run.ts';
 import { startHub } from '../support/hub/loopback-hub.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { sampleEvery } from '../support/soak.ts';
 
 const CHECKPOINT = join(root, 'fixtures/tiny-gemma4');
 const PLAIN = ['--type', 'Q4_K_M'];
@@ -39,11 +40,16 @@ afterAll(async () => {
   await scratch.remove();
 });
 
-test.concurrent.for([
-  { name: 'streamed', options: CALIBRATED, isCluster: false },
-  { name: 'plain-cluster', options: PLAIN, isCluster: true },
-  { name: 'calibrated-cluster', options: CALIBRATED, isCluster: true },
-])(
+test.concurrent.for(
+  sampleEvery(
+    [
+      { name: 'streamed', options: CALIBRATED, isCluster: false },
+      { name: 'plain-cluster', options: PLAIN, isCluster: true },
+      { name: 'calibrated-cluster', options: CALIBRATED, isCluster: true },
+    ],
+    2,
+  ),
+)(
   'a $name run waits out an outage',
   { timeout: OUTAGE_MS + 300_000 },
   async ({ name, options, isCluster }, { expect, onTestFinished }) => {

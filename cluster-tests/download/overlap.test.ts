@@ -20,6 +20,7 @@ import { type LoopbackHub, startHub } from '../support/hub/loopback-hub.ts';
 import type { Repository, RepositoryFile } from '../support/hub/repository.ts';
 import { reshardedRepository } from '../support/hub/resharded.ts';
 import { makeScratch } from '../support/quantd.ts';
+import { sampleEvery } from '../support/soak.ts';
 import { resultsOf } from './streamed.ts';
 
 // The first MiB of a shard comes with its header, so each must be larger.
@@ -124,13 +125,18 @@ function stagesOf({ events }: RunningCommand): string[] {
   return stages.filter((stage, at) => stage !== stages[at - 1]);
 }
 
-test.each([
-  ['quantizes', PLAIN],
-  ['calibrates', [...CALIBRATED, '--refine']],
-  ['calibrates and refines with method 3', [...CALIBRATED, '--refine', '--method', '3']],
-  ['probes for --best', BEST],
-  ['probes for --best with method 2', [...BEST, '--method', '2']],
-])('%s before the last shard has arrived', async (_, options) => {
+test.each(
+  sampleEvery<[string, string[]]>(
+    [
+      ['quantizes', PLAIN],
+      ['calibrates', [...CALIBRATED, '--refine']],
+      ['calibrates and refines with method 3', [...CALIBRATED, '--refine', '--method', '3']],
+      ['probes for --best', BEST],
+      ['probes for --best with method 2', [...BEST, '--method', '2']],
+    ],
+    3,
+  ),
+)('%s before the last shard has arrived', async (_, options) => {
   const repository = makeRepository();
   const { folder, run, untilResults, send } = startHeldBack(repository, options);
   await untilResults();

@@ -239,7 +239,7 @@ test('chunks that overflow are left out', async () => {
   expect(JSON.stringify(events)).toContain('the calibration starts again');
 });
 
-test('a run that has left out chunks resumes after its sums are lost', async () => {
+soakTest('a run that has left out chunks resumes after its sums are lost', async () => {
   const { name } = serveOverflowing();
   const data = at('lost-sums');
   const args = [

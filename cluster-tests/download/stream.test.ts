@@ -200,7 +200,7 @@ describe.skipIf(requireOrSkip('small disks', why))(
       await expectKeptByWorkers(disk, run);
     });
 
-    test('three machines finish although the coordinator and a worker are killed', async () => {
+    soakTest('three machines finish although the coordinator and a worker are killed', async () => {
       const { disk, nas, worker, startNas, startWorker } = await startThree('killed');
       const before = servedBytes(hub);
       await release(disk, '--leave').until(streamedPast(0.3));

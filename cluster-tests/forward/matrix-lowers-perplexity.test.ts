@@ -9,6 +9,7 @@ import { type Entry, imatrixGguf } from '../imatrix/write-imatrix.ts';
 import { readGguf } from '../oracle/gguf-file.ts';
 import { openOracle, whyNoOracle } from '../oracle/llama.ts';
 import { connectQuantd, makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { soakTest } from '../support/soak.ts';
 import { largestDifference } from './compare.ts';
 import { llamaForward } from './llama-forward.ts';
 import { perplexity, textChunks } from './perplexity.ts';
@@ -86,7 +87,7 @@ describe.skipIf(whyNoOracle() !== undefined)('of the trained model', () => {
   // Goal: the same of more bits. Method: columns of very different sizes, as large models have them,
   // without a change of what is computed. IQ3_XXS is refused without a matrix; one in which all
   // columns weigh the same stands for none.
-  test('so do three where columns differ in size', async () => {
+  soakTest('so do three where columns differ in size', async () => {
     const source = at('uneven-model');
     await writeUneven(trained, source, HIDDEN);
     await measure(source, at('uneven.gguf'));
@@ -99,7 +100,7 @@ describe.skipIf(whyNoOracle() !== undefined)('of the trained model', () => {
     await expectLower('IQ3_XXS', { ...pair, without: 'uneven-flat' });
   });
 
-  test('a model with uneven columns computes the same', async () => {
+  soakTest('a model with uneven columns computes the same', async () => {
     await writeUneven(trained, at('same-model'), HIDDEN);
     const [even, uneven] = [at('even-f32', 'model.gguf'), at('uneven-f32', 'model.gguf')];
     await run('convert', trained, '--type', 'F32', '--out', even);

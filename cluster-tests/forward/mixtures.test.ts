@@ -25,9 +25,9 @@ import {
   parseEvents,
   runQuantd,
 } from '../support/quantd.ts';
-import { soakTest } from '../support/soak.ts';
+import { sampleCases, soakTest } from '../support/soak.ts';
 
-const names = ['glm-dsa', 'deepseek4', 'qwen4-exp'];
+const names = sampleCases(['glm-dsa', 'deepseek4', 'qwen4-exp'], ['deepseek4']);
 /** Longer than a block of DeepSeek V4's largest ratio. */
 const TEXT = { chunks: 2, ctx: 136 };
 const CALIBRATION = ['--calibration', 'default', '--chunks', '2', '--ctx', `${TEXT.ctx}`];

@@ -11,6 +11,7 @@ import {
 } from '../reference/against-llama.ts';
 import { excesses, type Mode, modes, ties, worstOf } from '../reference/limits.ts';
 import { inF32, mutations } from '../reference/mutations.ts';
+import { sampleEvery } from '../support/soak.ts';
 import { type Checkpoints, checkpointNames, drawChunks, openCheckpoints } from './checkpoints.ts';
 import { type ForwardResult, llamaForward } from './llama-forward.ts';
 import { type NativeModel, openKernels, openNative } from './native-model.ts';
@@ -57,7 +58,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the kernels against llama.cpp', ()
 
   // Goal: every layer is llama.cpp's. Method: each gets llama.cpp's own input, so that nothing
   // piles up and the limits can be strict; a token may get other experts at a tie alone.
-  test.each(checkpointNames)('%s, layer by layer', async (name) => {
+  test.each(sampleEvery(checkpointNames, 2))('%s, layer by layer', async (name) => {
     const compare = async (mode: Mode): Promise<string[]> => {
       const { model, ids, theirs } = await decode(name, mode);
       const figures = await byLayers(model, ids, theirs);

@@ -10,6 +10,7 @@ import {
   matrixLimits,
 } from '../reference/limits.ts';
 import { inF32 } from '../reference/mutations.ts';
+import { sampleEvery } from '../support/soak.ts';
 import {
   type Checkpoints,
   changedNames,
@@ -24,7 +25,7 @@ import { observeNative } from './native-run.ts';
 
 /** One of each family; the rest are long. */
 const first = ['tiny-gemma4', 'published/llama3'];
-const others = [...endToEndNames, ...publishedNames, ...changedNames].filter(
+const others = [...sampleEvery(endToEndNames, 4, 1), ...publishedNames, ...changedNames].filter(
   (name) => !first.includes(name),
 );
 /** Longer than the longest window of the generated checkpoints, which is 40. */

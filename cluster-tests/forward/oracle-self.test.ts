@@ -8,6 +8,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { type GgufFile, readGguf } from '../oracle/gguf-file.ts';
 import { openOracle, whyNoOracle } from '../oracle/llama.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { sampleCases } from '../support/soak.ts';
 import {
   type Checkpoints,
   drawChunks,
@@ -29,7 +30,7 @@ import { measureSpecs, TOKENS } from './specs.ts';
 
 const fixtures = fileURLToPath(new URL('../../fixtures', import.meta.url));
 /** One of each kind: experts, a dense part alone, per-layer embeddings. */
-const kinds = ['moe-4-of-16', 'dense-untied', 'per-layer'] as const;
+const kinds = sampleCases(['moe-4-of-16', 'dense-untied', 'per-layer'], ['moe-4-of-16']);
 
 describe.skipIf(whyNoOracle() !== undefined)('what is read out of llama.cpp', () => {
   const oracle = openOracle();
@@ -199,33 +200,39 @@ describe.skipIf(whyNoOracle() !== undefined)('what is read out of llama.cpp', ()
   });
 
   // Goal: the F32 checkpoint is the same model. Method: the F32 GGUFs of both are the same bytes.
-  test.each(['moe-wide', 'tiny-gemma4-e'])('%s widened gives the same F32 GGUF', async (name) => {
-    const scratch = await makeScratch('widened');
-    const out = join(scratch.path, 'model.gguf');
-    const from = await checkpoints.f32Checkpoint(name);
-    await mustRunQuantd(['convert', from, '--type', 'F32', '--out', out, '--name', name]);
-    const same = (await readFile(out)).equals(await readFile(await checkpoints.f32Gguf(name)));
-    await scratch.remove();
-    expect(same).toBe(true);
-  });
+  test.each(sampleCases(['moe-wide', 'tiny-gemma4-e'], ['moe-wide']))(
+    '%s widened gives the same F32 GGUF',
+    async (name) => {
+      const scratch = await makeScratch('widened');
+      const out = join(scratch.path, 'model.gguf');
+      const from = await checkpoints.f32Checkpoint(name);
+      await mustRunQuantd(['convert', from, '--type', 'F32', '--out', out, '--name', name]);
+      const same = (await readFile(out)).equals(await readFile(await checkpoints.f32Gguf(name)));
+      await scratch.remove();
+      expect(same).toBe(true);
+    },
+  );
 
   // Goal: the process that decodes is llama.cpp as others ran it. Method: the fixtures' logits
   // that were written down from another program.
-  test.each(fixtureNames)('%s has the golden logits', async (name) => {
-    const gguf = await checkpoints.f32Gguf(name);
-    const golden = JSON.parse(await readFile(join(fixtures, name, 'golden.json'), 'utf8')) as {
-      readonly prompts: readonly { readonly ids: number[]; readonly last_logits?: number[] }[];
-    };
-    const prompts = golden.prompts.filter(({ last_logits }) => last_logits !== undefined);
-    expect(prompts.length).toBeGreaterThan(0);
-    const chunks = prompts.map(({ ids }) => Int32Array.from(ids));
-    const { logits, vocabulary } = await llamaForward({ gguf, chunks, want: { logits: true } });
-    prompts.forEach(({ last_logits = [] }, index) => {
-      const last = logits[index]?.slice(-vocabulary) ?? [];
-      // The libraries for different CPUs are up to 1.4e-3 apart.
-      expect(largestDifference(last, last_logits)).toBeLessThan(3e-3);
-    });
-  });
+  test.each(sampleCases(fixtureNames, ['tiny-gemma4-k']))(
+    '%s has the golden logits',
+    async (name) => {
+      const gguf = await checkpoints.f32Gguf(name);
+      const golden = JSON.parse(await readFile(join(fixtures, name, 'golden.json'), 'utf8')) as {
+        readonly prompts: readonly { readonly ids: number[]; readonly last_logits?: number[] }[];
+      };
+      const prompts = golden.prompts.filter(({ last_logits }) => last_logits !== undefined);
+      expect(prompts.length).toBeGreaterThan(0);
+      const chunks = prompts.map(({ ids }) => Int32Array.from(ids));
+      const { logits, vocabulary } = await llamaForward({ gguf, chunks, want: { logits: true } });
+      prompts.forEach(({ last_logits = [] }, index) => {
+        const last = logits[index]?.slice(-vocabulary) ?? [];
+        // The libraries for different CPUs are up to 1.4e-3 apart.
+        expect(largestDifference(last, last_logits)).toBeLessThan(3e-3);
+      });
+    },
+  );
 
   // Goal: perplexity is that of the text. Method: a trained model predicts English far better than
   // by chance and better than random weights do; the loss of even logits is the log of their number.

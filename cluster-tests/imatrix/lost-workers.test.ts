@@ -110,7 +110,7 @@ soakTest('one of the machines that share the last stage dies in the middle', asy
   expect(leases).toBeGreaterThan(groups * stages.length);
 });
 
-test('a machine that comes late gets layers of what is left', async () => {
+soakTest('a machine that comes late gets layers of what is left', async () => {
   const coordinator = await startCoordinator(scratch.path);
   await startWorkers(scratch.path, coordinator, [{ name: 'a', ...SLOW }]);
   // With only a few groups to go, moving weights is not worth it.

@@ -23,7 +23,7 @@ import {
   startWorkers,
 } from '../support/imatrix-run.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
-import { soakTest } from '../support/soak.ts';
+import { sampleEvery, soakTest } from '../support/soak.ts';
 
 // Three groups, the last of them not whole.
 const plain: Measuring = { chunks: 40, ctx: 64 };
@@ -57,14 +57,19 @@ async function measureOn(
 
 const named = (...names: string[]): MachineOptions[] => names.map((name) => ({ name }));
 
-test.each([
-  ['one thread', ['--threads', '1'], {}],
-  ['two threads', ['--threads', '2'], {}],
-  ['waves of one chunk', ['--wave', '1'], {}],
-  ['waves of three chunks', ['--wave', '3'], {}],
-  ['scalar kernels', [], { QUANTD_ISA: 'scalar' }],
-  ['avx2 kernels', [], { QUANTD_ISA: 'avx2' }],
-])('one machine with %s makes the same matrix', async (name, more, environment) => {
+test.each(
+  sampleEvery(
+    [
+      ['one thread', ['--threads', '1'], {}],
+      ['two threads', ['--threads', '2'], {}],
+      ['waves of one chunk', ['--wave', '1'], {}],
+      ['waves of three chunks', ['--wave', '3'], {}],
+      ['scalar kernels', [], { QUANTD_ISA: 'scalar' }],
+      ['avx2 kernels', [], { QUANTD_ISA: 'avx2' }],
+    ],
+    3,
+  ),
+)('one machine with %s makes the same matrix', async (name, more, environment) => {
   const choice = { ...plain, more };
   const { digest } = await measureAlone(
     scratch.path,

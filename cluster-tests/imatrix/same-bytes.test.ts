@@ -1,3 +1,5 @@
+/** @module-tag long */
+
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import process from 'node:process';
@@ -12,6 +14,7 @@ import { writeCheckpoint } from '../support/checkpoints/generate.ts';
 import { seededRandom } from '../support/checkpoints/random.ts';
 import { type CheckpointSpec, checkpointSpecs } from '../support/checkpoints/spec.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { isSoak, sampleEvery } from '../support/soak.ts';
 import {
   datMeansOf,
   drawEntry,
@@ -23,9 +26,8 @@ import {
   meansOf,
 } from './write-imatrix.ts';
 
-const { SEED = '1', QUANTD_SOAK } = process.env;
-// Every ftype on every model is a part of the soak, which sets the variable.
-const MORE = QUANTD_SOAK === undefined ? 'some' : 'all';
+const { SEED = '1' } = process.env;
+const MORE = isSoak ? 'all' : 'some';
 // llama.cpp takes its time over the codebook types.
 const MODEL_MS_MAX = 400_000;
 const fixtures = join(import.meta.dirname, '../../fixtures');
@@ -84,7 +86,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama-quantize --imat
     MODEL_MS_MAX,
   );
 
-  test.each<readonly [string, Choice]>([
+  const cases: readonly (readonly [string, Choice])[] = [
     ['moe', { form: 'gguf', kind: 'unreached', types: 'some' }],
     ['moe-wide', { form: 'gguf', kind: 'zeros', types: MORE }],
     ['moe-rough', { form: 'dat', kind: 'positive', types: 'some' }],
@@ -94,15 +96,18 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama-quantize --imat
     ['dense-hidden-512', { form: 'gguf', kind: 'positive', types: MORE }],
     ['dense-deep', { form: 'gguf', kind: 'positive', types: 'some' }],
     ['per-layer', { form: 'gguf', kind: 'positive', types: 'some' }],
-  ])('generated %s, %o', { tags: 'long', timeout: MODEL_MS_MAX }, async (name, choice) => {
-    const spec = specs.find((candidate) => candidate.name === name);
-    if (spec === undefined) throw new Error(`no spec ${name}`);
-    expect(await compare(generated(spec), choice), `SEED=${SEED}`).toEqual([]);
-  });
+  ];
+  test.each(sampleEvery(cases, 3, 1))(
+    'generated %s, %o',
+    { timeout: MODEL_MS_MAX },
+    async (name, choice) => {
+      const spec = specs.find((candidate) => candidate.name === name);
+      if (spec === undefined) throw new Error(`no spec ${name}`);
+      expect(await compare(generated(spec), choice), `SEED=${SEED}`).toEqual([]);
+    },
+  );
 
-  test('overrides of metadata, which come before the keys of the importance matrix', {
-    tags: 'long',
-  }, async () => {
+  test('overrides of metadata, which come before the keys of the importance matrix', async () => {
     const [spec] = specs;
     if (spec === undefined) throw new Error('no specs');
     const overrides: readonly KeyOverride[] = [

@@ -92,7 +92,7 @@ test('a cluster cuts the loop between machines', async () => {
   expectShared(events);
 });
 
-test('a run that is killed inside the loop resumes there', async () => {
+soakTest('a run that is killed inside the loop resumes there', async () => {
   const daemon = await up('killed');
   const first = start('killed', daemon.data, '--stream');
   // A search takes a sweep of its own, before the text is reported.

@@ -1,6 +1,8 @@
 /**
  * Goal: the first command brings the kernels that a package has not for this machine, or says what to install.
  * Method: a copy of the program whose own kernels do not load, and a build that copies those of the checkout.
+ *
+ * @module-tag long
  */
 
 import { execFileSync, spawnSync } from 'node:child_process';

@@ -23,7 +23,7 @@ import { makeDirectory } from '../support/network/local-dht.ts';
 import { makeNetwork, whyNoNamespaces } from '../support/network/namespaces.ts';
 import { requireOrSkip, whyFails } from '../support/privileges.ts';
 import { makeScratch, mustRunQuantd, type Run } from '../support/quantd.ts';
-import { soakTest } from '../support/soak.ts';
+import { sampleCases, soakTest } from '../support/soak.ts';
 
 const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as {
   version: string;
@@ -166,47 +166,50 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
   const supported = supportedNodes.map(
     (node, index) => [node, supportedNpms[index] ?? ''] as const,
   );
-  describe.each(supported)('with Node %s and npm %s', (nodeVersion, npmVersion) => {
-    const installs = async (tarball: string): Promise<void> => {
-      const user = await makeUser(fetchNode(nodeVersion), { npm: fetchNpm(npmVersion) });
-      try {
-        await must(install(user, tarball));
-        await useAndUninstall(user);
-      } finally {
-        await user.remove();
-      }
-    };
-    test("installs from this machine's tarball", () => installs(pack('here', '--here')));
-    soakTest('installs from the whole tarball', () => installs(pack('whole')));
-
-    soakTest('installs from a git URL', async () => {
-      // Like people who build programs: with git, a compiler, and a cache of npm's.
-      const home = join(scratch.path, `Zoë Müller ${nodeVersion}`);
-      const tools = join(home, 'tools');
-      await mkdir(tools, { recursive: true });
-      await shareCompiler(root, tools);
-      await symlink(join(fetchNpm(npmVersion), 'bin/npm-cli.js'), join(tools, 'npm'));
-      const folders = [join(home, 'bin'), tools, dirname(fetchNode(nodeVersion))];
-      const PATH = [...folders, process.env['PATH']].join(delimiter);
-      const env = {
-        ...process.env,
-        PATH,
-        npm_config_prefix: home,
-        QUANTD_DATA: join(home, 'data'),
+  describe.each(sampleCases(supported, supported.slice(-1)))(
+    'with Node %s and npm %s',
+    (nodeVersion, npmVersion) => {
+      const installs = async (tarball: string): Promise<void> => {
+        const user = await makeUser(fetchNode(nodeVersion), { npm: fetchNpm(npmVersion) });
+        try {
+          await must(install(user, tarball));
+          await useAndUninstall(user);
+        } finally {
+          await user.remove();
+        }
       };
-      const run = (command: string, ...args: string[]): string =>
-        execFileSync(command, args, { cwd: home, env, encoding: 'utf8', stdio: 'pipe' });
-      run('npm', 'install', '-g', '--allow-git=all', `git+file://${root}`);
-      run('quantd', 'quantize', join(root, SOURCE), ...WORDS, '--out', 'out');
-      expect(digestsOf(join(home, 'out'))).toEqual(reference);
-      run('npm', 'uninstall', '-g', 'quantd');
-      expect(readdirSync(join(home, 'lib/node_modules'))).toEqual([]);
+      test("installs from this machine's tarball", () => installs(pack('here', '--here')));
+      soakTest('installs from the whole tarball', () => installs(pack('whole')));
 
-      const project = join(home, 'project');
-      useLibrary(project, ['--allow-git=all', `git+file://${root}`], env);
-      expect(digestsOf(join(project, 'out'))).toEqual(reference);
-    });
-  });
+      soakTest('installs from a git URL', async () => {
+        // Like people who build programs: with git, a compiler, and a cache of npm's.
+        const home = join(scratch.path, `Zoë Müller ${nodeVersion}`);
+        const tools = join(home, 'tools');
+        await mkdir(tools, { recursive: true });
+        await shareCompiler(root, tools);
+        await symlink(join(fetchNpm(npmVersion), 'bin/npm-cli.js'), join(tools, 'npm'));
+        const folders = [join(home, 'bin'), tools, dirname(fetchNode(nodeVersion))];
+        const PATH = [...folders, process.env['PATH']].join(delimiter);
+        const env = {
+          ...process.env,
+          PATH,
+          npm_config_prefix: home,
+          QUANTD_DATA: join(home, 'data'),
+        };
+        const run = (command: string, ...args: string[]): string =>
+          execFileSync(command, args, { cwd: home, env, encoding: 'utf8', stdio: 'pipe' });
+        run('npm', 'install', '-g', '--allow-git=all', `git+file://${root}`);
+        run('quantd', 'quantize', join(root, SOURCE), ...WORDS, '--out', 'out');
+        expect(digestsOf(join(home, 'out'))).toEqual(reference);
+        run('npm', 'uninstall', '-g', 'quantd');
+        expect(readdirSync(join(home, 'lib/node_modules'))).toEqual([]);
+
+        const project = join(home, 'project');
+        useLibrary(project, ['--allow-git=all', `git+file://${root}`], env);
+        expect(digestsOf(join(project, 'out'))).toEqual(reference);
+      });
+    },
+  );
 
   soakTest(
     'the kernels run on any system that Node 22 runs on, and those for Arm pass their self-test',

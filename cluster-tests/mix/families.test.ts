@@ -21,9 +21,7 @@ const sources = models
   .filter(({ name }) => !REPEATED.includes(name))
   .map(({ name }) => join(published, name))
   .concat('fixtures/tiny-gemma4-e');
-const usual = ['llama3', 'gemma3', 'qwen35-moe', 'gpt-oss', 'deepseek3', 'lfm2', 'nemotron3']
-  .map((name) => join(published, name))
-  .concat('fixtures/tiny-gemma4-e');
+const usual = ['llama3', 'qwen35-moe', 'gpt-oss', 'deepseek3'].map((name) => join(published, name));
 // Below this, the rounding of logits in binary32 is all that differs.
 const NOISE = 1e-6;
 

@@ -24,6 +24,7 @@ import { startHub } from '../support/hub/loopback-hub.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
 import { startCoordinator, startWorkers } from '../support/imatrix-run.ts';
 import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
+import { sampleEvery, soakTest } from '../support/soak.ts';
 
 const SOURCE = 'fixtures/tiny-gemma4';
 const SMALL = 'fixtures/published/qwen3-moe';
@@ -195,18 +196,21 @@ describe('more', () => {
     },
   );
 
-  test('a search that is killed among its finalists resumes, and deletes those of 0.3.0', async () => {
-    const nas = await startCoordinator(scratch.path);
-    await startWorkers(scratch.path, nas, [{ name: 'a' }]);
-    const args = ['quantize', SOURCE, ...TEXT, '--size', 'Q3_K_M', '--out', at('killed')];
-    await run('quantize', SOURCE, '--type', 'Q8_0', '--out', made('finalist-2', 'killed'));
-    const running = startRun([...args, '--json'], nas.data);
-    await running.until(() => existsSync(`${made('finalist-1', 'killed')}.part`));
-    await nas.kill();
-    await mustRunQuantd([...args, '--solo'], { data: at('data-killed') });
-    expect(readdirSync(at('killed')).filter((file) => file.includes('finalist'))).toEqual([]);
-    expect(await differing(made('Q3_K_M_MIX', 'killed'), made('Q3_K_M_MIX'))).toEqual([]);
-  });
+  soakTest(
+    'a search that is killed among its finalists resumes, and deletes those of 0.3.0',
+    async () => {
+      const nas = await startCoordinator(scratch.path);
+      await startWorkers(scratch.path, nas, [{ name: 'a' }]);
+      const args = ['quantize', SOURCE, ...TEXT, '--size', 'Q3_K_M', '--out', at('killed')];
+      await run('quantize', SOURCE, '--type', 'Q8_0', '--out', made('finalist-2', 'killed'));
+      const running = startRun([...args, '--json'], nas.data);
+      await running.until(() => existsSync(`${made('finalist-1', 'killed')}.part`));
+      await nas.kill();
+      await mustRunQuantd([...args, '--solo'], { data: at('data-killed') });
+      expect(readdirSync(at('killed')).filter((file) => file.includes('finalist'))).toEqual([]);
+      expect(await differing(made('Q3_K_M_MIX', 'killed'), made('Q3_K_M_MIX'))).toEqual([]);
+    },
+  );
 
   test('what --fits plans takes the memory that choose counts', async () => {
     const [choice] = parseEvents(
@@ -223,13 +227,19 @@ describe('more', () => {
     expect(stages).toContainEqual({ stage: 'search', seconds: expect.any(Number) });
   });
 
-  test.each([
-    'published/qwen35',
-    'published/qwen35-moe',
-    'published/gpt-oss',
-    'published/qwen3-fp8',
-    'tiny-gemma4-e',
-  ])('%s', async (name) => {
+  test.each(
+    sampleEvery(
+      [
+        'published/qwen35',
+        'published/qwen35-moe',
+        'published/gpt-oss',
+        'published/qwen3-fp8',
+        'tiny-gemma4-e',
+      ],
+      5,
+      4,
+    ),
+  )('%s', async (name) => {
     const args = [...TEXT, '--size', 'Q5_K_M', '--refine', '--out', at(name)];
     const found = mixOf(await run('quantize', `fixtures/${name}`, ...args));
     expect(found.bytes).toBeLessThanOrEqual(found.bytesAsked);

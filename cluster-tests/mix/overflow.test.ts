@@ -16,6 +16,7 @@ import { openOracle, whyNoOracle } from '../oracle/llama.ts';
 import { openPublished } from '../published/edited.ts';
 import { scoresOf } from '../score/llama-score.ts';
 import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
+import { sampleEvery } from '../support/soak.ts';
 
 const SHORT = ['--chunks=2', '--ctx=64'];
 const TOKENS = Array.from({ length: 16 }, (_, at) => 40 + 7 * at);
@@ -58,10 +59,16 @@ describe.skipIf(whyNoOracle() !== undefined)('activations beyond F16', () => {
     return logits.every((row) => row.every(Number.isFinite) && row.some((logit) => logit !== 0));
   }
 
-  test.each([
-    ['gemma3', 14, 'blk.0.ffn_down.weight'],
-    ['qwen3-moe', 11, 'blk.0.ffn_down_exps.weight'],
-  ])('%s: --best runs, and a score names the files that do not', async (name, exponent, tensor) => {
+  test.each(
+    sampleEvery(
+      [
+        ['gemma3', 14, 'blk.0.ffn_down.weight'],
+        ['qwen3-moe', 11, 'blk.0.ffn_down_exps.weight'],
+      ],
+      2,
+      1,
+    ),
+  )('%s: --best runs, and a score names the files that do not', async (name, exponent, tensor) => {
     const source = await enlarged(name, exponent);
     const quantize = ['quantize', source, '--name=m', '--out', at(name)];
     const best = await run(...quantize, '--type=Q4_K_M', '--best', '--score-chunks=1', ...SHORT);
@@ -79,10 +86,15 @@ describe.skipIf(whyNoOracle() !== undefined)('activations beyond F16', () => {
     }
   });
 
-  test.each([
-    ['a score', ['--score-chunks=1']],
-    ['an imatrix', ['--no-score', '--calibration=default', ...SHORT]],
-  ])('a release with only %s warns in its card, and is reproduced', async (out, options) => {
+  test.each(
+    sampleEvery(
+      [
+        ['a score', ['--score-chunks=1']],
+        ['an imatrix', ['--no-score', '--calibration=default', ...SHORT]],
+      ],
+      2,
+    ),
+  )('a release with only %s warns in its card, and is reproduced', async (out, options) => {
     const source = await enlarged('gemma3', 14);
     const release = ['release', source, '--name=m', '--type=Q4_1,Q4_0', '--out', at(out)];
     expect(noticesOf(await run(...release, ...options))).toContain('m-Q4_1.gguf may compute NaN');

@@ -1,3 +1,5 @@
+/** @module-tag long */
+
 import { fileURLToPath } from 'node:url';
 import koffi from 'koffi';
 import { afterAll, describe, expect, test } from 'vitest';

@@ -1,3 +1,5 @@
+/** @module-tag long */
+
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { GGMLQuantizationType, GGUFValueType, gguf } from '@huggingface/gguf';
@@ -34,33 +36,29 @@ describe('a reader that is not ours', () => {
 
   // Goal: our files say what we believe they say. Method: Hugging Face's reader and our `inspect`
   // read the same converted and quantized files.
-  test.each(names)(
-    'and inspect read the same in files made of %s',
-    { tags: 'long' },
-    async (name) => {
-      const converted = join(scratch.path, `${name}.gguf`);
-      const outputs = join(scratch.path, name);
-      const checkpoint = join(fixtures, name);
-      const types = ['Q2_K', 'Q4_K_M', 'Q5_1', 'Q8_0'];
-      await mustRunQuantd(['convert', checkpoint, '--type', 'BF16', '--out', converted]);
-      await mustRunQuantd([
-        'quantize',
-        checkpoint,
-        '--type',
-        types.join(),
-        '--out',
-        outputs,
-        '--name',
-        name,
-      ]);
-      const files = [converted, ...types.map((type) => join(outputs, `${name}-${type}.gguf`))];
-      for (const file of files) {
-        const reading = await readByHuggingFace(file);
-        expect(reading.tensors.length).toBeGreaterThan(40);
-        expect(await inspect(file), file).toEqual(reading);
-      }
-    },
-  );
+  test.each(names)('and inspect read the same in files made of %s', async (name) => {
+    const converted = join(scratch.path, `${name}.gguf`);
+    const outputs = join(scratch.path, name);
+    const checkpoint = join(fixtures, name);
+    const types = ['Q2_K', 'Q4_K_M', 'Q5_1', 'Q8_0'];
+    await mustRunQuantd(['convert', checkpoint, '--type', 'BF16', '--out', converted]);
+    await mustRunQuantd([
+      'quantize',
+      checkpoint,
+      '--type',
+      types.join(),
+      '--out',
+      outputs,
+      '--name',
+      name,
+    ]);
+    const files = [converted, ...types.map((type) => join(outputs, `${name}-${type}.gguf`))];
+    for (const file of files) {
+      const reading = await readByHuggingFace(file);
+      expect(reading.tensors.length).toBeGreaterThan(40);
+      expect(await inspect(file), file).toEqual(reading);
+    }
+  });
 
   // Goal: `inspect` reads the files of others. Method: llama.cpp writes one, and of the same model
   // and type we write another; both readers agree on it, and it says the same as ours.

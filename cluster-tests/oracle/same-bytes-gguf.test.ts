@@ -10,6 +10,7 @@ import { requirementsOf } from '../../daemon/core/recipe/requirements.ts';
 import { drawEntry, imatrixGguf, meansOf } from '../imatrix/write-imatrix.ts';
 import { seededRandom } from '../support/checkpoints/random.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { sampleCases, sampleEvery } from '../support/soak.ts';
 import { compareGguf } from './compare-gguf.ts';
 import { readGguf } from './gguf-file.ts';
 import { openOracle, type QuantizeOptions, whyNoOracle } from './llama.ts';
@@ -87,33 +88,37 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp, from a GGU
   });
 
   const sameBytes = async (name: string, model: MadeModel): Promise<void> => {
-    for (const type of ['F16', 'BF16', 'F32'] as const) {
+    const others = sampleEvery(['BF16', 'F32'] as const, 2, madeModels.indexOf(model));
+    for (const type of ['F16', ...others] as const) {
       const input = place(`${name}.gguf`);
       await writeMadeGguf(input, model, type);
-      const types = type === 'F16' ? fitting(model) : [...plain, ...named('Q4_K_M')];
+      const types =
+        type === 'F16'
+          ? sampleEvery(fitting(model), 4, madeModels.indexOf(model))
+          : [...plain, ...named('Q4_K_M')];
       expect(await compareTypes(input, { types }), type).toEqual([]);
     }
   };
   const models = madeModels.map((model) => [model.name, model] as const);
-  test.each(models.slice(0, 1))('%s', sameBytes);
-  test.each(models.slice(1))('%s', sameBytes);
+  test.each(models)('%s', sameBytes);
 
   /** Q1_0 refuses rows that are no whole blocks of it; every other type has a fallback. */
   const fitting = (model: MadeModel): Ftype[] =>
     makeable.filter(({ name }) => !(model.name === 'tied rows of 160' && name === 'Q1_0'));
 
   // What convert makes of a checkpoint has a tokenizer and everything else that a real file has.
-  test.each(['tiny-gemma4', 'tiny-gemma4-e', 'tiny-gemma4-k'])('%s, converted', async (name) => {
+  const fixtures = sampleCases(
+    ['tiny-gemma4', 'tiny-gemma4-e', 'tiny-gemma4-k'],
+    ['tiny-gemma4-e'],
+  );
+  test.each(fixtures)('%s, converted', async (name) => {
     for (const dtype of ['BF16', 'F16', 'F32']) {
       const input = join(place('converted'), 'model.gguf');
       const ask = ['convert', `fixtures/${name}`, '--type', dtype, '--out', input];
       await mustRunQuantd(ask);
       // Rows of these models are no whole blocks of Q1_0, which alone has no fallback.
       const every = makeable.filter((ftype) => ftype.name !== 'Q1_0');
-      // All of them on each model are a part of the soak, which sets the variable.
-      const isWhole = name === 'tiny-gemma4' || process.env['QUANTD_SOAK'] !== undefined;
-      const all = isWhole ? every : every.filter((_, index) => index % 4 === 1);
-      const types = dtype === 'BF16' ? all : named('Q4_K_M', 'BF16');
+      const types = dtype === 'BF16' ? sampleEvery(every, 4, 1) : named('Q4_K_M', 'BF16');
       expect(await compareTypes(input, { types }), dtype).toEqual([]);
     }
   });
@@ -153,7 +158,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp, from a GGU
       },
     ],
   ])('%s', async (_, choice) => {
-    for (const name of ['llama', 'eight experts']) {
+    for (const name of sampleCases(['llama', 'eight experts'], ['llama'])) {
       const input = place(`${name}.gguf`);
       await writeMadeGguf(input, modelNamed(name), 'BF16');
       const types = named('Q4_K_M', 'Q3_K_L', 'Q2_K', 'Q5_0');
@@ -291,7 +296,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp, from a GGU
     const input = place('quantized.gguf');
     await writeMadeGguf(input, modelNamed('many experts'), type);
     const choice: Choice = {
-      types: named('Q4_K_M', 'F16', 'Q8_0'),
+      types: named(...sampleCases(['Q4_K_M', 'F16', 'Q8_0'], ['F16', 'Q8_0'])),
       words: ['--allow-requantize'],
       options: { allowRequantize: true },
     };

@@ -4,6 +4,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { writeCheckpoint } from '../support/checkpoints/generate.ts';
 import { type CheckpointSpec, checkpointSpecs } from '../support/checkpoints/spec.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { sampleCases, sampleEvery } from '../support/soak.ts';
 import { compareGguf } from './compare-gguf.ts';
 import { readGguf } from './gguf-file.ts';
 import { type Ftype, ftypes, openOracle, type QuantizeOptions, whyNoOracle } from './llama.ts';
@@ -27,15 +28,14 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp', () => {
   });
 
   const sameBytes = async (_: string, spec: CheckpointSpec): Promise<void> => {
-    // Every type of every model is a part of the soak, which sets the variable.
-    const isWhole = specs.indexOf(spec) < 3 || process.env['QUANTD_SOAK'] !== undefined;
-    const types = isWhole ? everyType : everyType.filter((_type, index) => index % 3 === 1);
+    const index = specs.indexOf(spec);
+    const types = index === 0 ? everyType : sampleEvery(everyType, 5, index);
     const differences = await compareTypes(spec, types, { words: [], options: {} });
     expect(differences, `SEED=${SEED}`).toEqual([]);
   };
   const named = specs.map((spec) => [spec.name, spec] as const);
   test.each(named.slice(0, 2))('%s', sameBytes);
-  test.each(named.slice(2))('%s', { tags: 'long' }, sameBytes);
+  test.each(sampleEvery(named.slice(2), 2, 1))('%s', { tags: 'long' }, sameBytes);
 
   // Type numbers are those of ggml: Q8_0 is 8, Q5_1 is 7, Q6_K is 14.
   test.each<readonly [string, Choice]>([
@@ -60,7 +60,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp', () => {
       },
     ],
   ])('%s', { tags: 'long' }, async (_, choice) => {
-    for (const name of ['moe', 'dense-deep']) {
+    for (const name of sampleCases(['moe', 'dense-deep'], ['moe'])) {
       const spec = specs.find((candidate) => candidate.name === name);
       if (spec === undefined) throw new Error(`no spec ${name}`);
       const differences = await compareTypes(spec, ['Q2_K', 'Q4_K_M', 'Q5_0'], choice);

@@ -27,6 +27,7 @@ import {
   type TypeRequest,
 } from '../../daemon/core/recipe/type-rules.ts';
 import { FaultError } from '../../proto/fault.ts';
+import { sampleCases, sampleCount } from '../support/soak.ts';
 import { whyNoOracle } from './llama.ts';
 import { ask, knownNames, questionOf, runChild } from './type-rules-ask.ts';
 import { modelFile } from './type-rules-file.ts';
@@ -77,10 +78,10 @@ function compare(requests: readonly TypeRequest[]): { assignments: number; refus
 
 describe.skipIf(whyNoOracle() !== undefined)('the type rules and llama.cpp', () => {
   test('agree on random requests', { tags: 'long' }, () => {
-    const requests = fc.sample(anyRequest, { numRuns: 1000, seed });
+    const requests = fc.sample(anyRequest, { numRuns: sampleCount(1000, 200), seed });
     const { assignments, refused } = compare(requests);
     console.log(`seed ${seed}: ${assignments} assignments, ${refused} requests refused`);
-    expect(assignments).toBeGreaterThan(200_000);
+    expect(assignments).toBeGreaterThan(200 * requests.length);
     expect(refused).toBeLessThan(requests.length / 2);
   });
 
@@ -198,7 +199,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the type rules and llama.cpp', () 
     // The first five ask whether there is importance. For the others it was once compared for every
     // ftype that it makes no difference; that takes long, for the coarse types' tables are large.
     const asking = ['IQ3_XXS', 'IQ4_NL', 'IQ4_XS', 'Q4_0', 'Q5_0'].map(parseFtype);
-    const others = ['Q2_K_S', 'Q3_K_M', 'Q4_K_M', 'IQ2_S'].map(parseFtype);
+    const others = sampleCases(['Q2_K_S', 'Q3_K_M', 'Q4_K_M', 'IQ2_S'], ['Q2_K_S']).map(parseFtype);
     const refused = await compareFiles([
       ...[...asking, ...others].map((ftype) => request(llama, ftype)),
       ...asking.map((ftype) => request({ ...llama, kvHeads: 2, experts: 8 }, ftype)),
@@ -248,7 +249,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the type rules and llama.cpp', () 
     );
   });
 
-  test('agree on which models are of 70 billion weights', async () => {
+  test('agree on which models are of 70 billion weights', { tags: 'long' }, async () => {
     const base = { ftype: parseFtype('Q4_K_S'), options: defaultOptions, hasImportance: false };
     const architectures = {
       ...{ llama: 80, 'llama-embed': 80, qwen2: 80, jais2: 68, deci: 80, olmo: 80 },

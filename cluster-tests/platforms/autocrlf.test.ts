@@ -1,4 +1,8 @@
-/** Goal: git's core.autocrlf, the default on Windows, changes no output. Method: real clones. */
+/**
+ * Goal: git's core.autocrlf, the default on Windows, changes no output. Method: real clones.
+ *
+ * @module-tag long
+ */
 
 import { execFileSync } from 'node:child_process';
 import { cpSync, readFileSync } from 'node:fs';

@@ -12,7 +12,7 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vit
 import { launcher } from '../support/built.ts';
 import { makeScratch } from '../support/quantd.ts';
 import { isWithoutRealModel, REAL_MODEL } from '../support/real-model.ts';
-import { soakTest } from '../support/soak.ts';
+import { sampleEvery, soakTest } from '../support/soak.ts';
 import type { Machine } from './machine.ts';
 import { BEST, BEST_FILE, linuxDigests, prepareMachine, scenarios } from './scenarios.ts';
 import { installUnderWine, provideWindowsNode, type Wine } from './wine.ts';
@@ -46,7 +46,7 @@ describe.skipIf(node === undefined)('under Wine', () => {
     expect(windows.digest(await scenario(windows))).toBe(linuxDigests[name]);
   });
 
-  test.each(['Windows', 'Linux'])(
+  test.each(sampleEvery(['Windows', 'Linux'], 2))(
     'the other system reproduces a release from %s',
     async (system) => {
       const [maker, checker] = machinesFrom(system);
@@ -64,7 +64,7 @@ describe.skipIf(node === undefined)('under Wine', () => {
     },
   );
 
-  test.each(['Windows', 'Linux'])(
+  test.each(sampleEvery(['Windows', 'Linux'], 2, 1))(
     'a coordinator on %s has the other system compute',
     async (system) => {
       const [coordinator, worker] = machinesFrom(system);

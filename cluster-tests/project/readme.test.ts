@@ -13,6 +13,7 @@ import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { launcher } from '../support/built.ts';
 import { connectedNames, endDaemons, startDaemon, untilCluster } from '../support/cluster.ts';
+import { digestsOf, startRun } from '../support/cluster-run.ts';
 import { startHub, TOKEN } from '../support/hub/loopback-hub.ts';
 import { makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
 
@@ -78,9 +79,11 @@ test('quantd publish uploads that release to a hub on loopback', async () => {
   expect(uploaded?.has('quantd.lock.json')).toBe(true);
 });
 
-test('machines join by the line that up prints', async () => {
+test('machines join by the line that up prints, and quantize as one machine does', async () => {
   const data = join(scratch.path, 'nas');
-  const up = spawn(process.execPath, [launcher, 'up', '--listen', '127.0.0.1:0', '--name', 'nas'], {
+  // Without threads, the coordinator leaves the work to the other machine.
+  const options = ['--listen', '127.0.0.1:0', '--name', 'nas', '--threads', '0'];
+  const up = spawn(process.execPath, [launcher, 'up', ...options], {
     env: { ...process.env, NO_COLOR: '1', QUANTD_DATA: data },
     stdio: ['ignore', 'pipe', 'inherit'],
   });
@@ -94,8 +97,18 @@ test('machines join by the line that up prints', async () => {
     up.stdout.resume();
     const [, ...args] = printed.find((line) => line.startsWith('quantd join'))?.split(' ') ?? [];
     const input = `${printed.at(-1)}\n`;
-    const worker = await startDaemon(args, { data: join(scratch.path, 'worker'), input });
+    const worker = await startDaemon([...args, '--name', 'spare'], {
+      data: join(scratch.path, 'worker'),
+      input,
+    });
     await untilCluster(worker, (view) => connectedNames(view).includes('nas'), 'connected');
+
+    const quantize = ['quantize', 'fixtures/published/qwen3', '--type', 'Q4_K_M', '--json'];
+    const [together, alone] = [join(scratch.path, 'together'), join(scratch.path, 'alone')];
+    const { peers } = await startRun([...quantize, '--out', together], data).done;
+    expect(peers.some(({ name, units }) => name === 'spare' && units > 0)).toBe(true);
+    await mustRunQuantd([...quantize, '--out', alone]);
+    expect(digestsOf(together)).toEqual(digestsOf(alone));
   } finally {
     await endDaemons();
     up.kill();

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { openOracle, whyNoOracle } from '../oracle/llama.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { sampleEvery } from '../support/soak.ts';
 import { eightBitNames, models, type Prompt, promptsOf, published } from './families.ts';
 import { joinExperts } from './join-experts.ts';
 import { differences, type Listing, listGguf } from './listing.ts';
@@ -108,7 +109,7 @@ async function withEightBits(ours: Listing, official: Listing, source: string): 
 
 // Goal: who converts with quantd gets the model that llama.cpp's own converter gives. Method: every
 // key in its order, and every tensor, against the listing of its file.
-test.each(forms)('$name, saved by $by, is converted as by llama.cpp', async (form) => {
+async function compareConversion(form: Form): Promise<void> {
   const source = await directoryOf(form);
   for (const [type, listing] of Object.entries(form.official)) {
     const out = join(scratch.path, `${form.name}-${type}.gguf`);
@@ -124,7 +125,15 @@ test.each(forms)('$name, saved by $by, is converted as by llama.cpp', async (for
     if (model?.hasOwnKeyOrder) continue;
     expect(Object.keys(ours.keys), type).toEqual(Object.keys(official.keys));
   }
-});
+}
+const TITLE = '$name, saved by $by, is converted as by llama.cpp';
+const quick = forms.filter(({ name }) => ['llama3', 'qwen35-moe', 'gemma4-dense'].includes(name));
+test.each(quick)(TITLE, compareConversion);
+test.each(forms.filter((form) => !quick.includes(form)))(
+  TITLE,
+  { tags: 'long' },
+  compareConversion,
+);
 
 // Goal: it does not matter how a tool has stored the experts. Method: all of a layer in two tensors.
 test('experts that are stored together become the same tensors', async () => {
@@ -164,20 +173,24 @@ describe.skipIf(whyNoOracle() !== undefined)('in llama.cpp', () => {
 
   const golden = forms.filter(({ name }) => !eightBitNames.includes(name));
   const names = [...new Set(golden.map(({ name }) => name))];
-  test.each(names)('%s as F32 gives the golden ids and logits', { tags: 'long' }, async (name) => {
-    const out = join(scratch.path, `${name}-F32.gguf`);
-    const args = ['convert', join(published, name), '--type', 'F32', '--out', out];
-    await mustRunQuantd(args);
-    const golden = await goldenOf(name);
-    expect(golden.length).toBeGreaterThan(2);
-    // llama.cpp has a coarser GELU than these checkpoints.
-    const tolerance = /^(?:gemma|spark)/.test(name) ? 1e-2 : 1e-3;
-    for (const { text, add_special_tokens: addBos, ids, textIds = ids, logits } of golden) {
-      expect(await oracle.tokenize(out, [text], { addBos }), text).toEqual([textIds]);
-      const [ours = new Float32Array()] = await oracle.logits(out, [ids]);
-      expect(ours.length).toBe(logits.length);
-      const distances = logits.map((logit, at) => Math.abs(logit - (ours[at] ?? Infinity)));
-      expect(Math.max(...distances), text).toBeLessThan(tolerance);
-    }
-  });
+  test.each(sampleEvery(names, 4))(
+    '%s as F32 gives the golden ids and logits',
+    { tags: 'long' },
+    async (name) => {
+      const out = join(scratch.path, `${name}-F32.gguf`);
+      const args = ['convert', join(published, name), '--type', 'F32', '--out', out];
+      await mustRunQuantd(args);
+      const golden = await goldenOf(name);
+      expect(golden.length).toBeGreaterThan(2);
+      // llama.cpp has a coarser GELU than these checkpoints.
+      const tolerance = /^(?:gemma|spark)/.test(name) ? 1e-2 : 1e-3;
+      for (const { text, add_special_tokens: addBos, ids, textIds = ids, logits } of golden) {
+        expect(await oracle.tokenize(out, [text], { addBos }), text).toEqual([textIds]);
+        const [ours = new Float32Array()] = await oracle.logits(out, [ids]);
+        expect(ours.length).toBe(logits.length);
+        const distances = logits.map((logit, at) => Math.abs(logit - (ours[at] ?? Infinity)));
+        expect(Math.max(...distances), text).toBeLessThan(tolerance);
+      }
+    },
+  );
 });

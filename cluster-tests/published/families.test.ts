@@ -20,7 +20,7 @@ import {
   startWorkers,
 } from '../support/imatrix-run.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
-import { sampleCases } from '../support/soak.ts';
+import { sampleCases, sampleEvery } from '../support/soak.ts';
 import { addBiases } from './add-biases.ts';
 import { eightBitNames, models, promptsOf, published, recent } from './families.ts';
 import { writeEightBits } from './fp8.ts';
@@ -94,11 +94,20 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama_model_quantize'
   const oracle = openOracle();
   afterAll(() => oracle.close());
 
-  const isTheirs = async (name: string): Promise<void> => {
+  const all = [...names, ...eightBitNames];
+  test.each(all)('%s', async (name) => {
+    const chosen = sampleEvery(Object.entries(types), 5, all.indexOf(name));
     const outputs = join(scratch.path, name);
-    const ask = ['--type', Object.keys(types).join(','), '--out', outputs, '--name', name];
+    const ask = [
+      '--type',
+      chosen.map(([type]) => type).join(','),
+      '--out',
+      outputs,
+      '--name',
+      name,
+    ];
     await mustRunQuantd(['quantize', join(published, name), ...ask]);
-    for (const [type, ftype] of Object.entries(types)) {
+    for (const [type, ftype] of chosen) {
       const output = join(scratch.path, `${name}-theirs.gguf`);
       // It refuses experts in MXFP4, unless it is told to leave them.
       const tensorTypes = ['gpt-oss', 'deepseek4'].includes(name)
@@ -108,11 +117,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama_model_quantize'
       const ours = await readGguf(join(outputs, `${name}-${type}.gguf`));
       expect(compareGguf({ ours, theirs: await readGguf(output) }), type).toEqual([]);
     }
-  };
-  const first = ['qwen3-moe', 'qwen3-fp8'];
-  const others = [...names, ...eightBitNames].filter((name) => !first.includes(name));
-  test.each(first)('%s', isTheirs);
-  test.each(others)('%s', isTheirs);
+  });
 });
 
 /** SHA-256 of the matrix that one machine measures. */

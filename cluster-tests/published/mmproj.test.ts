@@ -1,6 +1,8 @@
 /**
  * Goal: the mmproj file and the MTP head are those of llama.cpp's own converter.
  * Method: the listings of its files, llama.cpp itself, and the sizes of published files.
+ *
+ * @module-tag long
  */
 
 import { spawnSync } from 'node:child_process';
@@ -205,7 +207,6 @@ test.each(publishedEncoders)('the encoders of $name have the published sizes', a
 
 test.each(publishedEncoders.filter(({ name }) => name.includes('26B')))(
   'quantd plan has the encoders of $name without being asked',
-  { tags: 'long' },
   async (model) => {
     await writeEncoderShapes(at(model.name), model);
     const args = ['plan', at(model.name), '--type', 'F16', '--no-score', '--json'];
@@ -240,24 +241,20 @@ const PICTURE = ['--image', join(BOTH, 'image.png')];
 test.skipIf(!hasMtmd).each([
   { name: 'a picture and a sound', source: BOTH, other: ['--audio', join(BOTH, 'sound.wav')] },
   { name: 'two pictures in Qwen3-VL', source: QWEN, other: ['--image', join(QWEN, 'image.png')] },
-])(
-  'llama-mtmd-cli answers to $name as with the official file',
-  { tags: 'long' },
-  async ({ source, other }) => {
-    const model = await made('convert', source, 'F32');
-    // The likeliest token of a random model is the one before it, whatever it has seen.
-    const drawn = '--temp 1.5 --seed 1 --top-k 0 --top-p 1 --min-p 0 --ignore-eos -n 200 -t 1';
-    const answers = (encoders: string): string[] =>
-      [PICTURE, other].map((input) => {
-        const args = ['-m', model, '--mmproj', encoders, '--jinja', ...input, '-p', 'What is it?'];
-        const run = spawnSync('llama-mtmd-cli', [...args, ...drawn.split(' ')]);
-        expect(run.status, String(run.stderr)).toBe(0);
-        // On a busy machine it ends before it has written its last tokens.
-        expect(run.stdout.length).toBeGreaterThan(ANSWER_BYTES);
-        return run.stdout.toString('latin1', 0, ANSWER_BYTES);
-      });
-    const official = answers(join(source, 'mmproj-official-F16.gguf'));
-    expect(new Set(official).size).toBe(2);
-    expect(answers(await made('mmproj', source, 'F16'))).toEqual(official);
-  },
-);
+])('llama-mtmd-cli answers to $name as with the official file', async ({ source, other }) => {
+  const model = await made('convert', source, 'F32');
+  // The likeliest token of a random model is the one before it, whatever it has seen.
+  const drawn = '--temp 1.5 --seed 1 --top-k 0 --top-p 1 --min-p 0 --ignore-eos -n 200 -t 1';
+  const answers = (encoders: string): string[] =>
+    [PICTURE, other].map((input) => {
+      const args = ['-m', model, '--mmproj', encoders, '--jinja', ...input, '-p', 'What is it?'];
+      const run = spawnSync('llama-mtmd-cli', [...args, ...drawn.split(' ')]);
+      expect(run.status, String(run.stderr)).toBe(0);
+      // On a busy machine it ends before it has written its last tokens.
+      expect(run.stdout.length).toBeGreaterThan(ANSWER_BYTES);
+      return run.stdout.toString('latin1', 0, ANSWER_BYTES);
+    });
+  const official = answers(join(source, 'mmproj-official-F16.gguf'));
+  expect(new Set(official).size).toBe(2);
+  expect(answers(await made('mmproj', source, 'F16'))).toEqual(official);
+});

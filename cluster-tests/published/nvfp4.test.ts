@@ -1,6 +1,8 @@
 /**
  * Goal: a checkpoint in NVFP4 gives what its BF16 copy gives, and any variant that quantd cannot read is refused.
  * Method: fixtures with random codes and scales; the copy is computed here, number by number.
+ *
+ * @module-tag long
  */
 
 import { join } from 'node:path';
@@ -12,6 +14,7 @@ import { endDaemons } from '../support/cluster.ts';
 import { digestsOf } from '../support/cluster-run.ts';
 import { startCoordinator, startWorkers } from '../support/imatrix-run.ts';
 import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
+import { sampleEvery, soakTest } from '../support/soak.ts';
 import { type Edited, openPublished, type Stored } from './edited.ts';
 import { values } from './fp8.ts';
 
@@ -96,15 +99,20 @@ const isLikeCopy = async (fixture: string, tool: Tool): Promise<void> => {
 
 test('reads Llama, whose rows of q and k are permuted', () => isLikeCopy('llama3', 'ModelOpt'));
 
-test.each<[string, Tool]>([
-  ['qwen3-moe', 'llm-compressor'],
-  ['nemotron3', 'ModelOpt'],
-  // Linear attention has its rows and columns in another order.
-  ['qwen35', 'llm-compressor'],
-  ['qwen3-next', 'ModelOpt'],
-])('reads %s as %s saves it', { tags: 'long' }, isLikeCopy);
+test.each<[string, Tool]>(
+  sampleEvery(
+    [
+      ['qwen3-moe', 'llm-compressor'],
+      ['nemotron3', 'ModelOpt'],
+      // Linear attention has its rows and columns in another order.
+      ['qwen35', 'llm-compressor'],
+      ['qwen3-next', 'ModelOpt'],
+    ],
+    3,
+  ),
+)('reads %s as %s saves it', isLikeCopy);
 
-test('reads the FP8 matrices of a mix by ModelOpt', { tags: 'long' }, async () => {
+test('reads the FP8 matrices of a mix by ModelOpt', async () => {
   const { packed, copy } = await openPair('qwen3', 'ModelOpt', /mlp.*weight$/);
   const name = 'model.layers.0.self_attn.o_proj.weight';
   const { shape = [] } = copy.tensors.get(name) ?? {};
@@ -116,9 +124,7 @@ test('reads the FP8 matrices of a mix by ModelOpt', { tags: 'long' }, async () =
   expect(await quantize(packed)).toEqual(await quantize(copy));
 });
 
-test('a cluster makes the same files, and an NVFP4 head can be scored', {
-  tags: 'long',
-}, async () => {
+soakTest('a cluster makes the same files, and an NVFP4 head can be scored', async () => {
   onTestFinished(endDaemons);
   const coordinator = await startCoordinator(scratch.path);
   await startWorkers(scratch.path, coordinator, [{ name: 'a' }]);
@@ -175,7 +181,7 @@ test('refuses a matrix that the GGUF has transposed', async () => {
   });
 });
 
-test('names the tensor whose divisor is zero', { tags: 'long' }, async () => {
+test('names the tensor whose divisor is zero', async () => {
   const { packed } = await openPair('qwen3', 'llm-compressor', /0\.mlp\.up_proj/);
   packed.tensors.set(`${UP}.weight_global_scale`, scalar(0, [1]));
   const source = await packed.write(newFolder());

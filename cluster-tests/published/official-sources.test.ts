@@ -19,6 +19,7 @@ import { readGguf } from '../oracle/gguf-file.ts';
 import { openOracle, whyNoOracle } from '../oracle/llama.ts';
 import { writeLayout } from '../oracle/made-gguf.ts';
 import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
+import { sampleEvery } from '../support/soak.ts';
 import { published } from './families.ts';
 import type { Listing } from './listing.ts';
 
@@ -70,7 +71,12 @@ describe.skipIf(whyNoOracle() !== undefined)('the GGUF of another program as SOU
     }
   };
   test.each(listings.filter((path) => context.test(path)))('%s', isTheirs);
-  test.each(listings.filter((path) => !context.test(path)))('%s', isTheirs);
+  test.each(
+    sampleEvery(
+      listings.filter((path) => !context.test(path)),
+      6,
+    ),
+  )('%s', isTheirs);
 });
 
 /** @returns how many of the tensors are packed */

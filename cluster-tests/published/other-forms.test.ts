@@ -2,6 +2,8 @@
  * Goal: GGUFs and matrices of other programs are used if they hold the same weights, wherever they lie, and
  * are otherwise refused for what they are.
  * Method: F32 conversions of the fixtures are rewritten here, and given to one daemon.
+ *
+ * @module-tag long
  */
 
 import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
@@ -229,7 +231,7 @@ test('of all GGUFs in a folder, each text model is scored once', async () => {
   expect(run.stdout).toMatch(/skipping [^"]*: it is an mmproj file/);
 });
 
-test('intact files that quantd cannot run are not called damaged', { tags: 'long' }, async () => {
+test('intact files that quantd cannot run are not called damaged', async () => {
   const plain = await converted('qwen35-moe');
   const ollama = await rewritten(plain, 'ollama.gguf', (tensors) =>
     tensors.map((tensor) => ({ ...tensor, name: tensor.name.replace('ssm_dt.bias', 'ssm_dt') })),
@@ -245,9 +247,7 @@ test('intact files that quantd cannot run are not called damaged', { tags: 'long
   expect(await refusal('inspect', at('ik.gguf'))).toMatch(/QD-3116.*ik_llama\.cpp/);
 });
 
-test('refusals name the matrix as it was typed, and what a quantized source rules out', {
-  tags: 'long',
-}, async () => {
+test('refusals name the matrix as it was typed, and what a quantized source rules out', async () => {
   const [source, matrix] = [await converted('qwen2'), at('of-base.gguf')];
   await quantd('imatrix', join(published, 'qwen35'), '--out', matrix, ...SHORT);
   const args = ['--imatrix', matrix, '--out', at('none')];

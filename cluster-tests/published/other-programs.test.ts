@@ -2,6 +2,8 @@
  * Goal: a checkpoint that another program saved gives the GGUF and the imatrix of the original, or a refusal.
  * Method: files of MLX, llm-compressor and PyTorch (fixtures/saved-by/), and originals rewritten with the names
  * and layouts of such files.
+ *
+ * @module-tag long
  */
 
 import { createHash } from 'node:crypto';
@@ -15,6 +17,7 @@ import { startHub } from '../support/hub/loopback-hub.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
 import { startCoordinator, startWorkers } from '../support/imatrix-run.ts';
 import { makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
+import { soakTest } from '../support/soak.ts';
 import { type Edited, openPublished, type Stored } from './edited.ts';
 import { published } from './families.ts';
 import { differences, listGguf } from './listing.ts';
@@ -321,24 +324,35 @@ test('a PyTorch file stands for its checkpoint, and safetensors beside it win', 
   expect((await both.describe()).notices).toEqual([]);
 });
 
-describe('on other machines', { tags: 'long' }, () => {
+describe('on other machines', () => {
   afterAll(endDaemons);
 
-  test('a cluster measures and quantizes these forms as one machine does the originals', async () => {
-    const coordinator = await startCoordinator(scratch.path);
-    await startWorkers(scratch.path, coordinator, [{ name: 'a' }]);
-    const quantize = ['quantize', '--type', 'Q8_0', '--pure', '--allow-requantize', '--name', 'x'];
-    // Other machines treat all new names alike.
-    const own = forms.filter(([, name]) => ['qwen3', 'qwen3-fp8', 'gpt-oss'].includes(name));
-    for (const [, original, saved] of own) {
-      const source = await folderOf(await saved());
-      for (const command of [IMATRIX, quantize]) {
-        const out = fresh('.gguf');
-        await startRun([...command, source, '--out', out, '--json'], coordinator.data).done;
-        await expectSameTensors(out, await made(join(published, original), command));
+  soakTest(
+    'a cluster measures and quantizes these forms as one machine does the originals',
+    async () => {
+      const coordinator = await startCoordinator(scratch.path);
+      await startWorkers(scratch.path, coordinator, [{ name: 'a' }]);
+      const quantize = [
+        'quantize',
+        '--type',
+        'Q8_0',
+        '--pure',
+        '--allow-requantize',
+        '--name',
+        'x',
+      ];
+      // Other machines treat all new names alike.
+      const own = forms.filter(([, name]) => ['qwen3', 'qwen3-fp8', 'gpt-oss'].includes(name));
+      for (const [, original, saved] of own) {
+        const source = await folderOf(await saved());
+        for (const command of [IMATRIX, quantize]) {
+          const out = fresh('.gguf');
+          await startRun([...command, source, '--out', out, '--json'], coordinator.data).done;
+          await expectSameTensors(out, await made(join(published, original), command));
+        }
       }
-    }
-  });
+    },
+  );
 
   test('PyTorch shards are read from a hub, even if it lists no files', async () => {
     const source = await folderOf(await ofPytorch());

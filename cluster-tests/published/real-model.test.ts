@@ -16,13 +16,13 @@ import { digestsOf, startRun } from '../support/cluster-run.ts';
 import { startCoordinator, startWorkers } from '../support/imatrix-run.ts';
 import { makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
 import { isWithoutRealModel, REAL_MODEL } from '../support/real-model.ts';
-import { soakTest } from '../support/soak.ts';
+import { sampleCases, soakTest } from '../support/soak.ts';
 import { differences, type Listing, listGguf } from './listing.ts';
 
 const golden = fileURLToPath(
   new URL('../../fixtures/published/SmolLM2-135M-Instruct', import.meta.url),
 );
-const TYPES = ['Q4_K_M', 'Q3_K_M', 'IQ4_XS', 'Q5_K_M', 'Q8_0'] as const;
+const TYPES = sampleCases(['Q4_K_M', 'Q3_K_M', 'IQ4_XS', 'Q5_K_M', 'Q8_0'], ['Q4_K_M', 'Q3_K_M']);
 /** 270 MB from the hub, and a measurement, on a busy machine. */
 const MINUTES = 60_000;
 

@@ -62,14 +62,8 @@ const Q4_K_M_SIZES: Readonly<Record<string, number>> = {
   'Spark-X2.5-4B': 2.6,
 };
 const WIDE_MODEL = 'Qwen3-32B';
-// One of each kind: dense, wide, mixture of experts, hybrid, already quantized.
-const USUAL_MODELS = [
-  'Llama-3.1-8B',
-  'Qwen3-32B',
-  'gemma-4-26B-A4B-it',
-  'Qwen3.6-27B',
-  'gpt-oss-20b',
-];
+// One of each kind: dense and wide, mixture of experts, hybrid, already quantized.
+const USUAL_MODELS = ['Qwen3-32B', 'gemma-4-26B-A4B-it', 'Qwen3.6-27B', 'gpt-oss-20b'];
 const NOT_ENOUGH_DISK = 'QD-6401';
 const BEST = ['--type', 'Q4_K_M', '--best', '--json'];
 

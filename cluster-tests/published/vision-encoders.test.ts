@@ -1,6 +1,8 @@
 /**
  * Goal: the mmproj files of Gemma 3, Mistral 3, Qwen2.5-VL and LFM2-VL are right, and are made only on request.
  * Method: listings of llama.cpp's converter, a plain merge of adapters, and llama-mtmd-cli.
+ *
+ * @module-tag long
  */
 
 import { spawnSync } from 'node:child_process';
@@ -81,7 +83,7 @@ describe.each([GEMMA, MISTRAL, QWEN, LFM])('%s', (name) => {
     expect(tensors).not.toEqual((await listEncoder(base)).tensors);
   });
 
-  test('lets llama.cpp encode an image', { tags: 'long' }, async ({ skip }) => {
+  test('lets llama.cpp encode an image', async ({ skip }) => {
     const program = provideProgram('llama.cpp=9222=cpu*', 'bin/llama-mtmd-cli') ?? skip();
     // llama.cpp cannot run a Gemma whose only layer has a sliding window.
     const text = name === GEMMA ? join(published, 'gemma3') : base;
@@ -93,7 +95,7 @@ describe.each([GEMMA, MISTRAL, QWEN, LFM])('%s', (name) => {
   });
 });
 
-test('a release gets an mmproj file only on request', { tags: 'long' }, async () => {
+test('a release gets an mmproj file only on request', async () => {
   const [source, out] = [join(published, MISTRAL), newPath('out')];
   const release = join(out, 'x-GGUF');
   const args = ['release', source, '--type', 'Q8_0', '--no-score', '--name', 'x', '--out', out];

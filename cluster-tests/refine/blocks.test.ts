@@ -1,6 +1,8 @@
 /**
  * Goal: refined blocks change the outputs of their rows less than llama.cpp's, with the same bytes everywhere.
  * Method: llama.cpp makes the plain blocks and reads both; outputs are computed here, in binary64.
+ *
+ * @module-tag long
  */
 
 import { afterAll, describe, expect, test } from 'vitest';

@@ -23,6 +23,7 @@ import { endDaemons } from '../support/cluster.ts';
 import { digestsOf, startRun } from '../support/cluster-run.ts';
 import { startCoordinator, startWorkers } from '../support/imatrix-run.ts';
 import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
+import { soakTest } from '../support/soak.ts';
 
 // Its rows take K types.
 const SOURCE = 'fixtures/tiny-gemma4-k';
@@ -110,29 +111,32 @@ test.skipIf(whyNoOracle() !== undefined)('outlier channels cost llama.cpp less',
   expect(left).toBeLessThan(0.5);
 });
 
-test('a cluster makes the same release, which is scored on human text and reproduces', async () => {
-  const coordinator = await startCoordinator(scratch.path);
-  await startWorkers(scratch.path, coordinator, [{ name: 'a' }, { name: 'b', isa: 'scalar' }]);
-  const options = [...TWINS, '--method', '2', '--score-chunks', '4'];
-  await startRun(['release', ...args('release', SOURCE, ...options)], coordinator.data).done;
-  const folder = at('release', 'm-GGUF');
-  expect(digestsOf(folder)).toEqual(digestsOf(at('two')));
-  const read = (file: string): string => readFileSync(join(folder, file), 'utf8');
-  const { lock } = lockFile.parse(JSON.parse(read('quantd.lock.json')));
-  expect(lock.contracts.types).toHaveProperty(['method 2']);
-  expect(read('README.md')).toMatch(/tokens of human-written text/);
-  expect(read('README.md')).toMatch(/- [^ ]+_R, [^ ]+_R: channels are scaled.*LoRA adapters/);
-  expect(read('REPRODUCE.md')).toContain('--refine --method 2');
-  const file = 'm-Q4_K_M_R.gguf';
-  const scoring = ['score', SOURCE, join(folder, file), '--chunks', '4', '--json'];
-  const [human] = scoresOf(await run(...scoring, '--human-text'));
-  expect(human?.kinds.map(({ kind }) => kind).sort()).toEqual(['code', 'languages', 'prose']);
-  expect(lock.outputs.find((output) => output.file === file)?.score?.all).toEqual(human?.all);
-  await run('verify', folder, '--source', SOURCE, '--spot', '9999', '--json');
-  await run('reproduce', folder, '--source', SOURCE, '--json');
-  const later = ['release', ...args('release', SOURCE, '--type', 'Q8_0', '--refine', ...TEXT)];
-  expect((await runQuantd(later)).stdout).toContain('--method differs from what was used');
-});
+soakTest(
+  'a cluster makes the same release, which is scored on human text and reproduces',
+  async () => {
+    const coordinator = await startCoordinator(scratch.path);
+    await startWorkers(scratch.path, coordinator, [{ name: 'a' }, { name: 'b', isa: 'scalar' }]);
+    const options = [...TWINS, '--method', '2', '--score-chunks', '4'];
+    await startRun(['release', ...args('release', SOURCE, ...options)], coordinator.data).done;
+    const folder = at('release', 'm-GGUF');
+    expect(digestsOf(folder)).toEqual(digestsOf(at('two')));
+    const read = (file: string): string => readFileSync(join(folder, file), 'utf8');
+    const { lock } = lockFile.parse(JSON.parse(read('quantd.lock.json')));
+    expect(lock.contracts.types).toHaveProperty(['method 2']);
+    expect(read('README.md')).toMatch(/tokens of human-written text/);
+    expect(read('README.md')).toMatch(/- [^ ]+_R, [^ ]+_R: channels are scaled.*LoRA adapters/);
+    expect(read('REPRODUCE.md')).toContain('--refine --method 2');
+    const file = 'm-Q4_K_M_R.gguf';
+    const scoring = ['score', SOURCE, join(folder, file), '--chunks', '4', '--json'];
+    const [human] = scoresOf(await run(...scoring, '--human-text'));
+    expect(human?.kinds.map(({ kind }) => kind).sort()).toEqual(['code', 'languages', 'prose']);
+    expect(lock.outputs.find((output) => output.file === file)?.score?.all).toEqual(human?.all);
+    await run('verify', folder, '--source', SOURCE, '--spot', '9999', '--json');
+    await run('reproduce', folder, '--source', SOURCE, '--json');
+    const later = ['release', ...args('release', SOURCE, '--type', 'Q8_0', '--refine', ...TEXT)];
+    expect((await runQuantd(later)).stdout).toContain('--method differs from what was used');
+  },
+);
 
 test.each([
   ['--type Q4_K_M --method 2', '--method needs --refine'],

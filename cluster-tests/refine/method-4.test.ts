@@ -24,6 +24,7 @@ import { startHub } from '../support/hub/loopback-hub.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
 import { measuredPast, startCoordinator, startWorkers } from '../support/imatrix-run.ts';
 import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
+import { isLeftToSoak, sampleEvery, soakTest } from '../support/soak.ts';
 
 // Its rows take K types.
 const SOURCE = 'fixtures/tiny-gemma4-k';
@@ -96,10 +97,16 @@ test('the only finalist has an estimated divergence of the right magnitude', () 
   expect(Math.abs(Math.log10(ratio))).toBeLessThan(1);
 });
 
-test.skipIf(whyNoOracle() !== undefined).each([
-  { method: 3, out: 'three' },
-  { method: 4, out: 'alone' },
-])("the scores of method $method are llama.cpp's", async ({ method, out }) => {
+test.skipIf(whyNoOracle() !== undefined).each(
+  sampleEvery(
+    [
+      { method: 3, out: 'three' },
+      { method: 4, out: 'alone' },
+    ],
+    2,
+    1,
+  ),
+)("the scores of method $method are llama.cpp's", async ({ method, out }) => {
   const [events, folder] = [method === 3 ? three : alone, `plain-${method}`];
   await run(
     args('quantize', folder, '--type', 'BF16,Q4_K_M', '--imatrix', at(out, 'm-imatrix.gguf')),
@@ -144,28 +151,31 @@ test('a cluster makes the same file in one window, and its release reproduces', 
   expect(eventsOf(again, 'reproduced')).toMatchObject([{ isSame: true }]);
 });
 
-test('a worker that is killed with its Gram matrices costs one more calibration, and no byte', async () => {
-  const coordinator = await startCoordinator(at('lost-cluster'));
-  const preload = JSON.stringify(join(root, 'cluster-tests/support/crash-refining.cjs'));
-  await startWorkers(at('lost-cluster'), coordinator, [
-    { name: 'a', environment: { NODE_OPTIONS: `--require=${preload}` } },
-    { name: 'b' },
-  ]);
-  const command = args('quantize', 'lost', ...BEST, '--score-chunks', '8');
-  const running = startRun(command, coordinator.data);
-  await running.done;
-  expect(digestsOf(at('lost'))).toEqual(digestsOf(at('alone')));
-  const events = running.events as readonly RunEvent[];
-  expect(eventsOf(events, 'score')[0]?.all).toEqual(eventsOf(alone, 'score')[0]?.all);
-  const restarts = eventsOf(events, 'notice').filter(({ text }) =>
-    /calibration runs again/.test(text),
-  );
-  expect(restarts).toHaveLength(1);
-  // The passes overlap, but are reported in turn.
-  const stages = eventsOf(events, 'progress').map(({ stage }) => stage);
-  const first = stages.slice(0, stages.indexOf('quantize'));
-  expect(first.lastIndexOf('search')).toBe(first.indexOf('measure') - 1);
-});
+soakTest(
+  'a worker that is killed with its Gram matrices costs one more calibration, and no byte',
+  async () => {
+    const coordinator = await startCoordinator(at('lost-cluster'));
+    const preload = JSON.stringify(join(root, 'cluster-tests/support/crash-refining.cjs'));
+    await startWorkers(at('lost-cluster'), coordinator, [
+      { name: 'a', environment: { NODE_OPTIONS: `--require=${preload}` } },
+      { name: 'b' },
+    ]);
+    const command = args('quantize', 'lost', ...BEST, '--score-chunks', '8');
+    const running = startRun(command, coordinator.data);
+    await running.done;
+    expect(digestsOf(at('lost'))).toEqual(digestsOf(at('alone')));
+    const events = running.events as readonly RunEvent[];
+    expect(eventsOf(events, 'score')[0]?.all).toEqual(eventsOf(alone, 'score')[0]?.all);
+    const restarts = eventsOf(events, 'notice').filter(({ text }) =>
+      /calibration runs again/.test(text),
+    );
+    expect(restarts).toHaveLength(1);
+    // The passes overlap, but are reported in turn.
+    const stages = eventsOf(events, 'progress').map(({ stage }) => stage);
+    const first = stages.slice(0, stages.indexOf('quantize'));
+    expect(first.lastIndexOf('search')).toBe(first.indexOf('measure') - 1);
+  },
+);
 
 test('its recipe makes the same file, and kept Gram matrices are used again', async () => {
   const recipe = ['--recipe', at('alone', 'm-Q4_K_M_MIXR.toml')];
@@ -175,10 +185,15 @@ test('its recipe makes the same file, and kept Gram matrices are used again', as
   expect(eventsOf(events, 'progress').map(({ stage }) => stage)).not.toContain('measure');
 });
 
-test.each([
-  { before: 16, after: 1 },
-  { before: 3, after: 64 },
-])('a run that is killed on $before threads resumes on $after', async ({ before, after }) => {
+test.each(
+  sampleEvery(
+    [
+      { before: 16, after: 1 },
+      { before: 3, after: 64 },
+    ],
+    2,
+  ),
+)('a run that is killed on $before threads resumes on $after', async ({ before, after }) => {
   const [out, data] = [`killed-${before}`, `killed-data-${before}`];
   const command = (threads: number): string[] =>
     args('quantize', out, ...BEST, '--score-chunks', '8', '--threads', String(threads));
@@ -210,7 +225,7 @@ test('a streamed source is downloaded twice', async () => {
   }
 });
 
-test('heads that are rounded together have the same bytes on a cluster, and their release verifies', async () => {
+test('heads that are rounded together have the pinned bytes, and their release verifies', async () => {
   const source = 'fixtures/published/llama3';
   const release = (out: string): string[] =>
     args('release', out, ...BEST, '--keep-moments').with(1, source);
@@ -221,6 +236,7 @@ test('heads that are rounded together have the same bytes on a cluster, and thei
   );
   expect(readFileSync(join(folder, 'quantd.lock.json'), 'utf8')).toContain('"headWidth"');
   await run(['verify', folder, '--source', source, '--spot', '1000', '--json'], 'heads-data');
+  if (isLeftToSoak('heads that are rounded together on a cluster')) return;
   // The coordinator computes nothing, so every Gram matrix has to reach a worker.
   const coordinator = await startCoordinator(at('heads-cluster'));
   await startWorkers(at('heads-cluster'), coordinator, [
@@ -231,7 +247,7 @@ test('heads that are rounded together have the same bytes on a cluster, and thei
   expect(digestsOf(at('shared-heads', 'm-GGUF'))).toEqual(digestsOf(folder));
 });
 
-test('a wide down projection is split alike on a cluster, and its release verifies', async () => {
+test('a wide down projection is split into spans, and its release verifies', async () => {
   const source = at('wide-source');
   await writeCheckpoint(source, {
     ...{ name: 'wide', seed: 1, dtype: 'BF16', shards: 1, vocabulary: 1024, window: 1024 },
@@ -247,6 +263,7 @@ test('a wide down projection is split alike on a cluster, and its release verifi
   );
   expect(readFileSync(join(folder, 'quantd.lock.json'), 'utf8')).toContain('"span": 1536');
   await run(['verify', folder, '--source', source, '--spot', '1000', '--json'], 'wide-data');
+  if (isLeftToSoak('a wide down projection on a cluster')) return;
   const coordinator = await startCoordinator(at('wide-cluster'));
   await startWorkers(at('wide-cluster'), coordinator, [
     { name: 'a' },
@@ -256,20 +273,23 @@ test('a wide down projection is split alike on a cluster, and its release verifi
   expect(digestsOf(at('shared-wide', 'm-GGUF'))).toEqual(digestsOf(folder));
 });
 
-test.each([
-  ['2', 'method-3'],
-  ['3', 'method-4'],
-] as const)(
-  'a type that is added to a release of method %s gets that method',
-  async (method, missed) => {
-    const small = ['--best', '--chunks', '2', '--ctx', '16'];
-    const folder = at(missed, 'm-GGUF');
-    await run(args('release', missed, '--type', 'Q4_K_M', ...small, '--method', method));
-    const before = digestsOf(folder);
-    const events = await run(args('release', missed, '--type', 'Q5_K_M', ...small));
-    expect(eventsOf(events, 'notice').map(({ text }) => text)).toContain(uncorrectedNotice(missed));
-    expect([...digestsOf(folder)]).toEqual(expect.arrayContaining([...before]));
-    const methods = readFileSync(join(folder, 'recipe.toml'), 'utf8').match(/^method = \d$/gm);
-    expect(methods).toEqual([`method = ${method}`, `method = ${method}`]);
-  },
-);
+test.each(
+  sampleEvery(
+    [
+      ['2', 'method-3'],
+      ['3', 'method-4'],
+    ],
+    2,
+    1,
+  ),
+)('a type that is added to a release of method %s gets that method', async (method, missed) => {
+  const small = ['--best', '--chunks', '2', '--ctx', '16'];
+  const folder = at(missed, 'm-GGUF');
+  await run(args('release', missed, '--type', 'Q4_K_M', ...small, '--method', method));
+  const before = digestsOf(folder);
+  const events = await run(args('release', missed, '--type', 'Q5_K_M', ...small));
+  expect(eventsOf(events, 'notice').map(({ text }) => text)).toContain(uncorrectedNotice(missed));
+  expect([...digestsOf(folder)]).toEqual(expect.arrayContaining([...before]));
+  const methods = readFileSync(join(folder, 'recipe.toml'), 'utf8').match(/^method = \d$/gm);
+  expect(methods).toEqual([`method = ${method}`, `method = ${method}`]);
+});

@@ -24,7 +24,7 @@ import {
   untilConnected,
 } from '../support/imatrix-run.ts';
 import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
-import { soakTest } from '../support/soak.ts';
+import { sampleEvery, soakTest } from '../support/soak.ts';
 
 // Four groups, so that the order in which they are added counts.
 const MEASURE = ['--chunks', '56', '--ctx', '64'];
@@ -203,7 +203,7 @@ test('a release names the method and its gain; it verifies and reproduces', asyn
   expect(new Set(digestsOf(folder).keys())).toEqual(new Set([...reference.keys(), 'm-Q8_0.gguf']));
 });
 
-test.each(['qwen35', 'qwen35-moe', 'gpt-oss'])(
+test.each(sampleEvery(['qwen35', 'qwen35-moe', 'gpt-oss'], 3, 1))(
   '%s: every matrix that can be is refined',
   async (name) => {
     const source = `fixtures/published/${name}`;

@@ -12,6 +12,7 @@ import { readGguf } from '../oracle/gguf-file.ts';
 import { openOracle, whyNoOracle } from '../oracle/llama.ts';
 import { models } from '../published/families.ts';
 import { connectQuantd, makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { sampleCases } from '../support/soak.ts';
 
 const RECIPE = `recipe = 3
 [[output]]
@@ -56,35 +57,42 @@ describe.skipIf(whyNoOracle() !== undefined)('in llama.cpp', () => {
     await scratch.remove();
   });
 
-  test.each(sources)('%s has the same logits with scaled channels', async (source) => {
-    const text = ['--calibration', 'default-1', '--chunks', '2', '--ctx', '64'];
-    const outputs = ['--recipe', at('recipe.toml'), '--name', 'm', '--out', at(source)];
-    await mustRunQuantd(['quantize', `fixtures/${source}`, ...text, ...outputs], {
-      data: at('data'),
-    });
-    const files = [at(source, 'm-F32.gguf'), at(source, 'm-scaled.gguf')] as const;
-    const [plain, scaled] = await Promise.all([readGguf(files[0]), readGguf(files[1])]);
-    const names = plain.tensors
-      .filter(({ bytes }, index) => !scaled.tensors[index]?.bytes.equals(bytes))
-      .map(({ name }) => name);
-    // An indexer reads the norms of its layer, and matters only for more tokens than are compared here.
-    const indexed = plain.tensors.flatMap(({ name }) => /^blk\.\d+\.(?=indexer)/.exec(name) ?? []);
-    expect(
-      names.filter(
-        (name) => name.includes('norm') && indexed.some((layer) => name.startsWith(layer)),
-      ),
-    ).toEqual([]);
-    const changed = names.map((name) => name.replace(/^blk\.\d+\.|\.weight$/g, ''));
-    expect(changed).not.toEqual([]);
-    if (source in SCALED) expect([...new Set(changed)].sort().join(' ')).toBe(SCALED[source]);
+  // The last two have an indexer and a state-space layer.
+  const usual = [...Object.keys(SCALED), 'published/glm-dsa', 'published/nemotron3'];
+  test.each(sampleCases(sources, usual))(
+    '%s has the same logits with scaled channels',
+    async (source) => {
+      const text = ['--calibration', 'default-1', '--chunks', '2', '--ctx', '64'];
+      const outputs = ['--recipe', at('recipe.toml'), '--name', 'm', '--out', at(source)];
+      await mustRunQuantd(['quantize', `fixtures/${source}`, ...text, ...outputs], {
+        data: at('data'),
+      });
+      const files = [at(source, 'm-F32.gguf'), at(source, 'm-scaled.gguf')] as const;
+      const [plain, scaled] = await Promise.all([readGguf(files[0]), readGguf(files[1])]);
+      const names = plain.tensors
+        .filter(({ bytes }, index) => !scaled.tensors[index]?.bytes.equals(bytes))
+        .map(({ name }) => name);
+      // An indexer reads the norms of its layer, and matters only for more tokens than are compared here.
+      const indexed = plain.tensors.flatMap(
+        ({ name }) => /^blk\.\d+\.(?=indexer)/.exec(name) ?? [],
+      );
+      expect(
+        names.filter(
+          (name) => name.includes('norm') && indexed.some((layer) => name.startsWith(layer)),
+        ),
+      ).toEqual([]);
+      const changed = names.map((name) => name.replace(/^blk\.\d+\.|\.weight$/g, ''));
+      expect(changed).not.toEqual([]);
+      if (source in SCALED) expect([...new Set(changed)].sort().join(' ')).toBe(SCALED[source]);
 
-    const logitsOf = async (file: string): Promise<number[]> =>
-      (await oracle.allLogits(file, [TOKENS])).flat().flatMap((row) => [...row]);
-    const [wanted, found] = [await logitsOf(files[0]), await logitsOf(files[1])];
-    const size = (numbers: number[]): number =>
-      Math.sqrt(numbers.reduce((sum, x) => sum + x * x, 0));
-    const distance = size(wanted.map((logit, index) => logit - (found[index] ?? 0)));
-    // llama.cpp's GELU has the precision of F16; the other families are within 1e-6.
-    expect(distance / size(wanted)).toBeLessThan(1e-3);
-  });
+      const logitsOf = async (file: string): Promise<number[]> =>
+        (await oracle.allLogits(file, [TOKENS])).flat().flatMap((row) => [...row]);
+      const [wanted, found] = [await logitsOf(files[0]), await logitsOf(files[1])];
+      const size = (numbers: number[]): number =>
+        Math.sqrt(numbers.reduce((sum, x) => sum + x * x, 0));
+      const distance = size(wanted.map((logit, index) => logit - (found[index] ?? 0)));
+      // llama.cpp's GELU has the precision of F16; the other families are within 1e-6.
+      expect(distance / size(wanted)).toBeLessThan(1e-3);
+    },
+  );
 });

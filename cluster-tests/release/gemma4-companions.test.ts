@@ -23,6 +23,7 @@ import {
   parseEvents,
   runQuantd,
 } from '../support/quantd.ts';
+import { soakTest } from '../support/soak.ts';
 
 const MODEL = join(published, 'gemma4-moe-vision');
 const HEAD = join(published, 'gemma4-assistant');
@@ -129,7 +130,7 @@ test.skipIf(!hasGo)("Go makes of Ollama's template what Jinja makes of the model
   expect(JSON.parse(read('whole', 'params'))).toEqual(params);
 });
 
-test('machines that download their own parts make the same encoders', async () => {
+soakTest('machines that download their own parts make the same encoders', async () => {
   const unified = join(published, 'gemma4-unified');
   const hub = await startHub(
     await directoryRepository(unified, { name: 'test-org/tiny' }),

@@ -13,6 +13,7 @@ import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { root } from '../support/built.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { sampleEvery } from '../support/soak.ts';
 
 const MODEL = 'tiny-gemma4-k';
 const measuring = ['--ctx', '64', '--chunks', '2'];
@@ -72,7 +73,7 @@ const cases = [
   },
 ];
 
-for (const { what, words: args } of cases) {
+for (const { what, words: args } of sampleEvery(cases, 3)) {
   test(`of a release with ${what}`, () => follow(what, args()));
 }
 

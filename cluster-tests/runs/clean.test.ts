@@ -1,6 +1,8 @@
 /**
  * Goal: what interrupted runs have left is found, told and given back, and nothing that anyone needs.
  * Method: a data directory with what runs leave, of several ages; and a run that is held up at its hub.
+ *
+ * @module-tag long
  */
 
 import {
@@ -107,9 +109,7 @@ test('files that no run has used for a month are deleted without a command', asy
   expect(thereIn(data)).toEqual(['kept', 'sums', 'matrix', 'finished']);
 });
 
-test('a source that a run is fetching is in use until that has ended', {
-  tags: 'long',
-}, async () => {
+test('a source that a run is fetching is in use until that has ended', async () => {
   const hub = await startHub(
     await directoryRepository('fixtures/tiny-gemma4', { name: 'org/tiny' }),
   );
@@ -143,9 +143,7 @@ test('a source that a run is fetching is in use until that has ended', {
   await hub.close();
 });
 
-test('a machine that leaves its cluster gives back what it held for it', {
-  tags: 'long',
-}, async () => {
+test('a machine that leaves its cluster gives back what it held for it', async () => {
   const nas = await startCoordinator(scratch.path);
   const [worker] = await startWorkers(scratch.path, nas, [{ name: 'a', isa: 'scalar' }]);
   const data = worker?.data ?? '';

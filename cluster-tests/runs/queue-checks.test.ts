@@ -1,6 +1,8 @@
 /**
  * Goal: a mistake is reported before its run is queued, and one command queues several models.
  * Method: whole processes that share a daemon.
+ *
+ * @module-tag long
  */
 
 import { cpSync, existsSync, readdirSync } from 'node:fs';

@@ -10,6 +10,7 @@ import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { endDaemons } from '../support/cluster.ts';
 import { startRun } from '../support/cluster-run.ts';
 import { mustRunQuantd, runQuantd } from '../support/quantd.ts';
+import { soakTest } from '../support/soak.ts';
 import { openQueue, runPlaces, WAIT } from './queue.ts';
 
 const queue = await openQueue(
@@ -65,24 +66,28 @@ test('two guests make a release; if one lies, a trusted machine decides', async 
   ]);
 }, 600_000);
 
-test('another guest takes over from one that vanishes, and the release reproduces', async () => {
-  const { at, release, join } = queue;
-  const desk = await queue.startCoordinator('desk');
-  const [lost] = await Promise.all([
-    join(desk, 'lost', { ...GUEST_OF_A, kernels: 'held' }),
-    join(desk, 'steady', { ...GUEST_OF_A, kernels: 'held' }),
-  ]);
-  for (const name of ['lost', 'steady']) writeFileSync(at(`${name}-held`), '');
-  const run = startRun([...release('taken-over', ['a']), '--spread'], desk.data);
-  await expect.poll(() => runPlaces(desk), WAIT).toEqual(['lost,steady measure']);
+soakTest(
+  'another guest takes over from one that vanishes, and the release reproduces',
+  async () => {
+    const { at, release, join } = queue;
+    const desk = await queue.startCoordinator('desk');
+    const [lost] = await Promise.all([
+      join(desk, 'lost', { ...GUEST_OF_A, kernels: 'held' }),
+      join(desk, 'steady', { ...GUEST_OF_A, kernels: 'held' }),
+    ]);
+    for (const name of ['lost', 'steady']) writeFileSync(at(`${name}-held`), '');
+    const run = startRun([...release('taken-over', ['a']), '--spread'], desk.data);
+    await expect.poll(() => runPlaces(desk), WAIT).toEqual(['lost,steady measure']);
 
-  await lost.kill();
-  rmSync(at('steady-held'));
-  await join(desk, 'spare', GUEST_OF_A);
-  await run.done;
-  await queue.expectSame('taken-over', 'a');
-  await mustRunQuantd(['reproduce', at('taken-over', 'a-GGUF'), '--hub-url', queue.hub.url]);
-}, 600_000);
+    await lost.kill();
+    rmSync(at('steady-held'));
+    await join(desk, 'spare', GUEST_OF_A);
+    await run.done;
+    await queue.expectSame('taken-over', 'a');
+    await mustRunQuantd(['reproduce', at('taken-over', 'a-GGUF'), '--hub-url', queue.hub.url]);
+  },
+  600_000,
+);
 
 test('two guests that agree on another chat template are rejected and banned', async () => {
   const { release, join } = queue;
@@ -100,18 +105,22 @@ test('two guests that agree on another chat template are rejected and banned', a
   expect(await Promise.all(forgers.map(({ ended }) => ended))).toEqual([3, 3]);
 }, 600_000);
 
-test('a trusted machine makes the run again while guests upload slowly', async () => {
-  const { at, hub, join } = queue;
-  const barn = await queue.startCoordinator('barn');
-  const slow = { role: 'guest', args: [...GUEST_OF_A.args, '--upload', '1Mbit'] } as const;
-  await Promise.all(['east', 'west'].map((name) => join(barn, name, slow)));
-  // These take seconds to make, and minutes to upload.
-  const types = ['--type', 'F32,F16,BF16', '--no-score'];
-  const options = ['--hub-url', hub.url, '--out', at('overtaken'), '--spread', '--yes', '--json'];
-  const run = startRun(['release', 'org/a', ...types, ...options], barn.data);
-  await run.until((event) => event.type === 'progress' && event.stage === 'collect');
-  await join(barn, 'near');
-  const { peers } = await run.done;
-  expect(peers.map(({ name }) => name)).toEqual(['a guest', 'a guest', 'near']);
-  await mustRunQuantd(['verify', at('overtaken', 'a-GGUF')]);
-}, 600_000);
+soakTest(
+  'a trusted machine makes the run again while guests upload slowly',
+  async () => {
+    const { at, hub, join } = queue;
+    const barn = await queue.startCoordinator('barn');
+    const slow = { role: 'guest', args: [...GUEST_OF_A.args, '--upload', '1Mbit'] } as const;
+    await Promise.all(['east', 'west'].map((name) => join(barn, name, slow)));
+    // These take seconds to make, and minutes to upload.
+    const types = ['--type', 'F32,F16,BF16', '--no-score'];
+    const options = ['--hub-url', hub.url, '--out', at('overtaken'), '--spread', '--yes', '--json'];
+    const run = startRun(['release', 'org/a', ...types, ...options], barn.data);
+    await run.until((event) => event.type === 'progress' && event.stage === 'collect');
+    await join(barn, 'near');
+    const { peers } = await run.done;
+    expect(peers.map(({ name }) => name)).toEqual(['a guest', 'a guest', 'near']);
+    await mustRunQuantd(['verify', at('overtaken', 'a-GGUF')]);
+  },
+  600_000,
+);

@@ -17,6 +17,7 @@ import {
 } from '../support/cluster.ts';
 import { startRun } from '../support/cluster-run.ts';
 import { mustRunQuantd } from '../support/quantd.ts';
+import { soakTest } from '../support/soak.ts';
 import { liveRuns, openQueue, runPlaces, SOURCE, WAIT } from './queue.ts';
 
 const queue = await openQueue(
@@ -72,35 +73,39 @@ test('one run is taken over from a member that vanishes, and one resumes after t
   await mustRunQuantd([...reproduce, '--calibration', 'fixtures/evaluation.txt']);
 }, 600_000);
 
-test('a member that comes back resumes its run without a second download, and --overwrite repeats it', async () => {
-  const { at, hub, release } = queue;
-  const coordinator = await queue.startCoordinator('desk');
-  const member = await joinHeld(coordinator, 'attic');
-  const run = startRun([...release('resumed', ['a']), '--spread'], coordinator.data);
-  await expect.poll(() => runPlaces(coordinator), WAIT).toEqual(['attic measure']);
+soakTest(
+  'a member that comes back resumes its run without a second download, and --overwrite repeats it',
+  async () => {
+    const { at, hub, release } = queue;
+    const coordinator = await queue.startCoordinator('desk');
+    const member = await joinHeld(coordinator, 'attic');
+    const run = startRun([...release('resumed', ['a']), '--spread'], coordinator.data);
+    await expect.poll(() => runPlaces(coordinator), WAIT).toEqual(['attic measure']);
 
-  await member.kill();
-  const servedBytes = (): number => [...hub.served.values()].reduce((sum, bytes) => sum + bytes);
-  const before = servedBytes();
-  await startDaemon(['join', '--threads', '1'], {
-    data: at('attic'),
-    environment: { HF_ENDPOINT: hub.url },
-  });
-  await run.done;
-  // Headers and small files are fetched again.
-  const sourceBytes = readdirSync(SOURCE).reduce(
-    (sum, name) => sum + statSync(join(SOURCE, name)).size,
-    0,
-  );
-  expect(servedBytes() - before).toBeLessThan(sourceBytes / 2);
-  await queue.expectSame('resumed', 'a');
+    await member.kill();
+    const servedBytes = (): number => [...hub.served.values()].reduce((sum, bytes) => sum + bytes);
+    const before = servedBytes();
+    await startDaemon(['join', '--threads', '1'], {
+      data: at('attic'),
+      environment: { HF_ENDPOINT: hub.url },
+    });
+    await run.done;
+    // Headers and small files are fetched again.
+    const sourceBytes = readdirSync(SOURCE).reduce(
+      (sum, name) => sum + statSync(join(SOURCE, name)).size,
+      0,
+    );
+    expect(servedBytes() - before).toBeLessThan(sourceBytes / 2);
+    await queue.expectSame('resumed', 'a');
 
-  writeFileSync(at('resumed', 'a-GGUF', 'a-Q4_0.gguf'), 'damaged');
-  const again = startRun(
-    [...release('resumed', ['a']), '--spread', '--overwrite'],
-    coordinator.data,
-  );
-  await again.until((event) => event.type === 'assigned' && event.machines.includes('attic'));
-  await again.done;
-  await queue.expectSame('resumed', 'a');
-}, 600_000);
+    writeFileSync(at('resumed', 'a-GGUF', 'a-Q4_0.gguf'), 'damaged');
+    const again = startRun(
+      [...release('resumed', ['a']), '--spread', '--overwrite'],
+      coordinator.data,
+    );
+    await again.until((event) => event.type === 'assigned' && event.machines.includes('attic'));
+    await again.done;
+    await queue.expectSame('resumed', 'a');
+  },
+  600_000,
+);

@@ -12,6 +12,18 @@ export function sampleCases<Case>(all: readonly Case[], usual: readonly Case[]):
   return isSoak ? all : usual;
 }
 
+/** All cases in the soak, and otherwise every `step`th. Different offsets give different samples. */
+export function sampleEvery<const Case>(
+  all: readonly Case[],
+  step: number,
+  offset = 0,
+): readonly Case[] {
+  return all.filter((_, index) => isSoak || index % step === offset % step);
+}
+
+/** The number of random cases to try: `all` in the soak, and otherwise `usual`. */
+export const sampleCount = (all: number, usual: number): number => (isSoak ? all : usual);
+
 /** For `skipIf`: true outside the soak, and then says what is left out. */
 export function isLeftToSoak(what: string): boolean {
   if (!isSoak) console.warn(`${what}: skipped, npm run soak runs it.`);
@@ -21,5 +33,5 @@ export function isLeftToSoak(what: string): boolean {
 /** A test that only the soak runs. */
 export function soakTest(title: string, body: TestFunction, timeoutMs?: number): void {
   const limit = timeoutMs === undefined ? {} : { timeout: timeoutMs };
-  test.skipIf(isLeftToSoak(title))(title, { tags: 'soak', ...limit }, body);
+  test.skipIf(isLeftToSoak(title))(title, { tags: ['long', 'soak'], ...limit }, body);
 }

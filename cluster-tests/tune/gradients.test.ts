@@ -2,6 +2,8 @@
  * Goal: the backward pass gives the gradient of the forward pass, with the same bits everywhere, in every family.
  * Method: central differences along a random direction for each tensor, with fixed routing and no rounding but binary32's.
  * The gradient in integers is compared with that one.
+ *
+ * @module-tag long
  */
 
 import { join } from 'node:path';
@@ -11,6 +13,7 @@ import { Optimizer } from '../../daemon/core/tune/optimizer.ts';
 import { factorSpan, TUNED_ARCHITECTURES } from '../../daemon/core/tune/tuned-model.ts';
 import { joinFloats } from '../../daemon/roles/tune/layer-stack.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { sampleEvery } from '../support/soak.ts';
 import { openStack, type Stack } from './open-stack.ts';
 
 // More than a block of queries, and than a segment of the delta rule.
@@ -23,7 +26,7 @@ const ERROR_MAX = 0.02;
 const COSINE_MIN = 0.8;
 
 /** Between them, these have every kind of operation. */
-const QUICK = {
+const USUAL = {
   'published/granite-moe': 'granitemoe',
   'published/qwen35-moe': 'qwen35moe',
 };
@@ -180,14 +183,14 @@ async function checkFamily(fixture: string, architecture: string): Promise<void>
   expect(await loss.value(optimizer.factors())).toBeLessThan(await loss.value(ones(stack)));
 }
 
-test.for(Object.entries(QUICK))('%s', ([fixture, architecture]) =>
+test.for(Object.entries(USUAL))('%s', ([fixture, architecture]) =>
   checkFamily(fixture, architecture),
 );
 
-test.for(Object.entries(OTHERS))('%s', { tags: 'long' }, ([fixture, architecture]) =>
+test.for(sampleEvery(Object.entries(OTHERS), 4, 1))('%s', ([fixture, architecture]) =>
   checkFamily(fixture, architecture),
 );
 
 test('every family that is tuned is checked', () => {
-  expect(new Set(Object.values({ ...QUICK, ...OTHERS }))).toEqual(new Set(TUNED_ARCHITECTURES));
+  expect(new Set(Object.values({ ...USUAL, ...OTHERS }))).toEqual(new Set(TUNED_ARCHITECTURES));
 });

@@ -1,6 +1,8 @@
 /**
  * Goal: `quantd tune` writes a better file of the same types, or none, and the same bytes however it runs.
  * Method: whole processes on a small model with experts; `quantd score` and llama.cpp read the result.
+ *
+ * @module-tag long
  */
 
 import { createHash } from 'node:crypto';
@@ -26,6 +28,7 @@ import {
   untilConnected,
 } from '../support/imatrix-run.ts';
 import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
+import { soakTest } from '../support/soak.ts';
 import { PINNED_TUNING } from './pinned-tuning.ts';
 
 const SOURCE = PINNED_TUNING.source;
@@ -87,7 +90,7 @@ test('the tuned file has the score that was printed, which is better', async () 
   expect(Math.abs(difference)).toBeLessThan(Number(exact?.all.kld.error) / 10);
 });
 
-test('--best suggests a tuning, which starts from the same score', { tags: 'long' }, async () => {
+test('--best suggests a tuning, which starts from the same score', async () => {
   const both = ['--score-chunks=4', '--calibration=fixtures/evaluation.txt', '--json'];
   const best = (type: string) =>
     run(['quantize', SOURCE, '--best', `--type=${type}`, '--chunks=2', '--out', at(type), ...both]);
@@ -182,7 +185,7 @@ test.each([
   expect(events.filter(({ stage }) => stage === 'measure')).toEqual([]);
 });
 
-describe('the same bytes', { tags: 'long' }, () => {
+describe('the same bytes', () => {
   const expectSame = (out: string): void =>
     expect(digestOf(at(out))).toBe(digestOf(at('tuned.gguf')));
   const isPast = (step: number) => (event: RunEvent) =>
@@ -264,9 +267,7 @@ describe('the same bytes', { tags: 'long' }, () => {
   });
 });
 
-test('a worker shows its layers, rejoins after a restart, and can leave', {
-  tags: 'long',
-}, async () => {
+soakTest('a worker shows its layers, rejoins after a restart, and can leave', async () => {
   const nas = await startCoordinator(scratch.path);
   const joining = ['join', nas.token, '--name', 'tower', '--threads', '1'];
   const data = at('tower');

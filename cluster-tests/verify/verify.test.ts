@@ -1,6 +1,8 @@
 /**
  * Goal: a release as the program makes it is verified and made again by the program, and a changed bit
  * of it, or of what it was made from, is named.
+ *
+ * @module-tag long
  */
 
 import {

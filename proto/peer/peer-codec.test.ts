@@ -6,6 +6,7 @@ import {
   anyLease,
   anyMessage,
 } from '../../cluster-tests/support/arbitrary-messages.ts';
+import { sampleCount } from '../../cluster-tests/support/soak.ts';
 import { joinBytes } from '../encoding/bytes.ts';
 import { FaultError } from '../fault.ts';
 import {
@@ -55,7 +56,7 @@ describe('what is said is understood', () => {
       fc.property(anyMessage, (message) => {
         expect(decodePeerMessage(encodePeerMessage(message))).toEqual(message);
       }),
-      { numRuns: 500 },
+      { numRuns: sampleCount(500, 125) },
     );
   });
 
@@ -91,7 +92,7 @@ describe('whatever comes in ends in a message or in a fault', () => {
         refused(() => decodeBlockRequest(frame));
         refused(() => decodeBlockReply(frame));
       }),
-      { numRuns: 2000 },
+      { numRuns: sampleCount(2000, 500) },
     );
   });
 
@@ -116,7 +117,7 @@ describe('whatever comes in ends in a message or in a fault', () => {
         // What got through is a message like any other.
         expect(decodePeerMessage(encodePeerMessage(understood))).toEqual(understood);
       }),
-      { numRuns: 2000 },
+      { numRuns: sampleCount(2000, 500) },
     );
   });
 

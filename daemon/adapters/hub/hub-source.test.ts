@@ -273,7 +273,7 @@ describe('the address of a file', () => {
     };
   }
 
-  test('is asked for once, and is good for every range', async () => {
+  test('is asked for once, and is good for every range', { tags: 'long' }, async () => {
     expect(await readRanges(1_600)).toEqual({
       ...{ statuses: [206, 302], asked: 1_601 },
       cdns: new Set([expect.any(String)]),

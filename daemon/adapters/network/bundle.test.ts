@@ -1,6 +1,8 @@
 /**
  * Goal: the node works in the shape in which it is shipped, bundled, and a process that
  * dies in the middle of everything takes nobody along. Method: a second process runs the bundle.
+ *
+ * @module-tag long
  */
 
 import { type ChildProcess, fork } from 'node:child_process';

@@ -1,3 +1,5 @@
+/** @module-tag long */
+
 import { createConnection } from 'node:net';
 import { noise } from '@chainsafe/libp2p-noise';
 import { afterEach, describe, expect, test } from 'vitest';

@@ -1,4 +1,8 @@
-/** Goal: however many guests call, the trusted cluster gets in, and a guest learns no address from the node. */
+/**
+ * Goal: however many guests call, the trusted cluster gets in, and a guest learns no address from the node.
+ *
+ * @module-tag long
+ */
 
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect, test } from 'vitest';
@@ -16,7 +20,7 @@ import { keyedHandshakes } from './libp2p-node.ts';
 // A node takes five connections a second from one address.
 const CALL_MS = 250;
 
-test('joiners and each owner have their own places', { tags: 'long' }, async () => {
+test('joiners and each owner have their own places', async () => {
   const [nas, encoder, guest, stranger] = (await madeIdentities(4)) as [
     Identity,
     Identity,

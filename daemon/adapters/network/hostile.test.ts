@@ -1,4 +1,8 @@
-/** Goal: a peer that breaks the rules loses its connection, and costs little. */
+/**
+ * Goal: a peer that breaks the rules loses its connection, and costs little.
+ *
+ * @module-tag long
+ */
 
 import { createConnection, createServer, type Socket } from 'node:net';
 import type { Libp2p, Stream } from '@libp2p/interface';

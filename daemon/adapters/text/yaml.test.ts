@@ -28,7 +28,7 @@ test('a card with the results of evaluations is read', () => {
   });
 });
 
-test('many keys are read, and one that appears twice is named', () => {
+test('many keys are read, and one that appears twice is named', { tags: 'long' }, () => {
   const keys = Array.from({ length: 20_000 }, (_, at) => `k${at}: 1`).join('\n');
   expect(Object.keys(parseYaml(keys) as object)).toHaveLength(20_000);
   expect(() => parseYaml('a: 1\nb: {c: 1, d: 2, c: 3}')).toThrow('the key c appears twice');

@@ -3,6 +3,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { codeOf } from '../../../cluster-tests/support/fault-code.ts';
+import { sampleCount } from '../../../cluster-tests/support/soak.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import {
   HEADER_BYTES_MAX,
@@ -107,7 +108,7 @@ test('a valid header gives exactly its tensors, in the order of their bytes', ()
       );
       expect(full).toEqual(laidOut.map(([name]) => name));
     }),
-    { numRuns: 500 },
+    { numRuns: sampleCount(500, 125) },
   );
 });
 
@@ -136,7 +137,7 @@ test('one wrong number in a shape or an offset is refused', () => {
       }
       expect(codeOf(() => parse(headerOf(entries), dataBytes))).toMatch(/^QD-21/);
     }),
-    { numRuns: 2000 },
+    { numRuns: sampleCount(2000, 500) },
   );
 });
 
@@ -172,7 +173,7 @@ test('whatever is accepted covers the data exactly', () => {
         expect(error.kind.code).toMatch(/^QD-21/);
       }
     }),
-    { numRuns: 2000 },
+    { numRuns: sampleCount(2000, 500) },
   );
 });
 
@@ -288,7 +289,7 @@ test('a file without space for a header length, and a Git LFS pointer', () => {
 });
 
 // Goal: the limit itself is quick to reach and quick to refuse beyond.
-test('100 000 tensors are read, one more is refused', () => {
+test('100 000 tensors are read, one more is refused', { tags: 'long' }, () => {
   const pairs = Array.from({ length: TENSORS_PER_FILE_MAX }, (_, index) => {
     const entry = { dtype: 'U8', shape: [1], data_offsets: [index, index + 1] };
     return [`model.layers.${index}.weight`, entry] as const;
@@ -299,7 +300,9 @@ test('100 000 tensors are read, one more is refused', () => {
 });
 
 // Goal: a short text must not become a thousand times as much memory.
-test('a header of millions of empty objects is refused before they are made', () => {
+test('a header of millions of empty objects is refused before they are made', {
+  tags: 'long',
+}, () => {
   const list = `[${'{},'.repeat(99_999)}{}]`;
   const header = text(`{"t":[${`${list},`.repeat(17)}${list}]}`);
   expect(codeOf(() => parse(header, 1))).toBe('QD-2105');

@@ -180,7 +180,7 @@ test('the quantized order is by layer, then by the bytes of the name', () => {
 
 // Goal: the largest tokenizer in use is laid out in a blink. Method: one of its size. On a free
 // core it takes 60 ms; the test runner and its neighbours cost several times that.
-test('262 144 tokens and 514 906 merges are laid out quickly', () => {
+test('262 144 tokens and 514 906 merges are laid out quickly', { tags: 'long' }, () => {
   const tokens = Array.from({ length: 262_144 }, (_, i) => `▁tok${i.toString(36)}`);
   const merges = Array.from({ length: 514_906 }, (_, i) => `▁t ok${i.toString(36)}`);
   const metadata: KeyValue[] = [

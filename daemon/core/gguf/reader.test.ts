@@ -3,6 +3,7 @@ import { runInNewContext } from 'node:vm';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { anyRequest, fileOf, listed, smallGguf } from '../../../cluster-tests/damage/any-gguf.ts';
+import { sampleCount } from '../../../cluster-tests/support/soak.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { ggufFaults } from './faults.ts';
 import { HeaderCursor, PrefixEnds } from './header-cursor.ts';
@@ -55,7 +56,7 @@ test('what is laid out is read back', () => {
       expect(again.header).toEqual(layout.header);
       expect(again.fileBytes).toBe(layout.fileBytes);
     }),
-    { numRuns: 200 },
+    { numRuns: sampleCount(200, 50) },
   );
 });
 
@@ -106,7 +107,7 @@ test('flipped bytes never crash the reader', () => {
       expect(outcome(() => parseGrowing(bytes, first))).toBe(whole);
       seen.add(whole.slice(0, 7));
     }),
-    { numRuns: 3000 },
+    { numRuns: sampleCount(3000, 750) },
   );
   // The flips reach most of the reader.
   expect(seen.size).toBeGreaterThan(10);
@@ -166,7 +167,7 @@ test('an importance matrix and a later part need no architecture', () => {
 
 // Goal: the time of an attack is bounded by what the limits allow. Method: as many tensors as the
 // largest models have, in small prefixes that double.
-test('100 000 tensors are read within the limits', () => {
+test('100 000 tensors are read within the limits', { tags: 'long' }, () => {
   const tensors = Array.from({ length: 100_000 }, (_, i) => ({
     name: `blk.${i % 100}.ffn_down.${i}.weight`,
     shape: [32, 1],

@@ -2,6 +2,7 @@ import { createPrivateKey, createPublicKey, generateKeyPairSync, sign, verify } 
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { codeOf } from '../../../cluster-tests/support/fault-code.ts';
+import { sampleCount } from '../../../cluster-tests/support/soak.ts';
 import { type Invite, inviteState, keptInvites, spendInvite, usesLeft } from './ledger.ts';
 import { peerIdOf } from './peer-id.ts';
 import { type MemberRecord, openRecord, type Sign, sealRecord, type Verify } from './records.ts';
@@ -84,7 +85,7 @@ describe('records', () => {
           expect(first.isInviteRevoked(invite)).toBe(isRevoked);
         }
       }),
-      { numRuns: 60 },
+      { numRuns: sampleCount(60, 15) },
     );
   });
 
@@ -99,7 +100,7 @@ describe('records', () => {
         const short = bytes.slice(0, place % bytes.length);
         expect(() => openRecord(short, cluster, verifyEd25519)).toThrow('QD-8221');
       }),
-      { numRuns: 60 },
+      { numRuns: sampleCount(60, 15) },
     );
   });
 

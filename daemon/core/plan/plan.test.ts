@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { sampleCount } from '../../../cluster-tests/support/soak.ts';
 import { inTurns } from '../../util/in-turns.ts';
 import { sourceDtypes } from '../checkpoint/checkpoint.ts';
 import { type BlockTypeName, rowBytes } from '../gguf/block-types.ts';
@@ -73,7 +74,7 @@ test('row groups cover every row once, inside one slice, from the right bytes', 
           (tensor.source.kind === 'checkpoint' ? rowBytes(tensor.source.dtype, 1) : 4),
       );
     }),
-    { numRuns: 60 },
+    { numRuns: sampleCount(60, 15) },
   );
 });
 

@@ -7,6 +7,7 @@
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { sampleCount } from '../../../cluster-tests/support/soak.ts';
 import { Measurement } from './measurement.ts';
 import type { MeasurementEffect, MeasurementEvent, MeasuringPeer } from './measurement-events.ts';
 import type { LayerCost } from './stages.ts';
@@ -229,7 +230,7 @@ test('with machines elsewhere nothing takes longer, however thin their links are
         expect(together).toBeLessThanOrEqual(alone * (1 + 2 / groups) + 1e-6);
       },
     ),
-    { numRuns: 60 },
+    { numRuns: sampleCount(60, 15) },
   );
 });
 

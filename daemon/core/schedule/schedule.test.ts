@@ -1,5 +1,6 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { sampleCount } from '../../../cluster-tests/support/soak.ts';
 import { layoutGguf } from '../gguf/layout.ts';
 import type { ModelTensor } from '../models/family.ts';
 import type { OutputExtentIndex, TaskExtentIndex } from '../plan/extent-list.ts';
@@ -195,7 +196,7 @@ test('every extent is stored before its output is sealed, under any order of eve
         expect(world.sealed.size).toBe(2);
       },
     ),
-    { numRuns: 300 },
+    { numRuns: sampleCount(300, 75) },
   );
 });
 

@@ -67,6 +67,7 @@ test.each<[string, (content: Buffer) => Buffer, string]>([
 
 test.each(['protocol-4', 'zip64'])(
   'any changed byte of %s.bin gives tensors inside the file, or a fault',
+  { tags: 'long' },
   async (name) => {
     const original = sample(`${name}.bin`);
     let faults = 0;

@@ -3,6 +3,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { parseDocument } from 'yaml';
 import { HOSTILE, shapeOf } from '../../../../cluster-tests/support/hostile-text.ts';
+import { sampleCount } from '../../../../cluster-tests/support/soak.ts';
 import { u32 } from '../../models/key-values.ts';
 import { headFile } from '../../plan/mmproj.ts';
 import { withCredits } from '../guests.ts';
@@ -189,7 +190,10 @@ test('by the rules of llama.cpp and of the hub, each line leads to the file that
     const found = listing.filter((file) => file === pulled || parseGGUFQuantLabel(file) === pulled);
     expect(found).toEqual(meant.length === 1 ? meant : [expect.not.stringContaining('/')]);
   };
-  fc.assert(fc.property(models, types, fc.subarray(names), check), { numRuns: 300, seed: 45 });
+  fc.assert(fc.property(models, types, fc.subarray(names), check), {
+    numRuns: sampleCount(300, 75),
+    seed: 45,
+  });
 });
 
 test.each([
@@ -320,7 +324,7 @@ test('a release can be published, whatever the card of its source says', () => {
       const found = lintCard(parseDocument(cardHead(card) ?? '').toJS());
       expect(found.filter(({ severity }) => severity === 'fault')).toEqual([]);
     }),
-    { numRuns: 200 },
+    { numRuns: sampleCount(200, 50) },
   );
 });
 
