@@ -119,7 +119,6 @@ const parts = [
     'property tests with a new seed',
     'node_modules/vitest/vitest.mjs',
     'run',
-    '--tags-filter=!long',
     ...filesWith('fast-check'),
   ],
   [

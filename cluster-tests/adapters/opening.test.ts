@@ -1,4 +1,8 @@
-/** Goal: an adapter is merged as it was trained, or refused when it is opened. Method: edited fixtures, in process. */
+/**
+ * Goal: an adapter is merged as it was trained, or refused when it is opened. Method: edited fixtures, in process.
+ *
+ * @module-tag long
+ */
 
 import { cpSync, mkdirSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

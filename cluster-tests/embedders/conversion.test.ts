@@ -1,6 +1,8 @@
 /**
  * Goal: embedders and rerankers become the files that llama.cpp's tools make, and compute what their originals do.
  * Method: the converter's listings, llama-quantize's bytes, and the results of transformers.
+ *
+ * @module-tag long
  */
 
 import { join } from 'node:path';
@@ -52,7 +54,7 @@ describe.each(TINY)('%s', (name) => {
     ).toEqual([]);
   });
 
-  test.skipIf(isWithoutOracle)("has llama-quantize's bytes", { tags: 'long' }, async () => {
+  test.skipIf(isWithoutOracle)("has llama-quantize's bytes", async () => {
     const stored = name.startsWith('modernbert') ? 'F16' : 'F32';
     await mustRunQuantd(['convert', source, '--type', stored, '--out', pathOf('exact')]);
     await mustRunQuantd(['quantize', source, '--type', 'Q8_0,Q4_K_M', '--out', scratch.path]);

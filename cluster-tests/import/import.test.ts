@@ -1,6 +1,8 @@
 /**
  * Goal: `quantd import` fills LM Studio's folder, treats an Ollama with Jinja correctly, and refuses early.
  * Method: a home folder of the test's own, and a mock of Ollama. real-ollama.test.ts has the real one.
+ *
+ * @module-tag long
  */
 
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';

@@ -1,6 +1,8 @@
 /**
  * Goal: Inkling 2 is converted and run as its publisher does.
  * Method: the listing of the official GGUF and the logits of transformers, since our llama.cpp cannot load it.
+ *
+ * @module-tag long
  */
 
 import { writeFileSync } from 'node:fs';

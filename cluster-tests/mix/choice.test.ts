@@ -1,4 +1,8 @@
-/** Goal: what the search decides without measuring: safe types, speed, small and split files, giant columns. */
+/**
+ * Goal: what the search decides without measuring: safe types, speed, small and split files, giant columns.
+ *
+ * @module-tag long
+ */
 
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';

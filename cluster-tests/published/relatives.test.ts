@@ -1,4 +1,8 @@
-/** Goal: close relatives of a family, and its quantized copies, are read as that family. */
+/**
+ * Goal: close relatives of a family, and its quantized copies, are read as that family.
+ *
+ * @module-tag long
+ */
 
 import { join } from 'node:path';
 import { beforeAll, expect, test } from 'vitest';

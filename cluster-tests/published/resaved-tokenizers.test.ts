@@ -2,6 +2,8 @@
  * Goal: a tokenizer that transformers 5 has saved again gives the vocabulary of the original, and no run begins
  * with a vocabulary on which llama.cpp aborts.
  * Method: the changes that transformers 5.27.1 made to every published tokenizer, with each of three classes.
+ *
+ * @module-tag long
  */
 
 import { readFile } from 'node:fs/promises';

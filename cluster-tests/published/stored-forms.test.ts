@@ -1,3 +1,5 @@
+/** @module-tag long */
+
 import { createHash } from 'node:crypto';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -134,7 +136,7 @@ test.each(['qwen35', 'gpt-oss', 'deepseek3-fp8', 'kimi-k2', 'deepseek4', 'qwen4-
   },
 );
 
-describe('whole runs', { tags: 'long' }, () => {
+describe('whole runs', () => {
   let scratch: Awaited<ReturnType<typeof makeScratch>>;
   const at = (name: string): string => join(scratch.path, name);
   beforeAll(async () => {

@@ -2,6 +2,8 @@
  * Goal: the Gram matrices of a layer are Σ x xᵀ of the weighted tokens, with the same bits for any threads, micro-batches
  * and instruction sets.
  * Method: the sums are computed here once more, in binary64.
+ *
+ * @module-tag long
  */
 
 import { expect, test } from 'vitest';

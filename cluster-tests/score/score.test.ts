@@ -1,6 +1,8 @@
 /**
  * Goal: `quantd score` tells how far a file is from its source, wherever both lie and whoever computes.
  * Method: whole processes on small models; llama.cpp's logits are the oracle.
+ *
+ * @module-tag long
  */
 
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -72,7 +74,7 @@ describe.skipIf(whyNoOracle() !== undefined)('beside the logits of llama.cpp', (
     expect(figures.filter(isFar)).toEqual([]);
   });
 
-  test('--round-activations adds the error that a CPU adds', { tags: 'long' }, async () => {
+  test('--round-activations adds the error that a CPU adds', async () => {
     const [source, type] = ['fixtures/tiny-gemma4', 'Q8_0'];
     await mustRunQuantd([
       'quantize',
@@ -96,7 +98,7 @@ describe.skipIf(whyNoOracle() !== undefined)('beside the logits of llama.cpp', (
     expect(rounded).toBeLessThan(4);
   });
 
-  test('capped logits, inputs of layers, several turns a chunk', { tags: 'long' }, async () => {
+  test('capped logits, inputs of layers, several turns a chunk', async () => {
     await quantize('fixtures/tiny-gemma4-e', 'e');
     const scores = await score(
       'fixtures/tiny-gemma4-e',
@@ -142,7 +144,7 @@ test('a damaged file is named, and the next run has the pass through the source'
   expect(figuresOf(scoresOf(events))).toEqual(figuresOf(alone.slice(1)));
 });
 
-describe('on a pool', { tags: 'long' }, () => {
+describe('on a pool', () => {
   let nas: Daemon;
   let hub: LoopbackHub;
   const run = async (...args: string[]): Promise<readonly RunEvent[]> => {

@@ -3,6 +3,8 @@
  * were written to it, and its digests are theirs.
  * Method: random pieces on the real disk, compared with what node:fs reads and node:crypto digests; a
  * disk that refuses is had by lying about where memory begins.
+ *
+ * @module-tag long
  */
 
 import { createHash } from 'node:crypto';

@@ -1,3 +1,5 @@
+/** @module-tag long */
+
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -204,9 +206,7 @@ test('jobs queue, and layers may be closed while they run', async () => {
   other.close();
 });
 
-test('a signal ends what runs and what waits; closing ends the rest', {
-  tags: 'long',
-}, async () => {
+test('a signal ends what runs and what waits; closing ends the rest', async () => {
   const kernels = loadForward({ addonPath, threads: 2, isa: 'scalar', planRegisters });
   const prepared = await prepare(kernels);
   const controller = new AbortController();
@@ -311,9 +311,7 @@ function spoiledOperations(): [string, unknown[]][] {
 
 // Goal: whatever a family writes, nothing outside of the registers is reached. Method: each
 // operation of a good layer with each of its fields replaced by what does not fit.
-test('a layer that does not fit together is rejected with a TypeError', {
-  tags: 'long',
-}, async () => {
+test('a layer that does not fit together is rejected with a TypeError', async () => {
   const refuse = async (
     layer: object,
     placed: readonly PlacedWeight[] = model.placed,

@@ -5,6 +5,7 @@
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { sampleCount } from '../../../cluster-tests/support/soak.ts';
 import {
   revealingMerges,
   revealingTokens,
@@ -50,7 +51,7 @@ test.each(byteRules)('sections of a long text are cut where nothing changes: %s'
       }
       expect(await idsOf(long)).toEqual(expected);
     }),
-    { numRuns: 300 },
+    { numRuns: sampleCount(300, 60) },
   );
 });
 
