@@ -350,7 +350,10 @@ export class Cluster implements LocalCluster {
   }
 
   async #leave(end: boolean, free?: () => Promise<Left['freed']>): Promise<Left> {
-    if (this.#membership.state === undefined) throw new FaultError(clusterFaults.nothingToResume);
+    if (this.#membership.state === undefined) {
+      const hint = 'there is nothing to leave: this machine has left already, or has never joined';
+      throw new FaultError(clusterFaults.nothingToResume, { hint });
+    }
     const { isOwner } = this.#membership;
     const others = this.#membership.require().roster.members().length - 1;
     if (isOwner && others > 0 && !end) throw new FaultError(clusterFaults.endsCluster);
