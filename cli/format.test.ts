@@ -13,7 +13,7 @@ function shown(lines: readonly string[]): string {
   return written.join('');
 }
 
-test('each line stays one line, of characters that a terminal only prints', () => {
+test('escapes line breaks and control characters in each line', () => {
   const lines = shown(HOSTILE).split('\n');
   expect(lines).toHaveLength(HOSTILE.length + 1);
   expect(lines.join('')).not.toMatch(/[\p{C}\p{Zl}\p{Zp}]/u);
@@ -27,7 +27,7 @@ test('a column is as wide as its cells on the terminal', () => {
   expect(tableText(rows, [])).toEqual(['a\\u{1b}b   end', 'long name  end']);
 });
 
-test('names in faults, keys and values in changes', () => {
+test('escapes control characters in error locations and metadata changes', () => {
   const fault = { code: 'QD-1', exit: 4, what: 'it is bad', hint: 'look' } as const;
   const lines = renderFault({ ...fault, tensor: 'a\u001b[2Jb', key: 'x\u202ey', why: 'one\ntwo' });
   expect(shown(lines)).toBe(
@@ -64,7 +64,7 @@ test('a wrapped command fits the terminal, and the shell reads the same argument
   expect(execSync(lines.join('\n'))).toEqual(execSync(command));
 });
 
-test('a terminal gets sentences broken between words, and commands before their options', () => {
+test('wraps sentences between words, and commands before their options', () => {
   const lines = ['note     quantd has a few things to say', 'run      llama-cli -m a.gguf -c 8192'];
   const write = (columns?: number): string[] => {
     const written: string[] = [];

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { mountedPath } from './options/windows-path.ts';
 import { readPasted, textOf } from './read-stdin.ts';
 
-test('text is read as Windows writes it', () => {
+test('decodes UTF-16 and strips byte order marks', () => {
   const wide = Buffer.from('\ufeffqd1abc\r\n', 'utf16le');
   const texts = [
     wide,
@@ -19,8 +19,8 @@ test('text is read as Windows writes it', () => {
 test.each([
   ['one line and Enter', ['qd1ab\r'], 'qd1ab'],
   ['several lines, the last without a line break', ['  qd1ab\r  cd\r  ef'], 'qd1ab\ncd\nef'],
-  ['the same from Windows, in pieces', ['\r\n"qd1ab\r\nc', 'd\r\n', 'ef"'], '"qd1ab\ncd\nef"'],
-  ['marks around a paste', ['\u001b[200~qd1ab\rcd\u001b[201~'], 'qd1ab\ncd'],
+  ['several lines from Windows, in pieces', ['\r\n"qd1ab\r\nc', 'd\r\n', 'ef"'], '"qd1ab\ncd\nef"'],
+  ['bracketed paste', ['\u001b[200~qd1ab\rcd\u001b[201~'], 'qd1ab\ncd'],
 ])('a paste is read to its end: %s', async (_name, pieces, wanted) => {
   const [input, output] = [new PassThrough(), new PassThrough()];
   const pasted = readPasted('invite: ', input, output);
@@ -31,7 +31,7 @@ test.each([
   expect((await pasted).trim().replaceAll(/\n +/g, '\n')).toBe(wanted);
 });
 
-test('a path of Windows has another name in WSL', () => {
+test('translates a Windows path to its WSL path', () => {
   expect(mountedPath('C:\\Downloads\\invite.txt', 'linux')).toBe('/mnt/c/Downloads/invite.txt');
   expect(mountedPath('d:/models', 'linux')).toBe('/mnt/d/models');
   expect(mountedPath('C:\\Downloads', 'win32')).toBeUndefined();

@@ -6,13 +6,13 @@ import { type Build, buildText, COMMIT, howToGet, whyOtherVersion } from './buil
 const old: Build = { version: '0.9.0' };
 const newer: Build = { version: '0.10.0', commit: '3ed4e69-dirty' };
 
-test('a build is told with its commit, where it has one', () => {
+test('a build is shown with its commit, if it has one', () => {
   expect([old, newer].map(buildText)).toEqual(['0.9.0', '0.10.0 (3ed4e69-dirty)']);
   expect(howToGet(newer)).toMatch(/^git fetch && git checkout 3ed4e69 && npm run setup,/);
   expect(howToGet(old)).toBe('npm run setup, in a checkout of version 0.9.0');
 });
 
-test('the older machine is the one to upgrade, to the build of the newer', () => {
+test('the older machine is told to upgrade to the newer build', () => {
   const checkout = 'git fetch && git checkout 3ed4e69 && npm run setup';
   expect(whyOtherVersion(old, newer)).toMatch(/; upgrade this machine: /);
   expect(whyOtherVersion(newer, old)).toMatch(/; upgrade that machine: /);
@@ -22,7 +22,7 @@ test('the older machine is the one to upgrade, to the build of the newer', () =>
   expect(whyOtherVersion(old, { version: '1.0.0' })).toMatch(/: git pull && npm run setup$/);
 });
 
-test('another commit of one version is no reason', () => {
+test('different commits of the same version are not a version mismatch', () => {
   expect(whyOtherVersion(newer, { version: '0.10.0', commit: 'abcdef0' })).toBeUndefined();
 });
 

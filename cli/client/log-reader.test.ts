@@ -19,7 +19,7 @@ const logIn = (folder: string): LogFile =>
     filesMax: 50,
   });
 
-test('a reader that follows gets every line once, across files', async () => {
+test('following the log yields every line once, across rotated files', async () => {
   const log = logIn('followed');
   const reader = new LogReader(join(directory, 'followed'));
   const written: string[] = [];
@@ -36,7 +36,7 @@ test('a reader that follows gets every line once, across files', async () => {
   }
 });
 
-test('a reader finds a log that begins anew', async () => {
+test('the reader picks up a log that was recreated', async () => {
   const folder = join(directory, 'anew');
   const reader = new LogReader(folder);
   expect(await reader.read()).toBeUndefined();

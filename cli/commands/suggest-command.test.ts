@@ -45,11 +45,11 @@ test.each([
   ],
   ['imatrix -m m -f t.txt -o i.gguf -ngl 99', 'imatrix m --calibration t.txt --out i.gguf'],
   ['imatrix m t.txt -o i.gguf', 'imatrix m --out i.gguf --calibration t.txt'],
-])('%s', (typed, right) => {
+])('suggests the intended command for: %s', (typed, right) => {
   expect(triedAfter(typed)).toBe(`quantd ${right}`);
 });
 
 test.each(['frobnicate', 'quantize m --type Q8_0 --out d --frob', 'imatrix m --chunks many -o d'])(
-  'nothing is guessed of %s',
+  'suggests no command for %s',
   (typed) => expect(triedAfter(typed)).toBeUndefined(),
 );

@@ -33,7 +33,7 @@ test('a file in Windows-1252 is refused, not misread', () => {
   expect(() => metadataFile(saved('{"a":"Zoë"}', 'latin1'))).toThrow('iconv -f CP1252');
 });
 
-test('a file without an end is refused at the limit', () => {
+test('an endless file is refused at the size limit', () => {
   expect(() => metadataFile('/dev/zero')).toThrow('16 MiB');
   expect(() => tensorTypeFile('/dev/zero', [])).toThrow('16 MiB');
 });

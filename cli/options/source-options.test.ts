@@ -26,7 +26,7 @@ afterEach(() => {
   rmSync(directory, { recursive: true });
 });
 
-test('a path of Windows is answered with its name in WSL', () => {
+test('suggests the WSL equivalent of a Windows path', () => {
   expect(() => sourceOf('C:\\models\\tiny')).toThrow(
     expect.objectContaining({
       fault: expect.objectContaining({ hint: 'in WSL it is /mnt/c/models/tiny' }),
@@ -34,7 +34,7 @@ test('a path of Windows is answered with its name in WSL', () => {
   );
 });
 
-test('a path that exists wins, the prefix forces a repository, the rest goes by its form', () => {
+test('a source is an existing path unless prefixed with hf:, and is otherwise judged by its form', () => {
   mkdirSync('org/here', { recursive: true });
   expect(sourceOf('org/here')).toBe(join(process.cwd(), 'org/here'));
   expect(sourceOf('hf:org/here')).toBe('hf:org/here');
@@ -56,11 +56,11 @@ test.each([
   ['hf://org/name', 'hf:org/name'],
   ['hf://org/name@refs/pr/7', 'hf:org/name@refs/pr/7'],
   ['hf://models/org/name@refs/pr/7/q8/m.gguf', 'hf:org/name/q8/m.gguf@refs/pr/7'],
-])('the address %s', (address, source) => {
+])('converts the URL %s to an hf: source', (address, source) => {
   expect(sourceOf(address)).toBe(source);
 });
 
-test('a matrix is on a hub only if its name is that of a file there, and of no folder here', () => {
+test('an imatrix path refers to the hub only if it looks like a hub file and matches no local folder', () => {
   mkdirSync('runs');
   expect(matrixFile('org/name/imatrix.dat').path).toBe('hf:org/name/imatrix.dat');
   for (const path of ['m.gguf', 'out/m.gguf', 'runs/old/m.gguf', '/org/name/m.gguf']) {
@@ -78,7 +78,7 @@ async function parsed(words: readonly string[]): Promise<SourceOptions> {
   return command.opts();
 }
 
-test('the token comes from a file or the environment, and goes with a repository alone', async () => {
+test('reads the token from a file, and passes it on only for hub sources', async () => {
   writeFileSync('token', 'hf_file\n');
   const options = await parsed(['--hub-url', 'https://mirror', '--hub-token-file', 'token']);
   expect(sourceFields('org/name', options)).toEqual({
@@ -92,7 +92,7 @@ test('the token comes from a file or the environment, and goes with a repository
   await expect(parsed(['--hub-token-file', 'large'])).rejects.toThrow(/a token and nothing else/);
 });
 
-describe('by default a hub is reached as its own tools reach it', () => {
+describe('hub defaults match the Hugging Face tools', () => {
   const names = [
     ...['HF_TOKEN', 'HUGGING_FACE_HUB_TOKEN', 'HF_TOKEN_PATH', 'HF_HOME', 'HF_HUB_CACHE'],
     ...['HF_HUB_OFFLINE', 'HTTPS_PROXY', 'https_proxy', 'HTTP_PROXY', 'http_proxy'],
@@ -106,7 +106,7 @@ describe('by default a hub is reached as its own tools reach it', () => {
     vi.unstubAllEnvs();
   });
 
-  test('the token of hf auth login is taken', () => {
+  test('uses the token saved by hf auth login', () => {
     expect(hubOf({}).token).toBe(undefined);
     writeFileSync('token', 'hf_login\n');
     expect(hubOf({})).toMatchObject({ token: 'hf_login', login: join(directory, 'token') });
@@ -115,7 +115,7 @@ describe('by default a hub is reached as its own tools reach it', () => {
     expect(hubOf({}).login).toBe(undefined);
   });
 
-  test('a home that no shell has filled in', () => {
+  test('expands ~ and $HOME in HF_HOME and HF_HUB_CACHE', () => {
     vi.stubEnv('HOME', directory);
     writeFileSync('token', 'hf_login');
     for (const home of ['~', '$HOME']) {
@@ -126,7 +126,7 @@ describe('by default a hub is reached as its own tools reach it', () => {
     }
   });
 
-  test('its cache, its proxies and its being offline', () => {
+  test('reads the cache, proxy and offline settings from the environment', () => {
     expect(hubOf({})).toMatchObject({ cache: join(directory, 'hub') });
     vi.stubEnv('HF_HUB_CACHE', '/models');
     vi.stubEnv('HF_HUB_OFFLINE', '1');

@@ -58,7 +58,7 @@ async function ask({
   return { mayGoOn, asked, shown: String(out.read() ?? ''), said: String(err.read() ?? '') };
 }
 
-test('a long run is asked about, with its estimate, and only a yes begins it', async () => {
+test('a long run shows its estimate and starts only after confirmation', async () => {
   const events = [estimateOf(601)];
   const yes = await ask({ events, answer: 'y\n' });
   expect(yes.mayGoOn).toBe(true);
@@ -72,7 +72,7 @@ test('a long run is asked about, with its estimate, and only a yes begins it', a
   }
 });
 
-test('only a long run or a large one is asked about, and the question says why', () => {
+test('only long or large runs need confirmation, and the prompt says why', () => {
   const why = (seconds: number | null, sourceBytes: number): string | undefined =>
     whyAsked({ seconds, sourceBytes, outputBytes: 0 });
   expect([600, 601].map((seconds) => why(seconds, 1e12))).toEqual([
@@ -82,7 +82,7 @@ test('only a long run or a large one is asked about, and the question says why',
   expect(why(null, 2e10)).toMatch(/^this reads and writes 18.6 GiB, .* unknown$/);
 });
 
-test('a short run starts without a question, and so does one that is refused', async () => {
+test('does not prompt for a short run or a refused one', async () => {
   for (const events of [[estimateOf(600)], [estimateOf(null)], []]) {
     const short = await ask({ events });
     expect(short).toMatchObject({ mayGoOn: true, shown: '' });
@@ -98,7 +98,7 @@ test('an error while planning starts on a cleared line', async () => {
   expect(String(err.read())).toBe('planning\r\u001b[2K');
 });
 
-test('nobody is asked where there is nobody, or nothing to be made', async () => {
+test('does not prompt without a terminal, with --json, for a dry run or for a conversion', async () => {
   const events = [estimateOf(1e6)];
   const dry = { ...(quantize as object), dryRun: true } as never;
   const convert = { kind: 'convert', source: '/x', type: 'BF16', out: '/y' } as never;
@@ -113,7 +113,7 @@ test('nobody is asked where there is nobody, or nothing to be made', async () =>
   }
 });
 
-test('a release is planned as a release, whose outputs may be split otherwise', async () => {
+test('a release is planned as a release, since its outputs may be split differently', async () => {
   const release = { kind: 'release', source: '/x', types: ['Q8_0'] } as never;
   const { asked } = await ask({ request: release, events: [estimateOf(1)] });
   expect(asked).toEqual([

@@ -9,7 +9,7 @@ import { ReportedFault } from '../client/client.ts';
 import { eventsOfRun } from '../client/run-files.ts';
 import { JsonEvents } from './json-events.ts';
 
-test('progress has a time left once something is done: that of the run, else of the stage', () => {
+test('once work is done, progress events carry the time left of the run, or else of the stage', () => {
   const events = new JsonEvents();
   const at = (seconds: number, bytesDone: number, more: Partial<EventOf<'progress'>> = {}) => {
     const counts = { bytesDone, bytesTotal: 100, bytesPerSecond: 0 };

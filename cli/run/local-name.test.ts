@@ -3,7 +3,7 @@ import type { RunEvent } from '../../proto/events/events.ts';
 import { renderLayers, renderPlacement } from '../views/run-view.ts';
 import { withOwnName } from './local-name.ts';
 
-test('the machine of a run has its own name in every table', () => {
+test('tables show the name of the machine instead of "local"', () => {
   const stages = [{ from: 0, to: 2, names: ['local', 'tower'] }];
   const layers = withOwnName({ type: 'layers', stages }, 'nas');
   expect(layers.type === 'layers' && renderLayers(layers)).toContain('  layers 0 to 1  nas, tower');

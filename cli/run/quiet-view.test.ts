@@ -15,7 +15,7 @@ function openView() {
   return { view: new QuietView(screen, bar as unknown as Bar, full), bars, printed, passed };
 }
 
-test('the bar is that of the whole run, without its time in the queue', () => {
+test('the progress bar covers the whole run, excluding time in the queue', () => {
   vi.useFakeTimers({ toFake: ['Date'], now: 0 });
   onTestFinished(() => void vi.useRealTimers());
   const { view, bars } = openView();
@@ -114,16 +114,19 @@ test('explains an oversized file, and shows the memory and GPU advice', () => {
 test.each([
   [0.92, 'gain     8.0 % less error on the scoring text', true],
   [1.03, 'warning  3.0 % more error on the scoring text', false],
-])('a tuning that scores %d of its input leads with that', (ratio, line, isRecommended) => {
-  const { view, printed } = openView();
-  const tuned = { step: 8, gain: { value: 0.57, error: 0.01 } };
-  const scores = [1, ratio].map((value) => ({
-    type: 'score',
-    all: { kld: { value, error: 0.01 } },
-  }));
-  const events = [{ type: 'tuned', path: '/out/M.gguf', tuned }, ...scores, { type: 'done' }];
-  for (const event of events) view.show(event as RunEvent);
-  expect(printed[0]).toBe(line);
-  expect(printed[1]).toContain('57.0 ± 1.0 %');
-  expect(printed.some((each) => each.startsWith('import'))).toBe(isRecommended);
-});
+])(
+  'the tuning summary starts with the change in error (ratio %d)',
+  (ratio, line, isRecommended) => {
+    const { view, printed } = openView();
+    const tuned = { step: 8, gain: { value: 0.57, error: 0.01 } };
+    const scores = [1, ratio].map((value) => ({
+      type: 'score',
+      all: { kld: { value, error: 0.01 } },
+    }));
+    const events = [{ type: 'tuned', path: '/out/M.gguf', tuned }, ...scores, { type: 'done' }];
+    for (const event of events) view.show(event as RunEvent);
+    expect(printed[0]).toBe(line);
+    expect(printed[1]).toContain('57.0 ± 1.0 %');
+    expect(printed.some((each) => each.startsWith('import'))).toBe(isRecommended);
+  },
+);

@@ -8,7 +8,7 @@ test.each([
   ['measure', true],
   ['search', false],
   ['score', false],
-] as const)('the table of machines after a pass to %s is shown: %s', (stage, isShown) => {
+] as const)('shows the machine table only after measuring (stage %s: %s)', (stage, isShown) => {
   let text = '';
   const write = (more: string): void => {
     text += more;

@@ -9,7 +9,7 @@ const nas: HelpView = { machine: 'nas', steps: 0, sourceBytes: 0, outputs: 0 };
 
 vi.mock('../format.ts', { spy: true });
 
-test('a daemon says when it begins to work for a machine, and when that is over', async () => {
+test('a daemon reports when it starts and stops working for another machine', async () => {
   const answers: HelpView[][] = [[], [nas], [{ ...nas, steps: 480 }], []];
   const client = { status: async () => ({ helps: answers.shift() }) } as unknown as Client;
   const output: object[] = [];
@@ -22,7 +22,7 @@ test('a daemon says when it begins to work for a machine, and when that is over'
   ]);
 });
 
-test('what a machine has done for another is one line', () => {
+test('summarizes the work done for another machine in one line', () => {
   expect(workingText(nas)).toBe('working for nas: preparing');
   expect(finishedText({ ...nas, steps: 112 })).toBe('finished 112 calibration steps for nas');
   expect(workingText({ ...nas, steps: 480, sourceBytes: 2 ** 30, outputs: 1 })).toBe(

@@ -40,7 +40,7 @@ afterEach(() => {
   rmSync(home, { recursive: true });
 });
 
-test('launchd takes a service again with other options, and lets it go', async () => {
+test('a launchd service can be reinstalled with new options, and removed', async () => {
   const manager = managerOf('launchd');
   await manager.install(['node', 'quantd', 'up'], home);
   expect(loaded()).toContain('<string>up</string>');

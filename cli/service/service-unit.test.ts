@@ -28,7 +28,7 @@ test.skipIf(!hasSystemd)('systemd accepts the unit', () => {
   }
 });
 
-test('words keep their blanks, quotes and signs', () => {
+test('escapes spaces, quotes and special characters in service arguments', () => {
   const start = /^ExecStart=(.*)$/m.exec(systemdUnit(argv))?.[1];
   expect(start).toBe(
     `${process.execPath} up --data "/a folder/100%% \\"mine\\" $$HOME" "--name=a\\\\b"`,
@@ -36,7 +36,7 @@ test('words keep their blanks, quotes and signs', () => {
   expect(launchdAgent(['a & <b>'], '/log')).toContain('<string>a &amp; &lt;b&gt;</string>');
 });
 
-test('a service survives the folder of its Node', () => {
+test('a service still starts after its Node version is replaced', () => {
   const home = mkdtempSync(join(tmpdir(), "quantd node's-"));
   const inside = (version: string, file: string): string =>
     join(home, `versions/v${version}/installation`, file);

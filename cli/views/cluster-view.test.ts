@@ -31,7 +31,7 @@ const view = (...members: MemberView[]): ClusterView => ({
   members: [member('nas', { isSelf: true, role: 'coordinator' }), ...members],
 });
 
-test('peers are a table, with what waits for the owner below it', () => {
+test('lists peers in a table, with pending approvals below it', () => {
   const waiting = { name: 'laptop', fingerprint: 'yyyy-1111', isApproved: false };
   const away = { peer: 'p', fingerprint: 'xxxx-2222', name: 'old', role: 'worker' } as const;
   const lines = renderPeers({
@@ -52,13 +52,13 @@ test('in a narrow terminal the peers get two tables that fit', () => {
   expect(lines.at(-1)).toMatch(/^tower +avx2 +8 +8\.00 GiB +512 MiB\/s +10\.0\.0\.2:7421$/);
 });
 
-test('a firewall is opened by one line, where others can come at all', () => {
+test('suggests a firewall command only when listening beyond loopback', () => {
   const listens = ['/ip4/127.0.0.1/tcp/9/p2p/a', '/ip4/192.168.1.10/tcp/7421/p2p/a'];
   expect(firewallLines(system, listens).join()).toContain('ufw allow 7421/tcp');
   expect(firewallLines(system, listens.slice(0, 1))).toEqual([]);
 });
 
-test('a name that a shell would take apart is not what to type', () => {
+test('the approve command uses the fingerprint if the name is unsafe in a shell', () => {
   const line = nearbyLine({ name: 'a; rm -rf ~', fingerprint: 'yyyy-1111', isApproved: false });
   expect(line).toMatch(/: quantd approve yyyy-1111$/);
   const option = nearbyLine({ name: '--solo', fingerprint: 'yyyy-1111', isApproved: false });
@@ -87,7 +87,7 @@ test('each change is printed once', () => {
   ]);
 });
 
-test('invites tell how long and how often, and the token stands on a line of its own', () => {
+test('an invite shows its expiry and uses, with the token on its own line', () => {
   const invite: InviteView = {
     id: '0011223344556677',
     role: 'worker',

@@ -49,7 +49,7 @@ const estimate: RunEstimate = {
   ],
 };
 
-test('machines, times and what does not fit, within 80 columns', () => {
+test('shows machines, times and shortfalls within 80 columns', () => {
   const lines = renderEstimate(estimate);
   expect(lines).toEqual([
     'needs    47.0 GiB to read, 30.0 GiB forwarded · 93.4 GiB to write',
@@ -95,7 +95,7 @@ test('the estimate says which figures are unknown', () => {
   expect(lines).toContain('  calibrating          not known');
 });
 
-test('each remedy is a thing that a person can do', () => {
+test('each remedy is worded as an action for the user', () => {
   expect(
     [
       { kind: 'ram', name: 'nas', bytes: 310 * 2 ** 20 } as const,

@@ -11,7 +11,7 @@ import { renderProgress } from './run-view.ts';
 
 const digest = 'ab'.repeat(32);
 
-test('each text with its share of the chunks', () => {
+test('lists each text with its share of the chunks', () => {
   const file = {
     name: 'a.txt',
     sha256: digest,
@@ -47,7 +47,7 @@ const layer = {
   below: [],
 };
 
-test('experts that all had enough take one line', () => {
+test('full expert coverage is reported in one line', () => {
   const layers = [layer, { ...layer, layer: 1, least: 30 }];
   expect(renderCoverage({ type: 'coverage', floor: 16, layers })).toEqual([
     'experts  16 in 2 layers · each has seen at least 30 tokens',
@@ -67,7 +67,7 @@ test('experts below the floor are named, the worst layers first', () => {
   expect(lines.at(-1)).toBe('  and 1 more layer');
 });
 
-test('perplexity has its error', () => {
+test('shows perplexity with its standard error', () => {
   const line = renderPerplexity({
     type: 'perplexity',
     value: 14.25,
@@ -77,7 +77,7 @@ test('perplexity has its error', () => {
   expect(line).toBe('ppl      14.2500 ± 0.1234 over 35072 tokens');
 });
 
-test('the matrix has its place, size and digest', () => {
+test('shows the path, size and digest of the imatrix', () => {
   const event = { type: 'imatrix', path: '/m.gguf', sha256: digest, entries: 58 } as const;
   expect(renderImatrix({ ...event, chunks: 138, bytes: 2048 })).toEqual([
     'imatrix  /m.gguf · 2.00 KiB · 58 tensors · 138 chunks',

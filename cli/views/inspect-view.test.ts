@@ -34,7 +34,7 @@ const report: InspectReport = {
   notices: ['general.name contains bytes that are not UTF-8; they are shown as U+FFFD'],
 };
 
-test('a report reads like this', () => {
+test('renders a complete report', () => {
   expect(renderInspect(report, 100)).toEqual([
     'tiny-Q4_K_M.gguf · GGUF version 3 · 9.28 MiB',
     '',
@@ -62,7 +62,7 @@ test('a part of a split file says which one it is', () => {
   expect(lines[1]).toBe('part 2 of 3, with 41 tensors in all');
 });
 
-test('a file without anything in it still has totals', () => {
+test('shows totals for a file with no contents', () => {
   const totals = { elements: 0, bytes: 0, bitsPerWeight: 0, types: [] };
   const lines = renderInspect({ ...report, metadata: [], tensors: [], totals, notices: [] }, 80);
   expect(lines.slice(2)).toEqual([
@@ -114,7 +114,7 @@ test('lines are printable and no longer than the terminal is wide', () => {
   );
 });
 
-test('escapes of a terminal are shown, wide letters count twice', () => {
+test('escapes terminal sequences, and counts wide characters as two columns', () => {
   const named = (name: string): string => {
     const tensors = [{ name, type: 'F32', shape: [], offset: 0, bytes: 4 }];
     return renderInspect({ ...report, tensors }, 60)[11] ?? '';

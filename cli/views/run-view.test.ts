@@ -24,7 +24,7 @@ test('the plan says what is read and made, and why a file is larger than its typ
   ]);
 });
 
-test('several machines share the work in bytes and per cent', () => {
+test("shows each machine's share of the work in bytes and per cent", () => {
   const shares = [
     { peer: 'a', name: 'nas', tasks: 38, sourceBytes: 2_000_000 },
     { peer: 'b', name: 'tower', tasks: 108, sourceBytes: 6_000_000 },
@@ -44,7 +44,7 @@ test('several machines share the work in bytes and per cent', () => {
   ]);
 });
 
-test('the head is not given the number of a layer', () => {
+test('the output head is not shown as a numbered layer', () => {
   const line = (from: number, to: number, hasHead?: true): string | undefined =>
     renderLayers({ type: 'layers', stages: [{ from, to, hasHead, names: ['nas'] }] })[1];
   expect([line(0, 30), line(0, 31, true), line(29, 31, true), line(30, 31, true)]).toEqual([

@@ -37,7 +37,7 @@ const statistics: ImportanceStatistics = {
   ],
 };
 
-test('statistics read like this', () => {
+test('renders the statistics tables', () => {
   expect(renderStatistics(statistics, 160)).toEqual([
     'imatrix.gguf · 125 chunks of 512 tokens · computed from calibration.txt, second.txt',
     '',

@@ -52,7 +52,7 @@ test.each([
   ['{{ m.content }}<|done|><|end_of_text|>', undefined],
   ['<|done|>{{ m.content }}', undefined],
   ['{% if %}', undefined],
-])('turns of %j get the end token %s', async (turn, id) => {
+])('a template whose turns are %j sets the EOT token to %s', async (turn, id) => {
   const model = await openWithEnd('<|done|>', turn);
   expect(await readKey(model, EOT)).toBe(id);
   expect(await readKey(model, EOT, EARLIER)).toBeUndefined();
@@ -64,7 +64,7 @@ test('without a template, names the option for an end token of generation_config
   expect((await model.describe()).notices.join()).toContain(`--override-kv ${EOT}=int:${END_ID}`);
 });
 
-test('published models keep their keys', async () => {
+test('published models keep their metadata', async () => {
   for (const name of readdirSync(published)) {
     if (!existsSync(join(published, name, 'model.safetensors'))) continue;
     const { notices } = await (await openPublished(name)).describe(EARLIER);

@@ -78,7 +78,7 @@ const names = sampleCases(
   ['lfm2', 'nemotron3', 'granite4-h', 'qwen3-next'],
 );
 
-test.each(names)('%s gets the tensors of a plain merge', async (name) => {
+test.each(names)('merging an adapter into %s matches a reference merge', async (name) => {
   const [base, folder] = [join(published, name), join(scratch.path, name)];
   const adapter = writeAdapter(base, folder, () => true);
   const tensorsOf = async (source: string, out: string) => {

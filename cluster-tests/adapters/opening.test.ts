@@ -32,7 +32,7 @@ test.each([
   ['llama-lora', 'llama3'],
   ['llama-embedding', 'llama3'],
   ['qwen35-lora', 'qwen35-moe'],
-])('%s has the bytes of the documented order', async (name, base) => {
+])('merging %s follows the documented order of operations, bit for bit', async (name, base) => {
   const merged = writeMerged(join(adapters, name), join(published, base), newFolder());
   const expected = byName(readFileSync(join(merged, WEIGHTS)));
   expect(digest(await merge(join(adapters, name)))).toEqual(digest(expected));
@@ -44,7 +44,7 @@ test.each([
   'qwen35-experts',
   'qwen35-dora',
   'qwen2-bias',
-])('it makes no difference how %s is cut into reads', (name) =>
+])('merging %s gives the same bytes however the reads are split', (name) =>
   use(join(adapters, name), {}, async (source) => {
     const whole = Buffer.from((await readSmall(source, WEIGHTS, 1e8, signal)) ?? []);
     const parts = new Uint8Array(whole.length);
@@ -56,7 +56,7 @@ test.each([
 );
 
 test.each(['gemma4-vision', 'qwen35-vision'])(
-  '%s has the encoder that PEFT merges',
+  "the merged encoder of %s matches PEFT's",
   async (name) => {
     const merged = await merge(join(adapters, name));
     const expected = byName(readFileSync(join(adapters, name, 'merged.safetensors')));
@@ -84,7 +84,7 @@ test('a trained encoder needs an mmproj file, or --mmproj none', async () => {
   expect(notices.join()).toContain('the adapter changes nothing');
 });
 
-test('says when rounding would lose much of the training', async () => {
+test('warns when rounding would lose much of the training', async () => {
   const notices = async (alpha: number) =>
     (await describe(copy('llama-lora', { config: { lora_alpha: alpha } }))).notices.join();
   expect(await notices(4)).not.toContain('so small');
@@ -97,7 +97,7 @@ test.each([
   ['gemma4-tied', false],
   ['gemma4-tokens', false],
   ['qwen2-mlx-embedding', false],
-])('whether %s unties the head: %s', async (name, isUntied) => {
+])('merging %s unties the output head: %s', async (name, isUntied) => {
   const { model } = await describe(join(adapters, name));
   expect(model.tensors.some(({ name }) => name === 'output.weight')).toBe(isUntied);
 });
@@ -129,7 +129,7 @@ test.each([
   );
 });
 
-test('applies factors of single experts to a stack', async () => {
+test('applies per-expert factors to stacked experts', async () => {
   const slice = (tensor: StoredTensor) => {
     const [experts = 0, rows = 0, columns = 0] = tensor.shape;
     const [, block, part, factor] = /(.*)\.switch_glu\.(\w+)\.lora_(.)$/.exec(tensor.name) ?? [];
@@ -399,7 +399,7 @@ test('refuses to change a tensor that the model leaves out', async () => {
   ).rejects.toThrow(/QD-2236.*v_head/);
 });
 
-test('no pattern takes long', async () => {
+test('patterns in alpha_pattern cannot cause catastrophic backtracking', async () => {
   const withPatterns = (keys: readonly string[]) =>
     describe(
       copy('llama-lora', {
@@ -440,12 +440,12 @@ test('takes its name, tokenizer and template from the adapter, and the licence f
   expect(await read()).toMatchObject({ 'tokenizer.chat_template': 'inherited' });
 });
 
-test('the file of an adapter stands for its folder', async () => {
+test("accepts an adapter's file in place of its folder", async () => {
   const { model } = await describe(join(adapters, 'llama-added/adapter_model.safetensors'));
   expect(model.tensors.find(({ name }) => name === 'token_embd.weight')?.shape).toEqual([128, 642]);
 });
 
-test('reads a base in the files of PyTorch', async () => {
+test('reads a base model in PyTorch format', async () => {
   const folder = newFolder();
   mkdirSync(folder, { recursive: true });
   const base = newFolder();
@@ -478,7 +478,7 @@ test.each([
   ['/models/base', '/srv/run', ['/models/base']],
   // An adapter on a hub cannot make quantd read a local folder.
   ['/models/base', undefined, []],
-])('looks for %s from %s', (base, folder, sources) => {
+])('lists where to look for the base %s of an adapter in %s', (base, folder, sources) => {
   const config = new AdapterConfig({ peft_type: 'LORA', base_model_name_or_path: base });
   const found = listBaseCandidates(config, folder);
   expect(found.sources).toEqual(sources);

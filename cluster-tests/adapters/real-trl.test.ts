@@ -106,17 +106,20 @@ describe.skipIf(isWithoutModel)("TRL's adapters", () => {
     );
   });
 
-  test.skipIf(isWithoutServer)('plain answers as --lora of llama-server', async () => {
-    await mustRunQuantd(['convert', at(REAL_MODEL), '--type', 'BF16', '--out', at('base.gguf')]);
-    await mustRunQuantd([
-      'convert',
-      at('plain/checkpoint-40'),
-      '--adapter-only',
-      '--out',
-      at('lora.gguf'),
-    ]);
-    expect(await askLlamaServer(at('base.gguf'), CHAT, ['--lora', at('lora.gguf')])).toMatchObject(
-      STOPPED,
-    );
-  });
+  test.skipIf(isWithoutServer)(
+    'the plain adapter gives its answer when loaded with llama-server --lora',
+    async () => {
+      await mustRunQuantd(['convert', at(REAL_MODEL), '--type', 'BF16', '--out', at('base.gguf')]);
+      await mustRunQuantd([
+        'convert',
+        at('plain/checkpoint-40'),
+        '--adapter-only',
+        '--out',
+        at('lora.gguf'),
+      ]);
+      expect(
+        await askLlamaServer(at('base.gguf'), CHAT, ['--lora', at('lora.gguf')]),
+      ).toMatchObject(STOPPED);
+    },
+  );
 });

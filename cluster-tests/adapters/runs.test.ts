@@ -57,14 +57,14 @@ async function quantize(source: string, options: readonly string[], data = at('a
   return { done, events: run.events, results: resultsOf(run.events) };
 }
 
-test('a calibrated run with a local base', async () => {
+test('a calibrated run with a local base matches a run on the merged model', async () => {
   const options = ['--type', 'Q4_K_M', ...CALIBRATED];
   const { results } = await quantize(at('tuned'), [...options, '--base', BASE]);
   expect(Object.keys(results)).toContain('imatrix');
   expect(results).toEqual((await quantize(at('merged'), options)).results);
 });
 
-test('names the key of a revision that does not exist', async () => {
+test('the error for a missing revision names its config key', async () => {
   const config = { base_model_name_or_path: 'test-org/base', revision: 'unsloth' };
   const adapter = copyAdapter('qwen35-lora', at('pinned'), { config });
   const { stderr } = await runQuantd(['plan', adapter, '--type', 'Q8_0', '--hub-url', hub.url]);
@@ -100,7 +100,7 @@ test('--adapter-only downloads little of the base', async () => {
   expect(hub.served.get(weights)).toBeLessThan(large.bytes.length / 4);
 });
 
-test('--best, with the adapter and its base on a hub; also streamed', async () => {
+test('--best with adapter and base on a hub matches the merged model, streamed or not', async () => {
   const { results } = await quantize(at('merged'), BEST);
   expect(Object.keys(results).join()).toContain('score of');
   const streamed = await quantize('test-org/tuned', [...BEST, '--stream']);
@@ -110,7 +110,7 @@ test('--best, with the adapter and its base on a hub; also streamed', async () =
   expect((await quantize('test-org/tuned', BEST)).results).toEqual(results);
 });
 
-test('a cluster, with only the base on a hub', async () => {
+test('a cluster run with only the base on a hub matches a run on the merged model', async () => {
   const limits = ['--threads', '1', '--listen', '127.0.0.1:0'];
   const nas = await startDaemon(['up', '--name', 'nas', '--threads', '0', ...limits.slice(2)], {
     data: at('nas'),
@@ -125,7 +125,7 @@ test('a cluster, with only the base on a hub', async () => {
   expect(results).toEqual((await quantize(at('merged'), REFINED)).results);
 });
 
-test('a release names both, and is verified and reproduced', async () => {
+test('a release records the adapter and its base, and can be verified and reproduced', async () => {
   const run = (...args: string[]) =>
     mustRunQuantd([...args, '--hub-url', hub.url], { data: at('alone') });
   await run(
@@ -171,7 +171,7 @@ test('the release of a local adapter is listed under its real base', async () =>
   expect(card).toContain('base_model: test-org/base\nbase_model_relation: finetune');
 });
 
-test('score takes an adapter', async () => {
+test('score accepts an adapter', async () => {
   const run = (...args: string[]) => mustRunQuantd(args, { data: at('alone') });
   await run('convert', at('merged'), '--type', 'BF16', '--out', at('merged.gguf'));
   const score = async (...source: string[]) => {

@@ -34,7 +34,7 @@ test.each([[[]], [['up_proj', 'down_proj']]])(
   },
 );
 
-test('a merge keeps its digest of 0.6.0 unless its bytes have changed', async () => {
+test('a merge keeps its 0.6.0 digest unless its bytes have changed', async () => {
   const isKept = async (name: string): Promise<boolean> => {
     const folder = writeUngatedFactors(newFolder(), [name]);
     const digestAs = (compatVersion?: '0.6.0') =>
@@ -68,7 +68,7 @@ test.each(['muse-glimmer', 'inkling2'])(
   },
 );
 
-test('an embedding with a name of its own can get more tokens', async () => {
+test('an adapter can add tokens to an embedding with a nonstandard name', async () => {
   const folder = writePeft(
     {},
     { 'model.embeddings.weight': [999, 96], 'lm_head.weight': [999, 96] },
@@ -110,7 +110,7 @@ test('--adapter-only explains an overflow, a folder as output, and a model as so
 test.each([
   ['adapter_model.safetensors', (to: string) => copyAdapter('llama-lora', to)],
   [WEIGHTS, (to: string) => copyModel('llama3', to)],
-])('a half-saved %s leads to the last complete checkpoint', async (file, save) => {
+])('the error for a half-saved %s points to the last complete checkpoint', async (file, save) => {
   const outputs = newFolder();
   const at = (step: number): string => join(outputs, `checkpoint-${step}`);
   for (const step of [80, 100, 120, 160]) save(at(step));

@@ -113,7 +113,7 @@ test.each([
   }
 });
 
-test('merges the step of MLX-LM that is named', async () => {
+test('merges the specified MLX-LM training step', async () => {
   const folder = copy('llama-mlx');
   const earlier = copy(
     'llama-mlx',
@@ -168,7 +168,7 @@ test("applies the adapter's pooling", async () => {
   expect((await read(folder)).keys['llama.pooling_type']).toBe(3);
 });
 
-test("takes the tokenizer one level up, unless it is another model's", async () => {
+test("uses the tokenizer in the parent folder, unless it is another model's", async () => {
   const folder = copy('llama-added');
   const expected = await read(folder);
   expect(expected.notes).not.toContain('lacks');
@@ -211,7 +211,7 @@ test('names the line of a mistake in adapter_config.json', async () => {
   });
 });
 
-test('a finished command of 0.5.0 keeps its file, though its adapter is now read differently or refused', async () => {
+test('a command finished by 0.5.0 keeps its file, even if its adapter is now read differently or refused', async () => {
   const [data, out] = [newFolder(), newFolder()];
   const daemon = await connectQuantd(data);
   const sources = {

@@ -52,7 +52,7 @@ const { newFolder, merge } = setUpAdapters();
 const kernels = openKernels();
 afterAll(() => kernels.close());
 
-test('every family has a listing of each form, or a reason', async () => {
+test('every family has a listing for each saved form, or a reason why not', async () => {
   // Encoder-only models have no logits; embedders/adapters.test.ts compares their merged weights.
   const unlisted = new Set(families.filter(({ isEncoderOnly }) => !isEncoderOnly));
   for (const name of listedModels) {

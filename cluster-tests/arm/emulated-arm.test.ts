@@ -60,7 +60,7 @@ test.each([
   ['tiny-gemma4-k', TYPES],
   ['tiny-gemma4-e', TYPES_WITHOUT],
 ])(
-  'an Arm machine makes the same matrix and outputs of %s',
+  'an Arm machine produces the same imatrix and outputs for %s',
   async (source, types) => {
     const choice = { source, types, calibration: WHOLE };
     const reference = await alone(choice, `${source}-alone`);
@@ -75,7 +75,7 @@ test.each([
 );
 
 test(
-  'an Arm machine and one of the other kind share the work, and make the same files',
+  'a mixed Arm and x86 cluster shares the work, and produces identical files',
   async () => {
     const choice = { source: 'tiny-gemma4', types: TYPES, calibration: GROUPS };
     const reference = await alone(choice, 'both-alone');

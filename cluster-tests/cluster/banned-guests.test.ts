@@ -140,7 +140,7 @@ function wordOf(owner: string, units: Signed['units'], sums?: Comparison['sums']
   return { what: 'some work', sums, isSame: true, first: by(owner), second: by('honest') };
 }
 
-test('a stored matrix is used until a guest behind it is banned', async () => {
+test('a cached imatrix is reused until a guest that contributed to it is banned', async () => {
   matrices.clear();
   await offloading.keep(wordOf('a', [], { id, group: 0 }));
   expect([await quantize('first'), await quantize('second')]).toEqual([[true], [false]]);
@@ -148,7 +148,7 @@ test('a stored matrix is used until a guest behind it is banned', async () => {
   expect([await quantize('third'), await quantize('fourth')]).toEqual([[true], [false]]);
 });
 
-test('a run whose matrix turns out to be wrong measures again, and replaces what it has made', async () => {
+test('a run whose imatrix turns out to be wrong recalibrates, and replaces its outputs', async () => {
   const [name = ''] = matrices.keys();
   const ports = { finished, kernels, sha256 };
   const stored = await findFinished(name, ports);
@@ -159,7 +159,7 @@ test('a run whose matrix turns out to be wrong measures again, and replaces what
   expect(digestsOf(at('wrong'))).toEqual(digestsOf(at('right')));
 });
 
-test('a finished output with blocks of a guest that is banned stays, and is named', async () => {
+test('a finished output with blocks from a banned guest is kept, and reported', async () => {
   const asked = { kind: 'release', source, types: ['Q8_0'], out: at('release'), name: 'm' };
   await carryOut(releaseRequest.parse(asked));
   const [line = ''] = readFileSync(at('release/m-GGUF/attestations.ndjson'), 'utf8').split('\n');

@@ -24,7 +24,7 @@ afterAll(async () => {
   await scratch.remove();
 });
 
-test('if all tasks are repeated, a machine that changes one bit is named, and its work is made again', async () => {
+test('if all tasks are rechecked, a machine that flips one bit is reported and its work is redone', async () => {
   const at = (name: string): string => join(scratch.path, name);
   const args = ['quantize', 'fixtures/tiny-gemma4', '--type', 'Q4_K_M', '--yes'];
   await mustRunQuantd([...args, '--out', at('alone')]);

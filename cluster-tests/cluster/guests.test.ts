@@ -90,7 +90,7 @@ afterAll(async () => {
   await scratch.remove();
 });
 
-test('one guest lies in a unit and one in a sum: the release is right, and both are named and out', async () => {
+test('guests that falsify a unit or a sum are reported and banned, and the release is correct', async () => {
   const args = ['release', MODEL, '--hub-url', hub.url, '--type', 'Q4_K_M', '--yes', '--json'];
   args.push(
     '--calibration',
@@ -207,7 +207,7 @@ test('rejects guest limits on a member invite', async () => {
   expect([code, stderr]).toEqual([2, expect.stringContaining('QD-8503')]);
 });
 
-test('a guest reaches no other machine of the trusted cluster, and hears nothing about it', async () => {
+test('a guest cannot reach or discover the other machines of the trusted cluster', async () => {
   const encoder = await startDaemon(['join', nas.token, '--name', 'tower', '--threads', '0'], {
     data: at('tower'),
   });

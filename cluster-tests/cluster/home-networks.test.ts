@@ -124,7 +124,7 @@ vi.setConfig({ testTimeout: 300_000 });
 
 const whyNot = whyNoNamespaces() ?? whyFails('nft', '--version');
 
-describe.skipIf(requireOrSkip('networks of a home', whyNot))('in a home', () => {
+describe.skipIf(requireOrSkip('networks of a home', whyNot))('on a home network', () => {
   beforeAll(async () => {
     scratch = await makeScratch('home');
   });
@@ -137,7 +137,7 @@ describe.skipIf(requireOrSkip('networks of a home', whyNot))('in a home', () => 
   });
   afterAll(() => scratch.remove());
 
-  test('networks inside the coordinator do not hide the way to it', async () => {
+  test('a coordinator with VPN and bridge interfaces is still reachable', async () => {
     const [desk, attic, router] = hosts();
     for (const [name, address] of Object.entries({ vpn: '10.8.0.6', lxdbr0: '10.3.0.1' })) {
       desk.run(`ip link add ${name} type veth peer name ${name}-end`);
@@ -170,7 +170,7 @@ describe.skipIf(requireOrSkip('networks of a home', whyNot))('in a home', () => 
     await untilCluster(coordinator, (view) => connectedNames(view).length === 2, 'has both');
   });
 
-  test('a member says whom it waits for, and finds its coordinator at another address and port', async () => {
+  test('a member reports that it is waiting, and finds its coordinator at a new address and port', async () => {
     const [desk, attic] = hosts();
     const coordinator = await start(['up', '--lan'], 'desk', desk);
     const worker = await start(['join', coordinator.token], 'attic', attic);
@@ -217,7 +217,7 @@ describe.skipIf(requireOrSkip('networks of a home', whyNot))('in a home', () => 
     await untilCluster(updated, upgrades('attic'), 'tells that the worker is older');
   });
 
-  test('a firewall of the coordinator lets in whom it called, and one of a worker is named', async () => {
+  test('a firewalled coordinator admits a nearby worker, and reports a firewalled one', async () => {
     const [desk, attic, cellar] = hosts();
     for (const host of [desk, cellar]) closeFirewall(host);
     const coordinator = await start(['up', '--lan'], 'desk', desk);
@@ -238,7 +238,7 @@ describe.skipIf(requireOrSkip('networks of a home', whyNot))('in a home', () => 
     await untilCluster(coordinator, (view) => connectedNames(view).includes('attic'), 'has it');
   });
 
-  test('a copied machine is told that it is one, and joins with an identity of its own', async () => {
+  test('a cloned machine is detected, and joins with a new identity', async () => {
     const [desk, attic, cellar] = hosts();
     const coordinator = await start(['up', '--lan'], 'desk', desk);
     const worker = await start(['join', coordinator.token], 'attic', attic);
@@ -263,7 +263,7 @@ describe.skipIf(requireOrSkip('networks of a home', whyNot))('in a home', () => 
     expect(connectedNames(await coordinator.view())).toEqual(['attic', 'cellar']);
   });
 
-  test('a machine whose link loses large packets holds up no measurement', async () => {
+  test('a link that drops large packets does not stall calibration', async () => {
     const [desk, jumbo] = hosts();
     for (const host of [desk, jumbo]) useJumboFrames(host);
     const coordinator = await start(['up', '--lan'], 'desk', desk);
@@ -288,7 +288,7 @@ describe.skipIf(requireOrSkip('networks of a home', whyNot))('in a home', () => 
     expect(digestsOf(out)).toEqual(digestsOf(`${out}-alone`));
   });
 
-  test('IPv6 alone, packets that get lost and a link that dies again and again hold up no run', async () => {
+  test('a run finishes despite an IPv6-only network, packet loss and a flapping link', async () => {
     const [desk, attic] = hosts();
     for (const [number, host] of [desk, attic].entries()) {
       host.run(`ip addr del ${host.address}/24 dev e0`);
@@ -314,7 +314,7 @@ describe.skipIf(requireOrSkip('networks of a home', whyNot))('in a home', () => 
     expect(run.code, run.stdout).toBe(0);
   });
 
-  test('a coordinator in a container is found at the port of the machine around it', async () => {
+  test("a coordinator in a container is reachable through its host's port", async () => {
     const [nas, attic, box] = hosts();
     // The container has an address that only its machine reaches.
     box.run(`ip addr del ${box.address}/24 dev e0`);

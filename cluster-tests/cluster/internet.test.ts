@@ -89,7 +89,7 @@ function everyCommand(at: (name: string) => string): string[][] {
   ];
 }
 
-test('a machine that joined over the internet makes what one alone makes', async () => {
+test('a run with a worker across the internet matches a single-machine run', async () => {
   // Two groups of chunks, which the coordinator without threads leaves to the other.
   const measured = ['--calibration', 'default', '--chunks', '17'];
   const words = ['quantize', 'fixtures/tiny-gemma4', '--type', 'IQ3_XXS', ...measured, '--yes'];
@@ -118,13 +118,13 @@ test('a machine that joined over the internet makes what one alone makes', async
   expect(parseEvents(left)[0]).toMatchObject({ type: 'left', wasTold: true });
 });
 
-test('nothing of it is loaded or opened by default', async () => {
+test('by default, internet support is not loaded and no UDP port is opened', async () => {
   const nas = await start('shelf', 'up', '--listen', '127.0.0.1:0', '--threads', '1');
   const attic = await start('bench', 'join', nas.token, '--threads', '1');
   for (const daemon of [nas, attic]) expect(usedOf(daemon)).toEqual({ udp: [], isLoaded: false });
 });
 
-test('no command asks a DHT, or has what it takes in memory, unless it is told to', async () => {
+test('no command queries a DHT or loads its code unless asked to', async () => {
   const at = (name: string): string => join(scratch.path, 'silence', name);
   const seen = join(scratch.path, 'seen');
   const watch = `--require=${JSON.stringify(join(root, 'cluster-tests/support/udp-watch.cjs'))}`;
@@ -159,7 +159,7 @@ test('no command asks a DHT, or has what it takes in memory, unless it is told t
   expect(readFileSync(seen, 'utf8')).toContain('hyperdht');
 });
 
-test('an invite with other addresses, too, leads from another home with --internet alone', async () => {
+test('an invite with unreachable LAN addresses works only with --internet', async () => {
   // Where nothing listens, as at the address of a home in all others.
   const announce = ['--announce', '127.0.0.1:1'];
   const nas = await start('shed', 'up', '--internet', '--dht', directory.node, ...announce);
@@ -169,7 +169,7 @@ test('an invite with other addresses, too, leads from another home with --intern
   expect(hut.first).toMatchObject({ type: 'joined' });
 });
 
-test('the program alone, without any package, has what the internet takes', async () => {
+test('--internet works from the bundle alone, without node_modules', async () => {
   const copy = join(scratch.path, 'a copy');
   const filter = (file: string): boolean => !file.includes('/build/package');
   for (const part of ['cli/quantd', 'package.json', 'build']) {
@@ -182,7 +182,7 @@ test('the program alone, without any package, has what the internet takes', asyn
   expect(usedOf(daemon)).toMatchObject({ isLoaded: true });
 });
 
-test('two owners who share three words bring their machines together', async () => {
+test('two owners can pair their machines with a three-word code', async () => {
   const dht = ['--dht', directory.node, '--threads', '1'];
   const nas = await start('cellar', 'up', '--internet', '--word', ...dht);
   const words = String(nas.first['words']);

@@ -66,7 +66,7 @@ describe('two machines that log their messages', () => {
     await untilCluster(coordinator, (view) => !isThere(view), 'without the worker');
   });
 
-  test('tell of members, runs and faults', async () => {
+  test('record members, runs and faults', async () => {
     const log = await logOf(nas());
     const texts = log.filter(({ level }) => level !== 'debug').map(({ text }) => text);
     const expected = [
@@ -88,7 +88,7 @@ describe('two machines that log their messages', () => {
     expect(new Set(log.map(({ machine }) => machine))).toEqual(new Set(['nas']));
   });
 
-  test('tell of the same messages, sizes and run at both ends', async () => {
+  test('record the same messages, sizes and run at both ends', async () => {
     const [here, there] = [await logOf(nas()), await logOf(encoder())];
     const leases = messages(here, 'sent').filter((each) => each.startsWith('call lease'));
     expect(leases.length).toBeGreaterThan(10);
@@ -103,7 +103,7 @@ describe('two machines that log their messages', () => {
     ).toBe(true);
   });
 
-  test('write down no token, no key and no invite', () => {
+  test('never record tokens, keys or invites', () => {
     const { secret, networkKey } = decodeToken(token, cryptography.sha256, Date.now());
     const keys = [nas(), encoder()].map((data) => readFileSync(join(data, 'identity')));
     const secrets = [secret, networkKey, ...keys].flatMap((bytes) => [
@@ -121,7 +121,7 @@ describe('two machines that log their messages', () => {
   });
 });
 
-test('quantd logs -f waits for a log and continues with what comes', async () => {
+test('quantd logs -f waits for the log to appear, and follows it', async () => {
   const data = join(scratch.path, 'followed');
   const args = [launcher, 'logs', '-f', '--json', '--data', data];
   const following = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'] });
@@ -158,7 +158,7 @@ test('if there is no log yet, quantd logs says so', async () => {
   expect(run.stderr).toMatch(/there is no log in .*none\/log yet\n {2}hint: /);
 });
 
-test('a log that cannot be written fails no run', async () => {
+test('an unwritable log does not fail a run', async () => {
   const data = await makeScratch('log-data');
   try {
     writeFileSync(join(data.path, 'log'), 'a file where the folder should be');

@@ -23,7 +23,7 @@ const JOINERS = 32;
 
 afterAll(endDaemons);
 
-test(`${JOINERS} machines that join at once all get in`, async () => {
+test(`${JOINERS} machines can join simultaneously`, async () => {
   const scratch = await makeScratch('many-joiners');
   onTestFinished(() => scratch.remove());
   const words = ['up', '--listen', '127.0.0.1:0', '--threads', '0'];

@@ -80,7 +80,7 @@ const invite = async (
   coordinator.cluster.invite({ uses: 1, ttlSeconds: 3600, role: 'worker', ...options });
 
 describe('a daemon', () => {
-  test('of one command opens no port at all', async () => {
+  test('started for a single command opens no port', async () => {
     const solo = await connectQuantd(fresh());
     try {
       expect(openPorts((await solo.client.status()).pid)).toEqual([]);
@@ -90,13 +90,13 @@ describe('a daemon', () => {
     }
   });
 
-  test('ends with its command when that alone is interrupted', async () => {
+  test('exits with its command when only the command is interrupted', async () => {
     const daemon = await startDaemon(['up', ...CLOSED], { data: fresh() });
     await daemon.interrupt();
     expect(() => process.kill(daemon.pid, 0)).toThrow('ESRCH');
   });
 
-  test('without --lan or --listen listens on the loopback alone', async () => {
+  test('listens only on loopback without --lan or --listen', async () => {
     const data = fresh();
     const daemon = await startDaemon(['up', ...CLOSED], { data });
     const ports = openPorts(daemon.pid);
@@ -134,7 +134,7 @@ describe('with one coordinator', () => {
   });
   afterAll(() => nas.stop());
 
-  test('the printed line makes a worker', async () => {
+  test('the printed join command adds a worker', async () => {
     const encoder = await join1(nas.token, 'tower');
     joined.push(encoder);
     expect(encoder.first).toMatchObject({ type: 'joined', coordinator: 'nas', role: 'worker' });
@@ -153,7 +153,7 @@ describe('with one coordinator', () => {
     await untilCluster(nas, (view) => connectedNames(view).includes('tower'), 'tower is back');
   });
 
-  test('a token in capitals and lines, on standard input, is as good', async () => {
+  test('accepts an uppercase, line-wrapped token on standard input', async () => {
     const { token } = await invite(nas);
     const wrapped = token.toUpperCase().replace(/.{40}/g, '$&\n    ');
     const daemon = await startDaemon(['join', '-', '--name', 'wrapped', ...CLOSED], {
@@ -164,7 +164,7 @@ describe('with one coordinator', () => {
     expect(daemon.first).toMatchObject({ type: 'joined', coordinator: 'nas' });
   });
 
-  test('an invite lets in as many as it says, each as often as it asks', async () => {
+  test('an invite admits only its stated number of machines, each of which may retry', async () => {
     const { token, id } = await invite(nas);
     const first = await join1(token, 'first');
     await first.stop();
@@ -178,7 +178,7 @@ describe('with one coordinator', () => {
     expect(invites.find((other) => other.id === id)).toMatchObject({ usesLeft: 0, state: 'spent' });
   });
 
-  test('an invite that was revoked, has expired or was never given opens nothing', async () => {
+  test('rejects a revoked, expired or unknown invite', async () => {
     const stranger = await waitingDaemon();
     const revoked = await invite(nas);
     expect((await runQuantd(['revoke', revoked.id], { data: nas.data })).code).toBe(0);
@@ -207,7 +207,7 @@ describe('with one coordinator', () => {
     expect((await nas.view()).members.map(({ name }) => name)).not.toContain('stranger');
   });
 
-  test('text that is no token is refused before anyone is called', async () => {
+  test('rejects a malformed token before connecting', async () => {
     const stranger = await waitingDaemon();
     const { token } = await invite(nas);
     expect(await refusalBy(stranger, token.slice(0, -9))).toBe('QD-8204');
@@ -228,7 +228,7 @@ describe('with one coordinator', () => {
     expect(await refusal([])).toBe('QD-8241');
   });
 
-  test('a stranger gets nowhere, with the network key or without', async () => {
+  test('rejects a non-member, with or without the network key', async () => {
     const real = decodeToken((await invite(nas)).token, sha256, 0);
     const target = { peer: real.coordinator, addresses: real.addresses };
     const ask = async (key: Uint8Array, protocol: string, request: Uint8Array): Promise<string> => {
@@ -335,7 +335,7 @@ test('a revoked member is dropped by all and cannot come back; the others contin
 });
 
 // A coordinator ends so the sixth connection in a second from one address, as of containers that start together.
-test('a machine whose first connections are ended at once still joins', async () => {
+test('a machine still joins if its first connections are dropped', async () => {
   const nas = await up('nas');
   const token = decodeToken(nas.token, sha256, Date.now());
   const port = Number(token.addresses[0]?.split('/')[4]);
@@ -354,7 +354,7 @@ test('a machine whose first connections are ended at once still joins', async ()
 
 // Goal: `quantd join` ends its daemon when the machine has left, and not while `quantd leave` needs it.
 // Method: asked all the time, the daemon is a member until nothing stored for others is left.
-test('a machine is a member until all of its leaving is done', async () => {
+test('a leaving machine reports itself as a member until its cleanup is done', async () => {
   const nas = await up('nas');
   const encoder = await join1(nas.token, 'tower');
   await untilCluster(nas, (view) => connectedNames(view).join() === 'tower', 'tower is there');

@@ -158,7 +158,7 @@ async function watchStores(workers: readonly Daemon[], done: Promise<Done>): Pro
 const pools: readonly [string[]][] = [[['a', 'b']], [['a', 'b', 'c', 'd']]];
 
 test.each(sampleCases(pools, pools.slice(0, 1)))(
-  'workers %j make the files of one machine, each from its own part of the source',
+  "workers %j match a single machine's output, each from its own part of the source",
   async (names) => {
     const coordinator = await startCoordinator();
     const workers = await startWorkers(coordinator, names);
@@ -185,7 +185,7 @@ test.each(sampleCases(pools, pools.slice(0, 1)))(
   },
 );
 
-test('a worker that dies in the middle costs only the leases that it held', async () => {
+test('when a worker dies mid-run, only its open leases are redone', async () => {
   const coordinator = await startCoordinator();
   const [victim] = await startWorkers(coordinator, ['a', 'b']);
   const run = startRun(quantizeArgs('killed'), coordinator.data);
@@ -204,7 +204,7 @@ test('a worker that dies in the middle costs only the leases that it held', asyn
   expect(other.leases).toBe(other.tasks);
 });
 
-test('a worker that hangs is gone without, and comes back when it continues', async () => {
+test('a run continues without a hung worker, which rejoins when it recovers', async () => {
   const coordinator = await startCoordinator();
   const [sleeper] = await startWorkers(coordinator, ['a', 'b']);
   const pid = sleeper?.pid ?? 0;
@@ -227,7 +227,7 @@ test('a worker that hangs is gone without, and comes back when it continues', as
   expect(leases - tasks).toBeLessThanOrEqual(LEASES_MAX);
 });
 
-test('a worker that joins half-way gets a part of what is left', async () => {
+test('a worker that joins mid-run gets some of the remaining work', async () => {
   const coordinator = await startCoordinator();
   await startWorkers(coordinator, ['a']);
   const run = startRun(quantizeArgs('late'), coordinator.data);
@@ -249,7 +249,7 @@ test('a run that has no worker waits for one, and says so', async () => {
   expect(digestsIn('waiting')).toEqual(reference);
 });
 
-test('a coordinator that dies continues where it was, with what the workers still have', async () => {
+test('a coordinator resumes after a crash, and reuses what the workers still have', async () => {
   const coordinator = await startCoordinator();
   await startWorkers(coordinator, ['a', 'b']);
   const first = startRun(quantizeArgs('restarted'), coordinator.data);

@@ -137,7 +137,7 @@ function expectDisks(run: RunningCommand, peaks: ReadonlyMap<string, number>): v
   }
 }
 
-test('outputs grow on all disks, one of them restarted, and are left there', async () => {
+test("outputs are written and left on all machines' disks, despite a restart", async () => {
   const run = startRun(args('out', '--leave'), coordinator.data);
   const peaks = watchDisks('out', run);
   await run.until(({ type }) => type === 'assembly');
@@ -169,7 +169,7 @@ const publish = (...more: string[]): RunningCommand => {
 };
 const folder = (): string => join(scratch.path, 'release', 'tiny-GGUF');
 
-test('a release of what lies on other disks is published from there', async () => {
+test('a release stored on other machines is published from there', async () => {
   const run = release('--leave');
   await run.done;
   const reported = readFileSync(join(folder(), REMOTE_OUTPUTS_FILE), 'utf8');
@@ -201,7 +201,7 @@ test('a release of what lies on other disks is published from there', async () =
   expect(digestsOf(folder()).size).toBe(OUTPUTS - outputs.length);
 });
 
-test('the same command without the option collects them; nothing is made twice', async () => {
+test('repeating the command without --leave collects the outputs, and recomputes nothing', async () => {
   const later = release();
   const done = await later.done;
   expect(done.unitsMade).toBe(0);
@@ -211,7 +211,7 @@ test('the same command without the option collects them; nothing is made twice',
   expect([left.get('a'), left.get('b')]).toEqual([0, 0]);
 });
 
-test('parts in folders grow on other disks too', async () => {
+test('split outputs in subfolders can also be written on other machines', async () => {
   const [, ...options] = args('parts', '--split-max-size', '2M');
   const parts = join(scratch.path, 'parts', 'tiny-GGUF');
   await startRun(['release', ...options, '--leave'], coordinator.data).done;

@@ -136,7 +136,7 @@ async function runWithKills(
 }
 
 test.each(cases)(
-  `$name: at least ${KILLS} kills change no byte`,
+  `$name: outputs are identical after at least ${KILLS} kills`,
   { timeout: 3600_000 },
   async ({ name, command, read, results, options = [], workers, threads }) => {
     await mustRunQuantd([...command(at(name, 'alone')), '--solo']);

@@ -32,7 +32,7 @@ const quantizeArgs = (out: string): string[] => [
 ];
 
 test.skipIf(requireOrSkip('a link that goes down', whyNoNamespaces()))(
-  'a run whose only worker was cut off for a while ends in the bytes of one machine',
+  'a run whose only worker was temporarily disconnected matches a single-machine run',
   async () => {
     const { hosts, remove } = await makeNetwork(2);
     const [near, far] = hosts;

@@ -81,7 +81,7 @@ function reported(run: RunningCommand): Map<string, string> {
   return new Map(outputs.map(({ file, sha256 }) => [file, sha256] as const).sort());
 }
 
-test('outputs left on other machines get the new header there; those of another folder stay as they are', async () => {
+test("remote outputs get the new header in place, and another folder's outputs are untouched", async () => {
   const first = await changeTemplate('first');
   const before = start('quantize', 'left', ...named, '--leave');
   await before.done;
@@ -128,7 +128,7 @@ test('an unfinished output on another machine keeps its blocks', async () => {
   expect(elsewhere()).toEqual([]);
 });
 
-test('an output with the name that 0.1.0 gave it gets its new name', async () => {
+test('an output named by 0.1.0 is renamed to its current name', async () => {
   await start('quantize', 'renamed', '--name', 'gemma4', '--leave').done;
   const again = start('quantize', 'renamed', '--leave');
   expect(await again.done).toMatchObject({ unitsMade: 0 });
@@ -138,7 +138,7 @@ test('an output with the name that 0.1.0 gave it gets its new name', async () =>
   expect(elsewhere()).toEqual([]);
 });
 
-test('a release has its record of what got the new header; making it again leaves that there', async () => {
+test('a release records remote outputs after a header change, and reproduce leaves them in place', async () => {
   await start('release', 'releases', ...named, '--leave').done;
   await changeTemplate('seventh');
   const again = start('release', 'releases', ...named, '--leave');

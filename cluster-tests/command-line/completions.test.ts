@@ -10,7 +10,7 @@ import { launcher } from '../support/built.ts';
 import { whyFails } from '../support/privileges.ts';
 import { makeScratch } from '../support/quantd.ts';
 
-test('the types that are offered are those that there are', () => {
+test('completions offer exactly the supported types', () => {
   expect(TYPES).toEqual([...ftypes, ...expertMixes].map(({ name }) => name));
 });
 

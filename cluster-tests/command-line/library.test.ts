@@ -32,7 +32,7 @@ beforeAll(async () => {
 });
 afterAll(() => scratch.remove());
 
-test('quantize makes the planned files, with the bytes of the command', async () => {
+test("quantize writes the planned files, identical to the CLI's", async () => {
   const options = { types: ['Q8_0', 'Q4_0'], out: at('plain'), data };
   const events: Api.QuantdEvent[] = [];
   const { files } = await quantize(SOURCE, { ...options, onEvent: (event) => events.push(event) });
@@ -68,7 +68,7 @@ test('inspect and score describe a file', async () => {
   });
 });
 
-test('a best release has scores, and verifies', async () => {
+test('a release made with the best option has scores and passes verification', async () => {
   const options = { types: ['Q4_K_M'], best: true, chunks: 2, scoreChunks: 2 };
   const { path, files } = await release(SOURCE, { ...options, out: at('release'), data });
   const best = files.find(({ file }) => file.endsWith('_MIXR.gguf'));
@@ -100,7 +100,7 @@ test('a call with an aborted signal starts nothing', async () => {
   expect(existsSync(options.data)).toBe(false);
 });
 
-test('an error of onEvent stops the run, and is passed on', async () => {
+test('an error thrown by onEvent stops the run and is rethrown', async () => {
   const own = new Error('from the caller');
   const onEvent = (): never => {
     throw own;

@@ -46,7 +46,7 @@ test('the next command finds the daemon', async () => {
   expect((await quantd('status')).stdout).toMatch(/^threads +1\b/m);
 });
 
-test('a daemon that does not start is not called running, and its log is named', async () => {
+test('a daemon that fails to start is not reported as running, and its log path is shown', async () => {
   writeFileSync(join(home.path, 'broken'), '');
   const { stdout } = await quantd('service', 'install');
   expect(stdout).not.toContain('is running');

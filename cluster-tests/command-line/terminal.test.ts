@@ -75,23 +75,29 @@ test.skipIf(why !== undefined)(
   },
 );
 
-test.skipIf(why !== undefined)('the suggested tuning ends with its file and gain', async () => {
-  const brief = '--ctx 64 --score-chunks 2';
-  const best = await runInTerminal(
-    `quantd quantize qwen --type Q2_K --best --chunks 2 ${brief} --out small`,
-  );
-  const [, command] = /^improve +(quantd tune (?:.*\\\n)*.*)$/m.exec(best.join('\n')) ?? [];
-  const lines = await runInTerminal(`${command} --steps 12 ${brief}`);
-  expect(lines.join('\n')).toMatch(
-    /^file +small\/\S+-tuned\.gguf .*\ngain .* scoring text\n +[\d.]+ ± .*\nscore .* before, .* after\nimport /m,
-  );
-});
+test.skipIf(why !== undefined)(
+  'the suggested tune command ends by printing its file and gain',
+  async () => {
+    const brief = '--ctx 64 --score-chunks 2';
+    const best = await runInTerminal(
+      `quantd quantize qwen --type Q2_K --best --chunks 2 ${brief} --out small`,
+    );
+    const [, command] = /^improve +(quantd tune (?:.*\\\n)*.*)$/m.exec(best.join('\n')) ?? [];
+    const lines = await runInTerminal(`${command} --steps 12 ${brief}`);
+    expect(lines.join('\n')).toMatch(
+      /^file +small\/\S+-tuned\.gguf .*\ngain .* scoring text\n +[\d.]+ ± .*\nscore .* before, .* after\nimport /m,
+    );
+  },
+);
 
-test.skipIf(why !== undefined)('--verbose shows what a pipe gets', async () => {
-  const plain = 'quantd quantize gemma --type Q8_0 --out plain --overwrite';
-  const firstWords = (lines: readonly string[]): string[] =>
-    lines.flatMap((line) => /^[a-z]+(?= {2})/.exec(line) ?? []);
-  const verbose = firstWords(await runInTerminal(`${plain} --verbose`));
-  expect(verbose).toContain('model');
-  expect(firstWords(await runInTerminal(`${plain} | cat`))).toEqual(verbose);
-});
+test.skipIf(why !== undefined)(
+  '--verbose shows the same output on a terminal as in a pipe',
+  async () => {
+    const plain = 'quantd quantize gemma --type Q8_0 --out plain --overwrite';
+    const firstWords = (lines: readonly string[]): string[] =>
+      lines.flatMap((line) => /^[a-z]+(?= {2})/.exec(line) ?? []);
+    const verbose = firstWords(await runInTerminal(`${plain} --verbose`));
+    expect(verbose).toContain('model');
+    expect(firstWords(await runInTerminal(`${plain} | cat`))).toEqual(verbose);
+  },
+);

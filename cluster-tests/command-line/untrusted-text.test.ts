@@ -40,7 +40,7 @@ beforeAll(async () => {
 });
 afterAll(() => scratch.remove());
 
-test('every command shows the text of a GGUF and of paths as text', async () => {
+test('every command escapes control characters in GGUF metadata and paths', async () => {
   const data = at('data');
   const make = ['--type', 'Q8_0', '--out', at(inPaths, 'out')];
   const commands: Readonly<Record<string, readonly string[]>> = {
@@ -63,7 +63,7 @@ test('every command shows the text of a GGUF and of paths as text', async () => 
   }
 });
 
-test('the name of a machine does not act on the terminal', async () => {
+test('a machine name cannot inject terminal escape sequences', async () => {
   const data = at('named');
   const daemon = await connectQuantd(data, [`--name=${inPaths}`]);
   try {
@@ -99,7 +99,7 @@ test.skipIf(noTerminal !== undefined)(
   },
 );
 
-test('a type for each tensor of a large model, and the limit beyond', async () => {
+test('--tensor-type-file accepts 1500 entries, and refuses more than 4096', async () => {
   const run = async (lines: number): Promise<string> => {
     const file = at(`types-${lines}`);
     writeFileSync(
@@ -114,7 +114,7 @@ test('a type for each tensor of a large model, and the limit beyond', async () =
   expect(await run(5000)).toMatch(/QD-7004.*key tensorTypes\n {2}cause: at most 4096 entries/s);
 });
 
-test('metadata and cards that are nested thousands of times, or very long', async () => {
+test('deeply nested or oversized metadata and cards get a clear message', async () => {
   const deep = `${'['.repeat(20_000)}${']'.repeat(20_000)}`;
   writeFileSync(at('deep.json'), `{"general.author": ${deep}}`);
   const convert = ['convert', SOURCE, '--type', 'F16', '--out', at('deep.gguf')];
@@ -140,7 +140,7 @@ test('metadata and cards that are nested thousands of times, or very long', asyn
   expect(stdout).toMatch(/README\.md.*more than 64 levels/);
 });
 
-test('a password in the address of a hub is nowhere afterwards', async () => {
+test('a password in a hub URL is never printed or stored', async () => {
   const data = at('secret');
   for (const address of ['http://me:pass-word@127.0.0.1:9', 'ftp://me:pass-word@127.0.0.1:9']) {
     const argv = ['quantize', 'an-org/a-model', '--type', 'Q8_0', '--out', at('x')];

@@ -145,7 +145,7 @@ test.each(Object.entries(refusals))('%s', async (_, { words: args, exit, said: o
   );
 });
 
-test('--version tells the version, and the commit where it was built in a checkout', async () => {
+test('--version prints the version, and the commit if built from a checkout', async () => {
   const { version } = JSON.parse(readFileSync('package.json', 'utf8')) as { version: string };
   const { code, stdout } = await runQuantd(['--version']);
   const isCheckout = existsSync('.git');
@@ -154,7 +154,7 @@ test('--version tells the version, and the commit where it was built in a checko
   expect(/ \([0-9a-f]{7,}(-dirty)?\)\n$/.test(stdout)).toBe(isCheckout);
 });
 
-test('release --dry-run tells what it would make and need, and writes nothing', async () => {
+test('release --dry-run reports outputs and requirements, and writes nothing', async () => {
   const args = ['release', SOURCE, '--type', 'Q8_0', '--out', at('tried'), '--name', 'Tried'];
   const { stdout } = await mustRunQuantd([...args, '--dry-run']);
   expect(stdout).toContain(`release  ${at('tried')}/Tried-GGUF · `);
@@ -162,13 +162,13 @@ test('release --dry-run tells what it would make and need, and writes nothing', 
   expect(existsSync(at('tried'))).toBe(false);
 });
 
-test('--max-buffer-size is a bound that a run can keep to', async () => {
+test('a run succeeds with --max-buffer-size', async () => {
   const args = ['quantize', SOURCE, '--type', 'Q8_0', '--out', at('bounded'), '--json'];
   const run = await mustRunQuantd([...args, '--max-buffer-size', '64MiB']);
   expect(parseEvents(run).at(-1)).toMatchObject({ type: 'done', outputs: 1 });
 });
 
-test('an output of another plan, a stranger’s file and a locked directory are left alone', async () => {
+test("does not touch another plan's output, an unrelated file or a locked directory", async () => {
   const out = at('taken');
   const quantize = (...more: string[]): string[] => [
     ...['quantize', SOURCE, '--type', 'Q8_0', '--out', out, '--name', 'k', '--json', ...more],
@@ -194,12 +194,12 @@ function lockOfThisProcess(): string {
   return `${process.pid} ${stat.slice(stat.lastIndexOf(')') + 2).split(' ')[19]}`;
 }
 
-describe('a disk without space', () => {
+describe('insufficient disk space', () => {
   const canMount = process.platform === 'linux' && process.getuid?.() === 0;
   const reason = 'left out: mounting a small disk needs root on Linux';
   if (!canMount) console.log(reason);
   test.skipIf(!canMount && process.env['CI'] !== 'true')(
-    'is said before anything is made',
+    'is reported before anything is written',
     async () => {
       const disk = at('disk');
       mkdirSync(disk);
@@ -215,7 +215,7 @@ describe('a disk without space', () => {
   );
 });
 
-test('a daemon serves several commands, keeps its directory to itself and is seen by status', async () => {
+test('a daemon serves several commands, locks its data directory and appears in status', async () => {
   const data = at('data');
   const none = await runQuantd(['status', '--json'], { data });
   expect(none.code).toBe(3);
@@ -300,14 +300,14 @@ test('another user cannot connect to the socket', async (context) => {
   }
 });
 
-test('a data directory whose path no socket can have is refused with a reason', async () => {
+test('a data directory whose path is too long for a socket is refused with a reason', async () => {
   const data = at('d'.repeat(120));
   const run = await runQuantd(['quantize', SOURCE, '--type', 'Q8_0', '--out', at('b')], { data });
   expect(run.code).toBe(2);
   expect(run.stderr).toMatch(/QD-1001[\s\S]*too long/);
 });
 
-test('a socket that someone else left is no daemon', async () => {
+test('a stale socket is not mistaken for a running daemon', async () => {
   const data = at('data-stale');
   mkdirSync(data);
   const socket = join(data, 'api.sock');

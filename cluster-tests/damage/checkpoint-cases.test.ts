@@ -48,12 +48,12 @@ test('the undamaged fixture opens, so that each fault comes from the damage', as
   await rm(dir, { recursive: true });
 });
 
-test('names are unique', () => {
+test('case names are unique', () => {
   const names = checkpointCases.map(({ name }) => name);
   expect(new Set(names).size).toBe(names.length);
 });
 
-test.each(checkpointCases)('$name: $code', async ({ code, damage }) => {
+test.each(checkpointCases)('$name: fails with $code', async ({ code, damage }) => {
   const dir = copyFixture(fixture);
   try {
     await damage(dir);
@@ -84,19 +84,22 @@ beforeAll(async () => {
 });
 afterAll(() => rm(join(program, '..'), { recursive: true }));
 
-test.each(largeCases)('$name: little memory', async ({ name, code, damage }) => {
-  const dir = copyFixture(fixture);
-  try {
-    await damage(dir);
-    const { stdout } = await promisify(execFile)(process.execPath, [program, dir]);
-    const cost: unknown = JSON.parse(stdout);
-    expect(cost).toMatchObject({ code });
-    const below = (limit: number) => expect.toSatisfy((value: number) => value < limit);
-    expect(cost).toMatchObject({
-      grownBytes: below(name.includes('index') ? EXTRA_BYTES_OF_INDEX_MAX : EXTRA_BYTES_MAX),
-      cpuSeconds: below(CPU_SECONDS_MAX),
-    });
-  } finally {
-    await rm(dir, { recursive: true });
-  }
-});
+test.each(largeCases)(
+  '$name: is refused without using much memory',
+  async ({ name, code, damage }) => {
+    const dir = copyFixture(fixture);
+    try {
+      await damage(dir);
+      const { stdout } = await promisify(execFile)(process.execPath, [program, dir]);
+      const cost: unknown = JSON.parse(stdout);
+      expect(cost).toMatchObject({ code });
+      const below = (limit: number) => expect.toSatisfy((value: number) => value < limit);
+      expect(cost).toMatchObject({
+        grownBytes: below(name.includes('index') ? EXTRA_BYTES_OF_INDEX_MAX : EXTRA_BYTES_MAX),
+        cpuSeconds: below(CPU_SECONDS_MAX),
+      });
+    } finally {
+      await rm(dir, { recursive: true });
+    }
+  },
+);

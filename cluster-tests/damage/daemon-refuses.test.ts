@@ -69,7 +69,7 @@ async function codeOf(source: string): Promise<string | undefined> {
 }
 
 test.each(sampleEvery([...checkpointCases, ...modelCases], 4))(
-  '$name: $code',
+  '$name: fails with $code',
   async ({ code, damage }: DamageCase) => {
     await rm(join(scratch.path, 'out'), { recursive: true, force: true });
     const source = copyFixture('tiny-gemma4');
@@ -82,13 +82,13 @@ test.each(sampleEvery([...checkpointCases, ...modelCases], 4))(
   },
 );
 
-test('the daemon answers, and its memory is what it was', async () => {
+test('the daemon still responds after the damaged inputs, and has leaked no memory', async () => {
   const status = await daemon.client.status();
   expect(status.runs).toEqual([]);
   expect(status.residentBytes - residentBytes).toBeLessThan(GROWTH_BYTES_MAX);
 });
 
-test.each(ggufDamage)('a GGUF with $name: $code', async ({ code, damage }) => {
+test.each(ggufDamage)('a GGUF with $name fails with $code', async ({ code, damage }) => {
   const file = join(scratch.path, 'damaged.gguf');
   await writeFile(file, damage(smallGguf()));
   await expect(daemon.client.inspect(file)).rejects.toMatchObject({ fault: { code } });

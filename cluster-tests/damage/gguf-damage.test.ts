@@ -23,11 +23,11 @@ function codeOf(bytes: Uint8Array): string {
   }
 }
 
-test('the file without damage is read', () => {
+test('reads the undamaged file', () => {
   expect(codeOf(smallGguf())).toBe('ok');
 });
 
-test('there are cases of every kind, each with a name of its own', () => {
+test('cases cover every kind of damage and have unique names', () => {
   const names = new Set(ggufDamage.map(({ name }) => name));
   expect(names.size).toBe(ggufDamage.length);
   expect(new Set(ggufDamage.map(({ code }) => code)).size).toBe(20);
@@ -61,7 +61,7 @@ test.each(ggufDamage.map((damage) => [damage.name, damage] as const))(
   },
 );
 
-test.each(harmlessKeys)('the key %s is a key like any other', (key, old) => {
+test.each(harmlessKeys)('the key %s gets no special treatment', (key, old) => {
   const bytes = withKey(smallGguf(), key, old);
   const result = parseGguf('x.gguf', bytes.length, bytes);
   if (result.kind !== 'gguf') throw new Error('a whole file needs no more bytes');

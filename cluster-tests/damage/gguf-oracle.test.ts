@@ -50,7 +50,7 @@ const laidOut = (): readonly { request: GgufRequest; layout: GgufLayout; path: s
   });
 
 // Goal: what we lay out says the same to others. Method: any request, read by @huggingface/gguf.
-test('@huggingface/gguf reads what we lay out', async () => {
+test('@huggingface/gguf reads the GGUFs that quantd writes', async () => {
   for (const { request, layout, path } of laidOut()) {
     const read = await readWithHuggingFace(path, { allowLocalFile: true, typedMetadata: true });
     expect(Number(read.tensorDataOffset)).toBe(layout.dataStart);
@@ -146,7 +146,7 @@ describe.runIf(available)("llama.cpp's reader", () => {
   });
 
   // Goal and method as above, with the reader that our files are for.
-  test('reads what we lay out', () => {
+  test('reads the GGUFs that quantd writes', () => {
     const files = laidOut();
     askLlama(files.map(({ path }) => path)).forEach((seen, i) => {
       const { request, layout } = files[i] ?? {};
@@ -180,7 +180,7 @@ describe.runIf(available)("llama.cpp's reader", () => {
 
   // Goal: what it refuses, we refuse. Method: the damage set; where it takes a file that we do
   // not, the case says why.
-  test('refuses no damaged file that we take', () => {
+  test('accepts every damaged file that quantd accepts', () => {
     const files = ggufDamage.map((damage, i) =>
       write(`damaged-${i}.gguf`, damage.damage(smallGguf())),
     );
@@ -192,7 +192,7 @@ describe.runIf(available)("llama.cpp's reader", () => {
   });
 
   // The same over bytes that no one chose.
-  test('refuses no file with flipped bytes that we take', () => {
+  test('accepts every file with flipped bytes that quantd accepts', () => {
     const small = smallGguf();
     const headerBytes = layoutGguf(smallRequest()).dataStart - 1;
     const anyFlip = fc.record({

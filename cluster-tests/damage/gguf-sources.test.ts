@@ -85,12 +85,12 @@ async function expectRefusal(
   expect(finished()).toEqual([]);
 }
 
-test.each(ggufDamage)('$name: $code', async ({ code, damage }) => {
+test.each(ggufDamage)('$name: fails with $code', async ({ code, damage }) => {
   await writeFile(at('damaged.gguf'), damage(smallGguf()));
   await expectRefusal(code, at('damaged.gguf'));
 });
 
-test('a text is no GGUF', async () => {
+test('refuses a text file', async () => {
   await writeFile(at('README.md'), '# A model\n');
   await expectRefusal('QD-3101', at('README.md'));
 });
@@ -188,14 +188,21 @@ const leftovers: Readonly<Record<string, [string, RegExp, () => Promise<string>]
 const readParts = (): Promise<[Buffer, Buffer]> =>
   Promise.all([readFile(at(first)), readFile(at(second))]);
 
-test.each(Object.entries(leftovers))('%s says what it is', async (_, [code, hint, leave]) => {
-  await writeMadeParts(at('model'), model, 'F16', halves);
-  const file = await leave();
-  expect(await faultOf(at(file))).toMatchObject({ code, file, hint: expect.stringMatching(hint) });
-  expect(finished()).toEqual([]);
-});
+test.each(Object.entries(leftovers))(
+  '%s is refused with a hint that identifies it',
+  async (_, [code, hint, leave]) => {
+    await writeMadeParts(at('model'), model, 'F16', halves);
+    const file = await leave();
+    expect(await faultOf(at(file))).toMatchObject({
+      code,
+      file,
+      hint: expect.stringMatching(hint),
+    });
+    expect(finished()).toEqual([]);
+  },
+);
 
-test('a part that is no GGUF is refused as such', async () => {
+test('refuses a split part that is not a GGUF', async () => {
   await writeMadeParts(at('model'), model, 'F16', halves);
   await writeFile(at(second), 'GGML');
   await expectRefusal('QD-3101', at(first));
@@ -284,13 +291,13 @@ test.each(Object.entries(badModels))('%s', async (_, [code, bytes]) => {
   await expectRefusal(code, at('model.gguf'));
 });
 
-test('layers that are none, and an empty rest', async () => {
+test('refuses to prune a nonexistent layer, or all layers', async () => {
   await writeMadeGguf(at('model.gguf'), model, 'F16');
   await expectRefusal('QD-3305', at('model.gguf'), { pruneLayers: [1, 5] });
   await expectRefusal('QD-3305', at('model.gguf'), { pruneLayers: [0, 1, 2, 3, 4] });
 });
 
-test('a split that is none, and a conversion of a file', async () => {
+test('refuses --keep-split for a checkpoint, and convert for a GGUF', async () => {
   const checkpoint = copyFixture('tiny-gemma4-k');
   await expectRefusal('QD-1103', checkpoint, { keepSplit: true });
   await rm(checkpoint, { recursive: true });

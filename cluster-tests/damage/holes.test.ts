@@ -27,7 +27,7 @@ function cut(file: string): void {
   truncateSync(file, size);
 }
 
-test('a hole in a shard or in a GGUF is named, and nothing is made', { tags: 'long' }, async () => {
+test('reports a hole in a shard or a GGUF, and writes no output', { tags: 'long' }, async () => {
   const gguf = at('whole.gguf');
   await mustRunQuantd(['convert', model, '--type', 'BF16', '--out', gguf]);
   cut(gguf);

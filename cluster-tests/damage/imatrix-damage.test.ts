@@ -62,27 +62,30 @@ async function codeOf(imatrix: string): Promise<string | undefined> {
 test.each([
   ['GGUF', imatrixGguf(sound())],
   ['.dat', imatrixDat(sound())],
-])('the %s without damage is taken', async (_, bytes) => {
+])('accepts the undamaged %s', async (_, bytes) => {
   const file = join(scratch.path, 'sound');
   await writeFile(file, bytes);
   expect(await codeOf(file)).toBeUndefined();
   await rm(join(scratch.path, 'out'), { recursive: true });
 });
 
-test('each case has a name of its own', () => {
+test('case names are unique', () => {
   const names = new Set(imatrixCases.map(({ name }) => name));
   expect(names.size).toBe(imatrixCases.length);
   console.log(`${imatrixCases.length} damaged importance matrices`);
 });
 
-test.each(imatrixCases)('an importance matrix with $name: $code', async (damaged: ImatrixCase) => {
-  const file = join(scratch.path, 'damaged');
-  await writeFile(file, damaged.bytes());
-  expect(await codeOf(file)).toBe(damaged.code);
-  expect(existsSync(join(scratch.path, 'out'))).toBe(false);
-});
+test.each(imatrixCases)(
+  'an importance matrix with $name fails with $code',
+  async (damaged: ImatrixCase) => {
+    const file = join(scratch.path, 'damaged');
+    await writeFile(file, damaged.bytes());
+    expect(await codeOf(file)).toBe(damaged.code);
+    expect(existsSync(join(scratch.path, 'out'))).toBe(false);
+  },
+);
 
-test.each(['absent', '.'])('the path %j: QD-4301', async (name) => {
+test.each(['absent', '.'])('the path %j fails with QD-4301', async (name) => {
   expect(await codeOf(join(scratch.path, name))).toBe('QD-4301');
 });
 
@@ -99,7 +102,7 @@ test.each([
   ['GGUF', imatrixGguf(sound())],
   ['.dat', imatrixDat(sound())],
 ])(
-  'random damage to the %s is a fault, or leaves weights ≥ 0 of the right number',
+  'a randomly damaged %s is refused, or yields the right number of non-negative weights',
   async (_, bytes) => {
     const change = fc.record({
       at: fc.nat({ max: bytes.length - 1 }),

@@ -84,7 +84,7 @@ describe.skipIf(whyNoOracle() !== undefined)('llama.cpp', () => {
   // Goal: variants that no fixture has are understood. Method: change the model so that its
   // logits must stay what they were.
   test.each([
-    ['without K and V in the layers that share', withoutSharedKeys],
+    ['without K and V in its shared-KV layers', withoutSharedKeys],
     ['with an untied head equal to the embeddings', withHead],
     ['with more embedding rows than tokens', withMoreRows],
   ])('a model %s gives the same logits', async (_name, change) => {

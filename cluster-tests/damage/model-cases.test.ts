@@ -26,7 +26,7 @@ async function faultOf(dir: string): Promise<FaultError | undefined> {
 }
 
 test.each(fixtures)(
-  '%s is described undamaged, so that each fault comes from the damage',
+  'the undamaged %s is accepted, so that each fault comes from the damage',
   async (name) => {
     const dir = copyFixture(name);
     expect(await faultOf(dir)).toBeUndefined();
@@ -34,13 +34,13 @@ test.each(fixtures)(
   },
 );
 
-test('names are unique', () => {
+test('case names are unique', () => {
   const names = modelCases.map(({ name }) => name);
   expect(new Set(names).size).toBe(names.length);
 });
 
 const everywhere = modelCases.flatMap((one) => fixtures.map((fixture) => ({ ...one, fixture })));
-test.each(everywhere)('$name: $code ($fixture)', async ({ code, damage, fixture }) => {
+test.each(everywhere)('$name: fails with $code ($fixture)', async ({ code, damage, fixture }) => {
   const dir = copyFixture(fixture);
   try {
     await damage(dir);

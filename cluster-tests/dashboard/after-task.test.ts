@@ -20,7 +20,7 @@ const SLOW = { QUANTD_ISA: 'scalar' };
 
 afterAll(endDaemons);
 
-test('a machine finishes the tasks that it has, and leaves', async () => {
+test('a machine finishes its current tasks before it leaves', async () => {
   const scratch = await makeScratch('after-task');
   const at = (name: string): string => join(scratch.path, name);
   const [spec] = checkpointSpecs(1);

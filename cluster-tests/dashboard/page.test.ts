@@ -42,7 +42,7 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
     startDaemon([...args, '--name', name], { data: at(name) });
   const sees = (page: Page, text: string | RegExp) => page.getByText(text).first().waitFor();
 
-  test('follows a run of three machines, one of which is killed, as terminal and JSON do', async () => {
+  test('agrees with the terminal and JSON on a three-machine run in which one is killed', async () => {
     const nas = await start(
       'nas',
       'up',
@@ -139,7 +139,7 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
     expect([...complaints, ...far.complaints]).toEqual([]);
   });
 
-  test('lets in a machine that asks, and shows coverage and scores of a release', async () => {
+  test("approves a join request, and shows a release's coverage and scores", async () => {
     const directory = await makeDirectory();
     try {
       const dht = ['--dht', directory.node, '--threads', '1'];

@@ -37,7 +37,7 @@ async function statusOf(...asked: Parameters<typeof ask>): Promise<number | unde
   return answer.statusCode;
 }
 
-test('every address is refused without the token, with a foreign Host or a foreign Origin', async () => {
+test('every route refuses a missing token, a foreign Host and a foreign Origin', async () => {
   const data = join(scratch.path, 'guarded');
   const { client, status, close } = await connectQuantd(data);
   try {
@@ -105,7 +105,7 @@ test('every address is refused without the token, with a foreign Host or a forei
   }
 });
 
-test('a daemon stays while a page is open, and the next one continues serving it', async () => {
+test('an open page keeps the daemon running, and the next daemon continues serving it', async () => {
   const data = join(scratch.path, 'idle');
   const first = await connectQuantd(data, ['--idle', '3']);
   const { url } = (await first.client.ask('POST', '/v1/page', {})) as PageAddress;

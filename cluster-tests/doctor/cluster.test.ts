@@ -42,7 +42,7 @@ function drop(host: Host, ...rules: string[]): void {
   for (const rule of rules) host.run(`nft add rule inet f i ${rule} drop`);
 }
 
-test.skipIf(isLeftOut)('two machines, and one thing after the other between them', async () => {
+test.skipIf(isLeftOut)('diagnoses a series of problems between two machines', async () => {
   const [desk, attic] = await Promise.all([Patient.make(), Patient.make()]);
   const network = await makeNetwork(2);
   onTestFinished(() => endDaemons().then(network.remove));

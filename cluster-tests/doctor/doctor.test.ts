@@ -20,7 +20,7 @@ async function withHub(): Promise<[Patient, LoopbackHub]> {
   return [patient, hub];
 }
 
-test('each problem has a test that makes it, and a line in the manual', () => {
+test('every problem has a test that triggers it, and an entry in the manual', () => {
   const read = (...path: string[]): string => readFileSync(join(root, ...path), 'utf8');
   const folder = 'cluster-tests/doctor';
   const tests = readdirSync(join(root, folder)).map((name) => read(folder, name));
@@ -37,7 +37,7 @@ async function withOllama(patient: Patient): Promise<MockOllama> {
   return ollama;
 }
 
-test('an old Ollama, a stopped one, and none', async () => {
+test('reports an outdated or stopped Ollama, but not a missing one', async () => {
   const patient = await Patient.make();
   const ollama = await withOllama(patient);
   ollama.reset({ version: '0.3.0' });
@@ -57,7 +57,7 @@ test('the source of a finished run is a cache, not a problem', async () => {
   expect(stdout).not.toContain('left-overs');
 });
 
-test('a healthy machine has six lines, and is not changed', async () => {
+test('on a healthy machine, prints six lines and changes nothing', async () => {
   const [patient, hub] = await withHub();
   await withOllama(patient);
   hub.rule({ at: 'hub', path: 'whoami', trouble: { kind: 'text', text: '{}' } });
@@ -82,7 +82,7 @@ test('a healthy machine has six lines, and is not changed', async () => {
   expect(readdirSync(patient.home)).toEqual(['bin']);
 });
 
-test('hub, token and clock', async () => {
+test('reports a rejected token, an expired login, clock skew and an unreachable hub', async () => {
   const [patient, hub] = await withHub();
   await patient.finds('hub', { 'token-refused': /create a new token/ }, 'export HF_TOKEN=hf_old');
   patient.write('.cache/huggingface/token', 'hf_old');
@@ -96,7 +96,7 @@ test('hub, token and clock', async () => {
   await patient.finds('hub', { 'hub-unreachable': /ECONNREFUSED.*HF_ENDPOINT/ });
 });
 
-test('a run that fails says what the checks find, and its report has no secret', async () => {
+test("a failed run prints doctor's findings, and its report contains no secrets", async () => {
   const [patient, hub] = await withHub();
   const secrets = [
     'token-of-a-mirror',

@@ -17,7 +17,7 @@ import { Patient } from './patient.ts';
 
 const ADDON = relative(root, addonPath);
 
-test('settings, limits and llama.cpp', async () => {
+test('reports bad settings, a low file limit, and a missing or broken llama.cpp', async () => {
   const patient = await Patient.make();
   patient.profile = 'export QUANTD_ISA=mmx';
   await patient.mends('machine', { 'isa-unavailable': /QD-5103/ });
@@ -33,7 +33,7 @@ test('settings, limits and llama.cpp', async () => {
   await patient.finds('llama.cpp', { 'llama-broken': /libllama.*install it again/ });
 });
 
-test('kernels that are damaged or missing', async () => {
+test('reports damaged or missing kernels', async () => {
   const patient = await Patient.make();
   patient.copyProgram();
   const addon = patient.write(ADDON, 'damaged');
@@ -46,7 +46,7 @@ test('kernels that are damaged or missing', async () => {
   await patient.mends('machine', { 'kernels-missing': /compiles/ });
 });
 
-test('kernels that compute wrong bytes, or crash', async () => {
+test('reports kernels that miscompute or crash', async () => {
   const patient = await Patient.make();
   patient.pretend(`const load = process.dlopen;
     process.dlopen = (target, file) => {
@@ -60,13 +60,13 @@ test('kernels that compute wrong bytes, or crash', async () => {
   await patient.finds('machine', { 'check-failed': /SIGILL.*quantd bugreport/ });
 });
 
-test('checks that take too long are only a warning', async () => {
+test('a check that times out is only a warning', async () => {
   const patient = await Patient.make();
   patient.pretend(`process.dlopen = () => process.kill(process.pid, 'SIGSTOP');`);
   await patient.finds('machine', { 'check-timeout': /no answer in 9 s.*overloaded/ });
 });
 
-test('a daemon that is suspended, of another version, and offers too much memory', async () => {
+test('reports a daemon that is suspended, has another version, or offers too much memory', async () => {
   const patient = await Patient.make();
   await patient.upgrade();
   const { status, close } = await connectQuantd(patient.data, ['--ram', '900T']);
@@ -82,7 +82,7 @@ test('a daemon that is suspended, of another version, and offers too much memory
   await expect.poll(() => existsSync(join(patient.data, 'lock')), { timeout: 20_000 }).toBe(false);
 });
 
-test.skipIf(requireOrSkip('little memory', whyNoMemoryGroups()))('little memory', async () => {
+test.skipIf(requireOrSkip('little memory', whyNoMemoryGroups()))('reports low memory', async () => {
   const patient = await Patient.make();
   const group = makeMemoryGroup(300 * 1024 ** 2);
   onTestFinished(() => group.remove());
@@ -90,7 +90,7 @@ test.skipIf(requireOrSkip('little memory', whyNoMemoryGroups()))('little memory'
   await patient.finds('machine', { 'little-memory': /300 MiB.*--ram/ });
 });
 
-test('what runs have left, and who holds it', async () => {
+test('reports leftover files, locked folders and unusable data directories', async () => {
   const patient = await Patient.make();
   patient.write("it's data/identity", 'k'.repeat(32));
   patient.write(`it's data/measurements/${'a'.repeat(32)}/sums`, 'sums');
@@ -117,7 +117,7 @@ test('what runs have left, and who holds it', async () => {
   });
 });
 
-test('FAT', async () => {
+test('reports that FAT supports neither large files nor sockets', async () => {
   const patient = await Patient.make();
   patient.pretend(`const files = require('node:fs/promises'), { statfs } = files;
     files.statfs = async (path) => ({ ...(await statfs(path)), type: 0x4d44 });`);
@@ -127,16 +127,24 @@ test('FAT', async () => {
   });
 });
 
-test.skipIf(requireOrSkip('small disks', whyNoRoot()))('small and read-only disks', async () => {
-  const patient = await Patient.make();
-  await withSmallDisk(join(patient.home, 'small'), '65m', async (disk) => {
-    const inMemory = { 'disk-in-memory': /restart.*--out/ };
-    await patient.finds('disk --out small/new', { ...inMemory, 'little-disk': /65.0 MiB.*delete/ });
-    disk.fill();
-    await patient.finds('disk --out small', { ...inMemory, 'disk-full': /delete files/ });
-    const run = `quantd quantize ${root}/fixtures/tiny-gemma4-k --type Q8_0 --out small --solo`;
-    expect((await patient.type(run)).stderr).toMatch(/^error.*doctor found:.*\nfault +disk +only/s);
-    disk.closeForWriting();
-    await patient.finds('disk --out small', { 'not-writable': /read-only.*--out/ });
-  });
-});
+test.skipIf(requireOrSkip('small disks', whyNoRoot()))(
+  'reports small and read-only disks',
+  async () => {
+    const patient = await Patient.make();
+    await withSmallDisk(join(patient.home, 'small'), '65m', async (disk) => {
+      const inMemory = { 'disk-in-memory': /restart.*--out/ };
+      await patient.finds('disk --out small/new', {
+        ...inMemory,
+        'little-disk': /65.0 MiB.*delete/,
+      });
+      disk.fill();
+      await patient.finds('disk --out small', { ...inMemory, 'disk-full': /delete files/ });
+      const run = `quantd quantize ${root}/fixtures/tiny-gemma4-k --type Q8_0 --out small --solo`;
+      expect((await patient.type(run)).stderr).toMatch(
+        /^error.*doctor found:.*\nfault +disk +only/s,
+      );
+      disk.closeForWriting();
+      await patient.finds('disk --out small', { 'not-writable': /read-only.*--out/ });
+    });
+  },
+);

@@ -200,7 +200,7 @@ test('each machine fetches its own part, once', async () => {
   expect(others.map(({ sourceBytes }) => sourceBytes)).toEqual(others.map(() => 0));
 });
 
-test('measured on the way, each machine fetches its own part, once', async () => {
+test('in a calibrated run, each machine fetches its own part, once', async () => {
   const calibration = ['--calibration', 'default', '--chunks', '17', '--ctx', '32'];
   const args = ['quantize', folder(), '--type', TYPES, ...calibration];
   await mustRunQuantd([...args, '--out', at('alone-measured'), '--solo']);
@@ -257,7 +257,7 @@ test.each(
   }
 });
 
-test('a flipped bit is found; what is then fetched anew is right, whoever dies over it', async () => {
+test('a corrupt download is detected, and the retry succeeds even if a worker dies', async () => {
   workers.push(await joinAs('w2', 'http://127.0.0.1:9'));
   await untilConnected(3);
   // Behind the header, which the coordinator reads.

@@ -57,7 +57,7 @@ const args = (out: string): string[] => [
 ];
 const environment = { HF_TOKEN: TOKEN };
 
-test('the program reaches a hub through the proxy that the environment names', async () => {
+test('hub requests use the proxy set in the environment', async () => {
   const gguf = makeSmallRelease().files.get('Small-Q8_0.gguf') ?? '';
   const open = await startHub(memoryRepository({ 'small.gguf': gguf }, { name: 'test-org/open' }));
   const proxy = await startProxy({ 'hub.example': open.url });
@@ -72,7 +72,7 @@ test('the program reaches a hub through the proxy that the environment names', a
   }
 });
 
-test('killed while it fetches, then finished: the files of the directory', async () => {
+test('a run killed while downloading resumes, and matches a run on a local copy', async () => {
   const data = at('data');
   const killed = new AbortController();
   const stalled = new Promise<void>((resolve) => {
@@ -127,7 +127,7 @@ test('killed while it fetches, then finished: the files of the directory', async
   expect(JSON.stringify(events)).not.toContain(TOKEN);
 });
 
-test('a plan reads headers and small files, and leaves nothing', async () => {
+test('plan downloads only headers and small files, and stores nothing', async () => {
   const data = at('data-plan');
   const before = hub.served.get(SECOND) ?? 0;
   const more = ['--plan', '--calibration', 'default', '--chunks', '2'];
@@ -154,7 +154,7 @@ test('a recipe is checked against a repository', async () => {
   expect(existsSync(join(data, 'hub', 'test-org--tiny'))).toBe(false);
 });
 
-test('a release names its repository, the token nowhere, and is published as it is', async () => {
+test('a release records its repository but not the token, and is published unchanged', async () => {
   const data = at('data-release');
   await mustRunQuantd(
     [
@@ -195,7 +195,7 @@ test('a release names its repository, the token nowhere, and is published as it 
 });
 
 // Goal: a repository is read as its folder would be. Method: one that was uploaded without its index.
-test('shards without an index, and one of them as SOURCE', async () => {
+test('reads shards without an index from a hub, and refuses a single shard as SOURCE', async () => {
   const folder = at('no-index');
   cpSync(CHECKPOINT, folder, { recursive: true });
   rmSync(join(folder, 'model.safetensors.index.json'));

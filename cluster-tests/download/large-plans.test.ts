@@ -126,7 +126,7 @@ function repositoryOf(name: string, model: typeof qwen235): Repository {
 }
 
 describe.skipIf(requireOrSkip('large disks', whyNoRoot() ?? whyFails('which', 'mkfs.ext4')))(
-  'disks of 250 GB',
+  'plans for 250 GB disks',
   () => {
     const disks = new ImageDisks();
     let scratch: Awaited<ReturnType<typeof makeScratch>>;
@@ -174,13 +174,13 @@ describe.skipIf(requireOrSkip('large disks', whyNoRoot() ?? whyFails('which', 'm
       return estimate;
     }
 
-    test('one machine makes Qwen3-235B', async () => {
+    test('Qwen3-235B fits on one machine', async () => {
       const { sourceBytes, outputBytes, peers } = await plan(await machine('alone', 'up'), qwen235);
       expect(sourceBytes).toBeGreaterThan(470 * GB);
       expect(peers[0]?.diskBytes).toBeGreaterThan(outputBytes + 2 * SHARD_BYTES);
     });
 
-    test('four machines make a model of a trillion weights', async ({ skip }) => {
+    test('a trillion-parameter model fits on four machines', async ({ skip }) => {
       skip(process.env['QUANTD_SOAK'] === undefined, 'it takes a minute: npm run soak');
       const nas = await machine('nas', 'up', '--listen', '127.0.0.1:0');
       for (const name of ['a', 'b', 'c']) await machine(name, 'join', nas.token, '--disk', '240GB');

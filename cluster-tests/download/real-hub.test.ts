@@ -14,37 +14,40 @@ import { HUB, isWithoutRealModel, REAL_MODEL } from '../support/real-model.ts';
 
 const SMALL = ['config.json', 'generation_config.json', 'tokenizer.json', 'tokenizer_config.json'];
 
-test.skipIf(await isWithoutRealModel('a model by its name'))('a model by its name', async () => {
-  const scratch = await makeScratch('real-hub');
-  const source = await openHub(`hf:${REAL_MODEL}`, {
-    directory: scratch.path,
-    access: { url: HUB },
-    keep: false,
-    hashFile: () => Promise.reject(new Error('no large file is read here')),
-  });
-  try {
-    const { headers } = await fetch(`${HUB}/${REAL_MODEL}/resolve/main/config.json`, {
-      method: 'HEAD',
+test.skipIf(await isWithoutRealModel('a model by its name'))(
+  'resolves a model name on the real hub to the right commit and files',
+  async () => {
+    const scratch = await makeScratch('real-hub');
+    const source = await openHub(`hf:${REAL_MODEL}`, {
+      directory: scratch.path,
+      access: { url: HUB },
+      keep: false,
+      hashFile: () => Promise.reject(new Error('no large file is read here')),
     });
-    expect(source.remote?.commit).toBe(headers.get('x-repo-commit'));
-    const published = new Map<string, number>();
-    for await (const { path, size } of listFiles({ repo: REAL_MODEL, hubUrl: HUB }))
-      published.set(path, size);
-    const listed = await source.list();
-    expect(listed.map(({ file }) => file)).toEqual(
-      expect.arrayContaining([...SMALL, 'model.safetensors']),
-    );
-    for (const { file, bytes } of listed) expect(bytes, file).toBe(published.get(file));
-    for (const path of SMALL) {
-      const theirs = await fetch(`${HUB}/${REAL_MODEL}/resolve/main/${path}`);
-      const ours = await contentOf(source, path);
-      expect(ours.equals(Buffer.from(await theirs.arrayBuffer())), path).toBe(true);
+    try {
+      const { headers } = await fetch(`${HUB}/${REAL_MODEL}/resolve/main/config.json`, {
+        method: 'HEAD',
+      });
+      expect(source.remote?.commit).toBe(headers.get('x-repo-commit'));
+      const published = new Map<string, number>();
+      for await (const { path, size } of listFiles({ repo: REAL_MODEL, hubUrl: HUB }))
+        published.set(path, size);
+      const listed = await source.list();
+      expect(listed.map(({ file }) => file)).toEqual(
+        expect.arrayContaining([...SMALL, 'model.safetensors']),
+      );
+      for (const { file, bytes } of listed) expect(bytes, file).toBe(published.get(file));
+      for (const path of SMALL) {
+        const theirs = await fetch(`${HUB}/${REAL_MODEL}/resolve/main/${path}`);
+        const ours = await contentOf(source, path);
+        expect(ours.equals(Buffer.from(await theirs.arrayBuffer())), path).toBe(true);
+      }
+    } finally {
+      await source.close();
+      await scratch.remove();
     }
-  } finally {
-    await source.close();
-    await scratch.remove();
-  }
-});
+  },
+);
 
 async function contentOf(source: Source, file: string): Promise<Buffer> {
   const entry = (await source.list()).find((one) => one.file === file);

@@ -80,7 +80,7 @@ test('workers calibrate a streamed source', async () => {
   expect(peers?.map(({ steps }) => steps > 0)).toEqual([true, true]);
 });
 
-test('a miscomputing machine is caught once, and is out for all later windows', async () => {
+test('a miscomputing machine is caught once, and excluded from all later windows', async () => {
   // Without a pass, each file is a window.
   const events = await streamOnCluster(['--type', 'Q4_K_M'], BROKEN);
   const mismatches = events.filter(({ type }) => type === 'mismatch');

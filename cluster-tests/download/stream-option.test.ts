@@ -93,17 +93,17 @@ async function compare(repository: Repository, options: readonly string[]) {
   return { events, downloads: (servedBytes(hub) - before) / tensorFileBytes(repository) };
 }
 
-test('plain types take one download', async () => {
+test('plain types need only one download', async () => {
   const { downloads } = await compare(serve('tiny-gemma4', 3), ['--type', 'Q4_K_M,Q8_0']);
   expect(downloads).toBe(1);
 });
 
-test('so does a calibrated model without its MTP layer', async () => {
+test('a calibrated model without its MTP layer needs only one download', async () => {
   const { downloads } = await compare(serve('published/glm4-moe'), [...REFINED, '--no-mtp']);
   expect(downloads).toBeLessThanOrEqual(1);
 });
 
-test('so does a split GGUF with a given matrix', async () => {
+test('a split GGUF with a given imatrix needs only one download', async () => {
   const checkpoint = serve('tiny-gemma4', 1);
   await quantize('ordinary', checkpoint, [
     '--type',
@@ -125,7 +125,7 @@ test('so does a split GGUF with a given matrix', async () => {
   expect(downloads).toBe(1);
 });
 
-test('mixes of two sizes take at most three', async () => {
+test('mixes of two sizes need at most three downloads', async () => {
   const options = ['--type', 'Q4_K_M_MIXR,Q5_K_M_MIXR,Q8_0', '--chunks', '4', '--ctx', '16'];
   const { events } = await compare(serve('published/qwen3-moe', 3), options);
   const starts = events.filter(

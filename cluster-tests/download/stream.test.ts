@@ -120,7 +120,7 @@ describe.skipIf(requireOrSkip('small disks', why))(
       await scratch.remove();
     }, TIMEOUT_MS);
 
-    test('killed twice, it needs the disk that its plan says, and gives the same release', async () => {
+    test('stays within its planned disk space and is unchanged after two kills', async () => {
       expect(ordinary.events.some(streamedPast(0))).toBe(false);
       // Its first parts are read back while the others are still made.
       const verifying = ordinary.events.flatMap((event) =>
@@ -191,14 +191,17 @@ describe.skipIf(requireOrSkip('small disks', why))(
       expect((await finished(release(disk, '--leave'))).events.some(streamedPast(0))).toBe(false);
     }
 
-    soakTest('three machines keep the outputs, of which each has room for half', async () => {
-      const { disk } = await startThree('steady');
-      const before = servedBytes(hub);
-      const run = await finished(release(disk, '--leave'));
-      expect(run.events.some(streamedPast(1))).toBe(true);
-      expect(servedBytes(hub) - before).toBe(sourceBytes);
-      await expectKeptByWorkers(disk, run);
-    });
+    soakTest(
+      'is stored across three machines that each have room for half of the outputs',
+      async () => {
+        const { disk } = await startThree('steady');
+        const before = servedBytes(hub);
+        const run = await finished(release(disk, '--leave'));
+        expect(run.events.some(streamedPast(1))).toBe(true);
+        expect(servedBytes(hub) - before).toBe(sourceBytes);
+        await expectKeptByWorkers(disk, run);
+      },
+    );
 
     soakTest('three machines finish although the coordinator and a worker are killed', async () => {
       const { disk, nas, worker, startNas, startWorker } = await startThree('killed');

@@ -54,7 +54,7 @@ describe.each(TINY)('%s', (name) => {
     ).toEqual([]);
   });
 
-  test.skipIf(isWithoutOracle)("has llama-quantize's bytes", async () => {
+  test.skipIf(isWithoutOracle)('matches llama-quantize byte for byte', async () => {
     const stored = name.startsWith('modernbert') ? 'F16' : 'F32';
     await mustRunQuantd(['convert', source, '--type', stored, '--out', pathOf('exact')]);
     await mustRunQuantd(['quantize', source, '--type', 'Q8_0,Q4_K_M', '--out', scratch.path]);

@@ -67,7 +67,7 @@ test.each<[string, Correction, Values]>([
   ['bert', 'embedder-tokens', tokenizer({ normalizer: { lowercase: false } })],
   ['nomic-bert', 'embedder-tokens', word(299, 'Kubernetes')],
   ['bert-unigram', 'embedder-tokens', word(302, '量子化')],
-])('a run of 0.7.0 on %s reports that it lacks %s', async (name, correction, edits) => {
+])('a 0.7.0 run on %s reports that it lacks %s', async (name, correction, edits) => {
   const notice = uncorrectedNotice(correction);
   const kept = await describeVariant(name, edits, '0.7.0');
   expect(kept.notices).toContain(notice);
@@ -81,7 +81,7 @@ test.each<[string, string, Values]>([
   ['bert', 'QD-2307.*is_causal', config({ is_causal: true })],
   ['gpt-oss', 'QD-2307.*is_causal', config({ is_causal: false })],
   ['qwen3-vl', 'QD-2307.*text_config', config({ is_causal: false })],
-])('%s is refused, except in a run of 0.7.0: %s', async (name, pattern, edits) => {
+])('%s is refused, except in a 0.7.0 run: %s', async (name, pattern, edits) => {
   await expect(describeVariant(name, edits)).rejects.toThrow(new RegExp(pattern));
   const { notices } = await describeVariant(name, edits, '0.7.0');
   expect(notices).toContain(uncorrectedNotice('embedder-settings'));

@@ -15,7 +15,7 @@ const numbers = fc.array(fc.double({ min: -100, max: 100, noNaN: true }), { minL
 
 // Goal: the distance means what its tolerance says. Method: scale the reference; nothing differs
 // from itself, and a factor of 1 + e is e away.
-test('a relative distance is the factor that was applied', () => {
+test('relativeRms returns the relative error that was applied', () => {
   fc.assert(
     fc.property(numbers, fc.double({ min: 1e-6, max: 1, noNaN: true }), (theirs, e) => {
       expect(relativeRms(theirs, theirs)).toBe(0);
@@ -27,7 +27,7 @@ test('a relative distance is the factor that was applied', () => {
 });
 
 // Goal: what is not a number is never within a tolerance. Method: put one anywhere.
-test('no tolerance admits NaN', () => {
+test('NaN exceeds every tolerance', () => {
   fc.assert(
     fc.property(numbers, fc.nat(), (theirs, place) => {
       const ours = theirs.with(place % theirs.length, Number.NaN);
@@ -74,7 +74,7 @@ test('statistics are compared by their means, and by name', () => {
   expect(named.map(({ meanSquares: far }) => far)).toEqual([Infinity, Infinity]);
 });
 
-test('a flip names its token, its experts and their gap', () => {
+test('a routing flip reports its token, its experts and the gap between them', () => {
   const theirs = {
     experts: 4,
     slots: 2,
@@ -91,7 +91,7 @@ test('a flip names its token, its experts and their gap', () => {
   expect(firstFlip([[], []], 3)).toBe(3);
 });
 
-test('the largest logit may move only where two are close', () => {
+test('the argmax may differ only where the top two logits are close', () => {
   const theirs = [1, 1.1, 0, 5, 1, 0];
   const ours = [1.1, 1, 0, 1, 5, 0];
   const options = { vocabulary: 3, difference: 0.1 };

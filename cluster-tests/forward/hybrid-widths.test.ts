@@ -15,7 +15,7 @@ const BEST = ['--type', 'Q4_K_M', '--best', '--chunks', '4', '--score-chunks', '
 
 for (const model of ['lfm2', 'nemotron3'] as const) {
   soakTest(
-    `llama.cpp computes finite logits from the best file of wide layers of ${model}`,
+    `llama.cpp computes finite logits from the --best file of wide ${model} layers`,
     async ({ skip }) => {
       const why = whyNoOracle();
       if (why !== undefined) skip(why);

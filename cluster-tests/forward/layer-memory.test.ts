@@ -26,33 +26,36 @@ const best = openKernels();
 const { isas } = best;
 best.close();
 
-test.each(isas)('the estimate covers what a layer takes on %s, and little more', async (isa) => {
-  const kernels = openKernels({ isa, threads: THREADS });
-  try {
-    for (const name of [
-      'tiny-gemma4',
-      'tiny-gemma4-e',
-      'published/qwen35-moe',
-      'published/gpt-oss',
-      'published/deepseek4',
-      'published/nemotron3',
-    ]) {
-      const model = await openNative(kernels, fixture(name));
-      const { layers, head } = model.forward;
-      const inIntegers = layers.slice(-1).flatMap((layer) => {
-        return (['I8', 'I12'] as const).map((precision) => ({ ...withGram(layer), precision }));
-      });
-      for (const layer of [...layers, head, ...inIntegers]) {
-        const asked = await layerScratch(model, layer, ubatches);
-        ubatches.forEach((ubatch, at) => {
-          const bytes = scratchBytesMost(layer, { ...ubatch, threads: THREADS });
-          expect(bytes).toBeGreaterThanOrEqual(asked[at] ?? 0);
-          const most = 1.5 * (asked[at] ?? 0) + THREADS * ROUNDING_BYTES;
-          expect(bytes).toBeLessThanOrEqual(most);
+test.each(isas)(
+  "the estimate is a tight upper bound on a layer's memory use with %s",
+  async (isa) => {
+    const kernels = openKernels({ isa, threads: THREADS });
+    try {
+      for (const name of [
+        'tiny-gemma4',
+        'tiny-gemma4-e',
+        'published/qwen35-moe',
+        'published/gpt-oss',
+        'published/deepseek4',
+        'published/nemotron3',
+      ]) {
+        const model = await openNative(kernels, fixture(name));
+        const { layers, head } = model.forward;
+        const inIntegers = layers.slice(-1).flatMap((layer) => {
+          return (['I8', 'I12'] as const).map((precision) => ({ ...withGram(layer), precision }));
         });
+        for (const layer of [...layers, head, ...inIntegers]) {
+          const asked = await layerScratch(model, layer, ubatches);
+          ubatches.forEach((ubatch, at) => {
+            const bytes = scratchBytesMost(layer, { ...ubatch, threads: THREADS });
+            expect(bytes).toBeGreaterThanOrEqual(asked[at] ?? 0);
+            const most = 1.5 * (asked[at] ?? 0) + THREADS * ROUNDING_BYTES;
+            expect(bytes).toBeLessThanOrEqual(most);
+          });
+        }
       }
+    } finally {
+      kernels.close();
     }
-  } finally {
-    kernels.close();
-  }
-});
+  },
+);

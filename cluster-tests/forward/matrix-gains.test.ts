@@ -27,52 +27,55 @@ const CHUNK_TOKENS = 256;
 const CHUNKS = 140;
 const IQ3_XXS = 18;
 
-describe.skipIf((whyNoOracle() ?? whyNoGgml()) !== undefined)('of the trained model', () => {
-  const oracle = openOracle();
-  let scratch: Awaited<ReturnType<typeof makeScratch>>;
-  let daemon: Connection;
-  let chunks: readonly Int32Array[] = [];
-  const at = (...parts: string[]): string => join(scratch.path, ...parts);
-  const file = (directory: string, type: string): string => at(directory, `tiny-${type}.gguf`);
-  const run = async (...words: string[]): Promise<void> => {
-    await mustRunQuantd(words, { data: at('data') });
-  };
-  const quantize = (types: string, out: string, ...more: string[]): Promise<void> =>
-    run('quantize', trained, '--type', types, '--name', 'tiny', '--out', at(out), ...more);
+describe.skipIf((whyNoOracle() ?? whyNoGgml()) !== undefined)(
+  "an imatrix lowers the trained model's perplexity",
+  () => {
+    const oracle = openOracle();
+    let scratch: Awaited<ReturnType<typeof makeScratch>>;
+    let daemon: Connection;
+    let chunks: readonly Int32Array[] = [];
+    const at = (...parts: string[]): string => join(scratch.path, ...parts);
+    const file = (directory: string, type: string): string => at(directory, `tiny-${type}.gguf`);
+    const run = async (...words: string[]): Promise<void> => {
+      await mustRunQuantd(words, { data: at('data') });
+    };
+    const quantize = (types: string, out: string, ...more: string[]): Promise<void> =>
+      run('quantize', trained, '--type', types, '--name', 'tiny', '--out', at(out), ...more);
 
-  beforeAll(async () => {
-    scratch = await makeScratch('matrix-gains');
-    daemon = await connectQuantd(at('data'));
-    await run('imatrix', trained, '--calibration=default-1', '--out', at('matrix.gguf'));
-    await quantize('Q2_K,Q3_K_S,Q3_K_M', 'without');
-    await quantize('F32', 'source');
-    await quantize('Q2_K,Q3_K_S,Q3_K_M,IQ3_XXS', 'with', '--imatrix', at('matrix.gguf'));
-    const made = await withoutWeights(file('with', 'IQ3_XXS'), file('source', 'F32'), IQ3_XXS);
-    await writeFile(file('without', 'IQ3_XXS'), made);
-    const text = await readFile(join(fixtures, 'evaluation.txt'), 'utf8');
-    const cut = { count: CHUNKS, tokens: CHUNK_TOKENS };
-    chunks = await textChunks(oracle, file('source', 'F32'), text, cut);
-  });
-  afterAll(async () => {
-    await oracle.close();
-    await daemon.close();
-    await scratch.remove();
-  });
+    beforeAll(async () => {
+      scratch = await makeScratch('matrix-gains');
+      daemon = await connectQuantd(at('data'));
+      await run('imatrix', trained, '--calibration=default-1', '--out', at('matrix.gguf'));
+      await quantize('Q2_K,Q3_K_S,Q3_K_M', 'without');
+      await quantize('F32', 'source');
+      await quantize('Q2_K,Q3_K_S,Q3_K_M,IQ3_XXS', 'with', '--imatrix', at('matrix.gguf'));
+      const made = await withoutWeights(file('with', 'IQ3_XXS'), file('source', 'F32'), IQ3_XXS);
+      await writeFile(file('without', 'IQ3_XXS'), made);
+      const text = await readFile(join(fixtures, 'evaluation.txt'), 'utf8');
+      const cut = { count: CHUNKS, tokens: CHUNK_TOKENS };
+      chunks = await textChunks(oracle, file('source', 'F32'), text, cut);
+    });
+    afterAll(async () => {
+      await oracle.close();
+      await daemon.close();
+      await scratch.remove();
+    });
 
-  test.each(['Q2_K', 'Q3_K_S', 'Q3_K_M', 'IQ3_XXS'])('%s', async (type) => {
-    const measure = (directory: string): Promise<Perplexity> =>
-      perplexity({ gguf: file(directory, type), chunks });
-    const without = await measure('without');
-    const withIt = await measure('with');
-    const { mean, error } = difference(without.losses, withIt.losses);
-    const [left, right] = [without, withIt].map((found) => found.perplexity.toFixed(3));
-    console.log(
-      `${type}: perplexity ${left} without, ${right} with the matrix, of ${withIt.tokens} tokens; ` +
-        `${(mean * 100).toFixed(3)} ± ${(error * 100).toFixed(3)} % less`,
-    );
-    expect(withIt.perplexity).toBeLessThan(without.perplexity);
-  });
-});
+    test.each(['Q2_K', 'Q3_K_S', 'Q3_K_M', 'IQ3_XXS'])('%s', async (type) => {
+      const measure = (directory: string): Promise<Perplexity> =>
+        perplexity({ gguf: file(directory, type), chunks });
+      const without = await measure('without');
+      const withIt = await measure('with');
+      const { mean, error } = difference(without.losses, withIt.losses);
+      const [left, right] = [without, withIt].map((found) => found.perplexity.toFixed(3));
+      console.log(
+        `${type}: perplexity ${left} without, ${right} with the matrix, of ${withIt.tokens} tokens; ` +
+          `${(mean * 100).toFixed(3)} ± ${(error * 100).toFixed(3)} % less`,
+      );
+      expect(withIt.perplexity).toBeLessThan(without.perplexity);
+    });
+  },
+);
 
 /** How much less the right losses are, token by token, with one standard error of the mean. */
 function difference(

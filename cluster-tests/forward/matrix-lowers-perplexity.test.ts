@@ -27,7 +27,7 @@ const CALIBRATION_CHUNKS = 32;
 const HELD_OUT = { even: 16, uneven: 6 } as const;
 const CHUNK_TOKENS = 256;
 
-describe.skipIf(whyNoOracle() !== undefined)('of the trained model', () => {
+describe.skipIf(whyNoOracle() !== undefined)('on the trained model', () => {
   const oracle = openOracle();
   let scratch: Awaited<ReturnType<typeof makeScratch>>;
   let daemon: Connection;
@@ -77,7 +77,7 @@ describe.skipIf(whyNoOracle() !== undefined)('of the trained model', () => {
   // Goal: a measured matrix is worth measuring. Method: files with it and without, made as a user
   // makes them; llama.cpp reads held-out text with each. With three bits and more the trained model
   // loses next to nothing, with or without.
-  test('two bits predict better with a matrix than without', async () => {
+  test('an imatrix lowers perplexity at 2 bits', async () => {
     await measure(trained, at('matrix.gguf'));
     await quantize(trained, 'Q2_K', 'plain');
     await quantize(trained, 'Q2_K', 'measured', '--imatrix', at('matrix.gguf'));
@@ -87,7 +87,7 @@ describe.skipIf(whyNoOracle() !== undefined)('of the trained model', () => {
   // Goal: the same of more bits. Method: columns of very different sizes, as large models have them,
   // without a change of what is computed. IQ3_XXS is refused without a matrix; one in which all
   // columns weigh the same stands for none.
-  soakTest('so do three where columns differ in size', async () => {
+  soakTest('an imatrix lowers perplexity at 3 bits if columns differ in magnitude', async () => {
     const source = at('uneven-model');
     await writeUneven(trained, source, HIDDEN);
     await measure(source, at('uneven.gguf'));
@@ -100,7 +100,7 @@ describe.skipIf(whyNoOracle() !== undefined)('of the trained model', () => {
     await expectLower('IQ3_XXS', { ...pair, without: 'uneven-flat' });
   });
 
-  soakTest('a model with uneven columns computes the same', async () => {
+  soakTest("rescaling the columns unevenly does not change the model's output", async () => {
     await writeUneven(trained, at('same-model'), HIDDEN);
     const [even, uneven] = [at('even-f32', 'model.gguf'), at('uneven-f32', 'model.gguf')];
     await run('convert', trained, '--type', 'F32', '--out', even);

@@ -69,11 +69,11 @@ async function differing(one: string, other: string): Promise<string[]> {
   return [...left].filter(([name, bytes]) => !right.get(name)?.equals(bytes)).map(([name]) => name);
 }
 
-describe.skipIf(whyNoOracle() !== undefined)('beside llama.cpp', () => {
+describe.skipIf(whyNoOracle() !== undefined)('compared with llama.cpp', () => {
   const oracle = openOracle();
   afterAll(() => oracle.close());
 
-  test.each(names)('%s: the blocks that the matrix gives', async (name) => {
+  test.each(names)('%s: blocks quantized with the imatrix match', async (name) => {
     const matrix = await tensorsOf(made(name, 'imatrix'));
     const floats = (tensor: string) =>
       new Float32Array(Uint8Array.from(matrix.get(tensor) ?? []).buffer);
@@ -98,7 +98,7 @@ describe.skipIf(whyNoOracle() !== undefined)('beside llama.cpp', () => {
     }
   });
 
-  test.each(names)('%s: scores', async (name) => {
+  test.each(names)('%s: scores match', async (name) => {
     // llama.cpp would round the input of a router in BF16, as DeepSeek V4 has it.
     const [wide, narrow] = [at(`${name}-F32.gguf`), at(`${name}-Q4_K_M.gguf`)];
     await run('convert', join(published, name), '--type', 'F32', '--out', wide);
@@ -120,7 +120,7 @@ test.each(names)('%s: refinement skips per-head matmuls', async (name) => {
   expect(refined.filter((tensor) => /attn_([kv]_b|output_a)/.test(tensor))).toEqual([]);
 });
 
-soakTest('a cluster makes the matrix, the refined files and a mix of one machine', async () => {
+soakTest('a cluster produces the same imatrix, refined files and mix as one machine', async () => {
   const coordinator = await startCoordinator(scratch.path);
   await startWorkers(scratch.path, coordinator, [{ name: 'a' }, { name: 'b' }]);
   const mix = ['--size', 'Q4_K_M'];
@@ -139,7 +139,7 @@ soakTest('a cluster makes the matrix, the refined files and a mix of one machine
   }
 });
 
-test('chunks in which an indexer would leave out keys are refused', async () => {
+test('refuses chunks so long that the attention indexer would drop keys', async () => {
   const args = ['imatrix', join(published, 'glm-dsa'), '--chunks', '1', '--out', at('long.gguf')];
   const { stderr } = await runQuantd([...args, '--ctx', '513'], { data: at('data') });
   expect(stderr).toContain('QD-5424');

@@ -83,75 +83,81 @@ const cases: readonly Case[] = [
 // Goal: the kernels give the bits of DET-1.md whoever they are, and however the work is cut. Method:
 // what every layer leaves, the group's sums and the losses of the head, compared with what the
 // interpreter computes chunk by chunk; every instruction set, teams and micro-batches of two sizes.
-test.each(cases)('$name, $mode: bits are those of the interpreter', async ({ name, mode }) => {
-  const directory = await directoryOf(name);
-  const source = await loadModel(directory);
-  const changed = { 'in F32': inF32, 'inputs in 8 bits': withRoundedInputs };
-  const model = mode === 'as it is' ? source : changed[mode](source);
-  const others = mode === 'in F32' ? [`${directory}-f32`] : [];
-  for (const other of others) await widenCheckpoint(directory, other);
-  const { vocabulary, embedding, layers, head } = model.forward;
-  const chunks = drawChunks(vocabulary, { count: 2, tokens: POSITIONS });
-  const runs = chunks.map((ids) => runChunk(model, ids));
-  const all = [embedding.layer, ...layers, head];
-  const partOf = (run: ChunkRun): readonly LayerRun[] => [run.embedding, ...run.layers, run.head];
-  const expected = all.map((layer, n) => {
-    const ofLayer = runs.map((run) => partOf(run)[n]);
-    return expectedDigests(
-      layer,
-      ofLayer.filter((run) => run !== undefined),
-    );
-  });
-  expect(new Set(expected.map(({ hidden, loss }) => hidden ?? loss)).size).toBe(all.length);
+test.each(cases)(
+  '$name, $mode: the kernels match the interpreter bit for bit',
+  async ({ name, mode }) => {
+    const directory = await directoryOf(name);
+    const source = await loadModel(directory);
+    const changed = { 'in F32': inF32, 'inputs in 8 bits': withRoundedInputs };
+    const model = mode === 'as it is' ? source : changed[mode](source);
+    const others = mode === 'in F32' ? [`${directory}-f32`] : [];
+    for (const other of others) await widenCheckpoint(directory, other);
+    const { vocabulary, embedding, layers, head } = model.forward;
+    const chunks = drawChunks(vocabulary, { count: 2, tokens: POSITIONS });
+    const runs = chunks.map((ids) => runChunk(model, ids));
+    const all = [embedding.layer, ...layers, head];
+    const partOf = (run: ChunkRun): readonly LayerRun[] => [run.embedding, ...run.layers, run.head];
+    const expected = all.map((layer, n) => {
+      const ofLayer = runs.map((run) => partOf(run)[n]);
+      return expectedDigests(
+        layer,
+        ofLayer.filter((run) => run !== undefined),
+      );
+    });
+    expect(new Set(expected.map(({ hidden, loss }) => hidden ?? loss)).size).toBe(all.length);
 
-  const best = openKernels();
-  const { isas } = best;
-  best.close();
-  for (const isa of isas) {
-    for (const threads of [1, 2]) {
-      const kernels = openKernels({ isa, threads });
-      const opened = await openNative(kernels, directory, others);
-      const native: NativeModel = { ...opened, forward: model.forward };
-      for (const waveChunks of [2, 1]) {
-        const run = await runNative(native, chunks, waveChunks);
-        const ours = [run.embedding, ...run.layers, run.head];
-        const found = all.map((layer, n) =>
-          digestsOf(layer, ours[n] ?? { registers: new Map(), sums: new Uint8Array() }),
-        );
-        expect(found, `${isa}, ${threads} threads, ${waveChunks} chunks`).toEqual(expected);
+    const best = openKernels();
+    const { isas } = best;
+    best.close();
+    for (const isa of isas) {
+      for (const threads of [1, 2]) {
+        const kernels = openKernels({ isa, threads });
+        const opened = await openNative(kernels, directory, others);
+        const native: NativeModel = { ...opened, forward: model.forward };
+        for (const waveChunks of [2, 1]) {
+          const run = await runNative(native, chunks, waveChunks);
+          const ours = [run.embedding, ...run.layers, run.head];
+          const found = all.map((layer, n) =>
+            digestsOf(layer, ours[n] ?? { registers: new Map(), sums: new Uint8Array() }),
+          );
+          expect(found, `${isa}, ${threads} threads, ${waveChunks} chunks`).toEqual(expected);
+        }
+        kernels.close();
       }
-      kernels.close();
     }
-  }
-  console.log(`${name}, ${mode}: ${isas.join(', ')}; 1 and 2 threads; waves of 2 and of 1`);
-});
+    console.log(`${name}, ${mode}: ${isas.join(', ')}; 1 and 2 threads; waves of 2 and of 1`);
+  },
+);
 
 // Goal: what is observed is what is computed, so that a comparison of it with llama.cpp is one of the
 // kernels. Method: inputs of matmuls, routing and router logits against the interpreter's, as bits.
-test.each(['tiny-gemma4-k', 'per-layer-narrow'])('%s: what is in between', async (name) => {
-  const directory = await directoryOf(name);
-  const model = await loadModel(directory);
-  const chunks = drawChunks(model.forward.vocabulary, { count: 2, tokens: POSITIONS });
-  const [ids = new Int32Array(), other = new Int32Array()] = chunks;
-  const runs = [runChunk(model, ids), runChunk(model, other)];
-  const kernels = openKernels();
-  const observed = await observeNative(await openNative(kernels, directory), chunks);
-  kernels.close();
-  for (const [n, ours] of observed.layers.entries()) {
-    const theirs = runs.map((run) => run.layers[n]);
-    expect(ours.experts).toEqual(theirs.flatMap((run) => run?.experts ?? []));
-    expect([...ours.inputs.keys()]).toEqual([...(theirs[0]?.inputs.keys() ?? [])]);
-    for (const [input, numbers] of ours.inputs) {
-      const parts = theirs.map((run) => run?.inputs.get(input) ?? new Float32Array());
-      expect(digestOf(bytesOf(numbers)), input).toBe(digestOf(bytesOf(joined(parts))));
+test.each(['tiny-gemma4-k', 'per-layer-narrow'])(
+  '%s: intermediate activations match the interpreter',
+  async (name) => {
+    const directory = await directoryOf(name);
+    const model = await loadModel(directory);
+    const chunks = drawChunks(model.forward.vocabulary, { count: 2, tokens: POSITIONS });
+    const [ids = new Int32Array(), other = new Int32Array()] = chunks;
+    const runs = [runChunk(model, ids), runChunk(model, other)];
+    const kernels = openKernels();
+    const observed = await observeNative(await openNative(kernels, directory), chunks);
+    kernels.close();
+    for (const [n, ours] of observed.layers.entries()) {
+      const theirs = runs.map((run) => run.layers[n]);
+      expect(ours.experts).toEqual(theirs.flatMap((run) => run?.experts ?? []));
+      expect([...ours.inputs.keys()]).toEqual([...(theirs[0]?.inputs.keys() ?? [])]);
+      for (const [input, numbers] of ours.inputs) {
+        const parts = theirs.map((run) => run?.inputs.get(input) ?? new Float32Array());
+        expect(digestOf(bytesOf(numbers)), input).toBe(digestOf(bytesOf(joined(parts))));
+      }
+      const router = theirs.map((run) => run?.registers.get('router'));
+      if (router[0] !== undefined) {
+        const parts = router.map((part) => part ?? new Float32Array());
+        expect(ours.registers.get('router')).toEqual(joined(parts));
+      }
     }
-    const router = theirs.map((run) => run?.registers.get('router'));
-    if (router[0] !== undefined) {
-      const parts = router.map((part) => part ?? new Float32Array());
-      expect(ours.registers.get('router')).toEqual(joined(parts));
-    }
-  }
-  const logits = joined(runs.map(({ head }) => head.logits));
-  const apart = observed.head.logits.map((z, place) => Math.abs(z - (logits[place] ?? 99)));
-  expect(Math.max(...apart)).toBeLessThan(1e-5);
-});
+    const logits = joined(runs.map(({ head }) => head.logits));
+    const apart = observed.head.logits.map((z, place) => Math.abs(z - (logits[place] ?? 99)));
+    expect(Math.max(...apart)).toBeLessThan(1e-5);
+  },
+);

@@ -58,7 +58,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the kernels against llama.cpp', ()
 
   // Goal: every layer is llama.cpp's. Method: each gets llama.cpp's own input, so that nothing
   // piles up and the limits can be strict; a token may get other experts at a tie alone.
-  test.each(sampleEvery(checkpointNames, 2))('%s, layer by layer', async (name) => {
+  test.each(sampleEvery(checkpointNames, 2))('%s matches layer by layer', async (name) => {
     const compare = async (mode: Mode): Promise<string[]> => {
       const { model, ids, theirs } = await decode(name, mode);
       const figures = await byLayers(model, ids, theirs);
@@ -70,7 +70,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the kernels against llama.cpp', ()
   });
 
   // Goal: the comparison sees mistakes. Method: make each in a list that is right.
-  test('mistakes are seen', async () => {
+  test('the comparison detects injected bugs', async () => {
     const { model, ids, theirs } = await decode('moe-2-of-4', 'A');
     expect(excesses(await byLayers(model, ids, theirs), 'A')).toEqual([]);
     expect(Object.keys(mutations).length).toBeGreaterThanOrEqual(10);

@@ -41,7 +41,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the perplexity of the trained mode
 
   // Goal: what --ppl tells is llama.cpp's figure. Method: the losses that the head leaves, of the same
   // chunks of English and in F32; as a whole, because single tokens move with their experts.
-  test('is that of llama.cpp', async () => {
+  test("matches llama.cpp's", async () => {
     const oracle = openOracle();
     const kernels = openKernels();
     try {

@@ -84,7 +84,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the whole model against llama.cpp'
 
   // Goal: all of it together is llama.cpp's. Method: logits up to the first token of a chunk that got
   // other experts, because that moves all that follow; the whole matrix with those tokens in it.
-  const title = '%s, from tokens to logits and the matrix';
+  const title = '%s gives matching logits and imatrix';
   const isTheirs = async (name: string): Promise<void> => {
     const [a, b] = await Promise.all([compare(name, 'A'), compare(name, 'B')]);
     for (const { found, limit } of [a, b]) {

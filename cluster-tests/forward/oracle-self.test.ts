@@ -32,7 +32,7 @@ const fixtures = fileURLToPath(new URL('../../fixtures', import.meta.url));
 /** One of each kind: experts, a dense part alone, per-layer embeddings. */
 const kinds = sampleCases(['moe-4-of-16', 'dense-untied', 'per-layer'], ['moe-4-of-16']);
 
-describe.skipIf(whyNoOracle() !== undefined)('what is read out of llama.cpp', () => {
+describe.skipIf(whyNoOracle() !== undefined)('the llama.cpp forward-pass oracle', () => {
   const oracle = openOracle();
   let checkpoints: Checkpoints;
   beforeAll(async () => {
@@ -45,25 +45,34 @@ describe.skipIf(whyNoOracle() !== undefined)('what is read out of llama.cpp', ()
 
   // Goal: looking changes nothing, and nothing is left of one chunk in the next. Method: decode
   // with every capture, with none, alone and after another chunk, and on two threads.
-  test.each(kinds)('%s: the same numbers however it is asked', async (name) => {
-    const gguf = await checkpoints.bf16Gguf(name);
-    const [first, second] = drawChunks(320);
-    if (first === undefined || second === undefined) throw new Error('two chunks');
-    const everything = { hidden: true, inputs: '', statistics: true, routing: true, logits: true };
-    const watched = await llamaForward({ gguf, chunks: [first, second], want: everything });
-    const plain = await llamaForward({
-      gguf,
-      chunks: [second],
-      want: { logits: true },
-      threads: 2,
-    });
-    expect(digest(plain.logits[0])).toBe(digest(watched.logits[1]));
-    expect(digest(watched.logits[0])).not.toBe(digest(watched.logits[1]));
-    const again = await llamaForward({ gguf, chunks: [first, second], want: everything });
-    expect(digestAll(again)).toEqual(digestAll(watched));
-    const [rows = []] = await oracle.allLogits(gguf, [[...second]]);
-    expect(digest(joined(rows))).toBe(digest(plain.logits[0]));
-  });
+  test.each(kinds)(
+    '%s: results do not depend on threads or on which values are requested',
+    async (name) => {
+      const gguf = await checkpoints.bf16Gguf(name);
+      const [first, second] = drawChunks(320);
+      if (first === undefined || second === undefined) throw new Error('two chunks');
+      const everything = {
+        hidden: true,
+        inputs: '',
+        statistics: true,
+        routing: true,
+        logits: true,
+      };
+      const watched = await llamaForward({ gguf, chunks: [first, second], want: everything });
+      const plain = await llamaForward({
+        gguf,
+        chunks: [second],
+        want: { logits: true },
+        threads: 2,
+      });
+      expect(digest(plain.logits[0])).toBe(digest(watched.logits[1]));
+      expect(digest(watched.logits[0])).not.toBe(digest(watched.logits[1]));
+      const again = await llamaForward({ gguf, chunks: [first, second], want: everything });
+      expect(digestAll(again)).toEqual(digestAll(watched));
+      const [rows = []] = await oracle.allLogits(gguf, [[...second]]);
+      expect(digest(joined(rows))).toBe(digest(plain.logits[0]));
+    },
+  );
 
   // Goal: the sums are those of llama-imatrix's rules. Method: add up the captured inputs again.
   test.each(kinds)('%s: statistics are sums over the inputs', async (name) => {
@@ -115,7 +124,7 @@ describe.skipIf(whyNoOracle() !== undefined)('what is read out of llama.cpp', ()
 
   // Goal: the hidden states are those between the layers. Method: compute the head from the last
   // one in binary64 and compare with the logits; multiply the first from the embedding's row.
-  test.each(kinds)('%s: from the hidden states to the logits', async (name) => {
+  test.each(kinds)('%s: the logits follow from the last hidden state', async (name) => {
     const gguf = await checkpoints.f32Gguf(name);
     const chunks = drawChunks(320, { count: 1 });
     const want = { hidden: true, logits: true, nodes: [nodePatterns.finalNorm] };
@@ -135,7 +144,7 @@ describe.skipIf(whyNoOracle() !== undefined)('what is read out of llama.cpp', ()
   });
 
   // Goal: chosen experts are the largest of the router. Method: sort the logits.
-  test('routing is the top of the router logits', async () => {
+  test('routing selects the experts with the highest router logits', async () => {
     const gguf = await checkpoints.bf16Gguf('moe-4-of-16-single');
     const { routing } = await llamaForward({
       gguf,
@@ -158,7 +167,7 @@ describe.skipIf(whyNoOracle() !== undefined)('what is read out of llama.cpp', ()
 
   // Goal: what else crosses a cut can be read: keys and values that later layers use, and the
   // per-layer inputs. Method: their shapes, and the norm that every value and key has.
-  test('keys, values and per-layer inputs are nodes', async () => {
+  test('exposes keys, values and per-layer inputs as graph nodes', async () => {
     const gguf = await checkpoints.bf16Gguf('per-layer-narrow');
     const nodes = [nodePatterns.keys, nodePatterns.values, nodePatterns.perLayerInputs];
     const pass = await llamaForward({ gguf, chunks: drawChunks(320), want: { nodes } });
@@ -184,7 +193,7 @@ describe.skipIf(whyNoOracle() !== undefined)('what is read out of llama.cpp', ()
   });
 
   // Goal: the names above hold for layers without a value projection too. Method: list the graph.
-  test('the graph of a layer without values has its keys and values all the same', async () => {
+  test('exposes keys and values even for a layer without a V projection', async () => {
     const names = (await listNodes(await checkpoints.bf16Gguf('moe-2-of-4'))).map(
       ({ name }) => name,
     );
@@ -236,7 +245,7 @@ describe.skipIf(whyNoOracle() !== undefined)('what is read out of llama.cpp', ()
 
   // Goal: perplexity is that of the text. Method: a trained model predicts English far better than
   // by chance and better than random weights do; the loss of even logits is the log of their number.
-  test('held-out text is less of a surprise to a trained model', async () => {
+  test('a trained model has lower perplexity on held-out text than on its reverse', async () => {
     const text = await readFile(join(fixtures, 'evaluation.txt'), 'utf8');
     const gguf = await checkpoints.bf16Gguf('tiny-gemma4');
     const chunks = await textChunks(oracle, gguf, text, { count: 4, tokens: 128 });
@@ -256,7 +265,7 @@ describe.skipIf(whyNoOracle() !== undefined)('what is read out of llama.cpp', ()
   });
 
   // Goal: the two comparisons of speed and numbers have a library of their own. Method: name one.
-  test('one CPU library can be chosen', async () => {
+  test('a specific CPU backend can be selected', async () => {
     const gguf = await checkpoints.f32Gguf('dense-untied');
     const pass = (cpu: string) =>
       llamaForward({ gguf, chunks: drawChunks(320), want: { logits: true }, cpu });
@@ -266,7 +275,7 @@ describe.skipIf(whyNoOracle() !== undefined)('what is read out of llama.cpp', ()
   });
 
   // Goal: what libllama refuses is told with its words. Method: ask for it.
-  test('a refusal tells why', async () => {
+  test('errors include the reason', async () => {
     const chunks = drawChunks(320);
     const missing = join(fixtures, 'missing.gguf');
     await expect(llamaForward({ gguf: missing, chunks, want: {} })).rejects.toThrow(/refuses/);
@@ -279,7 +288,7 @@ describe.skipIf(whyNoOracle() !== undefined)('what is read out of llama.cpp', ()
   });
 
   // Goal: these checkpoints try what they promise. Method: count.
-  test('there are enough checkpoints, and every window is crossed', () => {
+  test('there are enough checkpoints, and chunks are longer than every sliding window', () => {
     expect(measureSpecs.length).toBeGreaterThanOrEqual(10);
     expect(endToEndNames.length).toBeGreaterThanOrEqual(13);
     expect(measureSpecs.every(({ window = TOKENS }) => window < TOKENS)).toBe(true);

@@ -70,7 +70,7 @@ test.each(Object.entries(refusals))('%s', async (_, { words: args, said: output 
   expect([existsSync(at('m.gguf')), existsSync(at('out'))]).toEqual([false, false]);
 });
 
-test('a client that does not ask as the command line does gets a code', async () => {
+test('invalid calibration requests sent directly to the API get an error code', async () => {
   const connection = await connectQuantd(at('data'));
   const text = { path: at('t.txt'), given: 't.txt' };
   const calibration = {

@@ -41,7 +41,7 @@ function calibrationIn(events: readonly RunEvent[]): EventOf<'calibration'> | un
 test.each([
   ['as they are', [], [true, false]],
   ['as they stand', ['--no-chat'], [false, false]],
-])('a release with conversations %s is made again', async (name, option, chats) => {
+])('reproduces a release calibrated on conversations %s', async (name, option, chats) => {
   const texts = `${at('chats.jsonl')},${at('plain.txt')}`;
   const args = ['--type', 'Q4_K_M', '--calibration', texts, '--ctx', '64', '--chunks', '3'];
   const out = at(name.replaceAll(' ', '-'));

@@ -115,146 +115,153 @@ const cases: readonly Case[] = [
 
 // Goal: what an importance matrix lacks or has wrong is decided as llama.cpp decides it, and said.
 // Method: each case through both; both refuse, or both make the same tensors.
-describe.skipIf(whyNoOracle() !== undefined)('what is wrong is decided as by llama.cpp', () => {
-  const oracle = openOracle();
-  let scratch: Awaited<ReturnType<typeof makeScratch>>;
-  let daemon: Awaited<ReturnType<typeof connectQuantd>>;
-  let converted: string;
-  let source: string;
-  let sound: readonly Entry[];
-  beforeAll(async () => {
-    scratch = await makeScratch('importance-decisions');
-    daemon = await connectQuantd(join(scratch.path, 'data'));
-    const spec = checkpointSpecs(1).find(({ name }) => name === 'moe');
-    if (spec === undefined) throw new Error('no spec moe');
-    source = join(scratch.path, 'source');
-    converted = join(scratch.path, 'converted', 'model.gguf');
-    await writeCheckpoint(source, spec);
-    await mustRunQuantd(['convert', source, '--type', 'BF16', '--out', converted], options());
-    sound = drawEntries(await readGguf(converted));
-  });
-  afterAll(async () => {
-    await oracle.close();
-    await daemon.close();
-    await scratch.remove();
-  });
-  const options = (): { data: string; directory: string } => ({
-    data: join(scratch.path, 'data'),
-    directory: scratch.path,
-  });
+describe.skipIf(whyNoOracle() !== undefined)(
+  'a flawed imatrix is accepted or refused as in llama.cpp',
+  () => {
+    const oracle = openOracle();
+    let scratch: Awaited<ReturnType<typeof makeScratch>>;
+    let daemon: Awaited<ReturnType<typeof connectQuantd>>;
+    let converted: string;
+    let source: string;
+    let sound: readonly Entry[];
+    beforeAll(async () => {
+      scratch = await makeScratch('importance-decisions');
+      daemon = await connectQuantd(join(scratch.path, 'data'));
+      const spec = checkpointSpecs(1).find(({ name }) => name === 'moe');
+      if (spec === undefined) throw new Error('no spec moe');
+      source = join(scratch.path, 'source');
+      converted = join(scratch.path, 'converted', 'model.gguf');
+      await writeCheckpoint(source, spec);
+      await mustRunQuantd(['convert', source, '--type', 'BF16', '--out', converted], options());
+      sound = drawEntries(await readGguf(converted));
+    });
+    afterAll(async () => {
+      await oracle.close();
+      await daemon.close();
+      await scratch.remove();
+    });
+    const options = (): { data: string; directory: string } => ({
+      data: join(scratch.path, 'data'),
+      directory: scratch.path,
+    });
 
-  async function quantize(
-    name: string,
-    type: string,
-    entries: readonly Entry[],
-    args: readonly string[] = [],
-  ): Promise<{ readonly out: string; readonly events: Record<string, unknown>[] }> {
-    const directory = join(scratch.path, name.replaceAll(/\W+/g, '-'));
-    await mkdir(directory, { recursive: true });
-    const file = join(directory, 'imatrix.gguf');
-    await writeFile(file, imatrixGguf({ entries, datasets: ['text'], chunks: 3 }));
-    const out = join(directory, 'out');
-    const ask = ['quantize', source, '--type', type, '--out', out, '--imatrix', file, '--json'];
-    return { out, events: parseEvents(await runQuantd([...ask, ...args], options())) };
-  }
-
-  test.each(cases)('$what as $type', async ({ what, type, change, said: output = [], code }) => {
-    const entries = change(sound);
-    const { out, events } = await quantize(what, type, entries);
-    const theirs = `${converted}.${type}`;
-    const ask = {
-      input: converted,
-      output: theirs,
-      ftype: parseFtype(type).id,
-      importance: weightsOf(entries),
-    };
-    const refusal = await oracle.quantize(ask).then(
-      () => undefined,
-      (error: unknown) => String(error),
-    );
-    const fault = events.find((event) => event['type'] === 'fault');
-    expect(fault?.['code'], `llama.cpp: ${refusal}`).toBe(code);
-    expect(refusal === undefined, refusal).toBe(code === undefined);
-    if (code !== undefined) {
-      expect(existsSync(out)).toBe(false);
-      return;
+    async function quantize(
+      name: string,
+      type: string,
+      entries: readonly Entry[],
+      args: readonly string[] = [],
+    ): Promise<{ readonly out: string; readonly events: Record<string, unknown>[] }> {
+      const directory = join(scratch.path, name.replaceAll(/\W+/g, '-'));
+      await mkdir(directory, { recursive: true });
+      const file = join(directory, 'imatrix.gguf');
+      await writeFile(file, imatrixGguf({ entries, datasets: ['text'], chunks: 3 }));
+      const out = join(directory, 'out');
+      const ask = ['quantize', source, '--type', type, '--out', out, '--imatrix', file, '--json'];
+      return { out, events: parseEvents(await runQuantd([...ask, ...args], options())) };
     }
-    const notices = events
-      .flatMap(({ type, text }) => (type === 'notice' ? [text] : []))
-      .join('\n');
-    for (const word of output) expect(notices).toContain(word);
-    expect(events.findIndex((event) => event['type'] === 'notice')).toBeLessThan(
-      events.findIndex((event) => event['type'] === 'plan'),
-    );
-    const [file] = await readdir(out).then((files) => files.filter((one) => one.endsWith('.gguf')));
-    const differences = compareGguf({
-      ours: await readGguf(join(out, String(file))),
-      theirs: await readGguf(theirs),
+
+    test.each(cases)('$what as $type', async ({ what, type, change, said: output = [], code }) => {
+      const entries = change(sound);
+      const { out, events } = await quantize(what, type, entries);
+      const theirs = `${converted}.${type}`;
+      const ask = {
+        input: converted,
+        output: theirs,
+        ftype: parseFtype(type).id,
+        importance: weightsOf(entries),
+      };
+      const refusal = await oracle.quantize(ask).then(
+        () => undefined,
+        (error: unknown) => String(error),
+      );
+      const fault = events.find((event) => event['type'] === 'fault');
+      expect(fault?.['code'], `llama.cpp: ${refusal}`).toBe(code);
+      expect(refusal === undefined, refusal).toBe(code === undefined);
+      if (code !== undefined) {
+        expect(existsSync(out)).toBe(false);
+        return;
+      }
+      const notices = events
+        .flatMap(({ type, text }) => (type === 'notice' ? [text] : []))
+        .join('\n');
+      for (const word of output) expect(notices).toContain(word);
+      expect(events.findIndex((event) => event['type'] === 'notice')).toBeLessThan(
+        events.findIndex((event) => event['type'] === 'plan'),
+      );
+      const [file] = await readdir(out).then((files) =>
+        files.filter((one) => one.endsWith('.gguf')),
+      );
+      const differences = compareGguf({
+        ours: await readGguf(join(out, String(file))),
+        theirs: await readGguf(theirs),
+      });
+      expect(differences.filter((line) => !line.startsWith('key quantize.imatrix.'))).toEqual([]);
     });
-    expect(differences.filter((line) => !line.startsWith('key quantize.imatrix.'))).toEqual([]);
-  });
 
-  test('filters leave what they say, and the file counts what is left', async () => {
-    const left = sound.filter(({ name }) => name.includes('attn_') || name.includes('blk.1'));
-    const filters = ['--include-weights', 'attn_', '--include-weights', 'blk.1'];
-    const { out } = await quantize('filtered', 'Q4_K_S', sound, filters);
-    const theirs = `${converted}.filtered`;
-    await oracle.quantize({
-      input: converted,
-      output: theirs,
-      ftype: 'Q4_K_S',
-      importance: weightsOf(left),
-      overrides: [
-        { key: 'quantize.imatrix.file', type: 'str', value: 'source-imatrix.gguf' },
-        { key: 'quantize.imatrix.dataset', type: 'str', value: 'private' },
-        { key: 'quantize.imatrix.entries_count', type: 'int', value: left.length },
-        { key: 'quantize.imatrix.chunks_count', type: 'int', value: 3 },
-      ],
+    test('--include-weights filters imatrix entries, and the header counts those that remain', async () => {
+      const left = sound.filter(({ name }) => name.includes('attn_') || name.includes('blk.1'));
+      const filters = ['--include-weights', 'attn_', '--include-weights', 'blk.1'];
+      const { out } = await quantize('filtered', 'Q4_K_S', sound, filters);
+      const theirs = `${converted}.filtered`;
+      await oracle.quantize({
+        input: converted,
+        output: theirs,
+        ftype: 'Q4_K_S',
+        importance: weightsOf(left),
+        overrides: [
+          { key: 'quantize.imatrix.file', type: 'str', value: 'source-imatrix.gguf' },
+          { key: 'quantize.imatrix.dataset', type: 'str', value: 'private' },
+          { key: 'quantize.imatrix.entries_count', type: 'int', value: left.length },
+          { key: 'quantize.imatrix.chunks_count', type: 'int', value: 3 },
+        ],
+      });
+      const ours = await readGguf(join(out, 'source-Q4_K_S.gguf'));
+      expect(compareGguf({ ours, theirs: await readGguf(theirs) })).toEqual([]);
     });
-    const ours = await readGguf(join(out, 'source-Q4_K_S.gguf'));
-    expect(compareGguf({ ours, theirs: await readGguf(theirs) })).toEqual([]);
-  });
 
-  test('a dry run tells sizes and what would be missing, and makes nothing', async () => {
-    const few = sound.filter(({ name }) => !name.includes('attn_q'));
-    const refused = await quantize('refused', 'Q2_K_S', few);
-    expect(refused.events.at(-1)).toMatchObject({ type: 'fault', code: 'QD-4107' });
-    const { out, events } = await quantize('dry', 'Q2_K_S,Q4_K_M', few, ['--dry-run']);
-    expect(existsSync(out)).toBe(false);
-    const plan = events.find(({ type }) => type === 'plan');
-    expect(events.at(-1)).toMatchObject({ type: 'done', outputs: 0, sourceBytesRead: 0 });
-    const text = JSON.stringify(events.filter(({ type }) => type === 'notice'));
-    expect(text).toContain(`Q2_K for ${query}`);
-    const made = await quantize('made', 'Q2_K_S,Q4_K_M', sound);
-    expect(made.events.find(({ type }) => type === 'plan')?.['outputs']).toEqual(plan?.['outputs']);
-  });
+    test('a dry run reports sizes and missing imatrix entries, and writes nothing', async () => {
+      const few = sound.filter(({ name }) => !name.includes('attn_q'));
+      const refused = await quantize('refused', 'Q2_K_S', few);
+      expect(refused.events.at(-1)).toMatchObject({ type: 'fault', code: 'QD-4107' });
+      const { out, events } = await quantize('dry', 'Q2_K_S,Q4_K_M', few, ['--dry-run']);
+      expect(existsSync(out)).toBe(false);
+      const plan = events.find(({ type }) => type === 'plan');
+      expect(events.at(-1)).toMatchObject({ type: 'done', outputs: 0, sourceBytesRead: 0 });
+      const text = JSON.stringify(events.filter(({ type }) => type === 'notice'));
+      expect(text).toContain(`Q2_K for ${query}`);
+      const made = await quantize('made', 'Q2_K_S,Q4_K_M', sound);
+      expect(made.events.find(({ type }) => type === 'plan')?.['outputs']).toEqual(
+        plan?.['outputs'],
+      );
+    });
 
-  test('an output is not continued with other weights', async () => {
-    await quantize('continued', 'Q4_K_M', sound);
-    const again = await quantize('continued', 'Q4_K_M', sound);
-    expect(again.events.at(-1)).toMatchObject({ type: 'done', unitsMade: 0 });
-    const other = sound.map((one) => ({ ...one, sums: one.sums.map((sum) => 2 * sum + 1) }));
-    const changed = await quantize('continued', 'Q4_K_M', other);
-    expect(changed.events.at(-1)).toMatchObject({ type: 'fault', code: 'QD-6001' });
-  });
+    test('an output is not resumed with a different imatrix', async () => {
+      await quantize('continued', 'Q4_K_M', sound);
+      const again = await quantize('continued', 'Q4_K_M', sound);
+      expect(again.events.at(-1)).toMatchObject({ type: 'done', unitsMade: 0 });
+      const other = sound.map((one) => ({ ...one, sums: one.sums.map((sum) => 2 * sum + 1) }));
+      const changed = await quantize('continued', 'Q4_K_M', other);
+      expect(changed.events.at(-1)).toMatchObject({ type: 'fault', code: 'QD-6001' });
+    });
 
-  test.each([
-    [['--include-weights', 'a', '--exclude-weights', 'b'], 'QD-4316'],
-    [['--exclude-weights', 'weight'], 'QD-4318'],
-    [['--compat', 'ollama'], 'QD-4319'],
-    [['--override-kv', 'a.b=7'], 'QD-4341'],
-    [['--override-kv', 'general.alignment=int:64'], 'QD-4342'],
-  ])('%j: %s', async (args, code) => {
-    const { events } = await quantize('words', 'Q4_K_M', sound, args);
-    expect(events.at(-1)).toMatchObject({ type: 'fault', code });
-  });
+    test.each([
+      [['--include-weights', 'a', '--exclude-weights', 'b'], 'QD-4316'],
+      [['--exclude-weights', 'weight'], 'QD-4318'],
+      [['--compat', 'ollama'], 'QD-4319'],
+      [['--override-kv', 'a.b=7'], 'QD-4341'],
+      [['--override-kv', 'general.alignment=int:64'], 'QD-4342'],
+    ])('%j fails with %s', async (args, code) => {
+      const { events } = await quantize('words', 'Q4_K_M', sound, args);
+      expect(events.at(-1)).toMatchObject({ type: 'fault', code });
+    });
 
-  test('filters want an importance matrix: QD-4317', async () => {
-    const ask = ['quantize', source, '--type', 'Q4_0', '--out', join(scratch.path, 'alone')];
-    const run = await runQuantd([...ask, '--include-weights', 'a', '--json'], options());
-    expect(parseEvents(run).at(-1)).toMatchObject({ type: 'fault', code: 'QD-4317' });
-  });
-});
+    test('weight filters without an imatrix fail with QD-4317', async () => {
+      const ask = ['quantize', source, '--type', 'Q4_0', '--out', join(scratch.path, 'alone')];
+      const run = await runQuantd([...ask, '--include-weights', 'a', '--json'], options());
+      expect(parseEvents(run).at(-1)).toMatchObject({ type: 'fault', code: 'QD-4317' });
+    });
+  },
+);
 
 function drawEntries({ tensors }: GgufFile): Entry[] {
   const random = seededRandom(7);

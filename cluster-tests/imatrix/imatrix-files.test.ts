@@ -116,7 +116,7 @@ const anyFilters = fc.constantFrom(
 
 // Goal: a measured matrix is used as its file would be. Method: write it, open the file as --imatrix
 // does, and compare all that the plan and the headers are made from.
-test('a measurement and its file are the same importance', async () => {
+test('an in-memory imatrix and its file give the same importance weights', async () => {
   await fc.assert(
     fc.asyncProperty(fc.nat(), anyFilters, async (seed, filters) => {
       const matrix = drawMatrix(seed);
@@ -141,7 +141,7 @@ test('a measurement and its file are the same importance', async () => {
   );
 });
 
-describe('a file', () => {
+describe('an imatrix file', () => {
   const matrix = drawMatrix(1);
   const bare = { ...matrix, datasets: ['text.txt', 'second.txt'] };
   const plain = {
@@ -156,7 +156,7 @@ describe('a file', () => {
   const read = (file: Uint8Array): ReturnType<typeof readMatrix> =>
     readMatrix(openBytes(file), { path: 'x', file: 'x' });
 
-  test('is written as the writer of the tests writes it, entries sorted', () => {
+  test("matches the reference writer's output, with sorted entries", () => {
     expect(matrix.entries.map(({ name }) => name.slice(0, 7)).slice(0, 9)).toEqual(
       [
         'blk.0.a',
@@ -174,7 +174,7 @@ describe('a file', () => {
     expect(Buffer.compare(encodeDat(matrix), imatrixDat({ ...plain, entries }))).toBe(0);
   });
 
-  test('that is read and written again is the same', async () => {
+  test('is unchanged by a read-write round trip', async () => {
     const once = mergeMatrices([await read(encodeGguf(matrix))]);
     expect(Buffer.compare(encodeGguf(once), encodeGguf(bare))).toBe(0);
     const dat = mergeMatrices([await read(encodeDat(matrix))]);
@@ -189,7 +189,7 @@ describe('a file', () => {
   });
 
   // Goal: nothing in the file surprises a reader that is not ours. Method: Hugging Face's reader.
-  test('is read by Hugging Face', async () => {
+  test('can be read by @huggingface/gguf', async () => {
     const scratch = await makeScratch('imatrix-files');
     try {
       const path = join(scratch.path, 'imatrix.gguf');
@@ -233,7 +233,7 @@ function expectClose(found: Float32Array, wanted: Float32Array): void {
 
 // Goal: llama.cpp quantizes with what we write. Method: our file through `--imatrix`, its sums by
 // hand through llama_model_quantize; the tensors are the same bytes.
-describe.skipIf(whyNoOracle() !== undefined)('llama.cpp and our file', () => {
+describe.skipIf(whyNoOracle() !== undefined)("given quantd's imatrix, llama.cpp", () => {
   const oracle = openOracle();
   let scratch: Awaited<ReturnType<typeof makeScratch>>;
   beforeAll(async () => {
@@ -244,7 +244,7 @@ describe.skipIf(whyNoOracle() !== undefined)('llama.cpp and our file', () => {
     await scratch.remove();
   });
 
-  test('make the same tensors', async () => {
+  test('produces the same tensors as quantd', async () => {
     const directory = scratch.path;
     const spec = checkpointSpecs(1).find(({ name }) => name === 'moe');
     if (spec === undefined) throw new Error('there is a mixture of experts among the checkpoints');

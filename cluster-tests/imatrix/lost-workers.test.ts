@@ -70,47 +70,53 @@ async function machineOfStage(run: RunningCommand, stage: number, share: number)
   return name;
 }
 
-test.each(sampleCases([0, 1], [0]))('the machine of stage %d dies in the middle', async (stage) => {
-  const coordinator = await startCoordinator(scratch.path);
-  const names = ['a', 'b', 'c'];
-  const workers = await startWorkers(
-    scratch.path,
-    coordinator,
-    names.map((name) => ({ name, ...SLOW })),
-  );
-  const run = begin(coordinator, `killed-${stage}`);
-  const victim = await machineOfStage(run, stage, 0.3);
-  expect(names).toContain(victim);
-  await workers[names.indexOf(victim)]?.kill();
-  await run.done;
-  expect(matrixDigest(scratch.path, `killed-${stage}`)).toBe(reference);
-  // The layers of the one that is gone went to the others.
-  expect(stagesOf(run.events).flatMap((each) => each.names)).not.toContain(victim);
-});
+test.each(sampleCases([0, 1], [0]))(
+  'calibration survives the loss of the machine that runs stage %d',
+  async (stage) => {
+    const coordinator = await startCoordinator(scratch.path);
+    const names = ['a', 'b', 'c'];
+    const workers = await startWorkers(
+      scratch.path,
+      coordinator,
+      names.map((name) => ({ name, ...SLOW })),
+    );
+    const run = begin(coordinator, `killed-${stage}`);
+    const victim = await machineOfStage(run, stage, 0.3);
+    expect(names).toContain(victim);
+    await workers[names.indexOf(victim)]?.kill();
+    await run.done;
+    expect(matrixDigest(scratch.path, `killed-${stage}`)).toBe(reference);
+    // The layers of the one that is gone went to the others.
+    expect(stagesOf(run.events).flatMap((each) => each.names)).not.toContain(victim);
+  },
+);
 
-soakTest('one of the machines that share the last stage dies in the middle', async () => {
-  const coordinator = await startCoordinator(scratch.path);
-  const names = ['a', 'b', 'c', 'd'];
-  const workers = await startWorkers(
-    scratch.path,
-    coordinator,
-    names.map((name) => ({ name, ...SLOW })),
-  );
-  const run = begin(coordinator, 'replica', ['--replicas', '2']);
-  const victim = await machineOfStage(run, 1, 0.3);
-  const stages = stagesOf(run.events);
-  // Two stages of two, unless some take themselves for slow.
-  expect(stages.at(-1)?.names.length).toBeGreaterThanOrEqual(2);
-  await workers[names.indexOf(victim)]?.kill();
-  await run.done;
-  expect(matrixDigest(scratch.path, 'replica')).toBe(reference);
-  // What it had been given was given again: a group has one lease of each stage as a rule.
-  const groups = Math.ceil(measuring.chunks / GROUP_CHUNKS);
-  const leases = machinesOf(run).reduce((sum, peer) => sum + peer.leases, 0);
-  expect(leases).toBeGreaterThan(groups * stages.length);
-});
+soakTest(
+  'calibration survives the loss of one of the machines that share the last stage',
+  async () => {
+    const coordinator = await startCoordinator(scratch.path);
+    const names = ['a', 'b', 'c', 'd'];
+    const workers = await startWorkers(
+      scratch.path,
+      coordinator,
+      names.map((name) => ({ name, ...SLOW })),
+    );
+    const run = begin(coordinator, 'replica', ['--replicas', '2']);
+    const victim = await machineOfStage(run, 1, 0.3);
+    const stages = stagesOf(run.events);
+    // Two stages of two, unless some take themselves for slow.
+    expect(stages.at(-1)?.names.length).toBeGreaterThanOrEqual(2);
+    await workers[names.indexOf(victim)]?.kill();
+    await run.done;
+    expect(matrixDigest(scratch.path, 'replica')).toBe(reference);
+    // What it had been given was given again: a group has one lease of each stage as a rule.
+    const groups = Math.ceil(measuring.chunks / GROUP_CHUNKS);
+    const leases = machinesOf(run).reduce((sum, peer) => sum + peer.leases, 0);
+    expect(leases).toBeGreaterThan(groups * stages.length);
+  },
+);
 
-soakTest('a machine that comes late gets layers of what is left', async () => {
+soakTest('a machine that joins late gets layers for the remaining chunks', async () => {
   const coordinator = await startCoordinator(scratch.path);
   await startWorkers(scratch.path, coordinator, [{ name: 'a', ...SLOW }]);
   // With only a few groups to go, moving weights is not worth it.
@@ -124,7 +130,7 @@ soakTest('a machine that comes late gets layers of what is left', async () => {
   expect(stagesOf(run.events).flatMap(({ names }) => names)).toContain('b');
 });
 
-test('the machine with the source dies, and what is stored is not measured again', async () => {
+test('stored sums are not recomputed after the coordinator crashes', async () => {
   const coordinator = await startCoordinator(scratch.path);
   const names = ['a', 'b'];
   await startWorkers(
@@ -146,7 +152,7 @@ test('the machine with the source dies, and what is stored is not measured again
   expect(steps).toBeLessThan(0.9 * measuring.chunks * LAYERS);
 });
 
-test('after a stop, what was measured before does not count for the time that is left', async () => {
+test('after a resume, earlier progress does not skew the estimated time remaining', async () => {
   // Without the barrier the run could be over before the stop arrives.
   const barrier = join(root, 'cluster-tests/support/forward-barrier.cjs');
   const reached = join(scratch.path, 'barrier-reached');

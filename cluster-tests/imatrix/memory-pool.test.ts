@@ -83,7 +83,7 @@ const isLeftOut =
   isLeftToSoak('machines of 512 MiB') || requireOrSkip('machines of 512 MiB', whyNoMemoryGroups());
 
 test.skipIf(isLeftOut)(
-  'four machines of 512 MiB measure and quantize what none of them could hold',
+  'four 512 MiB machines calibrate and quantize a model too large for any one of them',
   async () => {
     const source = join(scratch.path, 'source');
     const { bytes: sourceBytes, layerBytes } = await writeLayersCheckpoint(source, EXPERTS);

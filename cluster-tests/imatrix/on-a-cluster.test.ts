@@ -69,7 +69,7 @@ test.each(
     ],
     3,
   ),
-)('one machine with %s makes the same matrix', async (name, more, environment) => {
+)('one machine with %s produces the same imatrix', async (name, more, environment) => {
   const choice = { ...plain, more };
   const { digest } = await measureAlone(
     scratch.path,
@@ -80,7 +80,7 @@ test.each(
   expect(digest).toBe(reference);
 });
 
-test('two machines make the same matrix, in micro-batches of any size and as replicas', async () => {
+test('two machines produce the same imatrix with any micro-batch size, and as replicas', async () => {
   const coordinator = await startCoordinator(scratch.path);
   await startWorkers(scratch.path, coordinator, named('a', 'b'));
   const two = await measureOn(coordinator, 'two', plain);
@@ -98,7 +98,7 @@ test('two machines make the same matrix, in micro-batches of any size and as rep
   expect(replicas.stages).toMatchObject([{ from: 0, names: { length: 2 } }]);
 });
 
-test('a machine says for whom it works, and stops with the run', async () => {
+test('a worker reports which coordinator it works for, and stops when the run does', async () => {
   const coordinator = await startCoordinator(scratch.path);
   const [worker] = await startWorkers(scratch.path, coordinator, named('a'));
   const { data } = worker ?? coordinator;
@@ -119,7 +119,7 @@ test('a machine says for whom it works, and stops with the run', async () => {
   await expect.poll(output, { timeout: 60_000, interval: 500 }).not.toContain('working for');
 });
 
-test('three machines of three kinds, and the one with the source, make the same matrix', async () => {
+test('three different workers and the coordinator produce the same imatrix', async () => {
   const coordinator = await startCoordinator(scratch.path, 1);
   await startWorkers(scratch.path, coordinator, [
     { name: 'a', isa: 'scalar' },
@@ -131,21 +131,24 @@ test('three machines of three kinds, and the one with the source, make the same 
   expect(stages.length).toBeGreaterThanOrEqual(2);
 });
 
-soakTest('five machines make the same matrix, more than it has layers', async () => {
-  const coordinator = await startCoordinator(scratch.path);
-  await startWorkers(scratch.path, coordinator, named('a', 'b', 'c', 'd', 'e'));
-  const five = await measureOn(coordinator, 'five', plain);
-  expect(five.digest).toBe(reference);
-  expect(five.stages.length).toBeGreaterThanOrEqual(3);
+soakTest(
+  'five machines produce the same imatrix for a model with fewer than five layers',
+  async () => {
+    const coordinator = await startCoordinator(scratch.path);
+    await startWorkers(scratch.path, coordinator, named('a', 'b', 'c', 'd', 'e'));
+    const five = await measureOn(coordinator, 'five', plain);
+    expect(five.digest).toBe(reference);
+    expect(five.stages.length).toBeGreaterThanOrEqual(3);
 
-  // The head is a layer more, with losses of its own and the statistic of the output matrix.
-  const alone = await measureAlone(scratch.path, 'head-alone', withHead);
-  const head = await measureOn(coordinator, 'head-five', withHead);
-  expect(head.digest).toBe(alone.digest);
-  expect(head.digest).not.toBe(reference);
-});
+    // The head is a layer more, with losses of its own and the statistic of the output matrix.
+    const alone = await measureAlone(scratch.path, 'head-alone', withHead);
+    const head = await measureOn(coordinator, 'head-five', withHead);
+    expect(head.digest).toBe(alone.digest);
+    expect(head.digest).not.toBe(reference);
+  },
+);
 
-test('a model whose layers share keys and values is cut at every layer', async () => {
+test('a model with shared KV layers can be split at every layer', async () => {
   const alone = await measureAlone(scratch.path, 'sharing-alone', sharing);
   const coordinator = await startCoordinator(scratch.path);
   await startWorkers(scratch.path, coordinator, named('a', 'b', 'c', 'd'));

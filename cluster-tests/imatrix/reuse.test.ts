@@ -61,7 +61,7 @@ function expectReused(events: readonly RunEvent[]): void {
   }
 }
 
-test('the same command again, with one type more', async () => {
+test('repeating a command with an extra type reuses the imatrix', async () => {
   const again = await run('quantize', '--type', 'Q4_K_M,Q2_K', '--out', join(scratch.path, 'out'));
   expectReused(again);
   // Its blocks are those of the same weights: else the file would be that of another run.
@@ -70,11 +70,11 @@ test('the same command again, with one type more', async () => {
   expect(added?.bytesDone).toBe(0);
 });
 
-test('a release after the quantization', async () => {
+test('release reuses the imatrix of an earlier quantize', async () => {
   expectReused(await run('release', '--type', 'Q4_K_M', '--out', join(scratch.path, 'release')));
 });
 
-test('other options are measured, and so is what the disk has damaged', async () => {
+test('recalibrates if the options differ or the cached imatrix is damaged', async () => {
   const out = join(scratch.path, 'other.gguf');
   expect(isMeasured(await run('imatrix', '--out', out, '--from-chunk', '1'))).toBe(true);
   const matrices = join(data, 'matrices');
@@ -88,7 +88,7 @@ test('other options are measured, and so is what the disk has damaged', async ()
   expect(eventOf(again, 'imatrix')?.sha256).toBe(eventOf(first, 'imatrix')?.sha256);
 });
 
-test('nothing is fetched of a repository for a matrix that is there', async () => {
+test('a cached imatrix is reused without downloading the model', async () => {
   const hub = await startHub(await directoryRepository(SOURCE, { name: 'org/tiny' }));
   const args = ['imatrix', 'org/tiny', ...calibration, '--hub-url', hub.url, '--json'];
   const measure = async (out: string): Promise<readonly RunEvent[]> => {
@@ -103,7 +103,7 @@ test('nothing is fetched of a repository for a matrix that is there', async () =
   await hub.close();
 });
 
-test('collecting what was left on other machines', async () => {
+test('collecting outputs from other machines reuses the imatrix', async () => {
   const nas = await startCoordinator(scratch.path);
   await startWorkers(scratch.path, nas, [{ name: 'a' }]);
   const out = join(scratch.path, 'left');

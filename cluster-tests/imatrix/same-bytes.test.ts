@@ -58,117 +58,120 @@ interface Choice {
 // two steps, header and all. Method: draw an importance matrix over the model's tensors, hand our
 // program the file and llama_model_quantize the weights and the four keys that the tool around it
 // adds (docs/internals/imatrix.md), and compare whole files, for every ftype that there are kernels for.
-describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama-quantize --imatrix', () => {
-  const oracle = openOracle();
-  let scratch: Awaited<ReturnType<typeof makeScratch>>;
-  beforeAll(async () => {
-    scratch = await makeScratch('importance-bytes');
-    console.log(`ftypes compared: ${makeable.map(({ name }) => name).join(' ')}`);
-  });
-  afterAll(async () => {
-    await oracle.close();
-    await scratch.remove();
-  });
+describe.skipIf(whyNoOracle() !== undefined)(
+  'output is identical to llama-quantize --imatrix',
+  () => {
+    const oracle = openOracle();
+    let scratch: Awaited<ReturnType<typeof makeScratch>>;
+    beforeAll(async () => {
+      scratch = await makeScratch('importance-bytes');
+      console.log(`ftypes compared: ${makeable.map(({ name }) => name).join(' ')}`);
+    });
+    afterAll(async () => {
+      await oracle.close();
+      await scratch.remove();
+    });
 
-  test('there are ftypes to compare', () => {
-    expect(makeable.length).toBeGreaterThan(15);
-  });
+    test('the list of ftypes to compare is not empty', () => {
+      expect(makeable.length).toBeGreaterThan(15);
+    });
 
-  test.each<readonly [string, Choice]>([
-    ['tiny-gemma4', { form: 'gguf', kind: 'unreached', types: MORE }],
-    ['tiny-gemma4-k', { form: 'dat', kind: 'positive', types: 'some' }],
-  ])(
-    'fixture %s, %o',
-    async (name, choice) => {
-      const source = async (): Promise<string> => join(fixtures, name);
-      expect(await compare({ name, dtype: 'BF16', source }, choice), `SEED=${SEED}`).toEqual([]);
-    },
-    MODEL_MS_MAX,
-  );
+    test.each<readonly [string, Choice]>([
+      ['tiny-gemma4', { form: 'gguf', kind: 'unreached', types: MORE }],
+      ['tiny-gemma4-k', { form: 'dat', kind: 'positive', types: 'some' }],
+    ])(
+      'fixture %s, %o',
+      async (name, choice) => {
+        const source = async (): Promise<string> => join(fixtures, name);
+        expect(await compare({ name, dtype: 'BF16', source }, choice), `SEED=${SEED}`).toEqual([]);
+      },
+      MODEL_MS_MAX,
+    );
 
-  const cases: readonly (readonly [string, Choice])[] = [
-    ['moe', { form: 'gguf', kind: 'unreached', types: 'some' }],
-    ['moe-wide', { form: 'gguf', kind: 'zeros', types: MORE }],
-    ['moe-rough', { form: 'dat', kind: 'positive', types: 'some' }],
-    ['moe-single-shards', { form: 'gguf', kind: 'unreached', types: 'some' }],
-    ['moe-f16', { form: 'dat', kind: 'unreached', types: 'some' }],
-    ['dense-f32-rough', { form: 'gguf', kind: 'zeros', types: 'some' }],
-    ['dense-hidden-512', { form: 'gguf', kind: 'positive', types: MORE }],
-    ['dense-deep', { form: 'gguf', kind: 'positive', types: 'some' }],
-    ['per-layer', { form: 'gguf', kind: 'positive', types: 'some' }],
-  ];
-  test.each(sampleEvery(cases, 3, 1))(
-    'generated %s, %o',
-    { timeout: MODEL_MS_MAX },
-    async (name, choice) => {
-      const spec = specs.find((candidate) => candidate.name === name);
-      if (spec === undefined) throw new Error(`no spec ${name}`);
-      expect(await compare(generated(spec), choice), `SEED=${SEED}`).toEqual([]);
-    },
-  );
-
-  test('overrides of metadata, which come before the keys of the importance matrix', async () => {
-    const [spec] = specs;
-    if (spec === undefined) throw new Error('no specs');
-    const overrides: readonly KeyOverride[] = [
-      { key: 'general.license', type: 'str', value: 'apache-2.0 = free' },
-      { key: 'general.name', type: 'str', value: 'Another ☃' },
-      { key: 'some.count', type: 'int', value: -7 },
-      { key: 'some.share', type: 'float', value: 0.1 },
-      { key: 'some.claim', type: 'bool', value: true },
-      { key: 'quantize.imatrix.file', type: 'str', value: 'is replaced' },
+    const cases: readonly (readonly [string, Choice])[] = [
+      ['moe', { form: 'gguf', kind: 'unreached', types: 'some' }],
+      ['moe-wide', { form: 'gguf', kind: 'zeros', types: MORE }],
+      ['moe-rough', { form: 'dat', kind: 'positive', types: 'some' }],
+      ['moe-single-shards', { form: 'gguf', kind: 'unreached', types: 'some' }],
+      ['moe-f16', { form: 'dat', kind: 'unreached', types: 'some' }],
+      ['dense-f32-rough', { form: 'gguf', kind: 'zeros', types: 'some' }],
+      ['dense-hidden-512', { form: 'gguf', kind: 'positive', types: MORE }],
+      ['dense-deep', { form: 'gguf', kind: 'positive', types: 'some' }],
+      ['per-layer', { form: 'gguf', kind: 'positive', types: 'some' }],
     ];
-    const choice: Choice = { form: 'gguf', kind: 'positive', types: 'some' };
-    expect(await compare(generated(spec), choice, overrides)).toEqual([]);
-  });
-
-  /** Quantizes both ways and returns the differences. */
-  async function compare(
-    model: Model,
-    { form, kind, types }: Choice,
-    overrides: readonly KeyOverride[] = [],
-  ): Promise<string[]> {
-    const directory = join(scratch.path, `${model.name}-${form}-${kind}-${overrides.length}`);
-    await mkdir(directory, { recursive: true });
-    const source = await model.source(join(directory, 'source'));
-    const converted = join(directory, 'converted', 'model.gguf');
-    const named = ['--name', model.name];
-    await mustRunQuantd(['convert', source, '--type', model.dtype, '--out', converted, ...named]);
-    const imatrix = drawImatrix(await readGguf(converted), kind);
-    // A path with a folder: with --compat it stands in the file as it was given.
-    const given = `./imatrix of ${kind}.${form}`;
-    await writeFile(
-      join(directory, given),
-      form === 'gguf' ? imatrixGguf(imatrix) : imatrixDat(imatrix),
+    test.each(sampleEvery(cases, 3, 1))(
+      'generated %s, %o',
+      { timeout: MODEL_MS_MAX },
+      async (name, choice) => {
+        const spec = specs.find((candidate) => candidate.name === name);
+        if (spec === undefined) throw new Error(`no spec ${name}`);
+        expect(await compare(generated(spec), choice), `SEED=${SEED}`).toEqual([]);
+      },
     );
 
-    const outputs = join(directory, 'quantized');
-    const ask = ['quantize', source, '--out', outputs, ...named, '--imatrix', given];
-    const list = chosen[types].map(({ name }) => name).join(',');
-    await mustRunQuantd(
-      [...ask, '--type', list, '--compat', 'llama-quantize', ...args(overrides)],
-      { directory },
-    );
-    const differences: string[] = [];
-    for (const { name, id } of chosen[types]) {
-      const theirs = `${converted}.${name}`;
-      await oracle.quantize({
-        input: converted,
-        output: theirs,
-        ftype: id,
-        importance: imatrix.entries.map((entry) => ({
-          name: entry.name,
-          weights: form === 'gguf' ? meansOf(entry.sums, entry.counts) : datMeansOf(entry),
-        })),
-        overrides: [...overrides, ...toolKeys(imatrix, given)],
-      });
-      const ours = await readGguf(join(outputs, `${model.name}-${name}.gguf`));
-      const found = compareGguf({ ours, theirs: await readGguf(theirs) });
-      differences.push(...found.map((difference) => `${name}: ${difference}`));
+    test('with metadata overrides, which precede the imatrix keys', async () => {
+      const [spec] = specs;
+      if (spec === undefined) throw new Error('no specs');
+      const overrides: readonly KeyOverride[] = [
+        { key: 'general.license', type: 'str', value: 'apache-2.0 = free' },
+        { key: 'general.name', type: 'str', value: 'Another ☃' },
+        { key: 'some.count', type: 'int', value: -7 },
+        { key: 'some.share', type: 'float', value: 0.1 },
+        { key: 'some.claim', type: 'bool', value: true },
+        { key: 'quantize.imatrix.file', type: 'str', value: 'is replaced' },
+      ];
+      const choice: Choice = { form: 'gguf', kind: 'positive', types: 'some' };
+      expect(await compare(generated(spec), choice, overrides)).toEqual([]);
+    });
+
+    /** Quantizes both ways and returns the differences. */
+    async function compare(
+      model: Model,
+      { form, kind, types }: Choice,
+      overrides: readonly KeyOverride[] = [],
+    ): Promise<string[]> {
+      const directory = join(scratch.path, `${model.name}-${form}-${kind}-${overrides.length}`);
+      await mkdir(directory, { recursive: true });
+      const source = await model.source(join(directory, 'source'));
+      const converted = join(directory, 'converted', 'model.gguf');
+      const named = ['--name', model.name];
+      await mustRunQuantd(['convert', source, '--type', model.dtype, '--out', converted, ...named]);
+      const imatrix = drawImatrix(await readGguf(converted), kind);
+      // A path with a folder: with --compat it stands in the file as it was given.
+      const given = `./imatrix of ${kind}.${form}`;
+      await writeFile(
+        join(directory, given),
+        form === 'gguf' ? imatrixGguf(imatrix) : imatrixDat(imatrix),
+      );
+
+      const outputs = join(directory, 'quantized');
+      const ask = ['quantize', source, '--out', outputs, ...named, '--imatrix', given];
+      const list = chosen[types].map(({ name }) => name).join(',');
+      await mustRunQuantd(
+        [...ask, '--type', list, '--compat', 'llama-quantize', ...args(overrides)],
+        { directory },
+      );
+      const differences: string[] = [];
+      for (const { name, id } of chosen[types]) {
+        const theirs = `${converted}.${name}`;
+        await oracle.quantize({
+          input: converted,
+          output: theirs,
+          ftype: id,
+          importance: imatrix.entries.map((entry) => ({
+            name: entry.name,
+            weights: form === 'gguf' ? meansOf(entry.sums, entry.counts) : datMeansOf(entry),
+          })),
+          overrides: [...overrides, ...toolKeys(imatrix, given)],
+        });
+        const ours = await readGguf(join(outputs, `${model.name}-${name}.gguf`));
+        const found = compareGguf({ ours, theirs: await readGguf(theirs) });
+        differences.push(...found.map((difference) => `${name}: ${difference}`));
+      }
+      return differences;
     }
-    return differences;
-  }
-});
+  },
+);
 
 function generated(spec: CheckpointSpec): Model {
   const { name, dtype } = spec;

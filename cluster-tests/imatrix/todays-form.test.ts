@@ -38,7 +38,7 @@ async function written(name: string, ...args: string[]) {
   return await read(at(name));
 }
 
-test('a file of llama-imatrix comes out with its keys, sums and stats', async () => {
+test('a llama-imatrix file round-trips with its keys, sums and statistics', async () => {
   const theirs = await read(THEIRS);
   const ours = await written('again.gguf', '--in-file', THEIRS, '--share-calibration');
   expect(ours.metadata).toEqual(theirs.metadata);
@@ -55,7 +55,7 @@ test('a file of llama-imatrix comes out with its keys, sums and stats', async ()
   expect(wrong.slice(0, 10)).toEqual([]);
 });
 
-test('merging adds the sums with signs, and loses them if one file has none', async () => {
+test('merging adds the signed sums, and drops them if one file has none', async () => {
   const name = 'blk.3.ffn_down.weight.in_sum';
   const twice = await written('twice.gguf', '--in-file', `${THEIRS},${THEIRS}`);
   expect(twice.of(name)).toEqual((await read(THEIRS)).of(name).map((sum) => 2 * sum));
@@ -65,7 +65,7 @@ test('merging adds the sums with signs, and loses them if one file has none', as
   expect(mixed.metadata.map(({ key }) => key)).not.toContain('imatrix.stats_schema');
 });
 
-test('measured sums with signs are those of the inputs, for experts too', async () => {
+test('signed sums equal the sums of the inputs, including for experts', async () => {
   const model = join(published, 'qwen3-moe');
   const args = [model, '--calibration', 'default-1', '--ctx', '32', '--chunks', '17'];
   const { of, numbers } = await written('measured.gguf', ...args);

@@ -97,14 +97,14 @@ test.each([
   ],
   ['tools', { messages: [user, reply], tools: [{ name: 'f' }] }, `[{"name": "f"}]${plain}`, plain],
   ['lone prompts', { prompt: whale }, `<|turn>${whale}<|turn>`, JSON.stringify({ prompt: whale })],
-])('the template gets %s, except in a run of 0.5.0', async (_, row, text, oldText) => {
+])('the chat template receives %s, except in a 0.5.0 run', async (_, row, text, oldText) => {
   await expectText(await openRow(row), text);
   const old = await openRow(row, '0.5.0');
   await expectText(old, oldText);
   expect(old.notices).toContain(uncorrectedNotice('training-data'));
 });
 
-test('a run of 0.5.0 gets no notice if its samples are the same', async () => {
+test('a 0.5.0 run gets no notice if its samples are unchanged', async () => {
   const row = { system: 'Be brief.', instruction: whale, input: 'Well?', output: 'Yes.' };
   expect(await openRow(row, '0.5.0')).toEqual(await openRow(row));
 });
@@ -141,7 +141,7 @@ test('uses the plain messages if the template rejects tools or omits calls', asy
   );
 });
 
-test('names a column of a table that is not used', async () => {
+test('reports an unused dataset column', async () => {
   const name = write('math.csv', `Problem,Solution,Proof\n"${whale}",Yes.,"So: ${whale}"\n`);
   const opened = await open([name], { recognize: true }, withTemplate(TEMPLATE));
   await expectText(opened, plain);

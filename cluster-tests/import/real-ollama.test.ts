@@ -87,25 +87,28 @@ describe.skipIf(isWithoutOllama(NEWEST))(`Ollama ${NEWEST}`, () => {
 
   test.skipIf(isWithoutModel)('a trained adapter gives its answer and stops', expectTrainedAnswer);
 
-  test.skipIf(isWithoutModel)('an embedder gives the vector of the original', async () => {
-    const name = 'all-MiniLM-L6-v2';
-    const run = await quantd(
-      'quantize',
-      `sentence-transformers/${name}`,
-      '--type',
-      'Q8_0',
-      '--out',
-      name,
-      '--ollama',
-      'vectors',
-    );
-    expect(run).toMatchObject(succeeded);
-    expect(run.stdout).toMatch(/ollama run vectors "Text to embed"\n$/);
-    const [golden] = readGolden(name);
-    const request = { model: 'vectors', input: golden?.text, options: { num_thread: 1 } };
-    const { embeddings } = await ollama.ask<{ embeddings: number[][] }>('embed', request);
-    expect(cosine(golden?.embedding ?? [], embeddings.flat())).toBeGreaterThan(0.999);
-  });
+  test.skipIf(isWithoutModel)(
+    'an embedder gives the same vector as the original model',
+    async () => {
+      const name = 'all-MiniLM-L6-v2';
+      const run = await quantd(
+        'quantize',
+        `sentence-transformers/${name}`,
+        '--type',
+        'Q8_0',
+        '--out',
+        name,
+        '--ollama',
+        'vectors',
+      );
+      expect(run).toMatchObject(succeeded);
+      expect(run.stdout).toMatch(/ollama run vectors "Text to embed"\n$/);
+      const [golden] = readGolden(name);
+      const request = { model: 'vectors', input: golden?.text, options: { num_thread: 1 } };
+      const { embeddings } = await ollama.ask<{ embeddings: number[][] }>('embed', request);
+      expect(cosine(golden?.embedding ?? [], embeddings.flat())).toBeGreaterThan(0.999);
+    },
+  );
 
   // By itself Ollama gives the first four no chat format, and the fifth that of Phi-3.
   test.each([
@@ -162,7 +165,7 @@ describe.skipIf(isWithoutOllama(NEWEST))(`Ollama ${NEWEST}`, () => {
     expect(run.stderr).toMatch(/QD-1406.*--lm-studio/s);
   });
 
-  test.each(['qwen35', 'glm4-moe-lite'])('%s needs --no-mtp, and is told so', async (family) => {
+  test.each(['qwen35', 'glm4-moe-lite'])('the error for %s suggests --no-mtp', async (family) => {
     const early = await quantize(family, '--out', `${family}.gguf`, '--ollama', family);
     expect(early.stderr).toMatch(/QD-1405.*--no-mtp/s);
     expect(readdirSync(scratch.path)).not.toContain(`${family}.gguf`);
@@ -205,7 +208,7 @@ describe.skipIf(isLeftToSoak(`Ollama ${OLDEST}`) || isWithoutOllama(OLDEST))(
       expectTrainedAnswer,
     );
 
-    test('a newer architecture is told to upgrade', async () => {
+    test('the error for a newer architecture suggests upgrading Ollama', async () => {
       const run = await quantize('qwen3', '--out', 'new', '--ollama', 'new');
       expect(run.stderr).toMatch(/QD-1405.*upgrade Ollama/s);
     });

@@ -74,7 +74,7 @@ describe('Ollama 0.30 to 0.33', () => {
     expect({ template, parser, parameters }).toEqual({ parameters: { stop: ['<end>'] } });
   });
 
-  test('gets a translation where its guess loses the default system prompt', async () => {
+  test('gets a translated template if its own guess drops the default system prompt', async () => {
     const jinja = prefixed('Be kind.');
     mock.reset({ jinja, guess: plain });
     expect((await add(await open(), jinja)).chatFormat).toBe('template');
@@ -82,7 +82,7 @@ describe('Ollama 0.30 to 0.33', () => {
     expect([[...mock.models.keys()], mock.rewrites]).toEqual([['m'], 1]);
   });
 
-  test('the name of a Gemma 4 does not change its format', async () => {
+  test("a Gemma 4 model's name does not change its chat format", async () => {
     mock.reset({ isGemma4: true });
     const small: Format = (messages) => renderGemma4(messages, false);
     await add(await open('from-31b'), small, { architecture: 'gemma4' });
@@ -99,7 +99,7 @@ describe('Ollama 0.30 to 0.33', () => {
     expect(mock.models.size).toBe(0);
   });
 
-  test('a date from another time zone is no difference', async () => {
+  test('ignores a date that differs only by time zone', async () => {
     mock.reset({ jinja: prefixed('Friday, 1 Jan 2027'), hasToolsOrThinking: true });
     const imported = await add(await open(), prefixed('Thursday, 31 Dec 2026'), { hasDate: true });
     expect(imported.chatFormat).toBe('jinja');
@@ -128,7 +128,7 @@ describe('Ollama 0.30 to 0.33', () => {
   });
 });
 
-test("LM Studio's former home wins if both exist", async () => {
+test("LM Studio's legacy home folder takes precedence if both exist", async () => {
   for (const home of ['.lmstudio', '.cache/lm-studio']) write(`both/${home}/settings.json`);
   vi.stubEnv('HOME', join(folder, 'both'));
   expect((await add(openLmStudio(false))).folder).toContain('both/.cache/lm-studio/models');

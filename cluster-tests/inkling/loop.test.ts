@@ -86,7 +86,7 @@ test('a stream downloads a looped layer once in each sweep', async () => {
   );
 });
 
-test('a cluster cuts the loop between machines', async () => {
+test('a cluster splits the looped layers between machines', async () => {
   const events = await expectSame('cluster', start('cluster', await startCluster()));
   expect(stagesOf(events).some(({ from }) => from > LOOP.from && from < LOOP.to)).toBe(true);
   expectShared(events);
@@ -107,10 +107,10 @@ soakTest('a run that is killed inside the loop resumes there', async () => {
   expect(units[0]?.unitsMade).toBeLessThan(units[1]?.unitsMade ?? 0);
 });
 
-soakTest('a cluster streams the loop', async () => {
+soakTest('a cluster streams a model with looped layers', async () => {
   expectShared(await expectSame('both', start('both', await startCluster(), '--stream')));
 });
 
-soakTest('one window gives what many give', async () => {
+soakTest('one window and many windows give the same result', async () => {
   await expectSame('whole', start('whole', (await up('whole')).data, '--keep-moments'));
 });

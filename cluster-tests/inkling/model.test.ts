@@ -50,7 +50,7 @@ async function measure(source: string, out: string): Promise<string> {
   return matrixDigest(scratch.path, out);
 }
 
-test('keys and tensors are those of the official GGUF', async () => {
+test('keys and tensors match the official GGUF', async () => {
   const official: Listing = JSON.parse(await readFile(join(SOURCE, 'official.json'), 'utf8'));
   const template = await readFile(join(SOURCE, 'chat_template.jinja'), 'utf8');
   const keys = {
@@ -63,7 +63,7 @@ test('keys and tensors are those of the official GGUF', async () => {
   expect(differences(await listGguf(at('BF16.gguf')), { ...official, keys })).toEqual([]);
 });
 
-test('ids and logits are those of transformers', async () => {
+test('token ids and logits match transformers', async () => {
   const kernels = openKernels();
   onTestFinished(() => kernels.close());
   const native = await openNative(kernels, SOURCE);
@@ -84,7 +84,7 @@ test('ids and logits are those of transformers', async () => {
 });
 
 test(
-  'all visits add into one entry of the imatrix, from the checkpoint and from its GGUF',
+  'all visits to a looped layer share one imatrix entry, from a checkpoint or its GGUF',
   LONG,
   async () => {
     expect(await measure(at('BF16.gguf'), 'of GGUF')).toBe(await measure(SOURCE, 'matrix'));
@@ -126,7 +126,7 @@ test(
 );
 
 test(
-  'the rules by depth count every visit for experts, and every layer for values',
+  'depth-based type rules count visits for experts, and layers for attention values',
   LONG,
   async () => {
     const { tensors } = await listGguf(await quantize(SOURCE, 'Q4_K_M', 'Q4_K_M'));
@@ -145,7 +145,7 @@ test(
   },
 );
 
-test('a score rises as the bits fall, from 0 for the lossless file', LONG, async () => {
+test('divergence is 0 for the lossless file, and grows with fewer bits', LONG, async () => {
   const files = [
     at('BF16.gguf'),
     await quantize(SOURCE, 'Q8_0', '8'),
@@ -161,7 +161,7 @@ test('a score rises as the bits fall, from 0 for the lossless file', LONG, async
   expect(four).toBeGreaterThan(4 * eight);
 });
 
-test('scaled channels leave the logits as they are, in the loop too', LONG, async () => {
+test('channel scaling preserves the logits, including in looped layers', LONG, async () => {
   const recipe = 'recipe = 3\n[[output]]\nname = "scaled"\nftype = "F32"\nmethod = 2\n';
   writeFileSync(at('recipe.toml'), recipe);
   const text = ['--chunks=2', '--ctx=64'];
@@ -175,7 +175,7 @@ test('scaled channels leave the logits as they are, in the loop too', LONG, asyn
   expect(scoresOf(parseEvents(run))[0]?.all.kld.value).toBeLessThan(1e-6);
 });
 
-test('each visit has a KV cache of its own', async () => {
+test('each visit to a looped layer has its own KV cache', async () => {
   const { model } = await (await openPublished(NAME)).describe();
   // Layers 2 to 5 run three times; 1, 5 and 7 are full. A window takes 768 positions.
   const positions = 5 * 2048 + 11 * 768;

@@ -99,7 +99,7 @@ async function writeLoopedLayers(directory: string): Promise<string> {
 }
 
 soakTest(
-  'the best file of two looped layers of the published width beats the plain type',
+  '--best beats the plain type on two looped layers of the published width',
   async () => {
     const folder = await openScratch();
     const source = await writeLoopedLayers(folder);

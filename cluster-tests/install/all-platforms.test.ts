@@ -86,7 +86,7 @@ describe.skipIf(isLeftToSoak('the package for all platforms'))(
       expect(stdout.match(/^[\w-]+/gm)).toEqual(PLATFORMS);
     });
 
-    test.each(PLATFORMS)('would fail that check with an unknown import on %s', (platform) => {
+    test.each(PLATFORMS)('would fail the import check with an unknown import on %s', (platform) => {
       const damaged = join(scratch.path, `damaged-${platform}`);
       cpSync(join(installed, 'prebuilds', platform), join(damaged, platform), { recursive: true });
       const addon = join(damaged, platform, ADDON);
@@ -107,7 +107,7 @@ describe.skipIf(isLeftToSoak('the package for all platforms'))(
       );
     });
 
-    test('passes every platform on to other machines', async () => {
+    test('includes every platform when it is served to other machines', async () => {
       const { build } = JSON.parse(readFileSync(join(installed, 'package.json'), 'utf8'));
       const served = await packOwn(join(installed, 'build'), build);
       const names = execFileSync('tar', ['tz'], { input: served?.bytes, encoding: 'utf8' }).split(
@@ -120,12 +120,12 @@ describe.skipIf(isLeftToSoak('the package for all platforms'))(
       }
     });
 
-    test("makes the checkout's bytes without a compiler", async () => {
+    test("matches the checkout's output without a compiler", async () => {
       await mustRun(['quantd', ...quantize, '--out', 'native']);
       expect(digestsOf(join(user.home, 'native'))).toEqual(reference);
     });
 
-    test("makes the checkout's bytes on emulated Arm", async () => {
+    test("matches the checkout's output on emulated Arm", async () => {
       const [version = ''] = supportedNodes;
       user.give(fetchNode(version, 'linux-arm64'), 'node-arm64');
       // The command starts its daemon by process.execPath, which must lead to the emulator too.

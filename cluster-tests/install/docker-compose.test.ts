@@ -33,19 +33,19 @@ function lint(compose: string): { status: number | null; stdout: string } {
   });
 }
 
-test.each(['compose.yaml', 'nas.yaml'])('%s keeps to the schema', (file) => {
+test.each(['compose.yaml', 'nas.yaml'])('%s conforms to the Compose schema', (file) => {
   const { status, stdout } = lint(readFileSync(join(root, 'docker', file), 'utf8'));
   expect(stdout.trim()).toBe('');
   expect(status).toBe(0);
 });
 
-test('the schema sees what is wrong', () => {
+test('the schema rejects invalid files', () => {
   const misspelt = lint(text.replace('cap_drop:', 'cap_dropp:'));
   expect(misspelt.stdout).toContain('must NOT have additional properties');
   expect(lint(text.replace('service_healthy', 'service_heathy')).status).not.toBe(0);
 });
 
-test('every port that compose.yaml names is the one of the image', () => {
+test("every port in compose.yaml matches the image's port", () => {
   const exposed = parseDockerfile(readFileSync(join(root, 'docker/Dockerfile'), 'utf8'))
     .filter(({ name }) => name === 'EXPOSE')
     .map(({ text: port }) => port);

@@ -113,7 +113,7 @@ describe.skipIf(isSkipped)('the image', () => {
   }, 1_200_000);
   afterAll(() => scratch.remove());
 
-  test('is of this version, and has a plain user', async (context) => {
+  test('has the current version and a non-root user', async (context) => {
     context.skip(leftOut);
     const output = await run(image, [...image.entrypoint, '--version']);
     expect(output).toEqual({ code: 0, said: `${version}\n` });
@@ -126,8 +126,8 @@ describe.skipIf(isSkipped)('the image', () => {
 
   test.each([
     ['its own user', `${PLAIN_USER}:${PLAIN_USER}`],
-    ['any other', '12345:12345'],
-  ])('makes the bytes that this machine makes, as %s', async (_who, user) => {
+    ['any other user', '12345:12345'],
+  ])("matches the host's output when run as %s", async (_who, user) => {
     if (leftOut) return;
     const data = await newVolume(image, '/data', join(scratch.path, `data-${user}`));
     const argv = ['--type', 'Q4_K_M', '--name', 'tiny'];
@@ -146,7 +146,7 @@ describe.skipIf(isSkipped)('the image', () => {
     expect(await sha256(join(data, 'out', file))).toBe(await sha256(join(out, file)));
   });
 
-  test('takes the processors and the memory that it is given', async (context) => {
+  test("respects the container's CPU and memory limits", async (context) => {
     context.skip(leftOut);
     // What Node, which quantd asks, finds in a container with --cpus 1 --memory 512m.
     const limits = join(scratch.path, 'limits');
@@ -178,7 +178,7 @@ describe.skipIf(isSkipped)('the image', () => {
     expect((await run(image, image.healthcheck)).code).not.toBe(0);
   });
 
-  test('is a cluster of three as compose.yaml starts it', async (context) => {
+  test('forms a three-machine cluster with the commands in compose.yaml', async (context) => {
     context.skip(leftOut || requireOrSkip('the composed cluster', whyNoNamespaces()));
     const services = readServices(read('docker/compose.yaml'), image);
     const network = await makeNetwork(services.size);

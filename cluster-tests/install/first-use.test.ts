@@ -60,7 +60,7 @@ function quantize(home: string, more: object = {}): ReturnType<typeof spawnSync>
   });
 }
 
-test('without a compiler the fault names the command that brings one', () => {
+test('without a compiler, the error gives the command that installs one', () => {
   for (const name of ['build', 'toolchain', 'zig', 'self-test']) {
     copyFileSync(join(root, `kernels/${name}.mjs`), at('program/kernels', `${name}.mjs`));
   }
@@ -76,7 +76,7 @@ test('without a compiler the fault names the command that brings one', () => {
   expect(output).toMatch(/^(sudo )?apt-get install g\+\+\n(sudo )?dnf install gcc-c\+\+\n$/);
 });
 
-test('kernels are built once, for a user where quantd’s own folder is another’s', () => {
+test("kernels are built once, in the user's cache if the install folder is read-only", () => {
   writeFileSync(at('program/kernels/build.mjs'), build);
   chmodSync(at('program'), 0o555);
   for (const [home, place] of [
@@ -93,7 +93,7 @@ test('kernels are built once, for a user where quantd’s own folder is another�
   }
 });
 
-test('hints and help name the pages where they lie', () => {
+test('help gives the installed path of a documentation page', () => {
   const run = (...args: string[]): ReturnType<typeof spawnSync> =>
     spawnSync(process.execPath, [at('program/cli/quantd'), ...args], { encoding: 'utf8' });
   const page = at('program/docs/recipe.md');

@@ -106,7 +106,7 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
     return user.run(['npm', 'install', '-g', '--offline', given]);
   };
 
-  test('installs without a compiler, makes the same bytes and leaves nothing', async () => {
+  test('installs without a compiler, gives identical output and leaves no files behind', async () => {
     const tarball = pack('here', '--here');
     expect(readFileSync(tarball).length).toBeLessThan(TARBALL_BYTES_MAX);
     const user = await makeUser(process.execPath);
@@ -130,13 +130,13 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
     }
   });
 
-  test('is a typed library for another project', () => {
+  test('can be imported as a typed library by another project', () => {
     const project = join(scratch.path, 'project');
     useLibrary(project, ['--offline', pack('here', '--here')], process.env);
     expect(digestsOf(join(project, 'out'))).toEqual(reference);
   });
 
-  test('reaches another machine by the line that up prints', async (context) => {
+  test('installs on another machine with the command that quantd up prints', async (context) => {
     const reason = whyNoNamespaces() ?? whyFails('curl', '--version');
     context.skip(requireOrSkip('fetching the package', reason));
     const network = await makeNetwork(2);

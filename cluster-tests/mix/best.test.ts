@@ -34,7 +34,7 @@ afterAll(async () => {
   await scratch.remove();
 });
 
-test('one scored file, which its name makes again in a release that is reproduced', async () => {
+test('--best writes one scored file, and its type name rebuilds it in a reproducible release', async () => {
   const file = 'm-Q5_K_M_MIXR.gguf';
   const events = await run('quantize', 'best', '--type', 'Q5_K_M', '--best', '--score-chunks', '2');
   expect(filesIn('best')).toEqual([file]);
@@ -111,7 +111,7 @@ test('a mix whose name is taken by one of another size is refused before calibra
   expect(events.filter(({ type }) => type === 'progress')).toEqual([]);
 });
 
-test('choose times a quick command and the best one', async () => {
+test('choose estimates the time of a quick command and of a --best one', async () => {
   const choose = async (...args: string[]) =>
     parseEvents(await mustRunQuantd(['choose', MODEL, ...args, '--json'], { data: at('data') }))[0];
   const { types, mix } = (await choose()) as unknown as ChoiceReport & { mix: unknown };

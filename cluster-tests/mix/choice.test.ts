@@ -75,7 +75,7 @@ test.each([
   ['Q3_K_M', 'Q3_K', 'Q2_K'],
   ['Q2_K', 'Q2_K', 'IQ2_XXS'],
 ] as const)(
-  'at the size of %s experts that were hardly seen keep %s, others may get %s',
+  'at the size of %s, rarely used experts get at least %s, and others at least %s',
   (type, safe, least) => {
     const [target] = atOnce(targetsOf([{ type }], mixingOf()));
     const smallestOf = (name: string) =>
@@ -86,7 +86,7 @@ test.each([
 );
 
 test.each([undefined, { limit: { of: 'bytes', most: 400_000 }, above: 0 } as const])(
-  'every size is met, with parts of %j',
+  'every target size is met when split by %j',
   (parts) => {
     const mixing = mixingOf(parts);
     for (let bytes = 2_500_000; bytes < 5_300_000; bytes += 233_333) {
@@ -99,7 +99,7 @@ test.each([undefined, { limit: { of: 'bytes', most: 400_000 }, above: 0 } as con
   },
 );
 
-test('a token is multiplied by its own experts, and by tied embeddings once', () => {
+test("active weights count only a token's routed experts, and tied embeddings once", () => {
   const { model, forward } = mixingOf();
   const active = activeWeights(model, forward);
   const matrices = model.tensors.filter(({ shape }) => shape.length > 1);
@@ -157,14 +157,14 @@ function chosenTypes(type: string, method: Method): readonly TensorType[] {
   });
 }
 
-test('probes underrate queries, keys, and the first and the last layer', () => {
+test('underratedTensors selects queries, keys, and the first and last layers', () => {
   const underrated = ['blk.0.ffn_up', 'blk.9.attn_q', 'blk.9.attn_k', 'blk.10.ffn_down'];
   const others = ['token_embd', 'blk.1.ffn_up', 'blk.9.attn_v', 'output'];
   const namesOf = (stems: string[]): string[] => stems.map((stem) => `${stem}.weight`);
   expect([...underratedTensors(namesOf([...underrated, ...others]))]).toEqual(namesOf(underrated));
 });
 
-test('method 3 gives fewer of those 2-bit types than method 2, and leaves larger mixes alone', () => {
+test('method 3 gives 2-bit types to fewer underrated tensors than method 2, and leaves larger mixes alone', () => {
   const underrated = underratedTensors(opened.model.tensors.map(({ name }) => name));
   const countTwoBit = (method: Method): number =>
     chosenTypes('IQ2_M', method).filter(({ pattern, type }) => {
@@ -175,7 +175,7 @@ test('method 3 gives fewer of those 2-bit types than method 2, and leaves larger
   expect(largeTypes(3)).toEqual(largeTypes(2));
 });
 
-test('a mix expects less error of tensors that it will round by heads', () => {
+test('a mix estimates less error for tensors that will be rounded per head', () => {
   const mixing = mixingOf();
   const withHeadGram = new Set(mixing.model.tensors.map(({ name }) => name));
   const estimate = (method: Method, refine?: true): number => {
@@ -189,7 +189,7 @@ test('a mix expects less error of tensors that it will round by heads', () => {
   expect(estimate(4)).toBe(estimate(3));
 });
 
-test('an exact giant column does not hide the error of the others', () => {
+test('a huge column that quantizes exactly does not mask the error of the others', () => {
   const importance = new Float32Array(256).fill(1).fill(1e9, 0, 1);
   const sums = new ErrorSums();
   const rows = new Float32Array(256).fill(1);

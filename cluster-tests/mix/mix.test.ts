@@ -62,7 +62,7 @@ afterAll(async () => {
   await scratch.remove();
 });
 
-test('it has the size, and no finalist stays', () => {
+test('a mix meets its target size, and leaves no finalist files behind', () => {
   const { size } = statSync(made('Q3_K_M_MIX'));
   expect(mix).toMatchObject({ bytes: size, bytesAsked: statSync(made('Q3_K_M')).size });
   expect(size).toBeLessThanOrEqual(mix.bytesAsked);
@@ -79,13 +79,13 @@ test('it has the size, and no finalist stays', () => {
   expect(mix.way).toBe(best[0]?.way);
 });
 
-test('it is nearer to its model than the ordinary type, on text that it has not seen', async () => {
+test('a mix diverges less than the plain type on held-out text', async () => {
   const files = [made('Q3_K_M'), made('Q3_K_M_MIX')];
   const [plain, mixed] = scoresOf(await run('score', SOURCE, ...files, '--ctx', '128'));
   expect(mixed?.all.kld.value).toBeLessThan(0.8 * Number(plain?.all.kld.value));
 });
 
-test('its recipe makes it again, and an ordinary type beside it keeps its blocks', async () => {
+test("a mix's recipe rebuilds it, and a plain type in the same run is unaffected", async () => {
   const args = ['--recipe', String(mix.recipe), '--type', 'Q3_K_M', '--name', 'm'];
   await run('quantize', SOURCE, ...args, '--out', at('again'));
   expect(readFileSync(made('Q3_K_M_MIX', 'again')).equals(readFileSync(made('Q3_K_M_MIX')))).toBe(
@@ -95,7 +95,7 @@ test('its recipe makes it again, and an ordinary type beside it keeps its blocks
 });
 
 test.skipIf(whyNoOracle() !== undefined)(
-  'llama.cpp makes its tensors of the recipe, with the tied entry',
+  "llama.cpp produces the same tensors from the mix's recipe and the tied imatrix entry",
   async () => {
     const [output] = recipeFile.parse(parse(readFileSync(String(mix.recipe), 'utf8'))).output;
     const lines = output?.tensors ?? [];
@@ -132,7 +132,7 @@ test.skipIf(whyNoOracle() !== undefined)(
   },
 );
 
-test('the same command measures nothing again, and leaves an edited recipe alone', async () => {
+test('repeating the command does not recalibrate, or overwrite an edited recipe', async () => {
   const edited = `# mine\n${readFileSync(String(mix.recipe), 'utf8')}`;
   writeFileSync(String(mix.recipe), edited);
   const events = await run('quantize', SOURCE, ...TEXT, '--size', 'Q3_K_M', '--out', at('out'));
@@ -167,13 +167,13 @@ test.each([
   expect(stdout).not.toMatch(/^measure/m);
 });
 
-describe('more', () => {
+describe('the mix search', () => {
   // A probe multiplies in BF16 and a score in binary32, which sends a few tokens to other experts.
   test.each([
     [SMALL, 'token_embd', '^token_embd', 0.005],
     [SOURCE, 'gate and up of experts, layers 0 to 1', 'blk\\.[01]\\.ffn_gate_up_exps', 0.15],
   ])(
-    '%s: the probe of %s is as far as a file with them in Q4_0',
+    '%s: the probe of %s predicts the divergence of quantizing them to Q4_0',
     async (source, label, pattern, off) => {
       const text = ['--ctx', '64', '--chunks', '16'];
       const args = ['quantize', source, '--name', 'm', '--overwrite'];
@@ -197,7 +197,7 @@ describe('more', () => {
   );
 
   soakTest(
-    'a search that is killed among its finalists resumes, and deletes those of 0.3.0',
+    'resumes after a kill while scoring finalists, and deletes finalists left by 0.3.0',
     async () => {
       const nas = await startCoordinator(scratch.path);
       await startWorkers(scratch.path, nas, [{ name: 'a' }]);
@@ -212,7 +212,7 @@ describe('more', () => {
     },
   );
 
-  test('what --fits plans takes the memory that choose counts', async () => {
+  test('a --fits plan needs the memory that choose estimates', async () => {
     const [choice] = parseEvents(
       await mustRunQuantd(['choose', SOURCE, '--fits-ctx', '2k', '--json']),
     ) as unknown as ChoiceReport[];
@@ -239,7 +239,7 @@ describe('more', () => {
       5,
       4,
     ),
-  )('%s', async (name) => {
+  )('meets the target size for %s, plain and refined', async (name) => {
     const args = [...TEXT, '--size', 'Q5_K_M', '--refine', '--out', at(name)];
     const found = mixOf(await run('quantize', `fixtures/${name}`, ...args));
     expect(found.bytes).toBeLessThanOrEqual(found.bytesAsked);
@@ -250,7 +250,7 @@ describe('more', () => {
     expect(await differing(refined, made('Q5_K_M_MIX', name))).not.toEqual([]);
   });
 
-  test('a pool finds the mix of one machine; a release keeps it, and is made again', async () => {
+  test('finds the same mix on a cluster as on one machine, and its release reproduces', async () => {
     const hub = await startHub(await directoryRepository(join(root, SMALL), { name: 'org/model' }));
     onTestFinished(() => hub.close());
     const nas = await startCoordinator(scratch.path);

@@ -22,7 +22,7 @@ const SHORT = ['--chunks=2', '--ctx=64'];
 const TOKENS = Array.from({ length: 16 }, (_, at) => 40 + 7 * at);
 const BF16_MANTISSA_BITS = 7;
 
-describe.skipIf(whyNoOracle() !== undefined)('activations beyond F16', () => {
+describe.skipIf(whyNoOracle() !== undefined)('activations that overflow F16', () => {
   const oracle = openOracle({ threads: 1 });
   let scratch: Awaited<ReturnType<typeof makeScratch>>;
   const at = (...parts: string[]): string => join(scratch.path, ...parts);
@@ -68,23 +68,28 @@ describe.skipIf(whyNoOracle() !== undefined)('activations beyond F16', () => {
       2,
       1,
     ),
-  )('%s: --best runs, and a score names the files that do not', async (name, exponent, tensor) => {
-    const source = await enlarged(name, exponent);
-    const quantize = ['quantize', source, '--name=m', '--out', at(name)];
-    const best = await run(...quantize, '--type=Q4_K_M', '--best', '--score-chunks=1', ...SHORT);
-    expect(best.map(({ type }) => type)).toContain('recommendation');
-    await run(...quantize, '--type=F16,Q4_1,Q8_0');
-    const files = ['F16', 'Q4_1', 'Q8_0', 'Q4_K_M_MIXR'].map((type) => at(name, `m-${type}.gguf`));
-    expect(await Promise.all(files.map(hasValidLogits))).toEqual([false, false, true, true]);
-    // The second time, the scores are stored.
-    for (const _ of [1, 2]) {
-      const events = await run('score', source, ...files, ...SHORT);
-      const found = [{ tensor, device: 'cpu', peak: expect.any(Number) }];
-      const overflows = scoresOf(events).map((score) => score.overflows);
-      expect(overflows).toEqual([found, found, undefined, undefined]);
-      expect(noticesOf(events)).toMatch(/m-Q4_1.gguf may compute NaN in llama.cpp: .*ffn_down/);
-    }
-  });
+  )(
+    '%s: the --best file avoids the overflow, and score reports the files that do not',
+    async (name, exponent, tensor) => {
+      const source = await enlarged(name, exponent);
+      const quantize = ['quantize', source, '--name=m', '--out', at(name)];
+      const best = await run(...quantize, '--type=Q4_K_M', '--best', '--score-chunks=1', ...SHORT);
+      expect(best.map(({ type }) => type)).toContain('recommendation');
+      await run(...quantize, '--type=F16,Q4_1,Q8_0');
+      const files = ['F16', 'Q4_1', 'Q8_0', 'Q4_K_M_MIXR'].map((type) =>
+        at(name, `m-${type}.gguf`),
+      );
+      expect(await Promise.all(files.map(hasValidLogits))).toEqual([false, false, true, true]);
+      // The second time, the scores are stored.
+      for (const _ of [1, 2]) {
+        const events = await run('score', source, ...files, ...SHORT);
+        const found = [{ tensor, device: 'cpu', peak: expect.any(Number) }];
+        const overflows = scoresOf(events).map((score) => score.overflows);
+        expect(overflows).toEqual([found, found, undefined, undefined]);
+        expect(noticesOf(events)).toMatch(/m-Q4_1.gguf may compute NaN in llama.cpp: .*ffn_down/);
+      }
+    },
+  );
 
   test.each(
     sampleEvery(

@@ -37,7 +37,7 @@ async function quantize(out: string, ...args: string[]) {
   };
 }
 
-test('a card that is too small gets the command that adds RAM', async () => {
+test('if the GPU is too small, suggests a command that also uses RAM', async () => {
   const refused = await runQuantd(['choose', MODEL, '--vram', '1GB']);
   expect(refused.code).toBe(3);
   const [, command = ''] = /^try +quantd (.*)$/m.exec(refused.stdout) ?? [];
@@ -49,10 +49,13 @@ test('a card that is too small gets the command that adds RAM', async () => {
   expect(stderr).toMatch(/QD-5601.*--fits 1GB/s);
 });
 
-test.each(['choose', 'plan'])('%s suggests --vram if a mixture does not fit', async (command) => {
-  const { stdout, stderr } = await runQuantd([command, MODEL, '--fits', '1MB']);
-  expect(stdout + stderr).toContain('--vram 8GB --fits 24GB');
-});
+test.each(['choose', 'plan'])(
+  '%s suggests --vram if an MoE model does not fit',
+  async (command) => {
+    const { stdout, stderr } = await runQuantd([command, MODEL, '--fits', '1MB']);
+    expect(stdout + stderr).toContain('--vram 8GB --fits 24GB');
+  },
+);
 
 test('with a type, --vram only reports the split', async () => {
   const args = ['--type', 'Q4_K_M', '--vram', '8GB', '--fits-ctx', '256'];
@@ -62,7 +65,7 @@ test('with a type, --vram only reports the split', async () => {
   expect(advice).toMatchObject({ name: 'Q4_K_M', context: 256, offload: { isSplit: false } });
 });
 
-test('the best file for a card fits on it, and its recipe rebuilds it', async () => {
+test('the --best file for a GPU fits in its VRAM, and its recipe rebuilds it', async () => {
   const { best: { offload = expect.unreachable() } = {} } = await choose('--vram', '8GB');
   const needed = offload.gpuBytes + offload.driverBytes + offload.marginBytes;
   const card = ['--vram', `${(needed / MIB - 0.05).toFixed(3)}MB`];

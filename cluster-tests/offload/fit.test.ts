@@ -132,7 +132,7 @@ function searchMix(mixing: Mixing) {
   return { estimatedKld, types: sizedFile(...mixing.plan(output)).types };
 }
 
-test('a mix for a card has less error, pairs gate and up, and keeps attention on the card', async () => {
+test('a mix for a GPU has less error, pairs gate and up, and keeps attention on the GPU', async () => {
   const mixing = await openShapes('Qwen3.5-35B-A3B');
   const { estimatedKld, types } = searchMix({ ...mixing, gpu: { vramBytes: 8 * GIB } });
   expect(estimatedKld).toBeLessThan(searchMix(mixing).estimatedKld);
@@ -153,7 +153,7 @@ const OTHER_CASES = [
 ];
 
 test.each(sampleCases(OTHER_CASES, OTHER_CASES.slice(0, 1)))(
-  '$name agrees on $vram GB with a context of $context',
+  '$name fits in $vram GB of VRAM with a context of $context',
   async ({ name, vram, context }) => {
     const memory = { vramBytes: vram * GIB, ramBytes: 32 * GIB, context };
     await expectToFit(await openShapes(name), plainOutput('Q4_K_M'), memory);

@@ -40,12 +40,12 @@ beforeAll(async () => {
   return scratch.remove;
 });
 
-test('adding a type without --vram keeps it in the lockfile', async () => {
+test('adding a type without --vram keeps the earlier value in the lockfile', async () => {
   await mustRunQuantd(release('--type', 'Q8_0'));
   expect(readGpus()).toStrictEqual({ last: GPU, Q5_K_M: GPU, Q8_0: undefined });
 });
 
-test('the card names the graphics card, and recommends neither -ngl nor --cpu-moe', () => {
+test('the model card names the GPU, and recommends neither -ngl nor --cpu-moe', () => {
   const card = read('README.md').toString();
   expect(card).toContain('MIX** was made for a graphics card with 8 GB of VRAM.');
   expect(card.match(/\| 8 GB \| `-c 512` \|/g)).toHaveLength(2);
@@ -58,7 +58,7 @@ test('repeating the mix without --vram names the missing options', async () => {
   await mustRunQuantd(release(...MIX, ...CARD));
 });
 
-test('another --vram leaves the earlier mix its own, and the release reproduces', async () => {
+test('an earlier mix keeps its --vram when a new one is given, and the release reproduces', async () => {
   await mustRunQuantd(release('--type', 'Q8_0', '--vram', '12GB'));
   expect(readGpus()).toEqual({ last: { vramBytes: 12 * 1024 ** 3 }, Q5_K_M: GPU });
   const folder = join(out, 'm-GGUF');
@@ -66,7 +66,7 @@ test('another --vram leaves the earlier mix its own, and the release reproduces'
   await mustRunQuantd(['reproduce', folder, '--source', MODEL, '--out', join(out, 'again')]);
 });
 
-test('--overwrite without --vram forgets it', async () => {
+test('--overwrite without --vram clears the recorded value', async () => {
   await mustRunQuantd(release(...MIX, '--overwrite'));
   expect(readGpus()).toEqual({});
   expect(read('README.md').toString()).toContain('-ngl 999');

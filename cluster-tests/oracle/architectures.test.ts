@@ -21,11 +21,11 @@ import { tensor } from './type-rules-models.ts';
 const special = ['falcon', 'glm5-next', 'limite', 'metis16', 'muse-spark', 'vllm-decision2'];
 
 describe.skipIf(whyNoOracle() !== undefined)('architectures', () => {
-  test('those with rules of their own', () => {
+  test("with special type rules match llama.cpp's types", () => {
     expect(differencesIn(special)).toEqual([]);
   });
 
-  test('all that llama.cpp knows', { tags: 'long' }, async () => {
+  test('known to llama.cpp all match its types', { tags: 'long' }, async () => {
     const architectures = await knownArchitectures();
     expect(architectures).toEqual(expect.arrayContaining([...special, 'llama', 'qwen35moe']));
     console.log(`${architectures.length} architectures`);

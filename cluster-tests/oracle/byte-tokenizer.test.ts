@@ -29,7 +29,7 @@ const hasNoLongWords = new Set(['gpt-oss', 'ministral3', 'spark25', 'flint']);
 // Goal: text is measured with the ids that llama-imatrix would measure it with, for byte-level
 // vocabularies. Method: libllama and our tokenizer cut the same texts by the keys that llama.cpp's
 // own converter wrote, with special tokens parsed and not.
-describe.skipIf(whyNoOracle() !== undefined)('ids of a calibration text', () => {
+describe.skipIf(whyNoOracle() !== undefined)('byte-level tokenization of calibration text', () => {
   const oracle = openOracle();
   let scratch: Awaited<ReturnType<typeof makeScratch>>;
   beforeAll(async () => {
@@ -40,7 +40,7 @@ describe.skipIf(whyNoOracle() !== undefined)('ids of a calibration text', () => 
     await scratch.remove();
   });
 
-  test.each(models)('of %s', async (name) => {
+  test.each(models)('matches llama.cpp for %s', async (name) => {
     const keys = await readKeys(name);
     const model = join(scratch.path, `${name}.gguf`);
     await writeVocabularyGguf(model, keys);
@@ -74,7 +74,7 @@ interface Golden {
 }
 
 // llama.cpp and its publisher's program differ about mistral: published/families.test.ts.
-test.each(models.slice(0, -1))('the ids of %s that its publisher’s program gives', async (name) => {
+test.each(models.slice(0, -1))("matches the publisher's tokenizer for %s", async (name) => {
   const golden = await readFile(join(published, name, 'golden.json'), 'utf8');
   const { prompts } = JSON.parse(golden) as Golden;
   const vocabulary = read(await readKeys(name));

@@ -40,7 +40,7 @@ const changes: readonly [string, (file: GgufFile) => GgufFile, (file: GgufFile) 
   ],
   ['only the padding', (file) => file, () => 'between the tensors'],
 ];
-test.each(changes)('%s that differs is named', (_, change, named) => {
+test.each(changes)('reports a difference in %s', (_, change, named) => {
   fc.assert(
     fc.property(anyFile, (ours) => {
       const theirs = { ...change(ours), bytes: Buffer.from('two') };
@@ -49,7 +49,7 @@ test.each(changes)('%s that differs is named', (_, change, named) => {
   );
 });
 
-test('files of the same bytes do not differ', () => {
+test('reports no differences for identical files', () => {
   fc.assert(
     fc.property(anyFile, (ours) => {
       expect(compareGguf({ ours, theirs: ours })).toEqual([]);

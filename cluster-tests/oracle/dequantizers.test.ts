@@ -73,7 +73,7 @@ if (why !== undefined) console.warn(`The comparison with llama.cpp is left out: 
 // Goal: a quantized source stands for the very floats that llama.cpp reads in it. Method: 4000
 // blocks of random bytes of each type, through a job whose target is F32, against llama.cpp's
 // function for the type, on every instruction set.
-describe.skipIf(why !== undefined)('against dequantize_row', () => {
+describe.skipIf(why !== undefined)("dequantization matches ggml's dequantize_row", () => {
   // Once: the library does not survive being loaded a second time.
   const ggml = why === undefined ? koffi.load(library) : undefined;
   const { isas } = withKernels((kernels) => kernels.info);

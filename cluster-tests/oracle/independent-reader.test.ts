@@ -25,7 +25,7 @@ interface Reading {
   }[];
 }
 
-describe('a reader that is not ours', () => {
+describe('an independent GGUF reader', () => {
   let scratch: Awaited<ReturnType<typeof makeScratch>>;
   beforeAll(async () => {
     scratch = await makeScratch('reader');
@@ -36,7 +36,7 @@ describe('a reader that is not ours', () => {
 
   // Goal: our files say what we believe they say. Method: Hugging Face's reader and our `inspect`
   // read the same converted and quantized files.
-  test.each(names)('and inspect read the same in files made of %s', async (name) => {
+  test.each(names)('agrees with inspect on files made from %s', async (name) => {
     const converted = join(scratch.path, `${name}.gguf`);
     const outputs = join(scratch.path, name);
     const checkpoint = join(fixtures, name);
@@ -62,25 +62,28 @@ describe('a reader that is not ours', () => {
 
   // Goal: `inspect` reads the files of others. Method: llama.cpp writes one, and of the same model
   // and type we write another; both readers agree on it, and it says the same as ours.
-  test.skipIf(whyNoOracle() !== undefined)('and inspect read a file of llama.cpp', async () => {
-    const oracle = openOracle();
-    try {
-      const checkpoint = join(fixtures, 'tiny-gemma4');
-      const input = join(scratch.path, 'source', 'tiny.gguf');
-      const theirs = join(scratch.path, 'theirs.gguf');
-      const named = ['--name', 'tiny'];
-      await mustRunQuantd(['convert', checkpoint, '--type', 'BF16', '--out', input, ...named]);
-      await oracle.quantize({ input, output: theirs, ftype: 'Q4_K_M' });
-      const args = ['--type', 'Q4_K_M', '--out', join(dirname(input), 'outputs'), ...named];
-      await mustRunQuantd(['quantize', checkpoint, ...args]);
-      const ours = join(dirname(input), 'outputs', 'tiny-Q4_K_M.gguf');
-      const reading = await inspect(theirs);
-      expect(reading).toEqual(await readByHuggingFace(theirs));
-      expect(reading).toEqual(await inspect(ours));
-    } finally {
-      await oracle.close();
-    }
-  });
+  test.skipIf(whyNoOracle() !== undefined)(
+    'agrees with inspect on a file written by llama.cpp',
+    async () => {
+      const oracle = openOracle();
+      try {
+        const checkpoint = join(fixtures, 'tiny-gemma4');
+        const input = join(scratch.path, 'source', 'tiny.gguf');
+        const theirs = join(scratch.path, 'theirs.gguf');
+        const named = ['--name', 'tiny'];
+        await mustRunQuantd(['convert', checkpoint, '--type', 'BF16', '--out', input, ...named]);
+        await oracle.quantize({ input, output: theirs, ftype: 'Q4_K_M' });
+        const args = ['--type', 'Q4_K_M', '--out', join(dirname(input), 'outputs'), ...named];
+        await mustRunQuantd(['quantize', checkpoint, ...args]);
+        const ours = join(dirname(input), 'outputs', 'tiny-Q4_K_M.gguf');
+        const reading = await inspect(theirs);
+        expect(reading).toEqual(await readByHuggingFace(theirs));
+        expect(reading).toEqual(await inspect(ours));
+      } finally {
+        await oracle.close();
+      }
+    },
+  );
 
   async function inspect(file: string): Promise<Reading> {
     return readReport(parseEvents(await mustRunQuantd(['inspect', '--json', file]))[0]);

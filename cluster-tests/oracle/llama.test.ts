@@ -17,14 +17,14 @@ describe.skipIf(whyNoOracle() !== undefined)('the oracle', () => {
     await scratch.remove();
   });
 
-  test('is the release that lockfiles name', async () => {
+  test('is the llama.cpp release that lockfiles record', async () => {
     const file = join(libraries, '_nlcBuildMetadata.json');
     const { buildOptions } = JSON.parse(await readFile(file, 'utf8'));
     expect(RULES).toBe(`llama.cpp ${buildOptions.llamaCpp.release}`);
   });
 
   // Goal: a refusal tells why, and the next call is not harmed. Method: ask for what cannot be.
-  test('says what llama.cpp said', async () => {
+  test("passes on llama.cpp's error messages", async () => {
     const missing = join(scratch.path, 'missing.gguf');
     const request = { input: missing, output: `${missing}.out`, ftype: 'F16' } as const;
     await expect(oracle.quantize(request)).rejects.toThrow(/missing\.gguf/);
@@ -36,7 +36,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the oracle', () => {
 
   // Goal: llama.cpp may abort without taking the tests along. Method: weights so large that no
   // codebook has a neighbour for them, which it asserts never happens, then ask again.
-  test('outlives the death of its process', async () => {
+  test('recovers when its child process dies', async () => {
     const [model] = madeModels;
     const input = join(scratch.path, 'plain.gguf');
     await writeMadeGguf(input, model ?? expect.unreachable(), 'F32');

@@ -93,7 +93,7 @@ function planOf(type: string): OutputPlan {
   return planned;
 }
 
-test('the checkpoint has the tensors and the parameters of the published one', () => {
+test("the generated checkpoint has the published model's tensors and parameter count", () => {
   expect(headers).toHaveLength(TENSORS);
   expect(sum(headers.map(({ shape }) => product(shape)))).toBe(PARAMETERS);
   // With the one that no checkpoint stores: what is turned in full layers, 256 numbers.
@@ -103,7 +103,7 @@ test('the checkpoint has the tensors and the parameters of the published one', (
 
 // Goal: whoever has nothing of the model yet knows what it will take. Method: a hub that makes every byte
 // of a weight when it is asked for it; the sizes are those of the plans that are compared below.
-test('a hub that stores nothing of it is planned from as well', async () => {
+test('planning also works from a hub that generates the checkpoint on demand', async () => {
   const directory = join(scratch.path, 'checkpoint');
   const repository = generatedRepository(await generatedFiles(directory), {
     name: 'test-org/large',
@@ -161,7 +161,7 @@ async function generatedFiles(
 }
 
 describe.skipIf(whyNoGgml() !== undefined)('each output', () => {
-  test('has as many bytes of data as llama.cpp gives it', () => {
+  test('has the same data size as in llama.cpp', () => {
     const rowBytes = openRowBytes();
     const matrices = gemma4Tensors(LAYERS, true)
       .map((one) => (one.name === 'token_embd.weight' ? tensor(one.name, 2816, VOCABULARY) : one))
@@ -190,7 +190,7 @@ describe.skipIf(whyNoGgml() !== undefined)('each output', () => {
     });
   });
 
-  test('has a header that another reader finds the tensors with', async () => {
+  test('has a header from which an independent reader can locate the tensors', async () => {
     const { layout, types } = planOf('Q4_K_M');
     const file = join(scratch.path, 'header.gguf');
     const handle = await open(file, 'w');

@@ -16,7 +16,7 @@ const everyType = Object.keys(ftypes) as Ftype[];
 // Goal: what we make straight from a checkpoint is, to the last byte, what llama.cpp makes in two
 // steps. Method: convert to the checkpoint's own type, let llama.cpp quantize that to each type,
 // and compare with one run of our own over all of them.
-describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp', () => {
+describe.skipIf(whyNoOracle() !== undefined)("output is identical to llama.cpp's", () => {
   const oracle = openOracle();
   let scratch: Awaited<ReturnType<typeof makeScratch>>;
   beforeAll(async () => {
@@ -41,7 +41,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama.cpp', () => {
   test.each<readonly [string, Choice]>([
     ['--pure', { words: ['--pure'], options: { pure: true } }],
     [
-      '--tensor-type, the first that matches',
+      '--tensor-type, where the first match wins',
       {
         words: ['--tensor-type', 'attn_q=Q6_K', '--tensor-type', 'attn_=Q8_0'],
         options: {

@@ -56,7 +56,7 @@ async function keysOf(file: string) {
   };
 }
 
-test('the parts of a model, as a reader that is not ours sees them', async () => {
+test('an independent reader can read the parts of a split model', async () => {
   const args = ['--split-max-size', '2M', '--no-tensor-first-split'];
   const dry = plannedFiles(
     await run('split', whole, '--out', at('dry', 'm'), ...args, '--dry-run', '--json'),
@@ -93,7 +93,7 @@ describe.skipIf(whyNoOracle() !== undefined)('llama.cpp', () => {
   afterAll(() => oracle.close());
   const ids = [2, 17, 40, 5, 99, 7];
 
-  test('computes the same from parts as from the whole', async () => {
+  test('gives the same output for split and unsplit files', async () => {
     await run('split', whole, '--out', at('counted', 'm'), '--split-max-tensors', '37');
     const files = partsIn('counted');
     expect(files).toHaveLength(3);
@@ -101,7 +101,7 @@ describe.skipIf(whyNoOracle() !== undefined)('llama.cpp', () => {
     expect(await oracle.logits(first, [ids])).toEqual(await oracle.logits(whole, [ids]));
   });
 
-  test('quantizes our parts to parts that we merge to what it makes of the whole', async () => {
+  test('quantizes split files into parts that merge to its unsplit result', async () => {
     const name = 'eight experts';
     const model = madeModels.find((candidate) => candidate.name === name);
     if (model === undefined) throw new Error(`no model ${name}`);
@@ -144,7 +144,7 @@ describe.skipIf(whyNoOracle() !== undefined)('llama.cpp', () => {
     }
   });
 
-  test('reads what was retouched, and computes the same', async () => {
+  test('loads a retouched file, and gives the same output', async () => {
     const template = "{% for m in messages %}{{ m['content'] }}ß{% endfor %}\n";
     writeFileSync(at('template.jinja'), template);
     const out = at('retouched.gguf');
@@ -174,7 +174,7 @@ test.each<readonly [string, () => string[], string]>([
     () => ['split', whole, '--out', at('x'), '--split-max-size', '9K'],
     '500M',
   ],
-  ['no place to go', () => ['retouch', whole, '--name', 'a'], '--in-place'],
+  ['a missing output path', () => ['retouch', whole, '--name', 'a'], '--in-place'],
   ['nothing to do', () => ['retouch', whole, '--in-place'], 'QD-3412'],
 ])('%s is refused', async (_, args, output) => {
   const { code, stdout, stderr } = await runQuantd(args());

@@ -26,7 +26,7 @@ const fixtures = fileURLToPath(new URL('../../fixtures', import.meta.url));
 // Goal: text is measured with the ids that llama-imatrix would measure it with. Method: libllama on
 // our GGUF and our tokenizer on the checkpoint's tables cut the same texts, with special tokens
 // parsed and not; of the fixtures also the ids that were recorded.
-describe.skipIf(whyNoOracle() !== undefined)('ids of a calibration text', () => {
+describe.skipIf(whyNoOracle() !== undefined)('tokenization of calibration text', () => {
   const oracle = openOracle();
   let scratch: Awaited<ReturnType<typeof makeScratch>>;
   beforeAll(async () => {
@@ -37,15 +37,22 @@ describe.skipIf(whyNoOracle() !== undefined)('ids of a calibration text', () => 
     await scratch.remove();
   });
 
-  test.each(['tiny-gemma4', 'tiny-gemma4-e', 'tiny-gemma4-k'])('of %s', async (name) => {
-    await compare(join(fixtures, name));
-  });
+  test.each(['tiny-gemma4', 'tiny-gemma4-e', 'tiny-gemma4-k'])(
+    'matches llama.cpp for %s',
+    async (name) => {
+      await compare(join(fixtures, name));
+    },
+  );
 
-  test.each([0, 1, 2])('of a drawn vocabulary, %i', { tags: 'long' }, async (index) => {
-    const checkpoint = join(scratch.path, `drawn-${index}`);
-    await writeCheckpoint(checkpoint, drawSpec(seed * 1000 + index));
-    await compare(checkpoint);
-  });
+  test.each([0, 1, 2])(
+    'matches llama.cpp for random vocabulary %i',
+    { tags: 'long' },
+    async (index) => {
+      const checkpoint = join(scratch.path, `drawn-${index}`);
+      await writeCheckpoint(checkpoint, drawSpec(seed * 1000 + index));
+      await compare(checkpoint);
+    },
+  );
 
   async function compare(checkpoint: string): Promise<void> {
     const model = join(scratch.path, 'model.gguf');
@@ -88,7 +95,7 @@ interface Golden {
 }
 
 test.each(['tiny-gemma4', 'tiny-gemma4-e', 'tiny-gemma4-k'])(
-  'the recorded ids of %s',
+  'matches the recorded ids for %s',
   async (name) => {
     const file = join(fixtures, name, 'golden.json');
     const { prompts } = JSON.parse(await readFile(file, 'utf8')) as Golden;

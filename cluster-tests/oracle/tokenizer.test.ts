@@ -31,11 +31,11 @@ describe.skipIf(whyNoOracle() !== undefined)('token ids', () => {
 
   // The other two fixtures list a double line break that no merge makes: llama.cpp takes a run of
   // line breaks whole where the vocabulary has it, Hugging Face's program never does.
-  test('of a trained tokenizer', async () => {
+  test('match for a trained tokenizer', async () => {
     await compare(join(fixtures, 'tiny-gemma4'));
   });
 
-  test.each([0, 1, 2])('of a drawn tokenizer, %i', { tags: 'long' }, async (index) => {
+  test.each([0, 1, 2])('match for random tokenizer %i', { tags: 'long' }, async (index) => {
     const checkpoint = join(scratch.path, `drawn-${index}`);
     await writeCheckpoint(checkpoint, drawSpec(seed * 1000 + index));
     await compare(checkpoint);

@@ -167,7 +167,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the type rules and llama.cpp', () 
     expect(runChild({ questions: [questionOf({ ...rest, tensors })] }).status).toBe(0);
   });
 
-  test('fall back alike from every block type', () => {
+  test('choose the same fallback for every block type', () => {
     const types = ggmlTypes.filter((type) => blockTypes[type].quantized);
     const requests = [48, 64, 96, 100].flatMap((columns) =>
       types.map((type) => ({
@@ -187,7 +187,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the type rules and llama.cpp', () 
     expect(new Set(withoutFallback)).toEqual(new Set(['Q8_K', 'NVFP4', 'Q1_0']));
   });
 
-  test('agree on whole files with importance', { tags: 'long' }, async () => {
+  test('agree on whole files with an imatrix', { tags: 'long' }, async () => {
     const llama = { architecture: 'llama', layers: 16, heads: 8, kvHeads: 8, experts: 0 };
     const request = (shape: ModelShape, ftype: Ftype): TypeRequest => ({
       shape,
@@ -208,7 +208,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the type rules and llama.cpp', () 
     expect(refused).toEqual([]);
   });
 
-  test('agree on whole files without importance, and on which there can be none of', async () => {
+  test('agree on whole files without an imatrix, and on which types require one', async () => {
     const shape = { architecture: 'llama', layers: 8, heads: 8, kvHeads: 4, experts: 0 };
     const tensors = llamaTensors(shape.layers, 0);
     const refused = await compareFiles(
@@ -225,7 +225,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the type rules and llama.cpp', () 
     expect(wanting.length).toBeGreaterThan(0);
   });
 
-  test('read patterns alike', () => {
+  test('interpret patterns the same way', () => {
     const names = [
       'blk.0.attn_q',
       'blk.1.ffn_up',
@@ -249,7 +249,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the type rules and llama.cpp', () 
     );
   });
 
-  test('agree on which models are of 70 billion weights', { tags: 'long' }, async () => {
+  test('agree on which models count as 70B', { tags: 'long' }, async () => {
     const base = { ftype: parseFtype('Q4_K_S'), options: defaultOptions, hasImportance: false };
     const architectures = {
       ...{ llama: 80, 'llama-embed': 80, qwen2: 80, jais2: 68, deci: 80, olmo: 80 },

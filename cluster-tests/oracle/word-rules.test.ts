@@ -25,7 +25,7 @@ const { SEED = '1' } = process.env;
 const WORD_MAX = 1000;
 const EDGES_OF_TEXT = 50;
 
-describe.skipIf(whyNoOracle() !== undefined)('words of a text', () => {
+describe.skipIf(whyNoOracle() !== undefined)('pre-tokenization', () => {
   const oracle = openOracle();
   let scratch: Awaited<ReturnType<typeof makeScratch>>;
   let edges: readonly string[];
@@ -38,7 +38,7 @@ describe.skipIf(whyNoOracle() !== undefined)('words of a text', () => {
     await scratch.remove();
   });
 
-  test.for([...byteRules.keys()])('by %s', async (name, { skip }) => {
+  test.for([...byteRules.keys()])('matches llama.cpp for %s', async (name, { skip }) => {
     if (name === 'inkling2') {
       console.log(`${name}: skipped, because our llama.cpp does not know this pre-tokenizer`);
       skip();

@@ -35,7 +35,7 @@ function checkOut(from: string, to: string): void {
   git('-c', 'core.autocrlf=true', 'checkout-index', '--all', `--prefix=${to}/`);
 }
 
-test("quantd's own texts keep their bytes", () => {
+test("autocrlf does not change quantd's bundled texts", () => {
   const files = [
     '.gitattributes',
     'cli/quantd',
@@ -64,7 +64,7 @@ test('a cloned model gives the same file, and a cloned release verifies', async 
   await mustRunQuantd(['verify', at('release-clone')]);
 });
 
-test('a run of 0.6.0 keeps the CRLF of its chat template', () => {
+test('a 0.6.0 run keeps the CRLF line endings of its chat template', () => {
   const files = new Map([['chat_template.jinja', 'a\r\nb']]);
   expect(
     chooseTemplates({

@@ -102,7 +102,7 @@ describe.each(shells)('$name', ({ systems, syntax, program }) => {
     return paste(found?.line ?? '', environment);
   }
 
-  shellTest('reads quoted words as their text', async () => {
+  shellTest('reads quoted arguments literally', async () => {
     const words = [
       'C:/My Models/m.gguf',
       'C:\\models\\m',

@@ -27,7 +27,7 @@ beforeAll(async () => {
 });
 afterAll(() => scratch.remove());
 
-test('the rules refuse what Windows refuses', () => {
+test('strict mode rejects the file operations that Windows rejects', () => {
   const script = `
     import { open, rename, symlink } from 'node:fs/promises';
     import { setTimeout } from 'node:timers/promises';

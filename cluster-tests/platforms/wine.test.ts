@@ -47,7 +47,7 @@ describe.skipIf(node === undefined)('under Wine', () => {
   });
 
   test.each(sampleEvery(['Windows', 'Linux'], 2))(
-    'the other system reproduces a release from %s',
+    'a release made on %s is reproduced on the other OS',
     async (system) => {
       const [maker, checker] = machinesFrom(system);
       await maker.run(`release ./inputs/qwen3 ${BEST} --share-calibration --out ./sent`);
@@ -65,7 +65,7 @@ describe.skipIf(node === undefined)('under Wine', () => {
   );
 
   test.each(sampleEvery(['Windows', 'Linux'], 2, 1))(
-    'a coordinator on %s has the other system compute',
+    'a coordinator on %s uses a worker on the other OS',
     async (system) => {
       const [coordinator, worker] = machinesFrom(system);
       const up = coordinator.start('up --threads 0 --listen 127.0.0.1:0 --data ./coordinator');
@@ -116,7 +116,7 @@ describe.skipIf(node === undefined)('under Wine', () => {
   });
 
   soakTest(
-    "the README's best file of a real model has the bytes of Linux",
+    "the README's --best file of a real model is identical to the one made on Linux",
     async ({ skip }) => {
       skip(await isWithoutRealModel('a real model under Wine'));
       const command = `quantize ${REAL_MODEL} --type Q4_K_M --best --out models`;

@@ -86,12 +86,12 @@ const codeFiles = /(?<![\w*./-])[\w./-]*\w(?<!llama)\.(?:ts|mjs|cpp|h|inc)\b/g;
 const isMissing = (path: string): boolean =>
   !existsSync(join(root, path)) && !files.some((file) => file.endsWith(`/${path}`));
 
-test('docs/commands.md has the commands', () => {
+test('docs/commands.md lists the commands', () => {
   expect(helps.get('recipe check')).toContain('--source');
 });
 
 describe.each(pages)('%s', (page) => {
-  test('links lead somewhere', () => {
+  test('has no broken links', () => {
     const broken = [...read(page).matchAll(/\]\(([^)\s]+)\)/g)]
       .map(([, link = '']) => link)
       .filter((link) => !/^https?:/.test(link))
@@ -104,19 +104,19 @@ describe.each(pages)('%s', (page) => {
     expect(broken).toEqual([]);
   });
 
-  test('commands and their options exist', () => {
+  test('mentions only commands and options that exist', () => {
     const wrong = codeOf(page).flatMap((line) =>
       wrongWords(line).map((word) => `${word}: ${line}`),
     );
     expect(wrong).toEqual([]);
   });
 
-  test('files exist', () => {
+  test('mentions only files that exist', () => {
     expect((read(page).match(codeFiles) ?? []).filter(isMissing)).toEqual([]);
   });
 });
 
-test('the pages have every fault code of the program, and no other', () => {
+test('the docs list exactly the fault codes that the program has', () => {
   const code = files
     .filter((file) => /^(proto|daemon|cli)\/.*(?<!\.test)\.ts$/.test(file))
     .map(read);
@@ -142,7 +142,7 @@ test('the manual stays short', () => {
   expect(Buffer.byteLength(manual.map(read).join(''))).toBeLessThanOrEqual(95_000);
 });
 
-test('pages that the code names exist, and so do those that released versions print', () => {
+test('every page referenced by the code or by a released version exists', () => {
   const released = ['calibration', 'formats/gguf', 'gguf', 'membership', 'quality', 'recipe'];
   const code = files.filter((file) => /\.(ts|mjs|cpp|h|proto)$/.test(file)).map(read);
   const named = [
@@ -152,7 +152,7 @@ test('pages that the code names exist, and so do those that released versions pr
   expect(named.filter((page) => !existsSync(join(root, page)))).toEqual([]);
 });
 
-test('packages have the name of this version', () => {
+test('package file names in the docs match the current version', () => {
   const { version } = JSON.parse(read('package.json')) as { version: string };
   const named = pages.flatMap((page) => read(page).match(/quantd-\d[\d.]*\d\.tgz/g) ?? []);
   expect([...new Set(named)]).toEqual([`quantd-${version}.tgz`]);

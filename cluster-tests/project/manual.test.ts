@@ -113,7 +113,7 @@ const pages = readdirSync(join(root, 'docs')).filter(
   (page) => page.endsWith('.md') && page !== 'commands.md' && commandsOf(page).length > 0,
 );
 
-test('the pages have commands', () => {
+test('the manual contains commands to test', () => {
   expect(pages.flatMap(commandsOf).length).toBeGreaterThan(50);
 });
 

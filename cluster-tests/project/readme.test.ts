@@ -37,7 +37,7 @@ const places: Readonly<Record<string, string>> = {
   'DIR/MODEL-GGUF': 'DIR/smollm-GGUF',
 };
 
-test('its first screen has the chart, three claims, and the commands of a fresh clone', () => {
+test('the README opens with the chart, three claims, and the commands for a fresh clone', () => {
   const screen = readFileSync(join(root, 'README.md'), 'utf8').split('\n', 20).join('\n');
   expect(screen.match(/(?<=^ {4})\S.*?(?= {2,}#|$)/gm)).toEqual([
     'npm run demo',
@@ -48,7 +48,7 @@ test('its first screen has the chart, three claims, and the commands of a fresh 
   expect(screen.match(/^- /gm)).toHaveLength(3);
 });
 
-test('there are commands', () => {
+test('the README contains commands to test', () => {
   expect(shown.map(([command]) => command)).toEqual(
     expect.arrayContaining(['quantize', 'up', 'release', 'publish']),
   );
@@ -61,7 +61,7 @@ test.each(shown.filter((argv) => !hasOwnTest(argv)))('quantd %s %s …', async (
   expect(code, stderr).toBe(0);
 });
 
-test('quantd publish uploads that release to a hub on loopback', async () => {
+test("quantd publish uploads the README's release to a local hub", async () => {
   const hub = await startHub();
   onTestFinished(() => hub.close());
   const environment = { HF_ENDPOINT: hub.url, HF_TOKEN: TOKEN, HF_HOME: join(scratch.path, 'hf') };

@@ -31,7 +31,7 @@ function linesWith(files: readonly string[], pattern: RegExp): string[] {
   );
 }
 
-test('there is code to look at', () => {
+test('finds source files to check', () => {
   expect(typescript.length).toBeGreaterThan(50);
   expect(native.length).toBeGreaterThan(10);
 });
@@ -46,7 +46,7 @@ test(`no folder has more than ${FILES_MAX} files, not counting tests`, () => {
   expect(crowded).toEqual([]);
 });
 
-test('every file begins by saying what it is for', () => {
+test('every file starts with a comment that states its purpose', () => {
   // A .cpp whose .h tells it need not tell it again.
   const silent = code.filter(
     (file) =>
@@ -72,16 +72,16 @@ describe('layers', () => {
     expect([...linesWith(core, /from '(?!\.)/), ...outside]).toEqual([]);
   });
 
-  test('util/ imports nothing else of the daemon', () => {
+  test('util/ imports nothing from the rest of the daemon', () => {
     const own = imports.filter(({ from }) => from.startsWith('daemon/util/'));
     expect(own.filter(({ to }) => !/^(daemon\/util|proto)\//.test(to))).toEqual([]);
   });
 
-  test('core/ holds folders, no files of its own', () => {
+  test('core/ contains only folders', () => {
     expect(core.filter((file) => file.split('/').length === 3)).toEqual([]);
   });
 
-  test('core/ and roles/ never ask which system they run on', () => {
+  test('core/ and roles/ never check the operating system', () => {
     const files = typescript.filter((file) =>
       /^daemon\/(core|roles)\/.*(?<!\.test)\.ts$/.test(file),
     );
@@ -97,7 +97,7 @@ describe('layers', () => {
     expect(linesWith(cli, /\b(resolve|relative)\b.* from 'node:path'/)).toEqual([]);
   });
 
-  test('ports are types', () => {
+  test('ports contain only types', () => {
     expect(
       linesWith(
         filesBelow('daemon/ports', /\.ts$/),
@@ -106,7 +106,7 @@ describe('layers', () => {
     ).toEqual([]);
   });
 
-  test('packages outside adapters/ are named here on purpose', () => {
+  test('code outside adapters/ imports only allowlisted packages', () => {
     const imports = typescript
       .filter((file) => !/\.test\.ts$|^cluster-tests\//.test(file))
       .filter((file) => !file.startsWith('daemon/adapters/'))
@@ -153,18 +153,18 @@ function circles(placeOf: (file: string) => string): string[] {
   return left.map(({ from, to }) => `${from} imports ${to}`);
 }
 
-test('no file imports itself by way of others', () => {
+test('there are no import cycles between files', () => {
   expect(circles((file) => file)).toEqual([]);
 });
 
-test('no module imports itself by way of others', () => {
+test('there are no import cycles between modules', () => {
   // The files of daemon/ itself are above the modules.
   const moduleOf = (file: string): string =>
     /^(daemon\/(core|roles|adapters)\/[^/]+|daemon\/[^/]+|cli|proto)(?=\/)/.exec(file)?.[0] ?? file;
   expect(circles(moduleOf)).toEqual([]);
 });
 
-test('no folder of a module imports itself by way of others', () => {
+test("there are no import cycles between a module's folders", () => {
   // Files beside subfolders may be above them (cli/main.ts) or below them (cli/format.ts).
   const parents = new Set(imports.map(({ from }) => dirname(dirname(from))));
   expect(circles((file) => (parents.has(dirname(file)) ? file : dirname(file)))).toEqual([]);
@@ -184,25 +184,28 @@ describe('modules', () => {
     return [...entryPoints.matchAll(/^ {4}(\S+\.ts) /gm)].map(([, file]) => `${module}/${file}`);
   };
 
-  test.each(modules)('%s is entered by its entry points, and each of them is used', (module) => {
-    const entries = imports.filter(
-      ({ from, to }) => dirname(to) === module && dirname(from) !== module,
-    );
-    const entryPoints = entryPointsOf(module);
-    const wrong = entries
-      .filter(({ to }) => entryPoints !== undefined && !entryPoints.includes(to))
-      .map(
-        ({ from, to }) =>
-          `${from} imports ${to}. Use an entry point of ${head(module)}, or name it there.`,
+  test.each(modules)(
+    '%s is imported only through its entry points, and all of them are used',
+    (module) => {
+      const entries = imports.filter(
+        ({ from, to }) => dirname(to) === module && dirname(from) !== module,
       );
-    expect(wrong).toEqual([]);
-    const unused = (entryPoints ?? [])
-      .filter((entryPoint) => !entries.some(({ to }) => to === entryPoint))
-      .map(
-        (entryPoint) => `${entryPoint} is an unused entry point. Take it out of ${head(module)}.`,
-      );
-    expect(unused).toEqual([]);
-  });
+      const entryPoints = entryPointsOf(module);
+      const wrong = entries
+        .filter(({ to }) => entryPoints !== undefined && !entryPoints.includes(to))
+        .map(
+          ({ from, to }) =>
+            `${from} imports ${to}. Use an entry point of ${head(module)}, or name it there.`,
+        );
+      expect(wrong).toEqual([]);
+      const unused = (entryPoints ?? [])
+        .filter((entryPoint) => !entries.some(({ to }) => to === entryPoint))
+        .map(
+          (entryPoint) => `${entryPoint} is an unused entry point. Take it out of ${head(module)}.`,
+        );
+      expect(unused).toEqual([]);
+    },
+  );
 });
 
 describe('"Where do I change it?" in ARCHITECTURE.md', () => {
@@ -214,7 +217,7 @@ describe('"Where do I change it?" in ARCHITECTURE.md', () => {
     .filter((line) => line.startsWith('|'))
     .slice(2);
 
-  test('has lines', () => {
+  test('is not empty', () => {
     expect(lines.length).toBeGreaterThan(10);
   });
 
@@ -230,7 +233,7 @@ describe('"Where do I change it?" in ARCHITECTURE.md', () => {
   });
 });
 
-test('no code is left half done', () => {
+test('the code has no to-do markers or type-check suppressions', () => {
   const marks = new RegExp(
     ['TO' + 'DO', 'FIX' + 'ME', '@ts-' + 'ignore', '\\bas ' + 'any\\b'].join('|'),
   );
@@ -242,7 +245,7 @@ test('no code is left half done', () => {
   ).toEqual([]);
 });
 
-test('versions are exact', () => {
+test('dependency versions are pinned exactly', () => {
   const { dependencies, devDependencies } = JSON.parse(read('package.json')) as Record<
     string,
     Record<string, string>
@@ -253,13 +256,13 @@ test('versions are exact', () => {
   expect(loose).toEqual([]);
 });
 
-test('tests find what is built through built.ts, by which test:quick knows who needs it', () => {
+test('tests locate build artifacts only through built.ts', () => {
   const tests = typescript.filter((file) => /^cluster-tests\/|\.test\.ts$/.test(file));
   const others = tests.filter((file) => !/\/(built|structure\.test)\.ts$/.test(file));
   expect(linesWith(others, /quantd\.node|daemon\.mjs/)).toEqual([]);
 });
 
-test('lines reach a terminal through writeLines alone', () => {
+test('all terminal output goes through writeLines', () => {
   const cli = typescript.filter((file) => /^cli\//.test(file) && !/\.test\.ts$/.test(file));
   // The others write questions, a recipe that comes with quantd, and a mark of their own.
   const others = linesWith(cli, /console\.|\.write\((?!`\$\{JSON\.stringify)/);
@@ -274,7 +277,7 @@ test('lines reach a terminal through writeLines alone', () => {
   ]);
 });
 
-test('no path of one machine stands in the project', () => {
+test('the project contains no machine-specific paths', () => {
   const texts = [
     ...code,
     'README.md',
@@ -287,7 +290,7 @@ test('no path of one machine stands in the project', () => {
   expect(linesWith(texts, homes)).toEqual([]);
 });
 
-test('the program knows a fault by its kind, never by its number', () => {
+test('the code refers to faults by kind, never by number', () => {
   const program = typescript.filter((file) => !/^cluster-tests\/|\.test\.ts$/.test(file));
   expect(linesWith(program, /(?<!code: )'QD-\d|\/\^?QD-/)).toEqual([]);
 });

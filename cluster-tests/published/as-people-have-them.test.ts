@@ -21,7 +21,7 @@ test.each([
   { quant_method: 'bitsandbytes', load_in_4bit: true },
   { quant_method: 'gptq', bits: 4 },
   { quant_method: 'fp8' },
-])('float weights are not quantized, whatever config.json still says: %o', async (method) => {
+])('float weights are read as floats despite a stale quantization config: %o', async (method) => {
   const { model, notices, original } = await changed('qwen3', (edited) => {
     edited.edit('config.json', (config) => ({ ...config, quantization_config: method }));
   });
@@ -29,7 +29,7 @@ test.each([
   expect(notices).toEqual([expect.stringContaining(`by ${method.quant_method}`)]);
 });
 
-test.each(['bos', 'eos', 'pad', 'unk'])('%s_token_id -1 is no token', async (kind) => {
+test.each(['bos', 'eos', 'pad', 'unk'])('%s_token_id -1 is treated as unset', async (kind) => {
   const { model, original } = await changed('mistral', (edited) => {
     edited.edit('config.json', (config) => ({ ...config, [`${kind}_token_id`]: -1 }));
   });
@@ -69,7 +69,7 @@ const CONTROL = 3;
 const USER_DEFINED = 4;
 
 test.each(['mistral', 'qwen3', 'gemma4-dense'])(
-  'of the tokens that a trainer adds to %s, marks are special and spaces are spaces',
+  'in tokens added to %s, chat markers become control tokens and ▁ becomes a space',
   async (name) => {
     const added = ['<|im_start|>', '<|im_end|>', '<pad>', '<mask>', '<unused7>', '▁note', '<mine>'];
     const known = await openPublished(name);
@@ -89,7 +89,7 @@ test.each(['mistral', 'qwen3', 'gemma4-dense'])(
   },
 );
 
-test('an added token without a row is left out, and said', async () => {
+test('an added token without an embedding row is dropped with a notice', async () => {
   const { model, notices, original } = await changed('mistral', (edited) => {
     addTokens(edited, ['[PAD]'], { special: true });
     edited.edit('tokenizer_config.json', (config) => ({ ...config, pad_token: '[PAD]' }));
@@ -99,7 +99,7 @@ test('an added token without a row is left out, and said', async () => {
   expect(notices).toEqual([expect.stringContaining('no row for them: "[PAD]"')]);
 });
 
-test('a token of the vocabulary itself without a row is refused', async () => {
+test('a base vocabulary token without an embedding row is refused', async () => {
   const model = changed('mistral', (edited) => {
     edited.edit('tokenizer.json', ({ model: { vocab } }) => {
       vocab['far'] = 512;
@@ -116,7 +116,7 @@ test.each([
   ['qwen3', 'ministral3', 'qwen2'],
   ['llama3', 'ministral3', 'llama-bpe'],
   ['ministral3', 'llama3', 'tekken'],
-])('%s with the rule of %s in it has its own, %s', async (name, other, type) => {
+])('%s saved with the regex of %s keeps its own pre-tokenizer, %s', async (name, other, type) => {
   const rule = await ruleOf(other);
   const { model, keys, notices, original } = await changed(name, (edited) => {
     edited.edit('tokenizer.json', (values) => {
@@ -143,12 +143,12 @@ function toVocabAndMerges(edited: Edited): void {
   });
 }
 
-test('vocab.json and merges.txt are the same vocabulary as tokenizer.json', async () => {
+test('vocab.json and merges.txt give the same vocabulary as tokenizer.json', async () => {
   const { model, original } = await changed('qwen3', toVocabAndMerges);
   expect(model).toEqual(original.model);
 });
 
-test('vocab.json without a class that says how text is cut into words is refused', async () => {
+test('vocab.json is refused if no tokenizer class identifies the pre-tokenizer', async () => {
   const model = changed('llama3', (edited) => {
     toVocabAndMerges(edited);
     edited.edit('tokenizer_config.json', (config) => ({ ...config, tokenizer_class: 'Mine' }));
@@ -157,7 +157,7 @@ test('vocab.json without a class that says how text is cut into words is refused
 });
 
 test.each([[[]], [['tokenizer_config.json']]])(
-  'tokenizer.model is the same vocabulary without tokenizer.json, and without %s',
+  'tokenizer.model gives the same vocabulary without tokenizer.json and %s',
   async (missing) => {
     const { keys, original } = await changed('mistral', (edited) => {
       for (const file of ['tokenizer.json', ...missing]) edited.files.delete(file);
@@ -176,7 +176,7 @@ const yarn = { type: 'yarn', factor: 4 };
 test.each<[string, Values, number, number]>([
   ['rope_scaling beside rope_parameters', { rope_scaling: yarn }, 1e6, 1024],
   [
-    'a base and an original length in it',
+    'rope_scaling with a base and an original context length',
     { rope_scaling: { ...yarn, rope_theta: 5e5, original_max_position_embeddings: 512 } },
     5e5,
     512,
@@ -194,7 +194,7 @@ test.each<[string, Values, number, number]>([
     1024,
   ],
   ['rope_parameters alone', { rope_parameters: { ...yarn, rope_theta: 4e6 } }, 4e6, 1024],
-])('%s: the rotation counts', async (_, change, base, positions) => {
+])('reads RoPE settings from %s', async (_, change, base, positions) => {
   const { keys } = await changed('qwen3', (edited) => {
     edited.edit('config.json', (config) => ({ ...config, ...change }));
   });
@@ -205,14 +205,14 @@ test.each<[string, Values, number, number]>([
 });
 
 test.each<[string, Values, RegExp]>([
-  ['a word that the kind does not know', { rope_scaling: { ...yarn, fast: 1 } }, /"fast"/],
-  ['a factor without a kind', { rope_scaling: { factor: 4 } }, /"factor"/],
-  ['a length at the wrong place', { original_max_position_embeddings: 9 }, /"original_max/],
-  ['a word of another class', { rotary_pct: 0.5 }, /"rotary_pct"/],
+  ['a key that the RoPE type does not use', { rope_scaling: { ...yarn, fast: 1 } }, /"fast"/],
+  ['a factor without a RoPE type', { rope_scaling: { factor: 4 } }, /"factor"/],
+  ['a misplaced context length', { original_max_position_embeddings: 9 }, /"original_max/],
+  ['a key from another model class', { rotary_pct: 0.5 }, /"rotary_pct"/],
   ['two bases', { rope_theta: 5 }, /"rope_theta"/],
-  ['two kinds', { rope_scaling: yarn }, /rope_scaling \(yarn\) .* using the former/],
+  ['two RoPE types', { rope_scaling: yarn }, /rope_scaling \(yarn\) .* using the former/],
   ['ranges that are not rounded', { rope_scaling: { ...yarn, truncate: false } }, /truncate/],
-])('nothing about rotation is ignored silently: %s', async (_, change, notice) => {
+])('no RoPE setting is silently ignored: %s', async (_, change, notice) => {
   const { notices } = await changed('qwen3', (edited) => {
     edited.edit('config.json', (config) => ({ ...config, ...change }));
   });
@@ -220,12 +220,12 @@ test.each<[string, Values, RegExp]>([
 });
 
 test.each<[string, string, Values]>([
-  ['half a head', 'qwen3', { partial_rotary_factor: 0.5 }],
-  ['an unknown kind', 'qwen3', { rope_scaling: { type: 'dynamic', factor: 2 } }],
-  ['a name that every object has', 'qwen3', { rope_scaling: { type: 'constructor' } }],
-  ['another strength', 'qwen3', { rope_scaling: { ...yarn, attention_factor: 1 } }],
-  ['a stretched Gemma', 'gemma4-dense', { rope_scaling: yarn }],
-])('a rotation that no GGUF can say is refused: %s', async (_, name, change) => {
+  ['rotating half of each head', 'qwen3', { partial_rotary_factor: 0.5 }],
+  ['an unknown RoPE type', 'qwen3', { rope_scaling: { type: 'dynamic', factor: 2 } }],
+  ['an Object.prototype property name', 'qwen3', { rope_scaling: { type: 'constructor' } }],
+  ['a nonstandard attention factor', 'qwen3', { rope_scaling: { ...yarn, attention_factor: 1 } }],
+  ['RoPE scaling on Gemma', 'gemma4-dense', { rope_scaling: yarn }],
+])('refuses RoPE settings that GGUF cannot express: %s', async (_, name, change) => {
   const model = changed(name, (edited) => {
     edited.edit('config.json', (config) => {
       Object.assign(textOf(config), change);

@@ -126,7 +126,7 @@ async function compareConversion(form: Form): Promise<void> {
     expect(Object.keys(ours.keys), type).toEqual(Object.keys(official.keys));
   }
 }
-const TITLE = '$name, saved by $by, is converted as by llama.cpp';
+const TITLE = 'converting $name, saved by $by, matches llama.cpp';
 const quick = forms.filter(({ name }) => ['llama3', 'qwen35-moe', 'gemma4-dense'].includes(name));
 test.each(quick)(TITLE, compareConversion);
 test.each(forms.filter((form) => !quick.includes(form)))(
@@ -136,7 +136,7 @@ test.each(forms.filter((form) => !quick.includes(form)))(
 );
 
 // Goal: it does not matter how a tool has stored the experts. Method: all of a layer in two tensors.
-test('experts that are stored together become the same tensors', async () => {
+test('stacked experts convert to the same tensors as separate ones', async () => {
   const [form] = forms.filter(({ name }) => name === 'qwen3-moe');
   if (form === undefined) throw new Error('no model with experts');
   const source = await directoryOf({ ...form, by: 'others' });

@@ -25,7 +25,7 @@ test.each([
   expect(keys.get('general.name')).toBe(before);
 });
 
-test('a typed name of a Phi-3 stays, with a note; Phi-4 needs none', async () => {
+test('a user-supplied Phi-3 name is kept, with a note; Phi-4 gets no note', async () => {
   const { keys, notices } = await (await openPublished('phi3')).describe({ name: 'Mine' });
   expect(keys.get('general.name')).toBe('Mine');
   expect(notices.join()).toContain('only if its name contains "Phi-3"');
@@ -33,7 +33,7 @@ test('a typed name of a Phi-3 stays, with a note; Phi-4 needs none', async () =>
   expect(phi4.notices.join()).not.toContain('Phi-3');
 });
 
-test('a Qwen3-VL reranker becomes a reranker', async () => {
+test('a Qwen3-VL reranker is converted as a reranker', async () => {
   const model = await openPublished('qwen3-vl');
   model.text('README.md', '---\n{"pipeline_tag": "text-ranking"}\n---\n');
   await expectCorrected(model, 'qwen3vl.pooling_type', undefined, 4);
@@ -75,7 +75,7 @@ const shapesOf = async (model: Edited): Promise<string[]> =>
   (await model.describe()).model.tensors.map(({ name, shape }) => `${name} ${shape}`).sort();
 
 test.each(['mixtral', 'minimax-m2'])(
-  '%s is read with the names of transformers 5',
+  '%s is read with transformers 5 tensor names',
   async (name) => {
     const model = await openPublished(name);
     const expected = await shapesOf(model);
@@ -100,7 +100,7 @@ test.each(['mixtral', 'minimax-m2'])(
   },
 );
 
-test('granite-moe is read with the names of transformers 5', async () => {
+test('granite-moe is read with transformers 5 tensor names', async () => {
   const model = await openPublished('granite-moe');
   const expected = await shapesOf(model);
   for (const [name, tensor] of [...model.tensors]) {
@@ -114,7 +114,7 @@ test('granite-moe is read with the names of transformers 5', async () => {
   expect(await shapesOf(model)).toEqual(expected);
 });
 
-test('an n-gram table is read in one piece too', async () => {
+test('reads an n-gram table that is stored as one tensor', async () => {
   const model = await openPublished('qwen4-exp');
   const expected = await shapesOf(model);
   const shards = [...model.tensors].filter(([name]) => name.includes('.shard_'));
@@ -139,7 +139,7 @@ test('an adapter beside pytorch_model.bin gets a note', () => {
   expect(notices.join()).toContain('not read: adapter_model.safetensors');
 });
 
-test('a stray safetensors file beside pytorch_model.bin is named', async () => {
+test('a stray safetensors file beside pytorch_model.bin is reported', async () => {
   const model = await openPublished('phi3');
   for (const name of [...model.tensors.keys()])
     if (name !== 'lm_head.weight') model.tensors.delete(name);

@@ -57,7 +57,7 @@ function ggufOf(name: string): Promise<string> {
 
 // Goal: a calibration text is measured with the tokens that the model was trained on. Method: the
 // ids that the checkpoint's own tokenizer gives.
-test.each(models)('$name cuts text into the golden ids', async (model) => {
+test.each(models)('$name tokenizes text to the golden ids', async (model) => {
   const described = describeModel(await readCheckpoint(join(published, model.name)), model.name);
   const vocabulary = vocabularyOf(described);
   const tokenizer = openTextTokenizer(vocabulary, { parseSpecial: true });
@@ -72,7 +72,7 @@ test.each(models)('$name cuts text into the golden ids', async (model) => {
 // Goal: a chat of Phi-3 is measured with the tokens that llama.cpp will see, which depend on the model's name.
 // Method: its ids for white space behind each kind of special token, and across the end of a section.
 test.skipIf(whyNoOracle() !== undefined).each(['Phi-3-mini', 'phi3', 'Phi 3 Mini'])(
-  'white space behind the special tokens of %s',
+  'whitespace after special tokens is tokenized as in llama.cpp for a model named %s',
   async (name) => {
     const [source, gguf] = [join(published, 'phi3'), join(scratch.path, `named-${name}.gguf`)];
     await mustRunQuantd(['convert', source, '--type', 'BF16', '--out', gguf, '--name', name]);
@@ -90,7 +90,7 @@ test.skipIf(whyNoOracle() !== undefined).each(['Phi-3-mini', 'phi3', 'Phi 3 Mini
 
 // Goal: a quantized model is llama.cpp's, to the last byte. Method: llama_model_quantize makes the same
 // types of the lossless conversion.
-describe.skipIf(whyNoOracle() !== undefined)('the bytes of llama_model_quantize', () => {
+describe.skipIf(whyNoOracle() !== undefined)('output is identical to llama_model_quantize', () => {
   const oracle = openOracle();
   afterAll(() => oracle.close());
 
@@ -127,7 +127,7 @@ async function measuredAlone(measuring: Measuring): Promise<string> {
 }
 
 // Goal: who has only the GGUF measures the same. Method: both matrices, byte for byte.
-describe('the matrix of a GGUF is that of its checkpoint', () => {
+describe('a GGUF gives the same imatrix as its checkpoint', () => {
   const isAlike = async (name: string): Promise<void> => {
     const choice = { chunks: 2, ctx: 160, more: ['--ppl', '--process-output'] };
     const ofCheckpoint = await measuredAlone({ ...choice, source: join(published, name) });
@@ -135,7 +135,7 @@ describe('the matrix of a GGUF is that of its checkpoint', () => {
   };
   const gemmas = ['gemma4-moe-vision', 'gemma4-e-vision-audio'];
   const others = [...names, ...eightBitNames, ...gemmas].filter((name) => name !== 'llama3');
-  test('llama3, also with biases', async () => {
+  test('llama3, with and without biases', async () => {
     await isAlike('llama3');
     const source = join(scratch.path, 'llama3-biases');
     await addBiases(join(published, 'llama3'), source, ['q_proj', 'k_proj', 'v_proj', 'o_proj']);
@@ -146,7 +146,7 @@ describe('the matrix of a GGUF is that of its checkpoint', () => {
       await measuredAlone({ ...choice, source }),
     );
   });
-  test('qwen3, and its GGUF is quantized with that', async () => {
+  test('qwen3, whose GGUF is then quantized with that imatrix', async () => {
     const choice = ['--calibration', 'default', '--chunks', '2', '--ctx', '32', '--type', 'IQ3_S'];
     const outputs = ['checkpoint', 'gguf'].map((name) => join(scratch.path, `weighed-${name}`));
     const sources = [join(published, 'qwen3'), await ggufOf('qwen3')];
@@ -173,7 +173,7 @@ describe('the matrix of a GGUF is that of its checkpoint', () => {
 });
 
 // Goal: experts in FP8 are those of a BF16 copy. Method: the same file and the same matrix of either.
-test('experts in FP8 give what a BF16 copy of them gives', async () => {
+test('FP8 experts give the same result as a BF16 copy', async () => {
   const eight = join(scratch.path, 'experts-eight');
   const wide = join(scratch.path, 'experts-wide');
   await writeEightBits(join(published, 'qwen3-moe'), { eight, wide });

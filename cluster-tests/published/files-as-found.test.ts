@@ -29,7 +29,7 @@ const index = (fileOf: (name: string) => string, names: Iterable<string>): strin
   });
 const INDEX = 'model.safetensors.index.json';
 
-describe('the model of llama3 is read from', () => {
+describe('reads llama3 from', () => {
   test.each<[string, (model: Edited) => unknown, readonly string[]]>([
     ['shards without an index', (model) => model.spread((at) => shard(1 + (at % 2), 2)), []],
     [
@@ -44,7 +44,7 @@ describe('the model of llama3 is read from', () => {
       [`${INDEX} belongs to an earlier save: ${shard(1, 2)} is used`],
     ],
     [
-      'shards whose index is of an earlier save into the same files',
+      'overwritten shards with a stale index',
       (model) => {
         model.text(
           INDEX,
@@ -55,7 +55,7 @@ describe('the model of llama3 is read from', () => {
       [expect.stringContaining(`${INDEX} does not match these files`)],
     ],
     [
-      'the files of the index, beside others',
+      'indexed shards beside unrelated files',
       (model) => {
         const names = [...model.tensors.keys()];
         model.text(
@@ -74,7 +74,7 @@ describe('the model of llama3 is read from', () => {
   });
 });
 
-test('a base model on the disk of the trainer is left out, and said', async () => {
+test('a base model given as a local path is omitted with a notice', async () => {
   const { keys, notices } = await changed('qwen3', (model) => {
     const card = { license: 'mit', base_model: '/data/models/Marlowe-9B' };
     model.text('README.md', `---\n${JSON.stringify(card)}\n---\n# sft\n`);
@@ -85,7 +85,7 @@ test('a base model on the disk of the trainer is left out, and said', async () =
 });
 
 test.each(['a: b: c', '["a list"]'])(
-  'a broken head of a card costs its metadata: %s',
+  "invalid front matter in a model card only loses the card's metadata: %s",
   async (head) => {
     const { keys, notices } = await changed('qwen3', (model) => {
       model.text('README.md', `---\n${head}\n---\n# sft\n`);
@@ -95,7 +95,7 @@ test.each(['a: b: c', '["a list"]'])(
   },
 );
 
-test('the value head of a model trained with PPO is left out, and said', async () => {
+test('the value head of a PPO-trained model is dropped with a notice', async () => {
   const { model, notices } = await changed('qwen3', ({ tensors }) => {
     tensors.set('v_head.summary.weight', empty(1, 256));
     tensors.set('v_head.summary.bias', empty(1));
@@ -126,7 +126,7 @@ const ownNames = (name: string): string =>
     .replace('model.', '')
     .replace('self_attn.q_proj', 'attention.wq');
 
-describe('what is no whole model is refused with the way to one:', () => {
+describe('refuses an incomplete checkpoint and says how to get a complete one:', () => {
   test.each<[string, string, (model: Edited) => unknown, string, RegExp]>([
     [
       'the layers of an adapter',
@@ -155,7 +155,7 @@ describe('what is no whole model is refused with the way to one:', () => {
       /zero_to_fp32/,
     ]),
     [
-      "Mistral's own form",
+      "Mistral's native format",
       'mistral',
       (model) => {
         replace(model, (name, tensor) => [[ownNames(name), tensor]]);
@@ -165,7 +165,7 @@ describe('what is no whole model is refused with the way to one:', () => {
       /model-\*\.safetensors/,
     ],
     [
-      "Mistral's own form with its own config",
+      "Mistral's native format with its own config",
       'mistral',
       (model) => {
         model.files.delete('config.json');

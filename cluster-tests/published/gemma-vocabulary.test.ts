@@ -118,7 +118,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the vocabulary of Gemma 4', () => 
     }
   });
 
-  test('cuts the recorded texts into the recorded ids', async () => {
+  test('tokenizes the recorded texts to the recorded ids', async () => {
     const texts = (await readFile(join(published, 'texts.inp'), 'utf8')).split(
       '\n__ggml_vocab_test__\n',
     );
@@ -133,7 +133,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the vocabulary of Gemma 4', () => 
     expect(await oracle.tokenize(model, texts, { addBos: false })).toEqual(ids);
   });
 
-  test('cuts half a megabyte of mixed text as the published tokenizer does', async () => {
+  test('matches the published tokenizer on half a megabyte of mixed text', async () => {
     const { SEED = '1' } = process.env;
     const texts = mixedTexts(Number(SEED), TEXT_BYTES, ['<|turn>', '<turn|>', '<|channel>']);
     const ours = await oracle.tokenize(model, texts, { addBos: false });
@@ -141,7 +141,7 @@ describe.skipIf(whyNoOracle() !== undefined)('the vocabulary of Gemma 4', () => 
     expect(compareTokens(texts, ours, theirs, reference), `SEED=${SEED}`).toEqual([]);
   });
 
-  test('gives a chat the ids of the published tokenizer', async () => {
+  test('matches the published tokenizer on a chat', async () => {
     const template = new Template(String(values.get('tokenizer.chat_template')));
     const messages = [
       { role: 'system', content: 'Answer in one word.' },

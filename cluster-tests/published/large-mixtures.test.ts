@@ -22,7 +22,7 @@ test.each(mixtures)('a checkpoint of $name can be scored', async ({ name }) => {
   expect(whyNotScored((await (await openPublished(name)).describe()).model)).toBeUndefined();
 });
 
-test('a GGUF of deepseek2 with another attention or router is not run', async () => {
+test('refuses to run a deepseek2 GGUF with unsupported attention or routing', async () => {
   const { model } = await (await openPublished('deepseek3')).describe();
   const older: Model = {
     ...model,
@@ -53,7 +53,7 @@ describe('the MTP layer of GLM', () => {
     expect(await counts(model)).toEqual([3, undefined]);
   });
 
-  test('is not an ordinary layer that config.json fails to count', async () => {
+  test('is not confused with an ordinary layer beyond num_hidden_layers', async () => {
     const model = await openPublished('glm4-moe');
     remove(model, /layers\.3\./);
     model.edit('config.json', (config) => void Object.assign(config, { num_hidden_layers: 2 }));
@@ -98,7 +98,7 @@ test('the multipliers of the n-gram hash keep all 64 bits', async () => {
   expect((await model.describe()).keys.get('qwen4exp.ple.layer_multipliers')).toEqual(values);
 });
 
-test('matrices that no imatrix covers get Q8_0 in a file of two bits, unless a type is given', () => {
+test('tensors without imatrix data get Q8_0 in a 2-bit file, unless a type is given', () => {
   const names = ['output_hc_fn', 'blk.1.attn_compressor_ape', 'blk.1.hc_attn_fn', 'output_hc_down'];
   const tensors = names.map((name) => ({
     name: `${name}.weight`,
@@ -117,13 +117,13 @@ describe('tiktoken.model', () => {
   const lines = (...tokens: string[]): string =>
     tokens.map((token, rank) => `${btoa(token)} ${rank}\n`).join('');
 
-  test('is named if it is missing', async () => {
+  test('is reported if it is missing', async () => {
     const model = await openPublished('kimi-k2');
     model.files.delete('tiktoken.model');
     await expect(model.describe()).rejects.toThrow(/QD-2225.*tiktoken\.model/);
   });
 
-  test('gives a token the merge that lower ranks leave, or none', () => {
+  test("derives each token's merge, if any, from lower-ranked tokens", () => {
     const { model } = ofTiktoken(lines('a', 'b', ' ', 'b ', 'ab', 'ab ', 'aaa', 'aa'), {});
     expect(model).toMatchObject({ merges: ['b Ġ', 'a b', 'a bĠ', 'a a'] });
   });

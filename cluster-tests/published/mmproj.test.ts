@@ -60,7 +60,7 @@ async function expectListed(file: string, ...listing: string[]): Promise<void> {
 }
 
 test.each(['dense', 'moe-vision', 'e-vision-audio', 'unified'])(
-  'the encoders of gemma4-%s are converted as by llama.cpp',
+  'converting the encoders of gemma4-%s matches llama.cpp',
   async (kind) => {
     for (const type of ['F16', 'BF16']) {
       const file = await made('mmproj', join(published, `gemma4-${kind}`), type);
@@ -70,7 +70,7 @@ test.each(['dense', 'moe-vision', 'e-vision-audio', 'unified'])(
 );
 
 test.each(['qwen3-vl', 'qwen35', 'qwen35-moe', 'qwen4-exp'])(
-  'the vision encoder of %s is converted as by llama.cpp',
+  'converting the vision encoder of %s matches llama.cpp',
   async (name) => {
     for (const type of ['F16', 'BF16']) {
       const file = await made('mmproj', join(published, name), type);
@@ -81,7 +81,7 @@ test.each(['qwen3-vl', 'qwen35', 'qwen35-moe', 'qwen4-exp'])(
 
 const QWEN = join(published, 'qwen3-vl');
 
-test('a release of Qwen has an mmproj file only with the option, and names it otherwise', async () => {
+test('a Qwen release has an mmproj file only with --mmproj, and otherwise suggests the option', async () => {
   const out = at('qwen', 'x-GGUF');
   const args = [
     'release',
@@ -118,7 +118,7 @@ test.each<[string, object]>([
   expect(() => describeEncoders(changed, 'x', { processor: imageProcessor() })).toThrow(why);
 });
 
-test('an MTP head is converted as by llama.cpp', async () => {
+test('converting an MTP head matches llama.cpp', async () => {
   const file = await made('convert', join(published, 'gemma4-assistant'), 'BF16');
   await expectListed(file, 'gemma4-assistant', 'official-BF16.json');
 });
@@ -128,7 +128,7 @@ async function softplusOf(file: string): Promise<Float32Array> {
   return new Float32Array(Uint8Array.from(bytes).buffer);
 }
 
-test('softplus is that of the official file, to the last bit but one', async () => {
+test('softplus matches the official file to within float32 precision', async () => {
   const ours = await softplusOf(await made('mmproj', BOTH, 'F16'));
   const theirs = await softplusOf(OFFICIAL);
   expect(ours).toHaveLength(16);
@@ -151,7 +151,7 @@ async function edited(
   return at(name);
 }
 
-test('softplus is right far from 0 too', async () => {
+test('softplus is accurate far from 0', async () => {
   const values = [-120, -80, -20, -3, -0.5, 0, 0.25, 1, 2, 5, 9, 15, 19.5, 20, 21, 256];
   const halves = Uint16Array.from(
     new Uint32Array(Float32Array.from(values).buffer),
@@ -167,7 +167,7 @@ test('softplus is right far from 0 too', async () => {
   expect(await softplusOf(await made('mmproj', source, 'F32'))).toEqual(Float32Array.from(wanted));
 });
 
-test('encoders that lack a tensor are refused if asked for, and else left out with the cause', async () => {
+test('encoders with a missing tensor are refused if requested, and otherwise skipped with a reason', async () => {
   const lost = 'layers.1.mlp.up_proj.input_min';
   const source = await edited('lost', (all) => all.filter(({ name }) => !name.endsWith(lost)));
   const args = ['plan', source, '--type', 'Q8_0', '--no-score'];
@@ -180,7 +180,7 @@ test('encoders that lack a tensor are refused if asked for, and else left out wi
 
 test.each([
   ['a model without encoders', [join(published, 'qwen3')], 'has no vision or audio encoder'],
-  ['a type that no encoder has', [BOTH, '--type', 'Q4_K_M'], 'is not one of F16'],
+  ['an unsupported encoder type', [BOTH, '--type', 'Q4_K_M'], 'is not one of F16'],
 ])('%s is refused', async (_, args, why) => {
   const run = await runQuantd(['mmproj', ...args, '--out', at('no.gguf')], shared());
   expect(run).toMatchObject({ code: 4, stderr: expect.stringContaining(why) });
@@ -206,7 +206,7 @@ test.each(publishedEncoders)('the encoders of $name have the published sizes', a
 });
 
 test.each(publishedEncoders.filter(({ name }) => name.includes('26B')))(
-  'quantd plan has the encoders of $name without being asked',
+  'quantd plan includes the encoders of $name by default',
   async (model) => {
     await writeEncoderShapes(at(model.name), model);
     const args = ['plan', at(model.name), '--type', 'F16', '--no-score', '--json'];
@@ -220,7 +220,7 @@ describe.skipIf(whyNoOracle() !== undefined)('llama.cpp', () => {
   const oracle = openOracle();
   afterAll(() => oracle.close());
 
-  test('refuses the encoders as a model, and quantizes them', async () => {
+  test('refuses to load an mmproj file as a model, but quantizes it', async () => {
     const input = await made('mmproj', join(published, 'gemma4-dense'), 'F16');
     await expect(oracle.logits(input, [[2]])).rejects.toThrow();
     await oracle.quantize({ input, output: at('theirs.gguf'), ftype: 'Q8_0' });
@@ -241,20 +241,23 @@ const PICTURE = ['--image', join(BOTH, 'image.png')];
 test.skipIf(!hasMtmd).each([
   { name: 'a picture and a sound', source: BOTH, other: ['--audio', join(BOTH, 'sound.wav')] },
   { name: 'two pictures in Qwen3-VL', source: QWEN, other: ['--image', join(QWEN, 'image.png')] },
-])('llama-mtmd-cli answers to $name as with the official file', async ({ source, other }) => {
-  const model = await made('convert', source, 'F32');
-  // The likeliest token of a random model is the one before it, whatever it has seen.
-  const drawn = '--temp 1.5 --seed 1 --top-k 0 --top-p 1 --min-p 0 --ignore-eos -n 200 -t 1';
-  const answers = (encoders: string): string[] =>
-    [PICTURE, other].map((input) => {
-      const args = ['-m', model, '--mmproj', encoders, '--jinja', ...input, '-p', 'What is it?'];
-      const run = spawnSync('llama-mtmd-cli', [...args, ...drawn.split(' ')]);
-      expect(run.status, String(run.stderr)).toBe(0);
-      // On a busy machine it ends before it has written its last tokens.
-      expect(run.stdout.length).toBeGreaterThan(ANSWER_BYTES);
-      return run.stdout.toString('latin1', 0, ANSWER_BYTES);
-    });
-  const official = answers(join(source, 'mmproj-official-F16.gguf'));
-  expect(new Set(official).size).toBe(2);
-  expect(answers(await made('mmproj', source, 'F16'))).toEqual(official);
-});
+])(
+  'llama-mtmd-cli gives the same answer for $name as with the official file',
+  async ({ source, other }) => {
+    const model = await made('convert', source, 'F32');
+    // The likeliest token of a random model is the one before it, whatever it has seen.
+    const drawn = '--temp 1.5 --seed 1 --top-k 0 --top-p 1 --min-p 0 --ignore-eos -n 200 -t 1';
+    const answers = (encoders: string): string[] =>
+      [PICTURE, other].map((input) => {
+        const args = ['-m', model, '--mmproj', encoders, '--jinja', ...input, '-p', 'What is it?'];
+        const run = spawnSync('llama-mtmd-cli', [...args, ...drawn.split(' ')]);
+        expect(run.status, String(run.stderr)).toBe(0);
+        // On a busy machine it ends before it has written its last tokens.
+        expect(run.stdout.length).toBeGreaterThan(ANSWER_BYTES);
+        return run.stdout.toString('latin1', 0, ANSWER_BYTES);
+      });
+    const official = answers(join(source, 'mmproj-official-F16.gguf'));
+    expect(new Set(official).size).toBe(2);
+    expect(answers(await made('mmproj', source, 'F16'))).toEqual(official);
+  },
+);

@@ -34,7 +34,7 @@ test.each([
   'qwen3-next',
   'nemotron35',
   'glm5-next',
-])('--no-mtp and pruning the MTP layer give %s without it', async (name) => {
+])('--no-mtp and pruning both remove the MTP layer of %s', async (name) => {
   const { model: expected } = await (await openWithoutMtp(name)).describe();
   const checkpoint = await openPublished(name);
   for (const options of [{ noMtp: true }, { pruneLayers: [expected.shape.layers] }]) {
@@ -43,7 +43,7 @@ test.each([
   }
 });
 
-test('a run of 0.4.0 that pruned the MTP layer keeps its result', async () => {
+test('a 0.4.0 run that pruned the MTP layer keeps its result', async () => {
   const options = { ...quantize, pruneLayers: [3], compatVersion: '0.4.0' };
   const { keys, notices } = await (await openPublished('glm4-moe')).describe(options);
   expect(keys.get('glm4moe.nextn_predict_layers')).toBe(1);

@@ -112,7 +112,7 @@ test.each<[string, Tool]>(
   ),
 )('reads %s as %s saves it', isLikeCopy);
 
-test('reads the FP8 matrices of a mix by ModelOpt', async () => {
+test('reads the FP8 matrices of a mixed-precision ModelOpt checkpoint', async () => {
   const { packed, copy } = await openPair('qwen3', 'ModelOpt', /mlp.*weight$/);
   const name = 'model.layers.0.self_attn.o_proj.weight';
   const { shape = [] } = copy.tensors.get(name) ?? {};

@@ -35,49 +35,52 @@ const listings = tiny
 /** What no other has: a last dimension of 1, packed experts, an encoder for sound. */
 const context = /^(?:qwen35-moe|gpt-oss)|mmproj/;
 
-describe.skipIf(whyNoOracle() !== undefined)('the GGUF of another program as SOURCE', () => {
-  const oracle = openOracle();
-  let scratch: Awaited<ReturnType<typeof makeScratch>>;
-  beforeAll(async () => {
-    scratch = await makeScratch('official');
-  });
-  afterAll(async () => {
-    await oracle.close();
-    await scratch.remove();
-  });
+describe.skipIf(whyNoOracle() !== undefined)(
+  'quantizing a GGUF from another converter matches llama.cpp',
+  () => {
+    const oracle = openOracle();
+    let scratch: Awaited<ReturnType<typeof makeScratch>>;
+    beforeAll(async () => {
+      scratch = await makeScratch('official');
+    });
+    afterAll(async () => {
+      await oracle.close();
+      await scratch.remove();
+    });
 
-  const isTheirs = async (path: string): Promise<void> => {
-    const input = join(scratch.path, path.replace('/', '-'));
-    const packed = await writeListed(input, path);
-    // llama.cpp dies of a projector with IQ4_XS, whose rules ask for a layer's heads.
-    const usual = { Q4_K_M: 15, Q6_K: 18, ...(path.includes('mmproj') ? {} : { IQ4_XS: 30 }) };
-    // Its matrices are Q8_0 already, which both programs refuse to quantize again.
-    const isEightBit = path.startsWith('deepseek4');
-    const types = isEightBit ? { MXFP4_MOE: 38 } : usual;
-    const out = `${input}-out`;
-    const ask = ['quantize', input, '--type', Object.keys(types).join(','), '--name', 'ours'];
-    const run = await mustRunQuantd([...ask, '--out', out, '--json']);
-    const notice = `${packed} expert tensors are already MXFP4 and are kept`;
-    const reported = parseEvents(run).some(({ text }) => String(text).includes(notice));
-    expect(reported).toBe(packed > 0 && !isEightBit);
-    for (const [type, ftype] of Object.entries(types)) {
-      const output = `${input}-theirs`;
-      // It refuses packed experts, unless it is told to leave them.
-      const tensorTypes = [{ pattern: '_exps', type: blockTypes.MXFP4.id }];
-      await oracle.quantize({ input, output, ftype, ...(packed > 0 ? { tensorTypes } : {}) });
-      const name = readdirSync(out).find((file) => file.endsWith(`ours-${type}.gguf`)) ?? type;
-      const ours = await readGguf(join(out, name));
-      expect(compareGguf({ ours, theirs: await readGguf(output) }), type).toEqual([]);
-    }
-  };
-  test.each(listings.filter((path) => context.test(path)))('%s', isTheirs);
-  test.each(
-    sampleEvery(
-      listings.filter((path) => !context.test(path)),
-      6,
-    ),
-  )('%s', isTheirs);
-});
+    const isTheirs = async (path: string): Promise<void> => {
+      const input = join(scratch.path, path.replace('/', '-'));
+      const packed = await writeListed(input, path);
+      // llama.cpp dies of a projector with IQ4_XS, whose rules ask for a layer's heads.
+      const usual = { Q4_K_M: 15, Q6_K: 18, ...(path.includes('mmproj') ? {} : { IQ4_XS: 30 }) };
+      // Its matrices are Q8_0 already, which both programs refuse to quantize again.
+      const isEightBit = path.startsWith('deepseek4');
+      const types = isEightBit ? { MXFP4_MOE: 38 } : usual;
+      const out = `${input}-out`;
+      const ask = ['quantize', input, '--type', Object.keys(types).join(','), '--name', 'ours'];
+      const run = await mustRunQuantd([...ask, '--out', out, '--json']);
+      const notice = `${packed} expert tensors are already MXFP4 and are kept`;
+      const reported = parseEvents(run).some(({ text }) => String(text).includes(notice));
+      expect(reported).toBe(packed > 0 && !isEightBit);
+      for (const [type, ftype] of Object.entries(types)) {
+        const output = `${input}-theirs`;
+        // It refuses packed experts, unless it is told to leave them.
+        const tensorTypes = [{ pattern: '_exps', type: blockTypes.MXFP4.id }];
+        await oracle.quantize({ input, output, ftype, ...(packed > 0 ? { tensorTypes } : {}) });
+        const name = readdirSync(out).find((file) => file.endsWith(`ours-${type}.gguf`)) ?? type;
+        const ours = await readGguf(join(out, name));
+        expect(compareGguf({ ours, theirs: await readGguf(output) }), type).toEqual([]);
+      }
+    };
+    test.each(listings.filter((path) => context.test(path)))('%s', isTheirs);
+    test.each(
+      sampleEvery(
+        listings.filter((path) => !context.test(path)),
+        6,
+      ),
+    )('%s', isTheirs);
+  },
+);
 
 /** @returns how many of the tensors are packed */
 async function writeListed(file: string, path: string): Promise<number> {

@@ -144,14 +144,14 @@ test.each<[string, Change[]]>([
   ['qwen3-next', [joinLinearInputs]],
   ['nemotron35', [scale(/^output\.|_exps\.weight/)]],
   ['gemma4-moe-vision', [splitExperts, gateUp(), scale(/attn_q\./)]],
-])('%s in another form scores 0', async (family, changes) => {
+])('%s in an alternative tensor layout scores zero divergence', async (family, changes) => {
   const plain = await converted(family);
   const other = await rewritten(plain, `other-${family}.gguf`, ...changes);
   const events = parseEvents(await quantd('score', plain, other, ...SHORT, '--json'));
   expect(scoresOf(events).map(({ all }) => all.kld.value)).toEqual([0]);
 });
 
-test("Qwen3-Next's first form has the gradient of the usual one", async () => {
+test("Qwen3-Next's original tensor layout gives the same gradient as the current one", async () => {
   const gradientOf = async (file: string): Promise<Float32Array> => {
     const { model, body, activations, inputs, signal, close } = await openStack(file, {
       positions: 52,
@@ -182,7 +182,7 @@ test("Muse Glimmer's sliding windows may be given by their period", async () => 
   expect(scoresOf(events).map(({ all }) => all.kld.value)).toEqual([0]);
 });
 
-test('the matrix and recipe of a fused file on a hub give its blocks, tensor by tensor', async () => {
+test('the imatrix and recipe of a fused GGUF on a hub reproduce its blocks as separate tensors', async () => {
   const source = await converted('qwen35');
   const fused = await rewritten(source, 'fused.gguf', ...linear, qkv);
   await quantd('imatrix', fused, '--out', at('imatrix.gguf'), ...SHORT);
@@ -215,7 +215,7 @@ test('the matrix and recipe of a fused file on a hub give its blocks, tensor by 
   await quantd('reproduce', at('ours/M-GGUF/quantd.lock.json'), '--source', source);
 });
 
-test('of all GGUFs in a folder, each text model is scored once', async () => {
+test('scoring a folder of GGUFs scores each text model once', async () => {
   const source = join(published, 'gemma4-dense');
   await mkdir(at('all'));
   await quantd(
@@ -231,7 +231,7 @@ test('of all GGUFs in a folder, each text model is scored once', async () => {
   expect(run.stdout).toMatch(/skipping [^"]*: it is an mmproj file/);
 });
 
-test('intact files that quantd cannot run are not called damaged', async () => {
+test('intact files that quantd cannot run are not reported as damaged', async () => {
   const plain = await converted('qwen35-moe');
   const ollama = await rewritten(plain, 'ollama.gguf', (tensors) =>
     tensors.map((tensor) => ({ ...tensor, name: tensor.name.replace('ssm_dt.bias', 'ssm_dt') })),
@@ -247,7 +247,7 @@ test('intact files that quantd cannot run are not called damaged', async () => {
   expect(await refusal('inspect', at('ik.gguf'))).toMatch(/QD-3116.*ik_llama\.cpp/);
 });
 
-test('refusals name the matrix as it was typed, and what a quantized source rules out', async () => {
+test('errors quote the imatrix path as typed, and explain the limits of a quantized source', async () => {
   const [source, matrix] = [await converted('qwen2'), at('of-base.gguf')];
   await quantd('imatrix', join(published, 'qwen35'), '--out', matrix, ...SHORT);
   const args = ['--imatrix', matrix, '--out', at('none')];

@@ -206,7 +206,7 @@ const forms: [form: string, original: string, saved: () => Promise<Edited>][] = 
   ['experts that end in .weight', 'qwen35-moe', rewritten('qwen35-moe', withSuffix)],
 ];
 
-test.each(forms)('%s give the tensors of %s', async (_, original, saved) => {
+test.each(forms)('%s give the same tensors as %s', async (_, original, saved) => {
   const source = await folderOf(await saved());
   await expectSameTensors(
     await made(source, CONVERT),
@@ -217,7 +217,7 @@ test.each(forms)('%s give the tensors of %s', async (_, original, saved) => {
 const numbersOf = ({ bytes }: { readonly bytes: Uint8Array }) =>
   new Float32Array(Uint8Array.from(bytes).buffer);
 
-test('a Qwen3.5 of MLX has the tensors of the original, and no second 1 in its norms', async () => {
+test('an MLX Qwen3.5 gives the original tensors, without adding 1 to its norms twice', async () => {
   const source = await folderOf(await openPublished('qwen35-moe', savedBy('mlx')));
   const { tensors } = await readGguf(await made(source, CONVERT));
   const original = await readGguf(await made(join(published, 'qwen35-moe'), CONVERT));
@@ -237,7 +237,7 @@ test('a Qwen3.5 of MLX has the tensors of the original, and no second 1 in its n
   }
 });
 
-test('FP8 with a factor for each row has the numbers that compressed-tensors computes', async () => {
+test('FP8 with per-row scales dequantizes to the same values as compressed-tensors', async () => {
   const source = await folderOf(await openPublished('llama3', savedBy('llm-compressor')));
   const { tensors } = await readGguf(await made(source, ['convert', '--type', 'BF16']));
   const { head_dim: size } = JSON.parse(await readFile(join(source, 'config.json'), 'utf8'));
@@ -302,7 +302,7 @@ async function gemmaExperts(isEightBit: boolean): Promise<Edited> {
   return model;
 }
 
-test("gate and up of Gemma 4's experts keep their own factors", async () => {
+test("the gate and up projections of Gemma 4's experts keep their own scales", async () => {
   const [eight, wide] = [
     await folderOf(await gemmaExperts(true)),
     await folderOf(await gemmaExperts(false)),
@@ -311,7 +311,7 @@ test("gate and up of Gemma 4's experts keep their own factors", async () => {
     await expectSameTensors(await made(eight, command), await made(wide, command));
 });
 
-test('a PyTorch file stands for its checkpoint, and safetensors beside it win', async () => {
+test('accepts a PyTorch file in place of its folder, but prefers safetensors beside it', async () => {
   const source = await folderOf(await ofPytorch());
   await rm(join(source, 'pytorch_model.bin.index.json'));
   const original = await made(join(published, 'qwen3'), CONVERT);
@@ -328,7 +328,7 @@ describe('on other machines', () => {
   afterAll(endDaemons);
 
   soakTest(
-    'a cluster measures and quantizes these forms as one machine does the originals',
+    'a cluster gets the same results from these formats as one machine from the originals',
     async () => {
       const coordinator = await startCoordinator(scratch.path);
       await startWorkers(scratch.path, coordinator, [{ name: 'a' }]);
@@ -381,7 +381,7 @@ test.each([
   ['gpt-oss', ['OptimizedModule']],
   ['qwen35-moe', []],
   ['gemma4-unified', undefined],
-])('%s with the classes %j is the same model, with a note', async (name, architectures) => {
+])('%s with architectures = %j is still recognized, with a note', async (name, architectures) => {
   const { model, notices } = await (await withConfig(name, { architectures })).describe();
   const original = await openPublished(name);
   expect(model).toEqual((await original.describe()).model);
@@ -389,7 +389,7 @@ test.each([
 });
 
 test.each(['Qwen3ForSequenceClassification', 'FSDPMambaForCausalLM'])(
-  '%s is not guessed from model_type: it gets the known families and a command',
+  '%s is not guessed from model_type; the error lists known families and a command',
   async (name) => {
     const source = await folderOf(await withConfig('qwen3', { architectures: [name] }));
     const { code, stderr } = await runQuantd([...CONVERT, source, '--out', fresh('.gguf')]);
@@ -418,14 +418,14 @@ test('an unknown family is not told to download a tokenizer.json that it does no
 // ── Refusals ────────────────────────────────────────────────────────────────────────────────────
 
 test.each<[string, object, object]>([
-  ['blocks that the factors do not fit', { block_structure: [64, 64] }, {}],
+  ['scales that do not match the block size', { block_structure: [64, 64] }, {}],
   ['zero points', { symmetric: false }, {}],
   ['rotated inputs', {}, { transform_config: { config_groups: {} } }],
 ])('compressed-tensors with %s is refused', async (_, weights, settings) => {
   await expect((await compressedBlocks(weights, settings)).describe()).rejects.toThrow('QD-2226');
 });
 
-test('an MTP layer beside the convolutions of MLX is left out', async () => {
+test('drops the MTP layer of a checkpoint with MLX-style convolutions', async () => {
   const model = await openPublished('qwen35-moe', savedBy('mlx'));
   for (const [name, tensor] of (await openPublished('qwen35-moe')).tensors) {
     if (name.startsWith('mtp.')) model.tensors.set(name, tensor);
@@ -435,7 +435,7 @@ test('an MTP layer beside the convolutions of MLX is left out', async () => {
   expect(notices.join()).toContain('the MTP layer is left out: MLX');
 });
 
-test('experts in two forms are refused', async () => {
+test('refuses a checkpoint that stores its experts in two layouts', async () => {
   const model = await openPublished('qwen3-moe');
   for (const [name, tensor] of (await rewritten('qwen3-moe', asMlx)()).tensors)
     model.tensors.set(name, tensor);

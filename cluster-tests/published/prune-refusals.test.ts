@@ -23,11 +23,11 @@ test.each([
   ['smollm3', [1], 'without RoPE to layers 3, 7'],
   ['qwen3-vl', [1], 'image features'],
   ['deepseek4', [1, 3], 'no layer with an indexer'],
-])('refuses to prune %s by layers %j', async (name, layers, why) => {
+])('for %s, refuses to prune layers %j', async (name, layers, why) => {
   await expect(prune(name, layers)).rejects.toThrow(new RegExp(`QD-3305.*${why}`, 's'));
 });
 
-test('a run of 0.7.0 keeps its pruned file and its keys, with a notice', async () => {
+test('a 0.7.0 run keeps its pruned file and its metadata, with a notice', async () => {
   const { model, notices } = await prune('smollm3', [1], { compatVersion: '0.7.0' });
   expect(notices).toContain(uncorrectedNotice('pruned-pattern'));
   expect(model.overrides?.map(({ value }) => value.value)).toEqual([[true, true, false, true], 4]);

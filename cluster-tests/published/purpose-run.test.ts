@@ -20,7 +20,7 @@ beforeAll(async () => {
 });
 afterAll(() => scratch.remove());
 
-test('an embedding model of a hub, whose head repeats its embedding, is downloaded once', async () => {
+test('an embedding model whose head duplicates its embedding is downloaded only once', async () => {
   const edited = await openPublished('qwen3');
   const embedding = edited.tensors.get('model.embed_tokens.weight');
   if (embedding === undefined) throw new Error('no embedding');
@@ -43,7 +43,7 @@ test('an embedding model of a hub, whose head repeats its embedding, is download
   }
 });
 
-test('a reranker is measured with its whole head, of which its file has two rows', async () => {
+test('a reranker is calibrated with its full head, although its file keeps only two rows', async () => {
   const edited = await openPublished('qwen3');
   const embedding = edited.tensors.get('model.embed_tokens.weight');
   if (embedding === undefined) throw new Error('no embedding');

@@ -43,18 +43,18 @@ test.each<[string, Values, number, string?]>([
   ['the first token', { pooling_mode_cls_token: true }, 2],
   ['the mean', { pooling_mode_mean_tokens: true, pooling_mode_lasttoken: false }, 1],
   [
-    'the last token in newer words',
+    'the last token, in the newer config format',
     { embedding_dimension: 256, pooling_mode: 'lasttoken' },
     3,
     'sentence_transformer.modules.pooling.Pooling',
   ],
-])('the vector of a text is that of %s', async (_, pooling, type, module) => {
+])('sets the pooling type for %s', async (_, pooling, type, module) => {
   const { keys, model } = await (await embedding(pooling, module)).describe();
   expect(keys.get('qwen3.pooling_type')).toBe(type);
   expect(model.tensors).toHaveLength(24);
 });
 
-test('an embedding model without a head is as one with it, whatever class and config.json say', async () => {
+test('an embedding model needs no output head, whatever config.json says', async () => {
   const pooling = { pooling_mode_lasttoken: true };
   const edited = await embedding(pooling);
   edited.edit('config.json', (config) => {
@@ -65,7 +65,7 @@ test('an embedding model without a head is as one with it, whatever class and co
   expect(notices).toEqual([expect.stringContaining('is an embedding model')]);
 });
 
-test('a text ends with the token of the tokenizer, a turn with that of the chat', async () => {
+test("an embedder's EOS token comes from the tokenizer, and its EOT token from the chat format", async () => {
   const { keys } = await (await embedding({ pooling_mode_lasttoken: true })).describe();
   const id = (name: string): unknown => keys.get(`tokenizer.ggml.${name}`);
   expect([id('eos_token_id'), id('eot_token_id'), id('add_eos_token')]).toEqual([470, 472, true]);
@@ -73,15 +73,15 @@ test('a text ends with the token of the tokenizer, a turn with that of the chat'
 
 test.each<[string, (edited: Edited) => void]>([
   [
-    'another pooling',
+    'an unsupported pooling mode',
     (edited) => edited.text('1_Pooling/config.json', '{"pooling_mode_weightedmean_tokens":true}'),
   ],
   [
-    'a pooling with a name that every object has',
+    'a pooling mode named after an Object.prototype property',
     (edited) => edited.text('1_Pooling/config.json', '{"pooling_mode":"constructor"}'),
   ],
   [
-    'a layer behind the pooling',
+    'a layer after the pooling',
     (edited) => edited.text('modules.json', '[{"type":"a.Pooling"},{"type":"a.Dense"}]'),
   ],
 ])('%s is refused', async (_, change) => {
@@ -105,7 +105,7 @@ describe('a reranker', () => {
     ['its tags', card({ tags: ['reranker'] })],
     ['its base model', card({ base_model: 'Qwen/Qwen3-Reranker-0.6B' })],
     ['its name', card({ name: 'My-Reranker' })],
-  ])('is known by %s, and has two rows of the head', async (__, change) => {
+  ])('is detected from %s, and keeps two rows of the output head', async (__, change) => {
     const edited = await openPublished('qwen3');
     change(edited);
     const { keys, model, notices } = await edited.describe();
@@ -124,7 +124,7 @@ describe('a reranker', () => {
     expect(placesOf(head)).toEqual([vocab.y, vocab.n].map((id) => start + id * 512));
   });
 
-  test('of another family is a model that answers in words, and says so', async () => {
+  test('from an unsupported family is converted as a text generator, with a notice', async () => {
     const edited = await openPublished('llama3');
     edited.text('modules.json', '[{"type":"x.LogitScore"}]');
     const { keys, notices } = await edited.describe();
@@ -132,7 +132,7 @@ describe('a reranker', () => {
     expect(notices).toEqual([expect.stringContaining('generates text instead of scores')]);
   });
 
-  test('as sentence-transformers saves it has the rows that its module names', async () => {
+  test('saved by sentence-transformers keeps the head rows that its module specifies', async () => {
     const edited = await openPublished('qwen3');
     edited.text(
       'modules.json',

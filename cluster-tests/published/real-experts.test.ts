@@ -43,12 +43,12 @@ describe.skipIf(isLeftOut)(NAME, { timeout: timeoutMs }, () => {
     await scratch.remove();
   });
 
-  test("BF16 has the tensors and keys of llama.cpp's converter", async () => {
+  test("BF16 tensors and keys match llama.cpp's converter", async () => {
     const text = await readFile(join(published, NAME, 'official-BF16.json'), 'utf8');
     expect(differences(await listGguf(bf16()), JSON.parse(text) as Listing)).toEqual([]);
   });
 
-  test('Q4_K_M has the tensors of llama-quantize with the same matrix', async () => {
+  test('Q4_K_M tensors match llama-quantize with the same imatrix', async () => {
     const importance = (await entriesOf(matrix())).map(({ name, sums, counts }) => {
       return { name, weights: meansOf(sums, counts) };
     });
@@ -58,7 +58,7 @@ describe.skipIf(isLeftOut)(NAME, { timeout: timeoutMs }, () => {
     expect(differences({ ...ours, keys: {} }, { ...theirs, keys: {} })).toEqual([]);
   });
 
-  test("the matrix is that of llama.cpp's graph", async () => {
+  test("the imatrix matches the one computed from llama.cpp's graph", async () => {
     const [ids = []] = await oracle.tokenize(small(), [await readFile(TEXT, 'utf8')]);
     const chunks = Array.from({ length: CHUNKS }, (_, n) =>
       Int32Array.from(ids.slice(n * TOKENS, (n + 1) * TOKENS)),

@@ -58,7 +58,7 @@ describe.skipIf(await isWithoutRealModel('a real model'))('a real model', () => 
   }, 10 * MINUTES);
   afterAll(() => scratch.remove());
 
-  test('is converted as by llama.cpp', async () => {
+  test('converts to the same result as with llama.cpp', async () => {
     const official = await readJson<Listing>('official-BF16.json');
     const ours = await listGguf(model('plain', 'BF16'));
     expect(differences(ours, official)).toEqual([]);
@@ -68,7 +68,7 @@ describe.skipIf(await isWithoutRealModel('a real model'))('a real model', () => 
     { matrix: 'without a matrix', prefix: '', folder: 'plain' },
     { matrix: 'with a matrix of llama-imatrix', prefix: 'imatrix-', folder: 'weighted' },
   ])(
-    'has the tensors of llama-quantize $matrix',
+    'gives the same tensors as llama-quantize $matrix',
     async ({ prefix, folder }) => {
       if (folder === 'weighted') {
         const matrix = ['--imatrix', join(golden, 'imatrix.gguf'), '--keep-source'];
@@ -108,7 +108,7 @@ describe.skipIf(await isWithoutRealModel('a real model'))('a real model', () => 
 
   // imatrix/on-a-cluster.test.ts does this with small models in every run.
   soakTest(
-    'gives one importance matrix and one file on three machines and on one',
+    'gives the same imatrix and file on three machines as on one',
     async () => {
       const args = (out: string): string[] => [
         ...['quantize', REAL_MODEL, '--type', 'Q3_K_M', '--out', at(out), '--yes', '--json'],
@@ -134,7 +134,7 @@ describe.skipIf(await isWithoutRealModel('a real model'))('a real model', () => 
     });
     afterAll(() => oracle.close());
 
-    test('cuts texts and rendered chats into the published ids', async () => {
+    test('tokenizes texts and rendered chats to the published ids', async () => {
       const gguf = model('plain', 'Q4_K_M');
       const { prompts } = await readJson<Texts>('golden.json');
       const texts = prompts.map(({ text }) => text);

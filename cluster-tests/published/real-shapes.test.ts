@@ -82,28 +82,31 @@ async function sparseModel(model: string, content: Content): Promise<string> {
 const models = Object.entries(Q4_K_M_SIZES);
 const usualModels = models.filter(([model]) => USUAL_MODELS.includes(model));
 
-test.each(sampleCases(models, usualModels))('%s has a best file', async (model, gigabytes) => {
-  const source = await sparseModel(model, 'headers');
-  // Enough for Q4_K_M and a short context, but not for Q8_0.
-  const fits = ['--fits', `${Math.round(1000 * gigabytes) + 1100}MB`, '--fits-ctx', '512'];
-  const [answer] = parseEvents(await mustRunQuantd(['choose', source, ...fits, '--json']));
-  const { types, best, mix } = answer as unknown as ChoiceReport;
-  const usual = types.find(({ ftype }) => ftype === 'Q4_K_M');
-  expect((usual?.bytes ?? 0) / 1e9 / gigabytes).toBeCloseTo(1, 2);
-  expect(best?.seconds).toBeGreaterThan(0);
-  if (best?.ftype !== 'Q8_0') expect(mix?.seconds).toBeGreaterThan(0);
+test.each(sampleCases(models, usualModels))(
+  '--best can be planned for %s at its published size',
+  async (model, gigabytes) => {
+    const source = await sparseModel(model, 'headers');
+    // Enough for Q4_K_M and a short context, but not for Q8_0.
+    const fits = ['--fits', `${Math.round(1000 * gigabytes) + 1100}MB`, '--fits-ctx', '512'];
+    const [answer] = parseEvents(await mustRunQuantd(['choose', source, ...fits, '--json']));
+    const { types, best, mix } = answer as unknown as ChoiceReport;
+    const usual = types.find(({ ftype }) => ftype === 'Q4_K_M');
+    expect((usual?.bytes ?? 0) / 1e9 / gigabytes).toBeCloseTo(1, 2);
+    expect(best?.seconds).toBeGreaterThan(0);
+    if (best?.ftype !== 'Q8_0') expect(mix?.seconds).toBeGreaterThan(0);
 
-  const isPlanned = isSoak || model === WIDE_MODEL;
-  if (mix !== undefined && !isPlanned) return;
-  const marked = await sparseModel(model, 'marked weights');
-  const plan = await runQuantd(['plan', marked, ...BEST], { timeoutMs: 600_000 });
-  const estimate = parseEvents(plan).find(({ type }) => type === 'estimate');
-  expect(estimate, plan.stdout).toBeDefined();
-  const { faults } = estimate as unknown as RunEstimate;
-  expect(faults.filter(({ code }) => code !== NOT_ENOUGH_DISK)).toEqual([]);
-});
+    const isPlanned = isSoak || model === WIDE_MODEL;
+    if (mix !== undefined && !isPlanned) return;
+    const marked = await sparseModel(model, 'marked weights');
+    const plan = await runQuantd(['plan', marked, ...BEST], { timeoutMs: 600_000 });
+    const estimate = parseEvents(plan).find(({ type }) => type === 'estimate');
+    expect(estimate, plan.stdout).toBeDefined();
+    const { faults } = estimate as unknown as RunEstimate;
+    expect(faults.filter(({ code }) => code !== NOT_ENOUGH_DISK)).toEqual([]);
+  },
+);
 
-test('DeepSeek V3.2 is named as unsupported', async () => {
+test('DeepSeek V3.2 is reported as unsupported', async () => {
   const { code, stderr } = await runQuantd([
     'plan',
     await sparseModel('DeepSeek-V3.2', 'headers'),

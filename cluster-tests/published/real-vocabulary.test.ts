@@ -56,7 +56,7 @@ describe.skipIf(await isWithoutRealModel('a real vocabulary'))('a real vocabular
   });
   afterAll(() => scratch.remove());
 
-  test('cuts texts', async () => {
+  test('tokenizes texts to the expected ids', async () => {
     const { prompts } = await readJson<{ readonly prompts: readonly Recorded[] }>('golden.json');
     expect(vocabulary.bos).toBeUndefined();
     expect(prompts.length).toBeGreaterThan(2);
@@ -65,7 +65,7 @@ describe.skipIf(await isWithoutRealModel('a real vocabulary'))('a real vocabular
     }
   });
 
-  test('cuts what its chat template makes of conversations', async () => {
+  test('tokenizes rendered conversations to the expected ids', async () => {
     const { conversations } = await readJson<{ readonly conversations: readonly Conversation[] }>(
       'chat.json',
     );

@@ -14,7 +14,7 @@ import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 const TIMEOUT_MS = 2 * 60 * 60 * 1000;
 
 test.for(['gemma-4-26B-A4B-it', 'Qwen3-32B'])(
-  'llama.cpp computes finite logits from the best file of two layers of %s',
+  'llama.cpp computes finite logits from the --best file of two layers of %s',
   { timeout: TIMEOUT_MS },
   async (model, { skip }) => {
     const why = process.env['QUANTD_SOAK'] === undefined ? 'npm run soak runs it' : whyNoOracle();

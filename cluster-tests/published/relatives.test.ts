@@ -35,13 +35,13 @@ test("the text part of LFM2-VL is what llama.cpp's converter writes", async () =
   expect(differences(ours, official)).toEqual([]);
 });
 
-test('a Nemotron without experts has an architecture of its own, and a BOS', async () => {
+test('a dense Nemotron is converted as nemotron_h, and adds BOS', async () => {
   const { keys } = await (await openListedModel('nemotron-dense')).describe();
   expect(keys.get('nemotron_h.feed_forward_length')).toEqual([0, 256, 0, 0, 256]);
   expect(keys.get('tokenizer.ggml.add_bos_token')).toBe(true);
 });
 
-test('the class of an inner model stands for the whole one, unless the head is missing', async () => {
+test("accepts a backbone class in place of the full model's, unless the head is missing", async () => {
   const model = await openPublished('qwen25-vl');
   model.edit('config.json', (config) => ({ ...config, architectures: ['Qwen2_5_VLModel'] }));
   expect((await model.describe()).notices.join()).toContain(
@@ -143,7 +143,7 @@ test('DeepSeek V4 is read with the norm that save_pretrained misnames', async ()
   expect(names).toContain('blk.0.attn_kv_a_norm.weight');
 });
 
-test('a missing expert is named with its number', async () => {
+test('the error for a missing expert gives its index', async () => {
   const model = await openPublished('lfm2-moe');
   for (const name of model.tensors.keys())
     if (name.includes('.experts.')) model.tensors.delete(name);

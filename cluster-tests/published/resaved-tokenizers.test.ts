@@ -46,16 +46,19 @@ function vocabularyOf({ vocabulary }: Model): Record<string, unknown> {
 }
 
 describe.each(Object.keys(classes))('saved with %s,', (className) => {
-  test.each(Object.keys(classes[className].models))('%s has its own vocabulary', async (name) => {
-    const original = await (await openPublished(name)).describe();
-    const { model, notices } = await (await resaved(name, className)).describe();
-    expect(vocabularyOf(model)).toEqual(vocabularyOf(original.model));
-    const ownClass = /^(?:qwen[23](?:-moe)? Qwen2|mistral Llama)/.test(`${name} ${className}`);
-    expect(notices.filter((text) => text.includes('transformers 5'))).toHaveLength(
-      ownClass ? 0 : 1,
-    );
-    expect(original.notices.join()).not.toMatch(/tokenizer|vocabulary/);
-  });
+  test.each(Object.keys(classes[className].models))(
+    '%s keeps its original vocabulary',
+    async (name) => {
+      const original = await (await openPublished(name)).describe();
+      const { model, notices } = await (await resaved(name, className)).describe();
+      expect(vocabularyOf(model)).toEqual(vocabularyOf(original.model));
+      const ownClass = /^(?:qwen[23](?:-moe)? Qwen2|mistral Llama)/.test(`${name} ${className}`);
+      expect(notices.filter((text) => text.includes('transformers 5'))).toHaveLength(
+        ownClass ? 0 : 1,
+      );
+      expect(original.notices.join()).not.toMatch(/tokenizer|vocabulary/);
+    },
+  );
 });
 
 async function ofUnknownFamily(className: string): Promise<Edited> {
@@ -76,7 +79,7 @@ test("a byte-level vocabulary of an unknown family needs the base model's tokeni
   expect(notices).toContainEqual(expect.stringContaining("base model's tokenizer.json"));
 });
 
-test("a vocabulary that only borrows Qwen's chat tokens keeps GPT-2's rule", async () => {
+test("a vocabulary that only borrows Qwen's chat tokens keeps GPT-2's pre-tokenizer", async () => {
   const edited = await resaved('smollm', 'GPT2Tokenizer');
   const text = JSON.stringify(edited.json('tokenizer.json'));
   edited.text('tokenizer.json', text.replaceAll('<empty_output>', '<|vision_start|>'));

@@ -69,28 +69,28 @@ test.each<[string, (config: Json) => Json]>([
     (config) => ({ ...without(config), model_specific_special_tokens: turns }),
   ],
   ['in a list', (config) => ({ ...without(config), extra_special_tokens: Object.values(turns) })],
-])('markers of turns are control tokens, named %s', async (form, change) => {
+])('turn markers become control tokens when declared %s', async (form, change) => {
   expect(await typeOf(await save(form, change), '<|turn>')).toBe(CONTROL);
 });
 
-test('markers that nothing names are text', async () => {
+test('undeclared turn markers stay plain text', async () => {
   expect(await typeOf(await save('unnamed', without), '<|turn>')).not.toBe(CONTROL);
 });
 
-test('a template saved with a byte order mark begins with its first character', async () => {
+test('strips the byte order mark from a chat template', async () => {
   await save('marked', (config) => config);
   await writeFile(at('marked', 'chat_template.jinja'), `\ufeff${template}`);
   expect((await describe('marked')).keys.get('tokenizer.chat_template')).toBe(template);
 });
 
-test('the newer of two templates is taken, and the other is named', async () => {
+test('uses the newer of two chat templates, and reports the other', async () => {
   await save('older', (config) => ({ ...config, chat_template: 'older' }));
   const { keys, notices } = await describe('older');
   expect(keys.get('tokenizer.chat_template')).toBe(template);
   expect(notices.join()).toContain('tokenizer_config.json has a different chat template');
 });
 
-test('a further template in its folder is kept by its name', async () => {
+test('an additional chat template is kept under its name', async () => {
   await save('tools', (config) => config);
   await mkdir(at('tools', 'additional_chat_templates'));
   await writeFile(at('tools', 'additional_chat_templates', 'tool_use.jinja'), 'T');
@@ -99,7 +99,7 @@ test('a further template in its folder is kept by its name', async () => {
   expect(keys.get('tokenizer.chat_templates')).toEqual(['tool_use']);
 });
 
-test('tokens that a fine-tune has added in tokenizer_config.json alone are tokens', async () => {
+test('reads tokens that a fine-tune added only in tokenizer_config.json', async () => {
   const tokenizer = JSON.parse(await readFile(at('plain', 'tokenizer.json'), 'utf8')) as Tokenizer;
   const { vocab, merges } = tokenizer.model;
   const id = Object.keys(vocab).length - 1;
@@ -155,12 +155,12 @@ test.each<[string, (name: string) => string]>([
   ['of a merged adapter', (name) => `base_model.model.${name}`],
   ['of a compiled model', (name) => `_orig_mod.${name}`],
   ['of the inner model alone', (name) => name.replace(prefix, '')],
-])('names %s are read', async (form, rename) => {
+])('reads the tensor names %s', async (form, rename) => {
   await renameTensors(form, rename);
   expect((await describe(form)).keys.size).toBeGreaterThan(5);
 });
 
-test('a whole file is read where an index of an earlier save was left beside it', async () => {
+test('reads a single weights file despite a stale shard index beside it', async () => {
   await renameTensors('stale', (name) => name, { keepsIndex: true });
   expect((await describe('stale')).notices.join()).toContain('earlier save');
 });
@@ -172,20 +172,23 @@ test.each<[string, Json, string, RegExp]>([
   ['FP8', { quant_method: 'fp8' }, 'weight_scale_inv', /by fp8/],
   ['NVFP4', { quant_algo: 'NVFP4' }, 'weight_scale_2', /by NVFP4/],
   ['compressed-tensors', { quant_method: 'compressed-tensors' }, 'weight_packed', /by compressed/],
-])('a checkpoint quantized by %s says so, and what to take', async (form, method, ending, why) => {
-  await renameTensors(form, (name) => name.replace('q_proj.weight', `q_proj.${ending}`));
-  const path = at(form, 'config.json');
-  const own = JSON.parse(await readFile(path, 'utf8')) as Json;
-  const config = { ...own, quantization_config: method, _name_or_path: 'org/Model-7B' };
-  await writeFile(path, JSON.stringify(config));
-  await expect(describe(form)).rejects.toMatchObject({
-    kind: { code: 'QD-2226' },
-    detail: {
-      why: expect.stringMatching(why),
-      hint: 'use the original model: org/Model-7B',
-    },
-  });
-});
+])(
+  'a checkpoint quantized by %s is refused with advice on what to use instead',
+  async (form, method, ending, why) => {
+    await renameTensors(form, (name) => name.replace('q_proj.weight', `q_proj.${ending}`));
+    const path = at(form, 'config.json');
+    const own = JSON.parse(await readFile(path, 'utf8')) as Json;
+    const config = { ...own, quantization_config: method, _name_or_path: 'org/Model-7B' };
+    await writeFile(path, JSON.stringify(config));
+    await expect(describe(form)).rejects.toMatchObject({
+      kind: { code: 'QD-2226' },
+      detail: {
+        why: expect.stringMatching(why),
+        hint: 'use the original model: org/Model-7B',
+      },
+    });
+  },
+);
 
 test.each([
   ['qweight', /GPTQ or AWQ/],
@@ -193,7 +196,7 @@ test.each([
   ['weight_packed', /compressed-tensors/],
   ['scales', /MLX/],
   ['weight_scale_inv', /FP8/],
-])('a checkpoint whose tensors are packed is told by their names: %s', async (ending, why) => {
+])('a packed checkpoint is detected from its tensor names: %s', async (ending, why) => {
   await renameTensors(ending, (name) => name.replace('q_proj.weight', `q_proj.${ending}`));
   await expect(describe(ending)).rejects.toMatchObject({
     kind: { code: 'QD-2226' },

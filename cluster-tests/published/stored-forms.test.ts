@@ -92,7 +92,7 @@ test.each<[string, (model: Edited) => unknown]>([
   expect(notices).toContainEqual(expect.stringContaining('the MTP layer'));
 });
 
-test('a sound MTP layer in its own file stays, and hides no fault of the model', async () => {
+test('a valid MTP layer in its own file is kept, and does not mask errors in the model', async () => {
   const { keys } = await withMtpFile(await openPublished('qwen35')).describe();
   expect(keys.get('qwen35.nextn_predict_layers')).toBe(1);
   const broken = await withConfig('qwen35-moe', { num_experts: 4 });
@@ -108,12 +108,15 @@ test.each([
   ['qwen35-moe', 'norm_topk_prob', false],
   ['gpt-oss', 'swiglu_limit', 10],
   ['gpt-oss', 'layer_types', ['full_attention', 'sliding_attention']],
-])('%s with another %s is refused by that name', async (name, key, value) => {
-  await expect((await withConfig(name, { [key]: value })).describe()).rejects.toThrow(key);
-});
+])(
+  '%s with an unsupported %s is refused, and the error names the key',
+  async (name, key, value) => {
+    await expect((await withConfig(name, { [key]: value })).describe()).rejects.toThrow(key);
+  },
+);
 
 test.each(['qwen35', 'gpt-oss', 'deepseek3-fp8', 'kimi-k2', 'deepseek4', 'qwen4-exp'])(
-  'a lease of %s is believed only with its own form',
+  'a lease for %s round-trips, and is rejected if its storage form is altered',
   async (name) => {
     const { model } = await (await openPublished(name)).describe();
     const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
@@ -171,12 +174,12 @@ describe('whole runs', () => {
     }
   };
 
-  test('gpt-oss with transposed experts in BF16 is the model that it is in MXFP4', async () => {
+  test('gpt-oss with transposed BF16 experts gives the same model as in MXFP4', async () => {
     await unpackExperts(join(published, 'gpt-oss'), at('trained'));
     await expectAlike(at('trained'), join(published, 'gpt-oss'));
   });
 
-  test('heads of Qwen3.5 in FP8 move with their factors', async () => {
+  test("Qwen3.5's FP8 heads are reordered together with their scales", async () => {
     const model = await withConfig('qwen35', {
       linear_key_head_dim: 128,
       linear_value_head_dim: 128,
@@ -197,7 +200,7 @@ describe('whole runs', () => {
     await expectAlike(at('eight'), at('wide'));
   });
 
-  test("the joined tensors of llama.cpp's converter give the same sums", async () => {
+  test("the fused tensors of llama.cpp's converter give the same imatrix sums", async () => {
     const source = join(published, 'qwen35');
     const official: Listing = JSON.parse(await readFile(join(source, 'official.json'), 'utf8'));
     const apart = await readGguf(await made('convert', source, '--type', 'BF16'));
@@ -233,7 +236,7 @@ describe('whole runs', () => {
     expect(await sumsOf(at('joined.gguf'))).toEqual(await sumsOf(source));
   });
 
-  test('the MTP layer, which nothing measures, gets Q4_K in a file of two bits', async () => {
+  test('the MTP layer, which has no imatrix data, gets Q4_K in a 2-bit file', async () => {
     const out = await made(
       'quantize',
       join(published, 'qwen35'),

@@ -171,7 +171,7 @@ describe.skipIf(whyNoOracle() !== undefined)('in llama.cpp', () => {
       'another base and plain weights',
       configured({ rope_parameters: { rope_theta: 100 }, norm_topk_prob: false }),
     ],
-  ])('%s with %s has our logits and matrix', async (name, what, edit) => {
+  ])('%s with %s gives the same logits and imatrix as in quantd', async (name, what, edit) => {
     const edited = await openPublished(name);
     edit(edited);
     const source = await edited.write(join(scratch.path, what));

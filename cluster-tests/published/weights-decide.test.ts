@@ -35,7 +35,7 @@ async function withHead(changed?: (bytes: number) => number): Promise<Edited> {
 
 const original = async () => await (await openPublished('qwen3')).describe();
 
-test('a head that repeats the embedding is left out', async () => {
+test('an output head identical to the embedding is dropped', async () => {
   const { model } = await (await withHead()).describe();
   const { model: wanted } = await original();
   expect(model.tensors.map(({ name }) => name)).toEqual(wanted.tensors.map(({ name }) => name));
@@ -46,15 +46,15 @@ describe.each<[string, (bytes: number) => number]>([
   ['first', () => 0],
   ['last', (bytes) => bytes - 1],
   ['some', (bytes) => Math.floor(bytes / 3)],
-])('a head with another %s byte', (_, changed) => {
-  test('is written, though config.json says that there is none', async () => {
+])('an output head that differs from the embedding in its %s byte', (_, changed) => {
+  test('is written even though config.json says that it is tied', async () => {
     const { model, notices } = await (await withHead(changed)).describe();
     const head = model.tensors.find(({ name }) => name === 'output.weight');
     expect(head?.source).toMatchObject({ parts: [{ name: HEAD }] });
     expect(notices).toEqual([expect.stringContaining('lm_head differs')]);
   });
 
-  test('is the one that all machines measure with', async () => {
+  test('is used for calibration on every machine', async () => {
     const source = (await withHead(changed)).source();
     const { checkpoint } = await openCheckpoint(source);
     const files = checkpoint.files.map((each) => ({ ...each, digest: '0'.repeat(64) }));
@@ -69,7 +69,7 @@ describe.each<[string, (bytes: number) => number]>([
   });
 });
 
-test('little of a head is read that differs everywhere, and all of one that does not', async () => {
+test('comparing a head with the embedding stops early only if they differ', async () => {
   const headOf = async (edited: Edited): Promise<number> => {
     const source = edited.source();
     await openCheckpoint(source);
@@ -79,7 +79,7 @@ test('little of a head is read that differs everywhere, and all of one that does
   expect(await headOf(await withHead())).toBeGreaterThan(2);
 });
 
-test('a model without a head has the embedding for it', async () => {
+test('a model without an output head uses tied embeddings', async () => {
   const edited = await openPublished('llama3');
   expect(edited.json('config.json')['tie_word_embeddings']).toBe(false);
   edited.tensors.delete(HEAD);
@@ -88,7 +88,7 @@ test('a model without a head has the embedding for it', async () => {
   expect(notices).toEqual([expect.stringContaining('the embedding is used')]);
 });
 
-test('the vocabulary is as large as the embedding', async () => {
+test('the vocabulary size follows the number of embedding rows', async () => {
   const edited = await openPublished('qwen3');
   edited.edit('config.json', (config) => ({ ...config, vocab_size: 500 }));
   const { model, notices } = await edited.describe();

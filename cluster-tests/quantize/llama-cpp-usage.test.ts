@@ -42,7 +42,7 @@ async function typesIn(file: string): Promise<Map<string, unknown>> {
 type Entry = { readonly key: string; readonly value: unknown };
 type Tensor = { readonly name: string; readonly type: string };
 
-test('outputs, a log and notes in SOURCE disturb nothing', async () => {
+test('outputs, logs and notes inside SOURCE do not affect a run', async () => {
   const log = createWriteStream(at('quantize.log'));
   const writing = setInterval(() => log.write('a line\n'), 5);
   await symlink('/nowhere/notes', at('notes.md'));
@@ -55,7 +55,7 @@ test('outputs, a log and notes in SOURCE disturb nothing', async () => {
   expect(made.sort()).toEqual(['m-Q4_K_M.gguf', 'm-Q8_0.gguf']);
 });
 
-test('--out FILE.gguf names the only output; a folder stays one', async () => {
+test('--out FILE.gguf names the single output, and a folder is still treated as a folder', async () => {
   await quantd('quantize', '.', '--type', 'q8_0', '--name', 'm', '--out', 'new/mine.gguf');
   expect(await readdir(at('new'))).toContain('mine.gguf');
   await mkdir(at('folder.gguf'));
@@ -64,7 +64,7 @@ test('--out FILE.gguf names the only output; a folder stays one', async () => {
   expect(inFolder.equals(await readFile(at('new', 'mine.gguf')))).toBe(true);
 });
 
-test('--tensor-type-file, and retouch with the types of other tools and a JSON', async () => {
+test('--tensor-type-file is applied, and retouch accepts uint32 and a template in JSON', async () => {
   await writeFile(at('types.txt'), '# mine\nattn_q=q6_k  attn_v=q5_k\n');
   const args = ['--type', 'q4_k_m', '--tensor-type-file', 'types.txt', '--out', 'typed.gguf'];
   await quantd('quantize', '.', ...args);
@@ -114,7 +114,7 @@ test('paths that another converter has written into a GGUF are left out', async 
   expect([keys.has(page), keys.has('general.url')]).toEqual([false, true]);
 });
 
-test('two types in one --tensor-type are two, and a slip of the pen is told', async () => {
+test('--tensor-type accepts a comma-separated list, and suggests a fix for a typo', async () => {
   const types = ['--tensor-type', 'attn_q=q6_k,attn_v=q5_k', '--tensor-type', 'atn_k=q8_0'];
   const run = await quantd('quantize', '.', '--type', 'q4_k_m', ...types, '--out', 'two.gguf');
   expect(run.stdout + run.stderr).toContain('"atn_k" matches no tensor; did you mean attn_k?');

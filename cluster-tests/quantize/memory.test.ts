@@ -46,7 +46,7 @@ function anonymousBytes(pid: number): number {
   }, 0);
 }
 
-test('4 GB are quantized within 512 MiB', { timeout: 300_000 }, async () => {
+test('quantizes a 4 GB model in 512 MiB of memory', { timeout: 300_000 }, async () => {
   const source = join(scratch.path, 'source');
   const bytes = await writeSparseCheckpoint(source, SOURCE_BYTES);
   expect(bytes).toBeGreaterThan(3.5e9);

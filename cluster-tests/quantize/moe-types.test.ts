@@ -26,7 +26,7 @@ test.each([
   ['Q4_K_M_MOE', ['Q4_K 0-29'], ['Q8_0 0', 'Q5_1 1-29']],
   ['Q5_K_M_MOE', ['Q5_K 0-29'], ['Q8_0 0-29']],
   ['Q6_K_MOE', ['Q6_K 0-29'], ['Q8_0 0-29']],
-])('%s lowers only the experts of the 26B', (name, gateUp, down) => {
+])('%s lowers the precision of only the experts in Gemma 4 26B', (name, gateUp, down) => {
   const tensors = gemma4Tensors(30, true);
   const shape = { architecture: 'gemma4', layers: 30, heads: 16, kvHeads: 8, experts: 128 };
   const rules = { shape, tensors, ftype: parseFtype(name), options: defaultOptions };
@@ -61,7 +61,7 @@ describe.skipIf(whyNoOracle() !== undefined)('quantd recipe from', () => {
     await scratch.remove();
   });
 
-  test("makes the tensors of a stranger's mix again", async () => {
+  test('reproduces the tensors of a third-party mix', async () => {
     const tensorTypes = [
       { pattern: 'blk\\.[02]\\.attn_v', type: blockTypes.Q8_0.id },
       { pattern: 'blk\\.1\\.ffn_down_exps', type: blockTypes.Q4_1.id },
@@ -89,7 +89,7 @@ describe.skipIf(whyNoOracle() !== undefined)('quantd recipe from', () => {
     expect(tensors).toEqual((await listGguf(output)).tensors);
   });
 
-  test('knows a built-in mix, from the header of a file on a hub', async () => {
+  test('recognizes a built-in mix from the header of a file on a hub', async () => {
     const file = 'm-Q4_K_M_MOE.gguf';
     const hub = await startHub(await directoryRepository(at('ours'), { name: 'test-org/m' }));
     const asking = quantd('recipe', 'from', `test-org/m/${file}`, '--hub-url', hub.url);
@@ -100,7 +100,7 @@ describe.skipIf(whyNoOracle() !== undefined)('quantd recipe from', () => {
     expect(logits?.every(Number.isFinite)).toBe(true);
   });
 
-  test('a checkpoint has no recipe, and a dense model no mix for experts', async () => {
+  test('refuses to extract a recipe from a checkpoint, or to use an MoE type on a dense model', async () => {
     const dense = join(root, 'fixtures', 'published', 'qwen3');
     const options = { data: at('data') };
     expect((await runQuantd(['recipe', 'from', MODEL], options)).stderr).toContain('QD-4110');

@@ -40,7 +40,7 @@ const outputsOf = (run: Run): readonly PlannedOutput[] =>
   eventOf(run, 'plan')['outputs'] as PlannedOutput[];
 const estimateOf = (run: Run): RunEstimate => eventOf(run, 'estimate') as never;
 
-test('the sizes of a plan are those of the files', async () => {
+test('planned sizes match the actual file sizes', async () => {
   // The name of the text and the number of its chunks stand in the header.
   const measured = ['--calibration', 'default', '--chunks', '2', '--ctx', '64'];
   const args = [SOURCE, '--type', 'IQ2_XS,Q3_K_M,Q8_0', ...measured, '--out', at('made'), '--json'];
@@ -61,12 +61,12 @@ test('the sizes of a plan are those of the files', async () => {
   expect(peers).toMatchObject([{ isLocal: true, share: 1, fetchBytes: 0 }]);
 });
 
-test('a model with a table of integers has a plan too', async () => {
+test('plans a model that has an integer tensor', async () => {
   const args = ['fixtures/published/deepseek4', '--type', 'Q4_K_M', '--out', at('none'), '--json'];
   expect(estimateOf(await mustRunQuantd(['plan', ...args])).seconds).toBeGreaterThan(0);
 });
 
-test('a cluster with too little space is told what it lacks, and the plan ends with 3', async () => {
+test('plan reports how much disk space a cluster lacks, and exits with 3', async () => {
   const coordinator = await startCoordinator(scratch.path);
   const args = ['plan', SOURCE, '--type', 'Q8_0', '--out', at('none'), '--json'];
   const plan = (): Promise<Run> => runQuantd(args, { data: coordinator.data });

@@ -56,7 +56,7 @@ async function refusal(command: string, ...args: string[]): Promise<Record<strin
 
 const quantized = (out: string): string[] => ['--type', 'Q4_K_M', '--out', at(out)];
 
-test('a file that quantd did not make, and one of another model', async () => {
+test("refuses up front to overwrite an unrelated file or another model's output", async () => {
   mkdirSync(at('foreign'));
   writeFileSync(at('foreign/tiny-gemma4-Q4_K_M.gguf'), 'mine');
   expect(await refusal('quantize', ...quantized('foreign'))).toMatchObject({ code: 'QD-6002' });
@@ -65,7 +65,7 @@ test('a file that quantd did not make, and one of another model', async () => {
   expect(await refusal('quantize', ...quantized('other'))).toMatchObject({ code: 'QD-6001' });
 });
 
-test('an importance matrix of another measurement', async () => {
+test('refuses up front to overwrite an imatrix from a different calibration', async () => {
   const fewer = ['--calibration', 'default', '--ctx', '32', '--chunks', '2'];
   mkdirSync(at('measured'));
   const matrix = at('measured/tiny-gemma4-imatrix.gguf');
@@ -78,7 +78,7 @@ test('an importance matrix of another measurement', async () => {
   expect(await refusal('release', ...quantized('copied'))).toMatchObject(fault);
 });
 
-test('an output of another calibration; a new output gets a second matrix', async () => {
+test('a different calibration cannot overwrite an output, and gets its own imatrix file', async () => {
   const make = (type: string, chunks: string) => {
     const options = ['--type', type, ...calibration.with(-1, chunks), '--out', at('twice')];
     return mustRunQuantd(['quantize', SOURCE, ...options], { data });
@@ -96,14 +96,14 @@ test('an output of another calibration; a new output gets a second matrix', asyn
   expect(readFileSync(at('twice/tiny-gemma4-imatrix.gguf')).equals(first)).toBe(true);
 });
 
-test('what others have signed cannot be read, or not be checked', async () => {
+test('refuses an unreadable or invalid --add-rebuilt file up front', async () => {
   const release = ['--type', 'Q8_0', '--out', at('signed'), '--add-rebuilt'];
   expect(await refusal('release', ...release, at('nothing'))).toMatchObject({ code: 'QD-6563' });
   writeFileSync(at('words'), 'I made it again\n');
   expect(await refusal('release', ...release, at('words'))).toMatchObject({ code: 'QD-6561' });
 });
 
-test('a folder that another run works in', async () => {
+test('refuses up front a folder that another run is using', async () => {
   mkdirSync(at('busy/.quantd'), { recursive: true });
   const lock = await takeLock(at('busy/.quantd/lock'), loadFileLock(addonPath));
   expect(await refusal('quantize', ...quantized('busy'))).toMatchObject({ code: 'QD-6103' });
@@ -112,7 +112,7 @@ test('a folder that another run works in', async () => {
 });
 
 describe.skipIf(requireOrSkip('small disks', whyNoRoot()))('small disks', () => {
-  test('a disk that is read-only, or too small', async () => {
+  test('refuses a read-only or too small disk up front', async () => {
     await withSmallDisk(at('disk'), '2m', async (disk) => {
       const out = ['--type', 'Q4_K_M', '--out', join(disk.path, 'out')];
       expect(await refusal('quantize', ...out)).toMatchObject({ code: 'QD-6003', exit: 3 });
@@ -123,7 +123,7 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot()))('small disks', () => 
     });
   });
 
-  test('a stream counts the activations of all chunks of a text, also without --chunks', async () => {
+  test('a stream budgets for the activations of all chunks, even without --chunks', async () => {
     const hub = await startHub(await directoryRepository(SOURCE, { name: 'test-org/tiny' }));
     writeFileSync(at('long.txt'), 'The quick brown fox jumps over the lazy dog.\n'.repeat(10_000));
     // Enough for 128 chunks.
@@ -141,7 +141,7 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot()))('small disks', () => 
     }).finally(() => hub.close());
   });
 
-  test('one disk for the source and the outputs, with space for either', async () => {
+  test('if source and outputs do not fit on one disk together, streams or refuses --keep-source', async () => {
     const hub = await startHub(await directoryRepository(SOURCE, { name: 'test-org/tiny' }));
     // 64 MiB stay free; the source has 9.3 MiB and the output 3.4.
     await withSmallDisk(at('shared'), '75m', async (disk) => {

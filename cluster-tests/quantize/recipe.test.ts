@@ -58,7 +58,7 @@ token-embedding = "Q8_0"
 ftype = "Q4_K_M"
 `;
 
-test('two outputs of one ftype, in one run, are those of two command lines', async () => {
+test('a recipe with two outputs of the same ftype matches two separate commands', async () => {
   writeFileSync(at('two.toml'), two);
   const quantize = ['quantize', SOURCE, '--name', 'k', '--json'];
   const recipes = ['--recipe', at('two.toml'), '--type', 'Q8_0'];
@@ -79,7 +79,7 @@ test('two outputs of one ftype, in one run, are those of two command lines', asy
   }
 });
 
-test('a release by a recipe holds it, and is made again with what it holds', async () => {
+test('a release includes its recipe, and is reproduced from that copy', async () => {
   const measured = two.replace(/recipe = 1/, 'recipe = 1\n[calibration]\nctx = 64\nchunks = 2');
   writeFileSync(at('measured.toml'), measured);
   writeFileSync(at('text.txt'), 'One text of a few words. '.repeat(60));
@@ -109,7 +109,7 @@ test('a release by a recipe holds it, and is made again with what it holds', asy
   expect(bytes(at('again'), 'k-GGUF', 'SHA256SUMS')).toEqual(bytes(folder, 'SHA256SUMS'));
 });
 
-test('a recipe that comes along is one that can be checked', async () => {
+test('recipe check accepts a built-in recipe, and reports errors in an edited one', async () => {
   const { stdout } = await must('recipe', 'show', 'q4_k');
   writeFileSync(at('shown.toml'), stdout);
   const check = ['recipe', 'check', at('shown.toml'), '--source', SOURCE];

@@ -93,7 +93,7 @@ const quantized =
     event.stage === 'quantize' &&
     event.bytesDone >= share * event.bytesTotal;
 
-test('killed again and again, then finished: the same bytes, and finished work is kept', async () => {
+test('a run that is killed repeatedly keeps its finished work, and gives identical output', async () => {
   const data = join(scratch.path, 'data-killed');
   for (const share of [0.2, 0.75, 0.5]) {
     const child = await startUntil('killed', data, quantized(share));
@@ -109,7 +109,7 @@ test('killed again and again, then finished: the same bytes, and finished work i
   expect(Number(done['unitsMade'])).toBeLessThan(Number(plan['units']));
 });
 
-test('outputs, data and model may be moved while nothing runs: it continues where they are', async () => {
+test('a stopped run resumes after its outputs, data directory and model are moved', async () => {
   const data = join(scratch.path, 'data-moved');
   const child = await startUntil('moved', data, quantized(0.5));
   child.kill('SIGINT');
@@ -126,7 +126,7 @@ test('outputs, data and model may be moved while nothing runs: it continues wher
   expect(Number(lastEvent(parseEvents(run))['unitsMade'])).toBeLessThan(Number(plan['units']));
 });
 
-test('Ctrl-C once finishes what is under way, keeps it and says how to continue', async () => {
+test('a single Ctrl-C finishes and saves the work in progress, and says how to resume', async () => {
   const data = join(scratch.path, 'data-interrupted');
   const child = await startUntil('interrupted', data, quantized(0.3));
   child.kill('SIGINT');
@@ -139,12 +139,12 @@ test('Ctrl-C once finishes what is under way, keeps it and says how to continue'
   expect(digests('interrupted')).toEqual(reference);
 });
 
-test('a finished run repeated makes nothing and says that everything is there', async () => {
+test('repeating a finished run computes nothing, and reports that the outputs exist', async () => {
   const done = lastEvent(parseEvents(await mustRunQuantd(args('reference'))));
   expect(done).toMatchObject({ type: 'done', unitsMade: 0, sourceBytesRead: 0, outputs: 17 });
 });
 
-test('threads, memory and instruction set change no byte', async () => {
+test('output does not depend on threads, memory or instruction set', async () => {
   await mustRunQuantd(args('one', '--threads', '1', '--ram', '64MiB'), {
     environment: { QUANTD_ISA: 'scalar' },
   });
@@ -153,7 +153,7 @@ test('threads, memory and instruction set change no byte', async () => {
   expect(digests('many')).toEqual(reference);
 });
 
-test('a flipped byte in a growing file is found and made again', async () => {
+test('a flipped byte in a partial file is detected and repaired', async () => {
   const data = join(scratch.path, 'data-flipped');
   const child = await startUntil('flipped', data, quantized(0.5));
   child.kill('SIGINT');

@@ -18,25 +18,28 @@ import { makeScratch } from '../support/quantd.ts';
 
 const clock = { now: () => performance.now(), cpuSeconds: () => process.cpuUsage().user / 1e6 };
 
-test.each(['I8', 'I16'] as const)('synthetic weights are timed in %s', async (precision) => {
-  const scratch = await makeScratch('synthetic');
-  const kernels = loadForward({ addonPath, planRegisters, threads: 1 });
-  onTestFinished(() => {
-    kernels.close();
-    return scratch.remove();
-  });
-  const prepareLayer = vi.spyOn(kernels, 'prepareLayer');
-  // The row count is not a multiple of the file's, so the last piece is short.
-  const weight: Weight = { tensor: 'up', type: 'F32', isKeptF32: false, shape: [2560, 500] };
-  const layer = { weights: [weight], operations: [{ kind: 'product', weight: 'up' }], precision };
-  const forward = { layers: [layer] } as unknown as Forward;
-  const speed = await withWeights(scratch.path, multipliedWeights(), (path) =>
-    benchmarkMatmul(forward, (each) => syntheticWeight(each, path), kernels, clock),
-  );
-  expect(speed).toBeGreaterThan(0);
-  expect(prepareLayer.mock.lastCall).toMatchObject([
-    { precision },
-    [{ weight: { shape: weight.shape } }],
-    [],
-  ]);
-});
+test.each(['I8', 'I16'] as const)(
+  'synthetic weights can be used to benchmark %s',
+  async (precision) => {
+    const scratch = await makeScratch('synthetic');
+    const kernels = loadForward({ addonPath, planRegisters, threads: 1 });
+    onTestFinished(() => {
+      kernels.close();
+      return scratch.remove();
+    });
+    const prepareLayer = vi.spyOn(kernels, 'prepareLayer');
+    // The row count is not a multiple of the file's, so the last piece is short.
+    const weight: Weight = { tensor: 'up', type: 'F32', isKeptF32: false, shape: [2560, 500] };
+    const layer = { weights: [weight], operations: [{ kind: 'product', weight: 'up' }], precision };
+    const forward = { layers: [layer] } as unknown as Forward;
+    const speed = await withWeights(scratch.path, multipliedWeights(), (path) =>
+      benchmarkMatmul(forward, (each) => syntheticWeight(each, path), kernels, clock),
+    );
+    expect(speed).toBeGreaterThan(0);
+    expect(prepareLayer.mock.lastCall).toMatchObject([
+      { precision },
+      [{ weight: { shape: weight.shape } }],
+      [],
+    ]);
+  },
+);

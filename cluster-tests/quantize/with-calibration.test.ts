@@ -41,7 +41,7 @@ const args = (out: string): string[] => [
   ...['--out', join(scratch.path, out)],
 ];
 
-test('the matrix by itself makes the same files', async () => {
+test('passing the saved imatrix with --imatrix gives the same files', async () => {
   expect([...reference.keys()]).toEqual(['m-Q2_K.gguf', 'm-Q4_K_M.gguf', 'm-imatrix.gguf']);
   const imatrix = join(scratch.path, 'alone', 'm-imatrix.gguf');
   await mustRunQuantd([...args('given'), '--imatrix', imatrix]);
@@ -51,7 +51,7 @@ test('the matrix by itself makes the same files', async () => {
   }
 });
 
-test('layers that the outputs leave out are measured with the others', async () => {
+test('pruned layers are still calibrated', async () => {
   const pruned = ['--prune-layers', '1'];
   await mustRunQuantd([...args('pruned'), ...pruned, ...calibration]);
   const made = digestsOf(join(scratch.path, 'pruned'));
@@ -107,7 +107,7 @@ describe.skipIf(whyNoOracle() !== undefined)('llama.cpp', () => {
   const oracle = openOracle();
   afterAll(() => oracle.close());
 
-  test('makes the same files with the matrix', async () => {
+  test("produces the same files from quantd's imatrix", async () => {
     const converted = join(scratch.path, 'converted.gguf');
     const named = ['--name', 'm'];
     await mustRunQuantd(['convert', SOURCE, '--type', 'BF16', '--out', converted, ...named]);

@@ -50,7 +50,7 @@ async function byLayers(
   return [embedding, ...(await compareLayers(runnable, theirs))];
 }
 
-describe.skipIf(whyNoOracle() !== undefined)('against llama.cpp', () => {
+describe.skipIf(whyNoOracle() !== undefined)('the reference interpreter against llama.cpp', () => {
   let checkpoints: Checkpoints;
   beforeAll(async () => {
     checkpoints = await openCheckpoints();
@@ -72,7 +72,7 @@ describe.skipIf(whyNoOracle() !== undefined)('against llama.cpp', () => {
   // Goal: the lists and DET-1.md compute what llama.cpp computes. Method: each layer with
   // llama.cpp's own input, where the limits can be strict; then all of them, where small
   // differences pile up and one token with other experts moves all that follow.
-  test.each(cases)('$name in mode $mode', async ({ name, mode }) => {
+  test.each(cases)('$name matches in mode $mode', async ({ name, mode }) => {
     const { model, ids, theirs } = await decode(name, mode);
     const figures = await byLayers(model, ids, theirs);
     for (const tie of ties(figures)) console.log(`${name}, ${mode}, ${tie}`);
@@ -89,7 +89,7 @@ describe.skipIf(whyNoOracle() !== undefined)('against llama.cpp', () => {
   });
 
   // Goal: the comparison sees mistakes. Method: make each in a list that is right.
-  test('mistakes are seen', async () => {
+  test('the comparison detects injected bugs', async () => {
     const { model, ids, theirs } = await decode('moe-2-of-4', 'A');
     expect(excesses(await byLayers(model, ids, theirs), 'A')).toEqual([]);
     for (const [mistake, make] of Object.entries(mutations)) {

@@ -63,7 +63,7 @@ test('fma is the nearest binary32 number to a·b + c', () => {
 
 // Goal: cases in which binary64 alone goes wrong are among those tried. Method: c is what a·b
 // nearly cancels, or a last bit far below.
-test('fma is right where rounding twice is not', () => {
+test('fma is correct where double rounding is not', () => {
   let different = 0;
   fc.assert(
     fc.property(anyNear, anyNear, fc.integer({ min: -90, max: -20 }), (a, b, shift) => {

@@ -13,7 +13,7 @@ const stored = new Map(
 // Goal: the kernels compute what DET-1.md says, to the bit. Method: a second transcription of the
 // page makes the hashes that the kernels' self-test compares with.
 describe('the stored hashes of the forward pass', () => {
-  test('are those of the operations written here, and no others', () => {
+  test('cover exactly the reference operations', () => {
     expect([...stored.keys()]).toEqual([...operations.keys()]);
   });
 

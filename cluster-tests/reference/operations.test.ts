@@ -61,7 +61,7 @@ function nearest(value: bigint): number {
 }
 
 // Goal: one rounding. Method: integers of any size, rounded once.
-test('fma is exact but for one rounding', () => {
+test('fma rounds only once', () => {
   fc.assert(
     fc.property(anyNumber, anyNumber, anyNumber, (a, b, c) => {
       const exact = whole(a) * whole(b) + (whole(c) << LEAST_BITS);
@@ -81,7 +81,7 @@ test('fma is exact but for one rounding', () => {
 
 // Goal: the written steps compute the functions. Method: the library's, within some of binary32's
 // last places.
-describe('near the functions', () => {
+describe('approximations stay close to the exact functions', () => {
   const anyX = fc.float({ min: -80, max: 80, noNaN: true });
   test('exp', () => {
     fc.assert(
@@ -105,7 +105,7 @@ describe('near the functions', () => {
     );
   });
 
-  test('tanh, also near 0', () => {
+  test('tanh, including near 0', () => {
     const near = [1e-20, -1e-4, 0.1, 0.2499, 0.25, -0.3, 1, -5, 50, -200].map(Math.fround);
     for (const x of near) expect(Math.abs(tanh(x) / Math.tanh(x) - 1)).toBeLessThan(2 ** -20);
     expect([tanh(0), tanh(Infinity), tanh(Number.NaN)]).toEqual([0, 1, Number.NaN]);
@@ -118,7 +118,7 @@ describe('near the functions', () => {
     }
   });
 
-  test('the cap and the sum of a row of logits', () => {
+  test('soft-capping and summing a row of logits', () => {
     fc.assert(
       fc.property(fc.array(anyX, { minLength: 1, maxLength: 700 }), (values) => {
         const logits = Float32Array.from(values, (z) => softcap(z, 30));
@@ -146,7 +146,7 @@ describe('near the functions', () => {
   });
 });
 
-test('bfloat16 is the nearest, ties to even', () => {
+test('bfloat16 rounds to nearest, ties to even', () => {
   expect([1 + 2 ** -8, 1 + 3 * 2 ** -8, 1 + 2 ** -8 + 2 ** -20].map(toBfloat16)).toEqual([
     1,
     1 + 2 ** -6,
@@ -157,7 +157,7 @@ test('bfloat16 is the nearest, ties to even', () => {
   expect(toBfloat16(Number.NaN)).toBeNaN();
 });
 
-test('mode B sums even and odd columns by themselves, 32 at a time, and nothing below 2^-55', () => {
+test('mode B sums even and odd columns separately in blocks of 32, and flushes values below 2^-55', () => {
   // Of 2^-24 one alone is lost beside 1, two that meet first are not.
   const sumOf = (...columns: number[]): number | undefined => {
     const values = new Float32Array(columns.length === 0 ? 1 : Math.max(...columns) + 1);
@@ -176,7 +176,7 @@ test('mode B sums even and odd columns by themselves, 32 at a time, and nothing 
   expect(dotA([1, 1], [2 ** -56, 0])).toBe(2 ** -56);
 });
 
-test('among equals the lower expert is chosen; weights are shares of the chosen', () => {
+test('routing breaks ties toward the lower expert, and normalizes the selected weights', () => {
   const chosen = route(Float32Array.of(0, 1, 1, 1, -2), 2, undefined);
   expect(chosen).toMatchObject({ chosen: [1, 2], weights: [0.5, 0.5] });
   const scaled = route(Float32Array.of(5, 1), 1, Float32Array.of(3, 7));

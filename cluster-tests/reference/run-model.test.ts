@@ -56,12 +56,12 @@ test.each(names)('%s gives the golden logits', async (name) => {
   expect(Math.max(...differences)).toBeLessThan(0.005);
 });
 
-describe('of one model', async () => {
+describe('the reference forward pass', async () => {
   const ids = Int32Array.from((await readGolden('tiny-gemma4-k')).ids);
   const model = await loadModel(join(fixtures, 'tiny-gemma4-k'));
   const run = runChunk(model, ids);
 
-  test('losses are those of the logits', () => {
+  test('losses are consistent with the logits', () => {
     const rows = rowsOf(run, model.forward.vocabulary);
     const losses = run.head.registers.get('loss') ?? new Float32Array();
     expect(losses.length).toBe(3 * ids.length);
@@ -75,7 +75,7 @@ describe('of one model', async () => {
   });
 
   // Goal: what was computed of a token does not hang on those after it.
-  test('a chunk that ends earlier gives the same numbers', () => {
+  test('truncating a chunk does not change the results for earlier tokens', () => {
     const short = runChunk(model, ids.slice(0, 10));
     for (const [n, layer] of short.layers.entries()) {
       const hidden = layer.registers.get('hidden') ?? new Float32Array();
@@ -84,7 +84,7 @@ describe('of one model', async () => {
     }
   });
 
-  test('every token counts once, and with as many experts as it has', () => {
+  test('every token is counted once, or once per routed expert', () => {
     for (const [n, { statistics, experts }] of run.layers.entries()) {
       const described = model.forward.layers[n]?.statistics ?? [];
       for (const [index, { matrices }] of described.entries()) {
@@ -120,7 +120,7 @@ describe('of one model', async () => {
 
 // Goal: what the family says crosses a cut is all that the layers behind it need. Method: cut a model
 // with shared keys and values and per-layer inputs everywhere, hand on nothing else, compare bits.
-test('a model that is cut anywhere computes the same', async () => {
+test('splitting the model at any layer gives the same results', async () => {
   const model = await loadModel(join(fixtures, 'tiny-gemma4-e'));
   const { layers, boundaries } = model.forward;
   const ids = Int32Array.from((await readGolden('tiny-gemma4-e')).ids).subarray(0, 10);
@@ -139,7 +139,7 @@ test('a model that is cut anywhere computes the same', async () => {
 
 // Goal: experts that are stored one by one are the same tensors. What they hold is compared with
 // llama.cpp.
-test('the form in which experts are stored changes no list', async () => {
+test('stacked and separate experts give the same forward graph', async () => {
   const scratch = await makeScratch('det1-model');
   try {
     const forwardOf = async (spec: CheckpointSpec) => {

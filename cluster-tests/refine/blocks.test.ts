@@ -117,27 +117,22 @@ const descents = [undefined, 'refit'] as const;
 const cases = types.flatMap((type) => descents.map((descent) => ({ type, descent })));
 
 describe.each(cases)('$type with descent $descent', ({ type, descent }) => {
-  test.skipIf(why !== undefined)(
-    'every row errs less on tokens that were not measured',
-    async () => {
-      const errorsOf = (blocks: Uint8Array): number[] => {
-        const errors = ggmlNumbers(type, blocks, weights.length).map(
-          (x, i) => x - (weights[i] ?? 0),
-        );
-        return cut(errors, COLUMNS).map((row) =>
-          unseen.reduce((sum, x) => sum + dot(row, x) ** 2, 0),
-        );
-      };
-      // oracle/quantizers*.test.ts shows that the plain blocks are llama.cpp's.
-      const before = errorsOf(await make(type, undefined));
-      const left = errorsOf(await make(type, moments, { descent })).map(
-        (error, row) => error / (before[row] ?? 0),
+  test.skipIf(why !== undefined)("lowers every row's error on held-out tokens", async () => {
+    const errorsOf = (blocks: Uint8Array): number[] => {
+      const errors = ggmlNumbers(type, blocks, weights.length).map((x, i) => x - (weights[i] ?? 0));
+      return cut(errors, COLUMNS).map((row) =>
+        unseen.reduce((sum, x) => sum + dot(row, x) ** 2, 0),
       );
-      expect(Math.max(...left)).toBeLessThan(0.85);
-    },
-  );
+    };
+    // oracle/quantizers*.test.ts shows that the plain blocks are llama.cpp's.
+    const before = errorsOf(await make(type, undefined));
+    const left = errorsOf(await make(type, moments, { descent })).map(
+      (error, row) => error / (before[row] ?? 0),
+    );
+    expect(Math.max(...left)).toBeLessThan(0.85);
+  });
 
-  test('instruction sets and the cut of rows change no byte', async () => {
+  test('gives the same bytes for any instruction set and row split', async () => {
     const whole = await make(type, moments, { descent });
     for (const kernels of opened) {
       const parts = [weights.subarray(0, 2 * COLUMNS), weights.subarray(2 * COLUMNS)];
@@ -148,12 +143,12 @@ describe.each(cases)('$type with descent $descent', ({ type, descent }) => {
     }
   });
 
-  test('Gram matrices of zeros leave every bit of the plain blocks', async () => {
+  test('gives the unrefined blocks for all-zero Gram matrices', async () => {
     const made = await make(type, new Uint8Array(moments.length), { descent });
     expect(made.equals(await make(type, undefined))).toBe(true);
   });
 
-  test('whatever bytes the Gram matrices are, the blocks stand for numbers', async () => {
+  test('gives finite blocks even for random bytes as Gram matrices', async () => {
     const source = await make(
       type,
       moments.map(() => random.bits()),
@@ -218,7 +213,7 @@ test.skipIf(why !== undefined).each(['Q2_K', 'Q4_K', 'Q5_K', 'Q6_K', 'IQ4_XS', '
   },
 );
 
-describe('rounding by heads', () => {
+describe('per-head rounding', () => {
   const [HEADS, WIDTH, RANK] = [2, 32, 3];
   const values = bells(HEADS * WIDTH * COLUMNS, 0.02);
   // What each row is multiplied with: the outputs of a head count in only a few directions.
@@ -247,7 +242,7 @@ describe('rounding by heads', () => {
   }
 
   test.skipIf(why !== undefined).each(['Q4_K', 'IQ4_NL', 'IQ2_S'] as const)(
-    'more than halves the error of the product in %s, even if a head is cut',
+    'more than halves the error of the product in %s, even if a head is split',
     async (type) => {
       const alone = productError(type, await round(type, {}));
       expect(productError(type, await round(type, { headGram })) / alone).toBeLessThan(0.5);
@@ -275,7 +270,7 @@ describe('rounding by heads', () => {
     }
   });
 
-  test('changes nothing with Gram matrices of zeros, or in method 3', async () => {
+  test('has no effect with all-zero Gram matrices, or in method 3', async () => {
     const zeros = { ...headGram, values: headGram.values.map(() => 0) };
     expect(await round('Q4_K', { headGram: zeros })).toEqual(await round('Q4_K', {}));
     const fast = { descent: 'fast' };
@@ -316,7 +311,7 @@ test.each(descents)('descent %s refines a wide row span by span', async (descent
   expect(whole.equals(await make('Q4_0', undefined, { values, columns }))).toBe(false);
 });
 
-test('a job may name narrower spans, of whole blocks', async () => {
+test('a job can request narrower spans of whole blocks', async () => {
   const columns = 2 * COLUMNS;
   const values = weights.subarray(0, columns);
   const split = (gramSpan: number): Promise<Buffer> =>
@@ -341,7 +336,7 @@ describe('scaled channels', () => {
       Math.fround(weight * factorOf(at % COLUMNS)) * factorOf(COLUMNS + Math.floor(at / COLUMNS)),
   );
 
-  test('give the blocks of scaled weights', async () => {
+  test('give the same blocks as pre-scaled weights', async () => {
     const made = await make('Q4_K', undefined, { job: { channelFactors } });
     expect(made.equals(await make('Q4_K', undefined, { values: scaled }))).toBe(true);
   });
@@ -380,7 +375,7 @@ describe('scaled channels', () => {
 });
 
 test.skipIf(why !== undefined)(
-  'Q4_0 keeps every grid, and leaves other blocks as they are',
+  'Q4_0 preserves weights that are already on a 4-bit grid, and leaves other blocks unchanged',
   async () => {
     // Each block has levels from `low` to `high`, and both occur.
     const ranges = [8, 7, 6, 5, 4, 3, 2, 1].flatMap((low) =>
@@ -411,7 +406,7 @@ test.skipIf(why !== undefined)(
   },
 );
 
-test('a job that does not fit its Gram matrices is refused', async () => {
+test('refuses a job that does not match its Gram matrices', async () => {
   await expect(make('Q8_0', moments)).rejects.toThrow('type cannot be refined');
   await expect(make('Q4_K', new Uint8Array(squareBytes(256)))).rejects.toThrow('wrong length');
 });

@@ -87,7 +87,7 @@ test.each([
   { columns: 1056 },
   { columns: 1056, split: 512 },
   { columns: 8192 + 96 },
-])('%j', async ({ columns, split }) => {
+])('Gram matrices equal the weighted sums of input products: %j', async ({ columns, split }) => {
   const state = { x: bells(TOKENS * columns), hidden: bells(TOKENS * 2) };
   const layer = layerOf(columns, split);
   const found = gramIn(layer, await sumsOf(layer, state, {}));
@@ -119,7 +119,7 @@ test.each([
 });
 
 test.each(['I8', 'I12'] as const)(
-  'in %s they have the bits of the reference',
+  'Gram matrices in %s match the reference bit for bit',
   async (precision) => {
     // More columns than one work item has lines.
     const columns = 864;
@@ -145,7 +145,7 @@ test.each(['I8', 'I12'] as const)(
   },
 );
 
-test('a layer with experts: the same bits everywhere, and all else as without Gram matrices', async () => {
+test("an MoE layer's Gram matrices are deterministic, and do not affect its other results", async () => {
   const model = await openLayers(`${root}/fixtures/published/qwen35-moe`, POSITIONS);
   const [plain] = model.forward.layers;
   if (plain === undefined) throw new Error('the model has layers');
@@ -200,7 +200,7 @@ test.each(sources)('%s: every matrix that is quantized has Gram matrices', async
   }
 });
 
-test('Gram matrices that no file could hold are refused', () => {
+test('refuses Gram matrices that are too large for a file', () => {
   const layer: Layer = {
     ...layerOf(2 ** 17),
     operations: [{ kind: 'collect', from: 'x', statistic: 0 }],
@@ -210,7 +210,7 @@ test('Gram matrices that no file could hold are refused', () => {
   expect(() => withGram(layer)).toThrow('too large to refine');
 });
 
-test('experts that are too large for a Gram matrix each keep the one that they share', async () => {
+test('experts too large for individual Gram matrices use a shared one', async () => {
   const { forward } = await openLayers(`${root}/fixtures/published/qwen3-moe`, POSITIONS);
   const layer = forward.layers[0] ?? expect.unreachable();
   const refined = (matrices: number): string[] => {
@@ -228,18 +228,21 @@ test('experts that are too large for a Gram matrix each keep the one that they s
 test.each([
   { size: 0.5, energy: 25 },
   { size: 1000, energy: 100 },
-])('a first token of size $size counts as $energy of 512 others', async ({ size, energy }) => {
-  const x = Float32Array.from({ length: TOKENS * 32 }, (_, at) =>
-    (at >> 5) % POSITIONS ? 1 : size,
-  );
-  const operations = [{ kind: 'moments', from: 'x', statistic: 0 } as const];
-  const layer = withAttentionGram({ ...layerOf(32), operations });
-  const found = gramIn(layer, await sumsOf(layer, { x, hidden: bells(TOKENS * 2) }, {}));
-  expect(Number(found[1]) / CHUNKS).toBeCloseTo((energy * POSITIONS) / 512 + POSITIONS - 1, 1);
-});
+])(
+  'a first token of magnitude $size weighs as much as $energy of 512 ordinary tokens',
+  async ({ size, energy }) => {
+    const x = Float32Array.from({ length: TOKENS * 32 }, (_, at) =>
+      (at >> 5) % POSITIONS ? 1 : size,
+    );
+    const operations = [{ kind: 'moments', from: 'x', statistic: 0 } as const];
+    const layer = withAttentionGram({ ...layerOf(32), operations });
+    const found = gramIn(layer, await sumsOf(layer, { x, hidden: bells(TOKENS * 2) }, {}));
+    expect(Number(found[1]) / CHUNKS).toBeCloseTo((energy * POSITIONS) / 512 + POSITIONS - 1, 1);
+  },
+);
 
 test.each([false, true])(
-  'heads get what they are multiplied with, before RoPE (paired: %s)',
+  "query and key heads get each other's Gram matrices, before RoPE (paired: %s)",
   async (isPaired) => {
     // All queries and keys are equal before RoPE, and a query sees two keys. So every sample is the same.
     const [query, key, base] = [[0.1, 0.2, -0.3, 0.4], [0.5, -0.2, 0.3, 0.7], 4];
@@ -293,7 +296,7 @@ test.each([false, true])(
   },
 );
 
-test('Gram matrices of heads have the same bits everywhere', async () => {
+test('per-head Gram matrices are deterministic', async () => {
   const model = await openLayers(`${root}/fixtures/published/llama3`, POSITIONS);
   const layer = withAttentionGram(withGram(model.forward.layers[0] ?? expect.unreachable()));
   const state = { hidden: bells(TOKENS * model.forward.hiddenWidth) };

@@ -64,7 +64,7 @@ function edited(name: string, edit: (values: Float32Array, tensor: StoredTensor)
   return at(name);
 }
 
-test('only the twins change, and IQ2 is refined too', async () => {
+test('method 2 changes only the refined files, and also refines IQ2', async () => {
   const [one, two] = [digestsOf(at('one')), digestsOf(at('two'))];
   expect(
     [...two].filter(([file, digest]) => one.get(file) !== digest).map(([file]) => file),
@@ -84,32 +84,35 @@ test.each([
   expect(createHash('sha256').update(bytes).digest('hex')).toBe(digest);
 });
 
-test.skipIf(whyNoOracle() !== undefined)('outlier channels cost llama.cpp less', async () => {
-  // The same function: a few channels are 32 times as large behind the norms, and their weights as small.
-  const source = edited('outliers', (values, { name, shape }) => {
-    const isNorm = /(input|pre_feedforward)_layernorm\./.test(name);
-    const isReader = /\.(self_attn\.[qkv]|mlp\.(gate|up))_proj\./.test(name);
-    if (!isNorm && !isReader) return;
-    for (let i = 0; i < values.length; i++) {
-      if ((i % (shape.at(-1) ?? 1)) % 100 === 7)
-        values[i] = (values[i] ?? 0) * (isNorm ? 32 : 1 / 32);
-    }
-  });
-  const options = ['--type', 'Q6_K_R', ...TEXT];
-  await run('quantize', ...args('o1', source, ...options, '--type', 'F32'));
-  await run('quantize', ...args('o2', source, ...options, '--method', '2'));
-  const oracle = openOracle();
-  const text = readFileSync('fixtures/evaluation.txt', 'utf8').slice(0, 1000);
-  const [ids = []] = await oracle.tokenize(at('o1/m-F32.gguf'), [text]);
-  const logitsOf = async (file: string): Promise<number[]> =>
-    (await oracle.allLogits(at(file), [ids.slice(0, 128)])).flat().flatMap((row) => [...row]);
-  const wanted = await logitsOf('o1/m-F32.gguf');
-  const errorOf = async (file: string): Promise<number> =>
-    (await logitsOf(file)).reduce((sum, logit, i) => sum + (logit - (wanted[i] ?? 0)) ** 2, 0);
-  const left = (await errorOf('o2/m-Q6_K_R.gguf')) / (await errorOf('o1/m-Q6_K_R.gguf'));
-  await oracle.close();
-  expect(left).toBeLessThan(0.5);
-});
+test.skipIf(whyNoOracle() !== undefined)(
+  'method 2 lowers the error that outlier channels cause in llama.cpp',
+  async () => {
+    // The same function: a few channels are 32 times as large behind the norms, and their weights as small.
+    const source = edited('outliers', (values, { name, shape }) => {
+      const isNorm = /(input|pre_feedforward)_layernorm\./.test(name);
+      const isReader = /\.(self_attn\.[qkv]|mlp\.(gate|up))_proj\./.test(name);
+      if (!isNorm && !isReader) return;
+      for (let i = 0; i < values.length; i++) {
+        if ((i % (shape.at(-1) ?? 1)) % 100 === 7)
+          values[i] = (values[i] ?? 0) * (isNorm ? 32 : 1 / 32);
+      }
+    });
+    const options = ['--type', 'Q6_K_R', ...TEXT];
+    await run('quantize', ...args('o1', source, ...options, '--type', 'F32'));
+    await run('quantize', ...args('o2', source, ...options, '--method', '2'));
+    const oracle = openOracle();
+    const text = readFileSync('fixtures/evaluation.txt', 'utf8').slice(0, 1000);
+    const [ids = []] = await oracle.tokenize(at('o1/m-F32.gguf'), [text]);
+    const logitsOf = async (file: string): Promise<number[]> =>
+      (await oracle.allLogits(at(file), [ids.slice(0, 128)])).flat().flatMap((row) => [...row]);
+    const wanted = await logitsOf('o1/m-F32.gguf');
+    const errorOf = async (file: string): Promise<number> =>
+      (await logitsOf(file)).reduce((sum, logit, i) => sum + (logit - (wanted[i] ?? 0)) ** 2, 0);
+    const left = (await errorOf('o2/m-Q6_K_R.gguf')) / (await errorOf('o1/m-Q6_K_R.gguf'));
+    await oracle.close();
+    expect(left).toBeLessThan(0.5);
+  },
+);
 
 soakTest(
   'a cluster makes the same release, which is scored on human text and reproduces',
@@ -149,7 +152,7 @@ test.each([
   expect(stdout + stderr).toContain(message);
 });
 
-test('a grid is noticed, and --best keeps it', async () => {
+test('detects weights trained on a 4-bit grid, and --best preserves them', async () => {
   const source = edited('trained', (values, { name, shape }) => {
     if (shape.length < 2 || name.includes('router') || (shape.at(-1) ?? 0) % 32 !== 0) return;
     for (let start = 0; start < values.length; start += 32) {

@@ -64,7 +64,7 @@ test('the file has the bytes that lockfiles of method 4 depend on', () => {
   expect(recipe).toMatch(/^recipe = 5$.*^method = 4$/ms);
 });
 
-test('--method 3 gives the bytes of 0.5.0', () => {
+test('--method 3 gives the same bytes as 0.5.0', () => {
   expect(digestsOf(at('three')).get(FILE)).toBe(
     '49a5ca65ea2522ed3bf16bda2ee877d4ec16c5cf385ee4386b3b7531eeacc45d',
   );
@@ -72,7 +72,7 @@ test('--method 3 gives the bytes of 0.5.0', () => {
   expect(recipe).toMatch(/^recipe = 4$.*^method = 3$/ms);
 });
 
-test('--method 2 gives the bytes of 0.4.0', async () => {
+test('--method 2 gives the same bytes as 0.4.0', async () => {
   const options = ['--type', 'Q4_K_M', '--best', '--chunks', '16', '--ctx', '64', '--method', '2'];
   await run(args('quantize', 'two', ...options));
   expect(digestsOf(at('two')).get(FILE)).toBe(
@@ -80,7 +80,7 @@ test('--method 2 gives the bytes of 0.4.0', async () => {
   );
 });
 
-test('types are chosen first, and only the outputs are reported and left', () => {
+test('types are chosen first, and only the final outputs are reported and kept', () => {
   const stages = new Set(eventsOf(alone, 'progress').map(({ stage }) => stage));
   const passes = [...stages].filter((stage) => ['search', 'measure', 'score'].includes(stage));
   expect(passes).toEqual(['search', 'measure', 'score']);
@@ -106,7 +106,7 @@ test.skipIf(whyNoOracle() !== undefined).each(
     2,
     1,
   ),
-)("the scores of method $method are llama.cpp's", async ({ method, out }) => {
+)("the scores of method $method match llama.cpp's", async ({ method, out }) => {
   const [events, folder] = [method === 3 ? three : alone, `plain-${method}`];
   await run(
     args('quantize', folder, '--type', 'BF16,Q4_K_M', '--imatrix', at(out, 'm-imatrix.gguf')),
@@ -152,7 +152,7 @@ test('a cluster makes the same file in one window, and its release reproduces', 
 });
 
 soakTest(
-  'a worker that is killed with its Gram matrices costs one more calibration, and no byte',
+  "losing a worker's Gram matrices costs one more calibration, and does not change the output",
   async () => {
     const coordinator = await startCoordinator(at('lost-cluster'));
     const preload = JSON.stringify(join(root, 'cluster-tests/support/crash-refining.cjs'));
@@ -177,7 +177,7 @@ soakTest(
   },
 );
 
-test('its recipe makes the same file, and kept Gram matrices are used again', async () => {
+test('the saved recipe rebuilds the same file, and reuses kept Gram matrices', async () => {
   const recipe = ['--recipe', at('alone', 'm-Q4_K_M_MIXR.toml')];
   await run(args('quantize', 'kept', ...recipe, '--keep-moments'), 'keeping');
   const events = await run(args('quantize', 'reused', ...recipe), 'keeping');

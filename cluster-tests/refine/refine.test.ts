@@ -71,7 +71,7 @@ async function changedIn(out: string, type = 'Q3_K_M'): Promise<string[]> {
   );
 }
 
-test('the plain file and the matrix are those of a run without --refine', async () => {
+test('--refine changes neither the plain file nor the imatrix', async () => {
   await mustRunQuantd([...args('plain'), '--calibration', 'default', ...MEASURE]);
   const plain = digestsOf(at('plain'));
   expect([...reference.keys()]).toEqual(['m-Q3_K_M.gguf', 'm-Q3_K_M_R.gguf', 'm-imatrix.gguf']);
@@ -80,7 +80,7 @@ test('the plain file and the matrix are those of a run without --refine', async 
 });
 
 describe.skipIf(whyNoOracle() !== undefined)('llama.cpp', () => {
-  test('loads the refined file, which is nearer to the source', async () => {
+  test('loads the refined file, which is closer to the source than the plain one', async () => {
     const text = { chunks: 12, ctx: 64 };
     await mustRunQuantd(['convert', SOURCE, '--type', 'BF16', '--out', at('m.gguf')]);
     const files = ['m-Q3_K_M.gguf', 'm-Q3_K_M_R.gguf'].map((file) => at('alone', file));
@@ -103,7 +103,7 @@ describe.skipIf(whyNoOracle() !== undefined)('llama.cpp', () => {
   });
 });
 
-test('kept Gram matrices spare the next run its measurement, unless they are damaged', async () => {
+test('kept Gram matrices let the next run skip calibration, unless they are damaged', async () => {
   const data = at('data');
   const measures = async (out: string): Promise<boolean> => {
     const events = parseEvents(await mustRunQuantd([...refining(out)], { data }));
@@ -122,7 +122,7 @@ test('kept Gram matrices spare the next run its measurement, unless they are dam
   expect(stdout).toMatch(/Gram matrices for refining.*--all frees it/);
 });
 
-test('what cannot be refined is refused with the way out', async () => {
+test('an unsupported --refine request is refused with a hint', async () => {
   const given = await runQuantd([
     ...args('no'),
     '--refine',
@@ -204,7 +204,7 @@ test('a release names the method and its gain; it verifies and reproduces', asyn
 });
 
 test.each(sampleEvery(['qwen35', 'qwen35-moe', 'gpt-oss'], 3, 1))(
-  '%s: every matrix that can be is refined',
+  '%s: every eligible matrix is refined',
   async (name) => {
     const source = `fixtures/published/${name}`;
     await mustRunQuantd([...refining(name, source, 'Q4_0')]);

@@ -73,7 +73,7 @@ afterAll(async () => {
   await scratch.remove();
 });
 
-test('a notice names the encoders that stay although --mmproj leaves them out', async () => {
+test('a notice lists existing encoders that are kept although --mmproj omits them', async () => {
   copy('told');
   const text = expect.stringContaining(`keeps ${MMPROJ_FILE}`);
   const notice = expect.objectContaining({ text });
@@ -95,7 +95,7 @@ test('a release of the first format gets encoders only on request', async () => 
   expect(existsSync(within('older', MMPROJ_FILE))).toBe(true);
 });
 
-test('a head stays only if it is that of the lockfile, and fits the model', async () => {
+test('an MTP head is kept only if it matches the lockfile and the model', async () => {
   copy('kept');
   const head = within('kept', HEAD_FILE);
   const other = { source: join(published, 'gemma4-e-vision-audio'), overwrite: true };
@@ -111,7 +111,7 @@ test('a head stays only if it is that of the lockfile, and fits the model', asyn
   expect(lockOf('kept').lock.mtp).toBeUndefined();
 });
 
-test('--overwrite holds for the head when the run resumes', async () => {
+test('--overwrite still applies to the MTP head when the run resumes', async () => {
   copy('resumed');
   cpSync(HEAD, at('other-head'), { recursive: true });
   flipLastBit(at('other-head', 'model.safetensors'));
@@ -134,7 +134,7 @@ test('--overwrite holds for the head when the run resumes', async () => {
 const allBytes = (): number =>
   lockOf('first').lock.outputs.reduce((sum, { bytes }) => sum + bytes, 0);
 
-test('the estimate has the head, and a file in its way is refused first', async () => {
+test('the estimate includes the MTP head, and a conflicting file is refused up front', async () => {
   mkdirSync(at('foreign', 'Tiny-GGUF'), { recursive: true });
   writeFileSync(within('foreign', HEAD_FILE), 'mine');
   const events = await release('foreign', { mtp: HEAD, dryRun: true });
@@ -144,13 +144,16 @@ test('the estimate has the head, and a file in its way is refused first', async 
 
 const hasNoDisk = requireOrSkip('small disks', whyNoRoot());
 
-test.skipIf(hasNoDisk)('a disk with space for the model or the head is refused first', async () => {
-  await withSmallDisk(at('small'), '72m', async (disk) => {
-    disk.fill(RESERVE_BYTES + allBytes() - 100_000);
-    const events = await release('small', { mtp: HEAD, dryRun: true });
-    const estimate = events.find(({ type }) => type === 'estimate');
-    expect(estimate).toMatchObject({ faults: [{ code: 'QD-6401' }] });
-    await refusedFirst('small', { mtp: HEAD }, 'QD-6003');
-    await release('small');
-  });
-});
+test.skipIf(hasNoDisk)(
+  'a disk too small for both the model and its MTP head is refused up front',
+  async () => {
+    await withSmallDisk(at('small'), '72m', async (disk) => {
+      disk.fill(RESERVE_BYTES + allBytes() - 100_000);
+      const events = await release('small', { mtp: HEAD, dryRun: true });
+      const estimate = events.find(({ type }) => type === 'estimate');
+      expect(estimate).toMatchObject({ faults: [{ code: 'QD-6401' }] });
+      await refusedFirst('small', { mtp: HEAD }, 'QD-6003');
+      await release('small');
+    });
+  },
+);

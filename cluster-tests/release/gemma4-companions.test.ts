@@ -93,7 +93,7 @@ test('a release keeps its companions until their files are deleted', async () =>
   expect(read('kept', 'README.md')).toContain('Text only');
 });
 
-test('the plan names encoders and head, and the head of another model is refused first', async () => {
+test("the plan lists the encoders and the MTP head, and another model's head is refused up front", async () => {
   const events = await release('plan', '--type', 'Q8_0', '--no-score', '--dry-run', '--mtp', HEAD);
   const outputs = ['Tiny-Q8_0.gguf', COMPANIONS[1], COMPANIONS[2]].map((file) => ({ file }));
   expect(events.find(({ type }) => type === 'plan')).toMatchObject({ outputs });
@@ -107,28 +107,31 @@ test('the plan names encoders and head, and the head of another model is refused
 const hasGo = spawnSync('go', ['version']).status === 0;
 if (!hasGo) console.warn("Ollama's template: left out, no go in PATH");
 
-test.skipIf(!hasGo)("Go makes of Ollama's template what Jinja makes of the model's", () => {
-  const messages = ['system', 'user', 'assistant', 'user', 'assistant', 'user'].map((role, n) => {
-    return { role, content: `line ${n}\nof <b> & {{ more }}` };
-  });
-  const listed = messages.map(({ role, content }) => `{"${role}", ${JSON.stringify(content)}}`);
-  writeFileSync(
-    at('main.go'),
-    `package main
+test.skipIf(!hasGo)(
+  "Ollama's Go template renders the same text as the model's Jinja template",
+  () => {
+    const messages = ['system', 'user', 'assistant', 'user', 'assistant', 'user'].map((role, n) => {
+      return { role, content: `line ${n}\nof <b> & {{ more }}` };
+    });
+    const listed = messages.map(({ role, content }) => `{"${role}", ${JSON.stringify(content)}}`);
+    writeFileSync(
+      at('main.go'),
+      `package main
     import ("os"; "text/template")
     type message struct{ Role, Content string }
     func main() {
       values := map[string][]message{"Messages": {${listed.join(', ')}}}
       template.Must(template.New("").Parse(${JSON.stringify(read('whole', 'template'))})).Execute(os.Stdout, values)
     }`,
-  );
-  const { stdout, stderr } = spawnSync('go', ['run', at('main.go')]);
-  const jinja = new Template(readFileSync(join(MODEL, 'chat_template.jinja'), 'utf8'));
-  const wanted = jinja.render({ messages, add_generation_prompt: true, bos_token: '' });
-  expect(String(stdout), String(stderr)).toBe(wanted);
-  const params = { temperature: 1, top_k: 64, top_p: 0.95, stop: ['<turn|>'] };
-  expect(JSON.parse(read('whole', 'params'))).toEqual(params);
-});
+    );
+    const { stdout, stderr } = spawnSync('go', ['run', at('main.go')]);
+    const jinja = new Template(readFileSync(join(MODEL, 'chat_template.jinja'), 'utf8'));
+    const wanted = jinja.render({ messages, add_generation_prompt: true, bos_token: '' });
+    expect(String(stdout), String(stderr)).toBe(wanted);
+    const params = { temperature: 1, top_k: 64, top_p: 0.95, stop: ['<turn|>'] };
+    expect(JSON.parse(read('whole', 'params'))).toEqual(params);
+  },
+);
 
 soakTest('machines that download their own parts make the same encoders', async () => {
   const unified = join(published, 'gemma4-unified');

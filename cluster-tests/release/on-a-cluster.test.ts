@@ -41,7 +41,7 @@ afterAll(async () => {
 const workersOf = (peers: readonly { name: string; units: number }[]): string[] =>
   peers.flatMap(({ name, units }) => (units > 0 ? [name] : [])).sort();
 
-test('three daemons make it', async () => {
+test('three daemons build a release together', async () => {
   const calibration = ['--calibration', 'default', '--chunks', '4', '--ctx', '64'];
   const args = ['release', SOURCE, '--type', 'Q4_K_M,Q2_K', '--name', 'Tiny', '--json'];
   const run = startRun([...args, ...calibration, '--out', scratch.path], coordinator.data);
@@ -52,14 +52,14 @@ test('three daemons make it', async () => {
   expect(existsSync(join(folder, 'quantd.lock.json.sig'))).toBe(true);
 });
 
-test('every machine that made something has signed it', () => {
+test('every contributing machine has signed its work', () => {
   const lines = readFileSync(join(folder, 'attestations.ndjson'), 'utf8').trim().split('\n');
   const signers = lines.map((line) => attestationLine.parse(JSON.parse(line)).peer);
   // Both workers, and the coordinator for what follows from the config alone.
   expect(new Set(signers).size).toBe(3);
 });
 
-test('one machine makes it again by another instruction set', async () => {
+test('one machine reproduces the release with a different instruction set', async () => {
   const args = ['reproduce', join(folder, 'quantd.lock.json'), '--source', SOURCE, '--solo'];
   const run = await mustRunQuantd(args, { environment: { QUANTD_ISA: otherIsa() } });
   expect(run.stdout).toMatch(/^reproduced: Tiny is the same/m);
@@ -70,7 +70,7 @@ function otherIsa(): string {
   return process.arch === 'x64' ? 'avx2' : 'scalar';
 }
 
-test('five daemons make it again, interrupted and gone on with', async () => {
+test('five daemons reproduce the release, despite an interruption', async () => {
   await startWorkers(scratch.path, coordinator, [{ name: 'c' }, { name: 'd' }]);
   const args = ['reproduce', folder, '--source', SOURCE, '--json'];
   const first = startRun(args, coordinator.data);
@@ -99,7 +99,7 @@ function commandsOf(page: string): string[] {
   );
 }
 
-describe('every command as it is printed', () => {
+describe('every command works as printed', () => {
   const oracle = openOracle();
   afterAll(() => oracle.close());
   /** Both pages name the command that compares. */

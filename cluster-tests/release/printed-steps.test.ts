@@ -74,7 +74,7 @@ const cases = [
 ];
 
 for (const { what, words: args } of sampleEvery(cases, 3)) {
-  test(`of a release with ${what}`, () => follow(what, args()));
+  test(`the printed steps work for a release with ${what}`, () => follow(what, args()));
 }
 
 async function follow(what: string, given: readonly string[]): Promise<void> {

@@ -59,7 +59,7 @@ const lockIn = (folder: string): LockFile['lock'] =>
 
 const texts = (): string[] => ['--calibration', `${at(`${NAME}.txt`)},${at(`${NAME}-2.txt`)}`];
 
-test('a release has the digests of private texts and nothing else of them', async () => {
+test('a release records only the digests of private calibration texts', async () => {
   const args = ['release', SOURCE, '--type', 'Q4_K_M', '--name', 'Own', ...measuring];
   await run(...args, ...texts(), '--out', at('own'));
   expect(context('own/Own-GGUF')).toEqual([]);
@@ -80,7 +80,7 @@ test('a release has the digests of private texts and nothing else of them', asyn
   expect(context('own/Own-GGUF')).toEqual([]);
 });
 
-test('whoever has the texts makes it again, anybody else is told what is missing', async () => {
+test('reproduce succeeds with the private texts, and otherwise reports what is missing', async () => {
   const args = ['reproduce', at('own/Own-GGUF'), '--source', SOURCE];
   const refused = await runQuantd(args, { data: at('stranger') });
   expect([refused.code, refused.stderr]).toEqual([2, expect.stringContaining('--calibration')]);
@@ -91,7 +91,7 @@ test('whoever has the texts makes it again, anybody else is told what is missing
   expect([other.code, other.stderr]).toEqual([6, expect.stringContaining('QD-6531')]);
 });
 
-test('outputs and matrices made without a release name no text either', async () => {
+test('outputs and imatrix files made outside a release do not name private texts', async () => {
   await run('imatrix', SOURCE, ...measuring, ...texts(), '--out', at('measured', 'm.gguf'));
   const named = ['--share-calibration', '--out', at('named', `${NAME}.gguf`)];
   await run('imatrix', SOURCE, ...measuring, ...texts(), ...named);
@@ -106,7 +106,7 @@ test('outputs and matrices made without a release name no text either', async ()
   expect(context('compat')).toHaveLength(1);
 });
 
-test('an older release is not published with its text, and the printed command takes it out', async () => {
+test('publish refuses an older release that contains its text, and the printed command removes it', async () => {
   const archive = join(root, 'fixtures/released/0.2.0/data.tar.gz');
   execFileSync('tar', ['-xzf', archive, '-C', scratch.path, 'releases', 'desk']);
   const folder = at('releases', 'Measured-GGUF');
@@ -135,22 +135,25 @@ test('an older release is not published with its text, and the printed command t
   expect(again.stdout + again.stderr).not.toContain('private');
 });
 
-test.each(['gguf', 'dat'])('a release names no text of a given matrix (%s)', async (form) => {
-  const entry = { name: 'blk.0.ffn_up.weight', sums: new Float32Array(256).fill(2) };
-  const entries = [{ ...entry, counts: Float32Array.of(4) }];
-  const matrix = { entries, datasets: [`${NAME}.txt`, 'second.txt'], chunks: 7 };
-  const bytes = form === 'gguf' ? imatrixGguf(matrix) : imatrixDat(matrix);
-  writeFileSync(at(`${NAME}.${form}`), bytes);
-  const args = ['--imatrix', at(`${NAME}.${form}`), '--compat', 'llama-quantize'];
-  const out = ['--name', form, '--out', at(form)];
-  await run('release', SOURCE, '--type', 'Q4_K_M', ...args, ...out);
-  expect(context(form)).toEqual([]);
-  const folder = at(form, `${form}-GGUF`);
-  const verified = await run('verify', folder, '--source', SOURCE);
-  expect(verified.find(({ type }) => type === 'verified')).toMatchObject({
-    faults: 0,
-    warnings: 0,
-  });
-  const made = await run('reproduce', folder, '--source', SOURCE);
-  expect(made.find(({ type }) => type === 'reproduced')).toMatchObject({ isSame: true });
-});
+test.each(['gguf', 'dat'])(
+  'a release does not name the texts of a supplied imatrix (%s)',
+  async (form) => {
+    const entry = { name: 'blk.0.ffn_up.weight', sums: new Float32Array(256).fill(2) };
+    const entries = [{ ...entry, counts: Float32Array.of(4) }];
+    const matrix = { entries, datasets: [`${NAME}.txt`, 'second.txt'], chunks: 7 };
+    const bytes = form === 'gguf' ? imatrixGguf(matrix) : imatrixDat(matrix);
+    writeFileSync(at(`${NAME}.${form}`), bytes);
+    const args = ['--imatrix', at(`${NAME}.${form}`), '--compat', 'llama-quantize'];
+    const out = ['--name', form, '--out', at(form)];
+    await run('release', SOURCE, '--type', 'Q4_K_M', ...args, ...out);
+    expect(context(form)).toEqual([]);
+    const folder = at(form, `${form}-GGUF`);
+    const verified = await run('verify', folder, '--source', SOURCE);
+    expect(verified.find(({ type }) => type === 'verified')).toMatchObject({
+      faults: 0,
+      warnings: 0,
+    });
+    const made = await run('reproduce', folder, '--source', SOURCE);
+    expect(made.find(({ type }) => type === 'reproduced')).toMatchObject({ isSame: true });
+  },
+);

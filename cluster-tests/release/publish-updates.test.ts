@@ -65,7 +65,7 @@ const release = (type: string) => ({
 const publish = () => ({ kind: 'publish', folder: at(), repository: REPOSITORY, confirmed: true });
 const verify = () => ({ kind: 'verify', release: at(), seed: 1 });
 
-test('own words stand above the tables, and a warning names the option that fixes it', async () => {
+test('custom card text goes above the tables, and a card warning names the option that fixes it', async () => {
   const path = join(scratch.path, 'ABOUT.md');
   const options = { ...release('Q8_0'), metadata: undefined, card: { path, given: 'ABOUT.md' } };
   await run(options, 'QD-6606');
@@ -82,7 +82,7 @@ test('own words stand above the tables, and a warning names the option that fixe
   });
 });
 
-test('a type that is added joins the release, and edits of the card stay', async () => {
+test('adding a type extends the release, and preserves edits to the card', async () => {
   const edited = `${card().replace('  - gguf', '  - gguf\n  - mine')}\nThanks!\n`;
   writeFileSync(at('README.md'), edited);
   await run({ ...release('Q4_0'), pure: true }, 'QD-6609');
@@ -101,7 +101,7 @@ test('a type that is added joins the release, and edits of the card stay', async
   await run({ kind: 'reproduce', release: at() });
 });
 
-test('at a terminal nothing is sent without a yes', async () => {
+test('on a terminal, nothing is uploaded without confirmation', async () => {
   const answer = async (word: string): Promise<number> => {
     const stream = () => Object.assign(new PassThrough(), { isTTY: true });
     const [input, out] = [stream(), stream()];
@@ -119,7 +119,7 @@ test('at a terminal nothing is sent without a yes', async () => {
   expect((await run(verify())).filter(({ type }) => type === 'finding')).toEqual([]);
 });
 
-test('a change of the tables is found, and the same command restores them', async () => {
+test("edits to the card's tables are detected, and repeating the command restores them", async () => {
   writeFileSync(at('README.md'), card().replace('2 parts', '3 parts'));
   await run(publish(), 'QD-6528');
   await run(verify(), 'QD-6501');
@@ -128,7 +128,7 @@ test('a change of the tables is found, and the same command restores them', asyn
   expect(readdirSync(`${at()}.private`)).toHaveLength(1);
 });
 
-test('a new commit with the same weights makes and sends no GGUF', async () => {
+test('a new source commit with the same weights rebuilds and uploads no GGUF', async () => {
   const source = await directoryRepository(FIXTURE);
   hub.serve({ ...source, commit: 'c'.repeat(40) });
   const events = await run(release('Q4_0'));
@@ -155,7 +155,7 @@ test('with --prune the hub has exactly the second release', async () => {
   expect(other).toEqual(['README.md']);
 });
 
-test('parts that lie flat stay so', async () => {
+test('split files that are not in subfolders keep that layout', async () => {
   await run({ ...release('Q8_0'), partFolders: false });
   expect((await run(release('Q8_0'))).at(-1)).toMatchObject({ unitsMade: 0 });
   expect(existsSync(at('tiny-Q8_0'))).toBe(false);

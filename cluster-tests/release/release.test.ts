@@ -59,7 +59,7 @@ function keyOf(base64: string): KeyObject {
   return createPublicKey({ key: { kty: 'OKP', crv: 'Ed25519', x }, format: 'jwk' });
 }
 
-test('sha256sum finds every file as it is listed', () => {
+test('sha256sum verifies every listed file', () => {
   const checked = execFileSync('sha256sum', ['-c', '--strict', 'SHA256SUMS'], { cwd: folder });
   const files = checked.toString().trim().split('\n').sort();
   expect(files).toEqual(
@@ -76,7 +76,7 @@ test('sha256sum finds every file as it is listed', () => {
   );
 });
 
-test('the head of the card is YAML without a warning, with what the source says', async () => {
+test("the card's front matter is valid YAML with the source's metadata", async () => {
   const card = await readFile(join(folder, 'README.md'), 'utf8');
   const [, head = ''] = /^---\n(.*?)\n---\n/s.exec(card) ?? [];
   const document = parseDocument(head, { strict: true, version: '1.1' });
@@ -95,14 +95,14 @@ test('the head of the card is YAML without a warning, with what the source says'
   });
 });
 
-test('the signature is of the machine that it names', async () => {
+test('the signature belongs to the machine that it names', async () => {
   const bytes = await readFile(join(folder, 'quantd.lock.json'));
   const text = await readFile(join(folder, 'quantd.lock.json.sig'), 'utf8');
   const { signature } = lockSignature.parse(JSON.parse(text));
   expect(verify(null, bytes, publicKey, Buffer.from(signature, 'base64'))).toBe(true);
 });
 
-test('every tensor has the digest of its bytes, where another reader finds it', async () => {
+test('every tensor digest matches the bytes that an independent reader finds', async () => {
   for (const { file, tensors } of lock.lock.outputs) {
     const path = join(folder, file);
     const bytes = await readFile(path);
@@ -121,7 +121,7 @@ test('every tensor has the digest of its bytes, where another reader finds it', 
   }
 });
 
-test('a text whose name cannot stand in a folder is refused before anything is measured', async () => {
+test('a calibration text with an unusable file name is refused before calibration', async () => {
   const other = join(scratch.path, 'other');
   await mkdir(other);
   await writeFile(join(other, 'text-0.txt'), 'x');
@@ -143,7 +143,7 @@ test('a text whose name cannot stand in a folder is refused before anything is m
   expect(stdout).not.toContain('"progress"');
 });
 
-test('every unit is attested once, signed by its maker', async () => {
+test('every unit is attested once, by the machine that computed it', async () => {
   const text = await readFile(join(folder, 'attestations.ndjson'), 'utf8');
   const lines = text
     .trim()
@@ -163,7 +163,7 @@ test('every unit is attested once, signed by its maker', async () => {
   }
 });
 
-test('parts of an output are those that quantd split cuts of the whole', async () => {
+test('a split output matches quantd split of the whole file', async () => {
   const args = ['quantize', source, '--type', 'Q4_K_M', '--name', 'cut'];
   const whole = join(scratch.path, 'whole');
   const parts = join(scratch.path, 'parts');

@@ -89,7 +89,7 @@ function lockedTensors(output: LockedOutput | undefined): ReadonlyMap<string, st
 // The first release, the last one with method 1 and a tuning, and the latest.
 const usual = ['0.1.0', '0.6.0', ...versions.slice(-1)];
 
-describe.each(sampleCases(versions, usual))('data of %s', (version) => {
+describe.each(sampleCases(versions, usual))('data written by %s', (version) => {
   const isBefore030 = !isSince(version, '0.3.0');
   const pruned = prunedRelease(version);
   const prunedSource = join(root, 'fixtures', pruned.fixture);
@@ -123,7 +123,7 @@ describe.each(sampleCases(versions, usual))('data of %s', (version) => {
     await run('desk', 'recipe', 'check', file);
   });
 
-  test('an output whose making was killed continues where its journal ends', async () => {
+  test('an interrupted output resumes from its journal', async () => {
     const journal = at('unfinished', '.quantd', 'Measured-one-bit.gguf.runs');
     const stored = (statSync(journal).size - JOURNAL_HEAD_BYTES) / JOURNAL_RECORD_BYTES;
     expect(stored).toBeGreaterThan(0);
@@ -134,7 +134,7 @@ describe.each(sampleCases(versions, usual))('data of %s', (version) => {
     expect(await tensorsOf(at('unfinished', output?.file ?? ''))).toEqual(lockedTensors(output));
   });
 
-  test('a measurement that was killed continues with the sums it has', async () => {
+  test('an interrupted calibration resumes from its stored sums', async () => {
     const text = ['--calibration', 'text.txt', '--ctx', '64', '--chunks', '20'];
     const measure = async (machine: string, ...more: string[]): Promise<string | undefined> => {
       const out = at('matrices', machine);
@@ -157,24 +157,27 @@ describe.each(sampleCases(versions, usual))('data of %s', (version) => {
   });
 
   // 0.1.0 stores none.
-  test.skipIf(version === '0.1.0')('a finished matrix is reused, and keeps its form', async () => {
-    cpSync(at('nas', 'matrices'), at('upgraded', 'matrices'), { recursive: true });
-    const args = ['release', SOURCE, ...measured, '--no-score', '--out', 'reused'];
-    const events = await run('upgraded', ...args);
-    expect(events('imatrix')).toMatchObject([{ measuredAt: expect.any(String) }]);
-    const lock = at('reused', 'Measured-GGUF', LOCK_FILE);
-    const { imatrix } = (JSON.parse(readFileSync(lock, 'utf8')) as LockFile).lock;
-    expect(imatrix?.form).toBe(lockOf('Measured-GGUF').lock.imatrix?.form);
-    const from = ['--source', SOURCE, '--calibration', 'text.txt'];
-    const made = await run('upgraded', 'reproduce', lock, ...from);
-    expect(made('reproduced')).toMatchObject([{ isSame: true }]);
-  });
+  test.skipIf(version === '0.1.0')(
+    'a finished imatrix is reused, and keeps its format',
+    async () => {
+      cpSync(at('nas', 'matrices'), at('upgraded', 'matrices'), { recursive: true });
+      const args = ['release', SOURCE, ...measured, '--no-score', '--out', 'reused'];
+      const events = await run('upgraded', ...args);
+      expect(events('imatrix')).toMatchObject([{ measuredAt: expect.any(String) }]);
+      const lock = at('reused', 'Measured-GGUF', LOCK_FILE);
+      const { imatrix } = (JSON.parse(readFileSync(lock, 'utf8')) as LockFile).lock;
+      expect(imatrix?.form).toBe(lockOf('Measured-GGUF').lock.imatrix?.form);
+      const from = ['--source', SOURCE, '--calibration', 'text.txt'];
+      const made = await run('upgraded', 'reproduce', lock, ...from);
+      expect(made('reproduced')).toMatchObject([{ isSame: true }]);
+    },
+  );
 
   test.each([
     ['Measured-GGUF', SOURCE],
     ['Pruned-GGUF', prunedSource],
   ])(
-    'release %s, of which an output lies on another machine, is verified and made again',
+    'release %s, which has an output on another machine, is verified and reproduced',
     async (release, source) => {
       const verified = await run('desk', 'verify', at('releases', release));
       expect(verified('finding').map(({ code }) => code)).toEqual([IS_ELSEWHERE, OTHER_VERSION]);
@@ -189,7 +192,7 @@ describe.each(sampleCases(versions, usual))('data of %s', (version) => {
 
   // Mixes, refining and scores came with 0.3.0. Since 0.7.0 the record has only the best release.
   describe.skipIf(isBefore030 || isSince(version, '0.7.0'))(
-    'a scored mix and its refined twin',
+    'a scored mix and its refined version',
     () => {
       const source = join(root, 'fixtures', 'published', 'qwen3');
       const release = (...names: string[]): string => at('releases', 'Mixed-GGUF', ...names);
@@ -199,7 +202,7 @@ describe.each(sampleCases(versions, usual))('data of %s', (version) => {
         await run('studio', 'recipe', 'check', release('recipe.toml'));
       });
 
-      test('are verified, and made again with the same scores', async () => {
+      test('are verified, and reproduced with the same scores', async () => {
         // The archive leaves out the text that comes with quantd.
         const text = 'quantd-default-2.jsonl';
         cpSync(join(root, 'daemon', 'texts', text), release('calibration', text));
@@ -227,13 +230,13 @@ describe.each(sampleCases(versions, usual))('data of %s', (version) => {
   );
 
   // `--best` and method 2 came with 0.4.0.
-  describe.skipIf(!isSince(version, '0.4.0'))('best files and corrected results', () => {
+  describe.skipIf(!isSince(version, '0.4.0'))('--best files and corrected results', () => {
     const noticesOf = (events: Awaited<ReturnType<typeof run>>): string[] =>
       events('notice').map(({ text }) => text);
 
     const corrected = CORRECTED_COMMANDS[version] ?? [];
 
-    test('a best release is reproduced', async () => {
+    test('a --best release is reproduced', async () => {
       const text = 'quantd-default-2.jsonl';
       cpSync(join(root, 'daemon', 'texts', text), at('releases', 'Best-GGUF', 'calibration', text));
       const source = join(root, 'fixtures', 'published', 'qwen3');
@@ -318,7 +321,7 @@ describe.each(sampleCases(versions, usual))('data of %s', (version) => {
   if (version === '0.6.0') {
     const tune = ['tune', join(root, 'fixtures/published/qwen3'), ...TUNING, '--out'];
 
-    test('repeating a finished tuning trains nothing, and keeps its file', async () => {
+    test('repeating a finished tune command trains nothing, and keeps its file', async () => {
       const before = digestsOf(at('tuned'));
       expect(before.has('finished.gguf')).toBe(true);
       const events = await run('studio', ...tune, 'tuned/finished.gguf');
@@ -326,7 +329,7 @@ describe.each(sampleCases(versions, usual))('data of %s', (version) => {
       expect(digestsOf(at('tuned'))).toEqual(before);
     });
 
-    test('a killed tuning resumes with the same bytes', async () => {
+    test('a killed tune run resumes with the same bytes', async () => {
       const events = await run('loft', ...tune, 'tuned/resumed.gguf');
       expect(JSON.stringify(events('notice'))).toMatch(/resuming after step \d/);
       const digests = digestsOf(at('tuned'));

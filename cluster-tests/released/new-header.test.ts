@@ -58,7 +58,7 @@ async function run(...args: string[]): Promise<Record<string, unknown>[]> {
 const of = (events: Record<string, unknown>[], wanted: string): Record<string, unknown>[] =>
   events.filter(({ type }) => type === wanted);
 
-test('an output that 0.1.0 was killed over continues under the new header', async () => {
+test('an output interrupted under 0.1.0 resumes with the new header', async () => {
   const source = changedSource('tiny-gemma4-e');
   const requested = [source, ...'--recipe every-field.toml --calibration text.txt'.split(' ')];
   const args = ['quantize', ...requested, '--name', 'Measured', '--out'];
@@ -73,7 +73,7 @@ test('an output that 0.1.0 was killed over continues under the new header', asyn
   expect(digestsOf(at('unfinished')).get(file)).toBe(digestsOf(at('anew')).get(file));
 });
 
-test('it gets its present name if nobody had chosen one', async () => {
+test('an old output gets the current default name unless the user chose one', async () => {
   // As the same run would have left it without --name; no name is in the id of an output.
   const name = 'Measured-one-bit.gguf';
   const old = 'gemma4-one-bit.gguf';
@@ -93,7 +93,7 @@ test('it gets its present name if nobody had chosen one', async () => {
   expect(existsSync(join(out, `${old}.part`))).toBe(false);
 });
 
-test('finished outputs get the new header, also when the taking over is killed', async () => {
+test('finished outputs get the new header, even if the rewrite is killed', async () => {
   const args = ['--name', 'Tiny', '--type', TYPES, '--out'];
   await run('quantize', join(root, 'fixtures', 'tiny-gemma4'), ...args, 'finished');
   const source = changedSource('tiny-gemma4');

@@ -70,7 +70,7 @@ async function killAt(stage: string, share: number, args: readonly string[]): Pr
 const noticesOf = (events: readonly Record<string, unknown>[]): unknown[] =>
   events.filter(({ type }) => type === 'notice').map(({ text }) => text);
 
-test('a measurement is begun again, and its matrix is that of this build', async () => {
+test("a calibration started by a different build restarts, and gives this build's imatrix", async () => {
   await mustRunQuantd([...MEASURE, '--out', at('alone', 'matrix.gguf')]);
   const args = [...MEASURE, '--out', at('matrices', 'matrix.gguf')];
   await killAt('measure', 0.7, args);
@@ -84,7 +84,7 @@ test('a measurement is begun again, and its matrix is that of this build', async
   expect(readdirSync(at('data', 'measurements'))).toEqual([]);
 });
 
-test('outputs are begun again, and a finished one is not said to be done', async () => {
+test('outputs from a different build restart, and a finished one is not reported as done', async () => {
   const args = [...QUANTIZE, '--out', at('out')];
   await mustRunQuantd([...QUANTIZE, '--out', at('reference')]);
   await killAt('quantize', 0.6, args);

@@ -79,7 +79,7 @@ test('if the header rules are the same, a different header is a fault', async ()
   expect(faultsOf(reproduced)[0]).toMatchObject({ code: 'QD-6541', why: 'its header differs' });
 });
 
-test('type rules of another name count by the types that they gave', async () => {
+test('reproduce accepts a different version of the type rules only if the types match', async () => {
   const rules = 'llama.cpp v9.9.9';
   const same = await run('reproduce', copyWith('renamed-rules', { header: 99, rules }));
   expect([same.code, faultsOf(same)]).toEqual([0, []]);

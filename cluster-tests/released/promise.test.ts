@@ -22,7 +22,7 @@ beforeAll(async () => {
   own = await promiseOf(root);
 });
 
-test('this version keeps what the released ones have promised', () => {
+test('this version is backward compatible with all released versions', () => {
   expect(versions).toContain('0.1.0');
   const broken = versions.flatMap((version) =>
     brokenBy(own, recordOf(version)).map((what) => `${version}: ${what}`),
@@ -30,7 +30,7 @@ test('this version keeps what the released ones have promised', () => {
   expect(broken).toEqual([]);
 });
 
-test('new fields of a release have a new number', () => {
+test('adding fields to a release raises its schema version', () => {
   for (const version of versions) {
     const archive = join(released, version, 'data.tar.gz');
     const file = 'releases/Measured-GGUF/quantd.lock.json';
@@ -46,7 +46,7 @@ test('new fields of a release have a new number', () => {
   );
 });
 
-test('CONTRIBUTING.md says which number each file of a data directory has', () => {
+test('CONTRIBUTING.md lists the format version of each file in a data directory', () => {
   const page = readFileSync(join(root, 'CONTRIBUTING.md'), 'utf8');
   const [, table = ''] = /\n## Formats\n(.*?)(\n## |$)/s.exec(page) ?? [];
   for (const version of versions) {
@@ -91,7 +91,7 @@ describe('a later version', () => {
       '"tokenizer?":["string"]',
       'release.quantd.lock.json.lock.tokenizer was string and is ["string"]',
     ],
-  ])('that has %s as %s breaks a promise', (from, to, reported) => {
+  ])('is incompatible if it changes %s to %s', (from, to, reported) => {
     expect(brokenWith(from, to)).toEqual([reported]);
   });
 
@@ -103,7 +103,7 @@ describe('a later version', () => {
     ["'collect' | 'copy'", "'clean' | 'collect' | 'copy'"],
     ['"secondsLeft?"', '"secondsLeft"'],
     ['"QD-1001":"2"', '"QD-1000":"2","QD-1001":"2"'],
-  ])('that has %s as %s breaks none', (from, to) => {
+  ])('stays compatible if it changes %s to %s', (from, to) => {
     expect(brokenWith(from, to)).toEqual([]);
   });
 });

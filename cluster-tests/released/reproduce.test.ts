@@ -89,7 +89,7 @@ async function reproduce(selfTests: SelfTests): Promise<RunEvent[]> {
 
 const other = 'f'.repeat(64);
 
-test('a release of 0.1.0 is made again after a kernel of a new type was added', async () => {
+test('a 0.1.0 release is still reproduced after a kernel for a new type is added', async () => {
   const events = await reproduce({ ...own, types: { ...own.types, Q9_K: other } });
   expect(events.find(({ type }) => type === 'reproduced')).toMatchObject({
     isSame: true,

@@ -16,7 +16,7 @@ import { makeScratch } from '../support/quantd.ts';
 
 const scripts = join(root, 'cluster-tests', 'released', 'scripts');
 
-test.each(readdirSync(scripts))('%s ends with 0', async (script) => {
+test.each(readdirSync(scripts))('%s exits with 0', async (script) => {
   const scratch = await makeScratch('script');
   const hub = await startHub();
   onTestFinished(async () => {

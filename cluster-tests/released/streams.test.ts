@@ -82,7 +82,7 @@ test.each(cases)('a killed stream of $version resumes: $name', async (stream) =>
   else expect(resumed.units).toBeLessThan(fresh.units);
 });
 
-test('a stream that 0.4.0 was killed in before it wrote any file keeps its method', async () => {
+test('a 0.4.0 stream that was killed before writing any file keeps its method', async () => {
   const folder = join(scratch.path, 'first-pass');
   mkdirSync(join(folder, 'best-out', '.quantd'), { recursive: true });
   const archive = join(root, 'fixtures/released/0.4.0/streams.tar.gz');

@@ -71,7 +71,7 @@ async function clean(data: string, ...args: string[]): Promise<CleanReport> {
   return parseEvents(run).at(-1) as unknown as CleanReport;
 }
 
-test('tells, frees by age, and leaves what is wanted or nowhere else', async () => {
+test('clean lists files, deletes by age, and spares kept files and uncollected outputs', async () => {
   const days = { fetched: 3, kept: 3, sums: 9, matrix: 9, pieces: 9, growing: 9, finished: 9 };
   const data = leave('data', days);
   const all = thereIn(data);
@@ -96,7 +96,7 @@ test('tells, frees by age, and leaves what is wanted or nowhere else', async () 
   await daemon.close();
 });
 
-test('files that no run has used for a month are deleted without a command', async () => {
+test('files that no run has used for a month are deleted automatically', async () => {
   const data = leave('old', {
     fetched: 31,
     kept: 99,
@@ -109,7 +109,7 @@ test('files that no run has used for a month are deleted without a command', asy
   expect(thereIn(data)).toEqual(['kept', 'sums', 'matrix', 'finished']);
 });
 
-test('a source that a run is fetching is in use until that has ended', async () => {
+test('a source that is being downloaded counts as in use until its run ends', async () => {
   const hub = await startHub(
     await directoryRepository('fixtures/tiny-gemma4', { name: 'org/tiny' }),
   );
@@ -143,7 +143,7 @@ test('a source that a run is fetching is in use until that has ended', async () 
   await hub.close();
 });
 
-test('a machine that leaves its cluster gives back what it held for it', async () => {
+test('a machine that leaves its cluster deletes the data that it stored for it', async () => {
   const nas = await startCoordinator(scratch.path);
   const [worker] = await startWorkers(scratch.path, nas, [{ name: 'a', isa: 'scalar' }]);
   const data = worker?.data ?? '';

@@ -62,7 +62,7 @@ async function endOf({ process: run, events }: Contained): Promise<[RunEvent | u
 
 const why = whyNoRoot() ?? whyFails('unshare', '--pid', '--fork', '--mount-proc', 'true');
 describe.skipIf(requireOrSkip('two containers with one directory', why))(
-  'of two containers',
+  'with two containers',
   () => {
     let scratch: Awaited<ReturnType<typeof makeScratch>>;
     const at = (name: string): string => join(scratch.path, name);
@@ -71,7 +71,7 @@ describe.skipIf(requireOrSkip('two containers with one directory', why))(
     });
     afterAll(() => scratch.remove());
 
-    test('one has the outputs and the data; when it is killed, the next continues', async () => {
+    test('one locks the output and data directories, and the other resumes once it is killed', async () => {
       const first = quantize(at('shared'), at('data'));
       for await (const event of first.events) {
         if (event.type === 'progress' && event.stage === 'quantize' && event.bytesDone > 0) break;

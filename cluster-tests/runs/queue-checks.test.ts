@@ -59,7 +59,7 @@ test("a trainer's checkpoints are named after base and step, and a retrained one
   expect(stderr).toMatch(/QD-6001.*the adapter or an option has changed.*hint: add --overwrite/s);
 });
 
-test('two other models of one name are refused before either is queued', async () => {
+test('two different models with the same name are refused before either is queued', async () => {
   cpSync(at('one'), at('other/one'), { recursive: true });
   const args = ['quantize', at('one'), at('other/one'), '--type', 'Q8_0', '--out', at('clash')];
   const run = await runQuantd(args, { data: at('data') });

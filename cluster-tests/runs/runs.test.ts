@@ -173,7 +173,7 @@ test('ten commands that start at once finish ten runs, one after the other', asy
   );
 });
 
-test('--overwrite replaces what others made, and continues what the same run has begun', async () => {
+test("--overwrite replaces other runs' files, but resumes its own", async () => {
   const data = at('replaced');
   const overwrite = [...args('replaced-out'), '--overwrite'];
   await mustRunQuantd([...args('replaced-out'), '--pure'], { data });

@@ -50,7 +50,7 @@ async function faultOf(data: string, out: string): Promise<Record<string, unknow
 }
 
 describe.skipIf(requireOrSkip('disks and limits', whyNoRoot()))('disks and limits', () => {
-  test('a data directory on a full disk: it can still be cleaned, then all continues', async () => {
+  test('a data directory on a full disk can still be cleaned, and work then resumes', async () => {
     await withSmallDisk(at('full'), '1m', async (disk) => {
       const data = join(disk.path, 'data');
       const parts = join(data, 'hub/org--name', 'a'.repeat(40), 'parts');
@@ -62,7 +62,7 @@ describe.skipIf(requireOrSkip('disks and limits', whyNoRoot()))('disks and limit
     });
   });
 
-  test('a disk that is read-only, for the data directory and for the outputs', async () => {
+  test('reports a read-only data directory or output folder', async () => {
     await withSmallDisk(at('closed'), '100m', async (disk) => {
       const folder = join(disk.path, 'folder');
       disk.closeForWriting();
@@ -71,7 +71,7 @@ describe.skipIf(requireOrSkip('disks and limits', whyNoRoot()))('disks and limit
     });
   });
 
-  test('no more files may be opened', async () => {
+  test('reports the open-file limit, and suggests ulimit', async () => {
     const daemon = await connectQuantd(at('data'));
     const { pid } = await daemon.client.status();
     const open = readdirSync(`/proc/${pid}/fd`).length;
@@ -85,7 +85,7 @@ describe.skipIf(requireOrSkip('disks and limits', whyNoRoot()))('disks and limit
     await daemon.close();
   });
 
-  test('another user’s folder, and a user without a home', () => {
+  test('reports an unwritable output folder, and a missing home directory', () => {
     // Where anyone may run it, wherever this checkout lies.
     const program = at('program');
     for (const part of ['build', 'cli']) {
@@ -128,13 +128,13 @@ test('exits silently on EPIPE', () => {
   expect(run.stderr).toBe('');
 });
 
-test('an --out below a file', async () => {
+test('refuses an --out path whose parent is a file', async () => {
   writeFileSync(at('a-file'), '');
   const run = await runQuantd([...args(at('a-file/out')), '--dry-run']);
   expect(parseEvents(run).at(-1)).toMatchObject({ exit: 3, file: at('a-file/out') });
 });
 
-test('sums that somebody deletes while they are measured', async () => {
+test('deleting sums during calibration fails the run, and a retry recomputes them', async () => {
   const data = at('data-deleted');
   const daemon = await connectQuantd(data, ['--threads', '1']);
   const run = startRun(imatrixArgs(scratch.path, 'deleted', { chunks: 64, ctx: 64 }), data);
@@ -147,7 +147,7 @@ test('sums that somebody deletes while they are measured', async () => {
   await daemon.close();
 });
 
-test('a data directory that is moved away under a run', async () => {
+test('moving the data directory during a run fails with an error code', async () => {
   const data = at('data-moved');
   const run = startRun(imatrixArgs(scratch.path, 'moved', { chunks: 64, ctx: 256 }), data);
   await run.until(measuredPast(0.1));
@@ -161,21 +161,24 @@ const noExfat =
   whyFails('which', 'mount.exfat-fuse', 'mkfs.exfat') ??
   whyFails('test', '-e', '/dev/fuse', '-a', '-e', '/dev/loop-control');
 if (noExfat !== undefined) console.log(`a drive without sockets: left out, ${noExfat}`);
-test.skipIf(noExfat !== undefined)('a drive without sockets', async () => {
-  const [image, drive] = [at('image'), at('drive')];
-  execFileSync('truncate', ['-s', '64M', image]);
-  execFileSync('mkfs.exfat', [image]);
-  mkdirSync(drive);
-  const device = execFileSync('losetup', ['-f', '--show', image], { encoding: 'utf8' }).trim();
-  execFileSync('mount.exfat-fuse', [device, drive]);
-  try {
-    expect(await faultOf(join(drive, 'data'), at('out'))).toMatchObject({
-      code: 'QD-7003',
-      exit: 3,
-    });
-  } finally {
-    // The daemon reports the fault before it exits, so it may still have its log open.
-    execFileSync('umount', ['--lazy', drive]);
-    execFileSync('losetup', ['-d', device]);
-  }
-});
+test.skipIf(noExfat !== undefined)(
+  'refuses a data directory on a file system without sockets',
+  async () => {
+    const [image, drive] = [at('image'), at('drive')];
+    execFileSync('truncate', ['-s', '64M', image]);
+    execFileSync('mkfs.exfat', [image]);
+    mkdirSync(drive);
+    const device = execFileSync('losetup', ['-f', '--show', image], { encoding: 'utf8' }).trim();
+    execFileSync('mount.exfat-fuse', [device, drive]);
+    try {
+      expect(await faultOf(join(drive, 'data'), at('out'))).toMatchObject({
+        code: 'QD-7003',
+        exit: 3,
+      });
+    } finally {
+      // The daemon reports the fault before it exits, so it may still have its log open.
+      execFileSync('umount', ['--lazy', drive]);
+      execFileSync('losetup', ['-d', device]);
+    }
+  },
+);

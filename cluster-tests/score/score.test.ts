@@ -52,7 +52,7 @@ afterAll(async () => {
   await scratch.remove();
 });
 
-test('who quantizes without a matrix is told what one gains', () => {
+test('quantizing without an imatrix prints what an imatrix would gain', () => {
   expect(printed).toMatch(/halve the error of Q3_K_M\n.*\n.*--calibration default.*about \d/);
 });
 
@@ -67,8 +67,8 @@ test('an unquantized file scores 0', () => {
   expect(alone[1]?.all.kld.value).toBeGreaterThan(0);
 });
 
-describe.skipIf(whyNoOracle() !== undefined)('beside the logits of llama.cpp', () => {
-  test('experts of two types', async () => {
+describe.skipIf(whyNoOracle() !== undefined)("compared with llama.cpp's logits", () => {
+  test('scores match for experts of two types', async () => {
     const figures = await besideLlama(file('BF16'), alone.slice(1), TEXT);
     expect(figures).toHaveLength(7 * 5);
     expect(figures.filter(isFar)).toEqual([]);
@@ -98,7 +98,7 @@ describe.skipIf(whyNoOracle() !== undefined)('beside the logits of llama.cpp', (
     expect(rounded).toBeLessThan(4);
   });
 
-  test('capped logits, inputs of layers, several turns a chunk', async () => {
+  test('scores match with soft-capped logits, per-layer inputs and long chunks', async () => {
     await quantize('fixtures/tiny-gemma4-e', 'e');
     const scores = await score(
       'fixtures/tiny-gemma4-e',
@@ -111,7 +111,7 @@ describe.skipIf(whyNoOracle() !== undefined)('beside the logits of llama.cpp', (
   });
 });
 
-test('--round-activations leaves an unquantized file alone, and has scores of its own', async () => {
+test('--round-activations does not affect an unquantized file, and its scores are stored separately', async () => {
   const [whole, rounded] = await score(SOURCE, file('BF16'), file('Q3_K_M'), '--round-activations');
   expect(whole?.all.kld.value).toBe(0);
   expect(rounded?.all.kld.value).not.toBe(alone[1]?.all.kld.value);
@@ -125,12 +125,12 @@ test("each of the user's texts has a row", async () => {
   expect(stdout).toMatch(/60 tokens\n.*\n {2}chats.jsonl .*±.*\n {2}LICENSE .*\n {2}all /);
 });
 
-test('a file of another model is refused', async () => {
+test('refuses a file made from a different model', async () => {
   const run = await runQuantd(['score', 'fixtures/tiny-gemma4', file('Q3_K_M')]);
   expect(run.stderr).toContain('QD-5312');
 });
 
-test('a damaged file is named, and the next run has the pass through the source', async () => {
+test("a damaged file is reported, and the next run reuses the source's forward pass", async () => {
   const bytes = readFileSync(file('Q3_K_M'));
   writeFileSync(at('damaged.gguf'), bytes.fill(255, bytes.length - 4096));
   const args = ['score', SOURCE, ...SHORT];
@@ -144,7 +144,7 @@ test('a damaged file is named, and the next run has the pass through the source'
   expect(figuresOf(scoresOf(events))).toEqual(figuresOf(alone.slice(1)));
 });
 
-describe('on a pool', () => {
+describe('on a cluster', () => {
   let nas: Daemon;
   let hub: LoopbackHub;
   const run = async (...args: string[]): Promise<readonly RunEvent[]> => {
@@ -162,7 +162,7 @@ describe('on a pool', () => {
   });
   afterAll(() => hub.close());
 
-  test('files of a hub get the figures of one machine, once', async () => {
+  test('files on a hub are scored once, with the same results as on one machine', async () => {
     const args = ['score', 'org/ggufs/m-BF16.gguf', 'org/ggufs/m-Q3_K_M.gguf', ...SHORT];
     const events = await run(...args);
     expect(figuresOf(scoresOf(events))).toEqual(figuresOf(alone.slice(1)));
@@ -173,7 +173,7 @@ describe('on a pool', () => {
     expect(readdirSync(join(nas.data, 'measurements'))).toEqual([]);
   });
 
-  test('a release scores parts on other machines, and one machine makes it again', async () => {
+  test('a release scores parts stored on other machines, and one machine reproduces it', async () => {
     const args = [
       'release',
       'org/model',

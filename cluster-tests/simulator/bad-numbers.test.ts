@@ -30,21 +30,18 @@ const plant: Plant = {
 test.each([
   ['the machine itself', 0, true],
   ['a worker', 2, false],
-])(
-  'a number that is not finite ends the run, found by %s',
-  async (_, workers, coordinatorWorks) => {
-    for (let seed = 1; seed <= 25; seed++) {
-      const { violation, trace } = await simulate(seed, {
-        plant,
-        traced: true,
-        scenario: {
-          ...{ kind: 'troubled', workers, coordinatorWorks, isLarge: false },
-          ...{ network: calmNetwork, misfortunes: [], badWrites: 0, deathAtDisk: undefined },
-          ...{ startsMs: [0, 0], calmFromMs: 1 },
-        },
-      });
-      expect(violation, `seed ${seed}`).toMatch(/FaultError: QD-\d{4} .*(not finite|column 3)/);
-      expect(trace.filter((line) => line.includes('rename'))).toEqual([]);
-    }
-  },
-);
+])('a non-finite value fails the run when found by %s', async (_, workers, coordinatorWorks) => {
+  for (let seed = 1; seed <= 25; seed++) {
+    const { violation, trace } = await simulate(seed, {
+      plant,
+      traced: true,
+      scenario: {
+        ...{ kind: 'troubled', workers, coordinatorWorks, isLarge: false },
+        ...{ network: calmNetwork, misfortunes: [], badWrites: 0, deathAtDisk: undefined },
+        ...{ startsMs: [0, 0], calmFromMs: 1 },
+      },
+    });
+    expect(violation, `seed ${seed}`).toMatch(/FaultError: QD-\d{4} .*(not finite|column 3)/);
+    expect(trace.filter((line) => line.includes('rename'))).toEqual([]);
+  }
+});

@@ -21,7 +21,7 @@ const calm = (workers: number): Partial<MeasureScenario> => ({
 });
 
 testSeeds(
-  '--best gives the results of one machine despite random failures',
+  '--best matches a single-machine run despite random failures',
   { from: 1, to: 10 },
   simulateBest,
   'npm run simulate -- --best --seed',
@@ -44,7 +44,7 @@ test.each([2, 4] as const)('method %i keeps each layer on one machine', async (b
   expect(trace.some((line) => line.includes('finalist'))).toBe(true);
 });
 
-test('Gram matrices stay at their homes if no other machine needs them', async () => {
+test('Gram matrices are not transferred unless another machine needs them', async () => {
   const { violation, account, trace } = await simulateBest(1, { scenario: calm(2), traced: true });
   expect(violation).toBeUndefined();
   // The calibration is the pass that runs beside the search with rank 1.
@@ -58,7 +58,7 @@ test('Gram matrices stay at their homes if no other machine needs them', async (
   expect(sent).toBeLessThan(gramBytes(statistics.flat()) / 4);
 });
 
-test('a search repeats no chunk on a machine that is far slower than it offers', async () => {
+test('a search repeats no chunk on a machine that is far slower than it claims', async () => {
   const prompt = await simulateBest(1, { scenario: calm(0) });
   const scenario = { ...calm(0), slow: { machine: 0, times: 1000 }, calmFromMs: 100_000_000 };
   const slow = await simulateBest(1, { scenario });
@@ -72,7 +72,7 @@ test('a worker with little memory gets no more tasks than fit', async () => {
   expectEvents(outcome, [/→ worker\d .*"kind":"lease"/]);
 });
 
-test('a worker may return while the finalists are made', async () => {
+test('a worker can rejoin while the finalists are being quantized', async () => {
   const scenario = { ...calm(2), best: 2, kind: 'troubled', calmFromMs: 120_000 } as const;
   const write = /finalist-1.gguf: write/;
   const lease = /→ worker1 .*"kind":"lease"/;

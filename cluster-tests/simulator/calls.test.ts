@@ -56,7 +56,7 @@ beforeEach(async () => {
   await world.pass(1000);
 });
 
-test('what is made stays until the last call of its name releases it', async () => {
+test('a result is kept until the last call that shares it releases it', async () => {
   const release = new AbortController();
   call(1);
   call(1, { use: forEver, signal: release.signal });
@@ -67,7 +67,7 @@ test('what is made stays until the last call of its name releases it', async () 
   expect(works.size).toBe(0);
 });
 
-test('the end of a link rejects a call, and a patient one joins its work again', async () => {
+test('a disconnect rejects a call, but a call with a timeout reattaches to its work', async () => {
   call(1);
   call(2, { timeoutMs: 120_000 });
   await world.pass(1000);
@@ -86,21 +86,21 @@ test('both ends give up after two minutes', async () => {
   expect([ended, works.size]).toEqual([[expect.any(OfflineError)], 0]);
 });
 
-test('links that pass nothing but greetings use up the patience', async () => {
+test('a call times out if connections succeed but all messages are lost', async () => {
   links.trouble = { ...links.trouble, lostMessages: 1 };
   call(1, { timeoutMs: 120_000 });
   await world.pass(160_000);
   expect(ended).toEqual([expect.any(OfflineError)]);
 });
 
-test('an amendment changes running work and begins none', async () => {
+test('an amendment updates running work, and never starts new work', async () => {
   call(1);
   for (const name of [1, 2]) caller.amend(WORKER, { ...runOf(name), isSealed: true });
   await world.pass(1000);
   expect(begun.map(({ request }) => request.isSealed)).toEqual([true]);
 });
 
-test('a failure, too much work and a caller that is no coordinator are refused', async () => {
+test('a call is refused if it fails, exceeds the work limit, or is not from a coordinator', async () => {
   const other = join(peerIdOf('other'), 'worker');
   call(9);
   await world.pass(1000);
@@ -115,7 +115,7 @@ test('a failure, too much work and a caller that is no coordinator are refused',
   );
 });
 
-test('no other machine can answer or release a call, and no result of another kind counts', async () => {
+test('ignores replies and releases from other machines, and results of the wrong kind', async () => {
   const other = join(peerIdOf('other'), 'coordinator');
   call(1);
   await world.pass(1000);

@@ -89,7 +89,7 @@ async function collect(
 const right: Give = ({ offset }, into) => into.set(whole.subarray(offset, offset + into.length));
 const names = ({ disk }: Collecting): string[] => [...disk.outputs.entries.keys()];
 
-test('all of it comes, each byte once, and it has its name', async () => {
+test('collecting an output transfers each byte once, and gives the file its final name', async () => {
   const collecting = begin();
   let bytes = 0;
   const code = await collect(collecting, (blob, into) => {
@@ -102,7 +102,7 @@ test('all of it comes, each byte once, and it has its name', async () => {
   expect(collecting.disk.outputs.entries.get('model.gguf')?.bytes).toEqual(whole);
 });
 
-test('bytes that are not those of the digest get no name, and are not kept', async () => {
+test('discards a collected output that does not match its digest', async () => {
   const collecting = begin();
   const wrong: Give = (blob, into) => {
     right(blob, into);
@@ -136,7 +136,7 @@ test('blocks that arrived before an interruption are not sent again', async () =
   expect(collecting.disk.outputs.entries.get('model.gguf')?.bytes).toEqual(whole);
 });
 
-test('a machine that is away for a while is waited for; one that stays away ends it', async () => {
+test('collecting waits for a briefly offline machine, and fails if it stays offline', async () => {
   const collecting = begin();
   let refusals = 0;
   const away =

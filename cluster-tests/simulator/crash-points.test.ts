@@ -25,7 +25,7 @@ const quiet: Partial<QuantizeScenario> = {
 const count = (trace: readonly string[], pattern: RegExp): number =>
   trace.filter((line) => pattern.test(line)).length;
 
-test('the coordinator may die before and after every step of its disk', {
+test('a run survives a coordinator crash before or after any disk operation', {
   tags: 'long',
 }, async () => {
   const { trace } = await simulate(SEED, { traced: true, scenario: quiet });
@@ -45,7 +45,7 @@ test('the coordinator may die before and after every step of its disk', {
   expect(failures).toEqual([]);
 });
 
-test('the disk may be full for any write', async () => {
+test('a run recovers from a full disk at any write', async () => {
   const { trace } = await simulate(SEED, { traced: true, scenario: quiet });
   const writes = count(trace, /^ *[\d.]+ coordinator model-\d\.gguf: write /);
   expect(writes).toBeGreaterThan(10);
@@ -59,7 +59,7 @@ test('the disk may be full for any write', async () => {
   expect(failures).toEqual([]);
 });
 
-test('the same seed is the same run, event by event', async () => {
+test('the same seed gives the same sequence of events', async () => {
   for (const seed of [1, 2, 3, 4, 5, 6, 7, 8]) {
     const first = await simulate(seed, { traced: true });
     const second = await simulate(seed, { traced: true });

@@ -15,7 +15,7 @@ const damaged: Partial<QuantizeScenario> = {
   ...{ frail: undefined, far: undefined, older: undefined },
 };
 
-test('a damaged machine is named where all tasks are repeated, and spoils outputs where none is', async () => {
+test('faulty memory is detected if all tasks are rechecked, and corrupts outputs if none are', async () => {
   let found = 0;
   let spoilt = 0;
   for (let seed = 1; seed <= 12; seed++) {
@@ -31,7 +31,7 @@ test('a damaged machine is named where all tasks are repeated, and spoils output
 });
 
 // Method: it comes late, and makes again what others had made and a disk has stored wrongly.
-test('nor does what it made in place of others', async () => {
+test('a machine with faulty memory does not corrupt outputs through repairs of bad writes', async () => {
   const scenario = { ...damaged, repeats: 1, startsMs: [200, 0], badWrites: 0.3 };
   for (let seed = 1; seed <= 20; seed++) {
     const { violation } = await simulate(seed, { scenario });
@@ -42,7 +42,7 @@ test('nor does what it made in place of others', async () => {
 // Goal: the finding outlives the process that made it. Method: the coordinator is killed at each step of its
 // disk; where that is after the machine was named, nothing of it may be in an output.
 test.each([undefined, 'left'] as const)(
-  'nor after a crash, with outputs %s',
+  'a machine caught with faulty memory does not corrupt outputs after a crash (outputs: %s)',
   {
     tags: 'long',
   },

@@ -38,11 +38,11 @@ async function complaint(seed: number, options: GuestOptions): Promise<string | 
   return forged && 'a result counts that nobody has signed';
 }
 
-describe.each([false, true])('measuring: %s', (measures) => {
+describe.each([false, true])('with calibration: %s', (measures) => {
   const count = measures ? 1 : 4;
 
   test.each(['once', 0.01, 1] as const)(
-    'liars that lie %s get nothing in, whatever else goes wrong',
+    'guests that lie %s never corrupt the result, despite other failures',
     async (lies) => {
       for (const guests of [
         [liar(lies), liar(lies, 'y')],
@@ -56,7 +56,7 @@ describe.each([false, true])('measuring: %s', (measures) => {
     },
   );
 
-  test('a guest that is silent, or sends other blocks than it has signed, does no harm', async () => {
+  test('a guest that goes silent, or sends blocks that it did not sign, does no harm', async () => {
     const guests: SimulatedGuest[] = [
       ...HONEST,
       { owner: 'x', trick: 'silence' },
@@ -65,7 +65,7 @@ describe.each([false, true])('measuring: %s', (measures) => {
     expect(await complaint(2, { guests, measures })).toBeUndefined();
   });
 
-  test('a liar is banned with both signed lines', async () => {
+  test('a lying guest is banned, with both signed results as evidence', async () => {
     const guests = [...HONEST, liar('once')];
     const { violation, simulatedGuests } = await simulateGuests(measures ? 4 : 3, {
       guests,
@@ -202,7 +202,7 @@ const defences: (GuestOptions & { name: string; off: () => Partial<GuestOptions>
   },
 ];
 
-test.each(defences)('a seed fails unless $name', async ({ off, ...options }) => {
+test.each(defences)('the simulator finds a violation unless $name', async ({ off, ...options }) => {
   for (const seed of seeds(30)) {
     if ((await complaint(seed, { ...options, scenario: CALM, ...off() })) === undefined) continue;
     return expect(
@@ -214,7 +214,7 @@ test.each(defences)('a seed fails unless $name', async ({ off, ...options }) => 
 });
 
 test.each(['silence', 'leaving', 'no bytes', 'refusal'] as const)(
-  '%s: out after three, unless it says so',
+  '%s: a guest is excluded after three tasks without a result, unless it declined them',
   async (fail) => {
     const { out } = await playLiars(
       { count: 1, isGang: false, lies: 0, fail, jobMs: 20_000 },
@@ -229,13 +229,13 @@ test.each(['silence', 'leaving', 'no bytes', 'refusal'] as const)(
 
 describe('among twenty owners', () => {
   test.each(['each', 0.01, 1] as const)(
-    'ten liars without a gang leave nothing wrong: %s',
+    'ten liars that do not collude leave no wrong results: %s',
     async (lies) => {
       expect(await chanceOf({ count: 10, isGang: false, lies }, 400, 2)).toBe(0);
     },
   );
 
-  test('a gang that can choose the second maker gets every lie in', async () => {
+  test('colluding guests that can choose their verifier get every false result accepted', async () => {
     expect((await playLiars({ count: 2, isGang: true, lies: 'one', draws: 0 }, 19, 1)).wrong).toBe(
       1,
     );
@@ -245,15 +245,18 @@ describe('among twenty owners', () => {
     { count: 2, each: 0.02 },
     { count: 5, each: 0.3 },
     { count: 10, each: 0.83 },
-  ])('a gang of $count has the chances of docs/trust.md', async ({ count, each }) => {
-    const RUNS = 100;
-    const noise = (chance: number): number => 3 * Math.sqrt((chance * (1 - chance)) / RUNS);
-    const single = (count - 1) / 19;
-    const found = await chanceOf({ count, isGang: true, lies: 'one' }, 19, RUNS);
-    expect(Math.abs(found - single)).toBeLessThan(noise(single));
-    expect(await chanceOf({ count, isGang: true, lies: 'each' }, 19, RUNS)).toBeLessThan(
-      each + noise(each),
-    );
-    expect(await chanceOf({ count, isGang: true, lies: 1 }, 400, 1)).toBe(0);
-  });
+  ])(
+    '$count colluding guests succeed at the rate given in docs/trust.md',
+    async ({ count, each }) => {
+      const RUNS = 100;
+      const noise = (chance: number): number => 3 * Math.sqrt((chance * (1 - chance)) / RUNS);
+      const single = (count - 1) / 19;
+      const found = await chanceOf({ count, isGang: true, lies: 'one' }, 19, RUNS);
+      expect(Math.abs(found - single)).toBeLessThan(noise(single));
+      expect(await chanceOf({ count, isGang: true, lies: 'each' }, 19, RUNS)).toBeLessThan(
+        each + noise(each),
+      );
+      expect(await chanceOf({ count, isGang: true, lies: 1 }, 400, 1)).toBe(0);
+    },
+  );
 });

@@ -125,7 +125,7 @@ const kinds = (): string[] => heard.map(({ kind }) => kind);
 const output = { release: RUN, file: good.file };
 const end = { kind: 'close', output, erase: true } as const;
 
-test('a coordinator that means it is answered', async () => {
+test('accepts a valid assembly request from a coordinator', async () => {
   const speaker = await speakTo('coordinator', assemblyMap(good));
   ask(speaker, assembleOf(good));
   await world.pass(5000);
@@ -145,9 +145,9 @@ test.each([
   ['a digest of another map', good, assembleOf(good, { map: sha256(new Uint8Array(1)) })],
   ['the id of another output', good, assembleOf(good, { id: sha256(new Uint8Array(1)) })],
   ['a longer file than its id says', good, assembleOf(good, { fileBytes: 501 })],
-  ['a file that is larger than what is offered', large, assembleOf(large)],
-  ['runs over one another', overlapping, assembleOf(overlapping)],
-  ['a run behind the file', beyond, assembleOf(beyond)],
+  ['a file larger than the offered space', large, assembleOf(large)],
+  ['overlapping extents', overlapping, assembleOf(overlapping)],
+  ['an extent past the end of the file', beyond, assembleOf(beyond)],
 ])('%s: refused, and nothing is written', async (_, served, asked) => {
   const speaker = await speakTo('coordinator', assemblyMap(served));
   ask(speaker, asked);
@@ -156,7 +156,7 @@ test.each([
   expect([...disk.outputs.entries.keys()]).toEqual([]);
 });
 
-test('outputs beyond what a machine can hold at a time are declined, so that others take them', async () => {
+test('a machine declines outputs beyond its capacity, so that others take them', async () => {
   const small = outputOf(11, [[10, 1]]);
   const speaker = await speakTo('coordinator', assemblyMap(small));
   for (let output = 0; output < 70; output++) {
@@ -169,7 +169,7 @@ test('outputs beyond what a machine can hold at a time are declined, so that oth
   expect(disk.outputs.entries.size).toBe(64);
 });
 
-test('an output is said to be ended when it is deleted, however often that is asked for', async () => {
+test('a request to delete an output is confirmed only after the deletion, and can be repeated', async () => {
   const remove = (): Promise<void> =>
     new Promise((resolve) => {
       world.at(20_000, undefined, 'deleted', resolve);
@@ -201,7 +201,7 @@ test('an output that could not be deleted is not reported as deleted', async () 
   expect(kinds()).toEqual(['assemble', 'refused', 'refused', 'refused']);
 });
 
-test('a member that is no coordinator is refused', async () => {
+test('refuses a member that is not a coordinator', async () => {
   const speaker = await speakTo('worker', assemblyMap(good));
   ask(speaker, assembleOf(good));
   await world.pass(60_000);
@@ -209,7 +209,7 @@ test('a member that is no coordinator is refused', async () => {
   expect([...disk.outputs.entries.keys()]).toEqual([]);
 });
 
-test('a run of another digest is not written, and nothing is sealed that lacks a run', async () => {
+test('an extent with a wrong digest is not written, and an incomplete output is not sealed', async () => {
   const speaker = await speakTo('coordinator', assemblyMap(good));
   speaker.serve({
     read: async (_, blob, offset, bytes) =>
@@ -230,7 +230,7 @@ test('a run of another digest is not written, and nothing is sealed that lacks a
   expect([...disk.outputs.entries.keys()]).toEqual(['model.gguf.part']);
 });
 
-test('an output stays on the disk when its coordinator is gone, and no other can touch an open one', async () => {
+test('an output survives the loss of its coordinator, and no other can modify it while it is open', async () => {
   ask(await speakTo('coordinator', assemblyMap(good)), assembleOf(good));
   const other = join(peerIdOf('other'), 'coordinator').network;
   await world.pass(5000);
@@ -243,7 +243,7 @@ test('an output stays on the disk when its coordinator is gone, and no other can
   expect([...disk.outputs.entries.keys()]).toEqual(['model.gguf.part']);
 });
 
-test('a coordinator believes no extent that there is not, and no seal without a digest', async () => {
+test('a coordinator ignores nonexistent extents, and rejects a seal without a digest', async () => {
   const { process, network: own } = join(COORDINATOR, 'coordinator');
   const liar = join(MEMBER, 'worker').network;
   const move = (why: unknown) => Promise.reject(why);
@@ -280,7 +280,7 @@ test('a coordinator believes no extent that there is not, and no seal without a 
   expect([remote.isSealed, String(failures)]).toEqual([false, expect.stringContaining('QD-6702')]);
 });
 
-test('two runs of a daemon do not write the same output on another machine at a time', async () => {
+test('two runs of one daemon cannot write the same remote output concurrently', async () => {
   const speaker = await speakTo('coordinator', assemblyMap(good));
   const process = new Process(world, COORDINATOR);
   const record = new PlacementRecord(keptFiles(new Map()));
@@ -309,7 +309,7 @@ test('two runs of a daemon do not write the same output on another machine at a 
   expect(await open()).toMatchObject({ assemblers: [{ peer: MEMBER }] });
 });
 
-test('a sealed output is given to coordinators that name its release and its id, and to nobody else', async () => {
+test('a sealed output is served only to coordinators that give its release and id', async () => {
   const { layout, id, extents, file } = good;
   const bytes = new Uint8Array(layout.fileBytes).map((_, index) => index);
   const lay = async (name: string): Promise<void> => {

@@ -20,7 +20,7 @@ import { testSeeds } from './test-seeds.ts';
 const LAYERS = 7;
 const HEAD = { perplexity: false, output: false, signed: true } as const;
 
-const WHAT = 'the matrix is right whatever happens';
+const WHAT = 'the imatrix is correct despite random failures';
 const AGAIN = 'npm run simulate -- --measure --seed';
 
 testSeeds(WHAT, { from: 1, to: 2 }, simulateMeasure, AGAIN);
@@ -80,7 +80,7 @@ test.each([
 // Goal: who stops a long measurement neither waits for the group that is under way nor loses it.
 // Method: two groups, each of 112 s in seven layers; a layer of 16 s ends before the machine stops.
 test.each([0, 1])(
-  'with %i workers it stops at once and continues where it was',
+  'with %i workers, an interrupted calibration stops promptly and resumes',
   async (workers) => {
     const misfortunes = [100_000, 200_000].map((atMs) => {
       return { atMs, machine: 0, what: { kind: 'interrupt' } as const };
@@ -117,7 +117,7 @@ test('a worker adds up its Gram matrices before it sends them', async () => {
   expect(outcome.account.sentBytes.get('sums')).toBeLessThan(sumsBytes(statistics.flat()));
 });
 
-describe('of five machines and 100 chunks', { tags: 'long' }, () => {
+describe('with five machines and 100 chunks', { tags: 'long' }, () => {
   const quiet: Partial<MeasureScenario> = {
     kind: 'calm',
     workers: 5,
@@ -150,14 +150,14 @@ describe('of five machines and 100 chunks', { tags: 'long' }, () => {
     ['nothing goes wrong', {}],
     ['no hint arrives', { hintCopies: 0 }],
     ['every hint comes twice', { hintCopies: 2 }],
-    ['two share each stage', { replicas: 2 }],
-    ['all share all layers', { replicas: 5 }],
-    ['waves are of one chunk', { waveChunks: 1 }],
+    ['two machines share each stage', { replicas: 2 }],
+    ['all machines share all layers', { replicas: 5 }],
+    ['each wave has one chunk', { waveChunks: 1 }],
     ['weights do not fit into memory', { isStreamed: true }],
-    ['a lease takes longer than a silence may', slow],
+    ['a lease outlasts the inactivity timeout', slow],
     ['each machine fetches its part', { hub: { flips: 0, hasNoWay: [2] } }],
     ['as many machines as layers', { workers: 7, startsMs: [0, 0, 0, 0, 0, 0, 0] }],
-  ])('%s: each chunk passes each layer once', async (_, scenario) => {
+  ])('%s: each chunk runs through each layer once', async (_, scenario) => {
     const outcome = await simulateMeasure(1, { scenario: { ...quiet, ...scenario } });
     expect(outcome.violation).toBeUndefined();
     expect(outcome.passed).toBe(100 * LAYERS);
@@ -166,22 +166,25 @@ describe('of five machines and 100 chunks', { tags: 'long' }, () => {
   test.each([
     ['whole groups', 1e9],
     ['is not used for measuring', 1],
-  ])('a machine in another home has %s: each chunk passes each layer once', async (what, speed) => {
-    const link = { toBytesPerSecond: speed, fromBytesPerSecond: speed };
-    const scenario = { ...quiet, far: { machine: 2, link } };
-    const { trace, ...outcome } = await simulateMeasure(1, { scenario, traced: true });
-    expect(outcome).toMatchObject({ violation: undefined, passed: 100 * LAYERS });
-    expect(trace.filter((line) => line.includes('internet connection'))).toEqual([
-      expect.stringContaining(what),
-    ]);
-  });
+  ])(
+    'with a machine across the internet ("%s"), each chunk runs through each layer once',
+    async (what, speed) => {
+      const link = { toBytesPerSecond: speed, fromBytesPerSecond: speed };
+      const scenario = { ...quiet, far: { machine: 2, link } };
+      const { trace, ...outcome } = await simulateMeasure(1, { scenario, traced: true });
+      expect(outcome).toMatchObject({ violation: undefined, passed: 100 * LAYERS });
+      expect(trace.filter((line) => line.includes('internet connection'))).toEqual([
+        expect.stringContaining(what),
+      ]);
+    },
+  );
 
   const home = {
     ...{ ...quiet, kind: 'troubled' as const, network: calmNetwork, coordinatorWorks: true },
     calmFromMs: 10_000,
   };
 
-  test('a machine whose link breaks at each transfer is given no more after a while', async () => {
+  test('stops assigning work to a machine whose link breaks on every transfer', async () => {
     const scenario = { ...home, workers: 1, frail: 1 };
     const { violation, measuredMs } = await simulateMeasure(1, { scenario });
     expect(violation).toBeUndefined();
@@ -189,7 +192,7 @@ describe('of five machines and 100 chunks', { tags: 'long' }, () => {
     expect(measuredMs).toBeLessThan(100_000);
   });
 
-  test('machines that move continue where they are, also without a way to each other', async () => {
+  test('machines that change networks continue, even if they cannot reach each other', async () => {
     const what = { kind: 'move' } as const;
     const misfortunes = [1, 2, 3].map((machine) => ({ atMs: 2_500 * machine, machine, what }));
     // Some seeds would add a power cut.
@@ -205,7 +208,7 @@ describe('of five machines and 100 chunks', { tags: 'long' }, () => {
     expect(totalMs / seeds.length).toBeLessThan(45_000);
   });
 
-  test('bad chunks are taken out of every layer, also where a whole group is bad', async () => {
+  test('bad chunks are removed from every layer, even if a whole group is bad', async () => {
     // The last group has four chunks.
     const badAt = new Map([
       [3, 6],
@@ -227,7 +230,7 @@ describe('of five machines and 100 chunks', { tags: 'long' }, () => {
     expect(violation).toBeUndefined();
   });
 
-  test('a wrong bit of a hub, whoever has run layers on it: the matrix is that of the right ones', async () => {
+  test('a bit flipped in a download never affects the imatrix, whichever machine used it', async () => {
     const kind = 'troubled' as const;
     const outcomes = [];
     for (const coordinatorWorks of [false, true]) {
@@ -239,7 +242,7 @@ describe('of five machines and 100 chunks', { tags: 'long' }, () => {
     for (const { faults } of outcomes) expect(new Set(faults)).toEqual(new Set(['QD-6801']));
   });
 
-  test('one of the machines that share a stage dies with leases open, and is not missed', async () => {
+  test('calibration continues if a machine that shares a stage dies with open leases', async () => {
     const shared = { ...quiet, replicas: 2, waveChunks: 4, chunkMs: 100, network: calmNetwork };
     const what = { kind: 'kill', awayMs: 3_600_000 } as const;
     // A third and more than two thirds of the time that it takes without.
@@ -255,7 +258,7 @@ describe('of five machines and 100 chunks', { tags: 'long' }, () => {
     }
   });
 
-  test('a machine that is much slower than it says delays nobody for long', async () => {
+  test('a machine that is much slower than it claims does not stall the run', async () => {
     const times = { chunks: 200, chunkMs: 200, calmFromMs: 10_000_000, network: calmNetwork };
     const even = { ...quiet, ...times, waveChunks: 0, isStreamed: false };
     const slow = { machine: 2, times: 10 };
@@ -273,7 +276,7 @@ describe('of five machines and 100 chunks', { tags: 'long' }, () => {
     expect(slowdowns.reduce((sum, each) => sum + each) / slowdowns.length).toBeLessThan(1.5);
   });
 
-  test('upgraded in the middle: no sums of two arithmetics are added, and those of one are kept', async () => {
+  test('after a mid-run upgrade, sums are reused only if the arithmetic is unchanged', async () => {
     const kind = 'troubled' as const;
     const what = { kind: 'kill', awayMs: 500 } as const;
     const misfortunes = [0, 1, 2, 3].map((machine) => ({ atMs: 12_000, machine, what }));
@@ -291,7 +294,7 @@ describe('of five machines and 100 chunks', { tags: 'long' }, () => {
     expect(passed.get('named')).toBeGreaterThan(again);
   });
 
-  test('a coordinator that dies again and again measures no stored group twice', async () => {
+  test('a coordinator that crashes repeatedly never recomputes a stored group', async () => {
     const restarts = [4_000, 9_000, 14_000].map((atMs) => {
       return { atMs, machine: 0, what: { kind: 'kill', awayMs: 500 } as const };
     });

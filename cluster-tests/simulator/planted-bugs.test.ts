@@ -12,7 +12,7 @@ import { type Outcome, type SimulateOptions, simulate, simulateMeasure } from '.
 
 const SEEDS_MAX = 60;
 
-test('there are enough planted bugs to trust what the simulator does not see', () => {
+test('there are enough planted bugs to validate the simulator', () => {
   expect(plantedBugs.length).toBeGreaterThanOrEqual(8);
 });
 
@@ -28,7 +28,7 @@ const playing =
 test.each([
   ...plantedBugs.map((bug) => ({ name: bug.name, play: playing(simulate, bug) })),
   ...plantedInMeasuring.map((bug) => ({ name: bug.name, play: playing(simulateMeasure, bug) })),
-])('$name: is caught', async ({ play }) => {
+])('the simulator catches a planted bug: $name', async ({ play }) => {
   for (let seed = 1; seed <= SEEDS_MAX; seed++) {
     const { violation } = await play(seed, true);
     if (violation === undefined) continue;

@@ -7,7 +7,7 @@
 import { simulatePooled } from './simulate.ts';
 import { testSeeds } from './test-seeds.ts';
 
-const WHAT = 'every output is whole, once, on whatever disk it grows';
+const WHAT = 'every output is completed exactly once, whichever machine stores it';
 const AGAIN = 'npm run simulate -- --pooled --seed';
 
 testSeeds(WHAT, { from: 1, to: 10 }, simulatePooled, AGAIN);

@@ -8,4 +8,4 @@ import { simulate } from './simulate.ts';
 import { testSeeds } from './test-seeds.ts';
 
 const seeds = { from: 201, to: 900 };
-testSeeds('every output is whole, once, whatever happens', seeds, simulate);
+testSeeds('every output is completed exactly once despite random failures', seeds, simulate);

@@ -8,4 +8,4 @@ import { simulate } from './simulate.ts';
 import { testSeeds } from './test-seeds.ts';
 
 const seeds = { from: 1351, to: 1800 };
-testSeeds('every output is whole, once, whatever happens', seeds, simulate);
+testSeeds('every output is completed exactly once despite random failures', seeds, simulate);

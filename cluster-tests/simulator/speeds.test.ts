@@ -29,7 +29,7 @@ async function msOf(type: BlockTypeName, speeds: Speeds): Promise<number> {
 test.each([
   ['Q4_K', { lan: 0.91, wifi: 0.91, slow: 0.91 }],
   ['IQ2_XS', { lan: 1.4, wifi: 1, slow: 1.3 }],
-] as const)('the least speed-ups of %s: %o', async (type, least) => {
+] as const)('clusters reach their minimum speedups for %s: %o', async (type, least) => {
   const aloneMs = await msOf(type, { ...lan, machines: [usual] });
   for (const name of ['lan', 'wifi', 'slow'] as const) {
     const ms = await msOf(type, clusters[name]);

@@ -98,11 +98,11 @@ const renamed = outputWith('Model-9B.gguf', 'a template of yet other words');
 const count = outputWith('', '').output.extents.length;
 
 describe.each([
-  ['a part', old, next, 7, false],
-  ['a part of another name', old, renamed, 7, false],
-  ['a part whose header gets shorter', next, old, count, false],
+  ['a partial file', old, next, 7, false],
+  ['a partial file with a different name', old, renamed, 7, false],
+  ['a partial file whose header gets shorter', next, old, count, false],
   ['a finished file', old, next, count, true],
-  ['a finished file of another name', old, renamed, count, true],
+  ['a finished file with a different name', old, renamed, count, true],
 ] as const)('%s', (_, before, after, extents, isSealed) => {
   const last = [...after.output.extents.keys()].slice(-extents);
 
@@ -112,7 +112,7 @@ describe.each([
     [false, true],
     [true, true],
   ])(
-    'is taken over after any step (power cut: %s, yet another header: %s)',
+    'is reused after a crash at any step (power cut: %s, header changes again: %s)',
     async (isCut, isThird) => {
       for (let steps = 0; ; steps++) {
         const disk = new Disk();
@@ -145,7 +145,7 @@ describe.each([
   );
 });
 
-test('a part in another folder is emptied, a finished file there is read', async () => {
+test('reusing blocks from another folder removes a partial file, but keeps a finished one', async () => {
   for (const isSealed of [false, true]) {
     const [disk, elsewhere] = [new Disk(), new Disk()];
     await elsewhere.leave(old, count, isSealed);
@@ -162,7 +162,7 @@ test('a part in another folder is emptied, a finished file there is read', async
   }
 });
 
-test('blocks that other kernels made are made again, and a finished file of them stays', async () => {
+test('blocks from different kernels are recomputed, and their finished file is kept', async () => {
   const ours = { ...next, output: { ...next.output, arithmetic: 'ab'.repeat(32) } };
   for (const isSealed of [false, true]) {
     const disk = new Disk();
@@ -178,7 +178,7 @@ test('blocks that other kernels made are made again, and a finished file of them
   }
 });
 
-test('blocks of another kind are left alone, and in the way as ever', async () => {
+test('a file with a different kind of blocks is not reused, and still blocks the output', async () => {
   const disk = new Disk();
   await disk.leave(old, count, true);
   const other = outputWith('model.gguf', 'short', { kind: 'b' });

@@ -8,7 +8,7 @@ import { simulate } from './simulate.ts';
 
 const scenario = { kind: 'troubled', older: 'named' } as const;
 
-test('unfinished outputs of the older version are started again, and finished ones replaced on demand', async () => {
+test('after an upgrade, unfinished outputs restart, and finished ones are replaced on request', async () => {
   const reported = new Set<string>();
   for (let seed = 1; seed <= 40 && reported.size < 2; seed++) {
     const { trace, violation } = await simulate(seed, { scenario, traced: true });

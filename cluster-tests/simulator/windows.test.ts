@@ -15,9 +15,14 @@ import { testSeeds } from './test-seeds.ts';
 const AGAIN = 'npm run simulate -- --stream';
 const CAUGHT = 'worker1 has damaged memory';
 
-testSeeds('streamed files are right', { from: 1, to: 15 }, simulateStream, `${AGAIN} --seed`);
 testSeeds(
-  'a streamed imatrix is right',
+  'streaming produces correct files',
+  { from: 1, to: 15 },
+  simulateStream,
+  `${AGAIN} --seed`,
+);
+testSeeds(
+  'streaming produces a correct imatrix',
   { from: 1, to: 6, tags: 'long' },
   simulateStreamedMeasure,
   `${AGAIN} --measure --seed`,
@@ -38,7 +43,7 @@ test.each([
     [/is interrupted/, DAMAGE, /ends: QD-1301/],
   ],
   [
-    'redoes blocks from before a crash when it catches a machine',
+    'redoes blocks from before a crash when it detects a faulty machine',
     1001101,
     [/coordinator is killed/, DAMAGE, DOWNLOAD],
   ],
@@ -54,7 +59,7 @@ test('a stream sends no source to a worker whose disk is full with an output', a
 
 test.each([
   [
-    'redoes wrong blocks that were on their way when it restarted',
+    'redoes wrong blocks that were in flight when it restarted',
     1000373,
     [/→ worker\d .*"write"/, DAMAGE, /starts again without it/, DOWNLOAD],
   ],
@@ -114,7 +119,7 @@ test('bad writes are repaired without another download', async () => {
 });
 
 // Only a machine that gets more work can be caught later; the files of the other seeds stay wrong.
-test('blocks of earlier windows are made again, in one more download', async () => {
+test('blocks of earlier windows are recomputed with one extra download', async () => {
   let caught = 0;
   for (let seed = 1; seed <= 12; seed++) {
     const outcome = await simulateStream(seed, { scenario: caughtLate, traced: true });
@@ -127,7 +132,7 @@ test('blocks of earlier windows are made again, in one more download', async () 
   expect(caught).toBeGreaterThan(2);
 });
 
-test('wrong blocks of earlier windows are made again after a crash', { tags: 'long' }, async () => {
+test('wrong blocks of earlier windows are recomputed after a crash', { tags: 'long' }, async () => {
   let crashes = 0;
   for (let step = 10; step < 130; step += 6) {
     const deathAtDisk = { step, when: 'after', how: 'power cut' } as const;

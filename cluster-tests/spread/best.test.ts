@@ -16,7 +16,7 @@ const queue = await openQueue(['a'], []);
 afterAll(queue.close);
 
 soakTest(
-  'a spread release of --best is that of an ordinary run',
+  'a --best release is the same with and without --spread',
   async () => {
     const best = ['--best', '--type', 'Q4_K_M', '--ctx', '16', '--chunks', '4', '--score-chunks=1'];
     const nas = await queue.start('nas', ['up', '--no-invite', '--listen', '127.0.0.1:0']);
@@ -28,7 +28,7 @@ soakTest(
   600_000,
 );
 
-test('another type is added by an ordinary run', async () => {
+test('an ordinary run can add a type to a --spread release', async () => {
   const spread = [...queue.release('extended'), '--no-score', '--spread', '--type'];
   await mustRunQuantd([...spread, 'Q8_0']);
   const { stdout } = await mustRunQuantd([...spread, 'Q4_0']);

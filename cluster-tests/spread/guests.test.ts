@@ -106,7 +106,7 @@ test('two guests that agree on another chat template are rejected and banned', a
 }, 600_000);
 
 soakTest(
-  'a trusted machine makes the run again while guests upload slowly',
+  'a trusted machine repeats the run while guests upload slowly',
   async () => {
     const { at, hub, join } = queue;
     const barn = await queue.startCoordinator('barn');

@@ -30,7 +30,7 @@ const readFiles = (out: string): string[][] =>
     .filter((file) => file !== '.quantd')
     .map((file) => [file, readFileSync(queue.at(out, file), 'base64')]);
 
-test('several models, repeated, and never over the file of another command', async () => {
+test('--spread matches a local run on several models, is repeatable, and overwrites no other output', async () => {
   const args = (out: string) => quantize(out, ['a', 'b'], ['--type', 'Q4_0']);
   await mustRunQuantd(args('alone'));
   const events = parseEvents(await spread(args('spread')));
@@ -46,7 +46,7 @@ test('several models, repeated, and never over the file of another command', asy
   expect(readFiles('spread')).toEqual(others);
 });
 
-test('--best has the same files, recipe and gain', async () => {
+test('--best gives the same files, recipe and gain with --spread', async () => {
   const best = ['--best', '--type', 'Q4_K_M', '--ctx', '16', '--chunks', '2', '--score-chunks=1'];
   const findAdvice = (run: Run) => parseEvents(run).find(({ type }) => type === 'recommendation');
   const { kld, plain } = findAdvice(await mustRunQuantd(quantize('best', ['a'], best))) ?? {};

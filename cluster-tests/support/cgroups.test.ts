@@ -35,8 +35,8 @@ async function runIn(
   return { signal, said: output };
 }
 
-describe.skipIf(requireOrSkip('memory groups', whyNoMemoryGroups()))('a memory group', () => {
-  test('lets a process live that stays below its limit, and tells the peak', async () => {
+describe.skipIf(requireOrSkip('memory groups', whyNoMemoryGroups()))('a memory cgroup', () => {
+  test('lets a process run within the limit, and reports its peak usage', async () => {
     const group = makeMemoryGroup(LIMIT_BYTES);
     try {
       expect(await runIn(group, takeMemory(100))).toEqual({ signal: null, said: '10\n' });
@@ -48,7 +48,7 @@ describe.skipIf(requireOrSkip('memory groups', whyNoMemoryGroups()))('a memory g
     }
   });
 
-  test('has a process killed that needs more', async () => {
+  test('kills a process that exceeds the limit', async () => {
     const group = makeMemoryGroup(LIMIT_BYTES);
     try {
       expect(await runIn(group, takeMemory(300))).toEqual({ signal: 'SIGKILL', said: '' });
@@ -59,7 +59,7 @@ describe.skipIf(requireOrSkip('memory groups', whyNoMemoryGroups()))('a memory g
     }
   });
 
-  test('takes with it what still runs in it', async () => {
+  test('kills its remaining processes when it is removed', async () => {
     const group = makeMemoryGroup(LIMIT_BYTES);
     const [command = '', ...args] = [...group.prefix, process.execPath, '-e'];
     const child = spawn(command, [...args, "console.log('up'); setInterval(() => {}, 1000)"], {

@@ -191,6 +191,6 @@ test.for(sampleEvery(Object.entries(OTHERS), 4, 1))('%s', ([fixture, architectur
   checkFamily(fixture, architecture),
 );
 
-test('every family that is tuned is checked', () => {
+test('every tunable family has a gradient check', () => {
   expect(new Set(Object.values({ ...USUAL, ...OTHERS }))).toEqual(new Set(TUNED_ARCHITECTURES));
 });

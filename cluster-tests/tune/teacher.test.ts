@@ -67,12 +67,12 @@ beforeAll(async () => {
 });
 afterAll(() => scratch.remove());
 
-test('accepts plain files, also with a finer GGUF as the teacher', async () => {
+test('accepts plain files, including with a higher-precision GGUF as the teacher', async () => {
   await expectAccepted(SOURCE, plainFiles);
   await expectAccepted(plain('Q8_0'), [plain('Q6_K'), plain('IQ2_XXS')]);
 });
 
-test('accepts best files, which are refined and have scaled channels', async () => {
+test('accepts --best files, which are refined and have scaled channels', async () => {
   const best = ['--best', '--type=IQ2_XXS,Q4_K_M,Q8_0', '--score-chunks=0', ...CALIBRATION];
   await expectAccepted(SOURCE, await quantize(SOURCE, 'best', ...best));
 });

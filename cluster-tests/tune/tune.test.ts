@@ -79,7 +79,7 @@ test('the tuned file has the pinned digest', () => {
   expect(digestOf(at('tuned.gguf'))).toBe(PINNED_TUNING.sha256);
 });
 
-test('the tuned file has the score that was printed, which is better', async () => {
+test('the tuned file has the improved score that was printed', async () => {
   const [before, after] = scoresOf(alone);
   expect(after?.all.kld.value).toBeLessThan(before?.all.kld.value ?? 0);
   expect(await rescore(at('tuned.gguf'))).toEqual(after?.all);
@@ -90,7 +90,7 @@ test('the tuned file has the score that was printed, which is better', async () 
   expect(Math.abs(difference)).toBeLessThan(Number(exact?.all.kld.error) / 10);
 });
 
-test('--best suggests a tuning, which starts from the same score', async () => {
+test('--best suggests a tune command, which starts from the same score', async () => {
   const both = ['--score-chunks=4', '--calibration=fixtures/evaluation.txt', '--json'];
   const best = (type: string) =>
     run(['quantize', SOURCE, '--best', `--type=${type}`, '--chunks=2', '--out', at(type), ...both]);
@@ -105,7 +105,7 @@ test('--best suggests a tuning, which starts from the same score', async () => {
   expect(adviceOf(await best('Q4_K_M'))).not.toHaveProperty('tune');
 });
 
-test('folded blocks gain what their factors did', () => {
+test('folding the trained factors into the blocks preserves their gain', () => {
   const { tuned } = tunedOf(alone) ?? {};
   const checks = alone.filter((event) => event.type === 'held-out');
   const trained = checks.find(({ step }) => step === tuned?.step);
@@ -113,7 +113,7 @@ test('folded blocks gain what their factors did', () => {
   expect(Math.abs((tuned?.gain.value ?? 0) / gain - 1)).toBeLessThan(0.1);
 });
 
-test('types stay, and the header names the inputs', async () => {
+test('tuning keeps the tensor types, and records its inputs in the header', async () => {
   const [input, tuned] = await Promise.all([made('Q2_K'), at('tuned.gguf')].map(openModel));
   const typesOf = (opened: typeof input) =>
     opened?.model.tensors.map(({ name, shape, source }) => [
@@ -127,13 +127,16 @@ test('types stay, and the header names the inputs', async () => {
   expect(stdout).toContain(digestOf(made('Q2_K')));
 });
 
-test.skipIf(whyNoOracle() !== undefined)('llama.cpp computes the same with it', async () => {
-  const figures = await besideLlama(made('BF16'), await score(at('tuned.gguf')), TEXT);
-  expect(figures).not.toEqual([]);
-  expect(figures.filter(isFar)).toEqual([]);
-});
+test.skipIf(whyNoOracle() !== undefined)(
+  'llama.cpp agrees with quantd on the tuned file',
+  async () => {
+    const figures = await besideLlama(made('BF16'), await score(at('tuned.gguf')), TEXT);
+    expect(figures).not.toEqual([]);
+    expect(figures.filter(isFar)).toEqual([]);
+  },
+);
 
-test('a file that gains nothing is not written', async () => {
+test('no file is written if tuning gains nothing', async () => {
   const args = argsOf('none.gguf', made('BF16')).filter((word) => word !== '--json');
   expect((await mustRunQuantd(args)).stdout).toMatch(/^no gain .*none was written/m);
   expect(existsSync(at('none.gguf'))).toBe(false);
@@ -148,7 +151,7 @@ test('a dry run estimates, and writes nothing', async () => {
   expect(existsSync(at('dry'))).toBe(false);
 });
 
-test('mistakes are refused before any work', async () => {
+test('invalid arguments are refused before any work', async () => {
   const other = 'fixtures/published/lfm2';
   await mustRunQuantd(['quantize', other, '--type=Q4_0', '--out', at('lfm2.gguf')]);
   writeFileSync(at('foreign.gguf'), 'not ours');
@@ -185,7 +188,7 @@ test.each([
   expect(events.filter(({ stage }) => stage === 'measure')).toEqual([]);
 });
 
-describe('the same bytes', () => {
+describe('tuning gives identical output', () => {
   const expectSame = (out: string): void =>
     expect(digestOf(at(out))).toBe(digestOf(at('tuned.gguf')));
   const isPast = (step: number) => (event: RunEvent) =>

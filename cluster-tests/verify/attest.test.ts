@@ -38,7 +38,7 @@ function statementIn(line: string): { subject: unknown; predicate: unknown } {
   return JSON.parse(bytes.toString()) as { subject: unknown; predicate: unknown };
 }
 
-test('a release counts the keys that have made it again', { tags: 'long' }, async () => {
+test('a release counts the signers that have reproduced it', { tags: 'long' }, async () => {
   const release = (type: string, ...args: string[]): ReturnType<typeof runQuantd> =>
     runQuantd(['release', SOURCE, '--type', type, '--out', at(type), '--yes', ...args], {
       data: at('publisher'),

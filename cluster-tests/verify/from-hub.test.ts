@@ -50,7 +50,7 @@ async function lastOf(request: RunRequest): Promise<RunEvent | undefined> {
 
 const access = (): { url: string; token: string } => ({ url: hub.url, token: TOKEN });
 
-test('the lockfile names repository and commit, and nothing in the folder the token', () => {
+test('the lockfile records the repository and commit, and no file contains the token', () => {
   const { lock } = lockFile.parse(
     JSON.parse(readFileSync(join(folder, 'quantd.lock.json'), 'utf8')),
   );
@@ -59,7 +59,7 @@ test('the lockfile names repository and commit, and nothing in the folder the to
   expect(found.toString()).toBe('');
 });
 
-test('blocks are made again from the hub, and what was fetched for it is only cached', async () => {
+test('verify recomputes blocks from the hub, and keeps the download only as a cache', async () => {
   const verify = { kind: 'verify', release: folder, spot: 8, seed: 3 } as const;
   const from = { source: 'hf:test-org/tiny-k', hub: access() };
   expect(await lastOf({ ...verify, ...from })).toMatchObject({ type: 'done' });
@@ -67,7 +67,7 @@ test('blocks are made again from the hub, and what was fetched for it is only ca
   expect(existsSync(join(download, CACHED_MARK))).toBe(true);
 });
 
-test('it is made again from the commit that it names, or from a copy of its files', async () => {
+test('a release is reproduced from its recorded commit, or from a local copy', async () => {
   const kind = 'reproduce';
   const again = { kind, release: folder, calibration: [] as string[], keep: false } as const;
   expect(await lastOf({ ...again, hub: access() })).toMatchObject({ type: 'done' });

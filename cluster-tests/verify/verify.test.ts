@@ -90,7 +90,7 @@ function flip(path: string, byte: number): void {
   writeFileSync(path, bytes);
 }
 
-test('a new release is verified, and all of its blocks are made again from the source', async () => {
+test('a new release passes verification, with all blocks recomputed from the source', async () => {
   const { last, findings, verified } = await verify(folder, { source: SOURCE, spot: 1_000_000 });
   expect(findings).toEqual([]);
   expect(last?.type).toBe('done');
@@ -100,13 +100,13 @@ test('a new release is verified, and all of its blocks are made again from the s
   expect(verified?.spot?.groups).toBeGreaterThanOrEqual(136);
 });
 
-test('the command tells of it, and of the seed that it drew', async () => {
+test('verify prints its result and its random seed', async () => {
   const run = await mustRunQuantd(['verify', folder, '--source', SOURCE], { data });
   expect(run.stdout).toMatch(/16 row groups .* recomputed · --seed \d+/);
   expect(run.stdout).toContain('verified: every byte is what it should be');
 });
 
-test('the folder above a release gets the command for the release', async () => {
+test("given a release's parent folder, verify suggests the right command", async () => {
   const { code, stdout, stderr } = await runQuantd(['verify', scratch.path], { data });
   expect(code).toBe(6);
   expect(stderr).toContain(`quantd verify ${folder}\n`);
@@ -146,7 +146,7 @@ describe('a change', () => {
     expect(last).toMatchObject({ type: 'fault', code: 'QD-6501', why: '5 errors' });
   });
 
-  test('in signed blocks is found by making them again from the source', async () => {
+  test('in signed blocks is detected by recomputing them from the source', async () => {
     // Another checkpoint of the same shapes stands for blocks that were made of something else.
     const other = join(scratch.path, 'other-source');
     cpSync(SOURCE, other, { recursive: true });
@@ -159,7 +159,7 @@ describe('a change', () => {
   });
 });
 
-test('a link out of the folder is not followed, one inside is', async () => {
+test('symlinks are followed only within the release folder', async () => {
   const copy = copyWith('links', (path) => {
     copyFileSync(join(path, 'README.md'), join(scratch.path, 'outside.md'));
     symlinkSync('../outside.md', join(path, 'extra.md'));
@@ -180,7 +180,7 @@ test('a link out of the folder is not followed, one inside is', async () => {
   expect(wrong.findings).toMatchObject([{ code: 'QD-6553', file: 'README.md' }]);
 });
 
-describe('made again', () => {
+describe('reproduce', () => {
   const lockOf = (path: string): string => join(path, 'quantd.lock.json');
 
   async function reproduce(
@@ -191,7 +191,7 @@ describe('made again', () => {
     return await eventsOf({ kind: 'reproduce', release, source, keep, calibration, ...place });
   }
 
-  test('it is the same, and nothing is left of it', async () => {
+  test('gives an identical release, and leaves no files behind', async () => {
     const before = readdirSync(scratch.path);
     const events = await reproduce(lockOf(folder));
     expect(events.at(-1)).toMatchObject({ type: 'done' });
@@ -200,7 +200,7 @@ describe('made again', () => {
     expect(readdirSync(scratch.path)).toEqual(before);
   });
 
-  test('with another instruction set, alone and with renamed texts, the release is the same', async () => {
+  test('gives an identical release with another instruction set, on one machine, with renamed texts', async () => {
     const text = join(scratch.path, 'renamed.txt');
     copyFileSync(join(folder, 'calibration', 'text.txt'), text);
     const out = join(scratch.path, 'kept');
@@ -215,7 +215,7 @@ describe('made again', () => {
     }
   });
 
-  test('from an input with one other bit, it is refused before anything is computed', async () => {
+  test('refuses an input with one flipped bit before computing anything', async () => {
     const source = join(scratch.path, 'flipped-source');
     cpSync(SOURCE, source, { recursive: true });
     flip(join(source, 'tokenizer.json'), 50);
@@ -235,7 +235,7 @@ describe('made again', () => {
     });
   });
 
-  test('from a lockfile with another digest, the fault names output and tensor', async () => {
+  test('names the output and tensor whose digest differs from the lockfile', async () => {
     const copy = copyWith('other-lock', (path) => {
       rmSync(join(path, 'quantd.lock.json.sig'));
       const text = readFileSync(lockOf(path), 'utf8');
@@ -253,7 +253,7 @@ describe('made again', () => {
     });
   });
 
-  test('it never takes the place of a folder that is there', async () => {
+  test('never replaces an existing folder', async () => {
     const events = await reproduce(lockOf(folder), { out: scratch.path });
     expect(events.at(-1)).toMatchObject({ code: 'QD-6556', exit: 2 });
     expect((await verify(folder)).last?.type).toBe('done');

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import type { Links, NetworkListener } from '../ports/index.ts';
 import { Absences } from './absences.ts';
 
-test('why a member is away is news once, until it was connected', () => {
+test("the reason for a member's absence is reported once, until it reconnects", () => {
   let listener: NetworkListener = {};
   const network: Pick<Links, 'listen'> = {
     listen: (given) => {

@@ -45,7 +45,7 @@ function addressBook(reached: string, known: readonly string[] = []) {
   return { ...seen, seen, object, own, hear, connect: () => listener.connected?.(desk) };
 }
 
-test('the address that worked comes first, and none that leads to this machine', () => {
+test('lists the working address first, and drops addresses of this machine', () => {
   const { learned, hear } = addressBook('/ip4/192.168.1.10/tcp/7421/p2p/desk');
   hear('desk', ['/ip4/172.17.0.2/tcp/7421', '/ip4/127.0.0.1/tcp/7421', 'nonsense']);
   hear('another', ['/ip4/192.168.1.66/tcp/7421']);
@@ -64,7 +64,7 @@ test('connected members are told the addresses of this machine, and again when t
   expect(output.slice(first)).toEqual([{ kind: 'meet', peer: 'worker', addresses: own }]);
 });
 
-test('a coordinator is looked for where it was in a home, and no other member is', () => {
+test('LAN discovery starts only for an unreachable coordinator that had a private address', () => {
   const home = addressBook('', ['/ip4/192.168.1.10/tcp/7421']);
   home.object.unreachable('another');
   expect(home.seen.seeks).toBe(0);

@@ -26,7 +26,7 @@ test.each([
       [`${v1}period_us`]: '50000\n',
     },
   ],
-])('a quota of %d cores', async (cores, files) => {
+])('reads a cgroup quota of %d cores', async (cores, files) => {
   const root = await mkdtemp(join(tmpdir(), 'quantd-quota-'));
   onTestFinished(() => rm(root, { recursive: true }));
   for (const [path, text] of Object.entries<string>(files)) {

@@ -22,8 +22,11 @@ test('a long reason is cut, not refused', () => {
 
 test.each([
   ['not deflated', Buffer.from('{"machines":[]}')],
-  ['of another form', deflateRawSync(JSON.stringify({ machines: [{ ...machine, since: 'now' }] }))],
+  [
+    'of the wrong shape',
+    deflateRawSync(JSON.stringify({ machines: [{ ...machine, since: 'now' }] })),
+  ],
   ['too large when unpacked', deflateRawSync(`{"machines":[]${' '.repeat(3_000_000)}}`)],
-])('an overview that is %s counts as none', (_, packed) => {
+])('an overview that is %s is ignored', (_, packed) => {
   expect(unpack(packed)).toBeUndefined();
 });

@@ -5,7 +5,7 @@ import { expect, test } from 'vitest';
 import { hex } from '../../proto/encoding/bytes.ts';
 import { checksum } from './checksum.ts';
 
-test('it changes with a bit in any block, and with the length', () => {
+test('the checksum changes with a bit in any block, and with the length', () => {
   const bytes = new Uint8Array(200_000);
   const edges = [0, 4095, 4096, 69_631, 69_632, bytes.length - 1];
   const damaged = edges.map((at) => bytes.with(at, 1));
@@ -14,7 +14,7 @@ test('it changes with a bit in any block, and with the length', () => {
   expect(new Set(all).size).toBe(all.length);
 });
 
-test('that of a few bytes is their SHA-256', () => {
+test('the checksum of a short input is its SHA-256', () => {
   const bytes = new Uint8Array(4096).fill(7);
   expect(hex(checksum(bytes))).toBe(hash('sha256', bytes));
 });

@@ -36,7 +36,7 @@ const options = { numRuns: 200, examples: HOSTILE.map((text): [string] => [text]
 /** Without NUL and halves of pairs, which no argument can have. */
 const argument = (text: string): string => text.replaceAll('\0', '').replace(/\p{Cs}/gu, '\ufffd');
 
-test('a terminal gets only characters that it prints', () => {
+test('text escaped for a terminal has only printable characters', () => {
   const shown = HOSTILE.map(printable);
   expect(shown.join('')).not.toMatch(unprintable);
   expect(printable('a\u001b[2Jb\u202e\n')).toBe('a\\u{1b}[2Jb\\u{202e}\\n');
@@ -44,7 +44,7 @@ test('a terminal gets only characters that it prints', () => {
   expect(printableLines('a\u001b\n  at b')).toBe('a\\u{1b}\n  at b');
 });
 
-test('a line of the log can be printed, and JSON.parse finds the text', () => {
+test('an escaped log line is printable and round-trips through JSON.parse', () => {
   fc.assert(
     fc.property(texts, (text) => {
       const line = jsonLine({ text });
@@ -55,7 +55,7 @@ test('a line of the log can be printed, and JSON.parse finds the text', () => {
   );
 });
 
-test('YAML has the text in one line', () => {
+test('text escaped for YAML stays on one line and round-trips', () => {
   fc.assert(
     fc.property(texts, (text) => {
       const written = yamlText(text);
@@ -71,7 +71,7 @@ test('YAML has the text in one line', () => {
 
 const shells = ['/bin/sh', '/bin/bash', '/bin/zsh'].filter((shell) => existsSync(shell));
 
-test.each(shells)('%s reads each word as the text', (shell) => {
+test.each(shells)('%s reads each quoted argument as the original text', (shell) => {
   const words = [...HOSTILE, ...fc.sample(random, { numRuns: 300 })].map(argument);
   const line = `printf '%s\\0' ${words.map(shellWord).join(' ')}`;
   const { stdout, stderr } = spawnSync(shell, ['-c', line], { encoding: 'utf8' });
@@ -81,7 +81,7 @@ test.each(shells)('%s reads each word as the text', (shell) => {
   expect(words.map((word) => shellWord(word.trimEnd())).join('')).not.toMatch(unprintable);
 });
 
-test('Markdown shows the text, and has no markup of it', () => {
+test('text escaped for Markdown renders literally', () => {
   fc.assert(
     fc.property(texts, (text) => {
       const shown = printable(text.trim().replace(/\s+/g, ' '));
@@ -99,7 +99,7 @@ test('Markdown shows the text, and has no markup of it', () => {
   );
 });
 
-test('code in Markdown ends where its text ends', () => {
+test('text cannot break out of Markdown code', () => {
   fc.assert(
     fc.property(texts, (text) => {
       const block = tokensOf(codeBlock('sh', [`quantd ${printable(text)}`, 'end']));

@@ -50,8 +50,8 @@ const request = (number: number, body: number[]): number[] =>
 const result = (number: number, body: number[]): number[] =>
   field(3, field(2, field(number, body)));
 
-describe('what is said is understood', () => {
-  test('every message', () => {
+describe('encoding and decoding', () => {
+  test('round-trips every message', () => {
     fc.assert(
       fc.property(anyMessage, (message) => {
         expect(decodePeerMessage(encodePeerMessage(message))).toEqual(message);
@@ -60,7 +60,7 @@ describe('what is said is understood', () => {
     );
   });
 
-  test('every request for a block and both replies', () => {
+  test('round-trips every block request and both kinds of reply', () => {
     fc.assert(
       fc.property(anyBlob, fc.option(anyDigest), fc.maxSafeNat(), (blob, reported, place) => {
         const bytes = Math.min(FRAGMENT_BYTES, blob.bytes);
@@ -75,7 +75,7 @@ describe('what is said is understood', () => {
     expect(decodeBlockReply(encodeBlockReply({ bytes: 0 }))).toEqual({ bytes: 0 });
   });
 
-  test('a sentence that is too long loses its end, not its frame', () => {
+  test('truncates an overlong refusal text instead of rejecting the frame', () => {
     const refusal = `${'x'.repeat(5000)}\ud800`;
     const back = decodePeerMessage(
       encodePeerMessage({ kind: 'reply', id: 1, isPart: false, refusal }),
@@ -84,8 +84,8 @@ describe('what is said is understood', () => {
   });
 });
 
-describe('whatever comes in ends in a message or in a fault', () => {
-  test('any bytes', () => {
+describe('decoding gives a message or a fault', () => {
+  test('for arbitrary bytes', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), (frame) => {
         refused(() => decodePeerMessage(frame));
@@ -96,7 +96,7 @@ describe('whatever comes in ends in a message or in a fault', () => {
     );
   });
 
-  test('a message with bytes changed, put in or cut off', () => {
+  test('for a message with changed, inserted or truncated bytes', () => {
     const edits = fc.array(
       fc.record({ at: fc.nat(), drop: fc.nat(3), put: fc.uint8Array({ maxLength: 3 }) }),
       { minLength: 1, maxLength: 4 },
@@ -121,7 +121,7 @@ describe('whatever comes in ends in a message or in a fault', () => {
     );
   });
 
-  test('every beginning of a lease', () => {
+  test('for every prefix of a lease', () => {
     const [lease] = fc.sample(anyLease, { numRuns: 1, seed: 7 });
     if (lease === undefined) throw new Error('fast-check gave no lease');
     const frame = encodeCall(lease);
@@ -145,8 +145,8 @@ function assembleFields(file: string, headerBytes = 10): number[] {
   ];
 }
 
-describe('hostile frames', () => {
-  test('the assembly that is damaged below is one when it is not', () => {
+describe('rejection of hostile frames', () => {
+  test('accepts the undamaged assembly request (control case)', () => {
     const frame = frameOf(request(4, assembleFields('a.gguf')));
     expect(decodePeerMessage(frame)).toMatchObject({ request: { output: { file: 'a.gguf' } } });
   });
@@ -159,13 +159,13 @@ describe('hostile frames', () => {
     'an output outside its folder': frameOf(request(4, assembleFields('../x'))),
     'an output in a folder': frameOf(request(4, assembleFields('a/b.gguf'))),
     'an output that would be hidden': frameOf(request(4, assembleFields('.part'))),
-    'a call for nothing': frameOf(field(2, [8, 1])),
+    'an empty call': frameOf(field(2, [8, 1])),
     'a call for unknown work': frameOf(request(30, [])),
     'a run id of 15 bytes': frameOf(request(1, field(1, new Array<number>(15).fill(1)))),
     'a run id of 17 bytes': frameOf(request(1, field(1, new Array<number>(17).fill(1)))),
     'a run id that is missing': frameOf(request(1, [])),
     'a run id that is a number': frameOf(request(1, [8, 5])),
-    'a hello without anything': frameOf(field(1, [])),
+    'an empty hello': frameOf(field(1, [])),
     'a length past the end': Uint8Array.from([18, 100, 1, 2]),
     'a length of 2^32': Uint8Array.from([18, 0x80, 0x80, 0x80, 0x80, 0x10]),
     'a varint of 11 bytes': frameOf(field(4, [8, ...new Array<number>(10).fill(0xff), 1])),
@@ -176,7 +176,7 @@ describe('hostile frames', () => {
     'field number 0': Uint8Array.from([2, 0]),
     'more than a frame': new Uint8Array(FRAME_BYTES_MAX + 1),
     'more numbers than a list may have': frameOf(result(3, field(3, [...new Array(100).keys()]))),
-    'records by the thousand': frameOf(field(8, new Array(2000).fill(field(1, [])).flat())),
+    'too many records': frameOf(field(8, new Array(2000).fill(field(1, [])).flat())),
     'an empty record': frameOf(field(8, field(1, []))),
     'a network key of 31 bytes': frameOf(field(9, field(2, new Uint8Array(31)))),
   };
@@ -228,24 +228,24 @@ describe('hostile frames', () => {
     'no rows': withTask({ rows: 0 }),
     'no name': withTask({ tensor: '' }),
     'a name that moves the cursor': withTask({ tensor: 'blk\u001b[2J' }),
-    'a name without end': withTask({ tensor: 'x'.repeat(2000) }),
-    'a peer that is none': { ...lease, sources: ['../../etc/passwd'] },
+    'an overlong name': withTask({ tensor: 'x'.repeat(2000) }),
+    'an invalid peer id': { ...lease, sources: ['../../etc/passwd'] },
     'too many sources': { ...lease, sources: new Array(65).fill(lease.sources[0]) },
-    'an assembler that is none': { ...lease, assemblers: ['/dns4/evil'] },
+    'an invalid assembler id': { ...lease, assemblers: ['/dns4/evil'] },
     'too many tasks': { ...lease, tasks: new Array(9).fill(task) },
     'too many runs': withTask({ extents: new Array(65).fill(leased) }),
     'importance of 5 bytes': withTask({ importance: new Uint8Array(5) }),
   };
   for (const [what, message] of Object.entries(leases)) {
-    test(`a lease with ${what}`, () => {
+    test(`rejects a lease with ${what}`, () => {
       expect(refused(() => decodePeerMessage(encodeCall(message)))).toBe(true);
     });
   }
-  test('and the same lease without all that', () => {
+  test('accepts the undamaged lease (control case)', () => {
     expect(decodePeerMessage(encodeCall(lease))).toEqual({ kind: 'call', request: lease });
   });
 
-  test('a block outside its blob', () => {
+  test('rejects a block outside its blob', () => {
     const blob: BlobName = {
       kind: 'extent',
       run: '0'.repeat(32),
@@ -263,7 +263,7 @@ describe('hostile frames', () => {
     expect(request(0, 101)).toBe(true);
   });
 
-  test('a frame full of fields that nobody knows', () => {
+  test('rejects a frame full of unknown fields', () => {
     const bomb = frameOf(field(30, new Array<number[]>(20_000).fill(field(15, [])).flat()));
     expect(refused(() => decodePeerMessage(bomb))).toBe(true);
     const inside = frameOf(field(2, new Array<number[]>(20_000).fill(field(15, [])).flat()));
@@ -282,7 +282,7 @@ describe('hostile frames', () => {
     records: [field, 8, 1],
   };
   for (const [what, [within, message, list]] of Object.entries(lists)) {
-    test(`a frame full of empty ${what}`, () => {
+    test(`rejects a frame full of empty ${what}`, () => {
       const empty = new Array<number[]>(32_000).fill(field(list, [])).flat();
       const bomb = frameOf(within(message, empty));
       expect(bomb.length).toBeLessThan(FRAME_BYTES_MAX);
@@ -291,7 +291,7 @@ describe('hostile frames', () => {
   }
 });
 
-test('bytes are put together in order', () => {
+test('joinBytes concatenates in order', () => {
   expect(joinBytes([Uint8Array.of(1), Uint8Array.of(), Uint8Array.of(2, 3)])).toEqual(
     Uint8Array.of(1, 2, 3),
   );

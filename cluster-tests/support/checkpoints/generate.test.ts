@@ -17,14 +17,14 @@ beforeAll(async () => {
 afterAll(() => rm(scratch, { recursive: true, force: true }));
 
 // Goal: what the tests compare is large enough to mean something. Method: count.
-test('there are at least twenty specs with names of their own', () => {
+test('there are at least twenty specs, with unique names', () => {
   const names = checkpointSpecs(1).map(({ name }) => name);
   expect(new Set(names).size).toBe(names.length);
   expect(names.length).toBeGreaterThanOrEqual(20);
 });
 
 // Goal: a failure can be repeated from its seed. Method: write twice, compare every file.
-test('a spec gives the same files twice, another seed other weights', async () => {
+test('a spec always gives the same files, and a different seed gives different weights', async () => {
   const spec = pick('moe-single-shards');
   const write = async (name: string, as: CheckpointSpec) => {
     await writeCheckpoint(join(scratch, name), as);
@@ -53,7 +53,7 @@ test('a spec gives the same files twice, another seed other weights', async () =
 
 // Goal: the tensor files are what the format says. Method: walk each header and check that the
 // tensors fill the file without gaps and have as many bytes as their shape and type need.
-test('every drawn checkpoint has tensor files without gaps', async () => {
+test('every random checkpoint has tensor files without gaps', async () => {
   for (let seed = 0; seed < 4; seed++) {
     const directory = join(scratch, `drawn-${seed}`);
     await writeCheckpoint(directory, drawSpec(seed));
@@ -80,7 +80,7 @@ interface HeaderEntry {
 }
 
 // Goal: a large checkpoint costs no disk. Method: compare length and blocks of its files.
-test('a sparse checkpoint has the bytes asked for and takes no space', async () => {
+test('a sparse checkpoint has the requested size but uses no disk space', async () => {
   const directory = join(scratch, 'sparse');
   const wanted = 4e9;
   const bytes = await writeSparseCheckpoint(directory, wanted);
@@ -96,7 +96,7 @@ test('a sparse checkpoint has the bytes asked for and takes no space', async () 
 test.each([
   ['BF16', 8, 127],
   ['F16', 5, 15],
-] as const)('%s keeps the nearest number', (dtype, exponentBits, bias) => {
+] as const)('%s rounds to the nearest value', (dtype, exponentBits, bias) => {
   const decode = (code: number): number => {
     const mantissaBits = 15 - exponentBits;
     const exponent = (code & 0x7fff) >> mantissaBits;

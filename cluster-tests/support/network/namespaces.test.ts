@@ -94,7 +94,7 @@ async function until(holds: () => boolean): Promise<void> {
 }
 
 describe.skipIf(requireOrSkip('network namespaces', whyNoNamespaces()))('a test network', () => {
-  test('carries multicast between its hosts, but not over a pulled cable', async () => {
+  test('carries multicast between its hosts, but not over a disconnected link', async () => {
     const { hosts, remove } = await makeNetwork(3);
     try {
       const [first, second, third] = hosts.map((host) => new Shouter(host));
@@ -115,7 +115,7 @@ describe.skipIf(requireOrSkip('network namespaces', whyNoNamespaces()))('a test 
     }
   });
 
-  test('is not seen by the machine and leaves nothing behind', async () => {
+  test('is invisible to the host, and leaves nothing behind', async () => {
     const interfaces = Object.keys(networkInterfaces());
     // Linux reuses the number of a namespace that has just ended, so only the processes show which are new.
     const before = listChildren();
@@ -134,7 +134,7 @@ describe.skipIf(requireOrSkip('network namespaces', whyNoNamespaces()))('a test 
     await until(() => made.every((network) => !otherNetworks().has(network)));
   });
 
-  test('is gone with its processes when the test process is killed', async () => {
+  test('is removed along with its processes when the test process is killed', async () => {
     const scratch = await makeScratch('namespaces');
     try {
       const crashing = await startCrashing(join(scratch.path, 'crashing.mjs'));

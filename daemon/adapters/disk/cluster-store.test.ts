@@ -18,7 +18,7 @@ afterAll(() => {
 });
 const modeOf = (file: string): number => statSync(join(directory, file)).mode & 0o777;
 
-test('the identity is made once, and stays', async () => {
+test('the identity is created once and then reused', async () => {
   const first = await loadIdentity(directory);
   expect(await loadIdentity(directory)).toMatchObject({ publicKey: first.publicKey });
   expect(modeOf('identity')).toBe(0o600);
@@ -47,7 +47,7 @@ test('an identity signs as RFC 8032 says, and libp2p reads it', async () => {
   expect(Buffer.from(read.publicKey.raw).toString('hex')).toBe(key);
 });
 
-test('a key is derived and a digest keyed as RFC 5869 and RFC 4231 say', () => {
+test('key derivation and HMAC match RFC 5869 and RFC 4231', () => {
   // HKDF with SHA-256, test case 3: neither salt nor purpose; the first 32 of its 42 bytes.
   const derived = cryptography.deriveKey(Buffer.alloc(22, 0x0b), new Uint8Array(), '');
   expect(Buffer.from(derived).toString('hex')).toBe(
@@ -59,7 +59,7 @@ test('a key is derived and a digest keyed as RFC 5869 and RFC 4231 say', () => {
   expect(cryptography.isSame(mac, mac.subarray(1))).toBe(false);
 });
 
-test('the cluster file is what was written last, and nothing is left beside it', async () => {
+test('the cluster file holds the last write, and no temporary file remains', async () => {
   const store = openClusterStore(directory);
   expect(await store.read()).toBeUndefined();
   await store.write({ first: 1 });
@@ -88,7 +88,7 @@ test('a write that fails leaves the old content', async () => {
   expect(await store.read()).toEqual({ old: true });
 });
 
-test('the port of last time is a port, or none', async () => {
+test('reads the saved peer port, or 0 if it is missing or invalid', async () => {
   expect(await readPeerPort(directory)).toBe(0);
   await writePeerPort(directory, 7421);
   expect(await readPeerPort(directory)).toBe(7421);

@@ -37,7 +37,7 @@ async function noticesOf(path: string): Promise<readonly string[]> {
   return notices;
 }
 
-test('it is closed to other users if it has no files of others', async () => {
+test('the data directory is made private unless it holds unrelated files', async () => {
   const earlier = makeDirectory(0o755, 'identity', 'lost+found');
   for (const path of [join(scratch, 'new', 'deep'), makeDirectory(0o755), earlier]) {
     expect(await noticesOf(path)).toEqual([]);
@@ -74,7 +74,7 @@ test("a killed daemon's temporary files are deleted, but not the user's or those
 
 const why = whyNoRoot();
 test.skipIf(requireOrSkip('a data directory of another user', why))(
-  'where all files are those of another user, it is theirs',
+  'refuses a data directory whose files all belong to another user',
   async () => {
     const path = makeDirectory(0o777, 'identity', 'version');
     for (const file of ['identity', 'version']) chownSync(join(path, file), 12_345, 12_345);

@@ -53,9 +53,9 @@ const { sha256Step: _, ...noSteps } = kernels;
 test.each([
   ['the disk', scratch, kernels],
   ['a temporary directory', elsewhere, kernels],
-  ['a disk that refuses', scratch, liar],
-  ['a disk past whose cache nothing is read', scratch, noSteps],
-] as const)('bytes given to %s are in the file and in its digest', async (_, place, hasher) => {
+  ['a disk that rejects direct I/O', scratch, liar],
+  ['a disk without direct reads', scratch, noSteps],
+] as const)('bytes written to %s reach the file and its digest', async (_, place, hasher) => {
   await fc.assert(
     fc.asyncProperty(fc.nat(9000), anyPieces, async (start, pieces) => {
       const path = mkdtempSync(join(place, 'out-'));
@@ -91,7 +91,7 @@ test.each([
 });
 
 // Goal: an error that is no refusal is the run's: the rest does not go through the page cache then.
-test('a disk that is full is full past the page cache too', async () => {
+test('a direct write reports a full disk', async () => {
   const directory = await openOutputDirectory(mkdtempSync(join(scratch, 'out-')), kernels);
   const file = await directory.open('model.gguf', 1 << 20, { overwrite: true });
   await file.restart(new Uint8Array(0), new Uint8Array(0));

@@ -23,7 +23,7 @@ function usedDaysAgo(digit: string, days: number): void {
   utimesSync(join(directory, idOf(digit)), seconds, seconds);
 }
 
-test('those that were used longest ago go first; finding is using', async () => {
+test('evicts the least recently used files, and a lookup counts as a use', async () => {
   const files = openFinishedFiles(directory, 300);
   for (const digit of ['a', 'b', 'c']) {
     await files.keep(idOf(digit), new Uint8Array(100));

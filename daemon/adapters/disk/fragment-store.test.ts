@@ -42,7 +42,7 @@ test('a piece put twice counts once', async () => {
   expect(readdirSync(join(directory, run))).toHaveLength(1);
 });
 
-test('a run has no more than was offered, and older runs make space for it', async () => {
+test('a run stays within the disk quota, and older runs are evicted to make space', async () => {
   const store = await DiskFragmentStore.open(directory, 250);
   await store.put(other, key('1'), bytes(100, 1));
   await store.put(run, key('1'), bytes(100, 1));
@@ -53,7 +53,7 @@ test('a run has no more than was offered, and older runs make space for it', asy
   expect(store.bytes).toBe(200);
 });
 
-test('a dropped run and what is not of the store are gone', async () => {
+test('deletes dropped runs and stray files', async () => {
   const store = await DiskFragmentStore.open(directory, 1000);
   await store.put(run, key('1'), bytes(100, 7));
   await store.drop(run);

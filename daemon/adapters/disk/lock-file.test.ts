@@ -23,7 +23,7 @@ const elsewhere = { ...self, boot: 'another', host: 'attic', pid: 1 };
 const beatMs = 250;
 const pathOf = (name: string): string => join(scratch, name);
 
-test('the kernel says who has it, whatever the file says', async () => {
+test('the kernel lock decides ownership, whatever the lock file contains', async () => {
   const path = pathOf('kernel');
   const lock = await takeLock(path, kernelLock);
   writeFileSync(path, '');
@@ -41,13 +41,13 @@ test('the kernel says who has it, whatever the file says', async () => {
   }
 });
 
-test('a process of 0.1.0, which knows no lock of the kernel, keeps what it has', async () => {
+test('respects the lock of a 0.1.0 process, which takes no kernel lock', async () => {
   const path = pathOf('released');
   writeFileSync(path, `${self.pid} ${self.start}`);
   await expect(takeLock(path, kernelLock)).rejects.toThrow(/QD-6103/);
 });
 
-test('if each machine has its own locks on a drive, the owner is the one that keeps writing its name', async () => {
+test('on a drive without shared locks, the owner is the machine that keeps refreshing the lock file', async () => {
   const path = pathOf('drive');
   const taken = (options: LockOptions) => takeLock(path, noLocks, { beatMs, ...options });
   const first = await taken({ self: elsewhere });
@@ -62,7 +62,7 @@ test('if each machine has its own locks on a drive, the owner is the one that ke
   await second.release();
 });
 
-test('a process that was suspended too long finds that another has the directory', async () => {
+test('a process that was suspended too long detects that it lost the lock', async () => {
   const path = pathOf('woken');
   const asleep = await takeLock(path, noLocks, { self: elsewhere, beatMs: 1e6 });
   const awake = await takeLock(path, noLocks, { beatMs });

@@ -49,13 +49,13 @@ test('a line has time, level, machine and run, and is on disk when write returns
   expect(statSync(join(directory, '000001.log')).mode & 0o077).toBe(0);
 });
 
-test('a terminal that shows the file itself only prints what strangers have named', () => {
+test('untrusted names cannot put control characters in the log file', () => {
   opened().write('info', HOSTILE.join(), { peer: HOSTILE.join('') });
   expect(textOf('000001.log').trimEnd()).not.toMatch(/[\p{C}\p{Zl}\p{Zp}]/u);
   expect(entriesOf('000001.log')).toMatchObject([{ text: HOSTILE.join(), peer: HOSTILE.join('') }]);
 });
 
-test('files and their number stay below their limits, and the newest lines stay', () => {
+test('rotation limits the size and number of files, and keeps the newest lines', () => {
   const log = opened({ fileBytesMax: 1000, filesMax: 3 });
   for (let line = 0; line < 100; line++) log.write('info', `line ${line}`);
   const files = readdirSync(directory).sort();
@@ -76,7 +76,7 @@ test('a line that a crash has cut does not swallow the next one', () => {
   expect(JSON.parse(lines[1] ?? '')).toMatchObject({ text: 'after the crash' });
 });
 
-test('secrets are masked, wherever they stand in a text', () => {
+test('masks secrets anywhere in a message', () => {
   const log = opened();
   log.hide('correct-horse');
   const invite = `qd1${'a2b3c4d5'.repeat(20)}`;
@@ -109,14 +109,14 @@ test('lines that cannot be written are dropped with one complaint, and counted o
 });
 
 // The device that is always full.
-test.skipIf(process.platform !== 'linux')('a full disk throws nothing', () => {
+test.skipIf(process.platform !== 'linux')('logging to a full disk does not throw', () => {
   mkdirSync(directory);
   symlinkSync('/dev/full', join(directory, '000001.log'));
   opened().write('info', 'a line');
   expect(losses[0]).toContain('ENOSPC');
 });
 
-test('a log that somebody deletes begins anew', () => {
+test('a deleted log file is recreated', () => {
   const log = opened();
   log.write('info', 'first');
   rmSync(directory, { recursive: true });

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { makeFolder } from './make-folder.ts';
 
-test('folders are made where they can be', async () => {
+test('creates missing folders', async () => {
   const scratch = await mkdtemp(join(tmpdir(), 'quantd-make-'));
   try {
     const deep = join(scratch, 'a', 'b', 'c');
@@ -20,6 +20,9 @@ test('folders are made where they can be', async () => {
   }
 });
 
-test.skipIf(process.platform !== 'linux')('below /proc it fails at once', async () => {
-  await expect(makeFolder('/proc/quantd/below')).rejects.toThrow('ENOENT');
-});
+test.skipIf(process.platform !== 'linux')(
+  'creating a folder under /proc fails immediately',
+  async () => {
+    await expect(makeFolder('/proc/quantd/below')).rejects.toThrow('ENOENT');
+  },
+);

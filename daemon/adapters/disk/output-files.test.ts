@@ -28,11 +28,11 @@ const hasher = { sha256File: notAsked, sha256Pieces: notAsked, lockFile: () => 0
 const head = new TextEncoder().encode('the head of a journal');
 
 test.each([
-  ['the part alone', true, undefined],
-  ['a journal that has not got its name, torn', true, head.subarray(0, 5)],
-  ['a journal that has not got its name, whole', true, head],
-  ['no part', false, head],
-])('an output of which a crash left %s is new', async (_, hasPart, draft) => {
+  ['only the .part file', true, undefined],
+  ['a torn temporary journal', true, head.subarray(0, 5)],
+  ['a complete temporary journal', true, head],
+  ['no .part file', false, head],
+])('an output starts from scratch if a crash left %s', async (_, hasPart, draft) => {
   const path = mkdtempSync(join(scratch, 'out-'));
   mkdirSync(join(path, '.quantd'));
   if (hasPart) writeFileSync(join(path, 'model.gguf.part'), 'old');
@@ -51,7 +51,7 @@ test.each([
   await directory.close();
 });
 
-test('only the file that was written gets its name, and only while the directory is ours', async () => {
+test('sealing fails if the .part file was replaced or the directory lock was lost', async () => {
   const path = mkdtempSync(join(scratch, 'out-'));
   const part = join(path, 'model.gguf.part');
   const directory = await openOutputDirectory(path, hasher);

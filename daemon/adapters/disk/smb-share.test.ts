@@ -37,7 +37,7 @@ const lock = (): number => {
   return 0;
 };
 
-test('another machine hears who has the folder', async () => {
+test('a second machine is told which machine has locked the folder', async () => {
   const owner = await takeLock(path, lock, { self: nas, beatMs });
   await owner.check();
   await expect(takeLock(path, lock, { beatMs })).rejects.toThrow(/QD-6103.*process 1 of nas/);
@@ -47,7 +47,7 @@ test('another machine hears who has the folder', async () => {
   expect(existsSync(`${path}-owner`)).toBe(false);
 });
 
-test('after a crash the same command has the folder again', async () => {
+test('after a crash, the same command reacquires the folder', async () => {
   writeFileSync(path, `${spell(nas)} 7\n`);
   writeFileSync(`${path}-owner`, spell(nas));
   const next = await takeLock(path, lock, { self: { ...nas, pid: 2 }, beatMs });

@@ -20,7 +20,7 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(directory, { recursive: true }));
 
-test('the remains of an earlier attempt are neither kept nor continued', async () => {
+test('discards the leftovers of an earlier write', async () => {
   const path = join(directory, 'a');
   writeFileSync(path, 'old');
   writeFileSync(`${path}.part`, 'longer than the new', { mode: 0o644 });
@@ -30,7 +30,7 @@ test('the remains of an earlier attempt are neither kept nor continued', async (
   expect(readdirSync(directory)).toEqual(['a']);
 });
 
-test('an attempt that fails leaves what was there', async () => {
+test('a failed write leaves the existing file intact', async () => {
   const path = join(directory, 'a');
   mkdirSync(path);
   writeFileSync(join(path, 'inside'), 'old');

@@ -69,7 +69,7 @@ async function faultOf(work: Promise<unknown>): Promise<FaultMessage> {
   throw error ?? new Error('no fault');
 }
 
-describe('what may be read', () => {
+describe('accessible repositories', () => {
   test.each([
     ['an-org/open', undefined],
     ['an-org/open@refs/pr/7', undefined],
@@ -84,7 +84,7 @@ describe('what may be read', () => {
   });
 });
 
-describe('what may not', () => {
+describe('inaccessible repositories', () => {
   test.each<[source: string, token: string | undefined, code: string, hint: RegExp]>([
     ['an-org/none', undefined, 'QD-2502', /did you mean a path\?/],
     ['an-org/none', TOKEN, 'QD-2502', /did you mean a path\?/],
@@ -100,7 +100,7 @@ describe('what may not', () => {
     ['an-org/open', 'hf_nobody', 'QD-2506', /token/],
     ['an-org/open/none.gguf', undefined, 'QD-2515', /its file list/],
     ['no name', undefined, 'QD-2501', /org\/name/],
-  ])('%s with the token %s: %s', async (source, token, code, hint) => {
+  ])('%s with the token %s fails with %s', async (source, token, code, hint) => {
     const fault = await faultOf(readAll(source, token));
     expect(fault.code).toBe(code);
     // A repository that may not be read is not the fault of the file that was asked for first.
@@ -111,7 +111,7 @@ describe('what may not', () => {
   });
 });
 
-test('a proxy that forbids a repository is quoted', async () => {
+test('the error quotes a proxy that blocks a repository', async () => {
   const trouble = { kind: 'status', status: 403, text: 'Models are\nlet in by name' } as const;
   hub.rule({ at: 'hub', path: '/an-org/open/', trouble, times: 99 });
   const fault = await faultOf(readAll('an-org/open'));
@@ -123,14 +123,14 @@ test('a proxy that forbids a repository is quoted', async () => {
 test.each([
   [402, 'EgressLimitReached', 'QD-2529'],
   [403, 'Access to this resource is disabled.', 'QD-2528'],
-])('status %i, %s: %s', async (status, message, code) => {
+])('classifies HTTP status %i (%s) as %s', async (status, message, code) => {
   const trouble = { kind: 'status', status, headers: { 'x-error-message': message } } as const;
   hub.rule({ at: 'hub', path: '/an-org/open/', trouble, times: 99 });
   expect(await faultOf(readAll('an-org/open'))).toMatchObject({ code, file: 'an-org/open' });
   hub.calm();
 });
 
-test('the time to the next period of requests counts only if none is left', async () => {
+test('waits for the rate limit to reset only when no requests remain', async () => {
   const wait = async (status: number, left: number): Promise<number | undefined> => {
     const headers = { ratelimit: `"resolvers";r=${left};t=280` };
     const asked = { isHub: true, hasToken: false, page: '', repository: 'a/b' };
@@ -145,7 +145,7 @@ test('the time to the next period of requests counts only if none is left', asyn
 describe('a login', () => {
   const login = (): string => join(directory, 'token');
 
-  test('that has expired hides no public repository', async () => {
+  test('that has expired does not block public repositories', async () => {
     writeFileSync(login(), 'hf_expired\n');
     expect(await readAll('an-org/open', 'hf_expired', login())).toEqual(Object.values(contents));
     const fault = await faultOf(readAll('an-org/private', 'hf_expired', login()));
@@ -178,7 +178,7 @@ test('a commit whose answer is lost is not sent again', async () => {
 });
 
 describe('the token', () => {
-  test('goes to the hub alone', async () => {
+  test('is sent only to the hub', async () => {
     await readAll('an-org/gated', TOKEN);
     const to = (at: string): (string | undefined)[] =>
       hub.asked.filter((asked) => asked.at === at).map(({ authorization }) => authorization);
@@ -186,7 +186,7 @@ describe('the token', () => {
     expect(new Set(to('storage'))).toEqual(new Set([undefined]));
   });
 
-  test('stays here when the hub leads elsewhere', async () => {
+  test('is not sent when the hub redirects to another host', async () => {
     const elsewhere = await startHub();
     const location = `${elsewhere.url}/x`;
     hub.rule({ at: 'hub', path: '/tree/', trouble: { kind: 'redirect', location } });
@@ -200,7 +200,7 @@ describe('the token', () => {
     await expect(readAll('an-org/open', TOKEN)).rejects.toThrow(/QD-2509/);
   });
 
-  test('does not follow a list that continues elsewhere', async () => {
+  test('is not sent to another host for the next page of a listing', async () => {
     const elsewhere = await startHub();
     const link = `<${elsewhere.url}/api/models/an-org/open/tree/x>; rel="next"`;
     hub.rule({
@@ -213,20 +213,23 @@ describe('the token', () => {
     await elsewhere.close();
   });
 
-  test('is not sent where others could read it', () => {
+  test('is not sent over an insecure connection', () => {
     expect(() => parseHubUrl('http://hub.example', true)).toThrow(/QD-2517.*without encryption/);
     expect(parseHubUrl('http://hub.example', false).host).toBe('hub.example');
     expect(parseHubUrl('http://127.0.0.1:1', true).port).toBe('1');
   });
 
-  test.each(['a b', 'a\nb', 'ä'])('%j is none, and is not repeated', async (token) => {
-    const fault = await faultOf(readAll('an-org/open', token));
-    expect(fault.code).toBe('QD-2518');
-    expect(JSON.stringify(fault)).not.toContain(token);
-  });
+  test.each(['a b', 'a\nb', 'ä'])(
+    '%j is rejected as invalid without being echoed',
+    async (token) => {
+      const fault = await faultOf(readAll('an-org/open', token));
+      expect(fault.code).toBe('QD-2518');
+      expect(JSON.stringify(fault)).not.toContain(token);
+    },
+  );
 });
 
-test('a caller that is asked to wait may give up', async () => {
+test('a caller can abort while the hub asks it to wait', async () => {
   const headers = { 'retry-after': '100' };
   const trouble = { kind: 'status', status: 429, headers } as const;
   const before = hub.asked.length;
@@ -241,18 +244,18 @@ test('a caller that is asked to wait may give up', async () => {
   await expect(opening).rejects.toThrow('enough');
 });
 
-describe('a hub that makes no sense', () => {
+describe('invalid hub responses and URLs', () => {
   const entry = { type: 'file', path: 'a', size: 1, oid: 'a'.repeat(40) };
   const trees: [string, unknown, RegExp][] = [
-    ['no JSON', '<html>', /QD-2509/],
-    ['no list', { a: 1 }, /QD-2509/],
-    ['a path that climbs', [{ ...entry, path: '../a' }], /QD-2516/],
-    ['a path from the top', [{ ...entry, path: '/a' }], /QD-2516/],
+    ['invalid JSON', '<html>', /QD-2509/],
+    ['not an array', { a: 1 }, /QD-2509/],
+    ['a path with ..', [{ ...entry, path: '../a' }], /QD-2516/],
+    ['an absolute path', [{ ...entry, path: '/a' }], /QD-2516/],
     ['no path', [{ ...entry, path: undefined }], /QD-2516/],
-    ['a size that is none', [{ ...entry, size: -1 }], /QD-2516/],
+    ['an invalid size', [{ ...entry, size: -1 }], /QD-2516/],
     ['two sizes', [{ ...entry, lfs: { oid: 'b'.repeat(64), size: 2 } }], /QD-2516/],
     ['no digest', [{ ...entry, oid: undefined }], /QD-2516/],
-    ['a digest that is none', [{ ...entry, lfs: { oid: '../x', size: 1 } }], /QD-2516/],
+    ['an invalid digest', [{ ...entry, lfs: { oid: '../x', size: 1 } }], /QD-2516/],
     [
       'too many files',
       Array.from({ length: 100_001 }, (_, n) => ({ ...entry, path: `${n}` })),
@@ -265,7 +268,7 @@ describe('a hub that makes no sense', () => {
     await expect(readAll('an-org/open')).rejects.toThrow(says);
   });
 
-  test('a commit that is none', async () => {
+  test('rejects a malformed commit id', async () => {
     const text = '{"_id":"","id":"an-org/open","sha":"../../x","lastModified":"2026-01-01"}';
     hub.rule({ at: 'hub', path: '/resolve/', trouble: { kind: 'commit', commit: '../../x' } });
     hub.rule({ at: 'hub', path: '/revision/', trouble: { kind: 'text', text } });
@@ -273,14 +276,14 @@ describe('a hub that makes no sense', () => {
   });
 
   test.each(['ftp://hub', 'hub.example', 'https://me:secret@hub.example', 'https://h/?q'])(
-    '%s is no address of one',
+    'rejects the hub URL %s',
     (url) => {
       expect(() => parseHubUrl(url, false)).toThrow(/QD-2517/);
     },
   );
 });
 
-describe('names', () => {
+describe('repository names', () => {
   test.each([
     ['org/name', 'org/name', undefined, undefined],
     ['hf:org/name@main', 'org/name', 'main', undefined],
@@ -301,7 +304,7 @@ describe('names', () => {
     'a/b/../c.gguf',
     'a/b@',
     '-a/b',
-  ])('%s is none', (text) => {
+  ])('rejects %s', (text) => {
     expect(parseHubName(text)).toBe(undefined);
   });
 });

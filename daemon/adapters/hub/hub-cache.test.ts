@@ -91,7 +91,7 @@ async function cached(): Promise<unknown> {
   return Promise.all(paths.map(async (path) => [path, await readFile(path, 'utf8')]));
 }
 
-test('without a connection blobs are found that repositories share', async () => {
+test('finds blobs shared between repositories while offline', async () => {
   // Newer programs keep a blob under another name of 64 digits, and link to it.
   for (const name of await readdir(at('blobs'))) {
     const other = createHash('sha256').update(`xet ${name}`).digest('hex');
@@ -104,7 +104,7 @@ test('without a connection blobs are found that repositories share', async () =>
   expect(hub.asked).toEqual([]);
 });
 
-test('files of the cache are used where they lie', async () => {
+test('uses cached files in place', async () => {
   const before = await cached();
   const source = await open();
   expect(await source.remote?.missingBytes([TENSORS])).toBe(0);
@@ -129,7 +129,7 @@ test('files that the cache lacks or has only in part are fetched', async () => {
   expect([...hub.served]).toEqual([[TENSORS, contents[TENSORS].length]]);
 });
 
-test('a blob that has rotted is fetched, said, and left as it is', async () => {
+test('a corrupt cached blob is reported, downloaded again and left untouched', async () => {
   await writeFile(blobOf('config.json'), contents['config.json'].replace('none', 'gone'));
   const rotten = contents[TENSORS].replace('t', 'T');
   await writeFile(blobOf(TENSORS), rotten);
@@ -140,7 +140,7 @@ test('a blob that has rotted is fetched, said, and left as it is', async () => {
   expect(await readFile(blobOf(TENSORS), 'utf8')).toBe(rotten);
 });
 
-test('HF_HUB_OFFLINE: nothing is asked of the hub', async () => {
+test('HF_HUB_OFFLINE prevents all requests to the hub', async () => {
   const source = await open({ offline: true });
   expect(await readAll(source)).toEqual(contents);
   expect(source.remote?.commit).toBe(repository.commit);

@@ -31,7 +31,7 @@ const origin = (hubUrl: string): Parameters<typeof openHubOrigin>[0] => {
   return { hubUrl, repository: 'an-org/gated', commit: repository.commit };
 };
 
-test('ranges of the file that was named, with this machine’s token', async () => {
+test("fetches ranges of the named file with this machine's token", async () => {
   const reader = await openHubOrigin(origin(hub.url), { url: `${hub.url}/`, token: TOKEN }, signal);
   const into = Buffer.alloc(7);
   await reader.read({ file: 'a.safetensors', fileDigest }, 12, into);
@@ -39,17 +39,17 @@ test('ranges of the file that was named, with this machine’s token', async () 
 });
 
 test.each([
-  ['another digest', { file: 'a.safetensors', fileDigest: '00'.repeat(32) }, 0, /QD-6804/],
+  ['a mismatched digest', { file: 'a.safetensors', fileDigest: '00'.repeat(32) }, 0, /QD-6804/],
   ['bytes beyond the end', { file: 'a.safetensors', fileDigest }, 20, /QD-6804/],
   ['a file that is not there', { file: '../a', fileDigest }, 0, /QD-2515/],
-])('%s: nothing is fetched', async (_, file, offset, says) => {
+])('fetches nothing for %s', async (_, file, offset, says) => {
   const reader = await openHubOrigin(origin(hub.url), { url: hub.url, token: TOKEN }, signal);
   const before = hub.asked.length;
   await expect(reader.read(file, offset, Buffer.alloc(7))).rejects.toThrow(says);
   expect(hub.asked.length).toBe(before);
 });
 
-test('a hub that this machine’s user has not named is not asked', async () => {
+test('does not contact a hub that the local user has not configured', async () => {
   const elsewhere = await startHub(repository);
   const opened = openHubOrigin(origin(elsewhere.url), { url: hub.url, token: TOKEN }, signal);
   await expect(opened).rejects.toThrow(/QD-6803/);

@@ -35,7 +35,7 @@ async function read(url: string, environment: Record<string, string>, file: stri
   return into.toString();
 }
 
-test('everything of the hub goes by way of HTTP_PROXY, with its name and password', async () => {
+test('all hub traffic goes through HTTP_PROXY, with its credentials', async () => {
   const named = proxy.url.replace('//', '//me:word@');
   expect(await read('http://hub.example', { HTTP_PROXY: named }, 'config.json')).toBe(SMALL);
   const basic = `Basic ${Buffer.from('me:word').toString('base64')}`;
@@ -44,14 +44,14 @@ test('everything of the hub goes by way of HTTP_PROXY, with its name and passwor
   );
 });
 
-test('a storage on this machine is asked directly', async () => {
+test('a storage server on this machine bypasses the proxy', async () => {
   const before = proxy.asked.length;
   const file = 'model.safetensors';
   expect(await read('http://hub.example', { http_proxy: proxy.url }, file)).toBe('tensors');
   expect(proxy.asked.slice(before).join()).not.toContain('signature');
 });
 
-test('a proxy that refuses is named, and its password is not', async () => {
+test('the error names a refusing proxy without revealing its password', async () => {
   const named = proxy.url.replace('//', '//me:word@');
   const reading = read('https://hub.example', { HTTPS_PROXY: named }, 'config.json');
   const { host } = new URL(proxy.url);
@@ -62,7 +62,7 @@ test('a proxy that refuses is named, and its password is not', async () => {
   expect(proxy.asked).toContain('CONNECT hub.example:443');
 });
 
-test('hosts that NO_PROXY names are asked directly', async () => {
+test('hosts listed in NO_PROXY bypass the proxy', async () => {
   const before = proxy.asked.length;
   const environment = { HTTP_PROXY: proxy.url, NO_PROXY: 'other.example, 127.0.0.2' };
   await expect(read('http://127.0.0.2:9', environment, 'config.json')).rejects.toThrow(/QD-2507/);

@@ -133,7 +133,7 @@ const named = (): string[] => {
   return existsSync(files) ? readdirSync(files).sort() : [];
 };
 
-describe('a repository without trouble', () => {
+describe('a healthy repository', () => {
   test('is listed, read and fetched, with every byte served once', async () => {
     const source = await open({ keep: true });
     expect(await source.list()).toEqual([
@@ -170,7 +170,7 @@ describe('a repository without trouble', () => {
     expect(waits).toEqual([]);
   });
 
-  test('its digests are those of its bytes', async () => {
+  test('reports digests that match its files', async () => {
     const source = await open();
     for (const file of [BIG, 'config.json'] as const) {
       const digest = createHash('sha256').update(contents[file]).digest('hex');
@@ -181,7 +181,7 @@ describe('a repository without trouble', () => {
     await source.checkUnchanged();
   });
 
-  test('is read at the commit that the revision was, whatever is pushed meanwhile', async () => {
+  test('does not switch to a commit that is pushed after it was opened', async () => {
     const source = await open();
     hub.serve({ ...memoryRepository({ 'config.json': '{}' }), name: repository.name });
     expect(await faultOf(whole(source, 'config.json'))).toMatch(/QD-2503/);
@@ -203,7 +203,7 @@ describe('a repository without trouble', () => {
     expect(await fetchAll(third)).toBe(MIB + 1);
   });
 
-  test('is removed when it is done with, but not what was there before a plan', async () => {
+  test('is deleted after use, but a dry run keeps earlier downloads', async () => {
     const planned = await open({ keep: false });
     await whole(planned, 'config.json');
     await planned.remote?.forget(true);
@@ -217,12 +217,12 @@ describe('a repository without trouble', () => {
     expect(readdirSync(directory)).toEqual([]);
   });
 
-  test('two runs at once do not write into each other', async () => {
+  test('cannot be opened by two runs at once', async () => {
     await open();
     expect(await faultOf(open())).toMatch(/QD-2521/);
   });
 
-  test('one file of it is named with the parts beside it', async () => {
+  test('naming one part of a split GGUF also lists its sibling parts', async () => {
     const parts = {
       'q/m-00001-of-00002.gguf': 'one',
       'q/m-00002-of-00002.gguf': 'two',
@@ -243,7 +243,7 @@ describe('a repository without trouble', () => {
 type TroubleCase = Pick<Rule, 'trouble'> & Partial<Rule>;
 const storage = { at: 'storage', path: BIG } as const;
 
-describe('the address of a file', () => {
+describe('the download URL of a file', () => {
   const RANGE_BYTES = 1_900;
 
   /** Reads ranges of a file, six at a time; the statuses of all answers, and who gave them. */
@@ -273,14 +273,14 @@ describe('the address of a file', () => {
     };
   }
 
-  test('is asked for once, and is good for every range', { tags: 'long' }, async () => {
+  test('is resolved once and reused for every range', { tags: 'long' }, async () => {
     expect(await readRanges(1_600)).toEqual({
       ...{ statuses: [206, 302], asked: 1_601 },
       cdns: new Set([expect.any(String)]),
     });
   });
 
-  test('may lead to another CDN half-way, which calls the same bytes otherwise', async () => {
+  test('may switch mid-download to a CDN with different ETags', async () => {
     hub.rule({ ...storage, after: 30, trouble: { kind: 'status', status: 403 } });
     const { statuses, cdns } = await readRanges(60);
     expect(statuses).toEqual([206, 302, 403]);
@@ -288,18 +288,18 @@ describe('the address of a file', () => {
   });
 });
 
-describe('trouble that passes', () => {
+describe('transient failures', () => {
   const cases: Record<string, TroubleCase> = {
     'a connection that breaks in a fragment': {
       trouble: { kind: 'close', afterBytes: MIB + 70_000 },
     },
-    'one that breaks before the first byte': { trouble: { kind: 'close', afterBytes: 0 } },
-    'more breaks than attempts in a row, each a bit further': {
+    'a connection that breaks before the first byte': { trouble: { kind: 'close', afterBytes: 0 } },
+    'more breaks than retries, each after some progress': {
       trouble: { kind: 'close', afterBytes: 300_000 },
       times: 15,
     },
-    'a busy storage': { trouble: { kind: 'status', status: 503 }, times: 3 },
-    'a signature that ran out': { trouble: { kind: 'status', status: 403 } },
+    'a busy storage server': { trouble: { kind: 'status', status: 503 }, times: 3 },
+    'an expired signature': { trouble: { kind: 'status', status: 403 } },
     'a busy hub': {
       at: 'hub',
       path: '/resolve/',
@@ -325,13 +325,13 @@ describe('trouble that passes', () => {
   test.each([
     [{ 'retry-after': '7' }, 7000],
     [{ ratelimit: '"resolvers";r=0;t=42' }, 42_000],
-  ])('a wait that was asked for: %j', async (headers, milliseconds) => {
+  ])('waits as long as the server asks: %j', async (headers, milliseconds) => {
     hub.rule({ ...storage, trouble: { kind: 'status', status: 429, headers } });
     await fetchAll(await open());
     expect(waits).toEqual([milliseconds]);
   });
 
-  test('a fetch that was aborted continues where it was', async () => {
+  test('an aborted download resumes where it stopped', async () => {
     let letGo = (): void => undefined;
     const until = new Promise<void>((resolve) => {
       letGo = resolve;
@@ -362,7 +362,7 @@ describe('trouble that passes', () => {
   });
 });
 
-test('any run of troubles that pass ends in the bytes, and no fragment is asked for twice', async () => {
+test('a download survives any sequence of transient failures without refetching stored fragments', async () => {
   const passing = fc.oneof(
     fc.record({ kind: fc.constant('close' as const), afterBytes: fc.nat(2 * MIB) }),
     fc.record({ kind: fc.constant('status' as const), status: fc.constantFrom(403, 429, 503) }),
@@ -385,9 +385,9 @@ test('any run of troubles that pass ends in the bytes, and no fragment is asked 
   );
 });
 
-describe('trouble that ends in its code', () => {
+describe('permanent failures', () => {
   const cases: Record<string, TroubleCase & { says: RegExp; known?: boolean }> = {
-    'other bytes than asked for': {
+    'the wrong byte range': {
       trouble: { kind: 'wrong-range', by: 10 },
       says: /QD-2510 .*00001-of-00002.*requested bytes 0-3145727\/3146505, got.* bytes 10-3145737/,
     },
@@ -395,7 +395,7 @@ describe('trouble that ends in its code', () => {
       trouble: { kind: 'no-range' },
       says: /QD-2510.*status 200 with no range/,
     },
-    'a storage that is not there': {
+    'a missing storage server': {
       at: 'hub',
       path: '/resolve/',
       trouble: { kind: 'redirect', location: 'http://127.0.0.1:1/' },
@@ -424,7 +424,7 @@ describe('trouble that ends in its code', () => {
       trouble: { kind: 'flip' },
       says: /QD-2514.*SHA-256 .*, but the repository says/,
     },
-    'a storage that stays busy': {
+    'a server that stays busy': {
       trouble: { kind: 'status', status: 503 },
       times: 99,
       says: /QD-2508.*status 503/,
@@ -433,7 +433,7 @@ describe('trouble that ends in its code', () => {
       trouble: { kind: 'status', status: 429, headers: { 'retry-after': '86400' } },
       says: /QD-2508.*86400 s/,
     },
-    'a redirect in a circle': {
+    'a redirect loop': {
       at: 'hub',
       path: '/resolve/',
       trouble: { kind: 'redirect', location: '/test-org/tiny/resolve/x' },

@@ -48,13 +48,13 @@ function answerOlder(): void {
   hub.rule({ at: 'hub', path: '/revision/', trouble: { kind: 'text', text }, times: 99 });
 }
 
-describe('an API that answers an older commit than the files', () => {
+describe('an API that reports an older commit than the file server', () => {
   test.each([
     ['the default branch', NAME],
     ['a tag', `${NAME}@v1.0`],
     ['a reference', `${NAME}@refs/pr/7`],
     ['a commit', `${NAME}@${repository.commit}`],
-  ])('%s is the commit of the files', async (_, source) => {
+  ])('%s resolves to the commit of the files', async (_, source) => {
     answerOlder();
     const found = await open(source);
     expect(found.commit).toBe(repository.commit);
@@ -63,7 +63,7 @@ describe('an API that answers an older commit than the files', () => {
   });
 });
 
-test('if no file says its commit, that of the API counts', async () => {
+test("falls back to the API's commit if no file reports one", async () => {
   const trouble = { kind: 'commit', commit: undefined } as const;
   hub.rule({ at: 'hub', path: '/resolve/', trouble, times: 99 });
   expect((await open(`${NAME}@v1.0`)).commit).toBe(repository.commit);
@@ -71,7 +71,7 @@ test('if no file says its commit, that of the API counts', async () => {
 });
 
 describe('redirects', () => {
-  test('a repository that has another name is found under the old one', async () => {
+  test('a renamed repository is found under its old name', async () => {
     const location = `/${NAME}/resolve/main/config.json`;
     hub.rule({ at: 'hub', path: '/old/name/resolve/', trouble: { kind: 'redirect', location } });
     const tree = `/api/models/${NAME}/tree/${repository.commit}`;
@@ -81,26 +81,29 @@ describe('redirects', () => {
     expect(found.files.has('config.json')).toBe(true);
   });
 
-  test('the storage is not asked which commit a file is of', async () => {
+  test('commit lookup does not follow redirects to the storage server', async () => {
     expect((await open(`${NAME}/${SHARDS[0]}`)).commit).toBe(repository.commit);
     expect(asked()[0]).toBe(`HEAD /${NAME}/resolve/main/${SHARDS[0]}`);
     expect(hub.asked.filter(({ at }) => at === 'storage')).toEqual([]);
   });
 });
 
-describe('a proxy that passes on files and no API', () => {
+describe('a proxy that serves files but not the API', () => {
   beforeEach(() => {
     hub.rule({ at: 'hub', path: '/api/', trouble: { kind: 'status', status: 404 }, times: 999 });
   });
 
-  test.each([NAME, `${NAME}@${repository.commit}`])('%s: each file is asked', async (source) => {
-    const found = await open(source);
-    expect(found.notices).toEqual([expect.stringContaining('does not list files')]);
-    hub.calm();
-    // With the same sizes and digests as in the list.
-    const { files } = await open(source);
-    expect(Object.fromEntries(found.files)).toEqual(Object.fromEntries(files));
-  });
+  test.each([NAME, `${NAME}@${repository.commit}`])(
+    'lists %s by probing each file',
+    async (source) => {
+      const found = await open(source);
+      expect(found.notices).toEqual([expect.stringContaining('does not list files')]);
+      hub.calm();
+      // With the same sizes and digests as in the list.
+      const { files } = await open(source);
+      expect(Object.fromEntries(found.files)).toEqual(Object.fromEntries(files));
+    },
+  );
 
   test('an adapter is found, although it has no config.json', async () => {
     const files = { 'adapter_config.json': '{}', 'adapter_model.safetensors': 'factors' };

@@ -57,7 +57,7 @@ test('the next run downloads nothing, until the source expires', async () => {
   expect(readdirSync(directory)).toEqual([]);
 });
 
-test('the cache gives way, except for a source that is needed or kept', async () => {
+test('trimming the cache spares sources that are needed, in use or kept', async () => {
   await finish(await download());
   expect(await trimSourceCache(directory, 0, 'hf:o/m')).toBe(false);
   const inUse = await open();
@@ -69,7 +69,7 @@ test('the cache gives way, except for a source that is needed or kept', async ()
   expect(await trimSourceCache(directory, 0)).toBe(false);
 });
 
-test('a dry run reads beside a run, and leaves nothing', async () => {
+test('a dry run can read during a run, and leaves no files behind', async () => {
   const running = await download();
   const beside = await open({ dryRun: true });
   expect(await beside.remote?.missingBytes([FILE])).toBe(0);
@@ -79,7 +79,7 @@ test('a dry run reads beside a run, and leaves nothing', async () => {
   await running.close();
 });
 
-test('a dry run outlasts the files of the source beside it', async () => {
+test('a dry run keeps reading after a concurrent run deletes the source files', async () => {
   const running = await download();
   await running.read('config.json', 0, new Uint8Array(2));
   const beside = await open({ dryRun: true });

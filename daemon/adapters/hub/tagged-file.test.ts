@@ -15,11 +15,11 @@ test.each([
   ['Q8_0', 'M.q8_0.gguf'],
   ['bf16', 'BF16/M-BF16-00001-of-00002.gguf'],
   ['B-Q2_K.gguf', 'B-Q2_K.gguf'],
-])('the tag %s', (tag, file) => {
+])('resolves the tag %s to its file', (tag, file) => {
   expect(taggedFile(files, tag)).toBe(file);
 });
 
-test('a tag of no model or of several is refused, with the files to choose from', () => {
+test('a tag that matches no model or several is refused, with the files to choose from', () => {
   expect(() => taggedFile(files, 'F16')).toThrow(/no GGUF has the tag F16.*M-Q4_K_M.gguf/);
   expect(() => taggedFile(files, 'Q2_K')).toThrow(/several .* from A-Q2_K.gguf, B-Q2_K.gguf/);
 });

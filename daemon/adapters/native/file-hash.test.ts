@@ -29,7 +29,7 @@ test('a file that cannot be read gives the error that node:fs would give', async
   }
 });
 
-test('hashing a large file tells how far it is', async () => {
+test('hashing a large file reports progress', async () => {
   const file = join(directory, 'sparse');
   writeFileSync(file, '');
   truncateSync(file, 2 ** 36);

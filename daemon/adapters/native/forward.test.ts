@@ -77,21 +77,24 @@ const precisions = ([undefined, 'I8', 'I12', 'I16'] as const).map((precision) =>
 
 // Goal: the bits of det-1, whatever carries it out. Method: a layer with every operation, against
 // the same list done number by number; every instruction set, teams of 1 to 3 threads.
-test.each(precisions)('every set and team gives the bits of the page in $name', async (given) => {
-  const { model } = given;
-  const slow = ubatchOf(2, POSITIONS_MAX);
-  expect(interpretLayer(model, slow).bad).toEqual([]);
-  for (const isa of forward.isas) {
-    for (const threads of [1, 2, 3]) {
-      const kernels = loadForward({ addonPath, threads, isa, planRegisters });
-      const prepared = await prepare(kernels, model);
-      const ubatch = ubatchOf(2, POSITIONS_MAX);
-      expect(await prepared.run(jobOf(prepared, ubatch))).toEqual({ bad: [] });
-      expect(bitsOf(ubatch), `${isa}, ${threads} threads`).toEqual(bitsOf(slow));
-      kernels.close();
+test.each(precisions)(
+  'every instruction set and thread count matches the reference interpreter in $name',
+  async (given) => {
+    const { model } = given;
+    const slow = ubatchOf(2, POSITIONS_MAX);
+    expect(interpretLayer(model, slow).bad).toEqual([]);
+    for (const isa of forward.isas) {
+      for (const threads of [1, 2, 3]) {
+        const kernels = loadForward({ addonPath, threads, isa, planRegisters });
+        const prepared = await prepare(kernels, model);
+        const ubatch = ubatchOf(2, POSITIONS_MAX);
+        expect(await prepared.run(jobOf(prepared, ubatch))).toEqual({ bad: [] });
+        expect(bitsOf(ubatch), `${isa}, ${threads} threads`).toEqual(bitsOf(slow));
+        kernels.close();
+      }
     }
-  }
-});
+  },
+);
 
 // Goal: what is computed together changes nothing. Method: the same six chunks in micro-batches of other
 // sizes, for several lengths; sums of all must agree, and each chunk's state.
@@ -139,7 +142,7 @@ test.each(precisions)('splitting an expert into batches changes no sum in $name'
   prepared.close();
 });
 
-test('sums are added to what is there; without them only the state changes', async () => {
+test('sums accumulate, and a job without sums changes only the state', async () => {
   const prepared = await prepare(forward);
   const once = ubatchOf(1, 5);
   const twice = ubatchOf(1, 5);
@@ -160,7 +163,7 @@ test('sums are added to what is there; without them only the state changes', asy
 
 // Goal: a broken chunk is found and the others are not touched. Method: the third and the last of
 // five get a number that is not finite, or one whose square is too large.
-test('bad chunks are told by their index', async () => {
+test('bad chunks are reported by index', async () => {
   const prepared = await prepare(forward);
   for (const number of [Number.NaN, Number.POSITIVE_INFINITY, 3e38]) {
     const corrupt = (hidden: Float32Array): void => {
@@ -206,7 +209,7 @@ test('jobs queue, and layers may be closed while they run', async () => {
   other.close();
 });
 
-test('a signal ends what runs and what waits; closing ends the rest', async () => {
+test('aborting cancels running and queued jobs, and closing cancels the rest', async () => {
   const kernels = loadForward({ addonPath, threads: 2, isa: 'scalar', planRegisters });
   const prepared = await prepare(kernels);
   const controller = new AbortController();
@@ -311,7 +314,7 @@ function spoiledOperations(): [string, unknown[]][] {
 
 // Goal: whatever a family writes, nothing outside of the registers is reached. Method: each
 // operation of a good layer with each of its fields replaced by what does not fit.
-test('a layer that does not fit together is rejected with a TypeError', async () => {
+test('an inconsistent layer is rejected with a TypeError', async () => {
   const refuse = async (
     layer: object,
     placed: readonly PlacedWeight[] = model.placed,
@@ -356,7 +359,7 @@ const faultOf = async (made: Promise<unknown>): Promise<unknown> => {
   return error instanceof FaultError ? { kind: error.kind, ...error.detail } : error;
 };
 
-test('weights that are not finite, missing or cut off are faults with their place', async () => {
+test('non-finite, missing or truncated weights are reported with their location', async () => {
   const spoiled = mkdtempSync(join(directory, 'spoiled-'));
   const copy = writeSmallLayer(spoiled);
   const at = copy.placed.findIndex(({ weight }) => weight.tensor === 'down_exps');

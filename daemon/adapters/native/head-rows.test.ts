@@ -9,7 +9,7 @@ const F32 = 0;
 
 // Goal: heads of a checkpoint become heads of a GGUF. Method: rows that are all one number each.
 test.each([64, 40_000])(
-  'the halves of each head are taken in turn, in rows of %i',
+  'interleaves the two halves of each head, with %i columns',
   async (columns) => {
     const rows = 12;
     const source = new Float32Array(rows * columns);

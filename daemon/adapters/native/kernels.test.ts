@@ -40,13 +40,13 @@ function faultOf(options: Parameters<typeof loadKernels>[0]): unknown {
   return undefined;
 }
 
-test('info names the set in use among those that run', () => {
+test('the active instruction set is among the supported ones', () => {
   expect(kernels.info.isas).toContain('scalar');
   expect(kernels.info.isas).toContain(kernels.info.isa);
   expect(kernels.info.threads).toBe(2);
 });
 
-test('an addon that is missing, broken or without the wanted set is an environment fault', () => {
+test('an addon that is missing, broken or lacks the instruction set is an environment error', () => {
   const broken = join(directory, 'broken.node');
   writeFileSync(broken, 'no shared library');
   const missing = join(directory, 'missing.node');
@@ -58,7 +58,7 @@ test('an addon that is missing, broken or without the wanted set is an environme
   }
 });
 
-test('QUANTD_ISA chooses the set unless the caller does', () => {
+test('QUANTD_ISA selects the instruction set unless the caller does', () => {
   process.env['QUANTD_ISA'] = 'scalar';
   try {
     const chosen = loadKernels({ addonPath, threads: 1 });
@@ -148,7 +148,7 @@ test('a job with a wrong argument is rejected with a TypeError', async () => {
 // Goal: what a type needs of importance is enforced, and rows with it are bounded. Method: a type
 // that ignores it gets the bytes it has without; one that requires it is refused without; a row
 // beyond the bound is refused before memory is taken for it.
-test('importance is ignored, required or too long', async () => {
+test('importance is ignored or required depending on the type, and rejected if too long', async () => {
   const made = async (importance: { importance?: Float32Array }) => {
     const job = anyJob();
     new Float32Array(job.source.buffer).forEach((_, i, floats) => {
@@ -180,25 +180,28 @@ test('importance is ignored, required or too long', async () => {
 
 // Goal: where a codebook has no entry, the job says where, in every instruction set. Method: one
 // number whose distances to every point overflow, beside a target that holds it.
-test.each(kernels.info.isas)('a number beyond every codebook is named, %s', async (isa) => {
-  const one = loadKernels({ addonPath, threads: 1, isa });
-  const [F32, IQ3_S, columns] = [0, 21, 512];
-  const values = new Float32Array(2 * columns).map((_, i) => Math.sin(i));
-  values[columns + 300] = 1e30;
-  const result = await one.quantize({
-    ...{ source: new Uint8Array(values.buffer), element: 'F32', rows: 2, columns },
-    targets: [
-      { type: F32, into: new Uint8Array(4 * values.length) },
-      { type: IQ3_S, into: new Uint8Array(4 * 110) },
-    ],
-  });
-  one.close();
-  expect(result).toEqual({ ok: false, reason: 'no-grid-point', row: 1, column: 256, target: 1 });
-});
+test.each(kernels.info.isas)(
+  'reports the position of a value that no codebook entry fits (%s)',
+  async (isa) => {
+    const one = loadKernels({ addonPath, threads: 1, isa });
+    const [F32, IQ3_S, columns] = [0, 21, 512];
+    const values = new Float32Array(2 * columns).map((_, i) => Math.sin(i));
+    values[columns + 300] = 1e30;
+    const result = await one.quantize({
+      ...{ source: new Uint8Array(values.buffer), element: 'F32', rows: 2, columns },
+      targets: [
+        { type: F32, into: new Uint8Array(4 * values.length) },
+        { type: IQ3_S, into: new Uint8Array(4 * 110) },
+      ],
+    });
+    one.close();
+    expect(result).toEqual({ ok: false, reason: 'no-grid-point', row: 1, column: 256, target: 1 });
+  },
+);
 
 // Goal: a job cannot be changed under the check. Method: a getter that runs last takes away the
 // memory that was checked first, and one that throws.
-test('a getter that detaches or throws is answered, not obeyed', async () => {
+test('rejects a job whose getter detaches a buffer or throws', async () => {
   const job = anyJob();
   const late = {
     ...job,
@@ -217,7 +220,7 @@ test('a getter that detaches or throws is answered, not obeyed', async () => {
   await expect(kernels.quantize(throwing)).rejects.toThrow('mine');
 });
 
-test('SHA-256 of bytes and of files is that of node:crypto', async () => {
+test('SHA-256 of buffers and files matches node:crypto', async () => {
   const file = join(directory, 'file');
   await fc.assert(
     fc.asyncProperty(fc.nat(200_000), fc.nat(63), fc.nat(255), async (size, offset, byte) => {
@@ -238,7 +241,7 @@ test('SHA-256 of bytes and of files is that of node:crypto', async () => {
 });
 
 // Goal: pieces of a file, in any cut and over any chain of calls. Method: node:crypto on slices.
-test('SHA-256 of pieces and of all of them is that of node:crypto', async () => {
+test('SHA-256 of each piece and of the whole matches node:crypto', async () => {
   const path = join(directory, 'pieces');
   const sha256 = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('hex');
   const hexOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
@@ -290,7 +293,7 @@ function checksum(bytes: Uint8Array): string {
 // Goal: checksums are what kernels/hash/crc32c.h says, however the bytes come. Method: CRC-32C as the RFC
 // describes it, which gives what it prints; steps that are cut anywhere, of several readings at once on
 // one thread, so that they are taken two at a time.
-test('steps of any length give the digests and checksums of their pieces', async () => {
+test('hashing in steps of any length gives the right digest and checksum for each piece', async () => {
   expect(crc32c(new Uint8Array(32)).toString(16)).toBe('8a9136aa');
   expect(crc32c(new Uint8Array(32).map((_, i) => i)).toString(16)).toBe('46dd794e');
   const one = loadKernels({ addonPath, threads: 1 });
@@ -349,16 +352,19 @@ test('computed blocks come with their checksum', async () => {
 });
 
 test.each([
-  ['no job', 7],
-  ['no bytes', { pieces: [] }],
-  ['sums of other pieces', { bytes: new Uint8Array(3), pieces: [3], sums: [] }],
-  ['progress of nothing', { bytes: new Uint8Array(3), pieces: [3], progress: new Uint8Array(9) }],
-])('a step is refused for %s', async (_, wrong) => {
+  ['a job that is not an object', 7],
+  ['a job without bytes', { pieces: [] }],
+  ['sums that do not match the pieces', { bytes: new Uint8Array(3), pieces: [3], sums: [] }],
+  [
+    'a malformed progress buffer',
+    { bytes: new Uint8Array(3), pieces: [3], progress: new Uint8Array(9) },
+  ],
+])('sha256Step rejects %s', async (_, wrong) => {
   const step = wrongly<Parameters<typeof kernels.sha256Step>[0]>(wrong);
   await expect(kernels.sha256Step(step)).rejects.toThrow(TypeError);
 });
 
-test('pieces beyond the end, and what is no job, are refused', async () => {
+test('rejects pieces past the end of the file, and malformed jobs', async () => {
   const path = join(directory, 'short');
   writeFileSync(path, new Uint8Array(100));
   const short = kernels.sha256Pieces({ path, offset: 50, pieces: [30, 30] });
@@ -379,7 +385,7 @@ test('pieces beyond the end, and what is no job, are refused', async () => {
 
 // Goal: who computes never waits for who reads a file. Method: one thread, and a file of holes that takes
 // far longer to hash than the job.
-test('a file that is being hashed takes no thread of those that compute', async () => {
+test('hashing a file does not occupy a compute thread', async () => {
   const file = join(directory, 'holes');
   writeFileSync(file, '');
   truncateSync(file, 2 ** 40);
@@ -394,7 +400,7 @@ test('a file that is being hashed takes no thread of those that compute', async 
 
 // Goal: closing never hangs, crashes or leaves a promise open. Method: more jobs than threads,
 // closed at once; every promise settles, and later calls reject.
-test('close settles what is under way and rejects what comes later', async () => {
+test('close settles pending jobs and rejects later ones', async () => {
   const closing = loadKernels({ addonPath, threads: 2 });
   const source = new Uint8Array(1 << 20);
   const jobs = Array.from({ length: 20 }, () =>
@@ -426,7 +432,7 @@ const runNode = (program: string) =>
 
 // Goal: the end of an environment joins the threads. Method: processes that end, and a worker
 // that is ended, with jobs in flight; and a process that waits for nothing but its jobs.
-test('a process or worker ends with jobs in flight', () => {
+test('a process or worker thread exits cleanly with jobs in flight', () => {
   expect(runNode(`${startJobs} process.exit(7);`)).toMatchObject({ status: 7, signal: null });
   const worker = `
     const { Worker } = require('node:worker_threads');
@@ -447,7 +453,7 @@ test('a process or worker ends with jobs in flight', () => {
 
 // Goal: kernels leave the event loop and libuv's threads alone. Method: while every thread of the
 // pool works, timers and file reads continue.
-test('the event loop turns while all threads compute', async () => {
+test('the event loop stays responsive while all threads compute', async () => {
   const source = new Uint8Array(8 << 20);
   const jobs = Array.from({ length: 4 }, () =>
     kernels.quantize({

@@ -34,7 +34,7 @@ test.each([
   [5, 33, 3],
   [8, 64, 16],
   [7, 131, 40],
-])('%i rows of %i columns at rank %i', async (rows, columns, rank) => {
+])('merges an adapter into %i rows of %i columns at rank %i', async (rows, columns, rank) => {
   const job = drawJob(rows, columns, rank);
   const stored = toBf16(draw(rows * columns));
   const before = readValues({ dtype: 'BF16', bytes: stored });

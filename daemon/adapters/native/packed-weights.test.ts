@@ -34,11 +34,14 @@ async function expectRoundTrip(weights: Uint16Array): Promise<number> {
   return expected.length;
 }
 
-test.for([0, 1e-38, 0.02, 1e38])('weights of about %s take three quarters', async (scale) => {
-  expect((await expectRoundTrip(weightsOf(scale))) / (2 * COUNT)).toBeLessThan(0.76);
-});
+test.for([0, 1e-38, 0.02, 1e38])(
+  'packs weights of magnitude %s into three quarters of their size',
+  async (scale) => {
+    expect((await expectRoundTrip(weightsOf(scale))) / (2 * COUNT)).toBeLessThan(0.76);
+  },
+);
 
-test('zeros, outliers and NaNs among them keep their bits', async () => {
+test('round-trips zeros, outliers and NaNs', async () => {
   // Between two samples, so that the base stays.
   const change = fc.tuple(fc.integer({ min: 1, max: 250 }), fc.nat(0xffff));
   await fc.assert(
@@ -50,7 +53,7 @@ test('zeros, outliers and NaNs among them keep their bits', async () => {
   );
 });
 
-test('other bytes are left as they are', async () => {
+test('data other than weights is left unpacked', async () => {
   for (const bytes of [Buffer.from(uniform), Buffer.alloc(4097), Buffer.alloc(16)]) {
     const block = Buffer.from(bytes);
     expect(await kernels.packWeights(block)).toBeUndefined();

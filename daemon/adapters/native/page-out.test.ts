@@ -23,7 +23,7 @@ afterAll(() => {
 
 const many = Float32Array.from({ length: 200_001 }, (_, at) => at / 7).subarray(1);
 
-test('many numbers move into a mapped file that has no name', async () => {
+test('large arrays move into an unlinked memory-mapped file', async () => {
   const paged = await pageOutTo(directory, kernels.mapFile)(many);
   if (process.platform === 'linux')
     expect(readFileSync('/proc/self/maps', 'utf8')).toContain(directory);

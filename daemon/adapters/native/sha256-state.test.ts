@@ -30,7 +30,7 @@ const message = Uint8Array.from({ length: 150 }, (_, index) => index);
 const STATE = `593253adfb4cc018be611395485e47c15a5b271dfb8da14fe8f77fb4d05eacbc0000000000000096\
 808182838485868788898a8b8c8d8e8f909192939495${'00'.repeat(42)}`;
 
-test('after the bytes 0 to 149 it is what was stored', async () => {
+test('the SHA-256 state after bytes 0 to 149 matches the pinned value', async () => {
   writeFileSync(path, message);
   const pieces = [message.length];
   for (const chain of [undefined, firstState()]) {
@@ -43,7 +43,7 @@ test('after the bytes 0 to 149 it is what was stored', async () => {
   );
 });
 
-test('kernels and the plain steps continue with each other’s states', async () => {
+test("native and JavaScript SHA-256 can resume from each other's state", async () => {
   const anyBoundaries = fc.array(fc.tuple(fc.nat(200), fc.boolean()), {
     minLength: 1,
     maxLength: 6,

@@ -94,7 +94,7 @@ const blobOf = (bytes: number): BlobName => ({
   bytes,
 });
 
-test('a node from a bundle pulls, gives and answers', async () => {
+test('a bundled node serves blobs and answers messages', async () => {
   const { node, peer } = await both();
   const heard: string[] = [];
   node.network.listen({ message: (_, { kind }) => heard.push(kind) });
@@ -107,7 +107,7 @@ test('a node from a bundle pulls, gives and answers', async () => {
   expect(into.every((byte) => byte === 0)).toBe(true);
 });
 
-test('a process that is killed in the middle of pulls and messages is only gone', async () => {
+test('a peer killed during pulls and messages causes only a disconnect', async () => {
   const { node, peer, child } = await both();
   const gone: string[] = [];
   node.network.listen({ disconnected: (who) => gone.push(who) });

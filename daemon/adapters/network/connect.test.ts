@@ -72,7 +72,7 @@ describe('members of one network', () => {
     expect(first.epochOf(b.peer)).toBe(1);
   });
 
-  test('both dial at once: one link', async () => {
+  test('share one link when both dial at once', async () => {
     const [a, b] = await pair();
     const first = await node(a, [a, b]);
     const second = await node(b, [a, b]);
@@ -87,7 +87,7 @@ describe('members of one network', () => {
   });
 
   // Who opens the link is decided by the ids: the copy may be either.
-  test('a copy of a member is told so, and the member stays connected', async () => {
+  test('a duplicate of a member is told why it is refused, and the original stays connected', async () => {
     const [a, b] = await pair();
     const copied = async (one: Identity, member: Identity): Promise<void> => {
       const twins: string[] = [];
@@ -110,7 +110,7 @@ describe('members of one network', () => {
     await Promise.all([copied(a, b), copied(b, a)]);
   });
 
-  test('hear messages in order, both ways', async () => {
+  test('receive messages in order, in both directions', async () => {
     const [a, b] = await pair();
     const first = await node(a, [a, b]);
     const second = await node(b, [a, b]);
@@ -130,7 +130,7 @@ describe('members of one network', () => {
     expect(one.heard.at(-1)).toEqual({ kind: 'release', id: 2000 });
   });
 
-  test('a message to a peer that is away goes nowhere', async () => {
+  test('a message to an offline peer is dropped', async () => {
     const [a, b] = await pair();
     const first = await node(a, [a, b]);
     first.network.send(b.peer, { kind: 'release', id: 0 });
@@ -153,7 +153,7 @@ describe('members of one network', () => {
     expect(one.came).toEqual([b.peer, b.peer]);
   });
 
-  test('an address that does not answer does not hide the one that does', async () => {
+  test('an unresponsive address does not block a working one', async () => {
     const [a, b] = await pair();
     const first = await node(a, [a, b]);
     const second = await node(b, [a, b]);
@@ -163,7 +163,7 @@ describe('members of one network', () => {
     await connected(first, b.peer);
   });
 
-  test('a forgotten one is disconnected and not dialled any more', async () => {
+  test('a forgotten peer is disconnected and no longer dialled', async () => {
     const [a, b] = await pair();
     const members = new Set([a.peer, b.peer]);
     const roleOf = (peer: PeerId): MemberRole | undefined =>
@@ -180,7 +180,7 @@ describe('members of one network', () => {
     expect(first.network.peers()).toEqual([]);
   });
 
-  test('a machine that left the cluster is cut off within a beat', async () => {
+  test('a machine that left the cluster is disconnected within one heartbeat', async () => {
     const [a, b] = await pair();
     const members = new Set([a.peer, b.peer]);
     const first = await node(a, [], {
@@ -197,14 +197,14 @@ describe('members of one network', () => {
   });
 });
 
-describe('epochs of the key', () => {
+describe('network key rotation', () => {
   const older = { epoch: 1, key: madeKey(1) };
   const newer = { epoch: 2, key: madeKey(2) };
 
   test.each([
-    ['both new', [newer, older], [newer, older], 2],
-    ['one was away', [newer, older], [older], 1],
-    ['the other was away', [older], [newer, older], 1],
+    ['both have the new key', [newer, older], [newer, older], 2],
+    ['one missed the rotation', [newer, older], [older], 1],
+    ['the other missed the rotation', [older], [newer, older], 1],
   ])('%s', async (_, keysOfFirst, keysOfSecond, epoch) => {
     const [a, b] = await pair();
     const first = await node(a, [a, b], { networkKeys: keysOfFirst });
@@ -217,7 +217,7 @@ describe('epochs of the key', () => {
   });
 });
 
-describe('whoever does not belong gets nowhere', () => {
+describe('access control', () => {
   /** The name of the handshake that the nodes offer. */
   const [offered] = [...keyedHandshakes([{ epoch: 1, key: madeKey(1) }]).epochs.keys()];
   if (offered === undefined) throw new Error('a key has a name');
@@ -236,13 +236,13 @@ describe('whoever does not belong gets nowhere', () => {
     return dialler.getConnections().length > 0;
   }
 
-  test('a member with the key gets in, as this test knows how', async () => {
+  test('admits a member with the key (control case)', async () => {
     const [a, b] = await pair();
     const target = await node(b, [a, b]);
     expect(await gotIn(target, await raw(a))).toBe(true);
   });
 
-  test('a member with another key', async () => {
+  test('rejects a member with the wrong key', async () => {
     const [a, b] = await pair();
     const target = await node(b, [a, b]);
     const seen = ears(target);
@@ -263,13 +263,13 @@ describe('whoever does not belong gets nowhere', () => {
     expect(await gotIn(target, right)).toBe(false);
   });
 
-  test('no key, by the usual protocols', async () => {
+  test('rejects a peer that uses standard protocols without the key', async () => {
     const [a, b] = await pair();
     const target = await node(b, [a, b]);
     expect(await gotIn(target, await raw(a, { connectionEncrypters: [noise()] }))).toBe(false);
   });
 
-  test('an unknown peer that has the key', async () => {
+  test('rejects an unknown peer that has the key', async () => {
     const [a, b] = await pair();
     const target = await node(b, [b]);
     const seen = ears(target);
@@ -285,7 +285,7 @@ describe('whoever does not belong gets nowhere', () => {
     expect(output).not.toContain(`${name}\n`);
   });
 
-  test('the handshake with the key is, as this test knows how to ask', async () => {
+  test('the keyed handshake is offered (control case)', async () => {
     const [a, b] = await pair();
     expect(await negotiate(await node(b, [a, b]), offered)).toContain(`${offered}\n`);
   });
@@ -305,7 +305,7 @@ describe('whoever does not belong gets nowhere', () => {
   }
 });
 
-describe('another version', () => {
+describe('incompatible builds', () => {
   test.each([
     [
       'version',
@@ -339,7 +339,7 @@ describe('another version', () => {
   });
 });
 
-test('a port that is taken is a fault with its address', async () => {
+test('a port in use gives an error with its address', async () => {
   const [a, b] = await pair();
   const first = await node(a, [a, b]);
   const port = first.addresses()[0]?.split('/')[4];

@@ -24,7 +24,7 @@ const sumsOf = (layer: number): SumsHeld => ({
 
 // Goal: a hint reaches members that are not neighbours, and what a peer that left the cluster
 // says is dropped even where a member still passes it on. Method: three nodes in a row.
-test('hints continue through members, and only theirs are heard', async () => {
+test('members relay hints, and hints from revoked members are ignored', async () => {
   const ids = await madeIdentities(3);
   const [a, b, c] = ids;
   if (!a || !b || !c) throw new Error('three identities');
@@ -64,7 +64,7 @@ test('hints continue through members, and only theirs are heard', async () => {
   stop();
 });
 // Goal: a hint reaches members as a message, and noise on its topic reaches nobody.
-test('a hint on the port is a message', async () => {
+test('a valid hint is delivered, and one beyond the protocol limits is dropped', async () => {
   const ids = await madeIdentities(2);
   const [a, b] = ids;
   if (!a || !b) throw new Error('two identities');

@@ -20,7 +20,7 @@ import { keyedHandshakes } from './libp2p-node.ts';
 // A node takes five connections a second from one address.
 const CALL_MS = 250;
 
-test('joiners and each owner have their own places', async () => {
+test('joining peers and each guest owner have separate connection limits', async () => {
   const [nas, encoder, guest, stranger] = (await madeIdentities(4)) as [
     Identity,
     Identity,

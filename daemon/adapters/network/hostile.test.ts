@@ -74,7 +74,7 @@ async function cutOff({ raw, target, refusals }: Meeting, why: string | RegExp):
 }
 
 describe('on the control stream', () => {
-  test('a hello, in small pieces, is a hello', async () => {
+  test('accepts a hello sent byte by byte', async () => {
     const met = await meeting();
     const stream = await open(met, CONTROL);
     for (const byte of frame(madeHello).subarray()) stream.send(Uint8Array.of(byte));
@@ -82,13 +82,13 @@ describe('on the control stream', () => {
     expect(met.refusals).toEqual([]);
   });
 
-  test('a message before hello', async () => {
+  test('disconnects a peer that sends a message before hello', async () => {
     const met = await meeting();
     (await open(met, CONTROL)).send(frame({ kind: 'release', id: 0 }));
     await cutOff(met, 'it sent release before hello');
   });
 
-  test('hello twice', async () => {
+  test('disconnects a peer that sends hello twice', async () => {
     const met = await meeting();
     const stream = await open(met, CONTROL);
     stream.send(frame(madeHello));
@@ -96,7 +96,7 @@ describe('on the control stream', () => {
     await cutOff(met, 'it sent hello twice');
   });
 
-  test('a frame longer than the limit, by its length alone', async () => {
+  test('rejects an oversized frame from its length prefix alone', async () => {
     const met = await meeting();
     const stream = await open(met, CONTROL);
     stream.send(frame(madeHello));
@@ -104,13 +104,13 @@ describe('on the control stream', () => {
     await cutOff(met, 'too long');
   });
 
-  test('a length that never ends', async () => {
+  test('disconnects a peer that sends an endless length prefix', async () => {
     const met = await meeting();
     (await open(met, CONTROL)).send(new Uint8Array(20).fill(0xff));
     await cutOff(met, /./);
   });
 
-  test('bytes that are not a message', async () => {
+  test('disconnects a peer that sends an undecodable message', async () => {
     const met = await meeting();
     const stream = await open(met, CONTROL);
     stream.send(frame(madeHello));
@@ -118,7 +118,7 @@ describe('on the control stream', () => {
     await cutOff(met, /QD-810/);
   });
 
-  test('data after the end is not heard', async () => {
+  test('closing the stream removes the peer without a refusal', async () => {
     const met = await meeting();
     const stream = await open(met, CONTROL);
     stream.send(frame(madeHello));
@@ -130,7 +130,7 @@ describe('on the control stream', () => {
     expect(met.refusals).toEqual([]);
   });
 
-  test('half a frame and then the end', async () => {
+  test('disconnects a peer whose stream ends mid-frame', async () => {
     const met = await meeting();
     const stream = await open(met, CONTROL);
     stream.send(frame(madeHello));
@@ -159,7 +159,7 @@ describe('on the control stream', () => {
     expect(met.raw.getConnections()).toHaveLength(1);
   });
 
-  test('the side of higher id opens no control stream', async () => {
+  test('the peer with the higher id may not open the control stream', async () => {
     const ids = await madeIdentities(2);
     const [a, b] = ids;
     if (!a || !b) throw new Error('two identities');
@@ -175,7 +175,7 @@ describe('on the control stream', () => {
   });
 });
 
-describe('on the streams of blocks', () => {
+describe('on block streams', () => {
   const request = (offset: number) =>
     encode.single(
       encodeBlockRequest({
@@ -198,7 +198,7 @@ describe('on the streams of blocks', () => {
     return met;
   }
 
-  test('nothing is given before hello', async () => {
+  test('nothing is served before hello', async () => {
     const met = await meeting();
     let read = 0;
     met.target.network.serve({
@@ -231,7 +231,7 @@ describe('on the streams of blocks', () => {
   test.each([
     ['garbage', encode.single(new Uint8Array(40).fill(3))],
     ['a request that is too long', encode.single(new Uint8Array(257))],
-    ['a length that never ends', new Uint8Array(20).fill(0xff)],
+    ['an endless length prefix', new Uint8Array(20).fill(0xff)],
   ])('%s ends the stream', async (_, bytes) => {
     const met = await welcomed();
     const stream = await open(met, BLOCKS);
@@ -239,7 +239,7 @@ describe('on the streams of blocks', () => {
     await until(() => stream.status === 'reset');
   });
 
-  test('no more than eight streams', async () => {
+  test('a peer is limited to eight streams', async () => {
     const met = await welcomed();
     const streams: Stream[] = [];
     for (let count = 0; count < 8; count++) streams.push(await open(met, BLOCKS));
@@ -280,7 +280,7 @@ describe('on the streams of blocks', () => {
   });
 });
 
-describe('under the protocols', () => {
+describe('at the transport level', () => {
   test('a multiplexer frame of 2 GiB ends the connection at its first byte', async () => {
     const met = await meeting();
     const [connection] = met.raw.getConnections();
@@ -331,7 +331,7 @@ describe('under the protocols', () => {
     return { first, second, hold: held.hold };
   }
 
-  test('a link that carries nothing any more is given up by both ends', async () => {
+  test('both ends drop a link that has gone silent', async () => {
     const { first, second, hold } = await wired();
     hold();
     await until(() => first.network.peers().length + second.network.peers().length === 0, 9000);
@@ -352,7 +352,7 @@ describe('under the protocols', () => {
     expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(64 * 1024 * 1024);
   });
 
-  test('an address that is a port of something else', async () => {
+  test('dialling a port of an unrelated service fails with QD-8122', async () => {
     const ids = await madeIdentities(2);
     const [a, b] = ids;
     if (!a || !b) throw new Error('two identities');

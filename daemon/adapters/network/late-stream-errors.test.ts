@@ -25,11 +25,11 @@ function thrown(name: string): { status: number | null; stdout: string; stderr: 
   return spawnSync(process.execPath, options, { encoding: 'utf8' });
 }
 
-test('a stream that was closed by the far end is no reason to die', () => {
+test('a late error from a remotely closed stream does not crash the process', () => {
   expect(thrown('StreamStateError')).toMatchObject({ status: 0, stdout: 'went on\n' });
 });
 
-test('any other error is', () => {
+test('any other unhandled error is still fatal', () => {
   const { status, stdout, stderr } = thrown('TypeError');
   expect(status).toBe(1);
   expect(stdout).toBe('');

@@ -65,8 +65,8 @@ function spoiling(
   };
 }
 
-describe('a blob comes whole', () => {
-  test('20 MiB and a rest, with digests and without, twice on the same stream', async () => {
+describe('pulling a blob', () => {
+  test('transfers over 20 MiB with and without digests, reusing one stream', async () => {
     const [first, second] = await star(2);
     if (second === undefined) throw new Error('a second node');
     const opened = vi.spyOn(BlockStream, 'open');
@@ -96,7 +96,7 @@ describe('a blob comes whole', () => {
     expect(first.counters().receivedBytes.get(second.self)).toBeGreaterThanOrEqual(2 * blob.length);
   });
 
-  test('BF16 weights in three quarters of their bytes, beside a block of others', async () => {
+  test('compresses BF16 blocks to three quarters, and sends other blocks unchanged', async () => {
     const [first, second] = await star(2);
     if (second === undefined) throw new Error('a second node');
     const weights = randomBytes(2 * FRAGMENT_BYTES).map((byte, at) =>
@@ -116,7 +116,7 @@ describe('a blob comes whole', () => {
     expect(received / 2 / FRAGMENT_BYTES).toBeCloseTo(4 * 0.75 + 1);
   });
 
-  test('from several at once, each giving a part', async () => {
+  test('splits the transfer among several sources', async () => {
     const [first, ...others] = await star(4);
     const blob = randomBytes(24 * FRAGMENT_BYTES);
     for (const other of others) other.network.serve(serving(blob));
@@ -130,7 +130,7 @@ describe('a blob comes whole', () => {
     );
   });
 
-  test('many pulls at a time', async () => {
+  test('completes many concurrent pulls', async () => {
     const [first, second] = await star(2);
     if (second === undefined) throw new Error('a second node');
     const blob = randomBytes(2 * FRAGMENT_BYTES + 1);
@@ -144,8 +144,8 @@ describe('a blob comes whole', () => {
   });
 });
 
-describe('a source that is wrong', () => {
-  test('a spoiled block comes from the other one, and is counted', async () => {
+describe('a faulty source', () => {
+  test('a corrupt block is counted and fetched from the other source', async () => {
     const [first, liar, honest] = await star(3);
     if (!liar || !honest) throw new Error('three nodes');
     const blob = randomBytes(8 * FRAGMENT_BYTES);
@@ -184,7 +184,7 @@ describe('a source that is wrong', () => {
     expect(String(error)).toMatch(empty.self);
   });
 
-  test('nobody to ask', async () => {
+  test('the pull fails if no peer has the data', async () => {
     const [first] = await star(1);
     const pull = first.network.pull([first.self], blobOf(1), new Uint8Array(1), { signal: never });
     await expect(pull).rejects.toThrow('no peer has the data');
@@ -208,8 +208,8 @@ describe('a source that is wrong', () => {
   });
 });
 
-describe('a source that goes away', () => {
-  test('the other one finishes what it began', async () => {
+describe('a source that disconnects', () => {
+  test('another source finishes the transfer', async () => {
     const [first, dying, staying] = await star(3);
     if (!dying || !staying) throw new Error('three nodes');
     const blob = randomBytes(16 * FRAGMENT_BYTES);
@@ -235,7 +235,7 @@ describe('a source that goes away', () => {
     expect(served).toBeGreaterThanOrEqual(4);
   });
 
-  test('alone, it continues where it stopped once it is back', async () => {
+  test('the pull resumes when its only source reconnects', async () => {
     const ids = await madeIdentities(2);
     const [a, b] = ids;
     if (!a || !b) throw new Error('two identities');
@@ -275,7 +275,7 @@ describe('a source that goes away', () => {
     expect(askedAgain.length).toBeLessThan(12);
   });
 
-  test('an aborted pull leaves the memory alone', async () => {
+  test('an aborted pull stops writing to its buffer', async () => {
     const [first, second] = await star(2);
     if (second === undefined) throw new Error('a second node');
     const blob = randomBytes(16 * FRAGMENT_BYTES);

@@ -44,15 +44,15 @@ const at = (node: PeerNode): { peer: string; addresses: string[] } => ({
   addresses: node.addresses(),
 });
 
-describe('a stranger', () => {
-  test('gets an answer while strangers are admitted, and is then disconnected', async () => {
+describe('a non-member', () => {
+  test('gets a response while non-members are admitted, and is then disconnected', async () => {
     const { asker, target } = await strangers(() => true);
     const answer = await asker.ask(at(target), JOIN, bytes('hello'), soon());
     expect(text(answer)).toBe(`${asker.self} said hello`);
     expect(asker.epochOf(target.self)).toBeUndefined();
   });
 
-  test('gets nothing while they are not', async () => {
+  test('gets no response while non-members are not admitted', async () => {
     const { asker, target } = await strangers(() => false);
     const ask = asker.ask(at(target), JOIN, bytes('hello'), soon());
     await expect(ask).rejects.toThrow(/QD-812[23]/);
@@ -80,7 +80,7 @@ describe('a stranger', () => {
     expect(target.network.peers()).toEqual([]);
   });
 
-  test('a stranger that has become a member in the meantime is treated as one', async () => {
+  test('is treated as a member once it has joined', async () => {
     const [a, b] = await madeIdentities(2);
     if (!a || !b) throw new Error('two identities');
     const members = new Set([b.peer]);
@@ -107,7 +107,7 @@ describe('a stranger', () => {
     await connected(target, a.peer);
   });
 
-  test('no more than eight of them at a time', async () => {
+  test('is refused if eight others are connected', async () => {
     const { target } = await strangers(() => true);
     const raws = await Promise.all((await madeIdentities(10)).map((id) => rawPeer(id)));
     for (const raw of raws) {
@@ -120,7 +120,7 @@ describe('a stranger', () => {
     expect(inside).toHaveLength(8);
   });
 
-  test('the one who answers must be who was asked', async () => {
+  test('rejects a responder with the wrong peer id', async () => {
     const { asker, target } = await strangers(() => true);
     const [other] = await madeIdentities(1);
     if (!other) throw new Error('an identity');
@@ -154,8 +154,8 @@ test('a member gets the response to the request that removes it, even if it keep
   await until(() => target.network.peers().length === 0);
 });
 
-describe('questions', () => {
-  test('of 64 KiB, with answers as long', async () => {
+describe('requests', () => {
+  test('carry 64 KiB in each direction', async () => {
     const { asker, target } = await strangers(() => true);
     target.answer('/quantd/echo/1', 'strangers', async (_, request) => request.reverse());
     const request = Uint8Array.from({ length: FRAME_BYTES_MAX }, (_, index) => index % 251);
@@ -163,13 +163,13 @@ describe('questions', () => {
     expect(answer).toEqual(request.reverse());
   });
 
-  test('longer ones are a bug of ours', async () => {
+  test('fail an assertion if they exceed the frame limit', async () => {
     const { asker, target } = await strangers(() => true);
     const ask = asker.ask(at(target), JOIN, new Uint8Array(FRAME_BYTES_MAX + 1), soon());
     await expect(ask).rejects.toThrow('assertion failed');
   });
 
-  test('an answer that is none: the handler refused', async () => {
+  test('fail with QD-8123 if the handler throws', async () => {
     const { asker, target } = await strangers(() => true);
     target.answer('/quantd/no/1', 'strangers', async () => {
       throw new Error('spent');
@@ -178,7 +178,7 @@ describe('questions', () => {
     await expect(ask).rejects.toThrow('QD-8123');
   });
 
-  test('a question nobody answers ends with its signal', async () => {
+  test('can be aborted while unanswered', async () => {
     const { asker, target } = await strangers(() => true);
     target.answer('/quantd/never/1', 'strangers', () => new Promise(() => undefined));
     const controller = new AbortController();
@@ -187,7 +187,7 @@ describe('questions', () => {
     await expect(ask).rejects.toThrow('enough');
   });
 
-  test('without an address, or with a wrong one', async () => {
+  test('fail if the address is missing or invalid', async () => {
     const { asker, target } = await strangers(() => true);
     const none = asker.ask({ peer: target.self, addresses: [] }, JOIN, bytes('x'), soon());
     await expect(none).rejects.toThrow('QD-8122');

@@ -7,7 +7,7 @@ import { batchWindowUpdates } from './libp2p-node.ts';
 
 const WINDOW_BYTES = 256 * 1024;
 
-test('four windows of small frames arrive, and get a few updates instead of one each', async () => {
+test('batches window updates instead of sending one per frame', async () => {
   const streamOptions = {
     initialStreamWindowSize: WINDOW_BYTES,
     maxStreamWindowSize: WINDOW_BYTES,

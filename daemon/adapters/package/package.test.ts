@@ -38,7 +38,7 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(home, { recursive: true }));
 
-test('the package is that of the build that runs, with kernels that were built here', async () => {
+test('packs the running build, including locally built kernels', async () => {
   const built = ['build/cli.mjs', `build/kernels/${NAME}`, 'build/kernels/quantd.json'];
   install(home, built);
   const own = await packOwn(join(home, 'build'), build);
@@ -53,7 +53,7 @@ test('the package is that of the build that runs, with kernels that were built h
   expect(await namesIn(whole?.bytes ?? new Uint8Array())).toHaveLength(4);
 });
 
-test('a checkout has the package that was made of the same commit, or none', async () => {
+test('a checkout offers a package only if it was built from the same commit', async () => {
   writeFileSync(join(home, 'package.json'), '{"name":"quantd"}');
   expect(await packOwn(join(home, 'build'), build)).toBeUndefined();
   install(join(home, 'build/package'), ['build/cli.mjs'], { ...build, commit: '7654321' });
@@ -62,7 +62,7 @@ test('a checkout has the package that was made of the same commit, or none', asy
   expect(await packOwn(join(home, 'build'), build)).toBeDefined();
 });
 
-test('one file is served, at the hosts of now', async () => {
+test('the server serves only the package, and only on the current addresses', async () => {
   const bytes = new TextEncoder().encode('a tarball');
   const sha256 = createHash('sha256').update(bytes).digest('hex');
   const server = new PackageServer({ name: 'quantd-1.2.3.tgz', bytes, sha256 }, log);

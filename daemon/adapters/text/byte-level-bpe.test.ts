@@ -33,29 +33,32 @@ const texts = fc
 
 const byteRules = Object.keys(preTokenizers) as (keyof typeof preTokenizers)[];
 
-test.each(byteRules)('sections of a long text are cut where nothing changes: %s', async (rule) => {
-  const tokenizer = openTextTokenizer(vocabulary(rule), { parseSpecial: false });
-  const idsOf = async (text: string): Promise<number[]> => [...(await tokenizer.encode(text))];
-  await fc.assert(
-    fc.asyncProperty(texts, fc.nat({ max: 12 }), async (text, length) => {
-      // The first section ends within the text.
-      const long = special.repeat(817) + 'b'.repeat(length) + text;
-      const expected: number[] = [];
-      for (const [index, part] of long.split(special).entries()) {
-        if (index > 0) expected.push(0);
-        const { first, word } = preTokenizers[rule];
-        const words = (first ? part.split(first) : [part]).flatMap(
-          (each) => each.match(word) ?? [],
-        );
-        for (const each of words) expected.push(...(await idsOf(each)));
-      }
-      expect(await idsOf(long)).toEqual(expected);
-    }),
-    { numRuns: sampleCount(300, 60) },
-  );
-});
+test.each(byteRules)(
+  'splitting a long text into sections does not change its tokens: %s',
+  async (rule) => {
+    const tokenizer = openTextTokenizer(vocabulary(rule), { parseSpecial: false });
+    const idsOf = async (text: string): Promise<number[]> => [...(await tokenizer.encode(text))];
+    await fc.assert(
+      fc.asyncProperty(texts, fc.nat({ max: 12 }), async (text, length) => {
+        // The first section ends within the text.
+        const long = special.repeat(817) + 'b'.repeat(length) + text;
+        const expected: number[] = [];
+        for (const [index, part] of long.split(special).entries()) {
+          if (index > 0) expected.push(0);
+          const { first, word } = preTokenizers[rule];
+          const words = (first ? part.split(first) : [part]).flatMap(
+            (each) => each.match(word) ?? [],
+          );
+          for (const each of words) expected.push(...(await idsOf(each)));
+        }
+        expect(await idsOf(long)).toEqual(expected);
+      }),
+      { numRuns: sampleCount(300, 60) },
+    );
+  },
+);
 
-test('a text in which no word ends is refused', async () => {
+test('a long text without word boundaries is refused', async () => {
   const tokenizer = openTextTokenizer(vocabulary('qwen2'), { parseSpecial: false });
   await expect(tokenizer.encode('b'.repeat(70_000))).rejects.toThrow(/QD-8431.*70000 characters/);
   expect(await tokenizer.encode('b '.repeat(70_000))).toHaveLength(70_001);

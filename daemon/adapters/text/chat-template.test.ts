@@ -11,7 +11,7 @@ const messages = [
 const render = (template: string): string =>
   openChatTemplate(template, { namedTexts }).render(messages);
 
-test('a conversation is framed', () => {
+test('renders a conversation', () => {
   const template =
     "{{ bos_token }}{% for m in messages %}{{ '<|turn>' + m['role'] + '\n' + m.content + '<turn|>\n' }}{% endfor %}{% if add_generation_prompt %}no{% endif %}";
   expect(render(template)).toBe(
@@ -19,7 +19,7 @@ test('a conversation is framed', () => {
   );
 });
 
-test('blocks take the white space around them away, as templates are written for', () => {
+test('trims white space around block tags, as chat templates expect', () => {
   expect(
     render('{% for m in messages %}\n  {%- if true %}\n{{ m.role }};\n  {% endif %}\n{% endfor %}'),
   ).toBe('user;\nmodel;\n');
@@ -29,7 +29,7 @@ test('a template that tests for strftime_now keeps its own date', () => {
   expect(render("{{ strftime_now('%d') if strftime_now is defined else 'none' }}")).toBe('none');
 });
 
-test('ranges count, but not for ever', () => {
+test('range() works, and refuses huge or endless ranges', () => {
   expect(render('{{ range(2, 8, 3)[1] }}{% for i in range(3) %}{{ i }}{% endfor %}')).toBe('5012');
   expect(render('{% for i in range(3, 0, -2) %}{{ i }}{% endfor %}')).toBe('31');
   for (const endless of ['range(1000000000)', 'range(0, 5, 0)', 'range(0, 1, 0.000001)']) {
@@ -48,7 +48,7 @@ test.each([
   expect(() => render(template)).toThrow(output);
 });
 
-test('a template that does not end is ended', () => {
+test('a template that runs too long is stopped', () => {
   const loop = (inner: string): string => `{% for i in range(100000) %}${inner}{% endfor %}`;
   expect(() => render(loop(loop(loop(''))))).toThrow('QD-8434');
 });

@@ -65,17 +65,20 @@ function mergeSlowly(run: string): number[] {
 const piece = fc.constantFrom(...singles, ...specialTexts, ' ', 'ab', '\n\n', '<', 's', '漢', 'q');
 const texts = fc.array(piece, { maxLength: 60 }).map((pieces) => pieces.join(''));
 
-test.each([true, false])('ids are those of the rules, special tokens parsed: %s', async (parse) => {
-  const tokenizer = openTextTokenizer(vocabulary, { parseSpecial: parse });
-  await fc.assert(
-    fc.asyncProperty(texts, async (text) => {
-      expect([...(await tokenizer.encode(text))]).toEqual(slowly(text, parse));
-    }),
-    { numRuns: 400 },
-  );
-});
+test.each([true, false])(
+  'token ids match the reference implementation (parseSpecial: %s)',
+  async (parse) => {
+    const tokenizer = openTextTokenizer(vocabulary, { parseSpecial: parse });
+    await fc.assert(
+      fc.asyncProperty(texts, async (text) => {
+        expect([...(await tokenizer.encode(text))]).toEqual(slowly(text, parse));
+      }),
+      { numRuns: 400 },
+    );
+  },
+);
 
-test('sections are cut where nothing changes', async () => {
+test('splitting a text into sections does not change its tokens', async () => {
   const tokenizer = openTextTokenizer(vocabulary, { parseSpecial: true });
   await fc.assert(
     fc.asyncProperty(texts, fc.integer({ min: 4085, max: 4100 }), async (text, length) => {
@@ -86,7 +89,7 @@ test('sections are cut where nothing changes', async () => {
   );
 });
 
-test('other work has its turn within a long text, and can end it', async () => {
+test('tokenizing a long text yields to the event loop and can be aborted', async () => {
   const tokenizer = openTextTokenizer(vocabulary, { parseSpecial: false });
   const aborting = new AbortController();
   let turns = 0;
@@ -101,14 +104,14 @@ test('other work has its turn within a long text, and can end it', async () => {
   expect(turns).toBe(5);
 });
 
-test('other work has its turn while the tables of a large vocabulary are built', () => {
+test('building the tables of a large vocabulary yields to the event loop', () => {
   const many = Array.from({ length: 50_000 }, (_, at) => `${at}`);
   const options = { tokens: many, merges: many.map((text) => `${text} 0`), wholeWords: false };
   const pauses = [...openMerger({ ...options, of: 'characters' })];
   expect(pauses.length).toBeGreaterThanOrEqual(10);
 });
 
-test('a run that cannot be cut is refused, one that can is not', async () => {
+test('a long run of text is refused only if it cannot be split', async () => {
   const tokenizer = openTextTokenizer(vocabulary, { parseSpecial: false });
   await expect(tokenizer.encode('\n'.repeat(70_000))).rejects.toThrow(/QD-8431.*70000 characters/);
   expect(await tokenizer.encode('q'.repeat(70_000))).toHaveLength(70_000);

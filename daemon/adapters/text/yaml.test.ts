@@ -5,13 +5,13 @@ const deep: Record<string, (levels: number) => string> = {
   lists: (levels) => `x: ${'['.repeat(levels)}`,
   'whole lists': (levels) => `x: ${'['.repeat(levels)}${']'.repeat(levels)}`,
   maps: (levels) => `x: ${'{a: '.repeat(levels)}${'}'.repeat(levels)}`,
-  'lists of dashes': (levels) => `x:\n ${'- '.repeat(levels)}a`,
-  'keys of keys': (levels) => `${'? '.repeat(levels)}a`,
+  'block sequences': (levels) => `x:\n ${'- '.repeat(levels)}a`,
+  'complex keys': (levels) => `${'? '.repeat(levels)}a`,
   lines: (levels) =>
     Array.from({ length: Math.min(levels, 2000) }, (_, at) => `${' '.repeat(at)}a:`).join('\n'),
 };
 
-test.each(Object.entries(deep))('%s inside each other are refused by their number', (_, make) => {
+test.each(Object.entries(deep))('refuses too deeply nested %s', (_, make) => {
   expect(() => parseYaml(make(100_000))).toThrow('more than 64 levels');
 });
 

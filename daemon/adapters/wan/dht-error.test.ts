@@ -7,12 +7,12 @@ import { dhtError } from './dht-transport.ts';
 const connect = readFileSync(createRequire(import.meta.url).resolve('hyperdht/lib/connect.js'));
 const codes = new Set(String(connect).match(/\b\w*(HOLEPUNCH(?!_INVALID)|REMOTE_|PEER_)\w*\b/g));
 
-test('hyperdht has such errors', () => {
+test('the error codes found in hyperdht include CANNOT_HOLEPUNCH', () => {
   expect([...codes]).toContain('CANNOT_HOLEPUNCH');
 });
 
 test.each([...codes].filter((code) => /^[A-Z_]+$/.test(code) && !/REPLY$/.test(code)))(
-  '%s comes with what the user can do',
+  'the message for %s tells the user what to do',
   (code) => {
     expect(dhtError({ code }, true)).toMatchObject({ hint: expect.stringMatching(/\?|forward/) });
   },

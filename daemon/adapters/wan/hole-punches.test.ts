@@ -31,7 +31,7 @@ function makeCalls(ends: readonly ('busy' | 'shut' | 'open')[]): {
   return { punches: new HolePunches({ connect, known: new Set() }), count: () => count };
 }
 
-test('who is busy is called again until it has time', async () => {
+test('retries a busy peer until it is available', async () => {
   const { punches, count } = makeCalls(['busy', 'busy', 'open']);
   const taken = punches.take('a place', new AbortController().signal);
   await vi.advanceTimersByTimeAsync(20_000);
@@ -39,7 +39,7 @@ test('who is busy is called again until it has time', async () => {
   expect(count()).toBe(3);
 });
 
-test('where the routers let nobody through that is told at once', async () => {
+test('fails immediately if the routers make hole punching impossible', async () => {
   const { punches, count } = makeCalls(['shut', 'open']);
   const taken = punches.take('a place', new AbortController().signal);
   const refused = expect(taken).rejects.toThrow('shut');

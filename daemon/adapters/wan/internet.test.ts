@@ -62,7 +62,7 @@ async function placed(
   return loopbackNode(identity, members, { listen: listen.slice(1), transports });
 }
 
-test('two machines connect by a key alone, 50 MB come over right, and both leave nothing open', async () => {
+test('two machines connect by key alone, transfer 50 MB intact, and leave nothing open', async () => {
   const pull = { directory: directory.node, blobBytes: BLOB_BYTES, pulls: 1 };
   expect(await pullFromPlaced(pull)).toMatchObject({ isRight: true, losses: 0 });
 });
@@ -78,7 +78,7 @@ test('two machines connect within two seconds', async () => {
   expect(Math.min(...times)).toBeLessThan(2000);
 });
 
-test('a machine that begins before its DHT is found soon after that', async () => {
+test('a machine that starts before its DHT is found soon after the DHT is up', async () => {
   const [member] = await madeIdentities(1);
   if (member === undefined) throw new Error('not one');
   const socket = createSocket('udp4').bind(0, '127.0.0.1');
@@ -104,7 +104,7 @@ test('a machine that begins before its DHT is found soon after that', async () =
   }
 });
 
-test('who has no network key gets no connection and no address, and who has it must be a member', async () => {
+test('a peer without the network key gets no connection or address, and one with it must be a member', async () => {
   const [member, stranger] = await madeIdentities(2);
   if (member === undefined || stranger === undefined) throw new Error('not two');
   const node = await placed(member, [member]);
@@ -137,7 +137,7 @@ test('who has no network key gets no connection and no address, and who has it m
   }
 });
 
-test('guest and coordinator tell each other no local addresses, as members do', async () => {
+test('local addresses are exchanged with members, but not with guests', async () => {
   const [owner, guest, member] = await madeIdentities(3);
   if (owner === undefined || guest === undefined || member === undefined) throw new Error('few');
   const [homeKey, guestKey] = [
@@ -176,7 +176,7 @@ test('guest and coordinator tell each other no local addresses, as members do', 
   expect(await reported(member, homeKey)).toEqual(new Set([true]));
 });
 
-test('the public DHT is not asked where it is forbidden, nor any where nobody wants it', async () => {
+test('the public DHT is not used when forbidden, and no DHT is used unless needed', async () => {
   expect(process.env['QUANTD_DHT']).toBe('none');
   const output: string[] = [];
   const say = (sentence: string): number => output.push(sentence);

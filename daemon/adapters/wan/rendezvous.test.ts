@@ -18,7 +18,7 @@ beforeAll(async () => {
 });
 afterAll(() => directory.remove());
 
-test('words lead to who has told them, and a stranger at their topic is not called', async () => {
+test('the rendezvous finds the announcing peer, and does not dial a stranger on the same topic', async () => {
   const { hyperdht, hyperswarm } = await loadHyperdht();
   const [host = '', port] = directory.node.split(':');
   const open = (): Dht =>

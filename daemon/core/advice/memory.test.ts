@@ -78,16 +78,19 @@ test.each([
   ['Gemma 4 26B', 32_768, 940, 1076],
   ['a tiny Gemma 4 that shares keys', 32_768, 16.19, 201],
   ['a tiny gpt-oss', 4096, 0.59, 28],
-] as const)('%s with %i tokens', (name, context, cache, buffers) => {
-  expect(cacheBytes(models[name], context) / MIB).toBeCloseTo(cache, 2);
-  const checkpoints = 2 * checkpointBytes(models[name], context);
-  const spare =
-    (memoryBytes(models[name], { bytes: 0, types: [] }, context) - checkpoints) / MIB -
-    cache -
-    buffers;
-  expect(spare).toBeGreaterThan(0);
-  expect(spare).toBeLessThan(120);
-});
+] as const)(
+  'estimates the KV cache and buffers of %s at %i tokens',
+  (name, context, cache, buffers) => {
+    expect(cacheBytes(models[name], context) / MIB).toBeCloseTo(cache, 2);
+    const checkpoints = 2 * checkpointBytes(models[name], context);
+    const spare =
+      (memoryBytes(models[name], { bytes: 0, types: [] }, context) - checkpoints) / MIB -
+      cache -
+      buffers;
+    expect(spare).toBeGreaterThan(0);
+    expect(spare).toBeLessThan(120);
+  },
+);
 
 // The sizes are those of "created context checkpoint" in the log of `llama-cli -lv 4`, less its list of positions.
 test('a checkpoint holds the cache of the sliding layers, or the recurrent states', () => {
@@ -141,7 +144,7 @@ test('layers without attention have a recurrent state in place of a KV cache', (
   for (const model of all) expect(memoryOptions(model, 4096).cli).toContain('--ctx-checkpoints');
 });
 
-test('no context is longer than the model knows, and one without attention has no cache', () => {
+test("the context is capped at the model's maximum, and a model without attention has no KV cache", () => {
   expect(contextOf(models['SmolLM2 1.7B'], 32_768)).toBe(8192);
   expect(cacheBytes(modelOf('mamba', 1, [u32('block_count', 2 ** 31)]), 4096)).toBe(0);
 });

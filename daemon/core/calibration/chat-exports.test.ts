@@ -56,14 +56,14 @@ const mapping = Object.fromEntries([
   node(10, 8, 'assistant', 'Some get \ue200entity\ue202["age","two hundred"]\ue201 years old.'),
 ]);
 
-test('of ChatGPT counts the path to the current node, in older exports to the newest', () => {
+test('ChatGPT exports: follows the branch to the current node, or else to the newest', () => {
   expect(read({ title: 'Whales', mapping, current_node: 'n10' })).toEqual([seen]);
   expect(read({ title: 'Whales', mapping })).toEqual([seen]);
   expect(read([{ mapping, current_node: 'n7' }, { mapping }])).toEqual([seen.slice(0, 2), seen]);
   expect(read({ conversations: [{ mapping }] })).toEqual([seen]);
 });
 
-test('of Claude count texts and voice, on the path to the current leaf if there are several', () => {
+test('Claude exports: reads text and voice messages on the branch to the current leaf', () => {
   const entry = (uuid: string, sender: string, content: unknown, more?: Fields) => ({
     ...{ uuid, sender, text: 'This block is not supported.', content, ...more },
   });
@@ -87,7 +87,7 @@ test('of Claude count texts and voice, on the path to the current leaf if there 
   expect(read(chat)).toEqual([seen]);
 });
 
-test('of Open WebUI counts the path to the current id, without thoughts and calls', () => {
+test('Open WebUI exports: follows the branch to the current id, without reasoning or tool calls', () => {
   const thought =
     '<details type="reasoning" done="true" duration="2">\n<summary>Thought</summary>\n> A whale …\n</details>\n';
   const messages = {
@@ -101,11 +101,11 @@ test('of Open WebUI counts the path to the current id, without thoughts and call
   expect(read([{ id: '1', title: 'Whales', chat }])).toEqual([seen]);
 });
 
-test('a conversation in which nobody said anything is no sample', () => {
+test('an empty conversation yields no sample', () => {
   expect(read([{ mapping: {} }, { uuid: '1', chat_messages: [] }])).toEqual([]);
 });
 
-test('turns begin with a question and take turns, as templates demand', () => {
+test('turns start with the user and alternate, as templates require', () => {
   const chat_messages = ['assistant', 'human', 'human', 'assistant', 'assistant'].map(
     (sender, at) => ({ sender, text: `${at}` }),
   );
@@ -117,7 +117,7 @@ test('turns begin with a question and take turns, as templates demand', () => {
   ]);
 });
 
-test('messages that lead back to themselves end', () => {
+test('a cycle of parent links does not hang the reader', () => {
   const circle = {
     a: { parent: 'b', message: { role: 'user', content: 'x' } },
     b: { parent: 'a' },
@@ -125,7 +125,7 @@ test('messages that lead back to themselves end', () => {
   expect(read({ mapping: circle, current_node: 'a' })).toEqual([[{ role: 'user', content: 'x' }]]);
 });
 
-test('pictures inside an export are not held', () => {
+test('images embedded in an export are not kept in memory', () => {
   const mebibyte = 'A'.repeat(1024 * 1024);
   const messages = { a: { parentId: null, role: 'user', content: whale } };
   const begin = `[{"chat":{"history":{"messages":${JSON.stringify(messages)}},"files":[{"url":"data:image/png;base64,`;

@@ -34,7 +34,7 @@ const cases = fc.record({
   bos: fc.option(fc.constant(2), { nil: undefined }),
 });
 
-test('every chunk is the next run of one file, begun with bos', () => {
+test('each chunk holds consecutive tokens of one file and starts with BOS', () => {
   fc.assert(
     fc.property(cases, ({ lengths, chunkTokens, fromChunk, chunksMax, bos }) => {
       const wanted: number[][] = [];
@@ -69,7 +69,7 @@ test('every chunk is the next run of one file, begun with bos', () => {
   );
 });
 
-test('chunks of each file are told, whatever is left out in front and behind', () => {
+test('counts the chunks of each file when leading and trailing chunks are skipped', () => {
   const { chunksOfFiles, calibration } = cutCalibration(
     [file(64, 'a'), file(70, 'b'), file(64, 'c')],
     2,
@@ -80,7 +80,7 @@ test('chunks of each file are told, whatever is left out in front and behind', (
   expect(calibration.datasets).toEqual(['a', 'b', 'c']);
 });
 
-test('the reserve is what follows, and begins at the end of a group', () => {
+test('the reserve holds the remaining chunks and starts at a group boundary', () => {
   const cut = (more: Partial<ChunkOptions>): number[] => {
     const { calibration } = cutCalibration([file(16 * 40)], 2, options(more), sha256);
     return [calibration.chunks.length, calibration.reserve.length];
@@ -92,7 +92,7 @@ test('the reserve is what follows, and begins at the end of a group', () => {
   expect(cut({ chunksMax: 3 })).toEqual([3, 0]);
 });
 
-test('the digest tells apart what would be measured differently, and nothing else', () => {
+test('the digest changes if and only if the measured chunks change', () => {
   const digest = (files: FileTokens[], more: Partial<ChunkOptions> = {}): string =>
     Buffer.from(cutCalibration(files, 2, options(more), sha256).calibration.digest).toString('hex');
   const same = digest([file(64)]);
@@ -111,7 +111,7 @@ test('the digest tells apart what would be measured differently, and nothing els
   expect(others[3]).toBe(same);
 });
 
-test('too short a text says how many tokens it lacks', () => {
+test('the error for a short text says how many tokens are missing', () => {
   const cut = (): unknown => cutCalibration([file(31)], 2, options(), sha256);
   expect(cut).toThrow(/QD-8406.*some\/a\.txt.*31 tokens.*1 more/);
   const late = (): unknown => cutCalibration([file(64)], 2, options({ fromChunk: 3 }), sha256);

@@ -23,7 +23,7 @@ const message = fc.record({ role: fc.constantFrom('user', 'model'), content: fc.
 const samples = fc.array(fc.array(message, { minLength: 1, maxLength: 4 }), { minLength: 1 });
 const ending = fc.constantFrom('\n', '\r\n', '\n\n', '\n \n');
 
-test('lines of messages, in either form', () => {
+test('reads JSON lines of messages in both formats', () => {
   fc.assert(
     fc.property(samples, ending, fc.boolean(), (all, end, bare) => {
       const text = all
@@ -37,7 +37,7 @@ test('lines of messages, in either form', () => {
 const word = fc.stringMatching(/^[a-z .,]{0,8}[a-z]$/);
 const paragraphs = fc.array(fc.array(word, { minLength: 1, maxLength: 3 }), { minLength: 1 });
 
-test('text between blank lines is one turn of a user', () => {
+test('text between blank lines becomes one user turn', () => {
   fc.assert(
     fc.property(paragraphs, fc.constantFrom('\n', '\r\n'), fc.nat(3), (all, end, blank) => {
       const between = end + `  ${end}`.repeat(1 + blank);
@@ -48,7 +48,7 @@ test('text between blank lines is one turn of a user', () => {
   );
 });
 
-test('a sample knows its line', () => {
+test('a sample records its line number', () => {
   const places = readSamples('f', '\na\nb\n\n\nc').map(({ place }) => place);
   expect(places).toEqual(['line 2', 'line 6']);
   expect(readSamples('f', '\n[{"role":"r","content":""}]')[0]?.place).toBe('line 2');
@@ -105,7 +105,7 @@ test.each<[string, unknown]>([
       })),
     },
   ],
-])('%s is a conversation, on lines and in a list over many', (_form, sample) => {
+])('reads %s as a conversation, from JSON lines or a multi-line array', (_form, sample) => {
   const lines = `${JSON.stringify(sample)}\n\n${JSON.stringify(sample)}\n`;
   expect(readSamples('f', lines).map(({ content }) => content)).toMatchObject([asked, asked]);
   for (const list of [
@@ -116,7 +116,7 @@ test.each<[string, unknown]>([
   }
 });
 
-test('an input belongs to its instruction, and calls of tools go to the template', () => {
+test('joins an input to its instruction, and passes tool calls to the template', () => {
   const alpaca = JSON.stringify({ instruction: 'Add', input: '1 and 2', output: '3' });
   expect(readSamples('f', alpaca)[0]?.content[0]).toMatchObject({ content: 'Add\n\n1 and 2' });
   const calls = [{ function: { name: 'add', arguments: { a: 1 } } }];
@@ -126,7 +126,7 @@ test('an input belongs to its instruction, and calls of tools go to the template
   ]);
 });
 
-test('a picture is named, since only text is measured', () => {
+test('a message with an image is refused, since only text is measured', () => {
   const seen = [{ role: 'user', content: [{ type: 'image' }] }];
   expect(() => readSamples('f', JSON.stringify(seen))).toThrow('not text: image');
 });

@@ -19,7 +19,7 @@ const wellFormed = fc
   .string({ unit: 'binary', minLength: 1 })
   .filter((text) => !text.includes('\0') && !text.startsWith('\ufeff'));
 
-test('text comes out as it went in', () => {
+test('decodes valid text unchanged', () => {
   fc.assert(fc.property(wellFormed, (text) => calibrationText('t', bytes(text)) === text));
   expect(calibrationText('t', bytes('a\r\nb\n\r'))).toBe('a\r\nb\n\r');
   expect(calibrationText('t', bytes('\ufeffa\ufeff'))).toBe('a\ufeff');
@@ -40,7 +40,7 @@ const wrong = [
   [0xf0, 0x9f, 0x99, 0x41],
 ];
 
-test.each(wrong)('bytes %j… are named by their place', (...broken) => {
+test.each(wrong)('reports the position of the invalid bytes %j…', (...broken) => {
   fc.assert(
     fc.property(wellFormed, (before) => {
       const all = Uint8Array.from([...bytes(before), ...broken]);
@@ -50,14 +50,14 @@ test.each(wrong)('bytes %j… are named by their place', (...broken) => {
   );
 });
 
-test('nothing and binaries are refused', () => {
+test('refuses empty and binary files', () => {
   expect(faultOf(() => calibrationText('t', bytes('')))).toMatchObject({ code: 'QD-8402' });
   expect(faultOf(() => calibrationText('t', bytes('\ufeff')))).toMatchObject({ code: 'QD-8402' });
   const binary = faultOf(() => calibrationText('t', bytes('ab\0c')));
   expect(binary).toMatchObject({ code: 'QD-8405', byte: 2 });
 });
 
-test('an encoding of Windows is named, with the command that converts it', () => {
+test('names a Windows encoding, with the command that converts it', () => {
   // “café” with the quotes that Word makes.
   const western = Uint8Array.of(0x93, 0x63, 0x61, 0x66, 0xe9, 0x94);
   expect(faultOf(() => calibrationText("it's.txt", western))).toMatchObject({

@@ -5,7 +5,7 @@ const file = (entries: Record<string, string>) => new Map(Object.entries(entries
 const none = { files: file({}), json: undefined, tokenizerConfig: {} };
 const named = (...names: string[]) => names.map((name) => ({ name, template: name.toUpperCase() }));
 
-test('the file of its own wins, and a different older template is named', () => {
+test('a standalone template file wins, and a differing older template is reported', () => {
   const sources = {
     ...none,
     files: file({ 'chat_template.jinja': 'new' }),
@@ -21,7 +21,7 @@ test('the file of its own wins, and a different older template is named', () => 
   expect(chooseTemplates(same).notices).toEqual([]);
 });
 
-test('further templates are kept by their names, from a folder or from a list', () => {
+test('additional templates keep their names, from a folder or from a list', () => {
   const folder = file({
     'chat_template.jinja': 'D',
     'additional_chat_templates/tool_use.jinja': 'T',
@@ -40,7 +40,7 @@ test('further templates are kept by their names, from a folder or from a list', 
   );
 });
 
-test('a list without a default says so', () => {
+test('reports a template list without a default', () => {
   const { templates, notices } = chooseTemplates({
     ...none,
     tokenizerConfig: { chat_template: named('chat') },
@@ -51,7 +51,7 @@ test('a list without a default says so', () => {
   ]);
 });
 
-test('only the known places hold templates', () => {
+test('templates are read only from known locations', () => {
   const files = ['chat_template.jinja', 'additional_chat_templates/a.jinja'];
   const others = [
     'a.jinja',
@@ -61,7 +61,7 @@ test('only the known places hold templates', () => {
   expect([...files, ...others].filter(isTemplateFile)).toEqual(files);
 });
 
-test('a JSON file that holds a template stands for it', () => {
+test('extracts the template from a JSON file', () => {
   expect(templateOfFile('a.jinja', '{{ bos_token }}{"a": 1}')).toBe('{{ bos_token }}{"a": 1}');
   expect(templateOfFile('tokenizer_config.json', '{ "chat_template": "T" }')).toBe('T');
   expect(templateOfFile('config.json', '{"a": 1}')).toBeUndefined();

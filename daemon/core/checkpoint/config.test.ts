@@ -19,7 +19,7 @@ function faultOf(action: () => unknown): { code: string; key: string | undefined
   throw new Error('nothing was refused');
 }
 
-test('an integer is in its range, or a fault names it', () => {
+test('accepts an integer in range, and otherwise names it in the error', () => {
   fc.assert(
     fc.property(fc.double({ noNaN: true, noDefaultInfinity: true }), fc.integer(), (value, min) => {
       const reader = read(JSON.stringify({ n: value }));
@@ -31,7 +31,7 @@ test('an integer is in its range, or a fault names it', () => {
   );
 });
 
-test('typed values, defaults and null', () => {
+test('reads typed values, defaults and null', () => {
   const reader = read(
     '{"n":30.0,"x":1e-6,"b":false,"s":"","none":null,"list":[1,2],"words":["a"],"o":{"k":[1,null]}}',
   );
@@ -68,22 +68,22 @@ test.each([
   ['above the range', (r: ConfigReader) => r.number('n', { max: 4 }), 'QD-2206'],
   ['fraction', (r: ConfigReader) => r.integer('x', { min: 0, max: 9 }), 'QD-2206'],
   ['beyond 2^53', (r: ConfigReader) => r.integer('big', { min: 0, max: 1e300 }), 'QD-2206'],
-])('%s', (_, action, code) => {
+])('rejects an invalid value: %s', (_, action, code) => {
   const reader = read('{"s":"a","n":5,"x":0.5,"big":9007199254740993,"none":null,"list":["a"]}');
   expect(faultOf(() => action(reader)).code).toBe(code);
 });
 
 test.each([
-  ['no JSON', '{', 'QD-2203'],
+  ['invalid JSON', '{', 'QD-2203'],
   ['a list', '[]', 'QD-2204'],
   ['NaN', '{"a":NaN}', 'QD-2203'],
-  ['a key twice', '{"a":1,"a":2}', 'QD-2209'],
-  ['a pointer', 'version https://git-lfs.github.com/spec/v1\noid sha256:00', 'QD-2207'],
-])('a file that holds %s', (_, text, code) => {
+  ['a duplicate key', '{"a":1,"a":2}', 'QD-2209'],
+  ['a Git LFS pointer', 'version https://git-lfs.github.com/spec/v1\noid sha256:00', 'QD-2207'],
+])('rejects a config file that contains %s', (_, text, code) => {
   expect(faultOf(() => read(text)).code).toBe(code);
 });
 
-test('a file that is no UTF-8', () => {
+test('rejects a config file that is not UTF-8', () => {
   expect(parseJsonFile('config.json', bytesOf('\ufeff{"a":1}'))).toEqual({ a: 1 });
   const wide = new Uint8Array(Buffer.from('\ufeff{"a":"ü"}', 'utf16le'));
   expect(parseJsonFile('config.json', wide), 'as PowerShell writes it').toEqual({ a: 'ü' });

@@ -42,7 +42,7 @@ test('every value that JSON.stringify writes is read as JSON.parse reads it', ()
 
 // Method: damage valid texts at random. The twin accepts more (equal keys, halves of pairs, 1e999),
 // so only the other direction is a law: what is accepted here, JSON.parse reads the same way.
-test('it accepts what JSON.parse accepts', () => {
+test('the parser accepts what JSON.parse accepts', () => {
   const anyDamage = fc.tuple(fc.nat(), fc.constantFrom(...'{}[]",:\\u0\n-.eE1tfn \u0001\u2028'));
   fc.assert(
     fc.property(fc.json(), fc.array(anyDamage, { maxLength: 3 }), (text, damages) => {
@@ -94,7 +94,7 @@ test.each([
   expect(refusal(text)).toMatchObject({ reason, byte });
 });
 
-test('names of the prototype are keys like any other', () => {
+test('Object.prototype property names are ordinary keys', () => {
   const value = parseJson('{"__proto__":{"x":1},"constructor":2,"hasOwnProperty":3}', rules);
   expect(Object.keys(Object(value))).toEqual(['__proto__', 'constructor', 'hasOwnProperty']);
   expect(Object.getPrototypeOf(value)).toBeNull();
@@ -108,7 +108,7 @@ test('a text of more values than allowed is refused while it is read', () => {
   expect(() => parseJson('{"a":1,"b":1,"c":1,"d":1}', failing)).toThrow('more than 4');
 });
 
-test('an object or list of more entries than allowed is refused, wherever it stands', () => {
+test('an object or array with too many entries is refused at any depth', () => {
   const failing = { ...rules, entriesMax: 2 };
   expect(parseJson('{"a":[1,2],"b":[3,4]}', failing)).toEqual({ a: [1, 2], b: [3, 4] });
   expect(() => parseJson('{"a":[1,2,3]}', failing)).toThrow('more than 2');

@@ -154,7 +154,7 @@ test('a file that is longer or shorter than its tensors is refused', () => {
 
 // Method: damage the bytes themselves. Most damage is refused; what is accepted still covers the
 // data exactly, so no later reader can be led outside of the file.
-test('whatever is accepted covers the data exactly', () => {
+test('the tensors of any accepted header cover the data exactly', () => {
   const anyDamage = fc.array(fc.tuple(fc.nat(), fc.nat({ max: 255 })), { maxLength: 3 });
   fc.assert(
     fc.property(anyTensors, anyDamage, (tensors, damages) => {
@@ -177,7 +177,7 @@ test('whatever is accepted covers the data exactly', () => {
   );
 });
 
-test('no bytes at all lead to anything but tensors or a fault', () => {
+test('arbitrary bytes give tensors or a fault, never a crash', () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 64 }), fc.nat({ max: 100 }), (header, dataBytes) => {
       expect(codeOf(() => parse(header, dataBytes))).toMatch(/^(?:QD-21\d\d|accepted)$/);
@@ -192,7 +192,7 @@ test.each<[string, Uint8Array | string, string]>([
   ['an empty header object', '{}', 'QD-2108'],
   ['a list', '[]', 'QD-2103'],
   ['white space before {', ' {}', 'QD-2103'],
-  ['no UTF-8', Uint8Array.of(0x7b, 0x22, 0xff, 0x22, 0x7d), 'QD-2103'],
+  ['invalid UTF-8', Uint8Array.of(0x7b, 0x22, 0xff, 0x22, 0x7d), 'QD-2103'],
   ['an overlong encoding', Uint8Array.of(0x7b, 0x22, 0xc0, 0x80, 0x22, 0x7d), 'QD-2103'],
   ['a null byte after the end', '{}\0', 'QD-2103'],
   ['a fraction', '{"a":{"dtype":"F32","shape":[2.0],"data_offsets":[0,8]}}', 'QD-2106'],
@@ -210,29 +210,33 @@ test.each<[string, Uint8Array | string, string]>([
     'QD-2110',
   ],
   [
-    'a size too many',
+    'too many dimensions',
     headerOf([['a', { ...good, shape: [2, 1, 1, 1, 1, 1, 1, 1, 1] }]]),
     'QD-2106',
   ],
   ['one offset', headerOf([['a', { ...good, data_offsets: [8] }]]), 'QD-2106'],
   ['three offsets', headerOf([['a', { ...good, data_offsets: [0, 8, 8] }]]), 'QD-2106'],
   ['no shape', headerOf([['a', { dtype: 'F32', data_offsets: [0, 8] }]]), 'QD-2106'],
-  ['another key', headerOf([['a', { ...good, stride: [1] }]]), 'QD-2106'],
+  ['an unknown key', headerOf([['a', { ...good, stride: [1] }]]), 'QD-2106'],
   [
-    'the prototype for a shape',
+    '__proto__ in place of the shape',
     '{"a":{"dtype":"F32","__proto__":[2],"data_offsets":[0,8]}}',
     'QD-2106',
   ],
   ['a null entry', headerOf([['a', null]]), 'QD-2106'],
   ['a number for a dtype', headerOf([['a', { ...good, dtype: 0 }]]), 'QD-2106'],
-  ['a dtype of the prototype', headerOf([['a', { ...good, dtype: 'constructor' }]]), 'QD-2111'],
+  [
+    'a dtype named after a prototype property',
+    headerOf([['a', { ...good, dtype: 'constructor' }]]),
+    'QD-2111',
+  ],
   ['half a byte', headerOf([['a', { dtype: 'F4', shape: [3], data_offsets: [0, 1] }]]), 'QD-2110'],
   ['an empty name', headerOf([['', good]]), 'QD-2113'],
   ['a null byte in a name', headerOf([['a\0', good]]), 'QD-2113'],
   ['a direction override in a name', headerOf([['a\u202eb', good]]), 'QD-2113'],
   ['a name of 513 bytes', headerOf([['é'.repeat(256).concat('a'), good]]), 'QD-2113'],
   [
-    'metadata that is no map',
+    'metadata that is not a map',
     headerOf([
       ['__metadata__', 'x'],
       ['a', good],
@@ -249,7 +253,7 @@ test.each<[string, Uint8Array | string, string]>([
   ],
   ['metadata twice', '{"__metadata__":{},"__metadata__":{}}', 'QD-2104'],
   ['the same key twice in an entry', '{"a":{"dtype":"F32","dtype":"F32"}}', 'QD-2104'],
-])('%s', (_, header, code) => {
+])('validates a header: %s', (_, header, code) => {
   expect(codeOf(() => parse(typeof header === 'string' ? text(header) : header, 8))).toBe(code);
 });
 
@@ -273,7 +277,7 @@ const lengthCases: [string, bigint, number, number | string][] = [
   ['all of the file', 92n, 100, 92],
   ['one more than the file', 93n, 100, 'QD-2107'],
 ];
-test.each(lengthCases)('a header length of %s', (_, length, fileBytes, expected) => {
+test.each(lengthCases)('validates the header length: %s', (_, length, fileBytes, expected) => {
   const first8 = new Uint8Array(8);
   new DataView(first8.buffer).setBigUint64(0, length, true);
   let result: number | string = '';
@@ -283,7 +287,7 @@ test.each(lengthCases)('a header length of %s', (_, length, fileBytes, expected)
   expect(code === 'no fault' ? result : code).toBe(expected);
 });
 
-test('a file without space for a header length, and a Git LFS pointer', () => {
+test('refuses a file too short for a header length, and a Git LFS pointer', () => {
   expect(codeOf(() => readHeaderLength(new Uint8Array(7), 'a', 7))).toBe('QD-2101');
   expect(codeOf(() => readHeaderLength(text('version '), 'a', 130))).toBe('QD-2207');
 });
@@ -300,7 +304,7 @@ test('100 000 tensors are read, one more is refused', { tags: 'long' }, () => {
 });
 
 // Goal: a short text must not become a thousand times as much memory.
-test('a header of millions of empty objects is refused before they are made', {
+test('a header with millions of empty objects is refused before they are allocated', {
   tags: 'long',
 }, () => {
   const list = `[${'{},'.repeat(99_999)}{}]`;

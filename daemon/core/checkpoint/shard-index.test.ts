@@ -37,7 +37,7 @@ function shardsOf(places: readonly (readonly [string, string])[]): SourceTensor[
   );
 }
 
-test('the tensors are those of the files, in their order', () => {
+test('merges the tensors of all shards in order', () => {
   fc.assert(
     fc.property(anyPlaces, (places) => {
       const index = indexOf(places);
@@ -51,7 +51,7 @@ test('the tensors are those of the files, in their order', () => {
   );
 });
 
-test('one disagreement between index and files is refused by its own code', () => {
+test('each kind of mismatch between index and shards has its own error code', () => {
   const anyChange = fc.tuple(fc.constantFrom('gone', 'unnamed', 'moved', 'twice'), fc.nat());
   const codes = { gone: 'QD-2218', unnamed: 'QD-2215', moved: 'QD-2217', twice: 'QD-2216' };
   fc.assert(
@@ -73,7 +73,7 @@ test('one disagreement between index and files is refused by its own code', () =
   );
 });
 
-test('a name is let through only when it is one plain file', () => {
+test('a shard name must be a plain file name', () => {
   const anyFile = fc.oneof(
     fc.string({ unit: 'binary', maxLength: 30 }),
     fc.string({ maxLength: 300 }),
@@ -113,8 +113,8 @@ test.each<[string, readonly string[], string | readonly string[]]>([
   ['half of the PyTorch shards', ['config.json', 'pytorch_model-00001-of-00002.bin'], 'QD-2213'],
   ['a GGUF', ['model.gguf', 'model.pt'], 'QD-2224'],
   ["a trainer's own state", ['training_args.bin', 'optimizer.pt'], 'QD-2221'],
-  ['what DeepSpeed has not gathered', ['zero_to_fp32.py', 'training_args.bin'], 'QD-2230'],
-])('without an index: which files are read of %s', (_, names, expected) => {
+  ['an unconsolidated DeepSpeed checkpoint', ['zero_to_fp32.py', 'training_args.bin'], 'QD-2230'],
+])('selects the files to read without an index: %s', (_, names, expected) => {
   let chosen: readonly string[] = [];
   const code = codeOf(() => {
     chosen = chooseTensorFiles(names).files;
@@ -131,7 +131,7 @@ test('a missing part is named, however large its number may be', () => {
   );
 });
 
-test('with an index its files are read, and others beside them are named', () => {
+test('reads the files listed in the index, and reports unlisted ones', () => {
   const index = indexOf(both.map((file) => [file, file]));
   const beside = [
     part(3, 3),
@@ -149,14 +149,14 @@ test('with an index its files are read, and others beside them are named', () =>
 });
 
 test.each([
-  ['the whole file', [whole], [whole]],
-  ['the whole file beside some of its files', [whole, part(1, 2)], [whole]],
+  ['the unsharded file', [whole], [whole]],
+  ['the unsharded file beside some shards', [whole, part(1, 2)], [whole]],
   [
     'a complete set',
     [part(1, 2), part(1, 3), part(2, 3), part(3, 3)],
     [1, 2, 3].map((n) => part(n, 3)),
   ],
-])('of an index whose files are missing, %s is read instead', (_, names, expected) => {
+])('if files of the index are missing, %s is read instead', (_, names, expected) => {
   const { files, index, notices } = chooseTensorFiles(
     names,
     indexOf(both.map((file) => [file, file])),
@@ -173,7 +173,7 @@ test.each([[[]], [[part(1, 2)]], [['adapter_model.safetensors']]])(
   },
 );
 
-test('an index of an earlier save into files of the same names does not count', () => {
+test('a stale index with the same shard names is ignored with a notice', () => {
   const held = [[tensorIn(both[0] ?? '', 'a')], [tensorIn(both[1] ?? '', 'b')]];
   const index = indexOf([
     ['a', both[1] ?? ''],
@@ -189,7 +189,7 @@ test('an index of an earlier save into files of the same names does not count', 
   expect(codeOf(() => mergeShards(held, lost))).toBe('QD-2215');
 });
 
-test('a total that differs is mentioned, not refused', () => {
+test('a wrong total size in the index gives a notice, not an error', () => {
   const places: [string, string][] = [['t', 'a.safetensors']];
   expect(mergeShards(shardsOf(places), indexOf(places, 3)).notices).toHaveLength(1);
 });

@@ -7,7 +7,7 @@ const GIB = 1024 ** 3;
 const one = { id: 'one', freeBytes: 10 * GIB };
 const other = { id: 'other', freeBytes: 10 * GIB };
 
-test('each part alone may fit where all of them do not', () => {
+test('detects parts that fit on the disk separately but not together', () => {
   const outputs = { name: 'outputs', bytes: 6 * GIB };
   const source = { name: 'SOURCE', bytes: 5 * GIB };
   expect(missingSpace([{ ...outputs, disk: one }])).toBeUndefined();

@@ -135,7 +135,7 @@ function requestOf({
 const anyRequest = anyChoice.map(requestOf);
 const RUNS = { numRuns: 40 };
 
-test('the parts of the machines are the whole, where there is space for it', () => {
+test("the machines' shares add up to the whole run if there is enough space", () => {
   fc.assert(
     fc.property(anyRequest, (request) => {
       const estimate = estimateRun(request);
@@ -220,7 +220,7 @@ test('up to five machines, one more makes a run at most 10 % and three seconds s
   );
 });
 
-test('one more machine makes quantizing no slower, one more type no faster', () => {
+test('quantizing is never slower with another machine, or faster with another type', () => {
   fc.assert(
     fc.property(anyChoice, anyOffer, (requested, offer) => {
       const request = requestOf(requested);
@@ -241,7 +241,7 @@ test('one more machine makes quantizing no slower, one more type no faster', () 
   );
 });
 
-test('one more equal machine makes measuring no slower, more chunks no faster', () => {
+test('measuring is never slower with another equal machine, or faster with more chunks', () => {
   const withSpace = { name: '', leasesMax: 4, memoryBytes: 4096 * MIB, diskBytes: 4096 * MIB };
   fc.assert(
     fc.property(anyChoice, fc.integer({ min: 1, max: 5 }), (requested, count) => {
@@ -265,7 +265,7 @@ test('one more equal machine makes measuring no slower, more chunks no faster', 
   );
 });
 
-test('layers are shared out by how fast machines multiply, whatever they quantize', () => {
+test('layers are distributed by matmul speed, not by quantization speed', () => {
   const layers = { layerRows: Array.from({ length: 9 }, () => 1000), types: ['Q4_K'] as Types };
   const withSpace = { name: '', leasesMax: 4, memoryBytes: 4096 * MIB, diskBytes: 4096 * MIB };
   const requested = { embeddingRows: 1, chunks: 160, freeBytes: 4096 * MIB, ...layers };
@@ -301,7 +301,7 @@ test('the head of a pass is not listed as a layer', () => {
 });
 
 // 3 × 8 MiB: as Q8_0 12.75 MiB, as Q4_K 6.75.
-test('a full disk is told, and what is to be left out', () => {
+test('reports a full disk, and suggests what to leave out', () => {
   const request = requestOf({ ...one, freeBytes: RESERVE_BYTES + 10 * MIB });
   const [fault] = estimateRun(request).faults;
   expect(fault).toMatchObject({ code: 'QD-6401' });
@@ -311,7 +311,7 @@ test('a full disk is told, and what is to be left out', () => {
   ]);
 });
 
-test('outputs that are left on all disks need space on some, and not on this one', () => {
+test('outputs spread over the cluster need space on some machine, not necessarily this one', () => {
   const [nas = one.offers[0]] = one.offers;
   if (nas === undefined) throw new Error('there is a machine');
   const box = { ...nas, diskBytes: 100 * MIB };
@@ -382,7 +382,7 @@ test('if each machine downloads its own part from a hub, the largest part decide
   expect(estimateRun({ ...measuring, peers }).stages.map(({ stage }) => stage)).toContain('fetch');
 });
 
-test('too little memory is told with the size that is enough, and a weak machine with its reason', () => {
+test('reports insufficient memory with the amount needed, and why a machine is too weak', () => {
   const [nas = one.offers[0]] = one.offers;
   if (nas === undefined) throw new Error('there is a machine');
   const small = { ...nas, memoryBytes: 10 * MIB, diskBytes: 4096 * MIB };
@@ -403,7 +403,7 @@ test('too little memory is told with the size that is enough, and a weak machine
   });
 });
 
-test('row groups that fall between two disks are nowhere, and nobody says when they are made', () => {
+test('row groups that fit on no disk give QD-6402 and no time estimate', () => {
   const [nas = one.offers[0]] = one.offers;
   if (nas === undefined) throw new Error('there is a machine');
   const box = { ...nas, leasesMax: 3, memoryBytes: 64 * MIB, diskBytes: 30 * MIB };
@@ -415,7 +415,7 @@ test('row groups that fall between two disks are nowhere, and nobody says when t
   expect(estimate.seconds).toBeNull();
 });
 
-test('a machine that gives all work away needs others', () => {
+test('a coordinator that does not compute needs workers', () => {
   const [nas = one.offers[0]] = one.offers;
   if (nas === undefined) throw new Error('there is a machine');
   const away = { ...nas, speed: 0 };
@@ -429,7 +429,7 @@ test('a machine that gives all work away needs others', () => {
   expect(full.faults[0]?.remedies).toContainEqual({ kind: 'disk', name: 'box 1', bytes: 16 * MIB });
 });
 
-test('a machine over the internet measures whole groups, or nothing and is named', () => {
+test('a machine across the internet measures whole groups, or is reported as unused', () => {
   const withSpace = {
     name: '',
     leasesMax: 4,

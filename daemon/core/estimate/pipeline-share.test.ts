@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { pipelineShare } from './pipeline-share.ts';
 
-test('two machines and two micro-batches take three turns', () => {
+test('two micro-batches on two machines progress in three equal steps', () => {
   const after = (...passed: number[]): number => {
     const layers = passed.map((each) => ({ multiplications: 5, passed: each }));
     return pipelineShare({ chunks: 32, waveChunks: 16, layers, starts: [0, 1] });
@@ -12,7 +12,7 @@ test('two machines and two micro-batches take three turns', () => {
   expect(after(32, 0)).toBeCloseTo(1 / 3);
 });
 
-test('a layer counts by its work', () => {
+test('pipeline progress weights each layer by its work', () => {
   const layers = [
     { multiplications: 1, passed: 4 },
     { multiplications: 3, passed: 0 },

@@ -23,23 +23,23 @@ function hash(timeLeft: TimeLeft, whole: number): number | undefined {
   return timeLeft.after(at(0, 'fingerprint', 1));
 }
 
-test('it begins with the time of the plan, longer on a machine that has other work', () => {
+test('the time left starts at the planned time, and is longer on a busy machine', () => {
   expect(new TimeLeft(plan).after(at(0, 'fingerprint', 0))).toBe(310);
   const timeLeft = new TimeLeft(plan, 3);
   expect(timeLeft.after(at(0, 'fingerprint', 0))).toBe(930);
   expect(measure(timeLeft, 200, 100)).toBeCloseTo(200, -1);
 });
 
-test('machines that are three times as slow are so in later stages too', () => {
+test('an observed slowdown also applies to later stages', () => {
   expect(measure(new TimeLeft(plan), 600, 200)).toBeCloseTo(400 + 300, -1);
 });
 
-test('a slow disk holds up quantizing as long as hashing, and measuring not at all', () => {
+test('slow hashing raises the estimate for quantizing, but not for measuring', () => {
   expect(hash(new TimeLeft(plan), 15)).toBe(300);
   expect(hash(new TimeLeft(plan), 400)).toBeCloseTo(200 + 400, -1);
 });
 
-test('what is not read back while the outputs grow takes its time at the end', () => {
+test('output that is not yet read back adds verification time at the end', () => {
   const leftWith = (shareRead: number): number | undefined => {
     const timeLeft = new TimeLeft([...plan, { stage: 'verify', seconds: 40 }]);
     return timeLeft.after(at(0, 'quantize', 0.5, { shareRead }));
@@ -47,7 +47,7 @@ test('what is not read back while the outputs grow takes its time at the end', (
   expect([1, 0.25].map(leftWith)).toEqual([50, 80]);
 });
 
-test('the pause in which the work of a lost machine moves is no speed, unless it lasts', () => {
+test("a pause to reassign a lost machine's work affects the speed only if it lasts", () => {
   const paused = (seconds: number): number | undefined => {
     const timeLeft = new TimeLeft(plan);
     measure(timeLeft, 200, 100);
@@ -58,7 +58,7 @@ test('the pause in which the work of a lost machine moves is no speed, unless it
   expect(paused(1200)).toBeGreaterThan(2000);
 });
 
-test('a machine that leaves counts at once, and without any there is no time', () => {
+test('the time left updates as soon as a machine leaves, and is unknown with no machines', () => {
   const timeLeft = new TimeLeft(plan);
   expect(measure(timeLeft, 200, 100)).toBe(200);
   expect(timeLeft.after(at(100, 'measure', 0.5, { power: 0.5 }))).toBe(400);
@@ -67,20 +67,20 @@ test('a machine that leaves counts at once, and without any there is no time', (
   expect(timeLeft.after(at(3700, 'measure', 0.5))).toBe(200);
 });
 
-test('it grows while nothing gets done', () => {
+test('the time left grows while there is no progress', () => {
   const timeLeft = new TimeLeft(plan);
   measure(timeLeft, 200, 100);
   expect(timeLeft.after(at(200, 'measure', 0.5))).toBeGreaterThan(380);
 });
 
-test('what an earlier run has done is no speed', () => {
+test('work from an earlier run does not count towards the speed', () => {
   const timeLeft = new TimeLeft(plan);
   timeLeft.after(at(0, 'measure', 0));
   timeLeft.after(at(1, 'measure', 0.8, { stageSecondsLeft: undefined }));
   expect(timeLeft.after(at(21, 'measure', 0.9))).toBe(120);
 });
 
-test('nor are blocks that were made ahead', () => {
+test('precomputed blocks do not count towards the speed', () => {
   const timeLeft = new TimeLeft(plan);
   timeLeft.after(at(0, 'quantize', 0));
   timeLeft.after(at(0.2, 'quantize', 0.3));
@@ -90,7 +90,7 @@ test('nor are blocks that were made ahead', () => {
   expect(left[2]).toBeCloseTo(20, 0);
 });
 
-test('a stage that the plan does not know counts with its own time', () => {
+test('an unplanned stage uses its own time estimate', () => {
   const timeLeft = new TimeLeft(plan);
   measure(timeLeft, 200, 200);
   expect(timeLeft.after(at(210, 'other', 0.5, { stageSecondsLeft: 7 }))).toBe(107);

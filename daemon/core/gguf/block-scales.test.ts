@@ -19,7 +19,7 @@ test.each(names.filter((name) => blockTypes[name].quantized && !/^Q8_[1K]$|^NVFP
   },
 );
 
-test('the largest scales there are pass', () => {
+test('accepts the largest finite scales', () => {
   const { blockBytes } = blockTypes.Q4_K;
   // 0x7bff is the largest half, 0xfbff its negative.
   const bytes = new Uint8Array(blockBytes).fill(0xff);
@@ -29,7 +29,7 @@ test('the largest scales there are pass', () => {
   expect(firstBadBlock('Q4_K', bytes)).toBe(0);
 });
 
-test('each half of the exponent of IQ1_M alone is a number', () => {
+test('accepts an IQ1_M scale with only half of its exponent bits set', () => {
   for (const at of [53, 55]) {
     const bytes = new Uint8Array(blockTypes.IQ1_M.blockBytes);
     bytes[at] = 0xf0;

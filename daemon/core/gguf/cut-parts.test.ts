@@ -47,7 +47,7 @@ const anyLimit: fc.Arbitrary<PartLimit> = fc.oneof(
 
 // Goal: cutting and joining lose and change nothing. Method: random files with every kind of value,
 // alignment and block type; the parts are made, read by the strict reader, and joined in any order.
-test('the parts of a file make the file, and the file the parts', () => {
+test('splitting and merging are inverses', () => {
   fc.assert(
     fc.property(anyRequest, anyLimit, fc.boolean(), fc.nat(), (request, limit, empty, turn) => {
       const whole = fileOf(layoutGguf(request));
@@ -135,7 +135,7 @@ const small = (keys: readonly Parameters<typeof layoutGguf>[0]['metadata'][numbe
   );
 const one: PartLimit = { of: 'tensors', most: 1 };
 
-test('a part is not split, and a whole file not merged', () => {
+test('refuses to split a part or to merge an unsplit file', () => {
   const [[file, bytes] = ['', new Uint8Array()]] = splitBytes('m.gguf', small(), one, false);
   expect(codeOf(() => planSplit(read(file, bytes), 'm', one, false))).toBe(
     rewriteFaults.alreadySplit.code,
@@ -145,7 +145,7 @@ test('a part is not split, and a whole file not merged', () => {
   );
 });
 
-test('parts that are not all of one file are not merged', () => {
+test('refuses to merge an incomplete, duplicated or mixed set of parts', () => {
   const parts = [...splitBytes('m.gguf', small(), one, false)].map(([file, bytes]) =>
     read(file, bytes),
   );
@@ -156,7 +156,7 @@ test('parts that are not all of one file are not merged', () => {
   expect(codeOf(() => planMerge([...parts, read('w.gguf', small())], 'm.gguf'))).toBe('QD-3120');
 });
 
-test('one part is a part, and what an old merge has left of its keys goes', () => {
+test('a single-part split merges back, without the split keys left by an earlier merge', () => {
   const left = { key: 'split.count', value: { type: 'u16', value: 0 } } as const;
   const parts = splitBytes('m.gguf', small([left]), { of: 'tensors', most: 9 }, false);
   expect([...parts.keys()]).toEqual(['m-00001-of-00001.gguf']);
@@ -168,7 +168,7 @@ test('one part is a part, and what an old merge has left of its keys goes', () =
   expect(merge.notices).toEqual([]);
 });
 
-test('keys of a later part are left out and named', () => {
+test('drops and reports metadata keys of later parts', () => {
   const parts = splitBytes('m.gguf', small(), { of: 'tensors', most: 2 }, false);
   const [first, second] = [...parts].map(([file, bytes]) => read(file, bytes));
   if (first === undefined || second === undefined) throw new Error('there are two');
@@ -179,7 +179,7 @@ test('keys of a later part are left out and named', () => {
   expect(notices).toEqual([expect.stringContaining('odd.key')]);
 });
 
-test('more parts than can be read again are refused', () => {
+test('refuses to write more parts than the reader supports', () => {
   const tensors = Array.from({ length: 10_001 }, (_, i) => ({
     name: `t${i}`,
     shape: [1],

@@ -58,7 +58,7 @@ const isWritable = (value: MetadataValue): boolean =>
 
 // Goal: what is asked for changes, and nothing else. Method: random files, a random value of a random
 // key, written as text and found again by the reader; all other keys and every tensor by their bytes.
-test('a setting of any value is found again, and all else is as it was', () => {
+test('any value that is set reads back, and nothing else changes', () => {
   fc.assert(
     fc.property(anyRequest, anyValue.filter(isWritable), (request, value) => {
       const bytes = fileOf(layoutGguf(request));
@@ -91,7 +91,7 @@ test('a setting of any value is found again, and all else is as it was', () => {
 const valueRead = (text: string, before?: MetadataValue): MetadataValue =>
   parseSetting(`k=${text}`, () => before).value;
 
-test('int and float are of the type that the key has, else the narrowest usual one', () => {
+test("int and float keep the key's type, or else take the narrowest common one", () => {
   expect(valueRead('int:7')).toEqual({ type: 'u32', value: 7 });
   expect(valueRead('int:-7')).toEqual({ type: 'i32', value: -7 });
   expect(valueRead('int:4294967296')).toEqual({ type: 'u64', value: 4_294_967_296n });
@@ -148,24 +148,24 @@ test.each<readonly [string, Partial<ReleaseOptions>, string]>([
   ['a key of the layout', { set: ['general.alignment=u32:64'], force: true }, 'QD-3409'],
   ['a split key', { remove: ['split.no'], force: true }, 'QD-3409'],
   ['a size of the model', { set: ['gemma4.block_count=int:3'] }, 'QD-3408'],
-  ['a size by layer', { set: ['clip.vision.attention.head_count=int[]:[3]'] }, 'QD-3408'],
+  ['a per-layer size', { set: ['clip.vision.attention.head_count=int[]:[3]'] }, 'QD-3408'],
   ['the architecture', { remove: ['general.architecture'] }, 'QD-3408'],
   ['the tokens', { set: ['tokenizer.ggml.tokens=str[]:["a"]'] }, 'QD-3408'],
   ['a key that is not there', { remove: ['test.nothing'] }, 'QD-3410'],
-  ['another type', { set: ['test.last=str:7'] }, 'QD-3411'],
-  ['another type of elements', { set: ['test.floats=f64[]:[1]'] }, 'QD-3411'],
+  ['a changed type', { set: ['test.last=str:7'] }, 'QD-3411'],
+  ['a changed element type', { set: ['test.floats=f64[]:[1]'] }, 'QD-3411'],
   ['nothing', {}, 'QD-3412'],
   ['a key twice', { set: ['test.last=int:1'], remove: ['test.last'] }, 'QD-3413'],
   ['a name twice', { set: ['general.name=str:a'], name: 'b' }, 'QD-3413'],
-  ['a key of another form', { set: ['Test Key=int:1'] }, 'QD-3201'],
-  ['a text that has no UTF-8', { name: '\ud800' }, 'QD-3202'],
+  ['a malformed key', { set: ['Test Key=int:1'] }, 'QD-3201'],
+  ['a string that UTF-8 cannot encode', { name: '\ud800' }, 'QD-3202'],
   // What nobody could read is not written, whoever wants it.
   ['no architecture', { remove: ['general.architecture'], force: true }, 'QD-3112'],
-])('%s is refused', (_, options, code) => {
+])('refuses an invalid edit: %s', (_, options, code) => {
   expect(codeOf(() => retouch(file, options))).toBe(code);
 });
 
-test('force changes a type and a size; what changes is told', () => {
+test('force allows changing a type or a size, and the changes are reported', () => {
   const set = ['test.last=str:7', 'gemma4.block_count=int:3'];
   const { changes, gguf } = retouch(file, { set, remove: ['test.texts'], force: true });
   expect(changes).toEqual([
@@ -176,7 +176,7 @@ test('force changes a type and a size; what changes is told', () => {
   expect(gguf.metadata.map(({ key }) => key)).not.toContain('test.texts');
 });
 
-test('what is so already changes nothing, to the byte', () => {
+test('setting the existing values leaves the file byte-identical', () => {
   const { out, changes } = retouch(file, {
     set: ['test.last=int:7', 'test.floats=float[]:[0.5,-1,2]', 'test.bool=bool:true'],
   });
@@ -184,7 +184,7 @@ test('what is so already changes nothing, to the byte', () => {
   expect(Buffer.compare(out, file)).toBe(0);
 });
 
-test('a later part of a split file is not retouched', () => {
+test('refuses to edit a later part of a split file', () => {
   const metadata = [
     { key: 'split.no', value: { type: 'u16', value: 1 } },
     { key: 'split.count', value: { type: 'u16', value: 2 } },

@@ -30,7 +30,7 @@ test('tensors lie back to back at multiples of the alignment', () => {
   );
 });
 
-test('a small file has exactly these bytes', () => {
+test('a small file matches the expected bytes', () => {
   const { header, fileBytes } = layoutGguf({
     metadata: [u32('a.b', 258), { key: 'c', value: { type: 'array', of: 'string', value: ['ß'] } }],
     tensors: [{ name: 'w', shape: [32, 2], type: 'Q8_0' }],
@@ -62,8 +62,8 @@ const badValues: readonly [string, MetadataValue][] = [
   ['u64 of 2^64', { type: 'u64', value: 2n ** 64n }],
   ['i64 of 2^63', { type: 'i64', value: 2n ** 63n }],
   ['half a surrogate pair', { type: 'string', value: 'a\ud800' }],
-  ['the wrong half first', { type: 'string', value: '\udc00\ud800' }],
-  ['a high half before a letter', { type: 'string', value: '\ud800a' }],
+  ['reversed surrogates', { type: 'string', value: '\udc00\ud800' }],
+  ['a high surrogate before a letter', { type: 'string', value: '\ud800a' }],
   ['half a pair in an array', { type: 'array', of: 'string', value: ['ok', '\udfff'] }],
   ['an array with one bad number', { type: 'array', of: 'i32', value: [1, 2 ** 31] }],
   ['an array with one bad i64', { type: 'array', of: 'i64', value: [0n, 2n ** 63n] }],
@@ -82,7 +82,7 @@ test('accepts keys up to the longest length, with hyphens and with capitals', ()
   expect(layingOut(keys.map((key) => u32(key, 1)))).toBe('no fault');
 });
 
-test('refuses a key or a tensor that stands twice', () => {
+test('refuses a duplicate key or tensor', () => {
   expect(layingOut([u32('a', 1), u32('a', 1)])).toBe(ggufFaults.unwritableKey.code);
   expect(layingOut([], [weights, weights])).toBe(ggufFaults.unwritableName.code);
 });
@@ -112,7 +112,7 @@ test.each([
   expect(layingOut([], [{ ...weights, shape }])).toBe(ggufFaults.unwritableShape.code);
 });
 
-test('refuses files whose size is no exact number', () => {
+test('refuses a file whose size is not a safe integer', () => {
   const huge = { shape: [2 ** 49, 8], type: 'F16' } as const;
   const tensors = ['a', 'b'].map((name) => ({ name, ...huge }));
   expect(layingOut([], tensors)).toBe(ggufFaults.unwritableShape.code);
@@ -134,7 +134,7 @@ test('an alignment must agree with its key', () => {
 });
 
 // Goal: setting several keys is setting them one after the other. Method: the slow twin.
-test('mergeMetadata is setKey again and again', () => {
+test('mergeMetadata is equivalent to repeated setKey calls', () => {
   const anyEntries = fc.array(fc.record({ key: fc.constantFrom(...'abcdef'), n: fc.nat(99) }));
   fc.assert(
     fc.property(anyEntries, anyEntries, (old, changes) => {

@@ -41,7 +41,7 @@ function outcome(parse: () => unknown): string {
 }
 
 // Goal: reading is the inverse of writing. Method: any request, laid out and read again.
-test('what is laid out is read back', () => {
+test('reads back any file that the layout writes', () => {
   fc.assert(
     fc.property(anyRequest, (request) => {
       const layout = layoutGguf(request);
@@ -61,7 +61,7 @@ test('what is laid out is read back', () => {
 });
 
 // Goal: the prefix a caller happens to have changes nothing. Method: every first length there is.
-test('every prefix leads to the same result', () => {
+test('the result does not depend on how much of the file is read first', () => {
   const bytes = smallGguf();
   const whole = parseWhole(bytes);
   for (let first = 0; first <= bytes.length; first++) {
@@ -113,7 +113,7 @@ test('flipped bytes never crash the reader', () => {
   expect(seen.size).toBeGreaterThan(10);
 });
 
-test('a text that is no UTF-8 is shown repaired, with a notice', () => {
+test('a string with invalid UTF-8 is repaired, with a notice', () => {
   const bytes = smallGguf();
   const text = new TextEncoder().encode('bc');
   const at = bytes.findIndex((byte, i) => byte === text[0] && bytes[i + 1] === text[1]);
@@ -126,7 +126,7 @@ test('a text that is no UTF-8 is shown repaired, with a notice', () => {
   ]);
 });
 
-test('U+FFFD that stands in the file is no repair, nor is a byte order mark dropped', () => {
+test('a literal U+FFFD does not count as a repair, and a byte order mark is kept', () => {
   const value = ['\ufffd', '\ufeffx'];
   const { header } = layoutGguf({
     metadata: [
@@ -203,7 +203,7 @@ test('counts above the limits are refused in a file that could hold them', () =>
   expect(claiming(key + floats.length + 8, BigInt(ARRAY_ELEMENTS_MAX))).toBe('ok');
 });
 
-test('a header does not reach past its limit', () => {
+test('a header may not exceed the size limit', () => {
   const cursor = new HeaderCursor('test.gguf', 2 ** 40, new Uint8Array(8));
   cursor.at = HEADER_BYTES_MAX - 4;
   expect(() => cursor.take(4)).toThrow(PrefixEnds);
@@ -211,7 +211,7 @@ test('a header does not reach past its limit', () => {
 });
 
 // Goal: what a stranger's arrays cost is bounded by their bytes. Method: those that cost a list most.
-test('an array that was read takes at most three times its bytes', () => {
+test('a parsed array uses at most three times its size in the file', () => {
   setFlagsFromString('--expose-gc');
   const collect: () => void = runInNewContext('gc');
   const usedBytes = (): number => {

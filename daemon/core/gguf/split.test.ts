@@ -26,7 +26,7 @@ function why(act: () => unknown): string {
 
 // Goal: the whole set in any order is accepted, and every other set is not. Method: random sets
 // from which one part is left out, doubled or exchanged for that of another model.
-test('only all the parts of one model belong together', () => {
+test('accepts only the complete set of parts of one model', () => {
   const anySizes = fc.array(fc.nat(4), { minLength: 2, maxLength: 5 });
   fc.assert(
     fc.property(anySizes, fc.nat(), (sizes, pick) => {
@@ -54,7 +54,7 @@ test('a tensor in two parts, a whole file among the parts, and no parts are refu
   expect(why(() => checkParts([]))).toContain('no parts');
 });
 
-test('the three keys must agree', () => {
+test('the three split keys must be consistent', () => {
   const read = (no?: MetadataValue, count?: MetadataValue, total?: MetadataValue): unknown => {
     const metadata = new Map<string, MetadataValue>();
     if (no !== undefined) metadata.set('split.no', no);

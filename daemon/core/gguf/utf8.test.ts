@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { isUtf8, readUtf8 } from './utf8.ts';
 
 // Goal: the quick check says what the decoder says. Method: bytes near every border of the encoding.
-test('bytes are UTF-8 where the decoder takes them', () => {
+test('UTF-8 validation agrees with TextDecoder', () => {
   const borders = [0, 0x7f, 0x80, 0x8f, 0x90, 0x9f, 0xa0, 0xbf, 0xc0, 0xc2, 0xdf, 0xe0, 0xe1];
   const anyByte = fc.oneof(
     fc.constantFrom(...borders, 0xed, 0xef, 0xf0, 0xf1, 0xf4, 0xf5),

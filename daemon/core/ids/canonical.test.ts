@@ -10,7 +10,7 @@ function turned(value: unknown): unknown {
   return Object.fromEntries(entries.map(([key, entry]) => [key, turned(entry)]));
 }
 
-test('the order of keys is the order of their units, whatever they were built in', () => {
+test('keys are sorted by code unit, regardless of insertion order', () => {
   expect(canonicalJson({ b: 1, a: [{ d: null, c: 'x' }], B: true })).toBe(
     '{"B":true,"a":[{"c":"x","d":null}],"b":1}',
   );
@@ -22,7 +22,7 @@ test('the order of keys is the order of their units, whatever they were built in
   );
 });
 
-test('a value is read back equal, so different values have different texts', () => {
+test('values round-trip, so different values have different encodings', () => {
   fc.assert(
     fc.property(fc.jsonValue(), (value) => {
       expect(JSON.parse(canonicalJson(value))).toEqual(JSON.parse(JSON.stringify(value)));
@@ -30,7 +30,7 @@ test('a value is read back equal, so different values have different texts', () 
   );
 });
 
-test('a value that JSON cannot express is a bug', () => {
+test('throws on a value that JSON cannot represent', () => {
   expect(() => canonicalJson({ a: Number.NaN })).toThrow();
   expect(() => canonicalJson([undefined])).toThrow();
 });

@@ -14,7 +14,7 @@ const request = runRequest.parse({
 const digestWith = (fields: object): string => digestCommand(sha256, { ...request, ...fields });
 
 // Output folders store the digest. If this fails, a new option has a default other than false or [].
-test('is stable across versions', () => {
+test('the command digest is stable across versions', () => {
   expect(digestWith({})).toMatchInlineSnapshot(`"f2acb1cec398958566c8eb06ddc37a07"`);
 });
 

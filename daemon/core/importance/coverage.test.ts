@@ -21,7 +21,7 @@ function layerOf(statistics: readonly Statistic[], counts: readonly number[]): M
 const dense: Statistic = { names: ['q'], matrices: 1, columns: 3 };
 const experts = (name: string): Statistic => ({ names: [name], matrices: 3, columns: 2 });
 
-test('counts are those of experts, layer by layer', () => {
+test('extracts the expert counts of each layer', () => {
   const layers = [
     layerOf([dense, experts('up'), experts('down')], [900, 5, 0, 7, 5, 0, 7]),
     layerOf([dense], [900]),
@@ -34,7 +34,7 @@ test('counts are those of experts, layer by layer', () => {
 });
 
 describe('coverage', () => {
-  test('is told by the least, the median and who is below the floor', () => {
+  test('reports the minimum, the median and the experts below the floor', () => {
     const layers = [
       { layer: 1, counts: [40, 10, 30, 20] },
       { layer: 4, counts: [9, 8, 7] },
@@ -45,7 +45,7 @@ describe('coverage', () => {
     ]);
   });
 
-  test('needs those below the floor, and nobody at 0', () => {
+  test('only experts below the floor need more tokens, and none if the floor is 0', () => {
     fc.assert(
       fc.property(fc.array(fc.nat(50)), fc.nat(50), (counts, floor) => {
         const needing = expertsNeeding(counts, floor);

@@ -9,7 +9,7 @@ test('an entry with one count gives each head its own weights', () => {
   expect(found).toMatchObject({ weights: Float32Array.of(1, 2, 3, 4), slices: 2 });
 });
 
-test("the runs of llama-imatrix's entry for attn_output_a are averaged, and those of no other", () => {
+test('averages the segments of a llama-imatrix entry only for attn_output_a', () => {
   const name = 'blk.0.attn_output_a.weight';
   expect(fitted(name, [2, 6], [2, 4, 6, 8])?.weights).toEqual(Float32Array.of(2, 3));
   expect(fitted(name, [2, 6], [2, 4])?.weights).toEqual(Float32Array.of(1, 2));

@@ -60,7 +60,7 @@ const anySum = fc.oneof(anyMagnitude, nearTie);
 
 describe('fixed point to binary32', () => {
   // Goal: one rounding, nearest even. Method: exact integers, with ties and their neighbours.
-  test('is the nearest', () => {
+  test('rounds to nearest', () => {
     fc.assert(
       fc.property(fc.array(anySum, { minLength: 1, maxLength: 20 }), (values) => {
         expect([...toBinary32(bytesOf(values))]).toEqual(values.map(slowBinary32));
@@ -69,7 +69,7 @@ describe('fixed point to binary32', () => {
     );
   });
 
-  test('is exact at the borders of words', () => {
+  test('is exact at word boundaries', () => {
     const values = [0n, 1n, 2n ** 32n - 1n, 2n ** 53n, 2n ** 63n, 2n ** 64n, 2n ** 85n, 2n ** 126n];
     expect([...toBinary32(bytesOf(values))]).toEqual(values.map(slowBinary32));
   });
@@ -147,7 +147,7 @@ function exactOf(sum: number): bigint {
   return BigInt(mantissa) << BigInt(exponent);
 }
 
-describe('adding', () => {
+describe('fixed-point addition', () => {
   const anySigned = fc
     .tuple(
       fc.bigInt({ min: -(1n << 127n), max: (1n << 127n) - 1n }),
@@ -156,7 +156,7 @@ describe('adding', () => {
     .map(([value, shift]) => value >> shift);
 
   // Goal: 128-bit integers, and an overflow is never silent. Method: the same with BigInt.
-  test('are those of integers', () => {
+  test('matches 128-bit integer addition and reports the first overflow', () => {
     fc.assert(
       fc.property(fc.array(fc.tuple(anySigned, anySigned), { maxLength: 8 }), (pairs) => {
         const left = pairs.map(([a]) => a);

@@ -71,7 +71,7 @@ describe('weights', () => {
     );
   });
 
-  test('of the older form are divided by the calls, or taken as they are', () => {
+  test('in the legacy format are divided by the call count, if there is one', () => {
     const sums = Float32Array.of(6, 3);
     const weights = (divisor: number): Float32Array =>
       weightsOf({ file: 'f', tensor: 't', sums, divisor }).values;
@@ -89,12 +89,12 @@ describe('weights', () => {
     [[1, 1], [0.5], 'QD-4314'],
     // Nobody has seen these columns, so nobody needs their sums.
     [[Number.NaN, 1], [0, 1], 'none'],
-  ])('sums %j over %j: %s', (sums, counts, code) => {
+  ])('validates sums %j with counts %j: %s', (sums, counts, code) => {
     const request = { sums: Float32Array.from(sums), divisor: Float32Array.from(counts) };
     expect(codeOf(() => weightsOf({ file: 'f', tensor: 't', ...request }))).toBe(code);
   });
 
-  test('go to bytes and back', () => {
+  test('round-trip through bytes', () => {
     fc.assert(
       fc.property(fc.float32Array(), (numbers) => {
         expect(readNumbers(numberBytes(numbers))).toEqual(numbers);
@@ -114,7 +114,7 @@ describe('filters', () => {
   const names = (include: string[], exclude: string[]): string[] =>
     chooseEntries(all, { include, exclude }).map(({ name }) => name.slice(4, 11));
 
-  test('are plain parts of names', () => {
+  test('match plain substrings of tensor names', () => {
     expect(names([], [])).toHaveLength(3);
     expect(names(['attn', 'k.0'], [])).toEqual(['0.attn_', '1.attn_']);
     expect(names([], ['blk.1.a', 'down'])).toEqual(['0.attn_']);
@@ -162,13 +162,13 @@ const types = (Object.keys(blockTypes) as BlockTypeName[]).filter(
   (type) => 256 % blockTypes[type].blockElements === 0,
 );
 
-describe('the ids of units', () => {
+describe('unit ids', () => {
   const plain = importanceOf(() => 1);
   const other = importanceOf((slice) => (slice === 1 ? 2 : 1));
 
   // Goal: an id says what the bytes depend on, no less and no more. Method: one weight of one expert
   // changes; only the units of that expert in types that weigh may have another id.
-  test.each(types)('of %s hold the weights where they matter', (type) => {
+  test.each(types)('for %s depend on importance only if the type uses it', (type) => {
     const without = unitsOf(planOf(type));
     const first = unitsOf(planOf(type, plain));
     const second = unitsOf(planOf(type, other));
@@ -204,13 +204,13 @@ function importance(changes: Partial<Importance> = {}): Importance {
   };
 }
 
-describe('sizes', () => {
+describe('imatrix entry sizes', () => {
   const misfit = (name: string) =>
     importance({ misfits: new Map([[name, { values: 3, wanted: 256 }]]) });
   const check = (name: string, type: BlockTypeName, reason: 'kept' | 'default'): string =>
     codeOf(() => checkSizes(misfit(name), [{ name, sourceType: 'BF16' }], [{ type, reason }]));
 
-  test('count where a tensor changes its type, embeddings excepted', () => {
+  test('are checked only for tensors that change type, except embeddings', () => {
     expect(check('blk.0.attn_q.weight', 'Q4_K', 'default')).toBe('QD-4315');
     expect(check('blk.0.attn_q.weight', 'Q8_0', 'default')).toBe('QD-4315');
     expect(check('output.weight', 'Q6_K', 'default')).toBe('QD-4315');
@@ -248,14 +248,14 @@ test('an output matrix without an entry is named unless every output refines it'
   expect(notices(output('IQ1_M', true))).toContain('output.weight');
 });
 
-describe('the keys of an output', () => {
+describe('the imatrix keys of an output', () => {
   const values = (changes: Partial<Importance>, compat: 'none' | 'llama-quantize'): unknown[] =>
     importanceKeys(importance(changes), compat).map(({ key, value }) => [
       key.replace('quantize.imatrix.', ''),
       value.value,
     ]);
 
-  test('hold no folder, unless a tool is to be met', () => {
+  test('omit the folder, except in llama-quantize compatibility mode', () => {
     const rest = [
       ['dataset', 'text'],
       ['entries_count', 5],
@@ -279,7 +279,7 @@ describe('the keys of an output', () => {
     );
   });
 
-  test('no other tool is known', () => {
+  test('an unknown compatibility mode is refused', () => {
     expect(parseCompat(undefined)).toBe('none');
     expect(parseCompat('llama-quantize')).toBe('llama-quantize');
     expect(codeOf(() => parseCompat('ollama'))).toBe('QD-4319');

@@ -77,7 +77,7 @@ describe('merging', () => {
     );
   });
 
-  test('gives one count to every expert, whichever comes first', () => {
+  test('applies a single count to every expert, in either file order', () => {
     const experts = fileOf({ entries: [entry('e', [1, 2, 3, 4], [5, 0])] });
     const older = fileOf({ entries: [entry('e', [1, 1, 1, 1], 2)] });
     // Two calls of 512 tokens; the slice that was never reached has no sums of its own.
@@ -95,7 +95,7 @@ describe('merging', () => {
     ]);
   });
 
-  test('adds a fresh measurement last, and takes its size of a chunk', () => {
+  test('adds a fresh measurement last, and uses its chunk size', () => {
     const measured: ImportanceMatrix = {
       entries: [
         { name: 'a', columns: 1, matrices: 1, sums: Float32Array.of(2 ** 24), counts: [7] },
@@ -118,7 +118,7 @@ describe('merging', () => {
     expect(merged.entries[0]?.counts).toEqual([9]);
   });
 
-  test('counts the chunks of a file without an end by its calls', () => {
+  test('uses the call count as the chunk count of a legacy file without a trailer', () => {
     const old = fileOf({ entries: [entry('a', [1], 4), entry('b', [1], 9)] });
     expect(mergeMatrices([old]).chunkCount).toBe(9);
     // Without calls the sums are weights already.
@@ -128,22 +128,26 @@ describe('merging', () => {
 
   test.each<readonly [string, readonly MatrixFile[], string]>([
     [
-      'other columns',
+      'a different column count',
       [fileOf({ entries: [entry('a', [1], [1])] }), fileOf({ entries: [entry('a', [1, 2], [1])] })],
       'QD-4324',
     ],
     [
-      'other experts',
+      'a different expert count',
       [
         fileOf({ entries: [entry('a', [1, 2, 3, 4, 5, 6], [1, 1])] }),
         fileOf({ entries: [entry('a', [1, 2, 3, 4, 5, 6], [1, 1, 1])] }),
       ],
       'QD-4324',
     ],
-    ['half a count', [fileOf({ entries: [entry('a', [1], [0.5])] })], 'QD-4314'],
-    ['a count beyond all texts', [fileOf({ entries: [entry('a', [1], [2 ** 39])] })], 'QD-4314'],
+    ['a fractional count', [fileOf({ entries: [entry('a', [1], [0.5])] })], 'QD-4314'],
+    ['an impossibly large count', [fileOf({ entries: [entry('a', [1], [2 ** 39])] })], 'QD-4314'],
     ['a negative sum', [fileOf({ entries: [entry('a', [-1], [1])] })], 'QD-4313'],
-    ['a sum that is no number', [fileOf({ entries: [entry('a', [Number.NaN], [1])] })], 'QD-4313'],
+    [
+      'a sum that is not a number',
+      [fileOf({ entries: [entry('a', [Number.NaN], [1])] })],
+      'QD-4313',
+    ],
     [
       'sums beyond binary32',
       [
@@ -152,7 +156,7 @@ describe('merging', () => {
       ],
       'QD-4313',
     ],
-    ['chunks of nothing', [fileOf({ chunkSize: 0 })], 'QD-4304'],
+    ['a chunk size of zero', [fileOf({ chunkSize: 0 })], 'QD-4304'],
     [
       'too many chunks',
       [fileOf({ chunks: 2 ** 32 - 1, chunkSize: 512 }), fileOf({ chunks: 1, chunkSize: 512 })],
@@ -163,7 +167,7 @@ describe('merging', () => {
   });
 });
 
-test('names are ordered by their bytes, and lose their folders', () => {
+test('names are sorted bytewise, and stripped of their folders', () => {
   const anyNames = fc.array(fc.string({ unit: 'binary', minLength: 1 }), { maxLength: 8 });
   fc.assert(
     fc.property(anyNames, (names) => {

@@ -39,7 +39,7 @@ const anyIndexes = fc.array(fc.nat(40), { maxLength: 30 });
 
 describe('sets of groups', () => {
   // Goal: sets. Method: the same with a Set.
-  test('are sets', () => {
+  test('behave like ordinary sets', () => {
     fc.assert(
       fc.property(anyIndexes, anyIndexes, (left, right) => {
         const a = groupSet(left);
@@ -55,7 +55,7 @@ describe('sets of groups', () => {
     );
   });
 
-  test('have one list of numbers each', () => {
+  test('have a canonical encoding', () => {
     fc.assert(
       fc.property(anyIndexes, anyIndexes, (left, right) => {
         const [a, b] = [groupSet(left), groupSet(right)];
@@ -150,7 +150,7 @@ function wholeNumber(bytes: Uint8Array): bigint {
   return bytes.reduceRight((value, byte) => (value << 8n) | BigInt(byte), 0n);
 }
 
-test('a digest says layer, groups and bytes', () => {
+test('the digest depends on the layer, the groups and the bytes', () => {
   const digests = [
     { layer: 0, groups: groupSet([0, 1]), bytes: 'a' },
     { layer: 1, groups: groupSet([0, 1]), bytes: 'a' },

@@ -17,7 +17,7 @@ const matrixOf = (...entries: readonly MatrixEntry[]): ImportanceMatrix => ({
 
 // Worked out by hand: mean squares 1, 1, 1, 5; mean 2, deviation sqrt(3), of which 5 is 1.73 away;
 // entropy of 1/8, 1/8, 1/8, 5/8.
-test('the numbers of a tensor', () => {
+test('computes the statistics of a tensor', () => {
   const { tensors } = statisticsOf('f', matrixOf(entry('output.weight', [2, 2, 2, 10], [2])));
   expect(tensors).toEqual([
     {
@@ -44,7 +44,7 @@ test('experts that no token reached are left out, unused columns are not active'
   expect(empty).toMatchObject({ columns: 0, sum: 0, entropy: 0, evenness: 0 });
 });
 
-test('tensors are compared with the layer before, and layers are their means', () => {
+test('tensors are compared with the previous layer, and averaged per layer', () => {
   const { tensors, layers } = statisticsOf(
     'f',
     matrixOf(
@@ -76,7 +76,7 @@ test('tensors are compared with the layer before, and layers are their means', (
 });
 
 // Goal: shares are shares and bounds are bounds, for any numbers. Method: random matrices.
-test('numbers stay within their bounds', () => {
+test('statistics stay within their valid ranges', () => {
   const anyEntry = fc
     .array(fc.double({ min: 0, max: 1e9, noNaN: true }), { minLength: 1, maxLength: 40 })
     .map((sums) => entry('blk.0.q', sums, [7]));

@@ -37,7 +37,7 @@ const anyAnswer: fc.Arbitrary<JoinAnswer> = fc.oneof(
   }),
 );
 
-test('join messages come back from their bytes', () => {
+test('join messages round-trip', () => {
   fc.assert(
     fc.property(anyRequest, anyAnswer, (request, answer) => {
       expect(decodeJoinRequest(encodeJoinRequest(request))).toEqual(request);
@@ -46,7 +46,7 @@ test('join messages come back from their bytes', () => {
   );
 });
 
-test('any bytes are a join message or a fault', () => {
+test('arbitrary bytes decode to a join message or a fault', () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 400 }), fc.boolean(), (any, marked) => {
       if (marked) any[0] = 1;
@@ -61,7 +61,7 @@ test('any bytes are a join message or a fault', () => {
   );
 });
 
-test('a name has nothing that a terminal acts on, and cleaning it twice changes nothing', () => {
+test('cleaning a name removes control characters and is idempotent', () => {
   fc.assert(
     fc.property(fc.string({ unit: 'binary' }), (text) => {
       const name = cleanName(text);
@@ -75,7 +75,7 @@ test('a name has nothing that a terminal acts on, and cleaning it twice changes 
   expect(cleanName('\u0000')).toBe('unnamed');
 });
 
-test('only one machine with a number can be called', () => {
+test('only unicast IP addresses with a TCP port can be dialled', () => {
   const good = ['/ip4/192.168.1.10/tcp/7421', '/ip6/fe80::1/tcp/1', '/ip4/127.0.0.1/tcp/65535'];
   const bad = [
     ...['/ip4/0.0.0.0/tcp/1', '/ip4/224.0.0.251/tcp/1', '/ip4/255.255.255.255/tcp/1'],

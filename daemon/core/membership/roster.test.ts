@@ -58,7 +58,7 @@ function isMember(peer: string, records: readonly MemberRecord[]): boolean {
 }
 
 describe('records', () => {
-  test('the order in which they arrive, and how often, changes nothing', () => {
+  test('give the same roster regardless of order and duplicates', () => {
     const anyArrival = fc
       .array(anyRecord, { maxLength: 12 })
       .chain((records) =>
@@ -89,7 +89,7 @@ describe('records', () => {
     );
   });
 
-  test('come back from their bytes, and from no others', () => {
+  test('round-trip, and are rejected if their bytes are altered', () => {
     fc.assert(
       fc.property(anyRecord, fc.nat(), fc.integer({ min: 1, max: 255 }), (record, place, flip) => {
         const bytes = sealRecord(record, signIt);
@@ -104,7 +104,7 @@ describe('records', () => {
     );
   });
 
-  test('of another owner count for nothing', () => {
+  test('signed by another owner are ignored', () => {
     const other = owner();
     const record: MemberRecord = { kind: 'revoke', cluster, sequence: 9, peer: peers[0] ?? '' };
     const forged = sealRecord(record, other.sign);
@@ -117,7 +117,7 @@ describe('records', () => {
     expect(roster.records()).toEqual([]);
   });
 
-  test('with a name that a terminal would act on are refused', () => {
+  test('with control characters in the name are refused', () => {
     const record = { kind: 'admit', cluster, sequence: 1, peer: peers[0], role: 'worker' } as const;
     const bytes = sealRecord(
       { ...record, peer: peers[0] ?? '', invite: invites[0] ?? '', name: 'a\u001b[2J' },
@@ -145,7 +145,7 @@ describe('the ledger', () => {
     );
   const context = { nowMs: 0, epoch: 1, roster: new Roster(cluster, verifyEd25519) };
 
-  test('an invite is spent once by each peer, however often each asks, and no more than its uses', () => {
+  test('each peer consumes one use of an invite, even on retries, up to its limit', () => {
     fc.assert(
       fc.property(fc.array(fc.constantFrom(...peers), { maxLength: 12 }), (asking) => {
         let left = invite;
@@ -164,7 +164,7 @@ describe('the ledger', () => {
     );
   });
 
-  test('a closed invite says why', () => {
+  test('a closed invite is refused with the reason', () => {
     const [peer = '', other = ''] = peers;
     const revoked = new Roster(cluster, verifyEd25519, [
       sealRecord({ kind: 'revoke-invite', cluster, sequence: 3, invite: invite.id }, signIt),
@@ -179,7 +179,7 @@ describe('the ledger', () => {
     expect(inviteState({ ...invite, spentBy: peers }, context)).toBe('spent');
   });
 
-  test('a member that missed the answer hears it even after the last hour, a stranger does not', () => {
+  test('a member can repeat its join after the invite expires, but a non-member cannot', () => {
     const [peer = '', other = ''] = peers;
     const spent = spendInvite(invite, peer, context);
     const late = { ...context, nowMs: 5000 };

@@ -43,7 +43,7 @@ const text = encodeToken(sample, sha256);
 const codeOfText = (changed: string): string => codeOf(() => decodeToken(changed, sha256, 0));
 
 // Goal: a token survives what people do to text, and nothing else passes.
-test('a token comes back from its text in capitals, wrapped, indented and with look-alikes', () => {
+test('a token decodes despite capitals, wrapping, indentation and look-alike characters', () => {
   fc.assert(
     fc.property(anyToken, fc.integer({ min: 1, max: 90 }), (token, width) => {
       const line = encodeToken(token, sha256);
@@ -58,7 +58,7 @@ test('a token comes back from its text in capitals, wrapped, indented and with l
   );
 });
 
-test('a token is found in the text around it', () => {
+test('a token is extracted from surrounding text', () => {
   const texts = [
     `Run this on each worker (good for one machine, expires in 24 h):\n\n  quantd join ${text}\n\nIn another terminal:\n  quantd peers`,
     `{"v":1,"type":"invite","id":"0011","token":"${text}","uses":1}`,
@@ -70,7 +70,7 @@ test('a token is found in the text around it', () => {
   expect(codeOfText(`${text}\n${other}`)).toBe('QD-8201');
 });
 
-test('one other digit anywhere is found', () => {
+test('any single changed character is detected', () => {
   fc.assert(
     fc.property(
       fc.integer({ min: 3, max: text.length - 1 }),
@@ -83,13 +83,13 @@ test('one other digit anywhere is found', () => {
   );
 });
 
-test('every beginning of a token is too short', () => {
+test('every truncated token is reported as too short', () => {
   for (let length = 3; length < text.length; length++) {
     expect(codeOfText(text.slice(0, length)), `${length}`).toBe('QD-8204');
   }
 });
 
-test('any text ends in a token or a fault', () => {
+test('arbitrary text decodes to a token or a fault', () => {
   fc.assert(
     fc.property(fc.oneof(fc.string({ unit: 'binary' }), fc.base64String()), (any) => {
       expect(codeOfText(any)).toMatch(/^QD-820\d$/);
@@ -98,17 +98,17 @@ test('any text ends in a token or a fault', () => {
   );
 });
 
-describe('a token is refused', () => {
+describe('refuses a token', () => {
   const cases: Record<string, readonly [string, string]> = {
-    'that is no token': ['hello', 'QD-8201'],
+    'that is ordinary text': ['hello', 'QD-8201'],
     'that is empty': ['', 'QD-8201'],
     'that is endless': [`qd1${'0'.repeat(10_000)}`, 'QD-8201'],
     'of a later version': [`qd2${text.slice(3)}`, 'QD-8202'],
     'with a Cyrillic letter': [text.replace(/.$/, 'а'), 'QD-8203'],
     'with a full-width digit': [text.replace(/.$/, '１'), 'QD-8203'],
-    'with a letter that is no digit': [text.replace(/.$/, 'u'), 'QD-8203'],
+    'with an invalid letter': [text.replace(/.$/, 'u'), 'QD-8203'],
     'with a Kelvin sign': [text.replace(/.$/, '\u212a'), 'QD-8203'],
-    'with something behind it': [`${text}00`, 'QD-8205'],
+    'with trailing characters': [`${text}00`, 'QD-8205'],
   };
   test.each(Object.entries(cases))('%s', (_, [changed, code]) => {
     expect(codeOfText(changed)).toBe(code);
@@ -120,13 +120,13 @@ describe('a token is refused', () => {
     expect(codeOf(() => decodeToken(expired, sha256, 5000))).toBe('QD-8207');
   });
 
-  test('that no coordinator writes', () => {
+  test('with zero uses', () => {
     const noUses = encodeToken({ ...sample, uses: 0 }, sha256);
     expect(codeOfText(noUses)).toBe('QD-8206');
   });
 });
 
-test('a peer id is the text of one key only', () => {
+test('a peer id encodes exactly one key', () => {
   fc.assert(
     fc.property(bytes(32), fc.string(), (key, other) => {
       const peer = peerIdOf(key);

@@ -18,7 +18,7 @@ const tensor = fc
     [3, 4, 5, 6].map((bits) => ({ bytes: size * bits, cost: weight * 4 ** -bits })),
   );
 
-test('it keeps the budget, and is no worse than the best of a budget one step smaller', () => {
+test('the allocation fits the budget, and is no worse than the optimum for one step less', () => {
   const property = fc.property(
     fc.array(tensor, { minLength: 1, maxLength: 5 }),
     fc.nat(200),
@@ -39,12 +39,12 @@ test('it keeps the budget, and is no worse than the best of a budget one step sm
   fc.assert(property, { numRuns: 200 });
 });
 
-test('more bits that are worse are passed over', () => {
+test('skips a type that has more bits but more error', () => {
   const costs = [9, 1, 5].map((cost, at) => ({ cost, bytes: 10 + at }));
   expect(allocate([costs], 12, 1)).toEqual([1]);
 });
 
-test('what is left beyond the slack is used, by trading one type for another', () => {
+test('unused budget beyond the slack is spent by swapping types', () => {
   const item = (bytes: number, gain: number): Choice[] => [
     { bytes: 0, cost: gain },
     { bytes, cost: 0 },

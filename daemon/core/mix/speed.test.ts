@@ -15,10 +15,10 @@ const items = [
 
 test.each([
   ['without a limit the cost decides', Infinity, [1, 0]],
-  ['so it does within the limit', 4, [1, 0]],
-  ['a limit costs what it must', 3, [0, 1]],
-  ['one that is out of reach leaves no byte unused', 1, [0, 1]],
-])('%s', (_, timeMax, chosen) => {
+  ['within the limit the cost decides', 4, [1, 0]],
+  ['a tight limit forces a costlier choice', 3, [0, 1]],
+  ['an unreachable limit still uses the whole budget', 1, [0, 1]],
+])('allocation with a time limit: %s', (_, timeMax, chosen) => {
   expect(allocateWithin(timeMax, items, 1, 1)).toEqual(chosen);
 });
 

@@ -19,7 +19,7 @@ test.each([
   ['ssm_beta_alpha ssm_beta', 'ssm_beta ssm_alpha', 'ssm_alpha ssm_beta'],
   ['attn_q', 'attn_q attn_k attn_v', 'attn_q'],
   ['attn_qkv', 'attn_qkv attn_gate', 'attn_qkv'],
-])('the entries %s in a model with %s', (entries, tensors, served) => {
+])('maps the imatrix entries %s onto the tensors %s', (entries, tensors, served) => {
   const found = servedBy(named(entries), withAliases(named(tensors)));
   expect(found.map(({ name }) => stemOf(name)).join(' ')).toBe(served);
 });
@@ -33,7 +33,7 @@ test('after pruning, a tensor gets the fused entry of its original layer', () =>
   expect(found.map(({ name }) => name)).toEqual(tensors.map(({ originalName }) => originalName));
 });
 
-test('matrices of both forms are added up', () => {
+test('imatrices with fused and unfused entries are added up', () => {
   const matrix = (stems: string, sum: number) => {
     const numbers = { sums: Float32Array.of(sum), divisor: Float32Array.of(1) };
     const entries = named(stems).map(({ name }) => ({ name, ...numbers }));
@@ -52,7 +52,7 @@ test.each([
   ['attn_q\\.=q4_k attn_v=q6_k attn_k=q5_k', 'attn_qkv', ['Q6_K']],
   // A pattern that matches a tensor of the model means that tensor alone, as in llama-quantize.
   ['ffn_up=q8_0', 'ffn_up ffn_gate_up_exps', ['Q8_0', undefined]],
-])('the patterns %s in a model with %s', (patterns, stems, types) => {
+])('applies the patterns %s to the tensors %s', (patterns, stems, types) => {
   const tensors = withAliases(named(stems));
   const overrides = compileOverrides(patterns.split(' ').map(parseTensorTypeOption), tensors);
   expect(tensors.map((tensor) => findOverride(overrides, tensor))).toEqual(types);

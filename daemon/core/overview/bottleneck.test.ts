@@ -16,12 +16,12 @@ test.each<[Partial<Loads>, string, string]>([
   [{ stage: 'fingerprint', disk: 0.1, processor: 0.9 }, 'processor', 'processor of m0'],
   [{ stage: 'fetch' }, 'network', 'the hub'],
   [{ machines: machines(1, 1), stuck: 'no room' }, 'stuck', 'no room'],
-])('%j is held up by %s', (loads, kind, why) => {
+])('the bottleneck of %j is %s', (loads, kind, why) => {
   const limit = limitOf({ ...quiet, machines: undefined, ...loads });
   expect(limit).toEqual({ kind, why: expect.stringContaining(why) });
 });
 
-test('nobody waits for a machine that has just finished its work', () => {
+test('a machine that has just finished its work is not the bottleneck', () => {
   const finished = machines(1, 0)?.map((machine) => ({ ...machine, hasWork: false }));
   expect(limitOf({ ...quiet, machines: finished })).toBeUndefined();
 });

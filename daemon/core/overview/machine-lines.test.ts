@@ -17,7 +17,7 @@ function lines(cluster: Partial<MachineFacts['cluster']>, run?: RunNow, computin
   }).map(({ name, state, why }) => `${name} ${state}: ${why}`);
 }
 
-test('a machine that has work and computes nothing waits, with the reason', () => {
+test('a machine that has work but is not computing is shown as waiting, with the reason', () => {
   const activities = new Map([['pi', { work: 'running layer 3', waitsFor: 'needs its weights' }]]);
   const run = { stage: 'measure', activities, needs: [] };
   expect(lines({ members: [member('pi')] }, run, 0.9)).toEqual(['pi works: running layer 3']);
@@ -37,7 +37,7 @@ test('the machines never all wait for one another', () => {
   expect(lines({ members }, run, 0.9)[0]).toBe('nas waits: has run its layers');
 });
 
-test('in a stage of one machine the others say which', () => {
+test('in a single-machine stage, the others show which machine they wait for', () => {
   const members = [nas, member('pi'), member('box', { threads: 0 })];
   expect(lines({ members }, { stage: 'fingerprint', activities: undefined, needs: [] })).toEqual([
     'nas works: hashing the source',
@@ -46,7 +46,7 @@ test('in a stage of one machine the others say which', () => {
   ]);
 });
 
-test('a worker without word of its coordinator does not claim that there is no run', () => {
+test('a worker that has not heard from its coordinator does not claim that there is no run', () => {
   const members = [member('nas', { isConnected: false }), member('pi', { isSelf: true })];
   expect(lines({ state: 'member', members })).toEqual([
     'nas away: has not connected yet',

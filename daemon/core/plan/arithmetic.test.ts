@@ -24,7 +24,7 @@ const forwardIn = (name: string): Forward => forwards.get(name) ?? expect.unreac
 const nameOf = (forward: Forward, operations = releasedOperations, positions = 512): string =>
   arithmeticOf(sha256, forward, measuredModel(forward, positions, head), operations);
 
-test('sums of 0.1.0 are gone on with only while gemma4 is computed as it did', () => {
+test('the gemma4 arithmetic digests are unchanged, so sums from 0.1.0 can be resumed', () => {
   // Another digest here means: other numbers, or only other names. After other numbers isAsReleased
   // has to say no for this family; after other names the new digests belong here.
   expect([...forwards.values()].map((forward) => nameOf(forward))).toEqual([
@@ -34,7 +34,7 @@ test('sums of 0.1.0 are gone on with only while gemma4 is computed as it did', (
   ]);
 });
 
-test('a kernel that gives other numbers counts where it is used, a step or an angle always', () => {
+test('the arithmetic digest depends on used kernels, steps and RoPE angles, but not unused kernels', () => {
   const forward = forwardIn('tiny-gemma4-e');
   const model = measuredModel(forward, 512, head);
   const other = 'f'.repeat(64);

@@ -51,7 +51,7 @@ function claimOf(output: MappedOutput, map: Uint8Array): Assemble {
   };
 }
 
-test('a map tells all that an assembler needs', () => {
+test('an output round-trips through its assembly map', () => {
   fc.assert(
     fc.property(anyOutput, (output) => {
       const map = assemblyMap(output);
@@ -60,7 +60,7 @@ test('a map tells all that an assembler needs', () => {
   );
 });
 
-test('a map or a message in which anything is changed is refused', () => {
+test('an altered assembly map or message is refused', () => {
   fc.assert(
     fc.property(anyOutput, fc.nat(), fc.integer({ min: 1, max: 255 }), (output, at, change) => {
       const map = assemblyMap(output);
@@ -84,7 +84,7 @@ test('a map or a message in which anything is changed is refused', () => {
   );
 });
 
-test('extents lie inside the file, one behind the other', () => {
+test('extents must be in order and inside the file', () => {
   const header = new Uint8Array(10);
   const unit = hex(sha256(header)) as UnitId;
   const bad: [number, number][][] = [
@@ -112,7 +112,7 @@ test('extents lie inside the file, one behind the other', () => {
   }
 });
 
-test('a header lies inside the file, also where it has no extents', () => {
+test('the header must fit in the file, even without extents', () => {
   const header = new Uint8Array(10);
   for (const fileBytes of [9, 10]) {
     const layout = { header, fileBytes };

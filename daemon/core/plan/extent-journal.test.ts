@@ -38,7 +38,7 @@ test('records are read back, and the last record of an extent counts', () => {
 });
 
 // Goal: a crash while appending costs the torn record and nothing before it.
-test('a journal cut anywhere keeps its whole records', () => {
+test('a truncated journal keeps its complete records', () => {
   const extents = [4, 9, 2].map((extent) => ({
     extent,
     digest: Uint8Array.from(sha256(Uint8Array.of(extent))),
@@ -53,7 +53,7 @@ test('a journal cut anywhere keeps its whole records', () => {
   }
 });
 
-test('the head tells which kernels made the blocks, where they are not those of 0.1.0', () => {
+test('the journal header records the kernels if they differ from those of 0.1.0', () => {
   const stored = { extent: 7, digest: Uint8Array.from(sha256(id)) } as unknown as StoredExtent;
   const arithmetic = 'ab'.repeat(32);
   const head = journalHead(sha256, id, EXTENTS, arithmetic);
@@ -67,7 +67,7 @@ test('the head tells which kernels made the blocks, where they are not those of 
   expect(readExtentJournal(sha256, journalOf([]), id, EXTENTS)?.arithmetic).toBeUndefined();
 });
 
-test('a flipped bit ends the journal there, and another output has another journal', () => {
+test('reading stops at a flipped bit, and the journal of another output is not accepted', () => {
   const bytes = journalOf(
     [3, 1].map((extent) => ({ extent, digest: Uint8Array.from(sha256(Uint8Array.of(extent))) })),
   );

@@ -8,7 +8,7 @@ import {
 } from './extent-list.ts';
 
 // Goal: the type check refuses one kind of index where the other is meant. It is what runs these lines.
-test('the index in a task and that in an output are not each other', () => {
+test('task and output extent indexes are incompatible types', () => {
   expectTypeOf<TaskExtentIndex>().not.toExtend<OutputExtentIndex>();
   expectTypeOf<OutputExtentIndex>().not.toExtend<TaskExtentIndex>();
   expectTypeOf<number>().not.toExtend<TaskExtentIndex>();
@@ -16,7 +16,7 @@ test('the index in a task and that in an output are not each other', () => {
   expectTypeOf<TaskExtentIndex>().not.toExtend<keyof OutputExtents<string>>();
 });
 
-test('a number from outside is an index only where there is such a run', () => {
+test('an untrusted extent index is accepted only if it is in range', () => {
   expect([0, 2, 3, 2 ** 32 - 1].map((run) => outputExtentIndex(run, 3))).toEqual([
     0,
     2,

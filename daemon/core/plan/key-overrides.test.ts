@@ -14,7 +14,7 @@ test.each([
   ['a.b=str:', { type: 'string', value: '' }],
   ['a.b=str:x=y:z', { type: 'string', value: 'x=y:z' }],
   [`a.b=str:${'x'.repeat(127)}`, { type: 'string', value: 'x'.repeat(127) }],
-])('%s', (text, value) => {
+])('parses the override %s', (text, value) => {
   expect(parseKeyOverride(text)).toEqual({ key: 'a.b', value });
 });
 
@@ -44,11 +44,11 @@ test.each([
   'split.count',
   'gemma4.block_count',
   'gemma4.attention.head_count_kv',
-])('%s is not to be set', (key) => {
+])('%s cannot be overridden', (key) => {
   expect(() => parseKeyOverride(`${key}=int:8`)).toThrow(/QD-4342/);
 });
 
-test('any text is a key and a value, or a fault', () => {
+test('arbitrary text parses to a key and value, or a fault', () => {
   const kinds = fc.constantFrom('int', 'float', 'bool', 'str');
   const near = fc.tuple(fc.string(), kinds, fc.string()).map(([k, t, v]) => `${k}=${t}:${v}`);
   fc.assert(

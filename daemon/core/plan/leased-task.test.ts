@@ -70,7 +70,7 @@ function receive(leased: LeasedTask): Task {
   return task;
 }
 
-test('a lease names no more machines with outputs than a message may', () => {
+test('a lease lists no more output holders than a message allows', () => {
   const assemblers = Array.from(
     { length: 2 * mostOf('Lease', 'assemblers') },
     (_, index) => `peer ${index}`,
@@ -104,7 +104,7 @@ test('a lease read on another machine is the same task, unit by unit', () => {
   );
 });
 
-test('so is one for the bias of rotated heads, whose numbers change places', () => {
+test('a lease for a bias with permuted heads round-trips', () => {
   const part = {
     name: 'b',
     dtype: 'BF16',
@@ -135,13 +135,13 @@ test('so is one for the bias of rotated heads, whose numbers change places', () 
   );
 });
 
-test('weights are asked for only where the blocks depend on them', () => {
+test('importance is requested only if the blocks depend on it', () => {
   const plan = samplePlan(256, 4, 1);
   expect(send(plan, 0, [0]).importance).toEqual(plan.tasks[0]?.importance?.digest);
   expect(send(plan, 0, [1]).importance).toBeUndefined();
 });
 
-test('so is one for numbers of eight bits, whose factors go with every row group', () => {
+test('a lease for FP8 weights round-trips with the scale factors of each row group', () => {
   const range = { file: 'a.safetensors', offset: 64, bytes: 8 };
   const shape = [4096, 3000];
   const part = { ...range, name: 'w', dtype: 'F8_E4M3', shape: [3000, 4096], bytes: 3000 * 4096 };
@@ -198,7 +198,7 @@ test.each<[string, Partial<LeasedTask>]>([
   ['rows of two experts', { rowStart: 2, rows: 4 }],
   ['no shape', { shape: [] }],
   ['no rows', { rows: 0 }],
-  ['a type that is none', { element: 'toString' }],
+  ['an unknown type', { element: 'toString' }],
   ['rows that are not whole blocks', { element: 'Q4_K', shape: [100, 4, 2] }],
   ['fewer source bytes than the rows have', { pieces: [] }],
   ['a fragment too few', changed(() => ({ fragments: [] }))],
@@ -208,10 +208,10 @@ test.each<[string, Partial<LeasedTask>]>([
   ],
   ['a piece that ends above 2^53', changed(() => ({ offset: Number.MAX_SAFE_INTEGER }))],
   ['no extents', { extents: [] }],
-  ['an extent of another length', { extents: longer }],
+  ['an extent of the wrong length', { extents: longer }],
   ['the id of another unit', { extents: swapped }],
-  ['more source than a row group ever has', { shape: [2 ** 30, 4, 2] }],
-])('%s is no lease', (_, changes) => {
+  ['more source bytes than a row group may have', { shape: [2 ** 30, 4, 2] }],
+])('rejects a lease with %s', (_, changes) => {
   expect(() => receive(lease(changes))).toThrow(BadLease);
 });
 

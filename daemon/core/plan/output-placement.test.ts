@@ -9,7 +9,7 @@ const anyRooms = fc
   .array(fc.nat(300), { maxLength: 6 })
   .map((spaces) => spaces.map((bytes, index) => ({ peer: `machine-${index}`, bytes })));
 
-test('no machine gets more than it has space for, and what fits somewhere alone is not refused all', () => {
+test('no machine is overfilled, and an output is unplaced only if it fits nowhere', () => {
   fc.assert(
     fc.property(anyOutputs, anyRooms, (outputs, spaces) => {
       const placed = placeOutputs(outputs, spaces);
@@ -31,7 +31,7 @@ test('no machine gets more than it has space for, and what fits somewhere alone 
   );
 });
 
-test('if there is space for all, a machine without its smallest output has no more than any other', () => {
+test('with ample space, loads are balanced to within one output', () => {
   fc.assert(
     fc.property(anyOutputs, fc.integer({ min: 1, max: 6 }), (outputs, count) => {
       const spaces = Array.from({ length: count }, (_, index) => {
@@ -49,7 +49,7 @@ test('if there is space for all, a machine without its smallest output has no mo
   );
 });
 
-test('an output that fits only the largest disk finds it free', () => {
+test('the largest disk is kept free for an output that fits nowhere else', () => {
   const spaces = [
     { peer: 'nas', bytes: 100 },
     { peer: 'laptop', bytes: 60 },

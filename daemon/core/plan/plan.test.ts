@@ -161,7 +161,7 @@ function crossedPlan(order?: TaskOrder): Plan {
   return planRun({ tensors, sha256, fileDigests, outputs, ...(order && { order }) });
 }
 
-test('tasks follow the outputs, or the source where that is asked for', () => {
+test('tasks are in output order, or in source order on request', () => {
   const outputs = crossedPlan();
   expect(outputs.tasks.length).toBeGreaterThan(4);
   expect(outputs.outputs[0]?.extents.map(({ task }) => task)).toEqual([...outputs.tasks.keys()]);
@@ -196,7 +196,7 @@ test('a unit id depends on its inputs and its parameters, and on nothing else', 
   expect(alone[0]).toMatch(/^[0-9a-f]{64}$/);
 });
 
-test('an output tells its kernels where 0.1.0 may have made other blocks of it', () => {
+test('an output records its kernels only if its blocks may differ from those of 0.1.0', () => {
   const tellsThem = (least: number): boolean[] => {
     const weights = new Float32Array(3 * 256).fill(1);
     weights[700] = least;
@@ -243,7 +243,7 @@ test('method 2 alone leaves the down projection of an expert with massive activa
   expect(refinedOf('blk.0.ffn_up_exps.weight', 1e6)).toEqual([all, all]);
 });
 
-test('rows of a run are whole blocks of its type', () => {
+test('the rows of an extent are whole blocks of its type', () => {
   const plan = planOf(['Q6_K']);
   for (const { extents, group, columns } of plan.tasks) {
     for (const { type, bytes } of extents) expect(bytes).toBe(group.rows * rowBytes(type, columns));

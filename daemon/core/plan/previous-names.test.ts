@@ -3,7 +3,7 @@
 import { expect, test } from 'vitest';
 import { previousFiles, previousNames } from './previous-names.ts';
 
-test('0.1.0 called a model by its repository, or by what its config says', () => {
+test('derives the name that 0.1.0 used from the repository or the config', () => {
   const config = { model_type: 'gemma4', _name_or_path: '/models/Marlowe' };
   expect(previousNames({ config }, undefined)).toEqual(['Marlowe']);
   expect(previousNames({ config: { model_type: 'gemma4', _name_or_path: '' } }, undefined)).toEqual(
@@ -13,7 +13,7 @@ test('0.1.0 called a model by its repository, or by what its config says', () =>
   expect(previousNames(undefined, undefined)).toEqual([]);
 });
 
-test('an output has the rest of its name still, a part of one too', () => {
+test('a previous file name keeps the type and part suffixes', () => {
   const part = 'Marlowe-9B-it-Q8_0-00002-of-00003.gguf';
   expect(previousFiles(part, 'Marlowe-9B-it', ['gemma4', 'Marlowe-9B-it'])).toEqual([
     'gemma4-Q8_0-00002-of-00003.gguf',

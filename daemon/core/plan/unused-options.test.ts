@@ -41,6 +41,6 @@ test.each<[object, string[]]>([
     { calibration: { default: true }, types: ['Q8_0', 'BF16'] },
     ['an importance matrix has no effect on these types'],
   ],
-])('%o', (options, texts) => {
+])('checks %o for unused options', (options, texts) => {
   expect(reported(options)).toEqual(texts);
 });

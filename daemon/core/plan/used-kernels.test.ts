@@ -35,7 +35,7 @@ test('every type that can be made has a digest of its own', () => {
   expect(new Set(digests).size).toBe(digests.length);
 });
 
-test('blocks are told from those of 0.1.0 only where they can be others', () => {
+test('blocks get an arithmetic digest only if they can differ from those of 0.1.0', () => {
   const released = ['Q4_K', 'Q6_K', 'BF16'];
   expect(blocksArithmetic(sha256, own.types, released)).toBeUndefined();
   expect(blocksArithmetic(sha256, own.types, [...released, FAR_VALUES])).toMatch(/^[0-9a-f]{64}$/);
@@ -45,7 +45,7 @@ test('blocks are told from those of 0.1.0 only where they can be others', () => 
   expect(hasFaintColumns(new Float32Array(3))).toBe(false);
 });
 
-describe('what a measurement uses', () => {
+describe('the operations of a measurement', () => {
   const used = async (fixture: string, perplexity: boolean): Promise<string[]> => {
     const path = fileURLToPath(new URL(`../../../fixtures/${fixture}`, import.meta.url));
     const forward = forwardOf(await readCheckpoint(path));
@@ -54,7 +54,7 @@ describe('what a measurement uses', () => {
   };
   const dense = ['attention', 'elements', 'gelu', 'norm', 'product BF16', 'rotate', 'squares'];
 
-  test('are operations that are tested, by the model and by what is asked for', async () => {
+  test('depend on the model and the request, and all have self-tests', async () => {
     expect(await used('tiny-gemma4-e', false)).toEqual(dense);
     const experts = [...dense, 'product F32', 'route'].sort();
     expect(await used('tiny-gemma4', false)).toEqual(experts);
@@ -64,7 +64,7 @@ describe('what a measurement uses', () => {
   });
 });
 
-test('the digest for all follows from those that are used, whatever else there is', () => {
+test('the combined digest depends only on the kernels that are used', () => {
   const names = ['Q4_K', 'F32', 'I32', 'constructor'];
   const some = digestsOf(own.types, names);
   expect(Object.keys(some)).toEqual(['F32', 'Q4_K']);

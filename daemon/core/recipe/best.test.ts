@@ -18,7 +18,7 @@ function expanded(fields: object, bytes: Record<string, number> = WIDE) {
 }
 const best = (...types: string[]) => types.map((type) => ({ type, refine: true, method: 2 }));
 
-test('without a size there is a ladder, without steps that have about the size of another', () => {
+test('--best without a size makes a range of sizes, skipping near duplicates', () => {
   expect(expanded({ best: true })).toEqual({
     types: ['Q8_0', 'Q4_K_M'],
     sizes: best('Q6_K', 'Q5_K_M', 'Q4_K_M', 'Q3_K_M', 'Q2_K'),
@@ -27,7 +27,7 @@ test('without a size there is a ladder, without steps that have about the size o
   expect(expanded({ best: true }, flat).sizes).toEqual(best('Q4_K_M'));
 });
 
-test('Q8_0 is made from the byte at which it fits, and is never searched for', () => {
+test('Q8_0 is chosen as soon as it fits, without a search', () => {
   expect(expanded({ best: true, sizes: [{ fitsBytes: 950 }] })).toEqual({ types: ['Q8_0'] });
   expect(expanded({ best: true, types: ['q8_0', 'Q4_K'], sizes: [{ fitsBytes: 949 }] })).toEqual({
     types: ['Q8_0'],

@@ -16,7 +16,7 @@ test('padding counts for the bytes and not for the bits per weight', () => {
   expect(estimate.bitsPerWeight).toBe(((102 + 20 + 840) * 8) / 1125);
 });
 
-test('one type throughout costs what its blocks cost', () => {
+test("a model of a single type has that type's bits per weight", () => {
   fc.assert(
     fc.property(
       fc.constantFrom('Q4_K', 'Q8_0', 'F16', 'IQ1_S'),
@@ -37,6 +37,6 @@ test('one type throughout costs what its blocks cost', () => {
   );
 });
 
-test('no tensors are no bytes', () => {
+test('an empty tensor list is estimated at zero bytes', () => {
   expect(estimateData([], [])).toEqual({ bytes: 0, elements: 0, bitsPerWeight: 0 });
 });

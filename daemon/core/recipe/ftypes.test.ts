@@ -32,7 +32,7 @@ test('no two ftypes share a name, an alias or a number', () => {
   expect(ftypes.length).toBe(35);
 });
 
-test('the aliases and numbers people use', () => {
+test('resolves the common ftype aliases and numbers', () => {
   expect(parseFtype('q4_k').name).toBe('Q4_K_M');
   expect(parseFtype('Q5_K').name).toBe('Q5_K_M');
   expect(parseFtype('Q3_k').name).toBe('Q3_K_M');
@@ -40,14 +40,14 @@ test('the aliases and numbers people use', () => {
   expect(parseFtype('32').type).toBe('BF16');
 });
 
-test('an unknown ftype is refused with what it may have meant, and with the whole list', () => {
+test('an unknown ftype is refused with suggestions and the full list', () => {
   const fault = faultOf(() => parseFtype('q4km'));
   expect(fault.kind.code).toBe('QD-4101');
   expect(fault.detail.why).toMatch(/^"q4km"; did you mean .*Q4_K_M/);
   for (const name of names) expect(fault.detail.why).toContain(name);
 });
 
-test('retired numbers, NVFP4 and objects of the language are no ftypes', () => {
+test('retired numbers, NVFP4 and prototype property names are not ftypes', () => {
   for (const text of ['4', '5', '6', '33', '39', 'NVFP4', '1024', '', 'constructor', '07']) {
     expect(faultOf(() => parseFtype(text)).kind.code, text).toBe('QD-4101');
   }
@@ -63,7 +63,7 @@ test('every block type is found by its name, in any case', () => {
   expect(fault.detail.why).toContain('did you mean Q4_K');
 });
 
-test('no text makes the parser do anything but answer or refuse, and quote little of it', () => {
+test('arbitrary text is parsed or refused, and errors quote only a short excerpt', () => {
   fc.assert(
     fc.property(fc.string({ maxLength: 5000 }), (text) => {
       if (byName(text)) return;
@@ -79,7 +79,7 @@ function byName(text: string): boolean {
   );
 }
 
-test('one stroke away is always suggested, nearest first', () => {
+test('names one edit away are always suggested, nearest first', () => {
   fc.assert(
     fc.property(fc.constantFrom(...names), fc.nat(), (name, place) => {
       const cut = place % name.length;
@@ -99,6 +99,6 @@ test.each([
   ['Q4_K_M_R', /--type Q4_K_M_R$/],
   ['UD-Q4_K_XL', /quantd recipe from/],
   ['Q4_K_L', /quantd recipe from/],
-])('the label %s of a file leads to the command that makes it', (label, hint) => {
+])('the error for the file label %s suggests the command that makes it', (label, hint) => {
   expect(faultOf(() => parseFtype(label)).toMessage().hint).toMatch(hint);
 });

@@ -44,7 +44,7 @@ function tensorOf(name: string, { desc }: GoldenModel): RecipeTensor {
   return { name, shape: [columns, desc.n_embd, ...experts], sourceType: 'F16' };
 }
 
-test('every assignment of the golden file', () => {
+test('type assignments match the golden file', () => {
   let compared = 0;
   const different: string[] = [];
   for (const [title, model] of Object.entries(models)) {

@@ -4,7 +4,7 @@ import { codeOf } from '../../../cluster-tests/support/fault-code.ts';
 import { PATTERN_CHARACTERS_MAX } from '../../../proto/formats/recipe-file.ts';
 import { compileOverrides, findOverride, parseTensorTypeOption } from './overrides.ts';
 
-test('PATTERN=TYPE is read, the pattern in lower case, the last = divides', () => {
+test('PATTERN=TYPE splits at the last = and lowercases the pattern', () => {
   expect(parseTensorTypeOption('FFN_Down=q8_0')).toEqual({ pattern: 'ffn_down', type: 'Q8_0' });
   expect(parseTensorTypeOption('blk(?=\\.1)=Q6_k')).toEqual({
     pattern: 'blk(?=\\.1)',
@@ -26,11 +26,11 @@ test.each([
   ['\u017F=q8_0', 'QD-4104'],
   [`${'a'.repeat(PATTERN_CHARACTERS_MAX)}=q8_0`, 'no fault'],
   [`${'a'.repeat(PATTERN_CHARACTERS_MAX + 1)}=q8_0`, 'QD-4104'],
-])('%s: %s', (text, code) => {
+])('validates the override %s: %s', (text, code) => {
   expect(codeOf(() => parseTensorTypeOption(text))).toBe(code);
 });
 
-test('the first pattern that is found wins', () => {
+test('the first matching pattern wins', () => {
   const overrides = compileOverrides(
     [
       { pattern: 'blk\\.[01]\\.', type: 'Q8_0' },
@@ -45,7 +45,7 @@ test('the first pattern that is found wins', () => {
   expect(findOverride([], { name: 'output.weight' })).toBeUndefined();
 });
 
-test('thousands of plain patterns are compiled, and some hundred that repeat much are refused', () => {
+test('compiles thousands of plain patterns, but refuses hundreds with large repeat counts', () => {
   const types = (pattern: string, count: number): { pattern: string; type: 'Q8_0' }[] =>
     Array.from({ length: count }, (_, at) => ({ pattern: `${pattern}${at}`, type: 'Q8_0' }));
   expect(compileOverrides(types('^blk\\.0\\.ffn_down_exps\\.weight$|', 1000), [])).toHaveLength(
@@ -54,7 +54,7 @@ test('thousands of plain patterns are compiled, and some hundred that repeat muc
   expect(codeOf(() => compileOverrides(types('(a{60}){60}', 300), []))).toBe('QD-4104');
 });
 
-test('any text is read or refused with a fault; what is read again reads the same', () => {
+test('arbitrary text is parsed or refused with a fault, and parsed overrides round-trip', () => {
   fc.assert(
     fc.property(fc.string({ unit: 'binary', maxLength: 40 }), (pattern) => {
       const text = `${pattern}=q8_0`;

@@ -47,7 +47,7 @@ const anyText = fc.string({
   maxLength: 5,
 });
 
-test('it finds what RegExp finds, and nothing else', () => {
+test('the pattern search agrees with RegExp', () => {
   let found = 0;
   let compared = 0;
   fc.assert(
@@ -85,11 +85,11 @@ test.each([
   '(?:.{1,3}){1,40}=',
   '(?=((?=(.*)*=)|.)*=)=',
   '(?!(.+)+=)(?!(.+)+=)(.+)+=',
-])('%s', (pattern) => {
+])('the pattern %s does not cause catastrophic backtracking', (pattern) => {
   expect(new PatternSearch(pattern).test(name)).toBe(false);
 });
 
-test('it refuses patterns that repeat too much, and references to groups', () => {
+test('refuses excessive repetition and backreferences', () => {
   expect(() => new PatternSearch('(?:(?:a{99}){99}){99}')).toThrow(/repeats too much/);
   expect(() => new PatternSearch('a{999999999999}')).toThrow(/repeats too much/);
   expect(() => new PatternSearch('(a)\\1')).toThrow(/backreferences/);

@@ -96,7 +96,7 @@ function turned(value: unknown): unknown {
   return Object.fromEntries(entries.map(([key, entry]) => [key, turned(entry)]));
 }
 
-test('a written recipe is read back, so that different recipes have different digests', () => {
+test('recipes round-trip, so different recipes have different digests', () => {
   fc.assert(
     fc.property(anyRecipe, (recipe) => {
       expect(read(stringify(plainRecipe(recipe)))).toEqual(recipe);
@@ -108,7 +108,7 @@ test('a written recipe is read back, so that different recipes have different di
   );
 });
 
-test('neither comments nor the order of keys count', () => {
+test('comments and key order do not affect the digest', () => {
   fc.assert(
     fc.property(anyRecipe, (recipe) => {
       const text = stringify(turned(plainRecipe(recipe)) as object)
@@ -121,7 +121,7 @@ test('neither comments nor the order of keys count', () => {
   );
 });
 
-test('a recipe and the options that say the same have the same digest', () => {
+test('a recipe and its equivalent options have the same digest', () => {
   fc.assert(
     fc.property(anyRecipe, (recipe) => {
       const [first] = recipe.outputs;
@@ -145,7 +145,7 @@ test('a recipe and the options that say the same have the same digest', () => {
   );
 });
 
-test('mixes are as if their tensors stood behind those of the output, in the order of use', () => {
+test("the tensor rules of mixes follow the output's own, in order of use", () => {
   const mixed = read(`
     recipe = 1
     [mix.attention]
@@ -181,7 +181,7 @@ test('mixes are as if their tensors stood behind those of the output, in the ord
   expect(digestOf(mixed)).toBe('8cc7ef25334c4b813ff6150b3dc307462670a1c3a359b538932b359bb56f2027');
 });
 
-test('everything that is wrong is told, with its place', () => {
+test('reports every error with its location', () => {
   const text = `recipe = 1
 titel = "x"
 [calibration]
@@ -221,7 +221,7 @@ pure = "yes"`;
   );
 });
 
-test('names, types and patterns are told with their place too', () => {
+test('reports invalid names, types and patterns with their location', () => {
   const text = `recipe = 1
 mix.one.tensors = [{pattern = "(", type = "F16"},
                    {pattern = "a", type = "Q9"}]
@@ -261,11 +261,11 @@ test.each([
   ['recipe = 1\n[output]\nftype = "F16"', 'QD-5404 2 output'],
   ['recipe = 1\n[[output]]\nftype = 1979-05-27', 'QD-5404 3 output[0].ftype'],
   ['recipe = 1\n[[output]]\nftype = "F16"\nrules = "mine"', 'QD-5404 4 output[0].rules'],
-])('%j', (text, reported) => {
+])('rejects the recipe %j', (text, reported) => {
   expect(wrong(text).join()).toBe(reported);
 });
 
-test('mistyped keys are answered with those that are near', () => {
+test('suggests similar keys for a mistyped one', () => {
   const text = 'recipe = 1\n[[output]]\nftype = "F16"\npuer = true';
   const reading = readRecipe(parse(text), placeIn('r.toml', text));
   expect(reading.recipe === undefined && reading.faults[0]?.message).toMatch(
@@ -273,7 +273,7 @@ test('mistyped keys are answered with those that are near', () => {
   );
 });
 
-test('more patterns than an output may have, counted with its mixes', () => {
+test('refuses an output with too many patterns, including those of its mixes', () => {
   const tensors = Array.from({ length: 3000 }, () => '{pattern = "a", type = "F16"}').join();
   const text = `recipe = 1\n[mix.a]\ntensors = [${tensors}]\n[[output]]\nftype = "F16"\nuse = ["a"`;
   expect(wrong(`${text}]`)).toEqual([]);
@@ -322,7 +322,7 @@ test.each<[string, object, string | undefined, RegExp]>([
     measuring.replace('chunks = 50', 'default = true'),
     /"default":true/,
   ],
-])('beside a recipe: %s', (_, options, file, reported) => {
+])('checks options given with a recipe: %s', (_, options, file, reported) => {
   expect(codeOf(options, file)).toMatch(reported);
 });
 

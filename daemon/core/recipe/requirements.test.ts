@@ -33,7 +33,7 @@ test('a kept tensor is copied, whatever its type', () => {
   expect(() => checkMakeable([kept, kept, kept], tensors, q4)).not.toThrow();
 });
 
-test('a thousand tensors are named by a few', () => {
+test('an error about a thousand tensors names only the first five', () => {
   const many = Array.from({ length: 1000 }, (_, layer) => ({ name: `blk.${layer}.attn_q.weight` }));
   const wanted = many.map(() => ({ type: 'Q8_K', reason: 'default' }) as const);
   expect(() => checkMakeable(wanted, many, q4)).toThrow(/and 995 more$/);

@@ -36,7 +36,7 @@ const anyText = fc
   );
 
 // Goal: a person who goes to the line finds the key there. Method: every key of random documents.
-test('the line of a key has the key in it', () => {
+test('finds the line of each key', () => {
   let found = 0;
   fc.assert(
     fc.property(anyText, (text) => {
@@ -56,7 +56,7 @@ test('the line of a key has the key in it', () => {
   expect(found).toBeGreaterThan(200);
 });
 
-test('the line of an entry of a list is where it begins', () => {
+test('finds the first line of each array entry', () => {
   const lineOf = linesOf('a = [\n  1,\n  [2,\n   3],\n  { b = [\n4] } ]\n[[o]]\n[[o]]\nx.y = 1');
   const reported = (...path: (string | number)[]) => lineOf(path);
   expect([
@@ -74,7 +74,7 @@ test('the line of an entry of a list is where it begins', () => {
   expect(reported('nowhere')).toBeUndefined();
 });
 
-test('texts that no parser accepts are walked through too', () => {
+test('scanning invalid TOML does not fail', () => {
   const pieces = fc.constantFrom('[', ']', '[[', ']]', '{', '}', '=', '"', "'''", '\n', '.', 'a');
   fc.assert(
     fc.property(fc.array(pieces, { maxLength: 30 }), (all) => {

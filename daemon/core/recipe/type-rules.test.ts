@@ -93,7 +93,7 @@ test('every row is whole blocks of its type, or the recipe is refused by name', 
   expect(assigned).toBeGreaterThan(100);
 });
 
-test('the same request gives the same types, however often and in whatever company', () => {
+test('a request gives the same types regardless of earlier requests', () => {
   fc.assert(
     fc.property(fc.array(anyRequest, { maxLength: 3 }), (requests) => {
       const once = requests.map(typesOf);
@@ -118,7 +118,7 @@ test('vectors, norms, routers and scales keep their type under every ftype', () 
   }
 });
 
-test('Gemma 4: narrow rows fall back to blocks of 32, and say from what', () => {
+test('Gemma 4: narrow rows fall back to blocks of 32, and record the original type', () => {
   const down = tensor('blk.5.ffn_down_exps.weight', 'BF16', 704, 2816, 128);
   const typeIn = (ftype: string) => assignTypes(gemma4([down], ftype))[0];
   expect(typeIn('Q4_K_S')).toEqual({ type: 'Q5_0', reason: 'fallback', fallbackFrom: 'Q4_K' });
@@ -139,7 +139,7 @@ test('Gemma 4 with 30 layers: 14 layers of Q4_K_M get more bits', () => {
   expect(better).toEqual([0, 1, 2, 5, 8, 11, 14, 17, 20, 23, 26, 27, 28, 29]);
 });
 
-test('overrides, in the order of their weight', () => {
+test('overrides apply in order of precedence', () => {
   const tensors = [
     tensor('output.weight', 'BF16', 512, 8),
     tensor('token_embd.weight', 'BF16', 512, 8),
@@ -177,7 +177,7 @@ test('a type forced on a tensor whose rows it does not fit is refused', () => {
   expect(() => assignTypes({ ...gemma4(tensors, 'Q8_0'), options })).toThrow(/QD-4105/);
 });
 
-test('feed-forward tensors of a model with experts must name a layer of it', () => {
+test('feed-forward tensors of an MoE model must have a valid layer number', () => {
   for (const name of ['ffn_up.weight', 'blk.30.ffn_up.weight']) {
     expect(() => assignTypes(gemma4([tensor(name, 'BF16', 256, 4)], 'Q4_K_M'))).toThrow(/QD-4106/);
   }

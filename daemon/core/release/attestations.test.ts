@@ -10,7 +10,7 @@ const line = (units: readonly number[], peer = '12D3Koo'): string =>
     signature: new Uint8Array(64),
   });
 
-test('whatever order the lines came in, and however often, the text is one', () => {
+test('the attestation text does not depend on line order or duplicates', () => {
   fc.assert(
     fc.property(
       fc.shuffledSubarray([0, 1, 2, 3, 4], { minLength: 5 }),
@@ -25,7 +25,7 @@ test('whatever order the lines came in, and however often, the text is one', () 
   );
 });
 
-test('what a crash tore, and what is of another plan, is not kept; what is missing is counted', () => {
+test('drops torn lines and those of another plan, and counts missing units', () => {
   const torn = line([1]).slice(0, -20);
   const kept = keepAttestations(
     `${line([0])}${torn}\n${line([9])}{"peer":1}\n`,
@@ -34,7 +34,7 @@ test('what a crash tore, and what is of another plan, is not kept; what is missi
   expect(kept).toEqual({ text: line([0]), missing: 2 });
 });
 
-test('of a unit that two have made the last line counts', () => {
+test('the last attestation wins if two machines made a unit', () => {
   const kept = keepAttestations(line([0, 1], 'a') + line([1], 'b'), [1].map(unit));
   expect(kept.text).toBe(line([1], 'b'));
 });

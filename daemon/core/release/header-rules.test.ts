@@ -18,7 +18,7 @@ const headerOf = (...metadata: KeyValue[]): GgufFile => {
   return parsed.gguf;
 };
 
-test('keys that differ are named, whatever order they stand in, the tokenizer first', () => {
+test('lists differing keys regardless of their order, tokenizer keys first', () => {
   const template = text('tokenizer.chat_template', 'a');
   const name = text('general.name', 'x');
   expect(otherKeys(headerOf(name, template), headerOf(template, name))).toEqual([]);
@@ -37,7 +37,7 @@ test('keys that differ are named, whatever order they stand in, the tokenizer fi
   ]);
 });
 
-test('a long list is cut', () => {
+test('a long list of differing keys is truncated', () => {
   const { lock } = makeSmallRelease().lock;
   const keys = Array.from({ length: 30 }, (_, index) => `general.${index}`);
   expect(otherHeaders(lock, 2, keys).detail.why).toMatch(/general\.11 and 18 more$/);

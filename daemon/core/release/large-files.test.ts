@@ -25,11 +25,11 @@ test.each([
   ['a?c', 'c', false],
   ['???', 'abc', true],
   ['(a+', '(a+', true],
-])('%s: %s is %j', (pattern, file, isLarge) => {
+])('matches the Git LFS pattern %s against %s: %j', (pattern, file, isLarge) => {
   expect(largeFiles(`${pattern} ${LFS}\n`)(file, 1)).toBe(isLarge);
 });
 
-test('files over 10 MiB need Git LFS, and lines about other things do not count', () => {
+test('files over 10 MiB need Git LFS, and unrelated attributes are ignored', () => {
   const isLarge = largeFiles(`# *.txt ${LFS}\r\n*.md text\n\n`);
   expect(isLarge('a.txt', 10 * MIB)).toBe(false);
   expect(isLarge('a.md', 10 * MIB)).toBe(false);

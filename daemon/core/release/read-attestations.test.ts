@@ -20,12 +20,12 @@ const line = encodeAttestation({
   signature: identity.sign(attestedBytes(made)),
 }).trim();
 
-test('a line that was signed gives its units', () => {
+test('reads the units of a signed line', () => {
   const { units } = readAttestation(line, 1, cryptography.verify);
   expect(units).toEqual([1, 2].map((index) => [made[index - 1]?.unit, `0${index}`.repeat(32)]));
 });
 
-test('a line in which one bit is another is named by its number', () => {
+test('a line with a flipped bit is reported by line number', () => {
   const bytes = new TextEncoder().encode(line);
   fc.assert(
     fc.property(fc.nat(8 * bytes.length - 1), (bit) => {
@@ -37,7 +37,7 @@ test('a line in which one bit is another is named by its number', () => {
   );
 });
 
-test('another machine cannot take the words for its own', () => {
+test('rejects an attestation whose peer id was replaced', () => {
   const other = peerIdOf(identityOf(new Uint8Array(32).fill(4)).publicKey);
   expect(() => readAttestation(line.replace(peer, other), 1, cryptography.verify)).toThrow(
     'has not signed it',

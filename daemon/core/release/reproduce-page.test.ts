@@ -5,7 +5,7 @@ import { reproducePageOf } from './reproduce-page.ts';
 
 const { files, lock } = makeSmallRelease();
 
-test('it lists the sums of SHA256SUMS, wherever the lockfile has the matrix', () => {
+test('the page lists the digests of SHA256SUMS, wherever the lockfile records the imatrix', () => {
   const sums = new TextDecoder().decode(files.get('SHA256SUMS'));
   expect(sums).toContain('Small-imatrix.gguf');
   const others = lock.lock.files.filter(({ file }) => file !== lock.lock.imatrix?.file);
@@ -15,7 +15,7 @@ test('it lists the sums of SHA256SUMS, wherever the lockfile has the matrix', ()
   }
 });
 
-test.each(HOSTILE)('names of machines and files, and options, are text (%#)', (text) => {
+test.each(HOSTILE)('escapes machine names, file names and options (%#)', (text) => {
   const pageWith = (output: string): string => {
     const source = { files: [{ file: output, bytes: 1, sha256: 'ab'.repeat(32) }] };
     const options = { ...lock.lock.wishes, overrideKv: [`general.description=str:${output}`] };

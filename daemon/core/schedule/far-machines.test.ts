@@ -203,7 +203,7 @@ const layersOf = (count: number, changes: Partial<LayerCost> = {}): LayerCost[] 
 
 const anySpeed = fc.constantFrom(0.1, 1, 5, 20, 100);
 
-test('with machines elsewhere nothing takes longer, however thin their links are', () => {
+test('remote machines never slow a run down, however slow their links', () => {
   fc.assert(
     fc.property(
       fc.record({
@@ -235,10 +235,10 @@ test('with machines elsewhere nothing takes longer, however thin their links are
 });
 
 test.each([
-  ['has whole groups where it has room for all layers', 1e9, 'groups', 0.7],
-  ['has some layers where it has room for those', 500, 'layers', 0.8],
-  ['has nothing where it has no room', 50, undefined, 1],
-])('a machine elsewhere %s', (_, space, gets, share) => {
+  ['gets whole groups if it has room for all layers', 1e9, 'groups', 0.7],
+  ['gets some layers if it has room only for those', 500, 'layers', 0.8],
+  ['gets nothing if it has no room', 50, undefined, 1],
+])('a remote machine %s', (_, space, gets, share) => {
   const plan = { layers: layersOf(10), groups: 40 };
   const alone = new TimedWorld(plan).run([home('desk', 1)]);
   const world = new TimedWorld(plan);
@@ -251,7 +251,7 @@ test.each([
 test.each([
   ['whole groups', 1e9],
   ['layers', 500],
-])('a link that turns out thin costs no more than the time until that is known: %s', (_, space) => {
+])('an unexpectedly slow link costs only the time to detect it: %s', (_, space) => {
   const plan = { layers: layersOf(10), groups: 40 };
   const alone = new TimedWorld(plan).run([home('desk', 1)]);
   const world = new TimedWorld(plan);

@@ -16,7 +16,7 @@ const lease = (number: number, from: number, to: number): Lease => ({
 });
 const stage = { from: 0, to: 8, peers: [] };
 
-test('who waits for one that waits in vain waits in vain', () => {
+test('a lease that waits for a starved lease is starved too', () => {
   const group = new GroupProgress(16, 8);
   const [first, second, third] = [lease(0, 0, 2), lease(1, 2, 4), lease(2, 4, 6)];
   group.leases = [first, second, third];
@@ -28,7 +28,7 @@ test('who waits for one that waits in vain waits in vain', () => {
   expect(group.isStarved(third)).toBe(false);
 });
 
-test('it is run from the greatest boundary that has a state, and not through what nobody needs', () => {
+test('a group resumes from its latest state and stops after the last layer needed', () => {
   const group = new GroupProgress(16, 8);
   for (const layer of [0, 1, 2, 3, 5, 6, 7]) group.store(layer);
   expect(group.ranges([stage])).toEqual([{ from: 0, to: 5, stage }]);

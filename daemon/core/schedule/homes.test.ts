@@ -121,7 +121,7 @@ test.each([
   ],
   ['imatrix', 30, [7.08e6, 3.54e6, 2304], 6720, undefined],
 ] as const)(
-  'the %s of the bench is shared over a cable, but not over Wi-Fi',
+  "the benchmark's %s is distributed over Ethernet, but not over Wi-Fi",
   (_, length, sizes, tokens, ahead) => {
     const [sourceBytes, multiplications, state] = sizes;
     const layer = { sourceBytes, multiplications, travel: { state, inputs: 0, sums: 0 } };
@@ -164,7 +164,7 @@ test('every layer has one home, whatever the links', () => {
   );
 });
 
-test('the head is with the last layer, unless it has a home', () => {
+test('the output head is placed with the last layer, unless it has its own home', () => {
   const stages = [
     { from: 0, to: 4, peers: ['a'] },
     { from: 4, to: 5, peers: ['b'] },

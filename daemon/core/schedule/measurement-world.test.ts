@@ -386,7 +386,7 @@ test('a measurement ends with all sums of the right chunks, whatever happens', (
 });
 
 // Goal: work is repeated only where it was lost. Method: the false world notes who runs what.
-test('without a loss nothing is run twice, whoever joins and whatever comes late', () => {
+test('nothing runs twice unless a peer is lost, despite joins and late events', () => {
   fc.assert(
     fc.property(anyPlan, fc.nat({ max: 4 }), fc.integer(), (plan, peers, seed) => {
       const world = new World(plan, { ...calm, isUnruly: true, choose: rngOf(seed) });
@@ -403,7 +403,7 @@ test('without a loss nothing is run twice, whoever joins and whatever comes late
   );
 });
 
-test('the loss of a peer costs what it had run and nothing that another had', () => {
+test("losing a peer repeats only that peer's work", () => {
   let replays = 0;
   fc.assert(
     fc.property(

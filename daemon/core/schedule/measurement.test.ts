@@ -31,7 +31,7 @@ const leasesOf = (effects: readonly MeasurementEffect[]): string[] =>
 const kindsOf = (effects: readonly MeasurementEffect[]): string[] =>
   effects.map(({ kind }) => kind);
 
-test('who goes with its work again and again and brings nothing is gone on without', () => {
+test('excludes a peer that keeps disconnecting without results', () => {
   const measurement = new Measurement(rowOf(4, 4));
   const joins = (name: string, nowMs: number): MeasurementEffect[] =>
     measurement.step({ kind: 'peers-joined', peers: [peer(name)] }, nowMs);
@@ -51,7 +51,7 @@ test('who goes with its work again and again and brings nothing is gone on witho
   expect(measurement.stages.flatMap(({ peers }) => peers)).toContain('b');
 });
 
-test('the pipe is full from the beginning: a lease is given while its input is being made', () => {
+test('fills the pipeline by granting a lease while its input is still being computed', () => {
   const measurement = new Measurement(rowOf(6, 9));
   const effects = measurement.step(
     { kind: 'peers-joined', peers: [peer('a'), peer('b'), peer('c')] },
@@ -115,7 +115,7 @@ test('groups are spread over the replicas of a stage, each of them whole', () =>
   ]);
 });
 
-test('what an earlier run stored is only run through, and only as far as must be', () => {
+test('a resumed run collects only the missing sums, and stops after the last of them', () => {
   const measurement = new Measurement(rowOf(6, 2));
   for (const layer of [0, 1, 2, 4, 5]) {
     measurement.step({ kind: 'sums-stored', layer, group: 0, excluded: [] }, 0);
@@ -129,7 +129,7 @@ test('what an earlier run stored is only run through, and only as far as must be
   expect(measurement.missing).toBe(1);
 });
 
-test('a bad chunk voids what its group had', () => {
+test('a bad chunk invalidates the results of its group', () => {
   const measurement = new Measurement(rowOf(2, 1));
   measurement.step({ kind: 'peers-joined', peers: [peer('a')] }, 0);
   measurement.step({ kind: 'sums-stored', layer: 0, group: 0, excluded: [] }, 1);
@@ -145,7 +145,7 @@ test('a bad chunk voids what its group had', () => {
   expect(kindsOf(empty)).toEqual(['cancel', 'finished']);
 });
 
-test('a lease that waits for a state continues where another peer makes the state again', () => {
+test('a lease that waits for a state continues when another peer recomputes it', () => {
   const measurement = new Measurement(rowOf(4, 1));
   measurement.step({ kind: 'peers-joined', peers: [peer('a'), peer('b')] }, 0);
   const effects = measurement.step({ kind: 'peers-joined', peers: [peer('c'), peer('a')] }, 1);
@@ -158,7 +158,7 @@ test('a lease that waits for a state continues where another peer makes the stat
   });
 });
 
-test('a lease that waits gives its place to the one it waits for', () => {
+test('a waiting lease yields its slot to the lease it depends on', () => {
   const measurement = new Measurement(rowOf(4, 9));
   measurement.step({ kind: 'peers-joined', peers: [peer('a'), peer('b')] }, 0);
   measurement.step({ kind: 'peer-left', peer: 'a' }, 1);
@@ -192,7 +192,7 @@ test('a peer that runs a lease after it has lost its stage gets the stage again'
   expect(leasesOf(measurement.step({ kind: 'tick' }, 22_000))).not.toEqual([]);
 });
 
-test('layers for which nobody has space are named, and those before them are measured', () => {
+test('layers that fit on no peer are reported, and earlier layers are still measured', () => {
   const measurement = new Measurement(rowOf(4, 9));
   const small = peer('a', { spaceBytes: 3 });
   const effects = measurement.step({ kind: 'peers-joined', peers: [small] }, 0);
@@ -203,7 +203,7 @@ test('layers for which nobody has space are named, and those before them are mea
   expect(measurement.step({ kind: 'peer-left', peer: 'nobody' }, 1)).toEqual([]);
 });
 
-test('a fast first stage does not run ahead of a slow one without end', () => {
+test('a fast first stage gets only a bounded lead over a slow one', () => {
   const measurement = new Measurement(rowOf(2, 99));
   let effects = measurement.step({ kind: 'peers-joined', peers: [peer('a'), peer('b')] }, 0);
   let given = 0;
@@ -220,7 +220,7 @@ test('a fast first stage does not run ahead of a slow one without end', () => {
   expect(given).toBe(6);
 });
 
-test('a peer that is away for a moment keeps its stage, whoever comes meanwhile', () => {
+test('a briefly disconnected peer keeps its stage, even if others join', () => {
   const measurement = new Measurement(rowOf(4, 99));
   measurement.step({ kind: 'peers-joined', peers: [peer('a'), peer('b')] }, 0);
   const before = measurement.stages;
@@ -240,7 +240,7 @@ test('a peer that is away for a moment keeps its stage, whoever comes meanwhile'
   expect(names().sort()).toEqual(['b', 'c']);
 });
 
-test('what was through before it was cancelled counts, what was lost with its peer does not', () => {
+test('a lease that finished before its cancellation counts, but one lost with its peer does not', () => {
   const measurement = new Measurement(rowOf(4, 9));
   measurement.step({ kind: 'peers-joined', peers: [peer('a'), peer('b')] }, 0);
   measurement.step({ kind: 'peer-left', peer: 'a' }, 1);
@@ -288,7 +288,7 @@ function firstLeases(
   });
 }
 
-test('layers of a peer that is much slower than it said go to others, with what it has begun', () => {
+test('the layers and open leases of a peer that is much slower than advertised are reassigned', () => {
   const measurement = new Measurement(rowOf(9, 9));
   const effects = firstLeases(measurement, { a: 2000, b: 40_000, c: 2000 });
   expect(effects).toContainEqual({ kind: 'slow', peer: 'b', times: 20 });
@@ -318,7 +318,7 @@ test('a slow peer keeps layers for which nobody else has space', () => {
   expect(leasesOf(effects).filter((text) => text.endsWith(' b'))).toHaveLength(1);
 });
 
-test('of the machines that share a stage a slow one gets nothing while others are there', () => {
+test('a slow replica gets no work while others are available', () => {
   const measurement = new Measurement(rowOf(2, 9, 2));
   const effects = firstLeases(measurement, { a: 2000, b: 40_000 });
   expect(measurement.stages).toEqual([{ from: 0, to: 2, peers: ['a', 'b'] }]);
@@ -327,7 +327,7 @@ test('of the machines that share a stage a slow one gets nothing while others ar
   expect(leasesOf(alone).filter((text) => text.endsWith(' b'))).toHaveLength(2);
 });
 
-test('the fewer groups are to go, the slower a peer has to be for its layers to move', () => {
+test('the fewer groups remain, the slower a peer must be for its layers to move', () => {
   const isMoved = (groups: number, slowMs: number): boolean => {
     const measurement = new Measurement(rowOf(9, groups));
     const effects = firstLeases(measurement, { a: 2000, b: slowMs, c: 2000 });

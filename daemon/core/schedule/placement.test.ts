@@ -43,7 +43,7 @@ function place(tasks: Task[], offers: PeerOffer[], held: Record<string, number[]
   return { ...placed, of: (peer: string) => placed.tasks.get(peer) ?? [] };
 }
 
-test('no peer is given more than it has space for, and nothing waits while somebody has space', () => {
+test('no peer is overfilled, and no task waits while a peer has space for it', () => {
   const anyTasks = fc.array(fc.integer({ min: 1, max: 8 }), { minLength: 1, maxLength: 40 });
   const anyOffer = fc.record({ speed: fc.nat({ max: 9 }), diskBytes: fc.nat({ max: 60 }) });
   fc.assert(
@@ -106,7 +106,7 @@ test('tasks are pinned to the homes of their layers, and the rest to the coordin
   expect(['local', 'b', 'c'].map(tied.of)).toEqual([[0, 1, 5, 6], [2, 3, 4], []]);
 });
 
-test('the layer stands in the name of a tensor, or there is none', () => {
+test('parses the layer number from a tensor name, if it has one', () => {
   expect(layerOf('blk.17.attn_q.weight')).toBe(17);
   expect(layerOf('token_embd.weight')).toBeUndefined();
   expect(layerOf('xblk.1.weight')).toBeUndefined();

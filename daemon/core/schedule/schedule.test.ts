@@ -269,7 +269,7 @@ const tasksOf = (effects: readonly ScheduleEffect[], peer: string): number[] =>
     effect.kind === 'lease' && effect.peer === peer ? [effect.task] : [],
   );
 
-test('peers that come together get layers that follow one another, an equal part each', () => {
+test('peers that join together get equal shares of consecutive layers', () => {
   const schedule = new Schedule(samplePlan(12));
   schedule.step(joined({ peer: 'a' }, { peer: 'b', speed: 1.4e6 }, { peer: 'c' }), 0);
   expect([...schedule.shares()]).toEqual([
@@ -285,7 +285,7 @@ test('a peer that is twice as fast gets twice as much, one without disk nothing'
   expect([...schedule.shares()].map(([, tasks]) => tasks.length)).toEqual([8, 4, 0]);
 });
 
-test('the leases of a peer that dies go to the others; what it had answered stays', () => {
+test("a dead peer's leases are reassigned, and its finished results are kept", () => {
   const schedule = new Schedule(samplePlan(8));
   const first = schedule.step(joined({ peer: 'a' }, { peer: 'b' }), 0);
   expect(tasksOf(first, 'a')).toEqual([0, 1]);
@@ -298,7 +298,7 @@ test('the leases of a peer that dies go to the others; what it had answered stay
   expect([...schedule.shares()]).toEqual([['b', [4, 5, 1, 2, 3, 6, 7]]]);
 });
 
-test('a peer that comes back gets what it has the source of', () => {
+test('a returning peer gets the tasks whose source data it holds', () => {
   const schedule = new Schedule(samplePlan(8));
   schedule.step(joined({ peer: 'a' }, { peer: 'b' }), 0);
   schedule.step({ kind: 'peer-left', peer: 'a' }, 1);
@@ -306,7 +306,7 @@ test('a peer that comes back gets what it has the source of', () => {
   expect(tasksOf(back, 'a')).toEqual([0, 1]);
 });
 
-test('a peer that joins half-way gets a part of what nobody has begun', () => {
+test('a peer that joins mid-run gets a share of the unstarted tasks', () => {
   const schedule = new Schedule(samplePlan(12));
   schedule.step(joined({ peer: 'a' }), 0);
   schedule.step(joined({ peer: 'b' }), 1);
@@ -337,7 +337,7 @@ test('an idle peer repeats a lease that takes far too long, and the first answer
   ).toEqual([]);
 });
 
-test('what a declining peer has goes to others, and nothing more comes to it', () => {
+test("a declining peer's tasks are reassigned, and it gets no new ones", () => {
   const schedule = new Schedule(samplePlan(4));
   schedule.step(joined({ peer: 'full' }, { peer: 'roomy' }), 0);
   schedule.step({ kind: 'task-declined', peer: 'full', task: 0 }, 1);
@@ -346,7 +346,7 @@ test('what a declining peer has goes to others, and nothing more comes to it', (
   expect(schedule.waiting).toBe(3);
 });
 
-test('a peer that declined is asked again after half a minute, should nobody else be here', () => {
+test('a peer that declined is retried after 30 seconds if no other is available', () => {
   const schedule = new Schedule(samplePlan(3));
   schedule.step(joined({ peer: 'full' }), 0);
   schedule.step({ kind: 'task-declined', peer: 'full', task: 0 }, 1000);
@@ -359,14 +359,14 @@ test('a peer that declined is asked again after half a minute, should nobody els
   });
 });
 
-test('only the machine that reads the source makes what has none', () => {
+test('tasks wait if the only peer is a coordinator that does not compute', () => {
   const schedule = new Schedule(samplePlan(3));
   const effects = schedule.step(joined({ peer: 'local', isLocal: true, speed: 0 }), 0);
   expect(effects).toEqual([]);
   expect(schedule.waiting).toBe(3);
 });
 
-test('layers that a peer has measured are quantized there, those of replicas by turns', () => {
+test('layers are quantized on the peer that measured them, alternating between replicas', () => {
   const schedule = new Schedule(samplePlan(8));
   schedule.step({ kind: 'layers-held', peer: 'b', layers: [0, 1, 2, 3, 4] }, 0);
   schedule.step({ kind: 'layers-held', peer: 'a', layers: [5, 6, 7] }, 0);
@@ -424,12 +424,12 @@ function runThrough(
 
 type Lease = Extract<ScheduleEffect, { kind: 'lease' }>;
 
-test('peers that are slower than they offered end with the others', () => {
+test('peers that are slower than advertised still finish with the others', () => {
   const { endMs } = runThrough(new Schedule(samplePlan(100)), { local: 200, a: 200, b: 2000 });
   expect(endMs).toBeLessThan((1.1 * 100) / (2 / 200 + 1 / 2000));
 });
 
-test('pinned tasks leave only a home that is far behind, and go to the coordinator', () => {
+test('pinned tasks move to the coordinator only if their home is far behind', () => {
   const madeWith = (slowMs: number, pinning?: Pinning): Record<string, number> => {
     const schedule = new Schedule(samplePlan(150), false, pinning);
     for (const [at, peer] of ['local', 'a', 'b'].entries()) {
@@ -445,7 +445,7 @@ test('pinned tasks leave only a home that is far behind, and go to the coordinat
   expect(madeWith(4000, 'tight')['b']).toBeLessThan(40);
 });
 
-test('the 282,000 tasks of a model of 1 T take steps in proportion to their number', {
+test('scheduling the 282,000 tasks of a 1T model takes a linear number of steps', {
   tags: 'long',
 }, () => {
   const readsFor = (count: number): number => {

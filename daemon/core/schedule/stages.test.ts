@@ -59,7 +59,7 @@ const bytesOf = ({ layers }: StageRequest, from: number, to: number): number =>
 const workOf = ({ layers }: StageRequest, from: number, to: number): number =>
   sum(layers.slice(from, to).map(({ multiplications }) => multiplications));
 
-test('stages follow one another, cut where it is allowed, each peer once and with space', () => {
+test('stages are contiguous, split at allowed boundaries, use each peer once and fit its disk', () => {
   fc.assert(
     fc.property(anyRequest, (request) => {
       const { stages, unplaced } = placeStages(request);
@@ -105,7 +105,7 @@ function tryAll(
   return best;
 }
 
-test('of all ways the furthest is taken, and no stage is slower than the best way has it', () => {
+test('placement matches an exhaustive search in layers covered and slowest stage', () => {
   fc.assert(
     fc.property(anyRequest, (any) => {
       const peers = any.peers.slice(0, 4).map((peer) => ({ ...peer, holds: () => false }));
@@ -128,7 +128,7 @@ test('of all ways the furthest is taken, and no stage is slower than the best wa
   );
 });
 
-test('equal peers get equal parts, one twice as fast twice as much', () => {
+test('similar peers get equal shares, and one twice as fast gets twice as much', () => {
   const place = (...peers: readonly Partial<StagePeer>[]): string[] =>
     reported(
       placeStages({ layers: equalLayers(12), mayCut: everywhere, peers: peersOf(...peers) }).stages,
@@ -138,7 +138,7 @@ test('equal peers get equal parts, one twice as fast twice as much', () => {
   expect(place({ speed: 0 }, {})).toEqual(['0-12 b']);
 });
 
-test('replicas: two to a stage, or everything at everybody; who is over helps the slowest', () => {
+test('each stage gets the requested replicas, and spare peers join the slowest stage', () => {
   const place = (replicas: number, layers: number, count: number): string[] =>
     reported(
       placeStages({
@@ -155,7 +155,7 @@ test('replicas: two to a stage, or everything at everybody; who is over helps th
   expect(place(1, 2, 3)).toEqual(['0-1 a', '1-2 b']);
 });
 
-test('replicas that have no space for so large a stage make smaller ones', () => {
+test('uses smaller stages without replicas if peers lack the space', () => {
   const peers = peersOf({ spaceBytes: 60 }, { spaceBytes: 60 });
   const { stages } = placeStages({
     layers: equalLayers(12),
@@ -178,7 +178,7 @@ test('layers that fit nowhere are named', () => {
   });
 });
 
-test('when a peer goes the others keep what they hold, and one that comes takes over', () => {
+test('when a peer leaves, the others keep their layers and a new peer takes over', () => {
   const layers = equalLayers(12);
   const [a, b, c] = peersOf(
     { holds: heldIn(0, 4) },
@@ -195,7 +195,7 @@ test('when a peer goes the others keep what they hold, and one that comes takes 
   expect(place(a, c, { ...anyPeer, peer: 'new' })).toEqual(['0-4 a', '4-8 new', '8-12 c']);
 });
 
-test('more peers than can be tried in every order still get even parts', () => {
+test('shares stay even with too many peers for an exhaustive search', () => {
   const { stages } = placeStages({
     layers: equalLayers(30),
     mayCut: everywhere,
@@ -204,7 +204,7 @@ test('more peers than can be tried in every order still get even parts', () => {
   expect(stages.map(({ from, to }) => to - from)).toEqual(Array.from({ length: 10 }, () => 3));
 });
 
-test('a machine behind a slow link stands where the cut is small', () => {
+test('a machine on a slow link is placed at a boundary with little data to transfer', () => {
   const small = 5;
   const layers = equalLayers(12).map((layer, at) => {
     return { ...layer, travel: { state: at === small ? 1 : 100, inputs: 0, sums: 0 } };
@@ -215,7 +215,7 @@ test('a machine behind a slow link stands where the cut is small', () => {
   expect(reported(stages)).toEqual(['0-5 b', '5-12 a']);
 });
 
-test('what is held already never makes a stage more than a quarter slower', () => {
+test('reusing cached layers never makes a stage more than a quarter slower', () => {
   const peers = peersOf({ holds: heldIn(0, 12) }, {});
   const { stages } = placeStages({ layers: equalLayers(12), mayCut: everywhere, peers });
   expect(reported(stages)).toEqual(['0-7 a', '7-12 b']);

@@ -23,7 +23,7 @@ function judged(aSeconds: readonly number[], bSeconds: readonly number[]): Throu
 }
 
 // Goal: who is slow is told by work a time beside the offer, whatever the offers and the layers are.
-test('a peer is slow when it keeps to less than a quarter of what the fastest does', () => {
+test("a peer is slow if it stays below a quarter of the fastest peer's throughput", () => {
   const anyNumber = fc.integer({ min: 1, max: 30 });
   // Of exactly four the last bit would decide.
   const anyTimes = anyNumber.filter((times) => times !== 4);
@@ -55,7 +55,7 @@ test('a peer is slow when it keeps to less than a quarter of what the fastest do
   );
 });
 
-test('one lease that took long makes no peer slow, several do', () => {
+test('a peer is marked slow after several slow leases, not after one', () => {
   expect(judged([5, 5, 5, 5], [5, 5, 5, 30]).isSlow('b')).toBe(false);
   expect(judged([5, 5, 5, 5, 5, 5], [5, 5, 5, 30, 30, 30]).isSlow('b')).toBe(true);
   // Nothing is known of who has not said how long it has computed.
@@ -63,7 +63,7 @@ test('one lease that took long makes no peer slow, several do', () => {
   expect(judged([5, 5], [0, 0]).isSlow('b')).toBe(false);
 });
 
-test('a peer that is as fast as before is slow no more, nor one that begins anew', () => {
+test('a peer is no longer marked slow once it recovers or restarts', () => {
   const slow = [30, 30, 30, 30];
   expect(judged([5, 5, 5, 5, 5], [...slow, 5]).isSlow('b')).toBe(true);
   expect(judged([5, 5, 5, 5, 5, 5, 5, 5], [...slow, 5, 5, 5, 5]).isSlow('b')).toBe(false);

@@ -23,12 +23,15 @@ const scores = Array.from({ length: 100 }, () => {
 });
 const mean = (all: readonly number[]): number => all.reduce((a, b) => a + b) / all.length;
 
-test.each(['kld', 'kldMedian', 'kld99', 'sameTop', 'lnPplRatio'] as const)('%s', (name) => {
-  const values = scores.map((score) => score[name].value);
-  const spread = Math.sqrt(mean(values.map((value) => (value - mean(values)) ** 2)));
-  const ratio = mean(scores.map((score) => score[name].error)) / spread;
-  expect(Math.abs(Math.log(ratio))).toBeLessThan(0.25);
-});
+test.each(['kld', 'kldMedian', 'kld99', 'sameTop', 'lnPplRatio'] as const)(
+  'the standard error of %s matches its observed spread',
+  (name) => {
+    const values = scores.map((score) => score[name].value);
+    const spread = Math.sqrt(mean(values.map((value) => (value - mean(values)) ** 2)));
+    const ratio = mean(scores.map((score) => score[name].error)) / spread;
+    expect(Math.abs(Math.log(ratio))).toBeLessThan(0.25);
+  },
+);
 
 test('a trimmed divergence ignores the outliers, and is the mean without trimming', () => {
   const numbers = Float32Array.from(

@@ -148,7 +148,7 @@ test('scheduling terminates, and never gives a machine two runs', () => {
   fc.assert(settles, { numRuns: 500 });
 });
 
-test('a result counts with two invites or a trusted machine, and a majority of guests decides nothing', () => {
+test('a result needs guests of two invites or a trusted machine, and a guest majority settles no dispute', () => {
   const [x, y, z] = ['x', 'y', 'z'].map((owner) => ({ owner, digest: owner === 'z' ? '2' : '1' }));
   if (!x || !y || !z) throw new Error('three guests');
   expect(verdictOf([x, { ...x }])).toEqual({ kind: 'open' });

@@ -7,7 +7,7 @@ function numberOf(bits: number): number {
 }
 
 test.each([0.5, Math.fround(0.987), 1, 1.5, 2])(
-  'every f16 times %d is the nearest one',
+  'multiplying any f16 by %d rounds to nearest',
   (factor) => {
     const wrong = Array.from({ length: 0x7c00 }, (_, bits) => bits).filter((bits) => {
       const scaled = scaleHalf(bits, factor);

@@ -11,7 +11,7 @@ test('a small gain on every token counts', () => {
   expect(isGain(before, after)).toBe(true);
 });
 
-test('a much larger gain on one token does not hide it', () => {
+test('a huge gain on one token does not mask a small gain on all', () => {
   const withOutlier = before.with(0, 1000);
   const after = scaled(() => 0.8);
   const { value, error } = gainOf(withOutlier, after);
@@ -24,7 +24,7 @@ test.for<[string, number[]]>([
   ['a loss', scaled(() => 1.01)],
   ['a gain on one passage', scaled((token) => (token < 32 ? 0 : 1))],
   ['a gain that one token outweighs', scaled(() => 0.5).with(0, 700)],
-])('%s does not count', ([, after]) => {
+])('%s does not count as an improvement', ([, after]) => {
   expect(isGain(before, after)).toBe(false);
 });
 

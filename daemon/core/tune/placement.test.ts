@@ -22,6 +22,6 @@ test('a slow machine gets only what the fast one has no memory for', () => {
   expect(place([1, 99], [10, 8])).toBe('bbbbbbbbaaaa');
 });
 
-test('a file larger than all memory is shared by memory', () => {
+test('a file larger than the total memory is divided in proportion to memory', () => {
   expect(place([1, 2], [10, 1])).toBe('bbbbaaaaaaaa');
 });

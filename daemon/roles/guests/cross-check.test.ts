@@ -18,7 +18,7 @@ const OFFER = { threads: 1, ramBytes: 1, diskBytes: 1, bytesPerSecond: 1 };
 const made = [{ unit: 'ab'.repeat(32), digest: new Uint8Array(32) }];
 const DELIVERED_LEASE = 3;
 
-test('the rest of a guest is short again after a confirmed result', async () => {
+test("a guest's backoff resets after a confirmed result", async () => {
   const world = new World(rngOf(1));
   const { clock } = new Process(world, 'home');
   const askedMs: number[] = [];

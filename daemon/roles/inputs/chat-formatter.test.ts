@@ -36,7 +36,7 @@ test.each([
   [`{{ ${ARGUMENTS}.a }} {{ ${ARGUMENTS}.a | string }}`, call({ a: true }), 'True True'],
   ["{{ 'to ' + messages[0].content[0].to }}", { ...question, parts: [{ to: 'de' }] }, 'to de'],
   ['{% for part in messages[0].content %}{{ part.text }}{% endfor %}', question, 'sum?'],
-])('%s gets the form that it needs', (template, message, text) => {
+])('the template %s gets messages in the form that it needs', (template, message, text) => {
   expect(open(template).format([message]).text).toBe(text);
 });
 
@@ -68,7 +68,7 @@ test.each([
     '{% for m in messages %}{{ m.role }}: {{ m.content }};{% endfor %}',
     'user: ["add"]\n\nsum?;assistant: ["call"];user: 3;',
   ],
-])('tool calls in a template that %s', (_, template, text) => {
+])('handles tool calls with a template that %s', (_, template, text) => {
   const messages = [
     question,
     { role: 'assistant', content: '', tool_calls: ['call'] },

@@ -37,7 +37,7 @@ function check(from: number, to: number): Promise<string[]> {
 }
 const placeOf = (index: number): StoredTensor => tensors[index] ?? expect.unreachable();
 
-test('a hole that ends the file, or has the beginning of a matrix in it, is refused', async () => {
+test('refuses a zero-filled hole at the end of the file or over the start of a matrix', async () => {
   // In the middle of a row, whichever.
   const anyByte = (least: number, most: number): fc.Arbitrary<number> =>
     fc
@@ -52,7 +52,7 @@ test('a hole that ends the file, or has the beginning of a matrix in it, is refu
   );
 });
 
-test('whole matrices of zeros are named, and vectors or some rows are not', async () => {
+test('reports all-zero matrices, but not zero vectors or a few zero rows', async () => {
   const [first, bias, matrix, , , last] = tensors.keys();
   const zeros = async (from: number, to = from): Promise<string[]> => {
     const { offset, bytes } = placeOf(to);

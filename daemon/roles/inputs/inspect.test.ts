@@ -62,7 +62,7 @@ test('the report of a GGUF survives JSON and agrees with the layout', async () =
   );
 });
 
-test('long arrays and texts are shortened, special numbers are texts', async () => {
+test('long arrays and strings are shortened, and special numbers become strings', async () => {
   const wide = {
     type: 'array',
     of: 'u64',
@@ -112,7 +112,7 @@ test('totals count elements and bytes by type', async () => {
   });
 });
 
-test('a header longer than the first read is read on, the tensors are not read', async () => {
+test('reads a long header in full without reading the whole file', async () => {
   const tensors = [{ name: 'w', shape: [2 ** 20], type: 'F32' as const }];
   const metadata = [architecture, ...Array.from({ length: 9_000 }, (_, i) => u32(`key.${i}`, i))];
   const layout = layoutGguf({ metadata, tensors });
@@ -177,7 +177,7 @@ test('a safetensors file is reported in its own terms', async () => {
 });
 
 // Goal: the bytes decide, the name only where they say nothing. Method: each with the other's name.
-test('a GGUF is one whatever its name, anything else is read by its name', async () => {
+test('a GGUF is detected by content, and other formats by file name', async () => {
   expect(await codeOf(smallGguf(), 'model.safetensors')).toBe('ok');
   expect(await codeOf(smallGguf(), 'model')).toBe('ok');
   const empty = new Uint8Array(0);

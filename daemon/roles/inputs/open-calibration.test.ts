@@ -83,7 +83,7 @@ const whale = 'The whale, it seems, was not the only one; and the captain said s
   4,
 );
 
-test('a text is cut behind one bos, each chunk begun with it', async () => {
+test('a text is prefixed with BOS and split into chunks that each start with BOS', async () => {
   const { calibration, files } = await open([write('whale.txt', whale)]);
   const ids = [BOS, ...(await idsOf(whale))];
   const wanted = Array.from({ length: Math.floor(ids.length / 16) }, (_, chunk) => [
@@ -114,7 +114,7 @@ test('texts follow each other and never share a chunk', async () => {
   expect(both.calibration.datasets).toEqual(['a.txt', 'b.txt']);
 });
 
-test('names of special tokens are text, unless told otherwise', async () => {
+test('special tokens are treated as plain text by default', async () => {
   const file = write('special.txt', `<|turn>${whale}`);
   const [plain, parsed] = [await open([file]), await open([file], { parseSpecial: true })];
   expect(parsed.calibration.chunks[0]?.[1]).toBe(5);
@@ -128,7 +128,7 @@ test('a byte order mark changes nothing, CR LF does', async () => {
   expect(await digest(whale.replaceAll('\n', '\r\n'))).not.toEqual(await digest(whale));
 });
 
-test('samples are framed, each with the one bos that the template prints', async () => {
+test('each sample is rendered by the chat template, with exactly one BOS', async () => {
   const [one, two] = [`What of ${whale.trim()}`, 'And the ship?\nWhere is she now?'];
   const framed = (text: string): string => `<bos><|turn>user\n${text}<turn|>\n`;
   const wanted = [...(await idsOf(framed(one), true)), ...(await idsOf(framed(two), true))];
@@ -161,7 +161,7 @@ test('if the template prints no bos token, quantd puts one in front of each samp
   expect(files[0]?.tokens).toBe(2 * (1 + (await idsOf(paragraph, true)).length));
 });
 
-test('a template that is missing or refuses is told, the latter with the place', async () => {
+test('reports a missing template, and the location of a sample that a template rejects', async () => {
   const file = write('chat.txt', `x\n\n${whale}`);
   const none = await faultOf(open([file], { chat: true }, withTemplate(undefined)));
   expect(none).toMatchObject({ code: 'QD-8408' });
@@ -177,7 +177,7 @@ const question = { role: 'user', content: whale.trim() };
 const answered = { messages: [question, { role: 'assistant', content: 'So it was.' }] };
 const lines = `${JSON.stringify(answered)}\n`.repeat(3);
 
-test('conversations are recognized where nobody has said what a file is', async () => {
+test('conversations are detected if no format is specified', async () => {
   const [chats, plain] = [write('c.jsonl', lines), write('p.txt', whale)];
   const asked = await open([chats], { chat: true });
   const [recognized, raw] = [await open([chats], { recognize: true }), await open([chats])];
@@ -219,7 +219,7 @@ test('an export is measured like the conversations in it', async () => {
   expect((await open([exported], { chat: true })).calibration.chunks).toEqual(calibration.chunks);
 });
 
-test('a model without a template measures what was said', async () => {
+test('without a chat template, the plain message contents are measured', async () => {
   const file = write('c.jsonl', lines);
   const output = `${question.content}\n\nSo it was.`;
   const bare = await open([file], { chat: true }, withTemplate(undefined));
@@ -232,7 +232,7 @@ test('a model without a template measures what was said', async () => {
   }
 });
 
-test('only what is measured is read', async () => {
+test('reads only as much text as is measured', async () => {
   const short = write('short.jsonl', lines.repeat(10));
   // What is wrong behind the last chunk does not matter.
   const long = write('long.jsonl', `${lines.repeat(10)}no JSON`);
@@ -253,13 +253,13 @@ test('only what is measured is read', async () => {
   expect((await openCalibration(request, model, ports)).files[0]?.tokens).toBe(again.tokens);
 });
 
-test('who gives a long text without a number of chunks is told what is usual', async () => {
+test('a long text without a chunk limit gets a notice with the usual number', async () => {
   const file = write('long.txt', whale.repeat(600));
   expect((await open([file])).notices).toEqual([expect.stringContaining('--chunks 300')]);
   expect((await open([file], { chunks: 2500 })).notices).toEqual([]);
 });
 
-test('other work has its turn while many short conversations are read', async () => {
+test('reading many short conversations yields to the event loop', async () => {
   const file = write('many.jsonl', lines.repeat(100));
   let turns = 0;
   const counter = setInterval(() => turns++, 1);
@@ -268,7 +268,7 @@ test('other work has its turn while many short conversations are read', async ()
   expect(turns).toBeGreaterThan(10);
 });
 
-test('any beginning of the default text has each kind in its share', async () => {
+test('every prefix of the default text keeps the proportions of its kinds of content', async () => {
   const { kinds, files, notices } = await open([], { default: true, mixed: true, ctx: 512 });
   expect(isUsersText({ file: 'calibration/a', sha256: files[0]?.sha256 ?? '' })).toBe(false);
   expect(kinds.length).toBeGreaterThan(60);
@@ -286,7 +286,7 @@ test('any beginning of the default text has each kind in its share', async () =>
   expect(more.notices.join()).toContain(`the first ${kinds.length} chunks`);
 });
 
-test('default-1 has chunks enough, and a name that says where it is from', async () => {
+test('default-1 has enough chunks, and a name that identifies its origin', async () => {
   const { calibration, files } = await openCalibration(
     calibrationRequest.parse({ default: true }),
     model,
@@ -315,7 +315,7 @@ test.each<[string, (name: string) => void, object]>([
     },
   ],
   ['short', (name) => write(name, 'The whale.'), { code: 'QD-8406', exit: 4 }],
-])('a file that is wrong is refused by name: %s', async (name, make, fault) => {
+])('an invalid file is refused by name: %s', async (name, make, fault) => {
   make(name);
   expect(await faultOf(open([name]))).toMatchObject({ ...fault, file: `given/${name}` });
 });
@@ -327,7 +327,7 @@ test('a file of many gigabytes is refused before it is read', async () => {
   expect(fault).toMatchObject({ code: 'QD-8403', file: 'given/large' });
 });
 
-test('a vocabulary of another kind is refused by name', async () => {
+test('an unsupported kind of vocabulary is refused by name', async () => {
   const entry = model.vocabulary.find(({ key }) => key === 'tokenizer.ggml.model');
   const rest = model.vocabulary.filter((other) => other !== entry);
   const value = { type: 'string' as const, value: 't5' };
@@ -365,7 +365,7 @@ describe('data sets', () => {
     await expectTexts(fixture(name));
   });
 
-  test('so does a JSON list', async () => {
+  test('a JSON array gives the tokens of its content column', async () => {
     await expectTexts(write('list.json', JSON.stringify(texts.map((content) => ({ content })))));
   });
 
@@ -428,7 +428,7 @@ describe('data sets', () => {
     expect(notices).toEqual([expect.stringContaining('is read as plain text')]);
   });
 
-  test('conversations in Parquet are those of JSON lines', async () => {
+  test('conversations read the same from Parquet as from JSON lines', async () => {
     const wanted = await recognized(fixture('chats.jsonl'));
     const { calibration } = await recognized(fixture('chats.parquet'));
     expect(calibration.chunks).toEqual(wanted.calibration.chunks);
@@ -466,7 +466,7 @@ describe('data sets', () => {
       /^CSV: line \d+: quote not closed$/,
       () => write('open.csv', `${csv('id,text', ',', '\n')}9,"secret`),
     ],
-  ])('%s %s', async (code, why, make) => {
+  ])('refuses an unreadable data set with %s: %s', async (code, why, make) => {
     expect(await faultOf(recognized(make()))).toMatchObject({
       code,
       why: expect.stringMatching(why),

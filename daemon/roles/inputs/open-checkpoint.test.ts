@@ -69,7 +69,7 @@ test.each([
 });
 
 // Method: a dumb twin reads the header with JSON.parse, which is enough for a good file.
-test('names, shapes and places are those of the header', async () => {
+test('tensor names, shapes and offsets match the header', async () => {
   const source = await openFixture('tiny-gemma4');
   const { checkpoint } = await openCheckpoint(source);
   let count = 0;
@@ -116,7 +116,7 @@ const smallest: [string, Uint8Array][] = [
   ['model.safetensors', tensorFile('{"t":{"dtype":"I64","shape":[1],"data_offsets":[0,8]}}', 8)],
 ];
 
-test('code that a checkpoint brings along is mentioned and never run', async () => {
+test('custom code in a checkpoint is reported and never run', async () => {
   const files = new Map([
     ...smallest,
     ['config.json', text('{"auto_map":{"AutoModel":"modeling.Model"}}')] as const,
@@ -128,7 +128,7 @@ test('code that a checkpoint brings along is mentioned and never run', async () 
   expect(notices.join()).toMatch(/lora.*auto_map.*1 Python file/);
 });
 
-test('a tensor that cannot be converted does not stop the opening', async () => {
+test('a checkpoint opens despite a tensor that cannot be converted', async () => {
   const { checkpoint } = await openCheckpoint(memory(new Map(smallest)));
   expect(checkpoint.tensors.size).toBe(0);
   expect(checkpoint.unusable.get('t')).toMatchObject({ dtype: 'I64', bytes: 8 });
@@ -146,14 +146,14 @@ test.each([
     'a',
   ],
   ['nowhere', [], undefined],
-] as const)('a chat template %s', async (_, more, expected) => {
+] as const)('finds a chat template %s', async (_, more, expected) => {
   const added = more.map(([file, content]) => [file, text(content)] as const);
   const { checkpoint } = await openCheckpoint(memory(new Map([...smallest, ...added])));
   const templates = expected === undefined ? [] : [{ name: 'default', text: expected }];
   expect(checkpoint.chatTemplates).toEqual(templates);
 });
 
-test('an abort reaches the reads', async () => {
+test('an abort signal cancels the reads', async () => {
   const source = await openFixture('tiny-gemma4');
   const opening = openCheckpoint(source, AbortSignal.abort(new Error('stop')));
   await expect(opening).rejects.toThrow('stop');

@@ -23,20 +23,20 @@ function asked(more: object = {}) {
 const right = '\uFEFFrecipe = 1\r\n[[output]]\r\nftype = "Q4_K_M"\r\n';
 
 test.each<[string, string | Uint8Array, RegExp]>([
-  ['no TOML', 'recipe = 1\n[[output]\n', /^QD-5402 .*\(given\/r\.toml, line 2\): column \d/],
+  ['invalid TOML', 'recipe = 1\n[[output]\n', /^QD-5402 .*\(given\/r\.toml, line 2\): column \d/],
   ['a key that would reach the prototype', '[a.__proto__]\nx = 1', /^QD-5402 .*line 1/],
-  ['a key twice', 'recipe = 1\nrecipe = 1', /^QD-5402 .*line 2/],
-  ['brackets without end', `recipe = ${'['.repeat(200_000)}`, /^QD-5402 .*nested/],
-  ['no UTF-8', Uint8Array.of(0x61, 0xff), /^QD-5401 .*\(given\/r\.toml\)/],
+  ['a duplicate key', 'recipe = 1\nrecipe = 1', /^QD-5402 .*line 2/],
+  ['deeply nested brackets', `recipe = ${'['.repeat(200_000)}`, /^QD-5402 .*nested/],
+  ['invalid UTF-8', Uint8Array.of(0x61, 0xff), /^QD-5401 .*\(given\/r\.toml\)/],
   ['too large', '#'.repeat(1024 * 1024 + 1), /^QD-5416 .*1048577 bytes, the limit is 1048576/],
   ['nothing', '', /^QD-5405 .*key recipe/],
-  ['tables as deep as the file', `[${'a.'.repeat(100_000)}b]\nx = 1`, /^QD-5405 .*key recipe/],
-])('%s', async (_, content, output) => {
+  ['deeply nested tables', `[${'a.'.repeat(100_000)}b]\nx = 1`, /^QD-5405 .*key recipe/],
+])('rejects a recipe file: %s', async (_, content, output) => {
   writeFileSync(path, content);
   await expect(openRecipe(asked(), ports)).rejects.toThrow(output);
 });
 
-test('a file that is not there, and a directory', async () => {
+test('rejects a missing file and a directory', async () => {
   rmSync(path, { force: true });
   await expect(openRecipe(asked(), ports)).rejects.toThrow(/^QD-5415 .*\(given\/r\.toml\)/);
   const directory = asked({ recipe: { path: scratch, given: 'dir' } });
@@ -50,7 +50,7 @@ test('if a recipe has several faults, quantd reports the first, and the command 
   expect(reported.hint).toMatch(/; 1 more: quantd recipe check given\/r\.toml$/);
 });
 
-test('a recipe as plain values is that of the file', async () => {
+test('a recipe given as an object equals the same recipe read from a file', async () => {
   writeFileSync(path, right);
   const plain = asked({ recipe: { plain: { recipe: 1, output: [{ ftype: 'Q4_K_M' }] } } });
   const opened = await openRecipe(plain, ports);

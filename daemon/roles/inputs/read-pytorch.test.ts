@@ -61,7 +61,7 @@ test.each<[string, (content: Buffer) => Buffer, string]>([
     (content) => content.fill('big', content.indexOf('little'), content.indexOf('little') + 6),
     'QD-2222',
   ],
-])('a file that is %s says so', async (_, damage, code) => {
+])('the error says that a file is %s', async (_, damage, code) => {
   await expect(tensorsIn(damage(sample('protocol-2.bin')))).rejects.toThrow(code);
 });
 
@@ -89,7 +89,7 @@ test.each([
   ['a string of 4 GB', 'X\xff\xff\xff\xff', 'more than 1024 bytes'],
   ['an instance', '(ios\nsystem\n.', 'the opcode 0x69'],
   ['a name from the stack', '\x8c\x02os\x8c\x06system\x93.', 'refers to os.system'],
-  ['a dictionary in itself', '}q\x00\x8c\x01ah\x00s.', 'not a plain tensor'],
+  ['a dictionary that contains itself', '}q\x00\x8c\x01ah\x00s.', 'not a plain tensor'],
   ['tuples nested 100 000 deep', `}\x8c\x01a)${'\x85'.repeat(100_000)}s.`, 'not a plain tensor'],
   ['a value that was never stored', 'h\x07.', 'invalid at byte 2'],
 ])('a pickle with %s is refused', (_, pickle, why) => {

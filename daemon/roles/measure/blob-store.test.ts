@@ -66,7 +66,7 @@ class Hands implements Clock {
 const state = (chunk: number, bytes = 4) =>
   ({ kind: 'state', run: 'run', boundary: 2, chunk, bytes }) as const;
 
-test('a machine that asks too early waits for a while', async () => {
+test('a request for a blob that is not ready waits for a limited time', async () => {
   const clock = new Hands();
   const states = new BlobStore({ store: new Memory(), clock, sha256 });
   const early = states.read(state(7), 1, 2);
@@ -93,7 +93,7 @@ test('blobs go to the disk only when their share of the memory is full', async (
   expect(store.bytes).toBe(4);
 });
 
-test('a state that two leases have left is kept until both are released', async () => {
+test('a state produced by two leases is kept until both are released', async () => {
   const store = new Memory();
   const states = new BlobStore({ store, clock: new Hands(), sha256 });
   for (const _ of [1, 2]) await states.keep(state(7), Uint8Array.of(1, 2, 3, 4));

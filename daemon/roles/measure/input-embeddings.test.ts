@@ -4,7 +4,7 @@ import { InputEmbeddings, type InputEmbeddingsParts } from './input-embeddings.t
 
 // Goal: a chunk whose rows cannot be read is a failure of whoever asked for it, and of nobody else.
 // Method: its rows are still being read while the next chunk fills the memory for all of them.
-test('a chunk that fails while others take its space fails once, and is begun anew', async () => {
+test('a chunk that fails after eviction rejects once, and is read again on the next request', async () => {
   const width = 20 * 1024 * 1024;
   const reads: { resolve: () => void; reject: (error: Error) => void }[] = [];
   const locate = () =>

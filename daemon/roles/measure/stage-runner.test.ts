@@ -97,7 +97,7 @@ class Stages {
 const expectUnder = (stages: Stages, ...names: string[]): Promise<void> =>
   expect.poll(() => stages.under).toEqual(names);
 
-test('while a micro-batch is computed the next is fetched, each time', async () => {
+test('fetches the next micro-batch while computing the current one', async () => {
   const stages = new Stages(['fetch', 'compute']);
   const result = stages.run([0, 1, 2, 3]);
   await expectUnder(stages, 'fetch 0');
@@ -113,7 +113,7 @@ test('while a micro-batch is computed the next is fetched, each time', async () 
   expect(await result).toEqual({ bad: [], computeMs: 0 });
 });
 
-test('a finished lease is stored for an interruption, unless it is quickly made again', async () => {
+test('a finished lease is saved for resuming, unless it is cheap to recompute', async () => {
   for (const stepMs of [1000, 20_000]) {
     const stages = new Stages([], stepMs);
     await stages.run([0]);
@@ -121,13 +121,13 @@ test('a finished lease is stored for an interruption, unless it is quickly made 
   }
 });
 
-test('a probe reports no time, by which its machine could be judged slow', async () => {
+test('a probe reports no duration, so it cannot mark its machine as slow', async () => {
   const probed = { ...madeModel, probes: [] };
   expect((await new Stages([], 1000).run([0])).computeMs).toBe(1000);
   expect((await new Stages([], 1000, undefined, probed).run([0])).computeMs).toBe(0);
 });
 
-test('while a micro-batch is kept the next is computed', async () => {
+test('computes the next micro-batch while storing the previous one', async () => {
   const stages = new Stages(['compute', 'keep']);
   const result = stages.run([0, 1, 2]);
   await expectUnder(stages, 'compute 0');
@@ -146,7 +146,7 @@ test('while a micro-batch is kept the next is computed', async () => {
   await result;
 });
 
-test('two leases have a micro-batch each, and one of them a second', async () => {
+test('two leases hold three micro-batches between them', async () => {
   const stages = new Stages(['compute']);
   const results = Promise.all([stages.run([0, 1, 2]), stages.run([3, 4, 5])]);
   const fetched = (): number => stages.begun.filter((name) => name.startsWith('fetch')).length;
@@ -160,7 +160,7 @@ test('two leases have a micro-batch each, and one of them a second', async () =>
   await results;
 });
 
-test('of two passes on one machine, the later rank computes only while the other has nothing', async () => {
+test('of two passes on one machine, the lower-priority one computes only while the other is idle', async () => {
   const processor = new Semaphore(1);
   const first = new Stages(['fetch', 'compute'], 0, processor);
   const later = new Stages(['compute'], 0, processor);

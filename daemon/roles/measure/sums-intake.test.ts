@@ -27,29 +27,32 @@ function filesInMemory(): DurableFiles {
   };
 }
 
-test.each(['before', 'while'])('a chunk turns out bad %s its sums are stored', async (when) => {
-  const store = await SumsStore.open(filesInMemory(), model.statistics, storePorts);
-  const stored: SumsOf[] = [];
-  let leftOut = when === 'before' ? [3] : [];
-  const onStored = (sums: SumsOf): number => stored.push(sums);
-  const intake = new SumsIntake({
-    model,
-    store,
-    leftOutOf: () => leftOut,
-    onStored,
-    isComplete: () => false,
-  } as never);
-  const bytes = new Uint8Array(sumsBytes(madeStatistics));
-  const storing = intake.store({ layer: 0, group: 0, leftOut: [] }, bytes);
-  leftOut = [3];
-  await storing;
-  expect([store.list(), stored]).toEqual([[], []]);
-  const without = { layer: 0, group: 0, leftOut };
-  await intake.store(without, bytes);
-  expect([store.list(), stored]).toEqual([[without], [without]]);
-});
+test.each(['before', 'while'])(
+  'discards the sums of a chunk that turns out bad %s they are stored',
+  async (when) => {
+    const store = await SumsStore.open(filesInMemory(), model.statistics, storePorts);
+    const stored: SumsOf[] = [];
+    let leftOut = when === 'before' ? [3] : [];
+    const onStored = (sums: SumsOf): number => stored.push(sums);
+    const intake = new SumsIntake({
+      model,
+      store,
+      leftOutOf: () => leftOut,
+      onStored,
+      isComplete: () => false,
+    } as never);
+    const bytes = new Uint8Array(sumsBytes(madeStatistics));
+    const storing = intake.store({ layer: 0, group: 0, leftOut: [] }, bytes);
+    leftOut = [3];
+    await storing;
+    expect([store.list(), stored]).toEqual([[], []]);
+    const without = { layer: 0, group: 0, leftOut };
+    await intake.store(without, bytes);
+    expect([store.list(), stored]).toEqual([[without], [without]]);
+  },
+);
 
-test('sums without a bad chunk are needed while those with it are still being deleted', async () => {
+test('stale sums that include a bad chunk do not stand in for their replacement', async () => {
   const store = await SumsStore.open(filesInMemory(), model.statistics, storePorts);
   await store.put(0, [0], [], new Uint8Array(sumsBytes(madeStatistics)));
   const ports = { network: { pull: () => Promise.reject(new Error('it is offline')) } };

@@ -130,7 +130,7 @@ async function wanted(layer: number): Promise<Uint8Array> {
   return await store.sums(layer, groupSet(Array.from({ length: GROUPS }, (_, at) => at)));
 }
 
-test('order, joining, restarts and lost removals change nothing', async () => {
+test('the stored sums do not depend on order, merging, restarts or lost deletions', async () => {
   const whole = [await wanted(0), await wanted(1)];
   const all = groupSet(Array.from({ length: GROUPS }, (_, at) => at));
   const anyOrder = fc.shuffledSubarray(
@@ -157,7 +157,7 @@ test('order, joining, restarts and lost removals change nothing', async () => {
   );
 });
 
-test('a torn file is as good as absent, and a dropped group is gone in every layer', async () => {
+test('a torn file counts as missing, and a dropped group is removed from every layer', async () => {
   const files = new Files();
   const store = await SumsStore.open(files, statistics, ports);
   for (const layer of [0, 1]) await store.put(layer, [3], [50], sumsOf(layer, 3));

@@ -39,7 +39,7 @@ function heldBytes(sizes: UbatchSizes, ubatch: number, slice: number): number {
   return UBATCHES_IN_MEMORY * ubatch * sizes.stateBytes + sizes.scratchBytes(slice) + sums;
 }
 
-test('a plan keeps to the memory, and only what cannot fit is refused', () => {
+test('a plan stays within the memory limit, and is refused only if it cannot fit', () => {
   fc.assert(
     fc.property(anySizes, (sizes) => {
       try {
@@ -57,7 +57,7 @@ test('a plan keeps to the memory, and only what cannot fit is refused', () => {
   );
 });
 
-test('whole groups are one micro-batch, or the largest that fits', () => {
+test('a micro-batch is a whole group, or the largest size that fits', () => {
   const sizes = {
     ...{ chunks: 16, positions: 512, stateBytes: MIB, scratchBytes: (n: number) => n * MIB },
     ...{ sumsBytesLargest: MIB, sumsBytes: 4 * MIB, memoryBytes: 200 * MIB, ubatchChunksMax: 16 },

@@ -41,7 +41,7 @@ async function home() {
 
 const keyOf = (member: Membership) => newestKey(member.require().state);
 
-test('putting an owner out ends its invite and its machines, and nothing else', async () => {
+test('revoking a guest owner removes only its invite and its machines', async () => {
   const { owner, admission, invite } = await home();
   const [forum, friend, own] = [
     await invite('guest'),
@@ -64,7 +64,7 @@ test('putting an owner out ends its invite and its machines, and nothing else', 
   await expect(friend.join(removed)).rejects.toThrow();
 });
 
-test('the attempts of a crowd count against its own invite alone', async () => {
+test('a flood of join attempts is rate-limited per invite', async () => {
   const { invite } = await home();
   const [forum, friend, own] = [
     await invite('guest'),
@@ -79,7 +79,7 @@ test('the attempts of a crowd count against its own invite alone', async () => {
   await own.join();
 });
 
-test('a guest stays one, whatever records and keys its coordinator sends', async () => {
+test('a guest remains a guest, whatever records and keys its coordinator sends', async () => {
   const { owner, invite } = await home();
   const { join, id } = await invite('guest');
   const [guest, other] = [await join(), await machine()];

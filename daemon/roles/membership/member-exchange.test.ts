@@ -114,7 +114,7 @@ async function member(records: readonly Uint8Array[]): Promise<{
 
 const heard = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-test('a forged record is a complaint and changes nothing', async () => {
+test('a forged record is reported and ignored', async () => {
   const own = seal(admits(self, 1));
   const { membership, network, complaints } = await member([own]);
   const from = network.connect(cluster);
@@ -134,7 +134,7 @@ test('a forged record is a complaint and changes nothing', async () => {
   expect(membership.roleOf(other)).toBe('worker');
 });
 
-test('a key is taken from the cluster owner alone', async () => {
+test('a network key is accepted only from the cluster owner', async () => {
   const { membership, network, complaints } = await member([
     seal(admits(self, 1)),
     seal(admits(other, 2)),
@@ -149,7 +149,7 @@ test('a key is taken from the cluster owner alone', async () => {
   expect(newestKey(membership.require().state)).toEqual({ epoch: 2, key: key.networkKey });
 });
 
-test('all records are told to who comes, what is new to who is there, in messages of limited size', async () => {
+test('a connecting peer gets all records and connected peers get new ones, in bounded messages', async () => {
   const records = peers.map((peer, n) => seal(admits(peer, n + 1)));
   const { network } = await member(records);
   network.connect(cluster);

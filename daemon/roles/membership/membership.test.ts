@@ -76,7 +76,7 @@ async function join(joiner: Machine, at: Machine, token: InviteToken): Promise<v
 }
 
 describe('joining', () => {
-  test('makes a member on both sides, on disk before the answer', async () => {
+  test('records the member on both sides, and saves it before responding', async () => {
     const nas = await owner();
     const box = await machine(1);
     const token = read((await invite(nas)).token);
@@ -98,7 +98,7 @@ describe('joining', () => {
     expect(box.store.text).not.toContain(secret);
   });
 
-  test('asked again after a lost answer spends nothing and says the same', async () => {
+  test('can be retried after a lost response, with the same result and no extra invite use', async () => {
     const nas = await owner();
     const box = await machine(1);
     const token = read((await invite(nas)).token);
@@ -109,7 +109,7 @@ describe('joining', () => {
     expect(nas.membership.require().state.invites[0]?.spentBy).toEqual([box.membership.self]);
   });
 
-  test('of many at once lets in as many as the invite says', async () => {
+  test('concurrently admits only as many peers as the invite allows', async () => {
     const nas = await owner();
     const token = read((await invite(nas, 2)).token);
     const boxes = await Promise.all([1, 2, 3].map((number) => machine(number)));
@@ -118,7 +118,7 @@ describe('joining', () => {
     expect(nas.membership.require().roster.members()).toHaveLength(3);
   });
 
-  test('is not answered where it cannot be kept, and changes nothing', async () => {
+  test('gets no response and changes nothing if it cannot be saved', async () => {
     const nas = await owner();
     const box = await machine(1);
     const token = read((await invite(nas)).token);
@@ -131,7 +131,7 @@ describe('joining', () => {
     expect(await codeOfEnd(join(box, nas, token))).toBe('no fault');
   });
 
-  test('needs the proof: any change of the request is answered alike', async () => {
+  test('refuses any altered or replayed request with the same error', async () => {
     const nas = await owner();
     const box = await machine(1);
     const token = read((await invite(nas)).token);
@@ -161,7 +161,7 @@ describe('joining', () => {
     expect(nas.membership.require().roster.members()).toHaveLength(1);
   });
 
-  test('is limited in attempts, each peer for itself', async () => {
+  test('is rate-limited per peer', async () => {
     const nas = await owner();
     const [box, other] = await Promise.all([machine(1), machine(2)]);
     const token = read((await invite(nas)).token);
@@ -177,7 +177,7 @@ describe('joining', () => {
     expect(await codeOfEnd(join(box, nas, forged))).toBe('QD-8211');
   });
 
-  test('with another version of quantd spends nothing', async () => {
+  test('with another version of quantd does not use up the invite', async () => {
     const nas = await owner();
     const box = await machine(1);
     const token = read((await invite(nas)).token);
@@ -196,7 +196,7 @@ describe('joining', () => {
     expect(nas.membership.require().state.invites[0]?.spentBy).toEqual([]);
   });
 
-  test('believes no answer that the cluster owner did not sign for this machine', async () => {
+  test('rejects a response that the cluster owner did not sign for this machine', async () => {
     const nas = await owner();
     const [box, other] = await Promise.all([machine(1), machine(2)]);
     const token = read((await invite(nas, 2)).token);
@@ -208,7 +208,7 @@ describe('joining', () => {
     expect(box.membership.state).toBeUndefined();
   });
 
-  test('leaves a cluster that has members to itself', async () => {
+  test('is refused for a machine whose cluster already has other members', async () => {
     const [nas, rival] = await Promise.all([owner(), machine(3)]);
     await rival.membership.found('rival');
     const token = read((await invite(nas)).token);
@@ -224,7 +224,7 @@ describe('joining', () => {
 });
 
 describe('revoking', () => {
-  test('puts out, changes the key, and ends the invites that tell the old one', async () => {
+  test('removes the member, rotates the key, and closes invites that carry the old key', async () => {
     const nas = await owner();
     const [box, other] = await Promise.all([machine(1), machine(2)]);
     const first = read((await invite(nas, 3)).token);
@@ -249,7 +249,7 @@ describe('revoking', () => {
     expect(box.membership.roleOf(box.membership.self)).toBe('worker');
   });
 
-  test('is the cluster owner’s alone, and not for itself', async () => {
+  test('is allowed only for the cluster owner, who cannot revoke itself', async () => {
     const nas = await owner();
     const box = await machine(1);
     await join(box, nas, read((await invite(nas)).token));
@@ -262,7 +262,7 @@ describe('revoking', () => {
     expect(await codeOfEnd(nas.admission.revokeMembers([identities.toString()]))).toBe('QD-8235');
   });
 
-  test('a newer key is taken, an older one is not', async () => {
+  test('a newer key is accepted, and an older one is ignored', async () => {
     const box = await owner();
     const key = new Uint8Array(32).fill(9);
     await box.membership.takeKey({ epoch: 5, key });
@@ -272,7 +272,7 @@ describe('revoking', () => {
     expect(box.membership.require().state.networkKeys.length).toBeLessThanOrEqual(16);
   });
 
-  test('a name that two machines have is not enough', async () => {
+  test('refuses a name that two machines share', async () => {
     const nas = await owner();
     const [box, other] = await Promise.all([machine(1), machine(2)]);
     const { token, invite: given } = await nas.admission.invite({

@@ -81,7 +81,7 @@ function pair(clock: HandClock): {
   return { lobby, nearby, tokens, answers };
 }
 
-test('a token moves when both have agreed, in either order of looking', async () => {
+test('the token is sent only after both sides have approved', async () => {
   const clock = new HandClock();
   const { lobby, nearby, tokens, answers } = pair(clock);
   nearby.discovered(box, ['/ip4/10.0.0.2/tcp/1']);
@@ -104,7 +104,7 @@ test('a token moves when both have agreed, in either order of looking', async ()
   nearby.close();
 });
 
-test('no sequence of rings brings a token in but from who was approved', () => {
+test('a token is accepted only from an approved peer, under any sequence of requests', () => {
   const anyRing = fc.record({
     from: fc.constantFrom(coordinator, stranger),
     request: fc.oneof(
@@ -140,7 +140,7 @@ test('no sequence of rings brings a token in but from who was approved', () => {
   );
 });
 
-test('two of one name are told apart by their fingerprints', () => {
+test('two machines with the same name are distinguished by fingerprint', () => {
   const clock = new HandClock();
   const { lobby } = pair(clock);
   for (const from of [coordinator, stranger]) {
@@ -151,7 +151,7 @@ test('two of one name are told apart by their fingerprints', () => {
   expect(lobby.approve(first?.fingerprint ?? '')).toMatchObject({ peer: coordinator });
 });
 
-test('a machine that rings without end fills no list, and a silent one is forgotten', async () => {
+test('offers are capped at 32, and expire when a machine goes silent', async () => {
   const clock = new HandClock();
   const { lobby } = pair(clock);
   for (let n = 0; n < 300; n++) {
@@ -163,7 +163,7 @@ test('a machine that rings without end fills no list, and a silent one is forgot
   expect(lobby.offers()).toEqual([]);
 });
 
-test('a machine that goes away is no longer shown, and is when it is back', async () => {
+test('a machine is hidden when it goes offline, and listed again when it returns', async () => {
   const clock = new HandClock();
   let isThere = true;
   const { lobby } = pair(clock);

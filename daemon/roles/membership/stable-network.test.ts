@@ -66,7 +66,7 @@ const message = { kind: 'release', id: 0 } as const;
 const pull = [[], { kind: 'extent', run: '', unit: '', bytes: 0 }, new Uint8Array()] as const;
 const options = { signal: new AbortController().signal };
 
-test('a change of nodes is peers that go and peers that come', async () => {
+test('replacing the node disconnects the old peers and connects the new ones', async () => {
   const network = new StableNetwork('self');
   const events: string[] = [];
   const stop = network.listen({
@@ -94,7 +94,7 @@ test('a change of nodes is peers that go and peers that come', async () => {
   expect(events).toHaveLength(8);
 });
 
-test('a new node serves what the last one did, until that is withdrawn', () => {
+test('a new node keeps serving what the previous one served, until it is withdrawn', () => {
   const network = new StableNetwork('self');
   const stop = network.serve({ read: async () => undefined });
   const first = new FakeNetwork();
@@ -107,7 +107,7 @@ test('a new node serves what the last one did, until that is withdrawn', () => {
   expect(second.providers.size).toBe(0);
 });
 
-test('one listener given twice hears twice, and leaves once each', () => {
+test('a listener added twice is called twice, and each subscription ends separately', () => {
   const network = new StableNetwork('self');
   let heard = 0;
   const listener: NetworkListener = { connected: () => heard++ };
@@ -119,7 +119,7 @@ test('one listener given twice hears twice, and leaves once each', () => {
   expect(heard).toBe(3);
 });
 
-test('a listener may leave while it is told', () => {
+test('a listener may unsubscribe during its callback', () => {
   const network = new StableNetwork('self');
   const events: string[] = [];
   let stop = (): void => undefined;

@@ -94,7 +94,7 @@ async function assemble({ output, extents }: Made, change?: (file: OutputFile) =
   return { assembler, path: join(path, output.file), close };
 }
 
-test('the digest of reading back is that of the sealed file', async () => {
+test('the read-back digest matches the sealed file', async () => {
   await fc.assert(
     fc.asyncProperty(anyOutput, async (made) => {
       const { assembler, path, close } = await assemble(made);
@@ -113,7 +113,7 @@ test('the digest of reading back is that of the sealed file', async () => {
   );
 });
 
-test('a changed byte loses its extent, or is put right where no extent lies', async () => {
+test('a corrupt byte invalidates its extent, or is repaired if it is outside all extents', async () => {
   await fc.assert(
     fc.asyncProperty(
       anyOutput,
@@ -192,7 +192,7 @@ test('blocks that were read ahead are not read again, and are checked all the sa
 });
 
 // Goal: what is put right is looked at too, so that a disk which keeps nothing cannot be sealed.
-test('padding that the disk does not take is a fault', async () => {
+test('padding that cannot be written to disk is an error', async () => {
   const made = makeOutput(new Uint8Array(64), [[0, new Uint8Array(500).fill(7)]], 12);
   let isDeaf = false;
   const { assembler, path, close } = await assemble(made, (file) => {
@@ -232,7 +232,7 @@ test('a sealed file that was changed is a fault, and so is a shorter one', async
   await close();
 });
 
-test('blocks of other kernels are made again, and a sealed file of them is not taken for ours', async () => {
+test('blocks from different kernels are recomputed, and a file sealed with them is not reused', async () => {
   const extents = [Uint8Array.of(1, 2, 3), Uint8Array.of(4, 5)];
   const { output } = makeOutput(
     Uint8Array.of(9),
@@ -281,7 +281,7 @@ test('blocks of other kernels are made again, and a sealed file of them is not t
   await directory.close();
 });
 
-test('a later run makes again what this one has invalidated, and nothing else', async () => {
+test('a later run recomputes only the invalidated extents', async () => {
   const parts = [7, 8, 9].map((byte) => [0, new Uint8Array(50).fill(byte)] as const);
   const made = makeOutput(Uint8Array.of(1), parts, 0);
   const { assembler, path, close } = await assemble(made);

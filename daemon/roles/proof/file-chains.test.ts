@@ -94,7 +94,7 @@ const fragmentsOf = ({ offset, bytes }: FilePiece): Uint8Array[] => [
   sha256(FILE.subarray(offset, offset + bytes)),
 ];
 
-test('a piece for all is fetched once, and given from the own disk; others are not kept', async () => {
+test('a shared piece is fetched once and served from local disk, and other pieces are not kept', async () => {
   const { chains, fetched, dropped } = await chainsOf();
   chains.start((error) => {
     throw error;
@@ -113,7 +113,7 @@ test('a piece for all is fetched once, and given from the own disk; others are n
   expect(dropped).toEqual(['records', 'store']);
 });
 
-test('bytes that an earlier process has kept and a crash has torn are fetched again before they are promised', async () => {
+test('cached bytes torn by a crash are fetched again before they are offered', async () => {
   const { chains, kept, fetched } = await chainsOf();
   await chains.keep(OWN);
   const again = await chainsOf();

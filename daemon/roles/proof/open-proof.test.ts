@@ -104,7 +104,7 @@ async function recorded(): Promise<ReturnType<typeof filesInMemory>> {
   return files;
 }
 
-test('of a run that continues otherwise only what is of the source’s bytes stays', async () => {
+test('a run resumed in another mode keeps only extents made from verified source bytes', async () => {
   const files = await recorded();
   const { assembler, forgotten } = assemblerOf();
   await settle(files, assembler);
@@ -112,7 +112,7 @@ test('of a run that continues otherwise only what is of the source’s bytes sta
   expect(files.files.size).toBe(0);
 });
 
-test('a run that never was of several machines keeps everything', async () => {
+test('a run that only ever used one machine keeps all its extents', async () => {
   const { assembler, forgotten } = assemblerOf();
   await settle(filesInMemory(), assembler);
   expect(forgotten).toEqual([]);
@@ -124,7 +124,7 @@ test('a sealed output counts as proven', () => {
   expect(forgotten).toEqual([]);
 });
 
-test('records are read again, but for a file that was forgotten and lines that are none', async () => {
+test('records are reloaded, except invalid lines and those of a forgotten file', async () => {
   const files = await recorded();
   files.files.set('x', new TextEncoder().encode('[["zz",1,2,"",3],{}]'));
   files.files.set('y', new TextEncoder().encode('{'));

@@ -7,7 +7,7 @@ const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(by
 
 // Goal: whoever has waited for the records knows that all of them are on the disk. Method: the disk is
 // full when they are written by themselves, and has space again when somebody waits for them.
-test('records that could not be written are written with the next', async () => {
+test('records that failed to be written are included in the next write', async () => {
   const files = new Map<string, Uint8Array>();
   let isFull = false;
   const disk: DurableFiles = {

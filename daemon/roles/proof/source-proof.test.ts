@@ -212,7 +212,7 @@ const readerOf = (files: ReadonlyMap<string, Uint8Array>): OriginReader => ({
   },
 });
 
-test('any cut, any holders, any order: the chain closes on each file’s digest', async () => {
+test("the hash chain matches each file's digest for any split, holders and order", async () => {
   await fc.assert(
     fc.asyncProperty(anyCase, async (each) => {
       const { ended, proof, mine } = await play(each, readerOf(each.files));
@@ -227,7 +227,7 @@ test('any cut, any holders, any order: the chain closes on each file’s digest'
   );
 });
 
-test('one wrong bit, whoever has used it: the file is named and dropped everywhere', async () => {
+test('one wrong bit on any machine gets the file reported and dropped everywhere', async () => {
   await fc.assert(
     fc.asyncProperty(anyCase, fc.nat(), async (each, at) => {
       const wrong = each.cuts[at % each.cuts.length] as Boundary;
@@ -270,7 +270,7 @@ test('one wrong bit, whoever has used it: the file is named and dropped everywhe
 });
 
 test.each(['a', LOCAL_PEER])(
-  '%s used other bytes than it keeps: the chain stays open',
+  'the proof fails if peer %s used different bytes than it stored',
   async (user) => {
     const bytes = Uint8Array.from({ length: 100 }, (_, index) => index);
     const files = new Map([['one', bytes]]);

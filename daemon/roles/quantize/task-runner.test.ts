@@ -74,7 +74,7 @@ test.each([
   [5, 2e5, signal],
   [0, 5e4, signal],
   [0, 1e6, AbortSignal.abort()],
-])('%i tasks are made ahead in %i bytes', async (count, memoryBytes, stop) => {
+])('precomputes %i tasks within %i bytes', async (count, memoryBytes, stop) => {
   const runner = new TaskRunner(kernels);
   await runner.runAhead(unhashed.tasks, source, { leasesMax: 2, memoryBytes }, stop);
   expect(runner.sourceBytesRead).toBe(count * bytesOfOne);
@@ -82,7 +82,7 @@ test.each([
   expect(runner.sourceBytesRead).toBe(content.length);
 });
 
-test('a task that fails ahead is made when it is asked for', async () => {
+test('a task whose precomputation fails is computed on demand', async () => {
   const runner = new TaskRunner(kernels);
   const broken = { read: () => Promise.reject(new Error('unreadable')) };
   await runner.runAhead(unhashed.tasks, broken, { leasesMax: 2, memoryBytes: 1e6 }, signal);

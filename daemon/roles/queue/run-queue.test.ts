@@ -76,7 +76,7 @@ class Life {
 
 const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-test('long runs take turns; others, and what is to run beside, begin at once', async () => {
+test('long runs are queued, while short and explicitly concurrent runs start at once', async () => {
   const life = new Life(new Map());
   const first = await life.queue.submit(request('/a'), {});
   await life.queue.submit(request('/b'), {});
@@ -108,7 +108,7 @@ test('a daemon that is being replaced hands over late requests, and resumes noth
   expect(() => life.queue.find(late.run)).toThrow(/QD-7101/);
 });
 
-test('the same request finds its run, and continues it where it was stopped', async () => {
+test('repeating a request resumes its stopped run', async () => {
   const life = new Life(new Map());
   const first = await life.queue.submit(request('/a'), {});
   expect((await life.queue.submit(request('/a'), {})).run).toBe(first.run);
@@ -129,7 +129,7 @@ test('the same request finds its run, and continues it where it was stopped', as
   expect((await life.queue.submit(request('/a'), {})).run).toBe(3);
 });
 
-test('a release of 0.2.0 ends with its default text, and without scores', async () => {
+test('a release started by 0.2.0 is matched despite newer calibration and scoring defaults', async () => {
   const { queue } = new Life(new Map());
   const typed = (more: object): RunRequest => request('/a', { kind: 'release', ...more });
   const before = await queue.submit(typed({ calibration: { default: true } }), {});
@@ -174,7 +174,7 @@ test('records the version that starts a run, and trusts it over the format', asy
   ]);
 });
 
-test('a run that was begun before conversations were recognized continues without', async () => {
+test('a run started before conversation detection existed resumes without it', async () => {
   const life = new Life(new Map());
   const typed = (source: string, more: object): RunRequest =>
     request(source, { calibration: { files: [{ path: '/c', given: 'c' }], ...more } });
@@ -184,7 +184,7 @@ test('a run that was begun before conversations were recognized continues withou
   expect((await life.queue.submit(typed('/b', { recognize: false }), {})).run).not.toBe(other.run);
 });
 
-test('a run that is being stopped says so everywhere until it has ended', async () => {
+test('a run is reported as stopping everywhere until it has ended', async () => {
   const life = new Life(new Map());
   const run = await life.queue.submit(request('/busy'), {});
   await settled();
@@ -203,7 +203,7 @@ test('a run that is being stopped says so everywhere until it has ended', async 
   expect(reported.map(({ type }) => type)).toEqual(['progress', 'done']);
 });
 
-test('the next daemon continues what was cut off or paused, and nothing that was stopped', async () => {
+test('the next daemon resumes interrupted and paused runs, but not stopped ones', async () => {
   const disk = new Map<number, RunRecord>();
   const first = new Life(disk);
   for (const source of ['/cut', '/waiting', '/stopped']) {
@@ -222,7 +222,7 @@ test('the next daemon continues what was cut off or paused, and nothing that was
   expect((await second.queue.submit(request('/new'), {})).run).toBe(4);
 });
 
-test('a run that kills its daemon again and again is given up', async () => {
+test('a run that repeatedly crashes its daemon is abandoned', async () => {
   const disk = new Map<number, RunRecord>();
   await new Life(disk).queue.submit(request('/greedy'), {});
   for (const crashes of [1, 2]) {
@@ -235,14 +235,14 @@ test('a run that kills its daemon again and again is given up', async () => {
   expect(disk.get(1)).toMatchObject({ state: 'failed', fault: { code: 'QD-7102' } });
 });
 
-test('a request with an address that is refused is recorded nowhere', async () => {
+test('a request with a rejected URL is not recorded', async () => {
   const disk = new Map<number, RunRecord>();
   const refused = new Life(disk).queue.submit(request('hf:a/b', { hub: { url: 'refused' } }), {});
   await expect(refused).rejects.toThrow(FaultError);
   expect(disk.size).toBe(0);
 });
 
-test('a daemon that ends pauses its runs; the token of a hub is kept for those alone', async () => {
+test('shutdown pauses active runs, and keeps the hub token only for those', async () => {
   const disk = new Map<number, RunRecord>();
   const life = new Life(disk);
   const proxy = { https: 'http://user:hf_secret@proxy.example' };

@@ -28,7 +28,7 @@ function memoryFile(): {
   };
 }
 
-test('a line that a crash tore takes none of those with it that come after', async () => {
+test('a line torn by a crash does not corrupt later lines', async () => {
   const file = memoryFile();
   const key = identityOf(new Uint8Array(32).fill(3));
   const before = new AttestationLog(file, key);

@@ -27,7 +27,7 @@ function fileOf(calls: Call[]): Parameters<typeof hashPieces>[0] {
 
 const { signal } = new AbortController();
 
-test('any pieces', async () => {
+test('hashes pieces of any size in order, in bounded batches', async () => {
   const size = fc.oneof(fc.nat(10), fc.nat(BATCH_BYTES), fc.nat(3 * BATCH_BYTES));
   await fc.assert(
     fc.asyncProperty(fc.array(size, { minLength: 1, maxLength: 30 }), async (sizes) => {
@@ -63,7 +63,7 @@ test('any pieces', async () => {
   );
 });
 
-test('many small ones, and none at all', async () => {
+test('hashes many small pieces, and an empty list', async () => {
   const many: Call[] = [];
   const pieces = Array.from({ length: 10_000 }, () => ({ bytes: 1 }));
   await hashPieces(fileOf(many), pieces, { onBytes: () => undefined, signal });
@@ -74,7 +74,7 @@ test('many small ones, and none at all', async () => {
   expect([...digest]).toEqual([1]);
 });
 
-test('even pieces cover a file', () => {
+test('equal-sized pieces cover the whole file', () => {
   expect([...evenPieces(0)]).toEqual([]);
   expect([...evenPieces(2 * BATCH_BYTES + 5)]).toEqual([
     { offset: 0, bytes: BATCH_BYTES },
@@ -83,7 +83,7 @@ test('even pieces cover a file', () => {
   ]);
 });
 
-test('an abort ends it between two readings', async () => {
+test('an abort stops hashing between two reads', async () => {
   const calls: Call[] = [];
   const stop = new AbortController();
   const reading = hashPieces(fileOf(calls), evenPieces(3 * BATCH_BYTES), {

@@ -161,7 +161,7 @@ function expectAllReceived(): void {
   }
 }
 
-test('each byte is read once and goes to the storage, in one commit; a second time nothing does', async () => {
+test('uploads each byte once in a single commit, and nothing when repeated', async () => {
   const events = await run();
   expectAllReceived();
   // One byte of each is asked for beforehand, to see that it is there.
@@ -181,7 +181,7 @@ test('each byte is read once and goes to the storage, in one commit; a second ti
   expect(pulled).toBe(total + count);
 });
 
-test('a storage that is busy in the midst of it, and a commit that fails: nothing is sent twice', async () => {
+test('nothing is uploaded twice after a busy storage server and a failed commit', async () => {
   hub.rule({
     ...{ at: 'storage', path: `${digestOf(contents['a-large.gguf'] ?? encoded(''))}/4`, times: 2 },
     trouble: { kind: 'status', status: 503 },
@@ -196,7 +196,7 @@ test('a storage that is busy in the midst of it, and a commit that fails: nothin
   expect([pulled, hub.uploads.puts.length]).toEqual([count, length]);
 });
 
-test('a machine that is away is named before anything is sent; a list alone tells of it', async () => {
+test('an offline machine is reported before any upload, and in the preview', async () => {
   away.add('b');
   const fault = await faultOf();
   expect(fault.kind.code).toBe('QD-6706');
@@ -217,7 +217,7 @@ test('a machine that is away is named before anything is sent; a list alone tell
   expect(hub.asked.filter(({ method }) => method !== 'GET')).toEqual([]);
 });
 
-test('a machine that goes away in the midst of it ends it; later it continues', async () => {
+test('publishing fails if a machine disconnects mid-upload, and resumes later', async () => {
   onPull = (blob) => {
     if (blob.offset < 2 * MIB || hex(blob.id) !== idOf('a-large.gguf') || blob.bytes === 1) return;
     away.add('a');
@@ -233,7 +233,7 @@ test('a machine that goes away in the midst of it ends it; later it continues', 
 });
 
 test.each(Object.keys(contents))(
-  'other bytes of %s than were sealed never get there',
+  '%s is not published if its bytes changed after sealing',
   async (name) => {
     onPull = ({ id, offset, bytes }, into) => {
       if (hex(id) === idOf(name) && offset === 0 && bytes > 1) into[5] = (into[5] ?? 0) ^ 1;
@@ -248,7 +248,7 @@ test.each(Object.keys(contents))(
   },
 );
 
-test('a file that lies in the folder too is sent from there', async () => {
+test('a file that is also in the local folder is uploaded from there', async () => {
   const here = contents['a-small.gguf'] ?? encoded('');
   files.set('a-small.gguf', here);
   await run();
@@ -256,7 +256,7 @@ test('a file that lies in the folder too is sent from there', async () => {
   expect(pulled).toBe(total - here.length + count - 1);
 });
 
-test('a record that tells of other outputs than the lockfile is refused', async () => {
+test('a record whose outputs differ from the lockfile is refused', async () => {
   const [first, ...rest] = leftOutputs();
   if (first === undefined) throw new Error('there are some');
   const records: [RegExp, Uint8Array][] = [

@@ -136,7 +136,7 @@ const received = (): Record<string, Buffer> =>
 const writes = (): string[] =>
   hub.asked.filter(({ method }) => method !== 'GET').map(({ method, url }) => `${method} ${url}`);
 
-test('afterwards the repository has the files of the folder; a second time nothing is sent', async () => {
+test('publishes the files of the folder, and uploads nothing when repeated', async () => {
   put();
   const events = await run();
   const { SHA256SUMS, ...rest } = received();
@@ -169,7 +169,7 @@ test('only what has changed is sent', async () => {
   expect(hub.uploads.puts).toHaveLength(4);
 });
 
-test('a list alone says what would go where, and sends nothing', async () => {
+test('a dry run lists the files and their destination, and uploads nothing', async () => {
   put();
   const plan = only(await run({ confirmed: false, dryRun: true, private: true }), 'publish');
   expect(plan).toMatchObject({ exists: false, private: true, card: [] });
@@ -186,7 +186,7 @@ test('a list alone says what would go where, and sends nothing', async () => {
   }
 }, 120_000);
 
-test('a text that may be private is sent only if its user says so', async () => {
+test("a possibly private text is uploaded only with the user's consent", async () => {
   put();
   expect(await faultOf({ shareCalibration: undefined })).toMatch(/QD-6309.*calibration\/text.txt/);
   expect(writes()).toEqual([]);
@@ -222,7 +222,7 @@ test('files that the storage has already are not sent again', async () => {
   expect(hub.uploads.puts).toHaveLength(puts);
 });
 
-test('a storage that is busy for a moment, and a private repository', async () => {
+test('publishes a private repository despite a briefly busy storage server', async () => {
   put();
   hub.rule({ at: 'storage', path: '/lfs/', times: 2, trouble: { kind: 'status', status: 503 } });
   const events = await run({ private: true });
@@ -237,13 +237,13 @@ test('a storage that is busy for a moment, and a private repository', async () =
   expect(sent).not.toHaveLength(0);
 });
 
-test('the files that the repository then lists are compared with those that were sent', async () => {
+test("checks the repository's file list against the uploaded files", async () => {
   put();
   hub.rule({ at: 'hub', path: '/tree/', trouble: { kind: 'text', text: '[]' } });
   expect(await faultOf()).toMatch(/QD-6308.*it is missing/);
 });
 
-test('folders that are not as they should be', async () => {
+test('refuses invalid release folders before uploading anything', async () => {
   expect(await faultOf()).toMatch(/QD-6304/);
   put({ 'README.md': '# no head\n', SHA256SUMS: '' });
   rmSync(join(folder, 'SHA256SUMS'));
@@ -266,7 +266,7 @@ test('folders that are not as they should be', async () => {
   expect(writes()).toEqual([]);
 });
 
-test('a user without permission to write', async () => {
+test('publishes nothing without write permission or to an invalid repository name', async () => {
   put();
   expect(await faultOf({ hub: { url: hub.url } })).toMatch(/QD-6307/);
   expect(await faultOf({ hub: { url: hub.url, token: 'hf_other' } })).toMatch(/QD-2506/);

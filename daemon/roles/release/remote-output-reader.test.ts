@@ -17,7 +17,7 @@ const clock = {
   },
 };
 
-test('any places in any order; a pull in so many fails', async () => {
+test('reads any ranges in any order, despite intermittent pull failures', async () => {
   const { signal } = new AbortController();
   const place = fc.record({
     offset: fc.nat(content.length - 1),

@@ -109,13 +109,13 @@ function flipped(bytes: Uint8Array, byte: number, bit: number): Uint8Array {
   return bytes;
 }
 
-test('a release as it was made has nothing wrong', async () => {
+test('an untouched release passes verification', async () => {
   const { code, faults, warnings, verified } = await verify(whole);
   expect([code, faults, warnings]).toEqual([undefined, [], []]);
   expect(verified).toMatchObject({ signer: SIGNER, files: 9, tensors: 5, types: 'lockfile' });
 });
 
-describe('one bit', () => {
+describe('a flipped bit', () => {
   const names = [...whole.keys()];
 
   test('in any file is found, and the file is named', async () => {
@@ -139,7 +139,7 @@ describe('one bit', () => {
   });
 
   // Where a reader may look away: spaces, spare bits of base64, letters that may be capitals.
-  test('in the signature or in SHA256SUMS is found at every place', () => {
+  test('in the signature or in SHA256SUMS is detected at any position', () => {
     const bytesOf = (file: string): Uint8Array => whole.get(file) ?? new Uint8Array(0);
     const lock = bytesOf(LOCK_FILE);
     const listed = pureFiles(wholeLock.lock);
@@ -235,7 +235,7 @@ describe('an output that was left on another machine', () => {
     expect(verified).toMatchObject({ files: 8, left: 1 });
   });
 
-  test('is read if it is in the folder all the same', async () => {
+  test('is verified if it is also in the local folder', async () => {
     const files = leaving({ bytes });
     files.set(file, flipped((whole.get(file) ?? new Uint8Array(0)).slice(), 40, 1));
     expect((await verify(files)).faults[0]).toMatchObject({ file });
@@ -251,14 +251,14 @@ describe('an output that was left on another machine', () => {
   });
 });
 
-describe('who signed', () => {
+describe('the signer', () => {
   test('is checked with --signer', async () => {
     expect((await verify(whole, { signer: SIGNER })).code).toBe(undefined);
     const other = await verify(whole, { signer: `${SIGNER}x` });
     expect(other.faults).toMatchObject([{ code: 'QD-6507' }]);
   });
 
-  test('may be nobody, unless someone is asked for', async () => {
+  test('is optional unless a specific one is required', async () => {
     const files = new Map(whole);
     files.delete(SIGNATURE_FILE);
     const { code, warnings } = await verify(files);
@@ -278,7 +278,7 @@ describe('who signed', () => {
   });
 });
 
-describe('a signed lockfile that is hostile', () => {
+describe('a signed but malicious lockfile', () => {
   const edits: Record<string, (lock: LockFile) => unknown> = {
     'a path that leaves the folder': ({ lock, run }) => ({
       lock: {
@@ -313,7 +313,7 @@ describe('a signed lockfile that is hostile', () => {
       lock: { ...lock, model: { ...lock.model, elements: -1 } },
       run,
     }),
-    'a field that nobody knows': ({ lock, run }) => ({ lock: { ...lock, extra: 1 }, run }),
+    'an unknown field': ({ lock, run }) => ({ lock: { ...lock, extra: 1 }, run }),
     'an impossible schema': ({ lock, run }) => ({ lock: { ...lock, schema: 0 }, run }),
     'itself among its files': ({ lock, run }) => ({
       lock,
@@ -337,7 +337,7 @@ describe('a signed lockfile that is hostile', () => {
     expect(releaseFaults.newerLock.hint).toContain(UPGRADE);
   });
 
-  test('cut anywhere is refused', async () => {
+  test('is refused if truncated anywhere', async () => {
     const bytes = whole.get(LOCK_FILE) ?? new Uint8Array(0);
     await fc.assert(
       fc.asyncProperty(fc.nat(bytes.length - 3), async (length) => {
@@ -350,7 +350,7 @@ describe('a signed lockfile that is hostile', () => {
     );
   });
 
-  test('is refused if it gives a key twice, is nested without end, or is not an object', async () => {
+  test('is refused if it has a duplicate key, is nested too deeply, or is not an object', async () => {
     const text = new TextDecoder().decode(whole.get(LOCK_FILE));
     for (const hostile of [
       text.replace('"run":', '"run": {}, "run":'),

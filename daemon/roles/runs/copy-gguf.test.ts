@@ -123,7 +123,7 @@ const finals = (): string[] =>
     .filter((name) => name.endsWith('.gguf'))
     .sort();
 
-test('split, merge and once more: the same bytes, and nothing is made twice', async () => {
+test('split and merge restore the original bytes, and repeating them copies nothing', async () => {
   // One of them is larger than a run may be, and is copied in two.
   bytes = make([5, COPY_BYTES_MAX + 3, 64, 700, 1]);
   writeFileSync(whole, bytes);
@@ -142,7 +142,7 @@ test('split, merge and once more: the same bytes, and nothing is made twice', as
   expect(readdirSync(place).filter((name) => name.endsWith('.part'))).toEqual([]);
 });
 
-test('an interrupted copy is gone on with, and what has changed meanwhile is copied again', async () => {
+test('an interrupted copy resumes, and recopies what has changed since', async () => {
   const out = { out: at('r.gguf') };
   expect(await codeOfEnd(run(retouch(out), interruption(3)))).toBe('QD-1301');
   expect(finals()).toEqual(['whole.gguf']);
@@ -187,7 +187,7 @@ function limited(real: Source): Source {
   };
 }
 
-test('a finished file of another source is not taken for this one', async () => {
+test('a finished file from another source is not reused', async () => {
   await run(retouch({ out: at('r.gguf') }));
   bytes.fill(0xee, bytes.length - 100, bytes.length - 50);
   writeFileSync(whole, bytes);
@@ -196,7 +196,7 @@ test('a finished file of another source is not taken for this one', async () => 
   expect(dataOf(at('r.gguf')).equals(bytes.subarray(dataStart))).toBe(true);
 });
 
-test('a byte that the disk loses is copied again; a disk that loses it again is told of', async () => {
+test('a byte corrupted on disk is copied again, and repeated corruption is reported', async () => {
   const losing =
     (times: number) =>
     (real: OutputDirectory): OutputDirectory => ({
@@ -234,7 +234,7 @@ test('a source that changes while it is copied leaves no file', async () => {
   expect(finals()).toEqual(['whole.gguf']);
 });
 
-test('no output is written over its source, by whatever name it goes', async () => {
+test('an output never overwrites its source, even under another name', async () => {
   linkSync(whole, at('hard.gguf'));
   symlinkSync(whole, at('soft.gguf'));
   await run(split());
@@ -249,7 +249,7 @@ test('no output is written over its source, by whatever name it goes', async () 
   expect(readFileSync(whole).equals(bytes)).toBe(true);
 });
 
-test('files in the way stay, and a full disk is reported first', async () => {
+test('existing files are not overwritten, and a full disk is reported up front', async () => {
   writeFileSync(at('m-00002-of-00003.gguf'), 'mine');
   expect(await codeOfEnd(run(split()))).toBe('QD-6002');
   expect(finals()).toEqual(['m-00002-of-00003.gguf', 'whole.gguf']);
@@ -267,7 +267,7 @@ test('files in the way stay, and a full disk is reported first', async () => {
   expect(existsSync(at('w.gguf.part'))).toBe(false);
 });
 
-test('in its place a file is replaced when the new one is whole, and never by a part', async () => {
+test('an in-place edit replaces the file only when the new one is complete', async () => {
   expect(await codeOfEnd(run(retouch(), { drain: AbortSignal.abort() }))).toBe('QD-1301');
   expect(await codeOfEnd(run(retouch(), interruption(1)))).toBe('QD-1301');
   expect(readFileSync(whole).equals(bytes)).toBe(true);
@@ -285,7 +285,7 @@ test('in its place a file is replaced when the new one is whole, and never by a 
   expect(readFileSync(whole).equals(bytes)).toBe(true);
 });
 
-test('whatever step is the last before a crash, the old file or the new one is there', async () => {
+test('a crash at any step leaves either the old file or the new one', async () => {
   const old = Buffer.from(smallGguf());
   writeFileSync(at('small.gguf'), old);
   const choice = { source: at('small.gguf'), out: undefined };
@@ -331,7 +331,7 @@ test('whatever step is the last before a crash, the old file or the new one is t
   }
 });
 
-test('a part that is retouched into another folder brings a hint that the other parts are not there', async () => {
+test('editing one part into another folder warns that the other parts are not there', async () => {
   await run(split());
   const source = at('m-00001-of-00003.gguf');
   const events = await run(retouch({ source, out: at('elsewhere.gguf') }));
@@ -342,7 +342,7 @@ test('a part that is retouched into another folder brings a hint that the other 
   expect((await run(retouch({ source })))[0]).toMatchObject({ type: 'copy' });
 });
 
-test('a link that is retouched in its place becomes a file, and what it leads to stays', async () => {
+test('editing a link in place replaces it with a file and leaves its target unchanged', async () => {
   symlinkSync('whole.gguf', at('link.gguf'));
   await run(retouch({ source: at('link.gguf') }));
   expect(readFileSync(whole).equals(bytes)).toBe(true);
@@ -351,9 +351,9 @@ test('a link that is retouched in its place becomes a file, and what it leads to
 
 test.each<readonly [string, () => GgufRequest, string]>([
   ['a directory', () => split({ source: place }), 'QD-3401'],
-  ['a file that is no GGUF', () => split({ source: fileURLToPath(import.meta.url) }), 'QD-3101'],
+  ['a file that is not a GGUF', () => split({ source: fileURLToPath(import.meta.url) }), 'QD-3101'],
   ['two limits', () => split({ maxBytes: 7 }), 'QD-3416'],
-  ['a chat template that is none', () => retouch({ chatTemplate: whole }), 'QD-3414'],
+  ['an invalid chat template', () => retouch({ chatTemplate: whole }), 'QD-3414'],
   ['a chat template that is not there', () => retouch({ chatTemplate: at('no') }), 'QD-6201'],
 ])('%s is refused', async (_, request, code) => {
   expect(await codeOfEnd(run(request()))).toBe(code);

@@ -13,7 +13,7 @@ const local = {} as Parameters<typeof findDestination>[2];
 const ports = { splitPath: () => ({ directory: '/out', file: '' }) };
 const request = { kind: 'quantize', out: '/out' } as QuantizeRequest;
 
-test('the names of before are those that nobody chose', () => {
+test('previous default names are considered only if the user gave no name', () => {
   expect(findDestination(request, described, local, ports)).toEqual({
     outDir: '/out',
     previousDirs: [],
@@ -24,7 +24,7 @@ test('the names of before are those that nobody chose', () => {
   expect(findDestination(named, described, local, ports).previousNames).toEqual(['Marlowe-9B-it']);
 });
 
-test('a release has a folder of its own name, and had one of its former', async () => {
+test('a release folder is named after the model, and one in use under a previous name is found', async () => {
   const places = releaseDestination('/out', 'Marlowe-9B-it', ['gemma4', 'Marlowe-9B-it']);
   expect(places).toMatchObject({
     outDir: '/out/Marlowe-9B-it-GGUF',

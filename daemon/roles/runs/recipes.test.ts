@@ -63,7 +63,7 @@ const plansOf = ({ model, name }: DescribedSource, { outputs }: Recipe) =>
     ...{ compat: parseCompat(undefined), dryRun: true },
   });
 
-test('the recipe of a type makes to the byte of the header what --type makes', async () => {
+test('the recipe for a type gives a header byte-identical to that of --type', async () => {
   const models = await Promise.all(
     ['tiny-gemma4', 'tiny-gemma4-e', 'tiny-gemma4-k'].map(described),
   );
@@ -96,7 +96,7 @@ function attempt<T>(work: () => T): T | string {
   }
 }
 
-test('a recipe of a type says in its comments what the tables say', () => {
+test("the comments in a type's recipe match the type tables", () => {
   expect(listRecipes().map(({ name }) => name)).toEqual(
     [...ftypes, ...expertMixes].map(({ name }) => name),
   );
@@ -133,7 +133,7 @@ tensors = [
 ]
 `;
 
-test('a check tells the types of a plan, and which patterns do nothing', async () => {
+test('checking a recipe reports the planned types and the patterns that have no effect', async () => {
   const report = await checked(useful, 'tiny-gemma4-k');
   expect(report.faults).toEqual([]);
   expect(report.warnings).toEqual([

@@ -53,7 +53,7 @@ function kernelsOf(
   return Object.assign(made, { kernels });
 }
 
-test('the least time of some matmuls counts', async () => {
+test('the benchmark uses the fastest of several matmuls', async () => {
   const made = kernelsOf([6, 2, ...Array.from({ length: 18 }, () => 3)]);
   const speed = await benchmarkMultiplying('weights', made.kernels, made.clock);
   expect(speed).toBe((MULTIPLICATIONS * 1000) / 2);
@@ -69,7 +69,7 @@ test('the least time of some matmuls counts', async () => {
   expect(job?.state.get('into')?.length).toBe(2 * 256 * 256);
 });
 
-test('a slow machine multiplies twice', async () => {
+test('the benchmark stops after two matmuls on a slow machine', async () => {
   const { kernels, clock, jobs } = kernelsOf([300, 200, 1]);
   expect(await benchmarkMultiplying('weights', kernels, clock)).toBe(
     (MULTIPLICATIONS * 1000) / 200,

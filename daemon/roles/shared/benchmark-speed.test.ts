@@ -5,7 +5,7 @@ import { benchmarkSpeed } from './benchmark-speed.ts';
 
 // Goal: the rating is that of the fastest job, whatever the neighbours do. Method: kernels whose
 // jobs take as long as the test says, on a clock that only they turn.
-test('the least time counts, for all threads together', async () => {
+test('the benchmark uses the fastest round, across all threads', async () => {
   let nowMs = 0;
   const clock: Clock = { now: () => nowMs, after: () => () => undefined };
   const jobs: QuantizeJob[] = [];
@@ -40,7 +40,7 @@ test('the least time counts, for all threads together', async () => {
   }
 });
 
-test('a machine that is far too busy is not measured for long', async () => {
+test('the benchmark ends early on an overloaded machine', async () => {
   let nowMs = 0;
   let jobs = 0;
   const kernels = {

@@ -66,7 +66,7 @@ const plan = {
   ],
 } as never as Plan;
 
-test.each([1, 30])('reading counts once, each type by itself, at a load of %i', async (load) => {
+test.each([1, 30])('times reading once and each type separately, at a load of %i', async (load) => {
   const { kernels, clock, jobs } = machine(load);
   const { speed, reading, making } = await benchmarkTypes(plan, kernels, clock);
   const elements = (jobs[0]?.rows ?? 0) * (jobs[0]?.columns ?? 0);
@@ -85,7 +85,7 @@ test.each([1, 30])('reading counts once, each type by itself, at a load of %i', 
   expect(await benchmarkHashing(kernels, clock)).toBeCloseTo((2 * 2 ** 20 * 1000) / 4, 3);
 });
 
-test('several threads share what the processors have given', async () => {
+test('CPU time is divided by the number of threads', async () => {
   const { kernels, clock } = machine(1);
   const { quantize } = kernels;
   const job = { source: new Uint8Array(), element: 'BF16', rows: 1, columns: 1, targets: [] };

@@ -26,13 +26,13 @@ test.each([
   [['a', 'b'], ['a', 'b'], 2000],
   [['a', 'b', 'c'], ['a', 'b'], 5000],
   [[], [], 0],
-])('of %j %j are here, after %i ms', async (wanted, here, ms) => {
+])('waiting for peers %j returns %j after %i ms', async (wanted, here, ms) => {
   const { time, ports } = world({ a: 0, b: 2000, c: 60_000 });
   expect([...(await waitForPeers(wanted, ports, undefined))]).toEqual(here);
   expect(time.ms).toBe(ms);
 });
 
-test('whoever ends the run does not wait for it', async () => {
+test('an abort ends the wait for peers', async () => {
   const { ports } = world({});
   const signal = AbortSignal.abort(new Error('enough'));
   await expect(waitForPeers(['a'], ports, signal)).rejects.toThrow('enough');

@@ -48,7 +48,7 @@ async function guestWith(
   return { guest, world, call, parts, methods: methods as Methods };
 }
 
-test('it waits for its user once for each commit and size, and holds no outputs', async () => {
+test('a guest asks its user once per commit and size, and holds no outputs', async () => {
   const kept = new Map<string, Uint8Array>();
   const { guest, call, methods } = await guestWith({}, kept);
   expect([methods.assemble, methods.write]).toEqual([undefined, undefined]);
@@ -70,7 +70,7 @@ test('it waits for its user once for each commit and size, and holds no outputs'
   expect(await later.call({ ...lease, origin: undefined })()).toMatch(/not agreed/);
 });
 
-test('a pause ends its work, and it takes the next when the pause is over', async () => {
+test("a pause ends a guest's work, and it accepts new work afterwards", async () => {
   const { guest, call } = await guestWith({ agreed: ['org/name'] });
   expect(await call(ask)()).toBe('answered');
   const working = call(lease);
@@ -81,7 +81,7 @@ test('a pause ends its work, and it takes the next when the pause is over', asyn
   expect(await again()).toBe('answered');
 });
 
-test('the coordinator learns why it waits, once for each change', async () => {
+test('the coordinator is told why a guest waits, once per change', async () => {
   const { guest, call, parts } = await guestWith();
   await call(ask)();
   for (const why of ['on battery', 'while other programs run', undefined]) guest.pause(why);
@@ -89,7 +89,7 @@ test('the coordinator learns why it waits, once for each change', async () => {
   expect(parts).toEqual([false, true, false].map((isPaused) => ({ kind: 'ask', isPaused })));
 });
 
-test('it downloads without a token, no more than was shown, and no faster than allowed', async () => {
+test('a guest downloads without a token, within the approved size and the rate limit', async () => {
   const { guest, world } = await guestWith({ download: 100 });
   await guest.agree({ ...origin, bytes: 1000 });
   const readMs: number[] = [];
@@ -106,7 +106,7 @@ test('it downloads without a token, no more than was shown, and no faster than a
   );
 });
 
-test('it sends no faster than allowed', async () => {
+test("a guest's uploads respect the rate limit", async () => {
   const { guest, world } = await guestWith({ upload: 1000 });
   const served: BlobProvider[] = [];
   const links = guest.links({
@@ -122,7 +122,7 @@ test('it sends no faster than allowed', async () => {
   expect(sentMs).toEqual([0, 500, 1000]);
 });
 
-test('what waits for its turn on the line ends with its work', async () => {
+test('throttled transfers are cancelled along with their work', async () => {
   const { guest, world } = await guestWith({ download: 1 });
   await guest.agree({ ...origin, bytes: 1000 });
   const nothing = async (): Promise<void> => undefined;
@@ -145,7 +145,7 @@ test('what waits for its turn on the line ends with its work', async () => {
   expect(ends).toEqual(['released', 'released']);
 });
 
-test('bytes that it downloads again count too, and then its user is asked again', async () => {
+test('repeated downloads count towards the approved size, after which the user is asked again', async () => {
   const { guest, call } = await guestWith();
   await guest.agree({ ...origin, bytes: 1000 });
   const hub = async () => ({ read: async () => undefined });
@@ -162,14 +162,14 @@ test('bytes that it downloads again count too, and then its user is asked again'
   await read();
 });
 
-test('it refuses a lease with a Gram matrix', async () => {
+test('a guest refuses a lease with a Gram matrix', async () => {
   const { guest, call } = await guestWith();
   await guest.agree({ ...origin, bytes: 1000 });
   const tasks = [{}, { moments: new Uint8Array(32) }] as LeasedTask[];
   expect(await call({ ...lease, tasks })()).toMatch(/no Gram matrices/);
 });
 
-test('it pulls no weights from the coordinator', async () => {
+test('a guest pulls no weights from the coordinator', async () => {
   const { guest } = await guestWith();
   const blob = { kind: 'source', run: '', fileDigest: '', offset: 0, bytes: 1 } as const;
   const pulled = guest.links({} as Links).pull([], blob, new Uint8Array(1), new AbortController());

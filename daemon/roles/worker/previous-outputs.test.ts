@@ -43,45 +43,48 @@ const now = outputWith('Marlowe-9B-it-Q8_0.gguf', 'a template of many more words
 const places = ['other.gguf', before.output.file].map((file) => ({ release: BEFORE, file }));
 
 test.each([
-  ['a part', 5, false],
+  ['a partial file', 5, false],
   ['a finished file', before.output.extents.length, true],
-])('%s is moved, and its folder is gone', async (_, count, isSealed) => {
-  const { output, expected } = before;
-  const { file } = output;
-  await folders.requireSpace({ release: BEFORE, file, bytes: expected.length, run: BEFORE });
-  const old = await folders.open(BEFORE);
-  const assembler = await Assembler.open(output, false, { directory: old.directory, sha256 });
-  for (const [extent, { offset, bytes }] of [...output.extents.entries()].slice(0, count)) {
-    const content = expected.slice(offset, offset + bytes);
-    await assembler.write(extent, content, sha256(content));
-  }
-  await assembler.commit();
-  if (isSealed) await assembler.seal();
-  await assembler.close();
-  await old.close();
+])(
+  '%s under a previous name is moved, and its old folder is removed',
+  async (_, count, isSealed) => {
+    const { output, expected } = before;
+    const { file } = output;
+    await folders.requireSpace({ release: BEFORE, file, bytes: expected.length, run: BEFORE });
+    const old = await folders.open(BEFORE);
+    const assembler = await Assembler.open(output, false, { directory: old.directory, sha256 });
+    for (const [extent, { offset, bytes }] of [...output.extents.entries()].slice(0, count)) {
+      const content = expected.slice(offset, offset + bytes);
+      await assembler.write(extent, content, sha256(content));
+    }
+    await assembler.commit();
+    if (isSealed) await assembler.seal();
+    await assembler.close();
+    await old.close();
 
-  const ports = { folders, sha256, drain: new AbortController().signal };
-  const previous = await findHeld(now.output, places, ports);
-  if (previous === undefined) throw new Error('it is not found');
-  expect(previous).toEqual(places[1]);
-  const own = { release: NOW, file: now.output.file };
-  await folders.giveSpace(previous, own);
-  await folders.requireSpace({ ...own, bytes: now.expected.length, run: NOW });
-  const folder = await folders.open(NOW);
-  await moveHeld(now.output, previous, folder.directory, ports);
-  await folder.close();
+    const ports = { folders, sha256, drain: new AbortController().signal };
+    const previous = await findHeld(now.output, places, ports);
+    if (previous === undefined) throw new Error('it is not found');
+    expect(previous).toEqual(places[1]);
+    const own = { release: NOW, file: now.output.file };
+    await folders.giveSpace(previous, own);
+    await folders.requireSpace({ ...own, bytes: now.expected.length, run: NOW });
+    const folder = await folders.open(NOW);
+    await moveHeld(now.output, previous, folder.directory, ports);
+    await folder.close();
 
-  expect(existsSync(join(directory, BEFORE))).toBe(false);
-  expect(reserved).toBe(now.expected.length);
-  const part = await readFile(join(directory, NOW, `${own.file}.part`));
-  const whole = now.expected.slice();
-  for (const { offset, bytes } of [...now.output.extents].slice(count)) {
-    whole.fill(0, offset, offset + bytes);
-  }
-  expect(part.equals(whole)).toBe(true);
-});
+    expect(existsSync(join(directory, BEFORE))).toBe(false);
+    expect(reserved).toBe(now.expected.length);
+    const part = await readFile(join(directory, NOW, `${own.file}.part`));
+    const whole = now.expected.slice();
+    for (const { offset, bytes } of [...now.output.extents].slice(count)) {
+      whole.fill(0, offset, offset + bytes);
+    }
+    expect(part.equals(whole)).toBe(true);
+  },
+);
 
-test('without a former output nothing is made', async () => {
+test('nothing is created if there is no previous output', async () => {
   expect(await findHeld(now.output, places, { folders, sha256 })).toBeUndefined();
   expect(existsSync(join(directory, BEFORE))).toBe(false);
 });

@@ -55,7 +55,7 @@ async function grow(file: string, bytes: number, release = RELEASE): Promise<str
   return path;
 }
 
-test('outputs and fragments share what is offered, also after a restart', async () => {
+test('outputs and fragments share the disk quota, even after a restart', async () => {
   await grow('one.gguf', 600);
   await expect(folders.requireSpace(wanted('two.gguf', 401))).rejects.toThrow('QD-6003');
   await store.put(RUN, RUN, new Uint8Array(400));
@@ -67,13 +67,13 @@ test('outputs and fragments share what is offered, also after a restart', async 
   await expect(folders.requireSpace(wanted('two.gguf', 1))).rejects.toThrow('QD-6003');
 });
 
-test('fragments that another run left give way', async () => {
+test('fragments left by another run are evicted to make space', async () => {
   await store.put(OTHER, OTHER, new Uint8Array(900));
   await grow('one.gguf', 600);
   expect(store.bytes).toBe(0);
 });
 
-test('a deleted output gives its space back, and its folder goes with the last', async () => {
+test('deleting an output frees its space, and deleting the last one removes the folder', async () => {
   const one = await grow('one.gguf', 500);
   const two = await grow('two.gguf', 500);
   await folders.remove(RELEASE, 'one.gguf');
@@ -107,7 +107,7 @@ test('a folder opens while its last user is still giving up the lock', async () 
   expect(isLocked).toBe(false);
 });
 
-test('no name leads out of a release', async () => {
+test('a file name cannot escape the release folder', async () => {
   for (const file of ['../x', 'a/b', '.quantd', '..', '']) {
     expect(() => folders.path(RELEASE, file)).toThrow('is no name of an output');
   }

@@ -11,7 +11,7 @@ const listPieces = (file: string) =>
     rows: 1,
   }));
 
-test('the next layer begins after all pieces of the first, but before they have arrived', async () => {
+test('the next layer starts once all pieces of the first are requested, before they arrive', async () => {
   const queue = new PieceQueue();
   const events: string[] = [];
   const provide = async ({ file }: { file: string }): Promise<void> => {

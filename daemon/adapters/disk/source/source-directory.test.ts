@@ -58,7 +58,7 @@ async function openDir(digestCache?: string): Promise<Source> {
   return source;
 }
 
-test('a download that has not ended is refused, and what may be one is named', async () => {
+test('refuses an unfinished download, and warns about a suspected one', async () => {
   const file = 'model-00001-of-00002.safetensors';
   const marks = ['README.md', 'README.md.aria2', file, `${file}.crdownload`];
   for (const name of marks) await writeFile(join(dir, name), 'x');
@@ -75,7 +75,7 @@ test('a download that has not ended is refused, and what may be one is named', a
   expect(await codeOfEnd(openSource(gguf, { hashFile }))).toBe('QD-6212');
 });
 
-test('any range of a file is read as it stands on the disk', async () => {
+test('reads any byte range of a file correctly', async () => {
   const bytes = Uint8Array.from({ length: 5000 }, (_, place) => (place * 7) % 251);
   await writeFile(join(dir, 'a'), bytes);
   const source = await openDir();
@@ -132,7 +132,7 @@ test.each<[string, string, (path: string) => Promise<unknown>]>([
   ['is a pipe', 'QD-6202', async (path) => execFileSync('mkfifo', [path])],
   ['is a link to itself', 'QD-6201', (path) => symlink('given', path)],
   ['is below a file', 'QD-6201', (path) => writeFile(join(path, '..', 'x'), '')],
-])('SOURCE %s: %s', async (_, code, make) => {
+])('a source path that %s fails with %s', async (_, code, make) => {
   const path = join(top, 'given');
   await make(path);
   expect(await codeOfEnd(openSourceDirectory(path, { hashFile }))).toBe(code);
@@ -173,7 +173,7 @@ test.each(changes)('a file that %s is noticed', async (_, change) => {
   expect(hashed).toHaveLength(1);
 });
 
-test('files that nobody reads may change as they like', async () => {
+test('ignores changes to files that are not read', async () => {
   for (const file of ['a', 'README.md', 'notes']) await writeFile(join(dir, file), 'a');
   const source = await openDir();
   await source.digest('a');
@@ -183,7 +183,7 @@ test('files that nobody reads may change as they like', async () => {
   expect(await codeOfEnd(source.read('README.md', 0, new Uint8Array(1)))).toBe('QD-6208');
 });
 
-test('another file of the same size and mtime is noticed', async () => {
+test('detects replacement by a file with the same size and mtime', async () => {
   const when = new Date(1_700_000_000_000);
   for (const file of [join(dir, 'a'), join(top, 'b')]) {
     await writeFile(file, 'x');
@@ -197,7 +197,7 @@ test('another file of the same size and mtime is noticed', async () => {
   expect(await codeOfEnd(source.checkUnchanged())).toBe('QD-6208');
 });
 
-test('a file that is cut while it is open ends in a fault, not in zeros', async () => {
+test('a file truncated while open gives an error, not zeros', async () => {
   await writeFile(join(dir, 'a'), 'abcd');
   const source = await openDir();
   await source.read('a', 0, new Uint8Array(4));
@@ -284,7 +284,7 @@ test('an abort stops a read', async () => {
   await expect(read).rejects.toThrow('stop');
 });
 
-test('a digest is remembered while the file stands, across runs and through links', async () => {
+test('a digest is cached across runs until the file changes', async () => {
   const cache = join(top, 'digests.json');
   await writeFile(join(dir, 'a'), 'a');
   await utimes(join(dir, 'a'), 1_000_000, 1_000_000);
@@ -300,7 +300,7 @@ test('a digest is remembered while the file stands, across runs and through link
   expect(hashed).toHaveLength(2);
 });
 
-test('a file of the last seconds is hashed each time: its mtime cannot tell two writes apart', async () => {
+test('a just-modified file is always rehashed, since its mtime cannot tell two writes apart', async () => {
   const cache = join(top, 'digests.json');
   await writeFile(join(dir, 'a'), 'a');
   await (await openDir(cache)).digest('a');
@@ -323,7 +323,7 @@ const identity = { bytes: 1, mtimeNs: 2n, ctimeNs: 4n, inode: 3n };
 const zeros = '0'.repeat(64);
 
 test.each([
-  ['no JSON', 'x'],
+  ['invalid JSON', 'x'],
   ['an object', '{}'],
   ['wrong digests', '[["1 2 3 /a","xyz"]]'],
   ['wrong entries', '[["1 2 3 /a"],7,null]'],
@@ -336,7 +336,7 @@ test.each([
   expect(await new DigestCache(file).find('/a', identity)).toBe(zeros);
 });
 
-test('digests that are remembered at the same time are all kept', async () => {
+test('concurrently cached digests are all kept', async () => {
   const file = join(top, 'digests.json');
   const cache = new DigestCache(file);
   const paths = Array.from({ length: 20 }, (_, index) => `/${index}`);
@@ -359,7 +359,7 @@ test('no more files stay open than allowed, and none is closed under a reader', 
 });
 
 // Method: one reader waits between its two reads until all other files have been opened.
-test('a file that waits for its reader is not closed to make space', async () => {
+test('a file with a pending read is not closed to free a handle', async () => {
   const paths = ['0', '1', '2', '3'].map((name) => join(dir, name));
   await Promise.all(paths.map((path) => writeFile(path, 'abc')));
   const files = new OpenFiles(2);
@@ -382,7 +382,7 @@ test('a file that cannot be opened is tried again the next time', async () => {
 });
 
 // A file of 3 GiB that takes no disk: offsets above 2^31 must reach the system call whole.
-test('offsets above 2^31', async () => {
+test('reads at offsets above 2^31', async () => {
   const path = join(dir, 'sparse');
   const handle = await open(path, constants.O_CREAT | constants.O_WRONLY);
   await handle.write(Buffer.from('end'), 0, 3, 3 * 2 ** 30);
@@ -400,7 +400,7 @@ test.each([
     ['config.json', 'model-1-of-2.safetensors', 'model-2-of-2.safetensors'],
   ],
 ])(
-  'a named tensor file stands for its checkpoint, without other models: %s',
+  'opening %s selects its checkpoint and ignores other models in the folder',
   async (named, files) => {
     const shards = [
       'model-1-of-2.safetensors',

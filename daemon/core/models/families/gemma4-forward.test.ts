@@ -80,7 +80,7 @@ function walk({ reads, inputs, leaves, registers, operations }: Layer): void {
 }
 
 // Goal: a list can be carried out. Method: walk it, and see that everything was there when read.
-test.each(publishedNames)('%s reads nothing that is not there', (name) => {
+test.each(publishedNames)('the forward pass of %s reads only values that exist', (name) => {
   const { embedding, layers, head } = forwardNamed(name);
   const left = embedding.layer.reads.map(({ register }) => register);
   for (const layer of [embedding.layer, ...layers, head]) {
@@ -122,7 +122,7 @@ test.each(publishedNames)('%s uses every tensor of its model', (name) => {
 describe('26B-A4B', () => {
   const forward = forwardNamed('26B-A4B');
 
-  test('has 295 entries of an importance matrix', () => {
+  test('has 295 imatrix entries', () => {
     expect(entries(forward).length).toBe(295);
     expect(new Set(entries(forward)).size).toBe(295);
     expect(forward.head.statistics).toEqual([
@@ -164,7 +164,7 @@ describe('26B-A4B', () => {
     expect(sliding).toMatchObject({ heads: 16, keyHeads: 8, width: 256, window: 1024 });
   });
 
-  test('has its registers, its cuts and its cost', () => {
+  test('has the expected registers, layer boundaries and multiplication counts', () => {
     expect(Object.fromEntries(layerOf(forward, 0).registers)).toEqual({
       ...{ normed: 2816, queries: 4096, keys: 2048, values: 2048, branch: 2816 },
       ...{ gate: 2112, up: 2112, router: 128, routing: 16, mixture: 2816 },
@@ -214,7 +214,7 @@ describe('E2B', () => {
     expect(entries(forward).length).toBe(15 * (3 + 1 + 3) + 20 * (1 + 1 + 3) + 35 * 2);
   });
 
-  test('says what crosses each cut', () => {
+  test('lists the registers that cross each layer boundary', () => {
     const hidden = { register: 'hidden', width: 1536 };
     const sliding = ['keys.13', 'values.13'].map((register) => ({ register, width: 256 }));
     const full = ['keys.14', 'values.14'].map((register) => ({ register, width: 512 }));
@@ -233,7 +233,7 @@ describe('E2B', () => {
     }
   });
 
-  test('gives every layer its slice of what comes from the token', () => {
+  test('gives every layer its slice of the per-layer embeddings', () => {
     const { lookups, layer, slices } = forward.embedding;
     expect(lookups.map(({ into, factor }) => [into, factor])).toEqual([
       ['hidden', Math.fround(Math.sqrt(1536))],
@@ -265,7 +265,7 @@ describe('E2B', () => {
 });
 
 // Goal: the head is collected under the name that llama-imatrix has for it.
-test('an untied head has the name of its own matrix', async () => {
+test('an untied head uses its own output matrix', async () => {
   const moe = await read('tiny-gemma4-k');
   const first = moe.tensors.values().next().value;
   if (first === undefined) throw new Error('the fixture has no tensors');

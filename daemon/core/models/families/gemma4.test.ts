@@ -74,7 +74,7 @@ describe('published models', () => {
     ]);
   });
 
-  test('26B-A4B has the small elements in F32 and rows of 2112 and 704', () => {
+  test('26B-A4B keeps its small tensors in F32, and has rows of 2112 and 704', () => {
     const model = describeModel(fakeGemma4(published['26B-A4B'], dense), 'x');
     const kept = model.tensors.filter(({ keepF32 }) => keepF32);
     expect(kept.reduce((sum, { shape }) => sum + elementsOf(shape), 0)).toBe(11_514_142);
@@ -94,7 +94,7 @@ describe('published models', () => {
     });
   });
 
-  test('26B-A4B has its metadata in order and type', () => {
+  test('26B-A4B has the expected metadata order and types', () => {
     const sliding = Array.from({ length: 30 }, (_, layer) => layer % 6 !== 5);
     const model = describeModel(fakeGemma4(published['26B-A4B'], dense), 'x');
     expect(plain(model.parameters)).toEqual([
@@ -124,7 +124,7 @@ describe('published models', () => {
     ]);
   });
 
-  test('E2B says its double-wide layers and no experts', () => {
+  test('E2B declares its double-width layers and no experts', () => {
     const { parameters } = describeModel(fakeGemma4(published.E2B, dense), 'x');
     const output = new Map(parameters.map((entry) => [entry.key, entry]));
     const widths = Array.from({ length: 35 }, (_, layer) => (layer < 15 ? 6144 : 12_288));
@@ -143,7 +143,7 @@ describe('published models', () => {
 });
 
 describe('tensors', () => {
-  test('of one layer, with all names and shapes', () => {
+  test('of one layer have the expected names and shapes', () => {
     const { tensors } = describeModel(fixtures['tiny-gemma4-k'], 'x');
     expect(tensors.slice(0, 25).map(({ name, shape, keepF32 }) => [name, shape, keepF32])).toEqual([
       ['rope_freqs.weight', [64], true],
@@ -174,7 +174,7 @@ describe('tensors', () => {
     ]);
   });
 
-  test('of the per-layer embeddings', () => {
+  test('of the per-layer embeddings are mapped', () => {
     const { tensors } = describeModel(dense, 'x');
     const own = tensors.filter(({ name }) => /per_layer|inp_gate|proj|post_norm/.test(name));
     expect(own.slice(0, 6).map(({ name, shape, keepF32 }) => [name, shape, keepF32])).toEqual([
@@ -219,7 +219,7 @@ describe('tensors', () => {
       }),
     );
   });
-  test('a tensor of another shape is named with both shapes', () => {
+  test('a tensor with the wrong shape is reported with both shapes', () => {
     fc.assert(
       fc.property(
         anyModel,
@@ -252,7 +252,7 @@ describe('tensors', () => {
       }),
     );
   });
-  test('the order of the checkpoint changes the order of the model only', () => {
+  test('reordering the checkpoint changes only the order of the tensors', () => {
     const bare = (model: Model) => new Map(model.tensors.map((one) => [one.name, one]));
     const straight = bare(describeModel(moe, 'x'));
     fc.assert(
@@ -296,12 +296,12 @@ describe('the output head', () => {
   if (embeddings === undefined) throw new Error('the fixture has no tensors');
   const head = { ...embeddings, name: 'lm_head.weight' };
 
-  test('is dropped and counted where it is tied', () => {
+  test('is dropped and counted if tied', () => {
     const { tensors, leftOut } = describeModel(withTensors(moe, [...list(moe), head]), 'x');
     expect(tensors.some(({ name }) => name === 'output.weight')).toBe(false);
     expect(leftOut.map(({ count }) => count)).toEqual([1]);
   });
-  test('is written where it is not', () => {
+  test('is written if untied', () => {
     const untied = { ...moe, config: { ...moe.config, tie_word_embeddings: false } };
     const { tensors } = describeModel(withTensors(untied, [...list(moe), head]), 'x');
     expect(tensors.at(-1)).toMatchObject({
@@ -328,7 +328,7 @@ test('encoders for images and sound are left out and counted', () => {
   expect(leftOut).toEqual([{ count: encoders.length, reason: expect.stringContaining('mmproj') }]);
 });
 
-describe('experts stored one by one', () => {
+describe('experts stored as separate tensors', () => {
   const stacked = /^(.*experts)\.(gate_up_proj|down_proj)$/;
   const single = list(moe).flatMap((tensor): SourceTensor[] => {
     const [, prefix, kind] = stacked.exec(tensor.name) ?? [];
@@ -355,7 +355,7 @@ describe('experts stored one by one', () => {
       source.kind === 'checkpoint' ? merged(source.parts) : [];
     expect(one.tensors.map(bytesOf)).toEqual(other.tensors.map(bytesOf));
   });
-  test('are refused when one lacks, or is of another dtype', () => {
+  test('are refused if one is missing or has a different dtype', () => {
     const last = 'model.language_model.layers.3.experts.7.up_proj.weight';
     const fault = faultOf(
       withTensors(
@@ -383,7 +383,7 @@ describe('experts stored one by one', () => {
   }
 });
 
-test('a tensor of a dtype that cannot be converted matters only where it is needed', () => {
+test('an unsupported dtype is an error only in a tensor that is needed', () => {
   const [first, ...rest] = list(moe);
   if (first === undefined) throw new Error('the fixture has no tensors');
   const odd = (name: string) => new Map([[name, { ...first, name, dtype: 'F8_E4M3' }]]);
@@ -442,7 +442,7 @@ describe('config', () => {
         },
       },
     ],
-  ] as const)('%s for %j', (code, change) => {
+  ] as const)('reports %s for %j', (code, change) => {
     expect(codeOf(withText(moe, change))).toBe(code);
   });
 
@@ -454,14 +454,14 @@ describe('config', () => {
     ['QD-2304', 1, [sliding, sliding, full, full]],
     ['QD-2304', 2, [sliding, full, full, full]],
     ['QD-2206', 4, [sliding, full, sliding, full]],
-  ])('%s when %i of the layers %j share', (code, shared, types) => {
+  ])('reports %s when %i of the layers %j share K and V', (code, shared, types) => {
     expect(codeOf(withText(dense, { layer_types: types, num_kv_shared_layers: shared }))).toBe(
       code,
     );
   });
 });
 
-test('an unknown architecture is told the known ones', () => {
+test('the error for an unknown architecture lists the supported ones', () => {
   const strange = (architectures: JsonObject[string]) =>
     faultOf({ ...moe, config: { ...moe.config, architectures } });
   for (const value of [['MambaForCausalLM'], [], null, 7, [null]]) {

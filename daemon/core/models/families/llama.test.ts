@@ -34,12 +34,12 @@ const keyOf = (checkpoint: Checkpoint, key: string, options?: DescribeOptions): 
 test.each([
   ['another activation', { hidden_act: 'gelu' }],
   ['a sliding window', { use_sliding_window: true }],
-  ['an unknown kind of rotation', { rope_parameters: { rope_type: 'longrope', factor: 4 } }],
-])('%s is refused, since no GGUF of this family would say it', (_what, change) => {
+  ['an unknown RoPE type', { rope_parameters: { rope_type: 'longrope', factor: 4 } }],
+])('%s is refused, since a GGUF of this family cannot express it', (_what, change) => {
   expect(codeOf(withConfig(change))).toBe('QD-2307');
 });
 
-test('SmolLM3 is read where its layers rotate as readers have it', async () => {
+test('SmolLM3 is accepted only with the RoPE layer pattern that llama.cpp assumes', async () => {
   const smollm3 = await read('smollm3');
   const { no_rope_layers: _, ...config } = smollm3.config;
   const codeWith = (change: JsonObject) => codeOf({ ...smollm3, config: { ...config, ...change } });
@@ -49,7 +49,7 @@ test('SmolLM3 is read where its layers rotate as readers have it', async () => {
   expect(codeWith({ no_rope_layers: [1, 1, 1, 1, 1] })).toBe('QD-2307');
 });
 
-test('positions that are all divided by one number are computed so', () => {
+test('linear RoPE scaling reaches the forward pass and the metadata', () => {
   const scaled = withConfig({
     rope_parameters: { rope_type: 'linear', factor: 4, rope_theta: 10_000 },
   });
@@ -60,7 +60,7 @@ test('positions that are all divided by one number are computed so', () => {
   expect(keys.get('llama.rope.scaling.factor')?.value).toBe(4);
 });
 
-test('a rule for words that is not known is refused, unless the user names its type', () => {
+test('an unknown pre-tokenizer is refused unless the user names its type', () => {
   const split = { type: 'Split', pattern: { Regex: '\\w+' }, behavior: 'Isolated', invert: false };
   const bytes = { type: 'ByteLevel', add_prefix_space: false, use_regex: false };
   const strange = withTokenizer({
@@ -70,7 +70,7 @@ test('a rule for words that is not known is refused, unless the user names its t
   expect(keyOf(strange, 'tokenizer.ggml.pre', { preTokenizer: 'dbrx' })).toBe('dbrx');
 });
 
-test('a fine-tune without a BOS template says so, since readers would add one', () => {
+test('a fine-tune without a BOS template sets add_bos_token to false', () => {
   const bare = withTokenizer({ post_processor: null });
   expect(keyOf(llama3, 'tokenizer.ggml.add_bos_token')).toBe(true);
   expect(keyOf(bare, 'tokenizer.ggml.add_bos_token')).toBe(false);

@@ -128,18 +128,21 @@ test.each<[string, string, JsonObject]>([
   ['glm5-next', 'QD-2307', { linear_attn_config: { head_dim: 32, gate_lower_bound: null } }],
   ['glm5-next', 'QD-2307', { linear_attn_config: { head_dim: 32, num_heads: 2 } }],
   ['glm5-next', 'QD-2307', { qk_rope_head_dim: 16 }],
-])('%s: %s for %j', async (name, code, change) => {
+])('%s reports %s for %j', async (name, code, change) => {
   const checkpoint = await changed(name, change);
   expect(() => describeModel(checkpoint, 'x')).toThrow(
     expect.objectContaining({ kind: expect.objectContaining({ code }) }),
   );
 });
 
-test.each(['gemma3', 'phi3', 'phi4'])('no RoPE setting of %s is called ignored', async (name) => {
-  const own: JsonObject = name === 'gemma3' ? { rope_local_base_freq: 500 } : {};
-  expect(correctionNotices(await changed(name, own))).toEqual([]);
-  expect(correctionNotices(await changed(name, { ...own, rope_ratio: 2 }))).toHaveLength(1);
-});
+test.each(['gemma3', 'phi3', 'phi4'])(
+  'no RoPE setting of %s is reported as ignored',
+  async (name) => {
+    const own: JsonObject = name === 'gemma3' ? { rope_local_base_freq: 500 } : {};
+    expect(correctionNotices(await changed(name, own))).toEqual([]);
+    expect(correctionNotices(await changed(name, { ...own, rope_ratio: 2 }))).toHaveLength(1);
+  },
+);
 
 test.each([
   ...['glm4-moe', 'minimax-m2', 'deepseek3', 'deepseek4', 'qwen4-exp'],
@@ -163,7 +166,7 @@ test('the router of GLM-4.7-Flash is named although config.json does not name it
   expect(keys['deepseek2.expert_gating_func']).toBe(2);
 });
 
-test('the layers of Gemma 3 with a window have a base of their own, and no scaling', async () => {
+test('the sliding-window layers of Gemma 3 have their own RoPE base and no scaling', async () => {
   const checkpoint = await changed('gemma3', { rope_local_base_freq: 500 });
   expect(keysOf(checkpoint)['gemma3.rope.freq_base_swa']).toBe(500);
   expect(forwardOf(checkpoint).tables).toEqual([
@@ -180,7 +183,7 @@ test('a Phi without LongRoPE has neither factors nor a magnitude', async () => {
   expect(forwardOf(checkpoint).tables).toEqual([{ width: 32, base: 10_000 }]);
 });
 
-test("Llama 3's expression in an inverted Split is the rule of Phi-4 and Granite 4", async () => {
+test("Llama 3's regex in an inverted Split is the pre-tokenizer of Phi-4 and Granite 4", async () => {
   const { pre_tokenizer: steps } = stepsOfRule('llama-bpe');
   const text = JSON.stringify(steps).replace('"Isolated"', '"Removed","invert":true');
   const granite = await changed('granite');

@@ -44,11 +44,11 @@ function producersOf(
 
 const ffn: Operation[] = [norm, gateRows, up, gate, down];
 
-test('a gated FFN has two groups', () => {
+test('a gated FFN has two channel groups', () => {
   expect(producersOf(ffn)).toEqual(['norm', 'up']);
 });
 
-test('a norm is left alone if more than matmuls may read it', () => {
+test('a norm is not scaled if anything but a matmul may read it', () => {
   expect(producersOf([...ffn, { kind: 'add', into: 'h', left: 'h', right: 'x' }])).toEqual(['up']);
   expect(producersOf(ffn.toSpliced(1, 0, { kind: 'bias', into: 'x', weight: 'b' }))).toEqual([
     'up',
@@ -57,7 +57,7 @@ test('a norm is left alone if more than matmuls may read it', () => {
   expect(producersOf(ffn, { tensors: [...NAMES, 'blk.0.indexer'] })).toEqual(['up']);
 });
 
-test('neurons are left alone behind a bias or a limit', () => {
+test('neurons are not scaled after a bias or a clamp', () => {
   expect(producersOf(ffn.toSpliced(3, 0, { kind: 'bias', into: 'u', weight: 'b' }))).toEqual([
     'norm',
   ]);
@@ -71,6 +71,6 @@ test('a plain product is linear in its channels, and a square is not', () => {
   expect(producersOf([norm, up, squared, { ...down, from: 'u' }])).toEqual(['norm']);
 });
 
-test('tensors that layers share are left alone', () => {
+test('tensors shared between layers are not scaled', () => {
   expect(producersOf(ffn, { layers: 2 })).toEqual([]);
 });

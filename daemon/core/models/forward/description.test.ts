@@ -52,7 +52,7 @@ test('tensors of a GGUF are described one by one, and lie inside its file', () =
     expect(() => decode(change), JSON.stringify(change)).toThrow(FaultError);
 });
 
-test('anything else is a fault, and nothing else', () => {
+test('decoding a damaged description throws only FaultError', () => {
   const whole = described();
   const anyDamage = fc.record({
     at: fc.nat(whole.length - 1),

@@ -73,7 +73,7 @@ test('registers that are alive at the same time never overlap', () => {
   );
 });
 
-test('a place is used again when nothing reads it any more', () => {
+test("a register's memory is reused after its last read", () => {
   const matmul = (into: string, from: string): Operation => ({
     kind: 'product',
     into,

@@ -14,8 +14,8 @@ const anyWidth = fc.integer({ min: 1, max: 300 }).map((pairs) => 2 * pairs);
 
 // Goal: the own steps compute the functions they are named after. Method: those of the machine's
 // library, whose own error is about one unit in the last place.
-describe('near the library', () => {
-  test('ln', () => {
+describe('agreement with Math', () => {
+  test('logarithms match', () => {
     const anyPositive = fc.double({ min: 1e-300, max: 1e300, noNaN: true });
     fc.assert(
       fc.property(fc.oneof(anyPositive, fc.double({ min: 0.5, max: 2, noNaN: true })), (x) => {
@@ -27,7 +27,7 @@ describe('near the library', () => {
     expect(ln(1)).toBe(0);
   });
 
-  test('frequencies', () => {
+  test('frequencies match', () => {
     fc.assert(
       fc.property(anyBase, anyWidth, (base, width) => {
         frequenciesOf({ width, base }).forEach((frequency, pair) => {
@@ -42,7 +42,7 @@ describe('near the library', () => {
   });
 
   // A binary32 of an error of some units in binary64 is the nearest but for one in 2^27.
-  test('cosines and sines, to the bit of binary32', () => {
+  test('cosines and sines match to binary32 precision', () => {
     let [different, numbers] = [0, 0];
     for (const [base, width] of [[1e4, 256] as const, [1e6, 512] as const, [1e4, 64] as const]) {
       const { cosine, sine } = ropeAnglesOf({ width, base }, 1100);
@@ -59,7 +59,7 @@ describe('near the library', () => {
     expect(different).toBe(0);
   });
 
-  test('angles of the longest context', () => {
+  test('angles match at the longest context', () => {
     fc.assert(
       fc.property(fc.integer({ min: 1, max: 262_143 }), (position) => {
         const { cosine, sine } = ropeAnglesOf({ width: 2, base: position }, 2);
@@ -79,7 +79,7 @@ describe('near the library', () => {
 });
 
 // Goal: what no library may change. Method: bits written down from this code, once it was near.
-test('the bits are fixed', () => {
+test('the results match their pinned bits', () => {
   const bits = (values: readonly number[]): string[] =>
     values.map((value) =>
       new DataView(new Float64Array([value]).buffer).getBigUint64(0, true).toString(16),
@@ -114,7 +114,7 @@ test('a factor divides the angle, and one of 1e30 leaves a pair as it is', () =>
   expect(Math.abs(sine[999 * 4 + 3] ?? 1)).toBeLessThan(1e-25);
 });
 
-test('no logarithm of what has none, no angle past the parts of π / 2', () => {
+test('rejects logarithms outside the domain, and angles too large for range reduction', () => {
   for (const x of [0, -1, Number.NaN, Infinity]) expect(() => ln(x)).toThrow();
   const oneTurn = { width: 2, base: 2, factors: new Float32Array([1e-6]) };
   expect(() => ropeAnglesOf(oneTurn, 2)).toThrow();

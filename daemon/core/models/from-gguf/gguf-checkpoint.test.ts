@@ -28,7 +28,7 @@ test('a GGUF that cannot be measured says why', () => {
   expect(whyNotMeasured(modelOf('qwen3', 'BF16'))).toBeUndefined();
 });
 
-test('a value that the forward pass needs is missed by its name', () => {
+test('the error names a missing value that the forward pass needs', () => {
   const measure = (keys: readonly KeyValue[]) => () =>
     ggufCheckpoint(modelOf('qwen3', 'BF16', keys), [], undefined);
   expect(measure(general)).toThrow(

@@ -34,7 +34,7 @@ const describeKeys = (entries: Readonly<Record<string, MetadataValue>>): Model =
   describeGguf([partOf({ metadata: keys(entries), tensors: [] })]);
 
 // Goal: what a GGUF says and holds comes through. Method: any file, described and laid out again.
-test('keys keep their order and bytes, tensors their place', () => {
+test('keys keep their order and bytes, and tensors their offsets', () => {
   fc.assert(
     fc.property(anyRequest, (request) => {
       const { general, tensors } = describeGguf([partOf(request)]);
@@ -65,19 +65,19 @@ test('keys that each output sets itself are left out', () => {
 
 test.each<readonly [string, Readonly<Record<string, MetadataValue>>, Partial<Model['shape']>]>([
   ['counts', { block_count: u32(3), 'attention.head_count': u32(8) }, { layers: 3, heads: 8 }],
-  ['all heads where there is no other number', { 'attention.head_count': u32(8) }, { kvHeads: 8 }],
+  ['KV heads default to the head count', { 'attention.head_count': u32(8) }, { kvHeads: 8 }],
   ['experts', { expert_count: { type: 'u64', value: 12n } }, { experts: 12 }],
   [
-    'the first of an array',
+    'the first element of an array',
     { 'attention.head_count_kv': { type: 'array', of: 'i32', value: [1, 4] } },
     { kvHeads: 1 },
   ],
-])('the recipe is told of %s', (_, entries, expected) => {
+])('reads the model shape from metadata: %s', (_, entries, expected) => {
   const named = Object.entries(entries).map(([key, value]) => [`llama.${key}`, value] as const);
   expect(describeKeys(Object.fromEntries(named)).shape).toMatchObject(expected);
 });
 
-test('layers that no key counts are counted by the tensors', () => {
+test('without a block count, layers are counted from the tensors', () => {
   const tensors = ['blk.0.a.weight', 'blk.11.a.weight', 'v.blk.40.a.weight'].map((name) => ({
     name,
     shape: [4],
@@ -112,11 +112,11 @@ test.each([
   ['模型', 'llama'],
   ['', 'llama'],
   ['x'.repeat(300), 'x'.repeat(128)],
-])('a model called %j begins names with %s', (name, stem) => {
+])('a model named %j gets the file name prefix %s', (name, stem) => {
   expect(fileStem(describeKeys({ 'general.name': text(name) }))).toBe(stem);
 });
 
-test('a name is always one that files can have', () => {
+test('the derived name is always a valid file name', () => {
   fc.assert(
     fc.property(fc.string({ unit: 'binary' }), (name) => {
       const stem = fileStem({ ...describeKeys({}), general: keys({ 'general.name': text(name) }) });
@@ -167,7 +167,7 @@ test('layers are renumbered without a gap', () => {
 test.each([
   [[0, 2, 3, 4], [3], [0, 2, 3]],
   [[0, 2, 3, 4], [0], [0, 1, 2]],
-])('of the layers %j without %j there are %j', (numbers, dropped, expected) => {
+])('layers %j with %j pruned are renumbered to %j', (numbers, dropped, expected) => {
   const model = pruneLayers(layered(numbers), dropped);
   const names = model.tensors.slice(1).map(({ name }) => name);
   expect(names).toEqual(expected.map((layer) => `blk.${layer}.a.weight`));
@@ -190,6 +190,6 @@ test.each([[[3]], [[0, 1, 2]], [[-1]]])('the layers %j cannot be dropped', (laye
   expect(() => pruneLayers(layered([0, 1, 2]), layers)).toThrow(FaultError);
 });
 
-test('the small file is a model', () => {
+test('reads the architecture of a minimal GGUF', () => {
   expect(describeGguf([partOf(smallRequest())]).shape.architecture).toBe('gemma4');
 });

@@ -7,7 +7,7 @@ const nothing: NameSources = {
 };
 
 test.each<[string, Partial<NameSources>, object]>([
-  ['as typed', { typed: 'My model', repository: 'a/b' }, { id: 'My model', stem: 'My-model' }],
+  ['the user', { typed: 'My model', repository: 'a/b' }, { id: 'My model', stem: 'My-model' }],
   [
     'the repository',
     { repository: 'org/Fine-9B', folder: 'x' },
@@ -20,38 +20,38 @@ test.each<[string, Partial<NameSources>, object]>([
     { from: 'folder' },
   ],
   [
-    'the config where the folder only says a place',
+    'the config if the folder name is generic',
     { folder: 'checkpoint-500', config: { _name_or_path: 'google/gemma-4-31B' } },
     { id: 'gemma-4-31B', from: 'config', isGuess: true },
   ],
   [
-    'the folder around that one',
+    'the parent folder',
     { folder: 'checkpoint-500', parent: 'marlowe-sft', config: { model_type: 'llama' } },
     { id: 'marlowe-sft', from: 'folder', isGuess: true },
   ],
   [
-    'the type as the last resort',
+    'the model type as a last resort',
     { folder: 'main', config: { model_type: 'llama' } },
     { id: 'llama' },
   ],
-  ['something at least', {}, { id: 'model' }],
-])('a model is called after %s', (_what, sources, expected) => {
+  ['a default if nothing is known', {}, { id: 'model' }],
+])('the model name comes from %s', (_what, sources, expected) => {
   expect(findName({ ...nothing, ...sources })).toMatchObject(expected);
 });
 
 test.each(['main', 'snapshot', 'OUTPUT', 'merged', '12fd25f77366fa6b3b4b768ec3050bf629380bac'])(
-  'a folder %s names no model',
+  'the generic folder name %s is not used as the model name',
   (folder) => {
     expect(findName({ ...nothing, folder })).toMatchObject({ id: 'model' });
   },
 );
 
-test('a name without a character for files is refused by its caller', () => {
+test('a name without any valid file name character yields no name', () => {
   expect(findName({ ...nothing, typed: '…' })).toBeUndefined();
 });
 
 test.each(['trainer', 'trainer_output', 'models', 'home', 'checkpoint-5'])(
-  'neither a folder %s around it, nor such a word in the card',
+  'the generic word %s is ignored in the parent folder, the card and the config',
   (word) => {
     const config = { _name_or_path: `/data/${word}`, model_type: 'llama' };
     const output = { card: { model_name: word }, folder: 'checkpoint-500', parent: word, config };

@@ -29,7 +29,7 @@ test.each([
   ['main', 7e9, {}],
   ['4c2f1d0e9ab', 7e9, { finetune: '4c2f1d0e9ab' }],
   ['A model for people', 7e9, {}],
-])('%s with %d numbers', (name, elements, parts) => {
+])('splits the name %s of a model with %d parameters', (name, elements, parts) => {
   expect(cutName(name, elements)).toEqual(parts);
 });
 
@@ -39,7 +39,7 @@ test.each([
   ['foo-v0.2', 'Foo v0.2'],
   ['google', 'Google'],
   ['granite-3.1-1b-a400m-instruct', 'Granite 3.1 1b A400M Instruct'],
-])('%s is written %s', (name, title) => {
+])('formats %s as the title %s', (name, title) => {
   expect(titleOf(name)).toBe(title);
 });
 

@@ -60,10 +60,10 @@ const codeOf = (checkpoint: Checkpoint, rows = ROWS): string => {
   return 'none';
 };
 
-describe('the keys', () => {
+describe('tokenizer metadata keys', () => {
   const output = describeFixture(fixture);
 
-  test('stand in their order and types', () => {
+  test('have the expected order and types', () => {
     const typed = [...output].map(([key, value]) => [
       key,
       value.type === 'array' ? `${value.of}[${value.value.length}]` : `${value.type}`,
@@ -85,7 +85,7 @@ describe('the keys', () => {
       ['add_bos_token', 'bool'],
     ]);
   });
-  test('hold the values', () => {
+  test('have the expected values', () => {
     expect(output.get('model')?.value).toBe('gemma4');
     expect(output.get('add_bos_token')?.value).toBe(true);
     expect(output.get('add_space_prefix')?.value).toBe(false);
@@ -110,7 +110,7 @@ describe('the keys', () => {
 });
 
 describe('token types', () => {
-  test('the family comes before bytes, bytes before specials, specials before added', () => {
+  test('precedence is family rules, then byte, special and added tokens', () => {
     const checkpoint = {
       ...withAdded(
         { id: 320, content: '<|channel>', special: true },
@@ -144,7 +144,7 @@ describe('merges', () => {
   const pairs = (Array.isArray(fixtureMerges) ? fixtureMerges : []).map((merge: Json) =>
     typeof merge === 'string' ? merge.split(' ') : merge,
   );
-  test('are the same as pairs and as texts', () => {
+  test('are read alike from pairs and from strings', () => {
     const texts = pairs.map((pair: Json) => (Array.isArray(pair) ? pair.join(' ') : ''));
     const wanted = listOf(fixture, 'merges');
     expect(listOf(withModel({ merges: pairs }), 'merges')).toEqual(wanted);
@@ -169,7 +169,7 @@ describe('merges', () => {
   });
 });
 
-describe('ids', () => {
+describe('token ids', () => {
   // Goal: ids are a permutation of 0..n-1 or refused. Method: give one token any other id.
   test('any wrong id is refused', () => {
     const texts = Object.keys(object(fixtureVocab));
@@ -191,12 +191,12 @@ describe('ids', () => {
     ['QD-2402', withAdded({ id: 321, content: '<far>' }), 400],
     ['QD-2206', withAdded({ id: 320 })],
     ['QD-2206', withTokenizer({ added_tokens: 'none' })],
-  ])('%s', (code, checkpoint, rows = ROWS) => {
+  ])('reports %s for invalid ids', (code, checkpoint, rows = ROWS) => {
     expect(codeOf(checkpoint, rows)).toBe(code);
   });
 });
 
-describe('the kind', () => {
+describe('the tokenizer kind', () => {
   const replace = { type: 'Replace', pattern: { String: ' ' }, content: '▁' };
   test.each([
     [withModel({ type: 'Unigram' })],
@@ -214,7 +214,7 @@ describe('the kind', () => {
       }),
     ],
     [withTokenizer({ decoder: { type: 'ByteLevel' } })],
-  ])('is refused when it is another', (checkpoint) => {
+  ])('is refused if unsupported', (checkpoint) => {
     expect(codeOf(checkpoint)).toBe('QD-2401');
   });
   test('may be wrapped in a sequence of one', () => {
@@ -265,7 +265,7 @@ test('named chat templates have keys of their own', () => {
   ]);
 });
 
-test('tokens that the model must not say are listed where there are any', () => {
+test('suppressed tokens are listed only if there are any', () => {
   const checkpoint = { ...fixture, generationConfig: { suppress_tokens: [258, 7] } };
   expect(suppressedTokens(checkpoint, ROWS)).toEqual([
     { key: 'tokenizer.ggml.suppress_tokens', value: { type: 'array', of: 'i32', value: [258, 7] } },

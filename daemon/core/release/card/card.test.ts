@@ -87,7 +87,7 @@ function cardOf(given: CardFacts): string {
   return joinCard({ head, above: '', section: sectionOf(given), below: '' });
 }
 
-test('a reader finds the file for 8 GB, and its parts in one row', () => {
+test('the card recommends a file for 8 GB, and lists its parts in one row', () => {
   const card = cardOf(facts);
   expect(card).toMatch(
     /\| 6 GB or less \| none.*\n\| 8 GB \| \*\*Q4_K_M.*\n\| 12 GB or more \| \*\*Q8_0/,
@@ -140,7 +140,7 @@ test('guests who were never wrong are credited once, beside the text of the publ
   expect(withCredits(text, [])).toBe('mine');
 });
 
-test('scores decide, and are drawn', () => {
+test('scores determine the recommendation and are plotted', () => {
   const outputs = [scored('Q4_0', 3e9, 0.1), scored('IQ4_XS', 2e9, 0.03), scored('BF16', 9e9, 0)];
   const lock = { ...facts.lock, outputs };
   const card = cardOf({ ...facts, lock });
@@ -150,7 +150,7 @@ test('scores decide, and are drawn', () => {
   expect(pictureOf(rowsOf(lock))?.match(/(?<=cy=")\d+/g)).toEqual(['45', '233']);
 });
 
-test('by the rules of llama.cpp and of the hub, each line leads to the file that it means', () => {
+test('each command resolves to the intended file under the rules of llama.cpp and the hub', () => {
   const names = [
     'BF16',
     'F16',
@@ -200,7 +200,7 @@ test.each([
   ['chat', /llama-cli -hf .* -p "Why[\s\S]*`llama cli`/],
   ['completion', /llama-completion -hf .* -p "Once/],
   ['embedding', /feature-extraction.*llama-server -hf .* --embeddings/s],
-] as const)('a model for %s is tried as such', (use, line) => {
+] as const)('the example command suits a model for %s', (use, line) => {
   expect(cardOf({ ...facts, use })).toMatch(line);
 });
 
@@ -235,7 +235,7 @@ test('the lines for a model with sliding layers limit its checkpoints and the sl
   expect(cardOf(facts)).not.toContain('--ctx-checkpoints');
 });
 
-test('the note of a recipe stands instead of the usual one', () => {
+test("a recipe's note replaces the default one", () => {
   const output = [{ name: 'Q4_K_M', ftype: 'Q4_K_M', note: 'for 8 | 16 GB *at* best' }];
   const options = { ...facts.lock.wishes, recipe: { plain: { recipe: 1 as const, output } } };
   const card = cardOf({ ...facts, lock: { ...facts.lock, wishes: options } });
@@ -249,7 +249,7 @@ test.each([
   [{ adapter: { base_model_name_or_path: 'c/d' } }, 'c/d finetune'],
   [{ adapter: { base_model_name_or_path: 'models/d' } }, undefined],
   [{ keys: { 'general.base_models': 'org/m' }, head: { base_model: 'c/d' } }, 'org/m quantized'],
-])('the base model of %j', (known, wanted) => {
+])('derives the base model from %j', (known, wanted) => {
   const base = baseOf({
     name: 'M',
     keys: {},
@@ -261,19 +261,19 @@ test.each([
   expect(base && `${base.models} ${base.relation}`).toBe(wanted);
 });
 
-test("a licence of --metadata does not keep the link to the source's", () => {
+test("a licence set by --metadata drops the source's licence link", () => {
   const head = { license: 'other', license_link: 'https://a.b/c', tags: ['safetensors'] };
   expect(statedHead(head, { 'general.license': 'mit' })).toEqual({ license: 'mit' });
 });
 
-test("a maker's edit of the head stays until quantd has a new value for that key", () => {
+test('a manual edit of the front matter is kept until quantd has a new value for that key', () => {
   const edited = '# mine\na: edited\nb: edited\nc: 1\nown:\n- x';
   expect(mergeHeads(edited, 'a: 1\nb: 1\nc: 1', 'a: 1\nb: 2\nd: 1')).toBe(
     '# mine\na: edited\nb: 2\nown:\n- x\nd: 1',
   );
 });
 
-test('whatever a source says of itself stays a text in the head', () => {
+test('source metadata is escaped in the front matter', () => {
   const hostile = 'a: b # [c] "d" \\ {e} \u0000';
   const source = sourceCardOf({
     license: hostile,
@@ -291,7 +291,7 @@ test('whatever a source says of itself stays a text in the head', () => {
 });
 
 test.each(HOSTILE)(
-  'what a source, a recipe or a lockfile says is text in the body, too (%#)',
+  'text from the source, recipe or lockfile is escaped in the body (%#)',
   (text) => {
     const cardWith = (printed: string): string => {
       const source: SourceCard = {
@@ -328,7 +328,7 @@ test('a release can be published, whatever the card of its source says', () => {
   );
 });
 
-test('a card without a head, and one with Windows line ends', () => {
+test('reads a card without front matter, and one with CRLF line endings', () => {
   expect(cardHead('# Title\n---\nno head\n---\n')).toBeUndefined();
   expect(cardHead('---\nnever closed')).toBeUndefined();
   expect(cardHead('---\r\nlicense: mit\r\n---\r\n')).toBe('license: mit');
@@ -338,14 +338,14 @@ test('a card without a head, and one with Windows line ends', () => {
 test.each([
   ...['/data/models/Marlowe-9B', './Marlowe-9B', '~/Marlowe-9B', 'C:\\models\\Marlowe-9B'],
   ...['Marlowe-9B', 'models/Marlowe-9B', 'runs/sft/checkpoint-500', 'org/checkpoint-500'],
-])('a base model %s is left out, and said', (base_model) => {
+])('the base model %s is omitted and reported', (base_model) => {
   const { head, keys } = withoutPlaces({ license: 'mit', base_model });
   expect({ head, keys }).toEqual({ head: { license: 'mit' }, keys: ['base_model'] });
   const both = withoutPlaces({ base_model: ['org/Marlowe-9B', base_model] });
   expect(both.head).toEqual({ base_model: ['org/Marlowe-9B'] });
 });
 
-test('what names a page or nothing on a disk stays', () => {
+test('keeps URLs, hub ids and other values that are not local paths', () => {
   const head = {
     base_model: ['google/gemma-4-31B', 'https://example.org/a/b'],
     datasets: [

@@ -14,7 +14,7 @@ const right = {
   extra_gated_prompt: 'anything',
 };
 
-test('a head with all that the hub reads', () => {
+test('accepts complete, valid front matter', () => {
   expect(lintCard(right)).toEqual([]);
 });
 
@@ -30,14 +30,14 @@ test.each([
   [{ ...right, language: 'English' }, 'language'],
   [{ ...right, tags: 'a,b'.split(',').concat('') }, 'tags'],
   [{ ...right, pipeline_tag: 3 }, 'pipeline_tag'],
-])('%j: %s', (head, output) => {
+])('flags the front matter %j: %s', (head, output) => {
   const found = lintCard(head);
   expect(found).toHaveLength(1);
   expect(found[0]?.severity).toBe('fault');
   expect(JSON.stringify(found)).toContain(output);
 });
 
-test('a control character that only some readers of YAML take', () => {
+test('rejects a control character that only some YAML parsers accept', () => {
   const found = lintCard(right, 'extra_gated_prompt: "a\u009bb"');
   expect(found).toMatchObject([{ severity: 'fault', text: expect.stringContaining('\\u{9b}') }]);
   expect(lintCard(right, 'a: "é\\u009b"\r\n\tb: \u0085')).toEqual([]);

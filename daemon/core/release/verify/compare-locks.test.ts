@@ -30,7 +30,7 @@ function changed(value: PureLock, path: readonly string[]): PureLock {
   return copy;
 }
 
-test('the same lockfile has no difference, whatever order its keys are in', () => {
+test('equal lockfiles compare equal regardless of key order', () => {
   const turned = Object.fromEntries(Object.entries(lock).reverse()) as PureLock;
   expect(compareLocks(lock, structuredClone(lock))).toEqual([]);
   expect(compareLocks(lock, turned)).toEqual([]);
@@ -39,7 +39,7 @@ test('the same lockfile has no difference, whatever order its keys are in', () =
 // Who made a release is told, and not compared.
 const PRODUCER = ['schema', 'quantd', 'contracts'];
 
-test('a change of any one value is found, unless it is of who made it', () => {
+test('detects any changed value, except details of who made the release', () => {
   for (const path of leavesOf(lock)) {
     const isFound = !PRODUCER.includes(path[0] ?? '');
     const other = changed(lock, path);
@@ -48,14 +48,14 @@ test('a change of any one value is found, unless it is of who made it', () => {
   }
 });
 
-describe('made again by another version', () => {
+describe('a release reproduced by another version', () => {
   const other = { ...lock, quantd: '9.9.9' };
   const faultsOf = (made: PureLock): string[] =>
     compareLocks(lock, made)
       .filter(({ severity }) => severity === 'fault')
       .map(({ detail }) => detail.file ?? '');
 
-  test('a release may have another card, and no other tensor, text or licence', () => {
+  test('may differ in its card, but not in a tensor, text or licence', () => {
     for (const [index, { file }] of lock.files.entries()) {
       const made = changed(other, ['files', String(index), 'sha256']);
       const isWritten = ['README.md', '.gitattributes', 'calibration/MANIFEST.json'].includes(file);
@@ -66,7 +66,7 @@ describe('made again by another version', () => {
     expect(faultsOf(changed(other, ['outputs', '0', 'sha256']))).toEqual(['Small-Q8_0.gguf']);
   });
 
-  test('a source file that only that version names is no difference, another digest is', () => {
+  test('may list extra source files, but not different digests', () => {
     const [known] = lock.source.files;
     if (known === undefined) throw new Error('the small release has a source');
     const more = { ...known, file: 'params.json' };
@@ -77,7 +77,7 @@ describe('made again by another version', () => {
   });
 });
 
-describe('made again by other header rules', () => {
+describe('a release reproduced with different header rules', () => {
   const ruled = (header: number): PureLock => {
     return { ...lock, contracts: { ...lock.contracts, header } };
   };
@@ -88,7 +88,7 @@ describe('made again by other header rules', () => {
     output.sha256 = '3'.repeat(64);
   }
 
-  test('a release is the same where its tensors are, and who wrote the headers is told once', () => {
+  test('matches if its tensors do, and the header difference is reported once', () => {
     const why = expect.stringContaining('quantd 0.1.0 wrote them by version 1 of the rules');
     const reported = [{ severity: 'warning', kind: { code: 'QD-6543' }, detail: { why } }];
     expect(compareLocks(lock, made)).toMatchObject(reported);
@@ -97,7 +97,7 @@ describe('made again by other header rules', () => {
     expect(compareLocks(ruled(2), made).map(({ severity }) => severity)).toContain('fault');
   });
 
-  test('a tensor, its type or another output is a difference all the same', () => {
+  test('still differs if a tensor, its type or an output does', () => {
     const kinds = [['tensors', '1', '2'], ['tensors', '1', '1'], ['file'], ['ftype']];
     for (const path of kinds) {
       const found = compareLocks(lock, changed(made, ['outputs', '0', ...path]));
@@ -118,7 +118,7 @@ test.each([
   expect(compareLocks(lock, changed(lock, path))[0]?.detail).toMatchObject(detail);
 });
 
-test('outputs that differ are told of by tensor, after the inputs', () => {
+test('output differences are reported per tensor, after input differences', () => {
   const made = structuredClone(lock);
   const [, output] = made.outputs;
   if (output?.tensors[0] === undefined) throw new Error('the small release has two outputs');
@@ -130,7 +130,7 @@ test('outputs that differ are told of by tensor, after the inputs', () => {
   expect(compareLocks(lock, made)[0]?.detail.key).toBe('model.name');
 });
 
-describe('a lockfile as a request', () => {
+describe('a request rebuilt from a lockfile', () => {
   const paths = {
     source: { source: '/s' },
     out: '/o',
@@ -138,7 +138,7 @@ describe('a lockfile as a request', () => {
     imatrix: '/m/Small-imatrix.gguf',
   };
 
-  test('asks for what was asked for', () => {
+  test('repeats the original request', () => {
     fc.assert(
       fc.property(
         fc.record({
@@ -167,7 +167,7 @@ describe('a lockfile as a request', () => {
     );
   });
 
-  test('takes a matrix that was given under the name that it had', () => {
+  test('uses a supplied imatrix under its original name', () => {
     expect(requestFromLock(lock, paths).imatrix).toEqual({
       path: '/m/Small-imatrix.gguf',
       given: 'Small-imatrix.gguf',

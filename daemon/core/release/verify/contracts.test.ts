@@ -72,9 +72,9 @@ const withOperation = (operation: string): SelfTests => ({
 });
 
 describe.each([
-  ['of 0.1.0, which has one digest for all', madeBy({})],
+  ['from 0.1.0, with one digest for all kernels', madeBy({})],
   [
-    'that lists what it used',
+    'that lists the kernels it used',
     madeBy({
       quantizers: other,
       types: { F32: earlier.types['F32'] ?? '', Q4_0: earlier.types['Q4_0'] ?? '' },
@@ -85,13 +85,13 @@ describe.each([
     }),
   ],
 ])('a lockfile %s', (_, file) => {
-  test('holds for the same kernels, and after others were added or changed', () => {
+  test('is accepted with the same kernels, even if unused ones were added or changed', () => {
     for (const selfTests of [earlier, withType('Q9_K'), withType('Q6_K'), withOperation('silu')]) {
       expect(refusal(measured(file), selfTests)).toEqual({});
     }
   });
 
-  test('does not hold where a kernel that it used is another, or is gone', () => {
+  test('is refused if a kernel that it used has changed or is missing', () => {
     const { Q4_0, ...without } = earlier.types;
     for (const selfTests of [withType('Q4_0'), { ...earlier, types: without }]) {
       expect(refusal(file, selfTests)).toMatchObject({
@@ -110,7 +110,7 @@ test('operations that the release did not use do not count in a lockfile of 0.1.
   expect(refusal(madeBy({}), withOperation('norm'))).toEqual({});
 });
 
-test('one digest for kernels that nobody knows is refused', () => {
+test('an unknown combined kernel digest is refused', () => {
   expect(refusal(madeBy({ quantizers: other }), earlier)).toMatchObject({
     key: 'contracts.quantizers',
   });
@@ -120,7 +120,7 @@ test('one digest for kernels that nobody knows is refused', () => {
   });
 });
 
-test('other numbers are refused, another version with the same ones is a warning', () => {
+test('different arithmetic is refused, but a different version alone is a warning', () => {
   const measuring = { name: 'det-2', selfTest };
   expect(refusal(madeBy({ measuring }), earlier)).toMatchObject({
     key: 'contracts.measuring.name',
