@@ -149,7 +149,10 @@ export class ClusterNode {
     const all = roster.members().map(({ peer }) => peer);
     // Guests dial out, and are never dialled.
     const guests = new Set(all.filter((peer) => membership.ownerOf(peer) !== undefined));
-    for (const peer of this.#guests) if (!membership.roleOf(peer)) this.#node?.forget(peer);
+    // A member may have joined, connected and left since the last call.
+    const connected = this.#node?.network.peers().map(({ peer }) => peer) ?? [];
+    for (const peer of new Set([...this.#guests, ...connected]))
+      if (!membership.roleOf(peer)) this.#node?.forget(peer);
     this.#guests = guests;
     const home = all.filter((peer) => !guests.has(peer) && membership.roleOf(peer));
     const members = new Set([state.cluster, ...home]);
