@@ -16,7 +16,7 @@ const root = fileURLToPath(new URL('..', import.meta.url));
 const filesWith = (text) =>
   testFiles().filter((file) => readFileSync(`${root}/${file}`, 'utf8').includes(text));
 const HAS_OWN_PART =
-  /\/(memory-pool|stream|stream-option|outage|same-bytes|same-bytes-gguf|real-shapes|all-platforms|wine)\.test\.ts$/;
+  /\/(memory-pool|stream|stream-option|outage|same-bytes|same-bytes-gguf|real-shapes|all-platforms|wine|one-pc|source-reads)\.test\.ts$/;
 const parts = [
   [
     '50 million weights a type against llama.cpp',
@@ -160,6 +160,18 @@ const parts = [
   ],
   ['--best and tune under ThreadSanitizer', 'scripts/testing/check-races.mjs'],
   ['200 simulated runs of --best', 'scripts/simulate.mjs', '--best', '--count', '200'],
+  [
+    '--best of Gemma 4 26B with 30 GiB of disk and 8 GiB of memory',
+    'node_modules/vitest/vitest.mjs',
+    'run',
+    'cluster-tests/full-size/one-pc.test.ts',
+  ],
+  [
+    'reads of a local source of three times the memory',
+    'node_modules/vitest/vitest.mjs',
+    'run',
+    'cluster-tests/full-size/source-reads.test.ts',
+  ],
 ];
 
 const page = `${root}/docs/internals/soak.md`;

@@ -47,7 +47,8 @@ afterAll(() => scratch.remove());
 
 async function openShapes(name: string): Promise<Mixing> {
   const directory = join(scratch.path, name);
-  await writeSparseModel(name, directory, 'marked weights');
+  // The order of the tensors breaks ties in a mix, and llama.cpp's answers were recorded with these shards.
+  await writeSparseModel(name, directory, 'marked weights', 'even');
   const source = await openSourceDirectory(directory, { hashFile: async () => new Uint8Array(32) });
   const { checkpoint } = await openCheckpoint(source, new AbortController().signal);
   await source.close();

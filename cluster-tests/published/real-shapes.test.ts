@@ -27,6 +27,7 @@ const Q4_K_M_SIZES: Readonly<Record<string, number>> = {
   'gemma-3-1b-it': 0.81,
   'gemma-3-27b-it': 16.55,
   'gemma-4-26B-A4B-it': 16.8, // ggml-org
+  'gemma-4-31B-it': 18.69,
   'gemma-4-E4B-it': 5.33,
   'GLM-4.5-Air': 72.9,
   'GLM-4.7-Flash': 18.9,

@@ -63,6 +63,10 @@ export function startRun(
 const tooSoon = (last: Done): Error =>
   new Error(`the run was over before: ${JSON.stringify(last)}`);
 
+/** The stage that last reported progress. */
+export const currentStage = ({ events }: RunningCommand): string =>
+  events.findLast((event) => event.type === 'progress')?.stage ?? 'start';
+
 /** How much of the quantizing stage is done, 0 to 1. */
 export function shareOf(event: Event | undefined): number {
   if (event?.type !== 'progress' || event.stage !== 'quantize') return 0;

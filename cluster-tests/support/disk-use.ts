@@ -4,7 +4,7 @@
  *   directories, promise ──▶ watchDisk ──▶ the most of each, in bytes
  */
 
-import { type Dirent, readdirSync, statSync } from 'node:fs';
+import { type Dirent, readdirSync, statfsSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { sampleUntil } from './sample-until.ts';
 
@@ -16,6 +16,12 @@ export function allocatedBytes(directory: string): number {
     const stats = entry.isFile() ? statSync(path, { throwIfNoEntry: false }) : undefined;
     return sum + (stats?.blocks ?? 0) * 512;
   }, 0);
+}
+
+/** The used space of a whole file system, including deleted files that are still open. */
+export function usedBytes(mountPoint: string): number {
+  const { blocks, bfree, bsize } = statfsSync(mountPoint);
+  return (blocks - bfree) * bsize;
 }
 
 /** The most that all of the directories took together until `done` was settled. */

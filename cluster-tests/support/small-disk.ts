@@ -5,7 +5,7 @@
  *   path, size ──▶ ImageDisks ──▶ ext4 in a sparse file: of any size, and its files do not count as memory
  */
 
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { mkdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
@@ -40,23 +40,53 @@ export async function withSmallDisk(
   }
 }
 
+/** Writes an empty file system to `<path>.img`. */
+export function createImage(path: string, bytes: number): void {
+  const image = `${path}.img`;
+  rmSync(image, { force: true });
+  execFileSync('truncate', ['-s', String(Math.ceil(bytes)), image]);
+  execFileSync('mkfs.ext4', [
+    '-q',
+    '-m0',
+    '-b4096',
+    '-N8192',
+    '-O^has_journal,^resize_inode',
+    image,
+  ]);
+}
+
+function mountImage(path: string): void {
+  mkdirSync(path, { recursive: true });
+  execFileSync('mount', ['-o', 'loop', `${path}.img`, path]);
+}
+
+const findDevice = (path: string): string =>
+  spawnSync('findmnt', ['-no', 'SOURCE', '--mountpoint', path], { encoding: 'utf8' }).stdout.trim();
+
+/** Mounts `<path>.img` with direct I/O, so that the page cache holds its files once, as for a real disk. */
+export async function withUncachedImage<Result>(
+  path: string,
+  work: (device: string) => Promise<Result>,
+): Promise<Result> {
+  // An interrupted test leaves its image mounted.
+  if (findDevice(path) !== '') execFileSync('umount', [path]);
+  mountImage(path);
+  try {
+    const device = findDevice(path);
+    execFileSync('losetup', ['--direct-io=on', device]);
+    return await work(device);
+  } finally {
+    execFileSync('umount', ['--lazy', path]);
+  }
+}
+
 /** Needs root and mkfs.ext4. */
 export class ImageDisks {
   readonly #mounted: string[] = [];
 
   mount(path: string, bytes: number): string {
-    const image = `${path}.img`;
-    execFileSync('truncate', ['-s', String(Math.ceil(bytes)), image]);
-    execFileSync('mkfs.ext4', [
-      '-q',
-      '-m0',
-      '-b4096',
-      '-N8192',
-      '-O^has_journal,^resize_inode',
-      image,
-    ]);
-    mkdirSync(path);
-    execFileSync('mount', ['-o', 'loop', image, path]);
+    createImage(path, bytes);
+    mountImage(path);
     this.#mounted.push(path);
     return path;
   }

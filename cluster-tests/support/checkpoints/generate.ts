@@ -6,7 +6,7 @@
  * The same spec gives the same bytes in every run.
  */
 
-import { mkdir, writeFile } from 'node:fs/promises';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { seededRandom } from './random.ts';
 import { RepeatedWeights } from './repeated-weights.ts';
@@ -21,6 +21,12 @@ import {
 import type { CheckpointSpec, Dtype } from './spec.ts';
 import { drawWeights, listTensors, type TensorSpec } from './tensors.ts';
 import { makeTokenizer, type TokenizerFiles } from './tokenizer.ts';
+import {
+  generateTensors,
+  type SmallFiles,
+  type VirtualCheckpoint,
+  writeSmallFiles,
+} from './virtual.ts';
 
 /**
  * Fills `directory`, which need not exist, with the checkpoint.
@@ -44,6 +50,14 @@ export async function writeCheckpoint(
   }
   if (shards.length > 1)
     await writeJson(directory, 'model.safetensors.index.json', indexOf(shards));
+}
+
+/** A checkpoint of any size that is not stored. A layout decides its shards, not `spec.shards`. */
+export function generateCheckpoint(spec: CheckpointSpec): VirtualCheckpoint {
+  return {
+    smallFiles: smallFilesOf(spec, drawTokenizer(spec)),
+    tensors: generateTensors(listTensors(spec), spec.seed),
+  };
 }
 
 /** Shapes of the published MoE, where only the number of experts is free. */
@@ -186,27 +200,27 @@ function drawTokenizer({ vocabulary, seed }: CheckpointSpec): TokenizerFiles {
   return makeTokenizer(vocabulary, seededRandom(seed + 1));
 }
 
-async function writeTexts(
-  directory: string,
-  spec: CheckpointSpec,
-  { tokenizer, tokenizerConfig, chatTemplate }: TokenizerFiles,
-): Promise<void> {
-  await mkdir(directory, { recursive: true });
-  await writeJson(directory, 'config.json', config(spec));
-  await writeJson(directory, 'tokenizer.json', tokenizer);
-  await writeJson(directory, 'tokenizer_config.json', tokenizerConfig);
-  await writeJson(directory, 'generation_config.json', {
-    bos_token_id: 2,
-    eos_token_id: [1, 6],
-    pad_token_id: 0,
-  });
-  if (chatTemplate !== undefined) {
-    await writeFile(join(directory, 'chat_template.jinja'), chatTemplate);
-  }
+function writeTexts(directory: string, spec: CheckpointSpec, files: TokenizerFiles): Promise<void> {
+  return writeSmallFiles(directory, smallFilesOf(spec, files));
 }
 
+function smallFilesOf(
+  spec: CheckpointSpec,
+  { tokenizer, tokenizerConfig, chatTemplate }: TokenizerFiles,
+): SmallFiles {
+  return {
+    'config.json': toJson(config(spec)),
+    'tokenizer.json': toJson(tokenizer),
+    'tokenizer_config.json': toJson(tokenizerConfig),
+    'generation_config.json': toJson({ bos_token_id: 2, eos_token_id: [1, 6], pad_token_id: 0 }),
+    ...(chatTemplate !== undefined && { 'chat_template.jinja': chatTemplate }),
+  };
+}
+
+const toJson = (value: object): string => JSON.stringify(value, null, 1);
+
 async function writeJson(directory: string, file: string, value: object): Promise<void> {
-  await writeFile(join(directory, file), JSON.stringify(value, null, 1));
+  await writeFile(join(directory, file), toJson(value));
 }
 
 const dtypeNames = {

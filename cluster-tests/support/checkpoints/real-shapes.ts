@@ -1,20 +1,28 @@
 /**
  * Writes checkpoints with the config and the tensor shapes of published models (fixtures/real-shapes).
  *
- *   writeSparseModel   the whole model; its weights are holes, so it can be planned but not run
- *   writeTwoLayers     two of its layers with generated weights, which can be run
+ *   writeSparseModel     the whole model; its weights are holes, so it can be planned but not run
+ *   writeTwoLayers       two of its layers with generated weights, which can be run
+ *   generateRealShapes   the whole model with generated weights, which are not stored
  */
 
 import { closeSync, openSync, writeSync } from 'node:fs';
 import { copyFile, mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { root } from '../built.ts';
+import { evenShards, scatteredShards, totalBytes, twoShards } from './layouts.ts';
 import { seededRandom } from './random.ts';
 import { RepeatedWeights } from './repeated-weights.ts';
 import { writeSparseShard } from './safetensors.ts';
 import type { TensorSpec } from './tensors.ts';
+import {
+  generateTensors,
+  type SmallFiles,
+  type VirtualCheckpoint,
+  writeSmallFiles,
+} from './virtual.ts';
 
-const fixtures = fileURLToPath(new URL('../../../fixtures', import.meta.url));
+const fixtures = join(root, 'fixtures');
 export const REAL_SHAPES: string = join(fixtures, 'real-shapes');
 
 const WIDTHS: Readonly<Record<string, number>> = { I64: 8, F32: 4, I32: 4, BF16: 2 };
@@ -70,52 +78,61 @@ function expandBraces(name: string): string[] {
 }
 
 /** A small tokenizer of the model's family. Of a model that has only tekken.json, the caller writes that. */
-async function copyTokenizer({ settings }: Listing, directory: string): Promise<void> {
+async function readTokenizer({ settings }: Listing): Promise<SmallFiles> {
   const [fixture = ''] = settings.get('@tokenizer') ?? [];
-  if (fixture === 'tekken') return;
+  if (fixture === 'tekken') return {};
   const from = join(fixtures, 'published', fixture);
+  const files: Record<string, Uint8Array> = {};
   for (const file of await readdir(from)) {
-    if (TOKENIZER_FILES.test(file)) await copyFile(join(from, file), join(directory, file));
+    if (TOKENIZER_FILES.test(file)) files[file] = await readFile(join(from, file));
   }
+  return files;
 }
 
 /** `headers` is enough for `choose`. A plan also probes the weights, and marking them takes a write for each tensor. */
 export type Content = 'headers' | 'marked weights';
 
+type Sharding = 'published' | 'even';
+
 export async function writeSparseModel(
   model: string,
   directory: string,
   content: Content,
+  sharding: Sharding = 'published',
 ): Promise<void> {
   const listing = await readListing(model);
   await mkdir(directory, { recursive: true });
   const weightMap: Record<string, string> = {};
-  for (const [file, tensors] of shardsOf(listing)) {
+  for (const [file, tensors] of shardsOf(listing, sharding)) {
     writeHoles(join(directory, file), tensors, content);
     for (const { name } of tensors) weightMap[name] = file;
   }
   const index = JSON.stringify({ weight_map: weightMap });
   await writeFile(join(directory, 'model.safetensors.index.json'), index);
   await copyFile(join(REAL_SHAPES, model, 'config.json'), join(directory, 'config.json'));
-  await copyTokenizer(listing, directory);
+  await writeSmallFiles(directory, await readTokenizer(listing));
 }
 
-function shardsOf({ tensors, settings }: Listing): Map<string, ListedTensor[]> {
-  const total = tensors.reduce((sum, { bytes }) => sum + bytes, 0);
+export function shardsOf(
+  { tensors, settings }: Listing,
+  sharding: Sharding = 'published',
+): Map<string, ListedTensor[]> {
+  const total = totalBytes(tensors);
   const usual = String(Math.ceil(total / SHARD_BYTES));
   const [
     pattern = `model-#####-of-${usual.padStart(5, '0')}.safetensors`,
     first = '1',
     count = usual,
   ] = settings.get('@files') ?? [];
+  const [firstBytes] = settings.get('@first-shard') ?? [];
+  const split = settings.has('@scattered') ? scatteredShards : evenShards;
+  const published = firstBytes ? twoShards(Number(firstBytes) / total) : split(Number(count));
+  const layout = sharding === 'even' ? evenShards(Number(count)) : published;
   const shards = new Map<string, ListedTensor[]>();
-  let before = 0;
-  for (const tensor of tensors) {
-    const number = Number(first) + Math.floor((before / total) * Number(count));
-    const file = pattern.replace(/#+/, ({ length }) => String(number).padStart(length, '0'));
-    if (!shards.has(file)) shards.set(file, []);
-    shards.get(file)?.push(tensor);
-    before += tensor.bytes;
+  for (const [index, shard] of layout(tensors).entries()) {
+    const number = String(Number(first) + index);
+    const file = pattern.replace(/#+/, ({ length }) => number.padStart(length, '0'));
+    if (shard.length > 0) shards.set(file, shard);
   }
   return shards;
 }
@@ -150,6 +167,24 @@ function writeHoles(path: string, tensors: readonly ListedTensor[], content: Con
   closeSync(file);
 }
 
+/** Norms and scales are near 1, and matrices keep the size of the activations. */
+function describeWeights(name: string, shape: readonly number[]): TensorSpec {
+  const isMatrix = shape.length > 1;
+  const deviation = isMatrix ? 1 / Math.sqrt(shape.at(-1) ?? 1) : 0.1;
+  return { name, dtype: 'BF16', shape, mean: isMatrix ? 0 : 1, deviation, rough: false };
+}
+
+/** For BF16 models. */
+export async function generateRealShapes(model: string): Promise<VirtualCheckpoint> {
+  const listing = await readListing(model);
+  const config = await readFile(join(REAL_SHAPES, model, 'config.json'));
+  const specs = listing.tensors.map(({ name, shape }) => describeWeights(name, shape));
+  return {
+    smallFiles: { ...(await readTokenizer(listing)), 'config.json': config },
+    tensors: generateTensors(specs, 1),
+  };
+}
+
 /** The first and the last layer of a BF16 model, with its embeddings and its head. */
 export async function writeTwoLayers(model: string, directory: string): Promise<void> {
   const listing = await readListing(model);
@@ -162,13 +197,7 @@ export async function writeTwoLayers(model: string, directory: string): Promise<
     const [, layer] = /\.layers\.(\d+)\./.exec(name) ?? [];
     const index = kept.indexOf(Number(layer));
     if (/vision/.test(name) || (layer !== undefined && index < 0)) return [];
-    // Norms and scales are near 1, and matrices keep the size of the activations.
-    const isMatrix = shape.length > 1;
-    const deviation = isMatrix ? 1 / Math.sqrt(shape.at(-1) ?? 1) : 0.1;
-    const renamed = name.replace(`.layers.${layer}.`, `.layers.${index}.`);
-    return [
-      { name: renamed, dtype: 'BF16', shape, mean: isMatrix ? 0 : 1, deviation, rough: false },
-    ];
+    return [describeWeights(name.replace(`.layers.${layer}.`, `.layers.${index}.`), shape)];
   });
   await mkdir(directory, { recursive: true });
   const weights = new RepeatedWeights(seededRandom(1));
@@ -176,5 +205,5 @@ export async function writeTwoLayers(model: string, directory: string): Promise<
     weights.pieces({ ...tensor, shape: [tensor.shape.reduce((product, size) => product * size)] }),
   );
   await writeFile(join(directory, 'config.json'), JSON.stringify(config));
-  await copyTokenizer(listing, directory);
+  await writeSmallFiles(directory, await readTokenizer(listing));
 }

@@ -39,6 +39,18 @@ export class RepeatedWeights {
     }
   }
 
+  /** Returns a reader for any range of a tensor, here without zeros. It copies only where the run wraps around. */
+  open(tensor: TensorSpec): (offset: number, bytes: number) => Uint8Array {
+    const run = this.#run(tensor);
+    const start = this.#random.below(RUN_NUMBERS) * (run.length / RUN_NUMBERS);
+    return (offset, bytes) => {
+      const at = (start + offset) % run.length;
+      const head = run.subarray(at, at + bytes);
+      if (head.length === bytes) return head;
+      return Buffer.concat([head, Buffer.alloc(bytes - head.length, run)]);
+    };
+  }
+
   *#repeat(tensor: TensorSpec, first: number, bytes: number): Generator<TensorPiece> {
     const run = this.#run(tensor);
     const itemBytes = run.length / RUN_NUMBERS;

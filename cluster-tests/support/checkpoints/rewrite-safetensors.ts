@@ -46,14 +46,22 @@ export function readSafetensors(bytes: Buffer): {
 type Written = Omit<StoredTensor, 'bytes'> & { readonly bytes: Uint8Array };
 
 export function writeSafetensors(tensors: readonly Written[], metadata?: object): Buffer {
+  const sized = tensors.map((tensor) => ({ ...tensor, bytes: tensor.bytes.length }));
+  return Buffer.concat([encodeHeader(sized, metadata), ...tensors.map(({ bytes }) => bytes)]);
+}
+
+type Sized = Omit<StoredTensor, 'bytes'> & { readonly bytes: number };
+
+/** All that precedes the first tensor. */
+export function encodeHeader(tensors: readonly Sized[], metadata?: object): Buffer {
   let end = 0;
-  const listed = tensors.map(({ name, dtype, shape, bytes: { length } }) => {
-    end += length;
-    return [name, { dtype, shape, data_offsets: [end - length, end] }];
+  const listed = tensors.map(({ name, dtype, shape, bytes }) => {
+    end += bytes;
+    return [name, { dtype, shape, data_offsets: [end - bytes, end] }];
   });
   const text = JSON.stringify({ __metadata__: metadata, ...Object.fromEntries(listed) });
   const header = Buffer.from(text.padEnd(Math.ceil(text.length / 8) * 8));
   const length = Buffer.alloc(8);
   length.writeBigUInt64LE(BigInt(header.length));
-  return Buffer.concat([length, header, ...tensors.map((tensor) => tensor.bytes)]);
+  return Buffer.concat([length, header]);
 }

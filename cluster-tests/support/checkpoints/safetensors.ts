@@ -32,14 +32,13 @@ export function planShards(tensors: readonly TensorSpec[], count: number): Shard
     groups[index]?.push(tensor);
     passed += tensorBytes(tensor);
   }
+  return groups.map((group, index) => ({ file: shardName(index, count), tensors: group }));
+}
+
+export function shardName(index: number, count: number): string {
+  if (count === 1) return 'model.safetensors';
   const digits = (number: number): string => String(number).padStart(5, '0');
-  return groups.map((group, index) => ({
-    file:
-      count === 1
-        ? 'model.safetensors'
-        : `model-${digits(index + 1)}-of-${digits(count)}.safetensors`,
-    tensors: group,
-  }));
+  return `model-${digits(index + 1)}-of-${digits(count)}.safetensors`;
 }
 
 /** The index file's text, for a checkpoint of more than one shard. */

@@ -103,11 +103,11 @@ async function* read(
   flip: boolean,
 ): AsyncGenerator<Uint8Array> {
   for (let at = from; at < end; at += PART_BYTES) {
+    const bytes = Math.min(PART_BYTES, end - at);
+    const stored = await file.read(at, bytes);
     // Where more was promised than there is, zeros follow.
-    const part = new Uint8Array(Math.min(PART_BYTES, end - at));
-    part.set(await file.read(at, part.length));
-    if (flip && at === from) part[0] = (part[0] ?? 0) ^ 1;
-    yield part;
+    const part = stored.length === bytes ? stored : Buffer.concat([stored], bytes);
+    yield flip && at === from ? part.with(0, (part[0] ?? 0) ^ 1) : part;
   }
 }
 

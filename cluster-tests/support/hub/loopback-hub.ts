@@ -10,6 +10,7 @@
  */
 
 import { createHash } from 'node:crypto';
+import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { refuse, send, sendJson } from './answers.ts';
@@ -74,9 +75,10 @@ export function startHub(...repositories: Repository[]): Promise<LoopbackHub> {
 export async function startHubAt(
   address: string,
   repositories: readonly Repository[],
+  port = 0,
 ): Promise<LoopbackHub> {
   const hub = new Hub(address, repositories);
-  await hub.start();
+  await hub.start(port);
   return hub;
 }
 
@@ -121,9 +123,9 @@ class Hub implements LoopbackHub, UploadHub {
     this.#repositories.set(repository.name, repository);
   };
 
-  async start(): Promise<void> {
+  async start(hubPort: number): Promise<void> {
     for (const server of [this.#hub, ...this.#storages]) {
-      await new Promise<void>((resolve) => server.listen(0, this.#address, resolve));
+      await once(server.listen(server === this.#hub ? hubPort : 0, this.#address), 'listening');
     }
   }
 

@@ -100,7 +100,7 @@ export function generatedRepository(
   return repositoryOf(named, options);
 }
 
-function repositoryOf(files: RepositoryFile[], options: RepositoryOptions): Repository {
+export function repositoryOf(files: RepositoryFile[], options: RepositoryOptions): Repository {
   const { name = 'test-org/tiny', revisions = ['main'], access = 'open', ids = 'sha1' } = options;
   const sorted = files.sort((a, b) => (a.path < b.path ? -1 : 1));
   const text = sorted.map(({ path, oid, sha256 }) => `${path} ${oid} ${sha256}`).join('\n');
