@@ -72,6 +72,7 @@ import { Dispatcher } from './roles/spread/dispatcher.ts';
 import { spreadRun } from './roles/spread/spread-run.ts';
 import { type StartPorts, startRun } from './roles/start-run.ts';
 import type { Settings } from './settings.ts';
+import { memoryBytes } from './settings.ts';
 
 // Each sample wakes the daemon; at 10 ms that was most of what an idle one cost.
 const DELAY_RESOLUTION_MS = 250;
@@ -150,6 +151,7 @@ export class Service implements LocalService {
       dataDirectory: settings.dataDirectory,
       withWeights: (bytes, use) => withWeights(settings.dataDirectory, bytes, use),
       machine: settings.name,
+      totalMemoryBytes: memoryBytes(),
       spentSeconds: () => {
         const { user, system } = process.cpuUsage();
         const { compute, hash } = kernels.spent();
@@ -212,6 +214,7 @@ export class Service implements LocalService {
     const directory = join(dataDirectory, 'hub');
     return openHub(source, {
       ...hashing,
+      hashPieces: (...asked) => this.#kernels.sha256Pieces(...asked),
       directory,
       access,
       keep,

@@ -19,3 +19,11 @@ export class SourceModified extends FaultError {
 export function isSourceChanged(error: unknown): error is FaultError {
   return error instanceof FaultError && error.kind === sourceChanged;
 }
+
+/** A download is checked by the hub's adapter, and a streamed one by the run. */
+export const digestMismatch = {
+  code: 'QD-2514',
+  exit: exitCodes.mismatch,
+  what: 'a downloaded file does not match the repository; it was deleted',
+  hint: 'run the same command again: it downloads this file again',
+} as const satisfies FaultKind;

@@ -5,6 +5,7 @@
  * @module-tag long
  */
 
+import { hashPieces } from '../support/hub/hash-pieces.ts';
 import { listFiles } from '@huggingface/hub';
 import { expect, test } from 'vitest';
 import { openHub } from '../../daemon/adapters/hub/open-hub.ts';
@@ -21,7 +22,7 @@ test.skipIf(await isWithoutRealModel('a model by its name'))(
     const source = await openHub(`hf:${REAL_MODEL}`, {
       directory: scratch.path,
       access: { url: HUB },
-      keep: false,
+      hashPieces, keep: false,
       hashFile: () => Promise.reject(new Error('no large file is read here')),
     });
     try {

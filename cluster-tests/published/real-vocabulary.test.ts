@@ -5,6 +5,7 @@
  * @module-tag long
  */
 
+import { hashPieces } from '../support/hub/hash-pieces.ts';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -44,7 +45,7 @@ describe.skipIf(await isWithoutRealModel('a real vocabulary'))('a real vocabular
     const source = await openHub(`hf:${REAL_MODEL}`, {
       directory: scratch.path,
       access: { url: HUB },
-      keep: false,
+      hashPieces, keep: false,
       hashFile: () => Promise.reject(new Error('no weights are read here')),
     });
     try {

@@ -162,7 +162,7 @@ export class Measuring {
           chunkMs: slow?.machine === machine ? slow.times * chunkMs : chunkMs,
           fileOf: (path) => {
             const [folder = '', name = ''] = path.split('/');
-            if (folder === SOURCE) return this.#mapSource(name);
+            if (folder === SOURCE) return this.#model.files.get(name);
             if (folder === OUT) return findOutput(disk, path);
             return fragments.runs.get(folder)?.get(name) ?? this.files.measurements.fileAt(path);
           },
@@ -176,12 +176,6 @@ export class Measuring {
           },
         }),
     };
-  }
-
-  #mapSource(file: string): Uint8Array | undefined {
-    const bytes = this.#model.files.get(file);
-    this.#streaming?.seeRead(file, bytes?.length ?? 0);
-    return bytes;
   }
 
   openRemote(process: Process): RemoteFiles | undefined {

@@ -41,6 +41,7 @@ export function openPorts(life: Life, { scenario, plant, files, source }: PortPa
     startDigest: () => createHash('sha256'),
     multiplicationsPerSecond: async () => offer.multiplicationsPerSecond,
     cacheBytes: 0,
+    totalMemoryBytes: Number.MAX_SAFE_INTEGER,
     memoryBytesMax: network ? undefined : 2 ** 32,
 
     dataDirectory: 'data',

@@ -1,11 +1,14 @@
 /**
- * Streams the source of a simulated run through the real windows, on a disk that holds only the files that were fetched.
+ * Streams the source of a simulated run through the real windows, on a disk that holds only the segments that were fetched.
  *
- *   model + scenario ──▶ Streaming.open ──▶ Source; a Violation if a weight is read while its file is not there
+ *   model + scenario ──▶ Streaming.open ──▶ Source; a Violation if a weight is read while its segment is not there
  */
 
+import { hashInPieces } from '../support/hub/chain-hash.ts';
+import { contains, endOf } from '../../daemon/core/run/byte-ranges.ts';
+import { type SourceRange } from '../../daemon/core/checkpoint/checkpoint.ts';
 import type { LayerWindow } from '../../daemon/core/run/windows.ts';
-import type { Source } from '../../daemon/ports/index.ts';
+import type { PartialFiles, Source } from '../../daemon/ports/index.ts';
 import { within } from '../../daemon/roles/runs/costs.ts';
 import type { RunPorts } from '../../daemon/roles/runs/run-ports.ts';
 import { CheckedFiles } from '../../daemon/roles/windows/checked-files.ts';
@@ -24,7 +27,8 @@ export class Streaming {
   readonly #files: ReadonlyMap<string, Uint8Array>;
   #windows: readonly LayerWindow[] = [];
   /** What the coordinator's disk holds, over all its lives. */
-  readonly #fetched = new Set<string>();
+  #stored: SourceRange[] = [];
+  #record: Uint8Array | undefined;
   #hasBadBlocks = false;
   /** Whether tasks are repeated yet. */
   isChecked: boolean;
@@ -41,19 +45,25 @@ export class Streaming {
   }
 
   /** Headers can always be read. */
-  seeRead(file: string, offset: number): void {
-    const isWeight = this.#windows.some(({ files }) => offset >= (files.get(file) ?? Infinity));
-    if (isWeight && !this.#fetched.has(file))
-      this.#world.fail(new Violation(`${file} is read while it is not on the disk`));
+  #seeRead(range: SourceRange): undefined {
+    const isWeight = this.#windows.some(({ ranges }) =>
+      ranges.some(({ file, offset }) => file === range.file && offset <= range.offset),
+    );
+    if (isWeight && !this.#isStored(range))
+      this.#world.fail(new Violation(`${range.file} is read at ${range.offset}, which is not on the disk`));
+  }
+
+  #isStored(range: SourceRange): boolean {
+    return this.#stored.some((segment) => contains(segment, range));
   }
 
   /** Traces the sweeps through the windows that the run has planned. */
   observe(windows: Windows): Windows {
     this.#windows = windows.all;
     return within(windows, {
-      fetch: (wanted) => {
+      fetch: (...sweep) => {
         this.#world.tell(() => 'coordinator begins a download');
-        return windows.fetch(wanted);
+        return windows.fetch(...sweep);
       },
     });
   }
@@ -61,27 +71,47 @@ export class Streaming {
   open(process: Process, source: Source): Source {
     const read: Source['read'] = async (file, offset, into, signal) => {
       signal?.throwIfAborted();
-      this.seeRead(file, offset);
+      this.#seeRead({ file, offset, bytes: into.length });
       await source.read(file, offset, into, signal);
     };
-    const fetch = async (files: readonly string[], _: unknown, signal: AbortSignal) => {
-      for (const file of files.filter((each) => !this.#fetched.has(each))) {
-        signal.throwIfAborted();
-        const ms = this.#world.rng.skewed(1, FETCH_MS_MAX);
-        await process.later(ms, `fetch ${file}`, () => this.#fetched.add(file));
-      }
-    };
-    const evict = (files: ReadonlyMap<string, number>) =>
-      process.later(1, 'end of a window', () => {
-        for (const file of files.keys()) this.#fetched.delete(file);
-        if (this.#hasBadBlocks) this.isChecked = true;
-      });
     const missingBytes = async (files: readonly string[]) =>
-      files
-        .filter((file) => !this.#fetched.has(file))
-        .reduce((sum, file) => sum + (this.#files.get(file)?.length ?? 0), 0);
-    const remote = { ...downloadedRemote, fetch, evict, missingBytes, read: source.read };
-    return { ...source, read, remote };
+      files.reduce((sum, file) => sum + (this.#files.get(file)?.length ?? 0), 0);
+    const remote = { ...downloadedRemote, missingBytes, read: source.read };
+    return { ...source, read, remote, partial: this.#openPartial(process) };
+  }
+
+  #openPartial(process: Process): PartialFiles {
+    const refuse = (what: string) => async () => this.#world.fail(new Violation(what));
+    return {
+      fetchSegments: async (segments, signal) => {
+        for (const segment of segments.filter((each) => !this.#isStored(each))) {
+          signal.throwIfAborted();
+          const ms = this.#world.rng.skewed(1, FETCH_MS_MAX);
+          await process.later(ms, `fetch ${segment.file}`, () => this.#stored.push(segment));
+        }
+      },
+      hashSegment: (segment, state) =>
+        process.later(1, 'hash a segment', () => {
+          this.#seeRead(segment);
+          const file = this.#files.get(segment.file) ?? new Uint8Array(0);
+          return hashInPieces(state, file.subarray(segment.offset, endOf(segment)), []);
+        }),
+      deleteSegment: (segment) =>
+        process.later(1, 'end of a window', () => {
+          this.#stored = this.#stored.filter((each) => !contains(segment, each));
+          if (this.#hasBadBlocks) this.isChecked = true;
+        }),
+      listSegments: async () => this.#stored.map((each) => ({ ...each, allocatedBytes: 0 })),
+      locate: (range) => this.#seeRead(range),
+      evict: async () => undefined,
+      readRecord: async () => this.#record,
+      writeRecord: (record) =>
+        process.later(1, 'write the record', () => {
+          this.#record = record;
+        }),
+      prefetch: refuse('a streamed source is downloaded whole'),
+      discard: refuse('a correct download is rejected'),
+    };
   }
 }
 

@@ -44,7 +44,14 @@ export type {
 export type { MergeFactor, MergeJob, MergeKernels } from './lora.ts';
 export type { OpenOptions, OutputDirectory, OutputFile, PieceDigests } from './outputs.ts';
 export type { PublishedFile, PublishedState, PublishTarget, SentFile } from './publish.ts';
-export type { AdapterChange, MergedParts, RemoteFiles, Source, SourceEntry } from './source.ts';
+export type {
+  AdapterChange,
+  MergedParts,
+  PartialFiles,
+  RemoteFiles,
+  Source,
+  SourceEntry,
+} from './source.ts';
 export type { Table, TableRow } from './tables.ts';
 export type { ComputedPiece, MappedPiece, WeightPiece } from './weight-piece.ts';
 

@@ -3,6 +3,7 @@
 import type { Checkpoint, SourceRange, SourceTensor } from '../core/checkpoint/checkpoint.ts';
 import type { MergeVersion } from '../core/lora/merged-files.ts';
 import type { MergedTensor } from '../core/lora/merged-tensor.ts';
+import type { PieceDigests } from './outputs.ts';
 import type { WeightPiece } from './weight-piece.ts';
 
 /** A directory, a repository, or the files of one GGUF, read-only. */
@@ -32,6 +33,8 @@ export interface Source {
   checkUnchanged(file?: string): Promise<void>;
   /** Set for a repository: its files are on this machine only after `fetch`. */
   readonly remote?: RemoteFiles;
+  /** Set for a repository: makes ranges of its files readable before the files are complete. */
+  readonly partial?: PartialFiles;
   /** Set for a directory: its name, and its repository if it is a snapshot in a hub's cache. */
   readonly place?: {
     readonly folder: string;
@@ -62,6 +65,8 @@ export interface MergedParts {
   estimateKept(signal: AbortSignal): Promise<number>;
   /** A piece of a merged file for a pass: mapped where a file has its bytes, else computed. */
   locate(piece: SourceRange & { readonly rows: number }): WeightPiece;
+  /** The tensors of the base model that a range of a merged file is computed from. */
+  findInBase(range: SourceRange): SourceRange[];
 }
 
 /** A tensor of the merged checkpoint for which the adapter has values. */
@@ -88,28 +93,55 @@ export interface RemoteFiles {
    * Downloads the files completely, and compares each with the repository's digest.
    * If it fails or is aborted, what has arrived stays and is not downloaded again.
    * @param onBytes called with the number of bytes that have arrived since the last call
-   * @param onFile called when a file is verified and can be read; they are downloaded in the given order
    */
   fetch(
     files: readonly string[],
     onBytes: (bytes: number) => void,
     signal: AbortSignal,
-    onFile?: (file: string) => void,
   ): Promise<void>;
   /** Fills `into` with bytes of a file; missing ones are downloaded and not stored. */
   read(file: string, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void>;
   /** Bytes of other sources in the cache, which is emptied when a run needs the space. */
   cachedBytes(): Promise<number>;
   /**
-   * Deletes downloaded files. Nothing may be reading the source meanwhile.
-   * @param files with the length of the header of each, which stays
-   */
-  evict(files: ReadonlyMap<string, number>): Promise<void>;
-  /**
    * Removes the downloaded files, unless the user keeps them; nothing can be read afterwards.
    * @param isDry whether nothing was written: then files of an earlier run stay
    */
   forget(isDry: boolean): Promise<void>;
+}
+
+/** Nothing that these methods download is verified: roles/proof/ sees to that. */
+export interface PartialFiles {
+  /**
+   * Downloads ranges into their files, which the next `RemoteFiles.fetch` verifies.
+   * @param onGroup called when a group of ranges can be read; they are downloaded in the given order
+   */
+  prefetch(
+    groups: readonly (readonly SourceRange[])[],
+    onBytes: (bytes: number) => void,
+    signal: AbortSignal,
+    onGroup: (index: number) => void,
+  ): Promise<void>;
+  /** Downloads each range into a file of its own. Bytes that are on this machine already are copied. */
+  fetchSegments(segments: readonly SourceRange[], signal: AbortSignal): Promise<void>;
+  /** Continues a SHA-256 over a fetched segment. */
+  hashSegment(
+    segment: SourceRange,
+    state: Uint8Array,
+    signal: AbortSignal,
+  ): Promise<Pick<PieceDigests, 'chain' | 'digest'>>;
+  deleteSegment(segment: SourceRange): Promise<void>;
+  /** The segments on the disk, complete or not, each with the space that it takes. */
+  listSegments(): Promise<(SourceRange & { readonly allocatedBytes: number })[]>;
+  /** Where a fetched range can be mapped; undefined if it is read from its complete file. */
+  locate(range: SourceRange): { readonly path: string; readonly offset: number } | undefined;
+  /** Deletes what has been downloaded into a file, except for its header. Nothing may be reading it. */
+  evict(file: string, headerBytes: number): Promise<void>;
+  /** Deletes a file that does not match the repository, with its header and the record. */
+  discard(file: string): Promise<void>;
+  /** The record lasts only as long as the downloaded bytes that it describes. */
+  readRecord(): Promise<Uint8Array | undefined>;
+  writeRecord(record: Uint8Array): Promise<void>;
 }
 
 export interface SourceEntry {

@@ -11,6 +11,7 @@ import { type GuestPorts, Offloading } from './guests/offloading.ts';
 import { fetchMatrices } from './inputs/fetch-matrices.ts';
 import { keepEarlierReading } from './keep-earlier-reading.ts';
 import { convertAdapter } from './lora/convert-adapter.ts';
+import { withoutUnverified } from './proof/quarantine.ts';
 import { type PublishPorts, publish } from './release/publish.ts';
 import { type ReleasePorts, release } from './release/release.ts';
 import { type ReproducePorts, reproduce } from './release/reproduce.ts';
@@ -79,9 +80,19 @@ async function carryOut(
   else if (request.kind === 'verify') await verifyRelease(request, ports, report, drain);
   else if (request.kind === 'publish') await publish(request, ports, report, drain);
   else if (request.kind === 'score')
-    await scoreRun(request, { ...ports, network: ports.network() }, report, drain);
+    await scoreRun(
+      request,
+      { ...withoutUnverified(ports), network: ports.network() },
+      report,
+      drain,
+    );
   else if (request.kind === 'tune')
-    await tuneRun(request, { ...ports, network: ports.network() }, report, drain);
+    await tuneRun(
+      request,
+      { ...withoutUnverified(ports), network: ports.network() },
+      report,
+      drain,
+    );
   else if (isGgufRequest(request)) await rewriteGguf(request, ports, report, drain);
   else if (request.kind === 'convert' && request.adapterOnly)
     await convertAdapter(request, ports, report, drain);

@@ -55,13 +55,40 @@ export interface EstimatedPeer {
   readonly seconds: number | null;
 }
 
+export interface EstimatedStream {
+  /** The sweeps through the source. */
+  readonly downloads: number;
+  /** The bytes that they download, as a multiple of the source: less for what stays between them, more for what the hash needs again. */
+  readonly downloadRatio: number;
+  /** The most of the source that is on the disk at a time. */
+  readonly sourceBytes: number;
+}
+
+export interface EstimatedStrategy {
+  /** The number of parts in which the run goes through the model. */
+  readonly windows: number;
+  /** The kinds of work that run beside other work; daemon/core/run/strategy.ts explains each. */
+  readonly overlaps: readonly ('hashing' | 'download' | 'prefetch' | 'windows' | 'passes')[];
+}
+
+export interface EstimatedReads {
+  /** How often the source is read from its disk, hashing included. */
+  readonly count: number;
+  /** The measured speed of that disk; absent while the source is on a hub. */
+  readonly bytesPerSecond?: number;
+}
+
 export interface RunEstimate {
   readonly sourceBytes: number;
   readonly outputBytes: number;
   /** Bytes that a hub still has to send. */
   readonly downloadBytes: number;
-  /** Set if the source is streamed: how often it is downloaded, and the most of it that is on the disk at a time. */
-  readonly stream?: { readonly downloads: number; readonly sourceBytes: number };
+  /** Set if the source is streamed. */
+  readonly stream?: EstimatedStream;
+  /** Absent for a tuning. */
+  readonly strategy?: EstimatedStrategy;
+  /** Set if the source stays on the disk, but not in the page cache. */
+  readonly reads?: EstimatedReads;
   /** Source bytes that pass between machines. */
   readonly fetchBytes: number;
   readonly peers: readonly EstimatedPeer[];
@@ -91,9 +118,13 @@ export interface RunEstimate {
 }
 
 export function streamText(
-  { downloads, sourceBytes }: NonNullable<RunEstimate['stream']>,
+  { downloads, downloadRatio, sourceBytes }: EstimatedStream,
   sizeText: (bytes: number) => string,
 ): string {
-  const times = downloads === 1 ? 'once' : `${downloads} times, to search for a mix`;
+  const reasons = [
+    ...(downloads > 1 ? ['to search for a mix'] : []),
+    ...(downloadRatio > downloads ? ['for lack of space to keep what is needed twice'] : []),
+  ];
+  const times = downloadRatio <= 1 ? 'once' : `${downloadRatio} times, ${reasons.join(' and ')}`;
   return `the source is streamed: it is downloaded ${times}, and at most ${sizeText(sourceBytes)} of it is on the disk at a time`;
 }

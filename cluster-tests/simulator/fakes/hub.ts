@@ -82,7 +82,6 @@ export const downloadedRemote: RemoteFiles = {
   fetch: async () => undefined,
   forget: async () => undefined,
   read: unsupported,
-  evict: unsupported,
 };
 
 /** Hashes what lies in the store of a machine. */

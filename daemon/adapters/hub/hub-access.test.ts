@@ -4,6 +4,7 @@
  * Method: the loopback hub of the tests, and what it was asked.
  */
 
+import { hashPieces } from '../../../cluster-tests/support/hub/hash-pieces.ts';
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -45,7 +46,7 @@ async function readAll(source: string, token?: string, login?: string): Promise<
   const hashFile = async (): Promise<Uint8Array> => {
     throw new Error('nothing is fetched as a whole here');
   };
-  const opened = await openHub(`hf:${source}`, { directory, access, keep: false, hashFile });
+  const opened = await openHub(`hf:${source}`, { directory, access, hashPieces, keep: false, hashFile });
   try {
     const texts: string[] = [];
     for (const { file, bytes } of await opened.list()) {
@@ -236,7 +237,7 @@ test('a caller can abort while the hub asks it to wait', async () => {
   hub.rule({ at: 'hub', path: '/resolve/', trouble });
   const stop = new AbortController();
   const opening = openHub('hf:an-org/open', {
-    ...{ directory, access: { url: hub.url }, keep: false, signal: stop.signal },
+    ...{ directory, access: { url: hub.url }, hashPieces, keep: false, signal: stop.signal },
     hashFile: async () => new Uint8Array(32),
   });
   await expect.poll(() => hub.asked.length).toBeGreaterThan(before);

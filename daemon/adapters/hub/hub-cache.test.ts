@@ -3,6 +3,7 @@
  * Method: a cache as they leave it, beside the loopback hub; what the hub served tells what was fetched.
  */
 
+import { hashPieces } from '../../../cluster-tests/support/hub/hash-pieces.ts';
 import { createHash } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { cp, mkdir, readdir, readFile, rename, symlink, utimes, writeFile } from 'node:fs/promises';

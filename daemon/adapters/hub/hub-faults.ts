@@ -2,6 +2,7 @@
 
 import { exitCodes, type FaultKind } from '../../../proto/fault.ts';
 import { handledFaults } from '../../../proto/handled-faults.ts';
+import { digestMismatch } from '../../../proto/source-changed.ts';
 
 export const hubFaults = {
   badName: {
@@ -104,12 +105,7 @@ export const hubFaults = {
     what: 'the hub sent compressed data, which was not requested',
     hint: 'a proxy or mirror may be at fault: try --hub-url; valid downloads are kept',
   },
-  digestMismatch: {
-    code: 'QD-2514',
-    exit: exitCodes.mismatch,
-    what: 'a downloaded file does not match the repository; it was deleted',
-    hint: 'run the same command again: it downloads this file again',
-  },
+  digestMismatch,
   fileMissing: {
     code: 'QD-2515',
     exit: exitCodes.input,

@@ -15,64 +15,72 @@ import type { HubStore } from './hub-store.ts';
 // One connection rarely fills a fast line, and hubs refuse many.
 const CONNECTIONS = 6;
 // Large enough to need few requests, small enough that the last ones end together.
-const RANGE_BYTES_MAX: number = 32 * FRAGMENT_BYTES;
+export const RANGE_BYTES_MAX: number = 32 * FRAGMENT_BYTES;
 
 export interface FetchOptions {
   /** Called with the number of new bytes on the disk. */
   readonly onBytes: (bytes: number) => void;
-  /** Called when a downloaded file is verified. */
-  readonly onFile?: ((file: string) => void | Promise<void>) | undefined;
   readonly signal?: AbortSignal;
 }
 
+type Job = (signal: AbortSignal) => Promise<unknown>;
+
+export interface Batch {
+  /** Each request takes a connection. */
+  readonly requests: readonly Job[];
+  /** Runs when the requests of this batch and of all earlier ones have ended, while later ones continue. */
+  readonly finish: Job;
+}
+
+/** @throws the first error, once all running jobs have ended */
+export async function runBatches(
+  batches: AsyncIterable<Batch>,
+  signal?: AbortSignal,
+): Promise<void> {
+  const failed = new AbortController();
+  const stop = signal ? AbortSignal.any([signal, failed.signal]) : failed.signal;
+  // Each connection and each hashing listens to it.
+  setMaxListeners(0, stop);
+  const run = async (job: Job): Promise<void> => {
+    if (!stop.aborted) await job(stop).catch((error: unknown) => failed.abort(error));
+  };
+  const requesting = new Set<Promise<unknown>>();
+  const finishing: Promise<void>[] = [];
+  await run(async () => {
+    for await (const { requests, finish } of batches) {
+      for (const request of requests) {
+        while (requesting.size >= CONNECTIONS) await Promise.race(requesting);
+        stop.throwIfAborted();
+        const running: Promise<unknown> = run(request).then(() => requesting.delete(running));
+        requesting.add(running);
+      }
+      finishing.push(Promise.all(requesting).then(() => run(finish)));
+    }
+  });
+  await Promise.all([...requesting, ...finishing]);
+  stop.throwIfAborted();
+}
+
 /**
- * Downloads the missing parts of the files and verifies each; files that are verified already
- * stay.
+ * Downloads the missing parts of the files, and verifies each while the next is downloaded.
  * @throws FaultError the first one; valid parts are kept
  */
 export async function fetchFiles(
   repository: HubRepository,
   store: HubStore,
   files: readonly HubFile[],
-  { onBytes, onFile, signal }: FetchOptions,
+  { onBytes, signal }: FetchOptions,
 ): Promise<void> {
-  const stop = new AbortController();
-  // Each connection and each hashing listens to it.
-  setMaxListeners(0, stop.signal);
-  const failures: unknown[] = [];
-  const fail = (error: unknown): void => {
-    failures.push(error);
-    stop.abort();
-  };
-  const onAbort = (): void => fail(signal?.reason);
-  if (signal?.aborted) onAbort();
-  signal?.addEventListener('abort', onAbort);
-  const finishing: Promise<void>[] = [];
-  const queue = rangesOf(store, files);
-  const work = async (): Promise<void> => {
-    for (;;) {
-      const next = stop.signal.aborted ? undefined : await queue.next();
-      if (next === undefined) return;
-      const { file, range } = next;
-      if (range !== undefined) {
-        await fetchRange(repository, store, file, range, { onBytes, signal: stop.signal });
-      }
-      if (!next.done()) continue;
-      finishing.push(
-        store
-          .finish(file, stop.signal)
-          .then(() => onFile?.(file.file))
-          .catch(fail),
-      );
+  async function* listBatches(): AsyncGenerator<Batch> {
+    for (const file of files) {
+      if (await store.isWhole(file)) continue;
+      const requests = (await store.missing(file, RANGE_BYTES_MAX)).map((range): Job => {
+        return (stop) => fetchRange(repository, store, file, range, { onBytes, signal: stop });
+      });
+      yield { requests, finish: (stop) => store.finish(file, stop) };
     }
-  };
-  try {
-    await Promise.all(Array.from({ length: CONNECTIONS }, () => work().catch(fail)));
-    await Promise.all(finishing);
-  } finally {
-    signal?.removeEventListener('abort', onAbort);
   }
-  if (failures.length > 0) throw failures[0];
+  await runBatches(listBatches(), signal);
 }
 
 /** Downloads one range of whole fragments. */
@@ -83,11 +91,23 @@ export async function fetchRange(
   range: HubRange,
   { onBytes, signal }: FetchOptions,
 ): Promise<void> {
+  const sink = createFragmentSink(range, async (fragment, bytes) => {
+    await store.writeFragment(file, fragment, bytes);
+    onBytes(bytes.length);
+  });
+  await repository.read(file, range, sink, signal);
+}
+
+/** The sink takes the bytes of a range of whole fragments in order, and writes each fragment when it is complete. */
+export function createFragmentSink(
+  range: HubRange,
+  write: (fragment: number, bytes: Uint8Array) => Promise<void>,
+): (part: Uint8Array) => Promise<void> {
   const buffer = new Uint8Array(Math.min(FRAGMENT_BYTES, range.bytes));
   const end = range.offset + range.bytes;
   let start = range.offset;
   let filled = 0;
-  const take = async (part: Uint8Array): Promise<void> => {
+  return async (part) => {
     for (let taken = 0; taken < part.length; ) {
       const fragmentBytes = Math.min(FRAGMENT_BYTES, end - start);
       const piece = part.subarray(taken, taken + fragmentBytes - filled);
@@ -95,40 +115,9 @@ export async function fetchRange(
       taken += piece.length;
       filled += piece.length;
       if (filled < fragmentBytes) continue;
-      await store.writeFragment(file, start / FRAGMENT_BYTES, buffer.subarray(0, filled));
-      onBytes(filled);
+      await write(start / FRAGMENT_BYTES, buffer.subarray(0, filled));
       start += filled;
       filled = 0;
     }
   };
-  await repository.read(file, range, take, signal);
-}
-
-interface QueuedRange {
-  readonly file: HubFile;
-  /** Undefined if the file only lacks its name. */
-  readonly range: HubRange | undefined;
-  /** Marks this range as complete; true if it was the file's last. */
-  readonly done: () => boolean;
-}
-
-/** File by file, so that one is verified while the next is downloaded. */
-function rangesOf(
-  store: HubStore,
-  files: readonly HubFile[],
-): { next(): Promise<QueuedRange | undefined> } {
-  async function* all(): AsyncGenerator<QueuedRange, undefined> {
-    for (const file of files) {
-      if (await store.isWhole(file)) continue;
-      const ranges = await store.missing(file, RANGE_BYTES_MAX);
-      let left = Math.max(1, ranges.length);
-      const done = (): boolean => --left === 0;
-      if (ranges.length === 0) yield { file, range: undefined, done };
-      for (const range of ranges) yield { file, range, done };
-    }
-    return undefined;
-  }
-  const ranges = all();
-  // The lanes share one generator, which answers them in order.
-  return { next: async () => (await ranges.next()).value };
 }

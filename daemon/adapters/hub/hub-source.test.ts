@@ -4,6 +4,7 @@
  * Method: the loopback hub of the tests, with one trouble at a time; waits pass at once.
  */
 
+import { hashPieces } from '../../../cluster-tests/support/hub/hash-pieces.ts';
 import { createHash } from 'node:crypto';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -96,7 +97,7 @@ async function open(options: ReleaseOptions = {}): Promise<Source> {
   const transport = transportFor(name.repository, options.token);
   const found = await openHubRepository(transport, name, options.signal);
   const store = await HubStore.open(join(directory, 'org--name', found.commit), hashFile);
-  const source = await openHubSource(found, store, { name, hashFile, keep: options.keep ?? true });
+  const source = await openHubSource(found, store, { name, hashFile, hashPieces, keep: options.keep ?? true });
   opened.push(source);
   return source;
 }

@@ -6,15 +6,17 @@
  * Small files are downloaded whole, and compared with their digest before use. Of
  * tensor files only the fragments with headers are downloaded at first. When there is a plan,
  * `fetch` downloads the rest of the files that it needs, and compares each with its digest. No
- * byte is downloaded twice, even after an interruption. Read next: hub-store.ts, hub-repository.ts.
+ * byte is downloaded twice, even after an interruption. Read next: hub-store.ts, hub-repository.ts, and for
+ * incomplete files hub-prefetch.ts and hub-segments.ts.
  */
 
 import { dirname, join } from 'node:path';
 import { FaultError } from '../../../proto/fault.ts';
 import type { HubName } from '../../../proto/hub-name.ts';
 import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
-import type { RemoteFiles, Source, SourceEntry } from '../../ports/index.ts';
+import type { PartialFiles, RemoteFiles, Source, SourceEntry } from '../../ports/index.ts';
 import { KeyedMutex } from '../../util/keyed-mutex.ts';
+import type { FileHasher } from '../disk/direct-hash.ts';
 import { type HashOptions, PinnedFiles } from '../disk/source/pinned-files.ts';
 import { isPartOf } from '../disk/source/source-directory.ts';
 import type { HubCache } from './hub-cache.ts';
@@ -22,8 +24,12 @@ import { hubFaults } from './hub-faults.ts';
 import { type FetchOptions, fetchFiles, fetchRange } from './hub-fetch.ts';
 import { checkStorable, type HubFile } from './hub-file.ts';
 import { Outage } from './hub-outage.ts';
+import { prefetchRanges } from './hub-prefetch.ts';
 import { type HubRepository, readInto } from './hub-repository.ts';
+import { HubSegments, type LocalCopy } from './hub-segments.ts';
 import type { HubStore } from './hub-store.ts';
+import { stored } from './part-file.ts';
+import { PlacedRanges } from './placed-ranges.ts';
 
 // Of these files only the header is downloaded before there is a plan; all others are small, Dense modules too.
 const TENSOR_FILE = /(?<!_Dense\/model)\.(safetensors|gguf|bin)$/;
@@ -33,7 +39,13 @@ const TENSOR_FILE = /(?<!_Dense\/model)\.(safetensors|gguf|bin)$/;
 const CHECKPOINT_FILE =
   /^(?:(?:additional_chat_templates\/)?[^./][^/]*|\d+_\w+\/config\.json|\d+_Dense\/model\.safetensors)$/;
 
-interface HubSourceOptions extends HashOptions {
+const RECORD = 'download';
+
+export interface HubHashOptions extends HashOptions {
+  readonly hashPieces: FileHasher['sha256Pieces'];
+}
+
+interface HubSourceOptions extends HubHashOptions {
   readonly name: HubName;
   /** Whether downloaded files stay for the next run. */
   readonly keep: boolean;
@@ -78,12 +90,14 @@ function isWanted(path: string, named: string | undefined): boolean {
 class HubSource implements Source {
   readonly named?: string;
   readonly remote: RemoteFiles;
+  readonly partial: PartialFiles;
   readonly #repository: HubRepository;
   readonly #store: HubStore;
   readonly #files: ReadonlyMap<string, HubFile>;
   readonly #options: HubSourceOptions;
   /** The files that are complete here. */
   readonly #local: PinnedFiles;
+  readonly #placed = new PlacedRanges();
   #isClosed = false;
   readonly #verified = new Set<HubFile>();
   /** One download at a time, so that the next one uses its files. Reads of different files may overlap. */
@@ -111,19 +125,64 @@ class HubSource implements Source {
       hubUrl: repository.hubUrl,
       notices: repository.notices,
       missingBytes: (wanted) => this.#turns.takeAll(() => this.#missingBytes(wanted)),
-      fetch: (wanted, onBytes, signal, onFile) => {
+      fetch: (wanted, onBytes, signal) => {
         const files = wanted.map((name) => this.#file(name));
         beginDownload();
-        return this.#bring(files, { onBytes, onFile, signal });
+        return this.#bring(files, { onBytes, signal });
       },
       read: (file, offset, into, signal) => {
         beginDownload();
         return this.#readRange(file, offset, into, signal);
       },
       cachedBytes: async () => (await options.cachedBytes?.()) ?? 0,
-      evict: (files) => this.#turns.takeAll(() => this.#evict(files)),
       forget: (isDry) => this.#forget(isDry),
     };
+    this.partial = this.#openPartial(beginDownload);
+  }
+
+  #openPartial(beginDownload: () => void): PartialFiles {
+    const store = this.#store;
+    const downloads = { repository: this.#repository, store, placed: this.#placed };
+    const segments = new HubSegments({
+      ...downloads,
+      hashPieces: this.#options.hashPieces,
+      findLocal: (file) => this.#turns.take(file.file, () => this.#findLocal(file)),
+    });
+    return {
+      prefetch: async (groups, onBytes, signal, onGroup) => {
+        beginDownload();
+        const names = new Set(groups.flat().map(({ file }) => file));
+        const whole: HubFile[] = [];
+        for (const name of names)
+          if (await store.isWhole(this.#file(name))) whole.push(this.#file(name));
+        await this.#bring(whole, { onBytes, signal });
+        for (const { file } of whole) names.delete(file);
+        const rest = groups.map((ranges) => ranges.filter(({ file }) => names.has(file)));
+        await this.#turns.takeAll(async () => {
+          await this.#reserveSpace([...names]);
+          await prefetchRanges(downloads, rest, { onBytes, signal }, onGroup);
+        });
+      },
+      fetchSegments: (wanted, signal) => {
+        beginDownload();
+        return segments.fetch(wanted, signal);
+      },
+      hashSegment: segments.hash,
+      deleteSegment: (segment) => segments.delete(segment),
+      listSegments: () => segments.list(),
+      locate: (range) => this.#placed.locate(range),
+      evict: (name, headerBytes) => this.#delete(name, (file) => store.evict(file, headerBytes)),
+      discard: (name) => this.#delete(name, (file) => store.remove(file)),
+      readRecord: () => store.records.read(RECORD),
+      writeRecord: (record) => stored('', () => store.records.write(RECORD, record)),
+    };
+  }
+
+  async #findLocal(file: HubFile): Promise<LocalCopy> {
+    if (await this.#store.isWhole(file)) return { path: this.path(file.file), missing: [] };
+    const missing = await this.#store.missing(file, Infinity);
+    await this.#store.release(file);
+    return { path: await this.#store.commitPart(file), missing };
   }
 
   async list(): Promise<readonly SourceEntry[]> {
@@ -137,6 +196,7 @@ class HubSource implements Source {
       const why = `it has ${entry.bytes} bytes, expected at least ${offset + into.length}`;
       throw new FaultError(hubFaults.wrongLength, { file, why });
     }
+    if (await this.#placed.read(file, offset, into, signal)) return;
     // Headers are read before there is a plan; the plan's download compares the whole file.
     const isTensorFile = TENSOR_FILE.test(file);
     if (isTensorFile && !(await this.#store.isWhole(entry))) {
@@ -256,22 +316,23 @@ class HubSource implements Source {
       const unsure = files.filter((file) => !this.#verified.has(file));
       if (unsure.length === 0) return;
       const replaced = await this.#findWrong(unsure, options.signal);
-      const missing = await this.#missingBytes(unsure.map(({ file }) => file));
-      await this.#store.checkSpace(missing);
-      // An interrupted download must be there when its run resumes.
-      if (missing > 0 && this.#options.dryRun !== true) await this.#store.uncache();
+      await this.#reserveSpace(unsure.map(({ file }) => file));
       // Its header has been read already, and may have been wrong.
       const read = replaced.find((file) => TENSOR_FILE.test(file));
-      const onFile = async (file: string): Promise<void> => {
-        // From here on, the file must stay as it was verified.
-        await this.#local.checkUnchanged(file);
-        if (read === undefined) await options.onFile?.(file);
-      };
-      for (const file of files) if (await this.#store.isWhole(file)) await onFile(file.file);
-      await fetchFiles(this.#repository, this.#store, unsure, { ...options, onFile });
+      for (const file of unsure) await this.#placed.remove({ ...file, offset: 0 });
+      await fetchFiles(this.#repository, this.#store, unsure, options);
+      // From here on, the files must stay as they were verified.
+      for (const { file } of unsure) await this.#local.checkUnchanged(file);
       for (const file of unsure) this.#verified.add(file);
       if (read !== undefined) throw new FaultError(hubFaults.cacheDiffers, { file: read });
     });
+  }
+
+  async #reserveSpace(files: readonly string[]): Promise<void> {
+    const missing = await this.#missingBytes(files);
+    await this.#store.checkSpace(missing);
+    // An interrupted download must be there when its run resumes.
+    if (missing > 0 && this.#options.dryRun !== true) await this.#store.uncache();
   }
 
   async #findWrong(files: readonly HubFile[], signal: AbortSignal | undefined): Promise<string[]> {
@@ -310,14 +371,14 @@ class HubSource implements Source {
     if (found !== file.sha256) throw await this.#store.refuse(file, found);
   }
 
-  async #evict(files: ReadonlyMap<string, number>): Promise<void> {
-    for (const [name, headerBytes] of files) {
+  #delete(name: string, remove: (file: HubFile) => Promise<void>): Promise<void> {
+    return this.#turns.take(name, async () => {
       const file = this.#file(name);
       this.#verified.delete(file);
       // The space of a file is free only once it is closed.
       await this.#local.unpin(name);
-      await this.#store.evict(file, headerBytes);
-    }
+      await remove(file);
+    });
   }
 
   async #forget(isDry: boolean): Promise<void> {

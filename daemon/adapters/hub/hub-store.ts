@@ -3,29 +3,17 @@
  *
  *   fragments ──▶ parts/<file>.part + parts/<file>.leaves ──▶ complete and verified ──▶ files/<file>
  *
- * A file moves to `files` only when its digest is that of the repository. The list of finished
- * fragments has one number a line, and is written after the fragments are synced: if a crash tears its
- * end off, those fragments are downloaded again. Read next: hub-source.ts.
+ * A file moves to `files` only when its digest is that of the repository. Read next: part-file.ts, hub-source.ts.
  */
 
 import { createReadStream } from 'node:fs';
-import {
-  type FileHandle,
-  link,
-  lstat,
-  mkdir,
-  open,
-  readFile,
-  rmdir,
-  symlink,
-  writeFile,
-} from 'node:fs/promises';
+import { link, lstat, mkdir, rmdir, symlink, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { FaultError } from '../../../proto/fault.ts';
 import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
-import { codeOf, systemFault, systemFaults } from '../../../proto/system-faults.ts';
-import { Mutex } from '../../util/mutex.ts';
-import { fill, freeBytes, sizeOf } from '../disk/file-access.ts';
+import type { DurableFiles } from '../../ports/index.ts';
+import { openDurableFiles } from '../disk/durable-files.ts';
+import { freeBytes, sizeOf } from '../disk/file-access.ts';
 import { releaseFolder, takeFolder } from '../disk/folders-in-use.ts';
 import { CACHED_MARK, TEMPORARY_MARK } from '../disk/held-data.ts';
 import { rename, rm } from '../system/files.ts';
@@ -34,12 +22,8 @@ import { blobName } from './blob-name.ts';
 import { hubFaults } from './hub-faults.ts';
 import type { HubFile } from './hub-file.ts';
 import type { HubRange } from './hub-repository.ts';
+import { listHead, PartFile, stored } from './part-file.ts';
 
-// The most fragments that are downloaded again after a crash, and the longest time.
-const COMMIT_FRAGMENTS = 64;
-const COMMIT_MS = 2_000;
-// The limit of a list of fragments: that of a file of 16 TiB, one number a line.
-const LIST_BYTES_MAX = 256 << 20;
 // Space for the system and for journals, as core/estimate/fit.ts reserves it for outputs.
 const RESERVE_BYTES = 64 << 20;
 
@@ -48,11 +32,17 @@ type HashFile = (path: string, signal?: AbortSignal) => Promise<Uint8Array>;
 export class HubStore {
   /** The directory of complete files. */
   readonly filesDirectory: string;
+  /** The directory of a streamed source's segments. */
+  readonly segmentsDirectory: string;
+  /** Records of unverified bytes that have been used. They are deleted when those bytes can no longer be verified. */
+  readonly records: DurableFiles;
   /** Whether there was nothing of the commit before. */
   readonly isNew: boolean;
   readonly #directory: string;
   readonly #hashFile: HashFile;
   readonly #parts = new Map<string, Promise<PartFile>>();
+  /** The digests of complete parts, which wait for their names. */
+  readonly #partDigests = new Map<string, string>();
 
   /** @throws FaultError QD-2521 if another run of this process uses it, QD-2520 */
   static async open(directory: string, hashFile: HashFile): Promise<HubStore> {
@@ -70,6 +60,8 @@ export class HubStore {
   constructor(directory: string, isNew: boolean, hashFile: HashFile) {
     this.#directory = directory;
     this.filesDirectory = join(directory, 'files');
+    this.segmentsDirectory = join(directory, 'segments');
+    this.records = openDurableFiles(join(directory, 'records'));
     this.isNew = isNew;
     this.#hashFile = hashFile;
   }
@@ -84,6 +76,8 @@ export class HubStore {
 
   /** Closes the store, and leaves its files to the next command. */
   async cache(): Promise<void> {
+    await stored('', () => rm(this.segmentsDirectory, { recursive: true, force: true }));
+    await stored('', () => this.records.drop());
     for (const mark of [TEMPORARY_MARK, CACHED_MARK]) {
       await stored('', () => writeFile(join(this.#directory, mark), ''));
     }
@@ -107,6 +101,7 @@ export class HubStore {
     await stored(file.file, async () => {
       await mkdir(dirname(path), { recursive: true });
       await rm(path, { force: true });
+      await this.records.drop();
       // On Windows a symlink needs a privilege, and Wine only pretends to make one.
       await symlink(target, path).catch(() => undefined);
       if (await this.isWhole(file)) return;
@@ -155,22 +150,37 @@ export class HubStore {
     await (await this.#part(file)).read(offset, into);
   }
 
+  /** Makes the fragments of an unfinished file durable. @returns its path */
+  async commitPart(file: HubFile): Promise<string> {
+    await (await this.#parts.get(file.file))?.commit();
+    return this.#partPaths(file.file)[0];
+  }
+
+  /** Closes and hashes a file whose fragments are all here. It keeps its path, so it may be in use. */
+  async hashPart(file: HubFile, signal?: AbortSignal): Promise<string> {
+    const part = await this.#part(file);
+    await part.commit();
+    await this.release(file);
+    const digest = this.#partDigests.get(file.file) ?? (await this.#hash(file, part.path, signal));
+    this.#partDigests.set(file.file, digest);
+    return digest;
+  }
+
   /**
    * Verifies a file whose fragments are all here, and gives it its name.
    * @throws FaultError QD-2514 if it differs; then it is deleted
    */
   async finish(file: HubFile, signal?: AbortSignal): Promise<void> {
-    const part = await this.#part(file);
-    await part.commit();
-    this.#parts.delete(file.file);
-    await part.close();
-    await this.verify(file, part.path, signal);
+    const found = await this.hashPart(file, signal);
+    this.#partDigests.delete(file.file);
+    await this.#compare(file, found);
+    const [partPath, listPath] = this.#partPaths(file.file);
     const path = join(this.filesDirectory, file.file);
     await stored(file.file, async () => {
       await mkdir(dirname(path), { recursive: true });
-      await rename(part.path, path);
+      await rename(partPath, path);
       await system.syncDirectory(dirname(path));
-      await rm(part.listPath, { force: true });
+      await rm(listPath, { force: true });
     });
   }
 
@@ -179,10 +189,16 @@ export class HubStore {
    * @throws FaultError QD-2514 if it differs; then it is deleted
    */
   async verify(file: HubFile, path: string, signal?: AbortSignal): Promise<void> {
-    const found =
-      file.sha256 === undefined
-        ? await blobName(file.bytes, createReadStream(path, { signal }), file.blob)
-        : Buffer.from(await this.#hashFile(path, signal)).toString('hex');
+    await this.#compare(file, await this.#hash(file, path, signal));
+  }
+
+  async #hash(file: HubFile, path: string, signal?: AbortSignal): Promise<string> {
+    return file.sha256 === undefined
+      ? await blobName(file.bytes, createReadStream(path, { signal }), file.blob)
+      : Buffer.from(await this.#hashFile(path, signal)).toString('hex');
+  }
+
+  async #compare(file: HubFile, found: string): Promise<void> {
     if (found !== (file.sha256 ?? file.blob)) throw await this.refuse(file, found);
   }
 
@@ -205,17 +221,22 @@ export class HubStore {
   /** Deletes a file, finished or not. */
   async remove({ file }: HubFile): Promise<void> {
     await stored(file, async () => {
+      await this.records.drop();
       await rm(join(this.filesDirectory, file), { force: true });
       for (const path of [...this.#partPaths(file), this.#borrowedMark(file)])
         await rm(path, { force: true });
     });
   }
 
-  /** Turns a complete file back into a part that has only its header. A borrowed file stays. */
+  /** Turns a file into a part that has only its header. A borrowed file stays. */
   async evict(file: HubFile, headerBytes: number): Promise<void> {
-    if (!(await this.isWhole(file)) || (await this.isBorrowed(file))) return;
-    const [path, listPath] = this.#partPaths(file.file);
+    if (await this.isBorrowed(file)) return;
     const fragments = Math.ceil(headerBytes / FRAGMENT_BYTES);
+    if (!(await this.isWhole(file))) {
+      await (await this.#part(file)).truncate(fragments);
+      return await this.release(file);
+    }
+    const [path, listPath] = this.#partPaths(file.file);
     const headerEnd = fragments * FRAGMENT_BYTES;
     const whole = join(this.filesDirectory, file.file);
     const lines = Array.from({ length: fragments }, (_, fragment) => `${fragment}\n`);
@@ -267,150 +288,5 @@ export class HubStore {
     const opened = stored(file.file, () => PartFile.open(file, ...this.#partPaths(file.file)));
     this.#parts.set(file.file, opened);
     return opened;
-  }
-}
-
-class PartFile {
-  readonly path: string;
-  readonly listPath: string;
-  readonly #file: HubFile;
-  readonly #data: FileHandle;
-  readonly #list: FileHandle;
-  readonly #fragments: Set<number>;
-  #listBytes: number;
-  #unsaid: number[] = [];
-  #committedMs: number = performance.now();
-  readonly #commits = new Mutex();
-
-  static async open(file: HubFile, path: string, listPath: string): Promise<PartFile> {
-    await mkdir(dirname(path), { recursive: true });
-    const head = listHead(file);
-    const text = (await sizeOf(path)) === undefined ? '' : await readList(listPath);
-    const isSame = text.startsWith(head);
-    // A line without an end was torn by a crash.
-    const whole = isSame ? text.slice(0, text.lastIndexOf('\n') + 1) : head;
-    const data = await open(path, isSame ? 'r+' : 'w+', 0o600);
-    system.makeSparse(data.fd);
-    const list = await open(listPath, isSame ? 'r+' : 'w+', 0o600);
-    await list.truncate(whole.length);
-    if (!isSame) await list.write(head, 0);
-    const fragmentCount = Math.ceil(file.bytes / FRAGMENT_BYTES);
-    const numbers = whole.slice(head.length).split('\n').filter(Boolean).map(Number);
-    const fragments = new Set(
-      numbers.filter((fragment) => Number.isInteger(fragment) && fragment < fragmentCount),
-    );
-    const { size } = await data.stat();
-    const isThere = (fragment: number): boolean => fragmentEnd(file, fragment) <= size;
-    const opened = { path, listPath, data, list, listBytes: whole.length };
-    return new PartFile(file, opened, new Set([...fragments].filter(isThere)));
-  }
-
-  constructor(
-    file: HubFile,
-    opened: {
-      readonly path: string;
-      readonly listPath: string;
-      readonly data: FileHandle;
-      readonly list: FileHandle;
-      readonly listBytes: number;
-    },
-    fragments: Set<number>,
-  ) {
-    this.#file = file;
-    this.path = opened.path;
-    this.listPath = opened.listPath;
-    this.#data = opened.data;
-    this.#list = opened.list;
-    this.#listBytes = opened.listBytes;
-    this.#fragments = fragments;
-  }
-
-  has(fragment: number): boolean {
-    return this.#fragments.has(fragment);
-  }
-
-  missing(bytesMax: number): HubRange[] {
-    const ranges: HubRange[] = [];
-    for (let offset = 0; offset < this.#file.bytes; offset += FRAGMENT_BYTES) {
-      const fragment = offset / FRAGMENT_BYTES;
-      if (this.#fragments.has(fragment)) continue;
-      const bytes = fragmentEnd(this.#file, fragment) - offset;
-      const last = ranges.at(-1);
-      if (
-        last !== undefined &&
-        last.offset + last.bytes === offset &&
-        last.bytes + bytes <= bytesMax
-      ) {
-        ranges[ranges.length - 1] = { offset: last.offset, bytes: last.bytes + bytes };
-      } else ranges.push({ offset, bytes });
-    }
-    return ranges;
-  }
-
-  async write(fragment: number, bytes: Uint8Array): Promise<void> {
-    await stored(this.#file.file, async () => {
-      await this.#data.write(bytes, 0, bytes.length, fragment * FRAGMENT_BYTES);
-    });
-    this.#fragments.add(fragment);
-    this.#unsaid.push(fragment);
-    const isDue = performance.now() - this.#committedMs >= COMMIT_MS;
-    if (isDue || this.#unsaid.length >= COMMIT_FRAGMENTS) await this.commit();
-  }
-
-  async read(offset: number, into: Uint8Array): Promise<void> {
-    if ((await fill(this.#data, offset, into)) === into.length) return;
-    throw new FaultError(hubFaults.storeFailed, { file: this.#file.file, why: 'it ends early' });
-  }
-
-  /** Makes the written fragments durable, then lists them. */
-  commit(): Promise<void> {
-    return this.#commits.run(() => this.#commit());
-  }
-
-  async #commit(): Promise<void> {
-    const fragments = this.#unsaid;
-    if (fragments.length === 0) return;
-    this.#unsaid = [];
-    this.#committedMs = performance.now();
-    await stored(this.#file.file, async () => {
-      await this.#data.datasync();
-      const lines = `${fragments.join('\n')}\n`;
-      await this.#list.write(lines, this.#listBytes);
-      this.#listBytes += lines.length;
-      await this.#list.datasync();
-    });
-  }
-
-  async close(): Promise<void> {
-    await this.commit().catch(() => undefined);
-    await this.#data.close();
-    await this.#list.close();
-  }
-}
-
-function listHead({ bytes, sha256, blob }: HubFile): string {
-  return `${bytes} ${sha256 ?? blob}\n`;
-}
-
-function fragmentEnd({ bytes }: HubFile, fragment: number): number {
-  return Math.min(bytes, (fragment + 1) * FRAGMENT_BYTES);
-}
-
-async function readList(path: string): Promise<string> {
-  const bytes = await sizeOf(path);
-  return bytes === undefined || bytes > LIST_BYTES_MAX ? '' : readFile(path, 'utf8');
-}
-
-/** Turns the system's errors into faults; everything else passes unchanged. */
-async function stored<Result>(file: string, work: () => Promise<Result>): Promise<Result> {
-  try {
-    return await work();
-  } catch (error) {
-    const code = codeOf(error);
-    if (!/^E[A-Z0-9]+$/.test(code)) throw error;
-    const known = systemFault(error);
-    if (known?.kind === systemFaults.tooManyFiles) throw known;
-    const kind = code === 'ENOSPC' || code === 'EDQUOT' ? hubFaults.noSpace : hubFaults.storeFailed;
-    throw new FaultError(kind, { ...(file === '' ? {} : { file }), why: code }, { cause: error });
   }
 }

@@ -14,13 +14,12 @@ import type { HubAccess } from '../../../proto/requests/requests.ts';
 import type { Source } from '../../ports/index.ts';
 import { sizeOf } from '../disk/file-access.ts';
 import { isFolderInUse } from '../disk/folders-in-use.ts';
-import type { HashOptions } from '../disk/source/pinned-files.ts';
 import { system } from '../system/system.ts';
 import { HubCache } from './hub-cache.ts';
 import { hubFaults } from './hub-faults.ts';
 import { sendThrough } from './hub-proxy.ts';
 import type { HubRepository, Pace } from './hub-repository.ts';
-import { openHubSource } from './hub-source.ts';
+import { type HubHashOptions, openHubSource } from './hub-source.ts';
 import { HubStore } from './hub-store.ts';
 import { HubTransport, parseHubUrl } from './hub-transport.ts';
 import { openCachedRepository, openHubRepository } from './open-repository.ts';
@@ -34,7 +33,7 @@ const LOOK_POLL_MS = 100;
 /** Folders that a dry run has open. It ends soon, so a run waits for it. */
 const lookedAt = new Set<string>();
 
-interface OpenHubOptions extends HashOptions {
+interface OpenHubOptions extends HubHashOptions {
   /** The directory for downloaded files: `<directory>/<org>--<name>/<commit>`. */
   readonly directory: string;
   readonly access: HubAccess;

@@ -3,6 +3,7 @@
  * Method: the loopback hub, which counts what it serves.
  */
 
+import { hashPieces } from '../../../cluster-tests/support/hub/hash-pieces.ts';
 import { createHash } from 'node:crypto';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, utimesSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -34,7 +35,7 @@ const hashFile = async (path: string) => createHash('sha256').update(readFileSyn
 const open = (
   options: { keep?: boolean; dryRun?: boolean; isLongLived?: boolean } = {},
 ): Promise<Source> =>
-  openHub('hf:o/m', { directory, access: { url: hub.url }, keep: false, hashFile, ...options });
+  openHub('hf:o/m', { directory, access: { url: hub.url }, hashPieces, keep: false, hashFile, ...options });
 
 async function download(keep = false): Promise<Source> {
   const source = await open({ keep });
@@ -89,7 +90,7 @@ test('a dry run keeps reading after a concurrent run deletes the source files', 
     return into.toString();
   };
   expect(await read(FILE, 7)).toBe('weights');
-  await running.remote?.evict(new Map([[FILE, 0]]));
+  await running.partial?.evict(FILE, 0);
   await running.remote?.forget(true);
   expect(await read('config.json', 2)).toBe('{}');
   expect(await read(FILE, 7)).toBe('weights');

@@ -1,7 +1,7 @@
 /**
  * Counts what the passes and the search of a run store, besides its source and its outputs.
  *
- *   RunSpec + windows ──▶ workBytes ──▶ roles/runs/disk-plan.ts, which finds the disks
+ *   RunSpec + windows ──▶ bytes ──▶ strategy.ts, which compares them with the disks
  */
 
 import { assert } from '../../util/assert.ts';
@@ -118,7 +118,7 @@ export function referenceBytes({ passes, method, scoreChunks }: RunSpec): number
   return head + stateBytes(reads, chunks * tokens);
 }
 
-/** What a streamed run stores in the data directory. */
+/** What a run with shared sweeps stores in the data directory. */
 export function windowedBytes(
   spec: RunSpec,
   windows: readonly LayerWindow[],
@@ -156,7 +156,7 @@ export function storedSourceBytes(
   };
 }
 
-function largestGramBytes({ passes }: RunSpec, windows: readonly LayerWindow[]): number {
+export function largestGramBytes({ passes }: RunSpec, windows: readonly LayerWindow[]): number {
   const statistics = passes.calibration?.model.statistics ?? [];
   return Math.max(...windows.map(({ from, to }) => gramBytes(statistics.slice(from, to).flat())));
 }

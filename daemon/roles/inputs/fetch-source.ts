@@ -23,22 +23,23 @@ export async function fetchSource(
   await fetchFiles(remote, wanted, progress, drain);
 }
 
-/** @param onFile as in `RemoteFiles.fetch` */
 export async function fetchFiles(
   remote: RemoteFiles,
   files: readonly string[],
   progress: Progress,
   drain: AbortSignal,
-  onFile?: (file: string) => void,
 ): Promise<void> {
   const bytes = await remote.missingBytes(files);
   if (bytes > 0) progress.begin('fetch', bytes);
   try {
-    await remote.fetch(files, (part) => progress.add(part), drain, onFile);
+    await remote.fetch(files, (part) => progress.add(part), drain);
   } catch (error) {
-    if (!drain.aborted) throw error;
-    throw new FaultError(runFaults.interrupted, { why: 'the source has not been downloaded yet' });
+    throw drain.aborted ? interruptedDownload() : error;
   }
+}
+
+export function interruptedDownload(): FaultError {
+  return new FaultError(runFaults.interrupted, { why: 'the source has not been downloaded yet' });
 }
 
 /** Reports the commit that the run uses. */

@@ -34,7 +34,7 @@ export interface MergedPorts {
   readonly sha256: Sha256;
 }
 
-interface Inputs extends Omit<MergedParts, 'changes' | 'estimateKept' | 'locate'> {
+interface Inputs extends Omit<MergedParts, 'changes' | 'estimateKept' | 'locate' | 'findInBase'> {
   readonly files: readonly MergedFile[];
   /** The other files that each contributes. */
   readonly small: { readonly base: readonly string[]; readonly adapter: readonly string[] };
@@ -76,7 +76,11 @@ export class MergedSource implements Source {
     const locate = this.#locate.bind(this);
     const all = files.flatMap(({ tensors }) => tensors);
     const estimateKept = (signal: AbortSignal) => this.#rows.estimateKept(all, base, signal);
-    this.merged = { ...parts, changes, locate, estimateKept };
+    const findInBase: MergedParts['findInBase'] = ({ file, offset, bytes }) =>
+      overlapping(this.#files.get(file)?.tensors ?? [], offset, offset + bytes).map(
+        (one) => one.base,
+      );
+    this.merged = { ...parts, changes, locate, findInBase, estimateKept };
     this.remote = this.#joinRemotes();
   }
 
@@ -176,25 +180,23 @@ export class MergedSource implements Source {
     const { base, saved, dtype, replacements, updates } = tensor;
     const stored = saved ?? base;
     const isStored = stored.dtype === dtype && replacements.length + updates.length === 0;
-    const place = { file: stored.file, offset: stored.offset + offset - tensor.offset, rows };
+    const place = {
+      file: stored.file,
+      offset: stored.offset + offset - tensor.offset,
+      bytes,
+      rows,
+    };
     const mapped = isStored ? mapPiece(this.#inputs[saved ? 'adapter' : 'base'], place) : undefined;
     return mapped ?? { rows, bytes, read: (at, into) => this.read(file, offset + at, into) };
   }
 
   /** A merged file is here when its file of the base model and the adapter are. */
   #joinRemotes(): RemoteFiles | undefined {
-    const { base, adapter, weightsFile, baseTensors } = this.#inputs;
+    const { base, adapter, weightsFile } = this.#inputs;
     const main = base.remote ?? adapter.remote;
     if (main === undefined) return undefined;
     const inBase = (files: readonly string[]): string[] =>
       files.flatMap((file) => this.#files.get(file)?.baseFile ?? []);
-    const headerBytes = new Map<string, number>();
-    for (const { file, offset } of [
-      ...baseTensors.tensors.values(),
-      ...baseTensors.unusable.values(),
-    ]) {
-      headerBytes.set(file, Math.min(offset, headerBytes.get(file) ?? offset));
-    }
     return {
       repository: main.repository,
       commit: main.commit,
@@ -203,19 +205,12 @@ export class MergedSource implements Source {
       missingBytes: async (files) =>
         ((await adapter.remote?.missingBytes([weightsFile])) ?? 0) +
         ((await base.remote?.missingBytes(inBase(files))) ?? 0),
-      fetch: async (files, onBytes, signal, onFile) => {
+      fetch: async (files, onBytes, signal) => {
         await adapter.remote?.fetch([weightsFile], onBytes, signal);
-        await base.remote?.fetch(inBase(files), onBytes, signal, (baseFile) => {
-          for (const file of files)
-            if (this.#files.get(file)?.baseFile === baseFile) onFile?.(file);
-        });
+        await base.remote?.fetch(inBase(files), onBytes, signal);
       },
       read: (...wanted) => this.#read(base.remote ?? base, ...wanted),
       cachedBytes: () => main.cachedBytes(),
-      evict: async (files) => {
-        const own = inBase([...files.keys()]);
-        await base.remote?.evict(new Map(own.map((file) => [file, headerBytes.get(file) ?? 0])));
-      },
       forget: async (isDry) => {
         await adapter.remote?.forget(isDry);
         await base.remote?.forget(isDry);

@@ -92,6 +92,10 @@ export class Homes {
     return [...this.#holds].some(([peer, { size }]) => peer !== LOCAL_PEER && size > 0);
   }
 
+  get hasWorkers(): boolean {
+    return this.#workers.length > 0;
+  }
+
   /** The id of the workers' folder; the first stage names it. */
   open(run: RunId): RunId {
     const { network } = this.#ports;

@@ -41,6 +41,7 @@ import type { CalibrationPorts, OpenedCalibration } from '../inputs/open-calibra
 import { readHeaders } from '../inputs/read-headers.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import type { PieceHasher } from '../proof/origin-pieces.ts';
+import type { Quarantine } from '../proof/quarantine.ts';
 import type { Offer } from '../shared/offers.ts';
 import type { Progress } from '../shared/progress.ts';
 import { isBegun, settleEarlierSums, sumsId } from './earlier-sums.ts';
@@ -79,6 +80,8 @@ export interface MeasurePorts extends CalibrationPorts, MeasureTools {
   readonly selfTests: Pick<SelfTests, 'operations'>;
   readonly offer: Offer;
   readonly network: Network | undefined;
+  /** Set for a run that may use weights before they are verified. */
+  readonly quarantine?: Pick<Quarantine, 'heldId'>;
 }
 
 export interface MeasureRequest {
@@ -137,7 +140,7 @@ export interface Fetching {
 
 /** A model that a pass runs, and where its weights are. */
 export interface PassedModel extends Prepared {
-  readonly source: Pick<Source, 'read' | 'path' | 'checkUnchanged' | 'merged'>;
+  readonly source: Pick<Source, 'read' | 'path' | 'partial' | 'checkUnchanged' | 'merged'>;
   /** The location of a piece on this machine, if the source has no paths. */
   readonly locate?: (piece: LayerPiece) => Promise<WeightPiece[]>;
   /** Frees what `locate` has stored; it is called after each window. */

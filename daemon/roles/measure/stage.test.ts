@@ -7,7 +7,11 @@ import type { ForwardKernels, LayerJob } from '../../ports/index.ts';
 import { StageWeights, type Variant } from './stage.ts';
 
 /** @returns how many layers were prepared during each run, and at the end */
-async function countPrepared(locate: Variant['weights']['locate'], order: readonly number[]) {
+async function countPrepared(
+  locate: Variant['weights']['locate'],
+  order: readonly number[],
+  cacheBytes = Infinity,
+) {
   const { forward, tensors, fileDigests } = await openLayers('fixtures/tiny-gemma4', 16);
   const model = measuredModel(forward, 16, { perplexity: false, output: false });
   let [mapped, loads] = [0, 0];
@@ -22,7 +26,7 @@ async function countPrepared(locate: Variant['weights']['locate'], order: readon
     },
   } as unknown as ForwardKernels;
   const variant = { forward, model, tensors, fileDigests, index: 0, weights: { locate } };
-  const weights = new StageWeights(variant, kernels, 4);
+  const weights = new StageWeights(variant, kernels, 4, cacheBytes);
   const layers = [];
   for (const index of [0, 1, 2, 3]) layers.push(await weights.layer(index));
   for (const index of order) await layers[index]?.run({} as LayerJob);
@@ -37,6 +41,11 @@ test('layers beyond the limit are mapped only while they run', async () => {
     seen: [2, 2, 3, 3],
     mapped: 2,
   });
+});
+
+test('layers beyond the page cache are not mapped before their turn', async () => {
+  const locate = async () => [[{ path: 'model', offset: 0, rows: 1 }]];
+  expect(await countPrepared(locate, [0, 1, 2, 3], 1)).toMatchObject({ seen: [1, 2, 2, 2] });
 });
 
 test('only one layer with computed weights is held, for all of its slices', async () => {

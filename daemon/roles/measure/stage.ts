@@ -133,7 +133,7 @@ export class Stage {
     this.#ports = ports;
     this.#of = of;
     this.#kernels = ports.openForward();
-    const weights = Promise.resolve(new StageWeights(of.first, this.#kernels));
+    const weights = Promise.resolve(this.#openWeights(of.first));
     this.#variants.set(index, { weights, leases: 0 });
     this.begun = new BegunGroups(of.run, model, ports);
     const sourceBytes = (layer: number): number => sizes[layer] ?? 0;
@@ -163,7 +163,7 @@ export class Stage {
     if (!this.#variants.has(index) && this.#variants.size >= VARIANTS_MAX)
       throw new Error('it is already running as many files as it can');
     const variant = this.#variants.get(index) ?? {
-      weights: this.#of.open(lease).then((opened) => new StageWeights(opened, this.#kernels)),
+      weights: this.#of.open(lease).then((opened) => this.#openWeights(opened)),
       leases: 0,
     };
     this.#variants.set(index, variant);
@@ -179,6 +179,10 @@ export class Stage {
     } finally {
       variant.leases--;
     }
+  }
+
+  #openWeights(variant: Variant): StageWeights {
+    return new StageWeights(variant, this.#kernels, MAPPINGS_MAX, this.#ports.cacheBytes);
   }
 
   #closeVariant(index: number): void {
@@ -345,7 +349,7 @@ const ropeAngles = new WeakMap<MeasuredModel, readonly RopeAngles[]>();
 
 /**
  * Holds a stage's layers in memory, ready to run. Weights stay mapped: the OS evicts pages that are not needed. Layers
- * beyond the limit are mapped for each slice, which costs little beside reading so many weights from the disk.
+ * beyond the limits are mapped for each slice, which costs little beside reading so many weights from the disk.
  */
 export class StageWeights {
   readonly variant: Variant;
@@ -355,12 +359,15 @@ export class StageWeights {
   readonly #prepared = new Map<number, Promise<PreparedLayer>>();
   /** How many more files may stay mapped. */
   #mappings: number;
+  /** How many more bytes the page cache holds. Mapping a layer starts to read it, which would evict the earlier ones. */
+  #cacheBytes: number;
   /** The OS cannot evict computed weights, so only one layer with such weights is held. */
   #computed: { readonly index: number; readonly layer: PreparedLayer } | undefined;
 
-  constructor(variant: Variant, kernels: ForwardKernels, mappings = MAPPINGS_MAX) {
+  constructor(variant: Variant, kernels: ForwardKernels, mappings: number, cacheBytes: number) {
     const { forward, model } = variant;
     this.#mappings = mappings;
+    this.#cacheBytes = cacheBytes;
     this.variant = variant;
     this.#kernels = kernels;
     this.#angles =
@@ -402,7 +409,9 @@ export class StageWeights {
     const paths = pieces.flat().flatMap((piece) => ('path' in piece ? piece.path : []));
     const isComputed = paths.length < pieces.flat().length;
     if (!isComputed) this.#mappings -= new Set(paths).size;
-    if (!isComputed && this.#mappings >= 0) return await map();
+    const isCached = this.#cacheBytes >= 0;
+    this.#cacheBytes -= sourceBytesOf(sources);
+    if (!isComputed && this.#mappings >= 0 && isCached) return await map();
     const { threads } = this.#kernels;
     return {
       scratchBytes: (chunks, positions) => scratchBytesMost(layer, { chunks, positions, threads }),

@@ -34,7 +34,7 @@ import { finishRun, makeOutputs } from '../runs/run.ts';
 import type { LaterOutput, RunContext, RunPorts } from '../runs/run-ports.ts';
 import type { RunResult } from '../runs/seal.ts';
 import { selectCommand } from '../runs/select-outputs.ts';
-import { readHeaders, withSession } from '../runs/session.ts';
+import { readHeaders, type Session, withSession } from '../runs/session.ts';
 import type { ExistingPorts } from './existing-release.ts';
 import { evenPieces, hashPieces } from './hash-pieces.ts';
 import { withFile } from './release-documents.ts';
@@ -96,7 +96,7 @@ export async function planHead(
 }
 
 async function needsOf(
-  { source, described, outDir, ports }: ReleaseFolder & Pick<Run, 'source' | 'ports'>,
+  { source, described, outDir, ports }: ReleaseFolder & Pick<Session, 'source' | 'ports'>,
   output: OutputPlan,
 ): Promise<Omit<PlannedHead, 'request' | 'output'>> {
   const files = wantedFiles(described.model, described.files);

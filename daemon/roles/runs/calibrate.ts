@@ -7,6 +7,7 @@ import { type Measured, openMeasurement, type Reused } from '../measure/measure.
 import { measureRequestOf } from '../measure/measure-source.ts';
 import { CheckedFiles } from '../windows/checked-files.ts';
 import { type OpenCalibration, openCalibrator } from '../windows/windowed-calibrator.ts';
+import { isSingle } from '../windows/windows.ts';
 import { requireSpace } from './disk-space.ts';
 import { type Imatrix, toImportance } from './imatrix/run-imatrix.ts';
 import {
@@ -17,7 +18,7 @@ import {
 } from './imatrix/write-imatrix.ts';
 import type { PassInputs, Run } from './open-run.ts';
 
-type CalibrationInputs = PassInputs & Pick<Run, 'text' | 'disk'>;
+type CalibrationInputs = PassInputs & Pick<Run, 'text' | 'strategyRecord'>;
 
 const LEFT_OUT = 'left out';
 
@@ -37,7 +38,9 @@ export async function beginCalibration(run: CalibrationInputs): Promise<OpenCali
   // Repeating a finished command needs no space for sums.
   if (open.cached !== undefined) return open;
   if (!(await hasLeftOutChunks(run))) await checkExistingFiles(run, opened.calibration);
-  requireSpace([...run.disk.required, ...run.disk.calibration]);
+  const { disk } = run.strategy;
+  requireSpace([...disk.required, ...disk.calibration]);
+  if (isSingle(windows) && homes.hasWorkers) await run.strategyRecord.noteCluster();
   return open;
 }
 

@@ -26,7 +26,6 @@ import {
 } from '../../core/run/outputs.ts';
 import { inTurns } from '../../util/in-turns.ts';
 import { type DescribedSource, describeSource } from '../inputs/describe-source.ts';
-import { hasBegunStream } from './disk-plan.ts';
 import { expectImportance } from './imatrix/run-imatrix.ts';
 import type { NamedDestination } from './output-paths.ts';
 import {
@@ -39,6 +38,7 @@ import {
 import type { RunPorts } from './run-ports.ts';
 import { type Selection, selectCommand } from './select-outputs.ts';
 import type { Session } from './session.ts';
+import { hasBegunStream } from './strategy/strategy-record.ts';
 
 // These versions wrote no record of their files. The newest comes first.
 const UNRECORDED_VERSIONS: readonly (CompatVersion | undefined)[] = ['0.4.0', '0.3.0'];

@@ -28,8 +28,11 @@ import type { Forward, Weight } from '../../core/models/forward.ts';
 import { weightSources } from '../../core/plan/layer-source.ts';
 import { isCompanion } from '../../core/plan/mmproj.ts';
 import { type Plan, type PlanRequest, planning } from '../../core/plan/plan.ts';
+import { totalBytes } from '../../core/run/byte-ranges.ts';
+import { describeStrategy, describeStream } from '../../core/run/describe-strategy.ts';
 import type { Passes, PassSpec } from '../../core/run/passes.ts';
 import type { RunSpec } from '../../core/run/run-spec.ts';
+import { listSweeps } from '../../core/run/stream-plan.ts';
 import { LAYER_SHARE } from '../../core/schedule/homes.ts';
 import { guestGainText } from '../../core/spread/guest-gain.ts';
 import type { PlacedWeight } from '../../ports/index.ts';
@@ -61,7 +64,7 @@ export async function reportPlan(run: Run): Promise<void> {
   const plan = await inTurns(planning(request), ports.clock);
   report(planEvent(run, { outputs, plan }));
   const estimated = await estimate(run, { outputs, plan }, startMs);
-  report({ type: 'estimate', ...estimated });
+  report({ type: 'estimate', ...estimated, strategy: describeStrategy(spec, run.strategy) });
   if (source.remote && ports.network() && ports.guestAccess?.guestNetwork?.network.peers().length)
     report({ type: 'notice', text: guestGainText(estimated, spec.calibration?.moments === true) });
   await adviseMatrix(run, outputs);
@@ -109,8 +112,12 @@ function withSetup(estimate: RunEstimate, setup: Readonly<Record<string, number>
   return { ...estimate, stages, seconds: estimate.seconds === null ? null : wholeSeconds(stages) };
 }
 
-function withDisks(estimate: RunEstimate, request: EstimateRequest, { disk }: Run): RunEstimate {
-  const bytes = disk.temporary.reduce((sum, part) => sum + part.bytes, 0);
+function withDisks(
+  estimate: RunEstimate,
+  request: EstimateRequest,
+  { spec, strategy }: Run,
+): RunEstimate {
+  const bytes = totalBytes(strategy.disk.temporary);
   const peers = estimate.peers.map((peer) => ({
     ...peer,
     diskBytes: peer.diskBytes + (peer.isLocal ? bytes : keptBytes(peer, estimate, request)),
@@ -126,7 +133,11 @@ function withDisks(estimate: RunEstimate, request: EstimateRequest, { disk }: Ru
       ? []
       : { name, isLocal, diskBytes: spread?.bytes.get(peer) ?? 0, ...offered, ...idle };
   });
-  return { ...estimate, peers: [...peers, ...others], stream: disk.stream };
+  return {
+    ...estimate,
+    peers: [...peers, ...others],
+    stream: strategy.stream && describeStream(spec, strategy.stream),
+  };
 }
 
 /** The Gram matrices and blocks that a worker keeps beside the weights of its layers, as far as it has the space. */
@@ -185,7 +196,8 @@ async function estimateRequest(
   { calibration, search, score }: Passes,
   timings: Timings | undefined,
 ): Promise<EstimateRequest> {
-  const { spec, described, source, disk, ports } = run;
+  const { spec, described, source, strategy, ports } = run;
+  const { disk, stream } = strategy;
   const { kernels } = ports;
   const clock = busyClock(ports, 'kernels');
   const costs = await benchmarkTypes(plan, kernels, clock, { timings, drain: run.drain });
@@ -199,13 +211,14 @@ async function estimateRequest(
   };
   const offers = offersOf(ports, costs, measuring ?? scoring ?? searching?.pass);
   const [first] = run.windows.all;
-  const windowed = disk.windowed && first && { ...disk.windowed, first, peers: offers };
+  const downloads = stream ? listSweeps(spec).length : 1;
+  const windowed = strategy.windowLayers && first ? { downloads, first, peers: offers } : undefined;
   // Each window has homes of its own, so no worker has a part of the whole run.
   const peers = offers.map((offer) =>
     windowed && !offer.isLocal ? { ...offer, speed: 0, multiplicationsPerSecond: 0 } : offer,
   );
   const missing = (await source.remote?.missingBytes(neededFiles(plan))) ?? 0;
-  const downloadBytes = missing + ((windowed?.downloads ?? 1) - 1) * plan.sourceBytes;
+  const downloadBytes = missing + (stream ? stream.downloadBytes - stream.fileBytes : 0);
   const isShared = !windowed && peers.length > 1 && workersDownload(spec.request, source, ports);
   const space = await ports.freeSpaceOf(spec.outDir, filesOf(outputs));
   const beside = disk.temporary.filter((part) => part.disk?.id === space?.disk);
@@ -286,7 +299,7 @@ function hashedFiles(files: readonly SourceFile[], { fileDigests }: Plan): numbe
 
 /** Benchmarks one matmul of the pass. */
 async function timePass(
-  { described, source, disk, ports }: Run,
+  { described, source, strategy, ports }: Run,
   { fileDigests }: Plan,
   { forward, model, layers, chunks, replicas }: PassSpec,
 ): Promise<MeasuringWork> {
@@ -303,7 +316,7 @@ async function timePass(
   const speed = await ports.multiplicationsPerSecond();
   const timedSpeed =
     (await matmulSpeed(forward, locate, ports)) ?? (await syntheticSpeed(forward, ports));
-  const inMemory = residentPart(model, disk.pagesSums);
+  const inMemory = residentPart(model, strategy.disk.pagesSums);
   return {
     layers,
     mayCut: (boundary) => model.boundaries[boundary] !== undefined,

@@ -48,7 +48,8 @@ export function inRunOrder(
 ): ExpectedStage[] {
   const named = (name: string): ExpectedStage[] => stages.filter(({ stage }) => stage === name);
   const [measure] = named('measure');
-  if (measure === undefined || !spec.method.choosesTypesFirst) return [...stages];
+  if (measure === undefined || (spec.sizes.length > 0 && !spec.method.choosesTypesFirst))
+    return [...stages];
   const joined = [measure, ...(windows.all.length > 1 ? named('quantize') : [])];
   const moved = [...named('search'), ...joined];
   const measuring = { stage: measure.stage, seconds: wholeSeconds(joined) };

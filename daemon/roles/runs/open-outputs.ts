@@ -22,7 +22,7 @@ import type { OutputsPlan } from './plan-blocks.ts';
 
 export type CoordinationInputs = Pick<Run, 'source' | 'homes' | 'ports' | 'report'>;
 export type OutputInputs = CoordinationInputs &
-  Pick<Run, 'spec' | 'described' | 'disk' | 'state' | 'onAttested' | 'progress' | 'drain'>;
+  Pick<Run, 'spec' | 'described' | 'strategy' | 'state' | 'onAttested' | 'progress' | 'drain'>;
 
 export interface OpenOutputs {
   readonly directory: OutputDirectory;
@@ -58,6 +58,7 @@ export async function openOutputs(
       state?.hasBegun(planned.outputs) &&
       (await findForeign(planned.plan.outputs, directory, ports)).size === 0;
     opened = await placeOutputs(run, planned, directory, mayOverwrite && !isOwn);
+    await ports.quarantine.admitOutputs(ports.openFolder(spec.outDir), opened.assemblers);
     const { release } = openPool(run, planned.plan);
     const before = (await state?.begin(planned.outputs, release, homes.provenance)) ?? release;
     if (before !== release && planned.plan.outputs.some(({ draft }) => draft))
@@ -100,7 +101,7 @@ async function placeOutputs(
   directory: OutputDirectory,
   overwrite: boolean,
 ): Promise<OpenedAssemblers> {
-  const { spec, disk, ports, report, progress, drain } = run;
+  const { spec, strategy, ports, report, progress, drain } = run;
   const { request, outDir } = spec;
   const { sha256, clock, offer, placements } = ports;
   const { network, run: id, release } = openPool(run, plan);
@@ -119,7 +120,7 @@ async function placeOutputs(
     placedBefore: await placedBefore(placements, release, outDir),
     isWanted: request.kind === 'quantize' && request.assembly !== undefined,
     keepsOutputsRemote: spec.keepsOutputsRemote,
-    workBytes: disk.reservedBytes,
+    workBytes: strategy.disk.reservedBytes,
     onNotice,
   };
   const places: { name: string; directory: OutputDirectory }[] = [];

@@ -1,10 +1,11 @@
 /**
  * Reads what a run's description depends on, resolves it, and decides how the source reaches the disk.
  *
- *   Selection + calibration text or imatrix file ──▶ resolveRun ──▶ planDisk ──▶ Run, which no stage changes
+ *   Selection + calibration text or imatrix file ──▶ resolveRun ──▶ openWindows ──▶ Run, which no stage changes
  */
 
 import { type RunSpec, resolveRun } from '../../core/run/run-spec.ts';
+import { hashesAhead } from '../../core/run/strategy.ts';
 import type { Source } from '../../ports/index.ts';
 import { inTurns } from '../../util/in-turns.ts';
 import { once } from '../../util/once.ts';
@@ -13,18 +14,17 @@ import { digestFiles, hashAhead, wantedFiles } from '../inputs/fingerprint.ts';
 import { type OpenedCalibration, openCalibration } from '../inputs/open-calibration.ts';
 import type { Homes } from '../measure/homes.ts';
 import { checkRunnable } from '../measure/measure-source.ts';
+import type { Quarantine } from '../proof/quarantine.ts';
 import type { CoordinatorParts } from '../quantize/coordinator.ts';
 import { Progress } from '../shared/progress.ts';
-import type { WindowState } from '../windows/window-state.ts';
-import type { Windows } from '../windows/windows.ts';
-import { planDisk } from './disk-plan.ts';
 import { expectImportance } from './imatrix/run-imatrix.ts';
-import type { DiskPlan, LaterOutput, RunContext, RunPorts } from './run-ports.ts';
+import type { LaterOutput, RunContext, RunPorts } from './run-ports.ts';
 import type { Selection } from './select-outputs.ts';
 import type { Session } from './session.ts';
+import { openWindows, type RunWindows } from './strategy/open-windows.ts';
 
 /** A quantization or conversion that is ready to start. */
-export interface Run extends RunContext, ReleaseParts {
+export interface Run extends RunContext, ReleaseParts, Omit<RunWindows, 'quarantine'> {
   readonly spec: RunSpec;
   readonly source: Source;
   readonly described: DescribedSource;
@@ -32,18 +32,17 @@ export interface Run extends RunContext, ReleaseParts {
   readonly text: OpenedCalibration | undefined;
   /** Hashes the files of the source, when it is first called. */
   readonly digests: () => Promise<ReadonlyMap<string, string>>;
-  readonly disk: DiskPlan;
-  readonly windows: Windows;
-  /** A run in one window has no such state. */
-  readonly state?: WindowState | undefined;
   readonly homes: Homes;
-  readonly ports: RunPorts;
+  readonly ports: RunPorts & { readonly quarantine: Quarantine };
   readonly startMs: number;
 }
 
 /** What a stage reads to run passes through the source. */
 export type PassInputs = RunContext &
-  Pick<Run, 'spec' | 'source' | 'described' | 'digests' | 'windows' | 'homes' | 'ports'>;
+  Pick<
+    Run,
+    'spec' | 'source' | 'described' | 'digests' | 'strategy' | 'windows' | 'homes' | 'ports'
+  >;
 
 interface ReleaseParts {
   /** The MTP head of a release. */
@@ -69,9 +68,11 @@ export async function openRun(
   const calibration = request.kind === 'quantize' ? request.calibration : undefined;
   const read = modelRead({ ...described, model: calibration ? described.whole : described.model });
   const listFiles = () => wantedFiles(read, described.files);
-  const hashed = hashesAhead(session, request)
-    ? hashAhead(source, listFiles(), session.closing)
-    : source;
+  const isPlan = request.kind === 'quantize' && request.dryRun;
+  const hashed =
+    !isPlan && hashesAhead(source.remote !== undefined, ports.kernels.info.threads)
+      ? hashAhead(source, listFiles(), session.closing)
+      : source;
   const options = { signal: drain, corrections: described.corrections };
   // A measurement includes the layers that the outputs leave out.
   const text =
@@ -81,12 +82,13 @@ export async function openRun(
   const calibrationChunks = text?.calibration.chunks.length ?? 0;
   const inputs = { source: model, outputs, importance, destination, calibrationChunks };
   const spec = await inTurns(resolveRun(inputs), ports.clock);
-  const { disk, windows, state } = await planDisk({
+  const { quarantine, ...opened } = await openWindows({
     ...session,
     spec,
     described,
     head: release.head,
   });
+  const { windows } = opened;
   const report: Run['report'] = (event) => {
     // A download has one progress bar for all the work that is done meanwhile.
     if (event.type !== 'progress' || !(windows.early ?? windows).isDownloading)
@@ -94,12 +96,7 @@ export async function openRun(
   };
   const progress = new Progress(ports.clock, report);
   const digests = once(() => digestFiles(hashed, listFiles(), progress, drain));
-  const context = { report, progress, drain, homes, ports, startMs };
-  return { ...context, ...release, spec, source, described, text, digests, disk, windows, state };
-}
-
-/** A hub knows its digests, and a plan needs none. */
-function hashesAhead({ source, ports }: Session, request: Session['request']): boolean {
-  const isPlan = request.kind === 'quantize' && request.dryRun;
-  return !isPlan && source.remote === undefined && ports.kernels.info.threads > 1;
+  const guarded = { ...ports, quarantine, measurements: quarantine.measurements };
+  const context = { report, progress, drain, homes, ports: guarded, startMs };
+  return { ...context, ...release, ...opened, spec, source, described, text, digests };
 }

@@ -23,9 +23,9 @@ import type { RunPorts } from './run-ports.ts';
 /** @throws FaultError notEnoughDisk, notEnoughMemory, foreignFile, otherPlan, or a fault of the disk */
 export async function preflight({
   spec,
-  disk,
+  strategy: { disk },
   ports,
-}: Pick<Run, 'spec' | 'disk' | 'ports'>): Promise<void> {
+}: Pick<Run, 'spec' | 'strategy' | 'ports'>): Promise<void> {
   requireSpace(disk.required);
   const { outputs, source, importance, expected, sizes } = spec;
   // The calibration checks its own space, but only after such a search.

@@ -1,12 +1,10 @@
-/** Defines the ports that a run needs, and what it plans for its disks. */
+/** Defines the ports that a run needs. */
 
 import type { CompatVersion } from '../../../proto/corrections.ts';
-import type { RunEstimate } from '../../../proto/events/estimate.ts';
 import type { EventOf, Report } from '../../../proto/events/events.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
 import type { SelfTests } from '../../../proto/self-tests.ts';
-import type { WrittenPart } from '../../core/estimate/disk-space.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { RunSpec } from '../../core/run/run-spec.ts';
 import type {
@@ -89,6 +87,8 @@ export interface RunPorts
   /** Directory and base name of a path, as the operating system writes them. */
   readonly splitPath: (path: string) => { directory: string; file: string };
   readonly offer: Offer;
+  /** All of this machine's memory, or its control group's limit. */
+  readonly totalMemoryBytes: number;
   /** This machine's name. */
   readonly machine: string;
   /** The share of tasks that a second machine repeats; undefined for none. */
@@ -130,29 +130,11 @@ export interface LaterOutput {
   readonly bytesOn: (disk?: string) => number;
 }
 
-/** What a run writes, and to which disks. */
-export interface DiskPlan {
-  /** All that it stores on this machine besides its outputs. */
-  readonly temporary: readonly WrittenPart[];
-  /** What must fit before it starts, outputs included. */
-  readonly required: readonly WrittenPart[];
-  /** What must fit besides, unless the imatrix is cached. */
-  readonly calibration: readonly WrittenPart[];
-  /** Whether a layer's sums are kept in mapped files instead of memory. */
-  readonly pagesSums: boolean;
-  /** For a run in windows, each of which has homes of its own: how often it downloads the source. */
-  readonly windowed?: { readonly downloads: number };
-  /** What the plan shows of a source that does not stay. */
-  readonly stream?: RunEstimate['stream'];
-  /** The space on the disk of the outputs that they must leave for later windows. */
-  readonly reservedBytes?: number;
-}
-
 /** Another machine makes a delegated run (roles/spread). This one reads the source's headers, and stores only outputs. */
 export type Execution = 'local' | 'delegated';
 
-/** What a DiskPlan follows from. */
-export interface DiskRun extends Pick<RunContext, 'report' | 'drain'> {
+/** What the strategy of a run is chosen for. */
+export interface StrategyInputs extends Pick<RunContext, 'report' | 'drain'> {
   readonly spec: RunSpec;
   readonly source: Source;
   readonly described: DescribedSource;

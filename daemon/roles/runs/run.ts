@@ -15,11 +15,12 @@
  */
 
 import type { Report } from '../../../proto/events/events.ts';
-import { FaultError } from '../../../proto/fault.ts';
+import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import type { ModelRequest } from '../../../proto/requests/requests.ts';
 import { isEmbedder } from '../../core/advice/model-use.ts';
 import type { Outputs } from '../../core/run/outputs.ts';
 import type { Measured, Reused } from '../measure/measure.ts';
+import { withoutUnverified } from '../proof/quarantine.ts';
 import { doneEvent } from '../shared/progress.ts';
 import { BlocksQueue } from '../windows/blocks-queue.ts';
 import type { BadChunks, Calibrator } from '../windows/calibrator.ts';
@@ -31,7 +32,7 @@ import {
   type WindowImatrix,
 } from '../windows/window-blocks.ts';
 import { type OpenCalibration, WindowedCalibrator } from '../windows/windowed-calibrator.ts';
-import { isSingle } from '../windows/windows.ts';
+import { verifyWeights } from '../windows/windows.ts';
 import { adviseGrid } from './advice/grid-advice.ts';
 import { adviseMatrix } from './advice/matrix-advice.ts';
 import { beginCalibration, noteLeftOutChunks, saveImatrix } from './calibrate.ts';
@@ -49,7 +50,7 @@ import { preflight } from './preflight.ts';
 import { recommend, reportReady, scoreOutputs } from './recommend.ts';
 import type { RunPorts } from './run-ports.ts';
 import { overlapsPasses, referenceTasks, runReference, runReferenceAlone } from './score-stage.ts';
-import { openFinalOutputs, type RunResult, seal } from './seal.ts';
+import { canSealFromSource, openFinalOutputs, type RunResult, seal } from './seal.ts';
 import { beginSearch, chooseTypes, fetchForSearch } from './search/search-mixes.ts';
 import { beginShortPass } from './search/short-pass.ts';
 import { checkRequest, selectCommand } from './select-outputs.ts';
@@ -68,7 +69,8 @@ export async function runCommand(
   report: Report,
   drain: AbortSignal,
 ): Promise<void> {
-  if (command.kind === 'imatrix') return await makeImatrix(command, ports, report, drain);
+  if (command.kind === 'imatrix')
+    return await makeImatrix(command, withoutUnverified(ports), report, drain);
   const { request } = await checkRequest(command, ports);
   await withSession(request, { ports, report, drain }, async (session) => {
     const headers = await readHeaders(session);
@@ -101,6 +103,11 @@ export async function makeOutputs(run: Run, onPlanned?: () => Promise<void>): Pr
     // The score uses their space for larger windows.
     if (run.windows.overlaps) await chosen.imatrix.moments?.forget(false);
     return result;
+  } catch (error) {
+    // A wrong download is the better explanation for a NaN.
+    if (error instanceof FaultError && error.kind.exit === exitCodes.input)
+      await verifyWeights(run.windows);
+    throw error;
   } finally {
     await lookahead.stop();
   }
@@ -122,6 +129,7 @@ async function quantize(
   const open = await openFinalOutputs(run, blocks, imatrix);
   try {
     await quantizeRest(run, open.request, imatrix, calibrators.at(-1), await referenceTasks(run));
+    await verifyWeights(run.windows);
     return { imatrix, blocks, calibrators, files: await seal(run, blocks, imatrix, open) };
   } finally {
     await open.close();
@@ -133,7 +141,7 @@ async function chooseThenCalibrate(run: Run, lookahead: Lookahead): Promise<Chos
   const { spec, homes, windows } = run;
   homes.planFor(await forecast(run, spec.passes));
   const probes = await fetchForSearch(run);
-  const shortPass = await beginShortPass(run, (await beginSearch(run)).shortPass);
+  const shortPass = await beginShortPass(run, await beginSearch(run));
   const overlaps = overlapsPasses(run);
   const joinCalibration = overlaps ? lookahead.start(calibrateAll) : undefined;
   let joinReference = overlaps ? lookahead.start(runReference) : undefined;
@@ -141,7 +149,7 @@ async function chooseThenCalibrate(run: Run, lookahead: Lookahead): Promise<Chos
   const outputs = await chooseTypes(run, importance);
   const { calibrator, measured } = await (joinCalibration?.() ?? calibrateAll(run, outputs));
   // Copying and verifying the drafts keeps only one core busy.
-  if (windows.overlaps && measured.measuredAt === undefined)
+  if (windows.overlaps && !windows.sharesSweeps && measured.measuredAt === undefined)
     joinReference = lookahead.start(runReferenceAlone);
   const imatrix = await saveImatrix(run, measured);
   return { outputs, imatrix, calibrators: [shortPass.calibrator, calibrator], joinReference };
@@ -182,7 +190,7 @@ async function calibrateThenChoose(run: Run): Promise<Chosen> {
 interface WindowWork {
   readonly calibrator?: Calibrator | undefined;
   readonly blocks?: WindowBlocks | undefined;
-  /** The passes of later stages, which a stream runs while it has the files. */
+  /** The passes of later stages, which share this sweep. */
   readonly ahead: readonly WindowTask[];
 }
 
@@ -203,7 +211,8 @@ async function runWindows(
       const refining = await queue?.advance();
       await calibrating?.store(window, refining);
       if (blocks && due.includes(blocks)) queue?.add(window);
-      if (!context.windows.overlaps) await queue?.finish();
+      // A worker that has joined since the start can only help before the window's homes end.
+      if (!context.windows.overlaps || context.homes.hasWorkers) await queue?.finish();
       for (const task of ahead.filter((each) => due.includes(each))) await task.run(window);
     }
     await queue?.finish();
@@ -222,7 +231,9 @@ async function calibrate(
     const bad = await runWindows(calibration, { calibrator, ahead });
     if (bad !== undefined) await calibrator.restart(bad);
   }
-  return cached ?? (await calibrator.finish());
+  if (cached !== undefined) return cached;
+  await verifyWeights(calibration.windows);
+  return await calibrator.finish();
 }
 
 /** Quantizes each window into drafts before its Gram matrices and files are deleted. A single window deletes nothing. */
@@ -247,10 +258,11 @@ async function calibrateAndQuantize(
     await noteLeftOutChunks(run);
     await calibrator.restart(bad);
   }
+  await verifyWeights(run.windows);
   return await calibrator.finish();
 }
 
-/** Quantizes the windows that the drafts lack. `seal` quantizes a single window, so that each output is sealed as soon as it is complete. */
+/** Quantizes the windows that the drafts lack. If it can, `seal` does that, so that each output is sealed as soon as it is complete. */
 async function quantizeRest(
   { windows, homes }: SweepContext,
   request: BlocksRequest,
@@ -259,9 +271,10 @@ async function quantizeRest(
   ahead: readonly WindowTask[],
 ): Promise<void> {
   const { early } = windows;
-  if (isSingle(windows) && !early) return;
+  const isLeftToSeal = canSealFromSource(windows, request.outputs);
+  if (isLeftToSeal && !early) return;
   const blocks = new WindowBlocks(request, async () => imatrix);
-  if (isSingle(windows) && early) return await runTasks({ windows: early, homes }, [blocks]);
+  if (isLeftToSeal && early) return await runTasks({ windows: early, homes }, [blocks]);
   for (let sweeps = 0; windows.all.some((window) => blocks.needs(window)); ) {
     if (sweeps === SWEEPS_MAX) throw new FaultError(blocksLost);
     // Gram matrices that have been deleted are computed again.
@@ -284,6 +297,7 @@ export async function finishRun(run: Run, result: RunResult): Promise<void> {
   await imatrix.measured?.forget();
   await imatrix.moments?.forget(request.kind === 'quantize' && request.keepMoments === true);
   for (const calibrator of calibrators) await calibrator.drop();
+  await run.strategyRecord.forgetCluster();
   await state?.drop();
   await source.remote?.forget(false);
   const { unitsMade, peers } = files;

@@ -14,8 +14,7 @@ import {
 } from '../score/score-files.ts';
 import { Progress } from '../shared/progress.ts';
 import { runTasks, type WindowTask } from '../windows/sweep.ts';
-import { isSingle, singleWindow } from '../windows/windows.ts';
-import { canOverlapPasses } from './imatrix/memory-use.ts';
+import { singleWindow } from '../windows/windows.ts';
 import type { PassInputs } from './open-run.ts';
 
 /** @throws FaultError if the model or a file cannot be scored, or the run cannot finish */
@@ -25,8 +24,9 @@ export async function scoreRunFiles(
   downloads: ScoreOptions['source']['downloads'],
 ): Promise<CheckedScore[]> {
   const { spec, source, described, homes, ports, report, drain } = run;
-  const { all, overlaps } = run.windows;
-  const windows = overlaps ? { ...run.windows, all: joinScoreWindows(spec, all) } : run.windows;
+  const { all, overlaps, sharesSweeps } = run.windows;
+  const windows =
+    overlaps && !sharesSweeps ? { ...run.windows, all: joinScoreWindows(spec, all) } : run.windows;
   const context = { report, drain, homes, windows, progress: new Progress(ports.clock, report) };
   const model: Scored = { name: described.name, use: (work) => work(source) };
   const known = await readModelInfo(model.name, source, described, context);
@@ -43,13 +43,14 @@ export async function scoreRunFiles(
 }
 
 /** Whether a cluster has later work running for the machines that would be idle. */
-export function overlapsPasses({ spec, windows, homes, ports }: PassInputs): boolean {
-  return isSingle(windows) && homes.isShared && canOverlapPasses(spec, ports);
+export function overlapsPasses({ strategy, homes }: PassInputs): boolean {
+  const withLayers = [...homes.holds].filter(([, layers]) => layers.size > 0);
+  return homes.isShared && withLayers.every(([peer]) => strategy.overlaps.passes.has(peer));
 }
 
-/** A stream runs the score's pass through the source early, which saves a download. */
+/** Running the score's pass through the source early saves a sweep. */
 export async function referenceTasks(run: PassInputs): Promise<WindowTask[]> {
-  return run.windows.deletesFiles ? await planReference(run) : [];
+  return run.windows.sharesSweeps ? await planReference(run) : [];
 }
 
 /** Runs that pass in a single window, for machines that would be idle otherwise. */

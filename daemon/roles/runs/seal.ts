@@ -7,7 +7,7 @@
 import type { EventOf, PeerWork, RunEvent } from '../../../proto/events/events.ts';
 import type { RemoteOutputsRecord } from '../../../proto/formats/remote-outputs-record.ts';
 import { hex } from '../../core/ids/unit-id.ts';
-import type { Plan } from '../../core/plan/plan.ts';
+import type { OutputRequest, Plan } from '../../core/plan/plan.ts';
 import type { Guests } from '../guests/offloading.ts';
 import type { Measured } from '../measure/measure.ts';
 import { finishOutputs } from '../outputs/collect-outputs.ts';
@@ -51,6 +51,14 @@ export interface RunResult {
 type OnOutput = (index: number, sha256: string, machine?: string, path?: string) => void;
 
 type SealInputs = OutputInputs & Pick<Run, 'windows' | 'digests' | 'head'>;
+
+/** Whether the weights and Gram matrices of all blocks are at hand together, so that no sweep has to make them first. */
+export function canSealFromSource(
+  windows: Run['windows'],
+  outputs: readonly Pick<OutputRequest, 'isRefined'>[],
+): boolean {
+  return isSingle(windows) || !(windows.deletesFiles || outputs.some(({ isRefined }) => isRefined));
+}
 
 /** The outputs take over their drafts. */
 export async function openFinalOutputs(
@@ -97,7 +105,7 @@ export async function seal(
 
 async function completeOutputs(
   run: SealInputs,
-  { plan, runner }: BlockPlan,
+  { plan, outputs, runner }: BlockPlan,
   imatrix: Imatrix,
   { opened, request }: OpenOutputs,
   onOutput: OnOutput,
@@ -105,7 +113,7 @@ async function completeOutputs(
   const { spec, source, described, windows, homes, ports, report, progress, drain } = run;
   const { assemblers } = opened;
   const pool = openPool(run, plan);
-  const hasInputs = isSingle(windows);
+  const hasInputs = canSealFromSource(windows, outputs);
   const isMade = !hasInputs || assemblers.every(isMadeAlready);
   const chains = imatrix.measured?.chains;
   const proven = { ...pool, request: spec.request, plan, described, source, assemblers, chains };

@@ -122,9 +122,11 @@ export async function openReference(
 ): Promise<Reference> {
   const { ports, context } = scoring;
   await of.use(async (source) => {
-    if (context.windows.deletesFiles)
-      await runTasks(context, await referenceTasks({ ...of, source }, prepared, scoring));
-    await storeReference(of, source, prepared, scoring);
+    const { all, sharesSweeps } = context.windows;
+    const tasks = sharesSweeps ? await referenceTasks({ ...of, source }, prepared, scoring) : [];
+    const hasWork = tasks.some((task) => all.some((window) => task.needs(window)));
+    if (sharesSweeps) await runTasks(context, tasks);
+    if (!hasWork) await storeReference(of, source, prepared, scoring);
   }, true);
   const { pieces, nameOf, folder, copy } = await openCopy(prepared, scoring);
   const store = await openSums(prepared, ports);

@@ -6,14 +6,17 @@ import type { MappedPiece } from '../../ports/weight-piece.ts';
 interface SourceRows {
   readonly file: string;
   readonly offset: number;
+  readonly bytes: number;
   readonly rows: number;
 }
 
 /** @returns undefined if the source has no files on this machine */
 export function mapPiece(
-  source: Pick<Source, 'path' | 'checkUnchanged'>,
-  { file, offset, rows }: SourceRows,
+  source: Pick<Source, 'path' | 'partial' | 'checkUnchanged'>,
+  { file, offset, bytes, rows }: SourceRows,
 ): MappedPiece | undefined {
+  const downloaded = source.partial?.locate({ file, offset, bytes });
+  if (downloaded !== undefined) return { ...downloaded, rows };
   const path = source.path?.(file);
   if (path === undefined) return undefined;
   return { path, offset, rows, checkUnchanged: () => source.checkUnchanged(file) };

@@ -215,13 +215,13 @@ function parseState(bytes: Uint8Array): SpreadState | undefined {
 
 /** The estimate of `quantd plan` for this machine alone, without its present load. */
 async function estimateWork(run: Run, timings: Timings): Promise<SoloWork> {
-  const { spec, described, disk, ports } = run;
+  const { spec, described, strategy, ports } = run;
   const { outputs, plan } = await planExpected(run);
   const { request } = await benchmarkRun(run, { outputs, plan }, spec.passes, timings);
   const estimate = await inTurns(estimating({ ...request, slowdown: undefined }), ports.clock);
   const [{ speed = 0, multiplicationsPerSecond = 0 } = {}] = request.peers;
   const sourceBytes = described.files.reduce((sum, { bytes }) => sum + bytes, 0);
-  const temporary = disk.temporary.filter(({ name }) => name !== 'SOURCE');
+  const temporary = strategy.disk.temporary.filter(({ name }) => name !== 'SOURCE');
   const outputBytes = bytesOf(outputs);
   return {
     stages: inRunOrder(run, estimate.stages).flatMap(({ stage, seconds }) =>

@@ -8,7 +8,7 @@ const windowAt = (from: number): LayerWindow => ({
   from,
   to: from + 1,
   tensors: [],
-  files: new Map(),
+  ranges: [],
 });
 
 function openQueue() {

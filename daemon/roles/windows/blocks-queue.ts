@@ -6,7 +6,7 @@
  */
 
 import type { LayerWindow } from '../../core/run/windows.ts';
-import type { WindowBlocks, WindowPlan } from './window-blocks.ts';
+import type { BlockMakers, WindowBlocks, WindowPlan } from './window-blocks.ts';
 
 export class BlocksQueue {
   readonly #blocks: Pick<WindowBlocks, 'plan' | 'make'>;
@@ -24,20 +24,24 @@ export class BlocksQueue {
   }
 
   /**
-   * Waits for the running window, and starts the queued one.
+   * Waits for the running window, and starts the queued one. Its homes have ended, so no worker can help.
    * @returns the window that now runs
    */
-  async advance(): Promise<LayerWindow | undefined> {
+  advance(): Promise<LayerWindow | undefined> {
+    return this.#start('local');
+  }
+
+  async #start(machines: BlockMakers): Promise<LayerWindow | undefined> {
     await this.#running;
     const planned = await this.#queued;
     this.#queued = undefined;
-    this.#running = planned && this.#blocks.make(planned);
+    this.#running = planned && this.#blocks.make(planned, machines);
     void this.settle();
     return planned?.window;
   }
 
   async finish(): Promise<void> {
-    await this.advance();
+    await this.#start('all');
     await this.#running;
   }
 

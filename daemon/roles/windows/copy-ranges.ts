@@ -1,20 +1,27 @@
-/** Copies small ranges of the source while their files are on the disk, for work that can only start later. */
+/** Copies small ranges of the source while a window has them, for work that can only start later. */
 
 import type { SourceRange } from '../../core/checkpoint/checkpoint.ts';
+import { contains, mergeAdjacent } from '../../core/run/byte-ranges.ts';
 import type { LayerWindow } from '../../core/run/windows.ts';
 import type { Source } from '../../ports/index.ts';
 import type { WindowTask } from './sweep.ts';
+import { createLocator } from './weight-files.ts';
 
-/** @param ranges those that have no copy yet; each is copied in the last window that reads its file */
+/** @param ranges those that have no copy yet; each is copied in the last window that reads it */
 export function copyRanges<Range extends SourceRange>(
   ranges: readonly Range[],
   windows: readonly LayerWindow[],
-  source: Pick<Source, 'read'>,
+  source: Pick<Source, 'read' | 'merged'>,
   keep: (range: Range, bytes: Uint8Array) => Promise<void>,
 ): WindowTask {
   const byWindow = new Map<LayerWindow | undefined, Range[]>();
+  const locate = createLocator(source);
+  const spans = windows.flatMap((window) =>
+    mergeAdjacent(window.ranges).map((span) => ({ window, span })),
+  );
   for (const range of ranges) {
-    const window = windows.findLast(({ files }) => files.has(range.file));
+    const [stored = range] = locate(range);
+    const window = spans.findLast(({ span }) => contains(span, stored))?.window;
     const own = byWindow.get(window) ?? [];
     own.push(range);
     byWindow.set(window, own);

@@ -1,77 +1,159 @@
 /**
  * Streams a source from a hub, so that it is never on the disk as a whole.
  *
- *   each window: download its files ──▶ check their digests ──▶ yield it ──▶ delete the files that no later window reads
+ *   stored segments + free space ──▶ planSweep ──▶ before each window: delete, download, hash ──▶ yield it
  *
- * The next window is downloaded meanwhile if there is space. core/run/windows.ts decides what a window is.
+ * Windows run in quarantine until every file that they have read has matched the hub's digest.
  */
 
-import { fileShares, type LayerWindow, lastUses } from '../../core/run/windows.ts';
-import type { RemoteFiles } from '../../ports/index.ts';
+import { totalBytes } from '../../core/run/byte-ranges.ts';
+import type { Segment, SegmentsByFile } from '../../core/run/segments.ts';
+import type { SweepPurpose } from '../../core/run/stream-plan.ts';
+import { planSweep, type SweepSpace, type Transfer } from '../../core/run/sweep-plan.ts';
+import type { LayerWindow } from '../../core/run/windows.ts';
+import type { PartialFiles } from '../../ports/index.ts';
+import { once } from '../../util/once.ts';
+import type { DownloadRecord } from '../proof/download-record.ts';
+import type { Quarantine } from '../proof/quarantine.ts';
+import { SegmentProof, WrongSegment } from '../proof/segment-proof.ts';
 import { Progress } from '../shared/progress.ts';
-import type { DownloadParts } from './download.ts';
-import type { Windows } from './windows.ts';
+import { findWeightSource } from './weight-files.ts';
+import { loadInTurn, type WindowParts, type Windows } from './windows.ts';
 
-interface StreamParts extends Omit<DownloadParts, 'remote'> {
-  readonly remote: Pick<RemoteFiles, 'fetch' | 'evict'>;
-  /** Whether the disk has space to download the files of a window while the one before it runs. */
+interface StreamParts extends WindowParts {
+  readonly partial: PartialFiles;
+  readonly segments: SegmentsByFile;
+  /** Whether the disk has space to download a window while the one before it runs. */
   readonly prefetches: boolean;
+  /** @param storedBytes the space that segments take now */
+  readonly measureSpace: (purpose: SweepPurpose, storedBytes: number) => Promise<SweepSpace>;
+  readonly openRecord: () => Promise<DownloadRecord>;
+  readonly quarantine: Quarantine;
 }
+
+const ignore = (): void => undefined;
 
 export class StreamedSource implements Windows {
   readonly all: Windows['all'];
   readonly layers: Windows['layers'];
   readonly deletesFiles = true;
+  readonly sharesSweeps = true;
   isDownloading = false;
   readonly #parts: StreamParts;
-  /** The bytes before the first tensor of each file. */
-  readonly #headerBytes = new Map<string, number>();
+  readonly #openProof: () => Promise<SegmentProof>;
 
   constructor(parts: StreamParts) {
     this.all = parts.all;
     this.layers = parts.layers;
     this.#parts = parts;
-    for (const [file, offset] of parts.all.flatMap(({ files }) => [...files])) {
-      this.#headerBytes.set(file, Math.min(offset, this.#headerBytes.get(file) ?? offset));
+    const source = findWeightSource(parts.source);
+    this.#openProof = once(
+      async () => new SegmentProof({ ...parts, source, record: await parts.openRecord() }),
+    );
+  }
+
+  async *fetch(wanted: readonly LayerWindow[], purpose: SweepPurpose): AsyncGenerator<LayerWindow> {
+    await this.#parts.start?.();
+    const proof = await this.#openProof();
+    this.isDownloading = true;
+    try {
+      yield* this.#sweep(wanted, purpose, proof);
+    } catch (error) {
+      // No window is running any more, so nothing has these bytes mapped.
+      if (error instanceof WrongSegment) {
+        await this.#evict(error.segment.file);
+        await proof.discard(error);
+      }
+      throw error;
+    } finally {
+      this.isDownloading = false;
     }
   }
 
-  /** Downloads each file of these windows once. */
-  async *fetch(wanted: readonly LayerWindow[]): AsyncGenerator<LayerWindow> {
-    const { remote, files, prefetches, clock, report, drain, start } = this.#parts;
-    await start?.();
-    const lastUse = lastUses(wanted);
-    const evictAfter = (at: number): Promise<void> =>
-      remote.evict(
-        new Map([...this.#headerBytes].filter(([file]) => (lastUse.get(file) ?? -1) === at)),
-      );
-    const shares = fileShares(this.all, files);
-    const total = [...shares.values()].reduce((sum, bytes) => sum + bytes, 0);
+  /** A sweep without windows only finishes the hashes. */
+  async verify(): Promise<void> {
+    if (this.#parts.quarantine.isPending) await this.fetch([], 'search').next();
+  }
+
+  async *#sweep(wanted: readonly LayerWindow[], purpose: SweepPurpose, proof: SegmentProof) {
+    const { segments, prefetches, quarantine, clock, report, drain } = this.#parts;
+    const sizeOf = (some: readonly LayerWindow[]) =>
+      totalBytes(some.flatMap(({ ranges }) => ranges));
     const progress = new Progress(clock, report);
-    progress.begin('stream', total);
-    progress.addEarlier(wanted.reduce((rest, window) => rest - (shares.get(window) ?? 0), total));
-    const stop = new AbortController();
-    const signal = AbortSignal.any([drain, stop.signal]);
-    const fetch = (window?: LayerWindow): Promise<void> =>
-      remote.fetch([...(window?.files.keys() ?? [])], () => undefined, signal);
-    let prefetching: Promise<unknown> | undefined;
-    this.isDownloading = true;
-    try {
-      await evictAfter(-1);
-      for (const [at, window] of wanted.entries()) {
-        drain.throwIfAborted();
-        await fetch(window);
-        // If that download fails, it is tried again when its window comes.
-        if (prefetches) prefetching = fetch(wanted[at + 1]).catch(() => undefined);
-        yield window;
-        progress.add(shares.get(window) ?? 0);
-        await prefetching;
-        await evictAfter(at);
-      }
-    } finally {
-      this.isDownloading = false;
-      stop.abort();
-      await prefetching;
+    progress.begin('stream', sizeOf(this.all));
+    progress.addEarlier(sizeOf(this.all) - sizeOf(wanted));
+    const lastUses = new Map(
+      wanted.flatMap(({ ranges }, at) => ranges.map(({ file }) => [file, at])),
+    );
+    for (const file of segments.keys()) if (!lastUses.has(file)) await this.#evict(file);
+    const whole = await this.#verifyWholeFiles([...lastUses.keys()], proof);
+    const { steps, ending } = await this.#plan(wanted, purpose, proof, whole);
+    const isVerified: boolean[] = [];
+    const load = async (index: number, signal: AbortSignal): Promise<void> => {
+      await this.#transfer(steps[index] ?? [], proof, signal);
+      isVerified[index] = proof.unverified.length === 0;
+    };
+    for await (const { window, index } of loadInTurn(wanted, load, prefetches, drain)) {
+      await (isVerified[index] ? quarantine.release() : quarantine.hold());
+      yield window;
+      progress.add(sizeOf([window]));
+      for (const [file, lastUse] of lastUses) if (lastUse === index) await this.#evict(file);
     }
+    await this.#transfer(ending, proof, drain);
+    await quarantine.release();
+  }
+
+  /** Files that are on this machine already, such as those in Hugging Face's cache, are read in place. */
+  async #verifyWholeFiles(files: readonly string[], proof: SegmentProof): Promise<Set<string>> {
+    const { source, drain } = this.#parts;
+    // An adapter's own weights come with any download.
+    await source.remote?.fetch([], ignore, drain);
+    const weights = findWeightSource(source);
+    const whole: string[] = [];
+    for (const file of files.filter((each) => !proof.unverified.includes(each))) {
+      // A hub has no SHA-256 of a small file, so this downloads it.
+      await weights.digest(file, drain);
+      if ((await weights.remote?.missingBytes([file])) === 0) whole.push(file);
+    }
+    await weights.remote?.fetch(whole, ignore, drain);
+    return new Set(whole);
+  }
+
+  async #plan(
+    windows: readonly LayerWindow[],
+    purpose: SweepPurpose,
+    { hashed }: SegmentProof,
+    whole: ReadonlySet<string>,
+  ) {
+    const { partial, segments: all, prefetches, measureSpace } = this.#parts;
+    const stored = new Set<Segment>();
+    let storedBytes = 0;
+    for (const { file, offset, allocatedBytes } of await partial.listSegments()) {
+      const segment = all.get(file)?.find((each) => each.offset === offset);
+      if (segment !== undefined) stored.add(segment);
+      storedBytes += allocatedBytes;
+    }
+    const segments = new Map([...all].filter(([file]) => !whole.has(file)));
+    const space = await measureSpace(purpose, storedBytes);
+    return planSweep({ ...space, segments, windows, prefetches, stored, hashed });
+  }
+
+  async #transfer(transfers: readonly Transfer[], proof: SegmentProof, signal: AbortSignal) {
+    for (const { kind, segments } of transfers) {
+      if (kind === 'download') await this.#parts.partial.fetchSegments(segments, signal);
+      for (const segment of segments) {
+        if (kind === 'hash') await proof.extend(segment, signal);
+        else if (kind === 'check') await proof.check(segment, signal);
+        else if (kind === 'delete') await proof.delete(segment);
+      }
+    }
+    await proof.save();
+  }
+
+  /** Frees what an earlier command has downloaded into the file itself. */
+  async #evict(file: string): Promise<void> {
+    const { partial, segments } = this.#parts;
+    const firstWeights = segments.get(file)?.find(({ readers }) => readers.size > 0);
+    await partial.evict(file, firstWeights?.offset ?? 0);
   }
 }

@@ -1,4 +1,4 @@
-/** Goes through the windows in which some task has work: fetches the files of each, and gives its layers homes. */
+/** Goes through the windows in which some task has work: fetches the weights of each, and gives its layers homes. */
 
 import { ALL_LAYERS, type LayerWindow } from '../../core/run/windows.ts';
 import type { Load } from '../../core/schedule/task-costs.ts';
@@ -23,7 +23,7 @@ export interface SweepContext {
   readonly homes: Homes;
 }
 
-/** Yields each window with the tasks that are due there. Its files and homes last until the next one is requested. */
+/** Yields each window with the tasks that are due there. Its weights and homes last until the next one is requested. */
 export async function* sweep<Task extends WindowTask<unknown>>(
   { windows, homes }: SweepContext,
   tasks: readonly Task[],
@@ -32,7 +32,8 @@ export async function* sweep<Task extends WindowTask<unknown>>(
   const work = new Map(windows.all.map((each) => [each, tasks.filter((task) => task.needs(each))]));
   const wanted = windows.all.filter((window) => work.get(window)?.length);
   const readsSource = [...work.values()].flat().some((task) => task.readsSource);
-  for await (const window of readsSource ? windows.fetch(wanted) : wanted) {
+  const purpose = tasks.some((task) => task.estimateBlocks) ? 'outputs' : 'search';
+  for await (const window of readsSource ? windows.fetch(wanted, purpose) : wanted) {
     const due = work.get(window) ?? [];
     // A single window keeps the homes of the whole run.
     if (window === ALL_LAYERS) return yield { window, due };
@@ -50,6 +51,8 @@ export async function* sweep<Task extends WindowTask<unknown>>(
       homes.leaveWindow();
     }
   }
+  // An interrupted run may have left no window to fetch.
+  await windows.verify?.();
 }
 
 /** Within a window, the tasks run in the given order. @throws FaultError; the same tasks resume */

@@ -53,6 +53,9 @@ export interface WindowPlan extends Pick<WindowImatrix, 'moments'> {
   readonly lacking: readonly number[];
 }
 
+/** The machines that quantize a window. */
+export type BlockMakers = 'local' | 'all';
+
 export const blocksLost = {
   code: 'QD-6007',
   areas: ['disk', 'cluster'],
@@ -108,14 +111,15 @@ export class WindowBlocks implements WindowTask {
   }
 
   async run(window: LayerWindow): Promise<void> {
-    await this.make(await this.plan(window));
+    await this.make(await this.plan(window), 'all');
   }
 
   /** One window at a time can be made, but the next may be planned meanwhile. */
-  async make(planned: WindowPlan): Promise<void> {
+  async make(planned: WindowPlan, machines: BlockMakers): Promise<void> {
     const { plan, moments } = planned;
     const { source, coordination, homes, drain } = this.#request;
-    const { kernels, clock, cluster, repeats, onNotice } = coordination;
+    const { kernels, clock, repeats, onNotice } = coordination;
+    const cluster = machines === 'all' ? coordination.cluster : undefined;
     this.#openParts(planned);
     if (this.#failure !== undefined) throw this.#failure.error;
     const ids = plan.outputs.map(({ id }) => id);
@@ -129,7 +133,7 @@ export class WindowBlocks implements WindowTask {
       assemblers: [...this.#current.values()],
       runner: new TaskRunner(kernels),
       cluster: cluster && { ...cluster, run },
-      holds: homes.isShared ? homes.holdsTensors : undefined,
+      holds: cluster && homes.isShared ? homes.holdsTensors : undefined,
       fragments: homes.fragmentsOf(source),
       progress: new Progress(clock, () => undefined),
       repeats: repeats && {

@@ -5,6 +5,7 @@ import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { OutputRequest } from '../../core/plan/plan.ts';
 import type { LayerWindow } from '../../core/run/windows.ts';
 import type { Source } from '../../ports/index.ts';
+import { once } from '../../util/once.ts';
 import type { Provenance } from '../shared/provenance.ts';
 import type { CheckedFiles } from './checked-files.ts';
 import { copyRanges } from './copy-ranges.ts';
@@ -19,10 +20,13 @@ interface HashedSource {
 
 export class WindowState {
   readonly #files: CheckedFiles;
+  readonly #openSamples: () => Promise<CheckedFiles>;
   readonly #sha256: Sha256;
 
-  constructor(files: CheckedFiles, sha256: Sha256) {
+  /** @param openSamples opens a folder of their own, since they may be unverified. Version 0.7.0 had them in `files`. */
+  constructor(files: CheckedFiles, openSamples: () => Promise<CheckedFiles>, sha256: Sha256) {
     this.#files = files;
+    this.#openSamples = once(openSamples);
     this.#sha256 = sha256;
   }
 
@@ -41,11 +45,18 @@ export class WindowState {
   }
 
   /** The task copies small ranges of a streamed source, so that they can be read between sweeps. */
-  keepRanges(from: HashedSource, ranges: SourceRange[], all: readonly LayerWindow[]): WindowTask {
+  async keepRanges(
+    from: HashedSource,
+    ranges: SourceRange[],
+    all: readonly LayerWindow[],
+  ): Promise<WindowTask> {
+    const samples = await this.#openSamples();
     const byKey = new Map(ranges.map((range) => [rangeKey(from, range), range]));
-    const missing = [...byKey].flatMap(([key, range]) => (this.#files.has(key) ? [] : range));
+    const missing = [...byKey].flatMap(([key, range]) =>
+      samples.has(key) || this.#files.has(key) ? [] : range,
+    );
     return copyRanges(missing, all, from.source, (range, bytes) =>
-      this.#files.write(rangeKey(from, range), bytes),
+      samples.write(rangeKey(from, range), bytes),
     );
   }
 
@@ -54,14 +65,16 @@ export class WindowState {
     return {
       read: async (file, offset, into, signal) => {
         const key = rangeKey(from, { file, offset, bytes: into.length });
-        if (this.#files.has(key)) into.set(await this.#files.read(key));
+        const folder = [await this.#openSamples(), this.#files].find((each) => each.has(key));
+        if (folder !== undefined) into.set(await folder.read(key));
         else await (from.source.remote ?? from.source).read(file, offset, into, signal);
       },
     };
   }
 
-  drop(): Promise<void> {
-    return this.#files.drop();
+  async drop(): Promise<void> {
+    await (await this.#openSamples()).drop();
+    await this.#files.drop();
   }
 
   #outputsKey(outputs: OutputFiles): string {

@@ -81,8 +81,13 @@ export class WindowedPass {
   /** Its results are in the pass's store. They count once `advance` has been called. */
   async run(layers: LayerWindow): Promise<PassResult> {
     const window = this.#passWindow(layers);
-    const { run: whole, variants } = this.pass;
-    const run = window ? runId(this.#ports.sha256, [whole, window.from, window.to]) : whole;
+    const { sha256, quarantine } = this.#ports;
+    const { variants } = this.pass;
+    // Machines store checkpoints under this id, and no other download may resume from them.
+    const fields = [window?.from, window?.to, quarantine?.heldId].filter(
+      (each) => each !== undefined,
+    );
+    const run = fields.length > 0 ? runId(sha256, [this.pass.run, ...fields]) : this.pass.run;
     this.#context.homes.provenance.noteResult(() => this.drop());
     // A table of the machines for each window would hide all else.
     const report: Report = (event) => event.type === 'layers' || this.#context.report(event);

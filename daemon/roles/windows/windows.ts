@@ -1,26 +1,49 @@
 /**
- * Defines how the files of a source reach the disk. It knows nothing of the work that is done with them.
+ * Defines how the weights of each window become readable. It knows nothing of the work that is done with them.
  *
- * Read next: download.ts for a source that stays, streamed-source.ts for one that does not, and sweep.ts.
+ * Read next: stored-source.ts for a source that stays, streamed-source.ts for one that does not, and sweep.ts.
  */
 
+import type { Report } from '../../../proto/events/events.ts';
+import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
+import type { SweepPurpose } from '../../core/run/stream-plan.ts';
 import { ALL_LAYERS, type LayerWindow } from '../../core/run/windows.ts';
 import type { RunWork } from '../../core/schedule/homes.ts';
+import type { Clock, Source } from '../../ports/index.ts';
 
 export interface Windows {
   readonly all: readonly LayerWindow[];
   /** The layers of the run's longest pass; none if it has no pass. */
   readonly layers: Pick<RunWork, 'layers' | 'mayCut'>;
-  /** Whether files are deleted after their last window, so that each sweep is another download. */
+  /** Whether weights are deleted after their last window. */
   readonly deletesFiles: boolean;
+  /** Whether passes share their sweeps, because each one reads the whole source again. */
+  readonly sharesSweeps: boolean;
   /** Whether there are threads, memory and disk space to work on two windows at once. */
   readonly overlaps?: boolean;
   /** Whether a download has the progress bar now. */
   readonly isDownloading: boolean;
   /** The windows that can run while a source that stays is downloaded. Their `fetch` ends with the download. */
   readonly early?: Windows | undefined;
-  /** Yields each window when its files are on the disk. */
-  fetch(wanted: readonly LayerWindow[]): AsyncIterable<LayerWindow> | Iterable<LayerWindow>;
+  /** Yields each window when its weights can be read. They are verified by the time the iteration ends. */
+  fetch(
+    wanted: readonly LayerWindow[],
+    purpose: SweepPurpose,
+  ): AsyncIterable<LayerWindow> | Iterable<LayerWindow>;
+  /** Verifies the weights that an interrupted sweep has used, and downloads what that takes. */
+  verify?(): Promise<void>;
+}
+
+/** What every kind of windows is made from. */
+export interface WindowParts extends Pick<Windows, 'all' | 'layers'> {
+  readonly source: Source;
+  /** The files of the source that the run needs. */
+  readonly files: readonly SourceFile[];
+  /** Called before the source is read. */
+  readonly start?: () => Promise<void>;
+  readonly clock: Clock;
+  readonly report: Report;
+  readonly drain: AbortSignal;
 }
 
 /** All layers at once. It fetches nothing, because each machine may download its own layers. */
@@ -28,10 +51,43 @@ export const singleWindow: Windows = {
   all: [ALL_LAYERS],
   layers: { layers: [], mayCut: () => false },
   deletesFiles: false,
+  sharesSweeps: false,
   isDownloading: false,
   fetch: (wanted) => wanted,
 };
 
 export function isSingle({ all }: Windows): boolean {
   return all[0] === ALL_LAYERS;
+}
+
+/** Call it before the results of a sweep are cached or named. */
+export async function verifyWeights(windows: Windows): Promise<void> {
+  await (windows.early ?? windows).verify?.();
+}
+
+/**
+ * Yields each window when `load` has finished for it.
+ * @param prefetches whether the next window loads meanwhile; its error waits until that window is due
+ */
+export async function* loadInTurn(
+  windows: readonly LayerWindow[],
+  load: (index: number, signal: AbortSignal) => Promise<void>,
+  prefetches: boolean,
+  drain: AbortSignal,
+): AsyncGenerator<{ readonly window: LayerWindow; readonly index: number }> {
+  const stop = new AbortController();
+  const signal = AbortSignal.any([drain, stop.signal]);
+  let ahead: Promise<void> | undefined;
+  try {
+    for (const [index, window] of windows.entries()) {
+      drain.throwIfAborted();
+      await (ahead ?? load(index, signal));
+      ahead = prefetches && index + 1 < windows.length ? load(index + 1, signal) : undefined;
+      ahead?.catch(() => undefined);
+      yield { window, index };
+    }
+  } finally {
+    stop.abort();
+    await ahead?.catch(() => undefined);
+  }
 }

@@ -1,5 +1,6 @@
 /** Computes the memory that calibration needs, and refuses a run if no machine has it. */
 
+import type { PeerId } from '../../../../proto/peer/peer-messages.ts';
 import { GROUP_CHUNKS } from '../../../core/calibration/chunks.ts';
 import { SCRATCH_EXCESS_MAX, scratchBytesMost } from '../../../core/estimate/layer-memory.ts';
 import { sumsBytes } from '../../../core/importance/statistics.ts';
@@ -15,7 +16,7 @@ import {
   mostUbatchBytes,
   passMemory,
 } from '../../measure/ubatch-plan.ts';
-import { countLocalLeases, countRemoteLeases, isWorking } from '../../shared/offers.ts';
+import { countLocalLeases, countRemoteLeases, isWorking, LOCAL_PEER } from '../../shared/offers.ts';
 import type { RunPorts } from '../run-ports.ts';
 
 interface StageSize {
@@ -87,22 +88,23 @@ function taskBytes({ expected }: RunSpec, leases: number): number {
   return leases * (1 + expected.files.length) * ROW_GROUP_BYTES_MAX;
 }
 
-/** Whether each pass fits in its share of every machine's memory, and the last one also beside the quantizers. */
-export function canOverlapPasses(spec: RunSpec, ports: RunPorts): boolean {
+/** The machines on which each pass fits in its share of the memory, and the last one also beside the quantizers. */
+export function findOverlappingPeers(spec: RunSpec, ports: RunPorts): Set<PeerId> {
   const { offer, memoryBytesMax, kernels } = ports;
   const workers = ports.network()?.peers().filter(isWorking) ?? [];
-  const machines = workers.map(({ hello: { threads, ramBytes, ramBytesMax } }) => {
-    return { threads, memoryBytes: ramBytes, memoryBytesMax: ramBytesMax };
+  const machines = workers.map(({ peer, hello: { threads, ramBytes, ramBytesMax } }) => {
+    return { peer, threads, memoryBytes: ramBytes, memoryBytesMax: ramBytesMax };
   });
   if (offer.multiplicationsPerSecond > 0)
     machines.push({
+      peer: LOCAL_PEER,
       threads: kernels.info.threads,
       memoryBytes: offer.memoryBytes,
       memoryBytesMax,
     });
   const { search, calibration, score } = spec.passes;
   const passes = [search, calibration, score].filter((pass) => pass !== undefined);
-  return machines.every(({ threads, ...memory }) => {
+  const fitting = machines.filter(({ threads, ...memory }) => {
     const share = passMemory(memory, true).memoryBytesMax;
     const leases = Math.max(countLocalLeases(threads), countRemoteLeases(threads));
     const quantizing = Math.min(memory.memoryBytes, taskBytes(spec, leases));
@@ -112,6 +114,7 @@ export function canOverlapPasses(spec: RunSpec, ports: RunPorts): boolean {
       passes.every(fits) && share + quantizing <= (memory.memoryBytesMax ?? memory.memoryBytes)
     );
   });
+  return new Set(fitting.map(({ peer }) => peer));
 }
 
 /** Whether this machine has the memory to refine one window while it calibrates another. */

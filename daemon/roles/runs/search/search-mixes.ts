@@ -67,29 +67,34 @@ type SearchInputs = PassInputs & Pick<Run, 'text' | 'state'>;
 
 /**
  * A search reads all layers on this machine. Its probes need no imatrix, so they run during the download.
- * @returns the tasks that must join the first sweep of a stream
+ * @returns the tasks that must join the first sweep, if passes share their sweeps
  */
 export async function fetchForSearch(run: SearchInputs): Promise<WindowTask[]> {
   const { source, described, windows, homes, progress, drain } = run;
-  if (windows.deletesFiles) return await searchTasks(run);
+  if (windows.sharesSweeps) return await searchTasks(run);
   if (windows.early) await runTasks({ windows: windows.early, homes }, await searchTasks(run));
   await fetchSource(source, described, progress, drain);
   return [];
 }
 
-/** Starts the progress bar. */
+/** Starts the progress bar. @returns the steps that the short pass stands for */
 export async function beginSearch({
   spec,
   digests,
+  windows,
   progress,
-}: SearchInputs): Promise<SearchTokens> {
+}: SearchInputs): Promise<number> {
   await digests();
   const targets = spec.expected.search?.targets ?? [];
   const tokens = searchTokens(probesFor(targets).length, spec.method);
   const { shortPass, probes, building, finalists } = tokens;
   const first = spec.searchesFirst ? shortPass : 0;
   progress.begin('search', first + probes + targets.length * (building + finalists));
-  return tokens;
+  return probesJoinShortPass(spec, windows) ? shortPass + probes : shortPass;
+}
+
+function probesJoinShortPass(spec: Run['spec'], windows: Run['windows']): boolean {
+  return spec.searchesFirst && windows.sharesSweeps;
 }
 
 /** Returns the outputs with a mix for each size. @throws FaultError if the search cannot end */
@@ -105,7 +110,7 @@ export async function chooseTypes(
   assert(found !== undefined, 'the run has sizes');
   const { mixing, targets } = reportTargets(run, found);
   const search = await openSearch(run, mixing);
-  if (windows.deletesFiles) await runTasks(run, await search.tasks(targets));
+  if (windows.sharesSweeps) await runTasks(run, await search.tasks(targets));
   const mixes = await search.find(targets);
   const isCorrected = described.corrections.has('f16-overflow');
   const types = isCorrected ? [] : mixes.flatMap(mixing.plan).flatMap((file) => [...file.types]);
@@ -187,7 +192,7 @@ class Search {
   /** The probes, the source's pass for the finalists, and the sampled rows. */
   async tasks(targets: readonly Target[]): Promise<WindowTask[]> {
     const { spec, windows, ports } = this.#run;
-    // The download has the progress bar.
+    // The download has the progress bar, or the pass whose sweep these tasks join.
     const progress = new Progress(ports.clock, () => undefined);
     const scoring = this.#probing({ ...this.#run, progress });
     const probes = probesFor(targets).map(({ tensors }) => tensors);
@@ -199,7 +204,7 @@ class Search {
         : [];
     const sampled = new Set(targets.flatMap(({ free }) => free.map(({ tensor }) => tensor)));
     const ranges = [...sampled].flatMap(sampleOf).flatMap((group) => group.ranges);
-    const copying = this.#streamState?.keepRanges(this.#source, ranges, windows.all) ?? [];
+    const copying = (await this.#streamState?.keepRanges(this.#source, ranges, windows.all)) ?? [];
     return [probing, reference, copying].flat();
   }
 
@@ -233,7 +238,7 @@ class Search {
     const probes = probesFor(targets);
     const tokens = searchTokens(probes.length, spec.method);
     const rounded = probes.map(({ tensors }) => tensors);
-    const part = beginPart(this.#run, tokens.probes);
+    const part = beginPart(this.#run, probesJoinShortPass(spec, windows) ? 0 : tokens.probes);
     const scoring = this.#probing(part.context);
     const probing = probeSource(this.#source, rounded, scoring, spec.method.trimmedShare);
     // This machine samples the errors while it waits for the others' layers.
@@ -252,9 +257,9 @@ class Search {
       const errors = byMethod.get(target.method) ?? new Map();
       return { target, finalists: finalistsOf(target, { ...measured, errors }, this.#mixing) };
     });
-    // One sweep for the finalists of all sizes saves downloads.
+    // One sweep for the finalists of all sizes saves reading the source again.
     const rivals = rounds.flatMap(({ finalists }) => (finalists.length > 1 ? finalists : []));
-    const together = windows.deletesFiles && (await this.#score(rivals, tokens));
+    const together = windows.sharesSweeps && (await this.#score(rivals, tokens));
     for (const { target, finalists } of rounds) {
       const figures = together
         ? finalists.flatMap((each) => together[rivals.indexOf(each)] ?? [])

@@ -61,7 +61,7 @@ export async function beginShortPass(
     entry.tokensMin === undefined ? entry : { ...entry, tokensMin: entry.tokensMin * times };
   return {
     // A pass without Gram matrices stores less in one window.
-    ...(await openCalibrator(opened, windows.deletesFiles ? windows : singleWindow)),
+    ...(await openCalibrator(opened, windows.sharesSweeps ? windows : singleWindow)),
     estimateImportance: async (result) => {
       end();
       if (result.measuredAt === undefined) await result.forget();

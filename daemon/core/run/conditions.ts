@@ -1,0 +1,67 @@
+/** Defines what a run's strategy is chosen from. roles/runs/strategy/ measures it. */
+
+import type { SourceFile } from '../checkpoint/checkpoint.ts';
+import type { Disk, WrittenPart } from '../estimate/disk-space.ts';
+import type { Machines } from './disk-use.ts';
+import type { RunSpec } from './run-spec.ts';
+import type { LayerWindow } from './windows.ts';
+
+export interface RunConditions {
+  readonly spec: RunSpec;
+  readonly weights: WeightFiles;
+  readonly disks: Disks;
+  readonly machines: RunMachines;
+  readonly begun: BegunWindows;
+}
+
+/** The files that the weights are read from. For an adapter they are those of the base model. */
+export interface WeightFiles {
+  readonly files: readonly SourceFile[];
+  readonly isOnHub: boolean;
+  /** The bytes that are still to be downloaded. */
+  readonly missingBytes: number;
+  /** Returns the smallest windows. A run in one window is spared that work. */
+  readonly cutWindows: () => readonly LayerWindow[];
+}
+
+export interface Disks {
+  /** The disks of the data directory and of the outputs; undefined if they set no limit. */
+  readonly data: Disk | undefined;
+  readonly out: Disk | undefined;
+  /** What is still to be written of the outputs, with the mixes that are not begun. */
+  readonly outputs: WrittenPart;
+  /** About what the mixes of a resumed run still need. It is too uncertain to refuse a run for. */
+  readonly begunMixBytes: number;
+  /** What the MTP head of a release takes. */
+  readonly head: readonly WrittenPart[];
+  /** What the trials of a run in one window take beyond its outputs. */
+  readonly finalistsBytes: number;
+  /** Other sources in the cache, which is emptied when a run needs the space. */
+  readonly cachedBytes: number;
+}
+
+export interface RunMachines extends Machines {
+  readonly threads: number;
+  /** False if this machine only coordinates. */
+  readonly computes: boolean;
+  /** All of this machine's memory, which the page cache shares. */
+  readonly totalMemoryBytes: number;
+  /** Whether it has the memory to refine one window while it calibrates another. */
+  readonly holdsTwoWindows: boolean;
+  /** Whether other machines work for this one, or did when the run began. */
+  readonly isCluster: boolean;
+  /** The disk space that the workers offer together. */
+  readonly workersBytes: number;
+  /** Whether each machine would download its own part of a source that stays. */
+  readonly workersDownload: boolean;
+  /** The machines that have the memory for several passes at once. */
+  readonly overlappingPeers: ReadonlySet<string>;
+}
+
+/** What an interrupted run has chosen. Sizes count the smallest windows that are joined. */
+export interface BegunWindows {
+  readonly storedLayers?: number | undefined;
+  readonly stream?: { readonly layers: number; readonly prefetches: boolean } | undefined;
+  /** Up to 0.7.0, a source that stayed had no windows for lack of memory. */
+  readonly hasSeparatePasses?: boolean;
+}

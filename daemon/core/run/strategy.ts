@@ -1,0 +1,268 @@
+/**
+ * Decides once how a run proceeds: its windows, its sweeps and the work that overlaps. No choice changes a byte.
+ *
+ *   does the source fit on the disk? ──no──▶ streamed, in windows
+ *     └─yes─▶ do it and the Gram matrices fit in memory and on the disk? ──no──▶ stored, in windows
+ *               └─yes─▶ one window
+ */
+
+import { missingSpace, type WrittenPart } from '../estimate/disk-space.ts';
+import { totalBytes } from './byte-ranges.ts';
+import type { RunConditions } from './conditions.ts';
+import {
+  calibrationBytes,
+  joinScoreWindows,
+  largestGramBytes,
+  matrixBytes,
+  overlapBytes,
+  pagedSumsBytes,
+  plainTypesBytes,
+  referenceBytes,
+  storedSourceBytes,
+  windowedBytes,
+  windowedFinalistsBytes,
+} from './disk-use.ts';
+import { longestPass } from './run-spec.ts';
+import { isStreamAsked, planStream, type StreamPlan } from './stream-plan.ts';
+import { fitsBesideOutputs, listWindowSizes, remoteOutputBytes } from './window-size.ts';
+import { ALL_LAYERS, joinWindows, type LayerWindow, largestWindowBytes } from './windows.ts';
+
+export interface Strategy {
+  readonly windows: readonly LayerWindow[];
+  /** The number of smallest windows in each; undefined for a single window. */
+  readonly windowLayers?: number;
+  /** Whether passes share their sweeps, because each sweep downloads the source or reads it from the disk again. */
+  readonly sharesSweeps: boolean;
+  /** Set if the source does not stay on the disk. */
+  readonly stream?: StreamPlan;
+  readonly overlaps: Overlaps;
+  readonly disk: DiskPlan;
+}
+
+export interface Overlaps {
+  /** The source is hashed while the run is planned. */
+  readonly hashing: boolean;
+  /** The first stage runs while a source that stays is downloaded. */
+  readonly download: boolean;
+  /** The next window is downloaded, or read from the disk, while one runs. */
+  readonly prefetch: boolean;
+  /** Each window is quantized while the next is calibrated. */
+  readonly windows: boolean;
+  /** The passes of several stages run at once, as long as all layers are on these machines. */
+  readonly passes: ReadonlySet<string>;
+}
+
+/** What a run writes, and to which disks. */
+export interface DiskPlan {
+  /** All that it stores on this machine besides its outputs. */
+  readonly temporary: readonly WrittenPart[];
+  /** What must fit before it starts, outputs included. */
+  readonly required: readonly WrittenPart[];
+  /** What must fit besides, unless the imatrix is cached. */
+  readonly calibration: readonly WrittenPart[];
+  /** Whether a layer's sums are kept in mapped files instead of memory. */
+  readonly pagesSums: boolean;
+  /** The space on the disk of the outputs that they must leave for later windows. */
+  readonly reservedBytes?: number;
+}
+
+// The share of the memory in which the page cache can be expected to keep weights.
+const CACHE_SHARE = 1 / 2;
+
+/** Streams a source if that was asked for, if this run has begun that way, or if it needs less of a disk that is too small. */
+export function chooseStrategy(run: RunConditions): Strategy {
+  const { spec, weights, machines, begun } = run;
+  const stored = withEarlyStart(run, planStored(run));
+  if (whyNotStreamed(run) !== undefined) return stored;
+  const isForced = isStreamAsked(spec) || begun.stream !== undefined;
+  if (!isForced && (weights.missingBytes === 0 || fitsWhole(run, stored.disk))) return stored;
+  const streamed = planStreamed(run);
+  const sharedBytes = machines.workersDownload ? weights.missingBytes : 0;
+  const storedBytes = totalBytes(stored.disk.temporary) + sharedBytes;
+  return isForced || totalBytes(streamed.disk.temporary) < storedBytes ? streamed : stored;
+}
+
+/** Why a run has to have its whole source; undefined if it can be streamed. */
+export function whyNotStreamed(run: RunConditions): string | undefined {
+  if (!run.weights.isOnHub) return 'it is not on a hub';
+  return run.spec.request.keepSource ? '--keep-source keeps all of it' : whyOneWindow(run);
+}
+
+/** A hub knows its digests. Hashing starts before the rest of the strategy can be chosen. */
+export function hashesAhead(isOnHub: boolean, threads: number): boolean {
+  return !isOnHub && threads > 1;
+}
+
+export function fitsInCache(bytes: number, totalMemoryBytes: number): boolean {
+  return bytes <= CACHE_SHARE * totalMemoryBytes;
+}
+
+function whyOneWindow({ spec: { request }, machines }: RunConditions): string | undefined {
+  if (!machines.computes) return 'this machine has no worker threads';
+  if (request.kind !== 'quantize') return undefined;
+  if (request.keepMoments) return '--keep-moments keeps the Gram matrices of all layers';
+  const isAdaptive = request.calibration?.minExpertTokens !== undefined;
+  return isAdaptive ? '--min-expert-tokens would download it again for every 16 chunks' : undefined;
+}
+
+function defaultOverlaps({ weights, machines }: RunConditions): Overlaps {
+  const hashing = hashesAhead(weights.isOnHub, machines.threads);
+  return { hashing, download: false, prefetch: false, windows: false, passes: new Set() };
+}
+
+/** Methods 3 and 4 delete each Gram matrix once it is used. A cluster is faster in one window, if that fits. */
+function planStored(run: RunConditions): Strategy {
+  const { spec, weights, machines, begun } = run;
+  const single = planSingle(run);
+  if (longestPass(spec) === undefined || whyOneWindow(run) !== undefined) return single;
+  const isLarge = !fitsInCache(totalBytes(weights.files), machines.totalMemoryBytes);
+  const deletesGram = spec.method.choosesTypesFirst && spec.calibration?.moments === true;
+  if (!deletesGram && (!isLarge || begun.hasSeparatePasses)) return single;
+  const fits = missingSpace([...single.disk.required, ...single.disk.calibration]) === undefined;
+  if (!begun.storedLayers && machines.isCluster && (fits || !deletesGram)) return single;
+  const smallest = weights.cutWindows();
+  const unshared = deletesGram ? planWindows(run, smallest, false) : single;
+  if (!isLarge) return unshared;
+  // Shared sweeps store the activations of all their passes, for which a run is not refused.
+  const shared = planWindows(run, smallest, true);
+  const needed = [...shared.disk.required, ...shared.disk.calibration];
+  return missingSpace(needed) === undefined ? shared : unshared;
+}
+
+function planSingle(run: RunConditions): Strategy {
+  const { spec, weights, disks, machines } = run;
+  const { data, out } = disks;
+  const { calibration: pass } = spec.passes;
+  const downloadBytes = machines.workersDownload ? 0 : weights.missingBytes;
+  const download = { name: 'SOURCE', bytes: downloadBytes, disk: data };
+  const finalists = { name: 'finalists', bytes: disks.finalistsBytes, disk: out };
+  const sums = pass ? calibrationBytes(pass, machines.workers, ALL_LAYERS) : 0;
+  const matrix = { name: 'matrix', bytes: matrixBytes(pass), disk: out };
+  // The matrix is paged out beside the sums.
+  const stored = sums + matrix.bytes + referenceBytes(spec);
+  const disk = {
+    temporary: [download, { name: 'sums', bytes: stored, disk: data }, matrix, finalists],
+    required: [disks.outputs, download, ...disks.head, finalists],
+    calibration: [{ name: 'sums', bytes: sums, disk: data }, matrix],
+    pagesSums: false,
+  };
+  const overlaps = { ...defaultOverlaps(run), passes: machines.overlappingPeers };
+  return { windows: [ALL_LAYERS], sharesSweeps: false, overlaps, disk };
+}
+
+function planWindows(
+  run: RunConditions,
+  smallest: readonly LayerWindow[],
+  sharesSweeps: boolean,
+): Strategy {
+  const { weights, disks, machines, begun } = run;
+  const download = { name: 'SOURCE', bytes: weights.missingBytes, disk: disks.data };
+  const required = [disks.outputs, download, ...disks.head];
+  const listParts = sharesSweeps ? listSharedParts : listStagedParts;
+  const fits = (layers: number): boolean =>
+    fitsBesideOutputs(run, [download, ...listParts(run, joinWindows(smallest, layers), false)]);
+  const windowLayers = begun.storedLayers ?? listWindowSizes(run).find(fits) ?? 1;
+  const windows = joinWindows(smallest, windowLayers);
+  const cachesWindows = (count: number): boolean =>
+    fitsInCache(count * largestWindowBytes(windows), machines.totalMemoryBytes);
+  // In a cluster, the homes of a window end with it.
+  const overlapsWindows =
+    !machines.isCluster &&
+    machines.threads > 1 &&
+    machines.holdsTwoWindows &&
+    (!sharesSweeps || cachesWindows(3)) &&
+    missingSpace([...required, ...listParts(run, windows, true)]) === undefined;
+  const prefetch = sharesSweeps && cachesWindows(2);
+  const disk = {
+    temporary: [download, ...listParts(run, windows, overlapsWindows)],
+    required,
+    // What a resumed run has stored is no longer free, and must not count twice.
+    calibration: begun.storedLayers ? [] : listParts(run, windows, false),
+    pagesSums: pagesSums(run, windows),
+  };
+  const overlaps = { ...defaultOverlaps(run), prefetch, windows: overlapsWindows };
+  return { windows, windowLayers, sharesSweeps, overlaps, disk };
+}
+
+/** The calibration's sums are deleted before the files are scored, so the score counts only as far as it needs more. */
+function listStagedParts(
+  { spec, disks: { data, out }, machines }: RunConditions,
+  windows: readonly LayerWindow[],
+  overlaps: boolean,
+): WrittenPart[] {
+  const { calibrating, scoring } = storedSourceBytes(spec, windows, machines, overlaps);
+  const sums = Math.max(calibrating, scoring);
+  const scored = overlaps ? joinScoreWindows(spec, windows) : windows;
+  const freed = data?.id === out?.id ? sums - scoring : 0;
+  return [
+    { name: 'sums', bytes: sums, disk: data },
+    { name: 'matrix', bytes: matrixBytes(spec.passes.calibration), disk: out },
+    { name: 'finalists', bytes: Math.max(0, plainTypesBytes(spec, scored) - freed), disk: out },
+  ];
+}
+
+/** Shared sweeps store what a stream does, and also a window of the plain types. */
+function listSharedParts(
+  { spec, weights, disks: { data, out }, machines }: RunConditions,
+  windows: readonly LayerWindow[],
+  overlaps: boolean,
+): WrittenPart[] {
+  const earlierGram = overlaps ? largestGramBytes(spec, windows) : 0;
+  const share = largestWindowBytes(windows) / totalBytes(weights.files);
+  const trials = Math.max(windowedFinalistsBytes(spec, share), plainTypesBytes(spec, windows));
+  return [
+    { name: 'sums', bytes: windowedBytes(spec, windows, machines) + earlierGram, disk: data },
+    { name: 'matrix', bytes: matrixBytes(spec.passes.calibration), disk: out },
+    { name: 'finalists', bytes: trials, disk: out },
+  ];
+}
+
+/** Lets a single machine compute during the download. A cluster would send each layer to its home twice. */
+function withEarlyStart(run: RunConditions, strategy: Strategy): Strategy {
+  const { spec, weights, machines } = run;
+  const { data, out, outputs } = run.disks;
+  const { disk, overlaps } = strategy;
+  const isDownloaded = weights.isOnHub && weights.missingBytes > 0;
+  if (!isDownloaded || machines.isCluster || whyOneWindow(run)) return strategy;
+  const activations = { name: 'sums', bytes: overlapBytes(spec), disk: data };
+  if (missingSpace([...disk.required, ...disk.calibration, activations])) return strategy;
+  // The activations use the space of the unwritten outputs, so only the excess counts.
+  const bytes = Math.max(0, activations.bytes - (data?.id === out?.id ? outputs.bytes : 0));
+  const temporary = [...disk.temporary, { ...activations, bytes }];
+  return { ...strategy, disk: { ...disk, temporary }, overlaps: { ...overlaps, download: true } };
+}
+
+/** Whether the disks have space for the whole source, once the cache of other sources is emptied. */
+function fitsWhole({ spec, weights, disks, machines }: RunConditions, plan: DiskPlan): boolean {
+  const { data } = disks;
+  const { workers, workersBytes } = machines;
+  const shared = machines.workersDownload ? weights.missingBytes : 0;
+  // This machine gets an even share of the source, and whatever the others have no space for.
+  const rest = Math.max(shared / (1 + workers), shared + remoteOutputBytes(spec) - workersBytes);
+  const emptied = data && { ...data, freeBytes: data.freeBytes + disks.cachedBytes };
+  const parts = [disks.outputs, ...plan.temporary, { name: 'SOURCE', bytes: rest, disk: data }];
+  const onEmptied = parts.map((part) =>
+    part.disk?.id === data?.id ? { ...part, disk: emptied } : part,
+  );
+  return missingSpace(onEmptied) === undefined;
+}
+
+function planStreamed(run: RunConditions): Strategy {
+  const { weights, disks } = run;
+  const stream = planStream(run, weights.cutWindows());
+  const { windows, layers: windowLayers, temporary } = stream;
+  const disk = {
+    temporary,
+    required: [disks.outputs, ...disks.head],
+    calibration: [],
+    pagesSums: pagesSums(run, windows),
+    reservedBytes: totalBytes(temporary.filter((part) => part.disk?.id === disks.out?.id)),
+  };
+  const overlaps = { ...defaultOverlaps(run), prefetch: stream.prefetches };
+  return { windows, windowLayers, sharesSweeps: true, stream, overlaps, disk };
+}
+
+function pagesSums({ spec, machines }: RunConditions, windows: readonly LayerWindow[]): boolean {
+  const { calibration } = spec.passes;
+  return !!calibration && pagedSumsBytes(calibration.model, windows, machines) > 0;
+}

@@ -1,0 +1,141 @@
+/**
+ * Keeps the results of unverified weights away from other runs, also after a crash.
+ *
+ *   hold ──▶ each folder and output is marked with the download's id before it is written ──▶ release removes the marks
+ *
+ * A run that opens a marked result deletes it, unless it continues that download, and so will verify it. Nothing has
+ * to be cleaned up after a wrong download: its id is never used again.
+ */
+
+import { runId, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { DurableFiles, DurableFolders, FolderFiles } from '../../ports/index.ts';
+import type { OutputAssembler } from '../outputs/output-assembler.ts';
+
+/** The place of a mark. */
+interface Mark {
+  readonly files: Pick<FolderFiles, 'read' | 'write' | 'remove'>;
+  readonly name: string;
+}
+
+interface QuarantinePorts {
+  readonly measurements: DurableFolders;
+  readonly sha256: Sha256;
+}
+
+// The files of a measurement are named by digests, and a folder deletes files with other names.
+const FOLDER_MARK = 'fe'.repeat(32);
+
+export class Quarantine {
+  /** The run must store all its intermediate results through these folders. */
+  readonly measurements: DurableFolders;
+  readonly #ports: QuarantinePorts;
+  readonly #findDownload: (() => Promise<string>) | undefined;
+  /** The marks that exist or are being written, by the id of their folder or the name of their output. */
+  readonly #marked = new Map<string, Promise<Mark>>();
+  readonly #outputs = new Map<string, Mark>();
+  #heldId: string | undefined;
+
+  /** @param findDownload returns the id of the download that this run uses before it is verified, if it has one */
+  constructor(ports: QuarantinePorts, findDownload?: () => Promise<string>) {
+    this.#ports = ports;
+    this.#findDownload = findDownload;
+    this.measurements = { ...ports.measurements, open: (id) => this.#openFolder(id) };
+  }
+
+  /** The id of the download, while the run uses unverified weights. */
+  get heldId(): string | undefined {
+    return this.#heldId;
+  }
+
+  /** Whether anything that the run has made or opened still depends on unverified weights. */
+  get isPending(): boolean {
+    return this.#heldId !== undefined || this.#marked.size > 0;
+  }
+
+  /** Call it before unverified weights are used. */
+  async hold(): Promise<void> {
+    this.#heldId = await this.#findDownload?.();
+    for (const [file, mark] of this.#outputs) await this.#write(file, mark);
+  }
+
+  /** Call it when all weights that were used have matched. */
+  async release(): Promise<void> {
+    this.#heldId = undefined;
+    for (const [key, marking] of this.#marked) {
+      const { files, name } = await marking;
+      await files.remove(name);
+      this.#marked.delete(key);
+    }
+  }
+
+  /** Call it for outputs that have just been opened. They lose the blocks that another download has left. */
+  async admitOutputs(files: FolderFiles, assemblers: readonly OutputAssembler[]): Promise<void> {
+    for (const assembler of assemblers) {
+      const { file } = assembler.output;
+      const mark = { files, name: `.quantd/${runId(this.#ports.sha256, [file])}.unverified` };
+      await this.#admit(file, mark, () => forgetBlocks(assembler));
+      if (assembler.isSealed) continue;
+      this.#outputs.set(file, mark);
+      await this.#write(file, mark);
+    }
+  }
+
+  async #openFolder(id: string): Promise<DurableFiles> {
+    const files = await this.#ports.measurements.open(id);
+    const mark = { files, name: FOLDER_MARK };
+    const list = async () => (await files.list()).filter((name) => name !== FOLDER_MARK);
+    const removeResults = async (): Promise<void> => {
+      for (const name of await list()) await files.remove(name);
+    };
+    await this.#admit(id, mark, removeResults);
+    return {
+      ...files,
+      list,
+      write: async (...file) => {
+        await this.#write(id, mark);
+        await files.write(...file);
+      },
+      drop: async () => {
+        // A crash must not leave results without their mark.
+        if (this.#marked.has(id)) await removeResults();
+        await files.drop();
+        this.#marked.delete(id);
+      },
+    };
+  }
+
+  async #admit(key: string, mark: Mark, discard: () => Promise<void>): Promise<void> {
+    const found = this.#marked.has(key) ? undefined : await mark.files.read(mark.name);
+    if (found === undefined) return;
+    if (new TextDecoder().decode(found) === (await this.#findDownload?.())) {
+      this.#marked.set(key, Promise.resolve(mark));
+    } else {
+      await discard();
+      await mark.files.remove(mark.name);
+    }
+  }
+
+  async #write(key: string, mark: Mark): Promise<void> {
+    if (this.#heldId === undefined) return;
+    const id = new TextEncoder().encode(this.#heldId);
+    const marking = this.#marked.get(key) ?? mark.files.write(mark.name, id).then(() => mark);
+    this.#marked.set(key, marking);
+    await marking;
+  }
+}
+
+/** For a command that uses only verified weights. */
+export function withoutUnverified<Ports extends QuarantinePorts>(ports: Ports): Ports {
+  return { ...ports, measurements: new Quarantine(ports).measurements };
+}
+
+async function forgetBlocks(assembler: OutputAssembler): Promise<void> {
+  if (assembler.isSealed) return;
+  // The machine of a remote output may be offline, and have blocks that this one does not know of.
+  const extents = assembler.isLocal
+    ? assembler.storedExtents()
+    : [...assembler.output.extents.keys()];
+  await assembler.distrust?.();
+  await assembler.invalidate?.(extents);
+  assembler.forget(extents);
+}

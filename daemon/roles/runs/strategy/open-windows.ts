@@ -1,0 +1,133 @@
+/**
+ * Chooses the strategy of a run, and opens the windows that carry it out. A plan writes nothing here.
+ *
+ *   run-conditions.ts ──▶ chooseStrategy ──▶ one window, stored windows or a stream
+ */
+
+import { streamText } from '../../../../proto/events/estimate.ts';
+import { sizeText } from '../../../core/estimate/size-text.ts';
+import { runId } from '../../../core/ids/unit-id.ts';
+import type { RunConditions } from '../../../core/run/conditions.ts';
+import { describeStream } from '../../../core/run/describe-strategy.ts';
+import { longestPass } from '../../../core/run/run-spec.ts';
+import { chooseStrategy, type Strategy, whyNotStreamed } from '../../../core/run/strategy.ts';
+import { findSweepSpace, isStreamAsked, type StreamPlan } from '../../../core/run/stream-plan.ts';
+import { assert } from '../../../util/assert.ts';
+import { once } from '../../../util/once.ts';
+import { modelRead } from '../../inputs/describe-source.ts';
+import { wantedFiles } from '../../inputs/fingerprint.ts';
+import { openDownloadRecord } from '../../proof/download-record.ts';
+import { Quarantine } from '../../proof/quarantine.ts';
+import { CheckedFiles } from '../../windows/checked-files.ts';
+import { EarlyWindows } from '../../windows/early-windows.ts';
+import { storedWindows } from '../../windows/stored-source.ts';
+import { StreamedSource } from '../../windows/streamed-source.ts';
+import { findWeightSource } from '../../windows/weight-files.ts';
+import { WindowState } from '../../windows/window-state.ts';
+import { singleWindow, type WindowParts, type Windows } from '../../windows/windows.ts';
+import { requireSpace } from '../disk-space.ts';
+import type { StrategyInputs } from '../run-ports.ts';
+import { measureConditions, measureDisks } from './run-conditions.ts';
+import { StrategyRecord } from './strategy-record.ts';
+
+export interface RunWindows {
+  readonly strategy: Strategy;
+  readonly strategyRecord: StrategyRecord;
+  readonly windows: Windows;
+  readonly quarantine: Quarantine;
+  /** A run in one window has no such state. */
+  readonly state?: WindowState | undefined;
+}
+
+interface ChosenRun extends StrategyInputs, Pick<RunWindows, 'strategy' | 'strategyRecord'> {
+  readonly conditions: RunConditions;
+}
+
+type OpenedSource = Pick<RunWindows, 'windows' | 'quarantine'>;
+
+export async function openWindows(run: StrategyInputs): Promise<RunWindows> {
+  const { spec, source, execution, ports, report } = run;
+  const strategyRecord = await StrategyRecord.open(run);
+  const conditions = await measureConditions(run, strategyRecord);
+  const why = isStreamAsked(spec) && execution === 'local' && whyNotStreamed(conditions);
+  if (why) report({ type: 'notice', text: `the source is not streamed: ${why}` });
+  const strategy = chooseStrategy(conditions);
+  const chosen = { ...run, conditions, strategy, strategyRecord };
+  const opened = strategy.stream ? openStream(chosen, strategy.stream) : openStored(chosen);
+  if (strategy.windowLayers === undefined) return { ...opened, strategy, strategyRecord };
+  const { measurements } = opened.quarantine;
+  const folder = ['samples', source.remote?.commit ?? '', spec.outDir];
+  const openSamples = () => CheckedFiles.open(folder, { ...ports, measurements });
+  const state = new WindowState(strategyRecord.findFolder(strategy), openSamples, ports.sha256);
+  return { ...opened, strategy, strategyRecord, state };
+}
+
+function openStored(run: ChosenRun): OpenedSource {
+  const { spec, source, strategy, conditions, ports } = run;
+  const isSingle = strategy.windowLayers === undefined;
+  const windows = isSingle ? singleWindow : storedWindows(describeWindows(run), strategy);
+  // Cutting the largest models takes seconds, which a plan can save.
+  const isPlan = spec.request.kind === 'quantize' && spec.request.dryRun;
+  if (!strategy.overlaps.download || source.remote === undefined || isPlan)
+    return { windows, quarantine: new Quarantine(ports) };
+  const { partial, quarantine } = openDownload(run, 'whole files');
+  const early = new EarlyWindows({
+    ...describeWindows(run),
+    all: isSingle ? conditions.weights.cutWindows() : strategy.windows,
+    remote: source.remote,
+    weightFiles: conditions.weights.files,
+    partial,
+    quarantine,
+  });
+  return { windows: { ...windows, early }, quarantine };
+}
+
+function openStream(run: ChosenRun, stream: StreamPlan): OpenedSource {
+  const { spec, strategy, strategyRecord, conditions, ports, report } = run;
+  const { segments, prefetches } = stream;
+  const cuts = [...segments].map(([file, own]) => `${file} ${own.map(({ offset }) => offset)}`);
+  const download = openDownload(run, runId(ports.sha256, cuts));
+  const windows = new StreamedSource({
+    ...describeWindows(run),
+    ...download,
+    segments,
+    prefetches,
+    // Only a run that turns out to have work needs the space.
+    start: once(async () => {
+      // What a resumed stream has stored is no longer free, and must not count twice.
+      if (!conditions.begun.stream) requireSpace([conditions.disks.outputs, ...stream.temporary]);
+      report({ type: 'notice', text: streamText(describeStream(spec, stream), sizeText) });
+      await strategyRecord.writeWindows(strategy);
+    }),
+    measureSpace: async (purpose, storedBytes) => {
+      const disks = await measureDisks(run);
+      const data = disks.data && { ...disks.data, freeBytes: disks.data.freeBytes + storedBytes };
+      return findSweepSpace(stream, { ...disks, data }, purpose);
+    },
+  });
+  return { windows, quarantine: download.quarantine };
+}
+
+function openDownload({ source, ports }: ChosenRun, layout: string) {
+  const { partial } = findWeightSource(source);
+  assert(partial !== undefined, 'the weights are on a hub');
+  const openRecord = once(() => openDownloadRecord(partial, layout, ports));
+  const quarantine = new Quarantine(ports, async () => (await openRecord()).id);
+  return { partial, openRecord, quarantine };
+}
+
+function describeWindows(run: ChosenRun): WindowParts {
+  const { spec, source, described, strategy, strategyRecord, ports, report, drain } = run;
+  const pass = longestPass(spec);
+  const mayCut = (boundary: number): boolean => pass?.model.boundaries[boundary] !== undefined;
+  return {
+    all: strategy.windows,
+    layers: { layers: pass?.layers ?? [], mayCut },
+    source,
+    files: wantedFiles(modelRead(described), described.files),
+    start: once(() => strategyRecord.writeWindows(strategy)),
+    clock: ports.clock,
+    report,
+    drain,
+  };
+}

@@ -1,0 +1,108 @@
+/** Measures the disks, memory and machines from which core/run/strategy.ts chooses how a run proceeds. */
+
+import type { WrittenPart } from '../../../core/estimate/disk-space.ts';
+import { finalistFiles } from '../../../core/mix/probes.ts';
+import { bytesOf } from '../../../core/mix/targets.ts';
+import type { Disks, RunConditions, RunMachines } from '../../../core/run/conditions.ts';
+import { finalistsBytes, plainTypesBytes } from '../../../core/run/disk-use.ts';
+import { longestPass } from '../../../core/run/run-spec.ts';
+import { isWorking } from '../../shared/offers.ts';
+import { cutWindows, findWeightSource, listWeightFiles } from '../../windows/weight-files.ts';
+import {
+  allocatedBytes,
+  findDisk,
+  undownloadedBytes,
+  unwrittenBytes,
+  workersDownload,
+} from '../disk-space.ts';
+import { canRefineInBackground, findOverlappingPeers } from '../imatrix/memory-use.ts';
+import type { StrategyInputs } from '../run-ports.ts';
+import type { StrategyRecord } from './strategy-record.ts';
+
+export async function measureConditions(
+  run: StrategyInputs,
+  record: StrategyRecord,
+): Promise<RunConditions> {
+  const { spec, source, described, execution } = run;
+  // The builder of a delegated run is chosen later, among those whose disks have space for the whole source.
+  const isDelegated = execution === 'delegated';
+  const disks = await measureDisks(run);
+  const weights = {
+    files: listWeightFiles(source, described),
+    isOnHub: findWeightSource(source).partial !== undefined && !isDelegated,
+    missingBytes: await undownloadedBytes(source, described),
+    cutWindows: () => cutWindows(source, described, longestPass(spec) && spec.source.loadForward()),
+  };
+  return {
+    spec,
+    weights,
+    disks: isDelegated ? { ...disks, data: undefined, out: undefined, head: [] } : disks,
+    machines: describeMachines(run, isDelegated || record.beganOnCluster),
+    begun: await record.readWindows(),
+  };
+}
+
+export async function measureDisks(run: StrategyInputs): Promise<Disks> {
+  const { spec, source, ports } = run;
+  const { outDir, expected, keepsOutputsRemote } = spec;
+  const [data, out] = [await findDisk(ports.dataDirectory, ports), await findDisk(outDir, ports)];
+  const mixes = expected.mixes.flat();
+  // With a file of a mix there, the search has ended, and its real size may differ.
+  const isSearched = (await allocatedBytes(outDir, mixes, ports)) > 0;
+  const unbegun = isSearched ? [] : mixes;
+  const bytes = (await unwrittenBytes(outDir, expected.named, ports)) + bytesOf(unbegun);
+  return {
+    data,
+    out,
+    outputs: { name: 'outputs', bytes: keepsOutputsRemote ? 0 : bytes, disk: out },
+    begunMixBytes:
+      isSearched && !keepsOutputsRemote ? await unwrittenBytes(outDir, mixes, ports) : 0,
+    head: listHeadParts(run, data, out),
+    finalistsBytes: unbegun.length === 0 ? 0 : await extraFinalistsBytes(run),
+    cachedBytes: (await source.remote?.cachedBytes()) ?? 0,
+  };
+}
+
+/** Finalists are deleted before the mixes are written, so only what they take beyond those counts. */
+async function extraFinalistsBytes({ spec, ports }: StrategyInputs): Promise<number> {
+  const { outDir, source, expected, keepsOutputsRemote } = spec;
+  const begun = await allocatedBytes(outDir, finalistFiles(source.name), ports);
+  const extra = finalistsBytes(spec) - (keepsOutputsRemote ? 0 : bytesOf(expected.mixes.flat()));
+  return Math.max(0, Math.max(extra, plainTypesBytes(spec)) - begun);
+}
+
+/** The head takes space on the disk of the outputs, and on the disk of downloads. */
+function listHeadParts(
+  { head }: StrategyInputs,
+  data: Disks['data'],
+  out: Disks['out'],
+): WrittenPart[] {
+  if (head === undefined) return [];
+  const disks = out?.id === data?.id ? [out] : [out, data];
+  return disks.map((disk) => ({ name: 'MTP head', bytes: head.bytesOn(disk?.id), disk }));
+}
+
+/** @param expectsWorkers is true after a restart, when the workers of the run may not have reconnected yet */
+function describeMachines(
+  { spec, source, ports }: StrategyInputs,
+  expectsWorkers: boolean,
+): RunMachines {
+  const { offer, memoryBytesMax, totalMemoryBytes, kernels, guestAccess } = ports;
+  const network = ports.network();
+  const workers = network?.peers().filter(isWorking) ?? [];
+  const guests = guestAccess?.guestNetwork?.network.peers() ?? [];
+  const isCluster = network !== undefined && (expectsWorkers || workers.length + guests.length > 0);
+  return {
+    threads: kernels.info.threads,
+    computes: offer.bytesPerSecond > 0,
+    memoryBytes: offer.memoryBytes,
+    memoryBytesMax,
+    totalMemoryBytes,
+    holdsTwoWindows: canRefineInBackground(spec, ports),
+    isCluster,
+    workers: workers.length,
+    workersBytes: workers.reduce((sum, { hello }) => sum + hello.diskBytes, 0),
+    workersDownload: workersDownload(spec.request, source, ports),
+    overlappingPeers: isCluster ? findOverlappingPeers(spec, ports) : new Set(),
+  };
+}

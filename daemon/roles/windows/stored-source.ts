@@ -1,0 +1,50 @@
+/**
+ * Windows of a source that is on the disk as a whole. They limit how many Gram matrices are stored at a time, or how
+ * much of the source has to stay in the page cache.
+ */
+
+import type { SourceRange } from '../../core/checkpoint/checkpoint.ts';
+import { mergeAdjacent } from '../../core/run/byte-ranges.ts';
+import type { Strategy } from '../../core/run/strategy.ts';
+import type { LayerWindow } from '../../core/run/windows.ts';
+import type { Source } from '../../ports/index.ts';
+import { fetchFiles } from '../inputs/fetch-source.ts';
+import { Progress } from '../shared/progress.ts';
+import { findWeightSource } from './weight-files.ts';
+import { loadInTurn, singleWindow, type WindowParts, type Windows } from './windows.ts';
+
+const READ_BYTES = 8 * 2 ** 20;
+
+export function storedWindows(
+  { all, layers, source, files, start, clock, report, drain }: WindowParts,
+  {
+    sharesSweeps,
+    overlaps,
+  }: Pick<Strategy, 'sharesSweeps'> & {
+    readonly overlaps: Pick<Strategy['overlaps'], 'prefetch' | 'windows'>;
+  },
+): Windows {
+  async function* fetch(wanted: readonly LayerWindow[]): AsyncGenerator<LayerWindow> {
+    await start?.();
+    const names = files.map(({ file }) => file);
+    if (source.remote) await fetchFiles(source.remote, names, new Progress(clock, report), drain);
+    if (!overlaps.prefetch) return yield* wanted;
+    const load = (index: number, signal: AbortSignal) =>
+      readIntoCache(findWeightSource(source), wanted[index]?.ranges ?? [], signal);
+    for await (const { window } of loadInTurn(wanted, load, true, drain)) yield window;
+  }
+  return { ...singleWindow, all, layers, sharesSweeps, overlaps: overlaps.windows, fetch };
+}
+
+/** Hard disks and network drives serve large sequential reads many times faster than the page faults of a pass. */
+async function readIntoCache(
+  source: Pick<Source, 'read'>,
+  ranges: readonly SourceRange[],
+  signal: AbortSignal,
+): Promise<void> {
+  const buffer = new Uint8Array(READ_BYTES);
+  for (const { file, offset, bytes } of mergeAdjacent(ranges)) {
+    for (let done = 0; done < bytes; done += READ_BYTES)
+      await source.read(file, offset + done, buffer.subarray(0, bytes - done), signal);
+  }
+}
