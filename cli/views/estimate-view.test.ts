@@ -114,3 +114,17 @@ test('each remedy is worded as an action for the user', () => {
     'worker threads on this machine: quantd up --threads 4',
   ]);
 });
+
+test('shows the strategy, the reads and what a slow disk costs', () => {
+  const lines = renderEstimate({
+    ...estimate,
+    fetchBytes: 0,
+    strategy: { windows: 31, overlaps: ['prefetch'] },
+    reads: { count: 4, bytesPerSecond: 40e6, waitSeconds: 3600 },
+  });
+  expect(lines.slice(0, 2)).toEqual([
+    'needs    47.0 GiB to read 4 times · 93.4 GiB to write',
+    '  the run takes the model in 31 windows and loads the next window ahead',
+  ]);
+  expect(lines).toContain('  the source is on a slow disk: a faster one would save up to 1 h 00 m');
+});

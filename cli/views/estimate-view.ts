@@ -17,15 +17,19 @@ import { bytesText, secondsText, tableText } from '../format.ts';
 const WIDTH = 80;
 // The other columns of a line leave this much space.
 const NAME_MAX = 12;
+// A shorter wait is within the error of the estimate.
+const SLOW_DISK_SHARE = 0.1;
 
 export function renderEstimate(estimate: RunEstimate): string[] {
   const { peers, weak, faults, outputBytes, sourceBytes, seconds } = estimate;
-  const { downloadBytes, fetchBytes, scoreSeconds } = estimate;
+  const { downloadBytes, fetchBytes, scoreSeconds, reads } = estimate;
   const downloaded = downloadBytes > 0 ? `, ${bytesText(downloadBytes)} to download` : '';
   const fetched = fetchBytes > 0 ? `, ${bytesText(fetchBytes)} forwarded` : '';
+  const times = reads && reads.count > 1 ? ` ${reads.count} times` : '';
   return [
-    `needs    ${bytesText(sourceBytes)} to read${downloaded}${fetched} · ${bytesText(outputBytes)} to write`,
+    `needs    ${bytesText(sourceBytes)} to read${times}${downloaded}${fetched} · ${bytesText(outputBytes)} to write`,
     ...(estimate.stream ? wrapped(streamText(estimate.stream, bytesText), '  ') : []),
+    ...renderStrategy(estimate),
     ...renderPeers(peers),
     ...weak.flatMap(({ name, why }) => wrapped(`left out: ${name}: ${why}`, '  ')),
     `time     ${seconds === null ? 'not known' : `about ${secondsText(seconds)}`}`,
@@ -33,9 +37,35 @@ export function renderEstimate(estimate: RunEstimate): string[] {
     ...(scoreSeconds
       ? [`  a release takes ${secondsText(scoreSeconds)} more, to score its files`]
       : []),
+    ...renderSlowDisk(estimate),
     ...wrapped(`estimated ${estimate.basis.join('; ')}`, '  '),
     ...faults.flatMap(renderFault),
   ];
+}
+
+const overlapTexts = {
+  hashing: 'hashes while it plans',
+  download: 'computes during the download',
+  prefetch: 'loads the next window ahead',
+  windows: 'quantizes one window while it calibrates the next',
+  passes: 'searches, calibrates and scores at the same time',
+} as const;
+
+function renderStrategy({ strategy }: RunEstimate): string[] {
+  if (strategy === undefined) return [];
+  const { windows, overlaps } = strategy;
+  const order = windows > 1 ? `the model in ${windows} windows` : 'the whole model at once';
+  const clauses = [`takes ${order}`, ...overlaps.map((overlap) => overlapTexts[overlap])];
+  return wrapped(`the run ${new Intl.ListFormat('en').format(clauses)}`, '  ');
+}
+
+function renderSlowDisk({ reads, seconds }: RunEstimate): string[] {
+  const waiting = reads?.waitSeconds ?? 0;
+  if (seconds === null || waiting <= SLOW_DISK_SHARE * seconds) return [];
+  return wrapped(
+    `the source is on a slow disk: a faster one would save up to ${secondsText(waiting)}`,
+    '  ',
+  );
 }
 
 function renderPeers(peers: readonly EstimatedPeer[]): string[] {

@@ -48,8 +48,10 @@ export interface EstimatedPeer {
   readonly diskBytes: number;
   /** null if it is unknown. */
   readonly diskOffered: number | null;
-  /** The least memory for its part. */
+  /** The memory that its daemon is expected to use, without mapped files. */
   readonly ramBytes: number;
+  /** The least `--ram` for its part; absent for a tuning. */
+  readonly ramBytesMin?: number;
   readonly ramOffered: number;
   /** Seconds of computing; null if that is unknown. */
   readonly seconds: number | null;
@@ -76,6 +78,8 @@ export interface EstimatedReads {
   readonly count: number;
   /** The measured speed of that disk; absent while the source is on a hub. */
   readonly bytesPerSecond?: number;
+  /** How much of the estimated time the run waits for that disk. */
+  readonly waitSeconds?: number;
 }
 
 export interface RunEstimate {

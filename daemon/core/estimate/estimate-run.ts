@@ -29,6 +29,8 @@ import { spreadOutputs } from './spread-outputs.ts';
 import { peerSeconds, scoreSeconds, stageTimes, sum } from './times.ts';
 import { sharedWindowTimes } from './window-times.ts';
 
+export const FAST_DISKS = 'if the disks are fast enough';
+
 /** Yields between its steps, each of which goes through all tasks. */
 export function* estimating(request: EstimateRequest): Generator<void, RunEstimate> {
   const placed = placeWork(request);
@@ -149,7 +151,7 @@ function basisOf({ peers, downloadBytes, workersDownload }: EstimateRequest): st
       : 'with the speeds that the machines measured when they started',
     ...others.map(linkText),
     downloadBytes === 0 ? '' : `from the hub at 100 Mbit/s${workersDownload ? ' each' : ''}`,
-    'if the disks are fast enough',
+    FAST_DISKS,
   ];
   return all.filter((sentence) => sentence !== '');
 }

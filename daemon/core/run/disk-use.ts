@@ -169,7 +169,11 @@ export function overlapBytes(spec: RunSpec): number {
 
 /** Those before a window, and those after it. */
 function activationBytes(spec: RunSpec, tokens: number): number {
-  const boundaries = longestPass(spec)?.forward.boundaries ?? [];
+  const pass = longestPass(spec);
+  return pass ? passActivationBytes({ ...pass, tokens }) : 0;
+}
+
+export function passActivationBytes({ forward: { boundaries }, tokens }: PassSpec): number {
   return 2 * Math.max(0, ...boundaries.map((cut) => stateBytes(cut ?? [], tokens)));
 }
 

@@ -8,7 +8,7 @@
 
 import { missingSpace, type WrittenPart } from '../estimate/disk-space.ts';
 import { totalBytes } from './byte-ranges.ts';
-import type { RunConditions } from './conditions.ts';
+import type { Disks, RunConditions, RunMachines, WeightFiles } from './conditions.ts';
 import {
   calibrationBytes,
   joinScoreWindows,
@@ -16,12 +16,14 @@ import {
   matrixBytes,
   overlapBytes,
   pagedSumsBytes,
+  passActivationBytes,
   plainTypesBytes,
   referenceBytes,
   storedSourceBytes,
   windowedBytes,
   windowedFinalistsBytes,
 } from './disk-use.ts';
+import type { PassSpec } from './passes.ts';
 import { longestPass } from './run-spec.ts';
 import { isStreamAsked, planStream, type StreamPlan } from './stream-plan.ts';
 import { fitsBesideOutputs, listWindowSizes, remoteOutputBytes } from './window-size.ts';
@@ -80,6 +82,23 @@ export function chooseStrategy(run: RunConditions): Strategy {
   const sharedBytes = machines.workersDownload ? weights.missingBytes : 0;
   const storedBytes = totalBytes(stored.disk.temporary) + sharedBytes;
   return isForced || totalBytes(streamed.disk.temporary) < storedBytes ? streamed : stored;
+}
+
+/**
+ * Chooses the same for a command that runs a single pass on one machine, and writes no blocks.
+ * @returns undefined for one window
+ */
+export function choosePassWindows(
+  pass: PassSpec,
+  weights: Pick<WeightFiles, 'files' | 'cutWindows'>,
+  { data, totalMemoryBytes }: Pick<Disks, 'data'> & Pick<RunMachines, 'totalMemoryBytes'>,
+): { readonly windows: readonly LayerWindow[]; readonly prefetch: boolean } | undefined {
+  if (fitsInCache(totalBytes(weights.files), totalMemoryBytes)) return undefined;
+  const bytes =
+    passActivationBytes(pass) + calibrationBytes(pass, 0, ALL_LAYERS) + matrixBytes(pass);
+  if (missingSpace([{ name: 'sums', bytes, disk: data }]) !== undefined) return undefined;
+  const windows = weights.cutWindows();
+  return { windows, prefetch: fitsInCache(2 * largestWindowBytes(windows), totalMemoryBytes) };
 }
 
 /** Why a run has to have its whole source; undefined if it can be streamed. */

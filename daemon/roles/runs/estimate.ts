@@ -3,7 +3,7 @@
  *
  *   Plan + offers + short measurements ──▶ estimating ──▶ the event `estimate`
  *
- * Makes and writes nothing, and reads at most one matrix of the source. Read next:
+ * Makes and writes nothing, and reads only samples of the source. Read next:
  * core/estimate/estimate-run.ts.
  */
 
@@ -54,6 +54,8 @@ import type { Run } from './open-run.ts';
 import { layOut, type OutputsPlan, planEvent, planRequest } from './plan-blocks.ts';
 import type { LaterOutput, RunPorts } from './run-ports.ts';
 import { guessTypes } from './search/search-mixes.ts';
+import { estimatePeakMemory, IDLE_DAEMON_BYTES } from './strategy/peak-memory.ts';
+import { withSourceReads } from './strategy/source-reads.ts';
 
 /** Reports what the run would write and how long it would take, in place of running it. */
 export async function reportPlan(run: Run): Promise<void> {
@@ -101,7 +103,8 @@ export async function estimate(
   const loaded = underLoad(await inTurns(estimating(request), clock), request.slowdown ?? 1);
   const later = LATER_PLANNING_SHARE * planning;
   const setup = { fingerprint: (clock.now() - begunMs) / 1000, search: later, score: later };
-  const found = withDisks(withSetup(loaded, setup), request, run);
+  const timed = withSetup(await withSourceReads(loaded, request, run), setup);
+  const found = withMemory(withDisks(timed, request, run), planned.plan, run);
   return run.head ? withHead(found, run.head) : found;
 }
 
@@ -138,6 +141,16 @@ function withDisks(
     peers: [...peers, ...others],
     stream: strategy.stream && describeStream(spec, strategy.stream),
   };
+}
+
+/** Only the least is known of a worker, which may use more of what it offers. */
+function withMemory(estimate: RunEstimate, plan: Plan, run: Run): RunEstimate {
+  const peers = estimate.peers.map((peer) => {
+    const least = IDLE_DAEMON_BYTES + peer.ramBytes;
+    const peak = peer.isLocal && peer.ramBytes > 0 ? estimatePeakMemory(run, plan) : 0;
+    return { ...peer, ramBytes: Math.max(least, peak), ramBytesMin: peer.ramBytes };
+  });
+  return { ...estimate, peers };
 }
 
 /** The Gram matrices and blocks that a worker keeps beside the weights of its layers, as far as it has the space. */

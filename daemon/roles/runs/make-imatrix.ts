@@ -27,12 +27,17 @@ import {
   findMeasured,
   type Measured,
   measure,
+  type OpenedMeasurement,
   openMeasurement,
   type Reused,
 } from '../measure/measure.ts';
 import { measuredOf, measureRequestOf } from '../measure/measure-source.ts';
 import type { MeasureContext } from '../measure/prepare-measure.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
+import { openPassWindows } from '../windows/pass-windows.ts';
+import { calibrate } from '../windows/window-loop.ts';
+import { WindowedCalibrator } from '../windows/windowed-calibrator.ts';
+import { isSingle, type Windows } from '../windows/windows.ts';
 import { compatVersionOfFile } from './compat-version.ts';
 import { findDisk, requireSpace, undownloadedBytes, workersDownload } from './disk-space.ts';
 import { requireMemory } from './imatrix/memory-use.ts';
@@ -133,7 +138,23 @@ async function measureAlone(
       { name: 'matrix', bytes: matrixBytes(pass), disk: out },
     ]);
   }
-  const measured = cached ?? (await measure(opened));
+  const windows = await openPassWindows({ source, described }, pass, ports, context);
+  const measured = cached ?? (await measureIn(windows, opened));
   await recordSingleOutput({ ...request, compatVersion }, ports);
   return measured;
+}
+
+async function measureIn(windows: Windows, opened: OpenedMeasurement): Promise<Measured | Reused> {
+  const { request, prepared, context } = opened;
+  const isAdaptive = request.calibration.minExpertTokens !== undefined;
+  // Sums are stored there only by a measurement that has begun in one window.
+  if (isSingle(windows) || isAdaptive || (await prepared.files.list()).length > 0)
+    return await measure(opened);
+  const calibrator = await WindowedCalibrator.open(opened, windows);
+  const result = await calibrate(
+    { calibrator, cached: undefined, windows, homes: context.homes },
+    [],
+  );
+  if (result.measuredAt !== undefined) return result;
+  return { ...result, forget: () => result.forget().then(() => calibrator.drop()) };
 }

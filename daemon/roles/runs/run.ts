@@ -22,15 +22,15 @@ import type { Outputs } from '../../core/run/outputs.ts';
 import type { Measured, Reused } from '../measure/measure.ts';
 import { withoutUnverified } from '../proof/quarantine.ts';
 import { doneEvent } from '../shared/progress.ts';
-import { BlocksQueue } from '../windows/blocks-queue.ts';
 import type { BadChunks, Calibrator } from '../windows/calibrator.ts';
-import { runTasks, type SweepContext, sweep, type WindowTask } from '../windows/sweep.ts';
+import { runTasks, type SweepContext, type WindowTask } from '../windows/sweep.ts';
 import {
   type BlocksRequest,
   blocksLost,
   WindowBlocks,
   type WindowImatrix,
 } from '../windows/window-blocks.ts';
+import { calibrate, runWindows } from '../windows/window-loop.ts';
 import { type OpenCalibration, WindowedCalibrator } from '../windows/windowed-calibrator.ts';
 import { verifyWeights } from '../windows/windows.ts';
 import { adviseGrid } from './advice/grid-advice.ts';
@@ -185,55 +185,6 @@ async function calibrateThenChoose(run: Run): Promise<Chosen> {
   await imatrix.measured?.cache();
   await beginSearch(run);
   return { outputs: await chooseTypes(run, imatrix.importance), imatrix, calibrators };
-}
-
-interface WindowWork {
-  readonly calibrator?: Calibrator | undefined;
-  readonly blocks?: WindowBlocks | undefined;
-  /** The passes of later stages, which share this sweep. */
-  readonly ahead: readonly WindowTask[];
-}
-
-/** The loop of every run. @returns the reason if it has to restart */
-async function runWindows(
-  context: SweepContext,
-  { calibrator, blocks, ahead }: WindowWork,
-): Promise<BadChunks | undefined> {
-  const firstRefined = context.windows.all.find((window) => blocks?.needsGram(window));
-  const calibration = await calibrator?.createTask(firstRefined);
-  const tasks = [calibration, blocks, ...ahead].filter((task) => task !== undefined);
-  const queue = blocks && new BlocksQueue(blocks);
-  try {
-    for await (const { window, due } of sweep(context, tasks)) {
-      const calibrating = calibration && due.includes(calibration) ? calibration : undefined;
-      const bad = await calibrating?.run(window);
-      if (bad !== undefined) return bad;
-      const refining = await queue?.advance();
-      await calibrating?.store(window, refining);
-      if (blocks && due.includes(blocks)) queue?.add(window);
-      // A worker that has joined since the start can only help before the window's homes end.
-      if (!context.windows.overlaps || context.homes.hasWorkers) await queue?.finish();
-      for (const task of ahead.filter((each) => due.includes(each))) await task.run(window);
-    }
-    await queue?.finish();
-    return undefined;
-  } finally {
-    await queue?.settle();
-  }
-}
-
-async function calibrate(
-  calibration: OpenCalibration,
-  ahead: readonly WindowTask[],
-): Promise<Measured | Reused> {
-  const { calibrator, cached } = calibration;
-  while (cached === undefined && !calibrator.isFinished) {
-    const bad = await runWindows(calibration, { calibrator, ahead });
-    if (bad !== undefined) await calibrator.restart(bad);
-  }
-  if (cached !== undefined) return cached;
-  await verifyWeights(calibration.windows);
-  return await calibrator.finish();
 }
 
 /** Quantizes each window into drafts before its Gram matrices and files are deleted. A single window deletes nothing. */

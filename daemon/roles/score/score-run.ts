@@ -3,7 +3,13 @@
 import { ALL_CORRECTIONS } from '../../../proto/corrections.ts';
 import type { Report } from '../../../proto/events/events.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
-import { quantizeRequest, type ScoreRequest } from '../../../proto/requests/requests.ts';
+import {
+  calibrationRequest,
+  quantizeRequest,
+  type ScoreRequest,
+} from '../../../proto/requests/requests.ts';
+import { forwardOf } from '../../core/models/families.ts';
+import { planPass } from '../../core/run/passes.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
 import type { Source } from '../../ports/index.ts';
 import {
@@ -15,10 +21,11 @@ import { reportRepository } from '../inputs/fetch-source.ts';
 import { Homes } from '../measure/homes.ts';
 import type { MeasurePorts } from '../measure/prepare-measure.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
+import { openPassWindows, type PassWindowPorts } from '../windows/pass-windows.ts';
 import { singleWindow } from '../windows/windows.ts';
 import { readModelInfo, type Scored, scoreFiles } from './score-files.ts';
 
-interface ScorePorts extends MeasurePorts, DescribePorts {
+interface ScorePorts extends MeasurePorts, DescribePorts, PassWindowPorts {
   readonly openSource: (
     source: string,
     options: ScoreRequest & { signal: AbortSignal },
@@ -35,7 +42,7 @@ export async function scoreRun(
   const startMs = ports.clock.now();
   const homes = new Homes(ports, report);
   const progress = new Progress(ports.clock, report);
-  const context = { report, drain, homes, progress, windows: singleWindow };
+  const context = { report, drain, homes, progress };
   const opened = (path: string, name: string): Opened =>
     new Opened(name, () => ports.openSource(path, { ...request, signal: drain }));
   const model = opened(request.source, request.source);
@@ -43,10 +50,16 @@ export async function scoreRun(
   const named = files.map(
     ({ name, use }): Scored => ({ name, use: (...work) => use(...work).catch(blame(name)) }),
   );
+  const { texts, chunks, ctx, isHuman, roundsActivations } = request;
   try {
-    const known = await model.use(async (source) => {
+    const { known, windows } = await model.use(async (source) => {
       const described = await describeScoredSource(source, request, ports, report, drain);
-      return await readModelInfo(model.name, source, described, context);
+      const known = await readModelInfo(model.name, source, described, context);
+      if (described.measured === undefined) return { known, windows: singleWindow };
+      const text = calibrationRequest.parse({ ppl: true, ctx });
+      const allChunks = chunks * Math.max(1, texts.length);
+      const pass = planPass(forwardOf(described.measured()), described.whole, text, allChunks);
+      return { known, windows: await openPassWindows({ source, described }, pass, ports, context) };
     }, false);
     const source = {
       ...known,
@@ -54,7 +67,6 @@ export async function scoreRun(
       use: model.use,
       keepSource: request.keepSource === true,
     };
-    const { texts, chunks, ctx, isHuman, roundsActivations } = request;
     const each = texts.map((file) => ({ ...file, tokens: chunks * ctx }));
     const text = texts.length === 0 ? { chunks, ctx, isHuman } : { files: each, ctx };
     await scoreFiles(
@@ -68,7 +80,7 @@ export async function scoreRun(
         roundsActivations,
       },
       ports,
-      context,
+      { ...context, windows },
     );
     homes.close(true);
   } finally {

@@ -6,6 +6,7 @@
 
 import type { Report } from '../../../proto/events/events.ts';
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
+import type { PassSpec } from '../../core/run/passes.ts';
 import type { SweepPurpose } from '../../core/run/stream-plan.ts';
 import { ALL_LAYERS, type LayerWindow } from '../../core/run/windows.ts';
 import type { RunWork } from '../../core/schedule/homes.ts';
@@ -49,12 +50,17 @@ export interface WindowParts extends Pick<Windows, 'all' | 'layers'> {
 /** All layers at once. It fetches nothing, because each machine may download its own layers. */
 export const singleWindow: Windows = {
   all: [ALL_LAYERS],
-  layers: { layers: [], mayCut: () => false },
+  layers: describeLayers(undefined),
   deletesFiles: false,
   sharesSweeps: false,
   isDownloading: false,
   fetch: (wanted) => wanted,
 };
+
+export function describeLayers(pass: PassSpec | undefined): Windows['layers'] {
+  const mayCut = (boundary: number): boolean => pass?.model.boundaries[boundary] !== undefined;
+  return { layers: pass?.layers ?? [], mayCut };
+}
 
 export function isSingle({ all }: Windows): boolean {
   return all[0] === ALL_LAYERS;

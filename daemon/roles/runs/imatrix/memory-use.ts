@@ -35,7 +35,7 @@ export function stageMemory(model: MeasuredModel, stage: StageSize, scratchShare
   return leastUbatchBytes(sizeStage(model, stage, scratchShare));
 }
 
-function sizeStage(
+export function sizeStage(
   model: MeasuredModel,
   { from, to, chunks, threads }: StageSize,
   scratchShare = 1,
@@ -84,7 +84,7 @@ export function requireMemory(pass: PassSpec, pagesSums: boolean, ports: RunPort
 }
 
 /** An upper bound on the memory of the tasks that a machine quantizes at a time. */
-function taskBytes({ expected }: RunSpec, leases: number): number {
+export function taskBytes({ expected }: RunSpec, leases: number): number {
   return leases * (1 + expected.files.length) * ROW_GROUP_BYTES_MAX;
 }
 

@@ -24,7 +24,12 @@ import { storedWindows } from '../../windows/stored-source.ts';
 import { StreamedSource } from '../../windows/streamed-source.ts';
 import { findWeightSource } from '../../windows/weight-files.ts';
 import { WindowState } from '../../windows/window-state.ts';
-import { singleWindow, type WindowParts, type Windows } from '../../windows/windows.ts';
+import {
+  describeLayers,
+  singleWindow,
+  type WindowParts,
+  type Windows,
+} from '../../windows/windows.ts';
 import { requireSpace } from '../disk-space.ts';
 import type { StrategyInputs } from '../run-ports.ts';
 import { measureConditions, measureDisks } from './run-conditions.ts';
@@ -118,11 +123,9 @@ function openDownload({ source, ports }: ChosenRun, layout: string) {
 
 function describeWindows(run: ChosenRun): WindowParts {
   const { spec, source, described, strategy, strategyRecord, ports, report, drain } = run;
-  const pass = longestPass(spec);
-  const mayCut = (boundary: number): boolean => pass?.model.boundaries[boundary] !== undefined;
   return {
     all: strategy.windows,
-    layers: { layers: pass?.layers ?? [], mayCut },
+    layers: describeLayers(longestPass(spec)),
     source,
     files: wantedFiles(modelRead(described), described.files),
     start: once(() => strategyRecord.writeWindows(strategy)),

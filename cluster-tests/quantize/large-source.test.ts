@@ -1,0 +1,118 @@
+/**
+ * Goal: a local source of more than half the memory runs in shared sweeps, with the results of an ordinary run.
+ * Method: a daemon that is told that it has little memory. The soak counts real reads (full-size/source-reads.test.ts).
+ *
+ * @module-tag long
+ */
+
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import type { RunEvent } from '../../proto/events/events.ts';
+import { resultsOf } from '../download/streamed.ts';
+import { root } from '../support/built.ts';
+import { writeRepeatedCheckpoint } from '../support/checkpoints/generate.ts';
+import { endDaemons, startDaemon } from '../support/cluster.ts';
+import { startRun } from '../support/cluster-run.ts';
+import { allocatedBytes } from '../support/disk-use.ts';
+import { makeScratch } from '../support/quantd.ts';
+import { sampleCases } from '../support/soak.ts';
+
+const TEXT = ['--chunks', '18', '--ctx', '16'];
+const PLAIN = ['--type', 'Q4_K_M', '--calibration', 'default', ...TEXT];
+const BEST = ['--type', 'Q4_K_M', '--best', '--score-chunks', '1', ...TEXT];
+
+let scratch: Awaited<ReturnType<typeof makeScratch>>;
+let folders = 0;
+const at = (name: string): string => join(scratch.path, name);
+
+beforeAll(async () => {
+  scratch = await makeScratch('large-source');
+  await writeRepeatedCheckpoint(at('model'), {
+    name: 'model',
+    seed: 9,
+    dtype: 'BF16',
+    shards: 1,
+    vocabulary: 512,
+    hidden: 256,
+    layers: 'SSF'.repeat(2),
+    heads: 2,
+    kvHeads: 1,
+    globalKvHeads: 1,
+    headDim: 32,
+    globalHeadDim: 64,
+    keysAreValues: true,
+    dense: 256,
+  });
+  const environment = {
+    NODE_OPTIONS: `--require "${join(root, 'cluster-tests/support/small-memory.cjs')}"`,
+    PRETENDED_MEMORY: String(1.8 * allocatedBytes(at('model'))),
+  };
+  const up = ['up', '--ram', '512MiB', '--threads', '2'];
+  await startDaemon(up, { data: at('small'), environment });
+  await startDaemon(up, { data: at('ordinary') });
+});
+afterAll(async () => {
+  await endDaemons();
+  await scratch.remove();
+});
+
+async function run(machine: 'small' | 'ordinary', [command = '', ...options]: readonly string[]) {
+  const out = at(`${folders++}${command === 'imatrix' ? '/imatrix.gguf' : ''}`);
+  const place = command === 'score' ? [] : ['--out', out];
+  const { done, events } = startRun(
+    [command, at('model'), ...options, ...place, '--json'],
+    at(machine),
+  );
+  await done;
+  return events;
+}
+
+async function expectSameResults(args: readonly string[]): Promise<readonly RunEvent[]> {
+  const [small, ordinary] = [await run('small', args), await run('ordinary', args)];
+  expect(resultsOf(small)).not.toEqual({});
+  expect(resultsOf(small)).toEqual(resultsOf(ordinary));
+  expect(allocatedBytes(at('small/measurements'))).toBe(0);
+  return small;
+}
+
+async function plan(machine: 'small' | 'ordinary', options: readonly string[]) {
+  return (await run(machine, ['plan', ...options])).find((event) => event.type === 'estimate');
+}
+
+test('plan counts four reads for --best and two for a plain type, and times the disk', async () => {
+  expect(await plan('small', BEST)).toMatchObject({
+    reads: { count: 4, bytesPerSecond: expect.any(Number) },
+    strategy: { overlaps: ['hashing', 'prefetch', 'windows'] },
+  });
+  expect((await plan('small', PLAIN))?.reads?.count).toBe(2);
+});
+
+test('quantd up without workers overlaps its windows, like any single machine', async () => {
+  const estimate = await plan('ordinary', BEST);
+  expect(estimate?.strategy?.overlaps).toEqual(['hashing', 'windows']);
+  expect(estimate?.reads).toBeUndefined();
+});
+
+test('--best keeps its comparison with the plain type', async () => {
+  const events = await expectSameResults(['quantize', ...BEST]);
+  expect(events.find((event) => event.type === 'recommendation')?.plain?.name).toBe('Q4_K_M');
+});
+
+test('a plain type is the same with a new and with a cached imatrix, and so is its score', async () => {
+  await expectSameResults(['quantize', ...PLAIN]);
+  const events = await expectSameResults(['quantize', ...PLAIN]);
+  const file = events.find((event) => event.type === 'output')?.path ?? '';
+  await expectSameResults(['score', file, ...TEXT]);
+});
+
+const COMMANDS = [
+  ['imatrix', '--calibration', 'default', '--chunks', '17', '--ctx', '16'],
+  ['release', ...PLAIN, '--from-chunk', '1', '--score-chunks', '1'],
+  ['quantize', ...BEST, '--method', '2'],
+];
+test.each(sampleCases(COMMANDS, COMMANDS.slice(0, 2)))(
+  '%s gives the same results',
+  async (...args) => {
+    await expectSameResults(args);
+  },
+);
