@@ -286,8 +286,7 @@ test('a wrong shard, a missing one and a damaged block each stop the run; the sa
   // The blocks of a wrong download are discarded, but those of an interrupted one stay.
   hub.serve(repository);
   const missing = { kind: 'status', status: 404 } as const;
-  const path = repository.files.find((file) => file.path.startsWith('model-00003'))?.sha256 ?? '';
-  hub.rule({ at: 'storage', path, after: 1, times: 99, trouble: missing });
+  hub.rule({ at: 'storage', path: 'model-00003', after: 1, times: 99, trouble: missing });
   await expect(quantize('streamed', repository, REFINED)).rejects.toThrow('QD-25');
   hub.calm();
   for (const part of readdirSync(out).filter((file) => file.endsWith('.part'))) {

@@ -42,8 +42,8 @@ interface LayerSpan extends Pick<LayerWindow, 'from' | 'to'> {
   readonly tensors: ModelTensor[];
 }
 
-// A window without layers has this share of the source, within these limits. Each one ends with a sync of the outputs.
-const PLAIN_WINDOW = { share: 1 / 16, bytesMin: 2 ** 20, bytesMax: 2 ** 31 };
+// A window without layers has this share of the source, up to this limit. Each one ends with a sync of the outputs.
+const PLAIN_WINDOW = { share: 1 / 16, bytesMax: 2 ** 31 };
 
 /**
  * One layer in each, unless the model cannot be cut there. Tensors that no pass reads follow in file order.
@@ -66,9 +66,9 @@ export function smallestWindows(
   const layers = spans.map(({ from, to, weights, tensors }) => {
     return { from, to, tensors, ranges: rangesOf([...weights, ...tensors]) };
   });
-  const { share, bytesMin, bytesMax } = PLAIN_WINDOW;
+  const { share, bytesMax } = PLAIN_WINDOW;
   const shareBytes = share * totalBytes(others.flatMap(({ ranges }) => ranges));
-  const limit = Math.max(bytesMin, Math.min(bytesMax, shareBytes), largestWindowBytes(layers));
+  const limit = Math.max(Math.min(bytesMax, shareBytes), largestWindowBytes(layers));
   return [...layers, ...packInFileOrder(others, limit)];
 }
 
