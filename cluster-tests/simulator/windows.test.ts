@@ -89,7 +89,7 @@ test.each([
 
 test('a stream repairs a bad write in the header of a draft', { tags: 'long' }, async () => {
   const scenario = { ...calmCalibration(0), chunks: 2, badWrites: 0.3, calmFromMs: 300 };
-  const outcome = await simulateStreamedMeasure(1, { scenario, traced: true });
+  const outcome = await simulateStreamedMeasure(2, { scenario, traced: true });
   expectEvents(outcome, [/\.gguf: bad write at 0$/, /has measured all/]);
   expect(outcome.faults).toEqual([]);
 });
@@ -109,7 +109,7 @@ test('bad writes are repaired without another download', async () => {
   const scenario = { ...caughtLate, ...badDisk, damaged: undefined, repeats: 0 };
   let badWrites = 0;
   // Every third seed has its outputs on workers, which read them back only at the end.
-  for (const seed of [1, 2, 4, 5]) {
+  for (const seed of [1, 2, 5, 7]) {
     const outcome = await simulateStream(seed, { scenario, traced: true });
     expect(outcome, `seed ${seed}`).toMatchObject({ violation: undefined, faults: [] });
     expect(outcome.trace.filter((line) => line.includes('begins a download'))).toHaveLength(1);

@@ -335,6 +335,7 @@ export class Coordinator {
     const made = answer.made.map(({ unit, digest }) => ({ unit, digest }));
     for (const task of tasks) {
       proof?.used(peer, task);
+      this.#repeats?.noteMaker(task, { peer, made, signature });
       this.#offloaded?.onMemberResult(task, made);
     }
     try {

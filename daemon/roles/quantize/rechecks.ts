@@ -84,7 +84,8 @@ export class Rechecks {
     ports.provenance.noteResumed(ports.assemblers);
   }
 
-  written(task: number, signed: Signed): void {
+  /** Called before a task is written, since one output may be complete while another still waits for its blocks. */
+  noteMaker(task: number, signed: Signed): void {
     const units = new Set(signed.made.map(({ unit }) => unit));
     const extents = this.#task(task).extents.filter(({ unit }) => units.has(unit));
     for (const { output, extent } of extents.flatMap(({ placements }) => placements)) {
@@ -93,6 +94,11 @@ export class Rechecks {
       if (assembler?.isSealed !== false) continue;
       this.#ports.provenance.noteBlocks(signed.peer, assembler.output, extent);
     }
+  }
+
+  written(task: number, signed: Signed): void {
+    // The machine may have been caught, and its blocks cleared, during the write.
+    this.noteMaker(task, signed);
     // Only this machine can make tasks that read no source.
     if (this.#task(task).group.ranges.length === 0) return;
     if (this.#ports.draw() < this.#ports.share) this.#checks.add(this.#check(task, signed));

@@ -177,13 +177,14 @@ export class WindowBlocks implements WindowTask {
     }
   }
 
-  /** The next sweep remakes the bad blocks of earlier windows. The coordinator remakes this window's. */
+  /** The next sweep remakes the bad blocks of earlier windows. The coordinator remakes those of its open parts. */
   async #forgetBadBlocks(): Promise<void> {
     const { assemblers, coordination } = this.#request;
     for (const assembler of assemblers) await assembler.distrust?.();
     for (const [index, assembler] of assemblers.entries()) {
       const bad = coordination.provenance.badExtents(assembler.output);
-      const earlier = bad.filter((extent) => !this.#current.get(index)?.covers(extent));
+      const part = this.#current.get(index);
+      const earlier = part?.isSealed === false ? bad.filter((extent) => !part.covers(extent)) : bad;
       if (assembler.isSealed || earlier.length === 0) continue;
       await assembler.invalidate?.(earlier);
       assembler.forget(earlier);
