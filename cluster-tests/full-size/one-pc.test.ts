@@ -76,7 +76,7 @@ async function plan(repository: Repository, options: readonly string[]) {
     if (estimate?.peers[0] === undefined) throw failure;
     const { diskBytes, ramBytes } = estimate.peers[0];
     const faults = estimate.faults.map(({ why }) => why);
-    const text = `${estimate.stream?.downloads ?? 1} downloads, disk ${formatGiB(diskBytes)}, memory ${formatGiB(ramBytes)}`;
+    const text = `${estimate.stream?.downloadRatio ?? 1} downloads, disk ${formatGiB(diskBytes)}, memory ${formatGiB(ramBytes)}`;
     return { diskBytes, ramBytes, faults, text: [text, ...faults].join('; ') };
   });
 }

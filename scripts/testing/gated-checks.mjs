@@ -101,8 +101,17 @@ export const gatedChecks = [
   },
   {
     name: 'downloads',
-    tests: testsIn('download', 'hub-pool', 'outage', 'overlap', 'stream', 'stream-cluster'),
+    tests: testsIn(
+      'download',
+      'hub-pool',
+      'layouts',
+      'outage',
+      'overlap',
+      'stream',
+      'stream-cluster',
+    ),
     inputs: [
+      'daemon/core/run',
       ...pathsIn('daemon/adapters', 'hub', 'disk'),
       ...pathsIn('daemon/roles', 'windows', 'proof', 'runs', 'measure', 'worker'),
     ],

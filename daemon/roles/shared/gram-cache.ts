@@ -8,7 +8,7 @@ import type { Task } from '../../core/plan/plan.ts';
 type Load = (digest: Uint8Array, bytes: number) => Promise<Uint8Array>;
 
 // Beside those of the last task, however large they are.
-const BYTES_MAX = 64 * 1024 * 1024;
+export const GRAM_CACHE_BYTES: number = 64 * 1024 * 1024;
 
 export class GramCache {
   readonly #load: Load;
@@ -41,7 +41,7 @@ export class GramCache {
     let others = 0;
     for (const [other, known] of [...this.#known].reverse()) {
       others += known.bytes;
-      if (others > BYTES_MAX) this.#known.delete(other);
+      if (others > GRAM_CACHE_BYTES) this.#known.delete(other);
     }
     this.#known.set(key, { bytes, values });
     values.catch(() => this.#known.delete(key));

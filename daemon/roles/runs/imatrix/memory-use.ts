@@ -84,7 +84,7 @@ export function requireMemory(pass: PassSpec, pagesSums: boolean, ports: RunPort
 }
 
 /** An upper bound on the memory of the tasks that a machine quantizes at a time. */
-export function taskBytes({ expected }: RunSpec, leases: number): number {
+function taskBytes({ expected }: RunSpec, leases: number): number {
   return leases * (1 + expected.files.length) * ROW_GROUP_BYTES_MAX;
 }
 

@@ -6,9 +6,10 @@
 import { GROUP_CHUNKS } from '../../../core/calibration/chunks.ts';
 import type { Plan } from '../../../core/plan/plan.ts';
 import type { PassSpec } from '../../../core/run/passes.ts';
-import type { RunSpec } from '../../../core/run/run-spec.ts';
+import { longestPass, type RunSpec } from '../../../core/run/run-spec.ts';
 import type { Strategy } from '../../../core/run/strategy.ts';
 import { LEASES_AT_A_TIME, leastUbatchBytes, planUbatches } from '../../measure/ubatch-plan.ts';
+import { GRAM_CACHE_BYTES } from '../../shared/gram-cache.ts';
 import { residentPart, sizeStage } from '../imatrix/memory-use.ts';
 import type { RunPorts } from '../run-ports.ts';
 
@@ -20,46 +21,42 @@ interface MemoryInputs {
 
 const MIB = 2 ** 20;
 export const IDLE_DAEMON_BYTES: number = 80 * MIB;
+// The tokenizer, the texts and the descriptions of the passes.
+const PASS_HEAP_BYTES = 100 * MIB;
+const TASK_BYTES = 1024;
+// The sums of a finished layer are rounded into a copy, and both wait for the garbage collector.
+const FINISHED_SUMS = 2;
 
 export function estimatePeakMemory(run: MemoryInputs, { tasks }: Plan): number {
   const { spec, strategy, ports } = run;
   const { leasesMax, memoryBytes } = ports.offer;
   const { calibration, search, score } = spec.passes;
   const largestTask = tasks.reduce((most, task) => Math.max(most, task.memoryBytes), 0);
-  const quantizing = Math.max(largestTask, Math.min(memoryBytes, leasesMax * largestTask));
+  const gramCache = spec.calibration?.moments ? GRAM_CACHE_BYTES : 0;
+  const quantizing =
+    gramCache + Math.max(largestTask, Math.min(memoryBytes, leasesMax * largestTask));
   const calibrating = passBytes(run, calibration, strategy.disk.pagesSums);
-  const scoring = spec.scoreChunks === undefined ? 0 : passBytes(run, score, true);
   const stages = [
     passBytes(run, search, true),
     calibrating + (strategy.overlaps.windows ? quantizing : 0),
     quantizing,
-    scoring,
+    spec.scoreChunks === undefined ? 0 : passBytes(run, score, true),
   ];
-  if (process.env['DBG'])
-    console.error(
-      'MEM',
-      stages.map((x) => x / MIB),
-      calibrating / MIB,
-      largestTask / MIB,
-      tasks.length,
-      calibration &&
-        JSON.stringify(sizeStage(calibration.model, { from: 0, to: 1, chunks: 16, threads: 2 })),
-      strategy.disk.temporary.map((p) => p.bytes / MIB),
-    );
-  return IDLE_DAEMON_BYTES + Math.max(...stages);
+  const heap = tasks.length * TASK_BYTES + (longestPass(spec) ? PASS_HEAP_BYTES : 0);
+  return IDLE_DAEMON_BYTES + heap + Math.max(...stages);
 }
 
 /** The buffers that stage-runner.ts allocates, which are fewer than those that it reserves. */
 function passBytes(
   { ports }: MemoryInputs,
   pass: PassSpec | undefined,
-  hasNoSums: boolean,
+  skipsSums: boolean,
 ): number {
   if (pass === undefined) return 0;
   const { offer, memoryBytesMax = offer.memoryBytes, kernels } = ports;
   const { positions, layers } = pass.model;
   const stage = { from: 0, to: layers.length, chunks: pass.chunks, threads: kernels.info.threads };
-  const sizes = sizeStage(residentPart(pass.model, hasNoSums), stage);
+  const sizes = sizeStage(residentPart(pass.model, skipsSums), stage);
   const { waveChunks, scratchBytes } = planUbatches({
     ...sizes,
     positions,
@@ -70,5 +67,7 @@ function passBytes(
   });
   const chunks = Math.min(pass.chunks, LEASES_AT_A_TIME * waveChunks);
   const groups = Math.min(LEASES_AT_A_TIME, Math.ceil(pass.chunks / GROUP_CHUNKS));
-  return chunks * sizes.stateBytes + scratchBytes + groups * sizes.sumsBytesLargest;
+  return (
+    chunks * sizes.stateBytes + scratchBytes + (groups + FINISHED_SUMS) * sizes.sumsBytesLargest
+  );
 }
