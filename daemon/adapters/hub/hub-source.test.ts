@@ -4,13 +4,21 @@
  * Method: the loopback hub of the tests, with one trouble at a time; waits pass at once.
  */
 
-import { hashPieces } from '../../../cluster-tests/support/hub/hash-pieces.ts';
 import { createHash } from 'node:crypto';
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { hashPieces } from '../../../cluster-tests/support/hub/hash-pieces.ts';
 import {
   type LoopbackHub,
   type Rule,
@@ -19,6 +27,7 @@ import {
 import { memoryRepository } from '../../../cluster-tests/support/hub/repository.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { parseHubName } from '../../../proto/hub-name.ts';
+import { firstState } from '../../core/plan/file-segments.ts';
 import type { Source } from '../../ports/index.ts';
 import { readInto } from './hub-repository.ts';
 import { openHubSource } from './hub-source.ts';
@@ -97,7 +106,12 @@ async function open(options: ReleaseOptions = {}): Promise<Source> {
   const transport = transportFor(name.repository, options.token);
   const found = await openHubRepository(transport, name, options.signal);
   const store = await HubStore.open(join(directory, 'org--name', found.commit), hashFile);
-  const source = await openHubSource(found, store, { name, hashFile, hashPieces, keep: options.keep ?? true });
+  const source = await openHubSource(found, store, {
+    name,
+    hashFile,
+    hashPieces,
+    keep: options.keep ?? true,
+  });
   opened.push(source);
   return source;
 }
@@ -454,5 +468,72 @@ describe('permanent failures', () => {
     hub.calm();
     await fetchAll(source);
     expect((await whole(source, BIG)).equals(Buffer.from(contents[BIG]))).toBe(true);
+  });
+});
+
+describe('ranges of incomplete files', () => {
+  const { signal } = new AbortController();
+  const range = { file: BIG, offset: 2 * MIB + 5, bytes: MIB + 100 };
+  const expected = contents[BIG].subarray(range.offset, range.offset + range.bytes);
+
+  async function readsRange(source: Source): Promise<boolean> {
+    const into = Buffer.alloc(range.bytes);
+    await source.read(BIG, range.offset, into);
+    return into.equals(expected);
+  }
+
+  test('a segment is a file of its own size, so it needs no sparse files', async () => {
+    const source = await open();
+    await source.partial?.fetchSegments([range], signal);
+    const { path = '' } = source.partial?.locate(range) ?? {};
+    expect(statSync(path).size).toBe(range.bytes);
+    expect(await readsRange(source)).toBe(true);
+    await source.partial?.deleteSegment(range);
+    expect(existsSync(path)).toBe(false);
+    expect(await source.partial?.listSegments()).toEqual([]);
+  });
+
+  test('the next process finds a segment, and does not download it again', async () => {
+    const first = await open();
+    await first.partial?.fetchSegments([range], signal);
+    await first.close();
+    const second = await open();
+    expect(await second.partial?.listSegments()).toMatchObject([range]);
+    await second.partial?.fetchSegments([range], signal);
+    expect(await readsRange(second)).toBe(true);
+    expect(hub.served.get(BIG)).toBe(range.bytes);
+  });
+
+  test('the hash sees the header that was read, not a second download of it', async () => {
+    const source = await open();
+    await source.read(BIG, 0, new Uint8Array(8));
+    const all = { file: BIG, offset: 0, bytes: BIG_BYTES };
+    await source.partial?.fetchSegments([all], signal);
+    const { digest = [] } = (await source.partial?.hashSegment(all, firstState(), signal)) ?? {};
+    expect(Buffer.from(digest).toString('hex')).toBe(await source.digest(BIG));
+    expect(hub.served.get(BIG)).toBe(BIG_BYTES);
+  });
+
+  test('a prefetched range can be read at once, and becomes part of the whole file', async () => {
+    const source = await open();
+    await source.partial?.prefetch(
+      [[range]],
+      () => undefined,
+      signal,
+      () => undefined,
+    );
+    expect(await readsRange(source)).toBe(true);
+    expect(named()).not.toContain(BIG);
+    await fetchAll(source);
+    expect(source.partial?.locate(range)).toBeUndefined();
+    expect(await readsRange(source)).toBe(true);
+    expect(hub.served.get(BIG)).toBe(BIG_BYTES);
+  });
+
+  test('evicting an unfinished file keeps only its header', async () => {
+    const source = await open();
+    await source.read(BIG, 0, new Uint8Array(3 * MIB));
+    await source.partial?.evict(BIG, 8);
+    expect(await fetchAll(source, [BIG])).toBe(BIG_BYTES - MIB);
   });
 });

@@ -62,6 +62,6 @@ export interface RunMachines extends Machines {
 export interface BegunWindows {
   readonly storedLayers?: number | undefined;
   readonly stream?: { readonly layers: number; readonly prefetches: boolean } | undefined;
-  /** Up to 0.7.0, a source that stayed had no windows for lack of memory. */
+  /** Whether its passes do not share sweeps. Up to 0.7.0, only those of a stream did. */
   readonly hasSeparatePasses?: boolean;
 }

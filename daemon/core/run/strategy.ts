@@ -135,14 +135,15 @@ function planStored(run: RunConditions): Strategy {
   const single = planSingle(run);
   if (longestPass(spec) === undefined || whyOneWindow(run) !== undefined) return single;
   const isLarge = !fitsInCache(totalBytes(weights.files), machines.totalMemoryBytes);
+  const mayShare = isLarge && !begun.hasSeparatePasses;
   const deletesGram = spec.method.choosesTypesFirst && spec.calibration?.moments === true;
-  if (!deletesGram && (!isLarge || begun.hasSeparatePasses)) return single;
+  if (!deletesGram && !mayShare) return single;
   const fits = missingSpace([...single.disk.required, ...single.disk.calibration]) === undefined;
   if (!begun.storedLayers && machines.isCluster && (fits || !deletesGram)) return single;
   const smallest = weights.cutWindows();
   const unshared = deletesGram ? planWindows(run, smallest, false) : single;
-  if (!isLarge) return unshared;
-  // Shared sweeps store the activations of all their passes, for which a run is not refused.
+  if (!mayShare) return unshared;
+  // Shared sweeps store more activations. Without space for those, a slow run is better than none.
   const shared = planWindows(run, smallest, true);
   const needed = [...shared.disk.required, ...shared.disk.calibration];
   return missingSpace(needed) === undefined ? shared : unshared;

@@ -7,7 +7,6 @@ import { type Measured, openMeasurement, type Reused } from '../measure/measure.
 import { measureRequestOf } from '../measure/measure-source.ts';
 import { CheckedFiles } from '../windows/checked-files.ts';
 import { type OpenCalibration, openCalibrator } from '../windows/windowed-calibrator.ts';
-import { isSingle } from '../windows/windows.ts';
 import { requireSpace } from './disk-space.ts';
 import { type Imatrix, toImportance } from './imatrix/run-imatrix.ts';
 import {
@@ -18,7 +17,7 @@ import {
 } from './imatrix/write-imatrix.ts';
 import type { PassInputs, Run } from './open-run.ts';
 
-type CalibrationInputs = PassInputs & Pick<Run, 'text' | 'strategyRecord'>;
+type CalibrationInputs = PassInputs & Pick<Run, 'text'>;
 
 const LEFT_OUT = 'left out';
 
@@ -40,7 +39,6 @@ export async function beginCalibration(run: CalibrationInputs): Promise<OpenCali
   if (!(await hasLeftOutChunks(run))) await checkExistingFiles(run, opened.calibration);
   const { disk } = run.strategy;
   requireSpace([...disk.required, ...disk.calibration]);
-  if (isSingle(windows) && homes.hasWorkers) await run.strategyRecord.noteCluster();
   return open;
 }
 

@@ -25,8 +25,7 @@ interface StreamParts extends WindowParts {
   readonly segments: SegmentsByFile;
   /** Whether the disk has space to download a window while the one before it runs. */
   readonly prefetches: boolean;
-  /** @param storedBytes the space that segments take now */
-  readonly measureSpace: (purpose: SweepPurpose, storedBytes: number) => Promise<SweepSpace>;
+  readonly measureSpace: (purpose: SweepPurpose) => Promise<SweepSpace>;
   readonly openRecord: () => Promise<DownloadRecord>;
   readonly quarantine: Quarantine;
 }
@@ -127,14 +126,12 @@ export class StreamedSource implements Windows {
   ) {
     const { partial, segments: all, prefetches, measureSpace } = this.#parts;
     const stored = new Set<Segment>();
-    let storedBytes = 0;
-    for (const { file, offset, allocatedBytes } of await partial.listSegments()) {
+    for (const { file, offset } of await partial.listSegments()) {
       const segment = all.get(file)?.find((each) => each.offset === offset);
       if (segment !== undefined) stored.add(segment);
-      storedBytes += allocatedBytes;
     }
     const segments = new Map([...all].filter(([file]) => !whole.has(file)));
-    const space = await measureSpace(purpose, storedBytes);
+    const space = await measureSpace(purpose);
     return planSweep({ ...space, segments, windows, prefetches, stored, hashed });
   }
 

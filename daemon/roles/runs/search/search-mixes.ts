@@ -71,8 +71,10 @@ type SearchInputs = PassInputs & Pick<Run, 'text' | 'state'>;
  */
 export async function fetchForSearch(run: SearchInputs): Promise<WindowTask[]> {
   const { source, described, windows, homes, progress, drain } = run;
-  if (windows.sharesSweeps) return await searchTasks(run);
-  if (windows.early) await runTasks({ windows: windows.early, homes }, await searchTasks(run));
+  const tasks = windows.sharesSweeps || windows.early ? await searchTasks(run) : [];
+  // With cached probes, no sweep would download a source that stays.
+  if (windows.deletesFiles || (windows.sharesSweeps && tasks.length > 0)) return tasks;
+  if (windows.early) await runTasks({ windows: windows.early, homes }, tasks);
   await fetchSource(source, described, progress, drain);
   return [];
 }

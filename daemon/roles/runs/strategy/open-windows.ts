@@ -32,7 +32,7 @@ import {
 } from '../../windows/windows.ts';
 import { requireSpace } from '../disk-space.ts';
 import type { StrategyInputs } from '../run-ports.ts';
-import { measureConditions, measureDisks } from './run-conditions.ts';
+import { measureConditions, measureStreamDisks } from './run-conditions.ts';
 import { StrategyRecord } from './strategy-record.ts';
 
 export interface RunWindows {
@@ -104,11 +104,7 @@ function openStream(run: ChosenRun, stream: StreamPlan): OpenedSource {
       report({ type: 'notice', text: streamText(describeStream(spec, stream), sizeText) });
       await strategyRecord.writeWindows(strategy);
     }),
-    measureSpace: async (purpose, storedBytes) => {
-      const disks = await measureDisks(run);
-      const data = disks.data && { ...disks.data, freeBytes: disks.data.freeBytes + storedBytes };
-      return findSweepSpace(stream, { ...disks, data }, purpose);
-    },
+    measureSpace: async (purpose) => findSweepSpace(stream, await measureStreamDisks(run), purpose),
   });
   return { windows, quarantine: download.quarantine };
 }

@@ -26,7 +26,8 @@ export async function measureConditions(
   const { spec, source, described, execution } = run;
   // The builder of a delegated run is chosen later, among those whose disks have space for the whole source.
   const isDelegated = execution === 'delegated';
-  const disks = await measureDisks(run);
+  const begun = await record.readWindows();
+  const disks = await (begun.stream ? measureStreamDisks(run) : measureDisks(run, 0));
   const weights = {
     files: listWeightFiles(source, described),
     isOnHub: findWeightSource(source).partial !== undefined && !isDelegated,
@@ -38,14 +39,28 @@ export async function measureConditions(
     weights,
     disks: isDelegated ? { ...disks, data: undefined, out: undefined, head: [] } : disks,
     machines: describeMachines(run, isDelegated || record.beganOnCluster),
-    begun: await record.readWindows(),
+    begun,
   };
 }
 
-export async function measureDisks(run: StrategyInputs): Promise<Disks> {
+/** A stream can delete its segments, which during a search take the space of its outputs. So they count as free. */
+export async function measureStreamDisks(run: StrategyInputs): Promise<Disks> {
+  const segments = (await findWeightSource(run.source).partial?.listSegments()) ?? [];
+  return await measureDisks(
+    run,
+    segments.reduce((sum, segment) => sum + segment.allocatedBytes, 0),
+  );
+}
+
+async function measureDisks(run: StrategyInputs, reclaimableBytes: number): Promise<Disks> {
   const { spec, source, ports } = run;
   const { outDir, expected, keepsOutputsRemote } = spec;
-  const [data, out] = [await findDisk(ports.dataDirectory, ports), await findDisk(outDir, ports)];
+  const found = [await findDisk(ports.dataDirectory, ports), await findDisk(outDir, ports)];
+  const [data, out] = found.map((disk) =>
+    disk && disk.id === found[0]?.id
+      ? { ...disk, freeBytes: disk.freeBytes + reclaimableBytes }
+      : disk,
+  );
   const mixes = expected.mixes.flat();
   // With a file of a mix there, the search has ended, and its real size may differ.
   const isSearched = (await allocatedBytes(outDir, mixes, ports)) > 0;

@@ -10,6 +10,7 @@ import type { RunPorts, StrategyInputs } from '../run-ports.ts';
 // Only a stream has the first. Version 0.4.0 wrote no other, and took one layer at a time.
 const PREFETCHES = 'prefetches';
 const WINDOW_LAYERS = 'window layers';
+const SHARES_SWEEPS = 'shares sweeps';
 
 export class StrategyRecord {
   readonly #run: StrategyInputs;
@@ -35,10 +36,10 @@ export class StrategyRecord {
 
   /** Up to 0.7.0, every daemon with a network planned for a cluster. */
   get beganOnCluster(): boolean {
-    return this.#stored.has(this.#clusterKey) || this.isOfEarlierVersion;
+    return this.#stored.has(this.#clusterKey) || this.#isOfEarlierVersion;
   }
 
-  get isOfEarlierVersion(): boolean {
+  get #isOfEarlierVersion(): boolean {
     const { spec, ports } = this.#run;
     return ports.command?.isRecorded === true && !!compatVersionOf(spec.source.corrections);
   }
@@ -52,7 +53,9 @@ export class StrategyRecord {
     return {
       storedLayers: await stored.readJson<number | undefined>(WINDOW_LAYERS, undefined),
       stream: stream || undefined,
-      hasSeparatePasses: this.isOfEarlierVersion,
+      hasSeparatePasses: stored.has(WINDOW_LAYERS)
+        ? !stored.has(SHARES_SWEEPS)
+        : this.#isOfEarlierVersion,
     };
   }
 
@@ -62,13 +65,14 @@ export class StrategyRecord {
   }
 
   async writeWindows(strategy: Strategy): Promise<void> {
-    const { windowLayers, stream } = strategy;
+    const { windowLayers, sharesSweeps, stream } = strategy;
     const folder = this.findFolder(strategy);
+    if (sharesSweeps && !stream) await folder.writeJson(SHARES_SWEEPS, true);
     if (windowLayers !== undefined) await folder.writeJson(WINDOW_LAYERS, windowLayers);
     if (stream !== undefined) await folder.writeJson(PREFETCHES, stream.prefetches);
   }
 
-  /** Call it before a calibration starts. One window is then kept, also while no worker is connected. */
+  /** A resumed run then plans for a cluster, although its workers may not have reconnected yet. */
   async noteCluster(): Promise<void> {
     if (!this.#stored.has(this.#clusterKey)) await this.#stored.writeJson(this.#clusterKey, true);
   }
