@@ -5,7 +5,7 @@
  * @module-tag long
  */
 
-import { existsSync, readdirSync } from 'node:fs';
+import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { RESERVE_BYTES } from '../../daemon/core/estimate/fit.ts';
@@ -23,7 +23,8 @@ import { requireOrSkip, whyNoRoot } from '../support/privileges.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 import { sampleUntil } from '../support/sample-until.ts';
 import { withSmallDisk } from '../support/small-disk.ts';
-import { sampleCases, sampleEvery } from '../support/soak.ts';
+import { sampleCases, sampleEvery, soakTest } from '../support/soak.ts';
+import { streamedPast } from './streamed.ts';
 
 const MIB = 1 << 20;
 const NAME = 'test-org/model';
@@ -183,6 +184,28 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot()))(
 
     test.each(cases)('%s streams from %s to the same bytes', (_, layout, command) =>
       expectStreamed(command, layout),
+    );
+
+    soakTest(
+      'a killed search resumes although its segments take space that the outputs need',
+      async () => {
+        const ordinary = await runOrdinarily(best, 'one-file');
+        const diskBytes = 3 * RESERVE_BYTES;
+        await withSmallDisk(newFolder(), String(diskBytes), async ({ path }) => {
+          const [out, data] = [join(path, 'out'), join(path, 'data')];
+          const args = [...best.args(out), '--stream', '--hub-url', hub.url, '--json'];
+          const daemon = await startDaemon(['up'], { data });
+          await startRun(args, data).until(streamedPast(0.4));
+          await daemon.kill();
+          const freeBytes = RESERVE_BYTES + allocatedBytes(ordinary) - 2 * MIB;
+          writeFileSync(
+            join(path, 'filler'),
+            new Uint8Array(diskBytes - usedBytes(path) - freeBytes),
+          );
+          await startRun([...args, '--solo'], data).done;
+          expect(namedFiles(out)).toEqual(namedFiles(ordinary));
+        });
+      },
     );
 
     test('streaming follows the file rules of Windows', () =>

@@ -82,7 +82,7 @@ async function plan(machine: 'small' | 'ordinary', options: readonly string[]) {
 test('plan counts four reads for --best and two for a plain type, and times the disk', async () => {
   expect(await plan('small', BEST)).toMatchObject({
     reads: { count: 4, bytesPerSecond: expect.any(Number) },
-    strategy: { overlaps: ['hashing', 'prefetch', 'windows'] },
+    strategy: { overlaps: ['hashing', 'prefetch'] },
   });
   expect((await plan('small', PLAIN))?.reads?.count).toBe(2);
 });

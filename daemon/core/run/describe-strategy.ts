@@ -17,9 +17,13 @@ export function describeStream(spec: RunSpec, stream: StreamPlan): EstimatedStre
 
 export function describeStrategy(
   spec: RunSpec,
-  { windows, overlaps }: Strategy,
+  { windows, loading, overlaps }: Strategy,
 ): EstimatedStrategy {
-  const active = { ...overlaps, passes: spec.searchesFirst && overlaps.passes.size > 1 };
+  const active = {
+    ...overlaps,
+    prefetch: loading === 'ahead',
+    passes: spec.searchesFirst && overlaps.passes.size > 1,
+  };
   const kinds = ['hashing', 'download', 'prefetch', 'windows', 'passes'] as const;
   return { windows: windows.length, overlaps: kinds.filter((kind) => active[kind]) };
 }

@@ -35,19 +35,21 @@ export interface Strategy {
   readonly windowLayers?: number;
   /** Whether passes share their sweeps, because each sweep downloads the source or reads it from the disk again. */
   readonly sharesSweeps: boolean;
+  readonly loading: Loading;
   /** Set if the source does not stay on the disk. */
   readonly stream?: StreamPlan;
   readonly overlaps: Overlaps;
   readonly disk: DiskPlan;
 }
 
+/** When a window is downloaded or read: piece by piece as it is used, as a whole first, or while the one before it runs. */
+export type Loading = 'on-demand' | 'before-use' | 'ahead';
+
 export interface Overlaps {
   /** The source is hashed while the run is planned. */
   readonly hashing: boolean;
   /** The first stage runs while a source that stays is downloaded. */
   readonly download: boolean;
-  /** The next window is downloaded, or read from the disk, while one runs. */
-  readonly prefetch: boolean;
   /** Each window is quantized while the next is calibrated. */
   readonly windows: boolean;
   /** The passes of several stages run at once, as long as all layers are on these machines. */
@@ -70,6 +72,8 @@ export interface DiskPlan {
 
 // The share of the memory in which the page cache can be expected to keep weights.
 const CACHE_SHARE = 1 / 2;
+// Windows that wait for their turn get less, because the cache prefers those that are finished, and were used more often.
+const WAITING_SHARE = 1 / 4;
 
 /** Streams a source if that was asked for, if this run has begun that way, or if it needs less of a disk that is too small. */
 export function chooseStrategy(run: RunConditions): Strategy {
@@ -92,13 +96,13 @@ export function choosePassWindows(
   pass: PassSpec,
   weights: Pick<WeightFiles, 'files' | 'cutWindows'>,
   { data, totalMemoryBytes }: Pick<Disks, 'data'> & Pick<RunMachines, 'totalMemoryBytes'>,
-): { readonly windows: readonly LayerWindow[]; readonly prefetch: boolean } | undefined {
+): Pick<Strategy, 'windows' | 'loading'> | undefined {
   if (fitsInCache(totalBytes(weights.files), totalMemoryBytes)) return undefined;
   const bytes =
     passActivationBytes(pass) + calibrationBytes(pass, 0, ALL_LAYERS) + matrixBytes(pass);
   if (missingSpace([{ name: 'sums', bytes, disk: data }]) !== undefined) return undefined;
   const windows = weights.cutWindows();
-  return { windows, prefetch: fitsInCache(2 * largestWindowBytes(windows), totalMemoryBytes) };
+  return { windows, loading: chooseLoading(windows, totalMemoryBytes) };
 }
 
 /** Why a run has to have its whole source; undefined if it can be streamed. */
@@ -116,6 +120,21 @@ export function fitsInCache(bytes: number, totalMemoryBytes: number): boolean {
   return bytes <= CACHE_SHARE * totalMemoryBytes;
 }
 
+function chooseLoading(windows: readonly LayerWindow[], totalMemoryBytes: number): Loading {
+  if (countCachedWindows(windows, totalMemoryBytes) >= 2) return 'ahead';
+  return fitsInCache(medianWindowBytes(windows), totalMemoryBytes) ? 'before-use' : 'on-demand';
+}
+
+function countCachedWindows(windows: readonly LayerWindow[], totalMemoryBytes: number): number {
+  return Math.floor((WAITING_SHARE * totalMemoryBytes) / medianWindowBytes(windows));
+}
+
+/** The first window is larger, since it also has the embeddings. */
+function medianWindowBytes(windows: readonly LayerWindow[]): number {
+  const sizes = windows.map(({ ranges }) => totalBytes(ranges)).sort((a, b) => a - b);
+  return sizes[Math.floor(sizes.length / 2)] ?? 0;
+}
+
 function whyOneWindow({ spec: { request }, machines }: RunConditions): string | undefined {
   if (!machines.computes) return 'this machine has no worker threads';
   if (request.kind !== 'quantize') return undefined;
@@ -126,7 +145,7 @@ function whyOneWindow({ spec: { request }, machines }: RunConditions): string | 
 
 function defaultOverlaps({ weights, machines }: RunConditions): Overlaps {
   const hashing = hashesAhead(weights.isOnHub, machines.threads);
-  return { hashing, download: false, prefetch: false, windows: false, passes: new Set() };
+  return { hashing, download: false, windows: false, passes: new Set() };
 }
 
 /** Methods 3 and 4 delete each Gram matrix once it is used. A cluster is faster in one window, if that fits. */
@@ -167,7 +186,7 @@ function planSingle(run: RunConditions): Strategy {
     pagesSums: false,
   };
   const overlaps = { ...defaultOverlaps(run), passes: machines.overlappingPeers };
-  return { windows: [ALL_LAYERS], sharesSweeps: false, overlaps, disk };
+  return { windows: [ALL_LAYERS], sharesSweeps: false, loading: 'on-demand', overlaps, disk };
 }
 
 function planWindows(
@@ -183,16 +202,15 @@ function planWindows(
     fitsBesideOutputs(run, [download, ...listParts(run, joinWindows(smallest, layers), false)]);
   const windowLayers = begun.storedLayers ?? listWindowSizes(run).find(fits) ?? 1;
   const windows = joinWindows(smallest, windowLayers);
-  const cachesWindows = (count: number): boolean =>
-    fitsInCache(count * largestWindowBytes(windows), machines.totalMemoryBytes);
+  const cachedWindows = countCachedWindows(windows, machines.totalMemoryBytes);
   // In a cluster, the homes of a window end with it.
   const overlapsWindows =
     !machines.isCluster &&
     machines.threads > 1 &&
     machines.holdsTwoWindows &&
-    (!sharesSweeps || cachesWindows(3)) &&
+    (!sharesSweeps || cachedWindows >= 3) &&
     missingSpace([...required, ...listParts(run, windows, true)]) === undefined;
-  const prefetch = sharesSweeps && cachesWindows(2);
+  const loading = sharesSweeps ? chooseLoading(windows, machines.totalMemoryBytes) : 'on-demand';
   const disk = {
     temporary: [download, ...listParts(run, windows, overlapsWindows)],
     required,
@@ -200,8 +218,8 @@ function planWindows(
     calibration: begun.storedLayers ? [] : listParts(run, windows, false),
     pagesSums: pagesSums(run, windows),
   };
-  const overlaps = { ...defaultOverlaps(run), prefetch, windows: overlapsWindows };
-  return { windows, windowLayers, sharesSweeps, overlaps, disk };
+  const overlaps = { ...defaultOverlaps(run), windows: overlapsWindows };
+  return { windows, windowLayers, sharesSweeps, loading, overlaps, disk };
 }
 
 /** The calibration's sums are deleted before the files are scored, so the score counts only as far as it needs more. */
@@ -278,8 +296,9 @@ function planStreamed(run: RunConditions): Strategy {
     pagesSums: pagesSums(run, windows),
     reservedBytes: totalBytes(temporary.filter((part) => part.disk?.id === disks.out?.id)),
   };
-  const overlaps = { ...defaultOverlaps(run), prefetch: stream.prefetches };
-  return { windows, windowLayers, sharesSweeps: true, stream, overlaps, disk };
+  const loading = stream.prefetches ? 'ahead' : 'before-use';
+  const overlaps = defaultOverlaps(run);
+  return { windows, windowLayers, sharesSweeps: true, loading, stream, overlaps, disk };
 }
 
 function pagesSums({ spec, machines }: RunConditions, windows: readonly LayerWindow[]): boolean {

@@ -34,9 +34,9 @@ export async function openPassWindows(
   const weights = { files, cutWindows: () => cutWindows(source, described, pass.forward) };
   const chosen = choosePassWindows(pass, weights, { data, totalMemoryBytes });
   if (chosen === undefined) return singleWindow;
-  const { windows: all, prefetch } = chosen;
+  const { windows: all, loading } = chosen;
   return storedWindows(
     { all, layers: describeLayers(pass), source, files: described.files, clock, report, drain },
-    { sharesSweeps: true, overlaps: { prefetch, windows: false } },
+    { sharesSweeps: true, loading },
   );
 }

@@ -17,23 +17,19 @@ const READ_BYTES = 8 * 2 ** 20;
 
 export function storedWindows(
   { all, layers, source, files, start, clock, report, drain }: WindowParts,
-  {
-    sharesSweeps,
-    overlaps,
-  }: Pick<Strategy, 'sharesSweeps'> & {
-    readonly overlaps: Pick<Strategy['overlaps'], 'prefetch' | 'windows'>;
-  },
+  { sharesSweeps, loading }: Pick<Strategy, 'sharesSweeps' | 'loading'>,
 ): Windows {
   async function* fetch(wanted: readonly LayerWindow[]): AsyncGenerator<LayerWindow> {
     await start?.();
     const names = files.map(({ file }) => file);
     if (source.remote) await fetchFiles(source.remote, names, new Progress(clock, report), drain);
-    if (!overlaps.prefetch) return yield* wanted;
+    if (loading === 'on-demand') return yield* wanted;
     const load = (index: number, signal: AbortSignal) =>
       readIntoCache(findWeightSource(source), wanted[index]?.ranges ?? [], signal);
-    for await (const { window } of loadInTurn(wanted, load, true, drain)) yield window;
+    for await (const { window } of loadInTurn(wanted, load, loading === 'ahead', drain))
+      yield window;
   }
-  return { ...singleWindow, all, layers, sharesSweeps, overlaps: overlaps.windows, fetch };
+  return { ...singleWindow, all, layers, sharesSweeps, fetch };
 }
 
 /** Hard disks and network drives serve large sequential reads many times faster than the page faults of a pass. */

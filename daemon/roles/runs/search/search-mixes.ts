@@ -155,7 +155,8 @@ async function openSearch(run: SearchInputs, mixing: Mixing): Promise<Search> {
   const options = { signal: drain, corrections: described.corrections };
   const { calibration } =
     run.text ?? (await openCalibration(defaultText, described.model, ports, options));
-  // The digests are known by now, and must not interrupt the search's progress bar.
+  // Joins a hash that is still running. Afterwards the digests are known, and need no progress bar.
+  await run.digests();
   const silent = { drain, progress: new Progress(ports.clock, () => undefined) };
   const known = await readModelInfo(described.name, source, described, silent);
   const probed = { ...known, name: described.name, source };

@@ -70,7 +70,9 @@ export async function openWindows(run: StrategyInputs): Promise<RunWindows> {
 function openStored(run: ChosenRun): OpenedSource {
   const { spec, source, strategy, conditions, ports } = run;
   const isSingle = strategy.windowLayers === undefined;
-  const windows = isSingle ? singleWindow : storedWindows(describeWindows(run), strategy);
+  const windows = isSingle
+    ? singleWindow
+    : { ...storedWindows(describeWindows(run), strategy), overlaps: strategy.overlaps.windows };
   // Cutting the largest models takes seconds, which a plan can save.
   const isPlan = spec.request.kind === 'quantize' && spec.request.dryRun;
   if (!strategy.overlaps.download || source.remote === undefined || isPlan)
