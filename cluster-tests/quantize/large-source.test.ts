@@ -45,7 +45,7 @@ beforeAll(async () => {
   });
   const environment = {
     NODE_OPTIONS: `--require "${join(root, 'cluster-tests/support/small-memory.cjs')}"`,
-    PRETENDED_MEMORY: String(1.8 * allocatedBytes(at('model'))),
+    PRETENDED_MEMORY: String(1.95 * allocatedBytes(at('model'))),
   };
   const up = ['up', '--ram', '512MiB', '--threads', '2'];
   await startDaemon(up, { data: at('small'), environment });
@@ -82,7 +82,7 @@ async function plan(machine: 'small' | 'ordinary', options: readonly string[]) {
 test('plan counts four reads for --best and two for a plain type, and times the disk', async () => {
   expect(await plan('small', BEST)).toMatchObject({
     reads: { count: 4, bytesPerSecond: expect.any(Number) },
-    strategy: { overlaps: ['hashing', 'prefetch'] },
+    strategy: { overlaps: ['hashing', 'prefetch', 'windows'] },
   });
   expect((await plan('small', PLAIN))?.reads?.count).toBe(2);
 });

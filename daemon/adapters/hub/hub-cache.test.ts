@@ -63,6 +63,7 @@ async function open(access: HubAccess = {}): Promise<Source> {
   const source = await openHub('hf:test-org/tiny', {
     directory: join(directory, 'data'),
     access: { cache, ...access, url: access.url ?? hub.url },
+    hashPieces,
     keep: true,
     hashFile: async (path) =>
       createHash('sha256')
