@@ -192,7 +192,7 @@ export function withRecipeOptions(command: Command) {
     .addOption(
       new Option(
         '--stream',
-        'download, use and delete the source a few files at a time (default: if it does not fit on the disk)',
+        'download, use and delete the source a few layers at a time (default: if it does not fit on the disk)',
       ).conflicts(['keepSource', 'keepMoments', 'minExpertTokens']),
     )
     .option(

@@ -81,7 +81,7 @@ test('workers calibrate a streamed source', async () => {
 });
 
 test('a miscomputing machine is caught once, and excluded from all later windows', async () => {
-  // Without a pass, each file is a window.
+  // Without a pass, a window is about a sixteenth of the source.
   const events = await streamOnCluster(['--type', 'Q4_K_M'], BROKEN);
   const mismatches = events.filter(({ type }) => type === 'mismatch');
   expect(mismatches).toEqual([expect.objectContaining({ name: 'laptop' })]);
