@@ -72,7 +72,7 @@ export interface DiskPlan {
 
 // The share of the memory in which the page cache can be expected to keep weights.
 const CACHE_SHARE = 1 / 2;
-// Windows that wait for their turn get less, because the cache prefers those that are finished, and were used more often.
+// Windows that wait for their turn get less, since sums, activations and blocks pass through the cache meanwhile.
 const WAITING_SHARE = 1 / 4;
 
 /** Streams a source if that was asked for, if this run has begun that way, or if it needs less of a disk that is too small. */

@@ -40,7 +40,11 @@ async function readIntoCache(
 ): Promise<void> {
   const buffer = new Uint8Array(READ_BYTES);
   for (const { file, offset, bytes } of mergeAdjacent(ranges)) {
-    for (let done = 0; done < bytes; done += READ_BYTES)
-      await source.read(file, offset + done, buffer.subarray(0, bytes - done), signal);
+    for (let done = 0; done < bytes; done += READ_BYTES) {
+      const part = buffer.subarray(0, bytes - done);
+      await source.read(file, offset + done, part, signal);
+      // The cache evicts pages that were read once before those of finished windows. This read does not reach the disk.
+      await source.read(file, offset + done, part, signal);
+    }
   }
 }
