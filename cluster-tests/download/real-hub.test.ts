@@ -5,11 +5,11 @@
  * @module-tag long
  */
 
-import { hashPieces } from '../support/hub/hash-pieces.ts';
 import { listFiles } from '@huggingface/hub';
 import { expect, test } from 'vitest';
 import { openHub } from '../../daemon/adapters/hub/open-hub.ts';
 import type { Source } from '../../daemon/ports/index.ts';
+import { hashPieces } from '../support/hub/hash-pieces.ts';
 import { makeScratch } from '../support/quantd.ts';
 import { HUB, isWithoutRealModel, REAL_MODEL } from '../support/real-model.ts';
 
@@ -22,7 +22,8 @@ test.skipIf(await isWithoutRealModel('a model by its name'))(
     const source = await openHub(`hf:${REAL_MODEL}`, {
       directory: scratch.path,
       access: { url: HUB },
-      hashPieces, keep: false,
+      hashPieces,
+      keep: false,
       hashFile: () => Promise.reject(new Error('no large file is read here')),
     });
     try {

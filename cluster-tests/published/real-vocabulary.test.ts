@@ -5,7 +5,6 @@
  * @module-tag long
  */
 
-import { hashPieces } from '../support/hub/hash-pieces.ts';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -17,6 +16,7 @@ import { type Vocabulary, vocabularyOf } from '../../daemon/core/calibration/voc
 import { describeModel } from '../../daemon/core/models/families.ts';
 import type { TextTokenizer } from '../../daemon/ports/index.ts';
 import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
+import { hashPieces } from '../support/hub/hash-pieces.ts';
 import { makeScratch } from '../support/quantd.ts';
 import { HUB, isWithoutRealModel, REAL_MODEL } from '../support/real-model.ts';
 
@@ -45,7 +45,8 @@ describe.skipIf(await isWithoutRealModel('a real vocabulary'))('a real vocabular
     const source = await openHub(`hf:${REAL_MODEL}`, {
       directory: scratch.path,
       access: { url: HUB },
-      hashPieces, keep: false,
+      hashPieces,
+      keep: false,
       hashFile: () => Promise.reject(new Error('no weights are read here')),
     });
     try {

@@ -4,15 +4,15 @@
  *   model + scenario ──▶ Streaming.open ──▶ Source; a Violation if a weight is read while its segment is not there
  */
 
-import { hashInPieces } from '../support/hub/chain-hash.ts';
+import type { SourceRange } from '../../daemon/core/checkpoint/checkpoint.ts';
 import { contains, endOf } from '../../daemon/core/run/byte-ranges.ts';
-import { type SourceRange } from '../../daemon/core/checkpoint/checkpoint.ts';
 import type { LayerWindow } from '../../daemon/core/run/windows.ts';
 import type { PartialFiles, Source } from '../../daemon/ports/index.ts';
 import { within } from '../../daemon/roles/runs/costs.ts';
 import type { RunPorts } from '../../daemon/roles/runs/run-ports.ts';
 import { CheckedFiles } from '../../daemon/roles/windows/checked-files.ts';
 import type { Windows } from '../../daemon/roles/windows/windows.ts';
+import { hashInPieces } from '../support/hub/chain-hash.ts';
 import { OUT, SOURCE } from './fakes/coordinator-files.ts';
 import { downloadedRemote, ORIGIN } from './fakes/hub.ts';
 import type { GeneratedModel } from './model.ts';
@@ -50,7 +50,9 @@ export class Streaming {
       ranges.some(({ file, offset }) => file === range.file && offset <= range.offset),
     );
     if (isWeight && !this.#isStored(range))
-      this.#world.fail(new Violation(`${range.file} is read at ${range.offset}, which is not on the disk`));
+      this.#world.fail(
+        new Violation(`${range.file} is read at ${range.offset}, which is not on the disk`),
+      );
   }
 
   #isStored(range: SourceRange): boolean {

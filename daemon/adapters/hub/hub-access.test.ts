@@ -4,11 +4,11 @@
  * Method: the loopback hub of the tests, and what it was asked.
  */
 
-import { hashPieces } from '../../../cluster-tests/support/hub/hash-pieces.ts';
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { hashPieces } from '../../../cluster-tests/support/hub/hash-pieces.ts';
 import {
   type LoopbackHub,
   startHub,
@@ -46,7 +46,13 @@ async function readAll(source: string, token?: string, login?: string): Promise<
   const hashFile = async (): Promise<Uint8Array> => {
     throw new Error('nothing is fetched as a whole here');
   };
-  const opened = await openHub(`hf:${source}`, { directory, access, hashPieces, keep: false, hashFile });
+  const opened = await openHub(`hf:${source}`, {
+    directory,
+    access,
+    hashPieces,
+    keep: false,
+    hashFile,
+  });
   try {
     const texts: string[] = [];
     for (const { file, bytes } of await opened.list()) {

@@ -3,13 +3,13 @@
  * Method: a cache as they leave it, beside the loopback hub; what the hub served tells what was fetched.
  */
 
-import { hashPieces } from '../../../cluster-tests/support/hub/hash-pieces.ts';
 import { createHash } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { cp, mkdir, readdir, readFile, rename, symlink, utimes, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join, relative } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
+import { hashPieces } from '../../../cluster-tests/support/hub/hash-pieces.ts';
 import { type LoopbackHub, startHub } from '../../../cluster-tests/support/hub/loopback-hub.ts';
 import { memoryRepository } from '../../../cluster-tests/support/hub/repository.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';

@@ -3,13 +3,13 @@
  * Method: the loopback hub, which counts what it serves.
  */
 
-import { hashPieces } from '../../../cluster-tests/support/hub/hash-pieces.ts';
 import { createHash } from 'node:crypto';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, utimesSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { afterEach, beforeEach, expect, test } from 'vitest';
+import { hashPieces } from '../../../cluster-tests/support/hub/hash-pieces.ts';
 import { type LoopbackHub, startHub } from '../../../cluster-tests/support/hub/loopback-hub.ts';
 import { memoryRepository } from '../../../cluster-tests/support/hub/repository.ts';
 import type { Source } from '../../ports/index.ts';
@@ -35,7 +35,14 @@ const hashFile = async (path: string) => createHash('sha256').update(readFileSyn
 const open = (
   options: { keep?: boolean; dryRun?: boolean; isLongLived?: boolean } = {},
 ): Promise<Source> =>
-  openHub('hf:o/m', { directory, access: { url: hub.url }, hashPieces, keep: false, hashFile, ...options });
+  openHub('hf:o/m', {
+    directory,
+    access: { url: hub.url },
+    hashPieces,
+    keep: false,
+    hashFile,
+    ...options,
+  });
 
 async function download(keep = false): Promise<Source> {
   const source = await open({ keep });
