@@ -223,9 +223,7 @@ async function estimateRequest(
     skipped: search.skipped,
   };
   const offers = offersOf(ports, costs, measuring ?? scoring ?? searching?.pass);
-  const [first] = run.windows.all;
-  const downloads = stream ? listSweeps(spec).length : 1;
-  const windowed = strategy.windowLayers && first ? { downloads, first, peers: offers } : undefined;
+  const windowed = describeWindowedWork(run, offers);
   // Each window has homes of its own, so no worker has a part of the whole run.
   const peers = offers.map((offer) =>
     windowed && !offer.isLocal ? { ...offer, speed: 0, multiplicationsPerSecond: 0 } : offer,
@@ -266,6 +264,15 @@ async function estimateRequest(
       otherBytes: beside.reduce((sum, { bytes }) => sum + bytes, run.head?.bytesOn() ?? 0),
     },
   };
+}
+
+function describeWindowedWork(
+  { spec, strategy }: Run,
+  peers: readonly EstimateOffer[],
+): EstimateRequest['windowed'] {
+  const [first] = strategy.windows;
+  if (strategy.windowLayers === undefined || first === undefined) return undefined;
+  return { downloads: strategy.stream ? listSweeps(spec).length : 1, first, peers };
 }
 
 /** The kernels for measuring have threads of their own, whose time only the process counts. */

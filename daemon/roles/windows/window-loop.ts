@@ -32,8 +32,7 @@ export async function runWindows(
       const refining = await queue?.advance();
       await calibrating?.store(window, refining);
       if (blocks && due.includes(blocks)) queue?.add(window);
-      // A worker that has joined since the start can only help before the window's homes end.
-      if (!context.windows.overlaps || context.homes.hasWorkers) await queue?.finish();
+      if (!quantizesInBackground(context)) await queue?.finish();
       for (const task of ahead.filter((each) => due.includes(each))) await task.run(window);
     }
     await queue?.finish();
@@ -41,6 +40,11 @@ export async function runWindows(
   } finally {
     await queue?.settle();
   }
+}
+
+/** A worker that has joined since the start can only help before a window's homes end. */
+function quantizesInBackground({ windows, homes }: SweepContext): boolean {
+  return windows.overlaps === true && !homes.hasWorkers;
 }
 
 export async function calibrate(
