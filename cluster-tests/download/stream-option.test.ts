@@ -270,7 +270,7 @@ soakTest('a run that has left out chunks resumes after its sums are lost', async
   expect(resumed.events.find((event) => event.type === 'imatrix')?.chunks).toBeLessThan(18);
 });
 
-test('a wrong shard, a missing one and a damaged block each stop the run; the same command finishes it', async () => {
+test('a wrong shard, a failed download and a damaged block each stop the run; the same command finishes it', async () => {
   const repository = serve('tiny-gemma4', 3);
   const files = repository.files.map((file): RepositoryFile => {
     const read: RepositoryFile['read'] = async (offset, bytes) =>
@@ -285,8 +285,8 @@ test('a wrong shard, a missing one and a damaged block each stop the run; the sa
   expect(digestsOf(out).size).toBe(0);
   // The blocks of a wrong download are discarded, but those of an interrupted one stay.
   hub.serve(repository);
-  const missing = { kind: 'status', status: 404 } as const;
-  hub.rule({ at: 'storage', path: 'model-00003', after: 1, times: 99, trouble: missing });
+  const trouble = { kind: 'no-range' } as const;
+  hub.rule({ at: 'storage', path: 'model-00003', after: 1, times: 99, trouble });
   await expect(quantize('streamed', repository, REFINED)).rejects.toThrow('QD-25');
   hub.calm();
   for (const part of readdirSync(out).filter((file) => file.endsWith('.part'))) {
