@@ -283,7 +283,8 @@ test('a wrong shard, a failed download and a damaged block each stop the run; th
   await expect(quantize('streamed', repository, REFINED)).rejects.toThrow('QD-2514');
   const out = at(`${repository.name}/streamed`);
   expect(digestsOf(out).size).toBe(0);
-  // The blocks of a wrong download are discarded, but those of an interrupted one stay.
+  // The blocks of a wrong download no longer count, so damage to them would go unnoticed.
+  rmSync(out, { recursive: true });
   hub.serve(repository);
   const trouble = { kind: 'no-range' } as const;
   hub.rule({ at: 'storage', path: 'model-00003', after: 1, times: 99, trouble });

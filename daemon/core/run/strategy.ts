@@ -33,6 +33,8 @@ export interface Strategy {
   readonly windows: readonly LayerWindow[];
   /** The number of smallest windows in each; undefined for a single window. */
   readonly windowLayers?: number;
+  /** Set if this machine would have chosen several windows without its workers. */
+  readonly countsOnWorkers?: true;
   /** Whether passes share their sweeps, because each sweep downloads the source or reads it from the disk again. */
   readonly sharesSweeps: boolean;
   readonly loading: Loading;
@@ -158,7 +160,8 @@ function planStored(run: RunConditions): Strategy {
   const deletesGram = spec.method.choosesTypesFirst && spec.calibration?.moments === true;
   if (!deletesGram && !mayShare) return single;
   const fits = missingSpace([...single.disk.required, ...single.disk.calibration]) === undefined;
-  if (!begun.storedLayers && machines.isCluster && (fits || !deletesGram)) return single;
+  if (!begun.storedLayers && machines.isCluster && (fits || !deletesGram))
+    return { ...single, countsOnWorkers: true };
   const smallest = weights.cutWindows();
   const unshared = deletesGram ? planWindows(run, smallest, false) : single;
   if (!mayShare) return unshared;

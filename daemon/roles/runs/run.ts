@@ -93,7 +93,7 @@ export async function runCommand(
 /** @param onPlanned called before the first block of a final output is written */
 export async function makeOutputs(run: Run, onPlanned?: () => Promise<void>): Promise<RunResult> {
   await preflight(run);
-  if (run.spec.calibration && run.homes.hasWorkers) await run.strategyRecord.noteCluster();
+  if (run.strategy.countsOnWorkers) await run.strategyRecord.noteCluster();
   const lookahead = new Lookahead(run);
   try {
     const chosen = run.spec.searchesFirst
