@@ -18,7 +18,7 @@ export interface SourceDisk {
   readonly sourceBytes: number;
 }
 
-/** In multiples of the source's size. */
+/** Bytes read, in multiples of the source's size. */
 export interface Reads {
   readonly total: number;
   /** A read counts for the stage that last reported progress. */

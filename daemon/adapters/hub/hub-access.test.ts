@@ -243,7 +243,11 @@ test('a caller can abort while the hub asks it to wait', async () => {
   hub.rule({ at: 'hub', path: '/resolve/', trouble });
   const stop = new AbortController();
   const opening = openHub('hf:an-org/open', {
-    ...{ directory, access: { url: hub.url }, hashPieces, keep: false, signal: stop.signal },
+    directory,
+    access: { url: hub.url },
+    hashPieces,
+    keep: false,
+    signal: stop.signal,
     hashFile: async () => new Uint8Array(32),
   });
   await expect.poll(() => hub.asked.length).toBeGreaterThan(before);

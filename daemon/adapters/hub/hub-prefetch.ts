@@ -24,7 +24,7 @@ export interface Downloads {
   readonly placed: PlacedRanges;
 }
 
-/** @param groups of ranges in files that are not complete */
+/** Downloads the groups in order. None of their files may be complete. */
 export async function prefetchRanges(
   { repository, store, placed }: Downloads,
   groups: readonly (readonly FileRange[])[],

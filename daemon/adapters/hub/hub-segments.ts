@@ -18,7 +18,7 @@ import type { HubRange } from './hub-repository.ts';
 import { PartFile, stored } from './part-file.ts';
 import { type FileRange, readAt } from './placed-ranges.ts';
 
-/** What this machine has of a file outside of its segments. */
+/** The complete or unfinished file on this machine, from which a segment can copy bytes. */
 export interface LocalCopy {
   readonly path: string;
   readonly missing: readonly HubRange[];

@@ -21,7 +21,7 @@ export class PlacedRanges {
   readonly #byFile = new Map<string, (HubRange & { readonly place: Place })[]>();
   readonly #reading = new Set<Promise<void>>();
 
-  /** @param place that of the range's first byte */
+  /** @param place where the range's first byte is stored */
   add({ file, offset, bytes }: FileRange, place: Place): void {
     const ranges = this.#byFile.get(file) ?? [];
     ranges.push({ offset, bytes, place });

@@ -28,13 +28,13 @@ export interface Disks {
   /** The disks of the data directory and of the outputs; undefined if they set no limit. */
   readonly data: Disk | undefined;
   readonly out: Disk | undefined;
-  /** What is still to be written of the outputs, with the mixes that are not begun. */
+  /** The unwritten bytes of the outputs, including mixes that are not begun. */
   readonly outputs: WrittenPart;
-  /** About what the mixes of a resumed run still need. It is too uncertain to refuse a run for. */
+  /** The unwritten bytes of a resumed run's mixes. This estimate is too rough to refuse a run. */
   readonly begunMixBytes: number;
-  /** What the MTP head of a release takes. */
+  /** The space for the MTP head of a release. */
   readonly head: readonly WrittenPart[];
-  /** What the trials of a run in one window take beyond its outputs. */
+  /** The space that trials need beyond the outputs, in a run of one window. */
   readonly finalistsBytes: number;
   /** Other sources in the cache, which is emptied when a run needs the space. */
   readonly cachedBytes: number;
@@ -58,10 +58,10 @@ export interface RunMachines extends Machines {
   readonly overlappingPeers: ReadonlySet<string>;
 }
 
-/** What an interrupted run has chosen. Sizes count the smallest windows that are joined. */
+/** The choices of an interrupted run. Sizes count the smallest windows that are joined. */
 export interface BegunWindows {
   readonly storedLayers?: number | undefined;
   readonly stream?: { readonly layers: number; readonly prefetches: boolean } | undefined;
-  /** Whether its passes do not share sweeps. Up to 0.7.0, only those of a stream did. */
+  /** Whether each pass had a sweep of its own. Up to 0.7.0, only streams shared sweeps. */
   readonly hasSeparatePasses?: boolean;
 }

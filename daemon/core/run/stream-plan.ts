@@ -30,7 +30,7 @@ export interface StreamLayout {
   readonly segments: SegmentsByFile;
   /** The size of the files that it reads. */
   readonly fileBytes: number;
-  /** What it stores besides the source and the outputs. */
+  /** The temporary files, without the source. */
   readonly work: readonly WrittenPart[];
   /** The most that it may store of the source, whatever is free. */
   readonly sourceBytesMax: number;
@@ -39,11 +39,11 @@ export interface StreamLayout {
 }
 
 export interface StreamPlan extends StreamLayout {
-  /** What it stores besides the outputs, the source included. */
+  /** The temporary files, with the source. */
   readonly temporary: readonly WrittenPart[];
   /** The most of the source that is on the disk at a time. */
   readonly peakBytes: number;
-  /** What all sweeps download, if nothing is on this machine yet. */
+  /** The bytes that all sweeps download, if nothing is on this machine yet. */
   readonly downloadBytes: number;
 }
 
@@ -79,7 +79,7 @@ export function planStream(run: RunConditions, smallest: readonly LayerWindow[])
   return predict(run, layOut(prefetches ? ahead : plain, prefetches));
 }
 
-/** @param disks whose free space includes that of the stored segments */
+/** The disks must count stored segments as free space. */
 export function findSweepSpace(
   { work, sourceBytesMax, keepsSegments }: StreamLayout,
   { data, outputs, begunMixBytes, head }: Disks,

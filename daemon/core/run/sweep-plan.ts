@@ -37,7 +37,7 @@ export interface Transfer {
   readonly segments: readonly Segment[];
 }
 
-/** Its state is the one after the sweep. */
+/** `stored` and `hashed` describe the end of the sweep. */
 export interface SweepPlan extends StreamState {
   /** The transfers before each window. */
   readonly steps: readonly (readonly Transfer[])[];

@@ -20,7 +20,7 @@ export interface FileRecord {
   /** The number of segments that the file's SHA-256 has passed, and its state after them, in hex. */
   hashed: number;
   state: string;
-  /** What each segment had when it first arrived, by its offset. */
+  /** The digest of each segment that has arrived, by its offset. */
   readonly segments: Record<number, SegmentDigest>;
 }
 

@@ -124,7 +124,7 @@ export class Quarantine {
   }
 }
 
-/** For a command that uses only verified weights. */
+/** Guards the folders of a command that continues no download. */
 export function withoutUnverified<Ports extends QuarantinePorts>(ports: Ports): Ports {
   return { ...ports, measurements: new Quarantine(ports).measurements };
 }

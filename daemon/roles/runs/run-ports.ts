@@ -133,7 +133,7 @@ export interface LaterOutput {
 /** Another machine makes a delegated run (roles/spread). This one reads the source's headers, and stores only outputs. */
 export type Execution = 'local' | 'delegated';
 
-/** What the strategy of a run is chosen for. */
+/** The parts of a run that its strategy depends on. */
 export interface StrategyInputs extends Pick<RunContext, 'report' | 'drain'> {
   readonly spec: RunSpec;
   readonly source: Source;

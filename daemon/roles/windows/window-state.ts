@@ -23,7 +23,7 @@ export class WindowState {
   readonly #openSamples: () => Promise<CheckedFiles>;
   readonly #sha256: Sha256;
 
-  /** @param openSamples opens a folder of their own, since they may be unverified. Version 0.7.0 had them in `files`. */
+  /** Sampled rows may be unverified, so they have a folder of their own. Version 0.7.0 kept them in `files`. */
   constructor(files: CheckedFiles, openSamples: () => Promise<CheckedFiles>, sha256: Sha256) {
     this.#files = files;
     this.#openSamples = once(openSamples);

@@ -35,7 +35,7 @@ export interface Windows {
   verify?(): Promise<void>;
 }
 
-/** What every kind of windows is made from. */
+/** The inputs of every implementation of `Windows`. */
 export interface WindowParts extends Pick<Windows, 'all' | 'layers'> {
   readonly source: Source;
   /** The files of the source that the run needs. */
