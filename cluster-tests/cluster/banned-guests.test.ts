@@ -59,7 +59,7 @@ let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let kernels: Addon;
 let service: Service;
 let offloading: Offloading;
-/** The id of the measurement, whose folder is the first that a run opens. */
+/** The id of the measurement, whose folder is the first that a run writes to. */
 let id = '';
 const at = (...names: string[]): string => join(scratch.path, ...names);
 
@@ -82,9 +82,13 @@ beforeAll(async () => {
       int8MultiplicationsPerSecond: async () => 1,
       measurements: {
         ...measurements,
-        open: (folder) => {
-          id ||= folder;
-          return measurements.open(folder);
+        open: async (folder) => {
+          const files = await measurements.open(folder);
+          const write: typeof files.write = (...file) => {
+            id ||= folder;
+            return files.write(...file);
+          };
+          return { ...files, write };
         },
       },
       store: await DiskFragmentStore.open(at('data', 'leaves'), 1e9),
