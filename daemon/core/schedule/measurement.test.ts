@@ -336,3 +336,27 @@ test('the fewer groups remain, the slower a peer must be for its layers to move'
   expect([isMoved(2, 10_000), isMoved(1, 10_000)]).toEqual([true, false]);
   expect(isMoved(1, 20_000)).toBe(true);
 });
+
+test.each([
+  { work: 'contradicts', offered: 1000, layers: 2 },
+  { work: 'roughly confirms', offered: 8, layers: 8 },
+])(
+  'a peer with all layers keeps $layers of 8 if its work $work its offer',
+  ({ offered, layers }) => {
+    const measurement = new Measurement({ ...rowOf(8, 20), positions: 7 });
+    const peers = [peer('a', { speed: 0.003 * offered }), peer('b', { speed: offered })];
+    const countLayers = (): number =>
+      measurement.stages.reduce(
+        (sum, stage) => sum + (stage.peers.includes('b') ? stage.to - stage.from : 0),
+        0,
+      );
+    measurement.step({ kind: 'peers-joined', peers }, 0);
+    expect(countLayers()).toBe(8);
+    // At a speed of 1, a group takes 1,280 s. The second result must not restore the offer.
+    const effects = [0, 1].flatMap((lease) =>
+      measurement.step({ kind: 'stage-done', peer: 'b', lease, computeMs: 1_280_000 }, 1),
+    );
+    expect(countLayers()).toBe(layers);
+    expect(kindsOf(effects).includes('slow')).toBe(layers < 8);
+  },
+);

@@ -65,7 +65,7 @@ export class Measurement {
     const plan = window.storesOutput ? withOutputLayer(window) : window;
     this.#plan = plan;
     this.#endLayer = window.layers.length;
-    this.#paces = new Throughputs(plan.layers);
+    this.#paces = new Throughputs(plan.layers, plan.positions);
     this.#placing = new Placing(plan);
     this.#lacking = plan.layers.map(() => 0);
     this.#results = plan.results ?? [...plan.layers.keys()];
@@ -284,7 +284,9 @@ export class Measurement {
     peer.declines = 0;
     if (hasReturned && isUsable(peer)) this.#placeIfWorth();
     this.#paces.ran(lease, group.chunks, computeMs);
-    const judged = this.#paces.judge(this.#peers.values());
+    const judged = this.#paces.judge(this.#peers.values(), (each) =>
+      this.stages.some(({ peers }) => peers.includes(each)),
+    );
     const slowest = Math.min(1, ...judged.map((each) => this.#paces.factor(each)));
     if (judged.length > 0) this.#placeIfWorth(slowest);
     for (const each of judged) this.#relieve(each);

@@ -34,6 +34,8 @@ interface Pace {
 const SLOW_TIMES = 4;
 // A peer that was slow for a while gets layers back: it still has their weights.
 const FAST_AGAIN_TIMES = 2;
+// Passes in other precisions may be several times slower than an honest offer, but not this much.
+const OVERSTATED_TIMES = 16;
 // Shorter delays come from the machine's other work.
 const SLOW_MS_MIN = 10_000;
 // One stall does not mark a peer as slow, and old leases no longer count.
@@ -41,9 +43,12 @@ const LEASES_OBSERVED = 4;
 
 export class Throughputs {
   readonly #layers: readonly LayerCost[];
+  readonly #positions: number;
   readonly #peers = new Map<string, Pace>();
 
-  constructor(layers: readonly LayerCost[]) {
+  /** @param positions tokens of a chunk */
+  constructor(layers: readonly LayerCost[], positions = 1) {
+    this.#positions = positions;
     this.#layers = layers;
   }
 
@@ -84,16 +89,27 @@ export class Throughputs {
     this.#peers.delete(peer);
   }
 
-  /** Compares each peer with the fastest, relative to their offers. @returns those whose factor changed */
-  judge(peers: Iterable<OfferedPace>): string[] {
-    const known = [...peers].flatMap(({ peer, speed }) => {
+  /**
+   * Compares each peer with the fastest, relative to their offers. Peers that have won all layers with offers far
+   * above their work are compared with those offers instead, until another peer has been timed.
+   * @returns those whose factor changed
+   */
+  judge(peers: Iterable<OfferedPace>, hasLayers: (peer: string) => boolean = () => true): string[] {
+    const offers = [...peers].filter(({ speed }) => speed > 0);
+    const known = offers.flatMap(({ peer, speed }) => {
       const pace = this.#peers.get(peer);
-      if (pace === undefined || speed === 0) return [];
+      if (pace === undefined) return [];
       pace.offered = speed;
       const { work, ms } = sumOf(pace.ran);
       return [{ peer, pace, ms, share: work / ms / speed }];
     });
-    const best = Math.max(0, ...known.map(({ share }) => share));
+    const fastest = Math.max(0, ...known.map(({ share }) => share));
+    const promised = LAYER_SHARE / (1000 * this.#positions);
+    const untimed = offers.filter(({ peer }) => !this.#peers.has(peer));
+    const lacksComparison =
+      untimed.length > 0 &&
+      (untimed.every(({ peer }) => !hasLayers(peer)) || known.every(({ pace }) => pace.factor < 1));
+    const best = lacksComparison && fastest * OVERSTATED_TIMES <= promised ? promised : fastest;
     const judged: string[] = [];
     for (const { peer, pace, ms, share } of known) {
       const isSlow = pace.factor === 1 && ms >= SLOW_MS_MIN && share * SLOW_TIMES <= best;
