@@ -36,6 +36,7 @@ import { print, printJson, writeLines } from './format.ts';
 import { addHelp } from './help.ts';
 import { dataOption, jsonOption, withShared } from './options/shared-options.ts';
 import { sourceFields, withHubOptions } from './options/source-options.ts';
+import { system } from './system/system.ts';
 import { renderFault } from './views/fault-view.ts';
 import { renderInspect } from './views/inspect-view.ts';
 import { renderOverview } from './views/overview-view.ts';
@@ -132,7 +133,7 @@ process.stdout.on('error', (error: NodeJS.ErrnoException) => {
 // Progress and notices have nowhere to go, and the run continues.
 process.stderr.on('error', () => undefined);
 try {
-  await program.parseAsync();
+  await program.parseAsync(process.argv.map(system.repairArgument));
 } catch (error) {
   process.exitCode = report(error);
 }

@@ -42,6 +42,7 @@ import { loadSystemCalls } from './adapters/native/system.ts';
 import { CallHandlers } from './adapters/network/call-handlers.ts';
 import { withCalls } from './adapters/network/calls.ts';
 import { isLateStreamError } from './adapters/network/late-stream-errors.ts';
+import { cpuSeconds } from './adapters/system/cpu-clock.ts';
 import { rm } from './adapters/system/files.ts';
 import { keepAwake } from './adapters/system/keep-awake.ts';
 import { system } from './adapters/system/system.ts';
@@ -261,10 +262,6 @@ function multiplyingSpeed(
   clock: Clock,
   precision?: 'I8',
 ): () => Promise<number> {
-  const cpuSeconds = (): number => {
-    const { user, system } = process.cpuUsage();
-    return (user + system) / 1e6;
-  };
   return once(async () => {
     const forward = openForward();
     try {

@@ -43,6 +43,7 @@ import { isHubSource, openHub, transportOf } from './adapters/hub/open-hub.ts';
 import { isDownloadFull, trimSourceCache } from './adapters/hub/source-cache.ts';
 import type { Addon } from './adapters/native/kernels.ts';
 import { pageOutTo } from './adapters/native/page-out.ts';
+import { cpuSeconds } from './adapters/system/cpu-clock.ts';
 import { system } from './adapters/system/system.ts';
 import { openChatTemplate } from './adapters/text/chat-template.ts';
 import { openTextTokenizer } from './adapters/text/text-tokenizer.ts';
@@ -153,9 +154,8 @@ export class Service implements LocalService {
       machine: settings.name,
       totalMemoryBytes: memoryBytes(),
       spentSeconds: () => {
-        const { user, system } = process.cpuUsage();
         const { compute, hash } = kernels.spent();
-        return { kernels: compute + hash, process: (user + system) / 1e6 };
+        return { kernels: cpuSeconds(() => compute + hash), process: cpuSeconds() };
       },
       openOutputs: (directory) => openOutputDirectory(directory, kernels),
       kernels,

@@ -145,6 +145,7 @@ type Values = Partial<Record<Named, string>> &
     resume?: boolean;
     lan?: boolean;
     'new-identity'?: boolean;
+    'wait-for-lan'?: boolean;
     listen?: string[];
     announce?: string[];
     internet?: boolean;
@@ -169,6 +170,7 @@ function readArguments(argv: readonly string[]): { values: Values } {
         manner: { type: 'string' },
         peering: { type: 'string' },
         lan: { type: 'boolean' },
+        'wait-for-lan': { type: 'boolean' },
         'new-identity': { type: 'boolean' },
         listen: { type: 'string', multiple: true },
         announce: { type: 'string', multiple: true },
@@ -224,6 +226,7 @@ function parsePeering(values: Values, directory = ''): Peering | undefined {
   return {
     begins: peering,
     lan,
+    waitsForLan: values['wait-for-lan'] ?? false,
     listen: listen.map(parseListen),
     hasNewIdentity: values['new-identity'] ?? false,
     announce: announce.map(parseAnnounced),

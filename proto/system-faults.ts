@@ -32,7 +32,7 @@ export const systemFaults = inArea('disk', {
     code: 'QD-6110',
     exit: exitCodes.environment,
     what: 'permission denied',
-    hint: 'choose a directory of your own, or ask its owner; on Windows, also close programs that have the file open',
+    hint: 'choose a directory of your own, or ask its owner; on Windows, also close programs that have the file open; on macOS, give your terminal, or node for a service, Full Disk Access',
   },
   fileTooLarge: {
     code: 'QD-6111',

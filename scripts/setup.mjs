@@ -76,8 +76,9 @@ export function installPackages(dev) {
   dev ||= stamp.dev === true || existsSync(`${root}/node_modules/vitest`);
   const scope = dev ? ['--include=dev'] : ['--omit=dev'];
   // The oracle package is for x86-64 Linux alone: elsewhere the tests that need it say so.
+  // npm 10 checks its platform even with --omit=dev.
   const foreign = process.platform !== 'linux' || process.arch !== 'x64';
-  const force = dev && foreign ? ['--force'] : [];
+  const force = foreign ? ['--force'] : [];
   console.log('installing packages from npm, up to a minute or two');
   runNpm([
     'ci',
@@ -165,6 +166,7 @@ export async function bundle(
   });
   // By itself, since the code that finds the daemon beside it must not move into a shared chunk.
   await build({ ...common, entryPoints: { library: 'cli/library/index.ts' } });
+  await build({ ...common, entryPoints: { supervisor: 'cli/service/supervisor.ts' } });
   await build({
     absWorkingDir: root,
     entryPoints: ['cli/installer/main.ts'],

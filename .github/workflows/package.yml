@@ -32,6 +32,7 @@ jobs:
       fail-fast: false
       matrix:
         runner: [windows-2025, macos-15, macos-15-intel, ubuntu-24.04, ubuntu-24.04-arm]
+        node: [22, 24]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 30
     steps:
@@ -40,7 +41,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 22
+          node-version: ${{ matrix.node }}
       - uses: actions/download-artifact@v5
         with:
           name: package

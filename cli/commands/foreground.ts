@@ -98,6 +98,8 @@ export async function startForeground(
     ...['--child', '--resume', '--data', directory, '--peering', begins],
     ...machineArgs(options),
     ...(options.newIdentity === true ? ['--new-identity'] : []),
+    // A service may start before the network is up. Only an invite needs an address at once.
+    ...(options.invite === false ? ['--wait-for-lan'] : []),
   ];
   // Not as arguments, which every user of the machine can read.
   const { url = '', token = '', login = '' } = hubOf(options);

@@ -17,9 +17,9 @@ import {
   collect,
   givenFile,
   layers,
-  list,
   metadataFile,
   mmprojTypes,
+  names,
   partBytes,
   tensorTypeFile,
   tensorTypes,
@@ -219,7 +219,7 @@ function withRefineOptions(command: Command) {
 
 function withOutputOptions(command: Command) {
   return command
-    .option('--type <types>', 'one or more types, such as Q4_K_M,Q8_0', list, [])
+    .option('--type <types>', 'one or more types, such as Q4_K_M,Q8_0', names, [])
     .option('--recipe <file>', 'take the outputs from a recipe (docs/recipe.md); --type adds more')
     .option(
       '--name <model>',

@@ -1,7 +1,7 @@
 /** Copies a model into LM Studio's models folder, which lists files as PUBLISHER/MODEL/FILE.gguf. */
 
 import { constants, createWriteStream, existsSync, readFileSync, statSync } from 'node:fs';
-import { chmod, copyFile, mkdir, open } from 'node:fs/promises';
+import { chmod, mkdir, open } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { basename, isAbsolute } from 'node:path';
 import { pipeline } from 'node:stream/promises';
@@ -9,6 +9,7 @@ import { FaultError } from '../../proto/fault.ts';
 import { modelName } from '../gguf-names.ts';
 import { rename, rm } from '../system/files.ts';
 import { join } from '../system/paths.ts';
+import { system } from '../system/system.ts';
 import { importFaults } from './faults.ts';
 import { hashFile, readChunks } from './read-chunks.ts';
 import type { ImportContext, Imported, ImportSource, Target } from './target.ts';
@@ -122,9 +123,9 @@ async function isSameFile(from: string, to: string, context: ImportContext): Pro
 /** Shares the blocks where the file system can. A hard link would let later changes to one file reach the other. */
 async function copy(from: string, to: string, context: ImportContext): Promise<void> {
   await rm(to, { force: true });
-  await copyFile(from, to, constants.COPYFILE_FICLONE_FORCE).catch(() =>
-    pipeline(readChunks(from, 'copy', context), createWriteStream(to)),
-  );
+  await system
+    .cloneFile(from, to)
+    .catch(() => pipeline(readChunks(from, 'copy', context), createWriteStream(to)));
   // Windows flushes only writable handles, and a clone of a read-only file is read-only.
   await chmod(to, statSync(to).mode | constants.S_IWUSR).catch(() => undefined);
   const handle = await open(to, 'r+');

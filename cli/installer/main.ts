@@ -7,8 +7,8 @@
  */
 
 import { execFileSync, spawnSync } from 'node:child_process';
-import { rmSync } from 'node:fs';
-import { join } from 'node:path';
+import { accessSync, constants, existsSync, rmSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { isOlder } from '../../proto/build.ts';
 
 declare const QUANTD_NODE_MIN: string;
@@ -45,6 +45,26 @@ function runNpm(args: string): { readonly status: number | null; readonly stdout
   });
 }
 
+function isWritable(folder: string): boolean {
+  if (!existsSync(folder)) return isWritable(dirname(folder));
+  try {
+    accessSync(folder, constants.W_OK | constants.X_OK);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** Node's installer for macOS, like most Linux distributions, leaves npm's folders to root. */
+function needsUserPrefix(prefix: string): boolean {
+  if (isWindows || ['bin', 'lib/node_modules'].every((name) => isWritable(join(prefix, name))))
+    return false;
+  if (!existsSync(join(prefix, 'bin/quantd'))) return true;
+  throw new Error(
+    `The quantd in ${prefix} would hide the new one. Run "sudo npm uninstall -g quantd", then paste the line again.`,
+  );
+}
+
 function install(tarball: string): void {
   if (!/^[\w.-]+\.tgz$/.test(tarball)) throw new Error('Name a package in the current folder.');
   checkNode();
@@ -52,12 +72,15 @@ function install(tarball: string): void {
   const prefix = runNpm('prefix -g');
   if (prefix.status !== 0)
     throw new Error('npm is missing. Install it, then paste the line again.');
-  if (runNpm(`install -g --no-audit --no-fund ./${tarball}`).status !== 0) {
+  const isForUser = needsUserPrefix(prefix.stdout.trim());
+  const scope = isForUser ? '-g --prefix "$HOME/.local"' : '-g';
+  if (runNpm(`install ${scope} --no-audit --no-fund ./${tarball}`).status !== 0) {
     const fix = isWindows
       ? 'If quantd is running, stop it, then paste the line again.'
       : 'If it lacks permission, run "npm config set prefix ~/.local", add ~/.local/bin to PATH, and paste the line again.';
     throw new Error(`npm could not install quantd. ${fix}`);
   }
+  if (isForUser) console.error('quantd is in ~/.local/bin. Add that to PATH for new terminals.');
   // PowerShell prefers this launcher to quantd.cmd, but by default refuses to run it.
   if (isWindows) rmSync(join(prefix.stdout.trim(), 'quantd.ps1'), { force: true });
 }

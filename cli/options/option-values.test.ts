@@ -2,7 +2,16 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
-import { metadataFile, tensorTypeFile, tensorTypes } from './option-values.ts';
+import {
+  layers,
+  list,
+  metadataFile,
+  mmprojTypes,
+  names,
+  tensorTypeFile,
+  tensorTypes,
+} from './option-values.ts';
+import { fileSizes } from './size-options.ts';
 
 test.each([
   ['attn_v=q8_0', ['attn_v=q8_0']],
@@ -36,4 +45,19 @@ test('a file in Windows-1252 is refused, not misread', () => {
 test('an endless file is refused at the size limit', () => {
   expect(() => metadataFile('/dev/zero')).toThrow('16 MiB');
   expect(() => tensorTypeFile('/dev/zero', [])).toThrow('16 MiB');
+});
+
+test('accepts lists whose commas PowerShell has turned into spaces', () => {
+  expect(names('Q4_K_M Q8_0', [])).toEqual(['Q4_K_M', 'Q8_0']);
+  expect(layers('1 2', [])).toEqual([1, 2]);
+  expect(mmprojTypes('F16 BF16')).toEqual(['F16', 'BF16']);
+  expect(tensorTypes('attn_v=q8_0 attn_k=q6_k', [])).toEqual(['attn_v=q8_0', 'attn_k=q6_k']);
+  expect(fileSizes('4 GB 5GB BF16', [])).toEqual([
+    { bytes: 4e9 },
+    { bytes: 5e9 },
+    { type: 'BF16' },
+  ]);
+  const file = saved('', 'utf8');
+  expect(list(`default ${file}`, [])).toEqual(['default', file]);
+  expect(list(`${file} 2.txt`, [])).toEqual([`${file} 2.txt`]);
 });

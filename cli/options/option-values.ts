@@ -2,6 +2,8 @@
  * Parses option values into lists and numbers.
  *
  *   text (and what came before) ──▶ list, layers, collect, wholeNumber ──▶ values
+ *
+ * Spaces also separate values, because npm's launcher for PowerShell turns commas into spaces.
  */
 
 import { closeSync, existsSync, openSync, readSync } from 'node:fs';
@@ -13,20 +15,33 @@ import type { GivenMetadata } from '../../proto/requests/requests.ts';
 import { resolve } from '../system/paths.ts';
 import { system } from '../system/system.ts';
 
-/** Adds comma-separated values to those of earlier uses of the option. */
+/** Adds comma-separated names to those of earlier uses of the option. */
+export function names(text: string, before: readonly string[]): string[] {
+  return [...before, ...(text.match(/[^\s,]+/g) ?? [])];
+}
+
+/** The same for files. */
 export function list(text: string, before: readonly string[]): string[] {
   return [
     ...before,
     ...text
       .split(',')
       .map((part) => part.trim())
-      .filter((part) => part !== ''),
+      .filter((part) => part !== '')
+      .flatMap(splitFiles),
   ];
+}
+
+/** A space is part of the path, unless every word names a file or a built-in text. */
+function splitFiles(text: string): string[] {
+  const words = text.split(' ');
+  const isFile = (word: string): boolean => /^default(-1)?$/.test(word) || existsSync(word);
+  return !existsSync(text) && words.every(isFile) ? words : [text];
 }
 
 /** Comma-separated layer numbers. */
 export function layers(text: string, before: readonly number[]): number[] {
-  const numbers = list(text, []).map((part) => {
+  const numbers = names(text, []).map((part) => {
     if (/^\d{1,6}$/.test(part)) return Number(part);
     throw new InvalidArgumentError(`${JSON.stringify(part)} is not a layer number.`);
   });
@@ -63,7 +78,7 @@ export function collect(text: string, before: readonly string[] = []): string[] 
 
 /** `PATTERN=TYPE`, or several with commas between them; any other comma belongs to a pattern. */
 export function tensorTypes(text: string, before: readonly string[]): string[] {
-  return [...before, ...text.split(/(?<=[^?]=\w+)\s*,\s*/).filter((part) => part !== '')];
+  return [...before, ...text.split(/(?<=[^?]=\w+)[\s,]+/).filter((part) => part !== '')];
 }
 
 /** A file for a request: the daemon works in another folder. */
@@ -145,10 +160,13 @@ export function seconds(text: string): number {
 /** `F16,BF16` or `none`; repeatable. */
 export function mmprojTypes(text: string, before: MmprojType[] = []): MmprojType[] {
   if (text.toLowerCase() === 'none') return [];
-  const types = text.split(',').map((name) => {
-    const type = MMPROJ_TYPES.find((each) => each === name.trim().toUpperCase());
-    if (type !== undefined) return type;
-    throw new InvalidArgumentError(`It must be none, or some of ${MMPROJ_TYPES.join(',')}.`);
-  });
+  const types = text
+    .trim()
+    .split(/[\s,]+/)
+    .map((name) => {
+      const type = MMPROJ_TYPES.find((each) => each === name.toUpperCase());
+      if (type !== undefined) return type;
+      throw new InvalidArgumentError(`It must be none, or some of ${MMPROJ_TYPES.join(',')}.`);
+    });
   return [...before, ...types];
 }

@@ -11,7 +11,13 @@ import { dirname } from 'node:path';
 import { createInterface } from 'node:readline';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { type FaultMessage, reasonOf } from '../../proto/fault.ts';
-import { type Area, type DoctorRequest, type Finding, found } from '../../proto/reports/doctor.ts';
+import {
+  type Area,
+  type DoctorRequest,
+  END_OF_FINDINGS,
+  type Finding,
+  found,
+} from '../../proto/reports/doctor.ts';
 import type { RunRequest } from '../../proto/requests/requests.ts';
 import { bundledDaemon, cacheDirectory, isFound } from '../client/daemon.ts';
 import { explainPrebuilt, kernelsPath, needsBuild } from '../client/kernels.ts';
@@ -50,17 +56,22 @@ export async function examine(
 async function check(script: string, area: Area, request: DoctorRequest): Promise<Finding[]> {
   const findings: Finding[] = [];
   let why = '';
+  let hasFinished = false;
   const child = spawn(process.execPath, [script, area]);
   // Not as an argument, where other users could read the token.
   child.stdin.on('error', () => undefined).end(JSON.stringify(request));
-  createInterface(child.stdout).on('line', (line) => findings.push(JSON.parse(line) as Finding));
+  createInterface(child.stdout).on('line', (line) => {
+    if (line === END_OF_FINDINGS) hasFinished = true;
+    else findings.push(JSON.parse(line) as Finding);
+  });
   createInterface(child.stderr).on('line', (line) => {
     why = line;
   });
   const signal = AbortSignal.timeout(1000 * SECONDS_MAX);
   try {
-    const [code, killedBy] = await once(child, 'close', { signal });
-    if (code === 0) return findings;
+    const [, killedBy] = await once(child, 'close', { signal });
+    // On Windows, Node 24 can crash while it exits.
+    if (hasFinished) return findings;
     why = killedBy ?? why;
   } catch (error) {
     why = signal.aborted ? `no answer in ${SECONDS_MAX} s` : reasonOf(error);

@@ -49,3 +49,17 @@ test('a launchd service can be reinstalled with new options, and removed', async
   await manager.remove();
   expect([manager.path, join(home, 'loaded')].filter(existsSync)).toEqual([]);
 });
+
+test('a launchd service does not log to its data directory, which may be on an external disk', async () => {
+  await managerOf('launchd').install(['node', 'quantd', 'up'], '/Volumes/SSD/data');
+  expect(loaded()).toContain(`<string>${home}/Library/Logs/quantd.log</string>`);
+});
+
+test('a scheduled task runs quantd under the supervisor', async () => {
+  writeFileSync(join(home, 'schtasks'), '#!/bin/sh\n', { mode: 0o755 });
+  const manager = managerOf('task-scheduler');
+  await manager.install(['node', 'quantd', 'up'], home);
+  expect(readFileSync(manager.path, 'utf16le')).toContain(
+    'supervisor.mjs" "10" "node" "quantd" "up"',
+  );
+});

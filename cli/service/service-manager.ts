@@ -11,13 +11,14 @@ import { dirname, normalize } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { FaultError } from '../../proto/fault.ts';
-import { findDaemon, stopDaemon } from '../client/daemon.ts';
+import { bundledDaemon, findDaemon, stopDaemon } from '../client/daemon.ts';
 import { commandFaults } from '../faults.ts';
 import { join } from '../system/paths.ts';
 import type { System } from '../system/system-interface.ts';
 import {
   AGENT_LABEL,
   launchdAgent,
+  RESTART_SECONDS,
   STOP_SECONDS,
   scheduledTask,
   stableCommand,
@@ -50,7 +51,8 @@ function launchd(): Manager {
   const path = join(homedir(), 'Library', 'LaunchAgents', `${AGENT_LABEL}.plist`);
   const domain = `gui/${userInfo().uid}`;
   const agent = `${domain}/${AGENT_LABEL}`;
-  const logOf = (directory: string): string => join(directory, 'service.log');
+  // The data directory may be on an external disk, where launchd cannot open a file.
+  const log = join(homedir(), 'Library', 'Logs', 'quantd.log');
   /** launchd refuses an agent while it still has one of that name, and it has one until its process ends. */
   const end = async (): Promise<void> => {
     const endMs = performance.now() + (STOP_SECONDS + 10) * 1000;
@@ -61,8 +63,9 @@ function launchd(): Manager {
   };
   return {
     path,
-    install: async (argv, directory) => {
-      write(path, launchdAgent(stabilize(argv), logOf(directory)));
+    install: async (argv) => {
+      mkdirSync(dirname(log), { recursive: true });
+      write(path, launchdAgent(stabilize(argv), log));
       await end();
       run('launchctl', 'bootstrap', domain, path);
       return [];
@@ -71,7 +74,7 @@ function launchd(): Manager {
       await end();
       rmSync(path);
     },
-    logCommand: (directory) => `tail ${shellWord(logOf(directory))}`,
+    logCommand: () => `tail ${shellWord(log)}`,
   };
 }
 
@@ -119,7 +122,9 @@ function taskScheduler(): Manager {
     path,
     install: async (argv, directory) => {
       const user = `${process.env['USERDOMAIN'] ?? hostname()}\\${username}`;
-      write(path, Buffer.from(`\ufeff${scheduledTask(argv, user)}`, 'utf16le'));
+      const supervisor = join(dirname(bundledDaemon()), 'supervisor.mjs');
+      const command = [process.execPath, supervisor, String(RESTART_SECONDS), ...argv];
+      write(path, Buffer.from(`\ufeff${scheduledTask(command, user)}`, 'utf16le'));
       await end();
       run('schtasks', '/create', ...task, '/xml', normalize(path), '/f');
       write(directoryFile, directory);

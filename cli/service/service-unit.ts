@@ -12,7 +12,7 @@ export const TASK_NAME = 'quantd';
 
 // The daemon finishes and writes its current tasks before it ends.
 export const STOP_SECONDS = 120;
-const RESTART_SECONDS = 10;
+export const RESTART_SECONDS = 10;
 
 /**
  * The command line that starts a Node program, and still works after Node is upgraded.

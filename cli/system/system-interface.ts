@@ -3,6 +3,10 @@
 import type { Socket } from 'node:net';
 
 export interface System {
+  /** Does what this system's shells leave undone. @throws FaultError if a shell has garbled the argument */
+  repairArgument(argument: string): string;
+  /** Makes a copy that shares the file's blocks; rejects if the file system cannot. */
+  cloneFile(from: string, to: string): Promise<void>;
   /** The same path with `/` between its parts. */
   toPortablePath(path: string): string;
   /** The error codes that mean that another program has a file open. */

@@ -19,6 +19,8 @@ export function listInstallLines({ url, sha256 }: PackageView, next: string): In
     `echo '${sha256}  ${file}' | "$(command -v shasum || echo sha256sum)" -c`,
     `{ command -v node >/dev/null || ! echo '${noNode}'; }`,
     install,
+    // The installer uses this folder if npm's own needs root.
+    'export PATH="$PATH:$HOME/.local/bin"',
     next,
   ];
   // The PowerShell that comes with Windows has no &&, and downloads slowly while it shows progress.

@@ -170,6 +170,20 @@ describe.skipIf(requireOrSkip('networks of a home', whyNot))('on a home network'
     await untilCluster(coordinator, (view) => connectedNames(view).length === 2, 'has both');
   });
 
+  test('a service starts before the network is up, and is reachable afterwards', async () => {
+    const [desk, attic] = hosts();
+    desk.run(`ip addr del ${desk.address}/24 dev e0`);
+    const coordinator = await start(['up', '--lan', '--no-invite'], 'desk', desk);
+    desk.run(`ip addr add ${desk.address}/24 dev e0`);
+    const { token } = await coordinator.cluster.invite({
+      uses: 1,
+      ttlSeconds: 600,
+      role: 'worker',
+    });
+    const worker = await start(['join', token], 'attic', attic);
+    expect(connectedNames(await worker.view())).toEqual(['desk']);
+  });
+
   test('a member reports that it is waiting, and finds its coordinator at a new address and port', async () => {
     const [desk, attic] = hosts();
     const coordinator = await start(['up', '--lan'], 'desk', desk);

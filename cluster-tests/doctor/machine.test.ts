@@ -60,6 +60,29 @@ test('reports kernels that miscompute or crash', async () => {
   await patient.finds('machine', { 'check-failed': /SIGILL.*quantd bugreport/ });
 });
 
+test('warns of Rosetta, and of a CPU that runs only the scalar kernels', async () => {
+  const patient = await Patient.make();
+  patient.write('bin/sysctl', '#!/bin/sh\n[ "$2" = sysctl.proc_translated ] && echo 1');
+  patient.pretend(
+    `if (process.argv[2] === 'machine') Object.defineProperty(process, 'platform', { value: 'darwin' });`,
+  );
+  await patient.finds('machine', { 'isa-slow': /Rosetta.*arm64/ });
+  patient.pretend(`const load = process.dlopen;
+    process.dlopen = (target, file) => {
+      load(target, file);
+      target.exports = { ...target.exports, Kernels: class extends target.exports.Kernels {
+        get info() { return { ...super.info, isa: 'scalar', isas: ['scalar'] }; }
+      } };
+    };`);
+  await patient.finds('machine', { 'isa-slow': /only the scalar.*AVX2/ });
+});
+
+test('a crash after the last finding is not reported', async () => {
+  const patient = await Patient.make();
+  patient.pretend(`process.exit = () => process.kill(process.pid, 'SIGKILL');`);
+  await patient.finds('disk', {});
+});
+
 test('a check that times out is only a warning', async () => {
   const patient = await Patient.make();
   patient.pretend(`process.dlopen = () => process.kill(process.pid, 'SIGSTOP');`);

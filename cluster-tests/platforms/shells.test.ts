@@ -139,6 +139,15 @@ describe.each(shells)('$name', ({ systems, syntax, program }) => {
     expect(await install(await servePackage(PLATFORM))).toContain('["join","-"]');
   });
 
+  if (syntax === sh) {
+    test("installs into ~/.local if npm's folder is not writable", async () => {
+      // Permissions would not stop root.
+      writeFileSync(at('lib'), '');
+      expect(await install(await servePackage(PLATFORM))).toContain('["join","-"]');
+      expect(existsSync(at('.local/bin/quantd'))).toBe(true);
+    });
+  }
+
   shellTest('installs nothing, and says why, if something is wrong', async () => {
     const served = await servePackage('linux-riscv64');
     const outputs = [await install({ ...served, sha256: '0'.repeat(64) }), await install(served)];

@@ -21,7 +21,7 @@ beforeAll(async () => {
   scratch = await makeScratch('strict');
   machine = prepareMachine(scratch.path, {
     command: [process.execPath, launcher],
-    environment: { NODE_OPTIONS: `--require "${RULES}"` },
+    environment: { NODE_OPTIONS: `--require "${RULES}"`, HOME: scratch.path },
     separator: '/',
   });
 });
@@ -29,9 +29,11 @@ afterAll(() => scratch.remove());
 
 test('strict mode rejects the file operations that Windows rejects', () => {
   const script = `
-    import { open, rename, symlink } from 'node:fs/promises';
+    import { mkdir, open, rename, symlink } from 'node:fs/promises';
     import { setTimeout } from 'node:timers/promises';
     const report = (work) => work.then(() => console.log('allowed'), (error) => console.log(error.message));
+    await mkdir('out', { recursive: true });
+    await report(mkdir('out'));
     const handle = await open('a', 'a');
     await report(handle.truncate(0));
     await report(symlink('a', 'b'));
@@ -42,7 +44,17 @@ test('strict mode rejects the file operations that Windows rejects', () => {
     await report(rename('a', 'b'));`;
   const args = ['--require', RULES, '--input-type=module', '--eval', script];
   const output = execFileSync(process.execPath, args, { cwd: scratch.path, encoding: 'utf8' });
-  expect(output).toMatch(/only appends\n.*privilege\n.*scanner.*\n.*is open\nallowed\n$/);
+  expect(output).toMatch(
+    /root of a drive\n.*only appends\n.*privilege\n.*scanner.*\n.*is open\nallowed\n$/,
+  );
+});
+
+test('a coarse CPU clock does not make calibration seem instant', async () => {
+  const output = await machine.run(
+    'plan ./inputs/qwen3 --type Q4_K_M --calibration default --threads 1 --json',
+  );
+  // It takes about a second, and a busy machine only raises the estimate.
+  expect(Number(/"measure","seconds":([^}]+)/.exec(output)?.[1])).toBeGreaterThan(0.05);
 });
 
 test.each(Object.entries(scenarios))('%s', async (name, scenario) => {

@@ -1,15 +1,17 @@
-// Makes node:fs on Linux follow the rules of Windows that Wine does not enforce. Load it with --require.
+// Makes Node on Linux follow the rules of Windows, and of an exFAT disk on macOS. Load it with --require.
 // Refusals of open files are EBUSY, since Linux does not retry EPERM.
 // @ts-check
 const fs = require('node:fs');
 const { syncBuiltinESMExports } = require('node:module');
-const { resolve } = require('node:path');
+const { Server } = require('node:net');
+const { basename, resolve } = require('node:path');
 
+const TICK_MICROSECONDS = 15_625;
 const SCAN_MS = 10;
 // By then the file is not held by a passing read, and Windows would refuse for good.
 const ATTEMPTS_MAX = 25;
 
-const { open, rename, rm } = fs.promises;
+const { mkdir, open, rename, rm } = fs.promises;
 /** @type {Map<string, number>} */
 const attempts = new Map();
 
@@ -73,6 +75,47 @@ fs.promises.open = async (path, flags, mode) => {
     handle.sync = () => Promise.reject(refusal('EPERM', 'the handle is read-only'));
   }
   return handle;
+};
+
+// A folder named `out` stands for the root of a drive.
+fs.promises.mkdir = new Proxy(mkdir, {
+  apply: (target, self, args) =>
+    basename(String(args[0])) === 'out' && fs.existsSync(args[0])
+      ? Promise.reject(refusal('EPERM', 'it is the root of a drive'))
+      : Reflect.apply(target, self, args),
+});
+
+Server.prototype.listen = new Proxy(Server.prototype.listen, {
+  apply: (target, server, args) => {
+    if (typeof args[0] !== 'string' || basename(args[0]) !== 'api.sock')
+      return Reflect.apply(target, server, args);
+    process.nextTick(() => server.emit('error', refusal('ENOTSUP', 'the disk has no sockets')));
+    return server;
+  },
+});
+
+/** @param {number} microseconds */
+const roundToTicks = (microseconds) => microseconds - (microseconds % TICK_MICROSECONDS);
+const { cpuUsage, dlopen } = process;
+
+process.cpuUsage = (before) => {
+  const { user, system } = cpuUsage(before);
+  return { user: roundToTicks(user), system: roundToTicks(system) };
+};
+
+/** The kernels read the CPU clocks of their threads themselves. @param {any} addon */
+process.dlopen = (addon, ...args) => {
+  dlopen(addon, ...args);
+  if (addon.exports.Kernels === undefined) return;
+  class Kernels extends addon.exports.Kernels {
+    get spent() {
+      const entries = Object.entries(super.spent);
+      return Object.fromEntries(
+        entries.map(([kind, seconds]) => [kind, roundToTicks(1e6 * seconds) / 1e6]),
+      );
+    }
+  }
+  addon.exports = { ...addon.exports, Kernels };
 };
 
 syncBuiltinESMExports();

@@ -162,7 +162,7 @@ const noExfat =
   whyFails('test', '-e', '/dev/fuse', '-a', '-e', '/dev/loop-control');
 if (noExfat !== undefined) console.log(`a drive without sockets: left out, ${noExfat}`);
 test.skipIf(noExfat !== undefined)(
-  'refuses a data directory on a file system without sockets',
+  'a data directory on a file system without sockets needs a home directory with them',
   async () => {
     const [image, drive] = [at('image'), at('drive')];
     execFileSync('truncate', ['-s', '64M', image]);
@@ -171,12 +171,13 @@ test.skipIf(noExfat !== undefined)(
     const device = execFileSync('losetup', ['-f', '--show', image], { encoding: 'utf8' }).trim();
     execFileSync('mount.exfat-fuse', [device, drive]);
     try {
-      expect(await faultOf(join(drive, 'data'), at('out'))).toMatchObject({
-        code: 'QD-7003',
-        exit: 3,
-      });
+      const command = [...args(at('out-exfat')), '--solo'];
+      const data = join(drive, 'data');
+      await mustRunQuantd(command, { data, environment: { HOME: scratch.path } });
+      const { stdout } = await runQuantd(command, { data, environment: { HOME: drive } });
+      expect(JSON.parse(stdout)).toMatchObject({ code: 'QD-7003', exit: 3 });
     } finally {
-      // The daemon reports the fault before it exits, so it may still have its log open.
+      // The daemon may still have its log open.
       execFileSync('umount', ['--lazy', drive]);
       execFileSync('losetup', ['-d', device]);
     }

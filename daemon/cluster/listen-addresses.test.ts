@@ -43,3 +43,16 @@ test('--listen takes hosts with ports and multiaddrs, and nothing else', () => {
     expect(() => parseListen(text), text).toThrow('QD-8262');
   }
 });
+
+test("--lan skips VirtualBox's adapter under any name, and ranks a hotspot last", () => {
+  const interfaces = {
+    'Ethernet 2': [{ ...entry('192.168.56.1'), mac: '0a:00:27:00:00:0b' }],
+    vboxnet0: [entry('192.168.57.1')],
+    'Local Area Connection* 2': [entry('192.168.137.1')],
+    'Wi-Fi': [entry('10.0.0.11')],
+  };
+  expect(listenAddresses({ lan: true, listen: [] }, 7421, interfaces)).toEqual([
+    '/ip4/10.0.0.11/tcp/7421',
+    '/ip4/192.168.137.1/tcp/7421',
+  ]);
+});

@@ -9,7 +9,7 @@
 import { isIP } from 'node:net';
 import type { networkInterfaces } from 'node:os';
 import { FaultError } from '../../proto/fault.ts';
-import { listLanAddresses } from '../adapters/system/lan-interfaces.ts';
+import { LAN_RANGES, listLanAddresses } from '../adapters/system/lan-interfaces.ts';
 import { plainAddress } from '../core/membership/address.ts';
 import { listenFaults } from './listen-faults.ts';
 
@@ -51,7 +51,7 @@ export function hostOf(address: string): string {
 
 /** Homes use 192.168, offices 10; the others mostly belong to overlays and virtual machines. */
 export function likeliestFirst(addresses: readonly string[]): string[] {
-  const ranks = [/^192\.168\./, /^10\./, /^172\./, /^100\./, /^f[cd]/, /^169\.254\./];
+  const ranks = [...LAN_RANGES, /^100\./, /^f[cd]/, /^169\.254\./];
   const rank = (address: string): number => {
     const found = ranks.findIndex((range) => range.test(hostOf(address)));
     return found < 0 ? ranks.length : found;

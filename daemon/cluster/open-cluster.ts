@@ -20,6 +20,7 @@ import {
 import { cryptography } from '../adapters/disk/cryptography.ts';
 import { openDurableFiles } from '../adapters/disk/durable-files.ts';
 import { transportFor, withoutToken } from '../adapters/hub/hub-origin.ts';
+import { cpuSeconds } from '../adapters/system/cpu-clock.ts';
 import { Internet } from '../adapters/wan/internet.ts';
 import { CONTRACT, type Sha256 } from '../core/ids/unit-id.ts';
 import { cleanName } from '../core/membership/names.ts';
@@ -149,11 +150,6 @@ async function openGuests(
     checkHub: (origin) => transportFor(origin, withoutToken(hub)),
   });
   return new Guests({ membership, ledger, worker, options: requested, hub, version, clock });
-}
-
-function cpuSeconds(): number {
-  const { user, system } = process.cpuUsage();
-  return (user + system) / 1e6;
 }
 
 /** Other programs need space too. */

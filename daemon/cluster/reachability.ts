@@ -19,6 +19,8 @@ export interface Peering {
   /** up: starts a cluster if there is none; join: waits until a command says which one to join. */
   readonly begins: 'up' | 'join';
   readonly lan: boolean;
+  /** Whether `lan` may start without a network, on the loopback address. */
+  readonly waitsForLan: boolean;
   /** Whether the data directory is a copy: then key and cluster belong to another machine. */
   readonly hasNewIdentity: boolean;
   /** Multiaddrs. */
@@ -47,6 +49,7 @@ export class Reachability {
 
   /** Whether other machines can connect at all. @throws FaultError of listenFaults */
   get isOpen(): boolean {
+    if (this.#peering.lan && this.#peering.waitsForLan) return true;
     return this.#wanted(0).some((address) => !isLoopback(address));
   }
 
@@ -95,8 +98,10 @@ export class Reachability {
     try {
       return listenAddresses(this.#peering, port, networkInterfaces());
     } catch (error) {
+      if (!(error instanceof FaultError)) throw error;
+      if (this.#peering.waitsForLan) return [`/ip4/127.0.0.1/tcp/${port}`];
       // Without any network for a moment, the open addresses stay open.
-      if (port !== 0 && error instanceof FaultError) return [];
+      if (port !== 0) return [];
       throw error;
     }
   }

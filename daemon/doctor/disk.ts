@@ -2,6 +2,7 @@
 
 import { existsSync } from 'node:fs';
 import { access, constants, statfs } from 'node:fs/promises';
+import { homedir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { hasEnded } from '../../proto/formats/run-record.ts';
 import { type DoctorRequest, type Finding, fine, found } from '../../proto/reports/doctor.ts';
@@ -75,9 +76,19 @@ async function* checkPlace(path: string, option: '--data' | '--out'): AsyncItera
   }
   const fileSystem = WITHOUT_SOCKETS.get(type);
   // Only writing would tell for certain.
-  if (option === '--data' && fileSystem !== undefined && !existsSync(join(path, 'api.sock'))) {
+  const mayLackSockets =
+    option === '--data' && fileSystem !== undefined && !existsSync(join(path, 'api.sock'));
+  if (mayLackSockets && !(await homeSupportsSockets())) {
     const text = `${path} is on ${fileSystem}, which may not support the socket that the daemon needs`;
     yield found('no-sockets', text, { hint: `if commands fail with QD-7003, ${other}` });
+  }
+}
+
+async function homeSupportsSockets(): Promise<boolean> {
+  try {
+    return !WITHOUT_SOCKETS.has((await statfs(homedir())).type);
+  } catch {
+    return false;
   }
 }
 

@@ -33,7 +33,7 @@ export async function* checkMachine(request: DoctorRequest): AsyncIterable<Findi
     yield ofFault('bad-setting', error);
   }
   yield fine(`quantd ${buildText(QUANTD_BUILD)}`);
-  yield request.needsBuild ? await checkCompiler(request) : checkKernels(addonPath);
+  yield request.needsBuild ? await checkCompiler(request) : await checkKernels(addonPath);
   yield checkMemory();
   const files = Number(/^Max open files +(\d+)/m.exec(await textOf('/proc/self/limits'))?.[1]);
   if (files < OPEN_FILES_MIN) {
@@ -44,13 +44,23 @@ export async function* checkMachine(request: DoctorRequest): AsyncIterable<Findi
   yield* checkDaemon(request);
 }
 
-function checkKernels(addonPath: string): Finding {
+async function checkKernels(addonPath: string): Promise<Finding> {
   try {
     // Loading runs the self-tests.
     const { isa, isas } = loadKernels({ addonPath, threads: 1 }).info;
     loadForward({ addonPath, threads: 1, planRegisters }).close();
-    if (isa !== 'scalar' || isas.length === 1) {
+    if (await system.isUnderRosetta()) {
+      return found('isa-slow', 'this Node is for Intel Macs, so Rosetta emulates the kernels', {
+        hint: 'install Node for arm64 from https://nodejs.org, then install quantd again',
+      });
+    }
+    if (isa !== 'scalar') {
       return fine(`${availableParallelism()} threads, ${isa}, self-test passed`);
+    }
+    if (isas.length === 1) {
+      return found('isa-slow', 'only the scalar kernels run here, which are many times slower', {
+        hint: "the others need AVX2 or NEON; in a virtual machine, choose the host's CPU type",
+      });
     }
     return found('isa-slow', `QUANTD_ISA chooses the slowest kernels of ${isas.join(', ')}`, {
       hint: 'remove it, unless the others fail their self-test',

@@ -8,7 +8,12 @@
 import '../polyfill.ts';
 import { json } from 'node:stream/consumers';
 import { reasonOf } from '../../proto/fault.ts';
-import type { Area, DoctorRequest, Finding } from '../../proto/reports/doctor.ts';
+import {
+  type Area,
+  type DoctorRequest,
+  END_OF_FINDINGS,
+  type Finding,
+} from '../../proto/reports/doctor.ts';
 
 type Check = (request: DoctorRequest) => AsyncIterable<Finding>;
 
@@ -28,7 +33,7 @@ try {
     process.stdout.write(`${JSON.stringify(finding)}\n`);
   }
   // A connection that is still being made would keep the process alive.
-  process.stdout.write('', () => process.exit(0));
+  process.stdout.write(`${END_OF_FINDINGS}\n`, () => process.exit(0));
 } catch (error) {
   process.stderr.write(reasonOf(error), () => process.exit(1));
 }

@@ -1,4 +1,4 @@
-/** The system calls that Node lacks on Windows, which the addon provides. */
+/** The system calls that Node lacks on Windows, which the addon provides. macOS needs only `isLocalDrive`. */
 
 export interface SystemCalls {
   /** Keeps the unwritten ranges of a file from taking disk space. False if that failed, as it does on exFAT. */

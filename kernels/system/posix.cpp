@@ -10,6 +10,7 @@
 #if defined(__APPLE__)
 #include <dlfcn.h>
 #include <pthread.h>
+#include <sys/mount.h>
 #include <sys/sysctl.h>
 #else
 #include <sys/auxv.h>
@@ -110,10 +111,14 @@ OpenSslUpdate FindOpenSslSha256() {
 
 void KeepAwake(bool) {}
 int RestrictToOwner(const char*) { return 0; }
-bool IsLocalDrive(const char*) { return false; }
 bool IsOnBattery() { return false; }
 
 #if defined(__APPLE__)
+
+bool IsLocalDrive(const char* path) {
+  struct statfs volume;
+  return statfs(path, &volume) == 0 && (volume.f_flags & MNT_LOCAL) != 0;
+}
 
 // Read-ahead is on by default.
 void File::AdviseSequential() const {}
@@ -146,6 +151,8 @@ ArmFeatures DetectArmFeatures() {
 #endif
 
 #else  // Linux
+
+bool IsLocalDrive(const char*) { return false; }
 
 void File::AdviseSequential() const { posix_fadvise(handle_, 0, 0, POSIX_FADV_SEQUENTIAL); }
 

@@ -52,7 +52,7 @@ export const problems = {
   'kernels-wrong': 'fault',
   /** `QUANTD_ISA` names an instruction set that cannot run here. */
   'isa-unavailable': 'fault',
-  /** `QUANTD_ISA` names a slower instruction set than the best one. */
+  /** The kernels are slow because of `QUANTD_ISA`, an old CPU or Rosetta. */
   'isa-slow': 'warning',
   /** The machine has less than 512 MiB of memory. */
   'little-memory': 'warning',
@@ -74,7 +74,7 @@ export const problems = {
   'disk-in-memory': 'warning',
   /** `--out` is on FAT, which limits files to 4 GiB. */
   'small-files': 'warning',
-  /** The data directory is on FAT, exFAT, SMB, 9P or FUSE, which may lack sockets. */
+  /** The data and home directories are on FAT, exFAT, SMB, 9P or FUSE, which may lack sockets. */
   'no-sockets': 'warning',
   /** The data directory belongs to another user, or has a newer format. */
   'data-refused': 'fault',
@@ -139,6 +139,9 @@ export interface Finding {
   /** A line for this machine's shell that fixes it. */
   readonly command?: string;
 }
+
+/** The line that follows the last finding of an area. */
+export const END_OF_FINDINGS = 'end';
 
 export const fine = (text: string): Finding => ({ level: 'ok', text });
 

@@ -1,5 +1,6 @@
 /**
  * Authenticates both ends of the local API on Windows, where any user can list named pipes and take a free name.
+ * Linux and macOS use it too if the data directory cannot hold a socket.
  *
  *   DATA/api.sock has an id ──▶ PROFILE/PIPE_TOKENS_FOLDER/<id> has the pipe's name and two tokens
  *   the client sends its token ──▶ the daemon answers with its own ──▶ HTTP
@@ -10,6 +11,8 @@
 
 /** Relative to the user's home. */
 export const PIPE_TOKENS_FOLDER = 'AppData/Local/quantd/Tokens';
+/** The same on Linux and macOS, where it also holds the sockets. */
+export const SOCKETS_FOLDER = '.local/state/quantd';
 export const PIPE_ID: RegExp = /^[0-9a-f]{32}$/;
 
 export interface PipeTokens {

@@ -5,7 +5,7 @@
  * never returns.
  */
 
-import { mkdir } from 'node:fs/promises';
+import { mkdir, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { codeOf } from '../../../proto/system-faults.ts';
 
@@ -16,6 +16,8 @@ export async function makeFolder(path: string, mode: number = 0o777): Promise<vo
   } catch (error) {
     const code = codeOf(error);
     if (code === 'EEXIST') return;
+    // Windows reports EPERM for the root of a drive.
+    if (code !== 'ENOENT' && (await stat(path).catch(() => undefined))?.isDirectory()) return;
     const above = dirname(path);
     if (code !== 'ENOENT' || above === path) throw error;
     await makeFolder(above, mode);

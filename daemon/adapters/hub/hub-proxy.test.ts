@@ -3,7 +3,7 @@
  * Method: the loopback hub under a name that only a loopback proxy can resolve.
  */
 
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { type LoopbackHub, startHub } from '../../../cluster-tests/support/hub/loopback-hub.ts';
 import { startProxy } from '../../../cluster-tests/support/hub/loopback-proxy.ts';
 import { memoryRepository } from '../../../cluster-tests/support/hub/repository.ts';
@@ -73,4 +73,12 @@ test('an address that is not a proxy is refused without being quoted', async () 
   const reading = read('http://hub.example', { HTTP_PROXY: 'ftp://me:word@host' }, 'config.json');
   await expect(reading).rejects.toThrow('QD-2525');
   await expect(reading).rejects.not.toThrow(/word/);
+});
+
+test("downloads do not use Node's own fetch", async () => {
+  const own = vi.spyOn(globalThis, 'fetch');
+  onTestFinished(() => own.mockRestore());
+  for (const environment of [{}, { HTTPS_PROXY: proxy.url }] as Record<string, string>[])
+    expect(await read(hub.url, environment, 'config.json')).toBe(SMALL);
+  expect(own).not.toHaveBeenCalled();
 });

@@ -7,6 +7,7 @@
 import type { Dispatcher } from 'undici';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type { HubProxy } from '../../../proto/requests/hub-access.ts';
+import { bundledFetch } from './bundled-fetch.ts';
 import { hubFaults } from './hub-faults.ts';
 
 // A proxy cannot reach a hub on this machine.
@@ -18,7 +19,7 @@ export function sendThrough({ https, http, except = '' }: HubProxy): typeof fetc
   return (input, init) => {
     const isSecure = new URL(input instanceof Request ? input.url : input).protocol === 'https:';
     const named = isSecure ? https : http;
-    if (named === undefined) return fetch(input, init);
+    if (named === undefined) return bundledFetch(input, init);
     const proxy = addressOf(named, isSecure ? 'HTTPS_PROXY' : 'HTTP_PROXY');
     const agent = agents.get(proxy.href) ?? openAgent(proxy, except);
     agents.set(proxy.href, agent);
@@ -32,12 +33,9 @@ async function sendBy(
   input: Parameters<typeof fetch>[0],
   init: RequestInit = {},
 ): Promise<Response> {
-  const { default: undici } = await import('undici');
-  // Node's own `fetch` is this package too, but its version differs from one Node to the next.
-  const send = undici.fetch as unknown as typeof fetch;
-  const options: object = { ...init, dispatcher: await agent };
+  const dispatcher = await agent;
   try {
-    return await send(input, options);
+    return await bundledFetch(input, init, dispatcher);
   } catch (error) {
     if (!(error instanceof TypeError)) throw error;
     const { cause } = error;
@@ -48,7 +46,6 @@ async function sendBy(
   }
 }
 
-/** Loads the package only if there is a proxy. */
 async function openAgent({ href }: URL, except: string): Promise<Dispatcher> {
   // In the bundle the package has no other names.
   const { default: undici } = await import('undici');

@@ -10,6 +10,7 @@
 
 import { setTimeout as delay } from 'node:timers/promises';
 import { FaultError } from '../../../proto/fault.ts';
+import { bundledFetch } from './bundled-fetch.ts';
 import { DiskBlob } from './disk-blob.ts';
 import { letGo, orAborted, partsOf, sentenceIn } from './hub-body.ts';
 import { hubFaults } from './hub-faults.ts';
@@ -106,7 +107,14 @@ export class HubTransport {
   #outage: Outage | undefined;
   readonly #wait: NonNullable<HubTransportOptions['wait']>;
 
-  constructor({ url, token, login, repository, send = fetch, wait = pause }: HubTransportOptions) {
+  constructor({
+    url,
+    token,
+    login,
+    repository,
+    send = bundledFetch,
+    wait = pause,
+  }: HubTransportOptions) {
     // An invalid header value would appear in the error of fetch, token and all.
     if (token !== undefined && !/^[\x21-\x7e]{1,512}$/.test(token)) {
       throw new FaultError(hubFaults.badToken);

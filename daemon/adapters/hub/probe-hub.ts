@@ -2,6 +2,7 @@
 
 import { reasonOf } from '../../../proto/fault.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
+import { bundledFetch } from './bundled-fetch.ts';
 import { sendThrough } from './hub-proxy.ts';
 import { isPassing, passingOf } from './hub-replies.ts';
 import { transportOf } from './open-hub.ts';
@@ -25,7 +26,7 @@ export async function probeHub(
   const url = transportOf('', access).hubUrl;
   const signal = AbortSignal.timeout(1000 * SECONDS_MAX);
   try {
-    const send = proxy === undefined ? fetch : sendThrough(proxy);
+    const send = proxy === undefined ? bundledFetch : sendThrough(proxy);
     const { status, headers } = await send(`${url}/api/whoami-v2`, {
       headers: token === undefined ? {} : { authorization: `Bearer ${token}` },
       redirect: 'manual',

@@ -3,23 +3,32 @@
 import { execFile } from 'node:child_process';
 import { totalmem } from 'node:os';
 import { promisify } from 'node:util';
+import type { SystemCalls } from '../../ports/system-calls.ts';
 import { posix, startInhibitor } from './posix.ts';
 import type { System } from './system-interface.ts';
 
+let nativeCalls: SystemCalls | undefined;
+
 export const macos: System = {
   ...posix,
+  useNativeCalls: (calls) => {
+    nativeCalls = calls;
+  },
   foldPath: (path) => path.normalize().toLowerCase(),
-  // The type numbers of `statfs` are not stable.
-  isLocalDisk: async () => false,
+  // Node's `statfs` lacks the mount flags, and its type numbers are not stable.
+  isLocalDisk: async (path) => nativeCalls?.isLocalDrive(path) === true,
   // `freemem` leaves out the page cache.
   availableMemory: totalmem,
-  isOnBattery: async () => {
-    const result = await promisify(execFile)('/usr/bin/pmset', ['-g', 'batt']).catch(
-      () => undefined,
-    );
-    return result?.stdout.includes("'Battery Power'") === true;
-  },
+  isUnderRosetta: async () => (await readOutput('sysctl', '-n', 'sysctl.proc_translated')) === '1',
+  isOnBattery: async () =>
+    (await readOutput('/usr/bin/pmset', '-g', 'batt')).includes("'Battery Power'"),
   preventSleep: (onFailure) => startInhibitor('caffeinate', ['-i'], onFailure),
   localNetworkHint:
     'allow your terminal, or node for a service, in System Settings > Privacy & Security > Local Network',
 };
+
+/** The output is empty if the program fails. */
+async function readOutput(program: string, ...args: string[]): Promise<string> {
+  const result = await promisify(execFile)(program, args).catch(() => undefined);
+  return result?.stdout.trim() ?? '';
+}

@@ -1,4 +1,4 @@
-/** The local API over a named pipe. Read next: proto/system/pipe-handshake.ts. */
+/** The local API over a named pipe, or a socket outside the data directory. Read next: proto/system/pipe-handshake.ts. */
 
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
@@ -42,12 +42,12 @@ export class NamedPipe implements LocalApiTransport {
       server.emit('connection', socket);
       socket.write(tokens.daemonToken);
     };
+    await mkdir(this.#tokensFolder, { recursive: true, mode: 0o700 });
     const listener = createServer((socket) => void admit(socket));
     await once(listener.listen(tokens.pipe), 'listening');
 
     await this.#removeTokens(await readText(path).catch(() => ''));
-    await mkdir(this.#tokensFolder, { recursive: true });
-    await writeFile(join(this.#tokensFolder, id), JSON.stringify(tokens));
+    await writeFile(join(this.#tokensFolder, id), JSON.stringify(tokens), { mode: 0o600 });
     await writeFile(path, id);
     return async () => {
       await this.#removeTokens(id);

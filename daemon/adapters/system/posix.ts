@@ -1,31 +1,14 @@
 /** The parts that Linux and macOS share. */
 
 import { spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { chmod, open, rm, stat } from 'node:fs/promises';
-import { connect } from 'node:net';
+import { chmod, open, stat } from 'node:fs/promises';
 import { sh } from '../../../proto/system/shell.ts';
-import type { LocalApiTransport, System } from './system-interface.ts';
+import type { System } from './system-interface.ts';
+import { unixSocket } from './unix-socket.ts';
 
 const OTHERS_MAY = 0o077;
 // In such a directory, as in /tmp, others can add files, but neither replace nor open ours.
 const STICKY = 0o1000;
-
-const unixSocket: LocalApiTransport = {
-  // The limit on macOS, without the terminating NUL.
-  pathBytesMax: 103,
-  listen: async (server, path) => {
-    await rm(path, { force: true });
-    await once(server.listen(path), 'listening');
-    await chmod(path, 0o600);
-    return () => new Promise((resolve) => server.close(() => resolve()));
-  },
-  connect: async (path) => {
-    const socket = connect(path);
-    await once(socket, 'connect');
-    return socket;
-  },
-};
 
 async function isOpenToOthers(directory: string): Promise<boolean> {
   const { mode } = await stat(directory);
@@ -53,6 +36,7 @@ export const posix: Omit<System, Unshared> = {
     const directory = await open(path, 'r');
     await directory.sync().finally(() => directory.close());
   },
+  isUnderRosetta: async () => false,
   makeSparse: () => undefined,
   restrictToOwner: async (directory) => {
     const { mode } = await stat(directory);

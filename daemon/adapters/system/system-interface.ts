@@ -34,6 +34,8 @@ export interface System {
   /** Undefined if the permissions cannot be read. */
   isOpenToOthers(directory: string): Promise<boolean | undefined>;
 
+  /** Whether this is an x64 Node on Apple silicon. */
+  isUnderRosetta(): Promise<boolean>;
   /** The memory that a program can get, including the page cache. */
   availableMemory(): number;
   /** Never rejects: a machine that reports nothing counts as having no battery. */

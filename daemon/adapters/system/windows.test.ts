@@ -1,6 +1,7 @@
 import { expect, test, vi } from 'vitest';
 import { retryWhileBusy } from '../../../proto/system/retry-busy.ts';
 import { checkStorable } from '../hub/hub-file.ts';
+import { hasFineSteps } from './cpu-clock.ts';
 import { chooseMulticastAddress, type Interfaces, listLanAddresses } from './lan-interfaces.ts';
 import { linux } from './linux.ts';
 import { Windows } from './windows.ts';
@@ -73,4 +74,16 @@ test('leaves out virtual adapters, but not an external switch of Hyper-V', () =>
   ) as Interfaces;
   expect(listLanAddresses(interfaces)).toEqual(['100.64.0.7', '192.168.1.7']);
   expect(chooseMulticastAddress(interfaces)).toBe('192.168.1.7');
+});
+
+test.each([
+  [1e-6, true],
+  [1 / 64, false],
+])('a CPU clock with ticks of %f s can time benchmarks: %s', (tick, isFine) => {
+  let seconds = 0;
+  const read = (): number => {
+    seconds += 5e-5;
+    return Math.floor(seconds / tick) * tick;
+  };
+  expect(hasFineSteps(read)).toBe(isFine);
 });

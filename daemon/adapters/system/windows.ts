@@ -74,6 +74,10 @@ export class Windows implements System {
     return undefined;
   }
 
+  async isUnderRosetta(): Promise<boolean> {
+    return false;
+  }
+
   availableMemory(): number {
     return freemem();
   }
