@@ -55,7 +55,12 @@ async function ask({
   else input.write(answer);
   const terminal = { in: input, out, err, json: json ?? false } as never;
   const mayGoOn = await confirmRun(client, request, terminal);
-  return { mayGoOn, asked, shown: String(out.read() ?? ''), said: String(err.read() ?? '') };
+  return {
+    mayGoOn,
+    asked,
+    shown: String(out.read(out.readableLength) ?? ''),
+    said: String(err.read(err.readableLength) ?? ''),
+  };
 }
 
 test('a long run shows its estimate and starts only after confirmation', async () => {
@@ -95,7 +100,7 @@ test('an error while planning starts on a cleared line', async () => {
   const client = { run: () => expect.fail('the daemon is gone') };
   const terminal = { in: { isTTY: true }, err, json: false } as never;
   await expect(confirmRun(client, quantize, terminal)).rejects.toThrow('the daemon is gone');
-  expect(String(err.read())).toBe('planning\r\u001b[2K');
+  expect(String(err.read(err.readableLength))).toBe('planning\r\u001b[2K');
 });
 
 test('does not prompt without a terminal, with --json, for a dry run or for a conversion', async () => {
