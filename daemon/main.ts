@@ -171,6 +171,7 @@ async function openWork(settings: Settings, log: LogFile) {
     records: await openRunRecords(join(settings.dataDirectory, RUNS_FOLDER)),
     peers: opened && {
       network: () => (opened.cluster.isCoordinator ? network : undefined),
+      worksFor: () => opened.cluster.worksFor,
       probed: () => opened.cluster.probed(),
       bytesPerSecond: opened.hello.bytesPerSecond,
       multiplicationsPerSecond: opened.hello.multiplicationsPerSecond,

@@ -73,13 +73,25 @@ import { Dispatcher } from './roles/spread/dispatcher.ts';
 import { spreadRun } from './roles/spread/spread-run.ts';
 import { type StartPorts, startRun } from './roles/start-run.ts';
 import type { Settings } from './settings.ts';
-import { memoryBytes } from './settings.ts';
 
 // Each sample wakes the daemon; at 10 ms that was most of what an idle one cost.
 const DELAY_RESOLUTION_MS = 250;
 
 const SPREAD_PLAN_NOTICE =
   'with --spread, one machine makes this model alone; the estimate is for this one';
+
+// The commands that a coordinator shares with its workers.
+const SHARED_KINDS: readonly RunRequest['kind'][] = [
+  'quantize',
+  'release',
+  'imatrix',
+  'score',
+  'tune',
+  'reproduce',
+];
+
+const aloneNotice = (owner: string): string =>
+  `this machine is a worker, so the command runs here alone. To use the cluster, run it on ${owner}, or leave and join again with a token from: quantd invite --role coordinator`;
 
 interface ServiceOptions {
   readonly settings: Settings;
@@ -99,6 +111,8 @@ interface ServiceOptions {
 interface ServicePeers {
   /** The network for this machine's runs; undefined if it may not give leases. */
   readonly network: () => Network | undefined;
+  /** The name of the cluster owner, if this machine is only a worker. */
+  readonly worksFor: () => string | undefined;
   /** Resolves when the speeds of the present links are known. */
   readonly probed: () => Promise<void>;
   readonly bytesPerSecond: number;
@@ -152,7 +166,7 @@ export class Service implements LocalService {
       dataDirectory: settings.dataDirectory,
       withWeights: (bytes, use) => withWeights(settings.dataDirectory, bytes, use),
       machine: settings.name,
-      totalMemoryBytes: memoryBytes(),
+      totalMemoryBytes: settings.totalMemoryBytes,
       spentSeconds: () => {
         const { compute, hash } = kernels.spent();
         return { kernels: cpuSeconds(() => compute + hash), process: cpuSeconds() };
@@ -279,6 +293,8 @@ export class Service implements LocalService {
     if (loss !== undefined) {
       report({ type: 'notice', text: `the log cannot be written: ${loss}` });
     }
+    const owner = SHARED_KINDS.includes(request.kind) ? this.#peers?.worksFor() : undefined;
+    if (owner !== undefined) note({ type: 'notice', text: aloneNotice(owner) });
     try {
       await this.#peers?.probed();
       const ports = { ...commandPorts, ...costs.ports, watch };

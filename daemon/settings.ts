@@ -93,6 +93,7 @@ export function parseSettings(
       values.ram === undefined
         ? Math.max(ramBytes, Math.floor(RAM_SHARE_MAX * memoryBytes()))
         : undefined,
+    totalMemoryBytes: memoryBytes(),
     diskBytes: values.disk === undefined ? undefined : parseBytes('--disk', values.disk),
     threads,
     peering: parsePeering(values, environment['QUANTD_DHT']),

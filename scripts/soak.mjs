@@ -172,6 +172,20 @@ const parts = [
     'run',
     'cluster-tests/full-size/source-reads.test.ts',
   ],
+  [
+    'the same 26B on three machines with 30, 15 and 15 GiB of disk',
+    'node_modules/vitest/vitest.mjs',
+    'run',
+    'cluster-tests/full-size/three-machines.test.ts',
+  ],
+  [
+    '200 simulated runs of --best whose workers keep the source',
+    'scripts/simulate.mjs',
+    '--best',
+    '--pooled',
+    '--count',
+    '200',
+  ],
 ];
 
 const page = `${root}/docs/internals/soak.md`;

@@ -32,7 +32,7 @@ export function renderEstimate(estimate: RunEstimate): string[] {
     ...renderStrategy(estimate),
     ...renderPeers(peers),
     ...weak.flatMap(({ name, why }) => wrapped(`left out: ${name}: ${why}`, '  ')),
-    `time     ${seconds === null ? 'not known' : `about ${secondsText(seconds)}`}`,
+    `time     ${seconds === null ? 'not known' : `about ${secondsText(seconds)}`}${aloneText(estimate)}`,
     ...renderStages(estimate),
     ...(scoreSeconds
       ? [`  a release takes ${secondsText(scoreSeconds)} more, to score its files`]
@@ -41,6 +41,12 @@ export function renderEstimate(estimate: RunEstimate): string[] {
     ...wrapped(`estimated ${estimate.basis.join('; ')}`, '  '),
     ...faults.flatMap(renderFault),
   ];
+}
+
+function aloneText({ aloneSeconds }: RunEstimate): string {
+  if (aloneSeconds === undefined) return '';
+  if (aloneSeconds === null) return ' · this machine could not do it alone';
+  return ` · ${secondsText(aloneSeconds)} on this machine alone`;
 }
 
 const overlapTexts = {
@@ -69,7 +75,7 @@ function renderSlowDisk({ reads, seconds }: RunEstimate): string[] {
 }
 
 function renderPeers(peers: readonly EstimatedPeer[]): string[] {
-  const measures = peers.some(({ layers }) => layers !== undefined);
+  const measures = peers.some(({ layers, layerCount }) => (layers ?? layerCount) !== undefined);
   const cells = (row: readonly string[], layers: string): string[] => {
     const [name = '', share = '', ...rest] = row;
     return [`  ${name}`, share, ...(measures ? [layers] : []), ...rest];
@@ -84,7 +90,10 @@ function renderPeers(peers: readonly EstimatedPeer[]): string[] {
       ofText(ramBytes, ramOffered),
       seconds === null ? '?' : secondsText(seconds),
     ];
-    return cells(row, layers === undefined ? '' : `${layers.from}-${layers.to - 1}`);
+    return cells(
+      row,
+      layers === undefined ? `${peer.layerCount ?? ''}` : `${layers.from}-${layers.to - 1}`,
+    );
   });
   const head = cells(['machine', 'share', 'disk/offered', 'RAM/offered', 'busy'], 'layers');
   const numbers = measures ? [1, 2, 3, 4, 5] : [1, 2, 3, 4];

@@ -8,7 +8,6 @@
 import { existsSync, mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import type { RunEvent } from '../../proto/events/events.ts';
 import { tensorFileBytes } from '../download/streamed.ts';
 import { openOracle, whyNoOracle } from '../oracle/llama.ts';
 import { root } from '../support/built.ts';
@@ -16,33 +15,30 @@ import { makeMemoryGroup, whyNoMemoryGroups } from '../support/cgroups.ts';
 import { LAYOUTS } from '../support/checkpoints/layouts.ts';
 import { type Daemon, startDaemon } from '../support/cluster.ts';
 import { startRun } from '../support/cluster-run.ts';
-import { type LoopbackHub, startHub, startHubAt } from '../support/hub/loopback-hub.ts';
+import { startHub, startHubAt } from '../support/hub/loopback-hub.ts';
 import type { Repository } from '../support/hub/repository.ts';
 import { virtualRepository } from '../support/hub/virtual-repository.ts';
 import { requireOrSkip, whyFails } from '../support/privileges.ts';
 import { createImage, withUncachedImage } from '../support/small-disk.ts';
 import { isLeftToSoak } from '../support/soak.ts';
+import {
+  argsFor,
+  DEFAULTS,
+  isHalfCalibrated,
+  KNOWN_SHA256,
+  NAME,
+  OPTIONS,
+  SIZE,
+} from './best-command.ts';
 import { generateModel } from './models.ts';
 import { formatGiB, RunRecord } from './run-record.ts';
 
-const { QUANTD_TEST_SIZE = '26B', QUANTD_TEST_DISK_GIB = '30', QUANTD_TEST_OPTIONS } = process.env;
+const { QUANTD_TEST_DISK_GIB = '30' } = process.env;
 const DISK_BYTES = Number(QUANTD_TEST_DISK_GIB) * 2 ** 30;
 const MEMORY_BYTES = 8 * 2 ** 30;
-const FOLDER = join(root, 'build/full-size', QUANTD_TEST_SIZE);
-const NAME = 'test-org/generated';
-const DEFAULTS = ['--type', 'Q4_K_M', '--best', '--method', '4'];
-const OPTIONS = [...DEFAULTS, ...(QUANTD_TEST_OPTIONS ?? '--chunks 8 --score-chunks 2').split(' ')];
+const FOLDER = join(root, 'build/full-size', SIZE);
 const PROMPT = [2, 300, 301, 302];
 const NEW_TOKENS = 3;
-
-const argsFor = (hub: LoopbackHub, disk: string): string[] => [
-  NAME,
-  '--hub-url',
-  hub.url,
-  '--out',
-  join(disk, 'out'),
-  '--json',
-];
 
 /** Mounts the disk, and lets `work` start daemons on it that share the limited memory. */
 function withMachine<Result>(
@@ -81,13 +77,6 @@ async function plan(repository: Repository, options: readonly string[]) {
   });
 }
 
-/** A stream has one progress bar for each sweep, and calibrates in the one that follows the search. */
-function isHalfCalibrated(event: RunEvent, events: readonly RunEvent[]): boolean {
-  if (event.type !== 'progress' || event.bytesDone < event.bytesTotal / 2) return false;
-  if (event.stage !== 'stream') return event.stage === 'measure';
-  return events.slice(0, events.indexOf(event)).some(({ type }) => type === 'mix');
-}
-
 /** Kills the daemon once, repeats the command, and returns the event of its output. */
 async function quantize(repository: Repository, disk: string, record: RunRecord) {
   const { figures } = record;
@@ -99,7 +88,11 @@ async function quantize(repository: Repository, disk: string, record: RunRecord)
     const start = async () => {
       const daemon = await up();
       const run = startRun(['quantize', ...argsFor(hub, disk), ...OPTIONS], daemon.data);
-      return { daemon, run, ended: record.watch(run, { hub, sourceBytes, disk, pid: daemon.pid }) };
+      return {
+        daemon,
+        run,
+        ended: record.watch(run, { hub, sourceBytes, machines: [{ name: 'pc', disk, daemon }] }),
+      };
     };
     if (!figures.wasKilled) {
       const { daemon, run, ended } = await start();
@@ -151,7 +144,7 @@ test.skipIf(isSkipped)(TITLE, { tags: ['soak'], timeout: 12 * 3600_000 }, async 
   const disk = join(FOLDER, 'disk');
   if (existsSync(`${disk}.img`)) record.log(`resuming; delete ${FOLDER} to start over`);
   else createImage(disk, DISK_BYTES);
-  const model = await generateModel(QUANTD_TEST_SIZE);
+  const model = await generateModel(SIZE);
   const repository = await virtualRepository(NAME, model, LAYOUTS['two-shards']);
 
   const planned = await plan(repository, OPTIONS);
@@ -164,13 +157,15 @@ test.skipIf(isSkipped)(TITLE, { tags: ['soak'], timeout: 12 * 3600_000 }, async 
   record.figures.output ??= await quantize(repository, disk, record);
   record.save();
   const { path, bytes, sha256 } = record.figures.output;
-  const { seconds, downloads, peakDiskBytes, peakAnonymousBytes } = record.figures;
+  const { seconds, downloads } = record.figures;
+  const { peakDiskBytes, peakAnonymousBytes } = record.findMachine('pc');
   logPlans();
   record.log(
     `run: ${downloads.toFixed(3)} downloads, disk ${formatGiB(peakDiskBytes)}, memory ${formatGiB(peakAnonymousBytes)}, ${seconds.toFixed(0)} s`,
   );
   record.log(`output: ${bytes} bytes, SHA-256 ${sha256}`);
 
+  if (KNOWN_SHA256) expect.soft(sha256).toBe(KNOWN_SHA256);
   expect.soft(downloads, 'downloads').toBeLessThanOrEqual(2.3);
   const diskError = Math.abs(planned.diskBytes / peakDiskBytes - 1);
   expect.soft(diskError, 'error of the planned disk space').toBeLessThanOrEqual(0.25);

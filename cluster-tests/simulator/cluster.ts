@@ -365,7 +365,12 @@ export class Cluster {
     // Guests only help with a source that is on a hub.
     const remote =
       this.#measuring?.openRemote(process) ?? (this.#simulatedGuests && downloadedRemote);
-    return this.#streaming?.open(process, source) ?? { ...source, remote };
+    return (
+      this.#streaming?.open(process, source, this.#measuring?.openRemote(process)) ?? {
+        ...source,
+        remote,
+      }
+    );
   }
 
   get #damaged(): PeerId | undefined {

@@ -61,7 +61,7 @@ export function baseRequest({ outputs, stream }: Scenario): QuantizeRequest {
     source: SOURCE,
     out: OUT,
     assembly: outputs === 'collected' ? 'pooled' : outputs,
-    stream: stream && true,
+    stream: stream && !stream.workersKeep ? true : undefined,
     shareCalibration: true,
   });
 }

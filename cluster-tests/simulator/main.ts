@@ -1,7 +1,7 @@
 /**
  * Main: runs seeds from the command line.
  *
- *   npm run simulate -- [--measure | --best | --pooled] [--guests | --stream] [--seed N] [--count N] [--from N]
+ *   npm run simulate -- [--measure | --best] [--guests | --stream | --pooled] [--seed N] [--count N] [--from N]
  *   npm run simulate -- --chances
  *
  * One seed is told event by event; of many only those that fail.
@@ -17,6 +17,7 @@ import {
   simulateGuests,
   simulateMeasure,
   simulatePooled,
+  simulatePooledBest,
   simulateStream,
   simulateStreamedBest,
   simulateStreamedMeasure,
@@ -41,7 +42,11 @@ const { values } = parseArgs({
 });
 const quantize = values.stream ? simulateStream : values.pooled ? simulatePooled : simulate;
 const measure = values.stream ? simulateStreamedMeasure : simulateMeasure;
-const best = values.stream ? simulateStreamedBest : simulateBest;
+const best = values.stream
+  ? simulateStreamedBest
+  : values.pooled
+    ? simulatePooledBest
+    : simulateBest;
 const guests = [{ owner: 'a' }, { owner: 'b' }, { owner: 'x', lies: 0.2 }, { owner: 'y', lies: 1 }];
 const withGuests = (seed: number, options = {}): Promise<Outcome> =>
   simulateGuests(seed, { ...options, guests, measures: values.measure });

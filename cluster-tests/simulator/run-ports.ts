@@ -47,7 +47,10 @@ export function openPorts(life: Life, { scenario, plant, files, source }: PortPa
     dataDirectory: 'data',
     textDirectory: TEXTS,
     splitPath: (path) => ({ directory: posix.dirname(path), file: posix.basename(path) }),
-    freeSpaceOf: async () => undefined,
+    freeSpaceOf: async (directory) =>
+      directory === 'data' && scenario.stream?.workersKeep === 'all'
+        ? { disk: 'data', freeBytes: 0, allocatedBytes: 0 }
+        : undefined,
     openSource: async () => source,
     openFile: (path) => files.openFile(disk, path),
     openOutputs: async () => disk.openFor(process),

@@ -47,6 +47,8 @@ export interface StreamScenario {
   readonly prefetches: boolean;
   /** No task is repeated until a window with blocks of the damaged machine has ended. */
   readonly isCaughtLate: boolean;
+  /** The layers that workers keep between sweeps: their own, or all because the coordinator has no space. Default: none. */
+  readonly workersKeep?: 'own' | 'all';
 }
 
 export interface Scenario {

@@ -126,10 +126,12 @@ export async function simulateBest(
   const scenario = { ...invented, ...bestScenario(seed, invented), ...options.scenario };
   const reference = await runReference(scenario);
   const outcome = await simulateMeasure(seed, { ...options, scenario }, reference);
+  const mayLackPlainScores = scenario.outputs === 'left' || scenario.stream !== undefined;
   const expected = {
     imatrix: reference.imatrix,
     scores: scenario.outputs === 'left' ? undefined : reference.scores,
-    plainScores: scenario.outputs === 'left' || scenario.stream ? undefined : reference.plainScores,
+    plainScores:
+      mayLackPlainScores && !outcome.best?.plainScores ? undefined : reference.plainScores,
   };
   const wrong = (['imatrix', 'scores', 'plainScores'] as const).find(
     (key) => expected[key] !== undefined && expected[key] !== outcome.best?.[key],
@@ -145,6 +147,23 @@ export function simulateStreamedBest(
   options: SimulateOptions<MeasureScenario> = {},
 ): ReturnType<typeof simulateMeasure> {
   const scenario = { ...streamed(seed), hub: undefined, ...options.scenario };
+  return simulateBest(seed, { ...options, scenario });
+}
+
+/** A stream whose workers keep their layers. Some cannot reach the hub, which for some seeds also sends wrong bits. */
+export function simulatePooledBest(
+  seed: number,
+  options: SimulateOptions<MeasureScenario> = {},
+): ReturnType<typeof simulateMeasure> {
+  const { stream, ...machines } = streamed(seed);
+  const scenario: Partial<MeasureScenario> = {
+    ...machines,
+    stream: stream && { ...stream, workersKeep: seed % 3 === 0 ? 'all' : 'own' },
+    hub: { flips: seed % 7 === 0 ? 0.02 : 0, hasNoWay: seed % 4 < 2 ? [2] : [] },
+    replicas: 1,
+    outputs: undefined,
+    ...options.scenario,
+  };
   return simulateBest(seed, { ...options, scenario });
 }
 

@@ -7,7 +7,7 @@
 import type { SourceRange } from '../../daemon/core/checkpoint/checkpoint.ts';
 import { contains, endOf } from '../../daemon/core/run/byte-ranges.ts';
 import type { LayerWindow } from '../../daemon/core/run/windows.ts';
-import type { PartialFiles, Source } from '../../daemon/ports/index.ts';
+import type { PartialFiles, RemoteFiles, Source } from '../../daemon/ports/index.ts';
 import { within } from '../../daemon/roles/runs/costs.ts';
 import type { RunPorts } from '../../daemon/roles/runs/run-ports.ts';
 import { CheckedFiles } from '../../daemon/roles/windows/checked-files.ts';
@@ -70,7 +70,8 @@ export class Streaming {
     });
   }
 
-  open(process: Process, source: Source): Source {
+  /** @param hub serves the ranges that do not come as segments, some of them with a wrong bit */
+  open(process: Process, source: Source, hub: RemoteFiles | undefined): Source {
     const read: Source['read'] = async (file, offset, into, signal) => {
       signal?.throwIfAborted();
       this.#seeRead({ file, offset, bytes: into.length });
@@ -78,8 +79,12 @@ export class Streaming {
     };
     const missingBytes = async (files: readonly string[]) =>
       files.reduce((sum, file) => sum + (this.#files.get(file)?.length ?? 0), 0);
-    const remote = { ...downloadedRemote, missingBytes, read: source.read };
-    return { ...source, read, remote, partial: this.#openPartial(process) };
+    const remote = { ...downloadedRemote, missingBytes, read: (hub ?? source).read };
+    const partial = this.#openPartial(process);
+    const discard = async (): Promise<void> => {
+      this.#record = undefined;
+    };
+    return { ...source, read, remote, partial: hub ? { ...partial, discard } : partial };
   }
 
   #openPartial(process: Process): PartialFiles {
@@ -91,6 +96,10 @@ export class Streaming {
           const ms = this.#world.rng.skewed(1, FETCH_MS_MAX);
           await process.later(ms, `fetch ${segment.file}`, () => this.#stored.push(segment));
         }
+      },
+      copySegment: async (segment, from, signal) => {
+        await from.read(segment.file, segment.offset, new Uint8Array(segment.bytes), signal);
+        await process.later(1, 'copy a segment', () => this.#stored.push(segment));
       },
       hashSegment: (segment, state) =>
         process.later(1, 'hash a segment', () => {

@@ -49,7 +49,8 @@ export function createImage(path: string, bytes: number): void {
     '-q',
     '-m0',
     '-b4096',
-    '-N8192',
+    // A worker has a file for each piece of its layers.
+    `-N${bytes > 2 ** 32 ? 65_536 : 8192}`,
     '-O^has_journal,^resize_inode',
     image,
   ]);

@@ -165,6 +165,14 @@ export class Cluster implements LocalCluster {
     return this.#membership.roleOf(this.#membership.self) === 'coordinator';
   }
 
+  /** The name of the cluster owner, if this machine is one of its workers. */
+  get worksFor(): string | undefined {
+    const membership = this.#membership;
+    const owner = membership.state?.cluster;
+    if (owner === undefined || membership.roleOf(membership.self) !== 'worker') return undefined;
+    return membership.require().roster.member(owner)?.name;
+  }
+
   /** Resolves when the speeds of the present links are known. */
   async probed(): Promise<void> {
     await this.#clusterNode.node?.probed();

@@ -46,6 +46,8 @@ export interface MachineSettings extends Build {
   readonly ramBytes: number;
   /** Without `--ram`: the memory that a layer may take if it needs more than `ramBytes`. */
   readonly ramBytesMax?: number | undefined;
+  /** All of this machine's memory, or its control group's limit. */
+  readonly totalMemoryBytes: number;
   /** Disk that peers may use here; undefined for no limit but the disk. */
   readonly diskBytes: number | undefined;
   /** With 0 it computes nothing for others, and executes its own runs with one thread. */
@@ -107,6 +109,7 @@ export async function openCluster(options: OpenClusterOptions): Promise<OpenedCl
     threads: settings.threads,
     ramBytes: settings.ramBytes,
     ramBytesMax: settings.ramBytesMax,
+    totalMemoryBytes: settings.totalMemoryBytes,
     diskBytes: settings.diskBytes ?? (await halfOfFree(dataDirectory)),
     bytesPerSecond: await offered(() => benchmarkSpeed(kernels, clock, cpuSeconds)),
     multiplicationsPerSecond: await offered(options.multiplicationsPerSecond),

@@ -48,6 +48,7 @@ export type {
   AdapterChange,
   MergedParts,
   PartialFiles,
+  PooledWeights,
   RemoteFiles,
   Source,
   SourceEntry,

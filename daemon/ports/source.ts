@@ -35,6 +35,8 @@ export interface Source {
   readonly remote?: RemoteFiles;
   /** Set for a repository: makes ranges of its files readable before the files are complete. */
   readonly partial?: PartialFiles;
+  /** Set if other machines keep some of the weights. `read` then fetches those from there. */
+  readonly pooled?: PooledWeights;
   /** Set for a directory: its name, and its repository if it is a snapshot in a hub's cache. */
   readonly place?: {
     readonly folder: string;
@@ -124,6 +126,8 @@ export interface PartialFiles {
   ): Promise<void>;
   /** Downloads each range into a file of its own. Bytes that are on this machine already are copied. */
   fetchSegments(segments: readonly SourceRange[], signal: AbortSignal): Promise<void>;
+  /** Stores a segment in the same way, from another reader than the hub. */
+  copySegment(segment: SourceRange, from: Pick<Source, 'read'>, signal: AbortSignal): Promise<void>;
   /** Continues a SHA-256 over a fetched segment. */
   hashSegment(
     segment: SourceRange,
@@ -142,6 +146,13 @@ export interface PartialFiles {
   /** The record lasts only as long as the downloaded bytes that it describes. */
   readRecord(): Promise<Uint8Array | undefined>;
   writeRecord(record: Uint8Array): Promise<void>;
+}
+
+export interface PooledWeights {
+  /** The digests of a piece's fragments, if another machine has hashed it. */
+  findFragments(piece: SourceRange): readonly Uint8Array[] | undefined;
+  /** Makes a range mappable on this machine until the current window ends. */
+  copyHere(range: SourceRange): Promise<void>;
 }
 
 export interface SourceEntry {

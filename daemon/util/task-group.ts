@@ -22,3 +22,9 @@ export class TaskGroup {
     while (this.#busy.size > 0) await Promise.race(this.#busy);
   }
 }
+
+/** Waits for all even if one fails, so that none still uses its buffers or files afterwards. */
+export async function allEnded(work: readonly Promise<void>[]): Promise<void> {
+  await Promise.allSettled(work);
+  await Promise.all(work);
+}

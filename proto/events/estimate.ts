@@ -42,6 +42,8 @@ export interface EstimatedPeer {
   readonly share: number;
   /** The layers [from, to) that it measures. */
   readonly layers?: { readonly from: number; readonly to: number };
+  /** The number of its layers, in a run of several windows, which interleaves them. */
+  readonly layerCount?: number;
   /** Source bytes that it receives, or downloads itself. */
   readonly fetchBytes: number;
   /** Bytes on its disk: of the source, of outputs, and of temporary files. */
@@ -58,12 +60,16 @@ export interface EstimatedPeer {
 }
 
 export interface EstimatedStream {
-  /** The sweeps through the source. */
+  /** The sweeps that download the source. */
   readonly downloads: number;
   /** The bytes that they download, as a multiple of the source: less for what stays between them, more for what the hash needs again. */
   readonly downloadRatio: number;
   /** The most of the source that is on the disk at a time. */
   readonly sourceBytes: number;
+  /** Set for a cluster: the part of the source that its workers keep between sweeps. */
+  readonly pooledBytes?: number;
+  /** With this much more `--disk` on any one worker, no layer would be downloaded again. */
+  readonly shortfallBytes?: number;
 }
 
 export interface EstimatedStrategy {
@@ -114,6 +120,8 @@ export interface RunEstimate {
   }[];
   /** For the whole run; null if a stage's time is unknown, or a part of the source has no machine. */
   readonly seconds: number | null;
+  /** Set for a cluster: the time on this machine alone, or null if it cannot do the run. */
+  readonly aloneSeconds?: number | null;
   /** What a release would take more, to score the outputs; in the estimate of a release it is a stage. */
   readonly scoreSeconds?: number | null;
   readonly faults: readonly EstimateFault[];
@@ -122,7 +130,7 @@ export interface RunEstimate {
 }
 
 export function streamText(
-  { downloads, downloadRatio, sourceBytes }: EstimatedStream,
+  { downloads, downloadRatio, sourceBytes, pooledBytes, shortfallBytes }: EstimatedStream,
   sizeText: (bytes: number) => string,
 ): string {
   const reasons = [
@@ -130,5 +138,10 @@ export function streamText(
     ...(downloadRatio > downloads ? ['for lack of space to keep what is needed twice'] : []),
   ];
   const times = downloadRatio <= 1 ? 'once' : `${downloadRatio} times, ${reasons.join(' and ')}`;
-  return `the source is streamed: it is downloaded ${times}, and at most ${sizeText(sourceBytes)} of it is on the disk at a time`;
+  const here = `at most ${sizeText(sourceBytes)} of it is on ${pooledBytes ? 'this' : 'the'} disk at a time`;
+  const text = pooledBytes
+    ? `the source is spread over the cluster: it is downloaded ${times}; workers keep ${sizeText(pooledBytes)}, and ${here}`
+    : `the source is streamed: it is downloaded ${times}, and ${here}`;
+  if (!shortfallBytes) return text;
+  return `${text}. With ${sizeText(shortfallBytes)} more on one worker (its --disk), each layer is downloaded once`;
 }

@@ -107,6 +107,8 @@ export const gatedChecks = [
       'layouts',
       'outage',
       'overlap',
+      'pooled-disks',
+      'pooled-plans',
       'stream',
       'stream-cluster',
     ),

@@ -29,9 +29,15 @@ interface SegmentParts extends Downloads {
   readonly findLocal: (file: HubFile) => Promise<LocalCopy>;
 }
 
+type Sink = (bytes: Uint8Array) => Promise<void>;
+type RangeReader = (range: HubRange, sink: Sink, signal: AbortSignal) => Promise<void>;
+type OpenReader = (file: HubFile) => Promise<RangeReader>;
+
 const SEGMENT_NAME = /^(\d+)-(\d+)\.part$/;
 // The addon hashes a list of pieces, each of a limited size.
 const PIECE_BYTES = 64 * FRAGMENT_BYTES;
+// Several ranges are copied at a time, each through a buffer of this size.
+const COPY_BYTES = 16 * FRAGMENT_BYTES;
 // Each open segment takes two file descriptors.
 const SEGMENTS_AT_A_TIME = 32;
 
@@ -42,7 +48,27 @@ export class HubSegments {
     this.#parts = parts;
   }
 
-  async fetch(segments: readonly FileRange[], signal: AbortSignal): Promise<void> {
+  fetch(segments: readonly FileRange[], signal: AbortSignal): Promise<void> {
+    return this.#fill(segments, signal, async (file) => {
+      const local = await this.#parts.findLocal(file);
+      return (range, sink, stop) => this.#read(file, range, local, sink, stop);
+    });
+  }
+
+  readonly copy: PartialFiles['copySegment'] = (segment, from, signal) =>
+    this.#fill([segment], signal, async ({ file }) => async ({ offset, bytes }, sink, stop) => {
+      for (let done = 0; done < bytes; done += COPY_BYTES) {
+        const part = new Uint8Array(Math.min(COPY_BYTES, bytes - done));
+        await from.read(file, offset + done, part, stop);
+        await sink(part);
+      }
+    });
+
+  async #fill(
+    segments: readonly FileRange[],
+    signal: AbortSignal,
+    open: OpenReader,
+  ): Promise<void> {
     const { placed, store } = this.#parts;
     const missing = segments.filter((segment) => placed.locate(segment) === undefined);
     // An interrupted download must be there when its run resumes.
@@ -50,7 +76,10 @@ export class HubSegments {
     while (missing.length > 0) {
       const opened: PartFile[] = [];
       try {
-        await runBatches(this.#listBatches(missing.splice(0, SEGMENTS_AT_A_TIME), opened), signal);
+        await runBatches(
+          this.#listBatches(missing.splice(0, SEGMENTS_AT_A_TIME), open, opened),
+          signal,
+        );
       } finally {
         for (const part of opened) await part.close();
       }
@@ -89,19 +118,23 @@ export class HubSegments {
     return segments;
   }
 
-  async *#listBatches(segments: readonly FileRange[], opened: PartFile[]): AsyncGenerator<Batch> {
-    const { repository, placed, findLocal } = this.#parts;
+  async *#listBatches(
+    segments: readonly FileRange[],
+    open: OpenReader,
+    opened: PartFile[],
+  ): AsyncGenerator<Batch> {
+    const { repository, placed } = this.#parts;
     for (const segment of segments) {
       const file = repository.file(segment.file);
       const { path, listPath } = this.#paths(segment);
-      const local = await findLocal(file);
+      const read = await open(file);
       const own = { ...file, bytes: segment.bytes };
       const part = await stored(file.file, () => PartFile.open(own, path, listPath));
       opened.push(part);
       const requests = part.missing(RANGE_BYTES_MAX).map((range) => (signal: AbortSignal) => {
         const sink = createFragmentSink(range, (fragment, bytes) => part.write(fragment, bytes));
         const inFile = { offset: segment.offset + range.offset, bytes: range.bytes };
-        return this.#read(file, inFile, local, sink, signal);
+        return read(inFile, sink, signal);
       });
       const finish = () => part.commit().then(() => placed.add(segment, { path, offset: 0 }));
       yield { requests, finish };
@@ -113,7 +146,7 @@ export class HubSegments {
     file: HubFile,
     { offset, bytes }: HubRange,
     { path, missing }: LocalCopy,
-    sink: (bytes: Uint8Array) => Promise<void>,
+    sink: Sink,
     signal: AbortSignal,
   ): Promise<void> {
     const end = offset + bytes;

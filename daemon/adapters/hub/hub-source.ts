@@ -167,6 +167,7 @@ class HubSource implements Source {
         beginDownload();
         return segments.fetch(wanted, signal);
       },
+      copySegment: segments.copy,
       hashSegment: segments.hash,
       deleteSegment: (segment) => segments.delete(segment),
       listSegments: () => segments.list(),

@@ -476,7 +476,7 @@ test('a stream is faster on a cluster only if a window has a layer for several m
   const measuring = (to: number): number => {
     const tensors = request.plan.tasks.map((task) => task.tensor);
     const first = { to, tensors: tensors.filter(({ name }) => Number(name.split('.')[1]) < to) };
-    const { stages } = estimateRun({ ...alone, windowed: { first, downloads: 1, peers } });
+    const { stages } = estimateRun({ ...alone, windowed: { first, transfers: 1, peers } });
     return stages.find(({ stage }) => stage === 'measure')?.seconds ?? 0;
   };
   const one = estimateRun(alone).stages.find(({ stage }) => stage === 'measure')?.seconds ?? 0;

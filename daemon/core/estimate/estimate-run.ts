@@ -34,7 +34,7 @@ export const FAST_DISKS = 'if the disks are fast enough';
 /** Yields between its steps, each of which goes through all tasks. */
 export function* estimating(request: EstimateRequest): Generator<void, RunEstimate> {
   const placed = placeWork(request);
-  const faults = yield* faultsOf(request, placed);
+  const faults = yield* faultsOf(withOwnDownloads(request, placed), placed);
   yield;
   const stages = sharedWindowTimes(request, stageTimes(request, placed));
   yield;
@@ -69,6 +69,15 @@ export function* estimating(request: EstimateRequest): Generator<void, RunEstima
     faults: faults.map((fault) => toEstimateFault(request, fault)),
     basis: basisOf(request),
   };
+}
+
+/** The weights that the coordinator downloads for itself may share a disk with its outputs. */
+function withOwnDownloads(request: EstimateRequest, { peers }: PlacedWork): EstimateRequest {
+  const { space, isSpread } = request;
+  const heldBytes = peers.find(({ offer }) => offer.isLocal)?.heldBytes ?? 0;
+  if (!space?.hasDataDirectory || isSpread || heldBytes === 0) return request;
+  const otherBytes = (space.otherBytes ?? 0) + heldBytes;
+  return { ...request, space: { ...space, otherBytes, hasSource: true } };
 }
 
 /** The time of the scores, if the run were a release. */
@@ -143,14 +152,16 @@ function named({ peers }: EstimateRequest, remedy: FitRemedy): Remedy {
   return { ...rest, name: peers.find((offer) => offer.peer === peer)?.name ?? peer };
 }
 
-function basisOf({ peers, downloadBytes, workersDownload }: EstimateRequest): string[] {
+function basisOf({ peers, downloadBytes }: EstimateRequest): string[] {
   const others = peers.filter(({ isLocal }) => !isLocal);
   const all = [
     others.length === 0
       ? 'with the speed that this machine has just measured'
       : 'with the speeds that the machines measured when they started',
     ...others.map(linkText),
-    downloadBytes === 0 ? '' : `from the hub at 100 Mbit/s${workersDownload ? ' each' : ''}`,
+    downloadBytes === 0
+      ? ''
+      : `from the hub at 100 Mbit/s${others.length > 0 ? ' for all machines of this network' : ''}`,
     FAST_DISKS,
   ];
   return all.filter((sentence) => sentence !== '');

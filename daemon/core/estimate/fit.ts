@@ -90,7 +90,9 @@ function outputsFault(request: EstimateRequest): Found[] {
   if (needed === 0 || missing <= 0) return [];
   const others = hasSource ? 'downloads and temporary files' : 'temporary files';
   const beside = otherBytes === 0 ? '' : ` beside ${sizeText(otherBytes)} of ${others}`;
-  const why = `${sizeText(needed)} must be written${beside}, ${sizeText(space.freeBytes)} are free, and quantd keeps ${sizeText(RESERVE_BYTES)} in reserve`;
+  const [here, worker] = request.peers;
+  const where = worker ? ` on ${here?.called ?? here?.name}` : '';
+  const why = `${sizeText(needed)} must be written${where}${beside}, ${sizeText(space.freeBytes)} are free, and quantd keeps ${sizeText(RESERVE_BYTES)} in reserve`;
   const candidates = (): FitRemedy[][] => [
     [{ kind: 'room', bytes: roundUp(missing) }],
     fewerTypes(request),

@@ -64,7 +64,8 @@ export interface MeasuringWork {
 /** A run in several windows. Its request has the coordinator compute alone, which decides disks and memory. */
 export interface WindowedWork {
   readonly first: { readonly to: number; readonly tensors: readonly ModelTensor[] };
-  readonly downloads: number;
+  /** How often the weights of the workers' layers are sent to them, on average. */
+  readonly transfers: number;
   /** With their real speeds. */
   readonly peers: readonly EstimateOffer[];
 }
@@ -118,6 +119,7 @@ export interface EstimateRequest {
         readonly otherBytes?: number;
         /** Whether the source is among them. */
         readonly hasSource?: boolean;
+        readonly hasDataDirectory?: boolean;
       }
     | undefined;
 }

@@ -35,7 +35,7 @@ import {
 
 export type StageTimes = RunEstimate['stages'];
 
-// From a hub at 100 Mbit/s, a lower bound for anyone who downloads large models.
+// From a hub at 100 Mbit/s, a lower bound for anyone who downloads large models. A home's machines share that connection.
 const HUB_BYTES_PER_SECOND = 11e6;
 // Hashed bytes come from the page cache, and a verification computes two digests at once:
 // shares of the speed of a single digest in memory, docs/internals/costs.md.
@@ -140,11 +140,12 @@ export function scoreSeconds(
   return pipelineSeconds(pass, placed, 1) + pipelineSeconds(pass, placed, scorePasses(request) - 1);
 }
 
-/** The largest share of the download that one machine has. */
+/** The largest share of the download that one internet connection carries. */
 function downloadShare({ plan, workersDownload }: EstimateRequest, { peers }: PlacedWork): number {
   const sourceBytes = sum(plan.tasks.filter(hasSource).map(({ group }) => group.sourceBytes));
   if (workersDownload !== true || sourceBytes === 0) return 1;
-  return Math.max(...peers.map(({ heldBytes }) => heldBytes)) / sourceBytes;
+  const far = peers.flatMap(({ offer, heldBytes }) => (offer.isFar ? heldBytes / sourceBytes : []));
+  return Math.max(1 - sum(far), ...far);
 }
 
 /** Files are hashed in parallel, each on one thread. */

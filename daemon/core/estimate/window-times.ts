@@ -20,8 +20,7 @@ export function sharedWindowTimes(request: EstimateRequest, alone: StageTimes): 
     return new Map(stageTimes(own, placeWork(own)).map(({ stage, seconds }) => [stage, seconds]));
   };
   const [one, all] = [timesOn(request.peers), timesOn(windowed.peers)];
-  // Every download sends the weights to their homes again.
-  const sweeps = windowed.downloads * (request.plan.sourceBytes / window.plan.sourceBytes);
+  const sweeps = windowed.transfers * (request.plan.sourceBytes / window.plan.sourceBytes);
   const waiting = sweeps * (all.get('fetch') ?? 0);
   const shared = alone.flatMap(({ stage, seconds }): StageTimes => {
     const [before, after] = [one.get(stage), all.get(stage)];

@@ -18,7 +18,7 @@ export function compareRanges(a: SourceRange, b: SourceRange): number {
   return a.file < b.file ? -1 : 1;
 }
 
-/** Sorts the ranges, and joins those that overlap. */
+/** Sorts the ranges, and joins those that overlap. The others are returned as they are. */
 export function mergeOverlapping(ranges: readonly SourceRange[]): SourceRange[] {
   return merge(ranges, (last, offset) => offset < endOf(last));
 }
@@ -32,12 +32,13 @@ function merge(
   ranges: readonly SourceRange[],
   continues: (last: SourceRange, offset: number) => boolean,
 ): SourceRange[] {
-  const merged: { file: string; offset: number; bytes: number }[] = [];
-  for (const { file, offset, bytes } of ranges.toSorted(compareRanges)) {
+  const merged: SourceRange[] = [];
+  for (const range of ranges.toSorted(compareRanges)) {
     const last = merged.at(-1);
-    if (last?.file === file && continues(last, offset))
-      last.bytes = Math.max(last.bytes, offset + bytes - last.offset);
-    else if (bytes > 0) merged.push({ file, offset, bytes });
+    if (last?.file === range.file && continues(last, range.offset)) {
+      const bytes = Math.max(last.bytes, endOf(range) - last.offset);
+      merged[merged.length - 1] = { file: last.file, offset: last.offset, bytes };
+    } else if (range.bytes > 0) merged.push(range);
   }
   return merged;
 }

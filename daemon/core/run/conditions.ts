@@ -2,7 +2,8 @@
 
 import type { SourceFile } from '../checkpoint/checkpoint.ts';
 import type { Disk, WrittenPart } from '../estimate/disk-space.ts';
-import type { Machines } from './disk-use.ts';
+import type { StagePeer } from '../schedule/stages.ts';
+import type { Machines, Memory } from './disk-use.ts';
 import type { RunSpec } from './run-spec.ts';
 import type { LayerWindow } from './windows.ts';
 
@@ -18,6 +19,8 @@ export interface RunConditions {
 export interface WeightFiles {
   readonly files: readonly SourceFile[];
   readonly isOnHub: boolean;
+  /** Whether an adapter is merged into them, which only this machine can do. */
+  readonly hasAdapter: boolean;
   /** The bytes that are still to be downloaded. */
   readonly missingBytes: number;
   /** Returns the smallest windows. A run in one window is spared that work. */
@@ -50,6 +53,12 @@ export interface RunMachines extends Machines {
   readonly holdsTwoWindows: boolean;
   /** Whether other machines work for this one, or did when the run began. */
   readonly isCluster: boolean;
+  /** Whether the cluster should have one window if that fits on the disk: guests need it, and so does a run that began in one. */
+  readonly prefersOneWindow: boolean;
+  /** This machine, and then the connected members, also those that only offer disk space. */
+  readonly members: readonly Member[];
+  /** As in HomesRequest. */
+  readonly byteSeconds: number;
   /** The disk space that the workers offer together. */
   readonly workersBytes: number;
   /** Whether each machine would download its own part of a source that stays. */
@@ -58,10 +67,48 @@ export interface RunMachines extends Machines {
   readonly overlappingPeers: ReadonlySet<string>;
 }
 
+export interface Member extends Omit<StagePeer, 'holds'>, Memory {
+  readonly totalMemoryBytes: number;
+}
+
+/** The homes of a cluster's layers for all sweeps; home-plan.ts chooses them. */
+export interface HomePlan {
+  /** One for each smallest window with layers, in order. */
+  readonly layers: readonly LayerHome[];
+  /** The machines that it was made for. */
+  readonly peers: readonly string[];
+  /** Whether the disks together keep all of a streamed source. */
+  readonly holdsSource: boolean;
+}
+
+export interface LayerHome {
+  readonly from: number;
+  readonly to: number;
+  /** The machine that runs and quantizes these layers. */
+  readonly peer: string;
+  /** The worker that stores their weights between sweeps: the same machine, unless that lacks the space. */
+  readonly keeper?: string | undefined;
+}
+
 /** The choices of an interrupted run. Sizes count the smallest windows that are joined. */
 export interface BegunWindows {
   readonly storedLayers?: number | undefined;
+  readonly homes?: HomePlan | undefined;
   readonly stream?: { readonly layers: number; readonly prefetches: boolean } | undefined;
   /** Whether each pass had a sweep of its own. Up to 0.7.0, only streams shared sweeps. */
   readonly hasSeparatePasses?: boolean;
+}
+
+/** The same run, begun afresh on this machine alone. */
+export function withoutWorkers(run: RunConditions): RunConditions {
+  const machines = {
+    ...run.machines,
+    isCluster: false,
+    members: run.machines.members.slice(0, 1),
+    workers: 0,
+    workersBytes: 0,
+    workersDownload: false,
+    overlappingPeers: new Set<string>(),
+  };
+  return { ...run, machines, begun: {} };
 }

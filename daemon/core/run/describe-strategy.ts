@@ -1,17 +1,28 @@
 /** Describes a strategy for `quantd plan`. */
 
-import type { EstimatedStrategy, EstimatedStream } from '../../../proto/events/estimate.ts';
+import type {
+  EstimatedPeer,
+  EstimatedStrategy,
+  EstimatedStream,
+} from '../../../proto/events/estimate.ts';
 import { GROUP_CHUNKS } from '../calibration/chunks.ts';
+import { totalBytes } from './byte-ranges.ts';
+import type { LayerHome } from './conditions.ts';
+import { layerBytes, workerDiskBytes } from './home-plan.ts';
 import type { RunSpec } from './run-spec.ts';
+import { longestPass } from './run-spec.ts';
 import type { Strategy } from './strategy.ts';
-import { listSweeps, type StreamPlan } from './stream-plan.ts';
+import { comparesPlainTypes } from './strategy.ts';
+import { listPooled, listSweeps, type StreamPlan } from './stream-plan.ts';
 
 export function describeStream(spec: RunSpec, stream: StreamPlan): EstimatedStream {
   const ratio = stream.downloadBytes / stream.fileBytes;
   return {
-    downloads: listSweeps(spec).length,
+    downloads: stream.homes?.holdsSource ? 1 : listSweeps(spec).length,
     downloadRatio: Math.round(10 * ratio) / 10,
     sourceBytes: stream.peakBytes,
+    pooledBytes: stream.homes && totalBytes(listPooled(stream)),
+    shortfallBytes: stream.shortfallBytes,
   };
 }
 
@@ -26,6 +37,37 @@ export function describeStrategy(
   };
   const kinds = ['hashing', 'download', 'prefetch', 'windows', 'passes'] as const;
   return { windows: windows.length, overlaps: kinds.filter((kind) => active[kind]) };
+}
+
+/** A machine's part in a run of several windows. The disk space is that of a worker. */
+export function describeHome(
+  spec: RunSpec,
+  strategy: Strategy,
+  peer: string,
+): Required<Pick<EstimatedPeer, 'share' | 'layerCount' | 'fetchBytes' | 'diskBytes'>> {
+  const all = strategy.homes?.layers ?? [];
+  const own = all.filter((home) => home.peer === peer);
+  const head = longestPass(spec)?.forward.layers.length ?? 0;
+  const received = all.filter((home) => home.peer === peer || home.keeper === peer);
+  return {
+    share: sumBytes(spec, own) / Math.max(1, sumBytes(spec, all)),
+    layerCount: own.reduce((count, { from, to }) => count + Math.min(to, head) - from, 0),
+    fetchBytes: sumBytes(spec, received),
+    diskBytes: workerDiskBytes(spec, all, strategy.windows, peer),
+  };
+}
+
+/** The weights that pass between machines: in every sweep if their home does not keep them, and else once, or never if it downloads them. */
+export function forwardedBytes(spec: RunSpec, strategy: Strategy, coordinator: string): number {
+  const all = strategy.homes?.layers ?? [];
+  const sweeps = listSweeps(spec).length + Number(comparesPlainTypes(spec, strategy));
+  const moving = all.filter(({ peer, keeper = coordinator }) => peer !== keeper);
+  const sentOnce = strategy.stream ? [] : all.filter(({ keeper }) => keeper !== undefined);
+  return sweeps * sumBytes(spec, moving) + sumBytes(spec, sentOnce);
+}
+
+function sumBytes(spec: RunSpec, homes: readonly LayerHome[]): number {
+  return homes.reduce((sum, home) => sum + layerBytes(spec, home), 0);
 }
 
 /** How often each stage of a single machine reads a source that the page cache cannot hold. Hashing is not counted. */

@@ -66,7 +66,7 @@ export function calibrationBytes(
   );
 }
 
-const largestSums = ({ statistics }: MeasuredModel): number =>
+export const largestSums = ({ statistics }: MeasuredModel): number =>
   Math.max(...statistics.map(sumsBytes));
 
 /** Sums that travel between machines cannot be paged, so they may take as much memory as in a run of one window. */

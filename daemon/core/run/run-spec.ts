@@ -100,3 +100,7 @@ export function longestPass({ passes, scoreChunks }: RunSpec): PassSpec | undefi
   const score = scoreChunks === undefined ? undefined : passes.score;
   return score ?? passes.search ?? passes.calibration;
 }
+
+export function isStreamAsked({ request }: RunSpec): boolean {
+  return request.kind === 'quantize' && request.stream === true;
+}

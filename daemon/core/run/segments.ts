@@ -3,26 +3,29 @@
  *
  *   ranges of the windows ──▶ cutSegments ──▶ every byte of each file once, in order  (read next: sweep-plan.ts)
  *
- * No tensor is cut, so a pass can map its weights from the segments.
+ * No tensor is cut, so a pass can map its weights from the segments. No two layers share one, so each can have its own home.
  */
 
 import type { SourceFile, SourceRange } from '../checkpoint/checkpoint.ts';
-import { endOf } from './byte-ranges.ts';
+import { ROW_GROUP_BYTES_MAX } from '../models/row-groups.ts';
+import { contains, endOf } from './byte-ranges.ts';
+import type { WindowRange } from './windows.ts';
 import { type LayerWindow, largestWindowBytes } from './windows.ts';
 
-export interface Segment extends SourceRange {
+export interface Segment extends WindowRange {
   /** The windows that read it. Headers and unused tensors have none, and are only hashed. */
   readonly readers: ReadonlySet<LayerWindow>;
 }
 
 export type SegmentsByFile = ReadonlyMap<string, readonly Segment[]>;
 
-interface Read extends SourceRange {
+interface Read extends WindowRange {
   readonly window: LayerWindow;
 }
 
 interface GrowingSegment extends Segment {
   bytes: number;
+  layer?: number | undefined;
   readonly readers: Set<LayerWindow>;
 }
 
@@ -50,6 +53,29 @@ export function cutSegments(
   return segments;
 }
 
+/**
+ * Cuts a segment as a worker stores it: into the pieces that passes and tasks ask for, and the gaps between them.
+ * @param wanted in file order; one that overlaps an earlier one is left out
+ */
+export function cutIntoPieces(segment: SourceRange, wanted: readonly SourceRange[]): SourceRange[] {
+  const pieces: SourceRange[] = [];
+  let offset = segment.offset;
+  const add = (bytes: number): void => {
+    pieces.push({ file: segment.file, offset, bytes });
+    offset += bytes;
+  };
+  const fillUpTo = (end: number): void => {
+    while (offset < end) add(Math.min(ROW_GROUP_BYTES_MAX, end - offset));
+  };
+  for (const piece of wanted) {
+    if (piece.offset < offset || !contains(segment, piece)) continue;
+    fillUpTo(piece.offset);
+    add(piece.bytes);
+  }
+  fillUpTo(endOf(segment));
+  return pieces;
+}
+
 /** Ranges that overlap, as those of tied embeddings do, are one segment for all their readers. */
 function groupReads(reads: readonly Read[]): GrowingSegment[] {
   const groups: GrowingSegment[] = [];
@@ -58,6 +84,7 @@ function groupReads(reads: readonly Read[]): GrowingSegment[] {
     if (last !== undefined && range.offset < endOf(last)) {
       last.bytes = Math.max(last.bytes, endOf(range) - last.offset);
       last.readers.add(window);
+      last.layer = undefined;
     } else groups.push({ ...range, readers: new Set([window]) });
   }
   return groups;
@@ -80,7 +107,8 @@ function cutFile(
   for (const group of groups) {
     fillUpTo(group.offset);
     const last = segments.at(-1);
-    if (last !== undefined && hasSameReaders(last, group)) last.bytes += group.bytes;
+    if (last && last.layer === group.layer && hasSameReaders(last, group))
+      last.bytes += group.bytes;
     else segments.push(group);
   }
   fillUpTo(fileBytes);

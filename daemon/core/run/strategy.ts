@@ -8,7 +8,7 @@
 
 import { missingSpace, type WrittenPart } from '../estimate/disk-space.ts';
 import { totalBytes } from './byte-ranges.ts';
-import type { Disks, RunConditions, RunMachines, WeightFiles } from './conditions.ts';
+import type { Disks, HomePlan, RunConditions, WeightFiles } from './conditions.ts';
 import {
   calibrationBytes,
   joinScoreWindows,
@@ -23,9 +23,19 @@ import {
   windowedBytes,
   windowedFinalistsBytes,
 } from './disk-use.ts';
+import {
+  canPlanHomes,
+  fitsInCaches,
+  layerBytes,
+  listStages,
+  placeWholeRun,
+  planHomes,
+} from './home-plan.ts';
+import { chooseLoading, countCachedWindows, fitsInCache, type Loading } from './page-cache.ts';
 import type { PassSpec } from './passes.ts';
-import { longestPass } from './run-spec.ts';
-import { isStreamAsked, planStream, type StreamPlan } from './stream-plan.ts';
+import type { RunSpec } from './run-spec.ts';
+import { isStreamAsked, longestPass } from './run-spec.ts';
+import { planStream, type StreamPlan } from './stream-plan.ts';
 import { fitsBesideOutputs, listWindowSizes, remoteOutputBytes } from './window-size.ts';
 import { ALL_LAYERS, joinWindows, type LayerWindow, largestWindowBytes } from './windows.ts';
 
@@ -40,12 +50,11 @@ export interface Strategy {
   readonly loading: Loading;
   /** Set if the source does not stay on the disk. */
   readonly stream?: StreamPlan;
+  /** Set for a cluster with shared sweeps. */
+  readonly homes?: HomePlan | undefined;
   readonly overlaps: Overlaps;
   readonly disk: DiskPlan;
 }
-
-/** When a window is downloaded or read: piece by piece as it is used, as a whole first, or while the one before it runs. */
-export type Loading = 'on-demand' | 'before-use' | 'ahead';
 
 export interface Overlaps {
   /** The source is hashed while the run is planned. */
@@ -72,39 +81,43 @@ export interface DiskPlan {
   readonly reservedBytes?: number;
 }
 
-// The share of the memory in which the page cache can be expected to keep weights.
-const CACHE_SHARE = 1 / 2;
-// Windows that wait for their turn get less, since sums, activations and blocks pass through the cache meanwhile.
-const WAITING_SHARE = 1 / 4;
-
 /** Streams a source if that was asked for, if this run has begun that way, or if it needs less of a disk that is too small. */
 export function chooseStrategy(run: RunConditions): Strategy {
   const { spec, weights, machines, begun } = run;
   const stored = withEarlyStart(run, planStored(run));
   if (whyNotStreamed(run) !== undefined) return stored;
   const isForced = isStreamAsked(spec) || begun.stream !== undefined;
-  if (!isForced && (weights.missingBytes === 0 || fitsWhole(run, stored.disk))) return stored;
+  if (!isForced && weights.missingBytes === 0) return stored;
+  // In windows, only a stream lets each machine download its own layers.
+  const isFaster = machines.workersDownload && !begun.storedLayers && rereadsWeights(run);
+  if (!isForced && !isFaster && fitsWhole(run, stored.disk)) return stored;
   const streamed = planStreamed(run);
+  if (isFaster && fitsBesideOutputs(run, streamed.disk.temporary)) return streamed;
   const sharedBytes = machines.workersDownload ? weights.missingBytes : 0;
   const storedBytes = totalBytes(stored.disk.temporary) + sharedBytes;
   return isForced || totalBytes(streamed.disk.temporary) < storedBytes ? streamed : stored;
 }
 
 /**
- * Chooses the same for a command that runs a single pass on one machine, and writes no blocks.
+ * Chooses the same for a command that runs a single pass, and writes no blocks.
+ * @param memorySizes the total memory of each machine that computes
  * @returns undefined for one window
  */
 export function choosePassWindows(
   pass: PassSpec,
   weights: Pick<WeightFiles, 'files' | 'cutWindows'>,
-  { data, totalMemoryBytes }: Pick<Disks, 'data'> & Pick<RunMachines, 'totalMemoryBytes'>,
+  data: Disks['data'],
+  memorySizes: readonly number[],
 ): Pick<Strategy, 'windows' | 'loading'> | undefined {
-  if (fitsInCache(totalBytes(weights.files), totalMemoryBytes)) return undefined;
+  const [machines, memoryBytes] = [memorySizes.length, Math.min(...memorySizes)];
+  if (fitsInCache(totalBytes(weights.files) / machines, memoryBytes)) return undefined;
   const bytes =
-    passActivationBytes(pass) + calibrationBytes(pass, 0, ALL_LAYERS) + matrixBytes(pass);
+    passActivationBytes(pass) +
+    calibrationBytes(pass, machines - 1, ALL_LAYERS) +
+    matrixBytes(pass);
   if (missingSpace([{ name: 'sums', bytes, disk: data }]) !== undefined) return undefined;
-  const windows = weights.cutWindows();
-  return { windows, loading: chooseLoading(windows, totalMemoryBytes) };
+  const windows = joinWindows(weights.cutWindows(), machines);
+  return { windows, loading: chooseLoading(windows, memorySizes[0] ?? 0) };
 }
 
 /** Why a run has to have its whole source; undefined if it can be streamed. */
@@ -113,28 +126,14 @@ export function whyNotStreamed(run: RunConditions): string | undefined {
   return run.spec.request.keepSource ? '--keep-source keeps all of it' : whyOneWindow(run);
 }
 
+/** Comparing a mix with its plain type takes one more sweep, which is not worth another download. */
+export function comparesPlainTypes(spec: RunSpec, { stream }: Strategy): boolean {
+  return spec.plainTypes.size > 0 && (stream === undefined || stream.homes?.holdsSource === true);
+}
+
 /** A hub knows its digests. Hashing starts before the rest of the strategy can be chosen. */
 export function hashesAhead(isOnHub: boolean, threads: number): boolean {
   return !isOnHub && threads > 1;
-}
-
-export function fitsInCache(bytes: number, totalMemoryBytes: number): boolean {
-  return bytes <= CACHE_SHARE * totalMemoryBytes;
-}
-
-function chooseLoading(windows: readonly LayerWindow[], totalMemoryBytes: number): Loading {
-  if (countCachedWindows(windows, totalMemoryBytes) >= 2) return 'ahead';
-  return fitsInCache(medianWindowBytes(windows), totalMemoryBytes) ? 'before-use' : 'on-demand';
-}
-
-function countCachedWindows(windows: readonly LayerWindow[], totalMemoryBytes: number): number {
-  return Math.floor((WAITING_SHARE * totalMemoryBytes) / medianWindowBytes(windows));
-}
-
-/** The first window is larger, since it also has the embeddings. */
-function medianWindowBytes(windows: readonly LayerWindow[]): number {
-  const sizes = windows.map(({ ranges }) => totalBytes(ranges)).sort((a, b) => a - b);
-  return sizes[Math.floor(sizes.length / 2)] ?? 0;
 }
 
 function whyOneWindow({ spec: { request }, machines }: RunConditions): string | undefined {
@@ -150,18 +149,28 @@ function defaultOverlaps({ weights, machines }: RunConditions): Overlaps {
   return { hashing, download: false, windows: false, passes: new Set() };
 }
 
+/** Whether some machine's layers would not stay in its page cache, in a run of one window. */
+function rereadsWeights(run: RunConditions): boolean {
+  const { weights, machines } = run;
+  const bytes = totalBytes(weights.files);
+  if (!machines.isCluster) return !fitsInCache(bytes, machines.totalMemoryBytes);
+  if (machines.prefersOneWindow || !canPlanHomes(run)) return false;
+  return !fitsInCaches(run, placeWholeRun(run, machines.members));
+}
+
 /** Methods 3 and 4 delete each Gram matrix once it is used. A cluster is faster in one window, if that fits. */
 function planStored(run: RunConditions): Strategy {
   const { spec, weights, machines, begun } = run;
   const single = planSingle(run);
   if (longestPass(spec) === undefined || whyOneWindow(run) !== undefined) return single;
   const isLarge = !fitsInCache(totalBytes(weights.files), machines.totalMemoryBytes);
-  const mayShare = isLarge && !begun.hasSeparatePasses;
   const deletesGram = spec.method.choosesTypesFirst && spec.calibration?.moments === true;
-  if (!deletesGram && !mayShare) return single;
   const fits = missingSpace([...single.disk.required, ...single.disk.calibration]) === undefined;
-  if (!begun.storedLayers && machines.isCluster && (fits || !deletesGram))
-    return { ...single, countsOnWorkers: true };
+  if (machines.isCluster && !begun.storedLayers && (fits || !deletesGram) && !rereadsWeights(run))
+    return deletesGram || isLarge ? { ...single, countsOnWorkers: true } : single;
+  // Passes in one window would give the layers other homes than they have in several.
+  const mayShare = (isLarge || canPlanHomes(run) || !!begun.homes) && !begun.hasSeparatePasses;
+  if (!deletesGram && !mayShare) return single;
   const smallest = weights.cutWindows();
   const unshared = deletesGram ? planWindows(run, smallest, false) : single;
   if (!mayShare) return unshared;
@@ -201,19 +210,25 @@ function planWindows(
   const download = { name: 'SOURCE', bytes: weights.missingBytes, disk: disks.data };
   const required = [disks.outputs, download, ...disks.head];
   const listParts = sharesSweeps ? listSharedParts : listStagedParts;
-  const fits = (layers: number): boolean =>
-    fitsBesideOutputs(run, [download, ...listParts(run, joinWindows(smallest, layers), false)]);
+  const placeIn = planHomes(run, smallest);
+  const fits = (layers: number): boolean => {
+    const joined = joinWindows(smallest, layers);
+    if (!fitsBesideOutputs(run, [download, ...listParts(run, joined, false)])) return false;
+    return fitsInCaches(run, listStages(placeIn(joined), joined));
+  };
   const windowLayers = begun.storedLayers ?? listWindowSizes(run).find(fits) ?? 1;
   const windows = joinWindows(smallest, windowLayers);
   const cachedWindows = countCachedWindows(windows, machines.totalMemoryBytes);
-  // In a cluster, the homes of a window end with it.
+  // Workers delete the Gram matrices of a window when it ends.
   const overlapsWindows =
     !machines.isCluster &&
     machines.threads > 1 &&
     machines.holdsTwoWindows &&
     (!sharesSweeps || cachedWindows >= 3) &&
     missingSpace([...required, ...listParts(run, windows, true)]) === undefined;
-  const loading = sharesSweeps ? chooseLoading(windows, machines.totalMemoryBytes) : 'on-demand';
+  const isCached = fitsInCache(totalBytes(weights.files), machines.totalMemoryBytes);
+  const loading =
+    sharesSweeps && !isCached ? chooseLoading(windows, machines.totalMemoryBytes) : 'on-demand';
   const disk = {
     temporary: [download, ...listParts(run, windows, overlapsWindows)],
     required,
@@ -222,7 +237,8 @@ function planWindows(
     pagesSums: pagesSums(run, windows),
   };
   const overlaps = { ...defaultOverlaps(run), windows: overlapsWindows };
-  return { windows, windowLayers, sharesSweeps, loading, overlaps, disk };
+  const homes = sharesSweeps ? placeIn(windows) : undefined;
+  return { windows, windowLayers, sharesSweeps, loading, homes, overlaps, disk };
 }
 
 /** The calibration's sums are deleted before the files are scored, so the score counts only as far as it needs more. */
@@ -274,12 +290,15 @@ function withEarlyStart(run: RunConditions, strategy: Strategy): Strategy {
 }
 
 /** Whether the disks have space for the whole source, once the cache of other sources is emptied. */
-function fitsWhole({ spec, weights, disks, machines }: RunConditions, plan: DiskPlan): boolean {
+function fitsWhole(run: RunConditions, plan: DiskPlan): boolean {
+  const { spec, weights, disks, machines } = run;
   const { data } = disks;
-  const { workers, workersBytes } = machines;
   const shared = machines.workersDownload ? weights.missingBytes : 0;
-  // This machine gets an even share of the source, and whatever the others have no space for.
-  const rest = Math.max(shared / (1 + workers), shared + remoteOutputBytes(spec) - workersBytes);
+  // This machine gets its share of the source, and whatever the others have no space for.
+  const rest = Math.max(
+    Math.min(shared, ownSourceBytes(run)),
+    shared + remoteOutputBytes(spec) - machines.workersBytes,
+  );
   const emptied = data && { ...data, freeBytes: data.freeBytes + disks.cachedBytes };
   const parts = [disks.outputs, ...plan.temporary, { name: 'SOURCE', bytes: rest, disk: data }];
   const onEmptied = parts.map((part) =>
@@ -288,10 +307,25 @@ function fitsWhole({ spec, weights, disks, machines }: RunConditions, plan: Disk
   return missingSpace(onEmptied) === undefined;
 }
 
+/** What this machine stores if each downloads its own part: all but the layers of the others. */
+function ownSourceBytes(run: RunConditions): number {
+  const { spec, weights, machines } = run;
+  if (!machines.workersDownload || spec.passes.calibration === undefined)
+    return weights.missingBytes / (1 + machines.workers);
+  const [local] = machines.members;
+  const others = placeWholeRun(run, machines.members).filter(
+    ({ peers }) => peers[0] !== local?.peer,
+  );
+  // The head may be a token table, which this machine needs too.
+  const head = spec.passes.calibration.forward.layers.length;
+  const sizes = others.map(({ from, to }) => layerBytes(spec, { from, to: Math.min(to, head) }));
+  return sizes.reduce((rest, bytes) => rest - bytes, totalBytes(weights.files));
+}
+
 function planStreamed(run: RunConditions): Strategy {
   const { weights, disks } = run;
   const stream = planStream(run, weights.cutWindows());
-  const { windows, layers: windowLayers, temporary } = stream;
+  const { windows, layers: windowLayers, temporary, homes } = stream;
   const disk = {
     temporary,
     required: [disks.outputs, ...disks.head],
@@ -301,7 +335,7 @@ function planStreamed(run: RunConditions): Strategy {
   };
   const loading = stream.prefetches ? 'ahead' : 'before-use';
   const overlaps = defaultOverlaps(run);
-  return { windows, windowLayers, sharesSweeps: true, loading, stream, overlaps, disk };
+  return { windows, windowLayers, sharesSweeps: true, loading, stream, homes, overlaps, disk };
 }
 
 function pagesSums({ spec, machines }: RunConditions, windows: readonly LayerWindow[]): boolean {

@@ -7,9 +7,20 @@
 import type { WrittenPart } from '../estimate/disk-space.ts';
 import { RESERVE_BYTES } from '../estimate/fit.ts';
 import { totalBytes } from './byte-ranges.ts';
-import type { Disks, RunConditions } from './conditions.ts';
-import { matrixBytes, windowedBytes, windowedFinalistsBytes } from './disk-use.ts';
+import type { Disks, HomePlan, RunConditions } from './conditions.ts';
+import { matrixBytes, plainTypesBytes, windowedBytes, windowedFinalistsBytes } from './disk-use.ts';
+import {
+  findHome,
+  findShortfall,
+  fitsInCaches,
+  keepElsewhere,
+  keepsLayers,
+  listStages,
+  planHomes,
+} from './home-plan.ts';
 import type { RunSpec } from './run-spec.ts';
+import { isStreamAsked } from './run-spec.ts';
+import type { Segment } from './segments.ts';
 import { cutSegments, type SegmentsByFile } from './segments.ts';
 import { planSweep, type StreamState, type SweepPlan, type SweepSpace } from './sweep-plan.ts';
 import {
@@ -36,6 +47,9 @@ export interface StreamLayout {
   readonly sourceBytesMax: number;
   /** Whether spare space keeps segments for the next sweep. */
   readonly keepsSegments: boolean;
+  readonly homes: HomePlan | undefined;
+  /** As in EstimatedStream. */
+  readonly shortfallBytes?: number | undefined;
 }
 
 export interface StreamPlan extends StreamLayout {
@@ -49,10 +63,8 @@ export interface StreamPlan extends StreamLayout {
 
 // Kept segments only save time, so they leave some space for the errors of the estimates.
 const KEPT_SHARE = 0.9;
-
-export function isStreamAsked({ request }: RunSpec): boolean {
-  return request.kind === 'quantize' && request.stream === true;
-}
+// Larger windows leave the workers less space for kept layers. They are worth this share of a download.
+const EXTRA_DOWNLOAD_MAX = 0.05;
 
 /** A search needs its probes, then its finalists if it has any, before any block of a mix can be made. */
 export function listSweeps({ sizes, method }: RunSpec): SweepPurpose[] {
@@ -62,16 +74,25 @@ export function listSweeps({ sizes, method }: RunSpec): SweepPurpose[] {
 
 export function planStream(run: RunConditions, smallest: readonly LayerWindow[]): StreamPlan {
   const { begun } = run;
-  const layOut = (layers: number, prefetches: boolean) =>
-    layOutStream(run, joinWindows(smallest, layers), { layers, prefetches });
+  const placeIn = planHomes(run, smallest);
+  const layOut = (layers: number, prefetches: boolean): StreamLayout => {
+    const windows = joinWindows(smallest, layers);
+    return poolDisks(
+      run,
+      layOutStream(run, windows, { layers, prefetches, homes: placeIn(windows) }),
+    );
+  };
   if (begun.stream) return predict(run, layOut(begun.stream.layers, begun.stream.prefetches));
   const least = layOut(1, false);
   const avoidsRepeats = !repeatsDownloads(run, least);
+  const oneEach = least.homes && predict(run, layOut(countCalibrating(run), false));
   const findLargest = (prefetches: boolean): number | undefined =>
     listWindowSizes(run).find((layers) => {
       const layout = layOut(layers, prefetches);
+      if (!fitsInCaches(run, listStages(layout.homes, layout.windows))) return false;
       if (avoidsRepeats && repeatsDownloads(run, layout)) return false;
-      return fitsBesideOutputs(run, predict(run, layout).temporary);
+      const plan = predict(run, layout);
+      return fitsBesideOutputs(run, plan.temporary) && !(oneEach && transfersMore(plan, oneEach));
     });
   const [ahead = 0, plain = 1] = [findLargest(true), findLargest(false)];
   // A layer for each machine counts for more than downloading ahead.
@@ -79,12 +100,65 @@ export function planStream(run: RunConditions, smallest: readonly LayerWindow[])
   return predict(run, layOut(prefetches ? ahead : plain, prefetches));
 }
 
+/** Whether it downloads more, or keeps more layers away from their homes. */
+function transfersMore(plan: StreamPlan, other: StreamPlan): boolean {
+  const countAway = ({ homes }: StreamPlan): number =>
+    homes?.layers.filter(({ peer, keeper = peer }) => keeper !== peer).length ?? 0;
+  if (other.homes?.holdsSource && !plan.homes?.holdsSource) return true;
+  if (plan.layers > other.layers && countAway(plan) > countAway(other)) return true;
+  return plan.downloadBytes > other.downloadBytes + EXTRA_DOWNLOAD_MAX * plan.fileBytes;
+}
+
+/** The segments that workers keep. */
+export function listPooled({
+  segments,
+  homes,
+}: Pick<StreamLayout, 'segments' | 'homes'>): Segment[] {
+  return [...segments.values()].flat().filter(({ layer }) => findHome(homes, layer)?.keeper);
+}
+
+/** The weights that no worker keeps. */
+function unpooledBytes(layout: StreamLayout): number {
+  const read = [...layout.segments.values()].flat().filter(({ readers }) => readers.size > 0);
+  return totalBytes(read) - totalBytes(listPooled(layout));
+}
+
+/** Moves what this machine cannot keep between sweeps to workers with spare space. */
+function poolDisks(run: RunConditions, layout: StreamLayout): StreamLayout {
+  const { spec, disks, begun } = run;
+  const { homes, windows, work } = layout;
+  if (homes === undefined || !keepsLayers(spec) || listSweeps(spec).length === 1) return layout;
+  const plainTypes = { name: 'finalists', bytes: plainTypesBytes(spec, windows), disk: disks.out };
+  const whole = { ...layout, work: [...work, plainTypes] };
+  if (begun.homes !== undefined) return homes.holdsSource ? whole : layout;
+  const ownBytes = findSweepSpace(whole, disks, 'search').keptBytes;
+  const excessBytes = (plan: HomePlan): number => {
+    const planned = { ...layout, homes: plan };
+    return unpooledBytes(planned) + reservedBytes(planned) - ownBytes;
+  };
+  const pooled = keepElsewhere(run, homes, windows, (plan) => excessBytes(plan) <= 0);
+  if (excessBytes(pooled) <= 0) return { ...whole, homes: { ...pooled, holdsSource: true } };
+  // Each layer that moves may also add to the reserve.
+  const wantedBytes =
+    unpooledBytes({ ...layout, homes: pooled }) + largestWindowBytes(windows) - ownBytes;
+  return { ...layout, homes: pooled, shortfallBytes: findShortfall(spec, pooled, wantedBytes) };
+}
+
+/** The space for the layers of one window that come here if their keepers are lost. */
+function reservedBytes({ windows, homes }: StreamLayout): number {
+  const kept = windows.map(({ ranges }) =>
+    ranges.filter(({ layer }) => findHome(homes, layer)?.keeper),
+  );
+  return Math.max(...kept.map(totalBytes));
+}
+
 /** The disks must count stored segments as free space. */
 export function findSweepSpace(
-  { work, sourceBytesMax, keepsSegments }: StreamLayout,
+  layout: StreamLayout,
   { data, outputs, begunMixBytes, head }: Disks,
   purpose: SweepPurpose,
 ): SweepSpace {
+  const { work, sourceBytesMax, keepsSegments, homes } = layout;
   const spareBeside = (parts: readonly WrittenPart[]): number => {
     const taken = totalBytes(parts.filter(({ disk }) => disk?.id === data?.id));
     return Math.min(sourceBytesMax, (data?.freeBytes ?? Infinity) - RESERVE_BYTES - taken);
@@ -95,6 +169,11 @@ export function findSweepSpace(
     { ...outputs, bytes: begunMixBytes },
     ...head,
   ]);
+  if (homes?.holdsSource) {
+    // The temporary files that exist by now count twice, which must not evict what was planned to stay.
+    const keptBytes = unpooledBytes(layout);
+    return { spaceBytes: Math.max(besideOutputs, keptBytes + reservedBytes(layout)), keptBytes };
+  }
   if (purpose === 'outputs') return { spaceBytes: besideOutputs, keptBytes: 0 };
   const keptBytes = keepsSegments ? KEPT_SHARE * besideOutputs : 0;
   return { spaceBytes: spareBeside(work), keptBytes };
@@ -103,7 +182,7 @@ export function findSweepSpace(
 function layOutStream(
   run: RunConditions,
   windows: readonly LayerWindow[],
-  size: Pick<StreamLayout, 'layers' | 'prefetches'>,
+  chosen: Pick<StreamLayout, 'layers' | 'prefetches' | 'homes'>,
 ): StreamLayout {
   const { spec, weights, disks, machines } = run;
   const share = largestWindowBytes(windows) / totalBytes(weights.files);
@@ -114,7 +193,7 @@ function layOutStream(
   ];
   const segments = cutSegments(windows, weights.files);
   return {
-    ...size,
+    ...chosen,
     windows,
     segments,
     fileBytes: totalBytes([...segments.values()].flat()),
@@ -127,18 +206,21 @@ function layOutStream(
 function simulate({ spec, disks }: RunConditions, layout: StreamLayout): SweepPlan[] {
   const sweeps: SweepPlan[] = [];
   const empty: StreamState = { stored: new Set(), hashed: new Map() };
+  const pooled = new Set(listPooled(layout));
   for (const purpose of listSweeps(spec)) {
     const { stored, hashed } = sweeps.at(-1) ?? empty;
     const windows = layout.windows.filter(({ from, to }) => purpose === 'outputs' || from < to);
     const space = findSweepSpace(layout, disks, purpose);
-    sweeps.push(planSweep({ ...layout, ...space, windows, stored, hashed }));
+    sweeps.push(planSweep({ ...layout, ...space, windows, stored, hashed, pooled }));
   }
   return sweeps;
 }
 
 /** Whether a lack of space makes some sweep download more than the files. */
 function repeatsDownloads(run: RunConditions, layout: StreamLayout): boolean {
-  return simulate(run, layout).some(({ downloadBytes }) => downloadBytes > layout.fileBytes);
+  const bytesMax =
+    layout.fileBytes * (1 + (listPooled(layout).length > 0 ? EXTRA_DOWNLOAD_MAX : 0));
+  return simulate(run, layout).some(({ downloadBytes }) => downloadBytes > bytesMax);
 }
 
 function predict(run: RunConditions, layout: StreamLayout): StreamPlan {

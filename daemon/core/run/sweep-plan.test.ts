@@ -7,7 +7,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { SourceRange } from '../checkpoint/checkpoint.ts';
 import { contains, endOf, totalBytes } from './byte-ranges.ts';
-import { cutSegments, type Segment } from './segments.ts';
+import { cutIntoPieces, cutSegments, type Segment } from './segments.ts';
 import { planSweep, type SweepPlan, type SweepRequest, type Transfer } from './sweep-plan.ts';
 
 const MIB = 2 ** 20;
@@ -37,6 +37,7 @@ function describeSweep(
     prefetches: false,
     stored: new Set(),
     hashed: new Map(),
+    pooled: new Set(),
     ...space,
     ...options,
   };
@@ -169,4 +170,19 @@ test('the second sweep does not download the layers that the first has kept', ()
     stored: 5,
     downloaded: 25,
   });
+});
+
+test('segments that workers keep are downloaded once, and need space only for one window', () => {
+  const request = describeSweep([inNameOrder(30)], { spaceBytes: 0 });
+  const all = [...request.segments.values()].flat();
+  const pooled = new Set(all.filter(({ readers }) => readers.size > 0));
+  const { stored, hashed, downloadBytes, peakBytes } = planSweep({ ...request, pooled });
+  expect([downloadBytes, peakBytes]).toEqual([totalBytes(all), HEADER_BYTES + MIB]);
+  expect(planSweep({ ...request, pooled, stored, hashed }).downloadBytes).toBe(0);
+});
+
+test('the pieces of a segment cover it exactly, even if row groups overlap or leave gaps', () => {
+  const at = (offset: number, bytes: number) => ({ file: 'shard', offset, bytes });
+  const wanted = [at(0, 10), at(10, 20), at(10, 20), at(20, 20), at(50, 5), at(58, 5)];
+  expect(cutIntoPieces(at(10, 50), wanted)).toEqual([at(10, 20), at(30, 20), at(50, 5), at(55, 5)]);
 });

@@ -8,6 +8,7 @@
  * its end before its last window runs.
  */
 
+import { totalBytes } from './byte-ranges.ts';
 import type { Segment, SegmentsByFile } from './segments.ts';
 import type { LayerWindow } from './windows.ts';
 
@@ -29,6 +30,8 @@ export interface SweepRequest extends StreamState, SweepSpace {
   readonly windows: readonly LayerWindow[];
   /** Whether the transfers of a window take place while the one before it runs. */
   readonly prefetches: boolean;
+  /** Other machines keep these for the whole run. While one is read it has space here too, in case its machine is lost. */
+  readonly pooled: ReadonlySet<Segment>;
 }
 
 export interface Transfer {
@@ -71,6 +74,7 @@ class SimulatedSweep {
   readonly #unhashed = new Set<Segment>();
   readonly #kept = new Set<Segment>();
   #storedBytes = 0;
+  #reservedBytes = 0;
   #transfers: Transfer[] = [];
   #step = 0;
   /** The first window that has not ended. */
@@ -99,6 +103,7 @@ class SimulatedSweep {
     this.#running = running;
     this.#deleteUseless([...this.stored]);
     const reads = this.#reads[step] ?? [];
+    this.#reservedBytes = Math.max(this.#pooledBytes(running), this.#pooledBytes(step));
     this.#download(reads);
     for (const { file } of reads) this.hashed.set(file, this.hashed.get(file) ?? 0);
     for (const [file, count] of this.hashed) this.#advanceHash(file, count);
@@ -121,8 +126,8 @@ class SimulatedSweep {
   /** The first windows free their space first, while the outputs are still small. */
   #chooseKept(): void {
     const firstLayer = ({ readers }: Segment): number =>
-      Math.min(...[...readers].map(({ from, to }) => (from < to ? from : Infinity)));
-    const read = [...this.#uses.keys()].filter((segment) => firstLayer(segment) < Infinity);
+      Math.min(...[...readers].map(({ from, to }) => (from < to ? from : Number.MAX_VALUE)));
+    const read = this.#local([...this.#uses.keys()]).filter(({ readers }) => readers.size > 0);
     let room = this.#request.keptBytes;
     for (const segment of read.sort((a, b) => firstLayer(a) - firstLayer(b))) {
       room -= segment.bytes;
@@ -147,10 +152,11 @@ class SimulatedSweep {
   /** Stored segments are listed too, since an interrupted run may have left them incomplete. */
   #download(segments: readonly Segment[]): void {
     const missing = segments.filter((segment) => !this.stored.has(segment));
-    const bytes = missing.reduce((sum, segment) => sum + segment.bytes, 0);
+    const bytes = totalBytes(this.#local(missing)) + this.#reservedBytes;
     if (bytes > 0) this.#makeSpace(bytes);
     for (const segment of missing) this.#store(segment);
-    this.downloadBytes += bytes;
+    this.peakBytes = Math.max(this.peakBytes, this.#storedBytes + this.#reservedBytes);
+    this.downloadBytes += totalBytes(missing);
     this.#add('download', segments);
   }
 
@@ -158,7 +164,9 @@ class SimulatedSweep {
   #makeSpace(bytes: number): void {
     const fits = (): boolean => this.#storedBytes + bytes <= this.#request.spaceBytes;
     if (fits()) return;
-    const spare = [...this.stored].filter((segment) => this.#neededAt(segment) > this.#step);
+    const spare = this.#local([...this.stored]).filter(
+      (segment) => this.#neededAt(segment) > this.#step,
+    );
     for (const segment of spare.sort((a, b) => this.#neededAt(a) - this.#neededAt(b)).reverse()) {
       if (!fits()) this.#delete(segment);
     }
@@ -176,12 +184,22 @@ class SimulatedSweep {
   }
 
   #deleteUseless(segments: readonly Segment[]): void {
-    for (const segment of segments) if (this.#neededAt(segment) === Infinity) this.#delete(segment);
+    for (const segment of this.#local(segments))
+      if (this.#neededAt(segment) === Infinity) this.#delete(segment);
+  }
+
+  #local(segments: readonly Segment[]): Segment[] {
+    return segments.filter((segment) => !this.#request.pooled.has(segment));
+  }
+
+  #pooledBytes(step: number): number {
+    const reads = this.#reads[step] ?? [];
+    return totalBytes(reads) - totalBytes(this.#local(reads));
   }
 
   #store(segment: Segment): void {
     this.stored.add(segment);
-    this.#storedBytes += segment.bytes;
+    if (!this.#request.pooled.has(segment)) this.#storedBytes += segment.bytes;
     this.peakBytes = Math.max(this.peakBytes, this.#storedBytes);
   }
 

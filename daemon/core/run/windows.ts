@@ -13,6 +13,11 @@ import { layerNumber } from '../models/forward/visits.ts';
 import type { Forward, Weight } from '../models/forward.ts';
 import { compareRanges, mergeOverlapping, totalBytes } from './byte-ranges.ts';
 
+export interface WindowRange extends SourceRange {
+  /** Set if only one smallest window reads it: that window's first layer. The token tables and the head have none. */
+  readonly layer?: number | undefined;
+}
+
 export interface LayerWindow {
   /** Layers [from, to) of a pass, in which the head is the last; none if the window only quantizes. */
   readonly from: number;
@@ -20,7 +25,7 @@ export interface LayerWindow {
   /** Those that are quantized in this window. Their importance is complete once its layers are measured. */
   readonly tensors: readonly ModelTensor[];
   /** The range of each tensor that it reads, in file order. For an adapter they are in the files of the base model. */
-  readonly ranges: readonly SourceRange[];
+  readonly ranges: readonly WindowRange[];
 }
 
 /** The only window of a source that stays on the disk. */
@@ -63,8 +68,18 @@ export function smallestWindows(
     if (span !== undefined) span.tensors.push(tensor);
     else others.push({ from: 0, to: 0, tensors: [tensor], ranges: rangesOf([tensor]) });
   }
+  const tableNames = new Set(
+    run && listTensorNames([...listTokenWeights(run.forward), ...run.forward.head.weights]),
+  );
   const layers = spans.map(({ from, to, weights, tensors }) => {
-    return { from, to, tensors, ranges: rangesOf([...weights, ...tensors]) };
+    const read = [...weights, ...tensors];
+    const tables = rangesOf(read.filter(({ name }) => tableNames.has(name)));
+    const own = rangesOf(read.filter(({ name }) => !tableNames.has(name)));
+    const ranges = mergeOverlapping([
+      ...tables,
+      ...own.map((range) => ({ ...range, layer: from })),
+    ]);
+    return { from, to, tensors, ranges };
   });
   const { share, bytesMax } = PLAIN_WINDOW;
   const shareBytes = share * totalBytes(others.flatMap(({ ranges }) => ranges));
@@ -133,8 +148,8 @@ function layerInPass(name: string, { layers, head }: Forward): number | undefine
 
 function cutLayers({ forward, tensors }: RunnableModel): LayerSpan[] {
   const byName = new Map(tensors.map((tensor) => [tensor.name, tensor]));
-  const { embedding, boundaries } = forward;
-  const ofTokens = [...embedding.lookups.map(({ table }) => table), ...embedding.layer.weights];
+  const { boundaries } = forward;
+  const ofTokens = listTokenWeights(forward);
   const layers = [...forward.layers, forward.head];
   const spans: LayerSpan[] = [];
   for (let from = 0, to = 1; to <= layers.length; to++) {
@@ -146,6 +161,10 @@ function cutLayers({ forward, tensors }: RunnableModel): LayerSpan[] {
     from = to;
   }
   return spans;
+}
+
+function listTokenWeights({ embedding }: Forward): Weight[] {
+  return [...embedding.lookups.map(({ table }) => table), ...embedding.layer.weights];
 }
 
 const hasInputs = ({ inputs }: Forward['head']): boolean => inputs.length > 0;

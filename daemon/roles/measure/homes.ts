@@ -4,13 +4,15 @@
  *   first stage ──▶ place ──▶ the same stages for every pass, and for quantizing ──▶ close
  *
  * Workers store the weights, Gram matrices and blocks of their layers in one folder, which stays until `close`.
- * A run with several windows has new homes in each. Layers move only if machines come, go or turn out slow.
- * Read next: core/schedule/homes.ts; worker/home.ts is
- * the other end.
+ * A run with several windows has such a folder for each, and one more for the weights that stay between sweeps. Layers
+ * move only if machines come, go or turn out slow. Read next: core/schedule/homes.ts and core/run/home-plan.ts;
+ * worker/home.ts is the other end.
  */
 
 import type { Report } from '../../../proto/events/events.ts';
 import type { PeerId, RunId } from '../../../proto/peer/peer-messages.ts';
+import type { HomePlan } from '../../core/run/conditions.ts';
+import { DISK_SHARE, findHome, listStages } from '../../core/run/home-plan.ts';
 import {
   type HomeStage,
   type HomesRequest,
@@ -32,6 +34,7 @@ import type { FileChains } from '../proof/file-chains.ts';
 import { FragmentDigests } from '../proof/fragment-digests.ts';
 import { isWorking, LOCAL_PEER, type Offer } from '../shared/offers.ts';
 import { Provenance } from '../shared/provenance.ts';
+import { openWorkerFolder, type WorkerFolder } from '../shared/worker-folder.ts';
 import { SendOrder } from './measure-links.ts';
 
 interface HomesPorts {
@@ -41,8 +44,12 @@ interface HomesPorts {
   readonly kernels: Pick<Kernels, 'sha256'>;
 }
 
-// Activations and sums also need some of a worker's disk.
-const DISK_SHARE = 0.9;
+/** The plan of a run with several windows, and the folder of the weights that workers keep. */
+interface FollowedPlan {
+  readonly plan: HomePlan;
+  readonly layers: readonly LayerCost[];
+  readonly folder: WorkerFolder;
+}
 
 export class Homes {
   readonly #ports: HomesPorts;
@@ -51,7 +58,8 @@ export class Homes {
   readonly #paces = new Map<PeerId, number>();
   readonly #fragments = new WeakMap<object, FragmentDigests>();
   readonly #noticed = new Set<PeerId>();
-  #folder: { readonly run: RunId; readonly close: (isSealed: boolean) => void } | undefined;
+  #folder: WorkerFolder | undefined;
+  #followed: FollowedPlan | undefined;
   /** The stages, and the machines and speeds that they were chosen for. */
   #placed: { readonly stages: readonly Stage[]; readonly among: string } | undefined;
   #layers: readonly LayerCost[] = [];
@@ -92,28 +100,51 @@ export class Homes {
     return [...this.#holds].some(([peer, { size }]) => peer !== LOCAL_PEER && size > 0);
   }
 
+  get workers(): ConnectedPeer[] {
+    const working = this.#ports.network?.peers().filter(isWorking) ?? [];
+    return working.filter(({ peer }) => !this.provenance.expelled.has(peer));
+  }
+
   get hasWorkers(): boolean {
-    return this.#workers.length > 0;
+    return this.workers.length > 0;
   }
 
   /** The id of the workers' folder; the first stage names it. */
   open(run: RunId): RunId {
     const { network } = this.#ports;
     if (this.#folder !== undefined || network === undefined) return this.#folder?.run ?? run;
-    const over = new AbortController();
-    const stopListening = network.listen({
-      connected: (connected) => {
-        if (!isWorking(connected)) return;
-        network.call(connected.peer, { kind: 'run', run }, over).catch(() => undefined);
-      },
+    const keptIn = this.#followed?.folder.run;
+    this.#folder = openWorkerFolder(network, run, (machine) => {
+      if (!isWorking(machine)) return undefined;
+      return keptIn ? { kept: { run: keptIn, layers: this.#keptLayers(machine.peer) } } : {};
     });
-    const close = (isSealed: boolean): void => {
-      stopListening();
-      for (const { peer } of this.#workers) network.amend(peer, { kind: 'run', run, isSealed });
-      over.abort();
-    };
-    this.#folder = { run, close };
     return run;
+  }
+
+  /** Places the layers of each window by this plan. Workers keep their weights in the folder `run` until `endPlan`. */
+  follow(plan: HomePlan, layers: readonly LayerCost[], run: RunId): void {
+    const { network } = this.#ports;
+    if (network === undefined) return;
+    const keepers = new Set(plan.layers.map(({ keeper }) => keeper));
+    const folder = openWorkerFolder(network, run, ({ peer }) =>
+      keepers.has(peer) ? {} : undefined,
+    );
+    this.#followed = { plan, layers, folder };
+  }
+
+  /** @param isSealed as in `close` */
+  endPlan(isSealed: boolean): void {
+    if (this.#followed === undefined) return;
+    this.close(isSealed);
+    this.#followed.folder.close(isSealed);
+    this.#followed = undefined;
+  }
+
+  /** The machine that keeps a layer's weights; undefined if there is none, or it is not available now. */
+  findKeeper(layer: number | undefined): ConnectedPeer | undefined {
+    const keeper = findHome(this.#followed?.plan, layer)?.keeper;
+    if (keeper === undefined || this.provenance.expelled.has(keeper)) return undefined;
+    return this.#ports.network?.peers().find(({ peer }) => peer === keeper);
   }
 
   /** @param isSealed whether workers may delete the folder: otherwise the same command resumes with it */
@@ -130,7 +161,7 @@ export class Homes {
     this.#work = work;
   }
 
-  /** Gives the layers of a window homes of their own, until `leaveWindow`. */
+  /** Places only the layers of this window, until `leaveWindow`. */
   enterWindow(window: WindowWork): void {
     this.close(true);
     this.#window = window;
@@ -150,6 +181,7 @@ export class Homes {
   /** Closes the homes when the run is over, and ends their downloads. */
   async end(isSealed: boolean): Promise<void> {
     this.close(isSealed);
+    this.endPlan(isSealed);
     await this.#downloads?.end(isSealed);
   }
 
@@ -166,7 +198,7 @@ export class Homes {
     return {
       peer,
       speed: (connected?.hello ?? this.#ports.offer).multiplicationsPerSecond,
-      spaceBytes: connected?.hello.diskBytes ?? Number.MAX_SAFE_INTEGER,
+      spaceBytes: connected ? this.#spaceOn(connected) : Number.MAX_SAFE_INTEGER,
       isLocal: connected === undefined,
       holds: [...(this.#holds.get(peer) ?? [])],
       ...(connected && { [connected.isFar ? 'link' : 'lan']: connected.link() }),
@@ -175,9 +207,11 @@ export class Homes {
 
   /** The stages with which a pass begins; undefined if the machines have no space for all layers. */
   place(stage: HomeStage, pass: Omit<HomesRequest, 'peers'>): readonly Stage[] | undefined {
-    const peers = [undefined, ...this.#workers].map((connected) => {
+    const peers = [undefined, ...this.workers].map((connected) => {
       const { peer, speed, ...offer } = this.offerOf(connected);
-      const holds = (layer: number): boolean => this.#holds.get(peer)?.has(layer) === true;
+      const kept = new Set(this.#keptLayers(peer));
+      const holds = (layer: number): boolean =>
+        this.#holds.get(peer)?.has(layer) === true || kept.has(layer);
       return { ...offer, peer, speed: speed * (this.#paces.get(peer) ?? 1), holds };
     });
     if (stage === 'measure' && this.#work) this.#work = { ...this.#work, measureTokens: 0 };
@@ -185,7 +219,11 @@ export class Homes {
     if (this.#placed?.among !== among) {
       const own = { ...pass, peers, byteSeconds: byteSeconds(this.#ports.offer.bytesPerSecond) };
       const request = this.#withWorkAhead(own, stage);
-      const { stages, unplaced, linkBound = [] } = placeHomes(request);
+      const {
+        stages,
+        unplaced,
+        linkBound = [],
+      } = placeHomes({ ...request, homes: this.#plannedStages });
       this.#placed = unplaced === undefined ? { stages, among } : undefined;
       this.#layers = request.layers;
       this.#notice(linkBound);
@@ -216,11 +254,11 @@ export class Homes {
    * @param share its size for each byte of them
    */
   withSpaceFor(share: number): Set<PeerId> {
-    const fitting = this.#workers.filter(({ peer, hello }) => {
-      const stages = this.#placed?.stages.filter(({ peers }) => peers.includes(peer)) ?? [];
+    const fitting = this.workers.filter((worker) => {
+      const stages = this.#placed?.stages.filter(({ peers }) => peers.includes(worker.peer)) ?? [];
       const layers = stages.flatMap(({ from, to }) => this.#layers.slice(from, to));
       const bytes = layers.reduce((sum, each) => sum + each.sourceBytes, 0);
-      return bytes * (1 + this.#keptShare + share) <= DISK_SHARE * hello.diskBytes;
+      return bytes * (1 + this.#keptShare + share) <= DISK_SHARE * this.#spaceOn(worker);
     });
     return new Set(fitting.map(({ peer }) => peer));
   }
@@ -237,7 +275,35 @@ export class Homes {
     const all = this.#layers.reduce((sum, each) => sum + each.sourceBytes, 0);
     // A worker that has kept the blocks of the files needs no more.
     const fitting = this.withSpaceFor(Math.max(0, bytes / all - this.#keptShare));
-    if (this.#workers.some(({ peer }) => !fitting.has(peer))) this.close(true);
+    if (this.workers.some(({ peer }) => !fitting.has(peer))) this.close(true);
+  }
+
+  /** The stages of the current window, as long as the machines are as the plan expected. */
+  get #plannedStages(): Stage[] | undefined {
+    const [plan, window] = [this.#followed?.plan, this.#window];
+    if (plan === undefined || window === undefined) return undefined;
+    const workers = this.workers.map(({ peer }) => peer);
+    if (!workers.every((peer) => plan.peers.includes(peer))) return undefined;
+    const [from, to] = [window.firstLayer, window.layers.length];
+    const stages = stagesUpTo(listStages(plan, [{ from, to }]), to, from);
+    const isReady = (peer: PeerId): boolean =>
+      [LOCAL_PEER, ...workers].includes(peer) && !this.#paces.has(peer);
+    return stages.length > 0 && stages.every(({ peers }) => peers.every(isReady))
+      ? stages
+      : undefined;
+  }
+
+  #keptLayers(peer: PeerId): number[] {
+    const { plan, layers = [] } = this.#followed ?? {};
+    return [...layers.keys()].filter((layer) => findHome(plan, layer)?.keeper === peer);
+  }
+
+  /** The disk space that a worker offers, less the weights that it keeps for other windows. */
+  #spaceOn({ peer, hello }: ConnectedPeer): number {
+    const [from, to] = [this.#window?.firstLayer ?? 0, this.#window?.layers.length ?? 0];
+    const others = this.#keptLayers(peer).filter((layer) => layer < from || layer >= to);
+    const sizes = others.map((layer) => this.#followed?.layers[layer]?.sourceBytes ?? 0);
+    return Math.max(0, hello.diskBytes - sizes.reduce((sum, bytes) => sum + bytes, 0));
   }
 
   #withWorkAhead(pass: HomesRequest, stage: HomeStage): HomesRequest {
@@ -249,13 +315,8 @@ export class Homes {
     return this.#work ? withWorkAhead(whole, this.#work, stage) : whole;
   }
 
-  get #workers(): ConnectedPeer[] {
-    const working = this.#ports.network?.peers().filter(isWorking) ?? [];
-    return working.filter(({ peer }) => !this.provenance.expelled.has(peer));
-  }
-
   #notice(linkBound: readonly PeerId[]): void {
-    for (const { peer, hello, link } of this.#workers) {
+    for (const { peer, hello, link } of this.workers) {
       if (!linkBound.includes(peer) || this.#noticed.has(peer)) continue;
       this.#noticed.add(peer);
       this.#report({

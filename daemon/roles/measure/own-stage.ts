@@ -149,6 +149,7 @@ async function placesOf(
   for (const { pieces } of wanted) {
     const placed: WeightPiece[] = [];
     for (const piece of pieces) {
+      await source.pooled?.copyHere(piece);
       const own = mapPiece(source, piece) ?? source.merged?.locate(piece);
       const found = locate === undefined ? own && [own] : await locate(piece);
       assert(found !== undefined, 'a checkpoint lies in files');

@@ -140,7 +140,10 @@ export interface Fetching {
 
 /** A model that a pass runs, and where its weights are. */
 export interface PassedModel extends Prepared {
-  readonly source: Pick<Source, 'read' | 'path' | 'partial' | 'checkUnchanged' | 'merged'>;
+  readonly source: Pick<
+    Source,
+    'read' | 'path' | 'partial' | 'pooled' | 'checkUnchanged' | 'merged'
+  >;
   /** The location of a piece on this machine, if the source has no paths. */
   readonly locate?: (piece: LayerPiece) => Promise<WeightPiece[]>;
   /** Frees what `locate` has stored; it is called after each window. */

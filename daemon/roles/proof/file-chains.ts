@@ -12,14 +12,7 @@
  */
 
 import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
-import { mostOf } from '../../../proto/peer/peer-codec.ts';
-import {
-  DIGEST_BYTES,
-  type PeerId,
-  type RunId,
-  SHA256_STATE_BYTES,
-  type SourceOrigin,
-} from '../../../proto/peer/peer-messages.ts';
+import type { PeerId, RunId, SourceOrigin } from '../../../proto/peer/peer-messages.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import {
   type FilePiece,
@@ -32,10 +25,9 @@ import type { FragmentStore, Network, PieceDigests } from '../../ports/index.ts'
 import { Semaphore } from '../../util/semaphore.ts';
 import { runFaults } from '../shared/faults.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
+import { continueHash, listBatches, pullChainLink } from './chain-links.ts';
 import {
   type ChainLink,
-  digestAt,
-  fragmentSizes,
   isSameFragments,
   type OriginPieces,
   type OriginReader,
@@ -317,22 +309,11 @@ export class FileChains {
     if (holder === LOCAL_PEER) return await pieces.chain(run, piece, state);
     // An offline holder may stay offline; the hub is there.
     if (!network.peers().some(({ peer }) => peer === holder)) return undefined;
-    const { fileDigest, offset, bytes: pieceBytes } = piece;
-    const count = fragmentSizes(pieceBytes).length;
-    const into = new Uint8Array(SHA256_STATE_BYTES + count * DIGEST_BYTES);
-    const place = { fileDigest, offset, pieceBytes, state, bytes: into.length };
     const { signal } = this.#stop;
-    try {
-      await network.pull([holder], { kind: 'chain', run, ...place }, into, { signal });
-    } catch {
+    return await pullChainLink({ network, run, holder }, piece, state, signal).catch(() => {
       signal.throwIfAborted();
       return undefined;
-    }
-    const fragments = into.subarray(SHA256_STATE_BYTES);
-    return {
-      state: into.subarray(0, SHA256_STATE_BYTES),
-      fragments: Array.from({ length: count }, (_, index) => digestAt(fragments, index)),
-    };
+    });
   }
 
   async #fetch(
@@ -350,17 +331,8 @@ export class FileChains {
     }
   }
 
-  /** Through a file, which the addon can read. */
-  async #hash(bytes: Uint8Array, state: Uint8Array): Promise<PieceDigests> {
-    const { store, run, hasher, sha256 } = this.#parts;
-    const key = hex(sha256(new TextEncoder().encode(`to be hashed ${this.#temporary++}`)));
-    await store.put(run, key, bytes);
-    try {
-      const job = { path: store.path(run, key), offset: 0, pieces: fragmentSizes(bytes.length) };
-      return await hasher.sha256Pieces({ ...job, chain: state });
-    } finally {
-      await store.remove(run, key);
-    }
+  #hash(bytes: Uint8Array, state: Uint8Array): Promise<PieceDigests> {
+    return continueHash(this.#parts, `to be hashed ${this.#temporary++}`, bytes, state);
   }
 
   /** Every machine deletes what it has downloaded of the file. */
@@ -369,11 +341,8 @@ export class FileChains {
     const fileDigest = digestOf(fileDigests, file);
     await records.forget(fileDigest);
     const all = this.#byFile.get(file) ?? [];
-    const most = mostOf('PiecesVoid', 'pieces');
     for (const piece of all) await pieces.forget(run, piece);
-    for (let at = 0; at < all.length; at += most) {
-      const some = all.slice(at, at + most);
-      const places = some.map(({ offset, bytes }) => ({ offset, bytes }));
+    for (const places of listBatches(all)) {
       for (const { peer } of network.peers()) {
         network.send(peer, { kind: 'pieces-void', run, fileDigest, pieces: places });
       }

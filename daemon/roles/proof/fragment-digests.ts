@@ -14,18 +14,20 @@ import { Semaphore } from '../../util/semaphore.ts';
 const FRAGMENTS_AT_ONCE = 8;
 
 export class FragmentDigests {
-  readonly #source: Pick<Source, 'read'>;
+  readonly #source: Pick<Source, 'read' | 'pooled'>;
   readonly #kernels: Pick<Kernels, 'sha256'>;
   readonly #known = new Map<string, Promise<Uint8Array[]>>();
   readonly #turns = new Semaphore(FRAGMENTS_AT_ONCE);
   readonly #buffers: Uint8Array[] = [];
 
-  constructor(source: Pick<Source, 'read'>, kernels: Pick<Kernels, 'sha256'>) {
+  constructor(source: Pick<Source, 'read' | 'pooled'>, kernels: Pick<Kernels, 'sha256'>) {
     this.#source = source;
     this.#kernels = kernels;
   }
 
   of(piece: FilePiece): Promise<Uint8Array[]> {
+    const pooled = this.#source.pooled?.findFragments(piece);
+    if (pooled !== undefined) return Promise.resolve([...pooled]);
     const key = pieceKey(piece);
     const known = this.#known.get(key);
     if (known !== undefined) return known;

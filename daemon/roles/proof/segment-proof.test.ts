@@ -29,7 +29,12 @@ async function stream(wrongDownloads: readonly number[]): Promise<number | 'veri
   };
   const proof = new SegmentProof({
     source: { digest: async () => createHash('sha256').update(CONTENT).digest('hex') },
-    partial: { hashSegment, deleteSegment: async () => download++ } as unknown as PartialFiles,
+    partial: {} as PartialFiles,
+    store: {
+      hashSegment,
+      deleteSegment: async () => void download++,
+      fetchSegments: async () => {},
+    },
     segments: new Map([['model', [first, second, third]]]),
     record: { id: '', layout: '', files: [] },
   });

@@ -25,9 +25,21 @@ export class WrongSegment extends FaultError {
   }
 }
 
+/** The disk of this machine, or those of a cluster. */
+export interface SegmentStore {
+  fetchSegments(segments: readonly Segment[], signal: AbortSignal): Promise<void>;
+  hashSegment(
+    segment: Segment,
+    state: Uint8Array,
+    signal: AbortSignal,
+  ): ReturnType<PartialFiles['hashSegment']>;
+  deleteSegment(segment: Segment): Promise<void>;
+}
+
 interface ProofParts {
   readonly source: Pick<Source, 'digest'>;
   readonly partial: PartialFiles;
+  readonly store: SegmentStore;
   readonly segments: SegmentsByFile;
   readonly record: DownloadRecord;
 }
@@ -87,7 +99,12 @@ export class SegmentProof {
 
   async delete(segment: Segment): Promise<void> {
     this.#checked.delete(segment);
-    await this.#parts.partial.deleteSegment(segment);
+    await this.#parts.store.deleteSegment(segment);
+  }
+
+  /** Any other segment has been lost with its machine, so its next download is checked again. */
+  noteStored(stored: ReadonlySet<Segment>): void {
+    for (const segment of this.#checked) if (!stored.has(segment)) this.#checked.delete(segment);
   }
 
   /** Call it before the checked segments are used. */
@@ -105,7 +122,7 @@ export class SegmentProof {
   }
 
   async #hash(segment: Segment, state: string, signal: AbortSignal) {
-    const found = await this.#parts.partial.hashSegment(segment, Buffer.from(state, 'hex'), signal);
+    const found = await this.#parts.store.hashSegment(segment, Buffer.from(state, 'hex'), signal);
     return { digest: hex(found.digest), state: hex(found.chain) };
   }
 

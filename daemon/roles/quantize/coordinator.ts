@@ -19,7 +19,7 @@ import { Schedule, type ScheduleEvent } from '../../core/schedule/schedule.ts';
 import type { Work } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { Deferred } from '../../util/deferred.ts';
-import { TaskGroup } from '../../util/task-group.ts';
+import { allEnded, TaskGroup } from '../../util/task-group.ts';
 import { COMMIT_BYTES } from '../outputs/assembler.ts';
 import { isWhole, type OutputAssembler } from '../outputs/output-assembler.ts';
 import { outputFaults, runFaults } from '../shared/faults.ts';
@@ -32,7 +32,7 @@ import { OffloadedTasks } from './offloaded-tasks.ts';
 import { OpenLeases } from './open-leases.ts';
 import { QuantizeSnapshot } from './quantize-snapshot.ts';
 import { Rechecks } from './rechecks.ts';
-import { allEnded, type Made, Results } from './results.ts';
+import { type Made, Results } from './results.ts';
 import { TaskLeases } from './task-leases.ts';
 
 export type { CoordinatorParts, OwnWork, RunCoordination } from './coordinator-parts.ts';

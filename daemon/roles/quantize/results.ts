@@ -12,6 +12,7 @@ import type { MadeUnit, PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { Extent } from '../../core/plan/plan.ts';
 import { KeyedMutex } from '../../util/keyed-mutex.ts';
 import { Semaphore } from '../../util/semaphore.ts';
+import { allEnded } from '../../util/task-group.ts';
 import type { MadeBlocks } from '../outputs/output-assembler.ts';
 import { pullChecked } from '../shared/retry.ts';
 import type { CoordinatorParts } from './coordinator-parts.ts';
@@ -88,10 +89,4 @@ export class Results {
       }),
     );
   }
-}
-
-/** Waits for all even if one fails: afterwards their bytes are used for another task. */
-export async function allEnded(writes: readonly Promise<void>[]): Promise<void> {
-  await Promise.allSettled(writes);
-  await Promise.all(writes);
 }

@@ -7,12 +7,11 @@
  * core/estimate/estimate-run.ts.
  */
 
-import type { EstimatedPeer, RunEstimate } from '../../../proto/events/estimate.ts';
+import type { RunEstimate } from '../../../proto/events/estimate.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { LockedGram } from '../../../proto/formats/lockfile.ts';
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import { estimating, wholeSeconds } from '../../core/estimate/estimate-run.ts';
-import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
 import { slowdownOf, underLoad } from '../../core/estimate/load.ts';
 import { estimatePassSpeed } from '../../core/estimate/pass-speed.ts';
 import type {
@@ -21,17 +20,21 @@ import type {
   MeasuringWork,
   QuantizeCosts,
 } from '../../core/estimate/request.ts';
-import { spreadOutputs } from '../../core/estimate/spread-outputs.ts';
-import { GRAM_COPIES, gramBytes, unmeasuredGram } from '../../core/importance/gram.ts';
-import { FINALISTS_MAX } from '../../core/mix/probes.ts';
+import { sum } from '../../core/estimate/times.ts';
+import { gramBytes, unmeasuredGram } from '../../core/importance/gram.ts';
 import type { Forward, Weight } from '../../core/models/forward.ts';
 import { weightSources } from '../../core/plan/layer-source.ts';
 import { isCompanion } from '../../core/plan/mmproj.ts';
 import { type Plan, type PlanRequest, planning } from '../../core/plan/plan.ts';
-import { totalBytes } from '../../core/run/byte-ranges.ts';
-import { describeStrategy, describeStream } from '../../core/run/describe-strategy.ts';
+import { withoutWorkers } from '../../core/run/conditions.ts';
+import {
+  describeHome,
+  describeStrategy,
+  forwardedBytes,
+} from '../../core/run/describe-strategy.ts';
 import type { Passes, PassSpec } from '../../core/run/passes.ts';
 import type { RunSpec } from '../../core/run/run-spec.ts';
+import { chooseStrategy, comparesPlainTypes } from '../../core/run/strategy.ts';
 import { listSweeps } from '../../core/run/stream-plan.ts';
 import { LAYER_SHARE } from '../../core/schedule/homes.ts';
 import { guestGainText } from '../../core/spread/guest-gain.ts';
@@ -45,7 +48,7 @@ import {
   benchmarkTypes,
   type Timings,
 } from '../shared/benchmark-types.ts';
-import { isWorking, localOffer, offerOf } from '../shared/offers.ts';
+import { isWorking, LOCAL_PEER, localOffer, offerOf } from '../shared/offers.ts';
 import { doneEvent } from '../shared/progress.ts';
 import { adviseMatrix } from './advice/matrix-advice.ts';
 import { filesOf, workersDownload } from './disk-space.ts';
@@ -54,6 +57,7 @@ import type { Run } from './open-run.ts';
 import { layOut, type OutputsPlan, planEvent, planRequest } from './plan-blocks.ts';
 import type { LaterOutput, RunPorts } from './run-ports.ts';
 import { guessTypes } from './search/search-mixes.ts';
+import { withDisks } from './strategy/machine-shares.ts';
 import { estimatePeakMemory, IDLE_DAEMON_BYTES } from './strategy/peak-memory.ts';
 import { withSourceReads } from './strategy/source-reads.ts';
 
@@ -65,8 +69,15 @@ export async function reportPlan(run: Run): Promise<void> {
   const request = planRequest(run, outputs, spec.importance, expectedGram(spec));
   const plan = await inTurns(planning(request), ports.clock);
   report(planEvent(run, { outputs, plan }));
-  const estimated = await estimate(run, { outputs, plan }, startMs);
-  report({ type: 'estimate', ...estimated, strategy: describeStrategy(spec, run.strategy) });
+  const timed = await timeRun(run, { outputs, plan }, startMs);
+  const estimated = await completeEstimate(run, timed);
+  const aloneSeconds = await estimateAlone(run, outputs, timed);
+  report({
+    type: 'estimate',
+    ...estimated,
+    aloneSeconds,
+    strategy: describeStrategy(spec, run.strategy),
+  });
   if (source.remote && ports.network() && ports.guestAccess?.guestNetwork?.network.peers().length)
     report({ type: 'notice', text: guestGainText(estimated, spec.calibration?.moments === true) });
   await adviseMatrix(run, outputs);
@@ -97,15 +108,46 @@ export async function estimate(
   planned: OutputsPlan,
   begunMs: number,
 ): Promise<RunEstimate> {
-  const { clock } = run.ports;
-  const planning = (clock.now() - begunMs) / 1000;
+  return await completeEstimate(run, await timeRun(run, planned, begunMs));
+}
+
+interface TimedRun {
+  readonly request: EstimateRequest;
+  /** The seconds of planning in each stage. */
+  readonly setup: Readonly<Record<string, number>>;
+}
+
+async function timeRun(run: Run, planned: OutputsPlan, begunMs: number): Promise<TimedRun> {
+  const elapsed = (): number => (run.ports.clock.now() - begunMs) / 1000;
+  const later = LATER_PLANNING_SHARE * elapsed();
   const { request } = await benchmarkRun(run, planned, run.spec.passes);
-  const loaded = underLoad(await inTurns(estimating(request), clock), request.slowdown ?? 1);
-  const later = LATER_PLANNING_SHARE * planning;
-  const setup = { fingerprint: (clock.now() - begunMs) / 1000, search: later, score: later };
+  return { request, setup: { fingerprint: elapsed(), search: later, score: later } };
+}
+
+async function completeEstimate(run: Run, { request, setup }: TimedRun): Promise<RunEstimate> {
+  const idle = await inTurns(estimating(request), run.ports.clock);
+  const loaded = underLoad(idle, request.slowdown ?? 1);
   const timed = withSetup(await withSourceReads(loaded, request, run), setup);
-  const found = withMemory(withDisks(timed, request, run), planned.plan, run);
+  const found = withMemory(withDisks(timed, request, run), request.plan, run);
   return run.head ? withHead(found, run.head) : found;
+}
+
+async function estimateAlone(
+  run: Run,
+  outputs: OutputsPlan['outputs'],
+  { request, setup }: TimedRun,
+): Promise<RunEstimate['aloneSeconds']> {
+  if (run.conditions.machines.members.length === 1) return undefined;
+  const alone = { ...run, strategy: chooseStrategy(withoutWorkers(run.conditions)) };
+  const benchmarks = { ...request, peers: request.peers.slice(0, 1) };
+  const own = await describeRequest(alone, { plan: request.plan, outputs }, benchmarks);
+  // The load of other programs must count in both times, or in neither (load.ts).
+  const slowdown = request.windowed || request.peers.length === 1 ? request.slowdown : 1;
+  const { seconds, faults } = await completeEstimate(alone, {
+    request: { ...own, slowdown },
+    setup,
+  });
+  return faults.length > 0 ? null : seconds;
 }
 
 function withSetup(estimate: RunEstimate, setup: Readonly<Record<string, number>>): RunEstimate {
@@ -113,34 +155,6 @@ function withSetup(estimate: RunEstimate, setup: Readonly<Record<string, number>
     return { stage, seconds: seconds === null ? null : seconds + (setup[stage] ?? 0) };
   });
   return { ...estimate, stages, seconds: estimate.seconds === null ? null : wholeSeconds(stages) };
-}
-
-function withDisks(
-  estimate: RunEstimate,
-  request: EstimateRequest,
-  { spec, strategy }: Run,
-): RunEstimate {
-  const bytes = totalBytes(strategy.disk.temporary);
-  const peers = estimate.peers.map((peer) => ({
-    ...peer,
-    diskBytes: peer.diskBytes + (peer.isLocal ? bytes : keptBytes(peer, estimate, request)),
-  }));
-  if (request.windowed === undefined) return { ...estimate, peers };
-  const spread = request.isSpread
-    ? spreadOutputs(request, { peers: [] }, RESERVE_BYTES)
-    : undefined;
-  const others = request.peers.flatMap(({ peer, name, isLocal, diskBytes, memoryBytes }) => {
-    const offered = { diskOffered: diskBytes, ramOffered: memoryBytes };
-    const idle = { share: 0, fetchBytes: 0, ramBytes: 0, seconds: 0 };
-    return isLocal
-      ? []
-      : { name, isLocal, diskBytes: spread?.bytes.get(peer) ?? 0, ...offered, ...idle };
-  });
-  return {
-    ...estimate,
-    peers: [...peers, ...others],
-    stream: strategy.stream && describeStream(spec, strategy.stream),
-  };
 }
 
 /** Only the least is known of a worker, which may use more of what it offers. */
@@ -151,17 +165,6 @@ function withMemory(estimate: RunEstimate, plan: Plan, run: Run): RunEstimate {
     return { ...peer, ramBytes: Math.max(least, peak), ramBytesMin: peer.ramBytes };
   });
   return { ...estimate, peers };
-}
-
-/** The Gram matrices and blocks that a worker keeps beside the weights of its layers, as far as it has the space. */
-function keptBytes(
-  { share, diskBytes, diskOffered }: EstimatedPeer,
-  { outputBytes }: RunEstimate,
-  { measuring, searching, isRelease }: EstimateRequest,
-): number {
-  const blocks = (isRelease ? outputBytes : 0) + (searching ? FINALISTS_MAX * outputBytes : 0);
-  const wanted = share * (GRAM_COPIES * (measuring?.gramBytes ?? 0) + blocks);
-  return Math.round(Math.max(0, Math.min(wanted, (diskOffered ?? 0) - diskBytes)));
 }
 
 /** The times are unchanged: a head takes less time than their margin of error. */
@@ -205,12 +208,11 @@ async function listUnhashed({ described: { files }, source }: Run) {
 
 async function estimateRequest(
   run: Run,
-  { plan, outputs }: OutputsPlan,
+  planned: OutputsPlan,
   { calibration, search, score }: Passes,
   timings: Timings | undefined,
 ): Promise<EstimateRequest> {
-  const { spec, described, source, strategy, ports } = run;
-  const { disk, stream } = strategy;
+  const [{ ports }, { plan }] = [run, planned];
   const { kernels } = ports;
   const clock = busyClock(ports, 'kernels');
   const costs = await benchmarkTypes(plan, kernels, clock, { timings, drain: run.drain });
@@ -222,9 +224,36 @@ async function estimateRequest(
     sizes: search.sizes,
     skipped: search.skipped,
   };
-  const offers = offersOf(ports, costs, measuring ?? scoring ?? searching?.pass);
+  const hashing = {
+    bytesPerSecond: await benchmarkHashing(kernels, clock),
+    threads: kernels.info.threads,
+    files: hashedFiles(await listUnhashed(run), plan),
+  };
+  const peers = offersOf(ports, costs, measuring ?? scoring ?? searching?.pass);
+  return await describeRequest(run, planned, {
+    peers,
+    costs,
+    hashing,
+    measuring,
+    scoring,
+    searching,
+  });
+}
+
+type Benchmarks = Pick<
+  EstimateRequest,
+  'peers' | 'costs' | 'hashing' | 'measuring' | 'scoring' | 'searching'
+>;
+
+async function describeRequest(
+  run: Run,
+  { plan, outputs }: OutputsPlan,
+  { peers: offers, costs, hashing, measuring, scoring, searching }: Benchmarks,
+): Promise<EstimateRequest> {
+  const { spec, described, source, conditions, strategy, ports } = run;
+  const { disk, stream } = strategy;
   const windowed = describeWindowedWork(run, offers);
-  // Each window has homes of its own, so no worker has a part of the whole run.
+  // The times of a run in windows start from those of the coordinator alone (window-times.ts).
   const peers = offers.map((offer) =>
     windowed && !offer.isLocal ? { ...offer, speed: 0, multiplicationsPerSecond: 0 } : offer,
   );
@@ -238,15 +267,11 @@ async function estimateRequest(
     names: outputs.map(({ name }) => name),
     scored: [
       ...outputs.filter(({ file }) => !isCompanion(file, described.name)),
-      ...(run.windows.deletesFiles ? [] : spec.plainTypes.values()),
+      ...(comparesPlainTypes(spec, strategy) ? spec.plainTypes.values() : []),
     ].map(({ name }) => name),
     peers,
     costs,
-    hashing: {
-      bytesPerSecond: await benchmarkHashing(kernels, clock),
-      threads: kernels.info.threads,
-      files: hashedFiles(await listUnhashed(run), plan),
-    },
+    hashing,
     measuring,
     layers: described.whole.shape.layers,
     scoring,
@@ -260,6 +285,7 @@ async function estimateRequest(
     isSpread: spec.keepsOutputsRemote,
     space: space && {
       ...space,
+      hasDataDirectory: conditions.disks.data?.id === space.disk,
       hasSource: beside.some(({ name, bytes }) => name === 'SOURCE' && bytes > 0),
       otherBytes: beside.reduce((sum, { bytes }) => sum + bytes, run.head?.bytesOn() ?? 0),
     },
@@ -272,7 +298,16 @@ function describeWindowedWork(
 ): EstimateRequest['windowed'] {
   const [first] = strategy.windows;
   if (strategy.windowLayers === undefined || first === undefined) return undefined;
-  return { downloads: strategy.stream ? listSweeps(spec).length : 1, first, peers };
+  if (strategy.homes === undefined)
+    return { transfers: strategy.stream ? listSweeps(spec).length : 1, first, peers };
+  const sharedBytes = sum(
+    peers.slice(1).map(({ peer }) => describeHome(spec, strategy, peer).fetchBytes),
+  );
+  return {
+    transfers: forwardedBytes(spec, strategy, LOCAL_PEER) / Math.max(1, sharedBytes),
+    first,
+    peers,
+  };
 }
 
 /** The kernels for measuring have threads of their own, whose time only the process counts. */

@@ -6,7 +6,6 @@
 
 import { type RunSpec, resolveRun } from '../../core/run/run-spec.ts';
 import { hashesAhead } from '../../core/run/strategy.ts';
-import type { Source } from '../../ports/index.ts';
 import { inTurns } from '../../util/in-turns.ts';
 import { once } from '../../util/once.ts';
 import { type DescribedSource, modelRead } from '../inputs/describe-source.ts';
@@ -26,7 +25,6 @@ import { openWindows, type RunWindows } from './strategy/open-windows.ts';
 /** A quantization or conversion that is ready to start. */
 export interface Run extends RunContext, ReleaseParts, Omit<RunWindows, 'quarantine'> {
   readonly spec: RunSpec;
-  readonly source: Source;
   readonly described: DescribedSource;
   /** The calibration, cut into chunks. */
   readonly text: OpenedCalibration | undefined;
@@ -98,5 +96,5 @@ export async function openRun(
   const digests = once(() => digestFiles(hashed, listFiles(), progress, drain));
   const guarded = { ...ports, quarantine, measurements: quarantine.measurements };
   const context = { report, progress, drain, homes, ports: guarded, startMs };
-  return { ...context, ...release, ...opened, spec, source, described, text, digests };
+  return { ...context, ...release, ...opened, spec, described, text, digests };
 }

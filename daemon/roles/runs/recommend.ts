@@ -9,6 +9,7 @@ import { findOverflows, mergeOverflows } from '../../core/importance/overflow.ts
 import { shortIds } from '../../core/plan/kept-blocks.ts';
 import { isCompanion, mmprojFile } from '../../core/plan/mmproj.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
+import { comparesPlainTypes } from '../../core/run/strategy.ts';
 import { type Scored, sealedSource } from '../score/score-files.ts';
 import type { PassInputs } from './open-run.ts';
 import { scoreRunFiles } from './score-stage.ts';
@@ -56,14 +57,14 @@ async function scoreWithPlainTypes(
   files: readonly Scored[],
   result: RunResult,
 ): Promise<Scores> {
-  const { spec, windows } = run;
+  const { spec, strategy } = run;
   const { importance } = result.imatrix;
   const scoreWith = (trials: readonly Scored[]) =>
     scoreRunFiles(run, [...files, ...trials], result.files.downloads);
   const byFile = (scores: readonly CheckedScore[]) =>
     new Map(files.map(({ name }, at) => [name, scores[at]]));
   const plain = [...new Map([...spec.plainTypes.values()].map((one) => [one.name, one])).values()];
-  if (plain.length === 0 || windows.deletesFiles || importance === undefined)
+  if (!comparesPlainTypes(spec, strategy) || importance === undefined)
     return { outputs: byFile(await scoreWith([])) };
   const trials = planTrials(run, plain, importance, await run.digests());
   const scores = await withTrials(run, trials, scoreWith);

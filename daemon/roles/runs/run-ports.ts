@@ -22,6 +22,7 @@ import type { DescribedSource, DescribePorts } from '../inputs/describe-source.t
 import type { CalibrationPorts } from '../inputs/open-calibration.ts';
 import type { ImportancePorts } from '../inputs/open-imatrix.ts';
 import type { RecipePorts } from '../inputs/open-recipe.ts';
+import type { Homes } from '../measure/homes.ts';
 import type { MeasureTools } from '../measure/prepare-measure.ts';
 import type { PieceHasher } from '../proof/origin-pieces.ts';
 import type { RecheckOptions } from '../quantize/rechecks.ts';
@@ -140,5 +141,6 @@ export interface StrategyInputs extends Pick<RunContext, 'report' | 'drain'> {
   readonly described: DescribedSource;
   readonly head: LaterOutput | undefined;
   readonly execution: Execution;
+  readonly homes: Homes;
   readonly ports: RunPorts;
 }

@@ -19,6 +19,7 @@ import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import type { ModelRequest } from '../../../proto/requests/requests.ts';
 import { isEmbedder } from '../../core/advice/model-use.ts';
 import type { Outputs } from '../../core/run/outputs.ts';
+import { comparesPlainTypes } from '../../core/run/strategy.ts';
 import type { Measured, Reused } from '../measure/measure.ts';
 import { withoutUnverified } from '../proof/quarantine.ts';
 import { doneEvent } from '../shared/progress.ts';
@@ -103,6 +104,7 @@ export async function makeOutputs(run: Run, onPlanned?: () => Promise<void>): Pr
     await chosen.joinReference?.();
     // The score uses their space for larger windows.
     if (run.windows.overlaps) await chosen.imatrix.moments?.forget(false);
+    if (!comparesPlainTypes(run.spec, run.strategy)) await dropKeptWeights(run);
     return result;
   } catch (error) {
     // A wrong download is the better explanation for a NaN.
@@ -112,6 +114,12 @@ export async function makeOutputs(run: Run, onPlanned?: () => Promise<void>): Pr
   } finally {
     await lookahead.stop();
   }
+}
+
+/** Workers need the space for the files that they score. */
+async function dropKeptWeights({ homes, windows }: Run): Promise<void> {
+  homes.endPlan(true);
+  await windows.drop?.();
 }
 
 interface Chosen extends Required<Pick<RunResult, 'imatrix' | 'calibrators'>> {
@@ -246,6 +254,7 @@ export async function finishRun(run: Run, result: RunResult): Promise<void> {
   await adviseMatrix(run, blocks.outputs);
   await adviseGrid(run, blocks.outputs);
   await homes.end(true);
+  await run.windows.drop?.();
   await imatrix.measured?.forget();
   await imatrix.moments?.forget(request.kind === 'quantize' && request.keepMoments === true);
   for (const calibrator of calibrators) await calibrator.drop();

@@ -1,4 +1,4 @@
-/** Opens windows for `imatrix` and `score`, so that one machine reads a large local source once instead of once for each group. */
+/** Opens windows for `imatrix` and `score`, so that a large local source is read once instead of once for each group. */
 
 import type { PassSpec } from '../../core/run/passes.ts';
 import { choosePassWindows } from '../../core/run/strategy.ts';
@@ -27,12 +27,13 @@ export async function openPassWindows(
   { clock, offer, totalMemoryBytes, dataDirectory, freeSpaceOf }: PassWindowPorts,
   { homes, report, drain }: Pick<MeasureContext, 'homes' | 'report' | 'drain'>,
 ): Promise<Windows> {
-  if (source.remote || homes.hasWorkers || offer.bytesPerSecond === 0) return singleWindow;
+  if (source.remote || offer.bytesPerSecond === 0) return singleWindow;
   const space = await freeSpaceOf(dataDirectory, []);
   const data = space && { id: space.disk, freeBytes: space.freeBytes };
   const files = listWeightFiles(source, described);
   const weights = { files, cutWindows: () => cutWindows(source, described, pass.forward) };
-  const chosen = choosePassWindows(pass, weights, { data, totalMemoryBytes });
+  const workers = homes.workers.map(({ hello }) => hello.totalMemoryBytes ?? Infinity);
+  const chosen = choosePassWindows(pass, weights, data, [totalMemoryBytes, ...workers]);
   if (chosen === undefined) return singleWindow;
   const { windows: all, loading } = chosen;
   return storedWindows(

@@ -5,8 +5,9 @@
 
 import type { SourceRange } from '../../core/checkpoint/checkpoint.ts';
 import { mergeAdjacent } from '../../core/run/byte-ranges.ts';
+import { findHome } from '../../core/run/home-plan.ts';
 import type { Strategy } from '../../core/run/strategy.ts';
-import type { LayerWindow } from '../../core/run/windows.ts';
+import type { LayerWindow, WindowRange } from '../../core/run/windows.ts';
 import type { Source } from '../../ports/index.ts';
 import { fetchFiles } from '../inputs/fetch-source.ts';
 import { Progress } from '../shared/progress.ts';
@@ -17,15 +18,20 @@ const READ_BYTES = 8 * 2 ** 20;
 
 export function storedWindows(
   { all, layers, source, files, start, clock, report, drain }: WindowParts,
-  { sharesSweeps, loading }: Pick<Strategy, 'sharesSweeps' | 'loading'>,
+  { sharesSweeps, loading, homes }: Pick<Strategy, 'sharesSweeps' | 'loading' | 'homes'>,
 ): Windows {
+  const isReadHere = ({ layer }: WindowRange): boolean => !findHome(homes, layer)?.keeper;
   async function* fetch(wanted: readonly LayerWindow[]): AsyncGenerator<LayerWindow> {
     await start?.();
     const names = files.map(({ file }) => file);
     if (source.remote) await fetchFiles(source.remote, names, new Progress(clock, report), drain);
     if (loading === 'on-demand') return yield* wanted;
     const load = (index: number, signal: AbortSignal) =>
-      readIntoCache(findWeightSource(source), wanted[index]?.ranges ?? [], signal);
+      readIntoCache(
+        findWeightSource(source),
+        wanted[index]?.ranges.filter(isReadHere) ?? [],
+        signal,
+      );
     for await (const { window } of loadInTurn(wanted, load, loading === 'ahead', drain))
       yield window;
   }

@@ -3,7 +3,8 @@
  *
  *   stored segments + free space ──▶ planSweep ──▶ before each window: delete, download, hash ──▶ yield it
  *
- * Windows run in quarantine until every file that they have read has matched the hub's digest.
+ * Windows run in quarantine until every file that they have read has matched the hub's digest. In a cluster, workers
+ * keep the segments of their layers (pooled-segments.ts), and the rest of a sweep is planned again if one comes or goes.
  */
 
 import { totalBytes } from '../../core/run/byte-ranges.ts';
@@ -15,13 +16,16 @@ import type { PartialFiles } from '../../ports/index.ts';
 import { once } from '../../util/once.ts';
 import type { DownloadRecord } from '../proof/download-record.ts';
 import type { Quarantine } from '../proof/quarantine.ts';
+import type { SegmentStore } from '../proof/segment-proof.ts';
 import { SegmentProof, WrongSegment } from '../proof/segment-proof.ts';
 import { Progress } from '../shared/progress.ts';
+import { KeepersChanged, type PooledSegments } from './pooled-segments.ts';
 import { findWeightSource } from './weight-files.ts';
 import { loadInTurn, type WindowParts, type Windows } from './windows.ts';
 
 interface StreamParts extends WindowParts {
   readonly partial: PartialFiles;
+  readonly pool?: PooledSegments | undefined;
   readonly segments: SegmentsByFile;
   /** Whether the disk has space to download a window while the one before it runs. */
   readonly prefetches: boolean;
@@ -39,15 +43,17 @@ export class StreamedSource implements Windows {
   readonly sharesSweeps = true;
   isDownloading = false;
   readonly #parts: StreamParts;
+  readonly #store: SegmentStore;
   readonly #openProof: () => Promise<SegmentProof>;
 
   constructor(parts: StreamParts) {
     this.all = parts.all;
     this.layers = parts.layers;
     this.#parts = parts;
-    const source = findWeightSource(parts.source);
+    const [source, store] = [findWeightSource(parts.source), parts.pool ?? parts.partial];
+    this.#store = store;
     this.#openProof = once(
-      async () => new SegmentProof({ ...parts, source, record: await parts.openRecord() }),
+      async () => new SegmentProof({ ...parts, source, store, record: await parts.openRecord() }),
     );
   }
 
@@ -62,10 +68,12 @@ export class StreamedSource implements Windows {
       if (error instanceof WrongSegment) {
         await this.#evict(error.segment.file);
         await proof.discard(error);
+        if (proof.unverified.includes(error.segment.file)) this.#parts.pool?.discard();
       }
       throw error;
     } finally {
       this.isDownloading = false;
+      this.#parts.pool?.endSweep();
     }
   }
 
@@ -74,13 +82,35 @@ export class StreamedSource implements Windows {
     if (this.#parts.quarantine.isPending) await this.fetch([], 'search').next();
   }
 
+  async drop(): Promise<void> {
+    const { partial } = this.#parts;
+    for (const segment of await partial.listSegments()) await partial.deleteSegment(segment);
+  }
+
   async *#sweep(wanted: readonly LayerWindow[], purpose: SweepPurpose, proof: SegmentProof) {
-    const { segments, prefetches, quarantine, clock, report, drain } = this.#parts;
+    const { clock, report } = this.#parts;
     const sizeOf = (some: readonly LayerWindow[]) =>
       totalBytes(some.flatMap(({ ranges }) => ranges));
     const progress = new Progress(clock, report);
     progress.begin('stream', sizeOf(this.all));
     progress.addEarlier(sizeOf(this.all) - sizeOf(wanted));
+    for (let done = 0; ; ) {
+      try {
+        for await (const window of this.#followPlan(wanted.slice(done), purpose, proof)) {
+          yield window;
+          progress.add(sizeOf([window]));
+          done++;
+        }
+        return;
+      } catch (error) {
+        if (!(error instanceof KeepersChanged)) throw error;
+      }
+    }
+  }
+
+  /** @throws KeepersChanged between two windows */
+  async *#followPlan(wanted: readonly LayerWindow[], purpose: SweepPurpose, proof: SegmentProof) {
+    const { segments, pool, prefetches, quarantine, drain } = this.#parts;
     const lastUses = new Map(
       wanted.flatMap(({ ranges }, at) => ranges.map(({ file }) => [file, at])),
     );
@@ -89,13 +119,18 @@ export class StreamedSource implements Windows {
     const { steps, ending } = await this.#plan(wanted, purpose, proof, whole);
     const isVerified: boolean[] = [];
     const load = async (index: number, signal: AbortSignal): Promise<void> => {
+      pool?.checkKeepers();
       await this.#transfer(steps[index] ?? [], proof, signal);
       isVerified[index] = proof.unverified.length === 0;
     };
     for await (const { window, index } of loadInTurn(wanted, load, prefetches, drain)) {
+      pool?.checkKeepers();
       await (isVerified[index] ? quarantine.release() : quarantine.hold());
-      yield window;
-      progress.add(sizeOf([window]));
+      try {
+        yield window;
+      } finally {
+        await pool?.reader.dropCopies();
+      }
       for (const [file, lastUse] of lastUses) if (lastUse === index) await this.#evict(file);
     }
     await this.#transfer(ending, proof, drain);
@@ -121,10 +156,10 @@ export class StreamedSource implements Windows {
   async #plan(
     windows: readonly LayerWindow[],
     purpose: SweepPurpose,
-    { hashed }: SegmentProof,
+    proof: SegmentProof,
     whole: ReadonlySet<string>,
   ) {
-    const { partial, segments: all, prefetches, measureSpace } = this.#parts;
+    const { partial, pool, segments: all, prefetches, measureSpace } = this.#parts;
     const stored = new Set<Segment>();
     for (const { file, offset } of await partial.listSegments()) {
       const segment = all.get(file)?.find((each) => each.offset === offset);
@@ -132,12 +167,23 @@ export class StreamedSource implements Windows {
     }
     const segments = new Map([...all].filter(([file]) => !whole.has(file)));
     const space = await measureSpace(purpose);
-    return planSweep({ ...space, segments, windows, prefetches, stored, hashed });
+    const pooled = pool?.select(stored) ?? new Set<Segment>();
+    for (const segment of pooled) if (pool?.reader.findPieces(segment)) stored.add(segment);
+    proof.noteStored(stored);
+    return planSweep({
+      ...space,
+      segments,
+      windows,
+      prefetches,
+      stored,
+      pooled,
+      hashed: proof.hashed,
+    });
   }
 
   async #transfer(transfers: readonly Transfer[], proof: SegmentProof, signal: AbortSignal) {
     for (const { kind, segments } of transfers) {
-      if (kind === 'download') await this.#parts.partial.fetchSegments(segments, signal);
+      if (kind === 'download') await this.#store.fetchSegments(segments, signal);
       for (const segment of segments) {
         if (kind === 'hash') await proof.extend(segment, signal);
         else if (kind === 'check') await proof.check(segment, signal);

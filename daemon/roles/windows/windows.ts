@@ -16,7 +16,7 @@ export interface Windows {
   readonly all: readonly LayerWindow[];
   /** The layers of the run's longest pass; none if it has no pass. */
   readonly layers: Pick<RunWork, 'layers' | 'mayCut'>;
-  /** Whether weights are deleted after their last window. */
+  /** Whether weights can be read only while their window runs. */
   readonly deletesFiles: boolean;
   /** Whether passes share their sweeps, because each one reads the whole source again. */
   readonly sharesSweeps: boolean;
@@ -33,6 +33,8 @@ export interface Windows {
   ): AsyncIterable<LayerWindow> | Iterable<LayerWindow>;
   /** Verifies the weights that an interrupted sweep has used, and downloads what that takes. */
   verify?(): Promise<void>;
+  /** Deletes the weights that were kept for later sweeps. */
+  drop?(): Promise<void>;
 }
 
 /** The inputs of every implementation of `Windows`. */

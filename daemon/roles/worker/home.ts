@@ -25,6 +25,12 @@ interface HomePorts {
   readonly kernels: Pick<Kernels, 'checksum'>;
 }
 
+/** The folder of the weights that outlive a window, and the layers that belong there. */
+export interface KeptWeights {
+  readonly home: Home;
+  readonly layers: readonly number[];
+}
+
 export class Home {
   readonly run: RunId;
   /** The checksum of each piece of the source that has been compared with its digests, by its key. */

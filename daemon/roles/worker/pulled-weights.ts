@@ -12,11 +12,13 @@ import { fragmentsOf, type LayerPiece, type WeightSource } from '../../core/plan
 import type { WeightPiece } from '../../ports/index.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
 import { retry } from '../shared/retry.ts';
+import type { KeptWeights } from './home.ts';
 import { Home } from './home.ts';
 import { type From, type PiecePorts, PieceQueue, takePiece } from './source-pieces.ts';
 
 interface PulledWeightsParts extends PiecePorts, From {
   readonly home: Home;
+  readonly keptWeights?: KeptWeights | undefined;
   readonly variant: number | undefined;
   /** The files that the pass scores, each with its id if it is an output of the home's run. */
   readonly scored: ReadonlyMap<string, string | undefined>;
@@ -44,14 +46,16 @@ export class PulledWeights {
     signal: AbortSignal,
   ): Promise<WeightPiece[][]> {
     const pieces = sources.flatMap((source) => source.pieces);
-    const isMissing = (piece: LayerPiece): boolean => this.#find(piece) === undefined;
+    const isMissing = (piece: LayerPiece): boolean => this.#find(layer, piece) === undefined;
     if (pieces.some(isMissing)) {
       const checked = await this.#withFragments(layer, pieces, signal);
       await this.#queue.provideAll(checked.filter(isMissing), (...piece) =>
-        this.#provide(...piece, signal),
+        this.#provide(layer, ...piece, signal),
       );
     }
-    return sources.map((source) => source.pieces.flatMap((piece) => this.#find(piece) ?? []));
+    return sources.map((source) =>
+      source.pieces.flatMap((piece) => this.#find(layer, piece) ?? []),
+    );
   }
 
   close(): void {
@@ -59,18 +63,20 @@ export class PulledWeights {
     for (const key of checked.keys()) this.#parts.store.remove(run, key).catch(() => undefined);
   }
 
-  #find(piece: LayerPiece): WeightPiece[] | undefined {
+  #find(layer: number, piece: LayerPiece): WeightPiece[] | undefined {
     const { home, scored, store, sha256 } = this.#parts;
     const output = scored.get(piece.file);
     const blocks = output === undefined ? undefined : home.blocksOf(output, piece);
     if (blocks !== undefined) return blocks;
-    const [{ run, checked }, key] = [this.#folderOf(piece), fragmentKey(sha256, piece)];
+    const [{ run, checked }, key] = [this.#folderOf(layer, piece), fragmentKey(sha256, piece)];
     if (!checked.has(key)) return undefined;
     return [{ path: store.path(run, key), offset: 0, rows: piece.rows }];
   }
 
-  #folderOf({ file }: LayerPiece): Home {
-    return this.#parts.scored.has(file) ? this.#passing : this.#parts.home;
+  #folderOf(layer: number, { file }: LayerPiece): Home {
+    const { scored, home, keptWeights } = this.#parts;
+    if (scored.has(file)) return this.#passing;
+    return keptWeights?.layers.includes(layer) ? keptWeights.home : home;
   }
 
   async #withFragments(
@@ -94,10 +100,15 @@ export class PulledWeights {
   }
 
   /** @param into a buffer of the piece's length, which may be overwritten afterwards */
-  async #provide(piece: Checked, into: Uint8Array, signal: AbortSignal): Promise<void> {
+  async #provide(
+    layer: number,
+    piece: Checked,
+    into: Uint8Array,
+    signal: AbortSignal,
+  ): Promise<void> {
     signal.throwIfAborted();
     const { store, sha256 } = this.#parts;
-    const [folder, key] = [this.#folderOf(piece), fragmentKey(sha256, piece)];
+    const [folder, key] = [this.#folderOf(layer, piece), fragmentKey(sha256, piece)];
     await folder.pulls.take(key, async () => {
       // Another layer or pass may name the same piece.
       if (folder.checked.has(key)) return;

@@ -23,8 +23,8 @@ import type { Fetched, OriginPieces } from '../proof/origin-pieces.ts';
 import type { TaskRunner } from '../quantize/task-runner.ts';
 import { GramCache } from '../shared/gram-cache.ts';
 import { pullChecked } from '../shared/retry.ts';
-import type { Home } from './home.ts';
-import { type PiecePorts, pullPiece, takePiece } from './source-pieces.ts';
+import type { Home, KeptWeights } from './home.ts';
+import { type PiecePorts, pullPiece, readStored, takePiece } from './source-pieces.ts';
 
 export interface LeasePorts extends PiecePorts {
   readonly runner: TaskRunner;
@@ -38,6 +38,7 @@ export interface LeasePorts extends PiecePorts {
 export interface LeasesOfRun {
   readonly over: AbortController;
   readonly home: Home;
+  keptWeights?: KeptWeights | undefined;
   /** Weights of columns and factors of channels, by their digest. */
   readonly weights: Map<string, { bytes: number; values: Promise<Float32Array> }>;
   moments?: GramCache;
@@ -110,10 +111,8 @@ async function computeTask(
     const piece = leased.pieces[used.length];
     if (piece?.bytes !== into.length)
       throw new Error('the lease names no such piece of its source');
-    // Without fragments, the answer has to report those of a download.
-    const isChecked =
-      piece.fragments.length > 0 &&
-      (await run.home.readChecked(fragmentKey(ports.sha256, piece), into));
+    // If the lease has no fragment digests, the reply must supply them.
+    const isChecked = piece.fragments.length > 0 && (await readAtHome(piece, into, context));
     used.push(isChecked ? piece : await readPiece(lease, piece, into, ports, signal));
   };
   const filled = await loadValues(task, context);
@@ -125,7 +124,19 @@ async function computeTask(
   return { made, used, release };
 }
 
-/** The task with the values of its importance, factors and Gram matrices. */
+async function readAtHome(
+  piece: SourcePiece,
+  into: Uint8Array,
+  { run: { home, keptWeights }, ports }: LeaseContext,
+): Promise<boolean> {
+  const key = fragmentKey(ports.sha256, piece);
+  if (await home.readChecked(key, into)) return true;
+  if (keptWeights === undefined) return false;
+  const kept = keptWeights.home;
+  return (await kept.readChecked(key, into)) || (await readStored(ports, kept.run, piece, into));
+}
+
+/** Loads the task's importance, scale factors and Gram matrices. */
 async function loadValues(task: Task, { lease, inline, run, ports }: LeaseContext): Promise<Task> {
   const load = async (count: number, digest: Uint8Array | undefined) => {
     if (digest === undefined) return undefined;

@@ -13,8 +13,8 @@ import {
   type SourcePiece,
 } from '../../../proto/peer/peer-messages.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { FilePiece } from '../../core/plan/file-segments.ts';
 import { pieceKey } from '../../core/plan/file-segments.ts';
-import type { LayerPiece } from '../../core/plan/layer-source.ts';
 import type { Clock, FragmentStore, Kernels, Network } from '../../ports/index.ts';
 import { Semaphore } from '../../util/semaphore.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
@@ -48,7 +48,7 @@ export class PieceQueue {
   readonly #lanes = new Semaphore(PIECES_AT_A_TIME);
 
   /** @param provide gets a buffer of the piece's length, which is used again afterwards */
-  async provideAll<Piece extends LayerPiece>(
+  async provideAll<Piece extends FilePiece>(
     pieces: readonly Piece[],
     provide: (piece: Piece, into: Uint8Array) => Promise<void>,
   ): Promise<void> {
@@ -92,14 +92,22 @@ export async function takePiece(
   signal: AbortSignal,
   folder: RunId = from.run,
 ): Promise<boolean> {
-  const { store, kernels, sha256 } = ports;
-  // A crash may have torn a stored piece, or the disk changed it.
+  if (await readStored(ports, folder, piece, into)) return false;
+  await pullPiece(ports, from, piece, into, signal);
+  return true;
+}
+
+/** @returns false unless the stored piece matches its fragments: a crash may have torn it, or the disk changed it */
+export async function readStored(
+  { store, kernels, sha256 }: PiecePorts,
+  folder: RunId,
+  piece: Piece,
+  into: Uint8Array,
+): Promise<boolean> {
   const isRight = async (fragment: Uint8Array, index: number): Promise<boolean> => {
     const part = into.subarray(index * FRAGMENT_BYTES, (index + 1) * FRAGMENT_BYTES);
     return hex(await kernels.sha256(part)) === hex(fragment);
   };
   const isHere = await store.read(folder, fragmentKey(sha256, piece), into);
-  if (isHere && (await Promise.all(piece.fragments.map(isRight))).every(Boolean)) return false;
-  await pullPiece(ports, from, piece, into, signal);
-  return true;
+  return isHere && (await Promise.all(piece.fragments.map(isRight))).every(Boolean);
 }

@@ -10,6 +10,7 @@ import { hex, joinBytes } from '../../../proto/encoding/bytes.ts';
 import type { HelpView } from '../../../proto/events/events.ts';
 import type {
   BlobName,
+  Download,
   ExtentBlob,
   Lease,
   ListSums,
@@ -29,6 +30,7 @@ import { Stage, type StagePorts, type Variant } from '../measure/stage.ts';
 import { TaskRunner } from '../quantize/task-runner.ts';
 import { partOf } from '../shared/machines.ts';
 import { pullChecked } from '../shared/retry.ts';
+import { downloadPieces } from './download-pieces.ts';
 import { FetchedWeights } from './fetched-weights.ts';
 import { Home } from './home.ts';
 import { HomeSums, sumsFolder } from './home-sums.ts';
@@ -75,7 +77,11 @@ export class Worker {
       run: {
         most: 64,
         name: ({ run }) => run,
-        run: (work) => this.#within(work, () => new Deferred<void>(work.signal).promise),
+        run: (work) => this.#within(work, (shared) => this.#holdOpen(shared, work)),
+      },
+      download: {
+        most: 64,
+        run: (work) => this.#within(work, ({ home }) => downloadPieces(work, home, this.#ports)),
       },
       lease: {
         most: 1024,
@@ -139,7 +145,7 @@ export class Worker {
   }
 
   async #within(
-    work: { caller: PeerId; request: Run | Lease | StageLease },
+    work: { caller: PeerId; request: Run | Lease | StageLease | Download },
     use: (shared: SharedRun) => Promise<void>,
   ): Promise<void> {
     const { caller } = work;
@@ -165,6 +171,17 @@ export class Worker {
       if (work.request.kind === 'run') shared.isSealed = work.request.isSealed;
       if (--shared.calls === 0) await this.#close(shared);
     }
+  }
+
+  #holdOpen(shared: SharedRun, work: Work<Run>): Promise<void> {
+    // Only one of the calls that share this work names the kept layers.
+    work.onCall = () => {
+      const { kept } = work.request;
+      const home = kept && this.#find(work.caller, kept.run)?.home;
+      if (kept && home) shared.keptWeights = { home, layers: kept.layers };
+    };
+    work.onCall();
+    return new Deferred<void>(work.signal).promise;
   }
 
   async #close(shared: SharedRun): Promise<void> {
@@ -246,9 +263,9 @@ export class Worker {
     const own = files.filter((file) => !file.startsWith(OF_SOURCE));
     const isComparison = own.length < files.length;
     const scored = new Map(isComparison ? own.map((file, at) => [file, outputs?.ids[at]]) : []);
-    const { home } = this.#find(coordinator, lease.home ?? run) ?? shared;
+    const { home, keptWeights } = this.#find(coordinator, lease.home ?? run) ?? shared;
     const from = { run, sources: [coordinator] };
-    const weights = new PulledWeights({ ...ports, ...from, home, variant, scored });
+    const weights = new PulledWeights({ ...ports, ...from, home, keptWeights, variant, scored });
     return { ...pass, index: variant ?? 0, weights };
   }
 
@@ -278,6 +295,8 @@ export class Worker {
       );
     }
     if (blob.kind === 'importance') return await this.#readFile(blob.run, blob.digest, ...part);
+    if (blob.kind === 'stored')
+      return await this.#readFile(blob.run, blob.key, blob.offset + part[0], part[1]);
     if (blob.kind === 'layer-fragments')
       return partOf(shared.fetched?.fragments(blob.layer), blob.bytes, ...part);
     if (blob.kind !== 'chain') return undefined;

@@ -9,9 +9,10 @@ import { sizeText } from '../../../core/estimate/size-text.ts';
 import { runId } from '../../../core/ids/unit-id.ts';
 import type { RunConditions } from '../../../core/run/conditions.ts';
 import { describeStream } from '../../../core/run/describe-strategy.ts';
-import { longestPass } from '../../../core/run/run-spec.ts';
+import { isStreamAsked, longestPass } from '../../../core/run/run-spec.ts';
 import { chooseStrategy, type Strategy, whyNotStreamed } from '../../../core/run/strategy.ts';
-import { findSweepSpace, isStreamAsked, type StreamPlan } from '../../../core/run/stream-plan.ts';
+import { findSweepSpace, type StreamPlan } from '../../../core/run/stream-plan.ts';
+import type { Source } from '../../../ports/index.ts';
 import { assert } from '../../../util/assert.ts';
 import { once } from '../../../util/once.ts';
 import { modelRead } from '../../inputs/describe-source.ts';
@@ -32,10 +33,14 @@ import {
 } from '../../windows/windows.ts';
 import { requireSpace } from '../disk-space.ts';
 import type { StrategyInputs } from '../run-ports.ts';
+import { followHomePlan, nameKeptFolder, openSegmentPool } from './open-pool.ts';
 import { measureConditions, measureStreamDisks } from './run-conditions.ts';
 import { StrategyRecord } from './strategy-record.ts';
 
 export interface RunWindows {
+  /** In a cluster it also reads the weights that other machines keep. */
+  readonly source: Source;
+  readonly conditions: RunConditions;
   readonly strategy: Strategy;
   readonly strategyRecord: StrategyRecord;
   readonly windows: Windows;
@@ -44,11 +49,9 @@ export interface RunWindows {
   readonly state?: WindowState | undefined;
 }
 
-interface ChosenRun extends StrategyInputs, Pick<RunWindows, 'strategy' | 'strategyRecord'> {
-  readonly conditions: RunConditions;
-}
+type ChosenRun = StrategyInputs & Pick<RunWindows, 'conditions' | 'strategy' | 'strategyRecord'>;
 
-type OpenedSource = Pick<RunWindows, 'windows' | 'quarantine'>;
+type OpenedSource = Pick<RunWindows, 'source' | 'windows' | 'quarantine'>;
 
 export async function openWindows(run: StrategyInputs): Promise<RunWindows> {
   const { spec, source, execution, ports, report } = run;
@@ -59,12 +62,13 @@ export async function openWindows(run: StrategyInputs): Promise<RunWindows> {
   const strategy = chooseStrategy(conditions);
   const chosen = { ...run, conditions, strategy, strategyRecord };
   const opened = strategy.stream ? openStream(chosen, strategy.stream) : openStored(chosen);
-  if (strategy.windowLayers === undefined) return { ...opened, strategy, strategyRecord };
+  if (strategy.windowLayers === undefined)
+    return { ...opened, conditions, strategy, strategyRecord };
   const { measurements } = opened.quarantine;
   const folder = ['samples', source.remote?.commit ?? '', spec.outDir];
   const openSamples = () => CheckedFiles.open(folder, { ...ports, measurements });
   const state = new WindowState(strategyRecord.findFolder(strategy), openSamples, ports.sha256);
-  return { ...opened, strategy, strategyRecord, state };
+  return { ...opened, conditions, strategy, strategyRecord, state };
 }
 
 function openStored(run: ChosenRun): OpenedSource {
@@ -76,7 +80,7 @@ function openStored(run: ChosenRun): OpenedSource {
   // Cutting the largest models takes seconds, which a plan can save.
   const isPlan = spec.request.kind === 'quantize' && spec.request.dryRun;
   if (!strategy.overlaps.download || source.remote === undefined || isPlan)
-    return { windows, quarantine: new Quarantine(ports) };
+    return { source, windows, quarantine: new Quarantine(ports) };
   const { partial, quarantine } = openDownload(run, 'whole files');
   const early = new EarlyWindows({
     ...describeWindows(run),
@@ -86,7 +90,7 @@ function openStored(run: ChosenRun): OpenedSource {
     partial,
     quarantine,
   });
-  return { windows: { ...windows, early }, quarantine };
+  return { source, windows: { ...windows, early }, quarantine };
 }
 
 function openStream(run: ChosenRun, stream: StreamPlan): OpenedSource {
@@ -94,9 +98,12 @@ function openStream(run: ChosenRun, stream: StreamPlan): OpenedSource {
   const { segments, prefetches } = stream;
   const cuts = [...segments].map(([file, own]) => `${file} ${own.map(({ offset }) => offset)}`);
   const download = openDownload(run, runId(ports.sha256, cuts));
+  const openFolder = once(async () => nameKeptFolder(run, (await download.openRecord()).id));
+  const pool = openSegmentPool(run, stream, openFolder);
   const windows = new StreamedSource({
     ...describeWindows(run),
     ...download,
+    pool,
     segments,
     prefetches,
     // Only a run that turns out to have work needs the space.
@@ -105,10 +112,11 @@ function openStream(run: ChosenRun, stream: StreamPlan): OpenedSource {
       if (!conditions.begun.stream) requireSpace([conditions.disks.outputs, ...stream.temporary]);
       report({ type: 'notice', text: streamText(describeStream(spec, stream), sizeText) });
       await strategyRecord.writeWindows(strategy);
+      await followHomePlan(run, strategy.homes, await openFolder());
     }),
     measureSpace: async (purpose) => findSweepSpace(stream, await measureStreamDisks(run), purpose),
   });
-  return { windows, quarantine: download.quarantine };
+  return { source: pool?.reader.source ?? run.source, windows, quarantine: download.quarantine };
 }
 
 function openDownload({ source, ports }: ChosenRun, layout: string) {
@@ -126,7 +134,10 @@ function describeWindows(run: ChosenRun): WindowParts {
     layers: describeLayers(longestPass(spec)),
     source,
     files: wantedFiles(modelRead(described), described.files),
-    start: once(() => strategyRecord.writeWindows(strategy)),
+    start: once(async () => {
+      await strategyRecord.writeWindows(strategy);
+      await followHomePlan(run, strategy.homes, nameKeptFolder(run));
+    }),
     clock: ports.clock,
     report,
     drain,

@@ -5,6 +5,7 @@
 
 import { GROUP_CHUNKS } from '../../../core/calibration/chunks.ts';
 import type { Plan } from '../../../core/plan/plan.ts';
+import { largestSums } from '../../../core/run/disk-use.ts';
 import type { PassSpec } from '../../../core/run/passes.ts';
 import { longestPass, type RunSpec } from '../../../core/run/run-spec.ts';
 import type { Strategy } from '../../../core/run/strategy.ts';
@@ -35,7 +36,10 @@ export function estimatePeakMemory(run: MemoryInputs, { tasks }: Plan): number {
   const gramCache = spec.calibration?.moments ? GRAM_CACHE_BYTES : 0;
   const quantizing =
     gramCache + Math.max(largestTask, Math.min(memoryBytes, leasesMax * largestTask));
-  const calibrating = passBytes(run, calibration, strategy.disk.pagesSums);
+  const { pagesSums } = strategy.disk;
+  // Paged sums are mapped, but their rounded copy is not.
+  const rounded = calibration && pagesSums ? largestSums(calibration.model) : 0;
+  const calibrating = passBytes(run, calibration, pagesSums) + rounded;
   const stages = [
     passBytes(run, search, true),
     calibrating + (strategy.overlaps.windows ? quantizing : 0),

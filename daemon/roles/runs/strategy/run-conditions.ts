@@ -6,6 +6,7 @@ import { bytesOf } from '../../../core/mix/targets.ts';
 import type { Disks, RunConditions, RunMachines } from '../../../core/run/conditions.ts';
 import { finalistsBytes, plainTypesBytes } from '../../../core/run/disk-use.ts';
 import { longestPass } from '../../../core/run/run-spec.ts';
+import { byteSeconds } from '../../../core/schedule/task-costs.ts';
 import { isWorking } from '../../shared/offers.ts';
 import { cutWindows, findWeightSource, listWeightFiles } from '../../windows/weight-files.ts';
 import {
@@ -31,6 +32,7 @@ export async function measureConditions(
   const weights = {
     files: listWeightFiles(source, described),
     isOnHub: findWeightSource(source).partial !== undefined && !isDelegated,
+    hasAdapter: source.merged !== undefined,
     missingBytes: await undownloadedBytes(source, described),
     cutWindows: () => cutWindows(source, described, longestPass(spec) && spec.source.loadForward()),
   };
@@ -38,7 +40,7 @@ export async function measureConditions(
     spec,
     weights,
     disks: isDelegated ? { ...disks, data: undefined, out: undefined, head: [] } : disks,
-    machines: describeMachines(run, isDelegated || record.beganOnCluster),
+    machines: describeMachines(run, isDelegated || record.beganOnCluster || !!begun.homes),
     begun,
   };
 }
@@ -99,7 +101,7 @@ function listHeadParts(
 
 /** @param expectsWorkers is true after a restart, when the workers of the run may not have reconnected yet */
 function describeMachines(
-  { spec, source, ports }: StrategyInputs,
+  { spec, source, homes, ports }: StrategyInputs,
   expectsWorkers: boolean,
 ): RunMachines {
   const { offer, memoryBytesMax, totalMemoryBytes, kernels, guestAccess } = ports;
@@ -115,6 +117,22 @@ function describeMachines(
     totalMemoryBytes,
     holdsTwoWindows: canRefineInBackground(spec, ports),
     isCluster,
+    prefersOneWindow: expectsWorkers || guests.length > 0,
+    members: [
+      {
+        ...homes.offerOf(undefined),
+        memoryBytes: offer.memoryBytes,
+        memoryBytesMax,
+        totalMemoryBytes,
+      },
+      ...(network?.peers() ?? []).map((peer) => ({
+        ...homes.offerOf(peer),
+        memoryBytes: peer.hello.ramBytes,
+        memoryBytesMax: peer.hello.ramBytesMax,
+        totalMemoryBytes: peer.hello.totalMemoryBytes ?? Infinity,
+      })),
+    ],
+    byteSeconds: byteSeconds(offer.bytesPerSecond),
     workers: workers.length,
     workersBytes: workers.reduce((sum, { hello }) => sum + hello.diskBytes, 0),
     workersDownload: workersDownload(spec.request, source, ports),

@@ -6,7 +6,8 @@ import { withDiskReads } from '../../../core/estimate/disk-reads.ts';
 import type { EstimateRequest } from '../../../core/estimate/request.ts';
 import { totalBytes } from '../../../core/run/byte-ranges.ts';
 import { countReads } from '../../../core/run/describe-strategy.ts';
-import { fitsInCache, type Strategy } from '../../../core/run/strategy.ts';
+import { fitsInCache } from '../../../core/run/page-cache.ts';
+import type { Strategy } from '../../../core/run/strategy.ts';
 import { findWeightSource, listWeightFiles } from '../../windows/weight-files.ts';
 import type { StrategyInputs } from '../run-ports.ts';
 

@@ -1,7 +1,7 @@
 /** Records the choices that a resumed run has to repeat, because its stored results depend on them. */
 
 import { compatVersionOf } from '../../../../proto/corrections.ts';
-import type { BegunWindows } from '../../../core/run/conditions.ts';
+import type { BegunWindows, HomePlan } from '../../../core/run/conditions.ts';
 import type { Strategy } from '../../../core/run/strategy.ts';
 import type { Source } from '../../../ports/index.ts';
 import { CheckedFiles } from '../../windows/checked-files.ts';
@@ -11,6 +11,7 @@ import type { RunPorts, StrategyInputs } from '../run-ports.ts';
 const PREFETCHES = 'prefetches';
 const WINDOW_LAYERS = 'window layers';
 const SHARES_SWEEPS = 'shares sweeps';
+const HOMES = 'homes';
 
 export class StrategyRecord {
   readonly #run: StrategyInputs;
@@ -53,6 +54,10 @@ export class StrategyRecord {
     return {
       storedLayers: await stored.readJson<number | undefined>(WINDOW_LAYERS, undefined),
       stream: stream || undefined,
+      homes: await ((stream && streamed) || stored).readJson<HomePlan | undefined>(
+        HOMES,
+        undefined,
+      ),
       hasSeparatePasses: stored.has(WINDOW_LAYERS)
         ? !stored.has(SHARES_SWEEPS)
         : this.#isOfEarlierVersion,
@@ -65,9 +70,10 @@ export class StrategyRecord {
   }
 
   async writeWindows(strategy: Strategy): Promise<void> {
-    const { windowLayers, sharesSweeps, stream } = strategy;
+    const { windowLayers, sharesSweeps, stream, homes } = strategy;
     const folder = this.findFolder(strategy);
     if (sharesSweeps && !stream) await folder.writeJson(SHARES_SWEEPS, true);
+    if (homes !== undefined) await folder.writeJson(HOMES, homes);
     if (windowLayers !== undefined) await folder.writeJson(WINDOW_LAYERS, windowLayers);
     if (stream !== undefined) await folder.writeJson(PREFETCHES, stream.prefetches);
   }

@@ -1,0 +1,86 @@
+/**
+ * Goal: workers keep their layers for all sweeps, and no loss of a machine or wrong download changes a result.
+ * Method: `--best` in the simulator, compared with one undisturbed machine. More seeds:
+ * `npm run simulate -- --best --pooled --from N --count N`.
+ *
+ * @module-tag long
+ */
+
+import { expect, test } from 'vitest';
+import { expectEvents, findEventMs } from './expect-events.ts';
+import { calmCalibration, type MeasureScenario } from './scenario.ts';
+import { type Outcome, simulateBest, simulatePooledBest } from './simulate.ts';
+import { testSeeds } from './test-seeds.ts';
+
+const stream = { layers: 3, prefetches: true, isCaughtLate: false, workersKeep: 'own' } as const;
+const calm: Partial<MeasureScenario> = {
+  ...calmCalibration(2),
+  best: 4,
+  stream,
+  hub: { flips: 0, hasNoWay: [] },
+};
+const troubled = { ...calm, kind: 'troubled', calmFromMs: 600_000 } as const;
+
+const play = (scenario: Partial<MeasureScenario>) =>
+  simulatePooledBest(1, { scenario, traced: true });
+const countFetches = ({ trace }: Outcome, machine: string): number =>
+  trace.filter((line) => new RegExp(`${machine}\\b.* fetch model`).test(line)).length;
+
+testSeeds(
+  'a pooled source gives the results of a single machine despite random failures',
+  { from: 1, to: 4 },
+  simulatePooledBest,
+  'npm run simulate -- --best --pooled --seed',
+);
+
+test('only the first sweep downloads, and the plain type is still scored', async () => {
+  const outcome = await play(calm);
+  expectEvents(outcome, [/worker\d.* fetch model/, /begins a download/, /begins a download/]);
+  const [, second] = outcome.trace.filter((line) => line.includes('begins a download'));
+  const later = outcome.trace.slice(outcome.trace.indexOf(second ?? ''));
+  expect(later.filter((line) => line.includes('fetch model'))).toEqual([]);
+  expect(outcome.best?.plainScores).toBeDefined();
+});
+
+test('the layers of a local source cross the network once in a run of several windows', async () => {
+  const scenario = { ...calmCalibration(2), best: 4, storedWindowLayers: 3 } as const;
+  const { violation, account } = await simulateBest(1, { scenario });
+  expect(violation).toBeUndefined();
+  expect(account.sentBytes.get('source')).toBeGreaterThan(0);
+  expect(account.sentAgain()).toEqual([]);
+});
+
+test('a coordinator without space runs its layers from the disks of its workers', async () => {
+  const outcome = await play({ ...calm, stream: { ...stream, workersKeep: 'all' } });
+  expectEvents(outcome, [/copy a segment/]);
+});
+
+test.each([
+  ['a worker', 1],
+  ['the coordinator', 0],
+])('workers download nothing again after %s restarts', async (_, machine) => {
+  const undisturbed = await play(troubled);
+  const atMs = findEventMs(undisturbed, /"keepsSums":true/);
+  const misfortunes = [{ atMs, machine, what: { kind: 'kill', awayMs: 1000 } }] as const;
+  const outcome = await play({ ...troubled, misfortunes });
+  expectEvents(outcome, [/is killed/, /→ worker1 .*"kind":"stage"/]);
+  expect(countFetches(outcome, 'worker1')).toBeGreaterThan(0);
+  expect(countFetches(outcome, 'worker1')).toBe(countFetches(undisturbed, 'worker1'));
+});
+
+test('the layers of a worker that stays away are streamed', async () => {
+  const atMs = findEventMs(await play(troubled), /→ worker1 .*"keepsSums":true/);
+  const misfortunes = [{ atMs, machine: 1, what: { kind: 'kill', awayMs: 500_000 } }] as const;
+  const outcome = await play({ ...troubled, misfortunes });
+  expectEvents(outcome, [/worker1 is killed/, /cannot store its layers now/, /has done all/]);
+  expect(findEventMs(outcome, /has done all/)).toBeLessThan(atMs + 500_000);
+});
+
+test('a wrong bit that a worker downloads ends the run, and leaves nothing behind', async () => {
+  const outcome = await play({
+    ...troubled,
+    calmFromMs: 20_000,
+    hub: { flips: 0.2, hasNoWay: [] },
+  });
+  expectEvents(outcome, [/coordinator ends: .*SHA-256/, /has done all/]);
+});

@@ -1,0 +1,177 @@
+/**
+ * Lets the coordinator read weights that other machines keep, so that any machine can still run any layer.
+ *
+ *   range ──▶ its fragments, from their keeper or else from the hub ──▶ compared with the digests that the keeper hashed
+ */
+
+import { fromHex } from '../../../proto/encoding/bytes.ts';
+import { FaultError } from '../../../proto/fault.ts';
+import { FRAGMENT_BYTES, type RunId } from '../../../proto/peer/peer-messages.ts';
+import { digestMismatch } from '../../../proto/source-changed.ts';
+import type { SourceRange } from '../../core/checkpoint/checkpoint.ts';
+import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { FilePiece } from '../../core/plan/file-segments.ts';
+import { contains, endOf } from '../../core/run/byte-ranges.ts';
+import type { Segment } from '../../core/run/segments.ts';
+import type {
+  Kernels,
+  Network,
+  PartialFiles,
+  PooledWeights,
+  RemoteFiles,
+  Source,
+} from '../../ports/index.ts';
+import type { Homes } from '../measure/homes.ts';
+import { fragmentKey } from '../proof/fragment-digests.ts';
+
+export interface HashedPiece extends FilePiece {
+  readonly fragments: readonly Uint8Array[];
+}
+
+interface ReaderParts {
+  readonly source: Source;
+  readonly remote: RemoteFiles;
+  readonly partial: PartialFiles;
+  readonly openFolder: () => Promise<RunId>;
+  readonly homes: Pick<Homes, 'findKeeper'>;
+  readonly network: Pick<Network, 'pull'>;
+  readonly hasher: Pick<Kernels, 'sha256'>;
+  readonly sha256: Sha256;
+  readonly drain: AbortSignal;
+}
+
+export class PooledReader implements PooledWeights {
+  /** The run must read its weights through this source. */
+  readonly source: Source;
+  readonly #parts: ReaderParts;
+  readonly #pieces = new Map<Segment, readonly HashedPiece[]>();
+  readonly #copies = new Map<Segment, Promise<void>>();
+  /** The copies that are complete. */
+  readonly #copied = new Set<Segment>();
+  #copying = new AbortController();
+
+  constructor(parts: ReaderParts) {
+    const { source, remote, partial } = parts;
+    this.#parts = parts;
+    this.source = {
+      named: source.named,
+      remote,
+      partial,
+      pooled: this,
+      read: (...range) => this.#read(...range),
+      list: () => source.list(),
+      digest: (...file) => source.digest(...file),
+      path: source.path?.bind(source),
+      checkUnchanged: (file) => source.checkUnchanged(file),
+      close: () => source.close(),
+    };
+  }
+
+  add(segment: Segment, pieces: readonly HashedPiece[]): void {
+    this.#pieces.set(segment, pieces);
+  }
+
+  forget(segment: Segment): void {
+    this.#pieces.delete(segment);
+  }
+
+  /** Returns undefined unless the segment's keeper has hashed it for this process. */
+  findPieces(segment: Segment): readonly HashedPiece[] | undefined {
+    return this.#pieces.get(segment);
+  }
+
+  findFragments(range: SourceRange): readonly Uint8Array[] | undefined {
+    const segment = this.#findSegment(range);
+    const pieces = segment && this.#pieces.get(segment);
+    return pieces?.find((piece) => piece.offset === range.offset && piece.bytes === range.bytes)
+      ?.fragments;
+  }
+
+  async copyHere(range: SourceRange): Promise<void> {
+    const { partial, drain } = this.#parts;
+    const segment = this.#findSegment(range);
+    if (segment === undefined) return;
+    if (!this.#copies.has(segment)) {
+      const signal = AbortSignal.any([drain, this.#copying.signal]);
+      this.#copies.set(segment, partial.copySegment(segment, this.source, signal));
+    }
+    await this.#copies.get(segment);
+    this.#copied.add(segment);
+  }
+
+  /** Call it when a window has ended. */
+  async dropCopies(): Promise<void> {
+    this.#copying.abort();
+    for (const [segment, copying] of this.#copies) {
+      await copying.catch(() => undefined);
+      this.#copied.delete(segment);
+      await this.#parts.partial.deleteSegment(segment);
+    }
+    this.#copies.clear();
+    this.#copying = new AbortController();
+  }
+
+  #findSegment(range: SourceRange): Segment | undefined {
+    for (const segment of this.#pieces.keys()) if (contains(segment, range)) return segment;
+    return undefined;
+  }
+
+  async #read(file: string, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void> {
+    const { source, drain } = this.#parts;
+    const range = { file, offset, bytes: into.length };
+    const segment = this.#findSegment(range);
+    if (segment === undefined || this.#copied.has(segment))
+      return await source.read(file, offset, into, signal);
+    for (const piece of this.#pieces.get(segment) ?? []) {
+      const [start, end] = [Math.max(offset, piece.offset), Math.min(endOf(range), endOf(piece))];
+      if (start >= end) continue;
+      const part = sliceFragments(piece, start, end);
+      const bytes =
+        (await this.#pull(segment, piece, part, signal ?? drain)) ??
+        (await this.#download(part, signal ?? drain));
+      into.set(bytes.subarray(start - part.offset, end - part.offset), start - offset);
+    }
+  }
+
+  /** @returns undefined if the keeper is offline, or no longer has these bytes */
+  async #pull({ layer }: Segment, piece: FilePiece, part: HashedPiece, signal: AbortSignal) {
+    const { homes, network, openFolder, sha256 } = this.#parts;
+    const keeper = homes.findKeeper(layer);
+    if (keeper === undefined) return undefined;
+    const blob = {
+      kind: 'stored',
+      run: await openFolder(),
+      key: fromHex(fragmentKey(sha256, piece)),
+      offset: part.offset - piece.offset,
+      bytes: part.bytes,
+    } as const;
+    const into = new Uint8Array(part.bytes);
+    const pulling = network.pull([keeper.peer], blob, into, { digests: part.fragments, signal });
+    return await pulling.then(() => into).catch(() => undefined);
+  }
+
+  async #download({ file, offset, bytes, fragments }: HashedPiece, signal: AbortSignal) {
+    const { remote, hasher } = this.#parts;
+    signal.throwIfAborted();
+    const into = new Uint8Array(bytes);
+    await remote.read(file, offset, into, signal);
+    for (const [at, fragment] of fragments.entries()) {
+      const found = await hasher.sha256(
+        into.subarray(at * FRAGMENT_BYTES, (at + 1) * FRAGMENT_BYTES),
+      );
+      if (hex(found) === hex(fragment)) continue;
+      const why = `the ${bytes} bytes at ${offset} differ from their earlier download`;
+      throw new FaultError(digestMismatch, { file, why });
+    }
+    return into;
+  }
+}
+
+/** The whole fragments of a piece that cover the bytes [start, end) of its file. */
+function sliceFragments(piece: HashedPiece, start: number, end: number): HashedPiece {
+  const first = Math.floor((start - piece.offset) / FRAGMENT_BYTES);
+  const fragments = piece.fragments.slice(first, Math.ceil((end - piece.offset) / FRAGMENT_BYTES));
+  const offset = piece.offset + first * FRAGMENT_BYTES;
+  const bytes = Math.min(fragments.length * FRAGMENT_BYTES, endOf(piece) - offset);
+  return { ...piece, offset, bytes, fragments };
+}
