@@ -6,12 +6,12 @@
  */
 
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { RunEvent } from '../../proto/events/events.ts';
 import { resultsOf } from '../download/streamed.ts';
 import { root } from '../support/built.ts';
 import { writeRepeatedCheckpoint } from '../support/checkpoints/generate.ts';
-import { endDaemons, startDaemon } from '../support/cluster.ts';
+import { connectedNames, endDaemons, startDaemon, untilCluster } from '../support/cluster.ts';
 import { startRun } from '../support/cluster-run.ts';
 import { allocatedBytes } from '../support/disk-use.ts';
 import { makeScratch } from '../support/quantd.ts';
@@ -24,6 +24,14 @@ const BEST = ['--type', 'Q4_K_M', '--best', '--score-chunks', '1', ...TEXT];
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let folders = 0;
 const at = (name: string): string => join(scratch.path, name);
+
+/** @param share of the model's size */
+const pretendMemory = (share: number): Record<string, string> => ({
+  NODE_OPTIONS: `--require "${join(root, 'cluster-tests/support/small-memory.cjs')}"`,
+  PRETENDED_MEMORY: String(Math.floor(share * allocatedBytes(at('model')))),
+});
+
+type Machine = 'small' | 'ordinary' | 'desk' | 'laptop';
 
 beforeAll(async () => {
   scratch = await makeScratch('large-source');
@@ -43,10 +51,7 @@ beforeAll(async () => {
     keysAreValues: true,
     dense: 256,
   });
-  const environment = {
-    NODE_OPTIONS: `--require "${join(root, 'cluster-tests/support/small-memory.cjs')}"`,
-    PRETENDED_MEMORY: String(1.95 * allocatedBytes(at('model'))),
-  };
+  const environment = pretendMemory(1.95);
   const up = ['up', '--ram', '512MiB', '--threads', '2'];
   await startDaemon(up, { data: at('small'), environment });
   await startDaemon(up, { data: at('ordinary') });
@@ -56,7 +61,7 @@ afterAll(async () => {
   await scratch.remove();
 });
 
-async function run(machine: 'small' | 'ordinary', [command = '', ...options]: readonly string[]) {
+async function run(machine: Machine, [command = '', ...options]: readonly string[]) {
   const out = at(`${folders++}${command === 'imatrix' ? '/imatrix.gguf' : ''}`);
   const place = command === 'score' ? [] : ['--out', out];
   const { done, events } = startRun(
@@ -75,7 +80,7 @@ async function expectSameResults(args: readonly string[]): Promise<readonly RunE
   return small;
 }
 
-async function plan(machine: 'small' | 'ordinary', options: readonly string[]) {
+async function plan(machine: Machine, options: readonly string[]) {
   return (await run(machine, ['plan', ...options])).find((event) => event.type === 'estimate');
 }
 
@@ -116,3 +121,43 @@ test.each(sampleCases(COMMANDS, COMMANDS.slice(0, 2)))(
     await expectSameResults(args);
   },
 );
+
+describe("a cluster in which a worker's layers exceed its memory", () => {
+  beforeAll(async () => {
+    const offer = ['--ram', '512MiB', '--threads', '1'];
+    const desk = await startDaemon(['up', '--listen', '127.0.0.1:0', '--name', 'desk', ...offer], {
+      data: at('desk'),
+    });
+    await startDaemon(['join', desk.token, ...offer], {
+      data: at('laptop'),
+      environment: pretendMemory(0.4),
+    });
+    await untilCluster(desk, (view) => connectedNames(view).length === 1, 'whole');
+  });
+
+  test('plans several windows with layers on both machines, and the time without the worker', async () => {
+    const estimate = await plan('desk', BEST);
+    expect(estimate?.strategy?.windows).toBeGreaterThan(1);
+    expect(estimate?.peers.map(({ share }) => share > 0)).toEqual([true, true]);
+    expect(estimate?.aloneSeconds).toBeGreaterThan(0);
+  });
+
+  const commands = [['quantize', ...BEST], ...COMMANDS];
+  test.each(sampleCases(commands, commands.slice(0, 2)))(
+    '%s gives the same results',
+    async (...args) => {
+      const events = await run('desk', args);
+      expect(resultsOf(events)).toEqual(resultsOf(await run('ordinary', args)));
+      expect(events.find((event) => event.type === 'measured')?.peers[0]?.steps).toBeGreaterThan(0);
+    },
+  );
+
+  test('a command on the worker says that it runs alone, and where to run it instead', async () => {
+    const [notice] = (await run('laptop', ['plan', '--type', 'Q8_0'])).filter(
+      (event) => event.type === 'notice',
+    );
+    expect(notice?.text).toMatch(
+      /runs here alone.* run it on desk.* quantd invite --role coordinator/,
+    );
+  });
+});

@@ -24,7 +24,7 @@ const troubled = { ...calm, kind: 'troubled', calmFromMs: 600_000 } as const;
 const play = (scenario: Partial<MeasureScenario>) =>
   simulatePooledBest(1, { scenario, traced: true });
 const countFetches = ({ trace }: Outcome, machine: string): number =>
-  trace.filter((line) => new RegExp(`${machine}\\b.* fetch model`).test(line)).length;
+  trace.filter((line) => line.includes(`${machine} downloads`)).length;
 
 testSeeds(
   'a pooled source gives the results of a single machine despite random failures',
@@ -35,15 +35,20 @@ testSeeds(
 
 test('only the first sweep downloads, and the plain type is still scored', async () => {
   const outcome = await play(calm);
-  expectEvents(outcome, [/worker\d.* fetch model/, /begins a download/, /begins a download/]);
+  expectEvents(outcome, [/worker\d downloads/, /begins a download/, /begins a download/]);
   const [, second] = outcome.trace.filter((line) => line.includes('begins a download'));
   const later = outcome.trace.slice(outcome.trace.indexOf(second ?? ''));
-  expect(later.filter((line) => line.includes('fetch model'))).toEqual([]);
+  expect(later.filter((line) => line.includes('downloads from the hub'))).toEqual([]);
   expect(outcome.best?.plainScores).toBeDefined();
 });
 
 test('the layers of a local source cross the network once in a run of several windows', async () => {
-  const scenario = { ...calmCalibration(2), best: 4, storedWindowLayers: 3 } as const;
+  const scenario = {
+    ...calmCalibration(2),
+    best: 4,
+    storedWindowLayers: 3,
+    sharesSweeps: true,
+  } as const;
   const { violation, account } = await simulateBest(1, { scenario });
   expect(violation).toBeUndefined();
   expect(account.sentBytes.get('source')).toBeGreaterThan(0);
@@ -52,7 +57,7 @@ test('the layers of a local source cross the network once in a run of several wi
 
 test('a coordinator without space runs its layers from the disks of its workers', async () => {
   const outcome = await play({ ...calm, stream: { ...stream, workersKeep: 'all' } });
-  expectEvents(outcome, [/copy a segment/]);
+  expectEvents(outcome, [/copies a segment/]);
 });
 
 test.each([

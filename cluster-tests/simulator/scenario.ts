@@ -86,6 +86,8 @@ export interface Scenario {
   readonly stream?: StreamScenario;
   /** Set if a cluster runs `--best` in windows of this many layers, as one machine always does. */
   readonly storedWindowLayers?: number | undefined;
+  /** Whether the passes share the sweeps through those windows, which gives the layers lasting homes. */
+  readonly sharesSweeps?: boolean;
   /** The user runs the command again when it has finished. */
   readonly isRepeated?: boolean;
   /** When each worker starts. */
@@ -151,6 +153,7 @@ export function calmCalibration(workers: number): Partial<MeasureScenario> {
     ...calmScenario(workers),
     awaitsWorkers: true,
     storedWindowLayers: undefined,
+    sharesSweeps: false,
     chunks: BEST_CHUNKS,
     chunkMs: 5,
     replicas: 1,
@@ -235,6 +238,7 @@ export function bestScenario(
     calmFromMs: calmFromMs + delayMs,
     best: seed % 5 === 0 ? 2 : 4,
     storedWindowLayers: seed % 3 === 0 ? 1 + (seed % 4) : undefined,
+    sharesSweeps: seed % 12 !== 3,
     chunks: BEST_CHUNKS,
     badAt: new Map(badAt.size > 0 ? [[17, 5]] : []),
     // The probes are hundreds of chunks.

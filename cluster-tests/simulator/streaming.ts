@@ -93,11 +93,13 @@ export class Streaming {
       fetchSegments: async (segments, signal) => {
         for (const segment of segments.filter((each) => !this.#isStored(each))) {
           signal.throwIfAborted();
+          this.#world.tell(() => `${process.name} downloads from the hub`);
           const ms = this.#world.rng.skewed(1, FETCH_MS_MAX);
           await process.later(ms, `fetch ${segment.file}`, () => this.#stored.push(segment));
         }
       },
       copySegment: async (segment, from, signal) => {
+        this.#world.tell(() => `${process.name} copies a segment`);
         await from.read(segment.file, segment.offset, new Uint8Array(segment.bytes), signal);
         await process.later(1, 'copy a segment', () => this.#stored.push(segment));
       },
@@ -128,7 +130,7 @@ export class Streaming {
 
 /** Stores the window size as an interrupted run would have, since so small a model always fits in one window. */
 export async function presetWindows(
-  { stream, storedWindowLayers }: Scenario,
+  { stream, storedWindowLayers, sharesSweeps }: Scenario,
   ports: RunPorts,
 ): Promise<void> {
   const layers = stream?.layers ?? storedWindowLayers;
@@ -137,4 +139,5 @@ export async function presetWindows(
   const state = await CheckedFiles.open(folder, ports);
   await state.writeJson('window layers', layers);
   if (stream) await state.writeJson('prefetches', stream.prefetches);
+  else if (sharesSweeps) await state.writeJson('shares sweeps', true);
 }

@@ -147,6 +147,10 @@ const cases = {
     ]),
     workBytes: 112 * 2 ** 20,
   },
+  'tight-disks': {
+    ...withPasses('quantize', dense, [...best, ...defaultText]),
+    workBytes: 330 * 2 ** 20,
+  },
   best: withPasses('quantize', smol, [...best, ...defaultText]),
   'best-narrow': withPasses('quantize', narrow, [...best, ...defaultText]),
   'best-dense': bestOf(SMOL),

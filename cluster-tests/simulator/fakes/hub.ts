@@ -46,6 +46,7 @@ export class FakeHub {
     return {
       read: async ({ file }, offset, into, signal) => {
         signal?.throwIfAborted();
+        this.#world.tell(() => `${process.name} downloads from the hub`);
         await process.later(rng.skewed(1, 60), `fetch ${file}`, () => {
           const bytes = this.#files.get(file)?.subarray(offset, offset + into.length);
           assert(bytes?.length === into.length, `${file} has what is fetched`);

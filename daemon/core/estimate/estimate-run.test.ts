@@ -351,7 +351,7 @@ test('the estimate includes the time to download from a hub', () => {
   expect(seconds).toBeCloseTo(2 + (estimateRun(request).seconds ?? 0), 9);
 });
 
-test('if each machine downloads its own part from a hub, the largest part decides the time', () => {
+test('the machines of one network share their connection to the hub', () => {
   const [nas = one.offers[0]] = one.offers;
   if (nas === undefined) throw new Error('there is a machine');
   const alike = { ...nas, memoryBytes: 4096 * MIB, diskBytes: 4096 * MIB, speed: 1e8 };
@@ -362,7 +362,7 @@ test('if each machine downloads its own part from a hub, the largest part decide
   const apart = estimateRun({ ...request, workersDownload: true });
   const largest = Math.max(...apart.peers.map(({ share }) => share));
   expect(largest).toBeLessThan(0.9);
-  expect(apart.stages[0]).toEqual({ stage: 'download', seconds: expect.closeTo(2 * largest, 4) });
+  expect(apart.stages[0]).toEqual({ stage: 'download', seconds: 2 });
   expect(together.stages[0]).toEqual({ stage: 'download', seconds: 2 });
   expect([together.fetchBytes > 0, apart.fetchBytes]).toEqual([true, 0]);
   const held = apart.peers.reduce((sum, { fetchBytes }) => sum + fetchBytes, 0);

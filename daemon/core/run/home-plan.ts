@@ -81,7 +81,8 @@ export function planHomes(
     const quotas = shares.map((share) => ({ ...share, count: 0 }));
     const layers = windows.flatMap((window) => {
       const own = parts.filter((part) => isWithin(part, window));
-      return placeWindow(run.spec, own, quotas);
+      // A single layer cannot be pipelined, so the coordinator calibrates it (addsInPlace).
+      return placeWindow(run.spec, own, own.length > 1 ? quotas : quotas.slice(0, 1));
     });
     return { layers: keepAtHomes(run, layers, windows), peers, holdsSource: false };
   };

@@ -285,6 +285,8 @@ export class Homes {
     const workers = this.workers.map(({ peer }) => peer);
     if (!workers.every((peer) => plan.peers.includes(peer))) return undefined;
     const [from, to] = [window.firstLayer, window.layers.length];
+    // Whichever machine is fastest may run a window that cannot be shared.
+    if ((findHome(plan, from)?.to ?? to) >= to) return undefined;
     const stages = stagesUpTo(listStages(plan, [{ from, to }]), to, from);
     const isReady = (peer: PeerId): boolean =>
       [LOCAL_PEER, ...workers].includes(peer) && !this.#paces.has(peer);

@@ -23,7 +23,7 @@ export interface SweepContext {
   readonly homes: Homes;
 }
 
-/** Yields each window with the tasks that are due there. Its weights and homes last until the next one is requested. */
+/** Yields each window with the tasks that are due there. Its weights can be read until the next one is requested. */
 export async function* sweep<Task extends WindowTask<unknown>>(
   { windows, homes }: SweepContext,
   tasks: readonly Task[],

@@ -51,13 +51,13 @@ export class StrategyRecord {
       layers: await streamed.readJson(WINDOW_LAYERS, 1),
       prefetches: await streamed.readJson(PREFETCHES, false),
     };
+    const folder = (stream && streamed) || stored;
     return {
       storedLayers: await stored.readJson<number | undefined>(WINDOW_LAYERS, undefined),
       stream: stream || undefined,
-      homes: await ((stream && streamed) || stored).readJson<HomePlan | undefined>(
-        HOMES,
-        undefined,
-      ),
+      homes:
+        this.#run.ports.network() &&
+        (await folder.readJson<HomePlan | undefined>(HOMES, undefined)),
       hasSeparatePasses: stored.has(WINDOW_LAYERS)
         ? !stored.has(SHARES_SWEEPS)
         : this.#isOfEarlierVersion,
