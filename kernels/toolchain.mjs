@@ -189,9 +189,9 @@ const architectures = {
 
 /**
  * The sets that quantd never uses on a system. Only Linux is asked for AMX. macOS hides AVX-512 until a thread
- * has tried it, and no Mac has AVX-VNNI.
+ * has tried it, and no Mac has AVX-VNNI. On Apple's cores, I8MM multiplies no faster than the dot product.
  */
-const unusedSets = { win32: /^amx/, darwin: /^(amx|avx512|avxvnni)/ };
+const unusedSets = { win32: /^amx/, darwin: /^(amx|avx512|avxvnni|neoni8mm)/ };
 
 /**
  * The order and choice of instructions where they count; no byte depends on them. Sanitizers do

@@ -321,6 +321,10 @@ void RunTile(const float* weights, const float* tokens, size_t depth, const Plac
       ClearVectors(a);
       RunWords<Step, W, R, V, kFetches>(weights, tokens, k, odd, ahead, a);
       StoreVectors(a, even);
+#if defined(__aarch64__) && defined(__clang__)
+      // Clang would keep the even sums in registers, and have too few left for the odd ones.
+      __asm__ volatile("" : "+m"(even));
+#endif
       ClearVectors(a);
       RunWords<Step, W, R, V, kFetches>(weights, tokens, odd, odd + Step::kChain, ahead, a);
       AddVectors(even, a);

@@ -127,6 +127,60 @@ QUANTD_LANE Float<8> NearestLevel<8>(Float<8> value) {
                         _mm256_and_ps(step, _mm256_castsi256_ps(fourth)))};
 }
 
+#elif QUANTD_WIDTH(QUANTD_ISA) == 4
+
+// Midpoints are multiples of 1/2, so floor(2 * value) decides the level. A cell is 16 such halves, and
+// has at most one midpoint. The tables count down from the highest level, since tbl returns 0 beyond
+// their end.
+constexpr int kFirstCellStart = -144;
+
+struct NonlinearCells {
+  uint8_t carries[32];  // Adding this many halves moves the cell's midpoint to the next cell's start.
+  uint8_t indices[32];  // 15 minus the index at the cell's start.
+  uint8_t levels[32];   // The highest level minus the one at the cell's start.
+};
+
+constexpr NonlinearCells MakeNonlinearCells() {
+  NonlinearCells cells = {};
+  for (int c = 0; c < 32; ++c) {
+    const float start = static_cast<float>(kFirstCellStart + 8 * c);
+    const float end = start + 8.0f;
+    int index = 0;
+    while (index < 15 && Midpoint(index) <= start) ++index;
+    const bool inside = index < 15 && Midpoint(index) < end;
+    cells.carries[c] = inside ? static_cast<uint8_t>(2.0f * (end - Midpoint(index))) : 0;
+    cells.indices[c] = static_cast<uint8_t>(15 - index);
+    cells.levels[c] = static_cast<uint8_t>(kNonlinear[15] - kNonlinear[index]);
+  }
+  return cells;
+}
+
+constexpr NonlinearCells kNonlinearCells = MakeNonlinearCells();
+
+// Returns the entry of a cell that starts with the nearest level. |value| <= 136.
+QUANTD_LANE Int<4> LookUpNearest(const uint8_t* table, Float<4> value) {
+  const auto look_up = [](const uint8_t* entries, Int<4> halves) {
+    const uint8x16_t cell = vreinterpretq_u8_s32(vshrq_n_s32(halves.v, 4));
+    return Int<4>{vreinterpretq_s32_u8(vqtbl2q_u8(vld1q_u8_x2(entries), cell))};
+  };
+  // Subtracting 256 cells sets the three upper bytes of a cell's number, so that they look up zeros.
+  const Int<4> origin = Int<4>::Set(2 * kFirstCellStart + 256 * 16);
+  const Int<4> halves = Int<4>{vcvtmq_s32_f32((value + value).v)} - origin;
+  return look_up(table, halves + look_up(kNonlinearCells.carries, halves));
+}
+
+template <>
+QUANTD_LANE Int<4> NearestIndex<4>(Float<4> value) {
+  // Min comes first, and turns NaN into the highest level.
+  const Float<4> within = Max(Min(value, Float<4>::Set(kNonlinear[15])), Float<4>::Set(kNonlinear[0]));
+  return Int<4>::Set(15) - LookUpNearest(kNonlinearCells.indices, within);
+}
+
+template <>
+QUANTD_LANE Float<4> NearestLevel<4>(Float<4> value) {
+  return Float<4>::Set(kNonlinear[15]) - ToFloat(LookUpNearest(kNonlinearCells.levels, value));
+}
+
 #endif
 
 }  // namespace

@@ -89,7 +89,7 @@ struct Matmul {
     panel.scales[vector] = rounded.RowScale();
     const Words offset = Words::Set(Step::kIsUnsigned ? static_cast<int32_t>(0x80808080u) : 0);
     for (size_t word = 0; word < rounded.WordCount(); ++word) {
-      panel.words[word][vector] = rounded.words[word] ^ offset;
+      panel.words[word][vector] = Step::Arrange(rounded.words[word] ^ offset);
     }
   }
 

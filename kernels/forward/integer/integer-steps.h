@@ -3,7 +3,8 @@
 //   Start(word) ──▶ Add(sum, weights, token), word after word ──▶ Finish ──▶ 32 bits a lane
 //
 // A word is 32 bits: four columns in I8, otherwise two. A lane is a row of the weight, and a token's
-// word is broadcast. Every step gives the exact sum, so the choice changes no bit.
+// word is broadcast, or on Arm read from a lane. Every step gives the exact sum, so the choice changes
+// no bit.
 #ifndef QUANTD_FORWARD_INTEGER_STEPS_H_
 #define QUANTD_FORWARD_INTEGER_STEPS_H_
 
@@ -38,8 +39,13 @@ struct WideStep {
   static constexpr bool kIsUnsigned = false;
   // Whether 64 columns of 16-bit numbers are stored as their low bytes, followed by their high bytes.
   static constexpr bool kIsSplit = false;
+  // Whether Add<kLane> takes four words of a token and multiplies by one of them. This saves the
+  // broadcast, which occupies a vector unit on Apple's cores.
+  static constexpr bool kIsByLane = false;
   // A thread holds this while it multiplies.
   struct Registers {};
+  // Puts a vector of weights into the order in which Add reads it.
+  QUANTD_LANE static Words Arrange(Words weights) { return weights; }
   QUANTD_LANE static Sum Start(Words start) { return start; }
   QUANTD_LANE static Words Finish(Sum sum) { return sum; }
 };
@@ -139,8 +145,12 @@ struct ShortStep : WideStep {
 
 #if defined(__ARM_FEATURE_DOTPROD)
 struct ByteStep : WideStep {
+  static constexpr bool kIsByLane = true;
+  template <int kLane>
   QUANTD_LANE static Sum Add(Sum sum, Words weights, Words token) {
-    return {vdotq_s32(sum.v, vreinterpretq_s8_s32(weights.v), vreinterpretq_s8_s32(token.v))};
+    const int8x16_t w = vreinterpretq_s8_s32(weights.v);
+    const int8x16_t x = vreinterpretq_s8_s32(token.v);
+    return {vdotq_laneq_s32(sum.v, w, x, kLane)};
   }
 };
 #else
@@ -164,17 +174,19 @@ struct ByteStep : WideStep {
 #endif
 
 struct ShortStep : WideStep {
-  struct Sum {
-    int32x4_t low;
-    int32x4_t high;
-  };
-  QUANTD_LANE static Sum Start(Words) { return {vdupq_n_s32(0), vdupq_n_s32(0)}; }
+  static constexpr bool kIsByLane = true;
+  // The first column of all four rows comes before the second.
+  QUANTD_LANE static Words Arrange(Words weights) {
+    const uint8x16_t order = {0, 1, 4, 5, 8, 9, 12, 13, 2, 3, 6, 7, 10, 11, 14, 15};
+    return {vreinterpretq_s32_u8(vqtbl1q_u8(vreinterpretq_u8_s32(weights.v), order))};
+  }
+  template <int kLane>
   QUANTD_LANE static Sum Add(Sum sum, Words weights, Words token) {
     const int16x8_t w = vreinterpretq_s16_s32(weights.v);
     const int16x8_t x = vreinterpretq_s16_s32(token.v);
-    return {vmlal_s16(sum.low, vget_low_s16(w), vget_low_s16(x)), vmlal_high_s16(sum.high, w, x)};
+    const int32x4_t first = vmlal_laneq_s16(sum.v, vget_low_s16(w), x, 2 * kLane);
+    return {vmlal_high_laneq_s16(first, w, x, 2 * kLane + 1)};
   }
-  QUANTD_LANE static Words Finish(Sum sum) { return {vpaddq_s32(sum.low, sum.high)}; }
 };
 
 #endif

@@ -26,6 +26,30 @@ QUANTD_LANE void AddRun(const PackedToken<Precision>* tokens, const PackedRows<P
   }
 }
 
+// Adds four words, which are the lanes of each token's vector.
+template <typename Step, int kLane = 0, int T>
+QUANTD_LANE void AddLanes(const Words (&tokens)[T], const Words (*rows)[kTileVectors],
+                          Words (&sums)[T][kTileVectors]) {
+  ForTile<T>([&](int t, int v) {
+    sums[t][v] = Step::template Add<kLane>(sums[t][v], rows[kLane][v], tokens[t]);
+  });
+  if constexpr (kLane + 1 < kWidth) AddLanes<Step, kLane + 1>(tokens, rows, sums);
+}
+
+// AddRun for steps that multiply by lane.
+template <int T, typename Precision, typename Step = typename Precision::Step>
+QUANTD_LANE void AddRunByLane(const PackedToken<Precision>* tokens, const PackedRows<Precision>& panel,
+                              size_t run, Words (&sums)[T][kTileVectors]) {
+  constexpr size_t kWords = RoundedBlock<Precision>::kRunWords;
+#pragma GCC unroll 1
+  for (size_t k = 0; k < kWords; k += kWidth) {
+    Words words[T];
+#pragma GCC unroll 6
+    for (int t = 0; t < T; ++t) words[t] = Words::Load(tokens[t].words + run * kWords + k);
+    AddLanes<Step>(words, panel.words + run * kWords + k, sums);
+  }
+}
+
 template <int T, typename Precision>
 __attribute__((noinline)) void RunTile(const PackedToken<Precision>* tokens,
                                        const PackedRows<Precision>& panel, size_t length,
@@ -39,7 +63,11 @@ __attribute__((noinline)) void RunTile(const PackedToken<Precision>* tokens,
         partial[t][v] = Step::Start(Words::Set(tokens[t].header[1 + run]));
       });
     }
-    AddRun(tokens, panel, run, partial);
+    if constexpr (Step::kIsByLane) {
+      AddRunByLane(tokens, panel, run, partial);
+    } else {
+      AddRun(tokens, panel, run, partial);
+    }
     if ((run + 1) * kRunColumns == length) break;
     if constexpr (Step::kIsNarrow) {
       if (run == 0) {

@@ -32,12 +32,12 @@ template <int kLevelBits>
 constexpr int kGroupElements = kLevelBits == 2 ? 8 : 4;
 
 // How many candidates are measured at once.
-constexpr int kCandidates = kWidth < 8 ? 1 : kWidth;
+constexpr int kCandidates = kWidth;
 using Distances = Float<kCandidates>;
 using Codes = Int<kCandidates>;
 
-// A table is a vector that repeats one value for each level. A look-up ignores the bits of an index
-// above its level.
+// On x86, a table is a vector that repeats one value for each level, and a look-up ignores the bits of
+// an index above its level. Elsewhere a table is an array, in which LookUpElement finds element i.
 #if defined(__AVX512F__)
 
 QUANTD_LANE Codes LoadCodes(const uint16_t* from) {
@@ -78,9 +78,40 @@ QUANTD_LANE float LeastOf(Distances all) {
   return _mm_cvtss_f32(_mm_min_ss(half, _mm_movehdup_ps(half)));
 }
 
+#elif QUANTD_WIDTH(QUANTD_ISA) == 4
+
+QUANTD_LANE Codes LoadCodes(const uint16_t* from) {
+  return {vreinterpretq_s32_u32(vmovl_u16(vld1_u16(from)))};
+}
+// tbl looks up bytes, so byte b of a lane needs the index 4 * level + b. Half of a code fits a byte,
+// and its elements share the step that copies it to all four.
+template <int kLevelBits, int i>
+QUANTD_LANE Distances LookUpElement(const Distances* table, Codes codes) {
+  constexpr int kHalf = kGroupElements<kLevelBits> / 2;
+  const uint8x16_t lowest_bytes = {0, 0, 0, 0, 4, 4, 4, 4, 8, 8, 8, 8, 12, 12, 12, 12};
+  const uint8x16_t offsets = {0, 1, 2, 3, 0, 1, 2, 3, 0, 1, 2, 3, 0, 1, 2, 3};
+  const Codes half = ShiftRight<kLevelBits * (i - i % kHalf)>(codes);
+  const uint8x16_t copies = vqtbl1q_u8(vreinterpretq_u8_s32(half.v), lowest_bytes);
+  constexpr int kShift = kLevelBits * (i % kHalf) - 2;
+  const uint8x16_t shifted = vshlq_u8(copies, vdupq_n_s8(-kShift));
+  const uint8x16_t index = vbslq_u8(vdupq_n_u8((4 << kLevelBits) - 4), shifted, offsets);
+  const auto bytes = [table](int part) { return vreinterpretq_u8_f32(table[part].v); };
+  if constexpr (kLevelBits == 2) {
+    return {vreinterpretq_f32_u8(vqtbl1q_u8(bytes(0), index))};
+  } else {
+    const uint8x16x2_t both = {{bytes(0), bytes(1)}};
+    return {vreinterpretq_f32_u8(vqtbl2q_u8(both, index))};
+  }
+}
+QUANTD_LANE float LeastOf(Distances all) { return vminvq_f32(all.v); }
+
 #else
 
 QUANTD_LANE Codes LoadCodes(const uint16_t* from) { return {*from}; }
+template <int kLevelBits, int i>
+QUANTD_LANE Distances LookUpElement(const Distances* table, Codes codes) {
+  return table[ShiftRight<kLevelBits * i>(codes).v % (1 << kLevelBits)];
+}
 QUANTD_LANE float LeastOf(Distances all) { return all.v; }
 
 #endif
@@ -112,8 +143,9 @@ class TermTables {
 #if defined(__AVX2__)
       tables_[i] = TermOf(Distances::Set(scale) * TableOf(levels), x[i], weights[i]);
 #else
-      for (int level = 0; level < 1 << kLevelBits; ++level) {
-        tables_[i][level] = TermOf(Distances::Set(scale * levels.value[level]), x[i], weights[i]);
+      for (int level = 0; level < 1 << kLevelBits; level += kCandidates) {
+        const Distances scaled = Distances::Set(scale) * Distances::Load(levels.value + level);
+        tables_[i][level / kCandidates] = TermOf(scaled, x[i], weights[i]);
       }
 #endif
     }
@@ -121,11 +153,11 @@ class TermTables {
 
   template <int i = kGroupElements<kLevelBits> - 1>
   QUANTD_LANE Distances Of(Codes codes) const {
-    const Codes level = ShiftRight<kLevelBits * i>(codes);
 #if defined(__AVX2__)
+    const Codes level = ShiftRight<kLevelBits * i>(codes);
     const Distances term = LookUp<kLevelBits>(tables_[i], level);
 #else
-    const Distances term = tables_[i][level.v % (1 << kLevelBits)];
+    const Distances term = LookUpElement<kLevelBits, i>(tables_[i], codes);
 #endif
     if constexpr (i == 0) {
       return term;
@@ -139,7 +171,7 @@ class TermTables {
 #if defined(__AVX2__)
   Distances tables_[kElements];
 #else
-  Distances tables_[kElements][1 << kLevelBits];
+  Distances tables_[kElements][(1 << kLevelBits) / kCandidates];
 #endif
 };
 
