@@ -101,6 +101,13 @@ describe.skipIf(isLeftToSoak('the package for all platforms'))(
       });
     });
 
+    test('has matmul loops for Apple silicon that mostly multiply and never spill', () => {
+      const script = join(root, 'scripts/packaging/check-arm-loops.mjs');
+      const addon = join(installed, 'prebuilds/darwin-arm64', ADDON);
+      const { status, stderr } = spawnSync(process.execPath, [script, addon], { encoding: 'utf8' });
+      expect(status, stderr).toBe(0);
+    });
+
     test('has the licences of the linked runtimes', () => {
       expect(readFileSync(join(installed, 'NOTICE'), 'utf8')).toMatch(
         /Zig contributors.*LLVM Exceptions.*mingw-w64/s,

@@ -1,5 +1,6 @@
 // @ts-check
-// Checks that the kernels compile for macOS without warnings. It neither optimizes nor links: the soak does.
+// Checks that the kernels compile for macOS without warnings. It optimizes only Arm's matmuls, to check their
+// inner loops. The soak optimizes the rest, and links.
 import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
@@ -12,10 +13,12 @@ import {
   planObjects,
 } from '../../kernels/toolchain.mjs';
 import { findZig } from '../../kernels/zig.mjs';
+import { runOrExit } from '../setup.mjs';
 import { provideZig } from './zig-toolchain.mjs';
 
 // zig fails with -fsyntax-only, because it expects an output file.
 const FRONT_END_ONLY = ['-Xclang', '-disable-llvm-passes', '-Xclang', '-emit-llvm-bc'];
+const OPTIMIZED = ['matmul-neon', 'integer-matmul-neondot'];
 
 const scratch = mkdtempSync(join(tmpdir(), 'quantd-macos-'));
 process.on('exit', () => rmSync(scratch, { recursive: true }));
@@ -50,7 +53,7 @@ for (const [platform, objects] of Object.entries(objectsByPlatform)) {
       ];
       await promisify(execFile)(zig.command, [
         ...zig.compileArgs(flags),
-        ...FRONT_END_ONLY,
+        ...(OPTIMIZED.includes(name) ? [] : FRONT_END_ONLY),
         ...files,
       ]);
     }
@@ -58,3 +61,8 @@ for (const [platform, objects] of Object.entries(objectsByPlatform)) {
   await Promise.all(Array.from({ length: availableParallelism() }, compileWaiting));
   console.log(`${platform}: ${objects.length} sources compile without warnings`);
 }
+
+runOrExit(process.execPath, [
+  'scripts/packaging/check-arm-loops.mjs',
+  ...OPTIMIZED.map((name) => join(scratch, `${name}.o`)),
+]);

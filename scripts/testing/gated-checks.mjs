@@ -47,6 +47,7 @@ export const gatedChecks = [
     script: 'scripts/packaging/check-macos.mjs',
     tests: [],
     inputs: ['kernels', 'scripts/packaging'],
+    tools: { 'llvm-objdump': ['llvm'] },
   },
   {
     name: 'quantizers',
