@@ -163,15 +163,6 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot() ?? whyFails('which', 'm
         await sampleUntil(run.done, 20, () => {
           peak = Math.max(peak, usedBytes(disk));
         });
-        if (process.env['SHOW'])
-          console.log(
-            listNotices(run),
-            peak / MIB,
-            spaceBytes / MIB,
-            sourceBytes / MIB,
-            (servedBytes(hub) - servedBefore) / sourceBytes,
-            JSON.stringify(run.events.at(-1)),
-          );
         await run.done;
         expect(resultsOf(run.events)).toEqual(resultsOf(alone.events));
         expect(findRecommendation(run.events)?.plain).toEqual(

@@ -77,7 +77,6 @@ describe.skipIf(requireOrSkip('large disks', whyNoRoot() ?? whyFails('which', 'm
       const failure = await run.done.catch((error: unknown) => error);
       const estimate = run.events.find((event) => event.type === 'estimate');
       if (estimate === undefined) throw failure;
-      if (process.env['SHOW']) console.log(JSON.stringify(estimate));
       return estimate;
     }
 

@@ -117,14 +117,17 @@ function spreadFault(request: EstimateRequest, placed: PlacedWork): Found[] {
   return [{ kind: estimateFaults.outputs, why, candidates }];
 }
 
-/** The largest output left out, the two largest, and so on. */
-function fewerTypes({ plan, names }: EstimateRequest): FitRemedy[] {
+/** The largest output left out, the two largest, and so on. A companion is of no use alone, so one model stays. */
+function fewerTypes({ plan, names, scored = names }: EstimateRequest): FitRemedy[] {
   const bytes = new Map<string, number>();
   names.forEach((name, output) => {
     const own = plan.outputs[output]?.layout.fileBytes ?? 0;
     bytes.set(name, (bytes.get(name) ?? 0) + own);
   });
-  const largest = [...bytes].sort(([, a], [, b]) => b - a).map(([name]) => name);
+  const largest = [...bytes]
+    .filter(([name]) => scored.includes(name))
+    .sort(([, a], [, b]) => b - a)
+    .map(([name]) => name);
   return largest.slice(1).map((_, index) => {
     return { kind: 'fewer-types', names: largest.slice(0, index + 1) };
   });
