@@ -165,19 +165,19 @@ function planStored(run: RunConditions): Strategy {
   if (longestPass(spec) === undefined || whyOneWindow(run) !== undefined) return single;
   const isLarge = !fitsInCache(totalBytes(weights.files), machines.totalMemoryBytes);
   const deletesGram = spec.method.choosesTypesFirst && spec.calibration?.moments === true;
-  const fits = missingSpace([...single.disk.required, ...single.disk.calibration]) === undefined;
-  if (machines.isCluster && !begun.storedLayers && (fits || !deletesGram) && !rereadsWeights(run))
+  const fits = !deletesGram || hasSpace(single);
+  if (machines.isCluster && !begun.storedLayers && fits && !rereadsWeights(run))
     return deletesGram || isLarge ? { ...single, countsOnWorkers: true } : single;
   // Passes in one window would give the layers other homes than they have in several.
   const mayShare = (isLarge || canPlanHomes(run) || !!begun.homes) && !begun.hasSeparatePasses;
-  if (!deletesGram && !mayShare) return single;
-  const smallest = weights.cutWindows();
-  const unshared = deletesGram ? planWindows(run, smallest, false) : single;
-  if (!mayShare) return unshared;
+  const shared = mayShare ? planWindows(run, true) : undefined;
   // Shared sweeps store more activations. Without space for those, a slow run is better than none.
-  const shared = planWindows(run, smallest, true);
-  const needed = [...shared.disk.required, ...shared.disk.calibration];
-  return missingSpace(needed) === undefined ? shared : unshared;
+  if (shared !== undefined && hasSpace(shared)) return shared;
+  return deletesGram ? planWindows(run, false) : single;
+}
+
+function hasSpace({ disk }: Strategy): boolean {
+  return missingSpace([...disk.required, ...disk.calibration]) === undefined;
 }
 
 function planSingle(run: RunConditions): Strategy {
@@ -201,12 +201,9 @@ function planSingle(run: RunConditions): Strategy {
   return { windows: [ALL_LAYERS], sharesSweeps: false, loading: 'on-demand', overlaps, disk };
 }
 
-function planWindows(
-  run: RunConditions,
-  smallest: readonly LayerWindow[],
-  sharesSweeps: boolean,
-): Strategy {
+function planWindows(run: RunConditions, sharesSweeps: boolean): Strategy {
   const { weights, disks, machines, begun } = run;
+  const smallest = weights.cutWindows();
   const download = { name: 'SOURCE', bytes: weights.missingBytes, disk: disks.data };
   const required = [disks.outputs, download, ...disks.head];
   const listParts = sharesSweeps ? listSharedParts : listStagedParts;
