@@ -103,7 +103,7 @@ ArmFeatures DetectArmFeatures();
 using OpenSslUpdate = int (*)(void* context, const void* data, size_t size);
 OpenSslUpdate FindOpenSslSha256();
 
-// ---- what Node can do by itself everywhere but on Windows; elsewhere these do nothing ----
+// ---- what Node cannot do on Windows; elsewhere only macOS's IsLocalDrive does anything ----
 
 // Prevents idle sleep until the same thread passes false, or ends.
 void KeepAwake(bool awake);
