@@ -1,5 +1,6 @@
 // Bench llama: a model in libllama as users run it on a CPU: no BLAS, so activations are rounded to 8 bits, and
 // the default cache and attention.
+import { Template } from '@huggingface/jinja';
 import koffi from 'koffi';
 import { bindInference, openLibraries } from '../../cluster-tests/oracle/llama-libraries.mjs';
 import { libraries } from './bench-programs.mjs';
@@ -13,45 +14,93 @@ lib.func('void llama_log_set(Log *log, void *user)')(
 );
 ggml.func('void ggml_backend_load_all_from_path(const char *directory)')(libraries);
 lib.func('void llama_backend_init()')();
-const llama = bindInference(lib);
+const llama = {
+  ...bindInference(lib),
+  chatTemplate: lib.func('const char *llama_model_chat_template(void *model, const char *name)'),
+  bos: lib.func('int32 llama_vocab_bos(void *vocabulary)'),
+  eos: lib.func('int32 llama_vocab_eos(void *vocabulary)'),
+  tokenText: lib.func('const char *llama_vocab_get_text(void *vocabulary, int32 token)'),
+  isEnd: lib.func('bool llama_vocab_is_eog(void *vocabulary, int32 token)'),
+  detokenize: lib.func(
+    'int32 llama_detokenize(void *vocabulary, int32 *ids, int32 count, _Out_ uint8 *text, int32 bytesMax, bool removeSpecial, bool showSpecial)',
+  ),
+  removeTokens: lib.func(
+    'bool llama_memory_seq_rm(void *memory, int32 sequence, int32 from, int32 to)',
+  ),
+};
 
 // Indexes of 32-bit words in llama_context_params.
-const [CONTEXT_TOKENS_WORD, BATCH_TOKENS_WORD] = [0, 1];
+const [CONTEXT_TOKENS_WORD, BATCH_TOKENS_WORD, SEQUENCES_WORD] = [0, 1, 3];
+const TOKEN_BYTES_MAX = 256;
 
-export function openModel(file, threads, contextTokens) {
+/** @typedef {import('../../cluster-tests/tasks/language-model.ts').LanguageModel} LanguageModel */
+
+/**
+ * @param {string} file @param {number} threads @param {number} contextTokens of each sequence
+ * @returns {LanguageModel & { predict(tokens: Int32Array, first: number): Float32Array }}
+ */
+export function openModel(file, threads, contextTokens, sequences = 1) {
   const model = llama.load(file, llama.modelDefaults());
   const params = llama.contextDefaults();
-  params.words[CONTEXT_TOKENS_WORD] = contextTokens;
+  params.words[CONTEXT_TOKENS_WORD] = contextTokens * sequences;
   params.words[BATCH_TOKENS_WORD] = contextTokens;
+  params.words[SEQUENCES_WORD] = sequences;
   const context = model && llama.open(model, params);
   if (!context) throw new Error(`llama.cpp cannot load ${file}`);
   llama.setThreads(context, threads, threads);
   const vocabulary = llama.vocabulary(model);
   const width = llama.vocabularySize(vocabulary);
+
+  /** @param {string} text @param {{ isChat: boolean }} options a template writes its own special tokens */
+  function tokenize(text, { isChat }) {
+    const bytes = Buffer.from(text);
+    const ids = new Int32Array(bytes.length + 2);
+    const count = llama.tokenize(vocabulary, bytes, bytes.length, ids, ids.length, !isChat, isChat);
+    return ids.slice(0, count);
+  }
+
+  /** @type {LanguageModel['decode']} */
+  function decode(batch, first) {
+    const code = llama.decode(context, {
+      tokenCount: batch.length,
+      tokens: Int32Array.from(batch, ({ token }) => token),
+      embeddings: null,
+      positions: Int32Array.from(batch, ({ position }) => position),
+      sequenceCounts: new Int32Array(batch.length).fill(1),
+      sequences: batch.map(({ sequence }) => Int32Array.of(sequence)),
+      wanted: new Int8Array(batch.length).fill(1, first),
+    });
+    if (code !== 0) throw new Error(`llama_decode returned ${code}`);
+    return batch
+      .slice(first)
+      .map((_, at) => new Float32Array(koffi.view(llama.logits(context, first + at), 4 * width)));
+  }
+
   return {
-    /** With a BOS token if the model takes one. */
-    tokenize(text) {
-      const bytes = Buffer.from(text);
-      const ids = new Int32Array(bytes.length + 2);
-      return ids.slice(
-        0,
-        llama.tokenize(vocabulary, bytes, bytes.length, ids, ids.length, true, false),
+    tokenize: (text) => tokenize(text, { isChat: false }),
+    tokenizeChat(messages) {
+      const template = llama.chatTemplate(model, null);
+      if (template === null) throw new Error(`${file} has no chat template`);
+      const [bos, eos] = [llama.bos(vocabulary), llama.eos(vocabulary)].map((token) =>
+        token < 0 ? '' : llama.tokenText(vocabulary, token),
       );
+      const values = { messages, add_generation_prompt: true, bos_token: bos, eos_token: eos };
+      return tokenize(new Template(template).render(values), { isChat: true });
+    },
+    detokenize: (tokens) => detokenize(vocabulary, tokens),
+    isEnd: (token) => llama.isEnd(vocabulary, token),
+    decode,
+    truncate(sequence, length) {
+      if (!llama.removeTokens(llama.memory(context), sequence, length, -1))
+        throw new Error(`llama.cpp cannot rewind ${file}, which may be a recurrent model`);
     },
     /** A row of log probabilities for each token from `first` on. */
     predict(tokens, first) {
       llama.clearMemory(llama.memory(context), true);
-      const code = llama.decode(context, {
-        ...{ tokenCount: tokens.length, tokens, positions: tokens.map((_, at) => at) },
-        ...{ embeddings: null, sequenceCounts: null, sequences: null },
-        wanted: new Int8Array(tokens.length).fill(1, first),
-      });
-      if (code !== 0) throw new Error(`llama_decode returned ${code}`);
+      const batch = [...tokens].map((token, position) => ({ token, position, sequence: 0 }));
       const rows = new Float32Array((tokens.length - first) * width);
-      for (let at = first; at < tokens.length; at++) {
-        const logits = new Float32Array(koffi.view(llama.logits(context, at), 4 * width));
-        logSoftmax(logits, rows.subarray((at - first) * width));
-      }
+      for (const [at, logits] of decode(batch, first).entries())
+        logSoftmax(logits, rows.subarray(at * width));
       return rows;
     },
     close() {
@@ -59,6 +108,21 @@ export function openModel(file, threads, contextTokens) {
       llama.free(model);
     },
   };
+}
+
+/** @param {unknown} vocabulary @param {readonly number[]} tokens */
+function detokenize(vocabulary, tokens) {
+  const text = Buffer.alloc(tokens.length * TOKEN_BYTES_MAX);
+  const bytes = llama.detokenize(
+    vocabulary,
+    tokens,
+    tokens.length,
+    text,
+    text.length,
+    false,
+    false,
+  );
+  return text.toString('utf8', 0, bytes);
 }
 
 function logSoftmax(logits, into) {
