@@ -52,9 +52,10 @@ test('accepts lists whose commas PowerShell has turned into spaces', () => {
   expect(layers('1 2', [])).toEqual([1, 2]);
   expect(mmprojTypes('F16 BF16')).toEqual(['F16', 'BF16']);
   expect(tensorTypes('attn_v=q8_0 attn_k=q6_k', [])).toEqual(['attn_v=q8_0', 'attn_k=q6_k']);
-  expect(fileSizes('4 GB 5GB BF16', [])).toEqual([
+  expect(fileSizes('4 GB 5GB Q8_0 BF16', [])).toEqual([
     { bytes: 4e9 },
     { bytes: 5e9 },
+    { type: 'Q8_0' },
     { type: 'BF16' },
   ]);
   const file = saved('', 'utf8');

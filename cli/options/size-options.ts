@@ -57,8 +57,8 @@ export function sizesOf(
 
 /** As hubs and disks count them, GB are decimal and GiB binary. A name stands for the size of that type. */
 export function fileSizes(text: string, before: Sizes): Sizes {
-  // PowerShell may turn commas into spaces, but a space may also precede a unit.
-  const sizes = text.split(/,| (?![KMGT]?i?B?(?:[, ]|$))/i).map((one): Sizes[number] => {
+  // PowerShell may turn commas into spaces, but the word after a bare number is its unit.
+  const sizes = text.split(/,|(?<!\b\d+) /).map((one): Sizes[number] => {
     if (/^[A-Z]\w*$/i.test(one)) return { type: one };
     const [, number, unit = '', binary] =
       /^(\d{1,15}(?:\.\d{1,6})?) ?(?:([KMGT])(?:(i)?B)?|B)?$/i.exec(one) ?? [];
