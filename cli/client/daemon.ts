@@ -299,7 +299,8 @@ interface Ready {
 export async function readiness(child: ChildProcess, notify = printNotice): Promise<Status> {
   const exited = new Promise<never>((_, reject) => {
     child.once('error', reject);
-    child.once('exit', (code, signal) => {
+    // 'exit' can come before the daemon's last line has been read.
+    child.once('close', (code, signal) => {
       reject(new Error(`the daemon exited with ${signal ?? `code ${code}`}`));
     });
   });
