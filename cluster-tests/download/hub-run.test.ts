@@ -80,8 +80,8 @@ test('a run killed while downloading resumes, and matches a run on a local copy'
       resolve();
       return new Promise((go) => killed.signal.addEventListener('abort', () => go()));
     };
-    // After its header, which is the first fragment.
-    const trouble = { kind: 'stall', afterBytes: 2 * MIB, reached } as const;
+    // The first request is for the header. The next ones arrive in any order, and all are longer than this.
+    const trouble = { kind: 'stall', afterBytes: MIB / 2, reached } as const;
     hub.rule({ at: 'storage', path: SECOND, after: 1, trouble });
   });
   const child = spawn(process.execPath, ['cli/quantd', ...args('outputs')], {
@@ -91,8 +91,10 @@ test('a run killed while downloading resumes, and matches a run on a local copy'
   });
   const ended = new Promise((resolve) => child.once('exit', resolve));
   await stalled;
-  const fetched = join(data, 'hub/test-org--tiny', commit, 'files', FIRST);
-  await expect.poll(() => existsSync(fetched), { timeout: 60_000 }).toBe(true);
+  const stored = join(data, 'hub/test-org--tiny', commit, 'parts', `${FIRST}.leaves`);
+  await expect
+    .poll(() => readFileSync(stored, 'utf8').match(/^\d+$/gm), { timeout: 30_000 })
+    .toHaveLength(Math.ceil(statSync(join(CHECKPOINT, FIRST)).size / MIB));
   process.kill(Number(readFileSync(join(data, 'lock'), 'utf8').split(' ')[0]), 'SIGKILL');
   // The command outlives its daemon, and waits until nothing is left of it.
   await ended;
