@@ -72,13 +72,19 @@ test('hub requests use the proxy set in the environment', async () => {
   }
 });
 
+/** Counts the fragments of an unfinished download that would not survive a crash. */
+function countMissingFragments(data: string, file: string): number {
+  const list = join(data, 'hub/test-org--tiny', commit, 'parts', `${file}.leaves`);
+  const stored = readFileSync(list, 'utf8').match(/^\d+$/gm) ?? [];
+  return Math.ceil(statSync(join(CHECKPOINT, file)).size / MIB) - stored.length;
+}
+
 test('a run killed while downloading resumes, and matches a run on a local copy', async () => {
   const data = at('data');
-  const killed = new AbortController();
   const stalled = new Promise<void>((resolve) => {
     const reached = (): Promise<void> => {
       resolve();
-      return new Promise((go) => killed.signal.addEventListener('abort', () => go()));
+      return new Promise(() => undefined);
     };
     // The first request is for the header. The next ones arrive in any order, and all are longer than this.
     const trouble = { kind: 'stall', afterBytes: MIB / 2, reached } as const;
@@ -91,14 +97,12 @@ test('a run killed while downloading resumes, and matches a run on a local copy'
   });
   const ended = new Promise((resolve) => child.once('exit', resolve));
   await stalled;
-  const stored = join(data, 'hub/test-org--tiny', commit, 'parts', `${FIRST}.leaves`);
-  await expect
-    .poll(() => readFileSync(stored, 'utf8').match(/^\d+$/gm), { timeout: 30_000 })
-    .toHaveLength(Math.ceil(statSync(join(CHECKPOINT, FIRST)).size / MIB));
+  await expect.poll(() => countMissingFragments(data, FIRST), { timeout: 30_000 }).toBe(0);
   process.kill(Number(readFileSync(join(data, 'lock'), 'utf8').split(' ')[0]), 'SIGKILL');
   // The command outlives its daemon, and waits until nothing is left of it.
   await ended;
-  killed.abort();
+  const servedAtKill = new Map(hub.served);
+  const missing = new Map([FIRST, SECOND].map((file) => [file, countMissingFragments(data, file)]));
   expect(readdirSync(at('outputs')).filter((file) => file.endsWith('.gguf'))).toEqual([]);
 
   const events = parseEvents(await mustRunQuantd(args('outputs'), { data, environment }));
@@ -114,11 +118,12 @@ test('a run killed while downloading resumes, and matches a run on a local copy'
     const made = readFileSync(join(at('outputs'), file));
     expect(made.equals(readFileSync(join(at('reference'), file)))).toBe(true);
   }
-  // Once, whatever came between; but for what the killed one had not said to have.
   for (const [file, bytes] of hub.served) {
-    const { size } = statSync(join(CHECKPOINT, file));
-    if (file === SECOND) expect(bytes).toBeLessThanOrEqual(size + 3 * MIB);
-    else expect(bytes).toBe(size);
+    const fragments = missing.get(file);
+    const resumedBytes = bytes - (servedAtKill.get(file) ?? 0);
+    if (fragments === undefined) expect(bytes).toBe(statSync(join(CHECKPOINT, file)).size);
+    // If the daemon resumes the run first, the command's dry run downloads the header of each unfinished file again.
+    else expect(resumedBytes, file).toBeLessThanOrEqual((fragments + 1) * MIB);
   }
   // The next command finds the source in the cache, which quantd clean empties.
   const served = new Map(hub.served);
