@@ -7,11 +7,11 @@
 
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { launcher, root } from '../support/built.ts';
 import { makeScratch } from '../support/quantd.ts';
 import type { Machine } from './machine.ts';
-import { linuxDigests, prepareMachine, scenarios } from './scenarios.ts';
+import { BEST, BEST_FILE, linuxDigests, prepareMachine, scenarios } from './scenarios.ts';
 
 const RULES = join(root, 'cluster-tests/platforms/windows-rules.cjs');
 
@@ -59,4 +59,18 @@ test('a coarse CPU clock does not make calibration seem instant', async () => {
 
 test.each(Object.entries(scenarios))('%s', async (name, scenario) => {
   expect(machine.digest(await scenario(machine))).toBe(linuxDigests[name]);
+});
+
+test('a worker replaces no file that it has mapped', async () => {
+  const up = machine.start('up --threads 0 --listen 127.0.0.1:0 --data ./coordinator');
+  onTestFinished(up.kill);
+  const invite = await up.waitFor(/qd1[\w-]{40,}/);
+  const worker = machine.start(`join ${invite} --name spare --threads 1 --data ./worker`);
+  onTestFinished(worker.kill);
+  await up.waitFor(/spare .* is connected/);
+  const run = machine.start(`quantize ./inputs/qwen3 ${BEST} --out ./cluster --data ./coordinator`);
+  onTestFinished(run.kill);
+  // The rules end the worker, for which the run would wait.
+  expect(await Promise.race([run.exitCode, worker.exitCode]), worker.output()).toBe(0);
+  expect(machine.digest(`cluster/${BEST_FILE}`)).toBe(linuxDigests['resumed']);
 });

@@ -1,4 +1,12 @@
-import { mkdtempSync, readdirSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
+import {
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  truncateSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
@@ -38,6 +46,19 @@ test('a piece put twice counts once', async () => {
   const store = await DiskFragmentStore.open(directory, 1000);
   await store.put(run, key('1'), bytes(100, 7));
   await store.put(run, key('1'), bytes(100, 8));
+  expect(store.bytes).toBe(100);
+  expect(readdirSync(join(directory, run))).toHaveLength(1);
+});
+
+test('a piece is replaced only if its bytes differ', async () => {
+  const store = await DiskFragmentStore.open(directory, 1000);
+  const path = store.path(run, key('1'));
+  await store.put(run, key('1'), bytes(100, 7));
+  const { ino } = statSync(path);
+  await store.put(run, key('1'), bytes(60, 7), bytes(40, 7));
+  expect(statSync(path).ino).toBe(ino);
+  await store.put(run, key('1'), bytes(60, 7), bytes(40, 8));
+  expect(readFileSync(path).at(-1)).toBe(8);
   expect(store.bytes).toBe(100);
   expect(readdirSync(join(directory, run))).toHaveLength(1);
 });

@@ -33,6 +33,7 @@ interface KeptRun {
 
 // Ids and keys are digests that quantd has made; nothing else may become part of a path.
 const NAME = /^[0-9a-f]{32,64}$/;
+const COMPARED_BYTES = 1024 ** 2;
 
 export class DiskFragmentStore implements FragmentStore, OfferedDisk {
   readonly #directory: string;
@@ -99,10 +100,12 @@ export class DiskFragmentStore implements FragmentStore, OfferedDisk {
     const partial = `${path}.${this.#temporary++}.part`;
     try {
       await mkdir(join(this.#directory, run), { recursive: true, mode: 0o700 });
-      const before = (await sizeOf(path)) ?? 0;
       const file = await open(partial, 'w');
       await writeAll(file, parts).finally(() => file.close());
-      await rename(partial, path);
+      const before = (await sizeOf(path)) ?? 0;
+      // A pass may have mapped the same piece, and Windows cannot replace a mapped file.
+      if (before > 0 && before === bytes && (await startsWith(path, parts))) await rm(partial);
+      else await rename(partial, path);
       kept.bytes -= before;
     } catch (error) {
       kept.bytes -= bytes;
@@ -173,6 +176,25 @@ export class DiskFragmentStore implements FragmentStore, OfferedDisk {
   #path(run: string, ...key: string[]): string {
     for (const name of [run, ...key]) assert(NAME.test(name), `${name} is no name of the store`);
     return join(this.#directory, run, ...key);
+  }
+}
+
+async function startsWith(path: string, parts: readonly Uint8Array[]): Promise<boolean> {
+  const file = await open(path, 'r').catch(() => undefined);
+  if (file === undefined) return false;
+  try {
+    let offset = 0;
+    for (const part of parts) {
+      for (let at = 0; at < part.length; at += COMPARED_BYTES) {
+        const expected = part.subarray(at, at + COMPARED_BYTES);
+        const found = Buffer.alloc(expected.length);
+        offset += await fill(file, offset, found);
+        if (!found.equals(expected)) return false;
+      }
+    }
+    return true;
+  } finally {
+    await file.close();
   }
 }
 
