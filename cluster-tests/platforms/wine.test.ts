@@ -9,6 +9,7 @@ import { cpSync, existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import type { RunEstimate } from '../../proto/events/estimate.ts';
 import { launcher } from '../support/built.ts';
 import { makeScratch } from '../support/quantd.ts';
 import { isWithoutRealModel, REAL_MODEL } from '../support/real-model.ts';
@@ -114,6 +115,39 @@ describe.skipIf(node === undefined)('under Wine', () => {
     await windows.run('quantize ./inputs/qwen3 --name m --type Q8_0 --out ./studio --lm-studio');
     expect(existsSync(join(home, 'models/quantd/m/m-Q8_0.gguf'))).toBe(true);
   });
+
+  soakTest(
+    'a PC with one thread is not taken to be faster than it is',
+    async ({ skip }) => {
+      skip(await isWithoutRealModel('a real model under Wine'));
+      const avx2 = { QUANTD_ISA: 'avx2' };
+      const plan = async (machine: Machine, options: string): Promise<RunEstimate> => {
+        const command = `plan ${REAL_MODEL} --type Q4_K_M --calibration default --json ${options}`;
+        const [estimate = ''] =
+          /.*"type":"estimate".*/.exec(await machine.run(command, avx2)) ?? [];
+        return JSON.parse(estimate);
+      };
+      const calibrationSeconds = async (machine: Machine): Promise<number> => {
+        const { stages } = await plan(machine, '--solo --threads 1');
+        return stages.find(({ stage }) => stage === 'measure')?.seconds ?? 0;
+      };
+      const ratio = (await calibrationSeconds(windows)) / (await calibrationSeconds(linux));
+
+      const up = linux.start('up --threads 2 --listen 127.0.0.1:0 --data ./fast', avx2);
+      onTestFinished(up.kill);
+      const invite = await up.waitFor(/qd1[\w-]{40,}/);
+      onTestFinished(windows.start(`join ${invite} --name pc --threads 1 --data ./slow`).kill);
+      await up.waitFor(/pc .* is connected/);
+      const { peers } = await plan(linux, '--data ./fast');
+      const [own = 0, pc = 0] = peers.map(({ layers }) => (layers ? layers.to - layers.from : 0));
+      console.log(
+        `Windows plans ${ratio.toFixed(2)} times Linux's time, and gets ${pc} of ${own + pc} layers`,
+      );
+      expect(ratio).toSatisfy((each: number) => each > 0.5 && each < 2);
+      expect(pc).toSatisfy((layers: number) => layers > 0 && layers < own);
+    },
+    SLOW_MS,
+  );
 
   soakTest(
     "the README's --best file of a real model is identical to the one made on Linux",
