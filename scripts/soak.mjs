@@ -16,7 +16,7 @@ const root = fileURLToPath(new URL('..', import.meta.url));
 const filesWith = (text) =>
   testFiles().filter((file) => readFileSync(`${root}/${file}`, 'utf8').includes(text));
 const HAS_OWN_PART =
-  /\/(memory-pool|stream|stream-option|outage|same-bytes|same-bytes-gguf|real-shapes|all-platforms|wine|one-pc|source-reads)\.test\.ts$/;
+  /\/(memory-pool|stream|stream-option|outage|same-bytes|same-bytes-gguf|real-shapes|all-platforms|wine|one-pc|source-reads|three-machines)\.test\.ts$/;
 const parts = [
   [
     '50 million weights a type against llama.cpp',
