@@ -30,7 +30,8 @@ import { makeScratch } from '../support/quantd.ts';
 import { ImageDisks } from '../support/small-disk.ts';
 
 const GB = 1e9;
-const SHARD_BYTES = 4 * GB;
+// This is the default of transformers 5.
+const SHARD_BYTES = 50 * GB;
 const qwen235 = { hidden: 4096, layers: 94, kvHeads: 4, experts: 128, width: 1536, words: 151_936 };
 const trillion = {
   hidden: 7168,
@@ -75,17 +76,37 @@ function tensorsOf({ hidden, layers, kvHeads, experts, width, words }: typeof qw
   ];
 }
 
+const bytesOf = ([, ...shape]: Listed): number =>
+  shape.reduce((product, size) => product * size, 2);
+
+/** Shards are filled layer by layer. Within each, the tensors are sorted by name. */
+function listShards(model: typeof qwen235): Listed[][] {
+  const shards: Listed[][] = [];
+  let freeBytes = 0;
+  for (const tensor of tensorsOf(model)) {
+    if (bytesOf(tensor) > freeBytes) {
+      shards.push([]);
+      freeBytes = SHARD_BYTES;
+    }
+    shards.at(-1)?.push(tensor);
+    freeBytes -= bytesOf(tensor);
+  }
+  return shards.map((shard) => shard.sort(([a], [b]) => (a < b ? -1 : 1)));
+}
+
 /** Its weights are zeros, which are never stored. */
 function repositoryOf(name: string, model: typeof qwen235): Repository {
-  const shards: { header: Record<string, object>; bytes: number }[] = [];
-  for (const [tensor, ...shape] of tensorsOf(model)) {
-    const bytes = shape.reduce((product, size) => product * size, 2);
-    const last = shards.at(-1);
-    const shard = last && last.bytes + bytes <= SHARD_BYTES ? last : { header: {}, bytes: 0 };
-    if (shard !== last) shards.push(shard);
-    const entry = { dtype: 'BF16', shape, data_offsets: [shard.bytes, shard.bytes + bytes] };
-    Object.assign(shard, { bytes: shard.bytes + bytes }).header[`${tensor}.weight`] = entry;
-  }
+  const shards = listShards(model).map((tensors) => {
+    const header: Record<string, object> = {};
+    let bytes = 0;
+    for (const listed of tensors) {
+      const [tensor, ...shape] = listed;
+      const end = bytes + bytesOf(listed);
+      header[`${tensor}.weight`] = { dtype: 'BF16', shape, data_offsets: [bytes, end] };
+      bytes = end;
+    }
+    return { header, bytes };
+  });
   const digits = (number: number): string => String(number).padStart(5, '0');
   const files = shards.map(({ header, bytes }, at) => {
     const text = Buffer.from(`${' '.repeat(8)}${JSON.stringify(header)}`);
@@ -177,7 +198,7 @@ describe.skipIf(requireOrSkip('large disks', whyNoRoot() ?? whyFails('which', 'm
     test('Qwen3-235B fits on one machine', async () => {
       const { sourceBytes, outputBytes, peers } = await plan(await machine('alone', 'up'), qwen235);
       expect(sourceBytes).toBeGreaterThan(470 * GB);
-      expect(peers[0]?.diskBytes).toBeGreaterThan(outputBytes + 2 * SHARD_BYTES);
+      expect(peers[0]?.diskBytes).toBeGreaterThan(outputBytes + (2 * sourceBytes) / qwen235.layers);
     });
 
     test('a trillion-parameter model fits on four machines', async ({ skip }) => {
