@@ -1,7 +1,7 @@
 /**
- * Writes the first layers of the published widths of Qwen3.6 35B-A3B, gpt-oss 20b, LFM2 1.2B and Nemotron 3 Nano.
+ * Writes the first layers of the published widths of LFM2 1.2B and Nemotron 3 Nano.
  *
- *   tiny fixture ──▶ writeEnlarged ──▶ checkpoint with random weights  (for bench-families.mjs and hybrid-widths.test.ts)
+ *   tiny fixture ──▶ writeEnlarged ──▶ checkpoint with random weights
  */
 
 import { writeFile } from 'node:fs/promises';
@@ -18,63 +18,6 @@ interface Enlarged {
 }
 
 const models = {
-  'qwen35-moe': {
-    config: {
-      hidden_size: 2048,
-      head_dim: 256,
-      num_attention_heads: 16,
-      num_key_value_heads: 2,
-      linear_key_head_dim: 128,
-      linear_value_head_dim: 128,
-      linear_num_key_heads: 16,
-      linear_num_value_heads: 32,
-      num_experts: 256,
-      num_experts_per_tok: 8,
-      moe_intermediate_size: 512,
-      shared_expert_intermediate_size: 512,
-    },
-    shapes: {
-      'lm_head|embed_tokens': [448, 2048],
-      'A_log|dt_bias': [32],
-      conv1d: [8192, 1, 4],
-      'in_proj_[ab]': [32, 2048],
-      'in_proj_qkv|q_proj': [8192, 2048],
-      in_proj_z: [4096, 2048],
-      'o(ut)?_proj': [2048, 4096],
-      'experts.gate_up': [256, 1024, 2048],
-      'experts.down': [256, 2048, 512],
-      'mlp.gate': [256, 2048],
-      expert_gate: [1, 2048],
-      down_proj: [2048, 512],
-      _proj: [512, 2048],
-      'attn.norm': [128],
-      '[qk]_norm': [256],
-      norm: [2048],
-    },
-  },
-  'gpt-oss': {
-    config: {
-      hidden_size: 2880,
-      intermediate_size: 2880,
-      head_dim: 64,
-      num_attention_heads: 64,
-      num_key_value_heads: 8,
-      num_local_experts: 32,
-      num_experts_per_tok: 4,
-      sliding_window: 128,
-    },
-    // Biases and scales have the first dimensions of these.
-    shapes: {
-      'lm_head|embed_tokens|[kv]_proj': [512, 2880],
-      q_proj: [4096, 2880],
-      o_proj: [2880, 4096],
-      sinks: [64],
-      router: [32, 2880],
-      gate_up: [32, 5760, 90, 16],
-      down: [32, 2880, 90, 16],
-      norm: [2880],
-    },
-  },
   lfm2: {
     config: {
       hidden_size: 2048,
@@ -146,15 +89,14 @@ export async function writeEnlarged(name: keyof typeof models, directory: string
   const tensors = [...model.tensors].filter(([tensor]) => !isLeftOut(tensor));
   model.tensors.clear();
   const folder = await model.write(directory);
-  for (const [index, [tensor, { dtype: stored, shape: small }]] of tensors.entries()) {
-    const dtype = stored === 'U8' ? stored : 'BF16';
+  for (const [index, [tensor, { shape: small }]] of tensors.entries()) {
     const [, large = []] = Object.entries(shapes).find(([pattern]) => tensor.match(pattern)) ?? [];
     const shape = large.slice(0, small.length);
-    const size = shape.reduce((product, each) => product * each, dtype === 'U8' ? 1 : 2);
+    const size = shape.reduce((product, each) => product * each, 2);
     const bytes = Buffer.alloc(size, drawn(tensor, index));
     const [part, parts] = [index + 1, tensors.length].map((n) => String(n).padStart(5, '0'));
     const file = join(folder, `model-${part}-of-${parts}.safetensors`);
-    await writeFile(file, writeSafetensors([{ name: tensor, dtype, shape, bytes }]));
+    await writeFile(file, writeSafetensors([{ name: tensor, dtype: 'BF16', shape, bytes }]));
   }
   return folder;
 }
@@ -162,8 +104,6 @@ export async function writeEnlarged(name: keyof typeof models, directory: string
 /** Bytes to repeat: an odd count of numbers, so that rows do not repeat in step. */
 function drawn(tensor: string, seed: number): Uint8Array {
   const numbers = numbersOf(seed, 100_003);
-  if (tensor.endsWith('_blocks')) return Uint8Array.from(numbers, (x) => 128 * (x + 1));
-  if (tensor.endsWith('_scales')) return Uint8Array.from(numbers, (x) => 119 + 2 * x);
   const spread = /norm|conv1d|conv\.conv/.test(tensor) ? 1 : 0.03;
   return encodeWeights(
     numbers.map((x) => spread * x),

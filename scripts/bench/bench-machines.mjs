@@ -83,12 +83,12 @@ export class Home {
     await this.#startDaemon(this.#addFirstMachine(), [HEAP_OPTION, daemon]);
   }
 
-  /** @param {{ speed?: number, guest?: { down: number, up: number }, args?: string[] }} options */
-  async join({ speed, guest, args = [] }) {
-    const machine = this.#addMachine({ speed, guest });
-    const [{ token }] = await this.command(['invite', '--role', guest ? 'guest' : 'worker']);
-    const role = guest ? '--busy=100' : `--listen=${machine.address}:7421`;
-    await this.#startDaemon(machine, this.#commandLine(['join', token, role, ...args]));
+  /** @param {{ speed?: number }} options */
+  async join({ speed }) {
+    const machine = this.#addMachine({ speed });
+    const [{ token }] = await this.command(['invite']);
+    const listen = `--listen=${machine.address}:7421`;
+    await this.#startDaemon(machine, this.#commandLine(['join', token, listen]));
   }
 
   /** Waits for all machines, and slows them down. They start at full speed to save time. */
@@ -193,25 +193,21 @@ export class Home {
     return first;
   }
 
-  #addMachine({ speed = 1, guest }) {
+  #addMachine({ speed = 1 }) {
     const { rate, megabits, scratch, diskBytes } = this.#options;
     const at = this.machines.length;
     const [name, address] = [`m${at}`, `10.77.0.${at + 1}`];
     const [hub, own] = [`${this.#name}-switch`, `${this.#name}-${name}`];
     this.addNamespace(name);
-    // A guest's queue would hold only three large packets, and drop so many that its link breaks.
-    const mtu = guest ? 4000 : MTU;
     run(
-      `ip -n ${hub} link add ${name} mtu ${MTU} type veth peer name eth0 mtu ${mtu} netns ${own}`,
+      `ip -n ${hub} link add ${name} mtu ${MTU} type veth peer name eth0 mtu ${MTU} netns ${own}`,
     );
     run(`ip -n ${hub} link set ${name} master br0 up`);
     run(`ip -n ${own} addr add ${address}/24 dev eth0`);
     run(`ip -n ${own} link set eth0 up`);
-    const { down, up } = guest ?? { down: megabits, up: megabits };
-    const limit = (real) =>
-      `root tbf rate ${Math.round(1000 * real * rate)}kbit burst 64k latency 400ms`;
-    run(`tc -n ${hub} qdisc add dev ${name} ${limit(down)}`);
-    run(`tc -n ${own} qdisc add dev eth0 ${limit(up)}`);
+    const limit = `root tbf rate ${Math.round(1000 * megabits * rate)}kbit burst 64k latency 400ms`;
+    run(`tc -n ${hub} qdisc add dev ${name} ${limit}`);
+    run(`tc -n ${own} qdisc add dev eth0 ${limit}`);
     const disk = join(scratch, name);
     mkdirSync(disk, { recursive: true });
     if (diskBytes !== undefined) {
