@@ -1,4 +1,5 @@
 import { execFileSync } from 'node:child_process';
+import { delimiter, resolve } from 'node:path';
 import { configDefaults, defineConfig, type ViteUserConfig } from 'vitest/config';
 
 // The types and limits of what peers say, which the tests of most modules import.
@@ -45,6 +46,8 @@ const onlineTests = [
 ];
 // Node parses these certificates whenever a process starts, and the other tests stay on loopback.
 const env = { NODE_EXTRA_CA_CERTS: '' };
+// The launcher then calls itself `quantd` in the commands that it prints, as an installed one does.
+const PATH = [process.env['PATH'], resolve('cli')].join(delimiter);
 const exclude = [...configDefaults.exclude, ...soakTests];
 
 const config: ViteUserConfig = defineConfig({
@@ -56,7 +59,7 @@ const config: ViteUserConfig = defineConfig({
     ],
     // No test asks the public DHT: those of the internet make one of their own.
     // Releases are scored only where a test asks for it.
-    env: { QUANTD_DHT: 'none', QUANTD_SCORE_CHUNKS: '0' },
+    env: { QUANTD_DHT: 'none', QUANTD_SCORE_CHUNKS: '0', PATH },
     globalSetup: ['./cluster-tests/support/daemon-pool.ts'],
     setupFiles: ['./daemon/polyfill.ts', './cluster-tests/support/setup.ts'],
     testTimeout: 240_000,

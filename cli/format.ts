@@ -34,6 +34,12 @@ export function countedText(count: number, what: string): string {
   return `${count} ${what}${count === 1 ? '' : 's'}`;
 }
 
+/** `31 % less error`, for the share of an error that is gone. */
+export function errorChangeText(share: number): string {
+  const percent = Math.round(100 * share);
+  return percent < 0 ? `${-percent} % more error` : `${percent} % less error`;
+}
+
 /** `1 h 02 m`, `4 m 07 s`, `12 s`, `0.8 s`. */
 export function secondsText(seconds: number): string {
   if (seconds < 10) return `${seconds.toFixed(1)} s`;
@@ -65,7 +71,7 @@ export function writeWrapped(
 
 // Most lines start with a word such as `note`, padded to nine columns.
 const LABEL = /^(?=[a-z]* +\S)[a-z ]{8} (?=\S)/;
-const COMMAND = /^(?:quantd|llama[\w-]*|ollama|curl|sudo|rm|chmod) \S/;
+const COMMAND = /^(?:\S*quantd|llama[\w-]*|ollama|curl|sudo|rm|chmod) \S/;
 
 export function wrapLine(line: string, columns: number | undefined): string[] {
   const label = (LABEL.exec(line) ?? /^ *(?:[a-z]+: )?/.exec(line))?.[0] ?? '';
@@ -103,7 +109,7 @@ export function tableText(raw: readonly (readonly string[])[], right: readonly n
 export function wrapped(text: string, columns: number | undefined, indent: string): string[] {
   if (!columns || text.length <= columns) return [text];
   if (/(quantd|sudo|\.py) (?!now )\S+ .*--\w|&&|^ *& \{/.test(text)) {
-    const at = text.search(/(?<=.{21}: )(quantd|sudo|python) /);
+    const at = text.search(/(?<=.{21}: )(\S*quantd|sudo|python) /);
     if (at < 0) return [text];
     return [...wrapped(text.slice(0, at - 1), columns, indent), indent + text.slice(at)];
   }

@@ -27,15 +27,17 @@ import { addReproduceCommand } from './commands/reproduce.ts';
 import { addRunsCommands } from './commands/runs.ts';
 import { addScoreCommand } from './commands/score.ts';
 import { addServiceCommands } from './commands/service.ts';
-import { suggestCommand, suggestSynonym } from './commands/suggest-command.ts';
+import { explainUsageError, suggestCommand } from './commands/suggest-command.ts';
 import { addTuneCommand } from './commands/tune.ts';
 import { addVerifyCommand } from './commands/verify.ts';
 import { withPages } from './docs-links.ts';
 import { commandFaults } from './faults.ts';
-import { print, printJson, writeLines } from './format.ts';
+import { print, printJson, writeLines, writeWrapped } from './format.ts';
 import { addHelp } from './help.ts';
 import { dataOption, jsonOption, withShared } from './options/shared-options.ts';
+import { listMemoryWarnings } from './options/size-options.ts';
 import { sourceFields, withHubOptions } from './options/source-options.ts';
+import { programName } from './program-name.ts';
 import { system } from './system/system.ts';
 import { renderFault } from './views/fault-view.ts';
 import { renderInspect } from './views/inspect-view.ts';
@@ -58,11 +60,12 @@ const program = new Command('quantd')
   .configureOutput({
     writeOut: (text) => writeLines(process.stdout, withPages(text).replace(/\n$/, '').split('\n')),
     outputError: (text) => {
-      const lines = text.trimEnd().split('\n');
-      // A guess by spelling would contradict the one by meaning.
-      const shown = suggestSynonym(process.argv.slice(2)) === undefined ? lines : lines.slice(0, 1);
-      if (!wantsJson()) writeLines(process.stderr, shown);
+      if (!wantsJson()) writeLines(process.stderr, explainUsageError(process.argv.slice(2), text));
     },
+  })
+  .hook('preAction', (_, command) => {
+    for (const text of listMemoryWarnings(command.opts(), process.argv))
+      writeWrapped(process.stderr, [`warning  ${text}`]);
   });
 
 addReleaseCommand(program);
@@ -142,7 +145,8 @@ try {
 function report(error: unknown): number {
   if (error instanceof CommanderError && (error.exitCode === 0 || !wantsJson())) {
     const right = meantBy(error);
-    if (right !== undefined) writeLines(process.stderr, [`try: ${right}`]);
+    if (right !== undefined)
+      writeLines(process.stderr, [`try: ${right.replace('quantd', () => programName())}`]);
     return error.exitCode === 0 ? 0 : exitCodes.usage;
   }
   const fault = faultOf(error);
@@ -160,7 +164,8 @@ function faultOf(error: unknown): FaultMessage | undefined {
   if (error instanceof FaultError) return error.toMessage();
   if (!(error instanceof CommanderError)) return undefined;
   // "error: unknown option '--tipe'", and below it "(Did you mean --type?)".
-  const [said = '', guess] = error.message.replace(/^error: /, '').split('\n');
+  const message = error.message.replace(/^error: /, '');
+  const [said = '', guess] = explainUsageError(process.argv.slice(2), message);
   const why = error.code === 'commander.help' ? 'a command is missing' : said;
   const near = guess?.replace(/^\(|\)$/g, '');
   const right = meantBy(error);

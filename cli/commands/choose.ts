@@ -1,36 +1,27 @@
 /**
  * `quantd choose`: recommends a quantization type for a model and a machine.
  *
- *   arguments ──▶ daemon ──▶ ChoiceReport ──▶ a table and commands with their times, or one JSON object
+ *   arguments ──▶ daemon ──▶ ChoiceReport ──▶ its commands ──▶ views/choose-view.ts, or one JSON object
  */
 
 import { totalmem } from 'node:os';
 import { Command } from 'commander';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { exitCodes } from '../../proto/fault.ts';
-import type { ChoiceReport, GpuChoice, TypeChoice } from '../../proto/reports/choice.ts';
+import type { ChoiceReport, ChosenType } from '../../proto/reports/choice.ts';
 import { gpuArguments, memoryArgument } from '../../proto/requests/memory-arguments.ts';
 import { connect } from '../client/daemon.ts';
-import {
-  bytesText,
-  countText,
-  print,
-  printJson,
-  secondsText,
-  tableText,
-  wrappedCommand,
-} from '../format.ts';
+import { print, printJson } from '../format.ts';
 import { withShared } from '../options/shared-options.ts';
 import { contextTokens, gpuOf, memorySize, VRAM_HELP } from '../options/size-options.ts';
 import { sourceFields, withBaseOption, withHubOptions } from '../options/source-options.ts';
+import { programName } from '../program-name.ts';
 import { resolve } from '../system/paths.ts';
-import { renderGpu, renderReserves } from '../views/gpu-view.ts';
+import { type Choice, renderChoice } from '../views/choose-view.ts';
 import { scoreChunksOf, withScoringOptions } from './score.ts';
 
 // The rest is for the system and other programs.
 const FREE_SHARE = 0.75;
-// The width of the table with its longest verdict.
-const VERDICT_COLUMNS_MIN = 100;
 
 export function addChooseCommand(program: Command): void {
   const command = program
@@ -62,144 +53,48 @@ export function addChooseCommand(program: Command): void {
     };
     const { client } = await connect(options);
     const report = (await client.ask('POST', '/v1/recipes/choose', request)) as ChoiceReport;
-    const model = `${shellWord(source)}${options.base ? ` --base ${shellWord(options.base)}` : ''}`;
-    const context = options.fitsCtx === undefined ? [] : ['--fits-ctx', String(options.fitsCtx)];
-    const args = commandsOf(report, context);
-    const make = (words: readonly string[]): string =>
-      `quantd quantize ${model} ${words.join(' ')} --out .`;
-    const best = report.best && { ...report.best, make: make(args.quick) };
-    const mix = report.mix && args.best && { ...report.mix, make: make(args.best) };
-    if (options.json) printJson({ type: 'choice', ...report, best, mix });
-    else
-      print([
-        ...tableLines(report, options.fits),
-        ...(best ? ['', ...adviceLines(best, mix)] : []),
-        ...moreRamLines(report.gpu, [model, ...context].join(' ')),
-      ]);
-    if (best === undefined) process.exitCode = exitCodes.environment;
+    const base = options.base ? ['--base', options.base] : [];
+    const choice = withCommands(report, {
+      program: options.json ? 'quantd' : programName(),
+      model: [source, ...base].map(shellWord),
+      context: options.fitsCtx === undefined ? [] : ['--fits-ctx', String(options.fitsCtx)],
+    });
+    if (options.json) printJson({ type: 'choice', ...choice });
+    else print(renderChoice(choice, { isDefaultMemory: options.fits === undefined }));
+    if (report.best === undefined) process.exitCode = exitCodes.environment;
   });
 }
 
-function tableLines(report: ChoiceReport, fits: number | undefined): string[] {
-  const { model, elements, gpu, types, best, typical, notices } = report;
-  const columns = gpu ? ['size', 'VRAM', 'RAM', 'speed'] : ['size', 'memory', 'VRAM'];
-  const scores = typical.map((_, index) => `KLD[${index + 1}]`);
-  // The verdict on the chosen type follows below.
-  const isNarrow = (process.stdout.columns || Infinity) < VERDICT_COLUMNS_MIN;
-  const verdictText = (type: (typeof types)[number]): string => (isNarrow ? '' : type.verdict);
-  const rows = types.map((type) => [
-    `${type.ftype === best?.ftype ? '>' : ' '} ${type.ftype}`,
-    bytesText(type.bytes),
-    ...memoryCells(type),
-    ...typical.map(({ divergences }) => divergences[type.ftype]?.toPrecision(2) ?? '–'),
-    type.fits ? verdictText(type) : 'does not fit',
-  ]);
-  return [
-    `model    ${model} · ${countText(elements)} weights`,
-    ...memoryLines(report, fits),
-    '',
-    ...tableText(
-      [['  type', ...columns, ...scores, ''], ...rows],
-      columns.map((_, index) => index + 1),
-    ),
-    '',
-    ...(gpu ? speedLegend(gpu) : []),
-    'KLD is the typical KL divergence from the original, with an imatrix; lower is better, – is unknown',
-    ...typical.map(({ model, how }, index) => `  [${index + 1}] ${model}, ${how}`),
-    ...notices.map((text) => `note     ${text}`),
-    ...(best
-      ? []
-      : ['', `none of these types fits: the smallest needs ${leastMemoryText(report)}`]),
-  ];
+/** The words that the printed commands repeat from the user's. */
+interface TypedWords {
+  readonly program: string;
+  readonly model: readonly string[];
+  readonly context: readonly string[];
 }
 
-function memoryLines(
-  { fitsBytes, gpu, context, types }: ChoiceReport,
-  fits: number | undefined,
-): string[] {
-  const tokens = `context of ${context} tokens`;
-  const offload = types[0]?.offload;
-  if (gpu === undefined || offload === undefined) {
-    const whose = fits === undefined ? " (3/4 of this machine's RAM; see --fits)" : '';
-    return [`memory   ${bytesText(fitsBytes)} of VRAM or RAM${whose} · ${tokens}`];
-  }
-  const ram =
-    gpu.ramBytes === undefined ? 'for all layers' : `and ${bytesText(gpu.ramBytes)} of free RAM`;
-  return [
-    `memory   ${bytesText(gpu.vramBytes)} of VRAM ${ram} · ${tokens}`,
-    ...renderReserves(offload),
-  ];
-}
-
-function memoryCells({ memoryBytes, onGpu, offload, relativeSpeed = 1 }: TypeChoice): string[] {
-  if (offload === undefined) return [bytesText(memoryBytes), bytesText(onGpu.gpuBytes)];
-  return [bytesText(offload.gpuBytes), bytesText(offload.cpuBytes), `${relativeSpeed.toFixed(1)}×`];
-}
-
-function speedLegend({ bandwidth: { vram, ram } }: GpuChoice): string[] {
-  return [
-    `speed is relative to Q4_K_M, assuming ${vram / 1e9} GB/s for VRAM and ${ram / 1e9} GB/s for RAM`,
-    '  IQ2 and IQ3 types in RAM can be slower than this estimate',
-  ];
-}
-
-function leastMemoryText({ types, gpu }: ChoiceReport): string {
-  const needs = types.map(({ memoryBytes, offload }) =>
-    offload ? offload.cpuBytes + offload.hostBytes : memoryBytes,
-  );
-  return `${bytesText(Math.min(...needs))}${gpu ? ' of RAM beside the card' : ''}`;
-}
-
-function moreRamLines(gpu: GpuChoice | undefined, args: string): string[] {
-  if (gpu?.neededRamGb === undefined) return [];
-  return [
-    '',
-    `more     Q4_K_M fits with ${gpu.neededRamGb} GiB of free RAM beside the card`,
-    `try      quantd choose ${args} --vram ${memoryArgument(gpu.vramBytes)} --fits ${gpu.neededRamGb}GB`,
-  ];
-}
-
-function memoryArguments({ fitsBytes, gpu }: ChoiceReport): string[] {
-  return gpu === undefined ? ['--fits', memoryArgument(fitsBytes)] : gpuArguments(gpu);
-}
-
-/** The commands that make a file for this memory; the second is absent if it would make the same one. */
-function commandsOf(
-  report: ChoiceReport,
-  context: readonly string[],
-): { quick: string[]; best?: string[] } {
-  const { best, isCalibrated, quickChunks } = report;
-  const quick = ['--type', best?.ftype ?? ''];
-  // Q8_0 does not use an imatrix.
-  if (!isCalibrated || best?.ftype === 'Q8_0') return { quick };
-  return {
-    quick: [...quick, '--calibration', 'default', '--chunks', String(quickChunks)],
-    best: [...memoryArguments(report), ...context, '--best'],
+function withCommands(report: ChoiceReport, { program, model, context }: TypedWords): Choice {
+  const { best, mix, recommended, recommendedMix, gpu } = report;
+  const quantize = (...options: string[]): string =>
+    [program, 'quantize', ...model, ...options, '--out', '.'].join(' ');
+  const quick = ({ ftype }: ChosenType): string[] => {
+    // Q8_0 does not use an imatrix.
+    if (!report.isCalibrated || ftype === 'Q8_0') return ['--type', ftype];
+    return ['--type', ftype, '--calibration', 'default', '--chunks', String(report.quickChunks)];
   };
-}
-
-interface Making {
-  readonly make: string;
-  readonly seconds: number | undefined;
-}
-
-function adviceLines(
-  type: NonNullable<ChoiceReport['best']> & Making,
-  best: Making | undefined,
-): string[] {
-  const time = ({ seconds }: Making): string =>
-    seconds === undefined ? '' : ` · about ${secondsText(seconds)} here`;
-  const lines = [
-    `${best ? 'quick' : 'take '}    ${type.ftype} · ${bytesText(type.bytes)} · ${type.verdict}${time(type)}`,
-    `make     ${type.make}`,
-    ...wrappedCommand('run      ', type.run, process.stdout.columns),
-    ...renderGpu(type),
-  ];
-  if (best === undefined) return lines;
-  return [
-    ...lines,
-    '',
-    `best     a refined mix that fills this memory, with less error${time(best)}`,
-    `make     ${best.make}`,
-  ];
+  const memory = gpu ? gpuArguments(gpu) : ['--fits', memoryArgument(report.fitsBytes)];
+  // Beside a type, --fits would ask for a second file.
+  const card = gpu ? [...gpuArguments({ vramBytes: gpu.vramBytes }), ...context] : [];
+  const moreRam = gpu?.neededRamGb && ['--fits', `${gpu.neededRamGb}GB`];
+  return {
+    ...report,
+    best: best && { ...best, make: quantize(...quick(best)) },
+    mix: mix && { ...mix, make: quantize(...memory, ...context, '--best') },
+    recommended: recommended && { ...recommended, make: quantize(...quick(recommended), ...card) },
+    recommendedMix: recommended &&
+      recommendedMix && {
+        ...recommendedMix,
+        make: quantize('--type', recommended.ftype, ...card, '--best'),
+      },
+    withMoreRam: moreRam ? [program, 'choose', ...model, ...card, ...moreRam].join(' ') : undefined,
+  };
 }

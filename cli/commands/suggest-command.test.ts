@@ -5,13 +5,15 @@
 
 import { Command } from 'commander';
 import { expect, test } from 'vitest';
+import { addChooseCommand } from './choose.ts';
 import { addImatrixCommand } from './imatrix.ts';
 import { addQuantizeCommand } from './quantize.ts';
-import { suggestCommand } from './suggest-command.ts';
+import { explainUsageError, suggestCommand } from './suggest-command.ts';
 
 const program = new Command('quantd').exitOverride().configureOutput({ writeErr: () => undefined });
 addQuantizeCommand(program);
 addImatrixCommand(program);
+addChooseCommand(program);
 for (const command of program.commands) command.action(() => undefined);
 
 function triedAfter(typed: string): string | undefined {
@@ -45,6 +47,9 @@ test.each([
   ],
   ['imatrix -m m -f t.txt -o i.gguf -ngl 99', 'imatrix m --calibration t.txt --out i.gguf'],
   ['imatrix m t.txt -o i.gguf', 'imatrix m --out i.gguf --calibration t.txt'],
+  ['choose m --vram 12GB --ram 32GB', 'choose m --vram 12GB --fits 32GB'],
+  ['choose m --ram 16GB', 'choose m --fits 16GB'],
+  ['choose m --gpu 12GB --ctx 32k', 'choose m --vram 12GB --fits-ctx 32k'],
 ])('suggests the intended command for: %s', (typed, right) => {
   expect(triedAfter(typed)).toBe(`quantd ${right}`);
 });
@@ -53,3 +58,12 @@ test.each(['frobnicate', 'quantize m --type Q8_0 --out d --frob', 'imatrix m --c
   'suggests no command for %s',
   (typed) => expect(triedAfter(typed)).toBeUndefined(),
 );
+
+test.each([
+  ['choose m --ram 1GB', "unknown option '--ram'", []],
+  ['choose m --vran 1GB', "unknown option '--vran'", ['(Did you mean …?)']],
+  ['resume', "unknown command 'resume'", [expect.stringContaining('repeat the command')]],
+])('keeps a guess by spelling only if nothing better is known: %s', (typed, error, advice) => {
+  const lines = explainUsageError(typed.split(' '), `${error}\n(Did you mean …?)\n`);
+  expect(lines).toEqual([error, ...advice]);
+});

@@ -17,6 +17,10 @@ const otherNames: ReadonlyMap<string, string> = new Map(
     '--type': '-t -q --types --quant --quants --quantize --quantization --qtype --ftype --outtype',
     '--calibration': '-f --file --text --dataset --calibration-data --calibration-file',
     '--ctx': '--ctx-size',
+    '--vram': '--gpu --gpu-memory',
+    // Most commands have options with these names, which come first.
+    '--fits': '--ram --memory',
+    '--fits-ctx': '--ctx --context',
     SOURCE: '-m -i --model --source --input',
     // quantd runs only on CPUs.
     '': '-ngl --gpu-layers --n-gpu-layers',
@@ -32,8 +36,20 @@ const synonyms: ReadonlyMap<string, string> = new Map(
   }).flatMap(([own, names]) => names.split(' ').map((name) => [name, own] as const)),
 );
 
+/** The lines of commander's error, without a guess by spelling that would contradict the one by meaning. */
+export function explainUsageError(args: readonly string[], errorText: string): string[] {
+  const [error = '', ...guess] = errorText.trimEnd().split('\n');
+  if (args[0] === 'resume' || args[0] === 'continue')
+    return [error, '(To resume a run, repeat the command that started it.)'];
+  return suggestSynonym(args) !== undefined || hasOtherName(error) ? [error] : [error, ...guess];
+}
+
+function hasOtherName(errorText: string): boolean {
+  return otherNames.has(/unknown option '([^'=]+)/.exec(errorText)?.[1] ?? '');
+}
+
 /** For a command of another tool, or `--data DIR` before the command. */
-export function suggestSynonym(args: readonly string[]): string | undefined {
+function suggestSynonym(args: readonly string[]): string | undefined {
   const [first = '', ...rest] = args;
   if (first === '--data' && rest.length > 1) {
     return ['quantd', ...[...args.slice(2), ...args.slice(0, 2)].map(shellWord)].join(' ');
@@ -178,9 +194,10 @@ export function suggestCommand(
   const text = errorText.includes('needs --calibration') ? ['--calibration', 'default'] : [];
   const rest = [...(isModel ? args : args.slice(1)), ...text];
   const found = new Words(command);
-  const wrong = guess.startsWith('--')
-    ? rest.findIndex((word) => errorText.includes(`'${word}'`))
-    : -1;
+  const wrong =
+    guess.startsWith('--') && !hasOtherName(errorText)
+      ? rest.findIndex((word) => errorText.includes(`'${word}'`))
+      : -1;
   if (!found.take(rest.map((word, index) => (index === wrong ? guess : word)))) return undefined;
   const right = found.text(errorText);
   return right === ['quantd', ...args.map(shellWord)].join(' ') ? undefined : right;

@@ -3,6 +3,7 @@
 import { basename } from 'node:path';
 import type { GgufModelReport } from '../../proto/reports/gguf-model.ts';
 import { writeLines, writeWrapped } from '../format.ts';
+import { withProgramName } from '../program-name.ts';
 import type { Bar, Screen } from '../run/screen.ts';
 import { jsonView, PLAIN_INTERVAL_MS } from '../run/show-run.ts';
 import { renderProgress } from '../views/run-view.ts';
@@ -25,7 +26,7 @@ export function textView({ out, err }: ImportScreen, bar: Bar | undefined): Impo
   return {
     note: (text) => {
       bar?.clear();
-      writeWrapped(out, [`note     ${text}`]);
+      writeWrapped(out, [`note     ${withProgramName(text)}`]);
     },
     progress: (event) => {
       bar?.(renderProgress(event, err.columns || 80));

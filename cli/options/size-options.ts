@@ -55,6 +55,28 @@ export function sizesOf(
   return gpu !== undefined && type.length === 0 && recipe === undefined ? [gpu] : undefined;
 }
 
+/**
+ * Explains combinations of options that work, but probably do not do what the user expects.
+ * @param args as typed, since a repeated option keeps only its last value
+ */
+export function listMemoryWarnings(
+  { vram, fits, ram, type = [] }: MemoryOptions & { ram?: string; type?: readonly string[] },
+  args: readonly string[],
+): string[] {
+  if (vram === undefined) return [];
+  const cards = args.filter((word) => /^--vram(=|$)/.test(word));
+  return [
+    cards.length > 1 &&
+      'only the last --vram counts: give the sum for two cards, and free RAM as --fits',
+    ram !== undefined &&
+      fits === undefined &&
+      `--ram limits the memory of quantd itself. To let the model use RAM beside the card, give the free RAM as --fits`,
+    type.length > 0 &&
+      fits !== undefined &&
+      `--fits asks for another file, the largest that fits. Leave it out to make only ${type.join(', ')}`,
+  ].filter((text) => text !== false);
+}
+
 /** As hubs and disks count them, GB are decimal and GiB binary. A name stands for the size of that type. */
 export function fileSizes(text: string, before: Sizes): Sizes {
   // PowerShell may turn commas into spaces, but the word after a bare number is its unit.

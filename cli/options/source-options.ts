@@ -137,6 +137,7 @@ export function sourceFields(
   hub: HubAccess | undefined;
   keepSource: boolean | undefined;
 } {
+  refuseOllamaName(text);
   const source = sourceOf(text);
   const paths = [source, ...files.map(({ path }) => path)];
   // The base model of an adapter may be on the hub.
@@ -147,6 +148,18 @@ export function sourceFields(
   const base =
     isAdapter && options.base === undefined ? { workingDirectory: resolve() } : baseField(options);
   return { source, ...base, hub, keepSource: options.keepSource };
+}
+
+function refuseOllamaName(text: string): void {
+  // A single letter before the colon is a drive.
+  const isOllamaName = /^[\w.-]{2,}:[\w.-]+$/.test(text) && !text.startsWith(HUB_PREFIX);
+  if (!isOllamaName || text.endsWith('.gguf') || existsSync(text)) return;
+  throw new ReportedFault({
+    ...handledFaults.sourceMissing,
+    file: text,
+    why: "it looks like a model's name in Ollama",
+    hint: 'give the name of the original model on Hugging Face, such as Qwen/Qwen3-8B',
+  });
 }
 
 export function baseField({ base }: Pick<SourceOptions, 'base'>): { base?: string } {

@@ -1,6 +1,7 @@
 /** The outputs of a run as they grow, and the map of the model's tensors. */
 
 import type { MapRow, OutputLine, RunView } from '../../proto/reports/overview.ts';
+import { errorChangeText } from '../format.ts';
 import { coverageText, fitsText, outputText, scoreText } from '../views/overview-view.ts';
 
 export function Files({ run }: { run: RunView }) {
@@ -14,7 +15,20 @@ export function Files({ run }: { run: RunView }) {
         ))}
       </ul>
       {coverage && <p class="next quiet">Calibration: {coverage}</p>}
+      {run.result && <Result result={run.result} />}
     </section>
+  );
+}
+
+function Result({ result: { path, run, gain } }: { result: NonNullable<RunView['result']> }) {
+  return (
+    <>
+      <p class="next">
+        Use <code>{path}</code>
+        {gain && `, with ${errorChangeText(gain.share)} than plain ${gain.plain}`}:
+      </p>
+      <pre>{run}</pre>
+    </>
   );
 }
 

@@ -6,6 +6,7 @@
 import { PassThrough } from 'node:stream';
 import { expect, test } from 'vitest';
 import type { RunEvent } from '../../proto/events/events.ts';
+import type { RunPreview } from '../../proto/events/preview.ts';
 import type { RunRequest } from '../../proto/requests/requests.ts';
 import { confirmRun, whyAsked } from './confirm-run.ts';
 
@@ -32,6 +33,7 @@ interface TypeChoice {
   readonly answer?: string;
   readonly isTerminal?: boolean;
   readonly json?: boolean;
+  readonly isQuiet?: boolean;
 }
 
 async function ask({
@@ -40,6 +42,7 @@ async function ask({
   answer,
   isTerminal = true,
   json,
+  isQuiet,
 }: TypeChoice) {
   const stream = (): PassThrough & { isTTY?: boolean } => new PassThrough();
   const [input, out, err] = [stream(), stream(), stream()];
@@ -53,7 +56,7 @@ async function ask({
   };
   if (answer === undefined) input.end();
   else input.write(answer);
-  const terminal = { in: input, out, err, json: json ?? false } as never;
+  const terminal = { in: input, out, err, json: json ?? false, isQuiet } as never;
   const mayGoOn = await confirmRun(client, request, terminal);
   return {
     mayGoOn,
@@ -75,6 +78,25 @@ test('a long run shows its estimate and starts only after confirmation', async (
     const no = await ask({ events, ...(answer === undefined ? {} : { answer }) });
     expect(no.mayGoOn).toBe(false);
   }
+});
+
+test('the question names the file, its quality and speed, and a better choice', async () => {
+  const preview: RunPreview = {
+    files: [
+      { name: 'Q2_K_MIXR', bitsPerWeight: 2.72, verdict: 'a large loss', relativeSpeed: 2.14 },
+    ],
+    alternatives: [{ reason: 'Q4_K_M loses less', args: ['quantize', '/x', '--type', 'Q4_K_M'] }],
+  };
+  const events = [{ type: 'plan', preview } as RunEvent, estimateOf(7200)];
+  const { said } = await ask({ events, isQuiet: true });
+  expect(said).toContain(
+    [
+      'makes    Q2_K_MIXR · 2.7 bits · a large loss · 2.1× the speed of Q4_K_M',
+      'instead  Q4_K_M loses less',
+      'make     quantd quantize /x --type Q4_K_M\n',
+    ].join('\n'),
+  );
+  expect(said).toContain('this takes about 2 hours');
 });
 
 test('only long or large runs need confirmation, and the prompt says why', () => {

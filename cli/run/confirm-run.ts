@@ -16,7 +16,8 @@ import type {
   TuneRequest,
 } from '../../proto/requests/requests.ts';
 import type { Client } from '../client/client.ts';
-import { bytesText, wrapped, writeLines } from '../format.ts';
+import { bytesText, wrapped, writeLines, writeWrapped } from '../format.ts';
+import { renderAlternatives, renderExpectedFiles } from '../views/preview-view.ts';
 import type { Screen } from './screen.ts';
 import { showEvents, showRun } from './show-run.ts';
 
@@ -95,8 +96,12 @@ export async function confirmRun(
   // The run itself reports what is wrong with the request.
   const why = estimate && whyAsked(estimate);
   if (estimate === undefined || why === undefined) return true;
-  if (terminal.isQuiet && estimate.faults.length === 0)
+  if (terminal.isQuiet && estimate.faults.length === 0) {
+    const preview = events.find((event) => event.type === 'plan')?.preview;
+    const lines = [...renderExpectedFiles(preview), ...renderAlternatives(preview)];
+    if (lines.length > 0) writeWrapped(terminal.err, lines);
     return await isAnsweredYes(`${why}${sizesText(estimate)}: continue? [y/N] `, terminal);
+  }
   showEvents(
     events.filter(({ type }) => type !== 'done'),
     { ...terminal, isQuiet: false },

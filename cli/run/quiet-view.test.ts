@@ -108,7 +108,24 @@ test('explains an oversized file, and shows the memory and GPU advice', () => {
     'note     13 of 40 tensors are too narrow for Q2_K, and get a larger type',
   );
   expect(printed).toContain('memory   4.00 KiB with a context of 512 tokens');
-  expect(printed).toContain('gpu      add -ngl 999: about 3.00 KiB of VRAM and 1.00 KiB of RAM');
+  expect(printed).toContain(
+    'gpu      roughly 3.00 KiB of VRAM and 1.00 KiB of RAM, with all layers on a GPU',
+  );
+});
+
+test('ends with the command for the plain type if the mix is no better', () => {
+  const { view, printed } = openView();
+  const file = { file: 'M.gguf', path: '/out/M.gguf', bytes: 2048 };
+  const plain = { name: 'Q4_K_M', kld: { value: 0.01 } };
+  const plainArgs = ['quantize', '/my model', '--type', 'Q4_K_M', '--out', '/out'];
+  const advice = { run: 'llama-cli', memoryBytes: 1, kld: { value: 0.02 }, plain, plainArgs };
+  const events = [
+    { type: 'output', ...file },
+    { type: 'recommendation', ...file, ...advice },
+    { type: 'done' },
+  ];
+  for (const event of events) view.show(event as RunEvent);
+  expect(printed.at(-1)).toBe("make     quantd quantize '/my model' --type Q4_K_M --out /out");
 });
 
 test.each([

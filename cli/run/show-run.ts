@@ -14,7 +14,8 @@ import { exitCodes } from '../../proto/fault.ts';
 import type { RunSubmission } from '../../proto/requests/requests.ts';
 import { type Client, ReportedFault } from '../client/client.ts';
 import { wrapped, writeLines, writeWrapped } from '../format.ts';
-import { renderRecommendation, renderTwins } from '../views/choice-view.ts';
+import { withProgramName } from '../program-name.ts';
+import { renderPlainCommand, renderRecommendation, renderTwins } from '../views/choice-view.ts';
 import { renderEstimate } from '../views/estimate-view.ts';
 import { renderFault } from '../views/fault-view.ts';
 import {
@@ -99,7 +100,7 @@ export async function detachRun(
     const { run } = event;
     const text = `run ${run} continues in the background: quantd runs, quantd attach ${run}, quantd cancel ${run}`;
     if (json) out.write(`${JSON.stringify(event)}\n`);
-    else writeWrapped(out, [text]);
+    else writeWrapped(out, [withProgramName(text)]);
     break;
   }
   return 0;
@@ -114,7 +115,7 @@ export async function followRun(
   const onSignal = (): void => {
     writeLines(screen.err, [
       '',
-      `run ${run} continues: quantd attach ${run}, quantd cancel ${run}`,
+      withProgramName(`run ${run} continues: quantd attach ${run}, quantd cancel ${run}`),
     ]);
     process.exit(0);
   };
@@ -340,6 +341,7 @@ class TextView implements View {
       '',
       ...ending,
       ...(this.#screen.importsOutputs ? [] : renderImportLine(this.#inOrder(), this.#recommended)),
+      ...renderPlainCommand(this.#recommended),
     ];
   }
 
@@ -392,7 +394,7 @@ function statelessLines(event: RunEvent, columns: number | undefined): readonly 
     case 'taken-over':
       return [renderTakenOver(event)];
     case 'notice':
-      return wrapped(`note     ${event.text}`, columns, ' '.repeat(9));
+      return wrapped(`note     ${withProgramName(event.text)}`, columns, ' '.repeat(9));
     case 'mismatch':
       return renderMismatch(event);
     case 'calibration':

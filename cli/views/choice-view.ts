@@ -1,7 +1,8 @@
 /** Which file to use, and how to run it. */
 
 import type { Recommendation } from '../../proto/events/score.ts';
-import { bytesText, wrappedCommand } from '../format.ts';
+import { bytesText, errorChangeText, wrappedCommand } from '../format.ts';
+import { commandText } from '../program-name.ts';
 import { renderGpu, totalMemory } from './gpu-view.ts';
 import { figureText } from './score-view.ts';
 import { renderTuneAdvice } from './tune-view.ts';
@@ -33,8 +34,7 @@ export function renderRecommendation(file: Recommendation, columns?: number): st
 /** `31 % less error`; undefined if the file was not compared with a plain type. */
 export function gainText({ kld, plain }: Recommendation): string | undefined {
   if (kld === undefined || plain === undefined || plain.kld.value === 0) return undefined;
-  const percent = Math.round(100 * (1 - kld.value / plain.kld.value));
-  return percent < 0 ? `${-percent} % more error` : `${percent} % less error`;
+  return errorChangeText(1 - kld.value / plain.kld.value);
 }
 
 function renderGain(file: Recommendation): string[] {
@@ -42,6 +42,15 @@ function renderGain(file: Recommendation): string[] {
   if (gain === undefined || plain === undefined) return [];
   const other = `plain ${plain.name} (${bytesText(plain.bytes)}, ${figureText(plain.kld)})`;
   return [`gain     ${gain} than ${other}`];
+}
+
+/** Ends a run whose mix scored no better than the plain type. */
+export function renderPlainCommand(file: Recommendation | undefined): string[] {
+  if (file?.plain === undefined || file.plainArgs === undefined) return [];
+  return [
+    `instead  use plain ${file.plain.name}, which scored at least as well`,
+    `make     ${commandText(file.plainArgs)}`,
+  ];
 }
 
 /** After `--refine`, which writes two files of each size. */

@@ -27,9 +27,18 @@ export function renderGpu({
   }
   // The events that 0.4.0 has stored lack it.
   if (onGpu === undefined) return [];
-  const whole = `gpu      add -ngl 999: about ${splitText(onGpu)}`;
+  const whole = `gpu      roughly ${splitText(onGpu)}, with all layers on a GPU`;
   if (expertsOnCpu === undefined) return [whole];
-  return [whole, `         with --cpu-moe too (experts on the CPU): ${splitText(expertsOnCpu)}`];
+  return [whole, `         roughly ${splitText(expertsOnCpu)}, with the experts in RAM`];
+}
+
+/** Replaces `renderGpu` after an import, since its advice is about llama.cpp's options. */
+export function renderImportedSplit(file: Recommendation | undefined): string[] {
+  if (file?.offload === undefined) return [];
+  return [
+    `gpu      about ${splitText(file.offload)} in llama.cpp`,
+    '         Ollama and LM Studio split a file in their own way',
+  ];
 }
 
 export function splitText({ gpuBytes, cpuBytes }: MemorySplit): string {

@@ -10,8 +10,10 @@ import type { Contribution, EventOf } from '../../proto/events/events.ts';
 import { layersText, stageLabels } from '../../proto/events/stage-labels.ts';
 import { bytesText, countedText, countText, secondsText, tableText } from '../format.ts';
 import { modelFiles, suggestName, UNNAMED } from '../gguf-names.ts';
+import { programName } from '../program-name.ts';
 import { relative } from '../system/paths.ts';
 import { renderReserves, splitText } from './gpu-view.ts';
+import { renderAlternatives, renderExpectedFiles } from './preview-view.ts';
 
 /** The commit of the repository that a run uses. */
 export function renderRepository({ repository, commit }: EventOf<'repository'>): string {
@@ -31,6 +33,8 @@ export function renderPlan(plan: EventOf<'plan'>): string[] {
     ...tableText(rows, [1, 2]),
     ...renderOffload(plan),
     ...renderLarger(plan),
+    ...renderExpectedFiles(plan.preview),
+    ...renderAlternatives(plan.preview),
   ];
 }
 
@@ -235,7 +239,7 @@ export function renderImportLine(
 }
 
 export function renderImport(path: string): string {
-  return `import   quantd import ${shellWord(path)} --ollama ${suggestName(path)}`;
+  return `import   ${programName()} import ${shellWord(path)} --ollama ${suggestName(path)}`;
 }
 
 /** The folder of the release, and the command that checks it. */
@@ -243,8 +247,8 @@ export function renderRelease({ path, files, peer }: EventOf<'release'>): string
   return [
     '',
     `release  ${path} · ${files} files · signed by ${peer}`,
-    `check    quantd verify ${shellWord(path)}`,
-    `publish  quantd publish ${shellWord(path)} --repo ORG/NAME`,
+    `check    ${programName()} verify ${shellWord(path)}`,
+    `publish  ${programName()} publish ${shellWord(path)} --repo ORG/NAME`,
   ];
 }
 

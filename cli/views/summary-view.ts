@@ -5,8 +5,9 @@ import type { EventOf, RunEvent } from '../../proto/events/events.ts';
 import { stageLabels } from '../../proto/events/stage-labels.ts';
 import { bytesText, secondsText } from '../format.ts';
 import { pathText } from '../path-text.ts';
-import { gainText, renderTwins } from './choice-view.ts';
-import { renderGpu, totalMemory } from './gpu-view.ts';
+import { programName } from '../program-name.ts';
+import { gainText, renderPlainCommand, renderTwins } from './choice-view.ts';
+import { renderGpu, renderImportedSplit, totalMemory } from './gpu-view.ts';
 import { barText, renderContribution, renderImportLine, renderLarger } from './run-view.ts';
 import { figureText } from './score-view.ts';
 import { renderTuneAdvice, renderTunedSummary } from './tune-view.ts';
@@ -64,10 +65,11 @@ export function renderSummary(
     ...renderContribution(findLast('done')?.contribution),
     ...renderMatrixAdvice(findLast('matrix-advice')),
     ...renderTuneAdvice(best?.tune),
-    ...(hasNextCommand ? renderNextCommands(outputs, best, release) : []),
+    ...(hasNextCommand ? renderNextCommands(outputs, best, release) : renderImportedSplit(best)),
+    ...renderPlainCommand(best),
     ...(matrix && outputs.length === 0
       ? [
-          `use      quantd quantize SOURCE --type Q4_K_M --imatrix ${shellWord(pathText(matrix.path))} --out DIR`,
+          `use      ${programName()} quantize SOURCE --type Q4_K_M --imatrix ${shellWord(pathText(matrix.path))} --out DIR`,
         ]
       : []),
   ];
@@ -112,7 +114,9 @@ function renderNextCommands(
   release: EventOf<'release'> | undefined,
 ): string[] {
   if (release !== undefined)
-    return [`publish  quantd publish ${shellWord(pathText(release.path))} --repo ORG/NAME`];
+    return [
+      `publish  ${programName()} publish ${shellWord(pathText(release.path))} --repo ORG/NAME`,
+    ];
   if (best === undefined) return renderImportLine(outputs, undefined);
   const path = pathText(best.path);
   return [

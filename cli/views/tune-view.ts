@@ -1,10 +1,10 @@
 /** The progress and the result of a tuning, and the command that starts one. */
 
-import { shellWord } from '../../proto/encoding/escape.ts';
 import type { EventOf, RunEvent } from '../../proto/events/events.ts';
 import type { TuneAdvice } from '../../proto/events/score.ts';
 import { bytesText } from '../format.ts';
 import { pathText } from '../path-text.ts';
+import { commandText } from '../program-name.ts';
 import { renderImport } from './run-view.ts';
 import { figureText } from './score-view.ts';
 
@@ -71,5 +71,5 @@ export function renderTuneAdvice(advice: TuneAdvice | undefined): string[] {
     '--out',
     out,
   ];
-  return [`improve  quantd tune ${words.map((word) => shellWord(pathText(word))).join(' ')}`];
+  return [`improve  ${commandText(['tune', ...words])}`];
 }

@@ -42,7 +42,7 @@ test('if the GPU is too small, suggests a command that also uses RAM', async () 
   expect(refused.code).toBe(3);
   const [, command = ''] = /^try +quantd (.*)$/m.exec(refused.stdout) ?? [];
   const { stdout } = await mustRunQuantd(command.split(' '));
-  expect(stdout).toMatch(/^> Q8_0 .* 0\.\d×/m);
+  expect(stdout).toMatch(/^ {2}Q8_0 .* 0\.\d×.*^> Q4_K_M .*^larger +Q8_0/ms);
   expect(stdout).toContain('360 GB/s for VRAM');
   expect(stdout).not.toContain('-ngl 999');
   const { stderr } = await runQuantd(['plan', MODEL, '--vram', '1GB']);

@@ -164,7 +164,7 @@ export class Overviews implements LocalOverviews {
       run?.outputs.map((output) => ({ ...output, file: basename(output.file) })) ?? [];
     return {
       machines: machines.map((machine) => ({ ...machine, mayApprove: false })),
-      run: run && { ...run, outputs, fault, notices: [] },
+      run: run && { ...run, outputs, fault, notices: [], result: undefined },
     };
   }
 

@@ -17,3 +17,11 @@ test('a draft head has its own bytes and state, and the map stays that of the mo
   expect(history.outputs('quantize').map(({ bytesDone }) => bytesDone)).toEqual([90, 30]);
   expect(history.tensors).toEqual([{ name: 'm.gguf', cells: '##' }]);
 });
+
+test('a finished run has its recommended file, the chat command and the gain', () => {
+  const history = new RunState();
+  const file = { path: '/out/m.gguf', run: 'llama-cli -m /out/m.gguf' };
+  const scores = { kld: { value: 0.25 }, plain: { name: 'Q2_K', kld: { value: 1 } } };
+  history.note({ type: 'recommendation', ...file, ...scores } as RunEvent);
+  expect(history.result).toEqual({ ...file, gain: { plain: 'Q2_K', share: 0.75 } });
+});

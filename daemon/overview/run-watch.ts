@@ -148,6 +148,7 @@ export class RunState {
   tensors: RunView['tensors'] = [];
   coverage: RunView['coverage'];
   notices: string[] = [];
+  result: RunView['result'];
   readonly #outputs = new Map<string, OutputLine>();
   /** The files that were seen last: a draft head is made after the model's. */
   #seen: ReadonlyMap<string, number> = new Map();
@@ -162,22 +163,36 @@ export class RunState {
   }
 
   note(event: RunEvent): void {
-    if (event.type === 'plan') {
-      this.model = event.model;
-      for (const { file, bytes, bytesDone, fitsGb } of event.outputs)
-        this.#change(file, { bytes, bytesDone, fitsGb });
-    } else if (event.type === 'assembly') {
-      for (const { file, machine } of event.outputs)
-        this.#change(file, { machine: machine === 'local' ? undefined : machine });
-    } else if (event.type === 'output') {
-      const { file, bytes, machine } = event;
-      this.#change(file, { bytes, bytesDone: bytes, state: 'sealed', machine });
-    } else if (event.type === 'score') {
-      const { file, bytes, all } = event;
-      const given = this.#outputs.has(file) ? {} : ({ bytes, state: 'given' } as const);
-      this.#change(file, { ...given, score: { kld: all.kld.value, sameTop: all.sameTop.value } });
-    } else if (event.type === 'coverage') this.coverage = coverageOf(event);
-    else this.notices = [...new Set([...this.notices, ...noticesOf(event)])].slice(-NOTICES_MAX);
+    switch (event.type) {
+      case 'plan':
+        this.model = event.model;
+        for (const { file, bytes, bytesDone, fitsGb } of event.outputs)
+          this.#change(file, { bytes, bytesDone, fitsGb });
+        break;
+      case 'assembly':
+        for (const { file, machine } of event.outputs)
+          this.#change(file, { machine: machine === 'local' ? undefined : machine });
+        break;
+      case 'output': {
+        const { file, bytes, machine } = event;
+        this.#change(file, { bytes, bytesDone: bytes, state: 'sealed', machine });
+        break;
+      }
+      case 'score': {
+        const { file, bytes, all } = event;
+        const given = this.#outputs.has(file) ? {} : ({ bytes, state: 'given' } as const);
+        this.#change(file, { ...given, score: { kld: all.kld.value, sameTop: all.sameTop.value } });
+        break;
+      }
+      case 'coverage':
+        this.coverage = coverageOf(event);
+        break;
+      case 'recommendation':
+        this.result = toResult(event);
+        break;
+      default:
+        this.notices = [...new Set([...this.notices, ...noticesOf(event)])].slice(-NOTICES_MAX);
+    }
   }
 
   /** @param stage undefined once the run has ended */
@@ -204,6 +219,11 @@ function noticesOf(event: RunEvent): string[] {
     return [`${event.name} computed wrong blocks of ${event.tensor}: its memory may be faulty`];
   // Details are left out. The bottleneck reports waiting, and only while it lasts.
   return event.type === 'notice' && event.kind === undefined ? [event.text] : [];
+}
+
+function toResult({ path, run, kld, plain }: EventOf<'recommendation'>): RunView['result'] {
+  if (kld === undefined || plain === undefined || plain.kld.value === 0) return { path, run };
+  return { path, run, gain: { plain: plain.name, share: 1 - kld.value / plain.kld.value } };
 }
 
 function coverageOf({ floor, layers }: EventOf<'coverage'>): RunView['coverage'] {

@@ -95,6 +95,7 @@ export function viewRun(
   const isFailed = state === 'failed' && fault !== undefined;
   return {
     ...{ run, kind, model, state, seconds, stage, secondsLeft, tensors, coverage, notices },
+    result: history.result,
     why: isFailed ? null : why,
     left: Math.max(0, total - bytesDone),
     total,

@@ -19,6 +19,7 @@ import type { FaultMessage } from '../fault.ts';
 import type { CalledModel } from '../requests/requests.ts';
 import type { RunEstimate } from './estimate.ts';
 import type { ImportanceStatistics } from './importance-statistics.ts';
+import type { RunPreview } from './preview.ts';
 import type { PublishPlan } from './publish-plan.ts';
 import type { CheckedScore, Figure, Offload, Recommendation, TuneResult } from './score.ts';
 import type { ReproduceReport, VerifyReport } from './verify.ts';
@@ -213,6 +214,8 @@ export type RunEvent =
       })[];
       readonly isa: string;
       readonly threads: number;
+      /** Present in a dry run. */
+      readonly preview?: RunPreview;
     }
   /** The planned share of each machine, if there are several. */
   | {

@@ -97,6 +97,8 @@ export interface Recommendation {
   readonly verdict?: string;
   /** The largest plain type that is no larger, with the same imatrix; absent if it was not scored. */
   readonly plain?: { readonly name: string; readonly bytes: number; readonly kld: Figure };
+  /** The arguments of the quantd command that makes that plain type; present if it scored at least as well. */
+  readonly plainArgs?: readonly string[] | undefined;
   /** The encoders that `run` loads too; the memory above does not include them. */
   readonly mmproj?: { readonly path: string; readonly bytes: number };
   /** The llama.cpp command. */

@@ -21,6 +21,13 @@ export interface TypeChoice {
   readonly verdict: string;
 }
 
+// If the experts are in MXFP4, all types have about one size, and the typical scores do not apply.
+const SAVING_MIN = 0.1;
+
+export function savesSpace(type: TypeChoice, largest: TypeChoice): boolean {
+  return type.bytes <= (1 - SAVING_MIN) * largest.bytes;
+}
+
 /** Measured on a different model than the user's, with an importance matrix. */
 export interface TypicalScores {
   readonly model: string;
@@ -32,6 +39,11 @@ export interface TypicalScores {
 interface Timed {
   /** The time to make it; undefined if that cannot be estimated. */
   readonly seconds: number | undefined;
+}
+
+export interface ChosenType extends TypeChoice, Timed {
+  /** The llama.cpp command that runs its file. */
+  readonly run: string;
 }
 
 export interface GpuChoice {
@@ -58,9 +70,13 @@ export interface ChoiceReport {
   /** The best first. */
   readonly types: readonly TypeChoice[];
   readonly typical: readonly TypicalScores[];
-  /** With the line that runs its file; absent if no type fits. */
-  readonly best?: TypeChoice & Timed & { readonly run: string };
+  /** The largest type that fits; absent if none does. */
+  readonly best?: ChosenType | undefined;
   /** The best mix for this memory; absent if the model allows none, or none would be better. */
   readonly mix?: Timed | undefined;
+  /** With `--vram`: the type that balances quality and speed, which may be `best`. Without `--fits` it may need RAM. */
+  readonly recommended?: ChosenType | undefined;
+  /** The best mix of the recommended type's size; absent like `mix`. */
+  readonly recommendedMix?: Timed | undefined;
   readonly notices: readonly string[];
 }

@@ -95,6 +95,15 @@ const runView = z.object({
   /** `below` of the experts have seen fewer than `floor` tokens. */
   coverage: z.object({ experts: amount, below: amount, floor: amount, least: amount }).optional(),
   notices: z.array(text).max(16),
+  /** The file that a finished run recommends, and the llama.cpp command for it. Workers do not get it. */
+  result: z
+    .object({
+      path: text,
+      run: text,
+      /** The share of the plain type's error that it does not have. */
+      gain: z.object({ plain: text, share: z.number() }).optional(),
+    })
+    .optional(),
   fault: z.object({ code: text, what: text, why: text.optional(), hint: text }).optional(),
 });
 

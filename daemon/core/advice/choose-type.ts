@@ -7,7 +7,13 @@
 import type { Corrections } from '../../../proto/corrections.ts';
 import { shellWord } from '../../../proto/encoding/escape.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { ChoiceReport, TypeChoice } from '../../../proto/reports/choice.ts';
+import {
+  type ChoiceReport,
+  type ChosenType,
+  type GpuChoice,
+  savesSpace,
+  type TypeChoice,
+} from '../../../proto/reports/choice.ts';
 import type { GpuMemory, MemoryLimit } from '../../../proto/requests/requests.ts';
 import { assert } from '../../util/assert.ts';
 import { MIX } from '../calibration/text-blend.ts';
@@ -36,7 +42,7 @@ import {
 import { spareBytes, VRAM_HINT } from './memory-limit.ts';
 import { llamaLine, useOf } from './model-use.ts';
 import { BANDWIDTH, neededRamGb, type Placement, placeFile } from './offload.ts';
-import { typeAdvice } from './type-advice.ts';
+import { nominalBits, typeAdvice } from './type-advice.ts';
 import { typicalScores } from './typical-scores.ts';
 
 interface Question {
@@ -49,9 +55,11 @@ interface Question {
 
 // From the best to the smallest; `quantd recipe list` has those in between.
 const OFFERED = 'Q8_0 Q6_K Q5_K_M Q4_K_M IQ4_XS Q3_K_M IQ3_M IQ3_XXS Q2_K IQ2_M IQ2_XXS'.split(' ');
-const USUAL_TYPE = 'Q4_K_M';
-// A smaller type gets a notice if it is this many times as fast as the chosen one.
-const SPEEDUP_MIN = 1.3;
+export const USUAL_TYPE = 'Q4_K_M';
+// Below this, the loss outweighs the speed of staying on the card.
+const RECOMMENDED_BITS_MIN = 4;
+/** A smaller type is worth mentioning if it is this many times as fast as the chosen one. */
+export const SPEEDUP_MIN = 1.3;
 // Enough for a short conversation.
 const SHORT_CONTEXT = 2048;
 
@@ -79,6 +87,12 @@ export function chooseType(question: Question): ChoiceReport {
       ? placeTypes(choices, planned, model, memory)
       : { types: choices, fitsBytes: memory.fitsBytes, gpu: undefined };
   const best = types.find(({ fits }) => fits);
+  const recommended = gpu && recommendForGpu(types, gpu);
+  const withCommand = (type: TypeChoice): ChosenType => ({
+    ...type,
+    seconds: undefined,
+    run: llamaLine(useOf(model), `-m ${shellWord(type.file)}`, memoryOptions(model, context)),
+  });
   const shorter = planned.find(
     (plan) => spareBytes(model, sizedFile(plan), { ...memory, context: SHORT_CONTEXT }) >= 0,
   )?.ftype.name;
@@ -96,7 +110,7 @@ export function chooseType(question: Question): ChoiceReport {
       shorter !== undefined &&
       shorter !== best?.ftype &&
       `with --fits-ctx ${SHORT_CONTEXT}, ${shorter} fits`,
-    ...(gpu ? speedNotices(types) : vramNotices(types, fitsBytes)),
+    ...(gpu ? speedNotices(best, recommended) : vramNotices(types, fitsBytes)),
     best?.ftype.startsWith('IQ') === true && IQ_OR_K,
   ].filter((text) => text !== false);
   return {
@@ -109,13 +123,29 @@ export function chooseType(question: Question): ChoiceReport {
     quickChunks: MIX.length,
     types,
     typical: typicalScores,
-    best: best && {
-      ...best,
-      seconds: undefined,
-      run: llamaLine(useOf(model), `-m ${shellWord(best.file)}`, memoryOptions(model, context)),
-    },
+    best: best && withCommand(best),
+    recommended: recommended && withCommand(recommended),
     notices,
   };
+}
+
+/**
+ * Prefers the largest type of 4 bits or more that stays on the card, and then a 4-bit type that uses RAM too.
+ * Without `--fits` the RAM is unknown, and Q4_K_M is assumed to fit.
+ */
+function recommendForGpu(
+  types: readonly TypeChoice[],
+  { ramBytes }: GpuChoice,
+): TypeChoice | undefined {
+  const fitting = types.filter(({ fits }) => fits);
+  const onCard = fitting.find(({ offload }) => !offload?.isSplit);
+  if (onCard && nominalBits(parseFtype(onCard.ftype)) >= RECOMMENDED_BITS_MIN) return onCard;
+  const candidates = ramBytes === undefined ? types : fitting;
+  const usual = candidates.find(({ ftype }) => ftype === USUAL_TYPE);
+  const [largest] = candidates;
+  if (usual === undefined || largest === undefined) return largest;
+  // With experts in MXFP4, even Q8_0 is a 4-bit file.
+  return largest.ftype === 'Q8_0' && !savesSpace(usual, largest) ? largest : usual;
 }
 
 /** @param plans one for each choice */
@@ -145,11 +175,8 @@ function placeTypes(
   };
 }
 
-/** The largest file that fits can be much slower than the usual type, or than one that the card holds alone. */
-function speedNotices(types: readonly TypeChoice[]): string[] {
-  const fitting = types.filter(({ fits }) => fits);
-  const [best] = fitting;
-  const faster = fitting.find(({ ftype, offload }) => ftype === USUAL_TYPE || !offload?.isSplit);
+/** The largest file that fits can be much slower than the recommended one. */
+function speedNotices(best: TypeChoice | undefined, faster: TypeChoice | undefined): string[] {
   if (best?.relativeSpeed === undefined || faster?.relativeSpeed === undefined) return [];
   const speedup = faster.relativeSpeed / best.relativeSpeed;
   if (speedup < SPEEDUP_MIN) return [];
@@ -179,7 +206,7 @@ export function modelSizes(model: Model, name: string, corrections: Corrections)
 }
 
 /** One plan, or none for a type that cannot be made without an imatrix. */
-function plansOf(
+export function plansOf(
   type: string,
   { model, name, importance }: Omit<Question, 'memory'>,
 ): OutputPlan[] {

@@ -2,18 +2,17 @@
 
 import type { TuneAdvice } from '../../../proto/events/score.ts';
 import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
-import { blockTypes } from '../gguf/block-types.ts';
 import type { Model } from '../models/family.ts';
 import { parseTypeName } from '../recipe/ftypes.ts';
 import { TUNED_ARCHITECTURES } from '../tune/tuned-model.ts';
 import { type MadeFile, usable } from './best-file.ts';
+import { nominalBits } from './type-advice.ts';
 
 // Bits per weight of an ftype's default block type. Tuning improved IQ2_M and Q2_K, but not Q3_K_M.
 const BITS_MAX = 3;
 
 function isSmall({ ftype }: MadeFile): boolean {
-  const { blockBytes, blockElements } = blockTypes[parseTypeName(ftype).ftype.type];
-  return (8 * blockBytes) / blockElements <= BITS_MAX;
+  return nominalBits(parseTypeName(ftype).ftype) <= BITS_MAX;
 }
 
 /** Names the smallest file, which has the most error to remove. */

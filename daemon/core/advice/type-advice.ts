@@ -1,5 +1,6 @@
 /** What to expect of a type before any file of it exists. */
 
+import { blockTypes } from '../gguf/block-types.ts';
 import { estimateData } from '../recipe/estimate.ts';
 import type { Ftype, FtypeName } from '../recipe/ftypes.ts';
 import { assignTypes, defaultOptions } from '../recipe/type-rules.ts';
@@ -47,6 +48,27 @@ export const typeAdvice: Readonly<Record<FtypeName, string>> = {
   Q3_K_M_MOE: 'for models with experts and little memory',
   COPY: 'the types of its source',
 };
+
+/** The bits per weight of an ftype's default block type. */
+export function nominalBits({ type }: Ftype): number {
+  const { blockBytes, blockElements } = blockTypes[type];
+  return (8 * blockBytes) / blockElements;
+}
+
+const losses: readonly (readonly [leastBits: number, loss: string])[] = [
+  [8, 'as good as the original'],
+  [6, 'very close to the original'],
+  [5, 'close to the original'],
+  [4, 'a small loss'],
+  [3, 'a loss that you may notice'],
+  [2, 'a large loss'],
+];
+
+/** Unlike `typeAdvice`, this also describes a mix of the type's size. */
+export function typicalLoss(ftype: Ftype): string {
+  if (ftype.name === 'COPY') return typeAdvice.COPY;
+  return losses.find(([least]) => nominalBits(ftype) >= least)?.[1] ?? 'a very large loss';
+}
 
 /** For the shapes of Llama 3 8B; for a type that is meant for experts, with 128 of them in each layer. */
 export function typicalBits(ftype: Ftype): number {

@@ -61,6 +61,8 @@ const SKEWS = [0, 0.125, 0.25, 0.5, 1, 2, 4];
 const TOKEN_MESSAGE_BYTES = 1700;
 // A link that is this many times slower than the best may be worth leaving out.
 const SLOW_LINK_TIMES = 2;
+// Above 10 Gbit/s, as on loopback, the cost of sending is CPU time, not the link.
+const FAST_LINK_BYTES_PER_SECOND = 1.25e9;
 
 export interface HomesPlacement extends StagePlacement {
   /** Peers that would get layers if their links were faster. */
@@ -69,6 +71,8 @@ export interface HomesPlacement extends StagePlacement {
 
 /** Why such peers get none, for the user. */
 export function whyLinkBound(link: LinkSpeed): string {
+  if (link.toBytesPerSecond > FAST_LINK_BYTES_PER_SECOND)
+    return 'sending it the weights and activations would take about as much CPU time as it saves';
   const speed = `${(link.toBytesPerSecond / 1e6).toFixed(1)} MB/s`;
   return `at ${speed}, sending the weights and activations would take longer than it saves`;
 }

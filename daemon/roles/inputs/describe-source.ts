@@ -448,5 +448,5 @@ async function readCard(
 }
 
 export function leftOutNotice({ count, reason }: Model['leftOut'][number]): string {
-  return `${count} tensors left out: ${reason}`;
+  return `${count} ${count === 1 ? 'tensor' : 'tensors'} left out: ${reason}`;
 }

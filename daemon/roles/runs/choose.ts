@@ -5,10 +5,11 @@
  */
 
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
-import type { ChoiceReport } from '../../../proto/reports/choice.ts';
+import type { ChoiceReport, ChosenType } from '../../../proto/reports/choice.ts';
 import type { ChooseRequest } from '../../../proto/requests/recipe-requests.ts';
 import {
   calibrationRequest,
+  type MixSize,
   type QuantizeRequest,
   quantizeRequest,
 } from '../../../proto/requests/requests.ts';
@@ -61,35 +62,48 @@ export async function choose(
         ),
       );
       const report = chooseType({ ...described, memory, importance });
-      if (report.best === undefined) return report;
-      // Q8_0 does not use an imatrix, and no mix would be better.
-      const isImproved = report.isCalibrated && report.best.ftype !== 'Q8_0';
-      const calibration = isImproved ? calibrationRequest.parse(DEFAULT_TEXT) : undefined;
-      const readText = once(
-        async () =>
-          calibration &&
-          (await openCalibration(calibration, described.model, ports, { signal: drain })),
+      const { best, recommended } = report;
+      if (best === undefined) return report;
+      const calibration = calibrationRequest.parse(DEFAULT_TEXT);
+      const readText = once(() =>
+        openCalibration(calibration, described.model, ports, { signal: drain }),
       );
-      // Either command would read the headers and the text again, and `plan` counts that too.
-      const measureReading = once(async () => {
+      // Q8_0 does not use an imatrix, and no mix would be better.
+      const isImproved = ({ ftype }: ChosenType): boolean =>
+        report.isCalibrated && ftype !== 'Q8_0';
+      // Each command would read the headers and the text again, and `plan` counts that too.
+      const headersMs = ports.clock.now() - session.startMs;
+      const measureText = once(async () => {
+        const startMs = ports.clock.now();
         await readText();
-        return ports.clock.now() - session.startMs;
+        return ports.clock.now() - startMs;
       });
       const time = async (request: QuantizeRequest, chunks: number | undefined) => {
-        const readingMs = await measureReading();
+        const readingMs = headersMs + (request.calibration ? await measureText() : 0);
         const begunMs = ports.clock.now() - readingMs;
-        const text = firstChunks(await readText(), chunks);
+        const text = request.calibration && firstChunks(await readText(), chunks);
         const run = await openRun(session, await select(request), { text });
         return { seconds: await estimateSeconds(run, begunMs) };
       };
-      const quick = await unlessRefused(
-        time(requestWith({ types: [report.best.ftype], calibration }), report.quickChunks),
-      );
-      const best = requestWith({ sizes: [memory], best: true, calibration, scoreChunks });
-      const { excerptTokens } = methodSpec(bestMethod(described.corrections)).calibration;
-      const chunks = calibration && excerptChunks(calibration.ctx, excerptTokens);
-      const mix = calibration && (await unlessRefused(time(best, chunks)));
-      return { ...report, best: { ...report.best, seconds: quick?.seconds }, mix };
+      const timeType = async (type: ChosenType): Promise<ChosenType> => {
+        const fields = { types: [type.ftype], ...(isImproved(type) && { calibration }) };
+        const timed = await unlessRefused(time(requestWith(fields), report.quickChunks));
+        return { ...type, seconds: timed?.seconds };
+      };
+      const timeMix = async (type: ChosenType, size: MixSize) => {
+        if (!isImproved(type)) return undefined;
+        const request = requestWith({ sizes: [size], best: true, calibration, scoreChunks });
+        const { excerptTokens } = methodSpec(bestMethod(described.corrections)).calibration;
+        return await unlessRefused(time(request, excerptChunks(calibration.ctx, excerptTokens)));
+      };
+      const largest = { best: await timeType(best), mix: await timeMix(best, memory) };
+      if (recommended === undefined) return { ...report, ...largest };
+      return {
+        ...report,
+        ...largest,
+        recommended: recommended.ftype === best.ftype ? largest.best : await timeType(recommended),
+        recommendedMix: await timeMix(recommended, { type: recommended.ftype }),
+      };
     } finally {
       // Deletes what was downloaded.
       await session.source.remote?.forget(true);
@@ -97,12 +111,8 @@ export async function choose(
   });
 }
 
-/** A time depends only on the number of chunks, so the text is read once for both commands. */
-function firstChunks(
-  text: OpenedCalibration | undefined,
-  count: number | undefined,
-): OpenedCalibration | undefined {
-  if (text === undefined) return undefined;
+/** A time depends only on the number of chunks, so the text is read once for all commands. */
+function firstChunks(text: OpenedCalibration, count: number | undefined): OpenedCalibration {
   const chunks = text.calibration.chunks.slice(0, count);
   return { ...text, calibration: { ...text.calibration, chunks } };
 }

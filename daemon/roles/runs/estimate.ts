@@ -10,6 +10,8 @@
 import type { RunEstimate } from '../../../proto/events/estimate.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { LockedGram } from '../../../proto/formats/lockfile.ts';
+import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
+import { previewRun } from '../../core/advice/preview.ts';
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import { estimating, wholeSeconds } from '../../core/estimate/estimate-run.ts';
 import { slowdownOf, underLoad } from '../../core/estimate/load.ts';
@@ -61,14 +63,19 @@ import { withDisks } from './strategy/machine-shares.ts';
 import { estimatePeakMemory, IDLE_DAEMON_BYTES } from './strategy/peak-memory.ts';
 import { withSourceReads } from './strategy/source-reads.ts';
 
-/** Reports what the run would write and how long it would take, in place of running it. */
-export async function reportPlan(run: Run): Promise<void> {
-  const { spec, source, text, ports, report, startMs } = run;
+/**
+ * Reports what the run would write and how long it would take, in place of running it.
+ * @param command of a quantization, before `--best` was expanded
+ */
+export async function reportPlan(run: Run, command?: QuantizeRequest): Promise<void> {
+  const { spec, source, described, text, ports, report, startMs } = run;
   if (text !== undefined) reportCalibration(text, report);
   const outputs = layOut(run, guessTypes(run), spec.importance);
   const request = planRequest(run, outputs, spec.importance, expectedGram(spec));
   const plan = await inTurns(planning(request), ports.clock);
-  report(planEvent(run, { outputs, plan }));
+  const gpu = spec.request.kind === 'quantize' ? spec.request.gpu : undefined;
+  const preview = previewRun(described, outputs, gpu, command);
+  report({ ...planEvent(run, { outputs, plan }), preview });
   const timed = await timeRun(run, { outputs, plan }, startMs);
   const estimated = await completeEstimate(run, timed);
   const aloneSeconds = await estimateAlone(run, outputs, timed);

@@ -4,7 +4,7 @@
  *   Outputs + imatrix + digests of the source ──▶ planBlocks ──▶ BlockPlan  (read next: seal.ts)
  */
 
-import type { RunEvent } from '../../../proto/events/events.ts';
+import type { EventOf } from '../../../proto/events/events.ts';
 import type { LockedGram } from '../../../proto/formats/lockfile.ts';
 import { fitsGb, sizedFile } from '../../core/advice/memory.ts';
 import { placeFile } from '../../core/advice/offload.ts';
@@ -138,7 +138,7 @@ export function planEvent(
   { spec, described, ports, head }: PlanInputs,
   { plan, outputs }: OutputsPlan,
   bytesDone: readonly number[] = [],
-): RunEvent {
+): EventOf<'plan'> {
   const { model, name, called } = described;
   const { kernels, offer } = ports;
   const elements = model.tensors.reduce((sum, { shape }) => sum + elementsOf(shape), 0);

@@ -4,6 +4,7 @@ import type { CheckedScore, Recommendation } from '../../../proto/events/score.t
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import { isMemoryLimit, type MixSize } from '../../../proto/requests/requests.ts';
 import { adviceOn, noGainWarning } from '../../core/advice/best-file.ts';
+import { quantizeArguments } from '../../core/advice/quantize-arguments.ts';
 import { adviseTuning } from '../../core/advice/tune-advice.ts';
 import { findOverflows, mergeOverflows } from '../../core/importance/overflow.ts';
 import { shortIds } from '../../core/plan/kept-blocks.ts';
@@ -102,7 +103,17 @@ export function recommend(
   // A tuned file is no part of a release, and is made from a file on this machine.
   const canTune = !spec.isRelease && result.files.left.outputs.length === 0;
   const tune = canTune ? adviseTuning(files, described.model, spec.request) : undefined;
-  report({ type: 'recommendation', ...advice, plain: plainOf(advice.name), tune });
+  const plain = plainOf(advice.name);
+  const isNoBetter = plain && advice.kld && plain.kld.value <= advice.kld.value;
+  const plainArgs = isNoBetter && !spec.isRelease ? plainArguments(run, plain.name) : undefined;
+  report({ type: 'recommendation', ...advice, plain, plainArgs, tune });
+}
+
+function plainArguments({ spec: { request } }: PassInputs, type: string): string[] | undefined {
+  if (request.kind !== 'quantize') return undefined;
+  const own = request.calibration?.files.map(({ path }) => path) ?? [];
+  const texts = (own.length > 0 ? own : ['default']).flatMap((text) => ['--calibration', text]);
+  return quantizeArguments(request, ['--type', type, ...texts]);
 }
 
 /** Scoring takes a third of a run, and the user need not wait for it. */

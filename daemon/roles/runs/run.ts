@@ -81,7 +81,7 @@ export async function runCommand(
       session,
       await selectCommand(session, command, described, destination),
     );
-    if (request.kind === 'quantize' && request.dryRun) return await reportPlan(run);
+    if (command.kind === 'quantize' && command.dryRun) return await reportPlan(run, command);
     const result = await makeOutputs(run);
     if (command.kind === 'quantize' && (command.best || command.gpu)) {
       reportReady(run, result, command.sizes);

@@ -1,0 +1,162 @@
+/** Shows the answer of `quantd choose`: a table of types, and the commands that make the chosen ones. */
+
+import {
+  type ChoiceReport,
+  type ChosenType,
+  type GpuChoice,
+  savesSpace,
+  type TypeChoice,
+} from '../../proto/reports/choice.ts';
+import { bytesText, countText, secondsText, tableText, wrappedCommand } from '../format.ts';
+import { renderGpu, renderReserves } from './gpu-view.ts';
+
+interface Makeable {
+  /** The quantd command that makes the file. */
+  readonly make: string;
+  readonly seconds: number | undefined;
+}
+
+export interface Choice extends ChoiceReport {
+  readonly best: (ChosenType & Makeable) | undefined;
+  readonly mix: Makeable | undefined;
+  readonly recommended?: (ChosenType & Makeable) | undefined;
+  readonly recommendedMix?: Makeable | undefined;
+  /** The `choose` command for enough RAM to hold Q4_K_M; absent if that fits already. */
+  readonly withMoreRam?: string | undefined;
+}
+
+export function renderChoice(
+  choice: Choice,
+  { isDefaultMemory }: { readonly isDefaultMemory: boolean },
+): string[] {
+  const head = [
+    `model    ${choice.model} · ${countText(choice.elements)} weights`,
+    ...renderMemory(choice, isDefaultMemory),
+    '',
+  ];
+  const notes = choice.notices.map((text) => `note     ${text}`);
+  if (choice.best !== undefined)
+    return [...head, ...renderTable(choice), ...notes, '', ...renderAdvice(choice, choice.best)];
+  return [
+    ...head,
+    `no type fits: the smallest needs ${leastMemoryText(choice)}`,
+    ...renderMoreRam(choice),
+    ...notes,
+  ];
+}
+
+function renderMemory({ fitsBytes, gpu, context, types }: Choice, isDefault: boolean): string[] {
+  const tokens = `context of ${context} tokens`;
+  const offload = types[0]?.offload;
+  if (gpu === undefined || offload === undefined) {
+    const whose = isDefault ? " (3/4 of this machine's RAM; see --fits)" : '';
+    return [`memory   ${bytesText(fitsBytes)} of VRAM or RAM${whose} · ${tokens}`];
+  }
+  const ram = gpu.ramBytes === undefined ? '' : ` and ${bytesText(gpu.ramBytes)} of free RAM`;
+  return [
+    `memory   ${bytesText(gpu.vramBytes)} of VRAM${ram} · ${tokens}`,
+    ...renderReserves(offload),
+  ];
+}
+
+function renderTable({ gpu, types, best, recommended, typical }: Choice): string[] {
+  const first = (recommended ?? best)?.ftype;
+  const [largest] = types;
+  const shown = types.filter(
+    (type) =>
+      type === largest ||
+      (largest && savesSpace(type, largest)) ||
+      [first, best?.ftype].includes(type.ftype),
+  );
+  const columns = gpu ? ['size', 'VRAM', 'RAM', 'speed'] : ['size', 'memory', 'VRAM'];
+  const scores = typical.map((_, index) => `KLD[${index + 1}]`);
+  const tooLarge = gpu && gpu.ramBytes === undefined ? 'needs RAM too' : 'does not fit';
+  const layOut = (verdictText: (type: TypeChoice) => string): string[] => {
+    const rows = shown.map((type) => [
+      `${type.ftype === first ? '>' : ' '} ${type.ftype}`,
+      bytesText(type.bytes),
+      ...memoryCells(type),
+      ...typical.map(({ divergences }) => divergences[type.ftype]?.toPrecision(2) ?? '–'),
+      type.fits ? verdictText(type) : tooLarge,
+    ]);
+    const numbers = columns.map((_, index) => index + 1);
+    return tableText([['  type', ...columns, ...scores, ''], ...rows], numbers);
+  };
+  const wide = layOut(({ verdict }) => verdict);
+  const isTooWide = wide.some((line) => line.length > (process.stdout.columns || Infinity));
+  return [
+    // The verdicts on the chosen types follow below.
+    ...(isTooWide ? layOut(() => '') : wide),
+    '',
+    ...(gpu ? speedLegend(gpu) : []),
+    'KLD is the typical KL divergence from the original, with an imatrix; lower is better, – is unknown',
+    ...typical.map(({ model, how }, index) => `  [${index + 1}] ${model}, ${how}`),
+  ];
+}
+
+function memoryCells({ memoryBytes, onGpu, offload, relativeSpeed = 1 }: TypeChoice): string[] {
+  if (offload === undefined) return [bytesText(memoryBytes), bytesText(onGpu.gpuBytes)];
+  return [bytesText(offload.gpuBytes), bytesText(offload.cpuBytes), `${relativeSpeed.toFixed(1)}×`];
+}
+
+function speedLegend({ bandwidth: { vram, ram } }: GpuChoice): string[] {
+  return [
+    `speed is relative to Q4_K_M, assuming ${vram / 1e9} GB/s for VRAM and ${ram / 1e9} GB/s for RAM`,
+    '  IQ2 and IQ3 types in RAM can be slower than this estimate',
+  ];
+}
+
+function leastMemoryText({ types, gpu }: Choice): string {
+  const needs = types.map(({ memoryBytes, offload }) =>
+    offload ? offload.cpuBytes + offload.hostBytes : memoryBytes,
+  );
+  return `${bytesText(Math.min(...needs))}${gpu ? ' of RAM beside the card' : ''}`;
+}
+
+function renderAdvice(choice: Choice, best: ChosenType & Makeable): string[] {
+  const { recommended = best, recommendedMix, mix } = choice;
+  if (recommended.ftype === best.ftype) {
+    const moreRam = renderMoreRam(choice);
+    return [
+      ...renderType(mix ? 'quick' : 'take', recommended),
+      ...renderMix('that fills this memory', mix),
+      ...(moreRam.length > 0 ? ['', ...moreRam] : []),
+    ];
+  }
+  return [
+    ...renderType('take', recommended),
+    ...renderMix('of that size', recommendedMix),
+    '',
+    ...renderType(best.bytes > recommended.bytes ? 'larger' : 'smaller', best),
+  ];
+}
+
+function renderType(label: string, type: ChosenType & Makeable): string[] {
+  return [
+    `${label.padEnd(9)}${type.ftype} · ${bytesText(type.bytes)} · ${type.verdict}${timeText(type)}`,
+    `make     ${type.make}`,
+    ...wrappedCommand('run      ', type.run, process.stdout.columns),
+    ...renderGpu(type),
+  ];
+}
+
+function renderMix(size: string, mix: Makeable | undefined): string[] {
+  if (mix === undefined) return [];
+  return [
+    '',
+    `best     a refined mix ${size}, with less error${timeText(mix)}`,
+    `make     ${mix.make}`,
+  ];
+}
+
+function timeText({ seconds }: Makeable): string {
+  return seconds === undefined ? '' : ` · about ${secondsText(seconds)} here`;
+}
+
+function renderMoreRam({ gpu, withMoreRam }: Choice): string[] {
+  if (withMoreRam === undefined) return [];
+  return [
+    `more     Q4_K_M fits with ${gpu?.neededRamGb} GiB of free RAM beside the card`,
+    `try      ${withMoreRam}`,
+  ];
+}
