@@ -40,9 +40,9 @@ const places: Readonly<Record<string, string>> = {
 test('the README opens with the chart, three claims, and the commands for a fresh clone', () => {
   const screen = readFileSync(join(root, 'README.md'), 'utf8').split('\n', 20).join('\n');
   expect(screen.match(/(?<=^ {4})\S.*?(?= {2,}#|$)/gm)).toEqual([
+    expect.stringMatching(/^cli\/quantd quantize \S+135M\S+ --type \S+ --best /),
     'npm run demo',
     'npm test',
-    expect.stringMatching(/^cli\/quantd quantize \S+135M\S+ --type \S+ --best /),
   ]);
   expect(screen).toContain('(docs/quality.svg)');
   expect(screen.match(/^- /gm)).toHaveLength(3);
