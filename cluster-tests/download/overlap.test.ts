@@ -78,12 +78,12 @@ function readFiles(folder: string): { name: string; bytes: Buffer }[] {
     .map(({ parentPath, name }) => ({ name, bytes: readFileSync(join(parentPath, name)) }));
 }
 
-/** Whether a pass has stored its boundary after two layers, or an output has blocks far behind its header. */
+/** Whether a pass has stored its boundary after two layers or more, or an output has blocks far behind its header. */
 function hasResults(folder: string): boolean {
   const stored = readFiles(join(folder, 'data/measurements'));
   const outputs = readFiles(join(folder, 'out')).filter(({ name }) => name.endsWith('.part'));
   return (
-    stored.some(({ bytes }) => bytes.length === 33 && bytes.subarray(32).toString() === '2') ||
+    stored.some(({ bytes }) => bytes.length === 33 && Number(bytes.toString('utf8', 32)) >= 2) ||
     outputs.some(({ bytes }) => bytes.subarray(bytes.length / 4).some((byte) => byte !== 0))
   );
 }
