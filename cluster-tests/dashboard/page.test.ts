@@ -168,6 +168,20 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
       await directory.remove();
     }
   });
+
+  test('shows the best file with its gain and the command that runs it', async () => {
+    const desk = await start('desk', 'up', '--threads', '1', '--listen', '127.0.0.1:0');
+    const { page, complaints } = await openPage(browser, desk.data);
+    const short = ['--chunks', '2', '--ctx', '64', '--score-chunks', '1'];
+    const args = ['quantize', SOURCE, '--type', 'Q4_K_M', '--best', '--out', at('best'), ...short];
+    const events = parseEvents(await mustRunQuantd([...args, '--json'], desk));
+    const { path, run } = events.find(({ type }) => type === 'recommendation') ?? {};
+    await sees(page, `Use ${path}, with`);
+    await sees(page, /\d+ % (less|more) error than plain Q4_K_M/);
+    expect(await page.getByRole('region', { name: 'Files' }).locator('pre').innerText()).toBe(run);
+    await look(page, 'best');
+    expect(complaints).toEqual([]);
+  });
 });
 
 interface Seen {
