@@ -147,14 +147,11 @@ const cases = {
     ]),
     workBytes: 112 * 2 ** 20,
   },
-  'tight-disks': {
-    ...withPasses('quantize', dense, [...best, ...defaultText]),
-    workBytes: 330 * 2 ** 20,
-  },
   best: withPasses('quantize', smol, [...best, ...defaultText]),
   'best-narrow': withPasses('quantize', narrow, [...best, ...defaultText]),
   'best-dense': bestOf(SMOL),
   'best-moe': bestOf(GRANITE),
+  'tight-disks': { ...bestOf(GRANITE), workBytes: 330 * 2 ** 20 },
 };
 
 async function generated(spec) {

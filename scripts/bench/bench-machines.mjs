@@ -217,7 +217,8 @@ export class Home {
     const data = join(disk, 'data');
     mkdirSync(data, { mode: 0o700 });
     const [group, cores] = [this.addGroup(name), speed * CORES];
-    this.machines.push({ name, address, group, speed, cores, bytesPerSecond: 125_000 * up, data });
+    const bytesPerSecond = 125_000 * megabits;
+    this.machines.push({ name, address, group, speed, cores, bytesPerSecond, data });
     return this.machines[at];
   }
 
