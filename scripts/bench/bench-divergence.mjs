@@ -3,7 +3,8 @@
 // DIR takes 4 bytes for each scored token and word of the vocabulary.
 //   node scripts/bench/bench-divergence.mjs BF16.gguf BASELINE.gguf FILE… --work DIR
 //     --text KIND=FILE    one more kind of text (repeatable)
-//     --set tuning        the text for choosing settings; `none` for only --text (default: report)
+//     --questions FILE    one more kind: the first file's own answers to the lines of FILE
+//     --set tuning        the text for choosing settings; `none` for only those above (default: report)
 //     --quick             only the long chunk of the first kind, and two short ones of the others
 //     --threads N
 import { createHash } from 'node:crypto';
@@ -19,6 +20,7 @@ import {
 import { availableParallelism } from 'node:os';
 import { basename, join } from 'node:path';
 import { parseArgs } from 'node:util';
+import { load } from '../load.mjs';
 import { hasLlama } from './bench-programs.mjs';
 import { textsOf } from './bench-texts.mjs';
 
@@ -37,12 +39,14 @@ const CHUNKS = [
 // Earlier tokens have almost no context.
 const FIRST_POSITION = 16;
 const LATE_POSITION = 2048;
+const ANSWER_TOKENS_MAX = 384;
 
 const { values: options, positionals } = parseArgs({
   allowPositionals: true,
   options: {
     work: { type: 'string' },
     text: { type: 'string', multiple: true, default: [] },
+    questions: { type: 'string' },
     set: { type: 'string', default: 'report' },
     quick: { type: 'boolean', default: false },
     threads: { type: 'string', default: String(availableParallelism()) },
@@ -55,6 +59,8 @@ if (files.length === 0 || options.work === undefined) {
 }
 if (!hasLlama()) process.exit(3);
 const { openModel } = await import('./bench-llama.mjs');
+const { generateAnswers } = await load('tasks/generate.ts');
+const { SEQUENCES, SEQUENCE_TOKENS } = await load('tasks/language-model.ts');
 mkdirSync(options.work, { recursive: true });
 
 /** The numbers that `make` returns, from the work folder if they are there. */
@@ -79,12 +85,31 @@ async function lazyModel(file) {
   return { digest: hash.digest('hex'), open, close: () => model?.close() };
 }
 
+/** A chunk is scored from its `first` position on. */
 function chunkOf(document, { length, start }, reference) {
   const offset = document.indexOf('\n', Math.floor(start * document.length)) + 1;
   const text = document.slice(offset, offset + length * TOKEN_CHARACTERS_MAX);
   const tokens = kept([reference.digest, text], Int32Array, () => reference.open().tokenize(text));
   if (tokens.length < length) throw new Error('a text is too short for a chunk');
-  return tokens.slice(0, length);
+  return { tokens: tokens.slice(0, length), first: FIRST_POSITION };
+}
+
+/** A chunk for each question, of which only the reference's answer is scored. */
+function answerQuestions(file, reference) {
+  const questions = readFileSync(file, 'utf8').split(/\r?\n/).filter(Boolean);
+  const json = kept([reference.digest, ANSWER_TOKENS_MAX, questions], Uint8Array, () => {
+    const model = openModel(source, Number(options.threads), SEQUENCE_TOKENS, SEQUENCES);
+    const requests = questions.map((question) => ({ question }));
+    const chunks = [...generateAnswers(model, requests, ANSWER_TOKENS_MAX)].map(
+      ({ prompt, tokens }) => ({
+        tokens: [...prompt, ...tokens.slice(0, -1)],
+        first: prompt.length - 1,
+      }),
+    );
+    model.close();
+    return JSON.stringify(chunks);
+  });
+  return JSON.parse(new TextDecoder().decode(json));
 }
 
 /** Two numbers for each token: its KL divergence, and 1 if both models predict the same token. */
@@ -115,6 +140,7 @@ function standardError(numbers) {
 
 /** The change has the error of paired tokens. */
 function cell(own, baseline) {
+  if (own.length === 0) return '';
   if (own === baseline) return `${mean(own).toFixed(4)} ± ${standardError(own).toFixed(4)}`;
   const ratio = mean(own) / mean(baseline);
   const error = standardError(own.map((kld, at) => kld - ratio * baseline[at])) / mean(baseline);
@@ -128,39 +154,45 @@ const given = options.text.map((text) => {
 });
 const texts = [...given, ...(options.set === 'none' ? [] : textsOf(options.set, options.work))];
 const reference = await lazyModel(source);
-const chunks = texts.map(({ documents }, kind) => {
+const kinds = texts.map(({ kind, documents }, index) => {
   const all = CHUNKS.map((chunk, at) =>
     chunkOf(documents[at % documents.length], chunk, reference),
   );
-  if (!options.quick) return all;
-  return kind === 0 ? all.slice(0, 1) : all.slice(1, 3);
+  const quick = index === 0 ? all.slice(0, 1) : all.slice(1, 3);
+  return { kind, chunks: options.quick ? quick : all };
 });
-const predict = (model, tokens) => model.open().predict(tokens, FIRST_POSITION);
+if (options.questions !== undefined)
+  kinds.push({ kind: 'own answers', chunks: answerQuestions(options.questions, reference) });
 
-const scoredTokens = chunks.flat().reduce((sum, { length }) => sum + length - FIRST_POSITION, 0);
+const scoredTokens = kinds
+  .flatMap(({ chunks }) => chunks)
+  .reduce((sum, { tokens, first }) => sum + tokens.length - first, 0);
 const totals = ['all', `from ${LATE_POSITION}`, 'same top token'];
-const headings = ['file', 'MB', ...texts.map(({ kind }) => kind), ...totals];
+const headings = ['file', 'MB', ...kinds.map(({ kind }) => kind), ...totals];
 console.log(`${scoredTokens} tokens\n`);
 console.log(`| ${headings.join(' | ')} |`);
 console.log(`|${'---|'.repeat(headings.length)}`);
 let baseline;
 for (const file of files) {
   const model = await lazyModel(file);
-  const score = (tokens) => {
-    const key = [reference.digest, FIRST_POSITION, tokens];
-    return kept(['comparison', model.digest, ...key], Float64Array, () => {
-      const wanted = kept(key, Float32Array, () => predict(reference, tokens));
-      return compareTokens(wanted, predict(model, tokens), tokens.length - FIRST_POSITION);
+  const score = ({ tokens, first }) => {
+    const key = [reference.digest, first, tokens];
+    const pairs = kept(['comparison', model.digest, ...key], Float64Array, () => {
+      const wanted = kept(key, Float32Array, () => reference.open().predict(tokens, first));
+      return compareTokens(wanted, model.open().predict(tokens, first), tokens.length - first);
     });
+    return Array.from({ length: tokens.length - first }, (_, at) => ({
+      position: first + at,
+      kld: pairs[2 * at],
+      isSameTop: pairs[2 * at + 1],
+    }));
   };
-  const results = chunks.map((ofKind) => ofKind.map((tokens) => [...score(tokens)]));
+  const results = kinds.map(({ chunks }) => chunks.flatMap(score));
   model.close();
-  const kinds = results.map((ofKind) =>
-    ofKind.map((pairs) => pairs.filter((_, at) => at % 2 === 0)),
-  );
-  const sameTop = mean(results.flat(2).filter((_, at) => at % 2 === 1));
-  const late = kinds.flat().flatMap((chunk) => chunk.slice(LATE_POSITION - FIRST_POSITION));
-  const columns = [...kinds.map((ofKind) => ofKind.flat()), kinds.flat(2), late];
+  const all = results.flat();
+  const sameTop = mean(all.map(({ isSameTop }) => isSameTop));
+  const late = all.filter(({ position }) => position >= LATE_POSITION);
+  const columns = [...results, all, late].map((column) => column.map(({ kld }) => kld));
   baseline ??= columns;
   const cells = columns.map((own, at) => cell(own, baseline[at]));
   cells.push(`${(100 * sameTop).toFixed(1)} %`);
