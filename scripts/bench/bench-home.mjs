@@ -254,8 +254,7 @@ function startSampling(home, stageNow) {
 async function runCase(name, cluster, home, source) {
   const { command, plan, without = [], workBytes } = cases[name];
   const out = fs.mkdtempSync(join(scratch, 'out-'));
-  const hub = workBytes === undefined ? [] : ['--hub-url', await home.startHub(source, REPOSITORY)];
-  const args = (words) => [...words(workBytes === undefined ? source : REPOSITORY, out), ...hub];
+  const args = (words) => words(workBytes === undefined ? source : REPOSITORY, out);
   const estimate = (await home.command(args(plan))).find(({ type }) => type === 'estimate');
   const stages = estimate?.stages.filter(({ stage }) => !without.includes(stage));
   const marks = [{ stage: 'prepare', ...home.sample() }];
@@ -287,6 +286,7 @@ async function runOnMachines(name, cluster, source) {
     digests: await hashSource(source, join(scratch, name)),
     megabits,
     diskBytes: workBytes && Math.round(bytesIn(source) / 2) + workBytes,
+    hub: workBytes && { folder: source, repository: REPOSITORY },
   });
   homes.add(home);
   try {

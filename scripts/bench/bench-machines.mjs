@@ -59,7 +59,8 @@ export class Home {
 
   /**
    * @param options `program`, `scratch`, the `rate` of emulated seconds per real one, and the `megabits` of a link;
-   * optionally the `diskBytes` that each data directory can take, and the coordinator's file of source `digests`
+   * optionally the `diskBytes` that each data directory can take, the coordinator's file of source `digests`, and the
+   * `folder` and `repository` of a `hub`
    */
   constructor(name, options) {
     this.#name = name;
@@ -72,7 +73,7 @@ export class Home {
 
   /** Starts the coordinator of a cluster. */
   async start() {
-    const first = this.#addFirstMachine();
+    const first = await this.#addFirstMachine();
     const up = ['up', '--no-invite', `--listen=${first.address}:7421`];
     await this.#startDaemon(first, this.#commandLine(up));
   }
@@ -80,7 +81,7 @@ export class Home {
   /** Starts a daemon without a cluster, as a command does. Only such a one overlaps its windows. */
   async startAlone() {
     const daemon = join(this.#options.program, '../../build/daemon.mjs');
-    await this.#startDaemon(this.#addFirstMachine(), [HEAP_OPTION, daemon]);
+    await this.#startDaemon(await this.#addFirstMachine(), [HEAP_OPTION, daemon]);
   }
 
   /** @param {{ speed?: number }} options */
@@ -123,8 +124,9 @@ export class Home {
     return events;
   }
 
-  /** Serves a folder as a repository from the switch, so that only the machines' links limit a download. @returns the hub's URL */
-  async startHub(folder, repository) {
+  /** Serves a folder as a repository from the switch. All machines share one link to it, as they do in a home. */
+  async #startHub({ folder, repository }) {
+    this.#limitLink(`${this.#name}-switch`, 'br0');
     run(`ip -n ${this.#name}-switch addr add ${HUB_ADDRESS}/24 dev br0`);
     const script = fileURLToPath(new URL('bench-hub.mjs', import.meta.url));
     const { lines } = this.#spawnNode(
@@ -134,7 +136,6 @@ export class Home {
     );
     const [url] = await once(lines, 'line', { signal: AbortSignal.timeout(START_MS_MAX) });
     this.#hubUrl = url;
-    return url;
   }
 
   /** The emulated time, and the CPU seconds and bytes of each machine so far. */
@@ -183,18 +184,20 @@ export class Home {
     run(`ip -n ${this.#name}-${name} link set lo up`);
   }
 
-  #addFirstMachine() {
-    const { digests } = this.#options;
+  async #addFirstMachine() {
+    const { digests, hub } = this.#options;
     this.addGroup('commands');
     this.addNamespace('switch');
     run(`ip -n ${this.#name}-switch link add br0 up mtu ${MTU} type bridge`);
+    // A worker downloads only from the hub that it was started with.
+    if (hub) await this.#startHub(hub);
     const first = this.#addMachine({});
     if (digests) copyFileSync(digests, join(first.data, basename(digests)));
     return first;
   }
 
   #addMachine({ speed = 1 }) {
-    const { rate, megabits, scratch, diskBytes } = this.#options;
+    const { megabits, scratch, diskBytes } = this.#options;
     const at = this.machines.length;
     const [name, address] = [`m${at}`, `10.77.0.${at + 1}`];
     const [hub, own] = [`${this.#name}-switch`, `${this.#name}-${name}`];
@@ -205,9 +208,8 @@ export class Home {
     run(`ip -n ${hub} link set ${name} master br0 up`);
     run(`ip -n ${own} addr add ${address}/24 dev eth0`);
     run(`ip -n ${own} link set eth0 up`);
-    const limit = `root tbf rate ${Math.round(1000 * megabits * rate)}kbit burst 64k latency 400ms`;
-    run(`tc -n ${hub} qdisc add dev ${name} ${limit}`);
-    run(`tc -n ${own} qdisc add dev eth0 ${limit}`);
+    this.#limitLink(hub, name);
+    this.#limitLink(own, 'eth0');
     const disk = join(scratch, name);
     mkdirSync(disk, { recursive: true });
     if (diskBytes !== undefined) {
@@ -220,6 +222,12 @@ export class Home {
     const bytesPerSecond = 125_000 * megabits;
     this.machines.push({ name, address, group, speed, cores, bytesPerSecond, data });
     return this.machines[at];
+  }
+
+  #limitLink(namespace, device) {
+    const { rate, megabits } = this.#options;
+    const limit = `rate ${Math.round(1000 * megabits * rate)}kbit burst 64k latency 400ms`;
+    run(`tc -n ${namespace} qdisc add dev ${device} root tbf ${limit}`);
   }
 
   #commandLine(args) {

@@ -4,8 +4,9 @@
  *   directory, or file sizes and a function ──▶ HubRepository ──▶ loopback-hub.ts
  */
 
-import { createHash } from 'node:crypto';
-import { open, readdir, readFile, stat } from 'node:fs/promises';
+import { createHash, type Hash } from 'node:crypto';
+import { createReadStream } from 'node:fs';
+import { open, readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 
 export interface RepositoryFile {
@@ -50,12 +51,16 @@ export async function directoryRepository(
     const location = join(entry.parentPath, entry.name);
     const path = location.slice(directory.length).replace(/^\/+/, '');
     const { size } = await stat(location);
-    const content = await readFile(location);
+    const [blob, sha256] = [startBlobHash(size), createHash('sha256')];
+    for await (const part of createReadStream(location, { highWaterMark: 2 ** 20 })) {
+      blob.update(part);
+      sha256.update(part);
+    }
     files.push({
       path,
       bytes: size,
-      oid: blobName(content),
-      ...(lfs(path) ? { sha256: createHash('sha256').update(content).digest('hex') } : {}),
+      oid: blob.digest('hex'),
+      ...(lfs(path) ? { sha256: sha256.digest('hex') } : {}),
       read: (offset, bytes) => readPart(location, offset, bytes),
     });
   }
@@ -73,7 +78,7 @@ export function memoryRepository(
     return {
       path,
       bytes: content.length,
-      oid: blobName(content, ids),
+      oid: startBlobHash(content.length, ids).update(content).digest('hex'),
       ...(lfs(path) ? { sha256: createHash('sha256').update(content).digest('hex') } : {}),
       read: (offset, bytes) => content.subarray(offset, offset + bytes),
     };
@@ -108,9 +113,9 @@ export function repositoryOf(files: RepositoryFile[], options: RepositoryOptions
   return { name, commit, revisions, access, files: sorted };
 }
 
-/** How git names the bytes of a file. */
-function blobName(content: Uint8Array, ids = 'sha1'): string {
-  return createHash(ids).update(`blob ${content.length}\0`).update(content).digest('hex');
+/** Git's id of a file is the hash of this header and the content. */
+function startBlobHash(bytes: number, ids = 'sha1'): Hash {
+  return createHash(ids).update(`blob ${bytes}\0`);
 }
 
 async function readPart(path: string, offset: number, bytes: number): Promise<Uint8Array> {
