@@ -60,7 +60,7 @@ test('a slow coordinator hands layers to its worker', { tags: 'long' }, async ()
     slow: { machine: 0, times: 10 },
   };
   const outcome = await simulateMeasure(1, { scenario, traced: true });
-  expectEvents(outcome, [/local is \d+ times slower/, /→ worker1 .*"from":[01],"to":7/]);
+  expectEvents(outcome, [/the coordinator is \d+ times slower/, /→ worker1 .*"from":[01],"to":7/]);
 });
 
 test.each([

@@ -305,8 +305,10 @@ export class MeasureCoordinator {
         this.#isStuck = true;
         break;
       }
-      default:
-        this.#notice(`${nameOf(effect.peer)} ${noticeOf(effect)}`);
+      default: {
+        const name = effect.peer === LOCAL_PEER ? 'the coordinator' : nameOf(effect.peer);
+        this.#notice(`${name} ${noticeOf(effect)}`);
+      }
     }
   }
 
