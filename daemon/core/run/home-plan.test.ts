@@ -79,6 +79,23 @@ test('a machine that does not compute keeps the layers of others', () => {
   expect(spell(pooled, 'keeper')).toBe(`${'1'.repeat(LAYERS)}-`);
 });
 
+test('a worker that would be idle in a window runs the layer that it keeps', () => {
+  const { plan, pooled } = place(describeRun([{ disk: 30 }, { disk: 30 }]), 2);
+  expect(spell(plan, 'peer')).toMatch(/^010212010212/);
+  expect(spell(pooled, 'peer')).toMatch(/^211212211212/);
+  expect(spell(pooled, 'keeper')).toMatch(/^211212211212/);
+});
+
+test('a slower worker keeps the layers of the coordinator, but does not run them', () => {
+  const run = describeRun([{ disk: 30 }, { disk: 30, speed: 0.2 }]);
+  const { plan, pooled } = place(run, 2);
+  const count = (homes: HomePlan, key: 'peer' | 'keeper'): number =>
+    homes.layers.filter((home) => home[key] === '2').length;
+  expect(count(plan, 'peer')).toBeGreaterThan(0);
+  expect(count(pooled, 'peer')).toBe(count(plan, 'peer'));
+  expect(count(pooled, 'keeper')).toBeGreaterThan(count(plan, 'keeper'));
+});
+
 test.each([{ stream: true }, { assembly: 'left' }])('workers keep nothing with %j', (options) => {
   const { pooled } = place(describeRun([{ disk: 30 }], options), 2);
   expect(spell(pooled, 'keeper')).toBe('-'.repeat(LAYERS + 1));

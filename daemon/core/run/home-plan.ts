@@ -10,6 +10,7 @@ import { GRAM_COPIES, gramBytes } from '../importance/gram.ts';
 import { placeHomes, withWorkAhead } from '../schedule/homes.ts';
 import { levelSpeeds } from '../schedule/placement.ts';
 import type { Stage } from '../schedule/stages.ts';
+import { totalBytes } from './byte-ranges.ts';
 import type { HomePlan, LayerHome, Member, RunConditions } from './conditions.ts';
 import { canShareSums } from './disk-use.ts';
 import { fitsInCache } from './page-cache.ts';
@@ -40,6 +41,13 @@ export function canPlanHomes({ spec, weights, machines }: RunConditions): boolea
 /** Workers keep nothing if `--stream` asks to save space, or if the outputs need their disks. */
 export function keepsLayers(spec: RunSpec): boolean {
   return !isStreamAsked(spec) && spec.request.kind === 'quantize' && !spec.request.assembly;
+}
+
+/** Whether the workers of a stream have space for an equal share of it, so that the coordinator sends them no weights. */
+export function canKeepShares({ spec, weights, machines }: RunConditions): boolean {
+  const { workers, workersBytes } = machines;
+  const sharesBytes = (totalBytes(weights.files) * workers) / (1 + workers);
+  return keepsLayers(spec) && sharesBytes <= DISK_SHARE * workersBytes;
 }
 
 /** The stages that a run of one window would have on these machines. */
@@ -88,7 +96,10 @@ export function planHomes(
   };
 }
 
-/** Lets workers with spare space keep layers of other machines, one after another, until that is enough. */
+/**
+ * Lets workers with spare space keep layers of other machines, one after another, until that is enough. A worker that
+ * would be idle in a window comes first, and also runs the layer, which then never crosses the network.
+ */
 export function keepElsewhere(
   run: RunConditions,
   plan: HomePlan,
@@ -99,12 +110,37 @@ export function keepElsewhere(
   for (const { peer, link } of run.machines.members) if (link !== undefined) spare.delete(peer);
   const layers = [...plan.layers];
   for (const [at, home] of [...layers.entries()].reverse()) {
+    const idle = listSubstitutes(run, layers, windows, home);
+    const keeper = idle.find((peer) => takeSpace(run.spec, home, peer, spare));
+    if (keeper === undefined) continue;
+    if (isEnough({ ...plan, layers })) break;
+    layers[at] = { ...home, peer: keeper, keeper };
+  }
+  for (const [at, home] of [...layers.entries()].reverse()) {
     const [keeper] = [...spare].sort(([, a], [, b]) => b - a)[0] ?? [];
     if (keeper === undefined || !takeSpace(run.spec, home, keeper, spare)) continue;
     if (isEnough({ ...plan, layers })) break;
     layers[at] = { ...home, keeper };
   }
   return { ...plan, layers };
+}
+
+/** The machines that have no work in a layer's window, and can run it as fast as its home. */
+function listSubstitutes(
+  { machines: { members } }: RunConditions,
+  layers: readonly LayerHome[],
+  windows: readonly LayerWindow[],
+  home: LayerHome,
+): string[] {
+  const window = windows.find((each) => isWithin(home, each)) ?? home;
+  const busy = layers.filter((other) => other !== home && isWithin(other, window));
+  // A single layer stays on the coordinator, and the layers of a stage stay together.
+  if (busy.length === 0 || busy.some(({ peer }) => peer === home.peer)) return [];
+  const idle = new Set(layers.map(({ peer }) => peer));
+  for (const { peer } of [home, ...busy]) idle.delete(peer);
+  const levels = levelSpeeds(members.map(({ speed }) => speed));
+  const speeds = new Map(members.map(({ peer }, at) => [peer, levels[at] ?? 0]));
+  return [...idle].filter((peer) => (speeds.get(peer) ?? 0) >= (speeds.get(home.peer) ?? 0));
 }
 
 /** How much more a worker would have to offer for `keepElsewhere` to place this many bytes; undefined if no layer is left. */

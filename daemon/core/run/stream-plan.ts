@@ -10,6 +10,7 @@ import { totalBytes } from './byte-ranges.ts';
 import type { Disks, HomePlan, RunConditions } from './conditions.ts';
 import { matrixBytes, plainTypesBytes, windowedBytes, windowedFinalistsBytes } from './disk-use.ts';
 import {
+  canKeepShares,
   findHome,
   findShortfall,
   fitsInCaches,
@@ -73,8 +74,9 @@ export function listSweeps({ sizes, method }: RunSpec): SweepPurpose[] {
 }
 
 export function planStream(run: RunConditions, smallest: readonly LayerWindow[]): StreamPlan {
-  const { begun } = run;
-  const placeIn = planHomes(run, smallest);
+  const { machines, begun } = run;
+  const workersDownload = machines.workersDownload || canKeepShares(run);
+  const placeIn = planHomes({ ...run, machines: { ...machines, workersDownload } }, smallest);
   const layOut = (layers: number, prefetches: boolean): StreamLayout => {
     const windows = joinWindows(smallest, layers);
     return poolDisks(
