@@ -42,6 +42,12 @@ test('only the first sweep downloads, and the plain type is still scored', async
   expect(outcome.best?.plainScores).toBeDefined();
 });
 
+test('the search samples rows without fetching their whole fragments', async () => {
+  const { violation, account } = await play(calm);
+  expect(violation).toBeUndefined();
+  expect(account.sentBytes.get('slice')).toBeGreaterThan(0);
+});
+
 test('the layers of a local source cross the network once in a run of several windows', async () => {
   const scenario = {
     ...calmCalibration(2),

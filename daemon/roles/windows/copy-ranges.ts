@@ -4,8 +4,12 @@ import type { SourceRange } from '../../core/checkpoint/checkpoint.ts';
 import { contains, mergeAdjacent } from '../../core/run/byte-ranges.ts';
 import type { LayerWindow } from '../../core/run/windows.ts';
 import type { Source } from '../../ports/index.ts';
+import { mapConcurrently } from '../../util/concurrently.ts';
 import type { WindowTask } from './sweep.ts';
 import { createLocator } from './weight-files.ts';
+
+// Each range waits for a sync, and perhaps for another machine.
+const RANGES_AT_A_TIME = 4;
 
 /** @param ranges those that have no copy yet; each is copied in the last window that reads it */
 export function copyRanges<Range extends SourceRange>(
@@ -31,11 +35,11 @@ export function copyRanges<Range extends SourceRange>(
     readsSource: true,
     needs: (window) => byWindow.has(window),
     run: async (window) => {
-      for (const range of byWindow.get(window) ?? []) {
+      await mapConcurrently(byWindow.get(window) ?? [], RANGES_AT_A_TIME, async (range) => {
         const bytes = new Uint8Array(range.bytes);
         await source.read(range.file, range.offset, bytes);
         await keep(range, bytes);
-      }
+      });
       byWindow.delete(window);
     },
   };

@@ -23,10 +23,20 @@ import type {
 } from '../../ports/index.ts';
 import type { Homes } from '../measure/homes.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
+import { pullSlice } from '../proof/fragment-slices.ts';
 
 export interface HashedPiece extends FilePiece {
   readonly fragments: readonly Uint8Array[];
 }
+
+/** The whole fragments that contain a range, which is their bytes [start, end). */
+interface Cover extends HashedPiece {
+  readonly start: number;
+  readonly end: number;
+}
+
+// A larger part of a fragment saves too little traffic to be worth hashing twice.
+const SLICE_SHARE_MAX = 0.5;
 
 interface ReaderParts {
   readonly source: Source;
@@ -125,32 +135,44 @@ export class PooledReader implements PooledWeights {
     for (const piece of this.#pieces.get(segment) ?? []) {
       const [start, end] = [Math.max(offset, piece.offset), Math.min(endOf(range), endOf(piece))];
       if (start >= end) continue;
-      const part = sliceFragments(piece, start, end);
+      const cover = coverRange(piece, start, end);
       const bytes =
-        (await this.#pull(segment, piece, part, signal ?? drain)) ??
-        (await this.#download(part, signal ?? drain));
-      into.set(bytes.subarray(start - part.offset, end - part.offset), start - offset);
+        (await this.#pull(segment, piece, cover, signal ?? drain).catch(() => undefined)) ??
+        (await this.#download(cover, signal ?? drain));
+      into.set(bytes, start - offset);
     }
   }
 
-  /** @returns undefined if the keeper is offline, or no longer has these bytes */
-  async #pull({ layer }: Segment, piece: FilePiece, part: HashedPiece, signal: AbortSignal) {
+  /**
+   * @returns undefined if the keeper is offline
+   * @throws if it no longer has these bytes
+   */
+  async #pull({ layer }: Segment, piece: FilePiece, cover: Cover, signal: AbortSignal) {
     const { homes, network, openFolder, sha256 } = this.#parts;
-    const keeper = homes.findKeeper(layer);
+    const keeper = homes.findKeeper(layer)?.peer;
     if (keeper === undefined) return undefined;
-    const blob = {
-      kind: 'stored',
-      run: await openFolder(),
-      key: fromHex(fragmentKey(sha256, piece)),
-      offset: part.offset - piece.offset,
-      bytes: part.bytes,
-    } as const;
-    const into = new Uint8Array(part.bytes);
-    const pulling = network.pull([keeper.peer], blob, into, { digests: part.fragments, signal });
-    return await pulling.then(() => into).catch(() => undefined);
+    const { bytes, fragments, start, end } = cover;
+    const [run, key] = [await openFolder(), fromHex(fragmentKey(sha256, piece))];
+    const offset = cover.offset - piece.offset;
+    const [fragmentDigest] = fragments;
+    if (fragmentDigest && fragments.length === 1 && end - start <= SLICE_SHARE_MAX * bytes) {
+      const slice = {
+        run,
+        key,
+        fragmentOffset: offset,
+        fragmentBytes: bytes,
+        fragmentDigest,
+        start,
+      };
+      return await pullSlice(this.#parts, keeper, slice, end - start, signal);
+    }
+    const into = new Uint8Array(bytes);
+    const blob = { kind: 'stored', run, key, offset, bytes } as const;
+    await network.pull([keeper], blob, into, { digests: fragments, signal });
+    return into.subarray(start, end);
   }
 
-  async #download({ file, offset, bytes, fragments }: HashedPiece, signal: AbortSignal) {
+  async #download({ file, offset, bytes, fragments, start, end }: Cover, signal: AbortSignal) {
     const { remote, hasher } = this.#parts;
     signal.throwIfAborted();
     const into = new Uint8Array(bytes);
@@ -163,15 +185,15 @@ export class PooledReader implements PooledWeights {
       const why = `the ${bytes} bytes at ${offset} differ from their earlier download`;
       throw new FaultError(digestMismatch, { file, why });
     }
-    return into;
+    return into.subarray(start, end);
   }
 }
 
-/** The whole fragments of a piece that cover the bytes [start, end) of its file. */
-function sliceFragments(piece: HashedPiece, start: number, end: number): HashedPiece {
+/** `start` and `end` are offsets in the piece's file. */
+function coverRange(piece: HashedPiece, start: number, end: number): Cover {
   const first = Math.floor((start - piece.offset) / FRAGMENT_BYTES);
   const fragments = piece.fragments.slice(first, Math.ceil((end - piece.offset) / FRAGMENT_BYTES));
   const offset = piece.offset + first * FRAGMENT_BYTES;
   const bytes = Math.min(fragments.length * FRAGMENT_BYTES, endOf(piece) - offset);
-  return { ...piece, offset, bytes, fragments };
+  return { ...piece, offset, bytes, fragments, start: start - offset, end: end - offset };
 }

@@ -27,6 +27,7 @@ import { Deferred } from '../../util/deferred.ts';
 import { Semaphore } from '../../util/semaphore.ts';
 import { BlobStore } from '../measure/blob-store.ts';
 import { Stage, type StagePorts, type Variant } from '../measure/stage.ts';
+import { readSlice } from '../proof/fragment-slices.ts';
 import { TaskRunner } from '../quantize/task-runner.ts';
 import { partOf } from '../shared/machines.ts';
 import { pullChecked } from '../shared/retry.ts';
@@ -297,6 +298,8 @@ export class Worker {
     if (blob.kind === 'importance') return await this.#readFile(blob.run, blob.digest, ...part);
     if (blob.kind === 'stored')
       return await this.#readFile(blob.run, blob.key, blob.offset + part[0], part[1]);
+    if (blob.kind === 'slice')
+      return partOf(await readSlice(this.#ports, blob), blob.bytes, ...part);
     if (blob.kind === 'layer-fragments')
       return partOf(shared.fetched?.fragments(blob.layer), blob.bytes, ...part);
     if (blob.kind !== 'chain') return undefined;
