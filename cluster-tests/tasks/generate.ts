@@ -2,6 +2,12 @@
 
 import { argmax, type LanguageModel, SEQUENCES, toBatch } from './language-model.ts';
 
+interface Question {
+  readonly question: string;
+  /** The text that the answer must begin with. It counts as part of the prompt. */
+  readonly answerPrefix?: string;
+}
+
 export interface Answer<Request> {
   readonly request: Request;
   readonly prompt: Int32Array;
@@ -18,7 +24,7 @@ interface Generation<Request> extends Answer<Request> {
 }
 
 /** Yields the answers in the order in which they end. */
-export function* generateAnswers<Request extends { readonly question: string }>(
+export function* generateAnswers<Request extends Question>(
   model: LanguageModel,
   requests: readonly Request[],
   tokensMax: number,
@@ -44,16 +50,17 @@ export function* generateAnswers<Request extends { readonly question: string }>(
 }
 
 /** Decodes the prompt except for its last token, which joins the next batch. */
-function prefill<Request extends { readonly question: string }>(
+function prefill<Request extends Question>(
   model: LanguageModel,
   request: Request,
   sequence: number,
 ): Generation<Request> {
-  const prompt = model.tokenizeChat([
+  const messages = [
     // Some templates put today's date into their default system prompt.
     { role: 'system', content: 'You are a helpful assistant.' },
     { role: 'user', content: request.question },
-  ]);
+  ];
+  const prompt = model.tokenizeChat(messages, request.answerPrefix ?? '');
   const position = prompt.length - 1;
   model.truncate(sequence, 0);
   model.decode(toBatch(prompt.subarray(0, position), sequence), position);

@@ -9,8 +9,11 @@ export interface BatchEntry {
 export interface LanguageModel {
   /** Adds a BOS token if the model takes one. */
   tokenize(text: string): Int32Array;
-  /** Applies the chat template, up to the start of the answer. */
-  tokenizeChat(messages: readonly { role: string; content: string }[]): Int32Array;
+  /** Applies the chat template, and appends the start of the answer. */
+  tokenizeChat(
+    messages: readonly { role: string; content: string }[],
+    answerPrefix: string,
+  ): Int32Array;
   detokenize(tokens: readonly number[]): string;
   isEnd(token: number): boolean;
   /** Returns the logits of the entries from `first` on. They are valid until the next call. */

@@ -3,7 +3,8 @@
 // DIR takes 4 bytes for each scored token and word of the vocabulary.
 //   node scripts/bench/bench-divergence.mjs BF16.gguf BASELINE.gguf FILE… --work DIR
 //     --text KIND=FILE    one more kind of text (repeatable)
-//     --questions FILE    one more kind: the first file's own answers to the lines of FILE
+//     --questions FILE    one more kind: the first file's own answers to the lines of FILE, saved in DIR/answers.txt
+//     --prefix TEXT       starts each of those answers; `<think>` and a newline make a model think
 //     --set tuning        the text for choosing settings; `none` for only those above (default: report)
 //     --quick             only the long chunk of the first kind, and two short ones of the others
 //     --threads N
@@ -47,6 +48,7 @@ const { values: options, positionals } = parseArgs({
     work: { type: 'string' },
     text: { type: 'string', multiple: true, default: [] },
     questions: { type: 'string' },
+    prefix: { type: 'string', default: '' },
     set: { type: 'string', default: 'report' },
     quick: { type: 'boolean', default: false },
     threads: { type: 'string', default: String(availableParallelism()) },
@@ -97,15 +99,18 @@ function chunkOf(document, { length, start }, reference) {
 /** A chunk for each question, of which only the reference's answer is scored. */
 function answerQuestions(file, reference) {
   const questions = readFileSync(file, 'utf8').split(/\r?\n/).filter(Boolean);
-  const json = kept([reference.digest, ANSWER_TOKENS_MAX, questions], Uint8Array, () => {
+  const key = [reference.digest, ANSWER_TOKENS_MAX, options.prefix, questions];
+  const json = kept(key, Uint8Array, () => {
     const model = openModel(source, Number(options.threads), SEQUENCE_TOKENS, SEQUENCES);
-    const requests = questions.map((question) => ({ question }));
+    const requests = questions.map((question) => ({ question, answerPrefix: options.prefix }));
     const chunks = [...generateAnswers(model, requests, ANSWER_TOKENS_MAX)].map(
       ({ prompt, tokens }) => ({
         tokens: [...prompt, ...tokens.slice(0, -1)],
         first: prompt.length - 1,
       }),
     );
+    const texts = chunks.map(({ tokens }) => model.detokenize(tokens));
+    writeFileSync(join(options.work, 'answers.txt'), texts.join('\n\n'));
     model.close();
     return JSON.stringify(chunks);
   });

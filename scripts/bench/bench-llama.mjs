@@ -78,14 +78,14 @@ export function openModel(file, threads, contextTokens, sequences = 1) {
 
   return {
     tokenize: (text) => tokenize(text, { isChat: false }),
-    tokenizeChat(messages) {
+    tokenizeChat(messages, answerPrefix) {
       const template = llama.chatTemplate(model, null);
       if (template === null) throw new Error(`${file} has no chat template`);
       const [bos, eos] = [llama.bos(vocabulary), llama.eos(vocabulary)].map((token) =>
         token < 0 ? '' : llama.tokenText(vocabulary, token),
       );
       const values = { messages, add_generation_prompt: true, bos_token: bos, eos_token: eos };
-      return tokenize(new Template(template).render(values), { isChat: true });
+      return tokenize(new Template(template).render(values) + answerPrefix, { isChat: true });
     },
     detokenize: (tokens) => detokenize(vocabulary, tokens),
     isEnd: (token) => llama.isEnd(vocabulary, token),
