@@ -47,6 +47,7 @@ const RECOVERY_MS_MAX = 15 * 60_000;
 const MEASURE_MS_MAX = 5 * 60_000;
 // After an error the user runs the command again.
 const AGAIN_MS = 5_000;
+const DELIVERY_MS = 1000;
 // More of them in a calm world are no bad luck.
 const FAULTS_WHEN_CALM_MAX = 3;
 // Workers wait some minutes for a coordinator that went away.
@@ -335,6 +336,9 @@ export class Cluster {
       this.faults.push(error.kind.code);
       if (isInTheWay) life.disk.deleteFinished(error.detail.file ?? '');
       else this.#checkFault(error);
+      // A daemon outlives a failed command, and a calm run loses no message.
+      if (this.#scenario.kind === 'calm')
+        await life.process.later(DELIVERY_MS, 'messages delivered', () => undefined);
       machine?.leave();
       machine?.startIn(AGAIN_MS);
     }

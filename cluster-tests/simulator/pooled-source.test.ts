@@ -95,3 +95,9 @@ test('a wrong bit that a worker downloads ends the run, and leaves nothing behin
   });
   expectEvents(outcome, [/coordinator ends: .*SHA-256/, /has done all/]);
 });
+
+test('workers delete the layers of a download that turned out wrong', async () => {
+  // Only a calm run checks their disks at its end.
+  const outcome = await play({ ...calm, calmFromMs: 20_000, hub: { flips: 0.2, hasNoWay: [] } });
+  expectEvents(outcome, [/worker\d downloads/, /coordinator ends: .*SHA-256/, /has done all/]);
+});
