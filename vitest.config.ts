@@ -37,6 +37,7 @@ const networkTests = [
 const isolatedTests = [
   'daemon/adapters/{disk,native,system}/**/*.test.ts',
   'cluster-tests/oracle/left-out-sets.test.ts',
+  'cluster-tests/tasks/batching.test.ts',
 ];
 // These download from a hub or a registry.
 const onlineTests = [

@@ -3,8 +3,9 @@
 import { createHash } from 'node:crypto';
 import { createReadStream, mkdirSync, readFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { type LanguageModel, SEQUENCE_TOKENS, SEQUENCES } from './language-model.ts';
-import { runMultipleChoice } from './multiple-choice.ts';
+import { createGenerationContext } from './generate.ts';
+import type { ContextOptions, LanguageModel } from './language-model.ts';
+import { MULTIPLE_CHOICE_CONTEXT, runMultipleChoice } from './multiple-choice.ts';
 import { compareResults, ResultLog, type TaskResult } from './results.ts';
 import { parseTaskSet, type TaskSet } from './task-sets.ts';
 import { runWordProblems } from './word-problems.ts';
@@ -15,7 +16,9 @@ export interface Comparison {
   readonly taskFile: string;
   readonly taskCount: number | undefined;
   readonly workFolder: string;
-  readonly openModel: (file: string, sequenceTokens: number, sequences: number) => LanguageModel;
+  /** How many answers are generated at a time. */
+  readonly parallel: number;
+  readonly openModel: (file: string, context: ContextOptions) => LanguageModel;
 }
 
 const HEADINGS = ['file', 'accuracy', 'difference', 'lost', 'gained', 'tokens', 'unfinished'];
@@ -46,7 +49,7 @@ export async function* compareModels(comparison: Comparison): AsyncGenerator<str
 async function runTasks(
   file: string,
   set: TaskSet,
-  { workFolder, openModel }: Comparison,
+  { workFolder, parallel, openModel }: Comparison,
 ): Promise<TaskResult[]> {
   const hash = createHash('sha256');
   for await (const bytes of createReadStream(file, { highWaterMark: 2 ** 22 })) hash.update(bytes);
@@ -54,7 +57,10 @@ async function runTasks(
   const log = new ResultLog(join(workFolder, `${hash.digest('hex')}.jsonl`));
   const isPending = ({ id }: { readonly id: string }): boolean => log.get(id) === undefined;
   if (set.tasks.some(isPending)) {
-    const model = openModel(file, SEQUENCE_TOKENS, SEQUENCES);
+    const model = openModel(
+      file,
+      set.kind === 'multiple-choice' ? MULTIPLE_CHOICE_CONTEXT : createGenerationContext(parallel),
+    );
     const results =
       set.kind === 'multiple-choice'
         ? runMultipleChoice(model, set.tasks.filter(isPending))
@@ -78,10 +84,12 @@ function formatDifference(
   return [`${change} ± ${formatPercent(standardError)}`, String(lost), String(gained)];
 }
 
+/** The mean length of the finished answers, and the number of the others. */
 function formatLengths(results: readonly TaskResult[]): string[] {
   const generations = results.flatMap(({ generation }) => generation ?? []);
   if (generations.length === 0) return ['', ''];
-  const tokens = generations.reduce((sum, generation) => sum + generation.tokens, 0);
-  const truncated = generations.filter(({ isTruncated }) => isTruncated);
-  return [(tokens / generations.length).toFixed(0), String(truncated.length)];
+  const finished = generations.filter(({ isTruncated }) => !isTruncated);
+  const tokens = finished.reduce((sum, generation) => sum + generation.tokens, 0);
+  const mean = finished.length === 0 ? '' : (tokens / finished.length).toFixed(0);
+  return [mean, String(generations.length - finished.length)];
 }

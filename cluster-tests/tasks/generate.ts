@@ -1,68 +1,108 @@
-/** Answers questions greedily, with continuous batching. */
+/** Answers chats greedily, with continuous batching. */
 
-import { argmax, type LanguageModel, SEQUENCES, toBatch } from './language-model.ts';
+import {
+  argmax,
+  type BatchEntry,
+  type ChatMessage,
+  type ContextOptions,
+  countSharedTokens,
+  type LanguageModel,
+} from './language-model.ts';
 
-interface Question {
-  readonly question: string;
+const SEQUENCE_TOKENS = 1024;
+const PREFILL_GROUP_SIZE = 12;
+
+interface Chat {
+  readonly messages: readonly ChatMessage[];
   /** The text that the answer must begin with. It counts as part of the prompt. */
   readonly answerPrefix?: string;
 }
 
-export interface Answer<Request> {
+export interface Answer<Request = unknown> {
   readonly request: Request;
   readonly prompt: Int32Array;
-  /** The last one is an end token, unless the answer has reached the limit. */
-  readonly tokens: readonly number[];
+  /** The last one is an end token, unless the answer was cut off. */
+  readonly tokens: number[];
 }
 
-interface Generation<Request> extends Answer<Request> {
-  readonly tokens: number[];
-  readonly sequence: number;
-  /** The next token to decode, and its position. */
-  token: number;
-  position: number;
+export function createGenerationContext(sequences: number): ContextOptions {
+  return { tokens: sequences * SEQUENCE_TOKENS, sequences, kvCache: 'per-sequence' };
 }
 
 /** Yields the answers in the order in which they end. */
-export function* generateAnswers<Request extends Question>(
+export function* generateAnswers<Request extends Chat>(
   model: LanguageModel,
   requests: readonly Request[],
-  tokensMax: number,
+  shouldCutOff: (tokens: readonly number[]) => boolean,
 ): Generator<Answer<Request>> {
-  const waiting = [...requests];
-  let running = waiting.splice(0, SEQUENCES).map((request, at) => prefill(model, request, at));
-  const isDone = ({ token, tokens }: Generation<Request>): boolean =>
-    model.isEnd(token) || tokens.length === tokensMax;
+  const waiting = requests.map((request): Answer<Request> => {
+    const prompt = model.tokenizeChat(request.messages, request.answerPrefix ?? '');
+    return { request, prompt, tokens: [] };
+  });
+  // llama.cpp takes equally many tokens from each sequence of a batch, so a group needs similar lengths.
+  waiting.sort((a, b) => b.prompt.length - a.prompt.length);
+  const shared = countSharedTokens(waiting.map(({ prompt }) => prompt));
+  // An answer's index is its sequence. The KV cache holds all of its tokens but the last.
+  const running = waiting.splice(0, model.context.sequences);
+  prefillAll(model, running, shared);
   while (running.length > 0) {
-    const tokens = model.decode(running, 0).map(argmax);
-    for (const [at, generation] of running.entries()) {
-      generation.token = tokens[at] ?? 0;
-      generation.position++;
-      generation.tokens.push(generation.token);
-    }
-    yield* running.filter(isDone);
-    running = running.flatMap((generation) => {
-      if (!isDone(generation)) return generation;
+    const tokens = model.decode(running.map(toLastEntry)).map(argmax);
+    // Backwards, so that an answer that moves to a lower sequence has its token already.
+    for (const [sequence, answer] of [...running.entries()].reverse()) {
+      const token = tokens[sequence] ?? 0;
+      answer.tokens.push(token);
+      if (!model.isEnd(token) && !shouldCutOff(answer.tokens)) continue;
+      yield answer;
       const next = waiting.shift();
-      return next === undefined ? [] : prefill(model, next, generation.sequence);
-    });
+      if (next === undefined) {
+        removeSequence(model, running, sequence);
+      } else {
+        running[sequence] = next;
+        model.truncate(sequence, shared);
+        prefill(model, toPromptEntries(next, sequence).slice(shared));
+      }
+    }
   }
 }
 
-/** Decodes the prompt except for its last token, which joins the next batch. */
-function prefill<Request extends Question>(
-  model: LanguageModel,
-  request: Request,
-  sequence: number,
-): Generation<Request> {
-  const messages = [
-    // Some templates put today's date into their default system prompt.
-    { role: 'system', content: 'You are a helpful assistant.' },
-    { role: 'user', content: request.question },
-  ];
-  const prompt = model.tokenizeChat(messages, request.answerPrefix ?? '');
-  const position = prompt.length - 1;
-  model.truncate(sequence, 0);
-  model.decode(toBatch(prompt.subarray(0, position), sequence), position);
-  return { request, prompt, sequence, tokens: [], token: prompt[position] ?? 0, position };
+/** Decodes the `shared` tokens only once. */
+function prefillAll(model: LanguageModel, answers: readonly Answer[], shared: number): void {
+  const prompts = answers.map(toPromptEntries);
+  prefill(model, prompts[0]?.slice(0, shared) ?? []);
+  for (let sequence = 1; sequence < prompts.length; sequence++) model.copySequence(0, sequence);
+  for (let start = 0; start < prompts.length; start += PREFILL_GROUP_SIZE) {
+    const group = prompts.slice(start, start + PREFILL_GROUP_SIZE);
+    const batch = group.flatMap((entries) => entries.slice(shared));
+    prefill(model, batch);
+  }
+}
+
+function prefill(model: LanguageModel, batch: readonly BatchEntry[]): void {
+  if (batch.length > 0) model.decode(batch);
+}
+
+function toPromptEntries({ prompt }: Answer, sequence: number): BatchEntry[] {
+  return [...prompt.subarray(0, -1)].map((token, position) => ({
+    token,
+    position,
+    sequences: [sequence],
+    needsLogits: false,
+  }));
+}
+
+function toLastEntry({ prompt, tokens }: Answer, sequence: number): BatchEntry {
+  return {
+    token: tokens.at(-1) ?? prompt.at(-1) ?? 0,
+    position: prompt.length + tokens.length - 1,
+    sequences: [sequence],
+    needsLogits: true,
+  };
+}
+
+/** Moves the last sequence into the gap, because llama.cpp splits a batch at every gap. */
+function removeSequence(model: LanguageModel, running: Answer[], sequence: number): void {
+  const last = running.pop();
+  if (last === undefined || sequence === running.length) return;
+  model.copySequence(running.length, sequence);
+  running[sequence] = last;
 }

@@ -8,7 +8,7 @@ export interface TaskResult {
   readonly generation?: {
     readonly text: string;
     readonly tokens: number;
-    /** Whether the answer reached the token limit. */
+    /** Whether the answer was cut off, in a loop or at the token limit. */
     readonly isTruncated: boolean;
   };
 }

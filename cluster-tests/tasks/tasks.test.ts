@@ -9,6 +9,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { makeScratch } from '../support/quantd.ts';
 import { compareResults, ResultLog } from './results.ts';
 import { extractAnswer, parseTaskSet } from './task-sets.ts';
+import { endsInLoop } from './word-problems.ts';
 
 test.each([
   ['3 + 4 = 7\n#### 1,250', 1250],
@@ -21,6 +22,18 @@ test.each([
   ['Nobody knows.', undefined],
 ])('extracts the answer of %j', (text, answer) => {
   expect(extractAnswer(text)).toBe(answer);
+});
+
+test.each([
+  [1, 63, false],
+  [1, 64, true],
+  [20, 63, false],
+  [20, 64, true],
+  [40, 119, false],
+  [40, 120, true],
+])('a cycle of %i tokens that fills %i is a loop: %s', (period, length, isLoop) => {
+  const cycles = Array.from({ length }, (_, at) => at % period);
+  expect(endsInLoop([100, 101, ...cycles])).toBe(isLoop);
 });
 
 test('a subset does not depend on the order or line endings of its file', () => {

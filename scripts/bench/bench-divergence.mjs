@@ -41,6 +41,9 @@ const CHUNKS = [
 const FIRST_POSITION = 16;
 const LATE_POSITION = 2048;
 const ANSWER_TOKENS_MAX = 384;
+const PARALLEL_ANSWERS = 16;
+// Some templates put today's date into their default system prompt.
+const SYSTEM_MESSAGE = { role: 'system', content: 'You are a helpful assistant.' };
 
 const { values: options, positionals } = parseArgs({
   allowPositionals: true,
@@ -61,8 +64,7 @@ if (files.length === 0 || options.work === undefined) {
 }
 if (!hasLlama()) process.exit(3);
 const { openModel } = await import('./bench-llama.mjs');
-const { generateAnswers } = await load('tasks/generate.ts');
-const { SEQUENCES, SEQUENCE_TOKENS } = await load('tasks/language-model.ts');
+const { createGenerationContext, generateAnswers } = await load('tasks/generate.ts');
 mkdirSync(options.work, { recursive: true });
 
 /** The numbers that `make` returns, from the work folder if they are there. */
@@ -81,7 +83,11 @@ async function lazyModel(file) {
   for await (const bytes of createReadStream(file, { highWaterMark: 2 ** 22 })) hash.update(bytes);
   let model;
   const open = () => {
-    model ??= openModel(file, Number(options.threads), CONTEXT_TOKENS);
+    model ??= openModel(file, Number(options.threads), {
+      tokens: CONTEXT_TOKENS,
+      sequences: 1,
+      kvCache: 'per-sequence',
+    });
     return model;
   };
   return { digest: hash.digest('hex'), open, close: () => model?.close() };
@@ -101,14 +107,17 @@ function answerQuestions(file, reference) {
   const questions = readFileSync(file, 'utf8').split(/\r?\n/).filter(Boolean);
   const key = [reference.digest, ANSWER_TOKENS_MAX, options.prefix, questions];
   const json = kept(key, Uint8Array, () => {
-    const model = openModel(source, Number(options.threads), SEQUENCE_TOKENS, SEQUENCES);
-    const requests = questions.map((question) => ({ question, answerPrefix: options.prefix }));
-    const chunks = [...generateAnswers(model, requests, ANSWER_TOKENS_MAX)].map(
-      ({ prompt, tokens }) => ({
-        tokens: [...prompt, ...tokens.slice(0, -1)],
-        first: prompt.length - 1,
-      }),
-    );
+    const context = createGenerationContext(PARALLEL_ANSWERS);
+    const model = openModel(source, Number(options.threads), context);
+    const requests = questions.map((content) => ({
+      messages: [SYSTEM_MESSAGE, { role: 'user', content }],
+      answerPrefix: options.prefix,
+    }));
+    const isAtLimit = (tokens) => tokens.length === ANSWER_TOKENS_MAX;
+    const chunks = [...generateAnswers(model, requests, isAtLimit)].map(({ prompt, tokens }) => ({
+      tokens: [...prompt, ...tokens.slice(0, -1)],
+      first: prompt.length - 1,
+    }));
     const texts = chunks.map(({ tokens }) => model.detokenize(tokens));
     writeFileSync(join(options.work, 'answers.txt'), texts.join('\n\n'));
     model.close();

@@ -27,29 +27,32 @@ const llama = {
   removeTokens: lib.func(
     'bool llama_memory_seq_rm(void *memory, int32 sequence, int32 from, int32 to)',
   ),
+  copyTokens: lib.func(
+    'void llama_memory_seq_cp(void *memory, int32 source, int32 target, int32 from, int32 to)',
+  ),
 };
 
 // Indexes of 32-bit words in llama_context_params.
-const [CONTEXT_TOKENS_WORD, BATCH_TOKENS_WORD, SEQUENCES_WORD] = [0, 1, 3];
+const CONTEXT_WORD = { tokens: 0, batch: 1, microBatch: 2, sequences: 3, cacheFlags: 35 };
+const KV_UNIFIED_FLAG = 1 << 8;
+const BATCH_TOKENS_MAX = 4096;
+const MICRO_BATCH_TOKENS = 1024;
 const TOKEN_BYTES_MAX = 256;
 
 /** @typedef {import('../../cluster-tests/tasks/language-model.ts').LanguageModel} LanguageModel */
 
 /**
- * @param {string} file @param {number} threads @param {number} contextTokens of each sequence
+ * @param {string} file @param {number} threads @param {LanguageModel['context']} options
  * @returns {LanguageModel & { predict(tokens: Int32Array, first: number): Float32Array }}
  */
-export function openModel(file, threads, contextTokens, sequences = 1) {
+export function openModel(file, threads, options) {
   const model = llama.load(file, llama.modelDefaults());
-  const params = llama.contextDefaults();
-  params.words[CONTEXT_TOKENS_WORD] = contextTokens * sequences;
-  params.words[BATCH_TOKENS_WORD] = contextTokens;
-  params.words[SEQUENCES_WORD] = sequences;
-  const context = model && llama.open(model, params);
+  const context = model && llama.open(model, createContextParams(options));
   if (!context) throw new Error(`llama.cpp cannot load ${file}`);
   llama.setThreads(context, threads, threads);
   const vocabulary = llama.vocabulary(model);
   const width = llama.vocabularySize(vocabulary);
+  const cache = llama.memory(context);
 
   /** @param {string} text @param {{ isChat: boolean }} options a template writes its own special tokens */
   function tokenize(text, { isChat }) {
@@ -60,23 +63,24 @@ export function openModel(file, threads, contextTokens, sequences = 1) {
   }
 
   /** @type {LanguageModel['decode']} */
-  function decode(batch, first) {
+  function decode(batch) {
     const code = llama.decode(context, {
       tokenCount: batch.length,
       tokens: Int32Array.from(batch, ({ token }) => token),
       embeddings: null,
       positions: Int32Array.from(batch, ({ position }) => position),
-      sequenceCounts: new Int32Array(batch.length).fill(1),
-      sequences: batch.map(({ sequence }) => Int32Array.of(sequence)),
-      wanted: new Int8Array(batch.length).fill(1, first),
+      sequenceCounts: Int32Array.from(batch, ({ sequences }) => sequences.length),
+      sequences: batch.map(({ sequences }) => Int32Array.from(sequences)),
+      wanted: Int8Array.from(batch, ({ needsLogits }) => Number(needsLogits)),
     });
     if (code !== 0) throw new Error(`llama_decode returned ${code}`);
-    return batch
-      .slice(first)
-      .map((_, at) => new Float32Array(koffi.view(llama.logits(context, first + at), 4 * width)));
+    return batch.flatMap(({ needsLogits }, at) =>
+      needsLogits ? [new Float32Array(koffi.view(llama.logits(context, at), 4 * width))] : [],
+    );
   }
 
   return {
+    context: options,
     tokenize: (text) => tokenize(text, { isChat: false }),
     tokenizeChat(messages, answerPrefix) {
       const template = llama.chatTemplate(model, null);
@@ -91,15 +95,25 @@ export function openModel(file, threads, contextTokens, sequences = 1) {
     isEnd: (token) => llama.isEnd(vocabulary, token),
     decode,
     truncate(sequence, length) {
-      if (!llama.removeTokens(llama.memory(context), sequence, length, -1))
+      if (!llama.removeTokens(cache, sequence, length, -1))
         throw new Error(`llama.cpp cannot rewind ${file}, which may be a recurrent model`);
     },
+    copySequence(from, to) {
+      llama.removeTokens(cache, to, -1, -1);
+      llama.copyTokens(cache, from, to, -1, -1);
+    },
+    clearCache: () => llama.clearMemory(cache, false),
     /** A row of log probabilities for each token from `first` on. */
     predict(tokens, first) {
-      llama.clearMemory(llama.memory(context), true);
-      const batch = [...tokens].map((token, position) => ({ token, position, sequence: 0 }));
+      llama.clearMemory(cache, true);
+      const batch = [...tokens].map((token, position) => ({
+        token,
+        position,
+        sequences: [0],
+        needsLogits: position >= first,
+      }));
       const rows = new Float32Array((tokens.length - first) * width);
-      for (const [at, logits] of decode(batch, first).entries())
+      for (const [at, logits] of decode(batch).entries())
         logSoftmax(logits, rows.subarray(at * width));
       return rows;
     },
@@ -108,6 +122,17 @@ export function openModel(file, threads, contextTokens, sequences = 1) {
       llama.free(model);
     },
   };
+}
+
+/** @param {LanguageModel['context']} options */
+function createContextParams({ tokens, sequences, kvCache }) {
+  const params = llama.contextDefaults();
+  params.words[CONTEXT_WORD.tokens] = tokens;
+  params.words[CONTEXT_WORD.batch] = Math.min(tokens, BATCH_TOKENS_MAX);
+  params.words[CONTEXT_WORD.microBatch] = MICRO_BATCH_TOKENS;
+  params.words[CONTEXT_WORD.sequences] = sequences;
+  if (kvCache === 'unified') params.words[CONTEXT_WORD.cacheFlags] |= KV_UNIFIED_FLAG;
+  return params;
 }
 
 /** @param {unknown} vocabulary @param {readonly number[]} tokens */

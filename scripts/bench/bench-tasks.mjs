@@ -2,6 +2,7 @@
 // DIR keeps every result, so the same command resumes, and another baseline needs no new run.
 //   node scripts/bench/bench-tasks.mjs ORIGINAL.gguf FILE… --tasks FILE.jsonl --work DIR
 //     --count N      the size of the subset (default: all tasks)
+//     --parallel N   how many answers are generated at a time; each has a KV cache of 1024 tokens (default: 16)
 //     --threads N
 // @ts-check
 import { availableParallelism } from 'node:os';
@@ -15,6 +16,7 @@ const { values, positionals: models } = parseArgs({
     tasks: { type: 'string' },
     work: { type: 'string' },
     count: { type: 'string' },
+    parallel: { type: 'string', default: '16' },
     threads: { type: 'string', default: String(availableParallelism()) },
   },
 });
@@ -32,7 +34,7 @@ const lines = compareModels({
   taskFile: values.tasks,
   taskCount: values.count === undefined ? undefined : Number(values.count),
   workFolder: values.work,
-  openModel: (file, tokens, sequences) =>
-    openModel(file, Number(values.threads), tokens, sequences),
+  parallel: Number(values.parallel),
+  openModel: (file, context) => openModel(file, Number(values.threads), context),
 });
 for await (const line of lines) console.log(line);
