@@ -15,7 +15,7 @@ import type { MultipleChoiceTask } from './task-sets.ts';
 
 /** Each choice is a sequence. */
 export const MULTIPLE_CHOICE_CONTEXT: ContextOptions = {
-  tokens: 4096,
+  tokens: 16384,
   sequences: 96,
   kvCache: 'unified',
 };

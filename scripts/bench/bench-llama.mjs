@@ -35,7 +35,7 @@ const llama = {
 // Indexes of 32-bit words in llama_context_params.
 const CONTEXT_WORD = { tokens: 0, batch: 1, microBatch: 2, sequences: 3, cacheFlags: 35 };
 const KV_UNIFIED_FLAG = 1 << 8;
-const BATCH_TOKENS_MAX = 4096;
+const BATCH_TOKENS_MAX = 16384;
 const MICRO_BATCH_TOKENS = 1024;
 const TOKEN_BYTES_MAX = 256;
 
@@ -64,6 +64,9 @@ export function openModel(file, threads, options) {
 
   /** @type {LanguageModel['decode']} */
   function decode(batch) {
+    // llama.cpp would abort.
+    if (batch.length > Math.min(options.tokens, BATCH_TOKENS_MAX))
+      throw new Error(`a batch of ${batch.length} tokens is too large: the texts are too long`);
     const code = llama.decode(context, {
       tokenCount: batch.length,
       tokens: Int32Array.from(batch, ({ token }) => token),
