@@ -12,7 +12,7 @@ export interface ContextOptions {
   /** The size of the KV cache, for all sequences together. */
   readonly tokens: number;
   readonly sequences: number;
-  /** In a unified cache, sequences can share tokens, but attention scans those of all sequences. */
+  /** In a unified cache, sequences can share tokens, but attention scans the whole cache. */
   readonly kvCache: 'unified' | 'per-sequence';
 }
 
