@@ -5,13 +5,14 @@
  */
 
 import { type ChildProcess, spawn } from 'node:child_process';
-import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Client } from '../../cli/client/client.ts';
 import { type ClusterClient, clusterClient } from '../../cli/client/cluster-client.ts';
 import type { ClusterView, InviteMade } from '../../proto/reports/cluster.ts';
 import { launcher, root } from './built.ts';
+import { openFiles } from './open-files.ts';
 
 // A machine that does much else still gets there; a hang does not hold up the others.
 const WAIT_MS_MAX = 60_000;
@@ -153,16 +154,8 @@ export function connectedNames(view: ClusterView): string[] {
 
 /** Every address at which a process listens for TCP or hears UDP, as `host:port`. */
 export function openPorts(pid: number): string[] {
-  const directory = `/proc/${pid}/fd`;
   const inodes = new Set(
-    readdirSync(directory).flatMap((fd) => {
-      try {
-        return /^socket:\[(\d+)\]$/.exec(readlinkSync(join(directory, fd)))?.[1] ?? [];
-      } catch {
-        // It was closed between the two looks.
-        return [];
-      }
-    }),
+    openFiles(pid).flatMap((file) => /^socket:\[(\d+)\]$/.exec(file)?.[1] ?? []),
   );
   const LISTENS = '0A';
   return ['tcp', 'tcp6', 'udp', 'udp6'].flatMap((protocol) =>

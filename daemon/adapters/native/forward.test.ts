@@ -1,6 +1,5 @@
 /** @module-tag long */
 
-import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -17,6 +16,7 @@ import {
   writeSmallLayer,
 } from '../../../cluster-tests/reference/small-layer.ts';
 import { addonPath } from '../../../cluster-tests/support/built.ts';
+import { openFiles } from '../../../cluster-tests/support/open-files.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { sumsBytes } from '../../core/importance/statistics.ts';
 import { planRegisters } from '../../core/models/forward/registers.ts';
@@ -400,9 +400,7 @@ test.runIf(process.platform === 'linux')('a layer keeps no file open', async () 
   const prepared = await prepare(forward, writeSmallLayer(own));
   await prepared.run(jobOf(prepared, ubatchOf(1, 2)));
   expect(readFileSync('/proc/self/maps', 'utf8')).toContain(own);
-  expect(execFileSync('ls', ['-l', `/proc/${process.pid}/fd`], { encoding: 'utf8' })).not.toContain(
-    own,
-  );
+  expect(openFiles(process.pid).filter((file) => file.includes(own))).toEqual([]);
   prepared.close();
 });
 
