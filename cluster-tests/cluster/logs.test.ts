@@ -47,15 +47,20 @@ const messages = (log: readonly LogEntry[], way: 'sent' | 'got'): string[] =>
 
 describe('two machines that log their messages', () => {
   const nas = (): string => join(scratch.path, 'nas');
-  const encoder = (): string => join(scratch.path, 'tower');
+  const tower = (): string => join(scratch.path, 'tower');
   let token = '';
 
   beforeAll(async () => {
-    const args = ['--threads', '1', '--listen', '127.0.0.1:0', '--name'];
-    const coordinator = await startDaemon(['up', ...args, 'nas'], { data: nas(), environment });
+    const args = ['--listen', '127.0.0.1:0', '--name'];
+    // Without threads the coordinator leases every task, so the worker's share does not depend on timing.
+    const coordinator = await startDaemon(['up', ...args, 'nas', '--threads', '0'], {
+      data: nas(),
+      environment,
+    });
     token = coordinator.token;
-    const worker = await startDaemon(['join', token, ...args, 'tower'], {
-      ...{ data: encoder(), environment },
+    const worker = await startDaemon(['join', token, ...args, 'tower', '--threads', '1'], {
+      data: tower(),
+      environment,
     });
     const isThere = (view: Parameters<typeof connectedNames>[0]): boolean =>
       connectedNames(view).includes('tower');
@@ -89,7 +94,7 @@ describe('two machines that log their messages', () => {
   });
 
   test('record the same messages, sizes and run at both ends', async () => {
-    const [here, there] = [await logOf(nas()), await logOf(encoder())];
+    const [here, there] = [await logOf(nas()), await logOf(tower())];
     const leases = messages(here, 'sent').filter((each) => each.startsWith('call lease'));
     expect(leases.length).toBeGreaterThan(10);
     expect(messages(there, 'got')).toEqual(messages(here, 'sent'));
@@ -105,13 +110,13 @@ describe('two machines that log their messages', () => {
 
   test('never record tokens, keys or invites', () => {
     const { secret, networkKey } = decodeToken(token, cryptography.sha256, Date.now());
-    const keys = [nas(), encoder()].map((data) => readFileSync(join(data, 'identity')));
+    const keys = [nas(), tower()].map((data) => readFileSync(join(data, 'identity')));
     const secrets = [secret, networkKey, ...keys].flatMap((bytes) => [
       ...(['hex', 'base64', 'base64url'] as const).map((form) => Buffer.from(bytes).toString(form)),
       // As a list of numbers.
       bytes.join(','),
     ]);
-    for (const data of [nas(), encoder()]) {
+    for (const data of [nas(), tower()]) {
       const files = readdirSync(join(data, 'log'));
       const text = files.map((file) => readFileSync(join(data, 'log', file), 'utf8')).join('');
       expect(text.length).toBeGreaterThan(1000);
