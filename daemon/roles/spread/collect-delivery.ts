@@ -8,6 +8,7 @@
  */
 
 import type { Delivery } from '../../../proto/assignment.ts';
+import { compatVersionOf } from '../../../proto/corrections.ts';
 import { hex } from '../../../proto/encoding/bytes.ts';
 import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
@@ -61,9 +62,11 @@ export async function collectOutputs(
 ): Promise<{ imatrix: Imatrix; blocks: BlockPlan }> {
   const { delivery, senders, remakesQuickBlocks, mayReplace } = collection;
   const { spec, source, ports, report, progress, drain } = run;
+  // Record first: an imatrix without a record would pass for the remains of a run of 0.4.0.
+  const compatVersion = compatVersionOf(spec.source.corrections);
+  await recordOutputs(spec.outDir, spec.expected.files, { ...spec.request, compatVersion }, ports);
   const imatrix = await collectMatrix(run, collection);
   const blocks = await planDelivered(run, delivery, imatrix.importance);
-  await recordOutputs(spec.outDir, spec.expected.files, spec.request, ports);
   const directory = await ports.openOutputs(spec.outDir);
   const outputs: CollectedOutput[] = [];
   try {
