@@ -1,11 +1,13 @@
 /**
- * Goal: mixes, refined blocks and scores come through a delivery unchanged, and a spread release can be extended.
+ * Goal: mixes, refined blocks and scores come through a delivery unchanged, and a spread release can be resumed
+ * and extended.
  * Method: the coordinator's own machine takes the run, through the same steps as a member.
  *
  * @module-tag long
  */
 
-import { existsSync, mkdirSync, rmdirSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
+import { dirname } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { OUTPUT_RECORDS_FILE } from '../../proto/formats/output-records.ts';
 import { digestsOf, startRun } from '../support/cluster-run.ts';
@@ -46,6 +48,16 @@ test("a release that stops as it begins to collect resumes with today's method",
   expect(digestsOf(queue.at('resumed', 'a-GGUF'))).toEqual(
     digestsOf(queue.at('undisturbed', 'a-GGUF')),
   );
+});
+
+test('a release that 0.6.0 began is still recorded with that version', async () => {
+  const record = queue.at('begun', 'a-GGUF', OUTPUT_RECORDS_FILE);
+  const files = [{ file: 'a-Q8_0.gguf', version: '0.6.0' }];
+  mkdirSync(dirname(record), { recursive: true });
+  writeFileSync(record, JSON.stringify({ v: 1, files }));
+  const spread = [...queue.release('begun'), '--no-score', '--spread', '--type', 'Q8_0'];
+  expect((await mustRunQuantd(spread)).stdout).not.toContain('not spread');
+  expect(JSON.parse(readFileSync(record, 'utf8'))).toMatchObject({ files });
 });
 
 test('an ordinary run can add a type to a --spread release', async () => {
