@@ -32,7 +32,7 @@ soakTest(
   600_000,
 );
 
-test("a release that stops as it begins to collect resumes with today's method", async () => {
+test('a release interrupted during collection resumes with the same bytes', async () => {
   await mustRunQuantd([...queue.release('undisturbed'), ...best]);
   const spread = [...queue.release('resumed'), ...best, '--spread'];
   const data = queue.at('data');
@@ -50,7 +50,7 @@ test("a release that stops as it begins to collect resumes with today's method",
   );
 });
 
-test('a release that 0.6.0 began is still recorded with that version', async () => {
+test('a release begun by 0.6.0 keeps that version in its record', async () => {
   const record = queue.at('begun', 'a-GGUF', OUTPUT_RECORDS_FILE);
   const files = [{ file: 'a-Q8_0.gguf', version: '0.6.0' }];
   mkdirSync(dirname(record), { recursive: true });

@@ -8,7 +8,6 @@
  */
 
 import type { Delivery } from '../../../proto/assignment.ts';
-import { compatVersionOf } from '../../../proto/corrections.ts';
 import { hex } from '../../../proto/encoding/bytes.ts';
 import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
@@ -32,8 +31,8 @@ import { TaskRunner } from '../quantize/task-runner.ts';
 import { type Imatrix, toImportance } from '../runs/imatrix/run-imatrix.ts';
 import { writeImatrix } from '../runs/imatrix/write-imatrix.ts';
 import type { Run } from '../runs/open-run.ts';
-import { recordOutputs } from '../runs/output-records.ts';
 import { type BlockPlan, layOut, planEvent, planRequest, summarize } from '../runs/plan-blocks.ts';
+import { claimOutputs } from '../runs/preflight.ts';
 import { outputFaults } from '../shared/faults.ts';
 import { type CollectedOutput, holdsExtent, MissingBlocks } from './missing-blocks.ts';
 import { type Senders, wholeFile } from './senders.ts';
@@ -62,9 +61,9 @@ export async function collectOutputs(
 ): Promise<{ imatrix: Imatrix; blocks: BlockPlan }> {
   const { delivery, senders, remakesQuickBlocks, mayReplace } = collection;
   const { spec, source, ports, report, progress, drain } = run;
-  // Record first: an imatrix without a record would pass for the remains of a run of 0.4.0.
-  const compatVersion = compatVersionOf(spec.source.corrections);
-  await recordOutputs(spec.outDir, spec.expected.files, { ...spec.request, compatVersion }, ports);
+  // Claim first: an imatrix without a record would pass for the remains of a run of 0.4.0.
+  // Existing files are checked by `openAssembler`, which may replace them.
+  await claimOutputs({ ...spec, expected: { ...spec.expected, named: [] } }, ports);
   const imatrix = await collectMatrix(run, collection);
   const blocks = await planDelivered(run, delivery, imatrix.importance);
   const directory = await ports.openOutputs(spec.outDir);
