@@ -1,10 +1,10 @@
-// Soak: what takes longer than every commit should wait. The last result of each part is kept in
-// docs/internals/soak.md.
+// Soak: what takes longer than every commit should wait. docs/internals/soak.md describes the parts,
+// and the results are appended to build/soak-results.tsv.
 //   npm run soak                  all of it, in several hours
 //   npm run soak -- 3 7           some parts, by their numbers in that page
 import { spawnSync } from 'node:child_process';
 import { randomInt } from 'node:crypto';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, readFileSync } from 'node:fs';
 import { cpus } from 'node:os';
 import { fileURLToPath } from 'node:url';
 import { provide } from './debian-packages.mjs';
@@ -188,7 +188,7 @@ const parts = [
   ],
 ];
 
-const page = `${root}/docs/internals/soak.md`;
+const table = `${root}/build/soak-results.tsv`;
 const chosen = process.argv.slice(2).map(Number);
 const unknown = chosen.find((number) => parts[number - 1] === undefined);
 if (unknown !== undefined) {
@@ -209,6 +209,7 @@ const commit = git.stdout.trim();
 const machine = `${cpus()[0]?.model ?? 'unknown CPU'}, ${cpus().length} cores`;
 const seed = process.env.QUANTD_TEST_SEED ?? String(randomInt(2, 2 ** 31));
 console.log(`soak: property tests use QUANTD_TEST_SEED=${seed}`);
+const results = [];
 let failed = 0;
 for (const [index, [name, ...command]] of parts.entries()) {
   if (chosen.length > 0 && !chosen.includes(index + 1)) continue;
@@ -224,33 +225,12 @@ for (const [index, [name, ...command]] of parts.entries()) {
   });
   if (status !== 0) failed++;
   const result = status === 0 ? 'passed' : `FAILED with seed ${seed}`;
-  // At once: the next part may take half an hour, and end the machine.
-  writePage(name, `${result} | ${seconds} s | ${commit} | ${machine} |`);
+  const row = [index + 1, name, result, `${seconds} s`, commit, machine];
+  results.push(row.slice(0, 4).join('  '));
+  // The row is written at once, because the next part may take hours or be interrupted.
+  appendFileSync(table, `${[new Date().toISOString(), ...row].join('\t')}\n`);
 }
-console.log(readFileSync(page, 'utf8'));
+console.log(`\nsoak of ${commit} on ${machine}, with Node ${process.versions.node}`);
+console.log(results.join('\n'));
+console.log(`These results were added to ${table}`);
 process.exit(failed);
-
-/** Writes a new result of one part beside the last of the others. */
-function writePage(name, result) {
-  const rows = new Map();
-  for (const line of readFileSync(page, 'utf8').split('\n')) {
-    const [, number, part, ...rest] = line.split('|').map((cell) => cell.trim());
-    if (/^\d+$/.test(number ?? '')) rows.set(part, rest.join(' | ').trim());
-  }
-  rows.set(name, result);
-  const text = [
-    '# The last soak',
-    '',
-    `Made by \`npm run soak\`, with Node ${process.versions.node}; the table of the first part is`,
-    '[quantizers-result.md](quantizers-result.md). Some times include other work on the same machine.',
-    'Results with a remark were entered by hand.',
-    '',
-    '| | part | result | time | commit | machine |',
-    '|---|---|---|---|---|---|',
-    ...parts.map(([part], index) => {
-      return `| ${index + 1} | ${part} | ${rows.get(part) ?? 'not run | | | |'}`;
-    }),
-    '',
-  ];
-  writeFileSync(page, text.join('\n'));
-}
