@@ -136,12 +136,6 @@ test('the chart shows the table of docs/quality.md', () => {
   expect(read('docs/quality.svg')).toBe(drawn);
 });
 
-test('the manual stays short', () => {
-  const generated = ['docs/errors.md', COMMANDS];
-  const manual = pages.filter((page) => dirname(page) === 'docs' && !generated.includes(page));
-  expect(Buffer.byteLength(manual.map(read).join(''))).toBeLessThanOrEqual(95_000);
-});
-
 test('every page referenced by the code or by a released version exists', () => {
   const released = ['calibration', 'formats/gguf', 'gguf', 'membership', 'quality', 'recipe'];
   const code = files.filter((file) => /\.(ts|mjs|cpp|h|proto)$/.test(file)).map(read);

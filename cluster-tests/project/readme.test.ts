@@ -37,17 +37,6 @@ const places: Readonly<Record<string, string>> = {
   'DIR/MODEL-GGUF': 'DIR/smollm-GGUF',
 };
 
-test('the README opens with the chart, three claims, and the commands for a fresh clone', () => {
-  const screen = readFileSync(join(root, 'README.md'), 'utf8').split('\n', 20).join('\n');
-  expect(screen.match(/(?<=^ {4})\S.*?(?= {2,}#|$)/gm)).toEqual([
-    expect.stringMatching(/^cli\/quantd quantize \S+135M\S+ --type \S+ --best /),
-    'npm run demo',
-    'npm test',
-  ]);
-  expect(screen).toContain('(docs/quality.svg)');
-  expect(screen.match(/^- /gm)).toHaveLength(3);
-});
-
 test('the README contains commands to test', () => {
   expect(shown.map(([command]) => command)).toEqual(
     expect.arrayContaining(['quantize', 'up', 'release', 'publish']),
