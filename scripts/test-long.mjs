@@ -1,94 +1,66 @@
-// Long tests: runs the tests that are tagged `long`, and the gated checks whose inputs have changed.
+// Long tests: runs the checks of the kernels, and the tests that are tagged `long`.
 //   npm run test:long
-//   npm run test:long -- --all            also the checks that have passed with these inputs
-//   npm run test:long -- browser nat      only these checks
+//   npm run test:long -- downloads wine      only these areas: `kernels`, `macos`, or a part of the path of test files
 // @ts-check
 import { spawnSync } from 'node:child_process';
-import { parseArgs } from 'node:util';
 import { provide } from './debian-packages.mjs';
 import { setup } from './setup.mjs';
-import {
-  digestInputs,
-  gatedChecks,
-  RECORD,
-  readPasses,
-  recordResult,
-} from './testing/gated-checks.mjs';
 import { runTests } from './testing/run-tests.mjs';
 import { hasLong, testFiles } from './testing/test-files.mjs';
 
-/** @typedef {import('./testing/test-report.mjs').Outcome} Outcome */
+/** These checks compile the kernels in other ways, so they are scripts instead of test files. */
+const SCRIPTS = {
+  kernels: 'scripts/kernel-checks.mjs',
+  macos: 'scripts/packaging/check-macos.mjs',
+};
 
-const { values, positionals: named } = parseArgs({
-  options: { all: { type: 'boolean' } },
-  allowPositionals: true,
-});
-const names = gatedChecks.map(({ name }) => name);
-if (!named.every((name) => names.includes(name))) {
-  console.error(`test:long: the checks are ${names.join(', ')}`);
+/** The Debian packages for each command that some test needs. */
+const TOOLS = {
+  ip: ['iproute2'],
+  nft: ['nftables'],
+  tmux: ['tmux'],
+  zsh: ['zsh'],
+  fish: ['fish'],
+  // exFAT is a file system without sockets.
+  'mount.exfat-fuse': ['exfat-fuse'],
+  'mkfs.exfat': ['exfatprogs'],
+  'aarch64-linux-gnu-g++': ['g++-aarch64-linux-gnu'],
+  'qemu-aarch64': ['qemu-user'],
+  'clang++-14': ['clang-14', 'libclang-rt-14-dev'],
+  'llvm-objdump': ['llvm'],
+  wine: ['wine', 'wine64'],
+  chromium: ['chromium', 'fonts-dejavu-core'],
+};
+
+// A script exits with this status after it has said which tool to install.
+const TOOL_MISSING = 3;
+
+/** An area may be named in the plural. @param {string} area @param {string} name */
+const isInArea = (area, name) => name.includes(area.replace(/s$/, ''));
+
+/** @param {string} script */
+function runScript(script) {
+  const { status } = spawnSync(process.execPath, [script], { stdio: 'inherit' });
+  return status === 0 || (status === TOOL_MISSING && process.env.CI === undefined);
+}
+
+const areas = process.argv.slice(2);
+const longFiles = testFiles().filter(hasLong);
+const names = [...Object.keys(SCRIPTS), ...longFiles];
+const unknown = areas.find((area) => !names.some((name) => isInArea(area, name)));
+if (unknown !== undefined) {
+  console.error(
+    `test:long: "${unknown}" is neither kernels, macos, nor in the path of a long test`,
+  );
   process.exit(2);
 }
+/** @param {string} name */
+const isChosen = (name) => areas.length === 0 || areas.some((area) => isInArea(area, name));
 
-/** @param {{ name: string, digest: string }} check */
-function isDue({ name, digest }) {
-  if (named.length > 0) return named.includes(name);
-  if (values.all || readPasses()[name] !== digest) return true;
-  console.log(`check ${name}: skipped, because ${RECORD} records a pass with the same inputs`);
-  return false;
-}
-
-/** @param {import('./testing/gated-checks.mjs').Check} check @returns {Outcome} */
-function installAndRunScript({ script, tools = {} }) {
-  const hasTools = provide(Object.keys(tools), Object.values(tools).flat());
-  const status = script ? spawnSync(process.execPath, [script], { stdio: 'inherit' }).status : 0;
-  // The script has said which tool to install.
-  if (status === 3 && process.env.CI === undefined) return 'incomplete';
-  if (status !== 0) return 'failed';
-  return hasTools ? 'passed' : 'incomplete';
-}
-
-/**
- * Records a check's result as soon as its last part has ended, so that an interrupted run keeps it.
- * @param {(typeof due)[number]} check @param {Outcome} outcome of its script, or of one of its files
- */
-function addOutcome({ name, tests, digest, outcomes }, outcome) {
-  outcomes.push(outcome);
-  if (outcome === 'failed') {
-    recordResult(name, undefined);
-    console.log(`check ${name}: failed`);
-  } else if (outcomes.filter((each) => each === 'passed').length === 1 + tests.length) {
-    recordResult(name, digest);
-    console.log(`check ${name}: passed; commit ${RECORD}`);
-  }
-}
-
-// The digests come first, so that an edit during the run is not recorded as tested.
-const due = gatedChecks
-  .map((check) => ({
-    ...check,
-    digest: digestInputs(check),
-    outcomes: /** @type {Outcome[]} */ ([]),
-  }))
-  .filter(isDue);
 await setup({ dev: true });
-provide(['ip', 'nft'], ['iproute2', 'nftables']);
-provide(['tmux', 'zsh', 'fish'], ['tmux', 'zsh', 'fish']);
-// exFAT is a file system without sockets.
-provide(['mount.exfat-fuse', 'mkfs.exfat'], ['exfat-fuse', 'exfatprogs']);
-for (const check of due) addOutcome(check, installAndRunScript(check));
-
-const gated = gatedChecks.flatMap(({ tests }) => tests);
-const ungated =
-  named.length > 0 ? [] : testFiles().filter((file) => hasLong(file) && !gated.includes(file));
-const { hasPassed } = await runTests([...ungated, ...due.flatMap(({ tests }) => tests)], 'long', {
-  onResult({ file, outcome }) {
-    const check = due.find(({ tests }) => tests.includes(file));
-    if (check !== undefined) addOutcome(check, outcome);
-  },
-});
-
-for (const { name, digest } of due) {
-  if (readPasses()[name] !== digest)
-    console.log(`check ${name}: no pass is recorded, because it failed or did not run completely`);
-}
-process.exitCode = hasPassed && !due.some(({ outcomes }) => outcomes.includes('failed')) ? 0 : 1;
+provide(Object.keys(TOOLS), Object.values(TOOLS).flat());
+const scripts = Object.entries(SCRIPTS).filter(([name]) => isChosen(name));
+const failedScripts = scripts.filter(([, script]) => !runScript(script));
+const { hasPassed } = await runTests(longFiles.filter(isChosen), 'long');
+for (const [, script] of failedScripts) console.log(`FAILED  ${script}`);
+process.exitCode = hasPassed && failedScripts.length === 0 ? 0 : 1;

@@ -28,9 +28,8 @@ const LANES = [
  * @param {'long' | '!long'} tags
  * @param {object} [options]
  * @param {string[][]} [options.lanes] the options of each vitest process
- * @param {(result: FileResult) => void} [options.onResult] called as each file ends
  */
-export async function runTests(files, tags, { lanes = LANES, onResult = () => {} } = {}) {
+export async function runTests(files, tags, { lanes = LANES } = {}) {
   if (!existsSync(vitest)) {
     console.error('packages are missing; install them: npm ci');
     process.exit(3);
@@ -38,15 +37,15 @@ export async function runTests(files, tags, { lanes = LANES, onResult = () => {}
   // Without a file, vitest would run all of them.
   if (files.length === 0) return { hasPassed: true, results: [] };
   const args = [`--tags-filter=${tags}`, ...files];
-  const runs = await Promise.all(lanes.map((lane) => runLane([...lane, ...args], onResult)));
+  const runs = await Promise.all(lanes.map((lane) => runLane([...lane, ...args])));
   const results = runs.flatMap((run) => run.results).sort((a, b) => b.seconds - a.seconds);
   writeTimes(results, tags === 'long' ? 'long-test-times.tsv' : 'test-times.tsv');
   printSummary(results);
   return { hasPassed: results.length > 0 && runs.every(({ status }) => status === 0), results };
 }
 
-/** @param {string[]} args @param {(result: FileResult) => void} onResult */
-async function runLane(args, onResult) {
+/** @param {string[]} args */
+async function runLane(args) {
   const reporters = ['--reporter=default', '--reporter=./scripts/testing/test-report.mjs'];
   const child = spawn(
     process.execPath,
@@ -63,11 +62,7 @@ async function runLane(args, onResult) {
   /** @type {FileResult[]} */
   const results = [];
   const report = /** @type {import('node:stream').Readable} */ (child.stdio[REPORT_FD]);
-  createInterface(report).on('line', (line) => {
-    const result = JSON.parse(line);
-    results.push(result);
-    onResult(result);
-  });
+  createInterface(report).on('line', (line) => results.push(JSON.parse(line)));
   const [status] = await once(child, 'close');
   return { status, results };
 }

@@ -27,7 +27,7 @@ export const isLong = (file) => /^(\/\*\*| \*) @module-tag long\b/m.test(read(fi
 export const hasLong = (file) => isLong(file) || /\btags: .*'long'/.test(read(file));
 
 /** The file and the source files that it imports, directly or not. Type imports do not count. */
-export function listImports(file) {
+function listImports(file) {
   const files = new Set([file]);
   for (const path of files) {
     const imports = read(path).matchAll(

@@ -3,7 +3,7 @@
 import { writeFileSync } from 'node:fs';
 
 /**
- * @typedef {'passed' | 'failed' | 'incomplete'} Outcome
+ * @typedef {'passed' | 'failed'} Outcome
  * @typedef {{ name: string, state: string, seconds: number }} TestResult
  * @typedef {{ file: string, outcome: Outcome, seconds: number, tests: TestResult[], errors: string[] }} FileResult
  * @typedef {import('vitest/node').TestModule} TestModule
@@ -13,12 +13,10 @@ export const REPORT_FD = 3;
 
 export default class TestReport {
   #isLong = false;
-  #isCleanRun = () => true;
 
   /** @param {import('vitest/node').Vitest} vitest */
   onInit(vitest) {
     this.#isLong = vitest.config.tagsFilter?.join() === 'long';
-    this.#isCleanRun = () => vitest.state.getUnhandledErrors().length === 0;
   }
 
   /** @param {TestModule} module */
@@ -32,15 +30,9 @@ export default class TestReport {
     const tests = [...module.children.allTests()].filter(
       ({ tags }) => tags.includes('long') === this.#isLong,
     );
-    const required = tests.filter(({ tags }) => !tags.includes('soak'));
-    const isComplete =
-      this.#isCleanRun() &&
-      required.length > 0 &&
-      required.every((test) => test.result().state === 'passed');
-    const unlessFailed = isComplete ? 'passed' : 'incomplete';
     return {
       file: module.relativeModuleId,
-      outcome: module.ok() ? unlessFailed : 'failed',
+      outcome: module.ok() ? 'passed' : 'failed',
       seconds: (collectDuration + setupDuration + duration) / 1000,
       tests: tests.map((test) => ({
         name: test.fullName,
