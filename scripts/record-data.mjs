@@ -3,18 +3,11 @@
 //
 // It runs in namespaces of its own: /srv is an empty folder there, so that no path of this machine is
 // in the data, and a disk is as small as it has to be for outputs to go to another machine.
-// The record stays small by leaving out what earlier ones cover and has not changed since: method 1 and tuning.
+// The record stays small by leaving out what earlier ones cover and has not changed since: method 1, tuning,
+// and `--best` killed with a local source.
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import {
-  cpSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -32,7 +25,6 @@ const ADDRESS = '127.0.0.1:21861';
 const TTL = '3660d';
 // Enough for the chunks that are asked for below.
 const TEXT_BYTES = 1500;
-const JOURNAL_HEAD_BYTES = 48;
 
 const recipes = {
   'every-field.toml': `# Every field that a recipe of version 1 can have.
@@ -80,7 +72,7 @@ if (checkout === undefined) {
 }
 const program = resolve(checkout, 'cli/quantd');
 const { version } = JSON.parse(readFileSync(resolve(checkout, 'package.json'), 'utf8'));
-const { interruptedBest, prunedRelease } = await load('released/streams.ts');
+const { prunedRelease } = await load('released/streams.ts');
 if (process.env[INSIDE] === undefined) enter();
 else await record();
 
@@ -176,34 +168,7 @@ async function leaveCorrected() {
   delete process.env.QUANTD_ISA;
 }
 
-/** Kills `--best` once it has stored the blocks of its first window. No event says when that is. */
-async function killBestWithBlocks() {
-  const journal = `/srv/unfinished/best/.quantd/${MIX_SOURCE}-Q2_K_MIXR.gguf.runs`;
-  const polling = setInterval(() => {
-    const bytes = statSync(journal, { throwIfNoEntry: false })?.size ?? 0;
-    if (bytes <= JOURNAL_HEAD_BYTES) return;
-    clearInterval(polling);
-    end('shed', 'SIGKILL');
-  }, 1);
-  const args = ['quantize', MIX_SOURCE, ...interruptedBest(version), '--out', 'unfinished/best'];
-  const { last } = await quantd('shed', args).finally(() => clearInterval(polling));
-  if (last.type === 'done') throw new Error('--best was done before it was killed');
-}
-
-/** Kills both machines of a cluster when `--best` has calibrated, and the Gram matrices are at the worker. */
-async function killClusterBest() {
-  process.env.QUANTD_ISA = 'scalar';
-  // A coordinator without threads gives every layer to its worker.
-  const { invite } = await startDaemon('barn', UP, 0);
-  await startDaemon('stable', ['join', invite.token]);
-  const args = ['quantize', MIX_SOURCE, ...interruptedBest(version), '--out', 'unfinished/cluster'];
-  const { last } = await quantd('barn', args, ({ type }) => {
-    if (type === 'plan') for (const machine of ['barn', 'stable']) end(machine, 'SIGKILL');
-  });
-  if (last.type === 'done') throw new Error('the cluster was done before it was killed');
-}
-
-/** Kills a measurement, a run of `--best`, and an output whose measurement is complete. */
+/** Kills a measurement, and an output whose measurement is complete. */
 async function leaveUnfinished() {
   // The slowest kernels, so that there is a middle to be killed in.
   process.env.QUANTD_ISA = 'scalar';
@@ -216,7 +181,6 @@ async function leaveUnfinished() {
     '--out',
     'unfinished/matrix.gguf',
   ]);
-  await killBestWithBlocks();
   const quantize = ['quantize', SOURCE, ...MEASURED, '--out', 'unfinished', '--threads', '1'];
   // What is under way when a run is told to end is durable; what a killed one wrote since is not.
   await quantd('desk', quantize, (event, command) => {
@@ -236,7 +200,6 @@ async function record() {
   await releaseBest();
   await leaveCorrected();
   await leaveUnfinished();
-  await killClusterBest();
 
   const folder = join(root, 'fixtures/released', version);
   mkdirSync(folder, { recursive: true });
@@ -251,9 +214,6 @@ async function record() {
     'releases',
     'finished',
     'begun',
-    'shed',
-    'barn',
-    'stable',
     'unfinished',
   ];
   const kept = [...folders, 'token', 'text.txt', ...Object.keys(recipes)];

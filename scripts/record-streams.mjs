@@ -4,60 +4,85 @@
 //
 // CHECKOUT is that version's, set up. /srv has to be empty, so that no path of this machine is in the data.
 import { execFileSync, spawn } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { readFileSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import { load, root } from './load.mjs';
 
+// The head of a journal, and the record of its kernels.
+const EMPTY_JOURNAL_BYTES = 88;
+
 const checkout = resolve(process.argv[2] ?? '');
-const { STREAMS, STREAMED_MODEL, RECORDED_IN, streamedRepository } =
+const { version } = JSON.parse(readFileSync(join(checkout, 'package.json'), 'utf8'));
+const { listStreams, POOLED, STREAMED_MODEL, RECORDED_IN, streamedRepository } =
   await load('released/streams.ts');
 const { startHub } = await load('support/hub/loopback-hub.ts');
 const hub = await startHub(streamedRepository(join(root, 'fixtures')));
 
-/** @param {{ name: string, download: number, options: string[] }} stream */
-async function killHalfway({ name, download, options }) {
-  const data = join(RECORDED_IN, name);
-  const args = ['quantize', STREAMED_MODEL, '--hub-url', hub.url, '--stream', '--yes', '--json'];
-  const places = ['--data', data, '--out', `${data}-out`];
-  const command = spawn(
-    process.execPath,
-    [join(checkout, 'cli/quantd'), ...args, ...options, ...places],
-    {
-      // The slowest kernels, so that there is a middle to be killed in.
-      env: { ...process.env, QUANTD_ISA: 'scalar' },
-      stdio: ['ignore', 'pipe', 'inherit'],
-    },
-  );
+/** Yields the events of a command. @param {string} name of its data directory @param {string[]} args */
+async function* run(name, args) {
+  const words = [join(checkout, 'cli/quantd'), ...args, '--data', join(RECORDED_IN, name)];
+  const command = spawn(process.execPath, [...words, '--json'], {
+    // The slowest kernels, so that there is a middle to be killed in.
+    env: { ...process.env, QUANTD_ISA: 'scalar', HF_ENDPOINT: hub.url },
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
+  for await (const line of createInterface({ input: command.stdout })) yield JSON.parse(line);
+}
+
+/** @param {{ name: string, options: string[] }} stream */
+function stream({ name, options }) {
+  const out = join(RECORDED_IN, `${name}-out`);
+  return run(name, ['quantize', STREAMED_MODEL, '--stream', '--yes', '--out', out, ...options]);
+}
+
+/** @param {string} name */
+function kill(name) {
+  const lock = readFileSync(join(RECORDED_IN, name, 'lock'), 'utf8');
+  process.kill(Number.parseInt(lock, 10), 'SIGKILL');
+}
+
+/** @param {{ name: string, download: number, options: string[] }} wanted */
+async function killHalfway(wanted) {
+  const { name, download } = wanted;
   let [starts, isKilled] = [0, false];
-  for await (const line of createInterface({ input: command.stdout })) {
-    const { type, stage, bytesDone, bytesTotal } = JSON.parse(line);
+  for await (const { type, stage, bytesDone, bytesTotal } of stream(wanted)) {
     if (type === 'done') throw new Error(`${name} was over before it was killed`);
     if (type !== 'progress' || stage !== 'stream' || isKilled) continue;
     // Each download reports its start twice.
     if (bytesDone === 0) starts++;
     isKilled = starts > 2 * (download - 1) && bytesDone > bytesTotal / 4;
-    if (isKilled)
-      process.kill(Number.parseInt(readFileSync(join(data, 'lock'), 'utf8'), 10), 'SIGKILL');
+    if (isKilled) kill(name);
   }
   if (!isKilled) throw new Error(`${name} has failed`);
 }
 
-for (const stream of STREAMS) await killHalfway(stream);
+/** No event says when the first blocks are stored, so this watches their journal. */
+async function killPooled() {
+  const { name, worker } = POOLED;
+  const up = ['up', '--listen', '127.0.0.1:0', '--name', name, '--threads', '1'];
+  const { invite } = (await run(name, up).next()).value;
+  await run(worker, ['join', invite.token, '--name', worker, '--threads', '1']).next();
+  const journal = join(RECORDED_IN, `${name}-out/.quantd/streamed-Q2_K_MIXR.gguf.runs`);
+  const polling = setInterval(() => {
+    const bytes = statSync(journal, { throwIfNoEntry: false })?.size ?? 0;
+    if (bytes <= EMPTY_JOURNAL_BYTES) return;
+    clearInterval(polling);
+    for (const machine of [name, worker]) kill(machine);
+  }, 1);
+  for await (const { type, text } of stream(POOLED)) {
+    if (type === 'notice') console.log(text);
+    if (type === 'done') throw new Error(`${name} was over before it was killed`);
+  }
+}
+
+for (const wanted of listStreams(version)) await killHalfway(wanted);
+await killPooled();
 await hub.close();
-const { version } = JSON.parse(readFileSync(join(checkout, 'package.json'), 'utf8'));
 const archive = join(root, 'fixtures/released', version, 'streams.tar.gz');
-// The records of the runs name this hub's port, and the downloads would be most of the archive.
-const omitted = ['runs', 'hub', 'log', 'lock', 'api.sock'].map((name) => `--exclude=${name}`);
-execFileSync('tar', [
-  '--create',
-  '--gzip',
-  '--sparse',
-  '--file',
-  archive,
-  '-C',
-  RECORDED_IN,
-  ...omitted,
-  '.',
-]);
+// The records of the runs name this hub's port, and the downloaded files would be most of the archive.
+const downloads = ['files', 'parts', 'segments'].map((folder) => `hub/*/*/${folder}`);
+const omitted = ['runs', ...downloads, 'log', 'lock', 'api.sock'];
+const options = ['--create', '--gzip', '--sparse', ...omitted.map((name) => `--exclude=${name}`)];
+execFileSync('tar', [...options, '--file', archive, '-C', RECORDED_IN, '.']);
 console.log(archive);

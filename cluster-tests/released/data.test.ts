@@ -301,8 +301,8 @@ describe.each(sampleCases(versions, usual))('data written by %s', (version) => {
     });
   });
 
-  // Method 3 came with 0.5.0.
-  if (isSince(version, '0.5.0')) {
+  // Method 3 came with 0.5.0. Since 0.8.0 the killed run is a stream.
+  if (isSince(version, '0.5.0') && !isSince(version, '0.8.0')) {
     test('a --best run that was killed between two layers resumes with the same bytes', async () => {
       const args = [
         'quantize',
@@ -356,7 +356,8 @@ describe.each(sampleCases(versions, usual))('data written by %s', (version) => {
     return at('attic', 'outputs', release);
   }
 
-  if (isSince(version, '0.7.0')) {
+  // Later records have a cluster that pools its disks instead: see streams.test.ts.
+  if (version === '0.7.0') {
     test('a --best run that was killed in a cluster resumes with the same bytes', async () => {
       const network = whyNoNamespaces() === undefined ? await makeNetwork(1) : undefined;
       onTestFinished(async () => {

@@ -6,18 +6,18 @@
  */
 
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, readFileSync, renameSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { runId } from '../../daemon/core/ids/unit-id.ts';
 import { sha256 } from '../simulator/sha256.ts';
 import { root } from '../support/built.ts';
-import { endDaemons } from '../support/cluster.ts';
+import { connectedNames, endDaemons, startDaemon, untilCluster } from '../support/cluster.ts';
 import { digestsOf } from '../support/cluster-run.ts';
 import { type LoopbackHub, startHub } from '../support/hub/loopback-hub.ts';
 import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
 import { sampleCases } from '../support/soak.ts';
-import { RECORDED_IN, STREAMED_MODEL, STREAMS, streamedRepository } from './streams.ts';
+import { listStreams, POOLED, RECORDED_IN, STREAMED_MODEL, streamedRepository } from './streams.ts';
 
 // With the method that --best used.
 const VERSIONS = [
@@ -25,9 +25,10 @@ const VERSIONS = [
   { version: '0.5.0', method: '3' },
   { version: '0.6.0', method: '4' },
   { version: '0.7.0', method: '4' },
+  { version: '0.8.0', method: '4' },
 ];
 const cases = sampleCases(VERSIONS, VERSIONS.slice(-1)).flatMap((release) =>
-  STREAMS.map((stream) => ({ ...release, ...stream })),
+  listStreams(release.version).map((stream) => ({ ...release, ...stream })),
 );
 const repository = streamedRepository(join(root, 'fixtures'));
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
@@ -60,11 +61,16 @@ async function quantize(name: string, options: readonly string[]) {
 
 /** Renames a stream's state after the folder that it was unpacked in. */
 function moveState(folder: string, name: string): void {
-  const locate = (parent: string): string => {
-    const fields = ['stream', STREAMED_MODEL, repository.commit, join(parent, `${name}-out`)];
-    return join(folder, name, 'measurements', runId(sha256, fields));
-  };
-  renameSync(locate(RECORDED_IN), locate(folder));
+  for (const fields of [
+    [STREAMED_MODEL, repository.commit],
+    ['samples', repository.commit],
+  ]) {
+    const locate = (parent: string): string => {
+      const id = runId(sha256, ['stream', ...fields, join(parent, `${name}-out`)]);
+      return join(folder, name, 'measurements', id);
+    };
+    if (existsSync(locate(RECORDED_IN))) renameSync(locate(RECORDED_IN), locate(folder));
+  }
 }
 
 test.each(cases)('a killed stream of $version resumes: $name', async (stream) => {
@@ -82,13 +88,34 @@ test.each(cases)('a killed stream of $version resumes: $name', async (stream) =>
   else expect(resumed.units).toBeLessThan(fresh.units);
 });
 
+test('a pooled run of 0.8.0 resumes after both of its machines were killed', async () => {
+  const { name, worker, options } = POOLED;
+  const folder = join(scratch.path, '0.8.0');
+  moveState(folder, name);
+  const start = (machine: string, ...args: string[]) =>
+    startDaemon([...args, '--threads', '1'], {
+      data: join(folder, machine),
+      environment: { HF_ENDPOINT: hub.url },
+    });
+  const desk = await start(name, 'up', '--listen', '127.0.0.1:0');
+  const invited = await mustRunQuantd(['invite', '--json'], { data: join(folder, name) });
+  await start(worker, 'join', String(parseEvents(invited).at(-1)?.['token']));
+  await untilCluster(desk, (view) => connectedNames(view).includes(worker), 'connected');
+  const resumed = await quantize(`0.8.0/${name}`, options);
+  const fresh = await quantize('0.8.0/alone', [...options, '--method', '4', '--stream']);
+  expect(resumed.digests).toEqual(fresh.digests);
+  expect(resumed.starts).toBeGreaterThan(0);
+  expect(resumed.units).toBeLessThan(fresh.units);
+});
+
 test('a 0.4.0 stream that was killed before writing any file keeps its method', async () => {
   const folder = join(scratch.path, 'first-pass');
   mkdirSync(join(folder, 'best-out', '.quantd'), { recursive: true });
   const archive = join(root, 'fixtures/released/0.4.0/streams.tar.gz');
   execFileSync('tar', ['-xzf', archive, '-C', folder, './best']);
   moveState(folder, 'best');
-  await quantize('first-pass/best', STREAMS.find(({ name }) => name === 'best')?.options ?? []);
+  const best = listStreams('0.4.0').find(({ name }) => name === 'best');
+  await quantize('first-pass/best', best?.options ?? []);
   const recipe = readFileSync(join(folder, 'best-out', 'streamed-Q2_K_MIXR.toml'), 'utf8');
   expect(recipe).toContain('method = 2');
 });

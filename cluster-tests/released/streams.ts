@@ -10,7 +10,7 @@ export const RECORDED_IN = '/srv';
 
 const TEXT = ['--calibration', 'default', '--chunks', '4', '--ctx', '16'];
 
-/** The options of the `--best` runs that scripts/record-data.mjs kills. Their source is on the disk. */
+/** The options of the `--best` runs that were recorded as killed up to 0.7.0. Their source is on the disk. */
 export function interruptedBest(version: string): string[] {
   // Short chunks keep the stored activations small.
   const ctx = isSince(version, '0.7.0') ? 16 : 128;
@@ -35,7 +35,7 @@ export function isSince(version: string, first: string): boolean {
 export const TUNING = 'tuned/input.gguf --steps 12 --ctx 64 --score-chunks 2'.split(' ');
 
 /** Each has a data directory of its name, and its outputs in NAME-out. It is killed in that download. */
-export const STREAMS = [
+const STREAMS = [
   { name: 'plain', download: 1, options: ['--type', 'Q2_K'] },
   { name: 'refined', download: 1, options: ['--type', 'Q2_K_R', ...TEXT] },
   {
@@ -44,6 +44,18 @@ export const STREAMS = [
     options: ['--type', 'Q2_K', '--best', '--score-chunks', '1', ...TEXT],
   },
 ];
+
+/** A stream whose only worker keeps all layers. Both machines are killed when the first blocks are stored. */
+export const POOLED = {
+  name: 'pooled',
+  worker: 'keeper',
+  options: ['--type', 'Q2_K', '--best', '--score-chunks', '1', ...TEXT],
+};
+
+/** Since 0.8.0 the pooled run stands for those that calibrate. */
+export function listStreams(version: string): typeof STREAMS {
+  return STREAMS.filter(({ name }) => name === 'plain' || !isSince(version, '0.8.0'));
+}
 
 export function streamedRepository(fixtures: string): Repository {
   return reshardedRepository(join(fixtures, 'published/qwen3'), {
