@@ -151,7 +151,8 @@ export class Service implements LocalService {
           open: (name) => this.open(name, options),
         }),
       openFile: openSourceFile,
-      openPublishTarget,
+      openPublishTarget: (repository, access) =>
+        openPublishTarget(repository, access, join(settings.dataDirectory, 'uploads')),
       openRelease: (path) => openReleaseFolder(path, kernels),
       openRebuild: openRebuildFolder,
       verify: cryptography.verify,

@@ -81,9 +81,19 @@ async function parsed(words: readonly string[]): Promise<SourceOptions> {
 test('reads the token from a file, and passes it on only for hub sources', async () => {
   writeFileSync('token', 'hf_file\n');
   const options = await parsed(['--hub-url', 'https://mirror', '--hub-token-file', 'token']);
+  for (const name of [
+    'REQUESTS_CA_BUNDLE',
+    'CURL_CA_BUNDLE',
+    'NODE_EXTRA_CA_CERTS',
+    'SSL_CERT_DIR',
+  ]) {
+    vi.stubEnv(name, '');
+  }
+  vi.stubEnv('SSL_CERT_FILE', 'company.pem');
+  const certificates = [join(directory, 'company.pem')];
   expect(sourceFields('org/name', options)).toEqual({
     source: 'hf:org/name',
-    hub: { url: 'https://mirror', token: 'hf_file', cache: expect.any(String) },
+    hub: { url: 'https://mirror', token: 'hf_file', certificates, cache: expect.any(String) },
     keepSource: undefined,
   });
   expect(sourceFields('.', options).hub).toBe(undefined);

@@ -169,7 +169,7 @@ export function baseField({ base }: Pick<SourceOptions, 'base'>): { base?: strin
 export function hubOf({ hubUrl, hubTokenFile }: HubOptions): HubAccess {
   const { HF_HUB_CACHE, HUGGINGFACE_HUB_CACHE } = process.env;
   return {
-    ...accessOfEnvironment(process.env),
+    ...accessOfEnvironment(process.env, resolve),
     ...(hubUrl === undefined || hubUrl === '' ? {} : { url: hubUrl }),
     ...(hubTokenFile === undefined ? tokenOfUser() : { token: hubTokenFile }),
     cache: resolve(expanded(HF_HUB_CACHE || HUGGINGFACE_HUB_CACHE) ?? join(hubHome(), 'hub')),

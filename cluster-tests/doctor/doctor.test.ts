@@ -7,10 +7,12 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
+import { PROBED_FILE } from '../../daemon/adapters/hub/probe-hub.ts';
 import { problems } from '../../proto/reports/doctor.ts';
 import { MockOllama } from '../import/mock-ollama.ts';
 import { root } from '../support/built.ts';
 import { type LoopbackHub, startHub, TOKEN } from '../support/hub/loopback-hub.ts';
+import { memoryRepository } from '../support/hub/repository.ts';
 import { Patient } from './patient.ts';
 
 async function withHub(): Promise<[Patient, LoopbackHub]> {
@@ -78,7 +80,7 @@ test('on a healthy machine, prints six lines and changes nothing', async () => {
     lines.map(({ source }) => expect.stringMatching(`^ok +${source}`)),
   );
   expect(code).toBe(0);
-  expect(hub.asked).toMatchObject([{ authorization: `Bearer ${TOKEN}` }]);
+  expect(hub.asked).toMatchObject([{ authorization: `Bearer ${TOKEN}` }, { method: 'HEAD' }]);
   expect(readdirSync(patient.home)).toEqual(['bin']);
 });
 
@@ -96,6 +98,14 @@ test('reports a rejected token, an expired login, clock skew and an unreachable 
   await patient.finds('hub', { 'hub-unreachable': /ECONNREFUSED.*HF_ENDPOINT/ });
 });
 
+test('names a storage host that refuses, although the hub answers', async () => {
+  const [patient, hub] = await withHub();
+  hub.serve(memoryRepository({ [PROBED_FILE.file]: 'weights' }, { name: PROBED_FILE.repository }));
+  hub.rule({ at: 'storage', path: '', trouble: { kind: 'status', status: 403 } });
+  await patient.finds('hub', { 'storage-unreachable': /status 403.*must allow 127.0.0.1:\d+/ });
+  expect((await patient.type('quantd doctor hub')).stdout).toMatch(/^ok .*serves its files/);
+});
+
 test("a failed run prints doctor's findings, and its report contains no secrets", async () => {
   const [patient, hub] = await withHub();
   const secrets = [
@@ -110,7 +120,7 @@ test("a failed run prints doctor's findings, and its report contains no secrets"
   const make = `--type Q4_K_M --out out --notify 'true ${hook}'`;
   const refused = await patient.type(`quantd quantize org/model ${make}`);
   expect(refused.stderr).toMatch(/^error\[QD-2506.*quantd doctor found:\nfault +hub .*token/s);
-  expect(hub.asked.at(-1)?.url).toContain('whoami');
+  expect(hub.asked.at(-2)?.url).toContain('whoami');
   patient.write(`${text}.txt`, 'Dear diary');
   const source = join(root, 'fixtures/tiny-gemma4-k');
   const short = await patient.type(`quantd quantize ${source} ${make} --calibration ${text}.txt`);

@@ -188,7 +188,7 @@ describe('modules', () => {
     '%s is imported only through its entry points, and all of them are used',
     (module) => {
       const entries = imports.filter(
-        ({ from, to }) => dirname(to) === module && dirname(from) !== module,
+        ({ from, to }) => dirname(to) === module && !from.startsWith(`${module}/`),
       );
       const entryPoints = entryPointsOf(module);
       const wrong = entries

@@ -1,8 +1,8 @@
-/** Checks that the hub answers and accepts the token, and compares its clock with ours. */
+/** Checks that the hub and its storage answer and that it accepts the token, and compares its clock with ours. */
 
 import { type DoctorRequest, type Finding, fine, found } from '../../proto/reports/doctor.ts';
 import type { HubAccess } from '../../proto/requests/requests.ts';
-import { type Greeting, probeHub } from '../adapters/hub/probe-hub.ts';
+import { type Greeting, probeHub, probeStorage } from '../adapters/hub/probe-hub.ts';
 import { checkClock, ofFault } from './findings.ts';
 
 export async function* checkHub({ hub }: DoctorRequest): AsyncIterable<Finding> {
@@ -14,18 +14,29 @@ export async function* checkHub({ hub }: DoctorRequest): AsyncIterable<Finding> 
     const greeting = await probeHub(hub);
     if ('why' in greeting) {
       yield found('hub-unreachable', `${greeting.url} cannot be reached: ${greeting.why}`, {
-        hint: /certificate/i.test(greeting.why)
-          ? "check this machine's date; if a proxy intercepts TLS, set NODE_EXTRA_CA_CERTS to its certificate"
-          : 'check the connection and HTTPS_PROXY, or set HF_ENDPOINT to a mirror; to work without a hub, set HF_HUB_OFFLINE=1',
+        hint:
+          greeting.hint ??
+          'check the connection and HTTPS_PROXY, or set HF_ENDPOINT to a mirror; to work without a hub, set HF_HUB_OFFLINE=1',
       });
       return;
     }
     yield fine(`${greeting.url} answers`);
     yield checkToken(hub, greeting);
     yield* checkClock('the hub', greeting.aheadSeconds);
+    yield await checkStorage(hub);
   } catch (error) {
     yield ofFault('bad-setting', error);
   }
+}
+
+async function checkStorage(hub: HubAccess): Promise<Finding> {
+  const probe = await probeStorage(hub);
+  if (probe === undefined) return fine('its storage was not checked');
+  const { host, failure } = probe;
+  if (failure === undefined) return fine(`${host} serves its files`);
+  return found('storage-unreachable', `large files cannot be downloaded: ${failure.why}`, {
+    hint: failure.hint ?? `check that your firewall or proxy allows ${host}`,
+  });
 }
 
 function checkToken({ token, login }: HubAccess, { status }: Greeting): Finding {

@@ -12,8 +12,7 @@ export interface PublishTarget {
   isSame(listed: PublishedFile, sent: SentFile, signal: AbortSignal): Promise<boolean>;
   /**
    * Sends the files and makes one commit of them; nothing is visible before. Files that the
-   * hub's storage has already are not sent again.
-   * @param onBytes called with the bytes that were sent since the last call; negative if sending restarts
+   * hub's storage has already are not sent again, nor are the parts that an interrupted call has sent.
    */
   send(
     files: readonly SentFile[],
@@ -21,7 +20,11 @@ export interface PublishTarget {
       readonly title: string;
       /** Files that the same commit deletes. */
       readonly deleted: readonly string[];
+      /** Called with the bytes that were sent since the last call; negative if sending restarts. */
       readonly onBytes: (bytes: number) => void;
+      /** The same for bytes that the storage has already. */
+      readonly onSkipped: (bytes: number) => void;
+      readonly notify: (text: string) => void;
       readonly signal: AbortSignal;
     },
   ): Promise<{ readonly commit: string; readonly url: string }>;

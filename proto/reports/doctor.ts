@@ -112,6 +112,8 @@ export const problems = {
   clock: 'warning',
   /** The hub does not answer. */
   'hub-unreachable': 'fault',
+  /** The host that serves the hub's large files does not answer, or refuses. */
+  'storage-unreachable': 'fault',
   /** The hub refuses the token. */
   'token-refused': 'fault',
   /** The hub refuses the token of `hf auth login`. */

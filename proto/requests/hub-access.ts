@@ -6,6 +6,15 @@ import * as z from 'zod';
 const text = z.string().min(1).max(4096);
 // Tokens of the hub have 37 characters; those of other kinds a few hundreds.
 const TOKEN_LENGTH_MAX = 512;
+const CERTIFICATE_PATHS_MAX = 64;
+const CERTIFICATE_FILES = [
+  'SSL_CERT_FILE',
+  'REQUESTS_CA_BUNDLE',
+  'CURL_CA_BUNDLE',
+  'NODE_EXTRA_CA_CERTS',
+];
+// Between the folders of SSL_CERT_DIR: a semicolon, or a colon that follows no drive letter.
+const PATH_DELIMITER = /;|(?<!(?:^|;)[A-Za-z]):/;
 
 const hubProxy = z.strictObject({
   /** Addresses of proxies, which may contain a password: like the token, they are stored only until the run ends. */
@@ -23,6 +32,8 @@ export const hubAccess = z.strictObject({
   /** The file of the login that the token is from, if nobody named one. It is read again at each use. */
   login: text.optional(),
   proxy: hubProxy.optional(),
+  /** Files and folders with certificate authorities to trust, beside the usual ones. */
+  certificates: z.array(text).max(CERTIFICATE_PATHS_MAX).optional(),
   /** The folder with downloads of Hugging Face's own tools; read-only. */
   cache: text.optional(),
   /** Whether to use the cache only, without any request. */
@@ -34,16 +45,17 @@ export type HubProxy = z.infer<typeof hubProxy>;
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
-/** Proxies and HF_HUB_OFFLINE, read as the hub's own tools do. */
+/** Proxies, certificates and HF_HUB_OFFLINE, read as the hub's own tools do. */
 export function accessOfEnvironment(
   environment: Environment,
-): Pick<HubAccess, 'proxy' | 'offline'> {
+  resolve = (path: string): string => path,
+): Pick<HubAccess, 'proxy' | 'certificates' | 'offline'> {
   // The lower-case names are older, and come first.
   const stated = (name: string): string =>
     (environment[name.toLowerCase()] || environment[name] || '').trim();
   const named = {
-    https: stated('HTTPS_PROXY'),
-    http: stated('HTTP_PROXY'),
+    https: stated('HTTPS_PROXY') || stated('ALL_PROXY'),
+    http: stated('HTTP_PROXY') || stated('ALL_PROXY'),
     except: stated('NO_PROXY'),
   };
   const proxy = Object.fromEntries(Object.entries(named).filter(([, value]) => value !== ''));
@@ -51,5 +63,16 @@ export function accessOfEnvironment(
     /^(1|on|yes|true)$/i.test(environment[name] ?? ''),
   );
   const hasProxy = named.https !== '' || named.http !== '';
-  return { ...(hasProxy ? { proxy } : {}), ...(isOffline ? { offline: true } : {}) };
+  const paths = [
+    ...CERTIFICATE_FILES.map((name) => environment[name] ?? ''),
+    ...(environment['SSL_CERT_DIR'] ?? '').split(PATH_DELIMITER),
+  ];
+  const certificates = [...new Set(paths.filter((path) => path !== ''))]
+    .slice(0, CERTIFICATE_PATHS_MAX)
+    .map((path) => resolve(path));
+  return {
+    ...(hasProxy ? { proxy } : {}),
+    ...(certificates.length > 0 ? { certificates } : {}),
+    ...(isOffline ? { offline: true } : {}),
+  };
 }

@@ -5,6 +5,7 @@
  */
 
 import type { ServerResponse } from 'node:http';
+import { setTimeout as delay } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import type { HeaderTexts } from './answers.ts';
 import type { RepositoryFile } from './repository.ts';
@@ -29,6 +30,8 @@ export type Trouble =
       readonly afterBytes: number;
       readonly reached: () => Promise<void>;
     }
+  /** The connection carries no more than this. */
+  | { readonly kind: 'slow'; readonly bytesPerSecond: number }
   /** A length that is not that of the range. */
   | { readonly kind: 'length'; readonly by: number }
   | { readonly kind: 'etag'; readonly etag: string }
@@ -90,10 +93,23 @@ async function* partsOf(
 ): AsyncGenerator<Uint8Array | 'break'> {
   const hasStop = trouble?.kind === 'close' || trouble?.kind === 'stall';
   const stop = hasStop ? Math.min(end, offset + trouble.afterBytes) : end;
-  yield* read(file, offset, stop, trouble?.kind === 'flip');
+  const parts = read(file, offset, stop, trouble?.kind === 'flip');
+  yield* trouble?.kind === 'slow' ? throttle(parts, trouble.bytesPerSecond) : parts;
   if (trouble?.kind === 'close') yield 'break';
   if (trouble?.kind === 'stall') await trouble.reached();
   yield* read(file, stop, end, false);
+}
+
+async function* throttle(
+  parts: AsyncIterable<Uint8Array>,
+  bytesPerSecond: number,
+): AsyncGenerator<Uint8Array> {
+  let dueMs = performance.now();
+  for await (const part of parts) {
+    dueMs += (1000 * part.length) / bytesPerSecond;
+    if (dueMs > performance.now()) await delay(dueMs - performance.now());
+    yield part;
+  }
 }
 
 async function* read(

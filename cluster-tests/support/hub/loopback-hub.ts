@@ -5,16 +5,18 @@
  *
  * It answers what @huggingface/hub asks for: a revision's commit, the tree, the bytes of files by
  * ranges. For files kept by LFS it redirects to one CDN and the other by turns, which give the same bytes
- * other etags; an address that was asked for with a range is good for that range alone. A rule makes an
- * answer wrong.
+ * other etags; an address that was asked for with a range is good for that range alone, and every address
+ * expires (habits.ts). A rule makes an answer wrong.
  */
 
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { setTimeout as delay } from 'node:timers/promises';
 import { refuse, send, sendJson } from './answers.ts';
 import { sendContent, type Trouble } from './content.ts';
+import { type Habits, refuseExpired, sign, usualHabits } from './habits.ts';
 import type { Repository, RepositoryFile } from './repository.ts';
 import { answerUpload, type UploadHub, type Uploads } from './uploads.ts';
 
@@ -48,6 +50,9 @@ export interface LoopbackHub {
   readonly served: ReadonlyMap<string, number>;
   /** Repositories that were made by uploads. */
   readonly uploads: Uploads;
+  readonly habits: Habits;
+  /** The most requests that the storage has had open at once. */
+  readonly mostConnections: number;
   rule(rule: Rule): void;
   /** Forgets all rules. */
   calm(): void;
@@ -90,7 +95,11 @@ class Hub implements LoopbackHub, UploadHub {
     objects: new Map(),
     parts: new Map(),
     puts: [],
+    begun: 0,
   };
+  readonly habits = usualHabits();
+  mostConnections = 0;
+  #connections = 0;
   readonly #repositories = new Map<string, Repository>();
   readonly #rules: ActiveRule[] = [];
   readonly #hub = this.#server('hub');
@@ -156,7 +165,12 @@ class Hub implements LoopbackHub, UploadHub {
     this.asked.push(asked);
     response.once('close', () => {
       asked.status = response.statusCode;
+      if (at === 'storage') this.#connections--;
     });
+    if (at === 'storage') {
+      this.mostConnections = Math.max(this.mostConnections, ++this.#connections);
+      if (refuseExpired(this.habits, new URL(url, this.url), response)) return;
+    }
     const trouble = this.#troubleOf(at, url);
     if (trouble?.kind === 'status') {
       send(response, trouble.status, trouble.text ?? '', trouble.headers);
@@ -213,14 +227,15 @@ class Hub implements LoopbackHub, UploadHub {
     );
     if (revision === undefined) return refuse(response, 404, 'RevisionNotFound');
     if (what === 'revision') return sendJson(response, modelOf(repository));
-    if (what === 'tree') return this.#tree(repository, pathname, response);
     const isIn = repository.access !== 'gated' || asked.authorization === `Bearer ${TOKEN}`;
+    if (what === 'tree') return this.#tree(repository, pathname, isIn, response);
     if (!isIn) return refuse(response, isKnown ? 403 : 401, 'GatedRepo');
     await this.#resolve(repository, rest.slice(revision.length + 1), asked, response, trouble);
   }
 
-  /** As the hub does, in pages: of two entries, so that there are some. */
-  #tree({ files }: Repository, pathname: string, response: ServerResponse): void {
+  /** As the hub does, in pages: of two entries, so that there are some. It hides the digests of gated files. */
+  #tree({ files }: Repository, pathname: string, isIn: boolean, response: ServerResponse): void {
+    const shown = (sha256: string): string => (isIn ? sha256 : '*'.repeat(64));
     const from = Number(new URL(response.req.url ?? '/', this.url).searchParams.get('cursor') ?? 0);
     const next = `<${this.url}${pathname}?recursive=true&expand=false&cursor=${from + 2}>; rel="next"`;
     const entries = files.slice(from, from + 2).map(({ path, bytes, oid, sha256 }) => ({
@@ -228,7 +243,9 @@ class Hub implements LoopbackHub, UploadHub {
       oid,
       size: bytes,
       path,
-      ...(sha256 === undefined ? {} : { lfs: { oid: sha256, size: bytes, pointerSize: 134 } }),
+      ...(sha256 === undefined
+        ? {}
+        : { lfs: { oid: shown(sha256), size: bytes, pointerSize: 134 } }),
     }));
     sendJson(response, entries, from + 2 < files.length ? { link: next } : {});
   }
@@ -252,7 +269,8 @@ class Hub implements LoopbackHub, UploadHub {
     response.setHeader('x-linked-size', file.bytes);
     response.setHeader('x-linked-etag', `"${etag}"`);
     const place = `${repository.name}/${repository.commit}/${file.path}`;
-    const signed = new URLSearchParams({ signature: 'secret', who: nameOf(authorization) });
+    const signed = sign(this.habits, this.habits.downloadSeconds);
+    signed.set('who', nameOf(authorization));
     if (range !== undefined) signed.set('range', range);
     const storage = this.#storages[this.#led++ % 2] ?? this.#storages[0];
     send(response, 302, '', {
@@ -273,7 +291,10 @@ class Hub implements LoopbackHub, UploadHub {
       const file = files.find((one) => path === `/${name}/${commit}/${one.path}`);
       if (file === undefined) continue;
       response.setHeader('etag', `"${socket.localPort}-${file.oid}"`);
-      return this.#content(file, range, response, trouble);
+      const { latencyMs, ignoresRanges, bytesPerSecond } = this.habits;
+      if (latencyMs > 0) await delay(latencyMs);
+      const served = ignoresRanges ? undefined : range;
+      return this.#content(file, served, response, trouble ?? { kind: 'slow', bytesPerSecond });
     }
     send(response, 403, '');
   }

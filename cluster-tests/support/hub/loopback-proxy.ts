@@ -9,6 +9,9 @@
 import { createServer, request } from 'node:http';
 import type { AddressInfo } from 'node:net';
 
+/** For this host, the proxy accepts no login. */
+const WANTS_LOGIN = 'login.example';
+
 interface LoopbackProxy {
   readonly url: string;
   /** `GET http://host/path` or `CONNECT host:port`, with the credentials that came along. */
@@ -25,7 +28,7 @@ export async function startProxy(hosts: Readonly<Record<string, string>>): Promi
     const { host, pathname, search } = new URL(url);
     const place = hosts[host];
     if (place === undefined) {
-      response.writeHead(502).end();
+      response.writeHead(host === WANTS_LOGIN ? 407 : 502).end();
       return;
     }
     const passed = request(`${place}${pathname}${search}`, { method, headers }, (answer) => {
@@ -36,7 +39,7 @@ export async function startProxy(hosts: Readonly<Record<string, string>>): Promi
   });
   server.on('connect', ({ url = '' }, socket) => {
     asked.push(`CONNECT ${url}`);
-    socket.end('HTTP/1.1 403 Forbidden\r\n\r\n');
+    socket.end(`HTTP/1.1 ${url.startsWith(WANTS_LOGIN) ? 407 : 403} No\r\n\r\n`);
   });
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   const { port } = server.address() as AddressInfo;

@@ -7,6 +7,7 @@
 import { createHash } from 'node:crypto';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { refuse, send, sendJson } from './answers.ts';
+import { type Habits, sign } from './habits.ts';
 import { memoryRepository, type Repository } from './repository.ts';
 
 export interface Uploads {
@@ -14,16 +15,19 @@ export interface Uploads {
   readonly repositories: Map<string, { readonly private: boolean; files: Map<string, Uint8Array> }>;
   /** What the storage has, by SHA-256. */
   readonly objects: Map<string, Uint8Array>;
-  /** Parts of objects that come in several, by SHA-256 and number. */
+  /** Parts of objects that come in several, by upload and number. */
   readonly parts: Map<string, Uint8Array>;
   /** Bytes that were sent to the storage, request by request. */
   readonly puts: number[];
+  /** The number of multipart uploads. Each batch request begins new ones, which have no parts. */
+  begun: number;
 }
 
 export interface UploadHub {
   readonly url: string;
   readonly storageUrl: string;
   readonly uploads: Uploads;
+  readonly habits: Habits;
   serve(repository: Repository): void;
 }
 
@@ -35,8 +39,6 @@ interface Asking {
   readonly mayWrite: boolean;
 }
 
-// Larger objects come in parts of this size, as the real hub has it with other numbers.
-const PART_BYTES: number = 1 << 20;
 // What git itself keeps on the real hub, and these endings never.
 const REGULAR_BYTES_MAX = 100_000;
 const LFS_NAME = /\.(gguf|safetensors)$/;
@@ -94,18 +96,21 @@ function preupload(_: UploadHub, body: Buffer, response: ServerResponse): void {
 }
 
 function batch(
-  { uploads, storageUrl, url }: UploadHub,
+  { uploads, storageUrl, url, habits }: UploadHub,
   body: Buffer,
   response: ServerResponse,
 ): void {
   const { objects } = JSON.parse(body.toString()) as { objects: { oid: string; size: number }[] };
   const uploadOf = (oid: string, size: number): object => {
-    if (size <= PART_BYTES) return { href: `${storageUrl}/lfs/${oid}` };
-    const numbers = Array.from({ length: Math.ceil(size / PART_BYTES) }, (_, part) => part + 1);
-    const header = Object.fromEntries(
-      numbers.map((part) => [String(part).padStart(5, '0'), `${storageUrl}/lfs/${oid}/${part}`]),
-    );
-    return { href: `${url}/lfs/${oid}`, header: { chunk_size: String(PART_BYTES), ...header } };
+    const { partBytes, putSeconds, partSeconds } = habits;
+    if (size <= partBytes) return { href: `${storageUrl}/lfs/${oid}?${sign(habits, putSeconds)}` };
+    const query = `upload=${++uploads.begun}&${sign(habits, partSeconds)}`;
+    const parts = Array.from({ length: Math.ceil(size / partBytes) }, (_, at) => [
+      String(at + 1).padStart(5, '0'),
+      `${storageUrl}/lfs/${oid}/${at + 1}?${query}`,
+    ]);
+    const header = { chunk_size: String(partBytes), ...Object.fromEntries(parts) };
+    return { href: `${url}/lfs/${oid}?${query}`, header };
   };
   sendJson(response, {
     transfer: 'basic',
@@ -120,23 +125,36 @@ function batch(
 function put(oid: string, number: string | undefined): Answer {
   return ({ uploads }, body, response) => {
     uploads.puts.push(body.length);
-    if (number !== undefined) uploads.parts.set(`${oid} ${number}`, body);
+    if (number !== undefined) uploads.parts.set(partName(response, number), body);
     else if (digestOf(body) === oid) uploads.objects.set(oid, body);
     else return send(response, 400, 'other bytes than were announced');
-    send(response, 200, '', { etag: `"${number ?? oid}"` });
+    send(response, 200, '', { etag: etagOf(body) });
   };
 }
 
 function complete(oid: string): Answer {
   return ({ uploads }, body, response) => {
-    const { parts } = JSON.parse(body.toString()) as { parts: { partNumber: number }[] };
-    const whole = Buffer.concat(
-      parts.map(({ partNumber }) => uploads.parts.get(`${oid} ${partNumber}`) ?? new Uint8Array()),
-    );
+    const { parts } = JSON.parse(body.toString()) as {
+      parts: { partNumber: number; etag: string }[];
+    };
+    const found = parts.flatMap(({ partNumber, etag }) => {
+      const part = uploads.parts.get(partName(response, partNumber));
+      return part !== undefined && etagOf(part) === etag ? [part] : [];
+    });
+    if (found.length < parts.length) return send(response, 400, 'InvalidPart');
+    const whole = Buffer.concat(found);
     if (digestOf(whole) !== oid) return send(response, 400, 'other bytes than were announced');
     uploads.objects.set(oid, whole);
     sendJson(response, {});
   };
+}
+
+function partName({ req }: ServerResponse, number: number | string): string {
+  return `${/upload=(\d+)/.exec(req.url ?? '')?.[1]} ${number}`;
+}
+
+function etagOf(part: Uint8Array): string {
+  return `"${digestOf(part).slice(0, 32)}"`;
 }
 
 interface CommitLine {

@@ -27,7 +27,7 @@ const OURS = new Set([
   ...['version', 'identity', 'cluster', 'peer-port', 'lock', 'log', 'api.sock'],
   'lock-owner',
   ...['source-digests.json', 'leaves', 'measurements', 'matrices', 'placements', 'outputs', 'hub'],
-  ...['runs', 'daemon.err', 'page', 'name', 'guests', 'agreed', 'assignments'],
+  ...['runs', 'daemon.err', 'page', 'name', 'guests', 'agreed', 'assignments', 'uploads'],
 ]);
 // Also those of earlier versions.
 const TEMPORARY = /^weights-|\.tmp$/;

@@ -53,13 +53,14 @@ export async function letGo(response: Response, signal: AbortSignal | undefined)
   await readShort(response, signal);
 }
 
-/** The plain-text reason in an error response, such as a proxy's; HTML and JSON are ignored. */
+/** The plain-text reason in an error response, such as a proxy's, or the message in S3's XML. HTML is ignored. */
 export async function sentenceIn(
   response: Response,
   signal: AbortSignal | undefined,
 ): Promise<string> {
   const text = (await readShort(response, signal)).toString().trim();
-  return /^[<{[]/.test(text) ? '' : text;
+  if (!/^[<{[]/.test(text)) return text;
+  return /(?:<Message>|"(?:message|error)": ?")([^<"]{1,300})/.exec(text)?.[1] ?? '';
 }
 
 async function readShort(response: Response, signal: AbortSignal | undefined): Promise<Buffer> {

@@ -61,6 +61,18 @@ export const hubFaults = {
     what: 'the download quota of this account is used up',
     hint: 'wait until it is renewed, or see the billing page of the hub; the same command continues',
   },
+  storageFull: {
+    code: 'QD-2535',
+    exit: exitCodes.input,
+    what: 'the account has no storage left on the hub',
+    hint: 'delete other repositories, publish without --private, or see the billing page of the hub; the same command continues',
+  },
+  uploadExpired: {
+    code: 'QD-2536',
+    exit: exitCodes.network,
+    what: 'the upload of a file takes longer than the hub allows',
+    hint: 'use a faster connection, or make smaller files: quantd release --split-max-size 5G',
+  },
   commitUnknown: {
     code: 'QD-2530',
     exit: exitCodes.network,

@@ -8,12 +8,11 @@
 
 import { setMaxListeners } from 'node:events';
 import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
+import { ConnectionLimit } from './connection/connection-limit.ts';
 import type { HubFile } from './hub-file.ts';
 import type { HubRange, HubRepository } from './hub-repository.ts';
 import type { HubStore } from './hub-store.ts';
 
-// One connection rarely fills a fast line, and hubs refuse many.
-const CONNECTIONS = 6;
 // Large enough to need few requests, small enough that the last ones end together.
 export const RANGE_BYTES_MAX: number = 32 * FRAGMENT_BYTES;
 
@@ -36,6 +35,7 @@ export interface Batch {
 export async function runBatches(
   batches: AsyncIterable<Batch>,
   signal?: AbortSignal,
+  connections = new ConnectionLimit(),
 ): Promise<void> {
   const failed = new AbortController();
   const stop = signal ? AbortSignal.any([signal, failed.signal]) : failed.signal;
@@ -49,9 +49,11 @@ export async function runBatches(
   await run(async () => {
     for await (const { requests, finish } of batches) {
       for (const request of requests) {
-        while (requesting.size >= CONNECTIONS) await Promise.race(requesting);
-        stop.throwIfAborted();
-        const running: Promise<unknown> = run(request).then(() => requesting.delete(running));
+        const release = await connections.take(stop);
+        const running: Promise<unknown> = run(request).then(() => {
+          release();
+          requesting.delete(running);
+        });
         requesting.add(running);
       }
       finishing.push(Promise.all(requesting).then(() => run(finish)));
@@ -74,13 +76,21 @@ export async function fetchFiles(
   async function* listBatches(): AsyncGenerator<Batch> {
     for (const file of files) {
       if (await store.isWhole(file)) continue;
-      const requests = (await store.missing(file, RANGE_BYTES_MAX)).map((range): Job => {
+      const requests = (await listRequests(repository, store, file)).map((range): Job => {
         return (stop) => fetchRange(repository, store, file, range, { onBytes, signal: stop });
       });
       yield { requests, finish: (stop) => store.finish(file, stop) };
     }
   }
-  await runBatches(listBatches(), signal);
+  await runBatches(listBatches(), signal, repository.connections);
+}
+
+async function listRequests(repository: HubRepository, store: HubStore, file: HubFile) {
+  const ranges = await store.missing(file, RANGE_BYTES_MAX);
+  const [first] = ranges;
+  if (first === undefined || !repository.ignoresRanges) return ranges;
+  // Every request would download the file from its start, so there is only one.
+  return [{ offset: first.offset, bytes: file.bytes - first.offset }];
 }
 
 /** Downloads one range of whole fragments. */
@@ -92,6 +102,7 @@ export async function fetchRange(
   { onBytes, signal }: FetchOptions,
 ): Promise<void> {
   const sink = createFragmentSink(range, async (fragment, bytes) => {
+    if (await store.hasFragment(file, fragment)) return;
     await store.writeFragment(file, fragment, bytes);
     onBytes(bytes.length);
   });

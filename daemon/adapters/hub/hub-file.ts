@@ -57,16 +57,21 @@ export function fileOfEntry({ path, size, oid, lfs }: TreeEntry): HubFile {
  * etag is the SHA-256, for another git's object id.
  * @throws FaultError QD-2516
  */
-export function fileOfReply(path: string, { response, headers }: HubReply): HubFile {
-  // The length in a redirect to the storage is its own, not the file's.
+export function fileOfReply(path: string, { response, headers }: HubReply, size: number): HubFile {
   const own = response.ok ? response.headers : new Headers();
-  const size = Number(
-    firstHeader(headers, 'x-linked-size') ?? own.get('content-length') ?? Number.NaN,
-  );
   const oid = bareEtag(firstHeader(headers, 'x-linked-etag') ?? own.get('etag') ?? undefined) ?? '';
   const hasLongIds = SHA256.test(firstHeader(headers, 'x-repo-commit') ?? '');
   const isLfs = SHA256.test(oid) && !(hasLongIds && response.ok);
   return fileOfEntry({ path, size, ...(isLfs ? { lfs: { oid, size } } : { oid }) });
+}
+
+/** The size of a file by the hub's response about it. A mirror that compresses the file does not state it. */
+export function sizeOfReply({ response, headers }: HubReply): number | undefined {
+  // The length in a redirect to the storage is its own, not the file's.
+  const isOwn = response.ok && !response.headers.has('content-encoding');
+  const length = isOwn ? response.headers.get('content-length') : null;
+  const size = firstHeader(headers, 'x-linked-size') ?? length;
+  return size === null ? undefined : Number(size);
 }
 
 /**

@@ -10,7 +10,7 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import { hubFaults } from './hub-faults.ts';
-import { badListing, fileOfEntry, fileOfReply, type HubFile } from './hub-file.ts';
+import { badListing, fileOfEntry, fileOfReply, type HubFile, sizeOfReply } from './hub-file.ts';
 import { HubRepository, readInto } from './hub-repository.ts';
 import type { HubTransport } from './hub-transport.ts';
 
@@ -56,22 +56,29 @@ const EMBEDDER_FILES = [
 ];
 const PYTORCH_INDEX = 'pytorch_model.bin.index.json';
 const PART = /^(.*-)(\d{5})(-of-(\d{5})\.gguf)$/;
+// The hub lists the files of a gated repository to everybody, but not their digests.
+const HIDDEN_DIGEST = /^\*+$/;
 const REQUESTS_AT_ONCE = 6;
 // The largest checkpoints have 200 files.
 const REQUESTS_MAX = 1_000;
 
 /** @throws FaultError QD-25xx */
 export async function listByApi(
-  { repository, hubUrl }: HubTransport,
+  transport: HubTransport,
   commit: string,
   fetch: typeof globalThis.fetch,
+  signal?: AbortSignal,
 ): Promise<HubFiles> {
+  const { repository, hubUrl } = transport;
   const { listFiles } = await import('@huggingface/hub');
   const files = new Map<string, HubFile>();
   const repo = { type: 'model', name: repository } as const;
   for await (const entry of listFiles({ repo, revision: commit, recursive: true, hubUrl, fetch })) {
     if (entry.type !== 'file') continue;
-    const file = fileOfEntry(entry);
+    // The file's own headers give either the digest, or the reason why this caller may not have it.
+    const file = HIDDEN_DIGEST.test(entry.lfs?.oid ?? '')
+      ? await describeFile(transport, commit, entry.path, signal)
+      : fileOfEntry(entry);
     files.set(file.file, file);
     if (files.size > FILES_MAX) throw badListing(repository, `more than ${FILES_MAX} files`);
   }
@@ -124,11 +131,24 @@ async function askFile(
   signal: AbortSignal | undefined,
 ): Promise<HubFile | undefined> {
   try {
-    return fileOfReply(file, await transport.head(commit, file, signal));
+    return await describeFile(transport, commit, file, signal);
   } catch (error) {
     if (error instanceof FaultError && error.kind === hubFaults.fileMissing) return undefined;
     throw error;
   }
+}
+
+async function describeFile(
+  transport: HubTransport,
+  commit: string,
+  file: string,
+  signal: AbortSignal | undefined,
+): Promise<HubFile> {
+  const reply = await transport.head(commit, file, signal);
+  const size =
+    sizeOfReply(reply) ??
+    (await (await transport.sendWhole(reply.url, { signal, file })).blob()).size;
+  return fileOfReply(file, reply, size);
 }
 
 /** The files in the index; the reader of checkpoints reports its faults. */

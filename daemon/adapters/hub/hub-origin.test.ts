@@ -59,7 +59,5 @@ test('does not contact a hub that the local user has not configured', async () =
 });
 
 test('without a token, the fault says that the repository is gated', async () => {
-  const reader = await openHubOrigin(origin(hub.url), { url: hub.url }, signal);
-  const read = reader.read({ file: 'a.safetensors', fileDigest }, 0, Buffer.alloc(1));
-  await expect(read).rejects.toThrow(/QD-2504/);
+  await expect(openHubOrigin(origin(hub.url), { url: hub.url }, signal)).rejects.toThrow(/QD-2504/);
 });

@@ -2,27 +2,38 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import { hubFaults } from './hub-faults.ts';
-import type { Passing } from './hub-replies.ts';
+import { type Passing, StorageRefusal } from './hub-replies.ts';
 
 const OUTAGE_HOURS_MAX = 2;
 const OUTAGE_MS_MAX = OUTAGE_HOURS_MAX * 3_600_000;
 // A shorter interruption is not worth a notice.
-const QUIET_MS_MAX = 10_000;
+export const QUIET_MS_MAX = 10_000;
 
 export class Outage {
   /** Aborts when the run is interrupted. */
   readonly signal: AbortSignal;
   readonly #notify: (text: string) => void;
+  readonly #transfer: 'download' | 'upload';
   /** The requests that have been failing for a while. */
   readonly #waiting = new Set<symbol>();
 
-  constructor(notify: (text: string) => void, signal = new AbortController().signal) {
+  constructor(
+    notify: (text: string) => void,
+    signal = new AbortController().signal,
+    transfer: 'download' | 'upload' = 'download',
+  ) {
+    this.#transfer = transfer;
     this.#notify = notify;
     this.signal = signal;
   }
 
-  /** Whether waiting can help. It cannot if the hub answers, but wrongly or with a refusal. */
-  covers({ fault, waitMs = 0 }: Passing): boolean {
+  /**
+   * Whether waiting can help. It cannot if the hub answers, but wrongly or with a refusal.
+   * @param hasStorageWorked a storage that has never worked is more likely blocked than down
+   */
+  covers(passing: Passing, hasStorageWorked: boolean): boolean {
+    if (passing instanceof StorageRefusal) return hasStorageWorked;
+    const { fault, waitMs = 0 } = passing;
     const isDown = fault.kind === hubFaults.unreachable || fault.kind === hubFaults.busy;
     return isDown && waitMs <= OUTAGE_MS_MAX;
   }
@@ -46,7 +57,7 @@ export class Outage {
   /** The request has received data. */
   recover(request: symbol): void {
     if (this.#waiting.delete(request) && this.#waiting.size === 0) {
-      this.#notify('the hub is back; the download continues');
+      this.#notify(`the hub is back; the ${this.#transfer} continues`);
     }
   }
 

@@ -3,32 +3,41 @@
  *
  *   org/name, access ──▶ openPublishTarget ──▶ PublishTarget (ports/publish.ts)
  *
- * The library creates the repository, asks which files go to the storage (LFS), sends those that the storage
- * lacks, and makes the commit. Its requests pass through hub-transport.ts, which retries, and gives the token
- * to the hub alone. large-upload.ts sends files of other machines to the storage, for the same commit.
+ * It asks which files go to the storage (LFS), sends those that the storage lacks, and makes the commit.
+ * Read next: large-upload.ts, upload/commit.ts.
  */
 
-import { setMaxListeners } from 'node:events';
 import { FaultError } from '../../../proto/fault.ts';
 import { parseHubName } from '../../../proto/hub-name.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
 import type { PublishedFile, PublishedState, PublishTarget, SentFile } from '../../ports/index.ts';
-import { assert } from '../../util/assert.ts';
+import { openDurableFolders } from '../disk/durable-files.ts';
 import { blobName } from './blob-name.ts';
-import { DiskBlob } from './disk-blob.ts';
 import { hubFaults } from './hub-faults.ts';
+import { Outage } from './hub-outage.ts';
 import type { HubTransport } from './hub-transport.ts';
-import { uploadLarge } from './large-upload.ts';
+import { totalBytes, uploadFiles } from './large-upload.ts';
 import { transportOf } from './open-hub.ts';
 import { openPublished } from './open-repository.ts';
+import { findLargeFiles, makeCommit } from './upload/commit.ts';
+import { DiskBlob } from './upload/disk-blob.ts';
+import { Uplink } from './upload/uplink.ts';
+import { UploadRecords } from './upload/upload-records.ts';
 
 type SendOptions = Parameters<PublishTarget['send']>[1];
 
 // The library only checks that there is a token; the transport adds the real one, or none.
 const TOKEN_PLACEHOLDER = 'hf_';
 
-/** @throws FaultError QD-2501, QD-2517, QD-2518 */
-export function openPublishTarget(repository: string, access: HubAccess): PublishTarget {
+/**
+ * @param directory for the records of unfinished uploads
+ * @throws FaultError QD-2501, QD-2517, QD-2518
+ */
+export function openPublishTarget(
+  repository: string,
+  access: HubAccess,
+  directory: string,
+): PublishTarget {
   const name = parseHubName(repository);
   if (name === undefined || name.revision !== undefined || name.file !== undefined) {
     throw new FaultError(hubFaults.badName, {
@@ -36,14 +45,17 @@ export function openPublishTarget(repository: string, access: HubAccess): Publis
       hint: 'write --repo org/name',
     });
   }
-  return new HubTarget(transportOf(name.repository, access));
+  return new HubTarget(transportOf(name.repository, access), directory);
 }
 
-class HubTarget implements PublishTarget {
+export class HubTarget implements PublishTarget {
   readonly #transport: HubTransport;
+  readonly #records: UploadRecords;
 
-  constructor(transport: HubTransport) {
+  constructor(transport: HubTransport, directory: string) {
     this.#transport = transport;
+    const url = `${transport.hubUrl}/${transport.repository}`;
+    this.#records = new UploadRecords(openDurableFolders(directory), url);
   }
 
   get hubUrl(): string {
@@ -82,59 +94,28 @@ class HubTarget implements PublishTarget {
     if (listed.sha256 !== undefined) return listed.sha256 === sent.sha256;
     // Files of other machines always go to the storage, so nobody computes git's object id for them.
     if (sent.machine !== undefined) return false;
-    const content = blobOf(sent, signal);
+    const content = new DiskBlob((at, into) => sent.read(at, into, signal), 0, sent.bytes);
     return (await blobName(sent.bytes, content.stream(), listed.blob)) === listed.blob;
   }
 
   async send(
     files: readonly SentFile[],
-    { title, deleted, onBytes, signal }: SendOptions,
+    { title, deleted, onBytes, onSkipped, notify, signal }: SendOptions,
   ): Promise<{ commit: string; url: string }> {
-    const { commit } = await import('@huggingface/hub');
-    const far = files.filter(({ machine }) => machine !== undefined);
-    const near = files.filter(({ machine }) => machine === undefined);
-    if (far.length > 0) await uploadLarge(far, { transport: this.#transport, onBytes, signal });
-    const made = await this.#asked(() =>
-      commit({
-        repo: this.#repo,
-        operations: [
-          ...near.map((sent) => ({
-            operation: 'addOrUpdate' as const,
-            path: sent.file,
-            content: blobOf(sent, signal),
-          })),
-          ...deleted.map((path) => ({ operation: 'delete' as const, path })),
-        ],
-        title,
-        hubUrl: this.hubUrl,
-        fetch: (input, init) => {
-          // The library sends many parts at once, all with one signal.
-          if (init?.signal) setMaxListeners(0, init.signal);
-          return this.#transport.upload(input, this.#joined(input, init, far), onBytes);
-        },
-        abortSignal: signal,
-        // The hub's chunk protocol needs WebAssembly; the storage accepts whole files too.
-        useXet: false,
-      }),
-    );
-    if (made === undefined) throw new FaultError(hubFaults.unexpectedReply, { why: 'no commit' });
-    return { commit: made.commit.oid, url: made.commit.url };
-  }
-
-  /** The request; a commit also gets the files that large-upload.ts has sent. */
-  #joined(
-    input: Parameters<typeof fetch>[0],
-    init: RequestInit | undefined,
-    far: readonly SentFile[],
-  ): RequestInit | undefined {
-    const commit = `${this.hubUrl}/api/models/${this.#transport.repository}/commit/`;
-    if (far.length === 0 || !String(input).startsWith(commit)) return init;
-    assert(typeof init?.body === 'string', 'a commit is made of lines');
-    const lines = far.map(({ file, bytes, sha256 }) => {
-      const value = { path: file, algo: 'sha256', size: bytes, oid: sha256 };
-      return JSON.stringify({ key: 'lfsFile', value });
-    });
-    return { ...init, body: [init.body, ...lines].join('\n') };
+    const [transport, records] = [this.#transport, this.#records];
+    transport.waitOut(new Outage(notify, signal, 'upload'));
+    try {
+      const large = await findLargeFiles(transport, files, signal);
+      const uplink = new Uplink(transport, onBytes);
+      await uploadFiles([...large], { transport, uplink, records, onSkipped, notify, signal });
+      const made = await makeCommit(transport, { title, files, large, deleted }, signal);
+      onBytes(totalBytes(files) - totalBytes([...large]));
+      return made;
+    } catch (error) {
+      if (!(error instanceof FaultError) || error.kind !== hubFaults.storageFull) throw error;
+      const why = `${error.detail.why}; this upload takes ${sizeText(totalBytes(files))}`;
+      throw new FaultError(error.kind, { ...error.detail, why }, { cause: error });
+    }
   }
 
   get #repo(): { type: 'model'; name: string } {
@@ -154,6 +135,7 @@ class HubTarget implements PublishTarget {
   }
 }
 
-function blobOf({ bytes, read }: SentFile, signal: AbortSignal): DiskBlob {
-  return new DiskBlob((at, into) => read(at, into, signal), [0, bytes]);
+/** The hub states its limits in decimal units. */
+function sizeText(bytes: number): string {
+  return bytes < 1e9 ? `${Math.ceil(bytes / 1e6)} MB` : `${(bytes / 1e9).toFixed(1)} GB`;
 }

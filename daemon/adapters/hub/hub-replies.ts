@@ -9,6 +9,7 @@
  */
 
 import { FaultError, type FaultKind, reasonOf } from '../../../proto/fault.ts';
+import { codeOf } from '../../../proto/system-faults.ts';
 import { hubFaults } from './hub-faults.ts';
 
 /** A temporary failure. */
@@ -16,7 +17,7 @@ export class Passing extends Error {
   readonly fault: FaultError;
   /** How long to wait, if the response says so. */
   readonly waitMs: number | undefined;
-  /** Whether the hub has refused the request, and so not carried it out. */
+  /** Whether the request was refused or never sent, and so not carried out. */
   readonly isRefusal: boolean;
 
   constructor(
@@ -31,9 +32,24 @@ export class Passing extends Error {
   }
 }
 
+/** The storage refuses an address. The hub may give one that works. */
+export class StorageRefusal extends Passing {
+  /** Whether the storage says that the address, or the upload behind it, has expired. */
+  readonly isExpired: boolean;
+
+  constructor(fault: FaultError, isExpired: boolean) {
+    super(fault, undefined, { isRefusal: true });
+    this.isExpired = isExpired;
+  }
+}
+
 interface Asked {
   /** Whether the hub itself has answered, not its storage. */
   readonly isHub: boolean;
+  /** Set if a mirror has forwarded the request to this hub, which got no token. */
+  readonly forwardedTo?: string | undefined;
+  /** The host that has answered. The rest of a signed address is a secret. */
+  readonly host: string;
   readonly hasToken: boolean;
   /** The file of a login that the hub no longer accepts. */
   readonly expired?: string;
@@ -44,6 +60,17 @@ interface Asked {
 }
 
 const PASSING = new Set([408, 425, 429, 500, 502, 503, 504]);
+// A CDN answers with these if it cannot reach the server behind it.
+const isCdnFailure = (status: number): boolean => status >= 520 && status <= 530;
+const STORAGE_FULL = /\bstorage (limit|quota|space)\b/i;
+// These errors occur before any byte of a request is sent.
+const UNSENT = new Set([
+  'ECONNREFUSED',
+  'ENOTFOUND',
+  'EAI_AGAIN',
+  'ENETUNREACH',
+  'UND_ERR_CONNECT_TIMEOUT',
+]);
 const MESSAGE = 'x-error-message';
 // The hub's reasons are shorter; a longer text explains nothing.
 const MESSAGE_LENGTH_MAX = 300;
@@ -52,27 +79,42 @@ const MESSAGE_LENGTH_MAX = 300;
 export function faultOfReply(response: Response, text: string, asked: Asked): Error {
   const { status } = response;
   const file = asked.file ?? asked.repository;
-  if (PASSING.has(status)) {
-    const why = `status ${status}${sentenceOf(response, text)}`;
+  const why = `status ${status}${sentenceOf(response, text)}`;
+  if (PASSING.has(status) || isCdnFailure(status)) {
     const isRefusal = status === 429 || status === 503;
     return new Passing(new FaultError(hubFaults.busy, { file, why }), waitOf(response), {
       isRefusal,
     });
   }
-  if (!asked.isHub) {
-    // A signed address has expired; the hub gives a new one.
-    const why = `the hub's storage returned status ${status}`;
-    return new Passing(new FaultError(hubFaults.unexpectedReply, { file, why }));
-  }
-  const kind = statedKind(response, asked) ?? kindOf(response, asked);
+  // A cache that is still fetching a file may answer so.
+  if (status === 416) return new Passing(new FaultError(hubFaults.wrongRange, { file, why }));
+  if (!asked.isHub) return refusalOfStorage(status, why, asked);
+  const kind = statedKind(response, why, asked) ?? kindOf(response, asked);
   const hint = hintOf(kind, asked);
-  const why = `status ${status}${sentenceOf(response, text)}`;
   const place = kind === hubFaults.fileMissing ? file : asked.repository;
   return new FaultError(kind, { file: place, why, hint });
 }
 
+function refusalOfStorage(status: number, reason: string, asked: Asked): StorageRefusal {
+  const fault = new FaultError(hubFaults.unexpectedReply, {
+    file: asked.file ?? asked.repository,
+    why: `the hub's storage at ${asked.host} returned ${reason}`,
+    hint: `${allowHint(asked.host)}; otherwise try the same command again later`,
+  });
+  return new StorageRefusal(fault, status === 404 || /\bexpired\b/i.test(reason));
+}
+
+function allowHint(host: string): string {
+  return `a firewall or proxy must allow ${host}, where the hub keeps its files`;
+}
+
 /** The kind of fault, in cases where status and message take precedence over the error code. */
-function statedKind({ status, headers }: Response, { expired }: Asked): FaultKind | undefined {
+function statedKind(
+  { status, headers }: Response,
+  why: string,
+  { expired }: Asked,
+): FaultKind | undefined {
+  if (STORAGE_FULL.test(why)) return hubFaults.storageFull;
   if (status === 402) return hubFaults.allowanceUsed;
   if (/\bis disabled\b/.test(headers.get(MESSAGE) ?? '')) return hubFaults.disabled;
   return expired !== undefined && status === 401 ? hubFaults.tokenRefused : undefined;
@@ -101,7 +143,11 @@ function kindOf(response: Response, { hasToken, file }: Asked): FaultKind {
   return hubFaults.unexpectedReply;
 }
 
-function hintOf(kind: FaultKind, { page, expired }: Asked): string | undefined {
+function hintOf(kind: FaultKind, { page, expired, forwardedTo }: Asked): string | undefined {
+  const needsToken = kind === hubFaults.tokenWanted || kind === hubFaults.repositoryMissing;
+  if (needsToken && forwardedTo !== undefined) {
+    return `the mirror only forwards to ${forwardedTo}, which does not get your token; for a gated or private model, set HF_TOKEN and use --hub-url ${forwardedTo}`;
+  }
   if (kind === hubFaults.tokenRefused && expired !== undefined) {
     return `the login in ${expired} has expired: hf auth login, then run the same command again`;
   }
@@ -140,11 +186,30 @@ export function isPassing(error: unknown): boolean {
   return error instanceof Passing || isBroken(error);
 }
 
-/** @param error for which isPassing is true */
-export function passingOf(error: unknown): Passing {
+/**
+ * @param error for which isPassing is true
+ * @param storageHost the host of the request, unless it is the hub's own
+ */
+export function passingOf(error: unknown, storageHost?: string): Passing {
   if (error instanceof Passing) return error;
-  const why = causeOf(error);
-  return new Passing(new FaultError(hubFaults.unreachable, { why }, { cause: error }));
+  const cause = causeOf(error);
+  const reason = reasonOf(cause).slice(0, MESSAGE_LENGTH_MAX);
+  const why = storageHost === undefined ? reason : `its storage at ${storageHost}: ${reason}`;
+  const hint = hintOfFailure(reason, storageHost);
+  const fault = new FaultError(hubFaults.unreachable, { why, hint }, { cause: error });
+  return new Passing(fault, undefined, { isRefusal: UNSENT.has(codeOf(cause)) });
+}
+
+function hintOfFailure(reason: string, storageHost: string | undefined): string | undefined {
+  if (/certificate/i.test(reason)) {
+    return "check this machine's date; if a proxy intercepts TLS, set SSL_CERT_FILE or NODE_EXTRA_CA_CERTS to its certificate";
+  }
+  if (/\(status 407\)|authentication/i.test(reason)) {
+    return 'add the login to the address of the proxy: HTTPS_PROXY=http://USER:PASSWORD@HOST:PORT';
+  }
+  return (
+    storageHost && `check the connection; ${allowHint(storageHost)}; the same command continues`
+  );
 }
 
 /** `fetch` and its bodies fail with a TypeError, which has the reason in its cause. */
@@ -152,8 +217,8 @@ function isBroken(error: unknown): boolean {
   return error instanceof TypeError && /^(fetch failed|terminated)/.test(error.message);
 }
 
-function causeOf(error: unknown): string {
+function causeOf(error: unknown): unknown {
   const cause = error instanceof Error ? error.cause : undefined;
   const [first] = cause instanceof AggregateError ? cause.errors : [];
-  return reasonOf(first ?? cause ?? error).slice(0, MESSAGE_LENGTH_MAX);
+  return first ?? cause ?? error;
 }

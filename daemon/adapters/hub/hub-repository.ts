@@ -9,12 +9,15 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
+import { ConnectionLimit } from './connection/connection-limit.ts';
+import { Silence } from './connection/silence.ts';
+import { TrickleWatch } from './connection/trickle-watch.ts';
 import { letGo, orAborted, partsOf } from './hub-body.ts';
 import { hubFaults } from './hub-faults.ts';
 import { bareEtag, firstHeader, type HubFile } from './hub-file.ts';
 import type { Outage } from './hub-outage.ts';
 import { isPassing, Passing } from './hub-replies.ts';
-import { type HubReply, type HubTransport, Silence } from './hub-transport.ts';
+import type { HubReply, HubTransport } from './hub-transport.ts';
 
 export interface HubRange {
   readonly offset: number;
@@ -30,6 +33,20 @@ export type Pace = (bytes: number, signal?: AbortSignal) => Promise<void>;
 // Addresses of the hub's storage are valid for an hour.
 const LOCATION_MS_MAX = 1_200_000;
 
+// A cache may ignore a range while it fetches the file. One that does so this often always will.
+const IGNORED_RANGES_MAX = 3;
+
+const WITHOUT_RANGES =
+  'the hub ignores byte ranges, so files are downloaded whole: they cannot be streamed, and an interrupted file starts again';
+
+interface RangeRead {
+  readonly file: HubFile;
+  /** The part that has not arrived yet. */
+  readonly range: HubRange;
+  /** The number of earlier attempts that got the whole file instead. */
+  readonly ignored: { count: number };
+}
+
 /** The address of a file's bytes. */
 interface Location {
   readonly url: string;
@@ -39,8 +56,10 @@ interface Location {
 export class HubRepository {
   readonly commit: string;
   readonly files: ReadonlyMap<string, HubFile>;
-  /** Notices for the user about how the files were found. */
-  readonly notices: readonly string[];
+  readonly connections = new ConnectionLimit();
+  readonly #notices: readonly string[];
+  readonly #trickles = new TrickleWatch();
+  #ignoresRanges = false;
   readonly #transport: HubTransport;
   readonly #places = new Map<string, Promise<Location>>();
   #pace: Pace | undefined;
@@ -51,7 +70,7 @@ export class HubRepository {
     files: ReadonlyMap<string, HubFile>,
     notices: readonly string[] = [],
   ) {
-    this.notices = notices;
+    this.#notices = notices;
     this.#transport = transport;
     this.commit = commit;
     this.files = files;
@@ -63,6 +82,22 @@ export class HubRepository {
 
   get hubUrl(): string {
     return this.#transport.hubUrl;
+  }
+
+  /** Notices for the user about how the files were found, and what the hub has done so far. */
+  get notices(): readonly string[] {
+    const { forwardsTo } = this.#transport;
+    const forwarding = `${this.hubUrl} only forwards requests to ${forwardsTo}, which does not get your token`;
+    return [
+      ...this.#notices,
+      ...(forwardsTo === undefined ? [] : [forwarding]),
+      ...(this.#ignoresRanges ? [WITHOUT_RANGES] : []),
+    ];
+  }
+
+  /** If so, each read downloads the file from its start. */
+  get ignoresRanges(): boolean {
+    return this.#ignoresRanges;
   }
 
   /** From now on, reads wait for a hub that is down instead of failing. */
@@ -94,48 +129,47 @@ export class HubRepository {
   ): Promise<void> {
     let done = 0;
     if (bytes === 0) return;
+    const ignored = { count: 0 };
     await this.#transport.persist(async (furthered) => {
-      const left = { offset: offset + done, bytes: bytes - done };
-      await this.#readOnce(file, left, signal, async (part) => {
+      const range = { offset: offset + done, bytes: bytes - done };
+      await this.#readOnce({ file, range, ignored }, signal, async (part) => {
         await this.#pace?.(part.length, signal);
         await sink(part);
         done += part.length;
+        this.connections.add(part.length);
         furthered();
       });
     }, signal);
   }
 
-  async #readOnce(
-    file: HubFile,
-    range: HubRange,
-    signal: AbortSignal | undefined,
-    sink: Sink,
-  ): Promise<void> {
+  async #readOnce(read: RangeRead, signal: AbortSignal | undefined, sink: Sink): Promise<void> {
+    const { file, range } = read;
+    const end = range.offset + range.bytes;
     const silence = new Silence(signal);
     try {
-      const body = await this.#open(file, range, silence.signal);
-      let left = range.bytes;
-      for await (const part of body) {
+      const response = await this.#open(read, silence.signal);
+      const sent = response.status === 206 ? range : { offset: 0, bytes: file.bytes };
+      const sentEnd = sent.offset + sent.bytes;
+      const body = partsOf(response, silence.signal);
+      let at = sent.offset;
+      // Without ranges, a new connection would have to start again.
+      for await (const part of this.#ignoresRanges ? body : this.#trickles.watch(body)) {
         silence.broken();
-        if (part.length > left) throw wrongLength(file, range, `more than ${range.bytes}`);
-        await sink(part);
-        left -= part.length;
+        if (at + part.length > sentEnd) throw wrongLength(file, sent, `more than ${sent.bytes}`);
+        const wanted = part.subarray(Math.max(0, range.offset - at), end - at);
+        if (wanted.length > 0) await sink(wanted);
+        at += part.length;
+        if (at >= end && end < sentEnd) return;
       }
-      if (left > 0) {
-        const fault = wrongLength(file, range, `${range.bytes - left}`);
-        throw new Passing(fault);
-      }
+      if (at < end) throw new Passing(wrongLength(file, sent, `${at - sent.offset}`));
     } finally {
       silence.end();
     }
   }
 
-  /** The body of a response, once the response matches the request. */
-  async #open(
-    file: HubFile,
-    range: HubRange,
-    signal: AbortSignal,
-  ): Promise<AsyncIterable<Uint8Array>> {
+  /** A response with the requested range, or with the whole file. */
+  async #open(read: RangeRead, signal: AbortSignal): Promise<Response> {
+    const { file, range } = read;
     const place = await orAborted(this.#locationOf(file, signal), signal);
     const last = range.offset + range.bytes - 1;
     const headers = { range: `bytes=${range.offset}-${last}`, 'accept-encoding': 'identity' };
@@ -143,17 +177,31 @@ export class HubRepository {
       const reply = await this.#transport.request(place.url, { headers, signal, file: file.file });
       try {
         this.#checkVersion(file, reply);
-        checkRange(file, range, reply.response);
+        this.#checkRange(read, reply.response);
       } catch (error) {
         await letGo(reply.response, signal);
         throw error;
       }
-      return partsOf(reply.response, signal);
+      return reply.response;
     } catch (error) {
       // The address may have expired, so the next attempt asks again.
       if (isPassing(error)) place.untilMs = 0;
+      if (error instanceof Passing && error.isRefusal) this.connections.reduce();
       throw error;
     }
+  }
+
+  #checkRange({ file, range, ignored }: RangeRead, response: Response): void {
+    const isWhole = range.bytes === file.bytes;
+    if (response.status !== 200) {
+      checkPartial(file, range, response);
+      if (!isWhole) this.#ignoresRanges = false;
+      return;
+    }
+    if (!mayBeFile(file, response)) throw new Passing(wrongRange(file, range, response));
+    if (isWhole || this.#ignoresRanges) return;
+    if (++ignored.count < IGNORED_RANGES_MAX) throw new Passing(wrongRange(file, range, response));
+    this.#ignoresRanges = true;
   }
 
   /** All readers of a file share one lookup; after a failure the next reader asks again. */
@@ -204,21 +252,30 @@ export async function readInto(
   await repository.read(file, { offset, bytes: into.length }, take, signal);
 }
 
-function checkRange(file: HubFile, range: HubRange, response: Response): void {
+/** Whether a response with status 200 can be the file, and not a login page or the like. */
+function mayBeFile({ file, bytes }: HubFile, { headers }: Response): boolean {
+  const length = headers.has('content-encoding') ? null : headers.get('content-length');
+  if (length !== null) return length === String(bytes);
+  return !headers.get('content-type')?.startsWith('text/html') || /\.html?$/.test(file);
+}
+
+function contentRangeOf(file: HubFile, { offset, bytes }: HubRange): string {
+  return `bytes ${offset}-${offset + bytes - 1}/${file.bytes}`;
+}
+
+function wrongRange(file: HubFile, range: HubRange, { status, headers }: Response): FaultError {
+  const sent = headers.get('content-range')?.slice(0, 100) ?? 'no range';
+  const why = `requested ${contentRangeOf(file, range)}, got status ${status} with ${sent}`;
+  return new FaultError(hubFaults.wrongRange, { file: file.file, why });
+}
+
+function checkPartial(file: HubFile, range: HubRange, response: Response): void {
   const encoding = response.headers.get('content-encoding') ?? 'identity';
-  const isWhole = range.offset === 0 && range.bytes === file.bytes;
-  // For a range that covers the whole file, a response without a range is right too.
-  if (response.status === 200 && isWhole) return;
   if (encoding !== 'identity') {
     throw new FaultError(hubFaults.encoded, { file: file.file, why: encoding.slice(0, 40) });
   }
-  const last = range.offset + range.bytes - 1;
-  const wanted = `bytes ${range.offset}-${last}/${file.bytes}`;
-  const sent = response.headers.get('content-range') ?? 'no range';
-  if (response.status !== 206 || sent !== wanted) {
-    const why = `requested ${wanted}, got status ${response.status} with ${sent.slice(0, 100)}`;
-    throw new FaultError(hubFaults.wrongRange, { file: file.file, why });
-  }
+  const isRequested = response.headers.get('content-range') === contentRangeOf(file, range);
+  if (response.status !== 206 || !isRequested) throw wrongRange(file, range, response);
   const length = response.headers.get('content-length');
   if (length !== null && length !== String(range.bytes)) {
     throw wrongLength(file, range, length.slice(0, 40));

@@ -406,15 +406,16 @@ describe('permanent failures', () => {
       trouble: { kind: 'wrong-range', by: 10 },
       says: /QD-2510 .*00001-of-00002.*requested bytes 0-3145727\/3146505, got.* bytes 10-3145737/,
     },
-    'the whole file instead of a range': {
-      trouble: { kind: 'no-range' },
+    'a login page instead of a range': {
+      trouble: { kind: 'text', text: '<html>', headers: { 'content-type': 'text/html' } },
+      times: 99,
       says: /QD-2510.*status 200 with no range/,
     },
     'a missing storage server': {
       at: 'hub',
       path: '/resolve/',
       trouble: { kind: 'redirect', location: 'http://127.0.0.1:1/' },
-      says: /QD-2507/,
+      says: /QD-2507.*its storage at 127.0.0.1:1/,
       times: 99,
       known: false,
     },

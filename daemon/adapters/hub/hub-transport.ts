@@ -10,12 +10,13 @@
 
 import { setTimeout as delay } from 'node:timers/promises';
 import { FaultError } from '../../../proto/fault.ts';
-import { bundledFetch } from './bundled-fetch.ts';
-import { DiskBlob } from './disk-blob.ts';
+import { bundledFetch } from './connection/bundled-fetch.ts';
+import { isLoopback } from './connection/hub-proxy.ts';
+import { Silence } from './connection/silence.ts';
 import { letGo, orAborted, partsOf, sentenceIn } from './hub-body.ts';
 import { hubFaults } from './hub-faults.ts';
-import type { Outage } from './hub-outage.ts';
-import { faultOfReply, isPassing, Passing, passingOf } from './hub-replies.ts';
+import { type Outage, QUIET_MS_MAX } from './hub-outage.ts';
+import { faultOfReply, isPassing, type Passing, passingOf } from './hub-replies.ts';
 
 interface HubTransportOptions {
   /** The hub's address, checked by `parseHubUrl`. */
@@ -27,6 +28,8 @@ interface HubTransportOptions {
   readonly repository: string;
   /** Sends requests through a proxy, or refuses them; without it they are sent directly. */
   readonly send?: typeof fetch;
+  /** Tells the user of a long wait. */
+  readonly notify?: ((text: string) => void) | undefined;
   /** Replaces the pauses in tests. */
   readonly wait?: (milliseconds: number, signal: AbortSignal | undefined) => Promise<void>;
 }
@@ -43,8 +46,6 @@ interface HubRequest {
   /** Whether a redirect to another host is itself the response, and is not followed. */
   readonly isForHub?: boolean;
 }
-
-type SentRequest = HubRequest & { readonly body: HubBody };
 
 export interface HubReply {
   readonly response: Response;
@@ -64,10 +65,6 @@ const WAIT_MS_FIRST = 500;
 const WAIT_MS_MAX = 30_000;
 // The hub counts requests in periods of five minutes.
 const ASKED_WAIT_MS_MAX = 600_000;
-// A connection without a byte for this long is dead, even if TCP does not notice.
-const SILENCE_MS_MAX = 60_000;
-// The hub answers a commit of thousands of files when it has made it.
-const COMMIT_MS_MAX = 15 * 60_000;
 // The list of ten thousand files with their digests takes about 4 MB.
 const API_REPLY_BYTES_MAX = 64 << 20;
 const REDIRECTS = new Set([301, 302, 303, 307, 308]);
@@ -85,8 +82,7 @@ export function parseHubUrl(text: string, hasToken: boolean): URL {
   if (url.username !== '' || url.password !== '') {
     throw new FaultError(hubFaults.badUrl, { why: 'it contains a user name or a password' });
   }
-  const isNear = /^(localhost|127\.\d+\.\d+\.\d+|\[::1\])$/.test(url.hostname);
-  if (hasToken && url.protocol === 'http:' && !isNear) {
+  if (hasToken && url.protocol === 'http:' && !isLoopback(url)) {
     throw new FaultError(hubFaults.badUrl, {
       why: 'the token would be sent without encryption',
       hint: 'use https, or leave the token out: unset HF_TOKEN',
@@ -104,7 +100,12 @@ export class HubTransport {
   readonly #repository: string;
   readonly #send: typeof fetch;
   #hasAnswered = false;
+  #hasStorageWorked = false;
   #outage: Outage | undefined;
+  #forwardsTo: string | undefined;
+  readonly #notify: HubTransportOptions['notify'];
+  /** The end of the wait that the user has been told of. */
+  #announcedUntilMs = 0;
   readonly #wait: NonNullable<HubTransportOptions['wait']>;
 
   constructor({
@@ -113,6 +114,7 @@ export class HubTransport {
     login,
     repository,
     send = bundledFetch,
+    notify,
     wait = pause,
   }: HubTransportOptions) {
     // An invalid header value would appear in the error of fetch, token and all.
@@ -125,11 +127,17 @@ export class HubTransport {
     this.#login = login;
     this.#repository = repository;
     this.#send = send;
+    this.#notify = notify;
     this.#wait = wait;
   }
 
   get repository(): string {
     return this.#repository;
+  }
+
+  /** The origin of the hub to which this one has forwarded a request, if it is such a mirror. */
+  get forwardsTo(): string | undefined {
+    return this.#forwardsTo;
   }
 
   /** From now on, requests wait for a hub that is down instead of failing. */
@@ -141,58 +149,45 @@ export class HubTransport {
    * `fetch` for the library, for the hub's API alone: answers arrive whole.
    * Throws a fault for everything but success.
    */
-  readonly fetch: typeof fetch = async (input, init) => {
-    const url = urlOf(input);
-    if (!this.#isHub(url)) {
-      throw new FaultError(hubFaults.unexpectedReply, {
-        why: 'its file list continues at another address',
-      });
-    }
-    return this.#whole(url, requestOf(init));
-  };
+  readonly fetch: typeof fetch = async (input, init) =>
+    this.sendWhole(this.#onHub(urlOf(input)), requestOf(init));
 
-  /**
-   * The same for an upload, whose parts may go to the hub's storage.
-   * @param onBytes called with the number of bytes that were sent, negative after a failed attempt
-   */
-  upload(
-    input: Parameters<typeof fetch>[0],
-    init: RequestInit | undefined,
-    onBytes: (bytes: number) => void,
-  ): Promise<Response> {
-    const url = urlOf(input);
-    const isCommit = url.startsWith(`${this.hubUrl}/api/`) && url.includes('/commit/');
-    return this.#whole(url, requestOf(init), onBytes, isCommit);
+  /** A mirror may pass on the original hub's link to the next page of a list, and has that page itself. */
+  #onHub(url: string): string {
+    if (this.#isHub(url)) return url;
+    const { pathname, search } = new URL(url);
+    const route = /\/api\/models\/.*/.exec(pathname)?.[0];
+    if (route !== undefined) return `${this.hubUrl}${route}${search}`;
+    throw new FaultError(hubFaults.unexpectedReply, {
+      why: 'its file list continues at another address',
+    });
   }
 
-  async #whole(
-    url: string,
-    request: SentRequest,
-    onBytes: (bytes: number) => void = () => undefined,
-    isCommit = false,
-  ): Promise<Response> {
+  /** Sends a request with retries, and reads the whole response. */
+  sendWhole(url: string, request: HubRequest): Promise<Response> {
     return this.persist(async () => {
-      const silence = new Silence(request.signal, isCommit ? COMMIT_MS_MAX : SILENCE_MS_MAX);
-      let sent = 0;
-      const count = (bytes: number): void => {
-        silence.broken();
-        sent += bytes;
-        onBytes(bytes);
-      };
-      const body = request.body instanceof DiskBlob ? request.body.watched(count) : request.body;
+      const silence = new Silence(request.signal);
       try {
-        const { response } = await this.request(url, { ...request, body, signal: silence.signal });
-        return new Response(await readWhole(response, silence), {
-          status: response.status,
-          headers: plainHeaders(response.headers),
-        });
-      } catch (error) {
-        onBytes(-sent);
-        throw isCommit ? unlessSent(error, this.#repository) : error;
+        return await this.exchange(url, request, silence);
       } finally {
         silence.end();
       }
     }, request.signal);
+  }
+
+  /**
+   * One attempt to do the same.
+   * @throws FaultError, or Passing if another attempt may succeed
+   */
+  async exchange(url: string, request: HubRequest, silence: Silence): Promise<Response> {
+    const { response } = await this.request(url, { ...request, signal: silence.signal });
+    const body = await readWhole(response, silence).catch((error: unknown) => {
+      throw isPassing(error) ? passingOf(error) : error;
+    });
+    return new Response(body.length === 0 ? null : body, {
+      status: response.status,
+      headers: plainHeaders(response.headers),
+    });
   }
 
   /** The hub's address for a file, at a commit or another revision. */
@@ -239,11 +234,14 @@ export class HubTransport {
       headers.unshift(response.headers);
       if (!REDIRECTS.has(response.status)) {
         if (!response.ok) throw await this.#refusal(response, at, request);
+        this.#hasStorageWorked ||= this.#isStorage(at);
         return { response, headers, url: at };
       }
       await letGo(response, request.signal);
       const next = this.#next(at, response);
-      if (request.isForHub === true && !this.#isHub(next)) return { response, headers, url: next };
+      if (this.#isForward(at, next, response)) this.#forwardsTo = new URL(next).origin;
+      if (request.isForHub === true && this.#isStorage(next))
+        return { response, headers, url: next };
       at = next;
       // As in browsers, only 307 and 308 keep a request's method and body.
       if (response.status < 307 && method !== 'HEAD') [method, body] = ['GET', null];
@@ -294,7 +292,7 @@ export class HubTransport {
     signal: AbortSignal | undefined,
   ): Promise<number> {
     const outage = this.#outage;
-    if (outage?.covers(passing)) {
+    if (outage?.covers(passing, this.#hasStorageWorked)) {
       // A hub that keeps asking for no wait at all must not be flooded for hours.
       const waitMs = Math.max(passing.waitMs ?? 0, backoffMs(failures));
       outage.beforeWait(request, passing.fault, waitedMs, waitMs);
@@ -303,8 +301,21 @@ export class HubTransport {
     }
     if (failures >= (this.#hasAnswered ? ATTEMPTS_MAX : FIRST_ATTEMPTS_MAX)) throw passing.fault;
     const waitMs = waitBefore(failures, passing);
+    if (passing.waitMs !== undefined) this.#announce(passing.fault, waitMs);
     await this.#wait(waitMs, signal);
     return waitMs;
+  }
+
+  /** Requests that wait together get one notice. */
+  #announce({ detail }: FaultError, waitMs: number): void {
+    const untilMs = performance.now() + waitMs;
+    if (waitMs <= QUIET_MS_MAX || untilMs < this.#announcedUntilMs + QUIET_MS_MAX) return;
+    this.#announcedUntilMs = untilMs;
+    const advice =
+      this.#token === undefined && detail.why?.startsWith('status 429')
+        ? '; everybody at this IP address shares one limit, and a token (HF_TOKEN) has its own'
+        : '';
+    this.#notify?.(`waiting ${Math.round(waitMs / 1000)} s for the hub (${detail.why})${advice}`);
   }
 
   async #once(
@@ -323,7 +334,10 @@ export class HubTransport {
       redirect: 'manual',
       signal: rest.signal ?? null,
     });
-    const response = await orAborted(asked, rest.signal);
+    const response = await orAborted(asked, rest.signal).catch((error: unknown) => {
+      if (!isPassing(error)) throw error;
+      throw passingOf(error, this.#isStorage(url) ? new URL(url).host : undefined);
+    });
     this.#hasAnswered = true;
     const isExpired = response.status === 401 && this.#login !== undefined && this.#isHub(url);
     if (!isExpired || this.#token === undefined || body !== null) return response;
@@ -335,6 +349,17 @@ export class HubTransport {
 
   #isHub(url: string): boolean {
     return new URL(url).origin === this.#origin;
+  }
+
+  #isStorage(url: string): boolean {
+    return !this.#isHub(url) && new URL(url).origin !== this.#forwardsTo;
+  }
+
+  /** Whether the hub says nothing about a request, and sends it unchanged to another host. */
+  #isForward(from: string, to: string, { headers }: Response): boolean {
+    if (!this.#isHub(from) || this.#isHub(to)) return false;
+    if (headers.has('x-repo-commit') || headers.has('x-linked-etag')) return false;
+    return to === `${new URL(to).origin}${from.slice(this.hubUrl.length)}`;
   }
 
   #next(from: string, response: Response): string {
@@ -357,56 +382,16 @@ export class HubTransport {
   async #refusal(response: Response, url: string, { file, signal }: HubRequest): Promise<Error> {
     const text = await sentenceIn(response, signal);
     return faultOfReply(response, text, {
-      isHub: this.#isHub(url),
-      hasToken: this.#token !== undefined,
+      isHub: !this.#isStorage(url),
+      forwardedTo: this.#isHub(url) ? undefined : this.#forwardsTo,
+      host: new URL(url).host,
+      hasToken: this.#token !== undefined && this.#isHub(url),
       expired: this.#token === undefined ? this.#login : undefined,
-      page: `${this.hubUrl}/${this.#repository}`,
+      page: `${this.#forwardsTo ?? this.hubUrl}/${this.#repository}`,
       repository: this.#repository,
       file,
     });
   }
-}
-
-/** Aborts when no data arrives for too long. */
-export class Silence {
-  readonly signal: AbortSignal;
-  readonly #controller = new AbortController();
-  readonly #outer: AbortSignal | undefined;
-  readonly #onAbort = (): void => this.#controller.abort(this.#outer?.reason);
-  #timer: NodeJS.Timeout;
-
-  constructor(outer: AbortSignal | undefined, longestMs = SILENCE_MS_MAX) {
-    this.signal = this.#controller.signal;
-    this.#outer = outer;
-    if (outer?.aborted) this.#onAbort();
-    outer?.addEventListener('abort', this.#onAbort);
-    this.#timer = this.#begin(longestMs);
-  }
-
-  /** Something has arrived. */
-  broken(): void {
-    this.#timer.refresh();
-  }
-
-  end(): void {
-    clearTimeout(this.#timer);
-    this.#outer?.removeEventListener('abort', this.#onAbort);
-  }
-
-  #begin(longestMs: number): NodeJS.Timeout {
-    const why = `no data for ${longestMs / 1000} s`;
-    const fault = new FaultError(hubFaults.unreachable, { why });
-    return setTimeout(() => this.#controller.abort(new Passing(fault)), longestMs);
-  }
-}
-
-/** A commit that may have been made is not sent again: the next run sees what is there. */
-function unlessSent(error: unknown, repository: string): unknown {
-  const { code } = ((error as Error | undefined)?.cause ?? {}) as { readonly code?: string };
-  const isUnsent = code === 'ECONNREFUSED' || code === 'ENOTFOUND' || code === 'EAI_AGAIN';
-  if (!isPassing(error) || isUnsent || (error instanceof Passing && error.isRefusal)) return error;
-  const { fault } = passingOf(error);
-  return new FaultError(hubFaults.commitUnknown, { file: repository, why: fault.detail.why });
 }
 
 async function readWhole(response: Response, silence: Silence): Promise<Uint8Array<ArrayBuffer>> {
@@ -429,7 +414,7 @@ function urlOf(input: Parameters<typeof fetch>[0]): string {
   return input instanceof Request ? input.url : String(input);
 }
 
-function requestOf(init: RequestInit | undefined): SentRequest {
+function requestOf(init: RequestInit | undefined): HubRequest {
   return {
     method: init?.method ?? 'GET',
     headers: Object.fromEntries(new Headers(init?.headers)),

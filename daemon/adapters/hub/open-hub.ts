@@ -15,9 +15,9 @@ import type { Source } from '../../ports/index.ts';
 import { sizeOf } from '../disk/file-access.ts';
 import { isFolderInUse } from '../disk/folders-in-use.ts';
 import { system } from '../system/system.ts';
+import { openConnection } from './connection/open-connection.ts';
 import { HubCache } from './hub-cache.ts';
 import { hubFaults } from './hub-faults.ts';
-import { sendThrough } from './hub-proxy.ts';
 import type { HubRepository, Pace } from './hub-repository.ts';
 import { type HubHashOptions, openHubSource } from './hub-source.ts';
 import { HubStore } from './hub-store.ts';
@@ -117,9 +117,9 @@ async function linkFrom(folder: string, { files }: HubRepository, store: HubStor
 async function findRepository(
   name: HubName,
   cache: HubCache | undefined,
-  { access, hashFile, signal }: OpenHubOptions,
+  { access, hashFile, signal, notify }: OpenHubOptions,
 ): Promise<HubRepository> {
-  const transport = transportOf(name.repository, access);
+  const transport = transportOf(name.repository, access, notify);
   if (access.offline === true) return openCachedRepository(transport, name, { cache, hashFile });
   try {
     return await openHubRepository(transport, name, signal);
@@ -147,7 +147,8 @@ function readLogin(path: string): string | undefined {
 /** @throws FaultError QD-2517, QD-2518 */
 export function transportOf(
   repository: string,
-  { url = HUB_URL, login, proxy, offline, ...access }: HubAccess,
+  { url = HUB_URL, login, offline, ...access }: HubAccess,
+  notify?: (text: string) => void,
 ): HubTransport {
   const token = (login === undefined ? undefined : readLogin(login)) ?? access.token;
   const sendNothing = async (): Promise<never> => {
@@ -158,7 +159,7 @@ export function transportOf(
     repository,
     token,
     login,
-    ...(proxy === undefined ? {} : { send: sendThrough(proxy) }),
-    ...(offline === true ? { send: sendNothing } : {}),
+    notify,
+    send: offline === true ? sendNothing : openConnection(access),
   });
 }

@@ -444,17 +444,17 @@ function wantedOf({ request, compatVersion, hasReplaced = false }: RunRecord): R
   }
 }
 
-/** Token, proxy and working directory may differ. The schema sorts all fields. */
+/** Token, proxy, certificates and working directory may differ. The schema sorts all fields. */
 function isSame(one: RunRequest, other: RunRequest): boolean {
   const encode = (request: RunRequest): string =>
     JSON.stringify({ ...withoutSecrets(request), workingDirectory: undefined });
   return encode(one) === encode(other);
 }
 
-/** The address of a proxy may hold a password. */
+/** The address of a proxy may hold a password. Certificates matter only while the run connects. */
 function withoutSecrets(request: RunRequest): RunRequest {
   if (!('hub' in request) || request.hub === undefined) return request;
-  const { token, login, proxy, ...hub } = request.hub;
+  const { token, login, proxy, certificates, ...hub } = request.hub;
   return { ...request, hub };
 }
 

@@ -6,6 +6,9 @@
  */
 
 import { createHash } from 'node:crypto';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { sha256 } from '../../../cluster-tests/simulator/sha256.ts';
 import {
@@ -26,6 +29,7 @@ import {
   type RemoteOutput,
 } from '../../../proto/formats/remote-outputs-record.ts';
 import type { BlobName } from '../../../proto/peer/peer-messages.ts';
+import type { HubAccess } from '../../../proto/requests/requests.ts';
 import { openPublishTarget } from '../../adapters/hub/hub-publish.ts';
 import { parseYaml } from '../../adapters/text/yaml.ts';
 import { hex } from '../../core/ids/unit-id.ts';
@@ -57,13 +61,18 @@ let pulled: number;
 let onPull: (blob: Extract<BlobName, { kind: 'output' }>, into: Uint8Array) => void;
 let hub: LoopbackHub;
 let files: Files;
+let records: string;
 beforeEach(async () => {
+  records = mkdtempSync(join(tmpdir(), 'quantd-uploads-'));
   hub = await startHub();
   [away, pulled, onPull] = [new Set(), 0, () => undefined];
   held = new Map(Object.entries(contents).map(([file, bytes]) => [idOf(file), bytes]));
   files = makeFolder();
 });
-afterEach(() => hub.close());
+afterEach(async () => {
+  await hub.close();
+  rmSync(records, { recursive: true });
+});
 
 const idOf = (file: string): string => digestOf(encoded(file));
 const peerOf = (file: string): string => file.slice(0, 1);
@@ -111,7 +120,8 @@ async function run(
   const events: RunEvent[] = [];
   const all: PublishPorts = {
     openRelease: async () => memoryFolder(files),
-    openPublishTarget,
+    openPublishTarget: (repository: string, access: HubAccess) =>
+      openPublishTarget(repository, access, records),
     sha256,
     parseYaml: async (text) => parseYaml(text),
     clock: {
@@ -228,8 +238,23 @@ test('publishing fails if a machine disconnects mid-upload, and resumes later', 
   expect(received().size).toBe(0);
   away.clear();
   onPull = () => undefined;
+  const arrived = hub.uploads.parts.size;
   await run();
   expectAllReceived();
+  expect(arrived).toBeGreaterThan(0);
+  const first = `${digestOf(contents['a-large.gguf'] ?? encoded(''))}/1?`;
+  expect(hub.asked.filter(({ url }) => url.includes(first))).toHaveLength(1);
+});
+
+test('parts that were sent with wrong bytes are sent again by the next run', async () => {
+  onPull = ({ id, offset, bytes }, into) => {
+    if (hex(id) === idOf('a-large.gguf') && offset === 0 && bytes > 1) into[5] = (into[5] ?? 0) ^ 1;
+  };
+  expect((await faultOf()).kind.code).toBe('QD-2523');
+  onPull = () => undefined;
+  await run();
+  expectAllReceived();
+  expect(hub.asked.filter(({ status }) => status === 400)).toEqual([]);
 });
 
 test.each(Object.keys(contents))(

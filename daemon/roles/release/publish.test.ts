@@ -19,6 +19,7 @@ import {
 import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { PublishRequest } from '../../../proto/requests/publish-request.ts';
+import type { HubAccess } from '../../../proto/requests/requests.ts';
 import { openReleaseFolder } from '../../adapters/disk/release-folder.ts';
 import { openPublishTarget } from '../../adapters/hub/hub-publish.ts';
 import { type Addon, loadKernels } from '../../adapters/native/kernels.ts';
@@ -86,7 +87,8 @@ async function run(options: ReleaseOptions = {}): Promise<RunEvent[]> {
   const events: RunEvent[] = [];
   const ports = {
     openRelease: (path: string) => openReleaseFolder(path, kernels),
-    openPublishTarget,
+    openPublishTarget: (repository: string, access: HubAccess) =>
+      openPublishTarget(repository, access, join(folder, '.uploads')),
     sha256,
     // As the daemon has it: the package is read when it is needed.
     parseYaml: async (text: string) => parseYaml(text),

@@ -301,6 +301,8 @@ class Publication {
             title: `Upload ${sent.length} files${deleted.length === 0 ? '' : ` and delete ${deleted.length}`} with quantd`,
             deleted,
             onBytes: (part) => this.#progress.add(part),
+            onSkipped: (part) => this.#progress.addEarlier(part),
+            notify: (text) => this.#report({ type: 'notice', text }),
             signal: this.#signal,
           });
     const { commit } = await this.#received(files, deleted);

@@ -87,7 +87,7 @@ export interface ReleasePorts extends RunPorts, InputPorts, ExistingPorts {
 
 // Lockfile, signature, digests, attestations, the publisher's claim, README.md and REPRODUCE.md.
 const RUN_FILES = 7;
-// The Hub refuses files above 50 GB, and recommends parts of at most 20.
+// Uploads through LFS may still end at 50 GB, although the hub stores larger files.
 const HUB_PARTS = { splitMaxBytes: 20_000_000_000, splitAboveBytes: 45_000_000_000 } as const;
 const PRIVATE_TEXT_NOTICE =
   'the release includes neither your calibration text nor its name: --share-calibration adds both';

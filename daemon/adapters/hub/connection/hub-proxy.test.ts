@@ -4,13 +4,14 @@
  */
 
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
-import { type LoopbackHub, startHub } from '../../../cluster-tests/support/hub/loopback-hub.ts';
-import { startProxy } from '../../../cluster-tests/support/hub/loopback-proxy.ts';
-import { memoryRepository } from '../../../cluster-tests/support/hub/repository.ts';
-import { accessOfEnvironment } from '../../../proto/requests/hub-access.ts';
-import { readInto } from './hub-repository.ts';
-import { transportOf } from './open-hub.ts';
-import { openHubRepository } from './open-repository.ts';
+import { type LoopbackHub, startHub } from '../../../../cluster-tests/support/hub/loopback-hub.ts';
+import { startProxy } from '../../../../cluster-tests/support/hub/loopback-proxy.ts';
+import { memoryRepository } from '../../../../cluster-tests/support/hub/repository.ts';
+import { accessOfEnvironment } from '../../../../proto/requests/hub-access.ts';
+import { readInto } from '../hub-repository.ts';
+import { transportOf } from '../open-hub.ts';
+import { openHubRepository } from '../open-repository.ts';
+import { probeHub } from '../probe-hub.ts';
 
 const NAME = 'test-org/tiny';
 const SMALL = '{"model_type":"none"}';
@@ -64,9 +65,38 @@ test('the error names a refusing proxy without revealing its password', async ()
 
 test('hosts listed in NO_PROXY bypass the proxy', async () => {
   const before = proxy.asked.length;
-  const environment = { HTTP_PROXY: proxy.url, NO_PROXY: 'other.example, 127.0.0.2' };
-  await expect(read('http://127.0.0.2:9', environment, 'config.json')).rejects.toThrow(/QD-2507/);
+  // This address leads to this machine, but is not one of those that always bypass a proxy.
+  const url = hub.url.replace('127.0.0.1', '[::ffff:7f00:1]');
+  const environment = { HTTP_PROXY: proxy.url, NO_PROXY: `other.example, ${new URL(url).host}` };
+  expect(await read(url, environment, 'config.json')).toBe(SMALL);
   expect(proxy.asked).toHaveLength(before);
+});
+
+test('ALL_PROXY is used unless a more specific variable is set, and never for loopback', async () => {
+  expect(await read('http://hub.example', { ALL_PROXY: proxy.url }, 'config.json')).toBe(SMALL);
+  const both = { all_proxy: 'socks4://other', HTTP_PROXY: proxy.url };
+  expect(await read('http://hub.example', both, 'config.json')).toBe(SMALL);
+  expect(await read(hub.url, { ALL_PROXY: 'socks4://other' }, 'config.json')).toBe(SMALL);
+});
+
+test.each([
+  ['me:50%off', 'me:50%off'],
+  ['me:a#b/c?d@e', 'me:a#b/c?d@e'],
+  ['my%40org:%C3%A4%25', 'my@org:ä%'],
+  ['me', 'me:'],
+])('the proxy login %s is sent as %s', async (written, sent) => {
+  const named = proxy.url.replace('//', `//${written}@`);
+  await read('http://hub.example', { HTTP_PROXY: named }, 'config.json');
+  expect(proxy.asked.at(-1)).toContain(`Basic ${Buffer.from(sent).toString('base64')}`);
+});
+
+test.each([
+  ['https://hub.example', /refuses to connect to hub.example \(status 403\)/],
+  ['https://login.example', /user name and password.*USER:PASSWORD@/],
+  ['http://login.example', /user name and password.*USER:PASSWORD@/],
+])('the refusal of a proxy is explained for %s', async (url, text) => {
+  const failure = await probeHub({ url, ...accessOfEnvironment({ ALL_PROXY: proxy.url }) });
+  expect(JSON.stringify(failure)).toMatch(text);
 });
 
 test('an address that is not a proxy is refused without being quoted', async () => {

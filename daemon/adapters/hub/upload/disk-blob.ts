@@ -1,0 +1,35 @@
+/** Wraps a range of a file as a lazily read Blob, so that `fetch` knows its length and can repeat it after a redirect. */
+
+export type Read = (offset: number, into: Uint8Array) => Promise<void>;
+
+// Small enough that a slow uplink takes one every few seconds.
+const CHUNK_BYTES = 256 * 1024;
+
+/** Only `size` and `stream` give the file's content. */
+export class DiskBlob extends Blob {
+  override readonly size: number;
+  readonly #read: Read;
+  readonly #start: number;
+
+  constructor(read: Read, start: number, end: number) {
+    super([]);
+    this.size = end - start;
+    this.#read = read;
+    this.#start = start;
+  }
+
+  override stream(): ReturnType<Blob['stream']> {
+    let done = 0;
+    return new ReadableStream({
+      pull: async (controller) => {
+        const chunk = new Uint8Array(Math.min(CHUNK_BYTES, this.size - done));
+        if (chunk.length > 0) {
+          await this.#read(this.#start + done, chunk);
+          done += chunk.length;
+          controller.enqueue(chunk);
+        }
+        if (done === this.size) controller.close();
+      },
+    });
+  }
+}

@@ -1,0 +1,132 @@
+/**
+ * Asks a hub where to upload files, with the batch API of Git LFS.
+ *
+ *   digests and sizes ──▶ requestUploads ──▶ signed addresses of the files that the storage lacks
+ *
+ * Anybody who has such an address can write to it, so no message may quote one.
+ */
+
+import * as z from 'zod';
+import { FaultError } from '../../../../proto/fault.ts';
+import type { SentFile } from '../../../ports/index.ts';
+import { hubFaults } from '../hub-faults.ts';
+import type { HubTransport } from '../hub-transport.ts';
+
+/** As many files as the hub's own tools name in one request. */
+const FILES_MAX = 100;
+const LFS_TYPE = 'application/vnd.git-lfs+json';
+export const LFS_HEADERS = { accept: LFS_TYPE, 'content-type': LFS_TYPE } as const;
+
+// `fetch` would quote an address with a login in its error.
+const address = z.url({ protocol: /^https?$/ }).refine((url) => !/^\w+:\/\/[^/?]*@/.test(url));
+
+const wholeUpload = z.object({
+  kind: z.literal('whole'),
+  url: address,
+  headers: z.record(z.string(), z.string()),
+});
+
+export const multipartUpload = z.object({
+  kind: z.literal('multipart'),
+  partBytes: z.int().positive(),
+  parts: z.array(z.object({ number: z.int(), url: address })),
+  /** A request to this address joins the parts. */
+  completionUrl: address,
+});
+
+const upload = z.discriminatedUnion('kind', [wholeUpload, multipartUpload]);
+
+export type MultipartUpload = z.infer<typeof multipartUpload>;
+export type Upload = z.infer<typeof upload>;
+
+const action = z.object({
+  href: z.string(),
+  header: z.record(z.string(), z.coerce.string()).nullish(),
+});
+
+const batchReply = z.object({
+  objects: z.array(
+    z.object({
+      oid: z.string(),
+      error: z.object({ message: z.string() }).nullish(),
+      actions: z.object({ upload: action.nullish() }).nullish(),
+    }),
+  ),
+});
+
+/** Splits files into groups that fit one request. */
+export function inBatches<File>(files: readonly File[]): File[][] {
+  const count = Math.ceil(files.length / FILES_MAX);
+  return Array.from({ length: count }, (_, at) =>
+    files.slice(at * FILES_MAX, (at + 1) * FILES_MAX),
+  );
+}
+
+/**
+ * Each call begins new uploads, which know nothing of the parts of earlier ones.
+ * @returns the uploads of the files that the storage lacks
+ */
+export async function requestUploads(
+  transport: HubTransport,
+  files: readonly SentFile[],
+  signal: AbortSignal,
+): Promise<Map<SentFile, Upload>> {
+  const uploads = new Map<SentFile, Upload>();
+  const url = `${transport.hubUrl}/${transport.repository}.git/info/lfs/objects/batch`;
+  for (const batch of inBatches(files)) {
+    const body = JSON.stringify({
+      operation: 'upload',
+      transfers: ['basic', 'multipart'],
+      hash_algo: 'sha_256',
+      ref: { name: 'main' },
+      objects: batch.map(({ sha256, bytes }) => ({ oid: sha256, size: bytes })),
+    });
+    const reply = await transport.fetch(url, {
+      method: 'POST',
+      headers: LFS_HEADERS,
+      body,
+      signal,
+    });
+    const { objects } = await parseReply(reply, batchReply, 'LFS batch');
+    for (const file of batch) {
+      const object = objects.find(({ oid }) => oid === file.sha256);
+      const why = object === undefined ? 'no reason given' : object.error?.message;
+      if (why !== undefined) throw unexpected(file, why);
+      if (object?.actions?.upload) uploads.set(file, uploadOf(file, object.actions.upload));
+    }
+  }
+  return uploads;
+}
+
+/** @throws FaultError QD-2509 */
+export async function parseReply<Reply>(
+  reply: Response,
+  schema: z.ZodType<Reply>,
+  name: string,
+): Promise<Reply> {
+  const parsed = schema.safeParse(await reply.json().catch(() => undefined));
+  if (parsed.success) return parsed.data;
+  throw new FaultError(hubFaults.unexpectedReply, { why: `the ${name} response is malformed` });
+}
+
+function uploadOf(file: SentFile, { href, header }: z.infer<typeof action>): Upload {
+  const { chunk_size: chunkSize, ...headers } = header ?? {};
+  const parts = Object.entries(headers)
+    .filter(([key]) => /^\d{1,9}$/.test(key))
+    .map(([key, url]) => ({ number: Number(key), url }))
+    .sort((a, b) => a.number - b.number);
+  const { data } = upload.safeParse(
+    chunkSize === undefined
+      ? { kind: 'whole', url: href, headers }
+      : { kind: 'multipart', partBytes: Number(chunkSize), parts, completionUrl: href },
+  );
+  if (data === undefined) throw unexpected(file, 'an invalid upload address or part size');
+  if (data.kind === 'multipart' && parts.length !== Math.ceil(file.bytes / data.partBytes)) {
+    throw unexpected(file, 'the number of parts does not match the file');
+  }
+  return data;
+}
+
+export function unexpected({ file }: SentFile, why: string): FaultError {
+  return new FaultError(hubFaults.unexpectedReply, { file, why });
+}
