@@ -11,6 +11,7 @@ import { exitCodes, FaultError, type FaultKind, reasonOf } from '../proto/fault.
 import { type GuestOptions, parseGuestOptions } from '../proto/requests/guest-options.ts';
 import { accessOfEnvironment } from '../proto/requests/hub-access.ts';
 import type { HubAccess } from '../proto/requests/requests.ts';
+import { cgroupMemoryLimit } from './adapters/system/memory-limit.ts';
 import { system } from './adapters/system/system.ts';
 import { LISTEN_MAX, parseAnnounced, parseListen } from './cluster/listen-addresses.ts';
 import type { MachineSettings } from './cluster/open-cluster.ts';
@@ -194,8 +195,11 @@ function readArguments(argv: readonly string[]): { values: Values } {
 
 /** The machine's memory, or the control group's limit if that is less. */
 export function memoryBytes(): number {
-  const constrained = process.constrainedMemory();
-  return constrained > 0 ? Math.min(constrained, totalmem()) : totalmem();
+  return Math.min(
+    totalmem(),
+    cgroupMemoryLimit(),
+    process.constrainedMemory() || Number.POSITIVE_INFINITY,
+  );
 }
 
 function parseThreads(text: string | undefined, threadsMin: number): number {

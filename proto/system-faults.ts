@@ -68,18 +68,54 @@ const kinds: Readonly<Record<string, FaultKind>> = {
   EIO: systemFaults.failing,
 };
 
+// A FUSE server has died, or a network drive or USB disk has gone away. Sockets have some of these codes too.
+const DISCONNECTED = new Set(['ENOTCONN', 'ECONNABORTED', 'EHOSTDOWN', 'ENODEV']);
+const DISCONNECTED_HINT =
+  'the drive is gone: mount it again, then run the same command: it continues';
+const QUOTA_HINT =
+  'your quota on that disk is used up: delete files (quantd clean frees what earlier runs have left) or have it raised; the same command continues';
+
+/** Node has no names for these errors. The numbers are those of Linux and of macOS. */
+const UNNAMED = [
+  { code: 'EDQUOT', words: 'disk quota exceeded', numbers: [122, 69] },
+  { code: 'ESTALE', words: 'stale file handle', numbers: [116, 70] },
+];
+
+function findUnnamed(error: Error) {
+  const number = /^Unknown system error -(\d+)/.exec(error.message)?.[1];
+  return UNNAMED.find(({ numbers }) => numbers.includes(Number(number)));
+}
+
+/** Whether a call on a file has failed because its drive is gone. Node words a socket's error differently. */
+function isDisconnected(error: unknown): boolean {
+  const code = codeOf(error);
+  return DISCONNECTED.has(code) && error instanceof Error && error.message.startsWith(`${code}: `);
+}
+
 /** The system's own message: `no space left on device (ENOSPC)`. */
 export function systemMessage(error: unknown): string {
   const code = codeOf(error) || 'unknown';
   const words =
-    error instanceof Error ? /^E[A-Z0-9]+: ([^,]+)/.exec(error.message)?.[1] : undefined;
+    error instanceof Error
+      ? (findUnnamed(error)?.words ?? /^E[A-Z0-9]+: ([^,]+)/.exec(error.message)?.[1])
+      : undefined;
   return words === undefined ? code : `${words} (${code})`;
 }
 
 /** @param detail of the fault; its file replaces the path that the system names */
 export function systemFault(error: unknown, detail: FaultDetail = {}): FaultError | undefined {
+  if (isDisconnected(error))
+    return faultOf(systemFaults.gone, error, { hint: DISCONNECTED_HINT, ...detail });
   const kind = kinds[codeOf(error)];
   if (kind === undefined) return undefined;
+  return faultOf(
+    kind,
+    error,
+    codeOf(error) === 'EDQUOT' ? { hint: QUOTA_HINT, ...detail } : detail,
+  );
+}
+
+function faultOf(kind: FaultKind, error: unknown, detail: FaultDetail): FaultError {
   const path = error instanceof Error && 'path' in error ? error.path : undefined;
   const where = typeof path === 'string' ? { file: path } : {};
   const why = systemMessage(error);
@@ -88,5 +124,6 @@ export function systemFault(error: unknown, detail: FaultDetail = {}): FaultErro
 
 /** The system's code of an error, such as ENOENT; '' if it has none. */
 export function codeOf(error: unknown): string {
-  return error instanceof Error && 'code' in error ? String(error.code) : '';
+  if (!(error instanceof Error && 'code' in error)) return '';
+  return findUnnamed(error)?.code ?? String(error.code);
 }

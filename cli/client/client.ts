@@ -19,6 +19,7 @@ import type { HubAccess, RunRequest, RunSubmission } from '../../proto/requests/
 import { codeOf } from '../../proto/system-faults.ts';
 import { commandFaults } from '../faults.ts';
 import { system } from '../system/system.ts';
+import { crashReason, UNKNOWN_CRASH } from './crash-reason.ts';
 
 const LOOK_MS = 100;
 // The old daemon finishes its tasks before the next one starts.
@@ -48,7 +49,7 @@ class LostDaemon extends ReportedFault {
   /** The run that can be resumed; undefined if there is none. */
   readonly run: number | undefined;
 
-  constructor(run?: number) {
+  constructor(run?: number, why = UNKNOWN_CRASH) {
     super({
       code: 'QD-7105',
       areas: ['machine'],
@@ -57,7 +58,7 @@ class LostDaemon extends ReportedFault {
         run === undefined
           ? 'the daemon exited before it answered'
           : `the daemon was killed during run ${run}; finished work is kept`,
-      why: 'it received a signal or ran out of memory; see quantd logs',
+      why,
       hint:
         run === undefined
           ? 'run the same command to restart it'
@@ -156,7 +157,7 @@ export class Client {
 
   #lostError(run?: number): Error {
     const directory = dirname(this.#socketPath);
-    if (existsSync(directory)) return new LostDaemon(run);
+    if (existsSync(directory)) return new LostDaemon(run, crashReason(directory));
     return new FaultError(commandFaults.dataGone, { file: directory });
   }
 

@@ -4,7 +4,6 @@
  *   settings, data directory, kernels ──▶ openCluster ──▶ Cluster
  */
 
-import { statfs } from 'node:fs/promises';
 import type { Build } from '../../proto/build.ts';
 import { buildOf } from '../../proto/build.ts';
 import { printable } from '../../proto/encoding/escape.ts';
@@ -19,6 +18,7 @@ import {
 } from '../adapters/disk/cluster-store.ts';
 import { cryptography } from '../adapters/disk/cryptography.ts';
 import { openDurableFiles } from '../adapters/disk/durable-files.ts';
+import { freeBytes } from '../adapters/disk/free-space.ts';
 import { transportFor, withoutToken } from '../adapters/hub/hub-origin.ts';
 import { cpuSeconds } from '../adapters/system/cpu-clock.ts';
 import { Internet } from '../adapters/wan/internet.ts';
@@ -155,8 +155,11 @@ async function openGuests(
   return new Guests({ membership, ledger, worker, options: requested, hub, version, clock });
 }
 
+// What a machine offers without --disk if its disk reports no size.
+const UNKNOWN_DISK_OFFER_BYTES = 64 * 1024 ** 3;
+
 /** Other programs need space too. */
 async function halfOfFree(directory: string): Promise<number> {
-  const { bavail, bsize } = await statfs(directory);
-  return Math.floor((bavail * bsize) / 2);
+  const free = await freeBytes(directory);
+  return Number.isFinite(free) ? Math.floor(free / 2) : UNKNOWN_DISK_OFFER_BYTES;
 }

@@ -11,6 +11,7 @@ import { systemMessage } from '../../proto/system-faults.ts';
 import { checkDataDirectory } from '../adapters/disk/data-directory.ts';
 import { openDurableFolders } from '../adapters/disk/durable-files.ts';
 import { namesIn } from '../adapters/disk/file-access.ts';
+import { freeBytes } from '../adapters/disk/free-space.ts';
 import { openHeldData } from '../adapters/disk/held-data.ts';
 import { nameOf } from '../adapters/disk/lock-owner.ts';
 import { system } from '../adapters/system/system.ts';
@@ -59,9 +60,11 @@ async function* checkPlace(path: string, option: '--data' | '--out'): AsyncItera
     });
     return;
   }
-  const { type, bavail, bsize } = await statfs(nearest);
-  const free = bavail * bsize;
-  const space = `${sizeText(free)} free for ${path}`;
+  const { type } = await statfs(nearest);
+  const free = await freeBytes(nearest);
+  const space = Number.isFinite(free)
+    ? `${sizeText(free)} free for ${path}`
+    : `the disk of ${path} does not report its free space`;
   const hint = `delete files on that disk, or ${other}`;
   if (free >= LITTLE_BYTES) yield fine(space);
   else yield found(free < FULL_BYTES ? 'disk-full' : 'little-disk', `only ${space}`, { hint });

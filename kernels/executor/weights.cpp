@@ -14,6 +14,8 @@ namespace {
 // Bytes of whole rows that one work item reads: long enough to be worth scheduling, short enough
 // that a stop is seen soon.
 constexpr size_t kWorkItemBytes = 1 << 20;
+// The disk stays this many work items ahead. A whole layer might not fit in memory.
+constexpr size_t kAheadWorkItems = 32;
 
 size_t CeilDivide(size_t a, size_t b) { return (a + b - 1) / b; }
 
@@ -101,6 +103,8 @@ struct WorkItem {
   size_t rows;
   StoredRows piece;
   size_t row;  // Of the piece.
+  const MappedFile* file;
+  uint64_t offset;  // Of the piece in the file.
 
   // Unless it is encoded.
   const uint8_t* Bytes() const { return piece.bytes + row * piece.coding.RowBytes(); }
@@ -205,6 +209,7 @@ class WeightLoader {
     into_.weights.resize(layer_.weights.size());
     for (size_t i = 0; i < layer_.weights.size(); ++i) PlanWeight(i);
     flushed_.resize(work_items_.size());
+    for (size_t i = 0; i < kAheadWorkItems; ++i) AnnounceWorkItem(i);
     team.ForEach(work_items_.size(), stop,
                  [&](size_t work_item, size_t) { TakeWorkItem(work_item); });
     reply_.stopped = stop.load();
@@ -248,10 +253,9 @@ class WeightLoader {
     size_t row = 0;
     for (const PieceSpec& piece : spec.pieces) {
       const StoredRows stored = StoredOf(index, piece, row);
-      files_.Of(piece.path).Announce(piece.offset, piece.rows * stored.coding.RowBytes());
       for (size_t done = 0; done < piece.rows; done += rows_per_work_item) {
-        work_items_.push_back(
-            {index, row + done, std::min(rows_per_work_item, piece.rows - done), stored, done});
+        work_items_.push_back({index, row + done, std::min(rows_per_work_item, piece.rows - done),
+                               stored, done, &files_.Of(piece.path), piece.offset});
       }
       loaded.pieces_.push_back({row, nullptr});
       loaded.stored_.push_back(stored);
@@ -306,7 +310,16 @@ class WeightLoader {
     return reinterpret_cast<const uint8_t*>(into);
   }
 
+  void AnnounceWorkItem(size_t index) const {
+    if (index >= work_items_.size()) return;
+    const WorkItem& work_item = work_items_[index];
+    const size_t row_bytes = work_item.piece.coding.RowBytes();
+    work_item.file->Announce(work_item.offset + work_item.row * row_bytes,
+                             work_item.rows * row_bytes);
+  }
+
   void TakeWorkItem(size_t index) {
+    AnnounceWorkItem(index + kAheadWorkItems);
     const WorkItem& work_item = work_items_[index];
     const LoadedWeight& loaded = into_.weights[work_item.weight];
     const size_t count = work_item.rows * loaded.columns;

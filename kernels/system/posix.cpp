@@ -1,6 +1,8 @@
 // Implements system.h for Linux and macOS.
 #include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
+#include <string.h>
 #include <sys/file.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
@@ -31,10 +33,83 @@ namespace {
 // Below the event loop and everything interactive, above idle-priority work.
 int Niceness(Priority priority) { return priority == Priority::kReader ? 5 : 10; }
 
-void* MapWritable(size_t size, int flags, int descriptor) {
-  void* const memory = mmap(nullptr, size, PROT_READ | PROT_WRITE, flags, descriptor, 0);
-  return memory == MAP_FAILED ? nullptr : memory;
+#if defined(__APPLE__)
+
+constexpr size_t kAdviceBytes = 1 << 30;
+
+// V8 handles this signal here.
+void ReportBusErrors() {}
+
+#else
+
+// Linux shortens each request to the device's read-ahead, which is 128 KiB by default.
+constexpr size_t kAdviceBytes = 128 << 10;
+
+const char* ParseHex(const char* text, uintptr_t& value) {
+  for (value = 0; (*text >= '0' && *text <= '9') || (*text >= 'a' && *text <= 'f'); ++text) {
+    value = 16 * value + static_cast<uintptr_t>(*text <= '9' ? *text - '0' : *text - 'a' + 10);
+  }
+  return text;
 }
+
+// The path in a line of /proc/self/maps, if that mapping contains the address.
+const char* PathAt(const char* line, uintptr_t address) {
+  uintptr_t begin = 0;
+  uintptr_t end = 0;
+  const char* const dash = ParseHex(line, begin);
+  if (*dash != '-') return nullptr;
+  ParseHex(dash + 1, end);
+  return begin <= address && address < end ? strchr(line, '/') : nullptr;
+}
+
+// Uses only async-signal-safe calls. cli/client/crash-reason.ts reads the line.
+void PrintMappedPath(uintptr_t address) {
+  constexpr char kPrefix[] = "quantd: SIGBUS while reading ";
+  const int maps = open("/proc/self/maps", O_RDONLY | O_CLOEXEC);
+  char line[4200];
+  for (size_t length = 0; length < sizeof line - 1 && read(maps, line + length, 1) == 1;) {
+    if (line[length++] != '\n') continue;
+    line[length] = '\0';
+    length = 0;
+    const char* const path = PathAt(line, address);
+    if (path == nullptr) continue;
+    if (write(STDERR_FILENO, kPrefix, sizeof kPrefix - 1) > 0) {
+      [[maybe_unused]] const ssize_t written = write(STDERR_FILENO, path, strlen(path));
+    }
+    return;
+  }
+}
+
+void OnBusError(int number, siginfo_t* info, void*) {
+  // All threads may touch the lost pages at once. The first reports it, and ends the process.
+  static bool is_reported = false;
+  while (__atomic_test_and_set(&is_reported, __ATOMIC_SEQ_CST)) pause();
+  PrintMappedPath(reinterpret_cast<uintptr_t>(info->si_addr));
+  signal(number, SIG_DFL);
+  raise(number);
+}
+
+// Touching a page whose file was truncated, or whose disk is gone, kills the process. This names
+// the file first.
+void ReportBusErrors() {
+  struct sigaction action = {};
+  action.sa_sigaction = OnBusError;
+  action.sa_flags = SA_SIGINFO;
+  sigaction(SIGBUS, &action, nullptr);
+}
+
+#endif
+
+// FUSE mounts with direct I/O, such as mergerfs, allow only private mappings. Their pages come from
+// the file too, until they are written to.
+void* MapFile(size_t size, int protection, int descriptor, off_t offset) {
+  ReportBusErrors();
+  void* const memory = mmap(nullptr, size, protection, MAP_SHARED, descriptor, offset);
+  if (memory != MAP_FAILED || errno != ENODEV) return memory;
+  return mmap(nullptr, size, protection, MAP_PRIVATE, descriptor, offset);
+}
+
+void* OrNull(void* memory) { return memory == MAP_FAILED ? nullptr : memory; }
 
 }  // namespace
 
@@ -74,7 +149,7 @@ int File::Read(uint64_t offset, void* into, uint32_t size, size_t& count) const 
 }
 
 int File::Map(uint64_t offset, size_t size, void*& memory) const {
-  memory = mmap(nullptr, size, PROT_READ, MAP_SHARED, handle_, static_cast<off_t>(offset));
+  memory = MapFile(size, PROT_READ, static_cast<int>(handle_), static_cast<off_t>(offset));
   return memory == MAP_FAILED ? errno : 0;
 }
 
@@ -84,16 +159,23 @@ int MakeSparse(int) { return 0; }
 
 size_t MapAlignment() { return static_cast<size_t>(sysconf(_SC_PAGESIZE)); }
 
-void* MapZeros(size_t size) { return MapWritable(size, MAP_PRIVATE | MAP_ANONYMOUS, -1); }
+void* MapZeros(size_t size) {
+  return OrNull(mmap(nullptr, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0));
+}
 
 void* MapDescriptor(int descriptor, size_t size) {
-  return MapWritable(size, MAP_SHARED, descriptor);
+  return OrNull(MapFile(size, PROT_READ | PROT_WRITE, descriptor, 0));
 }
 
 void Unmap(void* memory, size_t size) { munmap(memory, size); }
 
 // Not MADV_SEQUENTIAL: such pages are evicted first, and each micro-batch needs them again.
-void PrefetchMapped(void* memory, size_t size) { madvise(memory, size, MADV_WILLNEED); }
+void PrefetchMapped(void* memory, size_t size) {
+  for (size_t done = 0; done < size; done += kAdviceBytes) {
+    const size_t bytes = size - done < kAdviceBytes ? size - done : kAdviceBytes;
+    madvise(static_cast<char*>(memory) + done, bytes, MADV_WILLNEED);
+  }
+}
 
 double ThreadCpuSeconds() {
   timespec now;
@@ -157,7 +239,11 @@ bool IsLocalDrive(const char*) { return false; }
 void File::AdviseSequential() const { posix_fadvise(handle_, 0, 0, POSIX_FADV_SEQUENTIAL); }
 
 void File::Prefetch(uint64_t offset, uint32_t size) const {
-  posix_fadvise(handle_, static_cast<off_t>(offset), size, POSIX_FADV_WILLNEED);
+  for (size_t done = 0; done < size; done += kAdviceBytes) {
+    const size_t bytes = size - done < kAdviceBytes ? size - done : kAdviceBytes;
+    posix_fadvise(handle_, static_cast<off_t>(offset + done), static_cast<off_t>(bytes),
+                  POSIX_FADV_WILLNEED);
+  }
 }
 
 int OpenMemoryFile() {

@@ -65,7 +65,8 @@ int OpenMemoryFile();
 // ---- memory ----
 
 size_t MapAlignment();
-// Both return writable, page-aligned memory, or null.
+// Both return writable, page-aligned memory, or null. On a file system without shared mappings,
+// writes do not reach the file.
 void* MapZeros(size_t size);
 void* MapDescriptor(int descriptor, size_t size);
 void Unmap(void* memory, size_t size);

@@ -1,7 +1,7 @@
 /** Helpers for files that may be missing, short or large. */
 
 import type { FileHandle } from 'node:fs/promises';
-import { open, readdir, stat, statfs } from 'node:fs/promises';
+import { open, readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { codeOf } from '../../../proto/system-faults.ts';
 
@@ -78,8 +78,7 @@ export async function allocatedBytes(directory: string): Promise<number> {
   return (await Promise.all(sizes)).reduce((sum, bytes) => sum + bytes, 0);
 }
 
-/** The free space of the disk with this path. */
-export async function freeBytes(path: string): Promise<number> {
-  const { bavail, bsize } = await statfs(path);
-  return bavail * bsize;
+/** For files whose contents are synced or not needed. On a disk that is gone, closing would hide the first error. */
+export async function closeQuietly(file: { close(): Promise<void> } | undefined): Promise<void> {
+  await file?.close().catch(() => undefined);
 }

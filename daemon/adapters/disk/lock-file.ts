@@ -18,6 +18,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import { codeOf } from '../../../proto/system-faults.ts';
 import { rm } from '../system/files.ts';
 import { system } from '../system/system.ts';
+import { closeQuietly } from './file-access.ts';
 import { isAlive, type LockOwner, nameOf, readOwner, spell, whoWeAre } from './lock-owner.ts';
 import { diskFault, diskFaults } from './output-faults.ts';
 
@@ -195,11 +196,15 @@ class FileLock implements Lock {
   async release(): Promise<void> {
     clearInterval(this.#beating);
     if (this.#file.fd < 0) return;
-    if (await isAt(this.#path, this.#file)) {
-      await rm(this.#second, { force: true });
-      await rm(this.#path, { force: true });
-    }
-    await this.#file.close();
+    // A lock file that stays does no harm, and an error here would hide the one that ended the run.
+    await this.#remove().catch(() => undefined);
+    await closeQuietly(this.#file);
+  }
+
+  async #remove(): Promise<void> {
+    if (!(await isAt(this.#path, this.#file))) return;
+    await rm(this.#second, { force: true });
+    await rm(this.#path, { force: true });
   }
 }
 

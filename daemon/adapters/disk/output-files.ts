@@ -26,7 +26,8 @@ import { system } from '../system/system.ts';
 import { DirectFile, type PageMemory } from './direct-file.ts';
 import type { FileHasher } from './direct-hash.ts';
 import { hashDirect } from './direct-hash.ts';
-import { fill, freeBytes, ifThere } from './file-access.ts';
+import { closeQuietly, fill, ifThere } from './file-access.ts';
+import { freeBytes } from './free-space.ts';
 import { isAt, type Lock, type LockDescriptor, takeLock } from './lock-file.ts';
 import { makeFolder } from './make-folder.ts';
 import { diskFault, diskFaults } from './output-faults.ts';
@@ -186,9 +187,7 @@ class DiskOutput implements OutputFile {
   async restart(journal: Uint8Array, header: Uint8Array): Promise<void> {
     await this.#guard(async () => {
       const part = await this.#openPart();
-      // The new file gets the permissions of the one that it replaces.
-      const replaced = await sizeOf(this.#final);
-      if (replaced !== undefined) await part.chmod(replaced.mode & 0o777);
+      await copyMode(this.#final, this.#path);
       system.makeSparse(part.fd);
       await part.truncate(this.#bytes);
       await this.#write(0, header);
@@ -296,9 +295,7 @@ class DiskOutput implements OutputFile {
   }
 
   async close(): Promise<void> {
-    await this.#direct?.close();
-    await this.#part?.close();
-    await this.#journal?.close();
+    for (const file of [this.#direct, this.#part, this.#journal]) await closeQuietly(file);
     this.#direct = undefined;
     this.#part = undefined;
     this.#journal = undefined;
@@ -378,12 +375,17 @@ async function succeed(directory: string, name: string): Promise<void> {
   if (sealed === undefined) await rename(next.part, own.part);
   else {
     await rm(own.part, { force: true });
-    const [replaced] = await sizesOf(own);
-    if (replaced !== undefined) await chmod(next.final, replaced.mode & 0o777);
+    await copyMode(own.final, next.final);
     await rename(next.final, own.final);
   }
   await system.syncDirectory(dirname(own.final));
   await endSuccession(directory, name);
+}
+
+/** A new file gets the permissions of the one that it replaces, unless its share has fixed ones. */
+async function copyMode(from: string, to: string): Promise<void> {
+  const replaced = await sizeOf(from);
+  if (replaced !== undefined) await chmod(to, replaced.mode & 0o777).catch(() => undefined);
 }
 
 async function unseal(directory: string, name: string): Promise<void> {

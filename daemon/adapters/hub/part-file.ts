@@ -9,9 +9,9 @@ import { type FileHandle, mkdir, open, readFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { FaultError } from '../../../proto/fault.ts';
 import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
-import { codeOf, systemFault, systemFaults } from '../../../proto/system-faults.ts';
+import { codeOf, systemFault, systemFaults, systemMessage } from '../../../proto/system-faults.ts';
 import { Mutex } from '../../util/mutex.ts';
-import { fill, sizeOf } from '../disk/file-access.ts';
+import { closeQuietly, fill, sizeOf } from '../disk/file-access.ts';
 import { system } from '../system/system.ts';
 import { hubFaults } from './hub-faults.ts';
 import type { HubFile } from './hub-file.ts';
@@ -22,6 +22,8 @@ const COMMIT_FRAGMENTS = 64;
 const COMMIT_MS = 2_000;
 // The limit of a list of fragments: that of a file of 16 TiB, one number a line.
 const LIST_BYTES_MAX = 256 << 20;
+const TOO_LARGE_HINT =
+  'FAT32 limits files to 4 GiB: add --stream, which stores smaller pieces, or choose another disk with --data';
 
 export class PartFile {
   readonly path: string;
@@ -156,8 +158,8 @@ export class PartFile {
 
   async close(): Promise<void> {
     await this.commit().catch(() => undefined);
-    await this.#data.close();
-    await this.#list.close();
+    await closeQuietly(this.#data);
+    await closeQuietly(this.#list);
   }
 }
 
@@ -183,7 +185,11 @@ export async function stored<Result>(file: string, work: () => Promise<Result>):
     if (!/^E[A-Z0-9]+$/.test(code)) throw error;
     const known = systemFault(error);
     if (known?.kind === systemFaults.tooManyFiles) throw known;
-    const kind = code === 'ENOSPC' || code === 'EDQUOT' ? hubFaults.noSpace : hubFaults.storeFailed;
-    throw new FaultError(kind, { ...(file === '' ? {} : { file }), why: code }, { cause: error });
+    const kind = known?.kind === systemFaults.diskFull ? hubFaults.noSpace : hubFaults.storeFailed;
+    const detail = {
+      why: systemMessage(error),
+      hint: code === 'EFBIG' ? TOO_LARGE_HINT : known?.detail.hint,
+    };
+    throw new FaultError(kind, { ...(file === '' ? {} : { file }), ...detail }, { cause: error });
   }
 }

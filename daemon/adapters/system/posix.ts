@@ -3,12 +3,15 @@
 import { spawn } from 'node:child_process';
 import { chmod, open, stat } from 'node:fs/promises';
 import { sh } from '../../../proto/system/shell.ts';
+import { codeOf } from '../../../proto/system-faults.ts';
 import type { System } from './system-interface.ts';
 import { unixSocket } from './unix-socket.ts';
 
 const OTHERS_MAY = 0o077;
 // In such a directory, as in /tmp, others can add files, but neither replace nor open ours.
 const STICKY = 0o1000;
+// VirtualBox's shared folders and older CIFS cannot sync a directory.
+const UNSUPPORTED = new Set(['EINVAL', 'ENOTSUP', 'ENOSYS']);
 
 async function isOpenToOthers(directory: string): Promise<boolean> {
   const { mode } = await stat(directory);
@@ -34,7 +37,13 @@ export const posix: Omit<System, Unshared> = {
   busyCodes: ['EBUSY'],
   syncDirectory: async (path) => {
     const directory = await open(path, 'r');
-    await directory.sync().finally(() => directory.close());
+    try {
+      await directory.sync();
+    } catch (error) {
+      if (!UNSUPPORTED.has(codeOf(error))) throw error;
+    } finally {
+      await directory.close();
+    }
   },
   isUnderRosetta: async () => false,
   makeSparse: () => undefined,

@@ -1,4 +1,4 @@
-/** The local API over a Unix socket. If the disk cannot hold one, as with exFAT, it is in the user's home. */
+/** The local API over a Unix socket. If the disk cannot hold or protect one, as with exFAT, it is in the user's home. */
 
 import { once } from 'node:events';
 import { chmod, rm, stat } from 'node:fs/promises';
@@ -14,14 +14,17 @@ export const unixSocket: LocalApiTransport = {
   pathBytesMax: 103,
   listen: async (server, path) => {
     await rm(path, { force: true });
+    const close = () => new Promise<void>((resolve) => server.close(() => resolve()));
     try {
       await once(server.listen(path), 'listening');
+      await chmod(path, 0o600);
+      return close;
     } catch {
       // Each file system has its own error code for this.
+      if (server.listening) await close();
+      await rm(path, { force: true });
       return openFallback().listen(server, path);
     }
-    await chmod(path, 0o600);
-    return () => new Promise((resolve) => server.close(() => resolve()));
   },
   connect: async (path) => {
     if ((await stat(path)).isFile()) return openFallback().connect(path);

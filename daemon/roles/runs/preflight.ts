@@ -25,7 +25,13 @@ export async function preflight({
   spec,
   strategy: { disk },
   ports,
-}: Pick<Run, 'spec' | 'strategy' | 'ports'>): Promise<void> {
+  report,
+}: Pick<Run, 'spec' | 'strategy' | 'ports' | 'report'>): Promise<void> {
+  if (disk.required.some((part) => part.disk?.freeBytes === Number.POSITIVE_INFINITY)) {
+    const text =
+      'a disk of this run does not report its free space, so quantd assumes that there is enough';
+    report({ type: 'notice', text });
+  }
   requireSpace(disk.required);
   const { outputs, source, importance, expected, sizes } = spec;
   // The calibration checks its own space, but only after such a search.

@@ -53,6 +53,7 @@ export async function faultsOf<Result>(
     const known = systemFault(error, { file });
     // This fault is about the process, not about SOURCE.
     if (known?.kind === systemFaults.tooManyFiles) throw known;
-    throw new FaultError(sourceFaults.readFailed, { file, why: code }, { cause: error });
+    const detail = { file, why: code, hint: known?.detail.hint };
+    throw new FaultError(sourceFaults.readFailed, detail, { cause: error });
   }
 }
