@@ -2,6 +2,7 @@
 
 import { basename, delimiter, dirname } from 'node:path';
 import { shellWord } from '../proto/encoding/escape.ts';
+import { ENTRY_NAME, layoutOf } from './installer/layout.ts';
 import { pathText } from './path-text.ts';
 import { resolve } from './system/paths.ts';
 
@@ -10,13 +11,18 @@ export function programName(
   script = process.argv[1] ?? '',
   path = process.env['PATH'] ?? '',
 ): string {
-  const file = resolve(script);
+  const file = resolve(findCommand(script));
   const isInPath = path.split(delimiter).some((folder) => resolve(folder) === dirname(file));
   // On Windows, and with pnpm, a shim in PATH starts the installed package's launcher.
   const isInstalled = file.endsWith('/node_modules/quantd/cli/quantd');
   if (basename(file) !== 'quantd' || isInPath || isInstalled) return 'quantd';
   const typed = pathText(file);
   return shellWord(typed.includes('/') ? typed : `./${typed}`);
+}
+
+/** The install script's command starts an entry file, which the user has not typed. */
+function findCommand(script: string): string {
+  return basename(script) === ENTRY_NAME ? layoutOf(dirname(script)).command : script;
 }
 
 /** A command to paste, with its paths as short as possible. */

@@ -26,6 +26,7 @@ export async function layOutPackage(into, platforms) {
   await bundle(join(into, 'build'), { sourcemap: false, platforms });
   renameSync(join(into, 'build', 'NOTICE'), join(into, 'NOTICE'));
   for (const file of ['LICENSE', 'README.md', 'SECURITY.md', 'docs', 'cli/quantd']) copy(file);
+  for (const script of ['install.sh', 'install.ps1']) copy(`cli/installer/${script}`);
   for (const name of readdirSync(join(root, 'kernels'), { recursive: true })) {
     if (/\.(cpp|h|inc|mjs)$/.test(name) && !PROGRAMS.test(name)) copy(`kernels/${name}`);
   }

@@ -1,9 +1,10 @@
-// Package: one tarball that installs without a compiler, a registry or Python.
+// Package: one tarball that installs without a compiler, a registry or Python, and the scripts that install it.
 //   npm run package                 quantd-VERSION.tgz, with kernels for x64 and arm64 on Linux
 //   npm run package -- --all        also for Windows on x64, and macOS on Arm and x64
 //   npm run package -- --here       only for this machine's platform
 //   npm run package -- --platform win32-x64,linux-x64 [--isa avx2]      only for these, as tests need it
 //   npm run package -- --into DIR
+//   npm run package -- --url https://HOST/FOLDER     where the tarball will be published, for piped scripts
 // package-layout.mjs says what it contains.
 import { appendFileSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -15,7 +16,7 @@ import { NOTICE_SEPARATOR } from './notice.mjs';
 import { layOutPackage } from './package-layout.mjs';
 import { allPlatforms, buildPrebuilt, linuxPlatforms, usesZig } from './packaging/prebuilds.mjs';
 import { readRuntimeLicences } from './packaging/zig-toolchain.mjs';
-import { installPackages, runNpm } from './setup.mjs';
+import { buildOfCheckout, installPackages, runNpm } from './setup.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const { values } = parseArgs({
@@ -24,6 +25,7 @@ const { values } = parseArgs({
     here: { type: 'boolean', default: false },
     platform: { type: 'string' },
     isa: { type: 'string', default: 'all' },
+    url: { type: 'string' },
     into: { type: 'string', default: root },
   },
 });
@@ -62,6 +64,9 @@ function prepareStaging() {
   return temporary;
 }
 
+if (values.url !== undefined && !(URL.canParse(values.url) && /^https?:/.test(values.url))) {
+  fail(`--url takes the web address of a folder, not ${values.url}`, 2);
+}
 const platforms = choosePlatforms();
 installPackages(false);
 const staging = prepareStaging();
@@ -73,3 +78,6 @@ for (const licence of platforms.some(usesZig) ? readRuntimeLicences() : []) {
 const into = resolve(values.into);
 mkdirSync(into, { recursive: true });
 runNpm(['pack', staging, '--pack-destination', into, '--loglevel=error']);
+// This module needs the packages that were installed above.
+const { writeInstallScripts } = await import('./packaging/install-scripts.mjs');
+writeInstallScripts(join(into, `quantd-${buildOfCheckout().version}.tgz`), values.url);

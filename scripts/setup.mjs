@@ -167,15 +167,7 @@ export async function bundle(
   // By itself, since the code that finds the daemon beside it must not move into a shared chunk.
   await build({ ...common, entryPoints: { library: 'cli/library/index.ts' } });
   await build({ ...common, entryPoints: { supervisor: 'cli/service/supervisor.ts' } });
-  await build({
-    absWorkingDir: root,
-    entryPoints: ['cli/installer/main.ts'],
-    outfile: `${into}/install.cjs`,
-    bundle: true,
-    platform: 'node',
-    target: 'node10',
-    define: { QUANTD_NODE_MIN: JSON.stringify(NODE_MIN.join('.')) },
-  });
+  await build({ ...common, entryPoints: { installer: 'cli/installer/main.ts' } });
   cpSync(`${root}/cli/library/api.d.ts`, `${into}/library.d.mts`);
   writeFileSync(
     `${into}/NOTICE`,

@@ -29,6 +29,12 @@ const TOOLS = {
   'clang++-14': ['clang-14', 'libclang-rt-14-dev'],
   'llvm-objdump': ['llvm'],
   wine: ['wine', 'wine64'],
+  curl: ['curl'],
+  wget: ['wget'],
+  zip: ['zip'],
+  shellcheck: ['shellcheck'],
+  debootstrap: ['debootstrap'],
+  'desktop-file-validate': ['desktop-file-utils'],
   chromium: ['chromium', 'fonts-dejavu-core'],
 };
 

@@ -3,6 +3,10 @@ name: Package
 
 on:
   workflow_call:
+    inputs:
+      url:
+        description: The folder in which the tarball will be published. The install scripts download it from there.
+        type: string
 
 permissions:
   contents: read
@@ -18,12 +22,14 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/prepare
-      - run: npm run package -- --all --into build/dist
+      - run: npm run package -- --all --into build/dist ${URL:+--url "$URL"}
+        env:
+          URL: ${{ inputs.url }}
       - run: node scripts/packaging/check-imports.mjs
       - uses: actions/upload-artifact@v4
         with:
           name: package
-          path: build/dist/quantd-*.tgz
+          path: build/dist/
           if-no-files-found: error
 
   test:
@@ -48,3 +54,17 @@ jobs:
           path: build/dist
       - run: node scripts/test-package.mjs build/dist/quantd-*.tgz
         shell: bash
+      - name: Install and uninstall with install.sh
+        if: runner.os != 'Windows'
+        run: |
+          sh build/dist/install.sh
+          ~/.local/bin/quantd --version
+          sh ~/.local/lib/quantd/install.sh --uninstall
+      - name: Install and uninstall with install.ps1, in Windows PowerShell 5.1
+        if: runner.os == 'Windows'
+        shell: powershell
+        run: |
+          build/dist/install.ps1
+          quantd --version
+          if ($LASTEXITCODE) { exit $LASTEXITCODE }
+          & "$env:LOCALAPPDATA/Programs/quantd/install.ps1" -Uninstall

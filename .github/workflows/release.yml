@@ -1,4 +1,4 @@
-# Attaches the package to the release of a tag, once it has passed its test on every platform.
+# Attaches the package and its install scripts to the release of a tag, once it has passed its test on every platform.
 name: Release
 
 on:
@@ -11,6 +11,8 @@ permissions:
 jobs:
   package:
     uses: ./.github/workflows/package.yml
+    with:
+      url: ${{ github.server_url }}/${{ github.repository }}/releases/download/${{ github.ref_name }}
 
   attach:
     needs: package
@@ -26,6 +28,6 @@ jobs:
         with:
           name: package
       # This fails if the tag is not the package's version.
-      - run: sha256sum "quantd-${TAG#v}.tgz" > SHA256SUMS
+      - run: sha256sum "quantd-${TAG#v}.tgz" install.sh install.ps1 > SHA256SUMS
       - run: gh release view "$TAG" || gh release create "$TAG" --verify-tag --notes 'See CHANGELOG.md.'
-      - run: gh release upload "$TAG" "quantd-${TAG#v}.tgz" SHA256SUMS
+      - run: gh release upload "$TAG" "quantd-${TAG#v}.tgz" install.sh install.ps1 SHA256SUMS

@@ -5,15 +5,24 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
+import { type Build, isOlder } from '../../proto/build.ts';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { FaultError } from '../../proto/fault.ts';
 import type { ClusterView, Joined } from '../../proto/reports/cluster.ts';
 import { GUEST_OPTIONS } from '../../proto/requests/guest-options.ts';
 import { type ClusterClient, clusterClient } from '../client/cluster-client.ts';
-import { dataDirectory, stopIdleDaemon } from '../client/daemon.ts';
+import {
+  dataDirectory,
+  findDaemon,
+  isBusy,
+  isFound,
+  stopDaemon,
+  stopIdleDaemon,
+} from '../client/daemon.ts';
 import { commandFaults } from '../faults.ts';
 import { print, printJson } from '../format.ts';
 import { mountedPath } from '../options/windows-path.ts';
+import { commandText } from '../program-name.ts';
 import { readInput, readPasted } from '../read-stdin.ts';
 import { system } from '../system/system.ts';
 import { firewallLines, isDhtAddress } from '../views/cluster-view.ts';
@@ -21,8 +30,11 @@ import {
   type Foreground,
   type ForegroundOptions,
   followCluster,
+  machineArgs,
   startForeground,
 } from './foreground.ts';
+
+declare const QUANTD_BUILD: Build;
 
 const ASK_AGAIN_MS = 1000;
 const SIGNAL_MS = 100;
@@ -48,7 +60,9 @@ export async function runJoin(words: readonly string[], options: JoinOptions): P
       hint: `quantd join - < ${shellWord(mounted)}`,
     });
   }
-  const running = await stopIdleDaemon(dataDirectory(options.data));
+  const directory = dataDirectory(options.data);
+  await stopOutdatedMember(directory, options);
+  const running = await stopIdleDaemon(directory);
   if (options.newIdentity === true) {
     const hint = whyNoNewIdentity(running !== undefined, token.trim() !== '', options);
     if (hint !== undefined) {
@@ -78,6 +92,7 @@ export async function runJoin(words: readonly string[], options: JoinOptions): P
     const answer = await begin(foreground.cluster, token, options).finally(stopSaying);
     show(answer, options);
     view = await foreground.cluster.view();
+    suggestService(answer, directory, options);
     if ('waitsFor' in answer) void reportLater(foreground, options);
   } catch (error) {
     // A signal may have ended the daemon before this command notices.
@@ -88,6 +103,45 @@ export async function runJoin(words: readonly string[], options: JoinOptions): P
     throw error;
   }
   return followCluster(foreground, options, view);
+}
+
+/**
+ * After an upgrade, the daemon of an earlier `quantd join` may still be calling a coordinator that refuses its
+ * version. This ends it, so that the new version takes its place.
+ */
+async function stopOutdatedMember(directory: string, { json }: JoinOptions): Promise<void> {
+  const found = await findDaemon(directory);
+  if (found === undefined || found.status.manner !== undefined || isBusy(found)) return;
+  const { version } = found.status;
+  if (!isOlder(version, QUANTD_BUILD.version)) return;
+  const { state, members, visit } = await clusterClient(found.client).view();
+  const isConnected = members.some((member) => member.isConnected && !member.isSelf);
+  // A guest's limits would be lost.
+  if (state !== 'member' || isConnected || visit !== undefined) return;
+  await stopDaemon(found.client, directory);
+  if (json !== true)
+    print([
+      `stopped the running quantd ${version}; its options, such as --threads, no longer apply`,
+    ]);
+}
+
+/** A service runs `quantd up`, which resumes a membership. */
+function suggestService(
+  answer: Joined | ClusterView,
+  directory: string,
+  options: JoinOptions,
+): void {
+  // A service takes none of a guest's options.
+  if ('state' in answer || answer.role === 'guest' || options.json === true) return;
+  const data = isFound(directory) ? [] : ['--data', directory];
+  const when =
+    system.serviceManager === 'systemd'
+      ? 'after logout and restart'
+      : 'without this window, whenever you are signed in';
+  print([
+    `To keep it working ${when}, press Ctrl-C and run:`,
+    `  ${commandText(['service', 'install', ...machineArgs(options), ...data])}`,
+  ]);
 }
 
 function whyNoNewIdentity(

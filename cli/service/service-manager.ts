@@ -18,6 +18,9 @@ import type { System } from '../system/system-interface.ts';
 import {
   AGENT_LABEL,
   launchdAgent,
+  parseLaunchdAgent,
+  parseScheduledTask,
+  parseSystemdUnit,
   RESTART_SECONDS,
   STOP_SECONDS,
   scheduledTask,
@@ -35,6 +38,10 @@ interface Manager {
    * @returns what the user still has to do. @throws FaultError `noService`
    */
   install(argv: readonly string[], directory: string): Promise<string[]>;
+  /** Changes the command for the next start, and leaves a running service alone. @throws FaultError `noService` */
+  update(argv: readonly string[]): void;
+  /** The words of the command in the file; undefined if there is no service. */
+  readCommand(): string[] | undefined;
   /** Ends the service and removes the file. @throws FaultError `noService` */
   remove(): Promise<void>;
   /** The command that shows what the service has printed. */
@@ -61,11 +68,14 @@ function launchd(): Manager {
       await delay(LOOK_MS);
     }
   };
+  const update = (argv: readonly string[]): void => write(path, launchdAgent(stabilize(argv), log));
   return {
     path,
+    update,
+    readCommand: () => read(path, 'utf8', parseLaunchdAgent),
     install: async (argv) => {
       mkdirSync(dirname(log), { recursive: true });
-      write(path, launchdAgent(stabilize(argv), log));
+      update(argv);
       await end();
       run('launchctl', 'bootstrap', domain, path);
       return [];
@@ -82,11 +92,16 @@ function systemd(): Manager {
   const configuration = process.env['XDG_CONFIG_HOME'] || join(homedir(), '.config');
   const path = join(configuration, 'systemd', 'user', UNIT_NAME);
   const systemctl = (...argv: string[]): void => run('systemctl', '--user', ...argv);
+  const update = (argv: readonly string[]): void => {
+    write(path, systemdUnit(stabilize(argv)));
+    systemctl('daemon-reload');
+  };
   return {
     path,
+    update,
+    readCommand: () => read(path, 'utf8', parseSystemdUnit),
     install: async (argv) => {
-      write(path, systemdUnit(stabilize(argv)));
-      systemctl('daemon-reload');
+      update(argv);
       systemctl('enable', UNIT_NAME);
       systemctl('restart', UNIT_NAME);
       // Without this the service starts when its user logs in, and stops with the last session.
@@ -118,15 +133,20 @@ function taskScheduler(): Manager {
     if (daemon !== undefined) await stopDaemon(daemon.client, directory);
     spawnSync('schtasks', ['/end', ...task]);
   };
+  const update = (argv: readonly string[]): void => {
+    const [node = '', launcher = ''] = argv;
+    const user = `${process.env['USERDOMAIN'] ?? hostname()}\\${username}`;
+    const command = [node, findSupervisor(launcher), String(RESTART_SECONDS), ...argv];
+    write(path, Buffer.from(`\ufeff${scheduledTask(command, user)}`, 'utf16le'));
+    run('schtasks', '/create', ...task, '/xml', normalize(path), '/f');
+  };
   return {
     path,
+    update,
+    readCommand: () => read(path, 'utf16le', parseScheduledTask),
     install: async (argv, directory) => {
-      const user = `${process.env['USERDOMAIN'] ?? hostname()}\\${username}`;
-      const supervisor = join(dirname(bundledDaemon()), 'supervisor.mjs');
-      const command = [process.execPath, supervisor, String(RESTART_SECONDS), ...argv];
-      write(path, Buffer.from(`\ufeff${scheduledTask(command, user)}`, 'utf16le'));
       await end();
-      run('schtasks', '/create', ...task, '/xml', normalize(path), '/f');
+      update(argv);
       write(directoryFile, directory);
       run('schtasks', '/run', ...task);
       return ['it runs while you are signed in'];
@@ -138,6 +158,20 @@ function taskScheduler(): Manager {
     },
     logCommand: (directory) => `quantd logs --data ${shellWord(directory)}`,
   };
+}
+
+/** The install script keeps a copy beside its launcher, at a path that survives upgrades. */
+function findSupervisor(launcher: string): string {
+  const beside = join(dirname(launcher), 'supervisor.mjs');
+  return existsSync(beside) ? beside : join(dirname(bundledDaemon()), 'supervisor.mjs');
+}
+
+function read(
+  path: string,
+  encoding: BufferEncoding,
+  parse: (text: string) => string[],
+): string[] | undefined {
+  return existsSync(path) ? parse(readFileSync(path, encoding)) : undefined;
 }
 
 function stabilize([node = '', launcher = '', ...args]: readonly string[]): string[] {

@@ -5,7 +5,16 @@ import { cpSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } fro
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { expect, test } from 'vitest';
-import { launchdAgent, stableCommand, systemdUnit, UNIT_NAME } from './service-unit.ts';
+import {
+  launchdAgent,
+  parseLaunchdAgent,
+  parseScheduledTask,
+  parseSystemdUnit,
+  scheduledTask,
+  stableCommand,
+  systemdUnit,
+  UNIT_NAME,
+} from './service-unit.ts';
 
 const argv = [process.execPath, 'up', '--data', '/a folder/100% "mine" $HOME', '--name=a\\b'];
 
@@ -65,4 +74,11 @@ test('a service still starts after its Node version is replaced', () => {
   expect(stableCommand('/usr/bin/node', '/opt/quantd', ['up'])).toEqual([
     ...['/usr/bin/node', '/opt/quantd', 'up'],
   ]);
+});
+
+test('the arguments of a service can be read back on every system', () => {
+  const words = [...argv, 'C:\\Zoë & <Co>\\', 'a\\"b', '', '&amp; %% $$'];
+  expect(parseSystemdUnit(systemdUnit(words))).toEqual(words);
+  expect(parseLaunchdAgent(launchdAgent(words, '/log'))).toEqual(words);
+  expect(parseScheduledTask(scheduledTask(words, 'PC\\user'))).toEqual(words);
 });

@@ -130,3 +130,34 @@ function windowsArgument(word: string): string {
 function xmlText(text: string): string {
   return text.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;');
 }
+
+function parseXmlText(text: string): string {
+  return text.replaceAll('&lt;', '<').replaceAll('&gt;', '>').replaceAll('&amp;', '&');
+}
+
+const QUOTED_OR_BARE = /"((?:\\.|[^"\\])*)"|(\S+)/g;
+
+/** The arguments that `systemdUnit` was given. The installer reads them to keep a service's options. */
+export function parseSystemdUnit(unit: string): string[] {
+  const [, command = ''] = /^ExecStart=(.*)$/m.exec(unit) ?? [];
+  return [...command.matchAll(QUOTED_OR_BARE)].map(
+    ([word, quoted]) => quoted?.replace(/\\(.)|([%$])\2/g, '$1$2') ?? word,
+  );
+}
+
+/** The arguments that `launchdAgent` was given. */
+export function parseLaunchdAgent(agent: string): string[] {
+  const [, array = ''] = /<array>(.*?)<\/array>/s.exec(agent) ?? [];
+  return [...array.matchAll(/<string>(.*?)<\/string>/gs)].map(([, word = '']) =>
+    parseXmlText(word),
+  );
+}
+
+/** The arguments that `scheduledTask` was given. */
+export function parseScheduledTask(task: string): string[] {
+  const [, command = ''] = /<Arguments>--headless (.*)<\/Arguments>/s.exec(task) ?? [];
+  const halve = (backslashes: string): string => backslashes.slice(0, backslashes.length / 2);
+  return [...parseXmlText(command).matchAll(QUOTED_OR_BARE)].map(
+    ([word, quoted]) => quoted?.replace(/\\+(?="|$)/g, halve) ?? word,
+  );
+}

@@ -119,3 +119,19 @@ test('a machine is reported offline only if it stays away', () => {
   expect(at(31, false)).toEqual(['tower (ab12-cd34) is offline']);
   expect(at(32, true)).toEqual([expect.stringContaining('is connected')]);
 });
+
+test('prints the install lines once when a member turns out to be older', () => {
+  const download = { url: 'http://10.0.0.1:7422/install', sha256: 'f'.repeat(64) };
+  const members = [
+    member('nas', { isSelf: true, version: '0.10.0' }),
+    member('tower', { isConnected: false, version: '0.9.0' }),
+  ];
+  const served = { ...download, scripts: { sh: download, powerShell: download } };
+  const after = { ...view(), members, package: served };
+  expect(renderChange(view(), after).join('\n')).toMatch(
+    /^This installs quantd 0.10.0 on tower:.*&& quantd join\n.*; quantd join }$/s,
+  );
+  expect(renderChange(after, after)).toEqual([]);
+  // An older daemon, which an upgrade has left running, serves no scripts.
+  expect(renderChange(view(), { ...after, package: download })).toEqual([]);
+});

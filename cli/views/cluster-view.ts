@@ -97,7 +97,7 @@ function absenceLine({ name, why, lastSeen, isConnected }: MemberView): string {
 function upgradeLines({ members, package: served }: ClusterView): string[] {
   const own = members.find(({ isSelf }) => isSelf)?.version ?? '';
   const older = members.filter(({ version }) => version !== undefined && isOlder(version, own));
-  if (older.length === 0 || served === undefined) return [];
+  if (older.length === 0 || served?.scripts === undefined) return [];
   const names = older.map(({ name }) => name).join(', ');
   return [`This installs quantd ${own} on ${names}:`, ...renderInstallLines(served, 'quantd join')];
 }
@@ -189,13 +189,13 @@ export function renderInvite(invite: InviteMade, nowMs: number): string[] {
     `  ${invite.token}`,
     '',
     ...(invite.role === 'guest' ? GUEST_LINES : []),
-    ...(invite.package === undefined ? [] : fetchLines(invite.package)),
+    ...(invite.package?.scripts === undefined ? [] : fetchLines(invite.package)),
   ];
 }
 
 function fetchLines(served: PackageView): string[] {
   return [
-    'If quantd is not installed, this fetches it from here, checks it, and then asks for the invite qd1…:',
+    'On a machine without this version of quantd, paste one of these lines. It installs quantd from here, and asks for the invite qd1…',
     ...renderInstallLines(served, 'quantd join -'),
     '',
   ];
@@ -241,9 +241,12 @@ export function renderChange(before: ClusterView | undefined, after: ClusterView
   const listed = before?.state === after.state ? [...previous.values()] : [];
   const gone = listed.filter(({ peer, isSelf }) => !isSelf && !staying.has(peer));
   const known = new Set(before === undefined ? [] : renderNearby(before));
+  const upgrade = upgradeLines(after);
+  const isUpgradeKnown = before !== undefined && upgradeLines(before).join() === upgrade.join();
   return [
     ...changed.map((member) => `${member.name} (${member.fingerprint}) is ${connection(member)}`),
     ...gone.map(({ name, fingerprint }) => `${name} (${fingerprint}) left the cluster`),
+    ...(isUpgradeKnown ? [] : upgrade),
     ...guestChanges(before, after),
     ...renderNearby(after).filter((line) => !known.has(line)),
     ...(before !== undefined && before.state !== after.state

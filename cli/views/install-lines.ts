@@ -1,39 +1,43 @@
-/** The lines that install this quantd on another machine. Read next: ../installer/main.ts, which they run. */
+/** The lines that install this quantd on another machine. Read next: ../installer/install.sh, which they run. */
 
-import type { PackageView } from '../../proto/reports/cluster.ts';
+import type { Download, PackageView } from '../../proto/reports/cluster.ts';
 
 interface InstallLine {
   readonly systems: string;
   readonly line: string;
 }
 
-/** Each line downloads the package, checks its digest, installs it, and then runs `next`. */
-export function listInstallLines({ url, sha256 }: PackageView, next: string): InstallLine[] {
-  const file = new URL(url).pathname.slice(1);
-  const install = `tar -xzOf ${file} package/build/install.cjs | node - ${file}`;
-  const noNode =
-    'Install Node 22 or newer from https://nodejs.org, then paste this line into a new terminal.';
-  const sh = [
-    `curl -fO '${url}'`,
-    // macOS has shasum, and a Linux without Perl only sha256sum.
-    `echo '${sha256}  ${file}' | "$(command -v shasum || echo sha256sum)" -c`,
-    `{ command -v node >/dev/null || ! echo '${noNode}'; }`,
-    install,
-    // The installer uses this folder if npm's own needs root.
-    'export PATH="$PATH:$HOME/.local/bin"',
-    next,
-  ];
-  // The PowerShell that comes with Windows has no &&, and downloads slowly while it shows progress.
-  const powerShell = [
-    `$ProgressPreference = 'SilentlyContinue'`,
-    `Invoke-WebRequest '${url}' -OutFile ${file} -UseBasicParsing`,
-    `if ((Get-FileHash ${file} -ErrorAction Stop).Hash -ne '${sha256}') { throw 'The package has the wrong checksum.' }`,
-    `if (!(Get-Command node -ErrorAction Ignore)) { throw '${noNode}' }`,
-    install,
-    `if (!$LASTEXITCODE) { ${next} }`,
-  ];
+const WRONG_CHECKSUM = 'The install script has the wrong checksum. Copy the line again.';
+
+/** Each line downloads an install script, checks its digest, runs it, and then runs `next`. It saves no file. */
+export function listInstallLines({ scripts }: PackageView, next: string): InstallLine[] {
+  if (scripts === undefined) return [];
   return [
-    { systems: 'Linux or macOS', line: sh.join(' && ') },
-    { systems: 'Windows, in PowerShell', line: `& { ${powerShell.join('; ')} }` },
+    { systems: 'Linux or macOS', line: shellLine(scripts.sh, next) },
+    { systems: 'Windows, in PowerShell', line: powerShellLine(scripts.powerShell, next) },
   ];
+}
+
+/** Most of it runs in sh, so that bash, zsh and fish can all take it. */
+function shellLine({ url, sha256 }: Download, next: string): string {
+  const steps = [
+    `u="${url}"`,
+    's=$(curl -fgsS "$u" || wget -qO- "$u") || { echo "Cannot download $u with curl or wget." >&2; exit 3; }',
+    // macOS has only shasum, and a Linux without Perl only sha256sum.
+    `printf "%s\\n" "$s" | (sha256sum || shasum -a 256) 2>/dev/null | grep -q ${sha256} || { echo "${WRONG_CHECKSUM}" >&2; exit 3; }`,
+    'sh -c "$s"',
+  ];
+  return `sh -c '${steps.join('; ')}' && export PATH="$HOME/.local/bin:$PATH" && ${next}`;
+}
+
+/** The execution policy applies only to files. The script adds quantd to this session's Path, and throws if it fails. */
+function powerShellLine({ url, sha256 }: Download, next: string): string {
+  const steps = [
+    // Otherwise PowerShell would go on to the next step after some errors.
+    "$ErrorActionPreference = 'Stop'",
+    `$b = (Invoke-WebRequest '${url}' -UseBasicParsing).RawContentStream.ToArray()`,
+    `if ((Get-FileHash -InputStream ([IO.MemoryStream]::new($b))).Hash -ne '${sha256}') { throw '${WRONG_CHECKSUM}' }`,
+    'Invoke-Expression ([Text.Encoding]::UTF8.GetString($b))',
+  ];
+  return `& { ${[...steps, next].join('; ')} }`;
 }

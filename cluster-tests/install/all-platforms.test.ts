@@ -6,7 +6,7 @@
  */
 
 import { execFileSync, spawnSync } from 'node:child_process';
-import { cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import process from 'node:process';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
@@ -15,6 +15,7 @@ import { fetchNode, supportedNodes } from '../../scripts/node-builds.mjs';
 import { addonPath, root } from '../support/built.ts';
 import { digestsOf } from '../support/cluster-run.ts';
 import { makeUser, type User } from '../support/install/installed.ts';
+import { TARBALL } from '../support/install/test-package.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 import { isLeftToSoak } from '../support/soak.ts';
 
@@ -51,7 +52,7 @@ describe.skipIf(isLeftToSoak('the package for all platforms'))(
         '--into',
         scratch.path,
       ]);
-      const [tarball = ''] = readdirSync(scratch.path);
+      const tarball = TARBALL;
       await mustRun([
         'npm',
         'install',

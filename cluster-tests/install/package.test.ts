@@ -8,7 +8,7 @@
 
 import { execFileSync, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { readdirSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { mkdir, symlink } from 'node:fs/promises';
 import { delimiter, dirname, join } from 'node:path';
 import process from 'node:process';
@@ -19,15 +19,12 @@ import { digestsOf } from '../support/cluster-run.ts';
 import { makeUser, type Started, type User } from '../support/install/installed.ts';
 import { useLibrary } from '../support/install/library-project.ts';
 import { shareCompiler } from '../support/install/shared-objects.ts';
+import { editPackage, providePackage, TARBALL, version } from '../support/install/test-package.ts';
 import { makeDirectory } from '../support/network/local-dht.ts';
-import { makeNetwork, whyNoNamespaces } from '../support/network/namespaces.ts';
-import { requireOrSkip, whyFails } from '../support/privileges.ts';
+import { requireOrSkip } from '../support/privileges.ts';
 import { makeScratch, mustRunQuantd, type Run } from '../support/quantd.ts';
 import { sampleCases, soakTest } from '../support/soak.ts';
 
-const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as {
-  version: string;
-};
 const SOURCE = 'fixtures/tiny-gemma4';
 const WORDS = ['--type', 'Q4_K_M', '--name', 'tiny'];
 const TARBALL_BYTES_MAX = 6_000_000;
@@ -35,16 +32,15 @@ const reason = process.platform === 'linux' ? undefined : 'the package is made o
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let reference: Map<string, string>;
-let lastPacked: string | undefined;
 
-/** Makes the package, unless the last call made the same one; returns its path. */
-function pack(name: string, ...args: string[]): string {
-  const into = join(scratch.path, name);
+const ownTarball = (): string => join(providePackage(), TARBALL);
+
+/** Builds the package for both kinds of Linux, once. @returns its path */
+function packWhole(): string {
+  const tarball = join(scratch.path, 'whole', TARBALL);
   const script = join(root, 'scripts/package.mjs');
-  if (lastPacked !== name)
-    execFileSync(process.execPath, [script, '--into', into, ...args], { stdio: 'pipe' });
-  lastPacked = name;
-  return join(into, `quantd-${version}.tgz`);
+  if (!existsSync(tarball)) execFileSync(process.execPath, [script, '--into', dirname(tarball)]);
+  return tarball;
 }
 
 async function must(run: Promise<Run>): Promise<string> {
@@ -107,7 +103,7 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
   };
 
   test('installs without a compiler, gives identical output and leaves no files behind', async () => {
-    const tarball = pack('here', '--here');
+    const tarball = ownTarball();
     expect(readFileSync(tarball).length).toBeLessThan(TARBALL_BYTES_MAX);
     const user = await makeUser(process.execPath);
     try {
@@ -115,13 +111,10 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
       await useAndUninstall(user);
 
       // Where none of its kernels run the first command builds some, or says what to install.
-      const unpacked = join(scratch.path, 'package');
-      execFileSync('tar', ['xzf', tarball, '-C', scratch.path]);
-      rmSync(join(unpacked, 'prebuilds'), { recursive: true });
-      execFileSync('npm', ['pack', unpacked, '--pack-destination', scratch.path], {
-        stdio: 'pipe',
-      });
-      await must(install(user, join(scratch.path, `quantd-${version}.tgz`)));
+      const withoutKernels = editPackage(join(scratch.path, TARBALL), (folder) =>
+        rmSync(join(folder, 'prebuilds'), { recursive: true }),
+      );
+      await must(install(user, withoutKernels));
       const refused = await user.run(['quantd', 'quantize', 'Modèle 1', ...WORDS, '--out', 'none']);
       expect(refused.code).toBe(3);
       expect(refused.stderr).toContain('apt-get install g++');
@@ -132,35 +125,8 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
 
   test('can be imported as a typed library by another project', () => {
     const project = join(scratch.path, 'project');
-    useLibrary(project, ['--offline', pack('here', '--here')], process.env);
+    useLibrary(project, ['--offline', ownTarball()], process.env);
     expect(digestsOf(join(project, 'out'))).toEqual(reference);
-  });
-
-  test('installs on another machine with the command that quantd up prints', async (context) => {
-    const reason = whyNoNamespaces() ?? whyFails('curl', '--version');
-    context.skip(requireOrSkip('fetching the package', reason));
-    const network = await makeNetwork(2);
-    const users: User[] = [];
-    try {
-      for (const { prefix } of network.hosts) {
-        const commands = ['curl', 'sha256sum', 'tar', 'gzip'];
-        users.push(await makeUser(process.execPath, { commands, before: prefix }));
-      }
-      const [nas, laptop] = users;
-      if (nas === undefined || laptop === undefined) throw new Error('not two users');
-      await must(install(nas, pack('here', '--here')));
-      const up = nas.start(['quantd', 'up', '--lan', '--name', 'nas']);
-      const output = await untilSaid(up, /In another terminal/);
-      const [, token = ''] = /^ {2}(qd1\S+)/m.exec(output) ?? [];
-      const [line = ''] = /curl .*/.exec(output) ?? [];
-      expect(line).not.toContain(token);
-      const join = laptop.start(['sh', '-c', line]);
-      join.stdin.end(token);
-      expect(await untilSaid(join, /joined .*/)).toContain('joined nas');
-    } finally {
-      await network.remove();
-      for (const user of users) await user.remove();
-    }
   });
 
   const supported = supportedNodes.map(
@@ -178,8 +144,8 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
           await user.remove();
         }
       };
-      test("installs from this machine's tarball", () => installs(pack('here', '--here')));
-      soakTest('installs from the whole tarball', () => installs(pack('whole')));
+      test("installs from this machine's tarball", () => installs(ownTarball()));
+      soakTest('installs from the whole tarball', () => installs(packWhole()));
 
       soakTest('installs from a git URL', async () => {
         // Like people who build programs: with git, a compiler, and a cache of npm's.
@@ -214,7 +180,7 @@ describe.skipIf(requireOrSkip('the package', reason))('the package', () => {
   soakTest(
     'the kernels run on any system that Node 22 runs on, and those for Arm pass their self-test',
     () => {
-      pack('whole');
+      packWhole();
       for (const platform of ['linux-x64', 'linux-arm64']) {
         const args = ['--version-info', packagedAddon(platform)];
         const needs = execFileSync('readelf', args, { encoding: 'utf8' });

@@ -1,35 +1,79 @@
 /**
  * Goal: the package for Windows makes the bytes of Linux, alone and in a cluster with it.
- * Method: Wine, with one instruction set. strict.test.ts covers the rules that Wine does not enforce.
+ * Method: install.ps1 installs it under Wine, with one instruction set. strict.test.ts covers the rules that Wine does not enforce.
  *
  * @module-tag long
  */
 
-import { cpSync, existsSync, mkdirSync, readFileSync } from 'node:fs';
-import { userInfo } from 'node:os';
+import { execFileSync } from 'node:child_process';
+import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { listInstallLines } from '../../cli/views/install-lines.ts';
+import { PackageServer } from '../../daemon/adapters/package/package-server.ts';
 import type { RunEstimate } from '../../proto/events/estimate.ts';
-import { launcher } from '../support/built.ts';
+import type { InstallScript } from '../../proto/system/install-scripts.ts';
+import { launcher, root } from '../support/built.ts';
+import { sha256Of } from '../support/install/node-mirror.ts';
+import { TARBALL, version } from '../support/install/test-package.ts';
 import { makeScratch } from '../support/quantd.ts';
 import { isWithoutRealModel, REAL_MODEL } from '../support/real-model.ts';
 import { sampleEvery, soakTest } from '../support/soak.ts';
 import type { Machine } from './machine.ts';
 import { BEST, BEST_FILE, linuxDigests, prepareMachine, scenarios } from './scenarios.ts';
-import { installUnderWine, provideWindowsNode, type Wine } from './wine.ts';
+import {
+  buildPackage,
+  provideWindowsPrograms,
+  startWine,
+  WINDOWS_NODE,
+  type Wine,
+} from './wine.ts';
 
 // The first run compiles zig's runtime and the kernels.
 const SLOW_MS = 40 * 60_000;
-const node = provideWindowsNode();
+const programs = provideWindowsPrograms();
 
-describe.skipIf(node === undefined)('under Wine', () => {
+// Path holds a variable, which the script must not expand.
+const USER_PATH = '%USERPROFILE%\\tools';
+const KEY = "[Microsoft.Win32.Registry]::CurrentUser.CreateSubKey('Environment')";
+const SHOW_PATH = `"Path=$(${KEY}.GetValue('Path', '', 'DoNotExpandEnvironmentNames'))."`;
+const FOLDER = 'AppData/Local/Programs/quantd';
+const SHORTCUT = 'AppData/Roaming/Microsoft/Windows/Start Menu/Programs/quantd.lnk';
+
+/** Pastes the line that `up --lan` would print for the package. @returns what PowerShell shows */
+async function installByLine({ downloads, paste }: Wine): Promise<string> {
+  const read = (script: InstallScript) => readFileSync(join(root, 'cli/installer', script), 'utf8');
+  const tarball = join(downloads, TARBALL);
+  const templates = { 'install.sh': read('install.sh'), 'install.ps1': read('install.ps1') };
+  const server = new PackageServer(
+    { name: TARBALL, bytes: readFileSync(tarball), sha256: sha256Of(tarball), templates },
+    { write: () => undefined, hasMessages: false },
+  );
+  await server.follow(['127.0.0.1'], 0);
+  try {
+    const lines = listInstallLines(
+      server.view('127.0.0.1') ?? expect.unreachable(),
+      'quantd --version',
+    );
+    const line = lines.find(({ systems }) => systems.includes('Windows'))?.line;
+    const setPath = `${KEY}.SetValue('Path', '${USER_PATH}', 'ExpandString')`;
+    const fail = 'quantd no-such-command; "exit code $LASTEXITCODE"';
+    return await paste(`${setPath}; ${line}; ${fail}; ${SHOW_PATH}`, 'Restricted').finish();
+  } finally {
+    await server.follow([], 0);
+  }
+}
+
+describe.skipIf(programs === undefined)('under Wine', () => {
   let scratch: Awaited<ReturnType<typeof makeScratch>>;
-  let wine: Wine | undefined;
+  let wine: Wine;
+  let installation: string;
   let windows: Machine;
   let linux: Machine;
   beforeAll(async () => {
     scratch = await makeScratch('wine');
-    wine = await installUnderWine(node ?? '', join(scratch.path, 'wine'));
+    wine = await startWine(programs ?? expect.unreachable(), join(scratch.path, 'wine'));
+    installation = await installByLine(wine);
     windows = prepareMachine(join(wine.drive, 'My Modèles'), wine.quantd);
     linux = prepareMachine(join(scratch.path, 'linux'), {
       command: [process.execPath, launcher],
@@ -42,6 +86,14 @@ describe.skipIf(node === undefined)('under Wine', () => {
   });
   const machinesFrom = (first: string) =>
     first === 'Windows' ? ([windows, linux] as const) : ([linux, windows] as const);
+
+  test('the pasted line brings a Node, and adds quantd to Path and the Start menu', () => {
+    expect(installation).toContain(`with its own Node ${WINDOWS_NODE}`);
+    expect(installation).toMatch(new RegExp(`^${version}\\b.*exit code 2$`, 'ms'));
+    expect(installation).toContain(`\\Programs\\quantd\\bin;${USER_PATH}.`);
+    expect(installation).not.toMatch(/warning/i);
+    expect(existsSync(join(wine.home, SHORTCUT))).toBe(true);
+  });
 
   test.each(Object.entries(scenarios))('%s', async (name, scenario) => {
     expect(windows.digest(await scenario(windows))).toBe(linuxDigests[name]);
@@ -110,7 +162,7 @@ describe.skipIf(node === undefined)('under Wine', () => {
   });
 
   test('imports into LM Studio', async () => {
-    const home = join(windows.folder, '../users', userInfo().username, '.lmstudio');
+    const home = join(wine.home, '.lmstudio');
     mkdirSync(home);
     await windows.run('quantize ./inputs/qwen3 --name m --type Q8_0 --out ./studio --lm-studio');
     expect(existsSync(join(home, 'models/quantd/m/m-Q8_0.gguf'))).toBe(true);
@@ -160,4 +212,58 @@ describe.skipIf(node === undefined)('under Wine', () => {
     },
     SLOW_MS,
   );
+
+  soakTest(
+    "zig's whole runtime gives the same addon as the trimmed one",
+    async () => {
+      const whole = join(scratch.path, 'whole');
+      await buildPackage(whole, 'whole');
+      const readPrebuilds = (folder: string): Buffer =>
+        execFileSync('tar', ['xzOf', join(folder, TARBALL), 'package/prebuilds'], {
+          maxBuffer: 1 << 28,
+        });
+      expect(readPrebuilds(whole).equals(readPrebuilds(wine.downloads))).toBe(true);
+    },
+    SLOW_MS,
+  );
+
+  test('install.ps1 refuses a bad package, upgrades beside a daemon and over npm, and uninstalls', async () => {
+    const up = windows.start('up --threads 1 --data ./upgraded');
+    onTestFinished(up.kill);
+    await up.waitFor(/In another terminal/);
+    const listVersions = () => readdirSync(join(wine.home, FOLDER, 'versions'));
+    const before = listVersions();
+    mkdirSync(join(wine.drive, 'npm/node_modules/quantd'), { recursive: true });
+    for (const shim of ['quantd', 'quantd.cmd', 'quantd.ps1'])
+      writeFileSync(join(wine.drive, 'npm', shim), '');
+    const tarball = readFileSync(join(wine.downloads, TARBALL));
+    writeFileSync(join(wine.drive, 'cut.tgz'), tarball.subarray(0, 100_000));
+
+    const install = 'C:\\downloads\\install.ps1';
+    const attempts = [`-Sha256 ${'0'.repeat(64)}`, 'cut.tgz', '', '-Uninstall'].map(
+      (args) => `& ${install} ${args}; "exit code $LASTEXITCODE"`,
+    );
+    const output = await wine
+      .paste(['$env:Path += ";C:\\npm"', ...attempts].join('; '), 'Bypass')
+      .finish();
+    expect(output.split(/exit code \d+/)).toEqual([
+      expect.stringContaining('wrong checksum'),
+      expect.stringContaining('is damaged'),
+      expect.stringMatching(
+        /Installed quantd.*earlier quantd is still running.*Removed the quantd that npm/s,
+      ),
+      expect.stringContaining('quantd is still running'),
+      expect.anything(),
+    ]);
+    expect(output.match(/(?<=exit code )\d+/g)).toEqual(['3', '3', '0', '3']);
+    expect(listVersions()).toEqual(expect.arrayContaining(before));
+    expect(readdirSync(join(wine.drive, 'npm'), { recursive: true })).toEqual(['node_modules']);
+
+    wine.killPrograms();
+    const uninstall = `& "$env:LOCALAPPDATA\\Programs\\quantd\\install.ps1" -Uninstall`;
+    expect(await wine.paste(`${uninstall}; ${SHOW_PATH}`, 'Bypass').finish()).toContain(
+      `Path=${USER_PATH}.`,
+    );
+    expect([FOLDER, SHORTCUT].filter((path) => existsSync(join(wine.home, path)))).toEqual([]);
+  });
 });

@@ -1,70 +1,124 @@
-/** Installs the package for Windows in a new Wine prefix, with the Windows builds of Node and npm. */
+/** A Windows PC in a new Wine prefix, with PowerShell 7 but without Node, and a mirror from which it can get one. */
 
 import { execFile, spawnSync } from 'node:child_process';
-import { cpSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { writeFileSync } from 'node:fs';
+import { userInfo } from 'node:os';
+import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { posixWord } from '../../proto/encoding/escape.ts';
 import { root } from '../support/built.ts';
 import { provideProgram } from '../support/install/conda.ts';
+import { addBuild, serveFolder } from '../support/install/node-mirror.ts';
+import { Terminal } from '../support/install/terminal.ts';
 import { whyFails } from '../support/privileges.ts';
 import { type Installation, Machine } from './machine.ts';
+import { provideTrimmedLibrary } from './zig-runtime.ts';
 
 // Under Wine 8, a socket fails to connect if TCP keep-alive was set first, as `fetch` does.
 const NO_KEEP_ALIVE =
   "require('node:net').Socket.prototype.setKeepAlive = function () { return this; };";
 
+export const WINDOWS_NODE = '22.22.2';
+const FOR_WINDOWS = ['--platform=win-64', '--no-deps'];
+
+export interface WindowsPrograms {
+  readonly node: string;
+  readonly powerShell: string;
+}
+
 export interface Wine {
   /** The folder of drive C. On Z, Node would see Linux's /proc. */
   readonly drive: string;
+  /** The user's profile, as seen from Linux. */
+  readonly home: string;
+  /** The folder with the package and its scripts, which is C:\downloads. */
+  readonly downloads: string;
+  /** What the command runs once the install script has installed it. */
   readonly quantd: Installation;
-  /** Kills every program in the prefix. */
+  /** Runs commands in a new PowerShell, with this execution policy. Under Wine it needs a terminal. */
+  paste(commands: string, policy: 'Restricted' | 'Bypass'): Terminal;
+  killPrograms(): void;
+  /** Also stops the mirror of Node. */
   stop(): void;
 }
 
-/** The path of node.exe; undefined if it or Wine is missing, and then the reason is printed. */
-export function provideWindowsNode(): string | undefined {
-  const reason = process.arch === 'x64' ? whyFails('wine', '--version') : 'this CPU is not x86-64';
-  if (reason === undefined)
-    return provideProgram('nodejs=22.22.2', 'node.exe', '--platform=win-64', '--no-deps');
-  console.warn(`Wine: left out, ${reason}`);
-  return undefined;
+/** Undefined if one of them or Wine is missing, and then the reason is printed. */
+export function provideWindowsPrograms(): WindowsPrograms | undefined {
+  const reason =
+    process.arch === 'x64'
+      ? (whyFails('wine', '--version') ?? whyFails('zip', '-v'))
+      : 'this CPU is not x86-64';
+  if (reason !== undefined) {
+    console.warn(`Wine: left out, ${reason}`);
+    return undefined;
+  }
+  const node = provideProgram(`nodejs=${WINDOWS_NODE}`, 'node.exe', ...FOR_WINDOWS);
+  const powerShell = provideProgram('powershell=7.5.4', 'powershell/pwsh.exe', ...FOR_WINDOWS);
+  return node === undefined || powerShell === undefined ? undefined : { node, powerShell };
 }
 
-export async function installUnderWine(node: string, prefix: string): Promise<Wine> {
+/** @param runtime which copy of zig's library it links with */
+export async function buildPackage(into: string, runtime: 'trimmed' | 'whole'): Promise<void> {
+  const options = ['--platform=win32-x64', '--isa=avx2', '--into', into];
+  const library = runtime === 'trimmed' ? { ZIG_LIB_DIR: provideTrimmedLibrary() } : {};
+  await promisify(execFile)(process.execPath, [join(root, 'scripts/package.mjs'), ...options], {
+    env: { ...process.env, ...library },
+  });
+}
+
+export async function startWine(programs: WindowsPrograms, prefix: string): Promise<Wine> {
+  const drive = join(prefix, 'drive_c');
+  const downloads = join(drive, 'downloads');
+  const mirrorFolder = join(prefix, 'mirror');
+  // The script asks for Node 24. The mirror has the build that these tests have pinned under that name.
+  addBuild(mirrorFolder, '24.0.0', 'win-x64', programs.node);
+  const mirror = await serveFolder(mirrorFolder);
   const certificates = process.env['NODE_EXTRA_CA_CERTS'];
   const environment = {
     WINEPREFIX: prefix,
     WINEDEBUG: '-all',
-    WINEDLLOVERRIDES: 'mscoree,mshtml,winemenubuilder.exe=',
-    WINEPATH: 'C:\\node',
+    WINEDLLOVERRIDES: 'mshtml,winemenubuilder.exe=',
     LANG: 'C.UTF-8',
     NODE_OPTIONS: '--require C:/no-keep-alive.cjs',
     NODE_EXTRA_CA_CERTS: certificates && `Z:${certificates}`,
+    POWERSHELL_TELEMETRY_OPTOUT: '1',
+    POWERSHELL_UPDATECHECK: 'Off',
+    QUANTD_NODE_MIRROR: mirror.url,
   };
-  const drive = join(prefix, 'drive_c');
-  const run = promisify(execFile);
+  const env = { ...process.env, ...environment };
+  // Without mscoree, a new prefix does not try to install Mono. PowerShell needs it afterwards.
   await new Machine(prefix, { command: ['wine'], environment, separator: '\\' }).run(
     'winecfg -v win10',
+    { WINEDLLOVERRIDES: `mscoree,${environment.WINEDLLOVERRIDES}` },
   );
-  cpSync(dirname(node), join(drive, 'node'), { recursive: true });
   writeFileSync(join(drive, 'no-keep-alive.cjs'), NO_KEEP_ALIVE);
 
-  const downloads = join(drive, 'downloads');
-  mkdirSync(downloads);
-  const options = ['--platform=win32-x64', '--isa=avx2', '--into', downloads];
-  await run(process.execPath, [join(root, 'scripts/package.mjs'), ...options]);
-  const [tarball] = readdirSync(downloads);
-  const npm = ['wine', 'node', 'C:\\node\\node_modules\\npm\\bin\\npm-cli.js'];
-  await new Machine(downloads, { command: npm, environment, separator: '\\' }).run(
-    `install -g --offline --no-audit --prefix C:\\npm --cache C:\\npm-cache ./${tarball}`,
-  );
+  await buildPackage(downloads, 'trimmed');
+
+  const killPrograms = (): void => {
+    for (const option of ['--kill', '--wait']) spawnSync('wineserver', [option], { env });
+  };
+  const { username } = userInfo();
+  const installed = `C:\\users\\${username}\\AppData\\Local\\Programs\\quantd`;
   return {
     drive,
+    home: join(drive, 'users', username),
+    downloads,
     quantd: {
-      command: ['wine', 'node', 'C:\\npm\\node_modules\\quantd\\cli\\quantd'],
+      command: ['wine', `${installed}\\node\\node.exe`, `${installed}\\quantd.cjs`],
       environment,
       separator: '\\',
     },
-    stop: () => void spawnSync('wineserver', ['-k'], { env: { ...process.env, ...environment } }),
+    paste: (commands, policy) => {
+      const encoded = Buffer.from(commands, 'utf16le').toString('base64');
+      const pwsh = `wine ${posixWord(programs.powerShell)} -NoProfile -ExecutionPolicy ${policy} -OutputFormat Text -EncodedCommand ${encoded}`;
+      const line = `cd ${posixWord(drive)}; stty cols 1000 rows 50; exec ${pwsh}`;
+      return new Terminal(['script', '-qec', line, '/dev/null'], env);
+    },
+    killPrograms,
+    stop: () => {
+      mirror.stop();
+      killPrograms();
+    },
   };
 }

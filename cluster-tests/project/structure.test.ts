@@ -90,7 +90,7 @@ describe('layers', () => {
 
   test('files are renamed and deleted with retries, and the CLI makes portable paths', () => {
     const program = typescript.filter(
-      (file) => /^(daemon|cli)\//.test(file) && !/\/(system|installer)\/|\.test\.ts$/.test(file),
+      (file) => /^(daemon|cli)\//.test(file) && !/\/system\/|\.test\.ts$/.test(file),
     );
     expect(linesWith(program, /\b(rename|rm)\b.* from 'node:fs\/promises'/)).toEqual([]);
     const cli = program.filter((file) => file.startsWith('cli/'));
@@ -122,6 +122,7 @@ describe('layers', () => {
       'cli: log-update',
       'cli: preact',
       'cli: preact/hooks',
+      'cli: tar',
       'cli: uplot',
       'cli: zod',
       'proto: protobufjs/minimal.js',
@@ -270,7 +271,9 @@ test('all terminal output goes through writeLines', () => {
     ...[
       'cli/commands/recipe.ts',
       'cli/format.ts',
-      'cli/installer/main.ts',
+      // These two have it in the text of other programs.
+      'cli/installer/launchers.ts',
+      'cli/installer/unpack.ts',
       'cli/read-stdin.ts',
       'cli/run/confirm-run.ts',
     ],

@@ -17,9 +17,7 @@ const NO_PACKAGE =
   'other machines cannot install quantd from this checkout until npm run package has made a package';
 
 export class PackageOffer {
-  readonly #open: () => Promise<
-    { readonly server: PackageServer; readonly sha256: string } | undefined
-  >;
+  readonly #open: () => Promise<PackageServer | undefined>;
   readonly #following = new Mutex();
   #view: PackageView | undefined;
 
@@ -30,7 +28,7 @@ export class PackageOffer {
         return undefined;
       });
       if (own === undefined) log.write('info', NO_PACKAGE);
-      return own && { server: new PackageServer(own, log), sha256: own.sha256 };
+      return own && new PackageServer(own, log);
     });
   }
 
@@ -43,14 +41,12 @@ export class PackageOffer {
   follow(addresses: readonly string[]): Promise<void> {
     return this.#following.run(async () => {
       if (addresses.length === 0 && this.#view === undefined) return;
-      const opened = await this.#open();
-      if (opened === undefined) return;
-      const { server, sha256 } = opened;
+      const server = await this.#open();
+      if (server === undefined) return;
       const hosts = addresses.map(hostOf);
       const peerPort = Number(/\/tcp\/(\d+)/.exec(addresses[0] ?? '')?.[1]);
       await server.follow(hosts, peerPort + 1);
-      const url = hosts.map((host) => server.url(host)).find((found) => found !== undefined);
-      this.#view = url === undefined ? undefined : { url, sha256 };
+      this.#view = hosts.map((host) => server.view(host)).find((view) => view !== undefined);
     });
   }
 }

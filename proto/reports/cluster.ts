@@ -60,11 +60,16 @@ export interface NearbyView {
   readonly why?: string;
 }
 
-/** The download of this quantd for other machines, while somebody may need it. */
-export interface PackageView {
+export interface Download {
   readonly url: string;
   /** Hexadecimal. */
   readonly sha256: string;
+}
+
+/** The download of this quantd for other machines, while somebody may need it. */
+export interface PackageView extends Download {
+  /** The scripts that install it. A daemon of 0.8.0 or older serves none. */
+  readonly scripts?: { readonly sh: Download; readonly powerShell: Download };
 }
 
 export interface ClusterView {

@@ -3,12 +3,12 @@
 import { execFileSync, spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { homedir } from 'node:os';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { ZIG_VERSION } from '../../kernels/zig.mjs';
 import { runOrExit } from '../setup.mjs';
 
 // All checkouts share it. It is safe to delete.
-const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'quantd-build');
+export const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'quantd-build');
 
 /** @param {string} command */
 const isPinned = (command) =>
@@ -47,10 +47,17 @@ export function buildWithZig(platform, args) {
   runOrExit(process.execPath, [...build, ...args], { env: { ...process.env, ZIG: provideZig() } });
 }
 
-/** The licences of the runtime libraries that zig links into the kernels, each below its title. */
-export function readRuntimeLicences() {
+/** The folder with zig's headers and the sources of its runtime libraries. */
+export function findZigLibrary() {
   const settings = execFileSync(provideZig(), ['env'], { encoding: 'utf8' });
   const [, library = ''] = /\.lib_dir = "(.*)"/.exec(settings) ?? [];
+  // zig prints a path below the working directory as a relative one.
+  return resolve(library);
+}
+
+/** The licences of the runtime libraries that zig links into the kernels, each below its title. */
+export function readRuntimeLicences() {
+  const library = findZigLibrary();
   const files = {
     // conda-forge does not install this one.
     [`zig ${ZIG_VERSION} (compiler runtime)`]: join(import.meta.dirname, 'zig-licence.txt'),

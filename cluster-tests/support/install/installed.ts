@@ -1,5 +1,5 @@
 /**
- * Installed: a user of this machine who installs quantd with npm, and has no compiler.
+ * Installed: a user of this machine who installs quantd, and has no compiler.
  *
  *   a Node build ──▶ makeUser ──▶ run words as that user, in a home of awkward letters
  *
@@ -7,7 +7,7 @@
  * the one who runs them.
  */
 
-import { type ChildProcessByStdio, execFileSync, spawn } from 'node:child_process';
+import { type ChildProcessByStdio, execFileSync, spawn, spawnSync } from 'node:child_process';
 import { chownSync, cpSync, mkdirSync, realpathSync, symlinkSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
 import process from 'node:process';
@@ -15,11 +15,14 @@ import type { Readable, Writable } from 'node:stream';
 import { untilWeDie } from '../privileges.ts';
 import { makeScratch, type Run } from '../quantd.ts';
 
-const PLAIN_USER = 1234;
+// This is `nobody`, since a service needs a user with a name.
+const PLAIN_USER = 65_534;
 const RUN_MS_MAX = 500_000;
 
 export interface User {
   readonly home: string;
+  /** The folder of this user's commands. */
+  readonly tools: string;
   /** A command by its name or path; `npm` and `quantd` are found where they were installed. */
   run(argv: readonly string[], environment?: Readonly<Record<string, string>>): Promise<Run>;
   /** The same, and who calls talks with it. */
@@ -36,8 +39,8 @@ export interface Surroundings {
   readonly commands?: readonly string[];
   /** What stands before it all, to enter a network. */
   readonly before?: readonly string[];
-  /** The folder of another npm than this machine's. */
-  readonly npm?: string;
+  /** The folder of another npm than this machine's; null for a user without npm. */
+  readonly npm?: string | null;
 }
 
 /** Where npm keeps itself beside this machine's Node. */
@@ -56,9 +59,9 @@ function npmFolder(): string {
   return dirname(dirname(command));
 }
 
-/** @param node the binary that this user has as `node` */
+/** @param node the binary that this user has as `node`, if any */
 export async function makeUser(
-  node: string,
+  node: string | undefined,
   { commands = [], before: outer = [], npm = npmFolder() }: Surroundings = {},
 ): Promise<User> {
   const scratch = await makeScratch('user');
@@ -72,9 +75,11 @@ export async function makeUser(
   own(scratch.path);
   own(home);
   // Copies, for what root has installed for itself others may not read.
-  cpSync(realpathSync(node), join(tools, 'node'));
-  cpSync(npm, join(scratch.path, 'npm'), { recursive: true });
-  symlinkSync('../npm/bin/npm-cli.js', join(tools, 'npm'));
+  if (node !== undefined) linkOrCopy(realpathSync(node), join(tools, 'node'));
+  if (npm !== null) {
+    linkOrCopy(npm, join(scratch.path, 'npm'));
+    symlinkSync('../npm/bin/npm-cli.js', join(tools, 'npm'));
+  }
   for (const command of ['sh', ...commands]) {
     const path = execFileSync('which', [command], { encoding: 'utf8' }).trim();
     symlinkSync(path, join(tools, command));
@@ -97,6 +102,7 @@ export async function makeUser(
   };
   return {
     home,
+    tools,
     run: (argv, more) => run(full(argv, more), home),
     start: (argv) => {
       const [command = '', ...args] = full(argv);
@@ -109,6 +115,11 @@ export async function makeUser(
     },
     remove: scratch.remove,
   };
+}
+
+/** Hard links are much quicker, but need both paths on one file system. */
+function linkOrCopy(from: string, to: string): void {
+  if (spawnSync('cp', ['-RlT', from, to]).status !== 0) execFileSync('cp', ['-RT', from, to]);
 }
 
 function run([command = '', ...args]: readonly string[], home: string): Promise<Run> {

@@ -1,9 +1,9 @@
 /**
- * Packs the running program as a tarball, which npm installs elsewhere.
+ * Packs the running program as a tarball, which other machines install.
  *
  *   an installed package, or that of `npm run package` in a checkout ──▶ packOwn ──▶ bytes
  *
- * npm keeps no tarball of an installed package, so it is packed again.
+ * npm keeps no tarball, and kernels may have been compiled since, so an installed package is packed again.
  */
 
 import { createHash } from 'node:crypto';
@@ -13,12 +13,18 @@ import { dirname, join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { create } from 'tar';
 import type { Build } from '../../../proto/build.ts';
+import {
+  INSTALL_SCRIPTS_FOLDER,
+  type InstallScript,
+} from '../../../proto/system/install-scripts.ts';
 
 export interface OwnPackage {
   readonly name: string;
   readonly bytes: Uint8Array;
   /** Hexadecimal. */
   readonly sha256: string;
+  /** The install scripts, not yet filled in. */
+  readonly templates: Readonly<Record<InstallScript, string>>;
 }
 
 /** Undefined if a checkout has no package of exactly this build. */
@@ -30,7 +36,13 @@ export async function packOwn(
     if (!(await isPackageOf(folder, build))) continue;
     const bytes = await pack(folder);
     const sha256 = createHash('sha256').update(bytes).digest('hex');
-    return { name: `quantd-${build.version}.tgz`, bytes, sha256 };
+    const read = (script: InstallScript): Promise<string> =>
+      readFile(join(folder, INSTALL_SCRIPTS_FOLDER, script), 'utf8');
+    const templates = {
+      'install.sh': await read('install.sh'),
+      'install.ps1': await read('install.ps1'),
+    };
+    return { name: `quantd-${build.version}.tgz`, bytes, sha256, templates };
   }
   return undefined;
 }

@@ -1,19 +1,27 @@
 /**
- * Serves one file over HTTP, at the addresses of this machine.
+ * Serves the package and its install scripts over HTTP, at the addresses of this machine.
  *
- *   OwnPackage, hosts ──▶ PackageServer ──▶ http://HOST:PORT/quantd-VERSION.tgz
+ *   OwnPackage, hosts ──▶ PackageServer ──▶ http://HOST:PORT/quantd-VERSION.tgz, /install.sh, /install.ps1
  *
  * Nobody who downloads it is a member yet, and nobody needs a token: the SHA-256 in the command that people
- * copy proves that they got what this machine has sent.
+ * copy proves that they got this machine's script, and the script has the SHA-256 of the package.
  */
 
+import { createHash } from 'node:crypto';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { type AddressInfo, isIPv6 } from 'node:net';
+import type { Download, PackageView } from '../../../proto/reports/cluster.ts';
+import {
+  fillInstallScript,
+  INSTALL_SCRIPTS,
+  type InstallScript,
+} from '../../../proto/system/install-scripts.ts';
 import type { Log } from '../../ports/index.ts';
 import type { OwnPackage } from './own-package.ts';
 
 // A home has fewer machines, and each downloads the package once.
 const CONNECTIONS_MAX = 16;
+const TEXT = 'text/plain; charset=utf-8';
 
 export class PackageServer {
   readonly #package: OwnPackage;
@@ -38,11 +46,29 @@ export class PackageServer {
     }
   }
 
-  /** The address of the package at `host`; undefined if it is not served there. */
-  url(host: string): string | undefined {
+  /** The addresses and checksums at `host`; undefined if nothing is served there. */
+  view(host: string): PackageView | undefined {
+    const origin = this.#origin(host);
+    if (origin === undefined) return undefined;
+    const describe = (script: InstallScript): Download => ({
+      url: `${origin}/${script}`,
+      sha256: createHash('sha256').update(this.#script(script, origin)).digest('hex'),
+    });
+    const { name, sha256 } = this.#package;
+    const scripts = { sh: describe('install.sh'), powerShell: describe('install.ps1') };
+    return { url: `${origin}/${name}`, sha256, scripts };
+  }
+
+  #script(script: InstallScript, origin: string): Uint8Array {
+    const { name, sha256, templates } = this.#package;
+    const source = { name, sha256, url: `${origin}/${name}` };
+    return Buffer.from(fillInstallScript(script, templates[script], source));
+  }
+
+  #origin(host: string): string | undefined {
     const address = this.#servers.get(host)?.address() as AddressInfo | null | undefined;
     if (!address) return undefined;
-    return `http://${isIPv6(host) ? `[${host}]` : host}:${address.port}/${this.#package.name}`;
+    return `http://${isIPv6(host) ? `[${host}]` : host}:${address.port}`;
   }
 
   #close(host: string): void {
@@ -52,7 +78,7 @@ export class PackageServer {
   }
 
   #listen(host: string, port: number): Promise<Server | undefined> {
-    const server = createServer((request, response) => this.#answer(request, response));
+    const server = createServer((request, response) => this.#answer(host, request, response));
     server.maxConnections = CONNECTIONS_MAX;
     return new Promise((resolve) => {
       server.once('error', () => resolve(undefined));
@@ -60,16 +86,27 @@ export class PackageServer {
     });
   }
 
-  #answer({ method, url, socket }: IncomingMessage, response: ServerResponse): void {
-    const { name, bytes } = this.#package;
-    if (!(method === 'GET' || method === 'HEAD') || url !== `/${name}`) {
+  #answer(host: string, { method, url, socket }: IncomingMessage, response: ServerResponse): void {
+    const name = url?.slice(1);
+    const file = method === 'GET' || method === 'HEAD' ? this.#find(host, name) : undefined;
+    if (file === undefined) {
+      const names = [this.#package.name, ...INSTALL_SCRIPTS].join(', ');
       response
-        .writeHead(404, { 'content-type': 'text/plain' })
-        .end(`Only /${name} is served here.\n`);
+        .writeHead(404, { 'content-type': TEXT })
+        .end(`Only these are served here: ${names}\n`);
       return;
     }
     this.#log.write('info', `${socket.remoteAddress} is downloading ${name}`);
-    const headers = { 'content-type': 'application/gzip', 'content-length': bytes.length };
-    response.writeHead(200, headers).end(method === 'GET' ? bytes : undefined);
+    const headers = { 'content-type': file.type, 'content-length': file.bytes.length };
+    response.writeHead(200, headers).end(method === 'GET' ? file.bytes : undefined);
+  }
+
+  #find(host: string, name: string | undefined): { type: string; bytes: Uint8Array } | undefined {
+    if (name === this.#package.name)
+      return { type: 'application/gzip', bytes: this.#package.bytes };
+    const script = INSTALL_SCRIPTS.find((each) => each === name);
+    const origin = this.#origin(host);
+    if (script === undefined || origin === undefined) return undefined;
+    return { type: TEXT, bytes: this.#script(script, origin) };
   }
 }

@@ -14,13 +14,14 @@ import { PackageServer } from './package-server.ts';
 const build = { version: '1.2.3', commit: '0123456' };
 const NAME = ['quantd', 'node'].join('.');
 const addon = `prebuilds/${process.platform}-${process.arch}/${NAME}`;
+const SCRIPTS = ['cli/installer/install.ps1', 'cli/installer/install.sh'];
 const log = { hasMessages: false, write: () => undefined };
 let home: string;
 
 /** An installed package with these files beside its description. */
 function install(folder: string, files: readonly string[], of: object = build): void {
   const description = JSON.stringify({ name: 'quantd', build: of });
-  for (const file of ['package.json', ...files]) {
+  for (const file of ['package.json', ...SCRIPTS, ...files]) {
     mkdirSync(dirname(join(folder, file)), { recursive: true });
     writeFileSync(join(folder, file), file === 'package.json' ? description : file);
   }
@@ -43,14 +44,16 @@ test('packs the running build, including locally built kernels', async () => {
   install(home, built);
   const own = await packOwn(join(home, 'build'), build);
   expect(own?.name).toBe('quantd-1.2.3.tgz');
-  const expected = ['build/cli.mjs', 'package.json', addon].map((name) => `package/${name}`);
+  const expected = ['build/cli.mjs', ...SCRIPTS, 'package.json', addon].map(
+    (name) => `package/${name}`,
+  );
   expect(await namesIn(own?.bytes ?? new Uint8Array())).toEqual(expected);
   expect(own?.sha256).toBe((await packOwn(join(home, 'build'), build))?.sha256);
 
   // Those that came along are for more machines than those that were built here.
   install(home, [...built, addon, `prebuilds/linux-other/${NAME}`]);
   const whole = await packOwn(join(home, 'build'), build);
-  expect(await namesIn(whole?.bytes ?? new Uint8Array())).toHaveLength(4);
+  expect(await namesIn(whole?.bytes ?? new Uint8Array())).toHaveLength(6);
 });
 
 test('a checkout offers a package only if it was built from the same commit', async () => {
@@ -62,21 +65,29 @@ test('a checkout offers a package only if it was built from the same commit', as
   expect(await packOwn(join(home, 'build'), build)).toBeDefined();
 });
 
-test('the server serves only the package, and only on the current addresses', async () => {
+test('the server serves only the package and its scripts, and only on the current addresses', async () => {
   const bytes = new TextEncoder().encode('a tarball');
   const sha256 = createHash('sha256').update(bytes).digest('hex');
-  const server = new PackageServer({ name: 'quantd-1.2.3.tgz', bytes, sha256 }, log);
+  const templates = { 'install.sh': "package_url=''", 'install.ps1': "$package_sha256=''" };
+  const server = new PackageServer({ name: 'quantd-1.2.3.tgz', bytes, sha256, templates }, log);
   await server.follow(['127.0.0.1'], 0);
-  const url = server.url('127.0.0.1') ?? '';
+  const { url = '', scripts } = server.view('127.0.0.1') ?? {};
   expect(url).toMatch(/^http:\/\/127\.0\.0\.1:\d+\/quantd-1\.2\.3\.tgz$/);
   expect(await (await fetch(url)).text()).toBe('a tarball');
+  for (const [script, text] of [
+    [scripts?.sh, `package_url=${url}`],
+    [scripts?.powerShell, `$package_sha256='${sha256}'`],
+  ] as const) {
+    expect(await (await fetch(script?.url ?? '')).text()).toBe(text);
+    expect(script?.sha256).toBe(createHash('sha256').update(text).digest('hex'));
+  }
   expect((await fetch(new URL('/package.json', url))).status).toBe(404);
   expect((await fetch(url, { method: 'POST', body: 'x' })).status).toBe(404);
   // Another program may have the port.
-  const second = new PackageServer({ name: 'other.tgz', bytes, sha256 }, log);
+  const second = new PackageServer({ name: 'other.tgz', bytes, sha256, templates }, log);
   await second.follow(['127.0.0.1'], Number(new URL(url).port));
-  expect(await (await fetch(second.url('127.0.0.1') ?? '')).text()).toBe('a tarball');
+  expect(await (await fetch(second.view('127.0.0.1')?.url ?? '')).text()).toBe('a tarball');
   for (const each of [server, second]) await each.follow([], 0);
-  expect(server.url('127.0.0.1')).toBeUndefined();
+  expect(server.view('127.0.0.1')).toBeUndefined();
   await expect(fetch(url)).rejects.toThrow();
 });

@@ -6,7 +6,7 @@
  * Only the cluster owner's key signs records. Every change is on disk before the answer.
  */
 
-import { isOlder, UPGRADE } from '../../../proto/build.ts';
+import { isOlder } from '../../../proto/build.ts';
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';
 import type { MemberRole, PeerId } from '../../../proto/peer/peer-messages.ts';
 import { hex } from '../../core/ids/unit-id.ts';
@@ -297,7 +297,7 @@ export class Admission {
 /** The reason that the joiner shows; it accepts at most 64 characters. */
 function whyRefused({ version }: JoinRequest, own: string): string {
   const has = `the coordinator has ${own}`;
-  if (isOlder(version, own)) return `${has}; upgrade: ${UPGRADE}`;
+  if (isOlder(version, own)) return `${has}; upgrade with its install line`;
   return `${has}, older than ${version}: upgrade it`;
 }
 

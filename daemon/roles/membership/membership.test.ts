@@ -187,7 +187,7 @@ describe('joining', () => {
     };
     expect(await says('0.0.9')).toEqual({
       ...{ kind: 'refused', code: 'QD-8219' },
-      why: 'the coordinator has 0.1.0; upgrade: git pull && npm run setup',
+      why: 'the coordinator has 0.1.0; upgrade with its install line',
     });
     expect(await says('0.10.0')).toEqual({
       ...{ kind: 'refused', code: 'QD-8219' },

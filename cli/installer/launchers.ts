@@ -1,0 +1,86 @@
+/** Generates the small files that start an installed quantd: the command, and the entry file behind it. */
+
+import { lstatSync, readFileSync } from 'node:fs';
+import { homedir } from 'node:os';
+import { join } from 'node:path';
+import { posixWord, shellWord } from '../../proto/encoding/escape.ts';
+import { ENTRY_NAME, isWindows, type Layout } from './layout.ts';
+
+export const MARK = "Written by quantd's installer";
+
+/** Whether the installer has written this file, and may therefore replace or delete it. */
+export function isOwnFile(path: string): boolean {
+  const isFile = lstatSync(path, { throwIfNoEntry: false })?.isFile() === true;
+  return isFile && readFileSync(path, 'utf8').includes(MARK);
+}
+
+/** The command that runs the installed copy of the install script. */
+export function installCommand({ folder }: Layout): string {
+  return isWindows
+    ? `powershell -ExecutionPolicy Bypass -File "${join(folder, 'install.ps1')}"`
+    : `sh ${shellWord(join(folder, 'install.sh'))}`;
+}
+
+/** The command may fall back on any Node in PATH, so this file checks the version, in syntax that old ones read. */
+export function entryText(layout: Layout, versionFolder: string, nodeMin: string): string {
+  const advice = `is too old for quantd. To get a newer one, run: ${installCommand(layout)}`;
+  return `// ${MARK}.
+if (process.versions.node.localeCompare(${JSON.stringify(nodeMin)}, 'en', { numeric: true }) < 0) {
+  console.error('error: Node ' + process.versions.node + ${JSON.stringify(` ${advice}`)});
+  process.exit(3);
+}
+import(${JSON.stringify(`./versions/${versionFolder}/cli/quantd`)});
+`;
+}
+
+/** A version manager may remove `node` later. The command then tries the one in PATH. */
+export function commandText(layout: Layout, node: string): string {
+  return isWindows ? batchCommand(layout, node) : shellCommand(layout, node);
+}
+
+const NO_NODE = 'error: the Node that quantd used is gone. To get another, run:';
+
+function shellCommand(layout: Layout, node: string): string {
+  return `#!/bin/sh
+# ${MARK}.
+node=${posixWord(node)}
+if [ ! -x "$node" ] && ! node=$(command -v node); then
+  printf '%s\\n' ${posixWord(`${NO_NODE} ${installCommand(layout)}`)} >&2
+  exit 3
+fi
+exec "$node" ${posixWord(layout.entry)} "$@"
+`;
+}
+
+/**
+ * PowerShell's execution policy does not apply to a batch file. After each command, cmd reads on from its last offset,
+ * possibly in a file that an upgrade has replaced. So the path of Node, whose length varies, comes last.
+ */
+function batchCommand(layout: Layout, node: string): string {
+  return [
+    '@echo off',
+    `rem ${MARK}.`,
+    'setlocal',
+    'goto find',
+    ':run',
+    `"%quantd_node%" "%~dp0..\\${ENTRY_NAME}" %*`,
+    'exit /b %errorlevel%',
+    ':find',
+    `set "quantd_node=${batchPath(layout, node)}"`,
+    'if not exist "%quantd_node%" for %%n in (node.exe) do set "quantd_node=%%~$PATH:n"',
+    'if exist "%quantd_node%" goto run',
+    `echo ${NO_NODE} powershell -ExecutionPolicy Bypass -File "%~dp0..\\install.ps1" 1>&2`,
+    'exit /b 3',
+    '',
+  ].join('\r\n');
+}
+
+/** cmd reads a batch file in the console's code page, so variables stand in for a user's name. */
+function batchPath({ ownNode }: Layout, node: string): string {
+  if (node === ownNode) return '%~dp0..\\node\\node.exe';
+  const home = `${homedir()}\\`;
+  const [start, rest] = node.startsWith(home)
+    ? ['%USERPROFILE%\\', node.slice(home.length)]
+    : ['', node];
+  return start + rest.replaceAll('%', '%%');
+}

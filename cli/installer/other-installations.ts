@@ -1,0 +1,75 @@
+/** Removes the quantd that npm has installed, and warns of any other that would hide the new command. */
+
+import { existsSync, lstatSync, readlinkSync, realpathSync, rmSync, unlinkSync } from 'node:fs';
+import { delimiter, dirname, isAbsolute, join } from 'node:path';
+import { codeOf } from '../../proto/system-faults.ts';
+import { isInUse } from './in-use.ts';
+import { isWindows, type Layout } from './layout.ts';
+
+const COMMAND_NAMES = isWindows ? ['quantd.cmd', 'quantd.ps1', 'quantd'] : ['quantd'];
+
+export interface NpmInstallation {
+  /** The folder of its commands. */
+  readonly bin: string;
+  readonly folder: string;
+}
+
+/** The folders in PATH without their links, so that each has one name. */
+function listPath(): string[] {
+  const folders = (process.env['PATH'] ?? '').split(delimiter);
+  return [...new Set(folders.filter(isAbsolute).filter(existsSync).map(toRealPath))];
+}
+
+const toRealPath = (path: string): string => (existsSync(path) ? realpathSync(path) : path);
+const binOf = ({ command }: Layout): string => toRealPath(dirname(command));
+
+export const isInPath = (layout: Layout): boolean => listPath().includes(binOf(layout));
+
+/** Call this before the command is written, which may replace npm's link. */
+export function findNpmInstallations(layout: Layout): NpmInstallation[] {
+  return [...new Set([...listPath(), binOf(layout)])].flatMap((bin) => {
+    const folder = join(bin, isWindows ? '.' : '../lib', 'node_modules/quantd');
+    return existsSync(folder) && hasNpmCommand(bin) ? [{ bin, folder }] : [];
+  });
+}
+
+function hasNpmCommand(bin: string): boolean {
+  if (isWindows)
+    return ['quantd.cmd', 'node_modules/quantd'].every((name) => existsSync(join(bin, name)));
+  const command = join(bin, 'quantd');
+  const isLink = lstatSync(command, { throwIfNoEntry: false })?.isSymbolicLink() === true;
+  return isLink && readlinkSync(command).endsWith('lib/node_modules/quantd/cli/quantd');
+}
+
+/** @returns what to tell the user */
+export function removeNpmInstallation({ bin, folder }: NpmInstallation, layout: Layout): string[] {
+  try {
+    if (bin !== binOf(layout))
+      for (const name of COMMAND_NAMES) rmSync(join(bin, name), { force: true });
+    // `npm link` leaves a link to a clone, whose files are not npm's.
+    if (lstatSync(folder).isSymbolicLink()) unlinkSync(folder);
+    else if (isInUse(folder)) {
+      return [
+        `This replaces the quantd that npm had installed. Delete ${folder} when that has stopped running.`,
+      ];
+    } else rmSync(folder, { recursive: true });
+    return [`Removed the quantd that npm had installed in ${folder}.`];
+  } catch (error) {
+    // listHidingWarnings names a command that only an administrator can remove.
+    if (['EACCES', 'EPERM', 'EROFS'].includes(codeOf(error))) return [];
+    throw error;
+  }
+}
+
+/** Warns of the commands that come earlier in PATH, such as those of a clone or of npm as root. */
+export function listHidingWarnings(layout: Layout): string[] {
+  const path = listPath();
+  const earlier = isInPath(layout) ? path.slice(0, path.indexOf(binOf(layout))) : path;
+  const uninstall = isWindows ? 'npm.cmd uninstall -g quantd' : 'sudo npm uninstall -g quantd';
+  return earlier.flatMap((bin) => {
+    const other = COMMAND_NAMES.map((name) => join(bin, name)).find(existsSync);
+    if (other === undefined) return [];
+    const advice = hasNpmCommand(bin) ? `Remove it with: ${uninstall}` : 'Remove or rename it.';
+    return [`warning: ${other} comes earlier in PATH, and hides the new quantd. ${advice}`];
+  });
+}

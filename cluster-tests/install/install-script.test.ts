@@ -1,0 +1,368 @@
+/**
+ * Goal: install.sh installs, upgrades and uninstalls, and a failure leaves a clear message and nothing half done.
+ * Method: dash runs it for an ordinary user, whose PATH has only the commands that a test gives it.
+ *
+ * @module-tag long
+ */
+
+import { execFileSync, spawnSync } from 'node:child_process';
+import {
+  chmodSync,
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
+import { dirname, join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { fillInstallScript } from '../../proto/system/install-scripts.ts';
+import { root } from '../support/built.ts';
+import { makeUser, type User } from '../support/install/installed.ts';
+import {
+  addBuild,
+  MIRRORED_NODE,
+  provideMirror,
+  type Served,
+  serveFolder,
+  sha256Of,
+} from '../support/install/node-mirror.ts';
+import {
+  editPackage,
+  makeOldPackage,
+  OLD_VERSION,
+  providePackage,
+  TARBALL,
+  version,
+} from '../support/install/test-package.ts';
+import { requireOrSkip, whyFails, whyNoRoot } from '../support/privileges.ts';
+import { makeScratch } from '../support/quantd.ts';
+
+const TEMPLATE = join(root, 'cli/installer/install.sh');
+const COMMANDS = [
+  ...['cat', 'curl', 'dash', 'df', 'dirname', 'getconf', 'grep', 'gzip', 'head', 'mkdir'],
+  ...['mktemp', 'mv', 'rm', 'rmdir', 'sed', 'sha256sum', 'sleep', 'tar', 'tr', 'uname'],
+];
+const FOLDER = '.local/lib/quantd';
+
+let scratch: Awaited<ReturnType<typeof makeScratch>>;
+let files: Served;
+const at = (name: string): string => join(scratch.path, name);
+
+function write(path: string, text: string | Uint8Array): string {
+  mkdirSync(dirname(path), { recursive: true });
+  writeFileSync(path, text, { mode: 0o755 });
+  return path;
+}
+
+interface Machine extends User {
+  /** Runs a command line, in which $FILES is the folder with the packages. @returns all that it prints */
+  must(line: string): Promise<string>;
+  /** The same for one that must fail. @returns its standard error */
+  refuse(line: string): Promise<string>;
+  /** Every path in the home. */
+  list(): string[];
+}
+
+interface Equipment {
+  readonly hasNode?: boolean;
+  readonly hasNpm?: boolean;
+  readonly without?: readonly string[];
+  readonly commands?: readonly string[];
+  /** Shell scripts that stand in for commands. */
+  readonly mocks?: Readonly<Record<string, string>>;
+  readonly before?: readonly string[];
+}
+
+async function makeMachine(equipment: Equipment = {}): Promise<Machine> {
+  const { hasNode = true, hasNpm = false, without = [], mocks = {}, before = [] } = equipment;
+  const commands = [...COMMANDS, ...(equipment.commands ?? [])].filter(
+    (command) => !without.includes(command) && !(command in mocks),
+  );
+  const user = await makeUser(hasNode ? process.execPath : undefined, {
+    commands,
+    before,
+    ...(hasNpm ? {} : { npm: null }),
+  });
+  onTestFinished(user.remove);
+  for (const [name, script] of Object.entries(mocks))
+    write(join(user.tools, name), `#!/bin/sh\n${script}\n`);
+  const environment = {
+    FILES: scratch.path,
+    QUANTD_NODE_MIRROR: `${files.url}/node`,
+    PATH: `${user.home}/npm packages/bin:${user.home}/.local/bin:${user.tools}`,
+  };
+  const run = (line: string) => user.run(['dash', '-ec', line], environment);
+  return {
+    ...user,
+    must: async (line) => {
+      const { code, stdout, stderr } = await run(line);
+      expect(code, stdout + stderr).toBe(0);
+      return stdout + stderr;
+    },
+    refuse: async (line) => {
+      const { code, stdout, stderr } = await run(line);
+      expect(code, stdout + stderr).toBe(3);
+      return stderr;
+    },
+    list: () => readdirSync(user.home, { recursive: true, encoding: 'utf8' }).sort(),
+  };
+}
+
+const INSTALL = 'dash "$FILES/install.sh"';
+const INSTALL_OLD = `${INSTALL} "$FILES/old.tgz"`;
+const UNINSTALL = `dash ${FOLDER}/install.sh --uninstall`;
+const listVersions = ({ home }: Machine) => readdirSync(join(home, FOLDER, 'versions'));
+
+const whyNot = process.platform === 'linux' ? whyFails('curl', '--version') : 'it needs Linux';
+
+describe.skipIf(requireOrSkip('install.sh', whyNot))('install.sh', () => {
+  beforeAll(async () => {
+    scratch = await makeScratch('install-script');
+    cpSync(providePackage(), scratch.path, { recursive: true });
+    chmodSync(scratch.path, 0o755);
+    makeOldPackage(at('old.tgz'));
+    symlinkSync(provideMirror(), at('node'));
+    files = await serveFolder(scratch.path);
+    const source = { name: TARBALL, sha256: sha256Of(at(TARBALL)), url: `${files.url}/${TARBALL}` };
+    const published = fillInstallScript('install.sh', readFileSync(TEMPLATE, 'utf8'), source);
+    write(at('published/install.sh'), published);
+  });
+  afterAll(async () => {
+    files.stop();
+    await scratch.remove();
+  });
+
+  test('passes ShellCheck, like the command that it installs', async ({ skip }) => {
+    skip(requireOrSkip('ShellCheck', whyFails('shellcheck', '--version')));
+    const machine = await makeMachine();
+    await machine.must(INSTALL);
+    const scripts = [TEMPLATE, at('install.sh'), join(machine.home, '.local/bin/quantd')];
+    const { status, stdout } = spawnSync('shellcheck', scripts, { encoding: 'utf8' });
+    expect({ status, stdout }).toEqual({ status: 0, stdout: '' });
+  });
+
+  test('both scripts ask for the Node that package.json names', () => {
+    const { engines } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+    const minimum = (script: string) =>
+      /node_?min\W+(?:version\W+)?([\d.]+)/i.exec(readFileSync(at(script), 'utf8'))?.[1];
+    for (const script of ['install.sh', 'install.ps1'])
+      expect(`>=${minimum(script)}.0`).toBe(engines.node);
+  });
+
+  test('adds PATH and a menu entry once, and --uninstall removes them', async () => {
+    const machine = await makeMachine();
+    const bashrc = Buffer.from('# caf\xe9\nalias l=ls\n', 'latin1');
+    await machine.must(`cat ${write(at('bashrc'), bashrc)} >.bashrc`);
+    const asNewUser = `PATH='${machine.tools}' SHELL=/bin/zsh DISPLAY=:0`;
+    await machine.must(`${asNewUser} ${INSTALL}; ${asNewUser} dash ${FOLDER}/install.sh`);
+    expect(listVersions(machine)).toHaveLength(1);
+    for (const profile of ['.profile', '.bashrc', '.zshrc']) {
+      const check = `PATH='${machine.tools}'; . ./${profile}; command -v quantd; grep -c quantd ${profile}`;
+      expect(await machine.must(check)).toBe(`${machine.home}/.local/bin/quantd\n1\n`);
+    }
+    const entry = join(machine.home, '.local/share/applications/quantd.desktop');
+    expect(readFileSync(entry, 'utf8')).toContain(
+      `Exec="${machine.home}/.local/bin/quantd" dashboard`,
+    );
+    if (!requireOrSkip('the menu entry', whyFails('desktop-file-validate', '--help')))
+      expect(execFileSync('desktop-file-validate', [entry], { encoding: 'utf8' })).toBe('');
+
+    await machine.must(UNINSTALL);
+    expect(machine.list()).toEqual([
+      '.bashrc',
+      '.local',
+      '.local/share',
+      '.local/share/applications',
+    ]);
+    expect(readFileSync(join(machine.home, '.bashrc'))).toEqual(bashrc);
+    expect(await machine.must(`${INSTALL} --uninstall`)).toContain('not installed');
+  });
+
+  test('works when piped, with wget in place of curl', async ({ skip }) => {
+    skip(requireOrSkip('wget', whyFails('wget', '--version')));
+    const machine = await makeMachine({ without: ['curl'], commands: ['wget'] });
+    const output = await machine.must(
+      `PATH='${machine.tools}'; export QUANTD_NO_MODIFY_PATH=1; cat "$FILES/published/install.sh" | dash`,
+    );
+    expect(output).toContain('~/.local/bin is not in your PATH');
+    expect(readdirSync(machine.home)).toEqual(['.local']);
+    expect(await machine.must('quantd --version')).toContain(version);
+  });
+
+  test('a failed upgrade leaves the old version as it was', async () => {
+    const machine = await makeMachine();
+    await machine.must(INSTALL_OLD);
+    const before = machine.list();
+    const bytes = readFileSync(at(TARBALL));
+    write(at('cut.tgz'), bytes.subarray(0, bytes.length - 1000));
+    write(at('page.tgz'), '<html>Sign in to this network</html>');
+    write(at(`damaged/${TARBALL}`), Buffer.concat([bytes, Buffer.of(0)]));
+    cpSync(at('install.sh'), at('damaged/install.sh'));
+    editPackage(at('foreign.tgz'), (folder) =>
+      rmSync(join(folder, 'prebuilds'), { recursive: true }),
+    );
+    const failures = {
+      'dash "$FILES/damaged/install.sh"': /wrong checksum/,
+      [`${INSTALL} ${files.url}/${TARBALL} --sha256 ${'0'.repeat(64)}`]: /wrong checksum/,
+      [`${INSTALL} '${files.url}/${TARBALL}?cut'`]: /cannot download/,
+      [`${INSTALL} ${files.url}/missing.tgz`]: /cannot download/,
+      [`${INSTALL} missing.tgz`]: /there is no package at missing.tgz/,
+      [`${INSTALL} "$FILES/cut.tgz"`]: /damaged/,
+      [`${INSTALL} "$FILES/page.tgz"`]: /damaged/,
+      [`${INSTALL} "$FILES/foreign.tgz"`]: /no kernels for linux-.*npm run package -- --all/,
+    };
+    for (const [line, message] of Object.entries(failures)) {
+      expect(await machine.refuse(line), line).toMatch(message);
+      expect(machine.list(), line).toEqual(before);
+    }
+    expect(await machine.must('quantd --version')).toContain(OLD_VERSION);
+  });
+
+  test('an interrupted download leaves nothing behind', async () => {
+    const machine = await makeMachine({ mocks: { curl: 'kill -INT $PPID; exit 130' } });
+    const line = `${INSTALL} ${files.url}/${TARBALL} || echo "exit $?"`;
+    expect(await machine.must(line)).toContain('exit 130');
+    expect(machine.list()).toEqual([]);
+  });
+
+  test('a truncated script says so, and does nothing', async () => {
+    const machine = await makeMachine();
+    const { length } = readFileSync(at('published/install.sh'));
+    const cuts = [150, 700, 1500, 3000, 6000, ...[2, 3, 7, 9, 12, 16].map((end) => length - end)];
+    for (const cut of cuts) {
+      const line = `head -c ${cut} "$FILES/published/install.sh" | dash`;
+      expect(await machine.refuse(line), line).toContain('install.sh is incomplete');
+    }
+    expect(machine.list()).toEqual([]);
+  });
+
+  test('a full disk leaves the old version as it was, at whichever step it fills', async ({
+    skip,
+  }) => {
+    skip(requireOrSkip('a full disk', whyNoRoot()));
+    mkdirSync(at('disk'));
+    const mount = `mount -t tmpfs -o size=80m,mode=777 tmpfs ${at('disk')} && exec "$@"`;
+    const before = ['unshare', '--mount', 'sh', '-c', mount, 'sh'];
+    // With a df that reports plenty of space, as it does under a quota, the writes themselves fail.
+    const df = `if [ -n "$HONEST" ]; then exec /bin/df "$@"; fi`;
+    const machine = await makeMachine({ before, commands: ['find', 'truncate'], mocks: { df } });
+    const output = await machine.must(`
+      export HOME="$FILES/disk"; cd; ${INSTALL_OLD} >/dev/null; : >filler; listed=$(find .)
+      attempt() {
+        cat /dev/zero >>filler 2>/dev/null || truncate -s "-$1" filler
+        ${INSTALL} ${files.url}/${TARBALL} 2>&1 | grep ^error
+        [ "$listed" = "$(find .)" ]
+      }
+      for free in 0 1M 10M 24M; do attempt $free; done
+      HONEST=1; export HONEST; attempt 10M
+      .local/bin/quantd --version`);
+    const lines = output.trim().split('\n');
+    expect(lines.pop()).toContain(OLD_VERSION);
+    expect(lines).toEqual(Array(5).fill(expect.stringMatching(/disk (is|may be) (too )?full/)));
+  });
+
+  describe('without a Node', () => {
+    const uname = (system: string, processor: string): string =>
+      `if [ "$1" = -s ]; then echo ${system}; else echo ${processor}; fi`;
+    const mac = (release: string, isArm: boolean) => ({
+      uname: uname('Darwin', 'x86_64'),
+      sw_vers: `echo ${release}`,
+      sysctl: isArm ? 'echo 1' : 'exit 1',
+    });
+    const cases: Record<string, readonly [Equipment, RegExp]> = {
+      'neither curl nor wget': [{ without: ['curl'] }, /needs curl or wget/],
+      musl: [{ mocks: { getconf: 'exit 1', ldd: 'echo musl libc >&2' } }, /musl.*apk add nodejs/],
+      'an old glibc': [
+        { mocks: { getconf: 'echo glibc 2.17' } },
+        /need glibc 2.28.*has glibc 2.17/,
+      ],
+      '32-bit programs': [{ mocks: { getconf: 'echo 32' } }, /32-bit programs/],
+      'a 32-bit CPU': [{ mocks: { uname: uname('Linux', 'armv7l') } }, /64-bit.*armv7l/],
+      FreeBSD: [{ mocks: { uname: uname('FreeBSD', 'amd64') } }, /not on FreeBSD/],
+      'macOS 10.15': [{ mocks: mac('10.15.7', false) }, /macOS 11 or newer/],
+      'macOS 13.4, which needs Node 22': [{ mocks: mac('13.4.1', false) }, /latest-v22\.x/],
+      Rosetta: [{ mocks: mac('15.1', true) }, /latest-v24\.x lists no Node for darwin-arm64/],
+    };
+
+    test.each(Object.entries(cases))('says what is wrong: %s', async (_, [equipment, message]) => {
+      const machine = await makeMachine({ ...equipment, hasNode: false });
+      expect(await machine.refuse(INSTALL)).toMatch(message);
+      expect(machine.list()).toEqual([]);
+    });
+
+    test('refuses a Node with a wrong checksum, and one that does not run', async () => {
+      const machine = await makeMachine({ hasNode: false });
+      const node = write(at('broken-node'), '#!/bin/sh\necho libatomic is missing >&2; exit 127\n');
+      const archive = addBuild(at('broken'), MIRRORED_NODE, `linux-${process.arch}`, node);
+      const line = `QUANTD_NODE_MIRROR=${files.url}/broken/ ${INSTALL}`;
+      expect(await machine.refuse(line)).toMatch(/does not run on this machine: libatomic/);
+      writeFileSync(archive, '\0', { flag: 'a' });
+      expect(await machine.refuse(line)).toMatch(/node-v.* has the wrong checksum/);
+      expect(machine.list()).toEqual([]);
+    });
+  });
+
+  // Like systemd, this starts the unit's command, and waits for the old one to exit.
+  const systemctl = `cd "$HOME"
+stop() { [ ! -e pid ] || { kill "$(cat pid)"; while [ -e .local/share/quantd/lock ]; do sleep 0.1; done; rm pid; }; }
+case $2 in
+  restart) stop; sh -c "exec $(sed -n 's/^ExecStart=//p' .config/systemd/user/quantd.service)" >/dev/null 2>&1 & echo $! >pid ;;
+  disable) stop ;;
+esac`;
+
+  test("replaces npm's installation and moves its service, also to a Node of its own", async () => {
+    const machine = await makeMachine({ hasNpm: true, mocks: { systemctl, loginctl: '' } });
+    onTestFinished(async () => void (await machine.must('systemctl --user disable')));
+    const status = async () => JSON.parse(await machine.must('quantd status --json'));
+    await machine.must('npm install -g --offline "$FILES/old.tgz"');
+    await machine.must('quantd service install --name "my nas" --threads 1');
+    expect(await machine.must(INSTALL)).toMatch(
+      /Restarted the service.*Removed the quantd that npm/s,
+    );
+    expect(machine.list().filter((path) => /^npm packages.*quantd/.test(path))).toEqual([]);
+    expect(await status()).toMatchObject({ version, name: 'my nas', threads: 1 });
+
+    // A version manager removes the Node that quantd was installed with.
+    rmSync(join(machine.tools, 'node'));
+    const [, repair = ''] = /is gone.* run: (.*)/.exec(await machine.refuse('quantd status')) ?? [];
+    expect(await machine.must(repair)).toContain(`its own Node ${MIRRORED_NODE}`);
+    await machine.must('quantd service install --threads 2');
+    expect(await status()).toMatchObject({ version, threads: 2 });
+    expect(listVersions(machine)).toHaveLength(1);
+
+    expect(await machine.must(UNINSTALL)).toMatch(/Removed the service.*data directory stays/s);
+    const gone = [FOLDER, 'pid', '.config/systemd/user/quantd.service'];
+    expect(gone.filter((path) => existsSync(join(machine.home, path)))).toEqual([]);
+  });
+
+  test('takes the place of an npm installation in ~/.local, and leaves a linked clone alone', async () => {
+    const machine = await makeMachine({ commands: ['ln'] });
+    await machine.must(`mkdir -p clone/cli .local/bin .local/lib/node_modules; : >clone/cli/quantd
+      ln -s ../../../clone .local/lib/node_modules/quantd
+      ln -s ../lib/node_modules/quantd/cli/quantd .local/bin/quantd`);
+    expect(await machine.must(`${INSTALL}; quantd --version`)).toMatch(
+      /Removed the quantd that npm/,
+    );
+    expect(readdirSync(join(machine.home, '.local/lib/node_modules'))).toEqual([]);
+    expect(readFileSync(join(machine.home, 'clone/cli/quantd'), 'utf8')).toBe('');
+  });
+
+  test("warns of root's npm installation, and does not overwrite the user's own script", async ({
+    skip,
+  }) => {
+    skip(requireOrSkip("another user's files", whyNoRoot()));
+    const machine = await makeMachine();
+    write(at('usr/lib/node_modules/quantd/cli/quantd'), '');
+    mkdirSync(at('usr/bin'));
+    symlinkSync('../lib/node_modules/quantd/cli/quantd', at('usr/bin/quantd'));
+    expect(await machine.must(`PATH="$FILES/usr/bin:$PATH"; ${INSTALL}`)).toMatch(
+      /usr\/bin\/quantd comes earlier in PATH.*sudo npm uninstall -g quantd/,
+    );
+    await machine.must('echo "exec my-own-build" >.local/bin/quantd');
+    expect(await machine.refuse(INSTALL)).toContain('is in the way');
+  });
+});
