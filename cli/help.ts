@@ -92,10 +92,11 @@ const summaries: Readonly<Record<string, Summary>> = {
 
 // Whatever no group names is listed last.
 const commandGroups: Readonly<Record<string, Names>> = {
-  'Model commands:': 'choose quantize release plan score tune imatrix convert mmproj recipe',
+  'Model commands:':
+    'dashboard choose quantize release plan score tune imatrix convert mmproj recipe',
   'Release commands:': 'publish verify reproduce',
   'GGUF commands:': 'import inspect split merge retouch',
-  'Queue commands:': 'runs attach cancel status dashboard',
+  'Queue commands:': 'runs attach cancel status',
   'Cluster commands:': 'up join invite invites approve revoke peers agree leave service',
 };
 

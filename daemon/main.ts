@@ -202,7 +202,8 @@ async function begin(
   setInterval(() => void trim(), CACHE_TRIM_MS).unref();
   limitHeapGrowth();
   const { kernels, opened, working, service, overviews } = await openWork(settings, log);
-  const page = new PageServer(settings.dataDirectory, QUANTD_PAGE);
+  const cliScript = join(settings.buildDirectory, 'cli.mjs');
+  const page = new PageServer(settings.dataDirectory, QUANTD_PAGE, cliScript);
   const path = socketPath(settings.dataDirectory);
   const { idleSeconds, isChild } = settings;
   const lifetime = new Lifetime({

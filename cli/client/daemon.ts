@@ -17,6 +17,7 @@ import { fileURLToPath } from 'node:url';
 import type { Status } from '../../proto/events/events.ts';
 import { FaultError, type FaultMessage, isOneOf } from '../../proto/fault.ts';
 import { handledFaults } from '../../proto/handled-faults.ts';
+import { KEEP_DAEMON_VARIABLE, LAN_MANNER } from '../../proto/page/commands.ts';
 import { commandFaults } from '../faults.ts';
 import { writeLines } from '../format.ts';
 import { rm } from '../system/files.ts';
@@ -105,7 +106,8 @@ export async function waitForDaemon(directory: string): Promise<boolean> {
 /** The daemon that the commands of a data directory share. The first command starts it. */
 export async function connect(options: ConnectOptions, notify = printNotice): Promise<Connection> {
   const directory = dataDirectory(options.data);
-  const start = () => findOrStart(directory, options, notify);
+  const mayStart = process.env[KEEP_DAEMON_VARIABLE] === undefined;
+  const start = () => (mayStart ? findOrStart(directory, options, notify) : findRunning(directory));
   let found = await start();
   const reconnect = async (): Promise<void> => {
     const successor = await waitForSuccessor(directory, found.status.pid);
@@ -124,6 +126,35 @@ async function waitForSuccessor(directory: string, pid: number): Promise<Status 
     const nowMs = performance.now();
     if (status !== undefined) seenMs = nowMs;
     if (nowMs - seenMs > SUCCESSOR_MS_MAX || nowMs - startMs > START_MS_MAX) return undefined;
+  }
+}
+
+async function findRunning(directory: string): Promise<Pick<Connection, 'status' | 'isNew'>> {
+  const found = await findDaemon(directory);
+  if (found === undefined) throw new FaultError(commandFaults.noDaemon, { file: directory });
+  return { status: found.status, isNew: false };
+}
+
+/** Starts a daemon in the background that the machines of the local network can join. It does not exit when idle. */
+export async function startOnLan(directory: string): Promise<void> {
+  const args = [
+    '--data',
+    directory,
+    '--resume',
+    '--peering',
+    'up',
+    '--lan',
+    '--manner',
+    LAN_MANNER,
+  ];
+  for (const endMs = performance.now() + START_MS_MAX; ; await delay(LOOK_MS)) {
+    try {
+      await startShared(directory, args, printNotice);
+      return;
+    } catch (error) {
+      // The previous daemon may still be finishing its tasks.
+      if (!isLocked(error) || performance.now() > endMs) throw error;
+    }
   }
 }
 
@@ -201,7 +232,9 @@ export async function stopDaemon(client: Client, directory: string): Promise<voi
 export const isLocked = (error: unknown): boolean =>
   error instanceof ReportedFault && isOneOf(error.fault, [handledFaults.locked]);
 
-export const isBusy = ({ status }: Found): boolean => status.runs.length > 0;
+/** Whether a daemon has runs, or other machines may depend on it. */
+export const isBusy = ({ status }: Found): boolean =>
+  status.runs.length > 0 || status.manner === LAN_MANNER;
 
 function wordsOf({ threads, ram }: ConnectOptions): string[] {
   return [

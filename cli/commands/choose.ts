@@ -8,8 +8,17 @@ import { totalmem } from 'node:os';
 import { Command } from 'commander';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { exitCodes } from '../../proto/fault.ts';
-import type { ChoiceReport, ChosenType } from '../../proto/reports/choice.ts';
-import { gpuArguments, memoryArgument } from '../../proto/requests/memory-arguments.ts';
+import type { ChoiceReport } from '../../proto/reports/choice.ts';
+import {
+  cardOptions,
+  fillingOptions,
+  type OutputOptions,
+  outputArguments,
+  quickOptions,
+  sizedOptions,
+} from '../../proto/reports/choice-options.ts';
+import { type Computer, type GraphicsCard, usableRamBytes } from '../../proto/reports/computer.ts';
+import type { Client } from '../client/client.ts';
 import { connect } from '../client/daemon.ts';
 import { print, printJson } from '../format.ts';
 import { withShared } from '../options/shared-options.ts';
@@ -19,9 +28,6 @@ import { programName } from '../program-name.ts';
 import { resolve } from '../system/paths.ts';
 import { type Choice, renderChoice } from '../views/choose-view.ts';
 import { scoreChunksOf, withScoringOptions } from './score.ts';
-
-// The rest is for the system and other programs.
-const FREE_SHARE = 0.75;
 
 export function addChooseCommand(program: Command): void {
   const command = program
@@ -39,25 +45,28 @@ export function addChooseCommand(program: Command): void {
       'context length that must also fit, such as 32k (default: 8k)',
       contextTokens,
     )
+    .option('--no-times', 'answer sooner, without estimating how long each command takes')
     .addHelpText('after', '\nIt downloads only headers, and exits with 3 if no type fits.');
   withShared(withBaseOption(withHubOptions(command))).action(async (source, options) => {
-    const fitsBytes = options.fits ?? Math.floor(totalmem() * FREE_SHARE);
+    const fitsBytes = options.fits ?? usableRamBytes(totalmem());
     const memory = gpuOf(options) ?? { fitsBytes, context: options.fitsCtx };
     const request = {
       ...sourceFields(source, options),
       ...memory,
       out: resolve(),
+      skipsTimes: options.times ? undefined : true,
       scoreChunks: scoreChunksOf(
         withScoringOptions(new Command()).parse([], { from: 'user' }).opts(),
       ),
     };
     const { client } = await connect(options);
+    const card = options.vram === undefined ? detectCard(client) : undefined;
     const report = (await client.ask('POST', '/v1/recipes/choose', request)) as ChoiceReport;
     const base = options.base ? ['--base', options.base] : [];
-    const choice = withCommands(report, {
+    const choice = withCommands(report, await card, {
       program: options.json ? 'quantd' : programName(),
       model: [source, ...base].map(shellWord),
-      context: options.fitsCtx === undefined ? [] : ['--fits-ctx', String(options.fitsCtx)],
+      context: options.fitsCtx,
     });
     if (options.json) printJson({ type: 'choice', ...choice });
     else print(renderChoice(choice, { isDefaultMemory: options.fits === undefined }));
@@ -65,36 +74,53 @@ export function addChooseCommand(program: Command): void {
   });
 }
 
-/** The words that the printed commands repeat from the user's. */
+async function detectCard(client: Client): Promise<GraphicsCard | undefined> {
+  // A daemon that was started before an upgrade may not know this request.
+  const computer = await client.ask('GET', '/v1/computer').catch(() => undefined);
+  return (computer as Computer | undefined)?.card;
+}
+
+/** The user's arguments, repeated in suggested commands. */
 interface TypedWords {
   readonly program: string;
   readonly model: readonly string[];
-  readonly context: readonly string[];
+  readonly context: number | undefined;
 }
 
-function withCommands(report: ChoiceReport, { program, model, context }: TypedWords): Choice {
+function withCommands(
+  report: ChoiceReport,
+  detected: GraphicsCard | undefined,
+  { program, model, context }: TypedWords,
+): Choice {
   const { best, mix, recommended, recommendedMix, gpu } = report;
-  const quantize = (...options: string[]): string =>
-    [program, 'quantize', ...model, ...options, '--out', '.'].join(' ');
-  const quick = ({ ftype }: ChosenType): string[] => {
-    // Q8_0 does not use an imatrix.
-    if (!report.isCalibrated || ftype === 'Q8_0') return ['--type', ftype];
-    return ['--type', ftype, '--calibration', 'default', '--chunks', String(report.quickChunks)];
-  };
-  const memory = gpu ? gpuArguments(gpu) : ['--fits', memoryArgument(report.fitsBytes)];
-  // Beside a type, --fits would ask for a second file.
-  const card = gpu ? [...gpuArguments({ vramBytes: gpu.vramBytes }), ...context] : [];
-  const moreRam = gpu?.neededRamGb && ['--fits', `${gpu.neededRamGb}GB`];
+  const command = (name: string, options: OutputOptions): string =>
+    [program, name, ...model, ...outputArguments(options)].join(' ');
+  const quantize = (options: OutputOptions): string => `${command('quantize', options)} --out .`;
+  const card = cardOptions(report, context);
+  const neededRamBytes = gpu?.neededRamGb && gpu.neededRamGb * 1024 ** 3;
   return {
     ...report,
-    best: best && { ...best, make: quantize(...quick(best)) },
-    mix: mix && { ...mix, make: quantize(...memory, ...context, '--best') },
-    recommended: recommended && { ...recommended, make: quantize(...quick(recommended), ...card) },
+    best: best && { ...best, make: quantize(quickOptions(report, best.ftype)) },
+    mix: mix && { ...mix, make: quantize(fillingOptions(report, context)) },
+    recommended: recommended && {
+      ...recommended,
+      make: quantize({ ...quickOptions(report, recommended.ftype), ...card }),
+    },
     recommendedMix: recommended &&
       recommendedMix && {
         ...recommendedMix,
-        make: quantize('--type', recommended.ftype, ...card, '--best'),
+        make: quantize(sizedOptions(report, recommended.ftype, context)),
       },
-    withMoreRam: moreRam ? [program, 'choose', ...model, ...card, ...moreRam].join(' ') : undefined,
+    withMoreRam: neededRamBytes
+      ? command('choose', { ...card, fitsBytes: neededRamBytes })
+      : undefined,
+    detectedCard: detected && {
+      ...detected,
+      choose: command('choose', {
+        vramBytes: detected.vramBytes,
+        fitsBytes: usableRamBytes(totalmem()),
+        context,
+      }),
+    },
   };
 }

@@ -2,13 +2,13 @@
 
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
-import type { RunView } from '../../proto/reports/overview.ts';
-import { faultText } from '../views/overview-view.ts';
-
-type Findings = NonNullable<RunView['fault']>;
+import { Fault } from './fault.tsx';
+import { post } from './requests.tsx';
+import type { Failure } from './wording.ts';
 
 interface ActionProps {
   readonly path: string;
+  readonly body?: object;
   readonly children: ComponentChildren;
   /** The name for screen readers, where several buttons have the same text. */
   readonly label?: string;
@@ -18,20 +18,15 @@ interface ActionProps {
   readonly onAnswer?: (answer: unknown) => void;
 }
 
-export function Action({ path, children, label, question, isMain, onAnswer }: ActionProps) {
+export function Action({ path, body, children, label, question, isMain, onAnswer }: ActionProps) {
   const [isBusy, setBusy] = useState(false);
-  const [fault, setFault] = useState<Findings>();
+  const [fault, setFault] = useState<Failure>();
   const act = async (): Promise<void> => {
     if (isBusy || (question !== undefined && !window.confirm(question))) return;
     setBusy(true);
-    try {
-      const answer = await fetch(path, { method: 'POST' });
-      const body: unknown = await answer.json();
-      setFault(answer.ok ? undefined : (body as Findings));
-      if (answer.ok) onAnswer?.(body);
-    } catch {
-      // The daemon is gone; the page already shows that.
-    }
+    const answer = await post(path, body);
+    setFault(answer.fault);
+    if (answer.fault === undefined) onAnswer?.(answer.value);
     setBusy(false);
   };
   return (
@@ -48,16 +43,5 @@ export function Action({ path, children, label, question, isMain, onAnswer }: Ac
       </button>
       {fault && <Fault fault={fault} />}
     </>
-  );
-}
-
-export function Fault({ fault }: { fault: Findings }) {
-  return (
-    <div class="fault" role="alert">
-      <p>{faultText(fault)}</p>
-      <p>
-        <b>Next:</b> {fault.hint}
-      </p>
-    </div>
   );
 }

@@ -1,34 +1,20 @@
 /** The outputs of a run as they grow, and the map of the model's tensors. */
 
 import type { MapRow, OutputLine, RunView } from '../../proto/reports/overview.ts';
-import { errorChangeText } from '../format.ts';
 import { coverageText, fitsText, outputText, scoreText } from '../views/overview-view.ts';
 
 export function Files({ run }: { run: RunView }) {
   const coverage = coverageText(run);
   return (
     <section aria-labelledby="files">
-      <h2 id="files">Files</h2>
+      <h2 id="files">Files of run {run.run}</h2>
       <ul class="rows">
         {run.outputs.map((output) => (
           <File key={output.file} output={output} />
         ))}
       </ul>
       {coverage && <p class="next quiet">Calibration: {coverage}</p>}
-      {run.result && <Result result={run.result} />}
     </section>
-  );
-}
-
-function Result({ result: { path, run, gain } }: { result: NonNullable<RunView['result']> }) {
-  return (
-    <>
-      <p class="next">
-        Use <code>{path}</code>
-        {gain && `, with ${errorChangeText(gain.share)} than plain ${gain.plain}`}:
-      </p>
-      <pre>{run}</pre>
-    </>
   );
 }
 

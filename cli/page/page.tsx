@@ -1,20 +1,27 @@
 /**
- * The dashboard: subscribes to the daemon's overview and renders it.
+ * The dashboard: subscribes to the daemon's overview and renders it, with the form that starts a run.
  *
- *   `state`, each second ──▶ Overview ──▶ the run, its files, the machines, past runs
+ *   `state`, each second ──▶ Overview ──▶ the run, the queue, the form, results, machines, other runs
  */
 
 import { render } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
+import type { PageSetup, RunResult } from '../../proto/page/answers.ts';
 import type { Overview } from '../../proto/reports/overview.ts';
 import { headline } from '../views/overview-view.ts';
-import { Fault } from './action.tsx';
+import type { Lan } from './add-machine.tsx';
+import { Fault } from './fault.tsx';
 import { Files, Tensors } from './files.tsx';
 import { Machines } from './machines.tsx';
-import { NoRun, PastRuns, Run } from './run.tsx';
+import { NewFile } from './new-file.tsx';
+import { useResource } from './requests.tsx';
+import { EarlierResults } from './results.tsx';
+import { NoCoordinator, Run, RunList } from './run.tsx';
 
 // A daemon that is silent for this long may hang, and what the page shows is no longer true.
 const SILENT_MS = 6000;
+// The old daemon finishes its tasks before the next one starts.
+const RESTART_MS_MAX = 60_000;
 
 /** The last overview; it is marked as lost as soon as it may be out of date. */
 function useOverview(): { overview: Overview | undefined; isLost: boolean } {
@@ -41,36 +48,93 @@ function useOverview(): { overview: Overview | undefined; isLost: boolean } {
   return { overview, isLost };
 }
 
+function useLan(state: PageSetup['lan'] | undefined): Lan {
+  const [wanted, setWanted] = useState<PageSetup['lan']>();
+  const [hasFailed, setFailed] = useState(false);
+  useEffect(() => {
+    if (wanted === undefined) return;
+    const finish = (): void => {
+      setWanted(undefined);
+      setFailed(state !== wanted);
+    };
+    const timer = window.setTimeout(finish, state === wanted ? 0 : RESTART_MS_MAX);
+    return () => window.clearTimeout(timer);
+  }, [wanted, state]);
+  const isSwitching = wanted !== undefined;
+  return { state, isSwitching, hasFailed: hasFailed && !isSwitching, onSwitch: setWanted };
+}
+
 function Page() {
   const { overview, isLost } = useOverview();
+  const [setupVersion, setSetupVersion] = useState(0);
+  const setup = useResource<PageSetup>('setup', `${isLost} ${setupVersion}`);
+  const lan = useLan(setup?.lan);
   const known = isLost ? undefined : overview;
   const title = known?.run ? `${headline(known.run)} · ${known.run.model} · quantd` : 'quantd';
   useEffect(() => {
     document.title = title;
   }, [title]);
+  const isGone = isLost && !lan.isSwitching;
+  const onSetupChange = (): void => setSetupVersion((version) => version + 1);
   return (
     <>
       <header>
-        <h1>quantd{overview && <span> on {overview.name}</span>}</h1>
+        <h1>
+          <img src="icon.svg" alt="" />
+          quantd{overview && <span> on {overview.name}</span>}
+        </h1>
         {known?.from !== undefined && <p>Run and machines as {known.from} sees them</p>}
       </header>
-      {isLost && <Lost />}
-      {/* Hidden, not removed: an invite that it shows is still there afterwards. */}
-      <main hidden={isLost}>{overview && <Sections overview={overview} />}</main>
+      <main>
+        {isGone && <Lost />}
+        {/* Hidden, not removed: the form and an invite are still there afterwards. */}
+        <div class="sections" hidden={isGone}>
+          {overview && <Sections {...{ overview, setup, lan, onSetupChange }} />}
+        </div>
+      </main>
     </>
   );
 }
 
-function Sections({ overview }: { overview: Overview }) {
-  const { run, runs, from, trouble } = overview;
-  const own = from === undefined ? runs.find((one) => one.run === run?.run) : undefined;
-  const others = runs.filter((one) => one !== own);
+interface SectionsProps {
+  readonly overview: Overview;
+  readonly setup: PageSetup | undefined;
+  readonly lan: Lan;
+  readonly onSetupChange: () => void;
+}
+
+/** Moves the focus to a run that the form has started, once the overview has it. */
+function useFocusOnRun({ runs }: Overview): (run: number) => void {
+  const [wanted, setWanted] = useState<number>();
+  useEffect(() => {
+    if (!runs.some(({ run }) => run === wanted)) return;
+    window.scrollTo(0, 0);
+    document.getElementById(`run-${wanted}`)?.focus();
+    setWanted(undefined);
+  }, [wanted, runs]);
+  return setWanted;
+}
+
+function Sections({ overview, setup, lan, onSetupChange }: SectionsProps) {
+  const { run, runs, from, role, trouble } = overview;
+  const finished = runs.filter(({ state }) => state === 'done').map((line) => line.run);
+  const results = useResource<RunResult[]>('results', finished.join()) ?? [];
+  const onStarted = useFocusOnRun(overview);
+  const own = from === undefined ? runs.find((line) => line.run === run?.run) : undefined;
+  const latest = results.find((result) => result.run === own?.run);
+  const earlier = results.filter((result) => result !== latest);
+  const others = runs.filter((line) => line !== own && !results.some((r) => r.run === line.run));
+  const queue = others.filter(({ state }) => state === 'waits');
   return (
     <>
       {trouble && <Fault fault={trouble} />}
-      {run ? <Run run={run} own={own} /> : <NoRun overview={overview} />}
+      {run && <Run run={run} own={own} result={latest} />}
+      {!run && role === 'member' && from === undefined && <NoCoordinator />}
+      <RunList title="Queue" runs={queue.toReversed()} />
+      <NewFile {...{ overview, setup, onSetupChange, onStarted }} />
+      {earlier.length > 0 && <EarlierResults results={earlier} />}
       <div class="columns">
-        <Machines overview={overview} />
+        <Machines overview={overview} lan={lan} />
         {run && run.outputs.length + run.tensors.length > 0 && (
           <div>
             <Files run={run} />
@@ -78,7 +142,7 @@ function Sections({ overview }: { overview: Overview }) {
           </div>
         )}
       </div>
-      {others.length > 0 && <PastRuns runs={others} />}
+      <RunList title="Other runs" runs={others.filter((line) => !queue.includes(line))} />
     </>
   );
 }
@@ -89,7 +153,8 @@ function Lost() {
       <p class="headline">The daemon does not answer</p>
       <p>
         It is too busy or has stopped, or this machine has left its cluster. If this page does not
-        come back by itself, <code>quantd dashboard</code> opens a new one.
+        come back by itself, open quantd from the menu again, or run <code>quantd dashboard</code>.
+        An unfinished run then continues where it stopped.
       </p>
     </section>
   );

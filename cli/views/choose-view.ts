@@ -4,9 +4,10 @@ import {
   type ChoiceReport,
   type ChosenType,
   type GpuChoice,
-  savesSpace,
+  listDistinctTypes,
   type TypeChoice,
 } from '../../proto/reports/choice.ts';
+import type { GraphicsCard } from '../../proto/reports/computer.ts';
 import { bytesText, countText, secondsText, tableText, wrappedCommand } from '../format.ts';
 import { renderGpu, renderReserves } from './gpu-view.ts';
 
@@ -23,6 +24,8 @@ export interface Choice extends ChoiceReport {
   readonly recommendedMix?: Makeable | undefined;
   /** The `choose` command for enough RAM to hold Q4_K_M; absent if that fits already. */
   readonly withMoreRam?: string | undefined;
+  /** This machine's card, and the `choose` command that uses it; absent with `--vram`. */
+  readonly detectedCard?: (GraphicsCard & { readonly choose: string }) | undefined;
 }
 
 export function renderChoice(
@@ -34,7 +37,7 @@ export function renderChoice(
     ...renderMemory(choice, isDefaultMemory),
     '',
   ];
-  const notes = choice.notices.map((text) => `note     ${text}`);
+  const notes = [...choice.notices.map((text) => `note     ${text}`), ...renderCard(choice)];
   if (choice.best !== undefined)
     return [...head, ...renderTable(choice), ...notes, '', ...renderAdvice(choice, choice.best)];
   return [
@@ -42,6 +45,14 @@ export function renderChoice(
     `no type fits: the smallest needs ${leastMemoryText(choice)}`,
     ...renderMoreRam(choice),
     ...notes,
+  ];
+}
+
+function renderCard({ detectedCard: card }: Choice): string[] {
+  if (card === undefined) return [];
+  return [
+    `card     this machine has ${bytesText(card.vramBytes)} of VRAM (${card.name}), which this answer does not count`,
+    `try      ${card.choose}`,
   ];
 }
 
@@ -59,15 +70,10 @@ function renderMemory({ fitsBytes, gpu, context, types }: Choice, isDefault: boo
   ];
 }
 
-function renderTable({ gpu, types, best, recommended, typical }: Choice): string[] {
+function renderTable(choice: Choice): string[] {
+  const { gpu, best, recommended, typical } = choice;
   const first = (recommended ?? best)?.ftype;
-  const [largest] = types;
-  const shown = types.filter(
-    (type) =>
-      type === largest ||
-      (largest && savesSpace(type, largest)) ||
-      [first, best?.ftype].includes(type.ftype),
-  );
+  const shown = listDistinctTypes(choice);
   const columns = gpu ? ['size', 'VRAM', 'RAM', 'speed'] : ['size', 'memory', 'VRAM'];
   const scores = typical.map((_, index) => `KLD[${index + 1}]`);
   const tooLarge = gpu && gpu.ramBytes === undefined ? 'needs RAM too' : 'does not fit';

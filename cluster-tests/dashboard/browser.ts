@@ -5,8 +5,11 @@
  */
 
 import { spawnSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
 import { join } from 'node:path';
-import { type Browser, chromium, type Page } from 'playwright-core';
+import type { AxeResults } from 'axe-core';
+import { type Browser, chromium, type Locator, type Page } from 'playwright-core';
 import { expect } from 'vitest';
 import { mustRunQuantd, parseEvents } from '../support/quantd.ts';
 
@@ -17,7 +20,8 @@ export const whyNoBrowser = executablePath === '' ? 'it needs chromium' : undefi
 
 const WIDTHS = [360, 768, 1280];
 const WAIT_MS = 60_000;
-const TABS_MAX = 30;
+const TABS_MAX = 60;
+const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
 
 export function launch(): Promise<Browser> {
   const args = [
@@ -31,8 +35,11 @@ export function launch(): Promise<Browser> {
   return chromium.launch({ executablePath, args });
 }
 
-export async function addressOf(data: string): Promise<string> {
-  return String(parseEvents(await mustRunQuantd(['dashboard', '--json'], { data }))[0]?.['url']);
+type Environment = Readonly<Record<string, string>>;
+
+export async function addressOf(data: string, environment: Environment = {}): Promise<string> {
+  const [answer] = parseEvents(await mustRunQuantd(['dashboard', '--json'], { data, environment }));
+  return String(answer?.['url']);
 }
 
 export interface Opened {
@@ -41,8 +48,15 @@ export interface Opened {
   readonly complaints: readonly string[];
 }
 
-export async function openPage(browser: Browser, data: string): Promise<Opened> {
-  const url = await addressOf(data);
+export async function openPage(
+  browser: Browser,
+  data: string,
+  environment?: Environment,
+): Promise<Opened> {
+  return await openAddress(browser, await addressOf(data, environment));
+}
+
+export async function openAddress(browser: Browser, url: string): Promise<Opened> {
   const context = await browser.newContext({ permissions: ['clipboard-read', 'clipboard-write'] });
   const page = await context.newPage();
   const complaints: string[] = [];
@@ -58,20 +72,42 @@ export async function openPage(browser: Browser, data: string): Promise<Opened> 
   return { page, complaints };
 }
 
-/** Reaches the button of this name with the Tab key alone, and presses Enter. */
-export async function press(page: Page, name: string | RegExp): Promise<void> {
-  const button = page.getByRole('button', { name });
-  await button.waitFor();
-  for (let tabs = 0; (await button.and(page.locator(':focus')).count()) === 0; tabs++) {
-    if (tabs === TABS_MAX) throw new Error(`the keyboard does not reach ${name}`);
+/** Reaches a control with the Tab key alone. */
+export async function tabTo(page: Page, control: Locator): Promise<void> {
+  await control.waitFor();
+  for (let tabs = 0; (await control.and(page.locator(':focus')).count()) === 0; tabs++) {
+    if (tabs === TABS_MAX) throw new Error(`the keyboard does not reach ${control}`);
     await page.keyboard.press('Tab');
   }
+}
+
+/** Reaches the button of this name with the keyboard once it is enabled, and presses Enter. */
+export async function press(page: Page, name: string | RegExp): Promise<void> {
+  await tabTo(page, page.getByRole('button', { name, disabled: false }));
   await page.keyboard.press('Enter');
 }
 
+/** Replaces the text of a field with the keyboard, and presses Enter. */
+export async function enter(page: Page, label: string, text: string): Promise<void> {
+  await tabTo(page, page.getByLabel(label, { exact: true }));
+  await page.keyboard.press('Control+A');
+  await page.keyboard.press('Delete');
+  await page.keyboard.insertText(text);
+  await page.keyboard.press('Enter');
+}
+
+export function sees(page: Page, text: string | RegExp): Promise<void> {
+  return page.getByText(text).first().waitFor();
+}
+
+// A chart learns of its new width in one frame, and is drawn in the next.
+const TWO_FRAMES =
+  'new Promise((end) => requestAnimationFrame(() => requestAnimationFrame(() => setTimeout(end))))';
+
 // Runs in the page: texts and controls that leave the window, lie on each other, or are too pale (WCAG AA).
 const FLAWS = `(() => {
-  const flaws = [], boxes = [];
+  const flaws = [], boxes = [], top = document.querySelector('dialog[open]') ?? document.body;
+  const isHidden = (owner) => owner.closest('.unseen, noscript, option, title') || !owner.checkVisibility();
   const light = (colour) => colour.match(/[\\d.]+/g).slice(0, 3).map((part) => part / 255)
     .map((part) => (part <= 0.04045 ? part / 12.92 : ((part + 0.055) / 1.055) ** 2.4))
     .reduce((sum, part, at) => sum + part * [0.2126, 0.7152, 0.0722][at], 0.05);
@@ -79,9 +115,9 @@ const FLAWS = `(() => {
     const { backgroundColor } = getComputedStyle(element);
     return backgroundColor === 'rgba(0, 0, 0, 0)' ? behind(element.parentElement) : backgroundColor;
   };
-  for (const texts = document.createTreeWalker(document.body, 4); texts.nextNode(); ) {
+  for (const texts = document.createTreeWalker(top, 4); texts.nextNode(); ) {
     const node = texts.currentNode, owner = node.parentElement, name = node.data.trim();
-    if (name === '' || owner.closest('.unseen, noscript')) continue;
+    if (name === '' || isHidden(owner)) continue;
     const ratio = light(getComputedStyle(owner).color) / light(behind(owner));
     if (Math.max(ratio, 1 / ratio) < 4.5) flaws.push('too pale: ' + name);
     const range = document.createRange();
@@ -89,8 +125,8 @@ const FLAWS = `(() => {
     const isCut = getComputedStyle(owner).textOverflow === 'ellipsis';
     for (const box of (isCut ? owner : range).getClientRects()) boxes.push({ name, owner, box });
   }
-  for (const owner of document.querySelectorAll('button, input, progress, canvas, .map > div'))
-    boxes.push({ name: owner.outerHTML.slice(0, 40), owner, box: owner.getBoundingClientRect() });
+  for (const owner of top.querySelectorAll('button, input, select, progress, canvas, .map > div'))
+    if (!isHidden(owner)) boxes.push({ name: owner.outerHTML.slice(0, 40), owner, box: owner.getBoundingClientRect() });
   for (const [at, { name, owner, box }] of boxes.entries()) {
     if (box.left < 0 || box.right > innerWidth) flaws.push('outside: ' + name);
     for (const other of boxes.slice(0, at)) {
@@ -102,20 +138,29 @@ const FLAWS = `(() => {
   return flaws;
 })()`;
 
-/** Checks the page in three sizes and both themes, and as a screen reader has it. */
+async function listViolations(page: Page): Promise<string[]> {
+  if (await page.evaluate('window.axe === undefined')) await page.evaluate(AXE);
+  const { violations } = await page.evaluate<AxeResults>(
+    `axe.run({ resultTypes: ['violations'] })`,
+  );
+  return violations.flatMap(({ id, nodes }) => nodes.map(({ html }) => `${id}: ${html}`));
+}
+
+/** Checks the page in three sizes and both themes, with axe-core, and as a screen reader has it. */
 export async function look(page: Page, step: string): Promise<void> {
   const pictures = process.env['QUANTD_PICTURES'];
   for (const width of WIDTHS) {
     await page.setViewportSize({ width, height: 720 });
     for (const colorScheme of ['dark', 'light'] as const) {
       await page.emulateMedia({ colorScheme });
-      await page.evaluate('new Promise((end) => requestAnimationFrame(() => setTimeout(end)))');
+      await page.evaluate(TWO_FRAMES);
       expect(await page.evaluate(FLAWS), `${step} ${width} ${colorScheme}`).toEqual([]);
       if (pictures === undefined) continue;
       const path = join(pictures, `${step}-${width}-${colorScheme}.png`);
       await page.screenshot({ path, fullPage: true });
     }
   }
+  expect(await listViolations(page), step).toEqual([]);
   const spoken = await page.locator('body').ariaSnapshot();
   expect(spoken).not.toMatch(/- (button|textbox|progressbar|img|heading|region)(:|$| \[)/m);
 }

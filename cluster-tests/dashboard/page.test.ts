@@ -17,7 +17,7 @@ import { startRun } from '../support/cluster-run.ts';
 import { makeDirectory } from '../support/network/local-dht.ts';
 import { requireOrSkip } from '../support/privileges.ts';
 import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
-import { launch, look, openPage, press, whyNoBrowser } from './browser.ts';
+import { enter, launch, look, openPage, press, sees, whyNoBrowser } from './browser.ts';
 
 const SOURCE = 'fixtures/tiny-gemma4';
 const PATIENT = { timeout: 60_000, interval: 200 };
@@ -40,7 +40,6 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
   const at = (name: string): string => join(scratch.path, name);
   const start = (name: string, ...args: string[]): Promise<Daemon> =>
     startDaemon([...args, '--name', name], { data: at(name) });
-  const sees = (page: Page, text: string | RegExp) => page.getByText(text).first().waitFor();
 
   test('agrees with the terminal and JSON on a three-machine run in which one is killed', async () => {
     const nas = await start(
@@ -54,22 +53,22 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
       '127.0.0.1:0',
     );
     const { page, complaints } = await openPage(browser, nas.data);
-    await sees(page, 'No run yet');
+    await sees(page, 'Make a file that fits your computer');
     await expectAll([[page, nas]], { machines: ['nas idle there is no run'] });
 
     const args = ['quantize', SOURCE, '--type', 'Q4_K_M,Q8_0', '--out', at('secret'), '--json'];
     startRun(args, nas.data);
     await sees(page, /tasks are waiting for a worker, and none is connected/);
     await press(page, 'Cancel run 1');
-    await sees(page, 'it was cancelled: the same command continues it');
+    await sees(page, 'It was cancelled: finished work is kept.');
     // The focus has stayed on the button.
-    await page.getByRole('button', { name: 'Continue run 1' }).waitFor();
+    await page.getByRole('button', { name: 'Resume run 1' }).waitFor();
     await page.keyboard.press('Enter');
     await sees(page, /tasks are waiting for a worker, and none is connected/);
     const run = startRun(['attach', '--json'], nas.data);
 
     await press(page, 'Add a machine');
-    await press(page, 'Copy: Type this on the next machine');
+    await press(page, 'Copy: If quantd is installed there');
     await sees(page, 'Copied.');
     await look(page, 'invite');
     const line = String(await page.evaluate('navigator.clipboard.readText()'));
@@ -104,7 +103,7 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
       .poll(reported, PATIENT)
       .toMatchObject({ bytesDone: total - left, bytesTotal: total });
     // The invite is used up.
-    expect(await page.getByRole('textbox').count()).toBe(0);
+    expect(await page.getByText('quantd join -').count()).toBe(0);
     await look(page, 'stuck');
 
     await pi.kill();
@@ -112,6 +111,8 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
     const killed = await expectAll(both, { machines: [away, giving, `tower ${full}`] });
     expect(killed.run?.left).toBe(left);
     expect(killed.machines.find(({ state }) => state === 'away')?.memory).toEqual({});
+    await enter(far.page, 'Model', SOURCE);
+    await sees(far.page, 'a run that starts here uses only this machine');
     await look(far.page, 'worker');
 
     await start('<i>pi', 'join', '--threads', '1', '--disk', '1GiB');
@@ -167,20 +168,6 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
       await endDaemons();
       await directory.remove();
     }
-  });
-
-  test('shows the best file with its gain and the command that runs it', async () => {
-    const desk = await start('desk', 'up', '--threads', '1', '--listen', '127.0.0.1:0');
-    const { page, complaints } = await openPage(browser, desk.data);
-    const short = ['--chunks', '2', '--ctx', '64', '--score-chunks', '1'];
-    const args = ['quantize', SOURCE, '--type', 'Q4_K_M', '--best', '--out', at('best'), ...short];
-    const events = parseEvents(await mustRunQuantd([...args, '--json'], desk));
-    const { path, run } = events.find(({ type }) => type === 'recommendation') ?? {};
-    await sees(page, `Use ${path}, with`);
-    await sees(page, /\d+ % (less|more) error than plain Q4_K_M/);
-    expect(await page.getByRole('region', { name: 'Files' }).locator('pre').innerText()).toBe(run);
-    await look(page, 'best');
-    expect(complaints).toEqual([]);
   });
 });
 

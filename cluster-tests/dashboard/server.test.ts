@@ -18,6 +18,7 @@ import { connectQuantd, makeScratch, mustRunQuantd, runQuantd } from '../support
 
 const FILES = ['', 'page.js', 'style.css', 'icon.svg'];
 const ACTIONS = ['cancel/1', 'continue/1', 'approve/ab12-cd34', 'invite', 'leave'];
+const FORMS = ['choose', 'plan', 'start', 'import', 'folder', 'token', 'lan'];
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 beforeAll(async () => {
@@ -42,13 +43,18 @@ test('every route refuses a missing token, a foreign Host and a foreign Origin',
   const { client, status, close } = await connectQuantd(data);
   try {
     expect(openPorts(status.pid)).toEqual([]);
-    const [url = ''] = (await mustRunQuantd(['dashboard'], { data })).stdout.split('\n');
+    const [url = ''] = (await mustRunQuantd(['dashboard', '--no-open'], { data })).stdout.split(
+      '\n',
+    );
     const { origin, host, port, pathname } = new URL(url);
     expect(openPorts(status.pid)).toEqual([`tcp 127.0.0.1:${port}`]);
     const addresses = [
-      ...[...FILES, 'state'].map((path) => ['GET', path, 200] as const),
+      ...[...FILES, 'state', 'setup', 'results'].map((path) => ['GET', path, 200] as const),
       // They get through to the daemon, which has no such run and no cluster.
       ...ACTIONS.map((path) => ['POST', path, 400] as const),
+      // They lack a body.
+      ...FORMS.map((path) => ['POST', path, 400] as const),
+      ...['v1/runs', 'v1/page/environment'].map((path) => ['POST', path, 404] as const),
       ...['v1/status', 'v1/overview', 'nothing'].map((path) => ['GET', path, 404] as const),
     ];
     const nearly = pathname.replace(/.\/$/, (last) => (last === 'a/' ? 'b/' : 'a/'));

@@ -9,8 +9,10 @@ import { basename } from 'node:path';
 import type { Status } from '../../proto/events/events.ts';
 import { FaultError } from '../../proto/fault.ts';
 import { isTrial, type RunRecord, takesTurns } from '../../proto/formats/run-record.ts';
+import type { RunResult } from '../../proto/page/answers.ts';
 import type { ClusterView, Left, MemberView } from '../../proto/reports/cluster.ts';
 import { distinctName } from '../../proto/reports/cluster.ts';
+import type { GgufModelReport } from '../../proto/reports/gguf-model.ts';
 import type {
   MachineLine,
   Overview,
@@ -18,7 +20,7 @@ import type {
   SharedOverview,
 } from '../../proto/reports/overview.ts';
 import { linesOf, type RunLine } from '../../proto/reports/run-lines.ts';
-import { runRequest } from '../../proto/requests/requests.ts';
+import { type HubAccess, type RunRequest, runRequest } from '../../proto/requests/requests.ts';
 import type { LocalOverviews } from '../adapters/api/overview-api.ts';
 import { readLatestRecords } from '../adapters/disk/run-records.ts';
 import type { Cluster } from '../cluster/cluster.ts';
@@ -34,6 +36,7 @@ import type { Settings } from '../settings.ts';
 import { Exchange } from './exchange.ts';
 import type { Leaving } from './leaving.ts';
 import type { OwnUsage } from './own-usage.ts';
+import { Results } from './results.ts';
 import { viewRun, type Watched, type Watches } from './watches.ts';
 
 interface OverviewParts {
@@ -47,6 +50,7 @@ interface OverviewParts {
     readonly dispatcher: Pick<Dispatcher, 'machineRuns'>;
     readonly runsDirectory: string;
     liveRuns(): Status['runs'];
+    describeModel(path: string): Promise<GgufModelReport | undefined>;
   };
   readonly usage: OwnUsage;
   readonly leaving: Leaving;
@@ -68,6 +72,7 @@ const RUNS_SHOWN = 10;
 export class Overviews implements LocalOverviews {
   readonly #parts: OverviewParts;
   readonly #exchange: Exchange | undefined;
+  readonly #results: Results;
   readonly #stopTicking: () => void;
   /** By fingerprint: what each machine does, and since when. */
   #since = new Map<string, { readonly what: string; readonly since: string }>();
@@ -77,6 +82,7 @@ export class Overviews implements LocalOverviews {
   constructor(parts: OverviewParts) {
     const { cluster, clock } = parts;
     this.#parts = parts;
+    this.#results = new Results(parts.service);
     this.#exchange =
       cluster &&
       new Exchange({
@@ -106,12 +112,19 @@ export class Overviews implements LocalOverviews {
       mayInvite: role === 'coordinator' && isReached,
       invites: invites.flatMap(({ id, state }) => (state === 'open' ? id : [])),
       runs: runs
-        .map(({ line, record }) => ({ ...line, mayContinue: mayContinue(record) }))
+        .map(({ line, record }) => ({
+          ...line,
+          mayContinue: mayContinue(record) && !runs.some((other) => repeats(other.record, record)),
+        }))
         .reverse(),
     };
   }
 
-  async continue(run: number): Promise<void> {
+  results(): Promise<RunResult[]> {
+    return this.#results.list();
+  }
+
+  async continue(run: number, secrets: HubAccess = {}): Promise<void> {
     const record = (await this.#runs()).find(({ line }) => line.run === run)?.record;
     if (record === undefined || !mayContinue(record))
       throw new FaultError(queueFaults.noSuchRun, { why: `run ${run}` });
@@ -120,7 +133,11 @@ export class Overviews implements LocalOverviews {
     // A failed run starts again, and must not overwrite what it has written.
     const isKept = state === 'failed' && hasReplaced === true && 'overwrite' in request;
     const wanted = isKept ? { ...request, overwrite: false } : request;
-    await this.#parts.service.runs.submit(wanted, { isBeside, isSpread, notify });
+    await this.#parts.service.runs.submit(withSecrets(wanted, secrets), {
+      isBeside,
+      isSpread,
+      notify,
+    });
   }
 
   afterTasks(leave: () => Promise<Left>): Promise<Left> {
@@ -298,3 +315,17 @@ const takesWorkers = (record: RunRecord): boolean => takesTurns({ ...record, isB
 
 const mayContinue = (record: RunRecord): boolean =>
   takesWorkers(record) && ['paused', 'stopped', 'failed'].includes(record.state);
+
+/** A failed run continues under a new number. */
+function repeats(later: RunRecord, earlier: RunRecord): boolean {
+  const encode = ({ request }: RunRecord): string =>
+    JSON.stringify({ ...request, hub: undefined, overwrite: undefined });
+  return later.run > earlier.run && earlier.state === 'failed' && encode(later) === encode(earlier);
+}
+
+/** A paused run still has its own secrets. A token goes only to the hub that it is meant for. */
+function withSecrets(request: RunRequest, { url, token, login, ...route }: HubAccess): RunRequest {
+  if (!('hub' in request) || request.hub === undefined) return request;
+  const mayLogIn = request.hub.url === url && request.hub.token === undefined;
+  return { ...request, hub: { ...route, ...(mayLogIn && { token, login }), ...request.hub } };
+}

@@ -28,6 +28,30 @@ export function savesSpace(type: TypeChoice, largest: TypeChoice): boolean {
   return type.bytes <= (1 - SAVING_MIN) * largest.bytes;
 }
 
+/** The types that are worth comparing: the largest, the chosen ones, and those that save space. */
+export function listDistinctTypes({ types, best, recommended }: ChoiceReport): TypeChoice[] {
+  const [largest] = types;
+  return types.filter(
+    (type) =>
+      type === largest ||
+      (largest && savesSpace(type, largest)) ||
+      [recommended?.ftype, best?.ftype].includes(type.ftype),
+  );
+}
+
+/** The words for a KL divergence that is below a bound. */
+export interface Verdict {
+  readonly below: number;
+  readonly text: string;
+}
+
+/** The size of the largest file that fits; negative if the memory is too small for the context alone. */
+export interface FileLimits {
+  /** Without using RAM for any layer; present with `--vram`. */
+  readonly cardBytes?: number | undefined;
+  readonly memoryBytes: number;
+}
+
 /** Measured on a different model than the user's, with an importance matrix. */
 export interface TypicalScores {
   readonly model: string;
@@ -57,6 +81,8 @@ export interface GpuChoice {
 
 export interface ChoiceReport {
   readonly model: string;
+  readonly architecture: string;
+  readonly use: 'chat' | 'completion' | 'embedding' | 'reranker';
   readonly elements: number;
   /** With `--vram`, the card and the RAM together. */
   readonly fitsBytes: number;
@@ -70,6 +96,9 @@ export interface ChoiceReport {
   /** The best first. */
   readonly types: readonly TypeChoice[];
   readonly typical: readonly TypicalScores[];
+  /** The scale for those scores, the best first. */
+  readonly verdicts: readonly Verdict[];
+  readonly limits: FileLimits;
   /** The largest type that fits; absent if none does. */
   readonly best?: ChosenType | undefined;
   /** The best mix for this memory; absent if the model allows none, or none would be better. */

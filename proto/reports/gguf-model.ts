@@ -39,6 +39,8 @@ export interface GgufModelReport {
   readonly paths: readonly string[];
   readonly architecture: string;
   readonly use: 'chat' | 'completion' | 'embedding' | 'reranker' | 'mmproj' | 'adapter' | 'imatrix';
+  /** The llama.cpp command; absent if the file is not a model. */
+  readonly run?: string | undefined;
   readonly mtpLayers: number;
   /** Whether its tokenizer appends EOS to every text. */
   readonly addsEos: boolean;

@@ -1,8 +1,11 @@
 /**
- * The state that the dashboard, `quantd status` and its JSON show. docs/cluster.md explains it.
+ * The state that the dashboard, `quantd status` and its JSON show. docs/dashboard.md explains it.
  *
  *   GET  /v1/overview          Overview
  *   POST /v1/page              PageRequest ──▶ PageAddress: the daemon serves the page from now on
+ *   POST /v1/page/environment  PageEnvironment, for the commands that the page runs
+ *   GET  /v1/results           RunResult[] (../page/answers.ts)
+ *   GET  /v1/computer          Computer (computer.ts)
  *   POST /v1/runs/N/continue   continues a run as its command would
  *
  * Workers get a part of it from their coordinator; that part is a schema, which checks it.

@@ -37,6 +37,8 @@ const chooseFields = z.strictObject({
   /** For the times of the commands: their output directory, and the chunks that `--best` scores. */
   out: text.optional(),
   scoreChunks: z.number().int().min(1).optional(),
+  /** Leaves out those times, which take longest to find. */
+  skipsTimes: z.literal(true).optional(),
 });
 export const chooseRequest = z.union([
   chooseFields.extend(singleMemory.shape),

@@ -29,6 +29,36 @@ export const apiFaults = {
     what: 'the dashboard cannot listen on this port',
     hint: 'omit --port to use a free one',
   },
+  pageBusy: {
+    code: 'QD-7006',
+    exit: exitCodes.environment,
+    what: 'the dashboard is running too many commands',
+    hint: 'wait for an import to finish, or close its other pages, and try again',
+  },
+  unreadableFolder: {
+    code: 'QD-7007',
+    exit: exitCodes.input,
+    what: 'this folder cannot be opened',
+    hint: 'check its permissions, or choose another',
+  },
+  noResult: {
+    code: 'QD-7008',
+    exit: exitCodes.usage,
+    what: 'this run has no file to import',
+    hint: 'reload the page, and choose one of the files that it lists',
+  },
+  noHomeNetwork: {
+    code: 'QD-7009',
+    exit: exitCodes.environment,
+    what: 'this machine is not connected to a home or office network',
+    hint: 'connect it to the same network as the other machine, and try again',
+  },
+  fixedPort: {
+    code: 'QD-7010',
+    exit: exitCodes.usage,
+    what: 'the dashboard does not restart a daemon that quantd up, quantd join or a service has started',
+    hint: 'stop that daemon, and start it again with or without --lan',
+  },
   withoutCluster: {
     code: 'QD-8271',
     areas: ['cluster'],

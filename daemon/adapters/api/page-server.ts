@@ -2,7 +2,7 @@
  * Serves the dashboard to a local browser, once `quantd dashboard` has asked for it.
  *
  *   http://127.0.0.1:PORT/TOKEN/ ──▶ Host, Origin and token are checked ──▶ the page's files,
- *                                    the overview each second, a few actions of the local API
+ *                                    the overview each second, the actions of page-routes.ts
  *
  * Every user of the machine can reach the port, and every site can make a browser call it. The token is in the
  * path, not in a cookie, which a browser would send to all ports.
@@ -18,14 +18,17 @@ import { type Context, Hono } from 'hono';
 import { streamSSE } from 'hono/streaming';
 import * as z from 'zod';
 import { FaultError } from '../../../proto/fault.ts';
+import type { PageEnvironment } from '../../../proto/page/requests.ts';
 import type { PageAddress } from '../../../proto/reports/overview.ts';
 import { systemMessage } from '../../../proto/system-faults.ts';
+import { openDurableFiles } from '../disk/durable-files.ts';
 import { rm } from '../system/files.ts';
 import { apiFaults } from './api-faults.ts';
+import { PageCommands } from './page-commands.ts';
+import { type Ask, pageRoutes } from './page-routes.ts';
 
 /** By name; scripts/page.mjs makes them. */
 export type PageFiles = Readonly<Record<string, { readonly type: string; readonly text: string }>>;
-type Ask = (path: string, init?: RequestInit) => Response | Promise<Response>;
 
 const HOST = '127.0.0.1';
 const TOKEN_BYTES = 24;
@@ -53,17 +56,32 @@ const newToken = (): string => randomBytes(TOKEN_BYTES).toString('base64url');
 export class PageServer {
   readonly #files: PageFiles;
   readonly #handedPath: string;
+  readonly #commands: PageCommands;
+  readonly #actions: Hono;
   /** By port: a second one only if the user has named it. */
   readonly #servers = new Map<number, Server>();
   #ask: Ask = () => new Response(null, { status: 503 });
   #token = newToken();
-  #once: { readonly token: string; readonly untilMs: number } | undefined;
+  /** The single-use tokens that are still valid. A menu entry may be started twice before a browser opens. */
+  readonly #onceTokens = new Set<string>();
   /** The port of each open page. */
   readonly #pages = new Set<{ readonly port: number }>();
 
-  constructor(dataDirectory: string, files: PageFiles) {
+  /** @param cliScript the bundle of the command line, which does what the page asks for */
+  constructor(dataDirectory: string, files: PageFiles, cliScript: string) {
     this.#files = files;
     this.#handedPath = join(dataDirectory, HANDED_FILE);
+    this.#commands = new PageCommands(cliScript, dataDirectory);
+    this.#actions = pageRoutes({
+      ask: (...asked) => this.#ask(...asked),
+      commands: this.#commands,
+      files: openDurableFiles(dataDirectory),
+    });
+  }
+
+  /** From now on, the page's commands run as they would in the user's terminal. */
+  useEnvironment(environment: PageEnvironment): void {
+    this.#commands.environment = environment;
   }
 
   /** Resumes serving a page that was open a moment ago. @param ask the local API */
@@ -86,13 +104,16 @@ export class PageServer {
   async open(wanted: number | undefined): Promise<PageAddress> {
     const known = [...this.#servers.keys()].find((port) => port === (wanted ?? port));
     const port = known ?? (await this.#listen(wanted ?? 0));
-    this.#once = { token: newToken(), untilMs: Date.now() + SOON_MS };
+    const once = newToken();
+    this.#onceTokens.add(once);
+    setTimeout(() => this.#onceTokens.delete(once), SOON_MS).unref();
     const at = (token: string): string => `http://${HOST}:${port}/${token}/`;
-    return { url: at(this.#token), once: at(this.#once.token) };
+    return { url: at(this.#token), once: at(once) };
   }
 
   async close(): Promise<void> {
     const [page] = this.#pages;
+    this.#commands.close();
     for (const server of this.#servers.values()) server.close().closeAllConnections();
     if (page === undefined) return;
     const text = JSON.stringify({ port: page.port, token: this.#token });
@@ -130,29 +151,13 @@ export class PageServer {
       const path = `/:token/${name === 'index.html' ? '' : name}`;
       app.get(path, (context) => context.body(text, 200, { 'content-type': type }));
     }
-    // The page can do this and nothing else, and its requests have no body.
-    const act = (path: string, to: (which: string) => [string, string, object?]): void => {
-      app.post(`/:token/${path}`, async (context) => {
-        const [method, target, body] = to(context.req.param('which') ?? '');
-        const answer = await this.#ask(target, { method, body: JSON.stringify(body) });
-        const json = { 'content-type': 'application/json' };
-        return context.body((await answer.text()) || '{}', answer.ok ? 200 : 400, json);
-      });
-    };
-    const invite = { uses: 1, ttlSeconds: 86_400, role: 'worker' };
-    act('cancel/:which{[0-9]+}', (run) => ['DELETE', `/v1/runs/${run}`]);
-    act('continue/:which{[0-9]+}', (run) => ['POST', `/v1/runs/${run}/continue`]);
-    act('approve/:which', (which) => ['POST', '/v1/cluster/approve', { which }]);
-    act('invite', () => ['POST', '/v1/cluster/invites', invite]);
-    act('leave', () => ['POST', '/v1/cluster/leave', { end: false, afterTask: true }]);
+    app.route('/:token', this.#actions);
     return app;
   }
 
   #spendOnce(token: string): boolean {
-    const once = this.#once;
-    if (once === undefined || Date.now() > once.untilMs || !isSame(token, once.token)) return false;
-    this.#once = undefined;
-    return true;
+    const once = [...this.#onceTokens].find((valid) => isSame(token, valid));
+    return once !== undefined && this.#onceTokens.delete(once);
   }
 
   /** Its requests to the local API also keep the daemon from exiting. */

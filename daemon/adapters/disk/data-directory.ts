@@ -26,6 +26,7 @@ const FORMAT = 1;
 const OURS = new Set([
   ...['version', 'identity', 'cluster', 'peer-port', 'lock', 'log', 'api.sock'],
   'lock-owner',
+  'output-folder',
   ...['source-digests.json', 'leaves', 'measurements', 'matrices', 'placements', 'outputs', 'hub'],
   ...['runs', 'daemon.err', 'page', 'name', 'guests', 'agreed', 'assignments', 'uploads'],
 ]);

@@ -4,6 +4,7 @@
  *   files with their memory and scores ──▶ bestWithin ──▶ the recommended file
  */
 
+import type { Verdict } from '../../../proto/reports/choice.ts';
 import { blockTypes } from '../gguf/block-types.ts';
 import { parseFtype } from '../recipe/ftypes.ts';
 
@@ -32,17 +33,20 @@ export function bestWithin<File extends Candidate>(
   return fitting.toSorted((a, b) => rank(a) - rank(b))[0];
 }
 
+const POOR: Verdict = { below: Number.MAX_VALUE, text: 'poor: take a smaller model' };
+
 // Our own scale: each step is about one bit per weight on the models of typical-scores.ts.
-const verdicts: readonly (readonly [below: number, verdict: string])[] = [
-  [0.005, 'as good as the original'],
-  [0.025, 'very close to the original'],
-  [0.08, 'good: a small loss'],
-  [0.25, 'usable: a loss that you may notice'],
-  [0.8, 'weak: only if nothing larger fits'],
+export const verdicts: readonly Verdict[] = [
+  { below: 0.005, text: 'as good as the original' },
+  { below: 0.025, text: 'very close to the original' },
+  { below: 0.08, text: 'good: a small loss' },
+  { below: 0.25, text: 'usable: a loss that you may notice' },
+  { below: 0.8, text: 'weak: only if nothing larger fits' },
+  POOR,
 ];
 
 export function verdictOf(divergence: number): string {
-  return verdicts.find(([below]) => divergence < below)?.[1] ?? 'poor: take a smaller model';
+  return (verdicts.find(({ below }) => divergence < below) ?? POOR).text;
 }
 
 export const IQ_OR_K: string =

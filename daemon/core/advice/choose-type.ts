@@ -10,6 +10,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import {
   type ChoiceReport,
   type ChosenType,
+  type FileLimits,
   type GpuChoice,
   savesSpace,
   type TypeChoice,
@@ -29,7 +30,7 @@ import type { ModelSizes } from '../recipe/best.ts';
 import { parseFtype } from '../recipe/ftypes.ts';
 import { requirementsOf } from '../recipe/requirements.ts';
 import { defaultOptions } from '../recipe/type-rules.ts';
-import { IQ_OR_K } from './choice.ts';
+import { IQ_OR_K, verdicts } from './choice.ts';
 import {
   contextOf,
   expertsOnCpu,
@@ -115,6 +116,8 @@ export function chooseType(question: Question): ChoiceReport {
   ].filter((text) => text !== false);
   return {
     model: name,
+    architecture: model.shape.architecture,
+    use: useOf(model),
     elements: model.tensors.reduce((sum, { shape }) => sum + elementsOf(shape), 0),
     fitsBytes,
     gpu,
@@ -123,10 +126,31 @@ export function chooseType(question: Question): ChoiceReport {
     quickChunks: MIX.length,
     types,
     typical: typicalScores,
+    verdicts,
+    limits: findFileLimits(planned, model, memory),
     best: best && withCommand(best),
     recommended: recommended && withCommand(recommended),
     notices,
   };
+}
+
+function findFileLimits(
+  plans: readonly OutputPlan[],
+  model: Model,
+  memory: MemoryLimit,
+): FileLimits {
+  // The memory beside the file varies a little with the type, so the type nearest to the limit decides.
+  const findLimit = (limit: MemoryLimit): number => {
+    const [nearest] = plans
+      .map((plan) => sizedFile(plan))
+      .map((file) => ({ bytes: file.bytes, spare: spareBytes(model, file, limit) }))
+      .sort((a, b) => Math.abs(a.spare) - Math.abs(b.spare));
+    assert(nearest !== undefined, 'the usual type needs no imatrix');
+    return Math.floor(nearest.bytes + nearest.spare);
+  };
+  const cardBytes =
+    'vramBytes' in memory ? findLimit({ ...memory, ramBytes: undefined }) : undefined;
+  return { cardBytes, memoryBytes: findLimit(memory) };
 }
 
 /**

@@ -4,9 +4,11 @@
  *   path ──▶ describeModel ──▶ GgufModelReport  (read next: cli/import/)
  */
 
+import { shellWord } from '../../../proto/encoding/escape.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { GgufModelReport } from '../../../proto/reports/gguf-model.ts';
-import { useOf } from '../../core/advice/model-use.ts';
+import { contextOf, FITS_CONTEXT, memoryOptions } from '../../core/advice/memory.ts';
+import { llamaLine, useOf } from '../../core/advice/model-use.ts';
 import { templateOf } from '../../core/calibration/vocabulary.ts';
 import { inferChatFormat, type RenderChat } from '../../core/chat/chat-format.ts';
 import { readChatTokens } from '../../core/chat/chat-tokens.ts';
@@ -36,10 +38,23 @@ export async function describeModel(
     if (files[0]?.split !== undefined) checkParts(files);
     const folder = path.slice(0, path.lastIndexOf('/') + 1);
     const paths = parts.length === 1 ? [path] : parts.map(({ file }) => folder + file);
-    return { paths, ...describeMetadata(parts[0]?.gguf.metadata ?? [], ports) };
+    const metadata = parts[0]?.gguf.metadata ?? [];
+    const model = describeMetadata(metadata, ports);
+    return { paths, ...model, run: suggestCommand(paths[0] ?? path, model, metadata) };
   } finally {
     await source.close();
   }
+}
+
+function suggestCommand(
+  path: string,
+  { use, architecture }: Pick<GgufModelReport, 'use' | 'architecture'>,
+  metadata: readonly KeyValue[],
+): string | undefined {
+  if (use === 'mmproj' || use === 'adapter' || use === 'imatrix') return undefined;
+  const model = { general: metadata, parameters: [], tensors: [], shape: { architecture } };
+  const options = memoryOptions(model, contextOf(model, FITS_CONTEXT));
+  return llamaLine(use, `-m ${shellWord(path)}`, options);
 }
 
 function describeMetadata(

@@ -6,6 +6,7 @@
 
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import type { ChoiceReport, ChosenType } from '../../../proto/reports/choice.ts';
+import { canImprove } from '../../../proto/reports/choice-options.ts';
 import type { ChooseRequest } from '../../../proto/requests/recipe-requests.ts';
 import {
   calibrationRequest,
@@ -29,13 +30,15 @@ import { type Selection, selectCommand } from './select-outputs.ts';
 import { withSession } from './session.ts';
 
 const DEFAULT_TEXT = { default: true, mixed: true, recognize: true } as const;
+const UNTIMED = { seconds: undefined };
 
 /** @throws FaultError if the source cannot be read or quantized */
 export async function choose(
-  { source, base, workingDirectory, hub, out = source, scoreChunks, ...memory }: ChooseRequest,
+  { scoreChunks, skipsTimes, ...asked }: ChooseRequest,
   ports: RunPorts,
   drain: AbortSignal,
 ): Promise<ChoiceReport> {
+  const { source, base, workingDirectory, hub, out = source, ...memory } = asked;
   const requestWith = (fields: Partial<Record<keyof QuantizeRequest, unknown>>): QuantizeRequest =>
     quantizeRequest.parse({
       kind: 'quantize',
@@ -68,9 +71,6 @@ export async function choose(
       const readText = once(() =>
         openCalibration(calibration, described.model, ports, { signal: drain }),
       );
-      // Q8_0 does not use an imatrix, and no mix would be better.
-      const isImproved = ({ ftype }: ChosenType): boolean =>
-        report.isCalibrated && ftype !== 'Q8_0';
       // Each command would read the headers and the text again, and `plan` counts that too.
       const headersMs = ports.clock.now() - session.startMs;
       const measureText = once(async () => {
@@ -79,6 +79,7 @@ export async function choose(
         return ports.clock.now() - startMs;
       });
       const time = async (request: QuantizeRequest, chunks: number | undefined) => {
+        if (skipsTimes) return await select(request).then(() => UNTIMED);
         const readingMs = headersMs + (request.calibration ? await measureText() : 0);
         const begunMs = ports.clock.now() - readingMs;
         const text = request.calibration && firstChunks(await readText(), chunks);
@@ -86,12 +87,15 @@ export async function choose(
         return { seconds: await estimateSeconds(run, begunMs) };
       };
       const timeType = async (type: ChosenType): Promise<ChosenType> => {
-        const fields = { types: [type.ftype], ...(isImproved(type) && { calibration }) };
+        const fields = {
+          types: [type.ftype],
+          ...(canImprove(report, type.ftype) && { calibration }),
+        };
         const timed = await unlessRefused(time(requestWith(fields), report.quickChunks));
         return { ...type, seconds: timed?.seconds };
       };
       const timeMix = async (type: ChosenType, size: MixSize) => {
-        if (!isImproved(type)) return undefined;
+        if (!canImprove(report, type.ftype)) return undefined;
         const request = requestWith({ sizes: [size], best: true, calibration, scoreChunks });
         const { excerptTokens } = methodSpec(bestMethod(described.corrections)).calibration;
         return await unlessRefused(time(request, excerptChunks(calibration.ctx, excerptTokens)));

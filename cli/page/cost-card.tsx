@@ -1,0 +1,86 @@
+/** One way to make the file, with the time, download and disk space that its dry run estimates. */
+
+import type { ComponentChildren } from 'preact';
+import type { RunEstimate } from '../../proto/events/estimate.ts';
+import { bytesText } from '../format.ts';
+import { Spinner } from './icon.tsx';
+import { findLine, type Output } from './requests.tsx';
+import { durationText, savingText } from './wording.ts';
+
+export type Effort = 'quick' | 'best';
+
+interface CostCardProps {
+  readonly effort: Effort;
+  readonly title: string;
+  readonly children: ComponentChildren;
+  /** Of its dry run. */
+  readonly plan: Output;
+  readonly isSelected: boolean;
+  readonly onSelect: (effort: Effort) => void;
+}
+
+export function isBlocked(plan: Output): boolean {
+  return plan.fault !== undefined || (findLine(plan, 'estimate')?.faults.length ?? 0) > 0;
+}
+
+export function CostCard({ effort, title, children, plan, isSelected, onSelect }: CostCardProps) {
+  const estimate = findLine(plan, 'estimate');
+  const pending = plan.isOver ? '–' : <span class="skeleton" />;
+  const rows = [
+    ['File size', estimate && bytesText(estimate.outputBytes)],
+    ['Download', estimate && downloadText(estimate)],
+    ['Disk space', estimate && diskText(estimate)],
+    ['Other machines', estimate && savingText(estimate)],
+  ] as const;
+  return (
+    <div class="cost">
+      <div class="head">
+        <label>
+          <input
+            type="radio"
+            name="effort"
+            aria-describedby={`${effort}-time`}
+            checked={isSelected}
+            onChange={() => onSelect(effort)}
+          />
+          {title}
+        </label>
+        <p id={`${effort}-time`} class="time">
+          <Time plan={plan} />
+        </p>
+      </div>
+      <p class="quiet">{children}</p>
+      <dl>
+        {rows.map(([name, value]) => (
+          <div key={name}>
+            <dt>{name}</dt>
+            <dd>{value ?? pending}</dd>
+          </div>
+        ))}
+      </dl>
+    </div>
+  );
+}
+
+function Time({ plan }: { plan: Output }) {
+  if (isBlocked(plan)) return <span class="badge bad">cannot start</span>;
+  const seconds = findLine(plan, 'estimate')?.seconds;
+  if (seconds === null) return 'time unknown';
+  if (seconds !== undefined) return `about ${durationText(seconds)}`;
+  return (
+    <span class="quiet small">
+      <Spinner /> Estimating
+    </span>
+  );
+}
+
+function downloadText({ downloadBytes, stream }: RunEstimate): string {
+  if (downloadBytes === 0) return 'nothing';
+  const isRepeated = stream !== undefined && stream.downloadRatio > 1;
+  return `${bytesText(downloadBytes)}${isRepeated ? ', partly repeated to save space' : ''}`;
+}
+
+function diskText({ peers, outputBytes }: RunEstimate): string {
+  const own = peers.find(({ isLocal }) => isLocal);
+  return `${bytesText(Math.max(outputBytes, own?.diskBytes ?? 0))} while it runs`;
+}

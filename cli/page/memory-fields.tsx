@@ -1,0 +1,148 @@
+/** The computer that will run the file. It starts as this one, and the user may describe another. */
+
+import { useState } from 'preact/hooks';
+import type { MemoryOptions } from '../../proto/reports/choice-options.ts';
+import { type Computer, usableRamBytes } from '../../proto/reports/computer.ts';
+import { SettledInput } from './fields.tsx';
+import { GIB, gigabytes } from './wording.ts';
+
+export interface Target {
+  readonly ramBytes: number;
+  /** 0 without a card. */
+  readonly vramBytes: number;
+  /** Undefined for the command line's default. */
+  readonly context: number | undefined;
+}
+
+export function toTarget({ ramBytes, card }: Computer): Target {
+  return { ramBytes, vramBytes: card?.vramBytes ?? 0, context: undefined };
+}
+
+export function toMemoryOptions({ ramBytes, vramBytes, context }: Target): MemoryOptions {
+  return { fitsBytes: usableRamBytes(ramBytes), vramBytes: vramBytes || undefined, context };
+}
+
+const CONTEXTS = [2, 4, 8, 16, 32, 64, 128].map((count) => count * 1024);
+const GB_MIN = 0.01;
+const GB_MAX = 8192;
+
+interface MemoryFieldsProps {
+  readonly computer: Computer;
+  readonly target: Target;
+  /** The context of the last answer. */
+  readonly context: number;
+  readonly onEdit: () => void;
+  readonly onChange: (target: Target) => void;
+}
+
+export function MemoryFields({ computer, target, context, onEdit, onChange }: MemoryFieldsProps) {
+  const detected = toTarget(computer);
+  const isChanged =
+    target.ramBytes !== detected.ramBytes || target.vramBytes !== detected.vramBytes;
+  const tokens = target.context ?? context;
+  const contexts = [...new Set([...CONTEXTS, tokens])].sort((a, b) => a - b);
+  return (
+    <div class="memory">
+      <div class="fields">
+        <SizeField
+          label="RAM"
+          bytes={target.ramBytes}
+          onEdit={onEdit}
+          onChange={(ramBytes) => onChange({ ...target, ramBytes })}
+        />
+        <SizeField
+          label="Graphics card"
+          bytes={target.vramBytes}
+          isOptional
+          onEdit={onEdit}
+          onChange={(vramBytes) => onChange({ ...target, vramBytes })}
+        />
+        <div class="field">
+          <label for="context">Context</label>
+          <select
+            id="context"
+            value={tokens}
+            onChange={(event) => onChange({ ...target, context: +event.currentTarget.value })}
+          >
+            {contexts.map((count) => (
+              <option key={count} value={count}>
+                {count % 1024 === 0 ? `${count / 1024}k` : count} tokens
+              </option>
+            ))}
+          </select>
+        </div>
+      </div>
+      <p class="quiet small">
+        {detectedText(computer)}{' '}
+        {isChanged ? (
+          <button
+            type="button"
+            class="link"
+            onClick={() => onChange({ ...detected, context: target.context })}
+          >
+            Use these
+          </button>
+        ) : (
+          'For another computer, change them.'
+        )}
+      </p>
+    </div>
+  );
+}
+
+function detectedText({ ramBytes, card, hasUnifiedMemory }: Computer): string {
+  const ram = `Detected: ${gigabytes(ramBytes)} GB`;
+  if (hasUnifiedMemory) return `${ram} of unified memory, which the GPU shares.`;
+  if (card === undefined) return `${ram} of RAM, and no graphics card.`;
+  return `${ram} of RAM, and ${card.name} with ${gigabytes(card.vramBytes)} GB.`;
+}
+
+interface SizeFieldProps {
+  readonly label: string;
+  readonly bytes: number;
+  /** Whether an empty field stands for 0. */
+  readonly isOptional?: boolean;
+  readonly onEdit: () => void;
+  readonly onChange: (bytes: number) => void;
+}
+
+function SizeField({ label, bytes, isOptional = false, onEdit, onChange }: SizeFieldProps) {
+  const id = label.toLowerCase().replace(' ', '-');
+  const [typed, setTyped] = useState<{ text: string; bytes: number; isValid: boolean }>();
+  const current = typed?.bytes === bytes ? typed : undefined;
+  const value = current?.text ?? (bytes === 0 ? '' : String(gigabytes(bytes)));
+  const settle = (text: string): void => {
+    const size = Number(text.replace(',', '.').replace(/ *(gi?b?)?\s*$/i, ''));
+    const isValid = (size >= GB_MIN && size <= GB_MAX) || (isOptional && size === 0);
+    // The field shows a detected size rounded.
+    const next = isValid && text !== value ? Math.round(size * GIB) : bytes;
+    setTyped({ text, bytes: next, isValid });
+    onChange(next);
+  };
+  const isInvalid = current?.isValid === false;
+  return (
+    <div class="field">
+      <label for={id}>{label}</label>
+      <div class="unit">
+        <SettledInput
+          id={id}
+          value={value}
+          onEdit={onEdit}
+          onSettle={settle}
+          attributes={{
+            inputMode: 'decimal',
+            placeholder: isOptional ? 'none' : '',
+            'aria-invalid': isInvalid,
+            'aria-describedby': `${id}-unit`,
+          }}
+        />
+        <span id={`${id}-unit`}>GB</span>
+      </div>
+      {isInvalid && (
+        <p class="short small" role="alert">
+          Enter a number, such as 16.
+        </p>
+      )}
+    </div>
+  );
+}

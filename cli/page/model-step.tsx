@@ -1,0 +1,150 @@
+/** The first step: names a model, and says what it is or what keeps quantd from reading it. */
+
+import { useEffect } from 'preact/hooks';
+import type { ChoiceReport } from '../../proto/reports/choice.ts';
+import { Action } from './action.tsx';
+import { Fault } from './fault.tsx';
+import { SettledInput } from './fields.tsx';
+import { Icon, Spinner } from './icon.tsx';
+import { Picker } from './picker.tsx';
+import { TokenField } from './token-field.tsx';
+import { type Failure, listModelFacts, needsBase, needsToken } from './wording.ts';
+
+export interface ModelName {
+  readonly source: string;
+  /** Of an adapter. */
+  readonly base: string;
+}
+
+interface ModelStepProps {
+  readonly model: ModelName;
+  readonly report: ChoiceReport | undefined;
+  readonly fault: Failure | undefined;
+  readonly hasToken: boolean;
+  /** Whether nothing stands above the form. */
+  readonly isFirst: boolean;
+  readonly onEdit: () => void;
+  readonly onChange: (model: ModelName) => void;
+  readonly onRetry: () => void;
+}
+
+// A small model, which takes a few minutes on most computers.
+const EXAMPLE = 'HuggingFaceTB/SmolLM2-135M-Instruct';
+
+export function ModelStep(props: ModelStepProps) {
+  const { model, report, fault, hasToken, onEdit, onChange, onRetry } = props;
+  const { source, base } = model;
+  const setSource = (text: string): void =>
+    onChange({ source: text.trim(), base: text.trim() === source ? base : '' });
+  const retry = (): void => {
+    // The control that has the focus is about to disappear.
+    focusSource();
+    onRetry();
+  };
+  useEffect(() => {
+    if (props.isFirst) focusSource();
+  }, []);
+  return (
+    <div class="step">
+      <label for="source" class="step-title">
+        Model
+      </label>
+      <div class="field-row large">
+        <SettledInput
+          id="source"
+          value={source}
+          onEdit={onEdit}
+          onSettle={setSource}
+          attributes={{ placeholder: 'Name, address or path', 'aria-describedby': 'about-source' }}
+        />
+        <Picker purpose="source" start={isPath(source) ? source : undefined} onPick={setSource} />
+      </div>
+      <div id="about-source" class="about" role="status">
+        {!fault && (
+          <About
+            source={source}
+            report={report}
+            onExample={() => {
+              focusSource();
+              setSource(EXAMPLE);
+            }}
+          />
+        )}
+      </div>
+      {fault && (
+        <Fault fault={fault}>
+          {needsToken(fault) && <TokenField onSaved={retry} />}
+          <div class="buttons">
+            <button type="button" onClick={retry}>
+              Try again
+            </button>
+          </div>
+        </Fault>
+      )}
+      {(base !== '' || (fault && needsBase(fault))) && (
+        <BaseField base={base} onChange={(text) => onChange({ source, base: text.trim() })} />
+      )}
+      {hasToken && (
+        <div class="buttons small">
+          <span class="quiet">Your access token is kept until quantd stops.</span>
+          <Action path="token" body={{ token: null }} onAnswer={retry}>
+            Forget the token
+          </Action>
+        </div>
+      )}
+    </div>
+  );
+}
+
+const focusSource = (): void => document.getElementById('source')?.focus();
+
+const isPath = (source: string): boolean => /^([/\\~.]|[a-z]:[/\\])/i.test(source);
+
+interface AboutProps {
+  readonly source: string;
+  readonly report: ChoiceReport | undefined;
+  readonly onExample: () => void;
+}
+
+function About({ source, report, onExample }: AboutProps) {
+  if (source === '') {
+    return (
+      <p class="quiet">
+        Paste a name or an address from Hugging Face, or browse for a checkpoint, a LoRA adapter or
+        a GGUF.{' '}
+        <button type="button" class="link" onClick={onExample}>
+          Try a small example
+        </button>
+      </p>
+    );
+  }
+  if (report === undefined) {
+    return (
+      <p class="quiet">
+        <Spinner /> Reading its description. The weights are not downloaded yet.
+      </p>
+    );
+  }
+  return (
+    <p class="facts">
+      <b>
+        <Icon name="check" /> {report.model}
+      </b>
+      {listModelFacts(report).map((fact) => (
+        <span key={fact}>{fact}</span>
+      ))}
+    </p>
+  );
+}
+
+function BaseField({ base, onChange }: { base: string; onChange: (base: string) => void }) {
+  return (
+    <div class="field">
+      <label for="base">Base that the adapter was trained on</label>
+      <div class="field-row">
+        <SettledInput id="base" value={base} onSettle={onChange} />
+        <Picker purpose="source" start={isPath(base) ? base : undefined} onPick={onChange} />
+      </div>
+    </div>
+  );
+}

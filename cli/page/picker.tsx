@@ -1,0 +1,162 @@
+/** A dialog for choosing a folder or a GGUF on any drive. A browser's own picker does not reveal paths. */
+
+import { useEffect, useRef, useState } from 'preact/hooks';
+import type { FolderEntry, FolderListing } from '../../proto/page/answers.ts';
+import { Fault } from './fault.tsx';
+import { Icon } from './icon.tsx';
+import { post } from './requests.tsx';
+import type { Failure } from './wording.ts';
+
+interface PickerProps {
+  /** A source may also be a GGUF. */
+  readonly purpose: 'source' | 'output';
+  readonly start: string | undefined;
+  readonly onPick: (path: string) => void;
+}
+
+const TEXTS = {
+  source: { button: 'Browse…', title: 'Choose a checkpoint, an adapter or a GGUF' },
+  output: { button: 'Change…', title: 'Choose where to save the file' },
+} as const;
+
+export function Picker(props: PickerProps) {
+  const [isOpen, setOpen] = useState(false);
+  return (
+    <>
+      <button type="button" aria-haspopup="dialog" onClick={() => setOpen(true)}>
+        <Icon name="folder" />
+        {TEXTS[props.purpose].button}
+      </button>
+      {isOpen && <PickerDialog {...props} onClose={() => setOpen(false)} />}
+    </>
+  );
+}
+
+function useListing(start: string | undefined) {
+  const [listing, setListing] = useState<FolderListing>();
+  const [fault, setFault] = useState<Failure>();
+  const lastRequest = useRef(0);
+  const open = async (path: string | undefined): Promise<void> => {
+    const request = ++lastRequest.current;
+    const answer = await post<FolderListing>('folder', { path: path || undefined });
+    if (request !== lastRequest.current) return;
+    setFault(answer.fault);
+    if (answer.value) setListing(answer.value);
+  };
+  useEffect(() => void open(start), []);
+  return { listing, fault, open: (path: string | undefined) => void open(path) };
+}
+
+function PickerDialog({ purpose, start, onPick, onClose }: PickerProps & { onClose: () => void }) {
+  const dialog = useRef<HTMLDialogElement>(null);
+  const { listing, fault, open } = useListing(start);
+  useEffect(() => dialog.current?.showModal(), []);
+  // Closing returns the focus to the button that has opened it.
+  const close = (): void => dialog.current?.close();
+  const pick = (path: string): void => {
+    close();
+    onPick(path);
+  };
+  const enter = ({ kind, path }: FolderEntry): void => {
+    if (purpose === 'source' && kind === 'gguf') pick(path);
+    else open(path);
+  };
+  return (
+    <dialog ref={dialog} aria-labelledby="picker" onClose={onClose}>
+      <h2 id="picker">{TEXTS[purpose].title}</h2>
+      <Location listing={listing} onOpen={open} />
+      {fault && <Fault fault={fault} />}
+      <div class="browser">
+        <ul class="places" aria-label="Drives">
+          {listing?.places.map(({ name, path }) => (
+            <li key={path}>
+              <button type="button" class="plain" onClick={() => open(path)}>
+                <Icon name="drive" />
+                {name}
+              </button>
+            </li>
+          ))}
+        </ul>
+        <Entries listing={listing} hasFiles={purpose === 'source'} onEnter={enter} />
+      </div>
+      <div class="buttons end">
+        <button type="button" onClick={close}>
+          Cancel
+        </button>
+        <button type="button" class="main" onClick={() => listing && pick(listing.path)}>
+          Use this folder
+        </button>
+      </div>
+    </dialog>
+  );
+}
+
+interface LocationProps {
+  readonly listing: FolderListing | undefined;
+  readonly onOpen: (path: string | undefined) => void;
+}
+
+function Location({ listing, onOpen }: LocationProps) {
+  const [text, setText] = useState('');
+  useEffect(() => setText(listing?.path ?? ''), [listing]);
+  return (
+    <div class="field-row">
+      <button
+        type="button"
+        aria-label="Up one folder"
+        aria-disabled={listing?.parent === undefined}
+        onClick={() => listing?.parent !== undefined && onOpen(listing.parent)}
+      >
+        <Icon name="up" />
+      </button>
+      <input
+        aria-label="Location"
+        spellcheck={false}
+        value={text}
+        onInput={(event) => setText(event.currentTarget.value)}
+        onKeyDown={(event) => event.key === 'Enter' && onOpen(text)}
+      />
+    </div>
+  );
+}
+
+interface EntriesProps {
+  readonly listing: FolderListing | undefined;
+  readonly hasFiles: boolean;
+  readonly onEnter: (entry: FolderEntry) => void;
+}
+
+function Entries({ listing, hasFiles, onEnter }: EntriesProps) {
+  const list = useRef<HTMLUListElement>(null);
+  const entries = listing?.entries.filter(({ kind }) => hasFiles || kind !== 'gguf') ?? [];
+  const enter = (entry: FolderEntry): void => {
+    // The button disappears with its folder, and would take the keyboard's focus with it.
+    list.current?.focus();
+    list.current?.scrollTo(0, 0);
+    onEnter(entry);
+  };
+  return (
+    <ul ref={list} class="entries" aria-label="Contents" tabIndex={-1}>
+      {listing?.kind === 'model' && hasFiles && (
+        <li class="found">
+          <Icon name="check" /> This folder has a checkpoint or an adapter.
+        </li>
+      )}
+      {entries.map((entry) => (
+        <li key={entry.path}>
+          <button type="button" class="plain" onClick={() => enter(entry)}>
+            <Icon name={entry.kind === 'gguf' ? 'file' : 'folder'} />
+            <span>{entry.name}</span>
+            {hasFiles && entry.kind === 'model' && <span class="badge">model</span>}
+          </button>
+        </li>
+      ))}
+      {listing?.kind === 'folder' && entries.length === 0 && (
+        <li class="quiet">{hasFiles ? 'No folders or GGUFs here.' : 'No folders here.'}</li>
+      )}
+      {listing && listing.omitted > 0 && (
+        <li class="quiet">{listing.omitted} more are not listed: type the path above.</li>
+      )}
+    </ul>
+  );
+}

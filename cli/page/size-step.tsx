@@ -1,0 +1,140 @@
+/** The second step: shows what fits the computer, and which size `quantd choose` recommends. */
+
+import type { ComponentChildren } from 'preact';
+import {
+  type ChoiceReport,
+  listDistinctTypes,
+  type TypeChoice,
+} from '../../proto/reports/choice.ts';
+import { bytesText } from '../format.ts';
+import { Icon } from './icon.tsx';
+import type { Target } from './memory-fields.tsx';
+import { SizeChart } from './size-chart.tsx';
+import { placementText, qualityText, toSentence } from './wording.ts';
+
+interface SizeStepProps {
+  readonly report: ChoiceReport;
+  /** The computer that the report is for. */
+  readonly target: Target;
+  readonly selected: TypeChoice | undefined;
+  readonly isOutdated: boolean;
+  readonly onSelect: (type: string) => void;
+  /** The fields for the memory. */
+  readonly children: ComponentChildren;
+}
+
+export function findRecommended({ recommended, best }: ChoiceReport): TypeChoice | undefined {
+  return recommended ?? best;
+}
+
+export function SizeStep(props: SizeStepProps) {
+  const { report, target, selected, isOutdated, onSelect, children } = props;
+  const types = listDistinctTypes(report).toSorted((a, b) => a.bytes - b.bytes);
+  const recommended = findRecommended(report)?.ftype;
+  // The others name options, for which this step has fields.
+  const notices = report.notices.filter((text) => !/--(vram|fits)|is VRAM/.test(text));
+  return (
+    <div class="step">
+      <h3 class="step-title">What fits your computer</h3>
+      <div class="sizes" aria-busy={isOutdated}>
+        <div class="side">
+          {children}
+          <div class="answer" role="status">
+            {selected ? <Selection report={report} type={selected} /> : <NoFit report={report} />}
+          </div>
+        </div>
+        <figure class="answer">
+          <SizeChart {...{ report, target, types, selected, onSelect }} />
+          <figcaption>
+            These errors are typical. They were measured on {report.typical[0]?.model}, not on this
+            model.{!report.isCalibrated && ' quantd cannot calibrate it, so expect more.'}
+          </figcaption>
+        </figure>
+        <fieldset class="types answer">
+          <legend class="unseen">File size</legend>
+          {types.map((type) => (
+            <label key={type.ftype} class={type.fits ? undefined : 'over'}>
+              <input
+                type="radio"
+                name="type"
+                class="unseen"
+                checked={type === selected}
+                onChange={() => onSelect(type.ftype)}
+              />
+              <b>{bytesText(type.bytes)}</b>
+              <span>
+                {type.ftype === recommended && <Icon name="check" />}
+                {type.ftype}
+              </span>
+              <span class="unseen">
+                {qualityText(report, type)}
+                {type.ftype === recommended && ', recommended'}
+                {!type.fits && ', does not fit'}
+              </span>
+            </label>
+          ))}
+        </fieldset>
+      </div>
+      {notices.length > 0 && (
+        <details class="notices">
+          <summary>Technical notes</summary>
+          <ul>
+            {notices.map((text) => (
+              <li key={text}>{toSentence(text)}</li>
+            ))}
+          </ul>
+        </details>
+      )}
+    </div>
+  );
+}
+
+function Selection({ report, type }: { report: ChoiceReport; type: TypeChoice }) {
+  const recommended = findRecommended(report);
+  const isRecommended = type.ftype === recommended?.ftype;
+  const quality = qualityText(report, type);
+  const [mood, label] = isRecommended
+    ? [/^(Weak|Poor)/.test(quality) ? 'weak' : 'good', 'Recommended']
+    : type.fits
+      ? ['', 'Your choice']
+      : ['bad', 'Too large for this computer'];
+  return (
+    <div class={`verdict ${mood}`}>
+      <p class="eyebrow">{label}</p>
+      <p class="figure">A file of {bytesText(type.bytes)}</p>
+      <p>
+        <b>{quality}.</b> {placementText(report, type)}{' '}
+        {isRecommended ? reasonText(report, type) : speedText(type, recommended)}
+      </p>
+    </div>
+  );
+}
+
+function reasonText({ best, types }: ChoiceReport, type: TypeChoice): string {
+  if (type.ftype === types[0]?.ftype) return '';
+  return type.ftype === best?.ftype
+    ? 'No better one fits.'
+    : 'Larger files fit too, but run slower.';
+}
+
+function speedText(type: TypeChoice, recommended: TypeChoice | undefined): string {
+  if (!type.fits || !type.relativeSpeed || !recommended?.relativeSpeed) return '';
+  const ratio = (type.relativeSpeed / recommended.relativeSpeed).toFixed(1);
+  return `It should run at about ${ratio} times the speed of the recommended file.`;
+}
+
+function NoFit({ report }: { report: ChoiceReport }) {
+  const [smallest] = report.types.toSorted((a, b) => a.bytes - b.bytes);
+  const fitsShorter = report.notices.some((text) => text.includes('--fits-ctx'));
+  return (
+    <div class="verdict bad">
+      <p class="eyebrow">Nothing fits</p>
+      <p class="figure">Too little memory</p>
+      <p>
+        {smallest && placementText(report, smallest).replace(/^It/, 'Even the smallest file')}{' '}
+        {fitsShorter ? 'It fits with a context of 2k tokens. Otherwise, take' : 'Take'} a smaller
+        model, or enter the sizes of a larger computer.
+      </p>
+    </div>
+  );
+}

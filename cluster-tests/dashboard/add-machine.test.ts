@@ -1,0 +1,101 @@
+/**
+ * Goal: the page lets a machine join although `quantd up` was never typed, and opens a port only after asking.
+ * Method: two hosts in network namespaces. Chromium reaches the page through a relay on the same port of loopback.
+ *
+ * @module-tag long
+ */
+
+import { execFile } from 'node:child_process';
+import { once } from 'node:events';
+import { connect, createServer } from 'node:net';
+import { join } from 'node:path';
+import { pipeline } from 'node:stream';
+import { promisify } from 'node:util';
+import { expect, onTestFinished, test } from 'vitest';
+import { findDaemon } from '../../cli/client/daemon.ts';
+import { launcher } from '../support/built.ts';
+import { endDaemons, openPorts, startDaemon } from '../support/cluster.ts';
+import { type Host, makeNetwork, whyNoNamespaces } from '../support/network/namespaces.ts';
+import { requireOrSkip } from '../support/privileges.ts';
+import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
+import { launch, look, openAddress, press, sees, whyNoBrowser } from './browser.ts';
+import { CHECKPOINT, readLine } from './desk.ts';
+
+const INNER_RELAY = `net.createServer((client) => {
+  stream.pipeline(client, net.connect(process.argv[2], '127.0.0.1'), client, () => {});
+}).listen(process.argv[1], () => console.log('ready'))`;
+
+/** Runs `quantd dashboard` on the host, and makes its address work here. */
+async function serveDashboard(host: Host, data: string): Promise<string> {
+  const [program = '', ...args] = [...host.prefix, process.execPath, launcher];
+  const { stdout } = await promisify(execFile)(program, [
+    ...args,
+    'dashboard',
+    '--json',
+    '--data',
+    data,
+  ]);
+  const url = new URL(JSON.parse(stdout).url);
+  const socket = `${data}.sock`;
+  const inner = host.spawn(process.execPath, ['-e', INNER_RELAY, socket, url.port], {
+    stdio: 'pipe',
+  });
+  await once(inner.stdout ?? expect.unreachable(), 'data');
+  const relay = createServer((client) =>
+    pipeline(client, connect(socket), client, () => undefined),
+  );
+  await once(relay.listen(Number(url.port), '127.0.0.1'), 'listening');
+  onTestFinished(() => void relay.close());
+  return url.href;
+}
+
+test.skipIf(requireOrSkip('adding a machine in a browser', whyNoBrowser ?? whyNoNamespaces()))(
+  'asks before it opens a port, shows the line that joins, and closes the port again',
+  async () => {
+    const [scratch, network, browser] = await Promise.all([
+      makeScratch('lan'),
+      makeNetwork(2),
+      launch(),
+    ]);
+    onTestFinished(async () => {
+      await browser.close();
+      await endDaemons();
+      await network.remove();
+      await scratch.remove();
+    });
+    const [desk = expect.unreachable(), other = expect.unreachable()] = network.hosts;
+    const data = join(scratch.path, 'desk');
+    const listLanPorts = async (): Promise<string[]> => {
+      const { status = expect.unreachable() } = (await findDaemon(data)) ?? {};
+      return openPorts(status.pid).filter((port) => !port.includes('127.0.0.1'));
+    };
+    const { page, complaints } = await openAddress(browser, await serveDashboard(desk, data));
+    await press(page, 'Add a machine');
+    await sees(page, 'This opens a port on your home network.');
+    await look(page, 'consent');
+    await press(page, 'Not now');
+    expect(await listLanPorts()).toEqual([]);
+
+    await press(page, 'Add a machine');
+    await press(page, 'Open the port');
+    const line = await readLine(page, 'If quantd is installed there');
+    expect(await listLanPorts()).not.toEqual([]);
+    await look(page, 'lan-invite');
+
+    // Other commands use this daemon, and do not replace it.
+    await mustRunQuantd(['choose', CHECKPOINT, '--no-times'], { data });
+    await mustRunQuantd(['invites'], { data });
+    const [, input] = /^echo (qd1\S+) \| quantd join -$/.exec(line) ?? [];
+    await startDaemon(['join', '-', '--name', 'laptop', '--threads', '1'], {
+      data: join(scratch.path, 'laptop'),
+      prefix: other.prefix,
+      input: `${input}\n`,
+    });
+    await page.getByRole('listitem', { name: 'laptop' }).waitFor();
+
+    await press(page, 'Close the port');
+    await page.getByRole('listitem', { name: 'laptop' }).waitFor({ state: 'detached' });
+    expect(await listLanPorts()).toEqual([]);
+    expect(complaints).toEqual([]);
+  },
+);

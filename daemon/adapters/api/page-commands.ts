@@ -1,0 +1,145 @@
+/**
+ * Runs the command line for the dashboard, so that the page has no defaults or advice of its own.
+ *
+ *   arguments ──▶ node cli.mjs … --json ──▶ its lines, until it exits or nobody wants them
+ */
+
+import { type ChildProcess, spawn } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { homedir } from 'node:os';
+import { resolve } from 'node:path';
+import { createInterface } from 'node:readline';
+import { FaultError } from '../../../proto/fault.ts';
+import { KEEP_DAEMON_VARIABLE } from '../../../proto/page/commands.ts';
+import type { PageEnvironment } from '../../../proto/page/requests.ts';
+import { accessOfEnvironment } from '../../../proto/requests/hub-access.ts';
+import type { HubAccess } from '../../../proto/requests/requests.ts';
+import { system } from '../system/system.ts';
+import { apiFaults } from './api-faults.ts';
+
+// A page needs two at a time, and one more for each import.
+const CHILDREN_MAX = 6;
+const ERRORS_LENGTH_MAX = 2000;
+// An import needs a moment to remove what it has copied.
+const EXIT_MS_MAX = 10_000;
+
+export class PageCommands {
+  readonly #script: string;
+  readonly #dataDirectory: string;
+  readonly #children = new Set<ChildProcess>();
+  /** From the last `quantd dashboard`. */
+  environment: PageEnvironment | undefined;
+  /** The hub token that the user has entered. It reaches commands only through their environment. */
+  token: string | undefined;
+
+  /** @param script the bundle of the command line */
+  constructor(script: string, dataDirectory: string) {
+    this.#script = script;
+    this.#dataDirectory = dataDirectory;
+  }
+
+  /** The secrets that the record of a failed or cancelled run no longer has, and the hub that they are for. */
+  get hubSecrets(): HubAccess {
+    const variables = this.#variables();
+    const token = (variables['HF_TOKEN'] || variables['HUGGING_FACE_HUB_TOKEN'])?.trim();
+    const login = variables['HF_TOKEN_PATH'] || undefined;
+    const { proxy, certificates } = accessOfEnvironment(variables);
+    return {
+      url: variables['HF_ENDPOINT'] || undefined,
+      proxy,
+      certificates,
+      ...(token ? { token } : { login }),
+    };
+  }
+
+  /** An absolute path for one that the user has typed. No shell has expanded `~`. */
+  resolvePath(text: string): string {
+    const expanded = text.replace(/^~(?=[/\\]|$)/, () => homedir());
+    return system.toPortablePath(resolve(this.#directory(), expanded));
+  }
+
+  /** A path becomes absolute, so that the shown command works in any folder. A name on a hub stays as it is. */
+  resolveSource(text: string): string {
+    if (existsSync(this.resolvePath(text))) return this.resolvePath(text);
+    // "Copy as path" in Windows adds quotes.
+    const bare = text.trim().replace(/^"(.+)"$/, '$1');
+    const path = this.resolvePath(bare);
+    return bare.startsWith('~') || existsSync(path) ? path : bare;
+  }
+
+  /**
+   * The JSON lines of a command. It is ended when `signal` aborts.
+   * @throws FaultError if too many are running, or if it fails without printing a line
+   */
+  async *run(args: readonly string[], signal: AbortSignal): AsyncGenerator<string> {
+    if (signal.aborted) return;
+    if (this.#children.size >= CHILDREN_MAX) throw new FaultError(apiFaults.pageBusy);
+    const child = spawn(process.execPath, [this.#script, ...args], {
+      cwd: this.#directory(),
+      env: { ...this.#variables(), [KEEP_DAEMON_VARIABLE]: '1' },
+      stdio: ['ignore', 'pipe', 'pipe'],
+      windowsHide: true,
+    });
+    let errors = '';
+    child.stderr.setEncoding('utf8').on('data', (text: string) => {
+      errors = (errors + text).slice(-ERRORS_LENGTH_MAX);
+    });
+    child.on('error', (error) => {
+      errors += error.message;
+    });
+    this.#children.add(child);
+    const exited = new Promise<number | null>((done) => child.once('close', done));
+    void exited.then(() => this.#children.delete(child));
+    const end = (): void => endChild(child);
+    signal.addEventListener('abort', end);
+    try {
+      let hasAnswered = false;
+      for await (const line of createInterface({ input: child.stdout })) {
+        hasAnswered = true;
+        yield line;
+      }
+      if ((await exited) !== 0 && !hasAnswered && !signal.aborted)
+        throw new FaultError(apiFaults.unexpected, { why: errors.trim() });
+    } finally {
+      signal.removeEventListener('abort', end);
+      end();
+    }
+  }
+
+  /** Starts the one command that replaces this daemon, and therefore has to outlive it. */
+  restartDaemon(isOpenToLan: boolean): void {
+    const args = ['dashboard', isOpenToLan ? '--lan' : '--no-lan', '--json'];
+    // Without the entered token, which the next daemon could never forget.
+    const env = this.#inheritedVariables();
+    const options = { cwd: this.#directory(), env, windowsHide: true };
+    spawn(process.execPath, [this.#script, ...args], {
+      ...options,
+      stdio: 'ignore',
+      detached: true,
+    })
+      .once('error', () => undefined)
+      .unref();
+  }
+
+  close(): void {
+    for (const child of this.#children) endChild(child);
+  }
+
+  #inheritedVariables(): NodeJS.ProcessEnv {
+    return { ...process.env, ...this.environment?.variables, QUANTD_DATA: this.#dataDirectory };
+  }
+
+  #variables(): NodeJS.ProcessEnv {
+    return { ...this.#inheritedVariables(), ...(this.token && { HF_TOKEN: this.token }) };
+  }
+
+  #directory(): string {
+    const candidates = [this.environment?.directory, homedir()];
+    return candidates.find((path) => path !== undefined && existsSync(path)) ?? this.#dataDirectory;
+  }
+}
+
+/** Has no effect on a child that has exited. */
+function endChild(child: ChildProcess): void {
+  if (child.kill()) setTimeout(() => child.kill('SIGKILL'), EXIT_MS_MAX).unref();
+}

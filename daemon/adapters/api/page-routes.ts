@@ -1,0 +1,220 @@
+/**
+ * All that the dashboard can do. page-server.ts has checked the token before a request gets here.
+ *
+ *   a body of proto/page/requests.ts ──▶ a command (page-commands.ts), or one request to the local API
+ *
+ * No route forwards a path of the local API or free arguments: those could overwrite files or run a shell.
+ */
+
+import { existsSync } from 'node:fs';
+import { homedir, networkInterfaces } from 'node:os';
+import { join } from 'node:path';
+import { type Context, Hono } from 'hono';
+import { bodyLimit } from 'hono/body-limit';
+import { stream } from 'hono/streaming';
+import type { RunEvent, Status } from '../../../proto/events/events.ts';
+import { FaultError } from '../../../proto/fault.ts';
+import type {
+  ExistingFile,
+  PageSetup,
+  ResolvedFolder,
+  ResolvedModel,
+  RunResult,
+} from '../../../proto/page/answers.ts';
+import {
+  chooseCommand,
+  importCommand,
+  LAN_MANNER,
+  processArguments,
+  quantizeCommand,
+} from '../../../proto/page/commands.ts';
+import {
+  type PageChoice,
+  type PageJob,
+  pageChoice,
+  pageFolder,
+  pageImport,
+  pageJob,
+  pageLan,
+  pageToken,
+} from '../../../proto/page/requests.ts';
+import type { Computer } from '../../../proto/reports/computer.ts';
+import type { DurableFiles } from '../../ports/index.ts';
+import { chooseMulticastAddress } from '../system/lan-interfaces.ts';
+import { apiFaults, messageOf, parseBody } from './api-faults.ts';
+import { listFolder } from './list-folder.ts';
+import type { PageCommands } from './page-commands.ts';
+
+/** Sends a request to the local API. */
+export type Ask = (path: string, init?: RequestInit) => Response | Promise<Response>;
+
+export interface PageParts {
+  readonly ask: Ask;
+  readonly commands: PageCommands;
+  /** The files of the data directory. */
+  readonly files: DurableFiles;
+}
+
+// Enough for three paths of the greatest length.
+const BODY_BYTES_MAX = 64 * 1024;
+/** In the data directory: the folder of the last run that the page has started. */
+const FOLDER_FILE = 'output-folder';
+/** In the home folder. */
+const DEFAULT_FOLDER = 'quantd-models';
+const INVITE = { uses: 1, ttlSeconds: 86_400, role: 'worker' };
+
+export function pageRoutes(parts: PageParts): Hono {
+  const app = new Hono();
+  app.onError((error, context) => context.json(messageOf(error), 400));
+  app.use(
+    bodyLimit({
+      maxSize: BODY_BYTES_MAX,
+      onError: () => {
+        throw new FaultError(apiFaults.overLimit, { why: `at most ${BODY_BYTES_MAX} bytes` });
+      },
+    }),
+  );
+  addSetupRoutes(app, parts);
+  addCommandRoutes(app, parts);
+  addDaemonRoutes(app, parts);
+  return app;
+}
+
+function addSetupRoutes(app: Hono, { ask, commands, files }: PageParts): void {
+  app.get('/setup', async (context) => {
+    const folder = Buffer.from((await files.read(FOLDER_FILE)) ?? []).toString();
+    return context.json({
+      computer: await readJson<Computer>(ask, '/v1/computer'),
+      folder: commands.resolvePath(folder || join(homedir(), DEFAULT_FOLDER)),
+      hasToken: commands.token !== undefined,
+      lan: await readLanState(ask),
+    } satisfies PageSetup);
+  });
+  app.post('/folder', async (context) => {
+    const { path = '~' } = await parseBody(pageFolder, context);
+    return context.json(await listFolder(commands.resolvePath(path)));
+  });
+  app.post('/token', async (context) => {
+    commands.token = (await parseBody(pageToken, context)).token ?? undefined;
+    return context.json({});
+  });
+  app.post('/lan', async (context) => {
+    const { isOpen } = await parseBody(pageLan, context);
+    const state = await readLanState(ask);
+    if (state === 'fixed') throw new FaultError(apiFaults.fixedPort);
+    if (isOpen && chooseMulticastAddress(networkInterfaces()) === undefined)
+      throw new FaultError(apiFaults.noHomeNetwork);
+    if (isOpen !== (state === 'open')) commands.restartDaemon(isOpen);
+    return context.json({});
+  });
+}
+
+function addCommandRoutes(app: Hono, { ask, commands, files }: PageParts): void {
+  const resolveModel = ({ source, base }: PageChoice | PageJob) => ({
+    source: commands.resolveSource(source),
+    base: base && commands.resolveSource(base),
+  });
+  const readJob = async (context: Context): Promise<PageJob> => {
+    const job = await parseBody(pageJob, context);
+    return { ...job, ...resolveModel(job), folder: commands.resolvePath(job.folder) };
+  };
+  // A command ends when the page no longer listens.
+  const run = ({ req }: Context, args: readonly string[]) => commands.run(args, req.raw.signal);
+  app.post('/choose', async (context) => {
+    const request = await parseBody(pageChoice, context);
+    const model = resolveModel(request);
+    const args = processArguments(chooseCommand({ ...request, ...model }));
+    return streamLines(context, run(context, args), { type: 'resolved', ...model });
+  });
+  app.post('/plan', async (context) => {
+    const job = await readJob(context);
+    const lines = run(context, processArguments(quantizeCommand(job), '--dry-run'));
+    const path = job.folder;
+    return streamLines(context, withExistingFiles(lines, path), { type: 'folder', path });
+  });
+  app.post('/start', async (context) => {
+    const job = await readJob(context);
+    // If the disk is full, the run reports that.
+    await files.write(FOLDER_FILE, Buffer.from(job.folder)).catch(() => undefined);
+    const args = processArguments(quantizeCommand(job), '--detach');
+    // The user may close the page as soon as they have pressed the button.
+    const lines = [];
+    for await (const line of commands.run(args, new AbortController().signal)) lines.push(line);
+    return context.body(`${lines.join('\n')}\n`, 200, NDJSON);
+  });
+  app.post('/import', async (context) => {
+    const request = await parseBody(pageImport, context);
+    const results = await readJson<RunResult[]>(ask, '/v1/results');
+    const result = results.find((each) => each.run === request.run);
+    if (result === undefined) throw new FaultError(apiFaults.noResult);
+    return streamLines(
+      context,
+      run(context, processArguments(importCommand(request, result.path))),
+    );
+  });
+}
+
+function addDaemonRoutes(app: Hono, { ask, commands }: PageParts): void {
+  const act = (path: string, to: (which: string) => [string, string, object?]): void => {
+    app.post(path, async (context) => {
+      const [method, target, body] = to(context.req.param('which') ?? '');
+      const answer = await ask(target, { method, body: JSON.stringify(body) });
+      const json = { 'content-type': 'application/json' };
+      return context.body((await answer.text()) || '{}', answer.ok ? 200 : 400, json);
+    });
+  };
+  act('/cancel/:which{[0-9]+}', (run) => ['DELETE', `/v1/runs/${run}`]);
+  act('/continue/:which{[0-9]+}', (run) => [
+    'POST',
+    `/v1/runs/${run}/continue`,
+    commands.hubSecrets,
+  ]);
+  act('/approve/:which', (which) => ['POST', '/v1/cluster/approve', { which }]);
+  act('/invite', () => ['POST', '/v1/cluster/invites', INVITE]);
+  act('/leave', () => ['POST', '/v1/cluster/leave', { end: false, afterTask: true }]);
+  app.get('/results', async (context) => context.json(await readJson(ask, '/v1/results')));
+}
+
+async function readJson<Answer extends object>(ask: Ask, path: string): Promise<Answer> {
+  const answer = await ask(path);
+  if (!answer.ok) throw new FaultError(apiFaults.unexpected, { why: await answer.text() });
+  return (await answer.json()) as Answer;
+}
+
+async function readLanState(ask: Ask): Promise<PageSetup['lan']> {
+  const { manner } = await readJson<Status>(ask, '/v1/status');
+  if (manner === undefined) return 'fixed';
+  return manner === LAN_MANNER ? 'open' : 'closed';
+}
+
+const NDJSON = { 'content-type': 'application/x-ndjson' };
+
+async function* withExistingFiles(
+  lines: AsyncIterable<string>,
+  folder: string,
+): AsyncGenerator<string> {
+  for await (const line of lines) {
+    yield line;
+    const event = JSON.parse(line) as RunEvent;
+    for (const { file } of event.type === 'plan' ? event.outputs : []) {
+      if (existsSync(join(folder, file)))
+        yield JSON.stringify({ type: 'exists', file } satisfies ExistingFile);
+    }
+  }
+}
+
+function streamLines(
+  context: Context,
+  lines: AsyncIterable<string>,
+  first?: ResolvedModel | ResolvedFolder,
+): Response {
+  context.header('content-type', NDJSON['content-type']);
+  return stream(context, async (answer) => {
+    try {
+      if (first !== undefined) await answer.writeln(JSON.stringify(first));
+      for await (const line of lines) await answer.writeln(line);
+    } catch (error) {
+      await answer.writeln(JSON.stringify({ type: 'fault', ...messageOf(error) }));
+    }
+  });
+}

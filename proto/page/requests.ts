@@ -1,0 +1,76 @@
+/**
+ * All that the dashboard may ask for. Its server turns these into arguments, and accepts no others.
+ *
+ *   page ──▶ these schemas ──▶ commands.ts ──▶ the command line, with --json
+ */
+
+import * as z from 'zod';
+
+// Longer than any path or address. No argument of a process can contain NUL.
+const text = z
+  .string()
+  .min(1)
+  .max(4096)
+  .refine((value) => !value.includes('\0'), 'it contains a NUL character');
+// From the smallest size that the options can express, up to 16 TiB.
+const bytes = z
+  .number()
+  .int()
+  .min(2 ** 20)
+  .max(2 ** 44);
+const run = z.number().int().min(1);
+
+const model = z.strictObject({ source: text, base: text.optional() });
+const memory = z.strictObject({
+  vramBytes: bytes.optional(),
+  fitsBytes: bytes.optional(),
+  context: z.number().int().min(1).max(1e8).optional(),
+});
+
+export const pageChoice = model.extend({ memory });
+
+export const pageJob = model.extend({
+  output: memory.extend({
+    type: z
+      .string()
+      .regex(/^[A-Z][A-Z0-9_]{1,15}$/)
+      .optional(),
+    chunks: z.number().int().min(1).max(1000).optional(),
+    best: z.literal(true).optional(),
+  }),
+  folder: text,
+});
+
+/** A file is named by its run, so that the page cannot send any other file to a server. */
+export const pageImport = z.discriminatedUnion('program', [
+  z.strictObject({ run, program: z.literal('ollama'), name: text }),
+  z.strictObject({ run, program: z.literal('lm-studio') }),
+]);
+
+export const pageFolder = z.strictObject({ path: text.optional() });
+
+/** null forgets the token. */
+export const pageToken = z.strictObject({
+  token: z
+    .string()
+    .regex(/^[!-~]{1,512}$/, 'a token is one word of letters and digits')
+    .nullable(),
+});
+
+export const pageLan = z.strictObject({ isOpen: z.boolean() });
+
+/** The variables that a service lacks, and that the page's commands need. */
+export const PAGE_VARIABLES =
+  /^(HF_\w+|HUGGING_?FACE_\w+|TRANSFORMERS_OFFLINE|(https?|no|all)_proxy|OLLAMA_HOST|XDG_CACHE_HOME|SSL_CERT_(FILE|DIR)|\w+_CA_BUNDLE|NODE_EXTRA_CA_CERTS|WSL_\w+|QUANTD_SCORE_CHUNKS)$/i;
+
+/** What `quantd dashboard` hands to the daemon. The page cannot send it. */
+export const pageEnvironment = z.strictObject({
+  variables: z.record(z.string().regex(PAGE_VARIABLES), z.string()),
+  /** Relative paths start here. */
+  directory: text,
+});
+
+export type PageChoice = z.infer<typeof pageChoice>;
+export type PageJob = z.infer<typeof pageJob>;
+export type PageImport = z.infer<typeof pageImport>;
+export type PageEnvironment = z.infer<typeof pageEnvironment>;

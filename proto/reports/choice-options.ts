@@ -1,0 +1,64 @@
+/**
+ * The options of `quantd quantize` that make a file of `quantd choose`. The terminal and the dashboard share them.
+ *
+ *   ChoiceReport + a type ──▶ quickOptions, fillingOptions, sizedOptions ──▶ OutputOptions ──▶ outputArguments
+ */
+
+import { memoryArgument } from '../requests/memory-arguments.ts';
+import type { ChoiceReport } from './choice.ts';
+
+export interface MemoryOptions {
+  readonly vramBytes?: number | undefined;
+  readonly fitsBytes?: number | undefined;
+  readonly context?: number | undefined;
+}
+
+export interface OutputOptions extends MemoryOptions {
+  readonly type?: string | undefined;
+  /** Calibrates on this many chunks of the default text. */
+  readonly chunks?: number | undefined;
+  readonly best?: true | undefined;
+}
+
+/** Q8_0 does not use an imatrix, and no mix would be better. */
+export function canImprove({ isCalibrated }: ChoiceReport, type: string): boolean {
+  return isCalibrated && type !== 'Q8_0';
+}
+
+/** A plain type. */
+export function quickOptions(report: ChoiceReport, type: string): OutputOptions {
+  return { type, chunks: canImprove(report, type) ? report.quickChunks : undefined };
+}
+
+/** The card without the RAM: beside a type, --fits would ask for a second file. */
+export function cardOptions({ gpu }: ChoiceReport, context: number | undefined): MemoryOptions {
+  return gpu === undefined ? {} : { vramBytes: gpu.vramBytes, context };
+}
+
+/** The refined mix that fills the memory. */
+export function fillingOptions(report: ChoiceReport, context: number | undefined): OutputOptions {
+  const { gpu, fitsBytes } = report;
+  const memory = gpu ? { vramBytes: gpu.vramBytes, fitsBytes: gpu.ramBytes } : { fitsBytes };
+  return { ...memory, context, best: true };
+}
+
+/** The refined mix that has the size of a type. */
+export function sizedOptions(
+  report: ChoiceReport,
+  type: string,
+  context: number | undefined,
+): OutputOptions {
+  return { type, ...cardOptions(report, context), best: true };
+}
+
+export function outputArguments(options: OutputOptions): string[] {
+  const { type, chunks, vramBytes, fitsBytes, context, best } = options;
+  return [
+    ...(type === undefined ? [] : ['--type', type]),
+    ...(chunks === undefined ? [] : ['--calibration', 'default', '--chunks', String(chunks)]),
+    ...(vramBytes === undefined ? [] : ['--vram', memoryArgument(vramBytes)]),
+    ...(fitsBytes === undefined ? [] : ['--fits', memoryArgument(fitsBytes)]),
+    ...(context === undefined ? [] : ['--fits-ctx', String(context)]),
+    ...(best ? ['--best'] : []),
+  ];
+}
