@@ -4,27 +4,28 @@
 //
 // CHECKOUT is that version's, set up. /srv has to be empty, so that no path of this machine is in the data.
 import { execFileSync, spawn } from 'node:child_process';
-import { readFileSync, statSync } from 'node:fs';
+import { mkdirSync, readFileSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import { load, root } from './load.mjs';
 
 // The head of a journal, and the record of its kernels.
 const EMPTY_JOURNAL_BYTES = 88;
+// quantd leaves 64 MiB free. The rest has space for the sums, but not for the source too.
+const POOLED_DISK = 'size=73m,mode=700';
 
 const checkout = resolve(process.argv[2] ?? '');
 const { version } = JSON.parse(readFileSync(join(checkout, 'package.json'), 'utf8'));
-const { listStreams, POOLED, STREAMED_MODEL, RECORDED_IN, streamedRepository } =
+const { listStreams, POOLED, pooledRepository, STREAMED_MODEL, RECORDED_IN, streamedRepository } =
   await load('released/streams.ts');
 const { startHub } = await load('support/hub/loopback-hub.ts');
-const hub = await startHub(streamedRepository(join(root, 'fixtures')));
+const hub = await startHub(streamedRepository(join(root, 'fixtures')), await pooledRepository());
 
 /** Yields the events of a command. @param {string} name of its data directory @param {string[]} args */
 async function* run(name, args) {
   const words = [join(checkout, 'cli/quantd'), ...args, '--data', join(RECORDED_IN, name)];
   const command = spawn(process.execPath, [...words, '--json'], {
-    // The slowest kernels, so that there is a middle to be killed in.
-    env: { ...process.env, QUANTD_ISA: 'scalar', HF_ENDPOINT: hub.url },
+    env: { ...process.env, HF_ENDPOINT: hub.url },
     stdio: ['ignore', 'pipe', 'inherit'],
   });
   for await (const line of createInterface({ input: command.stdout })) yield JSON.parse(line);
@@ -59,29 +60,41 @@ async function killHalfway(wanted) {
 
 /** No event says when the first blocks are stored, so this watches their journal. */
 async function killPooled() {
-  const { name, worker } = POOLED;
+  const { name, worker, model, options } = POOLED;
+  mkdirSync(join(RECORDED_IN, name));
+  execFileSync('mount', ['-t', 'tmpfs', '-o', POOLED_DISK, 'tmpfs', join(RECORDED_IN, name)]);
   const up = ['up', '--listen', '127.0.0.1:0', '--name', name, '--threads', '1'];
   const { invite } = (await run(name, up).next()).value;
   await run(worker, ['join', invite.token, '--name', worker, '--threads', '1']).next();
-  const journal = join(RECORDED_IN, `${name}-out/.quantd/streamed-Q2_K_MIXR.gguf.runs`);
-  const polling = setInterval(() => {
-    const bytes = statSync(journal, { throwIfNoEntry: false })?.size ?? 0;
-    if (bytes <= EMPTY_JOURNAL_BYTES) return;
+  const out = join(RECORDED_IN, `${name}-out`);
+  const args = [model, ...options, '--out', out];
+  const journal = join(out, '.quantd/pooled-Q4_0_MIXR.gguf.runs');
+  let isKilled = false;
+  const killBoth = () => {
     clearInterval(polling);
     for (const machine of [name, worker]) kill(machine);
+    isKilled = true;
+  };
+  const polling = setInterval(() => {
+    const bytes = statSync(journal, { throwIfNoEntry: false })?.size ?? 0;
+    if (bytes > EMPTY_JOURNAL_BYTES) killBoth();
   }, 1);
-  for await (const { type, text } of stream(POOLED)) {
-    if (type === 'notice') console.log(text);
-    if (type === 'done') throw new Error(`${name} was over before it was killed`);
-  }
+  let isPooled = false;
+  for await (const { type, text } of run(name, ['quantize', ...args, '--yes']))
+    isPooled ||= type === 'notice' && text.includes('spread over the cluster');
+  if (isKilled && isPooled) return;
+  if (!isKilled) killBoth();
+  throw new Error(`${name} was not killed while its worker kept the source`);
 }
 
-for (const wanted of listStreams(version)) await killHalfway(wanted);
 await killPooled();
+// The slowest kernels, so that a tiny model has a middle to be killed in.
+process.env.QUANTD_ISA = 'scalar';
+for (const wanted of listStreams(version)) await killHalfway(wanted);
 await hub.close();
 const archive = join(root, 'fixtures/released', version, 'streams.tar.gz');
 // The records of the runs name this hub's port, and the downloaded files would be most of the archive.
-const downloads = ['files', 'parts', 'segments'].map((folder) => `hub/*/*/${folder}`);
+const downloads = ['files', 'parts', 'segments'].map((folder) => `hub/*streamed/*/${folder}`);
 const omitted = ['runs', ...downloads, 'log', 'lock', 'api.sock'];
 const options = ['--create', '--gzip', '--sparse', ...omitted.map((name) => `--exclude=${name}`)];
 execFileSync('tar', [...options, '--file', archive, '-C', RECORDED_IN, '.']);

@@ -10,14 +10,23 @@ import { existsSync, mkdirSync, readFileSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { runId } from '../../daemon/core/ids/unit-id.ts';
+import { servedBytes, tensorFileBytes } from '../download/streamed.ts';
 import { sha256 } from '../simulator/sha256.ts';
 import { root } from '../support/built.ts';
 import { connectedNames, endDaemons, startDaemon, untilCluster } from '../support/cluster.ts';
 import { digestsOf } from '../support/cluster-run.ts';
 import { type LoopbackHub, startHub } from '../support/hub/loopback-hub.ts';
+import type { Repository } from '../support/hub/repository.ts';
 import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
 import { sampleCases } from '../support/soak.ts';
-import { listStreams, POOLED, RECORDED_IN, STREAMED_MODEL, streamedRepository } from './streams.ts';
+import {
+  listStreams,
+  POOLED,
+  pooledRepository,
+  RECORDED_IN,
+  STREAMED_MODEL,
+  streamedRepository,
+} from './streams.ts';
 
 // With the method that --best used.
 const VERSIONS = [
@@ -33,6 +42,7 @@ const cases = sampleCases(VERSIONS, VERSIONS.slice(-1)).flatMap((release) =>
 const repository = streamedRepository(join(root, 'fixtures'));
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let hub: LoopbackHub;
+let pooled: Repository;
 
 beforeAll(async () => {
   scratch = await makeScratch('released-streams');
@@ -41,7 +51,8 @@ beforeAll(async () => {
     mkdirSync(join(scratch.path, version));
     execFileSync('tar', ['-xzf', archive, '-C', join(scratch.path, version)]);
   }
-  hub = await startHub(repository);
+  pooled = await pooledRepository();
+  hub = await startHub(repository, pooled);
 });
 afterAll(async () => {
   await endDaemons();
@@ -49,9 +60,9 @@ afterAll(async () => {
   await scratch.remove();
 });
 
-async function quantize(name: string, options: readonly string[]) {
+async function quantize(name: string, options: readonly string[], model = STREAMED_MODEL) {
   const [data, out] = [join(scratch.path, name), join(scratch.path, `${name}-out`)];
-  const args = ['quantize', STREAMED_MODEL, '--hub-url', hub.url, '--yes', '--json', '--out', out];
+  const args = ['quantize', model, '--hub-url', hub.url, '--yes', '--json', '--out', out];
   const events = parseEvents(await mustRunQuantd([...args, ...options], { data }));
   const starts = events.filter(
     ({ stage, bytesDone }) => stage === 'stream' && bytesDone === 0,
@@ -60,10 +71,10 @@ async function quantize(name: string, options: readonly string[]) {
 }
 
 /** Renames a stream's state after the folder that it was unpacked in. */
-function moveState(folder: string, name: string): void {
+function moveState(folder: string, name: string, { name: model, commit } = repository): void {
   for (const fields of [
-    [STREAMED_MODEL, repository.commit],
-    ['samples', repository.commit],
+    [model, commit],
+    ['samples', commit],
   ]) {
     const locate = (parent: string): string => {
       const id = runId(sha256, ['stream', ...fields, join(parent, `${name}-out`)]);
@@ -88,10 +99,24 @@ test.each(cases)('a killed stream of $version resumes: $name', async (stream) =>
   else expect(resumed.units).toBeLessThan(fresh.units);
 });
 
+/** The same for the folder of the weights that the worker keeps. */
+function moveKeptWeights(folder: string): void {
+  const { name, worker, model } = POOLED;
+  const store = join(folder, name, 'hub', model.replace('/', '--'), pooled.commit);
+  const record = readFileSync(join(store, 'records', 'download'), 'latin1');
+  const [, download = ''] = /"id":"([^"]+)"/.exec(record) ?? [];
+  const locate = (parent: string): string => {
+    const fields = ['kept weights', `hf:${model}`, join(parent, `${name}-out`), download];
+    return join(folder, worker, 'leaves', runId(sha256, fields));
+  };
+  renameSync(locate(RECORDED_IN), locate(folder));
+}
+
 test('a pooled run of 0.8.0 resumes after both of its machines were killed', async () => {
-  const { name, worker, options } = POOLED;
+  const { name, worker, model, options } = POOLED;
   const folder = join(scratch.path, '0.8.0');
-  moveState(folder, name);
+  moveState(folder, name, pooled);
+  moveKeptWeights(folder);
   const start = (machine: string, ...args: string[]) =>
     startDaemon([...args, '--threads', '1'], {
       data: join(folder, machine),
@@ -101,10 +126,11 @@ test('a pooled run of 0.8.0 resumes after both of its machines were killed', asy
   const invited = await mustRunQuantd(['invite', '--json'], { data: join(folder, name) });
   await start(worker, 'join', String(parseEvents(invited).at(-1)?.['token']));
   await untilCluster(desk, (view) => connectedNames(view).includes(worker), 'connected');
-  const resumed = await quantize(`0.8.0/${name}`, options);
-  const fresh = await quantize('0.8.0/alone', [...options, '--method', '4', '--stream']);
+  const servedBefore = servedBytes(hub);
+  const resumed = await quantize(`0.8.0/${name}`, options, model);
+  expect(servedBytes(hub) - servedBefore).toBeLessThan(tensorFileBytes(pooled) / 2);
+  const fresh = await quantize('0.8.0/alone', [...options, '--method', '4', '--stream'], model);
   expect(resumed.digests).toEqual(fresh.digests);
-  expect(resumed.starts).toBeGreaterThan(0);
   expect(resumed.units).toBeLessThan(fresh.units);
 });
 

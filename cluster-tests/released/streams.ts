@@ -1,8 +1,11 @@
 /** The runs that scripts/record-streams.mjs and record-data.mjs record, and the tests here resume. */
 
 import { join } from 'node:path';
+import { generateCheckpoint } from '../support/checkpoints/generate.ts';
+import { LAYOUTS } from '../support/checkpoints/layouts.ts';
 import type { Repository } from '../support/hub/repository.ts';
 import { reshardedRepository } from '../support/hub/resharded.ts';
+import { virtualRepository } from '../support/hub/virtual-repository.ts';
 
 export const STREAMED_MODEL = 'test-org/streamed';
 /** Where the runs were recorded: a stream's state is named after the folder of its outputs. */
@@ -45,12 +48,43 @@ const STREAMS = [
   },
 ];
 
-/** A stream whose only worker keeps all layers. Both machines are killed when the first blocks are stored. */
+/** A run whose source fits only with the worker's disk. Both machines are killed when the first blocks are stored. */
 export const POOLED = {
   name: 'pooled',
   worker: 'keeper',
-  options: ['--type', 'Q2_K', '--best', '--score-chunks', '1', ...TEXT],
+  model: 'test-org/pooled',
+  options: ['--type', 'Q4_0', '--best', '--no-score', ...TEXT],
 };
+
+// The weights repeat after this many bytes, so that the worker's copy takes little space in the archive.
+const PERIOD_BYTES = 1028;
+
+export function pooledRepository(): Promise<Repository> {
+  const model = generateCheckpoint({
+    name: 'pooled',
+    seed: 8,
+    dtype: 'F32',
+    shards: 1,
+    vocabulary: 512,
+    hidden: 64,
+    layers: 'SSSSSF'.repeat(2),
+    heads: 2,
+    kvHeads: 1,
+    globalKvHeads: 1,
+    headDim: 32,
+    globalHeadDim: 64,
+    keysAreValues: true,
+    dense: 32,
+    experts: { count: 16, used: 2, width: 64, form: 'stacked' },
+  });
+  const tensors = model.tensors.map((tensor) => {
+    const period = tensor.read(0, Math.min(PERIOD_BYTES, tensor.bytes));
+    const read = (offset: number, bytes: number): Uint8Array =>
+      Uint8Array.from({ length: bytes }, (_, at) => period[(offset + at) % period.length] ?? 0);
+    return { ...tensor, read };
+  });
+  return virtualRepository(POOLED.model, { ...model, tensors }, LAYOUTS['one-file']);
+}
 
 /** Since 0.8.0 the pooled run stands for those that calibrate. */
 export function listStreams(version: string): typeof STREAMS {
