@@ -224,7 +224,7 @@ export class Service implements LocalService {
     const { dataDirectory } = this.#settings;
     const hashFile: Addon['sha256File'] = (...asked) => this.#kernels.sha256File(...asked);
     const hashing = { hashFile, digestCache: join(dataDirectory, 'source-digests.json') };
-    if (!isHubSource(source)) return openSource(source, { ...hashing, signal });
+    if (!isHubSource(source)) return openSource(source, { ...hashing, signal, notify });
     this.#log.hide(access.token);
     const directory = join(dataDirectory, 'hub');
     return openHub(source, {
@@ -355,7 +355,7 @@ export class Service implements LocalService {
     const { placements, store } = this.#ports;
     const held = openHeldData(this.#settings.dataDirectory, store);
     const awaited = this.runs.awaited.map((record) => record.request);
-    return clean(request, { held, placements, awaited });
+    return clean(request, { held, placements, awaited, records: this.runs.records });
   }
 
   status(): Status {

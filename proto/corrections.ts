@@ -7,11 +7,11 @@
  */
 
 /** The versions whose results differ from the next one's. 0.3.0 also stands for those before it. */
-export const COMPAT_VERSIONS = ['0.3.0', '0.4.0', '0.5.0', '0.6.0', '0.7.0'] as const;
+export const COMPAT_VERSIONS = ['0.3.0', '0.4.0', '0.5.0', '0.6.0', '0.7.0', '0.8.0'] as const;
 export type CompatVersion = (typeof COMPAT_VERSIONS)[number];
 
 /** The first version with today's results. With the next correction it joins the list above. */
-export const LAST_CORRECTED_VERSION = '0.8.0';
+export const LAST_CORRECTED_VERSION = '0.9.0';
 
 interface CorrectionEntry {
   /** The last version without the correction. */
@@ -129,6 +129,10 @@ const CORRECTIONS = {
   'pruned-pattern': {
     after: '0.7.0',
     change: 'keeps what each layer does when others are pruned, or refuses',
+  },
+  'unapplied-keys': {
+    after: '0.8.0',
+    change: 'refuses to run a GGUF with a key that llama.cpp applies and quantd does not',
   },
 } as const satisfies Record<string, CorrectionEntry>;
 

@@ -25,7 +25,7 @@ export const handledFaults = {
   hubOffline: {
     code: 'QD-2526',
     exit: exitCodes.input,
-    what: "HF_HUB_OFFLINE is set, and the hub's cache on this machine lacks a file",
+    what: "quantd is offline, and the hub's cache on this machine lacks a file",
     hint: 'with a connection: hf download org/name, or unset HF_HUB_OFFLINE',
   },
   badTemplate: {

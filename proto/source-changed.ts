@@ -16,6 +16,13 @@ export class SourceModified extends FaultError {
   }
 }
 
+/** The file has a new mtime but the same bytes. It may have had others while they were mapped, so the run has to resume. */
+export class SourceTouched extends FaultError {
+  constructor(file: string) {
+    super(sourceChanged, { file });
+  }
+}
+
 export function isSourceChanged(error: unknown): error is FaultError {
   return error instanceof FaultError && error.kind === sourceChanged;
 }
@@ -27,3 +34,12 @@ export const digestMismatch = {
   what: 'a downloaded file does not match the repository; it was deleted',
   hint: 'run the same command again: it downloads this file again',
 } as const satisfies FaultKind;
+
+export function differsFromEarlier(range: {
+  readonly file: string;
+  readonly offset: number;
+  readonly bytes: number;
+}): FaultError {
+  const why = `two downloads of the ${range.bytes} bytes at ${range.offset} differ`;
+  return new FaultError(digestMismatch, { file: range.file, why });
+}

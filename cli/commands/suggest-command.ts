@@ -92,6 +92,7 @@ class Words {
     if (own === undefined) return false;
     const takes = option === undefined || option.required;
     const value = inline ?? (takes && !rest[0]?.startsWith('-') ? rest.shift() : undefined);
+    if (option?.required && value === undefined) return false;
     return this.#add(own, value);
   }
 
@@ -194,11 +195,26 @@ export function suggestCommand(
   const text = errorText.includes('needs --calibration') ? ['--calibration', 'default'] : [];
   const rest = [...(isModel ? args : args.slice(1)), ...text];
   const found = new Words(command);
-  const wrong =
-    guess.startsWith('--') && !hasOtherName(errorText)
-      ? rest.findIndex((word) => errorText.includes(`'${word}'`))
-      : -1;
-  if (!found.take(rest.map((word, index) => (index === wrong ? guess : word)))) return undefined;
+  const corrected = replaceWrongOption(command, rest, guess, errorText);
+  if (corrected === undefined || !found.take(corrected)) return undefined;
   const right = found.text(errorText);
   return right === ['quantd', ...args.map(shellWord)].join(' ') ? undefined : right;
+}
+
+/** @returns undefined if the similar option needs a value, and the next word is something else, such as the source */
+function replaceWrongOption(
+  command: CommandUnknownOpts,
+  words: readonly string[],
+  guess: string,
+  errorText: string,
+): readonly string[] | undefined {
+  const wrong = words.findIndex((word) => errorText.includes(`'${word}'`));
+  if (wrong < 0 || !guess.startsWith('--') || hasOtherName(errorText)) return words;
+  const option = command.options.find(({ long }) => long === guess);
+  try {
+    if (option?.required) option.parseArg?.(words[wrong + 1] ?? '', option.defaultValue);
+    return words.with(wrong, guess);
+  } catch {
+    return undefined;
+  }
 }

@@ -163,7 +163,10 @@ export interface Plan {
   readonly machines: readonly {
     readonly name: string;
     readonly diskBytes: number;
+    /** The expected peak of its daemon. `--ram` bounds only the work, so this can be larger. */
     readonly ramBytes: number;
+    /** The least `--ram` with which it can do its part. */
+    readonly ramBytesMin: number;
   }[];
   /** Why the run does not fit; empty if it does. */
   readonly problems: readonly QuantdError[];

@@ -71,7 +71,12 @@ export function planOf(events: Events): Plan {
     files: lastEvent(events, 'plan').outputs.map(plannedFileOf),
     downloadBytes,
     seconds: seconds ?? undefined,
-    machines: peers.map(({ name, diskBytes, ramBytes }) => ({ name, diskBytes, ramBytes })),
+    machines: peers.map(({ name, diskBytes, ramBytes, ramBytesMin = ramBytes }) => ({
+      name,
+      diskBytes,
+      ramBytes,
+      ramBytesMin,
+    })),
     problems: faults.map((fault) => errorOf(fault)),
   };
 }

@@ -91,9 +91,13 @@ export function paths(text: string, before: readonly string[]): string[] {
   return existsSync(text) ? [...before, text] : list(text, before);
 }
 
-/** `PATTERN=TYPE`, separated by spaces or line ends; lines that start with # are comments. */
+/** `PATTERN=TYPE`, separated by spaces or line ends. `=` may have spaces around it, and lines that start with # are comments. */
 export function tensorTypeFile(path: string, before: readonly string[]): string[] {
-  const text = textOf(path).replace(/^#.*$/gm, '').trim();
+  const text = textOf(path)
+    .replace(/^#.*$/gm, '')
+    .replace(/[ \t]+/g, ' ')
+    .replace(/ ?= ?/g, '=')
+    .trim();
   if (text === '')
     throw new InvalidArgumentError('It must contain PATTERN=TYPE, such as ffn_down=q6_k.');
   return text.split(/\s+/).reduce((all, part) => tensorTypes(part, all), [...before]);

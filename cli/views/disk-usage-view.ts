@@ -9,7 +9,7 @@ import { bytesText, countedText, tableText } from '../format.ts';
 
 const texts: Readonly<Record<HeldItem['kind'], string>> = {
   source: 'source',
-  sums: 'progress of tune, imatrix or score',
+  sums: 'progress of unfinished runs',
   matrix: 'importance matrices and scores',
   moments: 'Gram matrices for refining',
   pieces: 'weights and activations for another machine',
@@ -24,15 +24,15 @@ const reasons: Readonly<Record<HeldItem['state'], string>> = {
 };
 
 /** What would be deleted, then what stays and why. */
-export function renderHeld({ freed, stays }: CleanReport, directory: string): string[] {
+export function renderHeld({ freed, stays, runs }: CleanReport, directory: string): string[] {
   const first =
     freed.length === 0
       ? `there is nothing to delete in ${directory}`
       : `to be freed in ${directory}: ${bytesText(bytesOf(freed))}`;
   return [
     first,
-    ...rowsOf(freed),
-    ...(stays.length === 0 ? [] : [`stays: ${bytesText(bytesOf(stays))}`, ...rowsOf(stays)]),
+    ...rowsOf(freed, runs),
+    ...(stays.length === 0 ? [] : [`stays: ${bytesText(bytesOf(stays))}`, ...rowsOf(stays, runs)]),
   ];
 }
 
@@ -41,29 +41,38 @@ export function renderFreed({ freed }: Pick<CleanReport, 'freed'>): string {
 }
 
 /** For `quantd status`: what is stored here and on other machines. */
-export function renderDisk({ freed, stays, elsewhere }: CleanReport): string[] {
+export function renderDisk({ freed, stays, elsewhere, runs }: CleanReport): string[] {
   const items = [...freed, ...stays];
   const placed = elsewhere.map(({ machine, directory, outputs }) => {
     const files = countedText(outputs, 'output');
     return `  ${machine} has ${files} for ${directory || 'this machine'}`;
   });
   const free = freed.length === 0 ? '' : ` · quantd clean frees ${bytesText(bytesOf(freed))}`;
-  return [`disk     ${bytesText(bytesOf(items))} held${free}`, ...rowsOf(items), ...placed];
+  return [`disk     ${bytesText(bytesOf(items))} held${free}`, ...rowsOf(items, runs), ...placed];
 }
 
-/** Matrices and scores are many, small and unnamed, so they share a row. */
-function withMatricesMerged(items: readonly HeldItem[]): HeldItem[] {
-  const matrices = items.filter(({ kind }) => kind === 'matrix');
-  const [latest] = matrices.toSorted((a, b) => a.idleSeconds - b.idleSeconds);
-  const merged = latest === undefined ? [] : [{ ...latest, bytes: bytesOf(matrices) }];
-  return [...items.filter(({ kind }) => kind !== 'matrix'), ...merged];
+/** Matrices and sums are many and unnamed, so each kind has one row. */
+function mergeKind(items: readonly HeldItem[], merged: HeldItem['kind']): HeldItem[] {
+  const own = items.filter(({ kind }) => kind === merged);
+  const [latest] = own.toSorted((a, b) => a.idleSeconds - b.idleSeconds);
+  const row = latest === undefined ? [] : [{ ...latest, bytes: bytesOf(own) }];
+  return [...items.filter(({ kind }) => kind !== merged), ...row];
 }
 
-function rowsOf(items: readonly HeldItem[]): string[] {
-  const sorted = withMatricesMerged(items).toSorted((a, b) => b.bytes - a.bytes);
+function describeItem(item: HeldItem, runs: CleanReport['runs'] = []): string {
+  const [first] = runs;
+  if (item.kind !== 'sums' || first === undefined)
+    return `${texts[item.kind]}${isNamed(item) ? ` ${item.name}` : ''}`;
+  if (runs.length > 1) return `progress of runs ${runs.map(({ run }) => run).join(', ')}`;
+  return `progress of run ${first.run} (${first.kind} ${first.source.split('/').at(-1)})`;
+}
+
+function rowsOf(items: readonly HeldItem[], runs: CleanReport['runs']): string[] {
+  const merged = mergeKind(mergeKind(items, 'matrix'), 'sums');
+  const sorted = merged.toSorted((a, b) => b.bytes - a.bytes);
   const rows = sorted.map((item) => [
     `  ${bytesText(item.bytes)}`,
-    `${texts[item.kind]}${isNamed(item) ? ` ${item.name}` : ''}`,
+    describeItem(item, runs),
     `${ageText(item.idleSeconds)}`,
     item.kind === 'source' && item.state === 'abandoned' ? 'cached' : reasons[item.state],
   ]);

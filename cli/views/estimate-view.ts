@@ -31,6 +31,7 @@ export function renderEstimate(estimate: RunEstimate): string[] {
     ...(estimate.stream ? wrapped(streamText(estimate.stream, bytesText), '  ') : []),
     ...renderStrategy(estimate),
     ...renderPeers(peers),
+    ...renderPeakAboveLimit(peers),
     ...weak.flatMap(({ name, why }) => wrapped(`left out: ${name}: ${why}`, '  ')),
     `time     ${seconds === null ? 'not known' : `about ${secondsText(seconds)}`}${aloneText(estimate)}`,
     ...renderStages(estimate),
@@ -98,6 +99,17 @@ function renderPeers(peers: readonly EstimatedPeer[]): string[] {
   const head = cells(['machine', 'share', 'disk/offered', 'RAM/offered', 'busy'], 'layers');
   const numbers = measures ? [1, 2, 3, 4, 5] : [1, 2, 3, 4];
   return tableText([head, ...rows], numbers);
+}
+
+function renderPeakAboveLimit(peers: readonly EstimatedPeer[]): string[] {
+  const needs = peers.flatMap(({ ramBytes, ramBytesMin = ramBytes, ramOffered }) =>
+    ramBytesMin <= ramOffered && ramOffered < ramBytes ? [ramBytesMin] : [],
+  );
+  if (needs.length === 0) return [];
+  return wrapped(
+    `the peak is above the offer, because --ram limits the buffers of the work, and not the program itself; the run fits, since the buffers can be as small as ${bytesText(Math.max(...needs))}`,
+    '  ',
+  );
 }
 
 /** What a run needs, and what the machine offers. */

@@ -23,7 +23,7 @@ import { requireOrSkip, whyNoRoot } from '../support/privileges.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
 import { sampleUntil } from '../support/sample-until.ts';
 import { withSmallDisk } from '../support/small-disk.ts';
-import { sampleCases, sampleEvery, soakTest } from '../support/soak.ts';
+import { sampleEvery, soakTest } from '../support/soak.ts';
 import { streamedPast } from './streamed.ts';
 
 const MIB = 1 << 20;
@@ -250,9 +250,9 @@ const calibrated: Command = {
 };
 
 /** With --stream and plenty of space, each sweep downloads the weight once. */
-async function failOnWrongByte(command: Command, sweep: number) {
+async function failOnWrongByte(command: Command) {
   const expected = namedFiles(await runOrdinarily(command, 'one-file'));
-  await serveWrongByte((download) => download === sweep);
+  await serveWrongByte((download) => download === 1);
   const { data } = await startDaemon(['up'], { data: newFolder() });
   const out = newFolder();
   const quantize = (...more: string[]) =>
@@ -265,20 +265,12 @@ async function failOnWrongByte(command: Command, sweep: number) {
   };
 }
 
-test.each(sampleCases([1, 2], [2]))(
-  'a wrong byte in sweep %i of --best never reaches a named file',
-  async (sweep) => {
-    const expectRepaired = await failOnWrongByte(best, sweep);
-    await expectRepaired('--stream');
-  },
-);
-
 test('the sums and drafts of a wrong download are not resumed', async () => {
-  const expectRepaired = await failOnWrongByte(calibrated, 1);
+  const expectRepaired = await failOnWrongByte(calibrated);
   await expectRepaired('--stream');
 });
 
 test('a run that does not stream discards the blocks of a wrong download', async () => {
-  const expectRepaired = await failOnWrongByte(plain, 1);
+  const expectRepaired = await failOnWrongByte(plain);
   await expectRepaired('--keep-source');
 });

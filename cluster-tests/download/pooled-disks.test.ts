@@ -211,7 +211,7 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot() ?? whyFails('which', 'm
       expect(await expectSameResults(run)).toBeLessThanOrEqual(1.35);
     });
 
-    soakTest('the layers of a lost worker are streamed', async () => {
+    test('the layers of a lost worker are streamed', async () => {
       const {
         disk,
         workers: [worker],

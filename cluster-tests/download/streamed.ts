@@ -1,5 +1,7 @@
 /** What the tests of streamed sources look at. */
 
+import { mkdir, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import type { RunEvent } from '../../proto/events/events.ts';
 import type { LoopbackHub } from '../support/hub/loopback-hub.ts';
 import type { Repository } from '../support/hub/repository.ts';
@@ -31,3 +33,10 @@ export const streamedPast =
     event.type === 'progress' &&
     event.stage === 'stream' &&
     event.bytesDone >= share * event.bytesTotal;
+
+/** Writes a correct local copy of a repository without folders. */
+export async function writeRepository({ files }: Repository, folder: string): Promise<void> {
+  await mkdir(folder, { recursive: true });
+  for (const { path, bytes, read } of files)
+    await writeFile(join(folder, path), await read(0, bytes));
+}

@@ -263,6 +263,13 @@ test('tests locate build artifacts only through built.ts', () => {
   expect(linesWith(others, /quantd\.node|daemon\.mjs/)).toEqual([]);
 });
 
+test('only proof/ and the pool read unverified bytes', () => {
+  const mayRead =
+    /^daemon\/(?:ports|adapters\/hub|roles\/proof)\/|\/windows\/pooled-|\/lora\/merged-source\.ts$/;
+  const others = typescript.filter((file) => /^daemon\//.test(file) && !mayRead.test(file));
+  expect(linesWith(others, /\breadUnverified\b/)).toEqual([]);
+});
+
 test('all terminal output goes through writeLines', () => {
   const cli = typescript.filter((file) => /^cli\//.test(file) && !/\.test\.ts$/.test(file));
   // The others write questions, a recipe that comes with quantd, and a mark of their own.

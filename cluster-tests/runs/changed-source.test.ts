@@ -88,6 +88,17 @@ test('chmod does not end a run', async () => {
   expect(end).toMatchObject({ type: 'done' });
 });
 
+test.each([
+  ['generation_config.json', 'quantize', ['--type', 'IQ3_S,IQ4_XS,IQ4_NL,Q5_K_S']],
+  ['model.safetensors', 'measure', ['--type', 'Q4_K_M', ...CALIBRATION, '--chunks', '8']],
+])('touching %s does not end a run', async (file, stage, options) => {
+  const touch = (): void => utimesSync(at('model', file), 2e9, 2e9);
+  expect(await runDisturbed(quantize('out', options), stage, touch)).toMatchObject({
+    type: 'done',
+  });
+  await expectUndisturbedFiles(options);
+});
+
 test('no score survives a GGUF that is changed and restored', async () => {
   const file = at('model.gguf');
   await mustRunQuantd(['convert', at('model'), '--type', 'F16', '--out', file]);

@@ -221,7 +221,7 @@ test('an extent with a wrong digest is not written, and an incomplete output is 
   await world.pass(5000);
   const digest = sha256(new Uint8Array(99));
   for (const extent of [0, 2])
-    ask(speaker, { kind: 'write', output, extent, digest, from: COORDINATOR });
+    ask(speaker, { kind: 'write', output, extent, digest, from: COORDINATOR, isUnverified: false });
   await world.pass(60_000);
   expect(heard.slice(1)).toMatchObject([{ isWritten: false }, { isWritten: false }]);
   ask(speaker, { kind: 'seal', output });
@@ -265,7 +265,7 @@ test('a coordinator ignores nonexistent extents, and rejects a seal without a di
     kind: 'reply',
     id: 0,
     isPart: true,
-    result: { kind: 'assemble', stored, isAll: true },
+    result: { kind: 'assemble', stored, isAll: true, isUnverified: false },
   });
   await world.pass(2000);
   expect(remote.storedExtents()).toEqual([1]);

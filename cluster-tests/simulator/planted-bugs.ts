@@ -295,6 +295,7 @@ function trustStore({ network, kernels, store }: HolderPorts): HolderPorts {
       pin: (run) => store.pin(run),
       isPinned: (run) => store.isPinned(run),
       path: (run, key) => store.path(run, key),
+      watch: (run, key) => store.watch(run, key),
       remove: (run, key) => store.remove(run, key),
       put: (run, key, bytes) => store.put(run, key, bytes),
       drop: (run) => store.drop(run),

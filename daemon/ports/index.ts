@@ -277,6 +277,8 @@ export interface FragmentStore {
   isPinned(run: string): boolean;
   /** The path of the stored bytes, so that they can be mapped. */
   path(run: string, key: string): string;
+  /** Pins stored bytes that have been checked. The function deletes them and throws if they have changed since. */
+  watch(run: string, key: string): () => Promise<void>;
   /**
    * Stores the parts as one file, without a sync: readers compare digests, so a file that a crash has torn counts as
    * missing.

@@ -4,7 +4,7 @@ import type { Checkpoint, SourceRange, SourceTensor } from '../core/checkpoint/c
 import type { MergeVersion } from '../core/lora/merged-files.ts';
 import type { MergedTensor } from '../core/lora/merged-tensor.ts';
 import type { PieceDigests } from './outputs.ts';
-import type { WeightPiece } from './weight-piece.ts';
+import type { MappedPiece, WeightPiece } from './weight-piece.ts';
 
 /** A directory, a repository, or the files of one GGUF, read-only. */
 export interface Source {
@@ -14,13 +14,16 @@ export interface Source {
   readonly notices?: readonly string[];
   /** Every regular file below the directory, by relative path; of a GGUF its parts. */
   list(): Promise<readonly SourceEntry[]>;
-  /** Fills `into` from `offset`; a fault if the file ends early, or has changed since `list`. */
+  /**
+   * Fills `into` from `offset`; a fault if the file ends early, or has changed since `list`. The header of a file that is
+   * still on a hub is downloaded twice and compared.
+   */
   read(file: string, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void>;
   /** SHA-256 of the whole file, lower-case hex; remembered until its size or time changes. */
   digest(file: string, signal?: AbortSignal, onDone?: (bytes: number) => void): Promise<string>;
   /** Whether `digest` would answer without reading the file. */
   hasDigest?(file: string): Promise<boolean>;
-  /** Whether a file's ctime has moved. Then its digest does not vouch for what was read before it was hashed. */
+  /** Whether a file's times have moved. Then its digest does not vouch for what was read before it was hashed. */
   wasTouched?(): boolean;
   /** The path of a file, so that it can be mapped; undefined if the files are not on this machine. */
   path?(file: string): string;
@@ -101,8 +104,10 @@ export interface RemoteFiles {
     onBytes: (bytes: number) => void,
     signal: AbortSignal,
   ): Promise<void>;
-  /** Fills `into` with bytes of a file; missing ones are downloaded and not stored. */
-  read(file: string, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void>;
+  /** Reads a sample, and stores nothing. No digest covers it, so missing bytes are downloaded twice and compared. */
+  readonly read: Source['read'];
+  /** The same with one download, for a caller that proves the bytes. Only roles/proof/ and the pool may use it. */
+  readonly readUnverified: Source['read'];
   /** Bytes of other sources in the cache, which is emptied when a run needs the space. */
   cachedBytes(): Promise<number>;
   /**
@@ -138,7 +143,7 @@ export interface PartialFiles {
   /** The segments on the disk, complete or not, each with the space that it takes. */
   listSegments(): Promise<(SourceRange & { readonly allocatedBytes: number })[]>;
   /** Where a fetched range can be mapped; undefined if it is read from its complete file. */
-  locate(range: SourceRange): { readonly path: string; readonly offset: number } | undefined;
+  locate(range: SourceRange): Required<Omit<MappedPiece, 'rows'>> | undefined;
   /** Deletes what has been downloaded into a file, except for its header. Nothing may be reading it. */
   evict(file: string, headerBytes: number): Promise<void>;
   /** Deletes a file that does not match the repository, with its header and the record. */

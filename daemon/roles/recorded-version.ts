@@ -28,7 +28,11 @@ export async function applyRecordedVersion<Request extends RunRequest, Ports ext
   const digest = digestCommand(ports.sha256, request, location.file);
   const overwrites = 'overwrite' in request && request.overwrite;
   const record = overwrites ? undefined : await findRecord(location, digest, ports);
-  const identified = { ...ports, command: { digest, isRecorded: record !== undefined } };
+  // `plan` always includes a score and an mmproj file.
+  const planned = { ...request, scoreChunks: undefined, mmproj: undefined } as RunRequest;
+  const planDigest = digestCommand(ports.sha256, planned, location.file);
+  const command = { digest, planDigest, isRecorded: record !== undefined };
+  const identified = { ...ports, command };
   const compatVersion = record && parseCompatVersion(record.version);
   if (compatVersion === undefined) return { request, ports: identified };
   return {

@@ -4,7 +4,7 @@ import type { Report } from '../../proto/events/events.ts';
 import { FaultError } from '../../proto/fault.ts';
 import { isTrial } from '../../proto/formats/run-record.ts';
 import type { RunRequest } from '../../proto/requests/requests.ts';
-import { SourceModified } from '../../proto/source-changed.ts';
+import { SourceModified, SourceTouched } from '../../proto/source-changed.ts';
 import type { TuningTools } from '../ports/tuning.ts';
 import { discardUnfinished } from './discard-unfinished.ts';
 import { type GuestPorts, Offloading } from './guests/offloading.ts';
@@ -31,6 +31,9 @@ export type StartPorts = ReleasePorts &
   GuestPorts &
   TuningTools;
 
+// Each costs one hash of the touched files.
+const TOUCHES_MAX = 3;
+
 // Other kinds take no guests; in particular `reproduce` must not depend on anyone's attestation.
 const WITH_GUESTS: readonly RunRequest['kind'][] = ['quantize', 'imatrix', 'release'];
 
@@ -55,8 +58,10 @@ export async function startRun(
       own.openSource(source, { signal: drain, ...options, workingDirectory, notify: onNotice });
     const ports = { ...own, openFile, openSource };
     const start = (used: StartPorts): Promise<void> =>
-      keepPlainText(request, report, (tried, tell) =>
-        keepEarlierReading(tried, used, drain, (...read) => carryOut(...read, tell, drain)),
+      resumeIfTouched(onNotice, () =>
+        keepPlainText(request, report, (tried, tell) =>
+          keepEarlierReading(tried, used, drain, (...read) => carryOut(...read, tell, drain)),
+        ),
       );
     if (guestAccess !== undefined && WITH_GUESTS.includes(request.kind)) {
       const offloading = new Offloading({ ...ports, guestAccess, onNotice });
@@ -69,6 +74,20 @@ export async function startRun(
     // A read from a disk or hub that was cancelled throws the signal's own reason.
     if (!drain.aborted || error instanceof FaultError) throw error;
     throw new FaultError(runFaults.interrupted, {}, { cause: error });
+  }
+}
+
+async function resumeIfTouched(
+  onNotice: (text: string) => void,
+  run: () => Promise<void>,
+): Promise<void> {
+  for (let touches = 0; ; touches++) {
+    try {
+      return await run();
+    } catch (error) {
+      if (!(error instanceof SourceTouched) || touches === TOUCHES_MAX) throw error;
+      onNotice(`${error.detail.file} has a new modification time but the same bytes: resuming`);
+    }
   }
 }
 

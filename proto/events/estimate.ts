@@ -50,7 +50,7 @@ export interface EstimatedPeer {
   readonly diskBytes: number;
   /** null if it is unknown. */
   readonly diskOffered: number | null;
-  /** The memory that its daemon is expected to use, without mapped files. */
+  /** The memory that its daemon is expected to use, without mapped files. `--ram` bounds only a part of it. */
   readonly ramBytes: number;
   /** The least `--ram` for its part; absent for a tuning. */
   readonly ramBytesMin?: number;

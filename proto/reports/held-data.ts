@@ -44,6 +44,12 @@ export interface CleanReport {
   readonly freed: readonly HeldItem[];
   readonly stays: readonly HeldItem[];
   readonly elsewhere: readonly PlacedElsewhere[];
+  /** The unfinished runs that the items of the kind `sums` may belong to. */
+  readonly runs?: readonly {
+    readonly run: number;
+    readonly kind: string;
+    readonly source: string;
+  }[];
 }
 
 export const cleanRequest = z.strictObject({

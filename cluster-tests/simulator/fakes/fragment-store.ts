@@ -66,6 +66,8 @@ export class FragmentDisk {
           into.set(found.subarray(offset, offset + into.length));
           return true;
         }),
+      // Nobody else writes to a simulated disk while its bytes are mapped.
+      watch: () => async () => undefined,
       list: (run) =>
         step('list', () => {
           return new Map([...(this.runs.get(run) ?? [])].map(([key, { length }]) => [key, length]));

@@ -69,7 +69,7 @@ export class FakeHub {
         process.later(100, 'fetch all', () => {
           this.#isHere = true;
         }),
-      read: (file, offset, into, signal) =>
+      readUnverified: (file, offset, into, signal) =>
         reader.read({ file, fileDigest: '' }, offset, into, signal),
     };
   }
@@ -83,6 +83,7 @@ export const downloadedRemote: RemoteFiles = {
   fetch: async () => undefined,
   forget: async () => undefined,
   read: unsupported,
+  readUnverified: unsupported,
 };
 
 /** Hashes what lies in the store of a machine. */

@@ -5,6 +5,7 @@ import {
   rmSync,
   statSync,
   truncateSync,
+  utimesSync,
   writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -91,4 +92,29 @@ test('deletes dropped runs and stray files', async () => {
 test('a name that could leave the directory is refused', async () => {
   const store = await DiskFragmentStore.open(directory, 1000);
   await expect(store.put('../escape', key('1'), bytes(1, 1))).rejects.toThrow('no name');
+});
+
+test('a mapped piece that another program changes fails all its users, and is deleted', async () => {
+  const store = await DiskFragmentStore.open(directory, 1000);
+  await store.put(run, key('1'), bytes(100, 7));
+  const checks = [store.watch(run, key('1')), store.watch(run, key('1'))];
+  await checks[0]?.();
+  writeFileSync(store.path(run, key('1')), bytes(100, 8));
+  // File times advance in steps of a few milliseconds.
+  utimesSync(store.path(run, key('1')), 1, 1);
+  for (const check of checks) await expect(check()).rejects.toThrow('have changed on this disk');
+  expect(store.bytes).toBe(0);
+  await store.put(run, key('1'), bytes(100, 7));
+  await store.watch(run, key('1'))();
+});
+
+test('a mapped piece may be stored again, or deleted by the store itself', async () => {
+  const store = await DiskFragmentStore.open(directory, 1000);
+  await store.put(run, key('1'), bytes(100, 7));
+  const check = store.watch(run, key('1'));
+  await check();
+  await store.put(run, key('1'), bytes(100, 7));
+  await check();
+  await store.drop(run);
+  await expect(check()).resolves.toBeUndefined();
 });

@@ -11,10 +11,12 @@
 import { mkdir, open, readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { exitCodes, FaultError, type FaultKind, reasonOf } from '../../../proto/fault.ts';
+import { systemFaults } from '../../../proto/system-faults.ts';
 import type { FragmentStore, OfferedDisk } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { rename, rm } from '../system/files.ts';
 import { fill, sizeOf, writeAll } from './file-access.ts';
+import { type FileWatch, watchFile } from './watch-file.ts';
 
 const fragmentStoreFaults = {
   full: {
@@ -29,11 +31,16 @@ const fragmentStoreFaults = {
 interface KeptRun {
   bytes: number;
   usedMs: number;
+  /** Of the pieces that have been mapped, by key. */
+  watches?: Map<string, FileWatch>;
 }
 
 // Ids and keys are digests that quantd has made; nothing else may become part of a path.
 const NAME = /^[0-9a-f]{32,64}$/;
 const COMPARED_BYTES = 1024 ** 2;
+
+/** Every layer that has mapped a changed piece must fail, also after the first one has deleted it. */
+const changed = new WeakSet<FileWatch>();
 
 export class DiskFragmentStore implements FragmentStore, OfferedDisk {
   readonly #directory: string;
@@ -105,7 +112,10 @@ export class DiskFragmentStore implements FragmentStore, OfferedDisk {
       const before = (await sizeOf(path)) ?? 0;
       // A pass may have mapped the same piece, and Windows cannot replace a mapped file.
       if (before > 0 && before === bytes && (await startsWith(path, parts))) await rm(partial);
-      else await rename(partial, path);
+      else {
+        kept.watches?.delete(key);
+        await rename(partial, path);
+      }
       kept.bytes -= before;
     } catch (error) {
       kept.bytes -= bytes;
@@ -137,7 +147,27 @@ export class DiskFragmentStore implements FragmentStore, OfferedDisk {
     return this.#path(run, key);
   }
 
+  watch(run: string, key: string): () => Promise<void> {
+    const kept = this.#runs.get(run) ?? { bytes: 0, usedMs: Date.now() };
+    this.#runs.set(run, kept);
+    kept.watches ??= new Map();
+    const { watches } = kept;
+    const isUnchanged = watches.get(key) ?? watchFile(this.#path(run, key));
+    watches.set(key, isUnchanged);
+    return async () => {
+      if (await isUnchanged()) return;
+      // This store has replaced or deleted the file itself, which leaves mapped bytes as they are.
+      if (!changed.has(isUnchanged) && this.#runs.get(run)?.watches?.get(key) !== isUnchanged)
+        return;
+      changed.add(isUnchanged);
+      await this.remove(run, key).catch(() => undefined);
+      const why = 'stored weights have changed on this disk since they were checked';
+      throw new FaultError(systemFaults.gone, { why });
+    };
+  }
+
   async remove(run: string, key: string): Promise<void> {
+    this.#runs.get(run)?.watches?.delete(key);
     const path = this.#path(run, key);
     const bytes = (await sizeOf(path)) ?? 0;
     await rm(path, { force: true });

@@ -160,8 +160,55 @@ test('without a connection quantd uses the cache, and says so', async () => {
   await rename(snapshots, at('snapshots'));
   const { url } = hub;
   await hub.close();
+  await writeTree();
   const source = await open({ url });
   expect(source.remote?.notices).toEqual([expect.stringContaining('last downloaded revision')]);
   expect(await readAll(source)).toEqual(contents);
   hub = await startHub();
+});
+
+/** As hf 2.9 records the repository's list. */
+async function writeTree(...more: string[]): Promise<void> {
+  const listed = [...Object.keys(contents), ...more];
+  const files = Object.fromEntries(
+    listed.map((file) => [file, { size: 1, blob_id: '0'.repeat(40) }]),
+  );
+  await mkdir(at('trees'));
+  await writeFile(
+    at('trees', `${repository.commit}.json`),
+    JSON.stringify({ format_version: 1, files }),
+  );
+}
+
+test.each(['chat_template.jinja', 'tokenizer_config.json', '1_Pooling/config.json'])(
+  'an offline cache without %s is refused',
+  async (file) => {
+    await writeTree(file);
+    const hint = expect.stringContaining(`hf download test-org/tiny ${file}`);
+    await expect(open({ offline: true })).rejects.toMatchObject({ detail: { file, hint } });
+  },
+);
+
+test('an offline cache names the missing files that may matter, and no others', async () => {
+  await writeTree('generation_config.json', 'onnx/model.onnx', 'banner.png');
+  const { remote } = await open({ offline: true });
+  expect(remote?.notices).toEqual([
+    expect.stringContaining('also has generation_config.json, but'),
+  ]);
+});
+
+test('an offline cache without a list warns that it has no chat template, unless the hub has none', async () => {
+  const source = await open({ offline: true });
+  expect(source.remote?.notices).toEqual([expect.stringContaining('chat_template.jinja')]);
+  await source.close();
+  await mkdir(at('.no_exist', repository.commit), { recursive: true });
+  await writeFile(at('.no_exist', repository.commit, 'chat_template.jinja'), '');
+  expect((await open({ offline: true })).remote?.notices).toEqual([]);
+});
+
+test('a damaged blob is named while offline', async () => {
+  await writeFile(blobOf(TENSORS), contents[TENSORS].toUpperCase());
+  const hint = expect.stringContaining(`${TENSORS} --force-download`);
+  const reading = readAll(await open({ offline: true }));
+  await expect(reading).rejects.toMatchObject({ detail: { file: TENSORS, hint } });
 });

@@ -10,11 +10,18 @@
 
 import { readdir, readFile, readlink, realpath, stat } from 'node:fs/promises';
 import { basename, join, relative } from 'node:path';
+import {
+  findMissingFiles,
+  hasChatTemplate,
+  type MissingFiles,
+} from '../disk/source/check-hf-download.ts';
+import { readTree } from '../disk/source/hf-records.ts';
 import { system } from '../system/system.ts';
 import { COMMIT, fileOfEntry, type HubFile } from './hub-file.ts';
 
 type HashFile = (path: string) => Promise<Uint8Array>;
 
+const TEMPLATE = 'chat_template.jinja';
 const SHA256 = /^[0-9a-f]{64}$/;
 // Larger files are in LFS.
 const GIT_BYTES_MAX = 10 << 20;
@@ -55,6 +62,20 @@ export class HubCache {
       files.set(path, fileOfEntry({ path, size, ...digest }));
     }
     return files;
+  }
+
+  /** The files of a commit that change a GGUF and are not there. */
+  async findMissing(
+    commit: string,
+    present: ReadonlyMap<string, HubFile>,
+  ): Promise<MissingFiles & { readonly mayLackTemplate?: boolean }> {
+    const snapshot = this.#snapshot(commit);
+    const tree = await readTree(join(this.#directory, 'trees', `${commit}.json`));
+    if (tree !== undefined) return await findMissingFiles(snapshot, tree, present);
+    // Older tools record no list, but only the files that the hub has denied having.
+    const denied = await orNothing(stat(join(this.#directory, '.no_exist', commit, TEMPLATE)));
+    const isKnown = denied !== undefined || (await hasChatTemplate(snapshot, present));
+    return { essential: [], optional: [], mayLackTemplate: !isKnown && present.has('config.json') };
   }
 
   /** The path of a file with this name and size; the caller compares its digest. */

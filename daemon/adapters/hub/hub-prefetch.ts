@@ -14,6 +14,7 @@ import {
   RANGE_BYTES_MAX,
   runBatches,
 } from './hub-fetch.ts';
+import type { HubFile } from './hub-file.ts';
 import type { HubRange, HubRepository } from './hub-repository.ts';
 import type { HubStore } from './hub-store.ts';
 import type { FileRange, PlacedRanges } from './placed-ranges.ts';
@@ -43,7 +44,12 @@ export async function prefetchRanges(
       return fetchRange(repository, store, file, part, { onBytes, signal: stop });
     });
     const isLast = requests.length > 0 && missing.size === 0;
-    yield { requests, finish: async (stop) => isLast && (await store.hashPart(file, stop)) };
+    yield { requests, finish: async (stop) => isLast && (await hash(file, stop)) };
+  }
+
+  async function hash(file: HubFile, stop: AbortSignal): Promise<void> {
+    await placed.pin(file.file, await store.commitPart(file), () => store.remove(file));
+    await store.hashPart(file, stop);
   }
 
   /** Bytes that are used must survive a crash, since those are the ones that have to be hashed. */

@@ -12,7 +12,7 @@ import { parseHubName } from '../../../proto/hub-name.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
 import type { PublishedFile, PublishedState, PublishTarget, SentFile } from '../../ports/index.ts';
 import { openDurableFolders } from '../disk/durable-files.ts';
-import { blobName } from './blob-name.ts';
+import { blobName } from '../disk/source/blob-name.ts';
 import { hubFaults } from './hub-faults.ts';
 import { Outage } from './hub-outage.ts';
 import type { HubTransport } from './hub-transport.ts';

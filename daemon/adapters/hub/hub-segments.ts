@@ -97,8 +97,12 @@ export class HubSegments {
   };
 
   async delete(segment: FileRange): Promise<void> {
-    const { path, listPath } = this.#paths(segment);
     await this.#parts.placed.remove(segment);
+    await this.#deleteFiles(segment);
+  }
+
+  async #deleteFiles(segment: FileRange): Promise<void> {
+    const { path, listPath } = this.#paths(segment);
     for (const each of [listPath, path])
       await stored(segment.file, () => rm(each, { force: true }));
   }
@@ -136,7 +140,11 @@ export class HubSegments {
         const inFile = { offset: segment.offset + range.offset, bytes: range.bytes };
         return read(inFile, sink, signal);
       });
-      const finish = () => part.commit().then(() => placed.add(segment, { path, offset: 0 }));
+      const finish = async (): Promise<void> => {
+        await part.commit();
+        await placed.pin(segment.file, path, () => this.#deleteFiles(segment));
+        placed.add(segment, { path, offset: 0 });
+      };
       yield { requests, finish };
     }
   }

@@ -12,6 +12,7 @@ import {
   readFileSync,
   rmSync,
   statSync,
+  utimesSync,
   writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -149,7 +150,7 @@ const named = (): string[] => {
 };
 
 describe('a healthy repository', () => {
-  test('is listed, read and fetched, with every byte served once', async () => {
+  test('is listed, read and fetched, with only the header served twice', async () => {
     const source = await open({ keep: true });
     expect(await source.list()).toEqual([
       { file: TEMPLATE, bytes: 14 },
@@ -160,19 +161,19 @@ describe('a healthy repository', () => {
     const header = new Uint8Array(100);
     await source.read(BIG, 8, header);
     expect(Buffer.from(header)).toEqual(Buffer.from(contents[BIG].subarray(8, 108)));
-    expect(hub.served.get(BIG)).toBe(MIB);
+    expect(hub.served.get(BIG)).toBe(MIB + header.length);
     expect(named()).toEqual([]);
     expect(await source.remote?.missingBytes([BIG, SMALL])).toBe(TOTAL - MIB);
     expect(await fetchAll(source)).toBe(TOTAL - MIB);
     for (const file of [BIG, SMALL, 'config.json', TEMPLATE] as const) {
       expect((await whole(source, file)).equals(Buffer.from(contents[file]))).toBe(true);
-      expect(hub.served.get(file)).toBe(contents[file].length);
+      expect(hub.served.get(file)).toBe(contents[file].length + (file === BIG ? header.length : 0));
     }
     expect(readFileSync(source.path?.(BIG) ?? '').equals(Buffer.from(contents[BIG]))).toBe(true);
     expect(waits).toEqual([]);
   });
 
-  test('reads of different files overlap, and no byte is served twice', async () => {
+  test('reads of different files overlap, and only the bytes that were read early are served twice', async () => {
     const source = await open();
     const reached = async (): Promise<void> => await source.read(SMALL, 0, new Uint8Array(8));
     hub.rule({ at: 'storage', path: BIG, trouble: { kind: 'stall', afterBytes: 8, reached } });
@@ -181,7 +182,9 @@ describe('a healthy repository', () => {
       source.read(BIG, 8, new Uint8Array(8)),
     ]);
     await Promise.all([source.read(BIG, MIB, new Uint8Array(8)), fetchAll(source)]);
-    expect([hub.served.get(BIG), hub.served.get(SMALL)]).toEqual([BIG_BYTES, MIB + 1]);
+    // The third read of BIG may find the file complete.
+    expect([BIG_BYTES + 16, BIG_BYTES + 24]).toContain(hub.served.get(BIG));
+    expect(hub.served.get(SMALL)).toBe(MIB + 1 + 8);
     expect(waits).toEqual([]);
   });
 
@@ -512,8 +515,27 @@ describe('ranges of incomplete files', () => {
     await source.partial?.fetchSegments([all], signal);
     const { digest = [] } = (await source.partial?.hashSegment(all, firstState(), signal)) ?? {};
     expect(Buffer.from(digest).toString('hex')).toBe(await source.digest(BIG));
-    expect(hub.served.get(BIG)).toBe(BIG_BYTES);
+    expect(hub.served.get(BIG)).toBe(BIG_BYTES + 8);
   });
+
+  test.each(['a segment', 'a complete part'])(
+    '%s that changes on the disk after its hash fails every use',
+    async (kind) => {
+      const source = await open();
+      const all = { file: BIG, offset: 0, bytes: BIG_BYTES };
+      const ignore = (): void => undefined;
+      if (kind === 'a segment') await source.partial?.fetchSegments([all], signal);
+      else await source.partial?.prefetch([[all]], ignore, signal, ignore);
+      const place = source.partial?.locate(all) ?? expect.unreachable();
+      await place.checkUnchanged();
+      writeFileSync(place.path, 'wrong', { flag: 'r+' });
+      // File times advance in steps of a few milliseconds.
+      utimesSync(place.path, 1, 1);
+      await expect(source.read(BIG, 0, new Uint8Array(8))).rejects.toThrow('QD-2514');
+      await expect(place.checkUnchanged()).rejects.toThrow('QD-2514');
+      expect(existsSync(place.path)).toBe(false);
+    },
+  );
 
   test('a prefetched range can be read at once, and becomes part of the whole file', async () => {
     const source = await open();

@@ -3,10 +3,10 @@
  *
  *   org/name@revision ──▶ openHubSource ──▶ Source (index.ts) at one commit
  *
- * Small files are downloaded whole, and compared with their digest before use. Of
- * tensor files only the fragments with headers are downloaded at first. When there is a plan,
- * `fetch` downloads the rest of the files that it needs, and compares each with its digest. No
- * byte is downloaded twice, even after an interruption. Read next: hub-store.ts, hub-repository.ts, and for
+ * Small files are downloaded whole, and compared with their digest before use. Of tensor files only the
+ * fragments with headers are downloaded at first; no digest covers a header, so it is downloaded twice and compared. When
+ * there is a plan, `fetch` downloads the rest of the files that it needs, and compares each with its digest. An interruption
+ * loses nothing. Read next: hub-store.ts, hub-repository.ts, and for
  * incomplete files hub-prefetch.ts and hub-segments.ts.
  */
 
@@ -19,6 +19,7 @@ import { KeyedMutex } from '../../util/keyed-mutex.ts';
 import type { FileHasher } from '../disk/direct-hash.ts';
 import { type HashOptions, PinnedFiles } from '../disk/source/pinned-files.ts';
 import { isPartOf } from '../disk/source/source-directory.ts';
+import { ConfirmedRanges } from './confirmed-ranges.ts';
 import type { HubCache } from './hub-cache.ts';
 import { hubFaults } from './hub-faults.ts';
 import { type FetchOptions, fetchFiles, fetchRange } from './hub-fetch.ts';
@@ -98,6 +99,7 @@ class HubSource implements Source {
   /** The files that are complete here. */
   readonly #local: PinnedFiles;
   readonly #placed = new PlacedRanges();
+  readonly #confirmed: ConfirmedRanges;
   #isClosed = false;
   readonly #verified = new Set<HubFile>();
   /** One download at a time, so that the next one uses its files. Reads of different files may overlap. */
@@ -115,6 +117,7 @@ class HubSource implements Source {
     this.#files = files;
     this.#options = options;
     this.#local = new PinnedFiles(store.filesDirectory, options);
+    this.#confirmed = new ConfirmedRanges(repository);
     const { notify, dryRun, signal } = options;
     const outage = notify && !dryRun ? new Outage(notify, signal) : undefined;
     // Not while headers are read: a storage that a firewall blocks is reported at once.
@@ -130,7 +133,13 @@ class HubSource implements Source {
         beginDownload();
         return this.#bring(files, { onBytes, signal });
       },
-      read: (file, offset, into, signal) => {
+      read: async (file, offset, into, signal) => {
+        beginDownload();
+        await this.#readRange(file, offset, into, signal);
+        if (!(await store.isWhole(this.#file(file))))
+          await this.#confirmed.confirm(this.#file(file), offset, into, signal);
+      },
+      readUnverified: (file, offset, into, signal) => {
         beginDownload();
         return this.#readRange(file, offset, into, signal);
       },
@@ -180,7 +189,7 @@ class HubSource implements Source {
   }
 
   async #findLocal(file: HubFile): Promise<LocalCopy> {
-    if (await this.#store.isWhole(file)) return { path: this.path(file.file), missing: [] };
+    if (await this.#store.isWhole(file)) return { path: this.#pathOf(file.file), missing: [] };
     const missing = await this.#store.missing(file, Infinity);
     await this.#store.release(file);
     return { path: await this.#store.commitPart(file), missing };
@@ -205,6 +214,7 @@ class HubSource implements Source {
         // A download may have finished the file meanwhile.
         if (await this.#store.isWhole(entry)) return false;
         await this.#readFragments(entry, offset, into, signal);
+        await this.#confirmStored(entry, offset, into, signal);
         return true;
       });
       if (isRead) return;
@@ -242,6 +252,11 @@ class HubSource implements Source {
   }
 
   path(file: string): string {
+    this.#local.noteMapped(file);
+    return this.#pathOf(file);
+  }
+
+  #pathOf(file: string): string {
     return join(this.#store.filesDirectory, file);
   }
 
@@ -301,6 +316,22 @@ class HubSource implements Source {
     }
   }
 
+  /** @throws FaultError QD-2514 if the stored bytes are wrong; then all of the file is deleted */
+  async #confirmStored(
+    file: HubFile,
+    offset: number,
+    bytes: Uint8Array,
+    signal: AbortSignal | undefined,
+  ): Promise<void> {
+    try {
+      await this.#confirmed.confirm(file, offset, bytes, signal);
+    } catch (error) {
+      const isWrong = error instanceof FaultError && error.kind === hubFaults.digestMismatch;
+      if (isWrong) await this.#store.remove(file);
+      throw error;
+    }
+  }
+
   async #missingBytes(wanted: readonly string[]): Promise<number> {
     let bytes = 0;
     for (const file of wanted.map((name) => this.#file(name))) {
@@ -320,12 +351,27 @@ class HubSource implements Source {
       await this.#reserveSpace(unsure.map(({ file }) => file));
       // Its header has been read already, and may have been wrong.
       const read = replaced.find((file) => TENSOR_FILE.test(file));
+      for (const file of unsure) await this.#placed.checkUnchanged(file.file);
       for (const file of unsure) await this.#placed.remove({ ...file, offset: 0 });
-      await fetchFiles(this.#repository, this.#store, unsure, options);
+      await fetchFiles(this.#repository, this.#store, unsure, options).catch((error: unknown) => {
+        throw this.#explainOffline(error, replaced);
+      });
       // From here on, the files must stay as they were verified.
       for (const { file } of unsure) await this.#local.checkUnchanged(file);
       for (const file of unsure) this.#verified.add(file);
       if (read !== undefined) throw new FaultError(hubFaults.cacheDiffers, { file: read });
+    });
+  }
+
+  /** @param damaged the files that Hugging Face's cache has with another digest */
+  #explainOffline(error: unknown, [damaged]: readonly string[]): unknown {
+    const kind = error instanceof FaultError ? error.kind : undefined;
+    if (damaged === undefined || (kind !== hubFaults.offline && kind !== hubFaults.unreachable))
+      return error;
+    return new FaultError(kind, {
+      file: damaged,
+      why: "the copy in the hub's cache on this machine is damaged",
+      hint: `with a connection: hf download ${this.#repository.repository} ${damaged} --force-download`,
     });
   }
 
@@ -365,7 +411,7 @@ class HubSource implements Source {
   async #checkKept(file: HubFile, signal: AbortSignal | undefined): Promise<void> {
     if (!(await this.#store.isWhole(file))) return;
     if (file.sha256 === undefined) {
-      await this.#store.verify(file, this.path(file.file), signal);
+      await this.#store.verify(file, this.#pathOf(file.file), signal);
       return;
     }
     const found = await this.#local.digest(file.file, signal);

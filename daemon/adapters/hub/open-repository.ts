@@ -8,9 +8,10 @@
  */
 
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';
+import { describeMissing } from '../disk/source/check-hf-download.ts';
 import type { HubCache } from './hub-cache.ts';
 import { hubFaults } from './hub-faults.ts';
-import { COMMIT, firstHeader } from './hub-file.ts';
+import { COMMIT, firstHeader, type HubFile } from './hub-file.ts';
 import { listByApi, listByNames } from './hub-listing.ts';
 import { HubRepository } from './hub-repository.ts';
 import type { HubTransport } from './hub-transport.ts';
@@ -39,6 +40,8 @@ const WITHOUT_LIST: ReadonlySet<FaultKind> = new Set([
   ...[hubFaults.tokenWanted, hubFaults.tokenRefused, hubFaults.forbidden],
 ]);
 
+const NO_TEMPLATE =
+  "the hub's cache has no chat template; if the repository has chat_template.jinja, download it and run the command again with --overwrite";
 const UNLISTED = 'the hub does not list files, so files with the usual names are used';
 
 /**
@@ -91,7 +94,7 @@ export async function openPublished(
  */
 export async function openCachedRepository(
   transport: HubTransport,
-  { revision = 'main' }: WantedRepository,
+  { revision = 'main', file }: WantedRepository,
   { cache, hashFile, why }: CachedOptions,
 ): Promise<HubRepository> {
   const commit = await cache?.commitOf(revision);
@@ -101,7 +104,29 @@ export async function openCachedRepository(
   }
   const notice = `${why?.detail.why ?? ''}: using the last downloaded revision from the hub's cache`;
   const files = await cache.files(commit, hashFile);
-  return new HubRepository(transport, commit, files, why === undefined ? [] : [notice]);
+  const isCheckpoint = file === undefined && CONFIG_FILES.some((name) => files.has(name));
+  const gaps = isCheckpoint ? await checkComplete(transport.repository, cache, commit, files) : [];
+  return new HubRepository(transport, commit, files, why === undefined ? gaps : [notice, ...gaps]);
+}
+
+/**
+ * @returns notices about files that the cache lacks
+ * @throws FaultError QD-2526 if the GGUF would behave differently without one of them
+ */
+async function checkComplete(
+  repository: string,
+  cache: HubCache,
+  commit: string,
+  files: ReadonlyMap<string, HubFile>,
+): Promise<string[]> {
+  const { essential, optional, mayLackTemplate } = await cache.findMissing(commit, files);
+  const [file] = essential;
+  if (file !== undefined) {
+    const hint = `with a connection: hf download ${repository} ${[...essential, ...optional].join(' ')}`;
+    throw new FaultError(hubFaults.offline, { file, why: 'the repository has it', hint });
+  }
+  if (mayLackTemplate) return [NO_TEMPLATE];
+  return optional.length === 0 ? [] : [describeMissing(optional, repository)];
 }
 
 /** `fetch` for the library, which passes no signal on. */

@@ -101,6 +101,8 @@ export interface Model {
   readonly shards?: number;
   /** Set if a decoder attends in both directions, which quantd's forward pass cannot do. */
   readonly isBidirectionalDecoder?: true;
+  /** A key of a GGUF that changes what llama.cpp computes, and that quantd's forward pass does not apply. */
+  readonly unappliedKey?: string;
   /** Groups of source tensors that no output contains, with the reason for the user. */
   readonly leftOut: readonly { readonly count: number; readonly reason: string }[];
 }

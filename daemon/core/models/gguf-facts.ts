@@ -21,6 +21,8 @@ interface ReadModel {
 export class GgufMetadata {
   /** The divisors of the RoPE frequencies, where a tensor holds them. */
   readonly factors: readonly number[] | undefined;
+  /** The keys that have been asked for, without the architecture prefix. */
+  readonly readKeys: Set<string> = new Set();
   readonly #architecture: string;
   readonly #values: ReadonlyMap<string, MetadataValue>;
   readonly #shapes: ReadonlyMap<string, readonly number[]>;
@@ -66,6 +68,10 @@ export class GgufMetadata {
     return value.type === 'array' ? [...value.value] : this.#wrong(key);
   }
 
+  states(key: string): boolean {
+    return this.#values.has(`${this.#architecture}.${key}`);
+  }
+
   isList(key: string): boolean {
     return this.#find(key)?.type === 'array';
   }
@@ -93,6 +99,7 @@ export class GgufMetadata {
   }
 
   #find(key: string): MetadataValue | undefined {
+    this.readKeys.add(key);
     return this.#values.get(`${this.#architecture}.${key}`);
   }
 

@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import {
+  downloadRecord,
   journalHead,
   journalRecords,
   readExtentJournal,
@@ -76,4 +77,18 @@ test('reading stops at a flipped bit, and the journal of another output is not a
   expect(readExtentJournal(sha256, flipped, id, EXTENTS)?.extents.size).toBe(0);
   expect(readExtentJournal(sha256, bytes, sha256(id), EXTENTS)).toBeUndefined();
   expect(readExtentJournal(sha256, bytes, id, EXTENTS + 1)).toBeUndefined();
+});
+
+test('unverified extents count only for the run that continues their download', () => {
+  const [download, other] = ['ab'.repeat(32), 'cd'.repeat(32)];
+  const stored = journalOf([{ extent: 3, digest: id }]);
+  const marked = Uint8Array.from([...stored, ...downloadRecord(sha256, download)]);
+  const read = (bytes: Uint8Array, continued?: string) =>
+    readExtentJournal(sha256, bytes, id, EXTENTS, continued);
+  expect(read(marked, download)).toMatchObject({ extents: { size: 1 }, isUnverified: true });
+  const empty = { extents: { size: 0 }, isUnverified: false, wholeBytes: journalOf([]).length };
+  expect(read(marked, other)).toMatchObject(empty);
+  expect(read(marked)).toMatchObject(empty);
+  const verified = Uint8Array.from([...marked, ...downloadRecord(sha256, undefined)]);
+  expect(read(verified)).toMatchObject({ extents: { size: 1 }, isUnverified: false });
 });

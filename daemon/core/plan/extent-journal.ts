@@ -6,11 +6,15 @@
  * Records are appended after the extents they refer to are durable. A torn tail (a crash while appending) is
  * dropped; a journal of another output is recognized by its id.
  *
- *   head    "QDRUNS1\n" (8) · output id (32) · extent count (u32) · check (4)
+ *   head    "QDRUNS2\n" (8) · output id (32) · extent count (u32) · check (4)
  *   record  extent index (u32) · SHA-256 of its bytes (32) · check (4)
  *
  * The first record may have the index 2^32 − 1, which is not an extent: then its digest names the kernels that
  * made the blocks (used-kernels.ts). Without it they were those of 0.1.0.
+ *
+ * A record with the index 2^32 − 2 names the download whose unverified bytes some blocks were made from, and one with a
+ * zero digest says that those bytes have matched. Until then the journal lists no extent, except to a run that continues
+ * that download. Version 1 lacks this record, and is otherwise the same.
  *
  * `check` is the first four bytes of the SHA-256 of the record's other bytes.
  */
@@ -19,10 +23,12 @@ import { fromHex, joinBytes } from '../../../proto/encoding/bytes.ts';
 import { hex, type Sha256 } from '../ids/unit-id.ts';
 import { type OutputExtentIndex, outputExtentIndex } from './extent-list.ts';
 
-const MAGIC = new TextEncoder().encode('QDRUNS1\n');
+const MAGIC = new TextEncoder().encode('QDRUNS2\n');
+const KNOWN_MAGIC = /^QDRUNS[12]\n$/;
 const HEAD_BYTES = 8 + 32 + 4 + 4;
 const RECORD_BYTES = 4 + 32 + 4;
 const ARITHMETIC_INDEX = 2 ** 32 - 1;
+const DOWNLOAD_INDEX = 2 ** 32 - 2;
 
 export interface StoredExtent {
   readonly extent: OutputExtentIndex;
@@ -59,6 +65,12 @@ export function lostRecords(sha256: Sha256, extents: readonly OutputExtentIndex[
   return encodeRecords(sha256, records);
 }
 
+/** @param download its id, 64 hex digits; undefined records that it has been verified */
+export function downloadRecord(sha256: Sha256, download: string | undefined): Uint8Array {
+  const digest = download === undefined ? NOT_STORED : fromHex(download);
+  return encodeRecords(sha256, [{ extent: DOWNLOAD_INDEX, digest }]);
+}
+
 function encodeRecords(
   sha256: Sha256,
   extents: readonly { readonly extent: number; readonly digest: Uint8Array }[],
@@ -90,46 +102,64 @@ interface ExtentJournal {
   readonly extents: Map<OutputExtentIndex, Uint8Array>;
   /** As in `journalHead`. */
   readonly arithmetic: string | undefined;
-  /** Length of the head and the whole records: what follows is a torn tail. */
+  /** Whether the extents still depend on the download that the caller continues. */
+  readonly isUnverified: boolean;
+  /** Length of the head and the records that count. What follows is torn, or comes from another download. */
   readonly wholeBytes: number;
 }
 
 /** The id of the output in a journal; undefined if it is torn, or not a journal. */
 export function journalOutput(sha256: Sha256, journal: Uint8Array): Uint8Array | undefined {
   const head = journal.subarray(0, HEAD_BYTES);
-  const isOurs = MAGIC.every((byte, index) => byte === head[index]);
+  const isOurs = KNOWN_MAGIC.test(new TextDecoder().decode(head.subarray(0, MAGIC.length)));
   if (head.length < HEAD_BYTES || !isOurs || !isWhole(sha256, head)) return undefined;
   return head.slice(MAGIC.length, MAGIC.length + 32);
 }
 
-/** Undefined if it is not a journal of the output `id` with `extentCount` extents. */
+/**
+ * Undefined if it is not a journal of the output `id` with `extentCount` extents.
+ * @param continued the download that the caller continues, and so will verify
+ */
 export function readExtentJournal(
   sha256: Sha256,
   bytes: Uint8Array,
   id: Uint8Array,
   extentCount: number,
+  continued?: string,
 ): ExtentJournal | undefined {
-  const head = bytes.subarray(0, HEAD_BYTES);
-  const expected = journalHead(sha256, id, extentCount);
-  if (head.length < HEAD_BYTES || expected.some((byte, index) => byte !== head[index])) {
+  const found = journalOutput(sha256, bytes);
+  if (found === undefined || hex(found) !== hex(id)) return undefined;
+  if (new DataView(bytes.buffer, bytes.byteOffset).getUint32(40, true) !== extentCount)
     return undefined;
-  }
+  const { download, ...journal } = readRecords(sha256, bytes, extentCount);
+  if (download === undefined || download === continued)
+    return { ...journal, isUnverified: download !== undefined };
+  const { arithmetic } = journal;
+  const wholeBytes = HEAD_BYTES + (arithmetic === undefined ? 0 : RECORD_BYTES);
+  return { extents: new Map(), arithmetic, isUnverified: false, wholeBytes };
+}
+
+function readRecords(sha256: Sha256, bytes: Uint8Array, extentCount: number) {
   const extents = new Map<OutputExtentIndex, Uint8Array>();
   let arithmetic: string | undefined;
+  let download: Uint8Array | undefined;
   let at = HEAD_BYTES;
   for (; at + RECORD_BYTES <= bytes.length; at += RECORD_BYTES) {
     const record = bytes.subarray(at, at + RECORD_BYTES);
     if (!isWhole(sha256, record)) break;
     const index = new DataView(record.buffer, record.byteOffset).getUint32(0, true);
-    if (index === ARITHMETIC_INDEX && at === HEAD_BYTES) {
-      arithmetic = hex(record.subarray(4, 36));
-      continue;
-    }
-    const extent = outputExtentIndex(index, extentCount);
-    if (extent === undefined) break;
     const digest = record.slice(4, 36);
-    if (digest.some((byte) => byte !== 0)) extents.set(extent, digest);
-    else extents.delete(extent);
+    const extent = outputExtentIndex(index, extentCount);
+    if (index === ARITHMETIC_INDEX && at === HEAD_BYTES) arithmetic = hex(digest);
+    else if (index === DOWNLOAD_INDEX) download = digest;
+    else if (extent === undefined) break;
+    else if (isZero(digest)) extents.delete(extent);
+    else extents.set(extent, digest);
   }
-  return { extents, arithmetic, wholeBytes: at };
+  const unverified = download === undefined || isZero(download) ? undefined : hex(download);
+  return { extents, arithmetic, download: unverified, wholeBytes: at };
+}
+
+function isZero(digest: Uint8Array): boolean {
+  return digest.every((byte) => byte === 0);
 }

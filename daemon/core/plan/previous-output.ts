@@ -25,6 +25,8 @@ interface FoundOutput {
   readonly header: Uint8Array;
   readonly gguf: GgufFile;
   readonly journal: Uint8Array;
+  /** The download that the run continues. Unverified blocks of any other do not count. */
+  readonly download?: string | undefined;
 }
 
 /** An extent that is there already. */
@@ -42,6 +44,8 @@ export interface PreviousOutput {
   readonly output: MappedOutput;
   /** In ascending order of their offset there. */
   readonly extents: readonly PreviousExtent[];
+  /** Whether they depend on a download that has not been verified yet. */
+  readonly isUnverified: boolean;
 }
 
 /** Undefined if the file has other blocks. */
@@ -62,7 +66,7 @@ export function previousOutput(
 function withUnitsOf(
   sha256: Sha256,
   wanted: MappedOutput,
-  { header, gguf, journal }: FoundOutput,
+  { header, gguf, journal, download }: FoundOutput,
 ): PreviousOutput | undefined {
   const offsets = offsetsIn(gguf, wanted);
   if (offsets === undefined) return undefined;
@@ -71,7 +75,7 @@ function withUnitsOf(
     .sort((a, b) => a.offset - b.offset);
   const { fileBytes } = gguf;
   const id = outputId(sha256, header, fileBytes, places);
-  const read = readExtentJournal(sha256, journal, id, places.length);
+  const read = readExtentJournal(sha256, journal, id, places.length, download);
   if (read === undefined) return undefined;
   const extents = outputExtents(places).flatMap(({ extent, offset, bytes }, index) => {
     const digest = read.extents.get(index);
@@ -83,8 +87,9 @@ function withUnitsOf(
     extents: outputExtents(places),
     id,
   };
-  const { arithmetic } = read;
-  return { output: arithmetic === undefined ? output : { ...output, arithmetic }, extents };
+  const { arithmetic, isUnverified } = read;
+  const named = arithmetic === undefined ? output : { ...output, arithmetic };
+  return { output: named, extents, isUnverified };
 }
 
 /** Whether a file has the tensors of an output, of the same types and shapes: else it can have none of its blocks. */

@@ -36,6 +36,7 @@ import {
   fileStem,
   withoutHybridRules,
 } from '../../core/models/from-gguf/gguf-model.ts';
+import { markUnappliedKey } from '../../core/models/from-gguf/unapplied-keys.ts';
 import { withAliases } from '../../core/models/fused-tensors.ts';
 import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
 import { textConfig } from '../../core/models/kit/hparams.ts';
@@ -326,9 +327,7 @@ async function describeFile(
       hint: 'pass the folder from which it was made, which has adapter_config.json',
     });
   }
-  const latest = describeGguf(parts);
-  const uncorrected = corrections.has('hybrid-ggufs') ? undefined : withoutHybridRules(latest);
-  const whole = markBidirectionalGguf(uncorrected ?? latest, corrections);
+  const { whole, notices: ofCorrections } = correctGguf(describeGguf(parts), corrections);
   const isAsked = request.kind === 'quantize' && request.compat !== undefined;
   const hidden = isAsked ? [] : whole.general.filter(hasPath);
   const model = { ...whole, general: whole.general.filter((entry) => !hidden.includes(entry)) };
@@ -340,8 +339,20 @@ async function describeFile(
   const stored = storedInGguf(parts);
   const keys = hidden.map(({ key }) => key).join(', ');
   const notices = keys === '' ? [] : [`${named} contains local paths, which are left out: ${keys}`];
-  if (uncorrected !== undefined) notices.push(uncorrectedNotice('hybrid-ggufs'));
+  notices.push(...ofCorrections);
   return { model, ...(measured && { measured }), name, files, notices, stored };
+}
+
+function correctGguf(latest: Model, corrections: Corrections) {
+  const uncorrected = corrections.has('hybrid-ggufs') ? undefined : withoutHybridRules(latest);
+  const unmarked = markBidirectionalGguf(uncorrected ?? latest, corrections);
+  const marked = markUnappliedKey(unmarked);
+  const whole = corrections.has('unapplied-keys') ? marked : unmarked;
+  const notices = [
+    ...(uncorrected === undefined ? [] : [uncorrectedNotice('hybrid-ggufs')]),
+    ...(whole === marked ? [] : [uncorrectedNotice('unapplied-keys')]),
+  ];
+  return { whole, notices };
 }
 
 /** Whether metadata written by the publisher or the quantizing program contains a local path. */

@@ -7,6 +7,7 @@
 
 import { ALL_CORRECTIONS, type Corrections } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
 import { chooseTemplates } from '../../core/checkpoint/chat-templates.ts';
 import type {
   Checkpoint,
@@ -134,7 +135,7 @@ export async function openCheckpoint(
     chatTemplates: chats.templates,
   };
 
-  const large = await readTensors(files, chosen.files, chosen.index, config);
+  const large = await readTensors(files, chosen.files, chosen.index, config, comparing);
   refuseStrayFile(files.names, [...large.parts.tensors.values()]);
   const stored = family?.hasDenseModules
     ? await addDenseModules(files, large.parts, small.modules)
@@ -233,6 +234,8 @@ const SAVE_TOKENIZER = `make it from ${UNIGRAM_MODEL}, in the model's folder: py
 
 // Each header is a round trip to a hub, and large models have hundreds. A hostile one may take 25 MB.
 const HEADERS_AT_ONCE = 8;
+// More take long enough to need a progress bar.
+const SILENT_HEADERS_MAX = 32;
 
 type Weights = Pick<Checkpoint, 'files' | 'tensors' | 'unusable'>;
 
@@ -241,16 +244,24 @@ async function readTensors(
   names: readonly string[],
   index: ShardIndex | undefined,
   config: JsonObject,
+  progress: Pick<OpenOptions, 'onBegin' | 'onBytes'> = {},
 ): Promise<{
   readonly parts: Weights;
   readonly notices: readonly string[];
 }> {
   const shards: (readonly (SourceTensor | UnusableTensor)[])[] = [];
+  const { onBegin, onBytes } = names.length > SILENT_HEADERS_MAX ? progress : {};
+  // A hub's file is read in whole fragments.
+  const sizeOf = (some: readonly string[]): number =>
+    some.reduce((sum, file) => sum + Math.min(files.size(file), FRAGMENT_BYTES), 0);
+  onBegin?.(sizeOf(names));
   for (let at = 0; at < names.length; at += HEADERS_AT_ONCE) {
-    const headers = names.slice(at, at + HEADERS_AT_ONCE).map((file) => files.header(file));
+    const batch = names.slice(at, at + HEADERS_AT_ONCE);
+    const headers = batch.map((file) => files.header(file));
     // The error is that of the first file, whichever fails soonest.
     await Promise.allSettled(headers);
     for (const header of headers) shards.push(await header);
+    onBytes?.(sizeOf(batch));
   }
   const { tensors, unusable, notices } = mergeShards(shards, index);
   const sizes = names.map((file) => ({ file, bytes: files.size(file) }));

@@ -210,6 +210,8 @@ export class MergedSource implements Source {
         await base.remote?.fetch(inBase(files), onBytes, signal);
       },
       read: (...wanted) => this.#read(base.remote ?? base, ...wanted),
+      readUnverified: (...wanted) =>
+        this.#read({ read: base.remote?.readUnverified ?? base.read.bind(base) }, ...wanted),
       cachedBytes: () => main.cachedBytes(),
       forget: async (isDry) => {
         await adapter.remote?.forget(isDry);

@@ -10,6 +10,7 @@ const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(by
 class Memory implements FragmentStore {
   readonly list = async () => new Map<string, number>();
   readonly pin = () => () => undefined;
+  readonly watch = () => async () => undefined;
   readonly isPinned = () => false;
   readonly kept = new Map<string, Uint8Array>();
 

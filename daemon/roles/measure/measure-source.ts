@@ -17,7 +17,7 @@ import { forwardOf, isEncoderOnly } from '../../core/models/families.ts';
 import { headOptionsOf, measuredModel } from '../../core/models/forward/measured-model.ts';
 import { finalStatistics } from '../../core/models/forward/visits.ts';
 import type { Statistic } from '../../core/models/forward.ts';
-import { whyNotMeasured } from '../../core/models/from-gguf/gguf-checkpoint.ts';
+import { describeUnapplied, whyNotMeasured } from '../../core/models/from-gguf/gguf-checkpoint.ts';
 import { whyNotScored } from '../../core/score/comparable.ts';
 import type { Source } from '../../ports/index.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
@@ -81,11 +81,23 @@ const bidirectional = {
   what: 'quantd cannot calibrate a model with bidirectional attention',
 };
 
+const unapplied = {
+  ...measureFaults.gguf,
+  what: 'quantd would compute this GGUF differently from llama.cpp, so it cannot calibrate or score it',
+  hint: 'use --type without --best, --size, --fits, --refine and --calibration; a type that needs an imatrix can get one from llama-imatrix, with --imatrix FILE',
+};
+
+function checkKeys({ unappliedKey }: DescribedSource['whole']): void {
+  if (unappliedKey !== undefined)
+    throw new FaultError(unapplied, { why: describeUnapplied(unappliedKey) });
+}
+
 /** @throws FaultError QD-5305 */
 export function measuredOf({ measured, whole }: DescribedSource): Checkpoint {
   if (measured !== undefined) return measured();
   if (whole.isBidirectionalDecoder) throw new FaultError(bidirectional);
   if (isEncoderOnly(whole.shape)) throw new FaultError(encoderOnly);
+  checkKeys(whole);
   throw new FaultError(measureFaults.gguf, {
     why: whyNotMeasured(whole) ?? whole.shape.architecture,
   });
@@ -101,6 +113,7 @@ export function checkRunnable(
   const isEmbedder = isEncoderOnly(described.whole.shape);
   if (isEmbedder && described.checkpoint && (calibration || sizes))
     throw new FaultError(encoderOnly);
+  if (calibration || sizes) checkKeys(described.whole);
   if (described.measured !== undefined || !(sizes || calibration?.moments)) return;
   // The search has its own error for models that cannot be scored.
   if (imatrix !== undefined && whyNotScored(described.whole) !== undefined) return;

@@ -32,9 +32,8 @@ const EMBEDDING_THREADS = 1;
 export function openOwnStage(of: Measuring, ports: MeasurePorts, processor: Semaphore): OwnStage {
   const { embedding, variantOf, close: closeWeights } = openOwnWeights(of, ports);
   const kept = new BlobStore({ ...ports, memoryBytes: ports.offer.memoryBytes });
-  const openForward = () => guardMappedWeights(ports.openForward());
   const stage = new Stage(
-    { ...ports, openForward, kept, processor, memoryBytes: ports.offer.memoryBytes },
+    { ...ports, kept, processor, memoryBytes: ports.offer.memoryBytes },
     { run: of.run, first: variantOf(), open: async ({ variant }) => variantOf(variant) },
   );
   const close = (): void => {
@@ -127,13 +126,7 @@ async function fetchedPlaces(
   chains: FileChains,
 ): Promise<WeightPiece[][]> {
   const located = await Promise.all(
-    sources.map(({ pieces }) =>
-      Promise.all(
-        pieces.map(async (piece) => {
-          return { path: await chains.keep(piece), offset: 0, rows: piece.rows };
-        }),
-      ),
-    ),
+    sources.map(({ pieces }) => Promise.all(pieces.map((piece) => chains.map(piece)))),
   );
   // No layer runs before its weights are recorded.
   await chains.records.write();

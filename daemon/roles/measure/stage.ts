@@ -36,6 +36,7 @@ import type {
 } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import type { Semaphore } from '../../util/semaphore.ts';
+import { guardMappedWeights } from '../shared/mapped-weights.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import type { BlobStore, KeptBlob } from './blob-store.ts';
 import { BegunGroups, type BegunPorts, type GroupTask } from './group-checkpoints.ts';
@@ -132,7 +133,7 @@ export class Stage {
     this.model = model;
     this.#ports = ports;
     this.#of = of;
-    this.#kernels = ports.openForward();
+    this.#kernels = guardMappedWeights(ports.openForward());
     const weights = Promise.resolve(this.#openWeights(of.first));
     this.#variants.set(index, { weights, leases: 0 });
     this.begun = new BegunGroups(of.run, model, ports);

@@ -165,7 +165,7 @@ test('blocks that were read ahead are not read again, and are checked all the sa
       for (const [extent, bytes] of extents.entries()) {
         const stored = extent === hit ? bytes.map((byte) => byte ^ 1) : bytes;
         const sum = hasSums ? await sumOf(bytes) : undefined;
-        await assembler.write(extent, stored, sha256(bytes), sum);
+        await assembler.write(extent, stored, sha256(bytes), { sum });
         await assembler.readAhead(signal);
         await assembler.commit();
         await assembler.readAhead(signal);

@@ -7,9 +7,11 @@
  * only after every extent, the header and the padding between tensors have been read back.
  */
 
+import { joinBytes } from '../../../proto/encoding/bytes.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import {
+  downloadRecord,
   journalHead,
   journalRecords,
   lostRecords,
@@ -18,11 +20,13 @@ import {
 } from '../../core/plan/extent-journal.ts';
 import type { OutputExtentIndex } from '../../core/plan/extent-list.ts';
 import type { OutputDirectory, OutputFile } from '../../ports/index.ts';
+import { assert } from '../../util/assert.ts';
 import { mapConcurrently } from '../../util/concurrently.ts';
 import { Mutex } from '../../util/mutex.ts';
 import { outputFaults } from '../shared/faults.ts';
 import type {
   AssembledOutput,
+  Download,
   FilePlace,
   MadeBlocks,
   OutputAssembler,
@@ -36,8 +40,17 @@ interface AssemblerPorts {
   /** An output shares them with its draft. */
   readonly checksums?: Checksums | undefined;
   readonly directory: OutputDirectory;
+  /** Without it, the unverified blocks of an earlier run are made again. */
+  readonly download?: Download | undefined;
   readonly sha256: Sha256;
   readonly onNotice?: ((text: string) => void) | undefined;
+}
+
+interface ExtentOrigin {
+  /** The checksum, which verification compares instead of the digest. */
+  readonly sum?: Uint8Array | undefined;
+  /** Set for blocks that this run has not just made. Those that it has are unverified while its download is held. */
+  readonly isUnverified?: boolean | undefined;
 }
 
 // The most written bytes that a crash may lose, for all of a role's open outputs or for each one: the smallest
@@ -68,6 +81,10 @@ export class Assembler implements OutputAssembler {
   readonly #pending = new Set<OutputExtentIndex>();
   /** Bytes written since the last commit. */
   bytesPending = 0;
+  isUnverified = false;
+  /** Whether the journal says so. */
+  #isMarked = false;
+  #isClosed = false;
   #sealed: boolean;
   /** SHA-256 of the file, from its last verification; undefined if unknown. */
   #digest: string | undefined;
@@ -116,7 +133,8 @@ export class Assembler implements OutputAssembler {
       }
       if (file.state === 'new') return await begin();
       const bytes = await file.readJournal();
-      const journal = readExtentJournal(ports.sha256, bytes, output.id, output.extents.length);
+      const { id, extents } = output;
+      const journal = readExtentJournal(sha256, bytes, id, extents.length, ports.download?.id);
       if (journal === undefined) {
         throw new FaultError(outputFaults.otherPlan, { file: output.file });
       }
@@ -129,7 +147,10 @@ export class Assembler implements OutputAssembler {
         return await begin();
       }
       await file.resume(journal.wholeBytes);
-      return new Assembler(output, file, journal.extents, ports);
+      const assembler = new Assembler(output, file, journal.extents, ports);
+      assembler.isUnverified = journal.isUnverified;
+      assembler.#isMarked = journal.isUnverified;
+      return assembler;
     } catch (error) {
       await file.close();
       throw error;
@@ -173,7 +194,7 @@ export class Assembler implements OutputAssembler {
   /** Writes an extent whose bytes are in this machine's memory. */
   async place(extent: OutputExtentIndex, { content, digest, sum }: MadeBlocks): Promise<boolean> {
     if (content === undefined) return false;
-    await this.write(extent, content, digest, sum);
+    await this.write(extent, content, digest, { sum });
     return true;
   }
 
@@ -194,20 +215,29 @@ export class Assembler implements OutputAssembler {
     });
   }
 
+  markVerified(): Promise<void> {
+    this.isUnverified = false;
+    return this.#committing.run(async () => {
+      if (!this.#isMarked || this.isUnverified || this.#isClosed) return;
+      await this.#file.commit(downloadRecord(this.#ports.sha256, undefined));
+      this.#isMarked = false;
+    });
+  }
+
   /**
    * Writes one extent at its offset; it counts as stored only after the next commit.
-   * @param sum its checksum, which verification compares instead of the digest
    */
   async write(
     extent: OutputExtentIndex,
     bytes: Uint8Array,
     digest: Uint8Array,
-    sum?: Uint8Array,
+    { sum, isUnverified }: ExtentOrigin = {},
   ): Promise<void> {
     const { offset } = this.#extent(extent);
     // The part that was verified may include these bytes.
     if (this.holds(extent)) this.#readBack = undefined;
     await this.#file.write(offset, bytes);
+    this.isUnverified ||= isUnverified ?? this.#ports.download?.isHeld?.() ?? false;
     if (sum !== undefined) this.#checksums.set(hex(digest), sum.slice());
     this.#invalidated.delete(extent);
     this.#written.push({ extent, digest: digest.slice() });
@@ -226,7 +256,11 @@ export class Assembler implements OutputAssembler {
     this.bytesPending = 0;
     if (written.length === 0) return [];
     const recorded = written.filter(({ extent }) => !this.#invalidated.has(extent));
-    await this.#file.commit(journalRecords(this.#ports.sha256, recorded));
+    const { sha256, download } = this.#ports;
+    const marks =
+      this.isUnverified && !this.#isMarked ? [downloadRecord(sha256, download?.id)] : [];
+    this.#isMarked ||= this.isUnverified;
+    await this.#file.commit(joinBytes([...marks, journalRecords(sha256, recorded)]));
     for (const { extent, digest } of written) {
       this.#digests.set(extent, digest);
       this.#pending.delete(extent);
@@ -321,6 +355,7 @@ export class Assembler implements OutputAssembler {
   async seal(): Promise<string> {
     // Serialized with `invalidate`: the journal of a sealed file lists all extents.
     await this.#committing.run(async () => {
+      assert(!this.isUnverified, 'an output is named after its source has been verified');
       if (!this.#sealed) await this.#file.seal();
       this.#sealed = true;
     });
@@ -339,6 +374,7 @@ export class Assembler implements OutputAssembler {
   }
 
   close(): Promise<void> {
+    this.#isClosed = true;
     return this.#file.close();
   }
 

@@ -14,6 +14,7 @@ import {
   previousOutput,
 } from '../../core/plan/previous-output.ts';
 import type { OutputDirectory, OutputFile } from '../../ports/index.ts';
+import type { Download } from './output-assembler.ts';
 
 /** A file that may have blocks of an output. */
 export interface PreviousFile {
@@ -38,7 +39,7 @@ const FIRST_READ_BYTES = 65_536;
 export async function findPrevious(
   wanted: MappedOutput,
   previous: PreviousFile,
-  sha256: Sha256,
+  { sha256, download }: { readonly sha256: Sha256; readonly download?: Download | undefined },
   successor = false,
 ): Promise<FoundPrevious | undefined> {
   const { directory, file } = previous;
@@ -48,7 +49,7 @@ export async function findPrevious(
     const found = await readHeader(opened, file);
     if (found === undefined) return undefined;
     const journal = await opened.readJournal();
-    const output = previousOutput(sha256, wanted, { ...found, journal });
+    const output = previousOutput(sha256, wanted, { ...found, journal, download: download?.id });
     return output && { ...previous, ...output, isSealed: opened.state === 'sealed' };
   } finally {
     await opened.close();

@@ -32,7 +32,7 @@ import {
 import { CONNECT_MS_MAX, waitForPeers } from '../shared/wait-for-peers.ts';
 import { Assembler, type Checksums } from './assembler.ts';
 import { assemblyFaults } from './assembly-faults.ts';
-import type { OutputAssembler } from './output-assembler.ts';
+import type { Download, OutputAssembler } from './output-assembler.ts';
 import type { PlacedBefore, PlacedOn, PlacementRecord } from './placement-record.ts';
 import { type BegunThere, RemoteAssembler } from './remote-assembler.ts';
 import { type TakenOver, type TakeOverPorts, takeOver } from './reuse-blocks.ts';
@@ -47,6 +47,7 @@ interface OpenAssemblersParts {
   readonly spread?: SpreadParts;
   readonly sha256: Sha256;
   readonly checksums?: Checksums;
+  readonly download?: Download | undefined;
   readonly onNotice?: ((text: string) => void) | undefined;
 }
 
@@ -172,7 +173,7 @@ class Opening {
 
   /** @throws FaultError `underWay` if another run of this daemon writes the same outputs */
   #remote(index: number, output: PlannedOutput, on: PlacedOn): RemoteAssembler {
-    const { spread, sha256 } = this.#parts;
+    const { spread, sha256, download } = this.#parts;
     assert(spread !== undefined, 'there are other machines');
     const byPlan = writers.get(spread.network) ?? new Map<RunId, Opening>();
     if ((byPlan.get(spread.release) ?? this) !== this)
@@ -180,7 +181,7 @@ class Opening {
     writers.set(spread.network, byPlan.set(spread.release, this));
     // One at a time: each move looks for a machine for every unplaced output.
     const move = (fault: FaultError) => this.#moves.run(() => this.#move(index, output, on, fault));
-    return new RemoteAssembler(output, on, { ...spread, sha256, move });
+    return new RemoteAssembler(output, on, { ...spread, sha256, download, move });
   }
 
   async #move(
@@ -423,8 +424,8 @@ class Opening {
   }
 
   async #openHere(index: number, output: PlannedOutput): Promise<void> {
-    const { directory, overwrite, sha256, checksums, onNotice } = this.#parts;
-    const ports = { directory, sha256, checksums, onNotice };
+    const { directory, overwrite, sha256, checksums, download, onNotice } = this.#parts;
+    const ports = { directory, sha256, checksums, download, onNotice };
     const assembler = await Assembler.open(output, overwrite, ports);
     const digest = this.#finished.get(output.file);
     if (digest !== undefined) assembler.wasRead(digest);

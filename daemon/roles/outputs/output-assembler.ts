@@ -35,6 +35,14 @@ export interface MadeBlocks {
   readonly sum?: Uint8Array;
 }
 
+/** The download that a run uses before it is verified (proof/quarantine.ts). */
+export interface Download {
+  /** 64 hex digits. */
+  readonly id: string;
+  /** Whether the blocks that are made now may come from unverified bytes. */
+  isHeld?(): boolean;
+}
+
 /** Unsolicited events of an output. */
 export interface AssemblyEvents {
   readonly stored: (extents: readonly OutputExtentIndex[]) => void;
@@ -53,6 +61,8 @@ export interface OutputAssembler {
   /** The machine that writes the output, if that is another. */
   readonly peer: PeerId | undefined;
   readonly isSealed: boolean;
+  /** Whether some blocks may depend on a download that has not been verified yet. */
+  readonly isUnverified?: boolean;
   /** Written bytes that wait for a `commit`; 0 if the other machine commits by itself. */
   readonly bytesPending: number;
   /** Whether the extent is durable. */
@@ -67,6 +77,8 @@ export interface OutputAssembler {
   invalidate?(extents: readonly OutputExtentIndex[]): Promise<void>;
   /** Called when a machine is caught miscomputing: if this run does not finish the output, the next makes all of it again. */
   distrust?(): Promise<void>;
+  /** Records that all bytes that its blocks were made from have matched the hub's digests. */
+  markVerified?(): Promise<void>;
   /** Starts to report events. */
   follow?(events: AssemblyEvents): void;
   /** @returns whether the output has the extent now; false if its bytes could not be fetched */

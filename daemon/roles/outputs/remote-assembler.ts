@@ -28,7 +28,7 @@ import { introduce } from '../shared/introduce.ts';
 import { partOf } from '../shared/machines.ts';
 import { assemblyFaults } from './assembly-faults.ts';
 import { extentBits, setBits } from './extent-bits.ts';
-import type { AssemblyEvents, MadeBlocks, OutputAssembler } from './output-assembler.ts';
+import type { AssemblyEvents, Download, MadeBlocks, OutputAssembler } from './output-assembler.ts';
 import type { PlacedOn, PlacementRecord } from './placement-record.ts';
 
 interface RemoteParts {
@@ -37,6 +37,7 @@ interface RemoteParts {
   readonly sha256: Sha256;
   readonly run: string;
   readonly release: string;
+  readonly download?: Download | undefined;
   readonly record: Pick<PlacementRecord, 'markSuspect' | 'clearSuspect'>;
   /** Opens the output on another machine, replacing this assembler. */
   readonly move: (why: FaultError) => Promise<OutputAssembler>;
@@ -60,6 +61,7 @@ export class RemoteAssembler implements OutputAssembler {
   /** Of the sealed file, as its machine reports them. */
   sha256 = '';
   path = '';
+  isUnverified = false;
   readonly #parts: RemoteParts;
   /** Aborted with a fault if the machine cannot continue. */
   readonly #over = new AbortController();
@@ -86,7 +88,7 @@ export class RemoteAssembler implements OutputAssembler {
 
   /** Resolves when the machine has listed what it has. @throws FaultError if it refuses, or stays offline */
   open(begun: BegunThere = { formers: [], whereBegun: false }): Promise<void> {
-    const { network, run, sha256 } = this.#parts;
+    const { network, run, sha256, download } = this.#parts;
     const { id, layout, extents, arithmetic, draft } = this.output;
     const map = sha256(assemblyMap(this.output));
     // As large as the header, so it is in memory only while it is pulled.
@@ -102,7 +104,8 @@ export class RemoteAssembler implements OutputAssembler {
       },
     });
     const opened = new Deferred<void>(this.#over.signal);
-    const onPart = ({ stored, isAll }: StoredExtents): void => {
+    const onPart = ({ stored, isAll, isUnverified }: StoredExtents): void => {
+      this.isUnverified ||= isAll && isUnverified;
       mapBytes = undefined;
       // The answer to `seal` says what is lost meanwhile.
       const lost = this.#store(stored, isAll && !this.#isVerifying && !this.isSealed);
@@ -122,6 +125,7 @@ export class RemoteAssembler implements OutputAssembler {
       map,
       arithmetic,
       draft,
+      download: download?.id,
       ...sizes,
       ...begun,
     };
@@ -172,6 +176,13 @@ export class RemoteAssembler implements OutputAssembler {
     await this.#parts.record.markSuspect(this.output);
   }
 
+  async markVerified(): Promise<void> {
+    if (!this.isUnverified) return;
+    this.isUnverified = false;
+    // Nobody waits for a machine that is offline: `seal` tells it the same.
+    if (this.#isConnected()) await this.#call({ kind: 'confirm', output: this.at }, {});
+  }
+
   follow(events: AssemblyEvents): void {
     this.#events = events;
     if (this.#over.signal.aborted) this.#move(events);
@@ -189,7 +200,10 @@ export class RemoteAssembler implements OutputAssembler {
       if (isWritten) this.#written.add(extent);
       else this.#unreachableUntilMs.set(from, clock.now() + UNREACHABLE_MS);
     };
-    await this.#call({ kind: 'write', output: this.at, extent, digest, from }, { signal, use });
+    const isUnverified = this.#parts.download?.isHeld?.() === true;
+    this.isUnverified ||= isUnverified;
+    const write = { kind: 'write', output: this.at, extent, digest, from, isUnverified } as const;
+    await this.#call(write, { signal, use });
     this.#offered.delete(unit);
     signal.throwIfAborted();
     return (await this.#next)?.place(extent, made, signal) ?? this.holds(extent);

@@ -19,10 +19,12 @@ import { checkFreeSpace } from '../shared/free-space.ts';
 import type { Progress } from '../shared/progress.ts';
 import { Assembler, beginsAgain, COMMIT_BYTES, EXTENTS_AT_A_TIME } from './assembler.ts';
 import { type FoundPrevious, findPrevious, type PreviousFile } from './find-previous.ts';
+import type { Download } from './output-assembler.ts';
 
 export interface TakeOverPorts {
   readonly directory: OutputDirectory;
   readonly sha256: Sha256;
+  readonly download?: Download | undefined;
   readonly memory?: Kernels['memory'];
   readonly progress: Pick<Progress, 'begin' | 'add'>;
   /** Ends it early; blocks that have moved stay. */
@@ -60,13 +62,13 @@ export async function takeOver(
   ports: TakeOverPorts,
 ): Promise<Taken | undefined> {
   const own = { directory: ports.directory, file: output.file };
-  const begun = await findPrevious(output, own, ports.sha256, true);
+  const begun = await findPrevious(output, own, ports, true);
   if (begun !== undefined && !isSame(begun.output, output)) {
     // A third header: this file may have the only copy of some blocks.
     await takeOver(begun.output, previousPlaces, ports);
     return await takeOver(output, previousPlaces, ports);
   }
-  const previous = await findFirst(output, [own, ...previousPlaces], ports.sha256);
+  const previous = await findFirst(output, [own, ...previousPlaces], ports);
   const isOwn = previous !== undefined && isSameFile(previous, own);
   if (isOwn && isSame(previous.output, output)) return undefined;
   if (previous === undefined && begun === undefined) return undefined;
@@ -83,10 +85,10 @@ export async function takeOver(
 async function findFirst(
   output: MappedOutput,
   files: readonly PreviousFile[],
-  sha256: Sha256,
+  ports: TakeOverPorts,
 ): Promise<FoundPrevious | undefined> {
   for (const [index, file] of files.entries()) {
-    const found = await findPrevious(output, file, sha256);
+    const found = await findPrevious(output, file, ports);
     if (found !== undefined || (index === 0 && !(await isFree(file)))) return found;
   }
   return undefined;
@@ -122,10 +124,10 @@ class Succession {
   }
 
   async run(): Promise<Taken> {
-    const { directory, sha256 } = this.#ports;
+    const { directory, sha256, download } = this.#ports;
     const { file, extents } = this.#output;
-    const successors = successorsOf(directory);
-    const successor = await Assembler.open(this.#output, false, { directory: successors, sha256 });
+    const ports = { directory: successorsOf(directory), sha256, download };
+    const successor = await Assembler.open(this.#output, false, ports);
     let digest: string | undefined;
     try {
       if (this.#previous !== undefined && !successor.isSealed) {
@@ -187,7 +189,7 @@ class Succession {
       throw error;
     }
     // The verification of the output shows whether the bytes are right.
-    await successor.write(extent, content, digest);
+    await successor.write(extent, content, digest, { isUnverified: this.#previous?.isUnverified });
     this.#idleBuffers.push(buffer);
     this.#ports.progress.add(bytes);
   }

@@ -13,6 +13,8 @@
 
 import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
 import type { PeerId, RunId, SourceOrigin } from '../../../proto/peer/peer-messages.ts';
+import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
+import { differsFromEarlier } from '../../../proto/source-changed.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import {
   type FilePiece,
@@ -22,12 +24,14 @@ import {
 } from '../../core/plan/file-segments.ts';
 import { digestOf } from '../../core/plan/plan.ts';
 import type { FragmentStore, Network, PieceDigests } from '../../ports/index.ts';
+import type { MappedPiece } from '../../ports/weight-piece.ts';
 import { Semaphore } from '../../util/semaphore.ts';
 import { runFaults } from '../shared/faults.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import { continueHash, listBatches, pullChainLink } from './chain-links.ts';
 import {
   type ChainLink,
+  fragmentSizes,
   isSameFragments,
   type OriginPieces,
   type OriginReader,
@@ -173,13 +177,17 @@ export class FileChains {
 
   /**
    * Downloads a piece that this machine stores and others may pull from it; only once.
-   * @returns its path
    * @throws FaultError if it cannot be downloaded or stored
    */
-  async keep(piece: FilePiece): Promise<string> {
+  async keep(piece: FilePiece): Promise<void> {
     const unkept = await this.#take(piece);
     if (unkept !== undefined) throw unkept;
-    return this.#parts.pieces.path(this.#parts.run, piece);
+  }
+
+  /** Keeps a piece, so that a pass can map it. */
+  async map(piece: FilePiece & { readonly rows: number }): Promise<MappedPiece> {
+    await this.keep(piece);
+    return this.#parts.pieces.map(this.#parts.run, piece);
   }
 
   /** Downloads and stores every piece of its own that no machine has reported. */
@@ -232,6 +240,23 @@ export class FileChains {
     } finally {
       this.#relays--;
     }
+  }
+
+  /**
+   * Reads a piece again after its chain has closed, from this disk or else from the hub.
+   * @throws FaultError QD-2514 if these are not the bytes that were proven
+   */
+  async readProven(piece: FilePiece, into: Uint8Array, signal: AbortSignal): Promise<void> {
+    const { store, run, pieces, reader, records, sha256 } = this.#parts;
+    const isProven = (): boolean => {
+      const found = fragmentSizes(into.length).map((bytes, at) =>
+        sha256(into.subarray(at * FRAGMENT_BYTES, at * FRAGMENT_BYTES + bytes)),
+      );
+      return isSameFragments(records.get(piece)?.fragments ?? [], found);
+    };
+    if ((await store.read(run, pieces.key(piece), into)) && isProven()) return;
+    await reader.read(piece, piece.offset, into, signal);
+    if (!isProven()) throw differsFromEarlier(piece);
   }
 
   /** The fault of a file that does not match the repository. */

@@ -162,7 +162,7 @@ export async function sharedOf(
   if (request.keepSource === true || !network.peers().some(isWorking)) return undefined;
   if ((await remote.missingBytes(files)) === 0) return undefined;
   const reader: OriginReader = {
-    read: ({ file }, offset, into, signal) => remote.read(file, offset, into, signal),
+    read: ({ file }, offset, into, signal) => remote.readUnverified(file, offset, into, signal),
   };
   const { hubUrl, repository, commit } = remote;
   return { origin: { hubUrl, repository, commit }, reader, network, store };

@@ -19,6 +19,8 @@ import {
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { FilePiece } from '../../core/plan/file-segments.ts';
 import type { Clock, FragmentStore, PieceDigests } from '../../ports/index.ts';
+import type { MappedPiece } from '../../ports/weight-piece.ts';
+import { mapStored } from '../shared/mapped-weights.ts';
 import { fragmentKey } from './fragment-digests.ts';
 
 /** Reads ranges of a repository's files at one commit, and stores nothing. */
@@ -149,6 +151,11 @@ export class OriginPieces {
   /** The path of a stored piece. */
   path(run: RunId, piece: PiecePlace): string {
     return this.#parts.store.path(run, this.key(piece));
+  }
+
+  /** The piece must have been provided. */
+  map(run: RunId, piece: FilePiece & { readonly rows: number }): MappedPiece {
+    return mapStored(this.#parts.store, { run, key: this.key(piece) }, piece.rows);
   }
 
   /** The chain through a stored piece; undefined if it is missing or incomplete. */

@@ -2,8 +2,7 @@
 
 import { createHash } from 'node:crypto';
 import { expect, test } from 'vitest';
-import type { DurableFiles, DurableFolders, FolderFiles } from '../../ports/index.ts';
-import type { OutputAssembler } from '../outputs/output-assembler.ts';
+import type { DurableFiles, DurableFolders } from '../../ports/index.ts';
 import { Quarantine } from './quarantine.ts';
 
 const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
@@ -19,29 +18,18 @@ function createFolder(): DurableFiles {
   };
 }
 
-/** A disk with one folder of sums, and one unfinished output. */
+/** A disk with one folder of sums. cluster-tests/download/wrong-bytes.test.ts covers the blocks of outputs. */
 function createDisk() {
-  const [folder, outDir, journal] = [createFolder(), createFolder(), new Set<number>()];
+  const folder = createFolder();
   const measurements = { open: async () => folder } as unknown as DurableFolders;
-  const output = {
-    output: { file: 'model.gguf' },
-    isLocal: true,
-    storedExtents: () => [...journal],
-    invalidate: async (extents: number[]) => extents.map((extent) => journal.delete(extent)),
-    forget: () => undefined,
-  } as unknown as OutputAssembler;
   return async (download?: string) => {
     const quarantine = new Quarantine(
       { measurements, sha256 },
       download ? async () => download : undefined,
     );
     const sums = await quarantine.measurements.open('sums');
-    await quarantine.admitOutputs(outDir as unknown as FolderFiles, [output]);
-    const compute = async (): Promise<void> => {
-      await sums.write('layer', Uint8Array.of(1));
-      journal.add(0);
-    };
-    return { quarantine, sums, compute, found: [...(await sums.list()), ...journal] };
+    const compute = () => sums.write('layer', Uint8Array.of(1));
+    return { quarantine, sums, compute, found: await sums.list() };
   };
 }
 
@@ -56,7 +44,7 @@ async function crashBeforeVerifying() {
 test.each([
   ['another download', 'second'],
   ['a local source', undefined],
-])('a run with %s deletes unverified sums and blocks', async (_, download) => {
+])('a run with %s deletes unverified sums', async (_, download) => {
   const start = await crashBeforeVerifying();
   const { found, quarantine } = await start(download);
   expect(found).toEqual([]);
@@ -66,10 +54,10 @@ test.each([
 test('the same download resumes them, and shares them once it is verified', async () => {
   const start = await crashBeforeVerifying();
   const { found, quarantine } = await start('first');
-  expect(found).toEqual(['layer', 0]);
+  expect(found).toEqual(['layer']);
   expect(quarantine.isPending).toBe(true);
   await quarantine.release();
-  expect((await start()).found).toEqual(['layer', 0]);
+  expect((await start()).found).toEqual(['layer']);
 });
 
 test('a folder that was dropped is marked again by its next write', async () => {

@@ -3,13 +3,14 @@
  *
  *   hold ──▶ each folder and output is marked with the download's id before it is written ──▶ release removes the marks
  *
+ * An output's mark is in its journal (core/plan/extent-journal.ts), so it follows the blocks to any other name or machine.
  * A run that opens a marked result deletes it, unless it continues that download, and so will verify it. Nothing has
  * to be cleaned up after a wrong download: its id is never used again.
  */
 
-import { runId, type Sha256 } from '../../core/ids/unit-id.ts';
+import { digestFields, hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { DurableFiles, DurableFolders, FolderFiles } from '../../ports/index.ts';
-import type { OutputAssembler } from '../outputs/output-assembler.ts';
+import type { Download, OutputAssembler } from '../outputs/output-assembler.ts';
 
 /** The place of a mark. */
 interface Mark {
@@ -30,9 +31,11 @@ export class Quarantine {
   readonly measurements: DurableFolders;
   readonly #ports: QuarantinePorts;
   readonly #findDownload: (() => Promise<string>) | undefined;
-  /** The marks that exist or are being written, by the id of their folder or the name of their output. */
+  /** The marks that exist or are being written, by the id of their folder or the name of an older output's mark. */
   readonly #marked = new Map<string, Promise<Mark>>();
-  readonly #outputs = new Map<string, Mark>();
+  /** The lists are live: an output that moves to another machine gets a new assembler. */
+  readonly #outputs: (readonly OutputAssembler[])[] = [];
+  #hasUnverifiedOutputs = false;
   #heldId: string | undefined;
 
   /** @param findDownload returns the id of the download that this run uses before it is verified, if it has one */
@@ -49,18 +52,19 @@ export class Quarantine {
 
   /** Whether anything that the run has made or opened still depends on unverified weights. */
   get isPending(): boolean {
-    return this.#heldId !== undefined || this.#marked.size > 0;
+    return this.#heldId !== undefined || this.#marked.size > 0 || this.#hasUnverifiedOutputs;
   }
 
   /** Call it before unverified weights are used. */
   async hold(): Promise<void> {
     this.#heldId = await this.#findDownload?.();
-    for (const [file, mark] of this.#outputs) await this.#write(file, mark);
   }
 
   /** Call it when all weights that were used have matched. */
   async release(): Promise<void> {
     this.#heldId = undefined;
+    this.#hasUnverifiedOutputs = false;
+    for (const assembler of this.#outputs.flat()) await assembler.markVerified?.();
     for (const [key, marking] of this.#marked) {
       const { files, name } = await marking;
       await files.remove(name);
@@ -68,16 +72,30 @@ export class Quarantine {
     }
   }
 
-  /** Call it for outputs that have just been opened. They lose the blocks that another download has left. */
-  async admitOutputs(files: FolderFiles, assemblers: readonly OutputAssembler[]): Promise<void> {
-    for (const assembler of assemblers) {
-      const { file } = assembler.output;
-      const mark = { files, name: `.quantd/${runId(this.#ports.sha256, [file])}.unverified` };
-      await this.#admit(file, mark, () => forgetBlocks(assembler));
-      if (assembler.isSealed) continue;
-      this.#outputs.set(file, mark);
-      await this.#write(file, mark);
-    }
+  /** Outputs that are opened without it lose their unverified blocks. Undefined if this run continues no download. */
+  async findDownload(): Promise<Download | undefined> {
+    const id = await this.#findDownload?.();
+    if (id === undefined) return undefined;
+    return { id: hex(digestFields(this.#ports.sha256, [id])), isHeld: () => this.isPending };
+  }
+
+  /** Call it for outputs that have just been opened, so that `release` marks them as verified. */
+  followOutputs(assemblers: readonly OutputAssembler[]): void {
+    this.#outputs.push(assemblers);
+    this.#hasUnverifiedOutputs ||= assemblers.some(({ isUnverified }) => isUnverified);
+  }
+
+  /**
+   * Version 0.8.0 kept the mark of an output in a file that was named after it.
+   * @param discard deletes the blocks, if they come from another download
+   */
+  async admitNamedMark(
+    files: FolderFiles,
+    file: string,
+    discard: () => Promise<void>,
+  ): Promise<void> {
+    const name = `.quantd/${runId(this.#ports.sha256, [file])}.unverified`;
+    await this.#admit(name, { files, name }, discard);
   }
 
   async #openFolder(id: string): Promise<DurableFiles> {
@@ -127,15 +145,4 @@ export class Quarantine {
 /** Guards the folders of a command that continues no download. */
 export function withoutUnverified<Ports extends QuarantinePorts>(ports: Ports): Ports {
   return { ...ports, measurements: new Quarantine(ports).measurements };
-}
-
-async function forgetBlocks(assembler: OutputAssembler): Promise<void> {
-  if (assembler.isSealed) return;
-  // The machine of a remote output may be offline, and have blocks that this one does not know of.
-  const extents = assembler.isLocal
-    ? assembler.storedExtents()
-    : [...assembler.output.extents.keys()];
-  await assembler.distrust?.();
-  await assembler.invalidate?.(extents);
-  assembler.forget(extents);
 }

@@ -43,6 +43,7 @@ class Machine {
     readPart: async () => false,
     list: async () => new Map(),
     pin: () => () => undefined,
+    watch: () => async () => undefined,
     isPinned: () => false,
     path: (_, key) => key,
     put: async (_, key, bytes) => void this.kept.set(key, bytes.slice()),

@@ -6,7 +6,7 @@
  * It never touches the files of a current run, nor a finished output, which has no other copy.
  */
 
-import { placeOf } from '../../../proto/formats/run-record.ts';
+import { placeOf, type RunRecord } from '../../../proto/formats/run-record.ts';
 import { HUB_PREFIX } from '../../../proto/hub-name.ts';
 import type { CleanReport, CleanRequest, HeldItem } from '../../../proto/reports/held-data.ts';
 import type { RunRequest } from '../../../proto/requests/requests.ts';
@@ -18,6 +18,8 @@ interface CleanPorts {
   readonly placements: Pick<DurableFolders, 'list' | 'open'>;
   /** Runs of this machine that are active or will continue. */
   readonly awaited: readonly RunRequest[];
+  /** They give the stored results a name for the user. */
+  readonly records?: readonly RunRecord[];
 }
 
 /** Runs that may have stored sums, and hidden states on this machine. */
@@ -32,10 +34,12 @@ const MAY_MEASURE = new Set<RunRequest['kind']>([
 
 // Nobody comes back to a run after a month.
 const ABANDONED_SECONDS = 30 * 24 * 3600;
+// Some file systems round their times.
+const CLOCK_SLACK_SECONDS = 2;
 
 export async function clean(
   request: CleanRequest,
-  { held, placements, awaited }: CleanPorts,
+  { held, placements, awaited, records = [] }: CleanPorts,
 ): Promise<CleanReport> {
   const found = await held.list();
   const items = found.map((item): HeldItem => {
@@ -44,7 +48,22 @@ export async function clean(
   const freed = items.filter((item) => isToGo(item, request, awaited));
   if (!request.dryRun) await free(freed, held);
   const stays = items.filter((item) => !freed.includes(item));
-  return { freed, stays, elsewhere: await placedElsewhere(placements) };
+  const elsewhere = await placedElsewhere(placements);
+  return { freed, stays, elsewhere, runs: findOwners(items, records) };
+}
+
+/** Stored results are named by their inputs. Their runs are the unfinished ones that did not end before all were written. */
+function findOwners(
+  items: readonly HeldItem[],
+  records: readonly RunRecord[],
+): CleanReport['runs'] {
+  const ages = items.flatMap(({ kind, idleSeconds }) => (kind === 'sums' ? idleSeconds : []));
+  if (ages.length === 0) return [];
+  const oldestMs = Date.now() - 1000 * (Math.max(...ages) + CLOCK_SLACK_SECONDS);
+  return records
+    .filter(({ state, request }) => state !== 'done' && MAY_MEASURE.has(request.kind))
+    .filter(({ ended }) => ended === undefined || Date.parse(ended) >= oldestMs)
+    .map(({ run, request }) => ({ run, kind: request.kind, source: placeOf(request) }));
 }
 
 /** Deletes what no run has used for a month; called when a daemon starts, before any run can. */

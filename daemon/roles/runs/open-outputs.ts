@@ -11,6 +11,7 @@ import {
   openAssemblers,
   type TakingOver,
 } from '../outputs/open-assemblers.ts';
+import { storedBytes } from '../outputs/output-assembler.ts';
 import { PlacementRecord, placedBefore } from '../outputs/placement-record.ts';
 import type { RunCoordination } from '../quantize/coordinator.ts';
 import { mismatchEvent } from '../quantize/rechecks.ts';
@@ -28,6 +29,8 @@ export interface OpenOutputs {
   readonly directory: OutputDirectory;
   readonly opened: OpenedAssemblers;
   readonly request: BlocksRequest;
+  /** For each output, the bytes that earlier runs have written. */
+  readonly earlierBytes: readonly number[];
   close(): Promise<void>;
 }
 
@@ -58,12 +61,16 @@ export async function openOutputs(
       state?.hasBegun(planned.outputs) &&
       (await findForeign(planned.plan.outputs, directory, ports)).size === 0;
     opened = await placeOutputs(run, planned, directory, mayOverwrite && !isOwn);
-    await ports.quarantine.admitOutputs(ports.openFolder(spec.outDir), opened.assemblers);
+    ports.quarantine.followOutputs(opened.assemblers);
     const { release } = openPool(run, planned.plan);
     const before = (await state?.begin(planned.outputs, release, homes.provenance)) ?? release;
     if (before !== release && planned.plan.outputs.some(({ draft }) => draft))
       await (await ports.placements.open(before)).drop();
-    return { directory, opened, request: describeBlocks(run, planned, opened), close };
+    const earlierBytes = opened.assemblers.map((each) =>
+      homes.provenance.noteOpened(each.output.file, storedBytes(each)),
+    );
+    const request = describeBlocks(run, planned, opened);
+    return { directory, opened, request, earlierBytes, close };
   } catch (error) {
     await close();
     throw run.source.merged === undefined ? error : blameAdapter(error);
@@ -88,7 +95,7 @@ export async function findForeign(
     const { file } = output;
     const there = await directory.open(file, 0, { overwrite: false });
     await there.close();
-    if (there.state !== 'new' && !(await findPrevious(output, { directory, file }, sha256)))
+    if (there.state !== 'new' && !(await findPrevious(output, { directory, file }, { sha256 })))
       foreign.add(file);
   }
   return foreign;
@@ -125,16 +132,42 @@ async function placeOutputs(
   };
   const places: { name: string; directory: OutputDirectory }[] = [];
   try {
-    for (const previous of await findDirsInUse(spec, outputs, ports)) {
-      const name = ports.splitPath(previous).file;
-      places.push({ name, directory: await ports.openOutputs(previous) });
+    await discardMarkedByName(run, plan, { path: outDir, directory }, spread?.record);
+    for (const path of await findDirsInUse(spec, outputs, ports)) {
+      const previous = await ports.openOutputs(path);
+      places.push({ name: ports.splitPath(path).file, directory: previous });
+      await discardMarkedByName(run, plan, { path, directory: previous });
     }
     const takingOver = { progress, drain, places, onTaken, memory: ports.kernels.memory };
     const { checksums } = run.homes.provenance;
     const parts = { plan, directory, overwrite, sha256, checksums, onNotice, takingOver, spread };
-    return await openAssemblers(parts);
+    return await openAssemblers({ ...parts, download: await ports.quarantine.findDownload() });
   } finally {
     await Promise.all(places.map((previous) => previous.directory.close()));
+  }
+}
+
+/**
+ * Deletes the blocks that version 0.8.0 has made from another download, before any of them are reused.
+ * @param record of the outputs on other machines, which are then made again
+ */
+async function discardMarkedByName(
+  { ports }: OutputInputs,
+  { outputs }: Plan,
+  { path, directory }: { readonly path: string; readonly directory: OutputDirectory },
+  record?: PlacementRecord,
+): Promise<void> {
+  const folder = ports.openFolder(path);
+  for (const output of outputs) {
+    for (const file of [output.file, ...output.previousFiles]) {
+      await ports.quarantine.admitNamedMark(folder, file, async () => {
+        await record?.markSuspect(output);
+        const there = await directory.open(file, 0, { overwrite: false });
+        await there.close();
+        if (there.state === 'partial')
+          await (await directory.open(file, 0, { overwrite: true })).close();
+      });
+    }
   }
 }
 

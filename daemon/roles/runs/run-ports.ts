@@ -60,6 +60,8 @@ export interface SourceOptions {
 /** Identifies a command in the records of its outputs. */
 export interface CommandIdentity {
   readonly digest: string;
+  /** Like `digest`, but the same for a command and for `quantd plan` with its options. */
+  readonly planDigest: string;
   /** Whether a record has named its version, so that nothing has to be inferred from its files. */
   readonly isRecorded: boolean;
 }

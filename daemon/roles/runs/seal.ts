@@ -12,7 +12,7 @@ import type { Guests } from '../guests/offloading.ts';
 import type { Measured } from '../measure/measure.ts';
 import { finishOutputs } from '../outputs/collect-outputs.ts';
 import type { OpenedAssemblers } from '../outputs/open-assemblers.ts';
-import { isWhole, type OutputAssembler, storedBytes } from '../outputs/output-assembler.ts';
+import { isWhole, type OutputAssembler } from '../outputs/output-assembler.ts';
 import { PlacementRecord } from '../outputs/placement-record.ts';
 import type { FileChains } from '../proof/file-chains.ts';
 import { provideSource } from '../proof/open-proof.ts';
@@ -68,7 +68,7 @@ export async function openFinalOutputs(
 ): Promise<OpenOutputs> {
   const open = await openOutputs(run, withDrafts(run, blocks, imatrix), overwrites(run, imatrix));
   run.homes.provenance.noteOutputs();
-  run.report(planEvent(run, blocks, open.opened.assemblers.map(storedBytes)));
+  run.report(planEvent(run, blocks, open.earlierBytes));
   return open;
 }
 

@@ -17,7 +17,7 @@ import { fetchSource } from '../inputs/fetch-source.ts';
 import { openSums, type PassedModel, type Prepared } from '../measure/prepare-measure.ts';
 import type { SumsStore } from '../measure/sums-store.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
-import { mapPiece } from '../shared/mapped-weights.ts';
+import { mapPiece, mapStored } from '../shared/mapped-weights.ts';
 import { runTasks } from '../windows/sweep.ts';
 import { singleWindow } from '../windows/windows.ts';
 import {
@@ -174,7 +174,7 @@ function variantOf(
     const key = fragmentKey(ports.sha256, piece);
     if (!copies.has(key)) copies.set(key, copy(key, piece));
     await copies.get(key);
-    return [{ path: ports.store.path(run, key), offset: 0, rows }];
+    return [mapStored(ports.store, { run, key }, rows)];
   };
   const dropCopies = async (): Promise<void> => {
     copies.clear();

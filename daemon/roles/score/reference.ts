@@ -89,10 +89,11 @@ async function storeReference(
   const pass = { ...prepared, names: [of.name], variants: [{ ...prepared, source }] };
   if (missing.length === 0 && isListed({ ...pass, ...local, calibration }))
     return steps.addEarlier(calibration.chunks.length * prepared.model.layers.length);
-  const copyFrom = async (read: Source['read']): Promise<void> => {
+  const copyFrom = async (proven: FileChains | undefined): Promise<void> => {
     for (const piece of pieces) {
       const bytes = new Uint8Array(piece.bytes);
-      await read(piece.file, piece.offset, bytes, context.drain);
+      if (proven !== undefined) await proven.readProven(piece, bytes, context.drain);
+      else await source.read(piece.file, piece.offset, bytes, context.drain);
       await copy.write(nameOf(piece), bytes);
     }
   };
@@ -104,14 +105,13 @@ async function storeReference(
   if (chains?.isClosed && needed.every((piece) => chains.has(piece))) {
     // The pass deletes the downloads when it ends.
     for (const piece of pieces) await chains.keep(piece);
-    await copyFrom(chains.relay.bind(chains));
+    await copyFrom(chains);
     return await run({ ...local, chains });
   }
   const fetching = await openFetching({ ...of, source }, prepared, ports, context);
   await run(fetching);
   // The copy comes last, when downloaded weights are proven.
-  const reader = (fetching.chains && source.remote) ?? source;
-  await copyFrom(reader.read.bind(reader));
+  await copyFrom(fetching.chains);
 }
 
 /** Computes whatever an earlier run or sweep has not stored. */

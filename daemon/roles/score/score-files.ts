@@ -14,6 +14,7 @@ import { runId } from '../../core/ids/unit-id.ts';
 import { findOverflows, overflowWarnings } from '../../core/importance/overflow.ts';
 import type { Model } from '../../core/models/family.ts';
 import { describeGguf } from '../../core/models/from-gguf/gguf-model.ts';
+import { markUnappliedKey } from '../../core/models/from-gguf/unapplied-keys.ts';
 import { sourceType } from '../../core/models/row-groups.ts';
 import { checkSameModel, companionKind, whyNotScored } from '../../core/score/comparable.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
@@ -297,7 +298,10 @@ async function readFile(
   of: Model,
   context: Context,
 ): Promise<ModelInfo> {
-  const whole = describeGguf(parts);
+  const described = describeGguf(parts);
+  // A run's own output has such a key only if its user has set it, and the file is right then.
+  const isGiven = source.isAt !== undefined || source.remote !== undefined;
+  const whole = isGiven ? markUnappliedKey(described) : described;
   checkSameModel(file, whole, of);
   // An incomplete download would look like a bad file.
   if (source.isAt !== undefined) await checkArrived(source, storedInGguf(parts), context.drain);

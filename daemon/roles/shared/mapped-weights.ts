@@ -1,6 +1,6 @@
 /** Keeps results from a changed source out of a forward pass, which maps its weights and so bypasses `Source.read`. */
 
-import type { ForwardKernels, PlacedWeight, Source } from '../../ports/index.ts';
+import type { ForwardKernels, FragmentStore, PlacedWeight, Source } from '../../ports/index.ts';
 import type { MappedPiece } from '../../ports/weight-piece.ts';
 
 interface SourceRows {
@@ -22,14 +22,24 @@ export function mapPiece(
   return { path, offset, rows, checkUnchanged: () => source.checkUnchanged(file) };
 }
 
+/** Maps a piece that has been checked against its digests. */
+export function mapStored(
+  store: Pick<FragmentStore, 'path' | 'watch'>,
+  { run, key }: { readonly run: string; readonly key: string },
+  rows: number,
+  offset = 0,
+): MappedPiece {
+  return { path: store.path(run, key), offset, rows, checkUnchanged: store.watch(run, key) };
+}
+
 /** Checks the weights' files after every call, also a failed one: a change explains a NaN or a short file. */
 export function guardMappedWeights(kernels: ForwardKernels): ForwardKernels {
   return {
     isa: kernels.isa,
     threads: kernels.threads,
-    embed: (table, ...job) => kernels.embed(table, ...job).finally(createCheck([table])),
+    embed: (table, ...job) => kernels.embed(table, ...job).finally(createUnchangedCheck([table])),
     prepareLayer: async (layer, weights, ...rest) => {
-      const check = createCheck(weights);
+      const check = createUnchangedCheck(weights);
       try {
         const prepared = await kernels.prepareLayer(layer, weights, ...rest);
         return {
@@ -46,7 +56,7 @@ export function guardMappedWeights(kernels: ForwardKernels): ForwardKernels {
   };
 }
 
-function createCheck(weights: readonly PlacedWeight[]): () => Promise<unknown> {
+function createUnchangedCheck(weights: readonly PlacedWeight[]): () => Promise<unknown> {
   const mapped = weights.flatMap(({ pieces }) => pieces).filter((piece) => 'path' in piece);
   const byPath = new Map(mapped.map((piece) => [piece.path, piece]));
   return () => Promise.all([...byPath.values()].map((piece) => piece.checkUnchanged?.()));

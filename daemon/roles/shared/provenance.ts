@@ -55,6 +55,7 @@ export class Provenance {
   /** By file and machine: the positions of extents. */
   readonly #blocks = new Map<string, Map<PeerId, Set<number>>>();
   /** By file: the positions of extents that it had when it was opened. Any machine may have made them. */
+  readonly #openedBytes = new Map<string, number>();
   readonly #resumed = new Map<string, Set<number>>();
   readonly #discards: (() => Promise<unknown>)[] = [];
   /** The checksums of the extents that this machine has made, by their digests. */
@@ -135,6 +136,13 @@ export class Provenance {
   noteWork({ shares, units }: BlocksWork): void {
     this.#shares = addShares([...this.#shares, ...shares]);
     this.unitsMade += units;
+  }
+
+  /** Returns the bytes that a file had when this run first opened it: its draft is not the work of an earlier run. */
+  noteOpened(file: string, storedBytes: number): number {
+    const first = this.#openedBytes.get(file) ?? storedBytes;
+    this.#openedBytes.set(file, first);
+    return Math.min(first, storedBytes);
   }
 
   /** Called before blocks are made. Only the first call for each file counts. */

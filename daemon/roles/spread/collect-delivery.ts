@@ -27,6 +27,7 @@ import { readNamed } from '../inputs/open-recipe.ts';
 import { readMatrix } from '../inputs/read-imatrix.ts';
 import { nameTexts } from '../measure/measure.ts';
 import { Assembler } from '../outputs/assembler.ts';
+import { openForKnownBlocks } from '../proof/known-ranges.ts';
 import { TaskRunner } from '../quantize/task-runner.ts';
 import { type Imatrix, toImportance } from '../runs/imatrix/run-imatrix.ts';
 import { writeImatrix } from '../runs/imatrix/write-imatrix.ts';
@@ -89,7 +90,7 @@ export async function collectOutputs(
       await missing.pullAndRemake(senders, {
         tasks: plan.tasks,
         runner,
-        source: source.remote,
+        source: openForKnownBlocks(source.remote),
         drain,
       });
     await missing.pull(senders);

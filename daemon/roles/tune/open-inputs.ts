@@ -7,6 +7,7 @@ import { calibrationRequest } from '../../../proto/requests/requests.ts';
 import { forwardOf, tensorsOf } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
 import { describeGguf } from '../../core/models/from-gguf/gguf-model.ts';
+import { markUnappliedKey } from '../../core/models/from-gguf/unapplied-keys.ts';
 import { weightBytes } from '../../core/plan/layer-source.ts';
 import { scoredChunks } from '../../core/run/passes.ts';
 import { checkSameModel, companionKind, whyNotScored } from '../../core/score/comparable.ts';
@@ -91,7 +92,7 @@ async function readFile({ request, file: { name }, drain }: TuneRun, open: Sourc
   const parts = await openGguf(open, open.named, drain);
   const kind = companionKind(parts);
   if (kind !== undefined) throw refuse(`it is ${kind}`);
-  const whole = describeGguf(parts);
+  const whole = markUnappliedKey(describeGguf(parts));
   const why = whyNotScored(whole);
   if (why !== undefined) throw refuse(why);
   if (open.isAt !== undefined) await checkArrived(open, storedInGguf(parts), drain);

@@ -5,9 +5,8 @@
  */
 
 import { fromHex } from '../../../proto/encoding/bytes.ts';
-import { FaultError } from '../../../proto/fault.ts';
 import { FRAGMENT_BYTES, type RunId } from '../../../proto/peer/peer-messages.ts';
-import { digestMismatch } from '../../../proto/source-changed.ts';
+import { differsFromEarlier } from '../../../proto/source-changed.ts';
 import type { SourceRange } from '../../core/checkpoint/checkpoint.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { FilePiece } from '../../core/plan/file-segments.ts';
@@ -176,14 +175,12 @@ export class PooledReader implements PooledWeights {
     const { remote, hasher } = this.#parts;
     signal.throwIfAborted();
     const into = new Uint8Array(bytes);
-    await remote.read(file, offset, into, signal);
+    await remote.readUnverified(file, offset, into, signal);
     for (const [at, fragment] of fragments.entries()) {
       const found = await hasher.sha256(
         into.subarray(at * FRAGMENT_BYTES, (at + 1) * FRAGMENT_BYTES),
       );
-      if (hex(found) === hex(fragment)) continue;
-      const why = `the ${bytes} bytes at ${offset} differ from their earlier download`;
-      throw new FaultError(digestMismatch, { file, why });
+      if (hex(found) !== hex(fragment)) throw differsFromEarlier({ file, offset, bytes });
     }
     return into.subarray(start, end);
   }

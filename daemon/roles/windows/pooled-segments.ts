@@ -165,7 +165,7 @@ export class PooledSegments implements SegmentStore {
         if (peer !== keeper.peer || !allowed.has(pieceKey(blob))) return undefined;
         const into = new Uint8Array(bytes);
         // If the hub keeps failing, this machine's own download reports why.
-        const reading = remote.read(file, blob.offset + offset, into, signal);
+        const reading = remote.readUnverified(file, blob.offset + offset, into, signal);
         return await reading.then(() => into).catch(() => undefined);
       },
     });

@@ -6,6 +6,7 @@ import type { OutputRequest } from '../../core/plan/plan.ts';
 import type { LayerWindow } from '../../core/run/windows.ts';
 import type { Source } from '../../ports/index.ts';
 import { once } from '../../util/once.ts';
+import type { KnownRanges } from '../proof/known-ranges.ts';
 import type { Provenance } from '../shared/provenance.ts';
 import type { CheckedFiles } from './checked-files.ts';
 import { copyRanges } from './copy-ranges.ts';
@@ -60,14 +61,16 @@ export class WindowState {
     );
   }
 
-  /** A run that had no reason to sweep reads the ranges from the hub. */
-  openRanges(from: HashedSource): Pick<Source, 'read'> {
+  /** Reads the copied ranges, and notes their digests. A run that had no reason to sweep reads known ranges from the hub. */
+  openRanges(from: HashedSource, known: KnownRanges): Pick<Source, 'read'> {
     return {
       read: async (file, offset, into, signal) => {
-        const key = rangeKey(from, { file, offset, bytes: into.length });
+        const range = { file, offset, bytes: into.length };
+        const key = rangeKey(from, range);
         const folder = [await this.#openSamples(), this.#files].find((each) => each.has(key));
-        if (folder !== undefined) into.set(await folder.read(key));
-        else await (from.source.remote ?? from.source).read(file, offset, into, signal);
+        if (folder === undefined) return await known.read(range, into, signal);
+        into.set(await folder.read(key));
+        known.note(range, into);
       },
     };
   }

@@ -52,13 +52,7 @@ export class FetchedWeights {
     await this.#queue.provideAll(waiting, (piece, into) => this.#provide(piece, into, signal));
     this.#layers.set(layer, pieces);
     await this.#tell(layer, signal);
-    return sources.map((source) =>
-      source.pieces.map((piece) => ({
-        path: origins.path(folder, piece),
-        offset: 0,
-        rows: piece.rows,
-      })),
-    );
+    return sources.map((source) => source.pieces.map((piece) => origins.map(folder, piece)));
   }
 
   /** The fragments of a layer that is here: 32 bytes each, in the order of its weights. */

@@ -13,6 +13,7 @@ import { partsOf } from '../../core/plan/kept-blocks.ts';
 import type { LayerPiece } from '../../core/plan/layer-source.ts';
 import type { FragmentStore, Kernels, WeightPiece } from '../../ports/index.ts';
 import { KeyedMutex } from '../../util/keyed-mutex.ts';
+import { mapStored } from '../shared/mapped-weights.ts';
 
 interface KeptExtent {
   readonly unit: string;
@@ -86,7 +87,7 @@ export class Home {
       [...(this.#extents.get(output)?.values() ?? [])].sort((a, b) => a.offset - b.offset);
     this.#sorted.set(output, sorted);
     return partsOf(sorted, piece)?.map(({ extent, offset, rows }) => {
-      return { path: this.#store.path(this.run, extent.unit), offset, rows };
+      return mapStored(this.#store, { run: this.run, key: extent.unit }, rows, offset);
     });
   }
 }

@@ -9,6 +9,7 @@
 import { fromHex, hex } from '../../../proto/encoding/bytes.ts';
 import type {
   Assemble,
+  Confirm,
   ExtentBlob,
   Invalidate,
   Seal,
@@ -97,6 +98,7 @@ export class OpenOutput {
     const blob = { kind: 'assembly-map', run, digest, bytes: this.mapBytes } as const;
     const map = await pullChecked(this.#ports, [caller], blob, digest, this.#signal);
     const output = readAssemblyMap(request, map, sha256);
+    const download = request.download === undefined ? undefined : { id: request.download };
     const previous = await findHeld(output, previousPlaces, this.#ports);
     if (previous !== undefined) await folders.giveSpace(previous, place);
     else if (whereBegun && !(await folders.has(place)))
@@ -105,8 +107,12 @@ export class OpenOutput {
     const { directory, close } = await folders.open(place.release);
     try {
       if (previous)
-        await moveHeld(output, previous, directory, { ...this.#ports, drain: this.#signal });
-      const assembler = await Assembler.open(output, false, { directory, sha256 });
+        await moveHeld(output, previous, directory, {
+          ...this.#ports,
+          download,
+          drain: this.#signal,
+        });
+      const assembler = await Assembler.open(output, false, { directory, sha256, download });
       this.#output = output;
       this.#opened.resolve(assembler);
       await new Deferred(this.#signal).promise.catch(() => this.#busy.ended());
@@ -141,6 +147,11 @@ export class OpenOutput {
     await answer({ kind: 'done' });
   }
 
+  async confirm({ answer }: Work<Confirm>): Promise<void> {
+    await this.#use((assembler) => assembler.markVerified());
+    await answer({ kind: 'done' });
+  }
+
   async seal({ part, answer }: Work<Seal>): Promise<void> {
     const report = (): void => part({ kind: 'seal', bytes: this.#verifiedBytes });
     this.#sealing ??= this.#use((assembler) => this.#seal(assembler));
@@ -163,14 +174,15 @@ export class OpenOutput {
   #list(): Promise<Assembler> {
     return this.#use(async (assembler) => {
       await assembler.commit();
-      this.#report(assembler.storedExtents(), true);
+      this.#report(assembler.storedExtents(), true, assembler.isUnverified);
       return assembler;
     }, this.#opened.promise);
   }
 
-  #report(extents: readonly OutputExtentIndex[], isAll = false): void {
+  #report(extents: readonly OutputExtentIndex[], isAll = false, isUnverified = false): void {
     const stored = extentBits(extents, this.work.request.extentCount);
-    if (isAll || extents.length > 0) this.work.part({ kind: 'assemble', stored, isAll });
+    if (isAll || extents.length > 0)
+      this.work.part({ kind: 'assemble', stored, isAll, isUnverified });
   }
 
   async #commit(assembler: Assembler): Promise<void> {
@@ -179,10 +191,11 @@ export class OpenOutput {
 
   async #write(assembler: Assembler, write: Write, signal: AbortSignal): Promise<boolean> {
     const { memory, clock } = this.#ports;
-    const { run, extentCount } = this.work.request;
+    const { run, extentCount, download } = this.work.request;
     const extent = outputExtentIndex(write.extent, extentCount);
     const place = extent === undefined ? undefined : this.#output?.extents[extent];
     if (extent === undefined || place === undefined) return false;
+    if (write.isUnverified && download === undefined) throw new Error('it names no download');
     if (hex(assembler.heldDigest(extent) ?? new Uint8Array()) === hex(write.digest)) return true;
     if (this.#sealing !== undefined) throw new Error('the output is sealed with different bytes');
     assembler.forget([extent]);
@@ -191,7 +204,7 @@ export class OpenOutput {
       const blob = { kind: 'extent', run, unit: place.unit, bytes: place.bytes } as const;
       const content = await this.#pull(write, blob, signal).catch(() => undefined);
       if (content === undefined) return false;
-      await assembler.write(extent, content, write.digest);
+      await assembler.write(extent, content, write.digest, { isUnverified: write.isUnverified });
     } finally {
       giveBack();
     }
@@ -223,6 +236,7 @@ export class OpenOutput {
       this.#verifiedBytes += bytes;
     };
     this.#verifiedBytes = 0;
+    await assembler.markVerified();
     await this.#commit(assembler);
     if (isWhole() && (await assembler.verify(count, this.#signal)).length === 0) {
       const path = this.#ports.folders.path(output.release, output.file);

@@ -1,7 +1,7 @@
 /**
  * Implements the methods by which this machine writes outputs for other machines' runs.
  *
- *   assemble ──▶ OpenOutput ◀── write, invalidate, seal      close ──▶ durable, or deleted      sealed bytes ──▶ pulls
+ *   assemble ──▶ OpenOutput ◀── write, invalidate, confirm, seal      close ──▶ durable, or deleted      sealed bytes ──▶ pulls
  */
 
 import { hex } from '../../../proto/encoding/bytes.ts';
@@ -37,11 +37,13 @@ export class Outputs {
   readonly methods: Methods = {
     assemble: {
       most: 64,
-      name: ({ output, id, arithmetic }) => `${keyOf(output)} ${hex(id)} ${arithmetic}`,
+      name: ({ output, id, arithmetic, download }) =>
+        `${keyOf(output)} ${hex(id)} ${arithmetic} ${download}`,
       run: (work) => this.#assemble(work),
     },
     write: { most: 8192, run: (work) => this.#of(work.caller, work.request).write(work) },
     invalidate: { most: 1024, run: (work) => this.#of(work.caller, work.request).invalidate(work) },
+    confirm: { most: 1024, run: (work) => this.#of(work.caller, work.request).confirm(work) },
     seal: { most: 1024, run: (work) => this.#of(work.caller, work.request).seal(work) },
     close: { most: 1024, run: (work) => this.#close(work) },
   };

@@ -12,7 +12,7 @@ import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { MappedOutput } from '../../core/plan/assembly-map.ts';
 import type { OutputDirectory } from '../../ports/index.ts';
 import { findPrevious } from '../outputs/find-previous.ts';
-import { takeOver } from '../outputs/reuse-blocks.ts';
+import { type TakeOverPorts, takeOver } from '../outputs/reuse-blocks.ts';
 import type { ReleaseFolders } from './release-folders.ts';
 
 interface PreviousPorts {
@@ -30,7 +30,7 @@ export async function findHeld(
     if (!(await folders.has(previous))) continue;
     const { directory, close } = await folders.open(previous.release);
     try {
-      const found = await findPrevious(output, { directory, file: previous.file }, sha256);
+      const found = await findPrevious(output, { directory, file: previous.file }, { sha256 });
       if (found?.output.arithmetic !== output.arithmetic || found === undefined) continue;
       if (found.isSealed) await directory.unseal(previous.file);
       return previous;
@@ -46,13 +46,13 @@ export async function moveHeld(
   output: MappedOutput,
   { release, file }: OutputPlace,
   directory: OutputDirectory,
-  { folders, sha256, drain }: PreviousPorts & { readonly drain: AbortSignal },
+  { folders, sha256, download, drain }: PreviousPorts & Pick<TakeOverPorts, 'download' | 'drain'>,
 ): Promise<void> {
   const previous = await folders.open(release);
   try {
     const progress = { begin: () => undefined, add: () => undefined };
     const places = [{ directory: previous.directory, file }];
-    await takeOver(output, places, { directory, sha256, progress, drain });
+    await takeOver(output, places, { directory, sha256, download, progress, drain });
   } finally {
     await previous.close();
   }

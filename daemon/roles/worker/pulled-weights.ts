@@ -11,6 +11,7 @@ import { DIGEST_BYTES } from '../../../proto/peer/peer-messages.ts';
 import { fragmentsOf, type LayerPiece, type WeightSource } from '../../core/plan/layer-source.ts';
 import type { WeightPiece } from '../../ports/index.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
+import { mapStored } from '../shared/mapped-weights.ts';
 import { retry } from '../shared/retry.ts';
 import type { KeptWeights } from './home.ts';
 import { Home } from './home.ts';
@@ -70,7 +71,7 @@ export class PulledWeights {
     if (blocks !== undefined) return blocks;
     const [{ run, checked }, key] = [this.#folderOf(layer, piece), fragmentKey(sha256, piece)];
     if (!checked.has(key)) return undefined;
-    return [{ path: store.path(run, key), offset: 0, rows: piece.rows }];
+    return [mapStored(store, { run, key }, piece.rows)];
   }
 
   #folderOf(layer: number, { file }: LayerPiece): Home {

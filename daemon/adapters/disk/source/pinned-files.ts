@@ -3,14 +3,16 @@
  *
  *   first use ──▶ size, times and inode are pinned ──▶ compared after every read and every hash
  *
- * A write updates the file's times before its bytes, so a check that follows a read vouches for that read. A new ctime
- * alone may come from chmod, or from a write whose mtime was restored: then the file is hashed again.
+ * A write updates the file's times before its bytes, so a check that follows a read vouches for that read. New times may
+ * also come from chmod, touch or a backup program, so the file is hashed again, and only another digest counts as a change.
  */
 
+import { createHash } from 'node:crypto';
 import type { BigIntStats } from 'node:fs';
 import { realpath } from 'node:fs/promises';
 import { join } from 'node:path';
-import { SourceModified } from '../../../../proto/source-changed.ts';
+import { FaultError } from '../../../../proto/fault.ts';
+import { SourceModified, SourceTouched } from '../../../../proto/source-changed.ts';
 import type { Kernels } from '../../../ports/index.ts';
 import { DigestCache } from './digest-cache.ts';
 import { type FileIdentity, identityOf, isUntouched } from './file-identity.ts';
@@ -29,14 +31,15 @@ export interface HashOptions {
 
 interface Pin {
   readonly file: string;
-  /** Its ctime advances when a change has proved harmless. */
+  /** Its times advance when a change has proved harmless. */
   identity: FileIdentity;
-  /** The digest that callers have been given, and may have stored results under. */
+  /** The digest of the bytes that callers have used, and may have stored results under. */
   digest?: string | undefined;
   /** Concurrent checks share one hash. */
   rehashing?: Promise<string> | undefined;
   /** Stays set when the file is restored, since results from the other bytes may still be in memory. */
-  isModified: boolean;
+  fault?: FaultError;
+  ignoresCtime?: true;
 }
 
 // Few enough for a process that may open 256 files and also has outputs and peers.
@@ -45,7 +48,7 @@ const OPEN_FILES_MAX = 32;
 const DOCUMENTS = /^(?:README\.md|LICENSE(?:\.\w+)?|COPYING)$/;
 // Some file systems round mtime to 2 s: a second change within that time would not show.
 const MTIME_GRAIN_MS = 2_000;
-// Enough for chown, chmod and a new link in a row. A file whose ctime keeps moving counts as modified.
+// Enough for chown, chmod and a new link in a row. A file whose times keep moving ends the run.
 const ATTEMPTS_MAX = 4;
 
 export class PinnedFiles {
@@ -57,6 +60,7 @@ export class PinnedFiles {
   readonly #cache: DigestCache | undefined;
   readonly #open = new OpenFiles(OPEN_FILES_MAX);
   readonly #pins = new Map<string, Pin>();
+  readonly #mapped = new Set<string>();
 
   /** @param identify gives the state that a file must keep; by default, its state at the first use */
   constructor(
@@ -75,22 +79,31 @@ export class PinnedFiles {
     const pin = await this.#pin(file);
     const { bytes } = pin.identity;
     if (offset + into.length > bytes) throw shorter(file, offset + into.length, bytes);
+    const path = join(this.#root, file);
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
-      const { ctimeNs } = pin.identity;
+      const before = pin.identity;
+      let found = before;
       await faultsOf(file, () =>
-        this.#open.use(join(this.#root, file), async (handle) => {
+        this.#open.use(path, async (handle) => {
           try {
             await readFully(handle, { file, offset, into, signal });
           } finally {
             // A change is also the better explanation for a failed read.
-            await this.#check(pin, await handle.stat({ bigint: true }));
+            found = await this.#check(pin, await handle.stat({ bigint: true }));
           }
         }),
       );
+      // The file was replaced by a copy, and the handle still has the old one.
+      if (!isUntouched(pin.identity, found)) await this.#open.closeFile(path);
       // A new hash only vouches for the reads that follow it.
-      if (pin.identity.ctimeNs === ctimeNs) return;
+      else if (isSame(pin.identity, before)) return noteWholeRead(pin, into);
     }
-    throw markModified(pin);
+    throw fail(pin, new FaultError(sourceFaults.sourceChanged, { file }));
+  }
+
+  /** Call it before a file is mapped. Such reads cannot be repeated, so a new mtime then interrupts the run. */
+  noteMapped(file: string): void {
+    this.#mapped.add(file);
   }
 
   async digest(
@@ -122,7 +135,7 @@ export class PinnedFiles {
   /** From now on a new ctime alone is accepted without hashing the file. */
   ignoreCtime(file: string): void {
     const pin = this.#pins.get(file);
-    if (pin !== undefined) pin.digest = undefined;
+    if (pin !== undefined) pin.ignoresCtime = true;
   }
 
   close(): Promise<void> {
@@ -131,21 +144,24 @@ export class PinnedFiles {
 
   async #pin(file: string): Promise<Pin> {
     const identity = this.#pins.get(file)?.identity ?? (await this.#identify(file));
-    const pin = this.#pins.get(file) ?? { file, identity, isModified: false };
+    const pin = this.#pins.get(file) ?? { file, identity };
     this.#pins.set(file, pin);
     return pin;
   }
 
-  async #check(pin: Pin, found: BigIntStats): Promise<void> {
-    const { ctimeNs } = compare(pin, found);
-    if (pin.digest === undefined || ctimeNs === pin.identity.ctimeNs) return;
+  async #check(pin: Pin, found: BigIntStats): Promise<FileIdentity> {
+    const identity = compare(pin, found);
+    const acceptsCtime = pin.digest === undefined || pin.ignoresCtime === true;
+    if (acceptsCtime ? isUntouched(pin.identity, identity) : isSame(pin.identity, identity))
+      return identity;
     pin.rehashing ??= this.#hash(pin, this.#options.signal).finally(() => {
       pin.rehashing = undefined;
     });
     await pin.rehashing;
+    return identity;
   }
 
-  /** Hashes the file while its ctime stands still, and pins that ctime with the digest. */
+  /** Hashes the file while its times stand still, and pins those times with the digest. */
   async #hash(pin: Pin, signal?: AbortSignal, onDone?: (bytes: number) => void): Promise<string> {
     const { file } = pin;
     const path = await this.#resolve(file);
@@ -154,16 +170,19 @@ export class PinnedFiles {
       const cached = await this.#cache?.find(path, before);
       const hashFile = () => this.#options.hashFile(path, signal, onDone);
       const digest = cached ?? Buffer.from(await faultsOf(file, hashFile)).toString('hex');
-      if (pin.digest !== undefined && digest !== pin.digest) break;
-      if (compare(pin, await this.#stat(file)).ctimeNs !== before.ctimeNs) continue;
-      this.wasTouched ||= before.ctimeNs !== pin.identity.ctimeNs;
+      if (pin.digest !== undefined && digest !== pin.digest)
+        throw fail(pin, new SourceModified(file));
+      if (!isSame(before, compare(pin, await this.#stat(file)))) continue;
+      if (this.#mapped.has(file) && !isUntouched(pin.identity, before))
+        throw fail(pin, new SourceTouched(file));
+      this.wasTouched ||= !isSame(pin.identity, before);
       pin.identity = before;
       pin.digest = digest;
       if (cached === undefined && isSettled(before))
         await this.#cache?.remember(path, before, digest);
       return digest;
     }
-    throw markModified(pin);
+    throw fail(pin, new FaultError(sourceFaults.sourceChanged, { file }));
   }
 
   #stat(file: string): Promise<BigIntStats> {
@@ -175,17 +194,32 @@ export class PinnedFiles {
   }
 }
 
-/** @throws SourceModified if more than the ctime has changed */
+/** @throws FaultError QD-6208 unless the file is unchanged, or a new hash can tell */
 function compare(pin: Pin, found: BigIntStats): FileIdentity {
+  const { file } = pin;
   const identity = identityOf(found);
-  if (pin.isModified || !found.isFile() || !isUntouched(pin.identity, identity))
-    throw markModified(pin);
+  if (pin.fault !== undefined) throw pin.fault;
+  if (!found.isFile() || identity.bytes !== pin.identity.bytes)
+    throw fail(pin, new SourceModified(file));
+  // No result is stored before its source has a digest, so the outputs may stay.
+  if (pin.digest === undefined && !isUntouched(pin.identity, identity))
+    throw fail(pin, new FaultError(sourceFaults.sourceChanged, { file }));
   return identity;
 }
 
-function markModified(pin: Pin): SourceModified {
-  pin.isModified = true;
-  return new SourceModified(pin.file);
+function fail(pin: Pin, fault: FaultError): FaultError {
+  pin.fault = fault;
+  return fault;
+}
+
+function isSame(before: FileIdentity, after: FileIdentity): boolean {
+  return isUntouched(before, after) && before.ctimeNs === after.ctimeNs;
+}
+
+/** Configs and tokenizers are read whole, and nobody asks for their digests. */
+function noteWholeRead(pin: Pin, bytes: Uint8Array): void {
+  if (pin.digest === undefined && bytes.length === pin.identity.bytes)
+    pin.digest = createHash('sha256').update(bytes).digest('hex');
 }
 
 function isSettled({ mtimeNs }: FileIdentity): boolean {

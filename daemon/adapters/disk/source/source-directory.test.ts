@@ -23,6 +23,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import fc from 'fast-check';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { codeOfEnd } from '../../../../cluster-tests/support/fault-code.ts';
+import { SourceModified, SourceTouched } from '../../../../proto/source-changed.ts';
 import type { Source } from '../../../ports/index.ts';
 import { DigestCache } from './digest-cache.ts';
 import { OpenFiles } from './open-files.ts';
@@ -156,12 +157,11 @@ const changes: [string, (path: string) => Promise<unknown>][] = [
   ['is written again', (path) => writeFile(path, 'b')],
   ['grows', (path) => writeFile(path, 'aa')],
   ['shrinks', (path) => truncate(path, 0)],
-  ['is touched', (path) => utimes(path, 1, 1)],
   ['vanishes', (path) => rm(path)],
   ['becomes a folder', (path) => rm(path).then(() => mkdir(path))],
   ['becomes a pipe', (path) => rm(path).then(() => execFileSync('mkfifo', [path]))],
 ];
-test.each(changes)('a file that %s is noticed', async (_, change) => {
+test.each(changes)('a file that %s is noticed', async (name, change) => {
   await writeFile(join(dir, 'a'), 'a');
   const source = await openDir();
   await source.digest('a');
@@ -170,7 +170,7 @@ test.each(changes)('a file that %s is noticed', async (_, change) => {
   expect(await codeOfEnd(source.checkUnchanged())).toBe('QD-6208');
   expect(await codeOfEnd(source.digest('a'))).toBe('QD-6208');
   expect(await codeOfEnd(source.read('a', 0, new Uint8Array(1)))).toBe('QD-6208');
-  expect(hashed).toHaveLength(1);
+  expect(hashed).toHaveLength(name === 'is written again' ? 2 : 1);
 });
 
 test('ignores changes to files that are not read', async () => {
@@ -186,7 +186,7 @@ test('ignores changes to files that are not read', async () => {
 test('detects replacement by a file with the same size and mtime', async () => {
   const when = new Date(1_700_000_000_000);
   for (const file of [join(dir, 'a'), join(top, 'b')]) {
-    await writeFile(file, 'x');
+    await writeFile(file, basename(file));
     await utimes(file, when, when);
   }
   const source = await openDir();
@@ -252,6 +252,40 @@ test('chmod and a new link cost one more hash, and fail no read', async () => {
   expect(await Promise.all([readText(source), readText(source)])).toEqual(['old', 'old']);
   await source.checkUnchanged();
   expect(hashed).toHaveLength(2);
+});
+
+test.each([
+  ['touch', () => utimes(join(dir, 'a'), 1, 1)],
+  [
+    'a copy in its place',
+    () => writeFile(join(top, 'b'), 'old').then(() => rename(join(top, 'b'), join(dir, 'a'))),
+  ],
+])('%s costs a new hash, and fails no read', async (_, change) => {
+  const source = await openInUse();
+  await change();
+  await source.checkUnchanged();
+  expect([await readText(source), await readText(source)]).toEqual(['old', 'old']);
+  const hashes = hashed.length;
+  await readText(source);
+  expect(hashed).toHaveLength(hashes);
+});
+
+test('a config may be touched but not edited, although nobody has asked for its digest', async () => {
+  await writeWithFixedMtime('old');
+  const source = await openDir();
+  await readText(source);
+  await utimes(join(dir, 'a'), 1, 1);
+  await source.checkUnchanged();
+  await writeFile(join(dir, 'a'), 'new');
+  await expect(source.checkUnchanged()).rejects.toBeInstanceOf(SourceModified);
+});
+
+test('a mapped file that is overwritten and restored between two checks discredits its results', async () => {
+  const source = await openInUse();
+  source.path?.('a');
+  await writeFile(join(dir, 'a'), 'new');
+  await writeFile(join(dir, 'a'), 'old');
+  await expect(source.checkUnchanged('a')).rejects.toBeInstanceOf(SourceTouched);
 });
 
 test('a read is repeated if the file is restored while it is hashed again', async () => {

@@ -13,7 +13,9 @@ import { basename, dirname, join } from 'node:path';
 import { FaultError } from '../../../../proto/fault.ts';
 import type { Source, SourceEntry } from '../../../ports/index.ts';
 import { system } from '../../system/system.ts';
+import { checkHfDownload, checkWeightsDigest } from './check-hf-download.ts';
 import { type FileIdentity, identityOf, isOneFile } from './file-identity.ts';
+import { type HfRecords, openHfRecords } from './hf-records.ts';
 import { type HashOptions, PinnedFiles } from './pinned-files.ts';
 import { sourceFaults } from './source-faults.ts';
 import { faultsOf, readFully, statOf } from './source-io.ts';
@@ -25,13 +27,18 @@ const DEPTH_MAX = 8;
 // The files of a checkpoint or a GGUF.
 const MODEL_FILE = /\.(safetensors|gguf|json|jinja|model|txt)$/;
 
+interface SourceOptions extends HashOptions {
+  /** Tells the user of a run about a file that differs from its download. */
+  readonly notify?: ((text: string) => void) | undefined;
+}
+
 /**
  * Opens a directory as a checkpoint, or a file as a GGUF. A .safetensors file or pytorch_model.bin stands for
  * the checkpoint that it is in.
  * @param path as the user gave it
  * @throws FaultError if it is missing, or neither
  */
-export async function openSource(path: string, options: HashOptions): Promise<Source> {
+export async function openSource(path: string, options: SourceOptions): Promise<Source> {
   const found = await statOf(path, path, sourceFaults.sourceMissing);
   if (!found.isFile()) return openSourceDirectory(path, options);
   if (!WEIGHTS.test(basename(path))) return openParts(path, options);
@@ -45,7 +52,7 @@ export async function openSource(path: string, options: HashOptions): Promise<So
  */
 export async function openSourceDirectory(
   path: string,
-  options: HashOptions,
+  options: SourceOptions,
   isWanted: (file: string) => boolean = () => true,
 ): Promise<Source> {
   const found = await statOf(path, path, sourceFaults.sourceMissing);
@@ -53,10 +60,15 @@ export async function openSourceDirectory(
   const root = await realpath(path);
   const files = new Map([...(await listFiles(root))].filter(([file]) => isWanted(file)));
   const notices = await checkDownloads(files.keys(), (file) => files.has(file));
-  return new SourceDirectory({ root, files, notices, folder: basename(path) }, options);
+  const [folder, records] = [basename(path), await openHfRecords(root)];
+  if (records !== undefined)
+    notices.push(
+      ...(await checkHfDownload(root, records, files, placeOf(root, folder).repository)),
+    );
+  return new SourceDirectory({ root, files, notices, folder, records }, options);
 }
 
-async function openParts(path: string, options: HashOptions): Promise<Source> {
+async function openParts(path: string, options: SourceOptions): Promise<Source> {
   const root = await faultsOf(path, () => realpath(dirname(path)));
   const named = basename(path);
   const files = await listParts(root, named);
@@ -66,7 +78,8 @@ async function openParts(path: string, options: HashOptions): Promise<Source> {
       () => false,
     ),
   );
-  return new SourceDirectory({ root, files, notices, folder: basename(root), named }, options);
+  const found = { root, files, notices, records: await openHfRecords(root) };
+  return new SourceDirectory({ ...found, folder: basename(root), named }, options);
 }
 
 /** A single file for reading, such as a GGUF for `inspect`. */
@@ -105,6 +118,7 @@ interface Found {
   readonly root: string;
   readonly files: ReadonlyMap<string, FileIdentity>;
   readonly notices: readonly string[];
+  readonly records: HfRecords | undefined;
   readonly folder: string;
   readonly named?: string;
 }
@@ -116,12 +130,17 @@ class SourceDirectory implements Source {
   readonly #root: string;
   readonly #files: ReadonlyMap<string, FileIdentity>;
   readonly #pinned: PinnedFiles;
+  readonly #records: HfRecords | undefined;
+  readonly #notify: SourceOptions['notify'];
+  readonly #notified = new Set<string>();
 
-  constructor({ root, files, notices, folder, named }: Found, options: HashOptions) {
+  constructor({ root, files, notices, records, folder, named }: Found, options: SourceOptions) {
     if (named !== undefined) this.named = named;
     this.place = placeOf(root, folder);
     this.notices = notices;
     this.#root = root;
+    this.#records = records;
+    this.#notify = options.notify;
     this.#files = files;
     this.#pinned = new PinnedFiles(root, options, async (file) => {
       const identity = files.get(file);
@@ -139,11 +158,25 @@ class SourceDirectory implements Source {
   }
 
   path(file: string): string {
+    this.#pinned.noteMapped(file);
     return system.toPortablePath(join(this.#root, file));
   }
 
-  digest(file: string, signal?: AbortSignal, onDone?: (bytes: number) => void): Promise<string> {
-    return this.#pinned.digest(file, signal, onDone);
+  async digest(
+    file: string,
+    signal?: AbortSignal,
+    onDone?: (bytes: number) => void,
+  ): Promise<string> {
+    const digest = await this.#pinned.digest(file, signal, onDone);
+    const identity = this.#files.get(file);
+    const isWeights = WEIGHTS.test(file) || WEIGHTS_FILE.test(file);
+    const recorded = isWeights ? await this.#records?.findDigest(file) : undefined;
+    const notice = identity && recorded && checkWeightsDigest(file, identity, digest, recorded);
+    if (notice !== undefined && !this.#notified.has(file)) {
+      this.#notified.add(file);
+      this.#notify?.(notice);
+    }
+    return digest;
   }
 
   async hasDigest(file: string): Promise<boolean> {

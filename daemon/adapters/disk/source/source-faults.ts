@@ -61,4 +61,10 @@ export const sourceFaults = {
     what: 'the download of a file is not complete: its progress file is still there',
     hint: 'finish it (run the same download again); if the file is complete, delete the progress file',
   },
+  damagedDownload: {
+    code: 'QD-6213',
+    exit: exitCodes.input,
+    what: 'a file that hf download has stored is damaged',
+    hint: 'download it again with hf download --force-download; if you have changed it on purpose, run touch on it',
+  },
 } as const satisfies Record<string, FaultKind>;

@@ -27,6 +27,10 @@ export function ropeTensorsOf({ shape }: Model): readonly string[] {
   return familyNamed(shape.architecture)?.ropeTensors ?? ['rope_freqs.weight'];
 }
 
+export function describeUnapplied(key: string): string {
+  return `${key} changes what llama.cpp computes, and quantd does not apply it`;
+}
+
 /** Why a GGUF cannot be measured; undefined if it can. */
 export function whyNotMeasured(model: Model): string | undefined {
   const {
@@ -35,6 +39,7 @@ export function whyNotMeasured(model: Model): string | undefined {
   } = model;
   if (familyOfGguf(model) === undefined) return `unsupported architecture ${architecture}`;
   if (model.isBidirectionalDecoder) return 'its attention is bidirectional';
+  if (model.unappliedKey !== undefined) return describeUnapplied(model.unappliedKey);
   const packed = tensors.flatMap(storedTensor).find(
     // gpt-oss and DeepSeek V4 are not published in higher precision.
     ({ name, dtype }) =>

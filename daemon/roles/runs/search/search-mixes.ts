@@ -47,6 +47,7 @@ import { channelsOf } from '../../inputs/describe-source.ts';
 import { fetchSource } from '../../inputs/fetch-source.ts';
 import { openCalibration } from '../../inputs/open-calibration.ts';
 import { dropChecked, findChecked, keepChecked } from '../../measure/finished-matrices.ts';
+import { KnownRanges } from '../../proof/known-ranges.ts';
 import { sampleErrors } from '../../quantize/sample-errors.ts';
 import type { Scoring } from '../../score/pass.ts';
 import { probeSource, probeTasks } from '../../score/probe.ts';
@@ -194,21 +195,32 @@ class Search {
 
   /** The probes, the source's pass for the finalists, and the sampled rows. */
   async tasks(targets: readonly Target[]): Promise<WindowTask[]> {
-    const { spec, windows, ports } = this.#run;
+    const { spec, ports } = this.#run;
     // The download has the progress bar, or the pass whose sweep these tasks join.
     const progress = new Progress(ports.clock, () => undefined);
     const scoring = this.#probing({ ...this.#run, progress });
     const probes = probesFor(targets).map(({ tensors }) => tensors);
     const probing = await probeTasks(this.#source, probes, scoring);
-    if (probing.length === 0) return [];
     const reference =
-      spec.method.ways.length > 1
+      probing.length > 0 && spec.method.ways.length > 1
         ? await referenceAhead(this.#run, this.#finalistOptions, scoring.ports, this.#run)
         : [];
+    return [probing, reference, await this.#copySamples(targets, probing.length > 0)].flat();
+  }
+
+  /** A stream copies the sampled rows while it has them. Rows with known digests are not worth a download of their own. */
+  async #copySamples(targets: readonly Target[], isSweepDue: boolean): Promise<WindowTask[]> {
+    const state = this.#streamState;
+    if (state === undefined) return [];
+    const known = await this.#openKnownRanges();
     const sampled = new Set(targets.flatMap(({ free }) => free.map(({ tensor }) => tensor)));
     const ranges = [...sampled].flatMap(sampleOf).flatMap((group) => group.ranges);
-    const copying = (await this.#streamState?.keepRanges(this.#source, ranges, windows.all)) ?? [];
-    return [probing, reference, copying].flat();
+    if (!isSweepDue && ranges.every((range) => known.has(range))) return [];
+    return [await state.keepRanges(this.#source, ranges, this.#run.windows.all)];
+  }
+
+  #openKnownRanges(): Promise<KnownRanges> {
+    return KnownRanges.open(this.#source, this.#run.ports);
   }
 
   get #streamState(): Run['state'] {
@@ -323,7 +335,9 @@ class Search {
     method: Target['method'],
   ): Promise<Map<string, TensorErrors>> {
     const { described, ports, drain } = this.#run;
-    const source = this.#streamState?.openRanges(this.#source) ?? this.#run.source;
+    const state = this.#streamState;
+    const known = state && (await this.#openKnownRanges());
+    const source = (known && state.openRanges(this.#source, known)) ?? this.#run.source;
     const scales = new ChannelScales({
       channels: method ? channelsOf(described) : [],
       tensors: described.model.tensors,
@@ -349,6 +363,7 @@ class Search {
       const sampled = await sampleErrors(wanted, { source, kernels: ports.kernels }, drain);
       return [one.tensor.name, sampled] as const;
     });
+    await known?.save();
     return new Map(errors);
   }
 

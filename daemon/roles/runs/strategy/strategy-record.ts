@@ -1,6 +1,5 @@
 /** Records the choices that a resumed run has to repeat, because its stored results depend on them. */
 
-import { compatVersionOf } from '../../../../proto/corrections.ts';
 import type { BegunWindows, HomePlan } from '../../../core/run/conditions.ts';
 import type { Strategy } from '../../../core/run/strategy.ts';
 import type { Source } from '../../../ports/index.ts';
@@ -31,18 +30,22 @@ export class StrategyRecord {
 
   static async open(run: StrategyInputs): Promise<StrategyRecord> {
     const { spec, source, ports } = run;
-    const stored = await CheckedFiles.open([spec.request.source, spec.outDir], ports);
-    return new StrategyRecord(run, stored, await openStreamFolder(source, spec.outDir, ports));
+    const { remote } = source;
+    const stored = await openFolder([spec.request.source, spec.outDir], ports);
+    const streamed =
+      remote && (await openFolder([remote.repository, remote.commit, spec.outDir], ports));
+    return new StrategyRecord(run, stored, streamed);
   }
 
   /** Up to 0.7.0, every daemon with a network planned for a cluster. */
   get beganOnCluster(): boolean {
-    return this.#stored.has(this.#clusterKey) || this.#isOfEarlierVersion;
+    return this.#stored.has(clusterKey(this.#run.ports)) || this.#isOfEarlierVersion;
   }
 
   get #isOfEarlierVersion(): boolean {
     const { spec, ports } = this.#run;
-    return ports.command?.isRecorded === true && !!compatVersionOf(spec.source.corrections);
+    // The correction came with 0.8.0.
+    return ports.command?.isRecorded === true && !spec.source.corrections.has('pruned-pattern');
   }
 
   async readWindows(): Promise<BegunWindows> {
@@ -64,7 +67,7 @@ export class StrategyRecord {
     };
   }
 
-  /** The folder also takes the rest of the run's state, and is deleted with that. */
+  /** Returns the folder for all resume state; `finishRun` deletes it. */
   findFolder({ stream }: Strategy): CheckedFiles {
     return (stream && this.#streamed) ?? this.#stored;
   }
@@ -80,29 +83,38 @@ export class StrategyRecord {
 
   /** A resumed run then plans for a cluster, although its workers may not have reconnected yet. */
   async noteCluster(): Promise<void> {
-    if (!this.#stored.has(this.#clusterKey)) await this.#stored.writeJson(this.#clusterKey, true);
+    const key = clusterKey(this.#run.ports);
+    if (!this.#stored.has(key)) await this.#stored.writeJson(key, true);
   }
 
   async forgetCluster(): Promise<void> {
-    if (!this.#stored.has(this.#clusterKey)) return;
-    // Another command with the same source and folder may have its windows here.
-    if (this.#stored.has(WINDOW_LAYERS)) await this.#stored.remove(this.#clusterKey);
+    const key = clusterKey(this.#run.ports);
+    if (!this.#stored.has(key)) return;
+    // In the folder of an earlier version, another command may have its windows.
+    if (this.#stored.has(WINDOW_LAYERS)) await this.#stored.remove(key);
     else await this.#stored.drop();
-  }
-
-  get #clusterKey(): string {
-    return `cluster ${this.#run.ports.command?.digest}`;
   }
 }
 
+function clusterKey({ command }: RunPorts): string {
+  return `cluster ${command?.digest}`;
+}
+
+/** Each command has a folder of its own. Up to 0.8.0, all commands with the same source and `--out` shared one. */
+async function openFolder(fields: readonly string[], ports: RunPorts): Promise<CheckedFiles> {
+  const shared = await CheckedFiles.open(fields, ports);
+  const isInUse = [PREFETCHES, WINDOW_LAYERS, clusterKey(ports)].some((key) => shared.has(key));
+  if (isInUse || ports.command === undefined) return shared;
+  return await CheckedFiles.open([...fields, ports.command.planDigest], ports);
+}
+
+/** Whether a version up to 0.8.0 has begun a stream into this folder. */
 export async function hasBegunStream(
-  source: Source,
+  { remote }: Source,
   outDir: string,
   ports: RunPorts,
 ): Promise<boolean> {
-  return (await openStreamFolder(source, outDir, ports))?.has(PREFETCHES) === true;
-}
-
-async function openStreamFolder({ remote }: Source, outDir: string, ports: RunPorts) {
-  return remote && (await CheckedFiles.open([remote.repository, remote.commit, outDir], ports));
+  if (remote === undefined) return false;
+  const shared = await CheckedFiles.open([remote.repository, remote.commit, outDir], ports);
+  return shared.has(PREFETCHES);
 }
