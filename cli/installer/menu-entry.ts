@@ -6,7 +6,8 @@ import { dirname, join } from 'node:path';
 import { posixWord } from '../../proto/encoding/escape.ts';
 import { isOwnFile, MARK } from './launchers.ts';
 
-const ARGUMENTS = 'dashboard';
+// Some desktops collect a program's output through a pipe, where it would only print the address.
+const ARGUMENTS = 'dashboard --open';
 
 const isMac = process.platform === 'darwin';
 const macApp = (): string => join(homedir(), 'Applications', 'quantd.app');

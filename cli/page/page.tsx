@@ -14,39 +14,13 @@ import { Fault } from './fault.tsx';
 import { Files, Tensors } from './files.tsx';
 import { Machines } from './machines.tsx';
 import { NewFile } from './new-file.tsx';
+import { useOverview } from './overview-stream.tsx';
 import { useResource } from './requests.tsx';
 import { EarlierResults } from './results.tsx';
 import { NoCoordinator, Run, RunList } from './run.tsx';
 
-// A daemon that is silent for this long may hang, and what the page shows is no longer true.
-const SILENT_MS = 6000;
 // The old daemon finishes its tasks before the next one starts.
 const RESTART_MS_MAX = 60_000;
-
-/** The last overview; it is marked as lost as soon as it may be out of date. */
-function useOverview(): { overview: Overview | undefined; isLost: boolean } {
-  const [overview, setOverview] = useState<Overview>();
-  const [isLost, setLost] = useState(false);
-  useEffect(() => {
-    let silence: number | undefined;
-    const listen = (): void => {
-      const events = new EventSource('state');
-      events.onerror = () => {
-        setLost(true);
-        // After a refusal the browser does not try again by itself.
-        if (events.readyState === events.CLOSED) window.setTimeout(listen, SILENT_MS);
-      };
-      events.onmessage = ({ data }) => {
-        window.clearTimeout(silence);
-        silence = window.setTimeout(() => setLost(true), SILENT_MS);
-        setOverview(JSON.parse(data) as Overview);
-        setLost(false);
-      };
-    };
-    listen();
-  }, []);
-  return { overview, isLost };
-}
 
 function useLan(state: PageSetup['lan'] | undefined): Lan {
   const [wanted, setWanted] = useState<PageSetup['lan']>();

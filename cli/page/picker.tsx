@@ -50,6 +50,9 @@ function useListing(start: string | undefined) {
 function PickerDialog({ purpose, start, onPick, onClose }: PickerProps & { onClose: () => void }) {
   const dialog = useRef<HTMLDialogElement>(null);
   const { listing, fault, open } = useListing(start);
+  // It may name a folder that does not exist yet.
+  const [location, setLocation] = useState('');
+  useEffect(() => setLocation(listing?.path ?? ''), [listing]);
   useEffect(() => dialog.current?.showModal(), []);
   // Closing returns the focus to the button that has opened it.
   const close = (): void => dialog.current?.close();
@@ -64,7 +67,7 @@ function PickerDialog({ purpose, start, onPick, onClose }: PickerProps & { onClo
   return (
     <dialog ref={dialog} aria-labelledby="picker" onClose={onClose}>
       <h2 id="picker">{TEXTS[purpose].title}</h2>
-      <Location listing={listing} onOpen={open} />
+      <Location text={location} parent={listing?.parent} onEdit={setLocation} onOpen={open} />
       {fault && <Fault fault={fault} />}
       <div class="browser">
         <ul class="places" aria-label="Drives">
@@ -83,7 +86,7 @@ function PickerDialog({ purpose, start, onPick, onClose }: PickerProps & { onClo
         <button type="button" onClick={close}>
           Cancel
         </button>
-        <button type="button" class="main" onClick={() => listing && pick(listing.path)}>
+        <button type="button" class="main" onClick={() => location !== '' && pick(location)}>
           Use this folder
         </button>
       </div>
@@ -92,20 +95,20 @@ function PickerDialog({ purpose, start, onPick, onClose }: PickerProps & { onClo
 }
 
 interface LocationProps {
-  readonly listing: FolderListing | undefined;
-  readonly onOpen: (path: string | undefined) => void;
+  readonly text: string;
+  readonly parent: string | undefined;
+  readonly onEdit: (text: string) => void;
+  readonly onOpen: (path: string) => void;
 }
 
-function Location({ listing, onOpen }: LocationProps) {
-  const [text, setText] = useState('');
-  useEffect(() => setText(listing?.path ?? ''), [listing]);
+function Location({ text, parent, onEdit, onOpen }: LocationProps) {
   return (
     <div class="field-row">
       <button
         type="button"
         aria-label="Up one folder"
-        aria-disabled={listing?.parent === undefined}
-        onClick={() => listing?.parent !== undefined && onOpen(listing.parent)}
+        aria-disabled={parent === undefined}
+        onClick={() => parent !== undefined && onOpen(parent)}
       >
         <Icon name="up" />
       </button>
@@ -113,7 +116,7 @@ function Location({ listing, onOpen }: LocationProps) {
         aria-label="Location"
         spellcheck={false}
         value={text}
-        onInput={(event) => setText(event.currentTarget.value)}
+        onInput={(event) => onEdit(event.currentTarget.value)}
         onKeyDown={(event) => event.key === 'Enter' && onOpen(text)}
       />
     </div>

@@ -138,10 +138,10 @@ export function StartStep(props: StartStepProps) {
   );
 }
 
-function quickText({ report, type }: StartStepProps, hasBest: boolean): string {
+function quickText({ type }: StartStepProps, hasBest: boolean): string {
   const plain = `The standard ${type.ftype}, as llama.cpp makes it.`;
   if (hasBest) return plain;
-  return report.isCalibrated && !canImprove(report, type.ftype)
+  return type.ftype === 'Q8_0'
     ? `${plain} It is so close to the original that more work would gain nothing.`
     : `${plain} quantd cannot make a better file of this model.`;
 }

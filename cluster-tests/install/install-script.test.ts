@@ -166,7 +166,7 @@ describe.skipIf(requireOrSkip('install.sh', whyNot))('install.sh', () => {
     }
     const entry = join(machine.home, '.local/share/applications/quantd.desktop');
     expect(readFileSync(entry, 'utf8')).toContain(
-      `Exec="${machine.home}/.local/bin/quantd" dashboard`,
+      `Exec="${machine.home}/.local/bin/quantd" dashboard --open`,
     );
     if (!requireOrSkip('the menu entry', whyFails('desktop-file-validate', '--help')))
       expect(execFileSync('desktop-file-validate', [entry], { encoding: 'utf8' })).toBe('');

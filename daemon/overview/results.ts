@@ -1,7 +1,7 @@
 /**
  * Lists the files that finished runs have made, with what is needed to use them.
  *
- *   records and events of `quantize` runs + the headers of their files ──▶ RunResult
+ *   records and events of finished runs + the headers of their files ──▶ RunResult
  */
 
 import { stat } from 'node:fs/promises';
@@ -24,6 +24,7 @@ interface Recorded extends Omit<RunResult, 'usage'> {
   readonly command: string | undefined;
 }
 
+const KINDS: readonly string[] = ['quantize', 'release'];
 // The data directory keeps no more finished runs.
 const RECORDS_MAX = 100;
 // Ollama's limit for a name, and for a tag.
@@ -43,7 +44,7 @@ export class Results {
   async list(): Promise<RunResult[]> {
     const records = await readLatestRecords(this.#parts.runsDirectory, RECORDS_MAX);
     const finished = records
-      .filter(({ state, request }) => state === 'done' && request.kind === 'quantize')
+      .filter(({ state, request }) => state === 'done' && KINDS.includes(request.kind))
       .sort((a, b) => (b.ended ?? '').localeCompare(a.ended ?? ''));
     const byPath = new Map<string, RunResult>();
     for (const record of finished) {

@@ -48,7 +48,7 @@ export interface FolderListing extends FolderEntry {
   readonly places: readonly FolderEntry[];
 }
 
-/** The file that a finished `quantize` run has made. `GET /v1/results` lists them, the newest first. */
+/** The file that a finished `quantize` or `release` has made. `GET /v1/results` lists them, the newest first. */
 export interface RunResult {
   readonly run: number;
   readonly model: string;
