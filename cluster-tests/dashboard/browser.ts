@@ -12,13 +12,15 @@ import type { AxeResults } from 'axe-core';
 import { type Browser, chromium, type Locator, type Page } from 'playwright-core';
 import { expect } from 'vitest';
 import { mustRunQuantd, parseEvents } from '../support/quantd.ts';
+import { isSoak } from '../support/soak.ts';
 
 const executablePath = spawnSync('sh', ['-c', 'command -v chromium'], {
   encoding: 'utf8',
 }).stdout.trim();
 export const whyNoBrowser = executablePath === '' ? 'it needs chromium' : undefined;
 
-const WIDTHS = [360, 768, 1280];
+const PICTURES = process.env['QUANTD_PICTURES'];
+const WIDTHS = isSoak || PICTURES !== undefined ? [360, 768, 1280] : [360, 1280];
 const WAIT_MS = 60_000;
 const TABS_MAX = 60;
 const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
@@ -146,17 +148,16 @@ async function listViolations(page: Page): Promise<string[]> {
   return violations.flatMap(({ id, nodes }) => nodes.map(({ html }) => `${id}: ${html}`));
 }
 
-/** Checks the page in three sizes and both themes, with axe-core, and as a screen reader has it. */
+/** Checks the page in several sizes and both themes, with axe-core, and as a screen reader has it. */
 export async function look(page: Page, step: string): Promise<void> {
-  const pictures = process.env['QUANTD_PICTURES'];
   for (const width of WIDTHS) {
     await page.setViewportSize({ width, height: 720 });
     for (const colorScheme of ['dark', 'light'] as const) {
       await page.emulateMedia({ colorScheme });
       await page.evaluate(TWO_FRAMES);
       expect(await page.evaluate(FLAWS), `${step} ${width} ${colorScheme}`).toEqual([]);
-      if (pictures === undefined) continue;
-      const path = join(pictures, `${step}-${width}-${colorScheme}.png`);
+      if (PICTURES === undefined) continue;
+      const path = join(PICTURES, `${step}-${width}-${colorScheme}.png`);
       await page.screenshot({ path, fullPage: true });
     }
   }

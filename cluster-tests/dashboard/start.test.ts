@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { root } from '../support/built.ts';
 import { requireOrSkip } from '../support/privileges.ts';
+import { soakTest } from '../support/soak.ts';
 import { expectSameBytes, findOnlyGguf, findRamFor, makeBestFile, sha256 } from './best-file.ts';
 import { enter, look, press, sees, tabTo, whyNoBrowser } from './browser.ts';
 import { CHECKPOINT, OPEN_MODEL, readLine, untilEstimated, useDesks } from './desk.ts';
@@ -78,16 +79,19 @@ describe.skipIf(requireOrSkip('starting runs in a browser', whyNoBrowser))('the 
     expect(await next.getByLabel('Save in').inputValue()).toBe(folder);
   });
 
-  test('answers in more tabs than a browser has connections, also after the first is closed', async () => {
-    const first = await (await makeDesk()).open();
-    let last = first;
-    for (let tabs = 1; tabs < 7; tabs++) {
-      last = await first.context().newPage();
-      await last.goto(first.url());
-    }
-    await enter(last, 'Model', OPEN_MODEL);
-    await first.close();
-    await press(last, 'Start');
-    await sees(last, 'Done in');
-  });
+  soakTest(
+    'answers in more tabs than a browser has connections, also after the first is closed',
+    async () => {
+      const first = await (await makeDesk()).open();
+      let last = first;
+      for (let tabs = 1; tabs < 7; tabs++) {
+        last = await first.context().newPage();
+        await last.goto(first.url());
+      }
+      await enter(last, 'Model', OPEN_MODEL);
+      await first.close();
+      await press(last, 'Start');
+      await sees(last, 'Done in');
+    },
+  );
 });
