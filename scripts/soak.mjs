@@ -198,7 +198,7 @@ if (unknown !== undefined) {
 await setup({ dev: true, isas: 'all' });
 // The image is built without Docker.
 provide(['debootstrap'], ['debootstrap']);
-provide(['wine'], ['wine', 'wine64']);
+provide(['wine', 'zip'], ['wine', 'wine64', 'zip']);
 // The package's imports are read with LLVM's tools.
 provide(['llvm-nm', 'llvm-readobj'], ['llvm']);
 // The whole package has kernels for Arm, which run emulated.

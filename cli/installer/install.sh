@@ -74,8 +74,8 @@ download() {
     curl --fail --globoff --location --proto-redir "=$redirects" "$progress" --show-error \
       --connect-timeout 30 --speed-time 60 --speed-limit 1 --output "$2" "$1"
   elif has wget; then
-    # BusyBox's wget has only these options.
-    wget -q -T 60 -O "$2" "$1"
+    # Some builds of BusyBox crash if their wget is given a timeout.
+    wget -q -O "$2" "$1"
   else
     fail "downloading $1 needs curl or wget. Install one of them, and try again."
   fi

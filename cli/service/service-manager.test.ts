@@ -63,3 +63,12 @@ test('a scheduled task runs quantd under the supervisor', async () => {
     'supervisor.mjs" "10" "node" "quantd" "up"',
   );
 });
+
+test("a scheduled task takes the supervisor beside the install script's launcher", () => {
+  writeFileSync(join(home, 'schtasks'), '#!/bin/sh\n', { mode: 0o755 });
+  writeFileSync(join(home, 'supervisor.mjs'), '');
+  const manager = managerOf('task-scheduler');
+  const argv = ['own-node', join(home, 'quantd.cjs'), 'up'];
+  manager.update(argv);
+  expect(manager.readCommand()).toEqual(['own-node', join(home, 'supervisor.mjs'), '10', ...argv]);
+});

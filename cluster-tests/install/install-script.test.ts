@@ -275,6 +275,10 @@ describe.skipIf(requireOrSkip('install.sh', whyNot))('install.sh', () => {
     });
     const cases: Record<string, readonly [Equipment, RegExp]> = {
       'neither curl nor wget': [{ without: ['curl'] }, /needs curl or wget/],
+      'too little space': [
+        { mocks: { df: 'echo; echo disk 900000 800000 100000 89% /' } },
+        /needs 300 MB, and has 97 MB/,
+      ],
       musl: [{ mocks: { getconf: 'exit 1', ldd: 'echo musl libc >&2' } }, /musl.*apk add nodejs/],
       'an old glibc': [
         { mocks: { getconf: 'echo glibc 2.17' } },
@@ -337,6 +341,20 @@ esac`;
     expect(await machine.must(UNINSTALL)).toMatch(/Removed the service.*data directory stays/s);
     const gone = [FOLDER, 'pid', '.config/systemd/user/quantd.service'];
     expect(gone.filter((path) => existsSync(join(machine.home, path)))).toEqual([]);
+  });
+
+  test('leaves a service alone while it has a run', async () => {
+    const machine = await makeMachine({ mocks: { systemctl, loginctl: '' } });
+    onTestFinished(async () => void (await machine.must('systemctl --user disable')));
+    const model = machine.give(join(root, 'fixtures/tiny-gemma4'), 'model');
+    await machine.must(`${INSTALL_OLD}; quantd service install --threads 0`);
+    // Without threads or workers, the run waits.
+    await machine.must(`quantd quantize '${model}' --type Q4_K_M --out out --detach`);
+    expect(await machine.must(INSTALL)).toContain('The service is working on a run');
+    expect(await machine.refuse(UNINSTALL)).toContain('working on a run');
+    const status = JSON.parse(await machine.must('quantd status --json'));
+    expect(status).toMatchObject({ version: OLD_VERSION, runs: [expect.anything()] });
+    expect(listVersions(machine)).toHaveLength(2);
   });
 
   test('takes the place of an npm installation in ~/.local, and leaves a linked clone alone', async () => {

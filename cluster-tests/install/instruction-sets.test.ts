@@ -7,11 +7,12 @@
 
 import { spawnSync } from 'node:child_process';
 import { cpSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
-import { join, relative } from 'node:path';
+import { delimiter, join, relative } from 'node:path';
 import process from 'node:process';
 import { expect, onTestFinished, test } from 'vitest';
 import { kernelInfo } from '../oracle/quantizer-samples.ts';
 import { cliScript, daemonScript, root } from '../support/built.ts';
+import { shareCompiler } from '../support/install/shared-objects.ts';
 import { makeScratch } from '../support/quantd.ts';
 
 test('compiles the best instruction set first, and another when QUANTD_ISA asks for it', async () => {
@@ -28,6 +29,9 @@ test('compiles the best instruction set first, and another when QUANTD_ISA asks 
     cpSync(join(root, part), at(part), { recursive: true });
   }
   symlinkSync(join(root, 'node_modules'), at('node_modules'));
+  // The build deletes the objects of other sets, and this compiler hands them back.
+  await shareCompiler(root, scratch.path);
+  const PATH = [scratch.path, process.env['PATH']].join(delimiter);
   const quantize = (isa: string) => {
     const args = [
       'quantize',
@@ -38,7 +42,7 @@ test('compiles the best instruction set first, and another when QUANTD_ISA asks 
       '--out',
       at(`out-${isa}.gguf`),
     ];
-    const env = { ...process.env, QUANTD_DATA: at('data'), QUANTD_ISA: isa };
+    const env = { ...process.env, PATH, QUANTD_DATA: at('data'), QUANTD_ISA: isa };
     const { status, stderr } = spawnSync(process.execPath, [at('cli/quantd'), ...args], {
       env,
       encoding: 'utf8',
@@ -50,12 +54,11 @@ test('compiles the best instruction set first, and another when QUANTD_ISA asks 
   const both = ['scalar', best];
 
   expect(quantize('')).toEqual({ status: 0, sets: [best], ranBuild: true });
+  // The folder now looks as if another kind of CPU had compiled it.
+  writeFileSync(at('build/kernels/quantd.json'), JSON.stringify({ sets: ['other'] }));
+  expect(quantize('')).toEqual({ status: 0, sets: [best], ranBuild: true });
   expect(quantize('mmx')).toEqual({ status: 3, sets: [best], ranBuild: false });
   expect(quantize('scalar')).toEqual({ status: 0, sets: both, ranBuild: true });
   expect(quantize(best)).toEqual({ status: 0, sets: both, ranBuild: false });
   expect(readFileSync(at('out-scalar.gguf')).equals(readFileSync(at('out-.gguf')))).toBe(true);
-
-  // The folder now looks as if another kind of CPU had compiled it.
-  writeFileSync(at('build/kernels/quantd.json'), JSON.stringify({ sets: ['other'] }));
-  expect(quantize('')).toEqual({ status: 0, sets: [best], ranBuild: true });
 });

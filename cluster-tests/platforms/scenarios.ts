@@ -19,6 +19,8 @@ type Scenario = (machine: Machine) => Promise<string>;
 export const BEST =
   '--name m --type Q4_K_M --best --calibration ./inputs/text.txt --chunks 2 --ctx 64 --score-chunks 1';
 export const BEST_FILE = 'm-Q4_K_M_MIXR.gguf';
+const RELEASE = `release ./inputs/qwen3 ${BEST} --share-calibration --out ./out`;
+export const CHANGED_RELEASE = `${RELEASE} --override-kv general.description=str:changed`;
 
 const fixture = (name: string): string => join(root, 'fixtures', name);
 
@@ -97,10 +99,9 @@ const resumed: Scenario = async (machine) => {
 };
 
 const released: Scenario = async (machine) => {
-  const command = `release ./inputs/qwen3 ${BEST} --share-calibration --out ./out`;
-  await machine.run(command);
+  await machine.run(RELEASE);
   // A new header replaces the finished file.
-  await machine.run(`${command} --override-kv general.description=str:changed`);
+  await machine.run(CHANGED_RELEASE);
   await machine.run('verify ./out/m-GGUF');
   return `out/m-GGUF/${BEST_FILE}`;
 };

@@ -20,7 +20,14 @@ import { makeScratch } from '../support/quantd.ts';
 import { isWithoutRealModel, REAL_MODEL } from '../support/real-model.ts';
 import { sampleEvery, soakTest } from '../support/soak.ts';
 import type { Machine } from './machine.ts';
-import { BEST, BEST_FILE, linuxDigests, prepareMachine, scenarios } from './scenarios.ts';
+import {
+  BEST,
+  BEST_FILE,
+  CHANGED_RELEASE,
+  linuxDigests,
+  prepareMachine,
+  scenarios,
+} from './scenarios.ts';
 import {
   buildPackage,
   provideWindowsPrograms,
@@ -37,7 +44,6 @@ const programs = provideWindowsPrograms();
 const USER_PATH = '%USERPROFILE%\\tools';
 const KEY = "[Microsoft.Win32.Registry]::CurrentUser.CreateSubKey('Environment')";
 const SHOW_PATH = `"Path=$(${KEY}.GetValue('Path', '', 'DoNotExpandEnvironmentNames'))."`;
-const FOLDER = 'AppData/Local/Programs/quantd';
 const SHORTCUT = 'AppData/Roaming/Microsoft/Windows/Start Menu/Programs/quantd.lnk';
 
 /** Pastes the line that `up --lan` would print for the package. @returns what PowerShell shows */
@@ -103,10 +109,11 @@ describe.skipIf(programs === undefined)('under Wine', () => {
     'a release made on %s is reproduced on the other OS',
     async (system) => {
       const [maker, checker] = machinesFrom(system);
-      await maker.run(`release ./inputs/qwen3 ${BEST} --share-calibration --out ./sent`);
-      const lock = readFileSync(join(maker.folder, 'sent/m-GGUF/quantd.lock.json'), 'utf8');
+      // On Windows, the scenario `released` has finished this command already.
+      await maker.run(CHANGED_RELEASE);
+      const lock = readFileSync(join(maker.folder, 'out/m-GGUF/quantd.lock.json'), 'utf8');
       expect(lock).not.toMatch(/inputs|C:/);
-      cpSync(join(maker.folder, 'sent/m-GGUF'), join(checker.folder, 'received'), {
+      cpSync(join(maker.folder, 'out/m-GGUF'), join(checker.folder, 'received'), {
         recursive: true,
       });
       await checker.run('verify ./received --source ./inputs/qwen3');
@@ -231,7 +238,7 @@ describe.skipIf(programs === undefined)('under Wine', () => {
     const up = windows.start('up --threads 1 --data ./upgraded');
     onTestFinished(up.kill);
     await up.waitFor(/In another terminal/);
-    const listVersions = () => readdirSync(join(wine.home, FOLDER, 'versions'));
+    const listVersions = () => readdirSync(join(wine.program, 'versions'));
     const before = listVersions();
     mkdirSync(join(wine.drive, 'npm/node_modules/quantd'), { recursive: true });
     for (const shim of ['quantd', 'quantd.cmd', 'quantd.ps1'])
@@ -260,10 +267,14 @@ describe.skipIf(programs === undefined)('under Wine', () => {
     expect(readdirSync(join(wine.drive, 'npm'), { recursive: true })).toEqual(['node_modules']);
 
     wine.killPrograms();
-    const uninstall = `& "$env:LOCALAPPDATA\\Programs\\quantd\\install.ps1" -Uninstall`;
-    expect(await wine.paste(`${uninstall}; ${SHOW_PATH}`, 'Bypass').finish()).toContain(
-      `Path=${USER_PATH}.`,
-    );
-    expect([FOLDER, SHORTCUT].filter((path) => existsSync(join(wine.home, path)))).toEqual([]);
+    // A newer release appears on the mirror, with a checksum that is not its own.
+    const release = join(wine.mirror, 'latest-v24.x');
+    writeFileSync(join(release, 'node-v24.1.0-win-x64.zip'), 'damaged');
+    writeFileSync(join(release, 'SHASUMS256.txt'), `${'0'.repeat(64)}  node-v24.1.0-win-x64.zip\n`);
+    const uninstall = `& "$PSHOME\\pwsh" -NoProfile -File "$env:LOCALAPPDATA\\Programs\\quantd\\install.ps1" -Uninstall`;
+    const last = await wine.paste(`${uninstall}; & ${install}; ${SHOW_PATH}`, 'Bypass').finish();
+    expect(last).toMatch(/Uninstalled quantd.*win-x64.zip has the wrong checksum/s);
+    expect(last).toContain(`Path=${USER_PATH}.`);
+    expect([wine.program, join(wine.home, SHORTCUT)].filter(existsSync)).toEqual([]);
   });
 });

@@ -3,7 +3,7 @@
 import { execFile, spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { userInfo } from 'node:os';
-import { join } from 'node:path';
+import { join, win32 } from 'node:path';
 import { promisify } from 'node:util';
 import { posixWord } from '../../proto/encoding/escape.ts';
 import { root } from '../support/built.ts';
@@ -19,6 +19,8 @@ const NO_KEEP_ALIVE =
   "require('node:net').Socket.prototype.setKeepAlive = function () { return this; };";
 
 export const WINDOWS_NODE = '22.22.2';
+// Wine names the profile after the Linux user, so the program gets an awkward folder of its own.
+const LOCAL_APP_DATA = 'C:\\Zoë [Müller]';
 const FOR_WINDOWS = ['--platform=win-64', '--no-deps'];
 
 export interface WindowsPrograms {
@@ -31,6 +33,10 @@ export interface Wine {
   readonly drive: string;
   /** The user's profile, as seen from Linux. */
   readonly home: string;
+  /** The folder into which the script installs, as seen from Linux. */
+  readonly program: string;
+  /** The folder of the mirror of Node. */
+  readonly mirror: string;
   /** The folder with the package and its scripts, which is C:\downloads. */
   readonly downloads: string;
   /** What the command runs once the install script has installed it. */
@@ -98,11 +104,12 @@ export async function startWine(programs: WindowsPrograms, prefix: string): Prom
   const killPrograms = (): void => {
     for (const option of ['--kill', '--wait']) spawnSync('wineserver', [option], { env });
   };
-  const { username } = userInfo();
-  const installed = `C:\\users\\${username}\\AppData\\Local\\Programs\\quantd`;
+  const installed = `${LOCAL_APP_DATA}\\Programs\\quantd`;
   return {
     drive,
-    home: join(drive, 'users', username),
+    home: join(drive, 'users', userInfo().username),
+    program: join(drive, win32.basename(LOCAL_APP_DATA), 'Programs/quantd'),
+    mirror: mirrorFolder,
     downloads,
     quantd: {
       command: ['wine', `${installed}\\node\\node.exe`, `${installed}\\quantd.cjs`],
@@ -110,7 +117,10 @@ export async function startWine(programs: WindowsPrograms, prefix: string): Prom
       separator: '\\',
     },
     paste: (commands, policy) => {
-      const encoded = Buffer.from(commands, 'utf16le').toString('base64');
+      const encoded = Buffer.from(
+        `$env:LOCALAPPDATA = '${LOCAL_APP_DATA}'; ${commands}`,
+        'utf16le',
+      ).toString('base64');
       const pwsh = `wine ${posixWord(programs.powerShell)} -NoProfile -ExecutionPolicy ${policy} -OutputFormat Text -EncodedCommand ${encoded}`;
       const line = `cd ${posixWord(drive)}; stty cols 1000 rows 50; exec ${pwsh}`;
       return new Terminal(['script', '-qec', line, '/dev/null'], env);

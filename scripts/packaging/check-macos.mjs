@@ -2,7 +2,7 @@
 // Checks that the kernels compile for macOS without warnings. It optimizes only Arm's matmuls, to check their
 // inner loops. The soak optimizes the rest, and links.
 import { execFile } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
@@ -19,6 +19,8 @@ import { provideZig } from './zig-toolchain.mjs';
 // zig fails with -fsyntax-only, because it expects an output file.
 const FRONT_END_ONLY = ['-Xclang', '-disable-llvm-passes', '-Xclang', '-emit-llvm-bc'];
 const OPTIMIZED = ['matmul-neon', 'integer-matmul-neondot'];
+// Parsing these headers takes most of the time of a source. The build for Windows notices if one is not included.
+const PRECOMPILED = ['algorithm', 'atomic', 'functional', 'map', 'memory', 'string', 'vector'];
 
 const scratch = mkdtempSync(join(tmpdir(), 'quantd-macos-'));
 process.on('exit', () => rmSync(scratch, { recursive: true }));
@@ -42,6 +44,24 @@ const objectsByPlatform = {
 for (const [platform, objects] of Object.entries(objectsByPlatform)) {
   const zig = findZig({ ZIG: provideZig() }, platform);
   if (zig === undefined) throw new Error('zig does not run');
+  /** @param {string[]} flags @param {string[]} args */
+  const compile = (flags, args) =>
+    promisify(execFile)(zig.command, [...zig.compileArgs(flags), ...args]);
+
+  // A precompiled header fits only sources with the flags that it was compiled with.
+  const commonFlags = objects.find(({ name }) => name === 'executor')?.flags;
+  const header = join(scratch, `${platform}.hpp`);
+  if (commonFlags !== undefined) {
+    writeFileSync(header, PRECOMPILED.map((name) => `#include <${name}>\n`).join(''));
+    const options = ['-fpch-instantiate-templates', '-x', 'c++-header'];
+    await compile(commonFlags, [...options, '-c', header, '-o', `${header}.pch`]);
+  }
+  /** @param {string} source @param {string[]} flags */
+  const precompiledArgs = (source, flags) =>
+    flags.join() === commonFlags?.join() && !source.startsWith('system/')
+      ? ['-Xclang', '-include-pch', '-Xclang', `${header}.pch`]
+      : [];
+
   const waiting = objects.values();
   const compileWaiting = async () => {
     for (const { name, source, flags } of waiting) {
@@ -51,8 +71,8 @@ for (const [platform, objects] of Object.entries(objectsByPlatform)) {
         '-o',
         join(scratch, `${name}.o`),
       ];
-      await promisify(execFile)(zig.command, [
-        ...zig.compileArgs(flags),
+      await compile(flags, [
+        ...precompiledArgs(source, flags),
         ...(OPTIMIZED.includes(name) ? [] : FRONT_END_ONLY),
         ...files,
       ]);
