@@ -6,7 +6,7 @@ import { dirname, join } from 'node:path';
 import { posixWord } from '../../proto/encoding/escape.ts';
 import { isOwnFile, MARK } from './launchers.ts';
 
-// Some desktops collect a program's output through a pipe, where it would only print the address.
+// Some desktops send a program's output to a pipe, and `dashboard` would then only print its address.
 const ARGUMENTS = 'dashboard --open';
 
 const isMac = process.platform === 'darwin';

@@ -45,7 +45,7 @@ async function requireUnused(folder: string): Promise<void> {
   for (const endMs = performance.now() + EXIT_MS_MAX; isInUse(folder); await delay(LOOK_MS)) {
     if (performance.now() > endMs) {
       throw new Error(
-        'quantd is still running. Stop quantd up or quantd join with Ctrl-C, wait for its runs or cancel them, and try again.',
+        'quantd is still running. Wait for its runs or cancel them, stop quantd up or quantd join with Ctrl-C, or end a shared dashboard with quantd dashboard --no-lan. Then try again.',
       );
     }
   }

@@ -154,7 +154,7 @@ describe.skipIf(requireOrSkip('install.sh', whyNot))('install.sh', () => {
   });
 
   test('adds PATH and a menu entry once, and --uninstall removes them', async () => {
-    const machine = await makeMachine();
+    const machine = await makeMachine({ mocks: { browser: 'echo "$1" >"$HOME/opened"' } });
     const bashrc = Buffer.from('# caf\xe9\nalias l=ls\n', 'latin1');
     await machine.must(`cat ${write(at('bashrc'), bashrc)} >.bashrc`);
     const asNewUser = `PATH='${machine.tools}' SHELL=/bin/zsh DISPLAY=:0`;
@@ -165,13 +165,13 @@ describe.skipIf(requireOrSkip('install.sh', whyNot))('install.sh', () => {
       expect(await machine.must(check)).toBe(`${machine.home}/.local/bin/quantd\n1\n`);
     }
     const entry = join(machine.home, '.local/share/applications/quantd.desktop');
-    expect(readFileSync(entry, 'utf8')).toContain(
-      `Exec="${machine.home}/.local/bin/quantd" dashboard --open`,
-    );
+    const [, exec] = /^Exec=(.*)/m.exec(readFileSync(entry, 'utf8')) ?? [];
+    await machine.must(`BROWSER=browser ${exec} | cat; until [ -s opened ]; do sleep 0.1; done`);
+    expect(await machine.must('cat opened; rm opened')).toMatch(/^http:\/\/127\.0\.0\.1:/);
     if (!requireOrSkip('the menu entry', whyFails('desktop-file-validate', '--help')))
       expect(execFileSync('desktop-file-validate', [entry], { encoding: 'utf8' })).toBe('');
 
-    await machine.must(UNINSTALL);
+    await machine.must(`${UNINSTALL}; rm -r .local/share/quantd`);
     expect(machine.list()).toEqual([
       '.bashrc',
       '.local',

@@ -51,7 +51,7 @@ const dataFaults = inArea('disk', {
     code: 'QD-6107',
     exit: exitCodes.environment,
     what: 'a newer version of quantd has written the data directory',
-    hint: `upgrade this one: ${UPGRADE}; or choose another: --data DIR`,
+    hint: `upgrade this one with a newer install script, or in a checkout: ${UPGRADE}; or choose another: --data DIR`,
   },
 });
 

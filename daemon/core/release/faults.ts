@@ -35,7 +35,7 @@ export const releaseFaults = {
     code: 'QD-6508',
     exit: mismatch,
     what: 'the release was made by a newer quantd',
-    hint: `upgrade this one: ${UPGRADE}, in the checkout of quantd`,
+    hint: `upgrade this one with a newer install script, or in a checkout: ${UPGRADE}`,
   },
   badSignature: {
     code: 'QD-6504',
