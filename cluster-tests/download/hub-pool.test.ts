@@ -261,7 +261,7 @@ test('a corrupt download is detected, and the retry succeeds even if a worker di
   workers.push(await joinAs('w2', 'http://127.0.0.1:9'));
   await untilConnected(3);
   // Behind the header, which the coordinator reads.
-  hub.rule({ at: 'storage', path: SECOND, after: 1, trouble: { kind: 'flip' } });
+  hub.rule({ at: 'storage', path: SECOND, sparesHeader: true, trouble: { kind: 'flip' } });
   // An output grows on another machine, which hears what is made anew.
   const wrong = quantize('again', '--pool-outputs');
   await expect(wrong.done).rejects.toThrow(/QD-6801/);

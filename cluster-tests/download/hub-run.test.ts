@@ -86,9 +86,9 @@ test('a run killed while downloading resumes, and matches a run on a local copy'
       resolve();
       return new Promise(() => undefined);
     };
-    // The first request is for the header. The next ones arrive in any order, and all are longer than this.
+    // The requests arrive in any order, and all are longer than this.
     const trouble = { kind: 'stall', afterBytes: MIB / 2, reached } as const;
-    hub.rule({ at: 'storage', path: SECOND, after: 1, trouble });
+    hub.rule({ at: 'storage', path: SECOND, sparesHeader: true, trouble });
   });
   const child = spawn(process.execPath, ['cli/quantd', ...args('outputs')], {
     cwd: root,

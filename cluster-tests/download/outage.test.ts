@@ -66,8 +66,7 @@ test.concurrent.for(
       await untilCluster(coordinator, (view) => connectedNames(view).length === 1, 'whole');
     }
 
-    // The first request for the file reads its header.
-    hub.rule({ ...DOWN, at: 'storage', path: 'model-00002', after: 1 });
+    hub.rule({ ...DOWN, at: 'storage', path: 'model-00002', sparesHeader: true });
     const run = startRun(
       [
         ...['quantize', 'test-org/tiny', ...options, ...(isCluster ? [] : ['--stream'])],

@@ -23,7 +23,7 @@ import {
 import { reshardedRepository } from '../support/hub/resharded.ts';
 import { makeScratch } from '../support/quantd.ts';
 import { soakTest } from '../support/soak.ts';
-import { resultsOf, servedBytes, streamedPast, tensorFileBytes } from './streamed.ts';
+import { headerBytes, resultsOf, servedBytes, streamedPast, tensorFileBytes } from './streamed.ts';
 
 const CALIBRATION = ['--calibration', 'default', '--chunks', '18', '--ctx', '16'];
 const REFINED = [
@@ -90,7 +90,9 @@ async function compare(repository: Repository, options: readonly string[]) {
   const digests = digestsOf(at(`${repository.name}/streamed`));
   expect(digests.size).toBeGreaterThan(0);
   expect(digests).toEqual(digestsOf(at(`${repository.name}/ordinary`)));
-  return { events, downloads: (servedBytes(hub) - before) / tensorFileBytes(repository) };
+  // Headers are downloaded twice.
+  const served = servedBytes(hub) - before - (await headerBytes(repository));
+  return { events, downloads: served / tensorFileBytes(repository) };
 }
 
 test('plain types need only one download', async () => {
@@ -286,8 +288,8 @@ test('a wrong shard, a failed download and a damaged block each stop the run; th
   // The blocks of a wrong download no longer count, so damage to them would go unnoticed.
   rmSync(out, { recursive: true });
   hub.serve(repository);
-  const trouble = { kind: 'no-range' } as const;
-  hub.rule({ at: 'storage', path: 'model-00003', after: 1, times: 99, trouble });
+  const trouble = { kind: 'wrong-range', by: 10 } as const;
+  hub.rule({ at: 'storage', path: 'model-00003', sparesHeader: true, times: 99, trouble });
   await expect(quantize('streamed', repository, REFINED)).rejects.toThrow('QD-25');
   hub.calm();
   for (const part of readdirSync(out).filter((file) => file.endsWith('.part'))) {

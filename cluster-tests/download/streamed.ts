@@ -6,10 +6,23 @@ import type { RunEvent } from '../../proto/events/events.ts';
 import type { LoopbackHub } from '../support/hub/loopback-hub.ts';
 import type { Repository } from '../support/hub/repository.ts';
 
+// The first read of a GGUF, which has all of a fixture's header.
+const GGUF_PREFIX_BYTES = 65_536;
+
 const isTensorFile = (path: string): boolean => /\.(safetensors|gguf)$/.test(path);
 
 export function tensorFileBytes({ files }: Repository): number {
   return files.reduce((sum, { path, bytes }) => sum + (isTensorFile(path) ? bytes : 0), 0);
+}
+
+/** What a run reads of the tensor files before it downloads them. */
+export async function headerBytes({ files }: Repository): Promise<number> {
+  let sum = 0;
+  for (const { path, bytes, read } of files) {
+    if (path.endsWith('.gguf')) sum += Math.min(bytes, GGUF_PREFIX_BYTES);
+    else if (isTensorFile(path)) sum += 8 + Buffer.from(await read(0, 8)).readUInt32LE();
+  }
+  return sum;
 }
 
 export function servedBytes({ served }: LoopbackHub): number {

@@ -122,7 +122,7 @@ test('a source that is being downloaded counts as in use until its run ends', as
       });
     };
     const trouble = { kind: 'stall', afterBytes: 1 << 20, reached } as const;
-    hub.rule({ at: 'storage', path: 'model-00002', after: 1, trouble });
+    hub.rule({ at: 'storage', path: 'model-00002', sparesHeader: true, trouble });
   });
   const data = join(scratch.path, 'fetching');
   const daemon = await connectQuantd(data);

@@ -14,6 +14,7 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
+import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
 import { refuse, send, sendJson } from './answers.ts';
 import { sendContent, type Trouble } from './content.ts';
 import { type Habits, refuseExpired, sign, usualHabits } from './habits.ts';
@@ -28,6 +29,8 @@ export interface Rule {
   readonly times?: number;
   /** Requests that it lets pass before. */
   readonly after?: number;
+  /** Whether it lets the requests pass that end within the first fragment, which has the header. */
+  readonly sparesHeader?: true;
   readonly trouble: Trouble;
 }
 
@@ -171,7 +174,7 @@ class Hub implements LoopbackHub, UploadHub {
       this.mostConnections = Math.max(this.mostConnections, ++this.#connections);
       if (refuseExpired(this.habits, new URL(url, this.url), response)) return;
     }
-    const trouble = this.#troubleOf(at, url);
+    const trouble = this.#troubleOf(at, url, range);
     if (trouble?.kind === 'status') {
       send(response, trouble.status, trouble.text ?? '', trouble.headers);
     } else if (trouble?.kind === 'text') {
@@ -190,8 +193,11 @@ class Hub implements LoopbackHub, UploadHub {
     }
   }
 
-  #troubleOf(at: Asked['at'], url: string): Trouble | undefined {
-    const rule = this.#rules.find((one) => one.at === at && one.left > 0 && url.includes(one.path));
+  #troubleOf(at: Asked['at'], url: string, range: string | undefined): Trouble | undefined {
+    const isHeader = Number(/-(\d+)$/.exec(range ?? '')?.[1]) < FRAGMENT_BYTES;
+    const rule = this.#rules
+      .filter((one) => !(isHeader && one.sparesHeader))
+      .find((one) => one.at === at && one.left > 0 && url.includes(one.path));
     if (rule === undefined) return undefined;
     if (rule.pass > 0) rule.pass--;
     else {
