@@ -107,7 +107,7 @@ const optionGroups: Readonly<Record<string, Names>> = {
   'Calibration options:': `chunks ctx from-chunk chat no-chat parse-special process-output ppl
     no-ppl share-calibration include-weights exclude-weights tied-output min-expert-tokens
     replicas wave`,
-  'Tensor options:': `recipe tensor-type tensor-type-file output-tensor-type token-embedding-type
+  'Tensor options:': `like recipe tensor-type tensor-type-file output-tensor-type token-embedding-type
     leave-output-tensor pure allow-requantize prune-layers no-mtp`,
   'Output options:': `overwrite name metadata override-kv card replace-types add-rebuilt mmproj mtp
     split-max-size split-max-tensors keep-split flat-parts compat pool-outputs leave`,

@@ -134,6 +134,10 @@ const CORRECTIONS = {
     after: '0.8.0',
     change: 'refuses to run a GGUF with a key that llama.cpp applies and quantd does not',
   },
+  'q8-source': {
+    after: '0.8.0',
+    change: 'calibrates and scores with a Q8_0 as the source',
+  },
 } as const satisfies Record<string, CorrectionEntry>;
 
 export type Correction = keyof typeof CORRECTIONS;

@@ -21,6 +21,7 @@ const TOOLS = {
   tmux: ['tmux'],
   zsh: ['zsh'],
   fish: ['fish'],
+  shasum: ['perl'],
   // exFAT is a file system without sockets.
   'mount.exfat-fuse': ['exfat-fuse'],
   'mkfs.exfat': ['exfatprogs'],

@@ -37,6 +37,7 @@ import { gpuOf, sizesOf, withSizeOptions } from '../options/size-options.ts';
 import {
   matrixFile,
   sourceFields,
+  sourceOf,
   sourcesOf,
   withMoreSources,
   withSourceOptions,
@@ -104,8 +105,8 @@ export function quantizeRequest(
   command: Usage,
 ): QuantizeRequest {
   const request = recipeFields(source, options, command);
-  const { best, types, sizes, recipe } = request;
-  if (best && types.length === 0 && sizes === undefined && recipe === undefined) {
+  const { best, types, sizes, recipe, like } = request;
+  if (best && types.length === 0 && (sizes ?? recipe ?? like) === undefined) {
     command.error('error: --best needs a size: add --fits 16GB, --size 4GB or --type Q4_K_M');
   }
   return { ...request, scoreChunks: best && scoreChunksOf(options), dryRun: false };
@@ -217,10 +218,18 @@ function withRefineOptions(command: Command) {
     .option('--keep-moments', 'keep the Gram matrices of --refine for later runs');
 }
 
+function likeOption() {
+  return new Option(
+    '--like <file>',
+    'take the tensor types of this GGUF: a path, or org/name:TYPE on a hub (docs/recipe.md)',
+  ).conflicts('recipe');
+}
+
 function withOutputOptions(command: Command) {
   return command
     .option('--type <types>', 'one or more types, such as Q4_K_M,Q8_0', names, [])
     .option('--recipe <file>', 'take the outputs from a recipe (docs/recipe.md); --type adds more')
+    .addOption(likeOption())
     .option(
       '--name <model>',
       "the model's name in metadata and file names (for a GGUF source, only in file names)",
@@ -288,11 +297,12 @@ function withOutputOptions(command: Command) {
 
 /** `--out` may name one output as a file; an existing directory counts as a directory, whatever its extension. */
 function placeOf(
-  { out, type, recipe }: QuantizeOptions,
+  { out, type, recipe, like }: QuantizeOptions,
   mixes = 0,
 ): Pick<QuantizeRequest, 'out' | 'file'> {
   const path = resolve(out);
-  const isOne = type.length + mixes === 1 && recipe === undefined && /[^/]\.gguf$/.test(out);
+  const outputs = type.length + mixes + (like === undefined ? 0 : 1);
+  const isOne = outputs === 1 && recipe === undefined && /[^/]\.gguf$/.test(out);
   if (!isOne || statSync(path, { throwIfNoEntry: false })?.isDirectory() === true) {
     return { out: path, file: undefined };
   }
@@ -329,6 +339,10 @@ function calibrationFields(
   return { calibration: calibrationOf(others, needsText, command), recipeChunks: chunks };
 }
 
+function layoutFile({ like }: QuantizeOptions): QuantizeRequest['like'] {
+  return like === undefined ? undefined : { path: sourceOf(like), given: like };
+}
+
 /** The fields of a request that `withRecipeOptions` describes. */
 export function recipeFields(
   source: string,
@@ -343,11 +357,17 @@ export function recipeFields(
   }
   const isImproved = sizes !== undefined || refine === true || best === true || hasSuffix;
   const method = methodOf(options, isImproved, command);
-  const needsText = isImproved && options.imatrix === undefined && options.recipe === undefined;
+  const like = layoutFile(options);
+  const isCalibrated = isImproved || like !== undefined;
+  const needsText = isCalibrated && options.imatrix === undefined && options.recipe === undefined;
   const imatrix = options.imatrix === undefined ? undefined : matrixFile(options.imatrix);
   return {
     kind: 'quantize',
-    ...sourceFields(source, options, imatrix && [imatrix]),
+    ...sourceFields(
+      source,
+      options,
+      [imatrix, like].filter((file) => file !== undefined),
+    ),
     types: options.type,
     sizes,
     gpu: gpuOf(options),
@@ -357,6 +377,7 @@ export function recipeFields(
     keepMoments,
     stream: options.stream,
     recipe: options.recipe === undefined ? undefined : givenFile(options.recipe),
+    like,
     ...placeOf(options, sizes?.length),
     name: options.name,
     overwrite: options.overwrite ?? false,

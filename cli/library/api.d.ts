@@ -36,6 +36,8 @@ export interface PlanOptions extends DaemonOptions {
   readonly imatrix?: string | undefined;
   /** The path of a recipe, for all that these options cannot express. */
   readonly recipe?: string | undefined;
+  /** A GGUF whose tensor types to take: a path, or `org/name:TYPE` on a hub. */
+  readonly like?: string | undefined;
   /** The base model of a LoRA adapter. Default: the one in its adapter_config.json. */
   readonly base?: string | undefined;
   /** The model's name in metadata and file names. */
@@ -113,6 +115,8 @@ export interface Score {
   readonly sameTop: Figure;
   /** Tensors whose activations overflow their type in llama.cpp, which the figures cannot show. */
   readonly overflows: readonly string[];
+  /** Set if the source is a Q8_0, so that the score is not against the original weights. */
+  readonly reference?: 'Q8_0';
 }
 
 export interface PlannedFile {

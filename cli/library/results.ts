@@ -46,12 +46,13 @@ export function filesOf(events: Events): OutputFile[] {
 }
 
 export function scoresOf(events: Events): Score[] {
-  return eventsOfType(events, 'score').map(({ file, all, overflows = [] }) => ({
+  return eventsOfType(events, 'score').map(({ file, all, overflows = [], reference }) => ({
     file,
     tokens: all.tokens,
     kld: all.kld,
     sameTop: all.sameTop,
     overflows: overflows.map(({ tensor }) => tensor),
+    ...(reference && { reference }),
   }));
 }
 

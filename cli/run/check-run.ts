@@ -45,6 +45,7 @@ function inputsOf(request: RunRequest): string[] {
   if (request.kind === 'tune') return [request.source, request.file.path];
   if (request.kind === 'convert' || request.kind === 'imatrix') return [request.source];
   if (request.kind !== 'quantize' && request.kind !== 'release') return [];
-  const { source, imatrix, recipe } = request;
-  return [source, imatrix?.path ?? '', recipe && 'path' in recipe ? recipe.path : ''];
+  const { source, imatrix, recipe, like } = request;
+  const recipePath = recipe && 'path' in recipe ? recipe.path : '';
+  return [source, imatrix?.path ?? '', like?.path ?? '', recipePath];
 }

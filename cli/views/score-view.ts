@@ -4,8 +4,11 @@ import type { EventOf } from '../../proto/events/events.ts';
 import type { Figure, Figures } from '../../proto/events/score.ts';
 import { bytesText, secondsText, tableText } from '../format.ts';
 
+const Q8_REFERENCE = 'The source is a Q8_0, so these scores leave out its own small error.';
+
 /** One file, by kinds of text. */
-export function renderScore({ file, kinds, all }: EventOf<'score'>, columns?: number): string[] {
+export function renderScore(score: EventOf<'score'>, columns?: number): string[] {
+  const { file, kinds, all, reference } = score;
   const row = ({ kind, ...of }: Figures & { readonly kind: string }): string[] => [
     `  ${kind}`,
     ...[of.kld, of.kldMedian, of.kld99].map(figureText),
@@ -22,7 +25,8 @@ export function renderScore({ file, kinds, all }: EventOf<'score'>, columns?: nu
     ...table((cells) => cells.slice(0, 4)),
     ...table((cells) => cells.toSpliced(1, 3)),
   ];
-  return ['', `score    ${file} · ${all.tokens} tokens`, ...(fits ? whole : halves)];
+  const against = reference === undefined ? '' : ` · against a ${reference}`;
+  return ['', `score    ${file} · ${all.tokens} tokens${against}`, ...(fits ? whole : halves)];
 }
 
 /** All files, the largest first. */
@@ -40,6 +44,7 @@ export function renderScores(scores: readonly EventOf<'score'>[]): string[] {
     '',
     ...tableText([['file', 'size', 'KL divergence', 'same top token'], ...rows], [1, 2, 3]),
     'Lower divergence is better: 0 is the source itself. ± is one standard error.',
+    ...(scores.some(({ reference }) => reference) ? [Q8_REFERENCE] : []),
   ];
 }
 

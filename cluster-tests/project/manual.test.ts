@@ -94,6 +94,8 @@ beforeAll(async () => {
   await shell(`set -e
     quantd quantize SOURCE --type Q4_K_M --name name --out GGUF --calibration default --chunks 2
     for file in FILE a b download; do cp GGUF/name-Q4_K_M.gguf $file.gguf; done
+    quantd quantize SOURCE --type Q8_0 --name NAME --out published
+    cp FILE.gguf published/NAME-UD-Q4_K_XL.gguf
     quantd imatrix SOURCE --chunks 2 --out GGUF/imatrix.gguf
     quantd imatrix SOURCE --chunks 3 --format dat --out b.dat`);
   cpSync(at('work'), at('files'), { recursive: true });
@@ -102,6 +104,7 @@ beforeAll(async () => {
     hub.serve(await directoryRepository(MODEL, { name, revisions }));
   for (const name of ['org/name-GGUF', 'other/name-GGUF'])
     hub.serve(await directoryRepository(at('files/GGUF'), { name }));
+  hub.serve(await directoryRepository(at('files/published'), { name: 'unsloth/NAME-GGUF' }));
 });
 afterAll(async () => {
   await endDaemons();

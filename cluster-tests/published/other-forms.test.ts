@@ -252,8 +252,8 @@ test('errors quote the imatrix path as typed, and explain the limits of a quanti
   await quantd('imatrix', join(published, 'qwen35'), '--out', matrix, ...SHORT);
   const args = ['--imatrix', matrix, '--out', at('none')];
   expect(await refusal('quantize', source, '--type=Q4_0', ...args)).toMatch(/QD-4315.*of-base/s);
-  await quantd('quantize', source, '--type=Q8_0', '--out', at('q8.gguf'));
-  expect(await refusal('quantize', at('q8.gguf'), '--size=Q4_0', ...args)).toMatch(
-    /QD-5305.*need an unquantized source/,
+  await quantd('quantize', source, '--type=Q5_0', '--out', at('q5.gguf'));
+  expect(await refusal('quantize', at('q5.gguf'), '--size=Q4_0', ...args)).toMatch(
+    /QD-5305.*at least 8 bits per weight/,
   );
 });

@@ -78,6 +78,7 @@ export function openWithLayouts(
   const outputs: Outputs = {
     request: session.request,
     plan,
+    stated: [],
     planTrial: plan,
     withMixes: () => outputs,
   };

@@ -9,6 +9,7 @@ import type { TuningTools } from '../ports/tuning.ts';
 import { discardUnfinished } from './discard-unfinished.ts';
 import { type GuestPorts, Offloading } from './guests/offloading.ts';
 import { fetchMatrices } from './inputs/fetch-matrices.ts';
+import { withLayout } from './inputs/open-layout.ts';
 import { keepEarlierReading } from './keep-earlier-reading.ts';
 import { convertAdapter } from './lora/convert-adapter.ts';
 import { withoutUnverified } from './proof/quarantine.ts';
@@ -53,10 +54,11 @@ export async function startRun(
     const progress = new Progress(own.clock, report);
     // Only the opening of sources gets it, so that it becomes part of no key or file.
     const { workingDirectory, ...wanted } = { workingDirectory: undefined, ...asked };
-    const { request, openFile } = await fetchMatrices(wanted, own, progress, drain);
+    const { request: fetched, openFile } = await fetchMatrices(wanted, own, progress, drain);
     const openSource: StartPorts['openSource'] = (source, options) =>
       own.openSource(source, { signal: drain, ...options, workingDirectory, notify: onNotice });
     const ports = { ...own, openFile, openSource };
+    const request = await withLayout(fetched, ports, onNotice, drain);
     const start = (used: StartPorts): Promise<void> =>
       resumeIfTouched(onNotice, () =>
         keepPlainText(request, report, (tried, tell) =>

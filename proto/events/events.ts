@@ -319,7 +319,13 @@ export type RunEvent =
       readonly tokens: number;
     }
   /** How far a file is from its source; `bytes` counts all its parts. */
-  | ({ readonly type: 'score'; readonly file: string; readonly bytes: number } & CheckedScore)
+  | ({
+      readonly type: 'score';
+      readonly file: string;
+      readonly bytes: number;
+      /** Set if the source is quantized, so that the score is not against the original weights. */
+      readonly reference?: 'Q8_0' | undefined;
+    } & CheckedScore)
   /** The KL divergence on the chunks that a tuning does not train on; step 0 is its input. */
   | {
       readonly type: 'held-out';

@@ -24,7 +24,7 @@ export const SIGNATURE_FILE = 'quantd.lock.json.sig';
  * attestations.ndjson, calibration/MANIFEST.json. Raise it with the first change of a field, new ones
  * included, after a release of quantd: older programs then say that a newer one is needed.
  */
-export const LOCK_SCHEMA = 7;
+export const LOCK_SCHEMA = 8;
 /** More than the tensors of forty outputs of the largest models take. */
 export const LOCK_BYTES_MAX: number = 256 * 1024 * 1024;
 
@@ -68,6 +68,7 @@ export const wishes = quantizeRequest
     assembly: true,
     sizes: true,
     best: true,
+    like: true,
   })
   .extend({
     name: text,
@@ -172,6 +173,8 @@ const pureLock = z.strictObject({
     tensors: count,
     /** Elements of all tensors. */
     elements: count,
+    /** Set if the source is quantized, so that scores are not against the original weights. */
+    reference: z.literal('Q8_0').optional(),
   }),
   source: lockedSource,
   /** The base model, if the source is an adapter. */

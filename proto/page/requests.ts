@@ -37,6 +37,7 @@ export const pageJob = model.extend({
       .optional(),
     chunks: z.number().int().min(1).max(1000).optional(),
     best: z.literal(true).optional(),
+    allowRequantize: z.literal(true).optional(),
   }),
   folder: text,
 });

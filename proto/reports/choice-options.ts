@@ -18,6 +18,7 @@ export interface OutputOptions extends MemoryOptions {
   /** Calibrates on this many chunks of the default text. */
   readonly chunks?: number | undefined;
   readonly best?: true | undefined;
+  readonly allowRequantize?: true | undefined;
 }
 
 /** Q8_0 does not use an imatrix, and no mix would be better. */
@@ -27,7 +28,8 @@ export function canImprove({ isCalibrated }: ChoiceReport, type: string): boolea
 
 /** A plain type. */
 export function quickOptions(report: ChoiceReport, type: string): OutputOptions {
-  return { type, chunks: canImprove(report, type) ? report.quickChunks : undefined };
+  const chunks = canImprove(report, type) ? report.quickChunks : undefined;
+  return { type, chunks, ...(report.reference && { allowRequantize: true }) };
 }
 
 /** The card without the RAM: beside a type, --fits would ask for a second file. */
@@ -52,7 +54,7 @@ export function sizedOptions(
 }
 
 export function outputArguments(options: OutputOptions): string[] {
-  const { type, chunks, vramBytes, fitsBytes, context, best } = options;
+  const { type, chunks, vramBytes, fitsBytes, context, best, allowRequantize } = options;
   return [
     ...(type === undefined ? [] : ['--type', type]),
     ...(chunks === undefined ? [] : ['--calibration', 'default', '--chunks', String(chunks)]),
@@ -60,5 +62,6 @@ export function outputArguments(options: OutputOptions): string[] {
     ...(fitsBytes === undefined ? [] : ['--fits', memoryArgument(fitsBytes)]),
     ...(context === undefined ? [] : ['--fits-ctx', String(context)]),
     ...(best ? ['--best'] : []),
+    ...(allowRequantize ? ['--allow-requantize'] : []),
   ];
 }

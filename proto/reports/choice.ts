@@ -91,6 +91,8 @@ export interface ChoiceReport {
   readonly context: number;
   /** Whether quantd can compute an importance matrix of this model. */
   readonly isCalibrated: boolean;
+  /** Set if the source is a Q8_0, from which a plain type needs `--allow-requantize`. */
+  readonly reference?: 'Q8_0' | undefined;
   /** The `--chunks` of the default text that a plain type needs. */
   readonly quickChunks: number;
   /** The best first. */

@@ -193,6 +193,8 @@ export const quantizeRequest = z.strictObject({
   recipe: z
     .union([namedFile, z.strictObject({ plain: z.record(z.string(), z.unknown()) })])
     .optional(),
+  /** A GGUF whose tensor types one output takes; `path` is written as `source` is. Cannot be combined with `recipe`. */
+  like: namedFile.optional(),
   /** Absolute path of the directory for the outputs. */
   out: text,
   /** The name of the only output, instead of one made from the model's name and the type. */

@@ -23,6 +23,7 @@ import type { Importance } from '../importance/importance.ts';
 import { parseCompat } from '../importance/importance-keys.ts';
 import { isEncoderOnly } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
+import { quantizedReference } from '../models/from-gguf/gguf-checkpoint.ts';
 import { ggufModelFaults } from '../models/gguf-faults.ts';
 import { elementsOf } from '../models/metadata/size-label.ts';
 import { type OutputPlan, planOutputs } from '../plan/outputs.ts';
@@ -123,6 +124,7 @@ export function chooseType(question: Question): ChoiceReport {
     gpu,
     context,
     isCalibrated: importance !== undefined,
+    reference: quantizedReference(model),
     quickChunks: MIX.length,
     types,
     typical: typicalScores,
@@ -238,6 +240,7 @@ export function plansOf(
   if (importance === undefined && requirementsOf(ftype).needsImportance) return [];
   const options = {
     allowRequantize: false,
+    hasImprovedOutputs: true,
     keepSplit: false,
     overrides: [],
     importance,
@@ -249,7 +252,7 @@ export function plansOf(
   } catch (cause) {
     if (!(cause instanceof FaultError) || cause.kind !== ggufModelFaults.alreadyQuantized)
       throw cause;
-    const hint = "give the model's checkpoint, or its F16 or BF16 GGUF";
+    const hint = "give the model's checkpoint, or its BF16, F16 or Q8_0 GGUF";
     throw new FaultError(cause.kind, { ...cause.detail, hint }, { cause });
   }
 }

@@ -54,6 +54,11 @@ interface Sources {
   readonly sha256: Sha256;
 }
 
+/** Whether a source tensor of this type can be multiplied by channel scales. */
+export function isScalable(type: BlockTypeName): boolean {
+  return type === 'Q8_0' || !blockTypes[type].quantized;
+}
+
 export class ChannelScales {
   /** By tensor: the group that it reads, and the one that it produces. */
   readonly #read = new Map<string, Group>();
@@ -67,7 +72,7 @@ export class ChannelScales {
       const [first, ...others] = tensors;
       const squares = others.flatMap(({ name }) => sources.importance?.get(name) ?? []);
       // Blocks that are copied, such as experts in MXFP4, cannot be scaled.
-      const isCopied = tensors.some((tensor) => blockTypes[sourceType(tensor)].quantized);
+      const isCopied = tensors.some((tensor) => !isScalable(sourceType(tensor)));
       if (!first || others.length < readers.length || squares.length === 0 || isCopied) continue;
       const group = { tensors, ...factorsOf(channels, first, squares, sources.sha256) };
       const side = producer.firstRow === undefined ? 'columns' : 'rows';

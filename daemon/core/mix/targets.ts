@@ -300,7 +300,9 @@ function tensorsOf(
   for (const tensor of model.tensors) {
     const { name, shape } = tensor;
     const ordinary = below.types.get(name);
-    if (ordinary === undefined || ordinary === sourceType(tensor)) continue;
+    // A tensor of a Q8_0 source is as free as that of a checkpoint, even where the type keeps it.
+    const isCopied = ordinary === sourceType(tensor) && ordinary !== 'Q8_0';
+    if (ordinary === undefined || isCopied) continue;
     if (!mayBeQuantized(name, shape, model.shape)) continue;
     const isKept = isLazy && name === PER_LAYER_TABLE;
     if (isKept || !passed.has(name) || !blockTypes[ordinary].quantized) {

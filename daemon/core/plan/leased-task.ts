@@ -21,7 +21,7 @@ import { isSourceDtype } from '../checkpoint/checkpoint.ts';
 import { MICROSCALED } from '../checkpoint/microscaled.ts';
 import { type BlockTypeName, blockTypes, isBlockType, rowBytes } from '../gguf/block-types.ts';
 import type { Sha256, UnitId } from '../ids/unit-id.ts';
-import { type ChannelFactors, GRID_TYPE } from '../importance/channel-scales.ts';
+import { type ChannelFactors, GRID_TYPE, isScalable } from '../importance/channel-scales.ts';
 import { type Descent, isRefinable, squareBytes } from '../importance/gram.ts';
 import type { ModelTensor } from '../models/family.ts';
 import { SPAN_STEP } from '../models/forward/with-gram.ts';
@@ -203,7 +203,7 @@ function readTask(leased: LeasedTask, hasOrigin: boolean, sha256: Sha256): Task 
   const factors = factorsOf(leased);
   demand(!factors || Math.max(columns, rowsPerSlice) <= CHANNELS_MAX, 'too many scaled channels');
   demand(!leased.importance || columns <= CHANNELS_MAX, 'too many weighted columns');
-  demand(!factors || !blockTypes[element].quantized, 'quantized blocks that are scaled');
+  demand(!factors || isScalable(element), 'quantized blocks that are scaled');
   const extents = extentsOf(leased, tensor, sha256);
   demand(extents.length > 0, 'no extents');
   const importance =

@@ -18,7 +18,11 @@ import { type Compat, importanceKeys } from '../importance/importance-keys.ts';
 import { type TypeAssignment, tokenEmbedding } from '../models/categories.ts';
 import type { Model, ModelTensor } from '../models/family.ts';
 import { mtpLayerNumbers } from '../models/from-gguf/drop-mtp.ts';
-import { checkSources, leavePackedExperts } from '../models/from-gguf/gguf-source.ts';
+import {
+  checkSources,
+  leavePackedExperts,
+  type Requantizing,
+} from '../models/from-gguf/gguf-source.ts';
 import { estimateData } from '../recipe/estimate.ts';
 import { type Ftype, parseFtype } from '../recipe/ftypes.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';
@@ -50,6 +54,8 @@ export interface OutputPlan extends OutputRequest {
 export interface OutputOptions {
   /** `--allow-requantize`: tensors that are quantized already may change their type. */
   readonly allowRequantize: boolean;
+  /** Whether the run has mixes or refined outputs besides the planned ones; such a run may requantize Q8_0. */
+  readonly hasImprovedOutputs?: boolean;
   /** Whether experts that are MXFP4 stay so: without `--allow-requantize`, unless said otherwise. */
   readonly leavesPackedExperts?: boolean;
   /** `--keep-split`: an output is split where its source is. */
@@ -96,6 +102,7 @@ export function planOutputs(
     shape: tensor.shape,
     sourceType: storedType(tensor, native),
   }));
+  const requantizing = requantizingOf(outputs, options);
   const importanceText = importance === undefined ? [] : importanceKeys(importance, options.compat);
   return outputs.flatMap(({ name, ftype, options: choices, weighsEmbeddings, refine, method }) => {
     const wanted = assignTypes({
@@ -114,7 +121,7 @@ export function planOutputs(
       ftype,
       measured,
     );
-    const changes = checkSources(assignments, recipeTensors, options.allowRequantize);
+    const changes = checkSources(assignments, recipeTensors, requantizing);
     checkMakeable(changes, tensors, ftype);
     if (importance !== undefined) checkSizes(importance, recipeTensors, changes);
     const missing = missingImportance(changes, tensors, ftype, measured);
@@ -157,6 +164,13 @@ export function planOutputs(
     const parts = partsOf(whole, metadata, options);
     return parts.length > 1 ? cutBy(stem, tensors, metadata, parts).map(partOf) : [whole];
   });
+}
+
+/** Only a run of plain types follows llama-quantize, which requantizes nothing unless it is told to. */
+function requantizingOf(outputs: readonly RecipeOutput[], options: OutputOptions): Requantizing {
+  if (options.allowRequantize) return 'all';
+  const isImproved = outputs.some(({ refine, weighsEmbeddings }) => refine || weighsEmbeddings);
+  return isImproved || options.hasImprovedOutputs ? 'Q8_0' : 'none';
 }
 
 function trimShapes(tensor: ModelTensor): ModelTensor {

@@ -57,6 +57,18 @@ export const recipeFaults = {
     what: 'a checkpoint has no recipe',
     hint: 'name a GGUF: FILE.gguf or org/name/file.gguf',
   },
+  otherModel: {
+    code: 'QD-4111',
+    exit: exitCodes.input,
+    what: 'the file of --like is of a different model',
+    hint: 'name a GGUF of this model, or of the base model that it was tuned from',
+  },
+  layoutAndRecipe: {
+    code: 'QD-4112',
+    exit: exitCodes.usage,
+    what: '--like cannot be used with --recipe',
+    hint: 'use one of them; quantd recipe from FILE prints a recipe that you can edit',
+  },
   kernelMissing: {
     code: 'QD-4108',
     exit: exitCodes.usage,

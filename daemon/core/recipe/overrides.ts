@@ -93,10 +93,13 @@ export function findOverride(
   overrides: readonly CompiledOverride[],
   tensor: Named,
 ): BlockTypeName | undefined {
+  return largestType(firstMatches(overrides, tensor).map(({ type }) => type));
+}
+
+export function largestType(types: readonly BlockTypeName[]): BlockTypeName | undefined {
   const size = (type: BlockTypeName): number =>
     blockTypes[type].blockBytes / blockTypes[type].blockElements;
-  const types = firstMatches(overrides, tensor).map(({ type }) => type);
-  return types.sort((a, b) => size(b) - size(a))[0];
+  return types.toSorted((a, b) => size(b) - size(a))[0];
 }
 
 /** As llama-quantize does: tensor names have no capitals. `\S` becomes `\s`, there as here. */

@@ -9,7 +9,7 @@ import type { ShippedRecipe } from '../../../proto/reports/recipe-report.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
 import { quantizedOrder } from '../gguf/layout.ts';
 import { layerOf, mayBeQuantized } from '../models/categories.ts';
-import type { Model } from '../models/family.ts';
+import type { Model, ModelTensor } from '../models/family.ts';
 import { elementsOf } from '../models/metadata/size-label.ts';
 import { sourceType } from '../models/row-groups.ts';
 import { expertMixes, type Ftype, ftypes, parseFtype } from './ftypes.ts';
@@ -24,15 +24,11 @@ interface Found {
 }
 
 export function recipeFrom(model: Model): ShippedRecipe {
-  const all = quantizedOrder(model.tensors).map((tensor) => ({
-    ...tensor,
-    sourceType: sourceType(tensor),
-  }));
+  const all = withStoredTypes(model);
   const isFree = ({ name, shape }: Found): boolean => mayBeQuantized(name, shape, model.shape);
   const stated = ftypeOf(model, all);
   const builtIn = [stated, ...expertMixes].find((ftype) => gives(ftype, model, all));
-  // Patterns have no effect on an unquantized file.
-  const ftype = builtIn ?? (blockTypes[stated.type].quantized ? stated : parseFtype('Q8_0'));
+  const ftype = builtIn ?? patternFtype(model);
   // The file's own name belongs to its publisher.
   const output = builtIn
     ? { name: ftype.name, ftype: ftype.name }
@@ -49,6 +45,16 @@ export function recipeFrom(model: Model): ShippedRecipe {
     renderRecipe({ recipe: 1, output: [output] }),
   ].join('\n');
   return { ftype: ftype.name, text };
+}
+
+export function withStoredTypes({ tensors }: Model): (ModelTensor & Found)[] {
+  return quantizedOrder(tensors).map((tensor) => ({ ...tensor, sourceType: sourceType(tensor) }));
+}
+
+/** The ftype of a recipe that lists the file's types. Patterns have no effect with an unquantized one. */
+export function patternFtype(model: Model): Ftype {
+  const stated = ftypeOf(model, withStoredTypes(model));
+  return blockTypes[stated.type].quantized ? stated : parseFtype('Q8_0');
 }
 
 /** What the file says; if that is not one of ours, the ftype of its largest tensor. */
@@ -92,7 +98,7 @@ function hasQkvOfBothKinds(tensors: readonly Found[]): boolean {
 }
 
 /** For each name its rarer types with their layers, then the usual one for all others. */
-function patternsOf(tensors: readonly Found[]): TensorType[] {
+export function patternsOf(tensors: readonly Found[]): TensorType[] {
   const names = new Map<string, Map<BlockTypeName, (number | undefined)[]>>();
   const mixed = hasQkvOfBothKinds(tensors);
   for (const { name, sourceType: type } of tensors) {

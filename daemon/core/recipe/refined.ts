@@ -6,7 +6,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
+import type { Method, QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { isRefinable } from '../importance/gram.ts';
 import type { Recipe, RecipeOutput } from './recipe.ts';
 import { recipeFileFaults as faults } from './recipe-file-faults.ts';
@@ -18,6 +18,22 @@ export function refinedName(name: string): string {
 
 function refinedTwin({ note: _, ...output }: RecipeOutput): RecipeOutput {
   return { ...output, name: refinedName(output.name), refine: true };
+}
+
+/** The inverse of `refinedTwin`, for an output that is not a mix. */
+export function unrefinedTwin({ refine, method, ...output }: RecipeOutput): RecipeOutput {
+  return { ...output, name: output.name.replace(/_R$/, '') };
+}
+
+/** The warning about a recipe that `--best` leaves as it is. */
+export function unrefinedNotice(stated: readonly RecipeOutput[], method: Method): string[] {
+  const names = stated
+    .filter((output) => !output.refine && hasRefinable({ ...output, method }))
+    .map(({ name }) => name);
+  if (names.length === 0) return [];
+  return [
+    `--best does not refine the outputs of a recipe (${names.join(', ')}): run the same command with --refine to get refined files too`,
+  ];
 }
 
 /** Whether an output is meant to have types that can be refined. */

@@ -40,6 +40,7 @@ interface LockFacts {
   readonly version: string;
   readonly selfTests: SelfTests;
   readonly model: Model;
+  readonly reference?: PureLock['model']['reference'];
   /** What was measured, where anything was. */
   readonly checkpoint: Checkpoint | undefined;
   readonly wishes: ReleaseOptions;
@@ -60,7 +61,7 @@ const TOKENIZER_FILES =
   /^(tokenizer.*\.json|(added_tokens|vocab|tekken)\.json|merges\.txt|chat_template\.(jinja|json)|additional_chat_templates\/[^/]+\.jinja|special_tokens_map\.json|(tokenizer|tiktoken)\.model)$/;
 
 export function pureLockOf(facts: LockFacts): Omit<PureLock, 'files'> {
-  const { model, source, base, calibration, imatrix } = facts;
+  const { model, reference, source, base, calibration, imatrix } = facts;
   const files = [...source.files, ...(base?.files ?? [])];
   const tokenizer = files.filter(({ file }) => TOKENIZER_FILES.test(file));
   const fields = tokenizer.flatMap(({ file, sha256 }) => [file, sha256]);
@@ -73,6 +74,7 @@ export function pureLockOf(facts: LockFacts): Omit<PureLock, 'files'> {
       architecture: model.shape.architecture,
       tensors: model.tensors.length,
       elements: model.tensors.reduce((sum, { shape }) => sum + elementsOf(shape), 0),
+      ...(reference && { reference }),
     },
     source,
     ...(base && { base }),
@@ -147,6 +149,7 @@ export function requestedOptionsOf(
     assembly,
     sizes,
     best,
+    like,
     ...wishes
   } = request;
   const isAsTyped = called === undefined || (called.from === 'option' && called.id === name);

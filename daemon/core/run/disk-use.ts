@@ -225,8 +225,9 @@ export function plainTypesBytes(spec: RunSpec, windows?: readonly LayerWindow[])
   return windows ? Math.max(...plainBytesByWindow(spec, windows)) : bytesOf(planPlainTypes(spec));
 }
 
-function planPlainTypes({ plainTypes, expected }: RunSpec): OutputPlan[] {
-  return [...plainTypes.values()].flatMap((plain) => expected.search?.mixing.plan(plain) ?? []);
+function planPlainTypes({ plainTypes, outputs, importance }: RunSpec): OutputPlan[] {
+  if (importance === undefined) return [];
+  return [...plainTypes.values()].flatMap((plain) => outputs.planTrial(importance, plain));
 }
 
 function plainBytesByWindow(spec: RunSpec, windows: readonly LayerWindow[]): number[] {

@@ -51,6 +51,8 @@ export interface Outputs {
   readonly request: OutputsRequest;
   /** The newest among the outputs and sizes; undefined for method 1. */
   readonly method?: Method | undefined;
+  /** The outputs that the request's recipe lists. */
+  readonly stated: readonly RecipeOutput[];
   /** Types and headers depend on the importance. */
   plan(importance: Importance | undefined): readonly OutputPlan[];
   /** The files of one output that is not in the recipe; nothing refuses it for lack of importance. */
@@ -68,6 +70,7 @@ export function quantizedOutputs(
   const { model, name } = source;
   const outputs: Outputs = {
     request,
+    stated: quantization.stated,
     method: runMethod(request, recipe.outputs),
     plan: (importance) => [
       ...planOutputs(model, name, recipe.outputs, { ...options, importance }),
@@ -76,7 +79,8 @@ export function quantizedOutputs(
     planTrial: (importance, trial) => {
       // The header of a refined twin is longer, and must fit too.
       const output = { ...trial, refine: request.refine ?? trial.refine };
-      return planOutputs(model, name, [output], { ...options, importance, dryRun: true });
+      const ofTrial = { ...options, hasImprovedOutputs: true, importance, dryRun: true };
+      return planOutputs(model, name, [output], ofTrial);
     },
     withMixes: (mixes) =>
       mixes.length === 0
@@ -96,7 +100,7 @@ export function convertedOutputs(
       ? planMmproj(model, file, request.type)
       : planConversion(model, file, parseFtype(request.type)),
   ];
-  const outputs: Outputs = { request, plan, planTrial: plan, withMixes: () => outputs };
+  const outputs: Outputs = { request, stated: [], plan, planTrial: plan, withMixes: () => outputs };
   return outputs;
 }
 

@@ -8,6 +8,7 @@ import type { CalibrationRequest, MixSize } from '../../../proto/requests/reques
 import type { Importance } from '../importance/importance.ts';
 import { type MethodSpec, methodSpec } from '../recipe/methods.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';
+import { unrefinedTwin } from '../recipe/refined.ts';
 import { defaultOptions } from '../recipe/type-rules.ts';
 import {
   type ExpectedOutputs,
@@ -43,7 +44,7 @@ export interface RunSpec extends Destination {
   readonly passes: Passes;
   /** The chunks on which the outputs are scored; undefined if they are not. */
   readonly scoreChunks: number | undefined;
-  /** The plain type that each mix is scored beside, by the name of the mix. */
+  /** What each mix, or the output of `--like`, is scored beside, by its name: a plain type, or the same types unrefined. */
   readonly plainTypes: ReadonlyMap<string, RecipeOutput>;
   /** Whether the outputs go to the disks of all machines and stay there. */
   readonly keepsOutputsRemote: boolean;
@@ -81,7 +82,7 @@ export function* resolveRun(inputs: RunInputs): Generator<void, RunSpec> {
     keepsGramAtHomes: searchesFirst && !quantize.keepMoments && !isAdaptive,
     passes: quantize ? planPasses(quantize, method, source, calibrationChunks) : {},
     scoreChunks,
-    plainTypes: isCompared ? plainTypesOf(expected) : new Map(),
+    plainTypes: new Map(isCompared ? [...plainTypesOf(expected), ...unrefinedLayout(outputs)] : []),
     keepsOutputsRemote: quantize?.assembly === 'left',
   };
 }
@@ -93,6 +94,11 @@ function plainTypesOf({ search, mixes }: ExpectedOutputs): Map<string, RecipeOut
       return (mixes[at] ?? []).map(({ name }) => [name, output] as const);
     }),
   );
+}
+
+function unrefinedLayout({ request, stated }: Outputs): [string, RecipeOutput][] {
+  if (request.kind !== 'quantize' || request.like === undefined) return [];
+  return stated.flatMap((output) => (output.refine ? [[output.name, unrefinedTwin(output)]] : []));
 }
 
 /** Of the passes that the run makes, one with the most layers. */

@@ -28,6 +28,7 @@ import { isLastVisit } from '../../core/models/forward/visits.ts';
 import { dropMtp, mtpLayerNumbers } from '../../core/models/from-gguf/drop-mtp.ts';
 import {
   ggufCheckpoint,
+  quantizedReference,
   ropeTensorsOf,
   whyNotMeasured,
 } from '../../core/models/from-gguf/gguf-checkpoint.ts';
@@ -333,9 +334,11 @@ async function describeFile(
   const model = { ...whole, general: whole.general.filter((entry) => !hidden.includes(entry)) };
   const files = parts.map(({ file, gguf }) => ({ file, bytes: gguf.fileBytes }));
   const name = request.name === undefined ? fileStem(model) : stemOf(request.name);
-  const measured = whyNotMeasured(model)
-    ? undefined
-    : await checkpointOfGguf(model, files, source, signal);
+  const isRunnable = whyNotMeasured(model) === undefined;
+  // An earlier version's release from a Q8_0 has no scores.
+  const isUnmeasured = quantizedReference(model) !== undefined && !corrections.has('q8-source');
+  const measured =
+    isRunnable && !isUnmeasured ? await checkpointOfGguf(model, files, source, signal) : undefined;
   const stored = storedInGguf(parts);
   const keys = hidden.map(({ key }) => key).join(', ');
   const notices = keys === '' ? [] : [`${named} contains local paths, which are left out: ${keys}`];

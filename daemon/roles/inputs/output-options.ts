@@ -27,6 +27,7 @@ export function optionsOf(request: QuantizeRequest): ReleaseOptions {
   return {
     stem,
     allowRequantize: request.allowRequantize,
+    hasImprovedOutputs: request.sizes !== undefined,
     partFolders: request.partFolders === true,
     keepSplit: request.keepSplit,
     ...(limit === undefined ? {} : { parts: { limit, above: request.splitAboveBytes ?? 0 } }),

@@ -4,6 +4,7 @@
  *   DescribedSource + CalibrationRequest ──▶ MeasureRequest (measure.ts), or a blank matrix for a plan
  */
 
+import { uncorrectedNotice } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { CalibrationRequest, QuantizeRequest } from '../../../proto/requests/requests.ts';
 import type { Calibration } from '../../core/calibration/chunks.ts';
@@ -17,7 +18,11 @@ import { forwardOf, isEncoderOnly } from '../../core/models/families.ts';
 import { headOptionsOf, measuredModel } from '../../core/models/forward/measured-model.ts';
 import { finalStatistics } from '../../core/models/forward/visits.ts';
 import type { Statistic } from '../../core/models/forward.ts';
-import { describeUnapplied, whyNotMeasured } from '../../core/models/from-gguf/gguf-checkpoint.ts';
+import {
+  describeUnapplied,
+  quantizedReference,
+  whyNotMeasured,
+} from '../../core/models/from-gguf/gguf-checkpoint.ts';
 import { whyNotScored } from '../../core/score/comparable.ts';
 import type { Source } from '../../ports/index.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
@@ -52,6 +57,7 @@ export function measureRequestOf(
     overwrite: false,
     calibration: '',
     hub: undefined,
+    like: undefined,
     keepSource: undefined,
     keepMoments: undefined,
     shareCalibration: undefined,
@@ -99,8 +105,13 @@ export function measuredOf({ measured, whole }: DescribedSource): Checkpoint {
   if (isEncoderOnly(whole.shape)) throw new FaultError(encoderOnly);
   checkKeys(whole);
   throw new FaultError(measureFaults.gguf, {
-    why: whyNotMeasured(whole) ?? whole.shape.architecture,
+    why: whyNotMeasured(whole) ?? uncorrectedNotice('q8-source'),
   });
+}
+
+/** As `quantizedReference`, if the source can be measured at all. */
+export function referenceOf({ measured, model }: DescribedSource): 'Q8_0' | undefined {
+  return measured && quantizedReference(model);
 }
 
 /** Mixes and refining run the model themselves, so a given matrix does not help. @throws FaultError QD-5305 */
@@ -120,10 +131,12 @@ export function checkRunnable(
   if (isEmbedder) throw new FaultError(encoderOnly);
   const fault = {
     ...measureFaults.gguf,
-    what: 'mixes and refining need an unquantized source of a supported model family',
-    hint: 'pass the checkpoint, or a GGUF in BF16, F16 or F32; or use --type without --best, --size, --fits and --refine',
+    what: 'mixes and refining need a source of a supported model family with at least 8 bits per weight',
+    hint: 'pass the checkpoint, or a GGUF in BF16, F16, F32 or Q8_0; or use --type without --best, --size, --fits and --refine',
   };
-  throw new FaultError(fault, { why: whyNotMeasured(described.whole) });
+  throw new FaultError(fault, {
+    why: whyNotMeasured(described.whole) ?? uncorrectedNotice('q8-source'),
+  });
 }
 
 /** A matrix of the right size without measured values, for a plan. */

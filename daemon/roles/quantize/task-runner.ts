@@ -302,9 +302,10 @@ function elementOf({ tensor, group }: Rows): Pick<QuantizeJob, 'element' | 'scal
  * Whether an extent is a copy of the source. Plain numbers go through the kernel even then, which checks
  * that each is finite.
  */
-function isCopy({ tensor, extents }: Task, index: TaskExtentIndex): boolean {
+function isCopy({ tensor, extents, factors }: Task, index: TaskExtentIndex): boolean {
   const type = sourceType(tensor);
-  return extents[index]?.type === type && !isPlainNumber(type) && formOf(tensor) === undefined;
+  const isUnchanged = formOf(tensor) === undefined && factors === undefined;
+  return extents[index]?.type === type && !isPlainNumber(type) && isUnchanged;
 }
 
 /** A checkpoint's I64 as I32, which is how llama.cpp reads a table of experts. */

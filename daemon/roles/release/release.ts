@@ -38,6 +38,7 @@ import { assert } from '../../util/assert.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import { madeEncoders } from '../inputs/open-encoders.ts';
 import { inlineRecipe } from '../inputs/open-recipe.ts';
+import { referenceOf } from '../measure/measure-source.ts';
 import { keepEarlierResults } from '../runs/compat-version.ts';
 import { reportPlan } from '../runs/estimate.ts';
 import { openRun, type Run } from '../runs/open-run.ts';
@@ -314,6 +315,7 @@ class ReleaseProducer {
     const options = await this.#putOptions(request, described, folder);
     const lock = pureLockOf({
       version: build.version,
+      reference: referenceOf(described),
       selfTests,
       sha256,
       calibration,

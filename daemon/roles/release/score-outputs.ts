@@ -9,6 +9,7 @@ import { checkpointFaults } from '../../core/checkpoint/faults.ts';
 import { canonicalJson } from '../../core/ids/canonical.ts';
 import { findOverflows, mergeOverflows } from '../../core/importance/overflow.ts';
 import { modelFaults } from '../../core/models/faults.ts';
+import { quantizedReference } from '../../core/models/from-gguf/gguf-checkpoint.ts';
 import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
 import { shortIds } from '../../core/plan/kept-blocks.ts';
 import { isCompanion } from '../../core/plan/mmproj.ts';
@@ -82,6 +83,7 @@ async function findScores(
         file: name,
         bytes: parts.reduce((sum, { bytes }) => sum + bytes, 0),
         ...score,
+        reference: quantizedReference(run.described.model),
       });
     } else {
       const use: Scored['use'] = (work) => work(sourceOf(parts, run, result));

@@ -50,7 +50,11 @@ export async function choose(
       dryRun: true,
       ...fields,
     });
-  const calibrated = requestWith({ types: ['Q4_K_M'], calibration: DEFAULT_TEXT });
+  const calibrated = requestWith({
+    types: ['Q4_K_M'],
+    calibration: DEFAULT_TEXT,
+    allowRequantize: true,
+  });
   return await withSession(calibrated, { ports, report: () => {}, drain }, async (session) => {
     try {
       const headers = { ...ports, skipsWeights: true };
@@ -89,6 +93,7 @@ export async function choose(
       const timeType = async (type: ChosenType): Promise<ChosenType> => {
         const fields = {
           types: [type.ftype],
+          allowRequantize: report.reference !== undefined,
           ...(canImprove(report, type.ftype) && { calibration }),
         };
         const timed = await unlessRefused(time(requestWith(fields), report.quickChunks));

@@ -113,7 +113,9 @@ function plainArguments({ spec: { request } }: PassInputs, type: string): string
   if (request.kind !== 'quantize') return undefined;
   const own = request.calibration?.files.map(({ path }) => path) ?? [];
   const texts = (own.length > 0 ? own : ['default']).flatMap((text) => ['--calibration', text]);
-  return quantizeArguments(request, ['--type', type, ...texts]);
+  const { like } = request;
+  const output = like && type.startsWith('like-') ? ['--like', like.given] : ['--type', type];
+  return quantizeArguments(request, [...output, ...texts]);
 }
 
 /** Scoring takes a third of a run, and the user need not wait for it. */

@@ -56,6 +56,7 @@ import { beginSearch, chooseTypes, fetchForSearch } from './search/search-mixes.
 import { beginShortPass } from './search/short-pass.ts';
 import { checkRequest, selectCommand } from './select-outputs.ts';
 import { readHeaders, withSession } from './session.ts';
+import { writeLayoutRecipe } from './write-recipe.ts';
 
 // A machine may lose an output while later windows run, which takes one more sweep.
 const SWEEPS_MAX = 3;
@@ -83,6 +84,7 @@ export async function runCommand(
     );
     if (command.kind === 'quantize' && command.dryRun) return await reportPlan(run, command);
     const result = await makeOutputs(run);
+    await writeLayoutRecipe(run);
     if (command.kind === 'quantize' && (command.best || command.gpu)) {
       reportReady(run, result, command.sizes);
       recommend(run, result, await scoreOutputs(run, result), command.sizes);

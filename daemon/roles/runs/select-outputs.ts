@@ -16,7 +16,7 @@ import { idleOptions } from '../../core/plan/unused-options.ts';
 import { expandBest } from '../../core/recipe/best.ts';
 import { bestMethod } from '../../core/recipe/methods.ts';
 import type { Recipe } from '../../core/recipe/recipe.ts';
-import { checkRefined } from '../../core/recipe/refined.ts';
+import { checkRefined, unrefinedNotice } from '../../core/recipe/refined.ts';
 import {
   convertedOutputs,
   type Outputs,
@@ -121,6 +121,13 @@ export async function selectOutputs(
     return { ...selection, outputs: convertedOutputs(request, described.model, file) };
   }
   assert(quantization !== undefined && calibrated !== undefined, 'a quantization has its options');
+  if (request.best && !request.refine) {
+    const method = request.method ?? bestMethod(described.corrections);
+    const own = quantization.stated.filter(({ name }) =>
+      commandRecipe?.outputs.some((one) => one.name === name),
+    );
+    for (const text of unrefinedNotice(own, method)) report({ type: 'notice', text });
+  }
   const options = { ...quantization.options, previousNames: destination.previousNames };
   const complete = { ...quantization, request: calibrated, options };
   return { ...selection, outputs: quantizedOutputs(complete, described, mmprojOutputs(described)) };

@@ -13,6 +13,7 @@ import type { GgufPart } from '../../core/gguf/reader.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import { findOverflows, overflowWarnings } from '../../core/importance/overflow.ts';
 import type { Model } from '../../core/models/family.ts';
+import { quantizedReference } from '../../core/models/from-gguf/gguf-checkpoint.ts';
 import { describeGguf } from '../../core/models/from-gguf/gguf-model.ts';
 import { markUnappliedKey } from '../../core/models/from-gguf/unapplied-keys.ts';
 import { sourceType } from '../../core/models/row-groups.ts';
@@ -124,7 +125,7 @@ export async function scoreFiles(
   const passed = [first, ...open.map(({ prepared }) => prepared)];
   const layers = passed.reduce((sum, { model }) => sum + model.layers.length, 0);
   if (open.length > 0) steps.begin('score', layers * calibration.chunks.length);
-  const scores = new Scores(checked, report);
+  const scores = new Scores(checked, quantizedReference(model), report);
   if (open.length > 0) {
     const reference = await openReference(source, first, scoring);
     for (const together of inPasses(open)) {
@@ -185,11 +186,17 @@ async function findStored(
 /** Reports the scores in the order of the files, each as soon as those before it are known. */
 class Scores {
   readonly #files: readonly CheckedFile[];
+  readonly #reference: 'Q8_0' | undefined;
   readonly #report: Context['report'];
   readonly inOrder: CheckedScore[] = [];
 
-  constructor(files: readonly CheckedFile[], report: Context['report']) {
+  constructor(
+    files: readonly CheckedFile[],
+    reference: 'Q8_0' | undefined,
+    report: Context['report'],
+  ) {
     this.#files = files;
+    this.#reference = reference;
     this.#report = report;
     this.#addEarlier();
   }
@@ -208,7 +215,8 @@ class Scores {
     const bytes = described.files.reduce((sum, each) => sum + each.bytes, 0);
     const { overflows, ...figures } = score;
     const found = overflows?.length ? { overflows } : {};
-    this.#report({ type: 'score', file: scored.name, bytes, ...figures, ...found });
+    const against = this.#reference && { reference: this.#reference };
+    this.#report({ type: 'score', file: scored.name, bytes, ...figures, ...found, ...against });
     for (const text of overflowWarnings(scored.name, overflows ?? []))
       this.#report({ type: 'notice', text });
   }

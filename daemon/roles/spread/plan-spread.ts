@@ -161,6 +161,7 @@ function whyOnlyHere(request: SpreadRequest): string | undefined {
   if (!source.startsWith(HUB_PREFIX)) return 'its source is not on a hub';
   if (hub?.offline === true) return 'the hub is switched off';
   if (imatrix !== undefined) return 'it is given an imatrix';
+  if (request.like !== undefined) return 'it takes its types from another file';
   if (request.file !== undefined) return '--out names a file';
   const isPlaced = assembly !== undefined || keepSource || keepMoments || stream;
   return isPlaced ? 'its options say where files are kept' : undefined;

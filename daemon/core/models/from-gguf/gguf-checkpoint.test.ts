@@ -10,7 +10,7 @@ const general: readonly KeyValue[] = [
   'attention.head_count',
 ].map((name) => u32(`qwen3.${name}`, 2));
 
-function modelOf(architecture: string, dtype: 'BF16' | 'Q8_0', keys = general): Model {
+function modelOf(architecture: string, dtype: 'BF16' | 'Q8_0' | 'Q4_0', keys = general): Model {
   const source = {
     kind: 'gguf' as const,
     dtype,
@@ -24,7 +24,10 @@ function modelOf(architecture: string, dtype: 'BF16' | 'Q8_0', keys = general): 
 
 test('a GGUF that cannot be measured says why', () => {
   expect(whyNotMeasured(modelOf('falcon', 'BF16'))).toBe('unsupported architecture falcon');
-  expect(whyNotMeasured(modelOf('qwen3', 'Q8_0'))).toBe('token_embd.weight is Q8_0');
+  expect(whyNotMeasured(modelOf('qwen3', 'Q4_0'))).toBe(
+    'token_embd.weight is Q4_0, which has lost too much precision',
+  );
+  expect(whyNotMeasured(modelOf('qwen3', 'Q8_0'))).toBeUndefined();
   expect(whyNotMeasured(modelOf('qwen3', 'BF16'))).toBeUndefined();
 });
 

@@ -40,12 +40,20 @@ export function whyNotMeasured(model: Model): string | undefined {
   if (familyOfGguf(model) === undefined) return `unsupported architecture ${architecture}`;
   if (model.isBidirectionalDecoder) return 'its attention is bidirectional';
   if (model.unappliedKey !== undefined) return describeUnapplied(model.unappliedKey);
-  const packed = tensors.flatMap(storedTensor).find(
-    // gpt-oss and DeepSeek V4 are not published in higher precision.
-    ({ name, dtype }) =>
-      !isSourceDtype(dtype) && dtype !== 'I32' && !(dtype === 'MXFP4' && isOfExperts(name)),
-  );
-  return packed && `${packed.name} is ${packed.dtype}`;
+  const lossy = tensors.flatMap(storedTensor).find((tensor) => !isPreciseEnough(tensor));
+  return lossy && `${lossy.name} is ${lossy.dtype}, which has lost too much precision`;
+}
+
+function isPreciseEnough({ name, dtype }: UnusableTensor): boolean {
+  // gpt-oss and DeepSeek V4 are not published in higher precision.
+  if (dtype === 'MXFP4') return isOfExperts(name);
+  return isSourceDtype(dtype) || dtype === 'Q8_0' || dtype === 'I32';
+}
+
+/** What scores are measured against, if that is not the original weights. */
+export function quantizedReference({ tensors }: Model): 'Q8_0' | undefined {
+  const isQ8 = tensors.some(({ source }) => source.kind === 'gguf' && source.dtype === 'Q8_0');
+  return isQ8 ? 'Q8_0' : undefined;
 }
 
 /**

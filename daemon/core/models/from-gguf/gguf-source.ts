@@ -47,6 +47,9 @@ export function leavePackedExperts(
   return { assignments: left, kept: count === 0 ? [] : [notice] };
 }
 
+/** Which quantized tensors of a source may change their type. */
+export type Requantizing = 'none' | 'Q8_0' | 'all';
+
 /**
  * The assignments, with `kept` as the reason of those that leave a tensor as it is stored: its
  * bytes are copied, so that no kernel and no importance is needed for it.
@@ -57,7 +60,7 @@ export function leavePackedExperts(
 export function checkSources(
   assignments: readonly TypeAssignment[],
   tensors: readonly RecipeTensor[],
-  allowRequantize: boolean,
+  requantizing: Requantizing,
 ): readonly TypeAssignment[] {
   return assignments.map((assignment, index) => {
     const tensor = tensors[index];
@@ -68,7 +71,8 @@ export function checkSources(
     if (!isReadable(sourceType)) {
       throw new FaultError(ggufModelFaults.noNumbers, { tensor: name, why });
     }
-    if (blockTypes[sourceType].quantized && !allowRequantize) {
+    const isAllowed = requantizing === 'all' || requantizing === sourceType;
+    if (blockTypes[sourceType].quantized && !isAllowed) {
       throw new FaultError(ggufModelFaults.alreadyQuantized, { tensor: name, why });
     }
     return assignment;

@@ -59,6 +59,9 @@ export function sectionOf(facts: CardFacts): string {
   const sections = [
     `${origin(lock)}${author || (lock.base ? ',' : '')} as GGUF files that ${rebuildersText(lock)} can rebuild to the byte.`,
     lock.base === undefined ? '' : 'Below, "the original" is the merged model, not its base.',
+    lock.model.reference === undefined
+      ? ''
+      : `The source was a ${lock.model.reference} GGUF. Below, "the original" is that file, not the unquantized weights.`,
     choiceSection(rows, model, lock.wishes.gpu),
     runSection(rows, facts.use, model, lock.wishes.gpu),
     ...companionSections(lock, recommended(rows, model), rows, options),

@@ -34,11 +34,8 @@ import {
 } from '../../../core/mix/probes.ts';
 import { bytesOf, type Mixing, SLACK, type Target } from '../../../core/mix/targets.ts';
 import { listHeadTensors } from '../../../core/models/forward/attention-gram.ts';
-import { plainRecipe } from '../../../core/recipe/canonical.ts';
 import { methodSpec, newestMethod } from '../../../core/recipe/methods.ts';
-import { type RecipeOutput, recipeCalibration } from '../../../core/recipe/recipe.ts';
-import { withRefined } from '../../../core/recipe/refined.ts';
-import { renderRecipe } from '../../../core/recipe/render-recipe.ts';
+import type { RecipeOutput } from '../../../core/recipe/recipe.ts';
 import { findTargets, type MixTargets, type Outputs } from '../../../core/run/outputs.ts';
 import { assert } from '../../../util/assert.ts';
 import { mapConcurrently } from '../../../util/concurrently.ts';
@@ -56,6 +53,7 @@ import { runFaults } from '../../shared/faults.ts';
 import { Progress } from '../../shared/progress.ts';
 import { runTasks, type WindowTask } from '../../windows/sweep.ts';
 import type { PassInputs, Run } from '../open-run.ts';
+import { writeRecipe } from '../write-recipe.ts';
 import { beginPart } from './search-part.ts';
 import { planTrials, removeTrials, withTrials } from './trial-files.ts';
 
@@ -289,7 +287,9 @@ class Search {
       const { output, way } = best;
       const bytes = bytesOf(this.#mixing.plan(output));
       // A release has one recipe for all its outputs.
-      const recipe = spec.isRelease ? undefined : await this.#keep(output);
+      const recipe = spec.isRelease
+        ? undefined
+        : await writeRecipe(this.#run, this.#request, output);
       const { name } = output;
       report({
         type: 'mix',
@@ -423,31 +423,5 @@ class Search {
     const scores = await scoreFiles(options, { ...ports, network: ports.network() }, context);
     end();
     return scores;
-  }
-
-  /** @returns the path of the recipe; undefined if another one, which its user may have edited, is in the way */
-  async #keep(output: RecipeOutput): Promise<string | undefined> {
-    const { spec, described, homes, ports, report } = this.#run;
-    const { outDir } = spec;
-    const { calibration, overwrite } = this.#request;
-    const recipe = {
-      // A file that the user has named is the refined twin alone.
-      outputs: this.#request.file === undefined ? [output] : withRefined([output], this.#request),
-      calibration: calibration && recipeCalibration(calibration),
-    };
-    const text = renderRecipe(plainRecipe(recipe));
-    const file = `${described.name}-${output.name}.toml`;
-    const folder = ports.openFolder(outDir);
-    const there = overwrite ? undefined : await folder.read(file);
-    if (there !== undefined && new TextDecoder().decode(there) !== text) {
-      report({
-        type: 'notice',
-        text: `${file} contains a different recipe and was kept; add --overwrite to replace it`,
-      });
-      return undefined;
-    }
-    await folder.write(file, new TextEncoder().encode(text));
-    homes.provenance.noteResult(() => folder.remove(file));
-    return `${outDir}/${file}`;
   }
 }

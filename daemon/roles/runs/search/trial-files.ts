@@ -33,9 +33,10 @@ export function planTrials(
   assert(request.kind === 'quantize', 'only a quantization has trials');
   const { model, name } = described;
   const whole = { stem: undefined, parts: undefined, keepSplit: false, overrides: [] };
+  const options = { ...optionsOf(request), ...whole, hasImprovedOutputs: true, importance };
   const planned: PlanRequest = {
     tensors: model.tensors,
-    outputs: planOutputs(model, name, trials, { ...optionsOf(request), ...whole, importance }),
+    outputs: planOutputs(model, name, trials, options),
     importance: importance.tensors,
     channels: () => channelsOf(described),
     fileDigests,

@@ -1,0 +1,176 @@
+/**
+ * Goal: a Q8_0 is a source for the best file, and `--like` takes the types of another GGUF.
+ * Method: whole processes. llama.cpp makes the Q8_0, its expansion to F32, and the file whose types are taken.
+ *
+ * @module-tag long
+ */
+
+import { appendFileSync, copyFileSync, mkdirSync, readFileSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { blockTypes } from '../../daemon/core/gguf/block-types.ts';
+import type { RunEvent } from '../../proto/events/events.ts';
+import type { LockFile } from '../../proto/formats/lockfile.ts';
+import { readGguf } from '../oracle/gguf-file.ts';
+import { openOracle, whyNoOracle } from '../oracle/llama.ts';
+import { connectedNames, endDaemons, startDaemon, untilCluster } from '../support/cluster.ts';
+import { digestsOf } from '../support/cluster-run.ts';
+import { type LoopbackHub, startHub } from '../support/hub/loopback-hub.ts';
+import { directoryRepository } from '../support/hub/repository.ts';
+import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
+
+const MODEL = 'fixtures/published/qwen3-moe';
+const TEXT = ['--chunks', '2', '--ctx', '64'];
+const BEST = ['--type', 'Q4_K_M', '--best', '--no-score', ...TEXT];
+const PUBLISHED = 'base-UD-Q3_K_XL.gguf';
+
+describe.skipIf(whyNoOracle() !== undefined)('with files of llama.cpp', () => {
+  const oracle = openOracle();
+  let scratch: Awaited<ReturnType<typeof makeScratch>>;
+  let hub: LoopbackHub;
+  const at = (...names: string[]): string => join(scratch.path, ...names);
+  const q8 = (): string => at('hub', 'm-Q8_0.gguf');
+
+  async function run(command: string, source: string, out: string, args: readonly string[]) {
+    const places = ['--name', 'm', '--out', at(out), '--hub-url', hub.url];
+    const ended = await runQuantd([command, source, ...args, ...places, '--json'], {
+      data: at('data'),
+    });
+    return parseEvents(ended) as unknown as RunEvent[];
+  }
+
+  async function mustRun(...args: Parameters<typeof run>): Promise<RunEvent[]> {
+    const events = await run(...args);
+    expect(events.filter(({ type }) => type === 'fault')).toEqual([]);
+    return events;
+  }
+
+  beforeAll(async () => {
+    scratch = await makeScratch('q8-source');
+    mkdirSync(at('hub'));
+    await startDaemon(['up'], { data: at('data') });
+    const input = at('bf16.gguf');
+    await mustRunQuantd(['convert', MODEL, '--type', 'BF16', '--out', input], { data: at('data') });
+    // Publishers often leave some tensors in 16 bits.
+    const kept = [{ pattern: 'attn_k', type: blockTypes.F16.id }];
+    await oracle.quantize({ input, output: q8(), ftype: 'Q8_0', tensorTypes: kept });
+    const tensorTypes = [
+      { pattern: 'blk\\.1\\.attn_v', type: blockTypes.Q8_0.id },
+      { pattern: 'ffn_up_exps', type: blockTypes.Q5_1.id },
+    ];
+    await oracle.quantize({ input, output: at('hub', PUBLISHED), ftype: 'Q3_K_M', tensorTypes });
+    hub = await startHub(await directoryRepository(at('hub'), { name: 'publisher/base-GGUF' }));
+  });
+  afterAll(async () => {
+    await Promise.all([oracle.close(), endDaemons(), hub.close()]);
+    await scratch.remove();
+  });
+
+  test('refining and channel scaling read a Q8_0 as llama.cpp expands it', async () => {
+    const output = at('f32.gguf');
+    await oracle.quantize({ input: q8(), output, ftype: 'F32', allowRequantize: true });
+    // Tensors that stay Q8_0 must be scaled too.
+    const options = [
+      '--type',
+      'Q4_K_M_R',
+      '--tensor-type',
+      'attn_v=q8_0',
+      '--method',
+      '4',
+      ...TEXT,
+    ];
+    const tensorsFrom = async (source: string, out: string) => {
+      await mustRun('quantize', source, out, options);
+      return (await readGguf(at(out, 'm-Q4_K_M_R.gguf'))).tensors;
+    };
+    const [direct, expanded] = [await tensorsFrom(q8(), 'q8'), await tensorsFrom(output, 'f32')];
+    const different = direct.filter(({ bytes }, index) => !expanded[index]?.bytes.equals(bytes));
+    expect(different.map(({ name }) => name)).toEqual([]);
+  });
+
+  test('only a run of plain types needs --allow-requantize, which choose adds', async () => {
+    const plain = await run('quantize', q8(), 'plain', ['--type', 'Q4_K_M']);
+    expect(plain.at(-1)).toMatchObject({ code: 'QD-3303' });
+    const choose = ['choose', q8(), '--fits', '1GB', '--json'];
+    const [report] = parseEvents(await mustRunQuantd(choose, { data: at('data') }));
+    expect(report).toMatchObject({ reference: 'Q8_0', isCalibrated: true });
+  });
+
+  test('a source with fewer bits is refused with the reason', async () => {
+    const events = await run('quantize', at('hub', PUBLISHED), 'lossy', BEST);
+    expect(events.at(-1)).toMatchObject({ type: 'fault', why: expect.stringMatching(/is Q\d_/) });
+  });
+
+  test('a release with a mix and a plain type names its reference, and reproduces', async () => {
+    const options = ['--type', 'Q4_K_M_MIXR,Q5_0', '--method', '4', '--score-chunks', '2', ...TEXT];
+    const events = await mustRun('release', q8(), 'release', options);
+    expect(events.find(({ type }) => type === 'score')).toMatchObject({ reference: 'Q8_0' });
+    const read = (file: string): string => readFileSync(at('release', 'm-GGUF', file), 'utf8');
+    expect((JSON.parse(read('quantd.lock.json')) as LockFile).lock.model.reference).toBe('Q8_0');
+    expect(read('README.md')).toContain('The source was a Q8_0 GGUF.');
+    const again = ['reproduce', at('release', 'm-GGUF'), '--source', q8()];
+    await mustRunQuantd(again, { data: at('data') });
+  });
+
+  test("--like --best has the file's types, downloads only its header, and leaves a recipe", async () => {
+    const like = ['--like', 'publisher/base-GGUF:UD-Q3_K_XL', '--best', '--score-chunks', '2'];
+    const events = await mustRun('quantize', MODEL, 'like', [...like, ...TEXT]);
+    const name = 'like-publisher-Q3_K_XL_R';
+    const typesOf = async (file: string) =>
+      new Map((await readGguf(file)).tensors.map(({ name, type }) => [name, type]));
+    expect(await typesOf(at('like', `m-${name}.gguf`))).toEqual(
+      await typesOf(at('hub', PUBLISHED)),
+    );
+    // One fragment, and the header again.
+    expect(hub.served.get(PUBLISHED)).toBeLessThanOrEqual(2 ** 20 + 2 ** 16);
+    expect(events.find(({ type }) => type === 'recommendation')).toMatchObject({
+      name,
+      plain: { name: 'like-publisher-Q3_K_XL' },
+    });
+    await mustRun('quantize', MODEL, 'again', ['--recipe', at('like', `m-${name}.toml`)]);
+    expect(digestsOf(at('again'))).toEqual(digestsOf(at('like')));
+  });
+
+  test('a release of --like credits the file, and reproduces without it', async () => {
+    const file = at(PUBLISHED);
+    copyFileSync(at('hub', PUBLISHED), file);
+    await mustRun('release', MODEL, 'credited', ['--like', file, '--no-score', ...TEXT]);
+    const card = readFileSync(at('credited', 'm-GGUF', 'README.md'), 'utf8');
+    expect(card).toMatch(/tensor types of base.*Q3.*quantized independently/);
+    appendFileSync(file, Buffer.alloc(4096));
+    const longer = await run('quantize', MODEL, 'longer', ['--like', file]);
+    expect(longer.at(-1)).toMatchObject({ why: '4096 bytes more than there should be' });
+    rmSync(file);
+    const again = ['reproduce', at('credited', 'm-GGUF'), '--source', MODEL];
+    await mustRunQuantd(again, { data: at('data') });
+  });
+
+  test('--best warns about a recipe that it does not refine', async () => {
+    const recipe = at('credited', 'm-GGUF', 'recipe.toml');
+    const options = ['--recipe', recipe, '--best', '--dry-run'];
+    expect(await mustRun('quantize', MODEL, 'unrefined', options)).toContainEqual(
+      expect.objectContaining({ text: expect.stringContaining('same command with --refine') }),
+    );
+  });
+
+  test('one machine, a stream and three machines make the same best file', async () => {
+    const named = 'publisher/base-GGUF:Q8_0';
+    await mustRun('quantize', q8(), 'alone', BEST);
+    await mustRun('quantize', named, 'streamed', [...BEST, '--stream']);
+    expect(digestsOf(at('streamed'))).toEqual(digestsOf(at('alone')));
+    const data = at('coordinator');
+    const coordinator = await startDaemon(['up', '--listen', '127.0.0.1:0', '--threads', '1'], {
+      data,
+    });
+    for (const name of ['a', 'b']) {
+      const join = ['join', coordinator.token, '--name', name, '--threads', '1'];
+      await startDaemon(join, { data: at(name) });
+    }
+    await untilCluster(coordinator, (view) => connectedNames(view).length === 2, 'whole');
+    const args = ['quantize', q8(), ...BEST, '--name', 'm', '--out', at('shared'), '--json'];
+    const events = parseEvents(await mustRunQuantd(args, { data })) as unknown as RunEvent[];
+    const peers = events.flatMap((event) => (event.type === 'done' ? (event.peers ?? []) : []));
+    expect(peers.length).toBeGreaterThan(1);
+    expect(digestsOf(at('shared'))).toEqual(digestsOf(at('alone')));
+  });
+});

@@ -1,0 +1,72 @@
+/**
+ * Turns `--like FILE` into a recipe, so that the rest of a run, and its reproduction, need no FILE.
+ *
+ *   request ──▶ headers of FILE and of the source ──▶ outputLike ──▶ the request with a recipe
+ */
+
+import { correctionsOf } from '../../../proto/corrections.ts';
+import { FaultError } from '../../../proto/fault.ts';
+import type { QuantizeRequest, RunRequest } from '../../../proto/requests/requests.ts';
+import { describeGguf } from '../../core/models/from-gguf/gguf-model.ts';
+import { plainRecipe } from '../../core/recipe/canonical.ts';
+import { recipeFaults } from '../../core/recipe/faults.ts';
+import { type Layout, outputLike } from '../../core/recipe/like.ts';
+import { bestMethod } from '../../core/recipe/methods.ts';
+import type { Source } from '../../ports/index.ts';
+import { type DescribePorts, describeSource } from './describe-source.ts';
+import { openGguf } from './open-gguf.ts';
+
+interface LayoutPorts extends DescribePorts {
+  readonly openSource: (
+    source: string,
+    options: Pick<QuantizeRequest, 'hub' | 'base' | 'dryRun'> & { signal: AbortSignal },
+  ) => Promise<Source>;
+}
+
+/** @throws FaultError if FILE or the source cannot be read, or they are of different models */
+export async function withLayout(
+  request: RunRequest,
+  ports: LayoutPorts,
+  onNotice: (text: string) => void,
+  signal: AbortSignal,
+): Promise<RunRequest> {
+  if (request.kind !== 'quantize' && request.kind !== 'release') return request;
+  const { like, hub, base, best, compatVersion } = request;
+  if (like === undefined) return request;
+  if (request.recipe !== undefined) throw new FaultError(recipeFaults.layoutAndRecipe);
+  const layout = await withHeaders(
+    await ports.openSource(like.path, { hub, signal, dryRun: true }),
+    (source) => readLayout(source, like.given, signal),
+  );
+  const planned: QuantizeRequest = { ...request, kind: 'quantize', dryRun: true };
+  const described = await withHeaders(
+    await ports.openSource(request.source, { hub, base, signal, dryRun: true }),
+    (source) => describeSource(source, planned, { ...ports, skipsWeights: true }, signal),
+  );
+  const method = best && (request.method ?? bestMethod(correctionsOf(compatVersion)));
+  const { output, notices } = outputLike(described, layout, method);
+  for (const text of notices) onNotice(text);
+  return { ...request, recipe: { plain: plainRecipe({ outputs: [output] }) } };
+}
+
+async function withHeaders<Result>(
+  source: Source,
+  read: (source: Source) => Promise<Result>,
+): Promise<Result> {
+  try {
+    return await read(source);
+  } finally {
+    await source.remote?.forget(true);
+    await source.close();
+  }
+}
+
+/** A hub's source downloads each header twice, and the parser checks that the tensors fill the file. */
+async function readLayout(source: Source, given: string, signal: AbortSignal): Promise<Layout> {
+  const { named, remote } = source;
+  if (named === undefined || named.endsWith('.safetensors'))
+    throw new FaultError(recipeFaults.noGguf, { file: given });
+  const model = describeGguf(await openGguf(source, named, signal));
+  const fileName = named.slice(named.lastIndexOf('/') + 1);
+  return { model, given, fileName, repository: remote?.repository };
+}
