@@ -25,6 +25,8 @@ const TOOLS = {
   // exFAT is a file system without sockets.
   'mount.exfat-fuse': ['exfat-fuse'],
   'mkfs.exfat': ['exfatprogs'],
+  mergerfs: ['mergerfs'],
+  openssl: ['openssl'],
   'aarch64-linux-gnu-g++': ['g++-aarch64-linux-gnu'],
   'qemu-aarch64': ['qemu-user'],
   'clang++-14': ['clang-14', 'libclang-rt-14-dev'],

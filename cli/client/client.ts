@@ -152,12 +152,12 @@ export class Client {
       // An open response for a run that continues would keep the process alive.
       answer.destroy();
     }
-    throw this.#lostError(run);
+    throw await this.#lostError(run);
   }
 
-  #lostError(run?: number): Error {
+  async #lostError(run?: number): Promise<Error> {
     const directory = dirname(this.#socketPath);
-    if (existsSync(directory)) return new LostDaemon(run, crashReason(directory));
+    if (existsSync(directory)) return new LostDaemon(run, await crashReason(directory));
     return new FaultError(commandFaults.dataGone, { file: directory });
   }
 
@@ -198,7 +198,7 @@ export class Client {
           .end(text);
       });
     } catch (error) {
-      throw DISCONNECTED.has(codeOf(error)) ? this.#lostError() : error;
+      throw DISCONNECTED.has(codeOf(error)) ? await this.#lostError() : error;
     }
   }
 }

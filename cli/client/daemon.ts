@@ -22,6 +22,7 @@ import { commandFaults } from '../faults.ts';
 import { writeLines } from '../format.ts';
 import { rm } from '../system/files.ts';
 import { join, resolve } from '../system/paths.ts';
+import { watchExit } from './crash-reason.ts';
 import { Client, ReportedFault } from './client.ts';
 import { type Notify, provideKernels } from './kernels.ts';
 
@@ -302,6 +303,7 @@ async function startShared(
     cwd: '/',
   });
   if (errors !== undefined) closeSync(errors);
+  watchExit(child);
   try {
     return await readiness(child, notify);
   } finally {

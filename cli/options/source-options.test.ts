@@ -50,6 +50,8 @@ test.each([
   ['https://huggingface.co/org/name/tree/refs%2Fpr%2F7', 'hf:org/name@refs/pr/7'],
   ['https://huggingface.co/org/name/blob/main/q8/m.gguf', 'hf:org/name/q8/m.gguf@main'],
   ['https://huggingface.co/org/name/resolve/v1/m.gguf?download=true', 'hf:org/name/m.gguf@v1'],
+  ['https://huggingface.co/org/name/tree/main/run/step-5', 'hf:org/name/run/step-5@main'],
+  ['org/name/v1.5', 'hf:org/name/v1.5'],
   ['hf.co/org/name', 'hf:org/name'],
   ['huggingface.co/org/name:Q4_K_M', 'hf:org/name:Q4_K_M'],
   ['org/name:UD-Q4_K_XL@v1', 'hf:org/name:UD-Q4_K_XL@v1'],
@@ -58,6 +60,12 @@ test.each([
   ['hf://models/org/name@refs/pr/7/q8/m.gguf', 'hf:org/name/q8/m.gguf@refs/pr/7'],
 ])('converts the URL %s to an hf: source', (address, source) => {
   expect(sourceOf(address)).toBe(source);
+});
+
+test("a page of the configured mirror is a repository, and another site's is explained", () => {
+  const page = 'https://mirror.example/hub/org/name/tree/v1';
+  expect(sourceOf(page, 'https://mirror.example/hub/')).toBe('hf:org/name@v1');
+  expect(() => sourceOf(page, 'https://mirror.example/hu')).toThrow('no such file');
 });
 
 test('an imatrix path refers to the hub only if it looks like a hub file and matches no local folder', () => {

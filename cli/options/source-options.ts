@@ -9,7 +9,7 @@ import { homedir } from 'node:os';
 import { dirname } from 'node:path';
 import { type Command, InvalidArgumentError, Option, type OptionValues } from 'commander';
 import { handledFaults } from '../../proto/handled-faults.ts';
-import { HUB_PREFIX, nameOfAddress, parseHubName, splitTag } from '../../proto/hub-name.ts';
+import { HUB_PREFIX, nameOfAddress, parseHubName, parseHubSource, splitTag } from '../../proto/hub-name.ts';
 import { accessOfEnvironment } from '../../proto/requests/hub-access.ts';
 import type { HubAccess } from '../../proto/requests/requests.ts';
 import { ReportedFault } from '../client/client.ts';
@@ -61,8 +61,9 @@ export function withSourceOptions<A extends unknown[], O extends OptionValues>(
  * The source of a request: a path that exists comes first, `hf:` forces a repository. The address of a
  * repository stands for its name.
  */
-export function sourceOf(given: string): string {
-  const text = (existsSync(given) ? undefined : nameOfAddress(given)) ?? given;
+export function sourceOf(given: string, hubUrl = process.env['HF_ENDPOINT']): string {
+  const address = existsSync(given) ? undefined : nameOfAddress(given, hubUrl);
+  const text = address ?? given;
   const path = resolve(text);
   const mounted = mountedPath(text);
   if (mounted !== undefined && !existsSync(path)) {
@@ -77,7 +78,23 @@ export function sourceOf(given: string): string {
   if (text.startsWith(HUB_PREFIX) || existsSync(path)) {
     return text.startsWith(HUB_PREFIX) ? text : path;
   }
-  return parseHubName(splitTag(text).name) === undefined ? path : `${HUB_PREFIX}${text}`;
+  refuseOtherSite(text);
+  const name = parseHubSource(splitTag(text).name);
+  // A mistyped name in a folder that exists is a missing path.
+  const isMistyped =
+    address === undefined && name?.folder !== undefined && existsSync(text.replace(/\/.*/, ''));
+  return name === undefined || isMistyped ? path : `${HUB_PREFIX}${text}`;
+}
+
+function refuseOtherSite(text: string): void {
+  if (!/^https?:\/\//.test(text) || !URL.canParse(text)) return;
+  const { origin, pathname } = new URL(text);
+  throw new ReportedFault({
+    ...handledFaults.sourceMissing,
+    file: `${origin}${pathname}`,
+    why: 'it is an address, but not on the hub that quantd uses',
+    hint: `if that site is a mirror of the hub, set HF_ENDPOINT=${origin}`,
+  });
 }
 
 export function withMoreSources<O extends OptionValues>(command: Command<[string], O>) {
@@ -138,7 +155,7 @@ export function sourceFields(
   keepSource: boolean | undefined;
 } {
   refuseOllamaName(text);
-  const source = sourceOf(text);
+  const source = sourceOf(text, options.hubUrl);
   const paths = [source, ...files.map(({ path }) => path)];
   // The base model of an adapter may be on the hub.
   const folder = /\.(?:safetensors|bin)$/.test(source) ? dirname(source) : source;
@@ -162,8 +179,8 @@ function refuseOllamaName(text: string): void {
   });
 }
 
-export function baseField({ base }: Pick<SourceOptions, 'base'>): { base?: string } {
-  return base === undefined ? {} : { base: sourceOf(base) };
+export function baseField({ base, hubUrl }: Pick<SourceOptions, 'base' | 'hubUrl'>): { base?: string } {
+  return base === undefined ? {} : { base: sourceOf(base, hubUrl) };
 }
 
 export function hubOf({ hubUrl, hubTokenFile }: HubOptions): HubAccess {

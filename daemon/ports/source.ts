@@ -89,6 +89,10 @@ export interface RemoteFiles {
   readonly repository: string;
   /** 40 hex digits. */
   readonly commit: string;
+  /** The folder of the repository in which the paths of the source start; undefined for its top. */
+  readonly folder?: string | undefined;
+  /** Whether the hub can send only whole files, so that machines cannot share a download. */
+  readonly ignoresRanges?: boolean;
   readonly hubUrl: string;
   /** Notices for the user about how the files were found. */
   readonly notices?: readonly string[];

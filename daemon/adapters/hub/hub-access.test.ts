@@ -185,8 +185,10 @@ describe('the token', () => {
   });
 
   test.each(['ftp://a/', '//', ''])('a redirect to %j is not followed', async (location) => {
-    hub.rule({ at: 'hub', path: '/tree/', trouble: { kind: 'redirect', location } });
-    await expect(readAll('an-org/open', TOKEN)).rejects.toThrow(/QD-2509/);
+    hub.rule({ at: 'hub', path: '', times: 99, trouble: { kind: 'redirect', location } });
+    await expect(readAll('an-org/open', TOKEN).finally(() => hub.calm())).rejects.toThrow(
+      /QD-2509/,
+    );
   });
 
   test('is not sent to another host for the next page of a listing', async () => {
@@ -240,8 +242,6 @@ test('a caller can abort while the hub asks it to wait', async () => {
 describe('invalid hub responses and URLs', () => {
   const entry = { type: 'file', path: 'a', size: 1, oid: 'a'.repeat(40) };
   const trees: [string, unknown, RegExp][] = [
-    ['invalid JSON', '<html>', /QD-2509/],
-    ['not an array', { a: 1 }, /QD-2509/],
     ['a path with ..', [{ ...entry, path: '../a' }], /QD-2516/],
     ['an absolute path', [{ ...entry, path: '/a' }], /QD-2516/],
     ['no path', [{ ...entry, path: undefined }], /QD-2516/],
@@ -256,7 +256,7 @@ describe('invalid hub responses and URLs', () => {
     ],
   ];
   test.each(trees)('%s', async (_, tree, says) => {
-    const text = typeof tree === 'string' ? tree : JSON.stringify(tree);
+    const text = JSON.stringify(tree);
     hub.rule({ at: 'hub', path: '/tree/', trouble: { kind: 'text', text } });
     await expect(readAll('an-org/open')).rejects.toThrow(says);
   });

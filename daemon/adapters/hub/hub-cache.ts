@@ -78,6 +78,18 @@ export class HubCache {
     return { essential: [], optional: [], mayLackTemplate: !isKnown && present.has('config.json') };
   }
 
+  /** The commits that have a snapshot. */
+  async commits(): Promise<string[]> {
+    const names = await orNothing(readdir(join(this.#directory, 'snapshots')));
+    return (names ?? []).filter((name) => COMMIT.test(name)).sort();
+  }
+
+  /** The paths in a snapshot, without their digests. */
+  async paths(commit: string): Promise<string[]> {
+    const paths = await orNothing(readdir(this.#snapshot(commit), { recursive: true }));
+    return (paths ?? []).map((path) => system.toPortablePath(path));
+  }
+
   /** The path of a file with this name and size; the caller compares its digest. */
   async pathOf({ file, bytes, ...digest }: HubFile, commit: string): Promise<string | undefined> {
     const blob = join(this.#directory, 'blobs', digest.sha256 ?? digest.blob ?? '');

@@ -8,7 +8,7 @@
 
 import { setMaxListeners } from 'node:events';
 import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
-import { ConnectionLimit } from './connection/connection-limit.ts';
+import type { ConnectionLimit } from './connection/connection-limit.ts';
 import type { HubFile } from './hub-file.ts';
 import type { HubRange, HubRepository } from './hub-repository.ts';
 import type { HubStore } from './hub-store.ts';
@@ -34,8 +34,8 @@ export interface Batch {
 /** @throws the first error, once all running jobs have ended */
 export async function runBatches(
   batches: AsyncIterable<Batch>,
+  connections: ConnectionLimit,
   signal?: AbortSignal,
-  connections = new ConnectionLimit(),
 ): Promise<void> {
   const failed = new AbortController();
   const stop = signal ? AbortSignal.any([signal, failed.signal]) : failed.signal;
@@ -82,7 +82,7 @@ export async function fetchFiles(
       yield { requests, finish: (stop) => store.finish(file, stop) };
     }
   }
-  await runBatches(listBatches(), signal, repository.connections);
+  await runBatches(listBatches(), repository.connections, signal);
 }
 
 async function listRequests(repository: HubRepository, store: HubStore, file: HubFile) {

@@ -67,7 +67,7 @@ export async function listByApi(
   transport: HubTransport,
   commit: string,
   fetch: typeof globalThis.fetch,
-  signal?: AbortSignal,
+  signal: AbortSignal | undefined,
 ): Promise<HubFiles> {
   const { repository, hubUrl } = transport;
   const { listFiles } = await import('@huggingface/hub');
@@ -86,16 +86,20 @@ export async function listByApi(
 }
 
 /**
- * @param named the file that SOURCE names, if any: then only that one and its parts are looked for
+ * If SOURCE names a file, only that one and its parts are looked for. If it names a folder, all are looked for there.
  * @returns no file if the hub has none of them at the commit
  * @throws FaultError QD-25xx
  */
 export async function listByNames(
   transport: HubTransport,
   commit: string,
-  named: string | undefined,
+  {
+    file: named,
+    folder,
+  }: { readonly file?: string | undefined; readonly folder?: string | undefined },
   signal: AbortSignal | undefined,
 ): Promise<HubFiles> {
+  const prefix = folder === undefined ? '' : `${folder}/`;
   const files = new Map<string, HubFile>();
   const ask = async (names: readonly string[]): Promise<void> => {
     if (names.length > REQUESTS_MAX) {
@@ -104,7 +108,7 @@ export async function listByNames(
     for (let at = 0; at < names.length; at += REQUESTS_AT_ONCE) {
       const asked = names.slice(at, at + REQUESTS_AT_ONCE);
       const found = await Promise.all(
-        asked.map((name) => askFile(transport, commit, name, signal)),
+        asked.map((name) => askFile(transport, commit, prefix + name, signal)),
       );
       for (const file of found) if (file !== undefined) files.set(file.file, file);
       // A repository with none of the first files has none of the others.
@@ -112,10 +116,11 @@ export async function listByNames(
     }
   };
   await ask(named === undefined ? USUAL_FILES : partsOfName(named));
-  if (files.has('modules.json')) await ask(EMBEDDER_FILES);
-  const hasWeights = files.has('model.safetensors') || files.has(INDEX_FILE);
-  if (files.has('config.json') && !hasWeights) await ask(['pytorch_model.bin', PYTORCH_INDEX]);
-  const index = files.get(INDEX_FILE) ?? files.get(PYTORCH_INDEX);
+  const has = (name: string): boolean => files.has(prefix + name);
+  if (has('modules.json')) await ask(EMBEDDER_FILES);
+  const hasWeights = has('model.safetensors') || has(INDEX_FILE);
+  if (has('config.json') && !hasWeights) await ask(['pytorch_model.bin', PYTORCH_INDEX]);
+  const index = files.get(prefix + INDEX_FILE) ?? files.get(prefix + PYTORCH_INDEX);
   if (index !== undefined) {
     const repository = new HubRepository(transport, commit, files);
     await ask(await shardsOf(repository, index, signal));

@@ -14,6 +14,7 @@ import type { HubName } from '../../../proto/hub-name.ts';
 import type { SourceOrigin } from '../../../proto/peer/peer-messages.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
 import { hubFaults } from './hub-faults.ts';
+import type { HubFile } from './hub-file.ts';
 import { type HubRepository, readInto } from './hub-repository.ts';
 import type { HubTransport } from './hub-transport.ts';
 import { transportOf } from './open-hub.ts';
@@ -79,7 +80,7 @@ export async function isPublic(name: HubName, access: HubAccess): Promise<boolea
   try {
     const { commit, files } = await openHubRepository(transport, name);
     const weights = [...files.keys()].find((file) =>
-      /\.(safetensors|gguf)$|^pytorch_model.*\.bin$/.test(file),
+      /\.(safetensors|gguf)$|(^|\/)pytorch_model.*\.bin$/.test(file),
     );
     await transport.head(commit, name.file ?? weights ?? 'config.json', undefined);
     return true;
@@ -93,8 +94,14 @@ function wantedFile(
   repository: HubRepository,
   { file, fileDigest }: AskedFile,
   end: number,
-): ReturnType<HubRepository['file']> {
-  const found = repository.file(file);
+): HubFile {
+  // The run's checkpoint may be in a folder of the repository, which its names leave out.
+  const isInFolder = (each: HubFile): boolean =>
+    each.sha256 === fileDigest && each.file.endsWith(`/${file}`);
+  const named = repository.files.get(file);
+  const inFolder =
+    named?.sha256 === fileDigest ? undefined : [...repository.files.values()].find(isInFolder);
+  const found = inFolder ?? repository.file(file);
   // For small files outside of LFS the hub lists no SHA-256.
   const isOther = found.sha256 !== undefined && found.sha256 !== fileDigest;
   if (isOther || end > found.bytes) {

@@ -68,7 +68,7 @@ export async function prefetchRanges(
     }
   }
 
-  await runBatches(listBatches(), signal);
+  await runBatches(listBatches(), repository.connections, signal);
 }
 
 function byOffset(fragments: readonly HubRange[]): Map<number, HubRange> {

@@ -57,7 +57,9 @@ export class HubRepository {
   readonly commit: string;
   readonly files: ReadonlyMap<string, HubFile>;
   readonly connections = new ConnectionLimit();
-  readonly #notices: readonly string[];
+  /** The folder of the repository in which the paths of `files` start; undefined for its top. */
+  readonly folder: string | undefined;
+  readonly #notices: string[];
   readonly #trickles = new TrickleWatch();
   #ignoresRanges = false;
   readonly #transport: HubTransport;
@@ -69,8 +71,10 @@ export class HubRepository {
     commit: string,
     files: ReadonlyMap<string, HubFile>,
     notices: readonly string[] = [],
+    folder?: string,
   ) {
-    this.#notices = notices;
+    this.#notices = [...notices];
+    this.folder = folder;
     this.#transport = transport;
     this.commit = commit;
     this.files = files;
@@ -93,6 +97,29 @@ export class HubRepository {
       ...(forwardsTo === undefined ? [] : [forwarding]),
       ...(this.#ignoresRanges ? [WITHOUT_RANGES] : []),
     ];
+  }
+
+  addNotice(text: string): void {
+    this.#notices.push(text);
+  }
+
+  /**
+   * The files in a folder, as if they were at the top.
+   * @throws FaultError QD-2515
+   */
+  within(folder: string): HubRepository {
+    const files = new Map<string, HubFile>();
+    for (const [path, entry] of this.files) {
+      const file = path.slice(folder.length + 1);
+      if (path.startsWith(`${folder}/`)) files.set(file, { ...entry, file });
+    }
+    if (files.size === 0) throw new FaultError(hubFaults.fileMissing, { file: `${folder}/` });
+    return new HubRepository(this.#transport, this.commit, files, this.#notices, folder);
+  }
+
+  /** The path of a file from the top of the repository. */
+  pathOf({ file }: HubFile): string {
+    return this.folder === undefined ? file : `${this.folder}/${file}`;
   }
 
   /** If so, each read downloads the file from its start. */
@@ -216,7 +243,7 @@ export class HubRepository {
 
   /** Asks without a range, because the hub signs the address for one kind of request. */
   async #locate(file: HubFile, signal: AbortSignal): Promise<Location> {
-    const reply = await this.#transport.locate(this.commit, file.file, signal);
+    const reply = await this.#transport.locate(this.commit, this.pathOf(file), signal);
     this.#checkVersion(file, reply);
     return { url: reply.url, untilMs: performance.now() + LOCATION_MS_MAX };
   }

@@ -49,27 +49,41 @@ export class HubSegments {
   }
 
   fetch(segments: readonly FileRange[], signal: AbortSignal): Promise<void> {
-    return this.#fill(segments, signal, async (file) => {
+    const { connections } = this.#parts.repository;
+    // A layer may be all that is wanted at the moment, so each connection gets a part of it.
+    const share = segments.reduce((sum, { bytes }) => sum + bytes, 0) / connections.limit;
+    const rangeBytes = Math.min(
+      RANGE_BYTES_MAX,
+      FRAGMENT_BYTES * Math.ceil(share / FRAGMENT_BYTES),
+    );
+    return this.#fill(segments, rangeBytes, signal, async (file) => {
       const local = await this.#parts.findLocal(file);
       return (range, sink, stop) => this.#read(file, range, local, sink, stop);
     });
   }
 
   readonly copy: PartialFiles['copySegment'] = (segment, from, signal) =>
-    this.#fill([segment], signal, async ({ file }) => async ({ offset, bytes }, sink, stop) => {
-      for (let done = 0; done < bytes; done += COPY_BYTES) {
-        const part = new Uint8Array(Math.min(COPY_BYTES, bytes - done));
-        await from.read(file, offset + done, part, stop);
-        await sink(part);
-      }
-    });
+    this.#fill(
+      [segment],
+      RANGE_BYTES_MAX,
+      signal,
+      async ({ file }) =>
+        async ({ offset, bytes }, sink, stop) => {
+          for (let done = 0; done < bytes; done += COPY_BYTES) {
+            const part = new Uint8Array(Math.min(COPY_BYTES, bytes - done));
+            await from.read(file, offset + done, part, stop);
+            await sink(part);
+          }
+        },
+    );
 
   async #fill(
     segments: readonly FileRange[],
+    rangeBytes: number,
     signal: AbortSignal,
     open: OpenReader,
   ): Promise<void> {
-    const { placed, store } = this.#parts;
+    const { placed, store, repository } = this.#parts;
     const missing = segments.filter((segment) => placed.locate(segment) === undefined);
     // An interrupted download must be there when its run resumes.
     if (missing.length > 0) await store.uncache();
@@ -77,7 +91,8 @@ export class HubSegments {
       const opened: PartFile[] = [];
       try {
         await runBatches(
-          this.#listBatches(missing.splice(0, SEGMENTS_AT_A_TIME), open, opened),
+          this.#listBatches(missing.splice(0, SEGMENTS_AT_A_TIME), rangeBytes, open, opened),
+          repository.connections,
           signal,
         );
       } finally {
@@ -124,6 +139,7 @@ export class HubSegments {
 
   async *#listBatches(
     segments: readonly FileRange[],
+    rangeBytes: number,
     open: OpenReader,
     opened: PartFile[],
   ): AsyncGenerator<Batch> {
@@ -135,7 +151,7 @@ export class HubSegments {
       const own = { ...file, bytes: segment.bytes };
       const part = await stored(file.file, () => PartFile.open(own, path, listPath));
       opened.push(part);
-      const requests = part.missing(RANGE_BYTES_MAX).map((range) => (signal: AbortSignal) => {
+      const requests = part.missing(rangeBytes).map((range) => (signal: AbortSignal) => {
         const sink = createFragmentSink(range, (fragment, bytes) => part.write(fragment, bytes));
         const inFile = { offset: segment.offset + range.offset, bytes: range.bytes };
         return read(inFile, sink, signal);

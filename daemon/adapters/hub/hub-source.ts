@@ -39,6 +39,8 @@ const TENSOR_FILE = /(?<!_Dense\/model)\.(safetensors|gguf|bin)$/;
 // that manage a repository.
 const CHECKPOINT_FILE =
   /^(?:(?:additional_chat_templates\/)?[^./][^/]*|\d+_\w+\/config\.json|\d+_Dense\/model\.safetensors)$/;
+const TOP_WEIGHTS = /^(?:[^/]+\.(?:safetensors|gguf)|(?:pytorch|adapter)_model[^/]*\.bin)$/;
+const SAVED_FILE = /\/(?:(?:adapter_)?config\.json|[^/]+\.(?:safetensors|bin))$/;
 
 const RECORD = 'download';
 
@@ -73,10 +75,15 @@ export async function openHubSource(
 ): Promise<Source> {
   const { cache, name } = options;
   if (name.file !== undefined) repository.file(name.file);
-  const files = [...repository.files].filter(([path]) => isWanted(path, name.file));
+  const all = [...repository.files];
+  const hasWeights = name.file !== undefined || all.some(([path]) => TOP_WEIGHTS.test(path));
+  // Without weights at the top, the error names the folders that have some.
+  const files = all.filter(
+    ([path]) => isWanted(path, name.file) || (!hasWeights && SAVED_FILE.test(path)),
+  );
   checkStorable(files.map(([path]) => path));
   for (const [, file] of cache === undefined ? [] : files) {
-    const path = await cache?.pathOf(file, repository.commit);
+    const path = await cache?.pathOf({ ...file, file: repository.pathOf(file) }, repository.commit);
     if (path !== undefined) await store.borrow(file, path);
   }
   return new HubSource(repository, store, new Map(files), options);
@@ -126,7 +133,13 @@ class HubSource implements Source {
       repository: repository.repository,
       commit: repository.commit,
       hubUrl: repository.hubUrl,
-      notices: repository.notices,
+      folder: repository.folder,
+      get notices() {
+        return repository.notices;
+      },
+      get ignoresRanges() {
+        return repository.ignoresRanges;
+      },
       missingBytes: (wanted) => this.#turns.takeAll(() => this.#missingBytes(wanted)),
       fetch: (wanted, onBytes, signal) => {
         const files = wanted.map((name) => this.#file(name));
@@ -163,7 +176,8 @@ class HubSource implements Source {
         const names = new Set(groups.flat().map(({ file }) => file));
         const whole: HubFile[] = [];
         for (const name of names)
-          if (await store.isWhole(this.#file(name))) whole.push(this.#file(name));
+          if (this.#repository.ignoresRanges || (await store.isWhole(this.#file(name))))
+            whole.push(this.#file(name));
         await this.#bring(whole, { onBytes, signal });
         for (const { file } of whole) names.delete(file);
         const rest = groups.map((ranges) => ranges.filter(({ file }) => names.has(file)));

@@ -7,7 +7,7 @@
  */
 
 import { createReadStream } from 'node:fs';
-import { link, lstat, mkdir, rmdir, symlink, writeFile } from 'node:fs/promises';
+import { copyFile, link, lstat, mkdir, rmdir, symlink, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { FaultError } from '../../../proto/fault.ts';
 import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
@@ -18,6 +18,7 @@ import { releaseFolder, takeFolder } from '../disk/folders-in-use.ts';
 import { freeBytes } from '../disk/free-space.ts';
 import { CACHED_MARK, TEMPORARY_MARK } from '../disk/held-data.ts';
 import { blobName } from '../disk/source/blob-name.ts';
+import { temporaryPath } from '../disk/whole-file.ts';
 import { rename, rm } from '../system/files.ts';
 import { system } from '../system/system.ts';
 import { hubFaults } from './hub-faults.ts';
@@ -39,8 +40,8 @@ export class HubStore {
   readonly records: DurableFiles;
   /** Whether there was nothing of the commit before. */
   readonly isNew: boolean;
-  readonly #directory: string;
-  readonly #hashFile: HashFile;
+  readonly directory: string;
+  readonly hashFile: HashFile;
   readonly #parts = new Map<string, Promise<PartFile>>();
   /** The digests of complete parts, which wait for their names. */
   readonly #partDigests = new Map<string, string>();
@@ -59,17 +60,17 @@ export class HubStore {
   }
 
   constructor(directory: string, isNew: boolean, hashFile: HashFile) {
-    this.#directory = directory;
+    this.directory = directory;
     this.filesDirectory = join(directory, 'files');
     this.segmentsDirectory = join(directory, 'segments');
     this.records = openDurableFiles(join(directory, 'records'));
     this.isNew = isNew;
-    this.#hashFile = hashFile;
+    this.hashFile = hashFile;
   }
 
   /** Records on the disk whether the files stay after the run; an earlier record stays. */
   async mark(isKept: boolean): Promise<void> {
-    const path = join(this.#directory, TEMPORARY_MARK);
+    const path = join(this.directory, TEMPORARY_MARK);
     if (isKept) await this.uncache();
     if (isKept) await stored('', () => rm(path, { force: true }));
     else if (this.isNew) await stored('', () => writeFile(path, ''));
@@ -80,14 +81,14 @@ export class HubStore {
     await stored('', () => rm(this.segmentsDirectory, { recursive: true, force: true }));
     await stored('', () => this.records.drop());
     for (const mark of [TEMPORARY_MARK, CACHED_MARK]) {
-      await stored('', () => writeFile(join(this.#directory, mark), ''));
+      await stored('', () => writeFile(join(this.directory, mark), ''));
     }
     await this.close();
   }
 
   /** Protects the files from eviction. */
   async uncache(): Promise<void> {
-    await stored('', () => rm(join(this.#directory, CACHED_MARK), { force: true }));
+    await stored('', () => rm(join(this.directory, CACHED_MARK), { force: true }));
   }
 
   /** Whether the complete, verified file is here. */
@@ -115,14 +116,42 @@ export class HubStore {
 
   /** An empty file that tells a borrowed hard link from a download. */
   #borrowedMark(file: string): string {
-    return join(this.#directory, 'borrowed', file);
+    return join(this.directory, 'borrowed', file);
   }
 
-  /** As `borrow`, for a file that its owner may delete at any time. If the link fails, the file is downloaded. */
-  async hardLink({ file }: HubFile, target: string): Promise<void> {
-    const path = join(this.filesDirectory, file);
-    await stored(file, () => mkdir(dirname(path), { recursive: true }));
-    await link(target, path).catch(() => undefined);
+  /**
+   * Takes a complete file from another store, which may delete its own at any time. After a failure it is downloaded.
+   * @param mayCopy whether to copy it on a disk without hard links
+   */
+  async linkFrom(other: HubStore, same: HubFile, file: HubFile, { mayCopy }: { mayCopy: boolean }) {
+    const isThere = (await other.isWhole(same)) && !(await other.isBorrowed(same));
+    if (!isThere || (await this.isWhole(file))) return;
+    const [from, to] = [join(other.filesDirectory, same.file), join(this.filesDirectory, file.file)];
+    // Large files are hashed later, with progress.
+    if (file.blob !== undefined && (await this.#hash(file, from).catch(() => '')) !== file.blob) return;
+    await stored(file.file, () => mkdir(dirname(to), { recursive: true }));
+    await link(from, to).catch(async () => {
+      if (!mayCopy) return;
+      const copy = temporaryPath(this.directory);
+      await copyFile(from, copy)
+        .then(() => rename(copy, to))
+        .catch(() => rm(copy, { force: true }));
+    });
+  }
+
+  /** Takes an unfinished file from a store that is not in use, if more of it has arrived there. */
+  async movePartFrom(other: HubStore, same: HubFile, file: HubFile): Promise<void> {
+    const [[path, listPath], [from, fromList]] = [this.#partPaths(file.file), other.#partPaths(same.file)];
+    const isLonger = ((await sizeOf(fromList)) ?? 0) > ((await sizeOf(listPath)) ?? 0);
+    if (!isLonger || (await this.isWhole(file))) return;
+    await stored(file.file, async () => {
+      // The records of both stores may describe the bytes of their parts.
+      for (const store of [this, other]) await store.records.drop();
+      await mkdir(dirname(path), { recursive: true });
+      await rm(listPath, { force: true });
+      await rename(from, path);
+      await rename(fromList, listPath);
+    }).catch(() => undefined);
   }
 
   async isBorrowed({ file }: HubFile): Promise<boolean> {
@@ -196,7 +225,7 @@ export class HubStore {
   async #hash(file: HubFile, path: string, signal?: AbortSignal): Promise<string> {
     return file.sha256 === undefined
       ? await blobName(file.bytes, createReadStream(path, { signal }), file.blob)
-      : Buffer.from(await this.#hashFile(path, signal)).toString('hex');
+      : Buffer.from(await this.hashFile(path, signal)).toString('hex');
   }
 
   async #compare(file: HubFile, found: string): Promise<void> {
@@ -254,15 +283,15 @@ export class HubStore {
 
   /** @throws FaultError QD-2519 */
   async checkSpace(bytes: number): Promise<void> {
-    const free = await freeBytes(this.#directory);
+    const free = await freeBytes(this.directory);
     if (bytes === 0 || bytes + RESERVE_BYTES <= free) return;
     const mib = (count: number): string => `${Math.ceil(count / 2 ** 20)} MiB`;
     const why = `${mib(bytes)} must be downloaded; free another ${mib(bytes + RESERVE_BYTES - free)}, since quantd keeps ${mib(RESERVE_BYTES)} in reserve`;
-    throw new FaultError(hubFaults.noSpace, { file: this.#directory, why });
+    throw new FaultError(hubFaults.noSpace, { file: this.directory, why });
   }
 
   async close(): Promise<void> {
-    releaseFolder(this.#directory);
+    releaseFolder(this.directory);
     const parts = [...this.#parts.values()];
     this.#parts.clear();
     for (const part of await Promise.allSettled(parts)) {
@@ -273,13 +302,13 @@ export class HubStore {
   /** Closes the store, and deletes everything of the commit. */
   async drop(): Promise<void> {
     await this.close();
-    await stored('', () => rm(this.#directory, { recursive: true, force: true }));
+    await stored('', () => rm(this.directory, { recursive: true, force: true }));
     // The repository's folder, if this was its only commit here.
-    await rmdir(dirname(this.#directory)).catch(() => undefined);
+    await rmdir(dirname(this.directory)).catch(() => undefined);
   }
 
   #partPaths(file: string): [path: string, listPath: string] {
-    const path = join(this.#directory, 'parts', file);
+    const path = join(this.directory, 'parts', file);
     return [`${path}.part`, `${path}.leaves`];
   }
 

@@ -120,6 +120,18 @@ describe('the list of files', () => {
     expect(upstream.asked).toEqual([]);
   });
 
+  test.each<[string, Trouble]>([
+    ['status 400', { kind: 'status', status: 400 }],
+    ['status 405', { kind: 'status', status: 405 }],
+    ['status 501', { kind: 'status', status: 501 }],
+    ['a page', { kind: 'text', text: '<html>' }],
+    ['an object', { kind: 'text', text: '{}' }],
+  ])('is made from the usual names if the mirror answers with %s', async (_, trouble) => {
+    hub.rule({ at: 'hub', path: '/api/', trouble, times: 9 });
+    const { files, notices } = await open();
+    expect([files.size, notices]).toEqual([3, [expect.stringContaining('usual names')]]);
+  });
+
   test('is made without lengths from HEAD if the mirror compresses files', async () => {
     const { files } = await open();
     hub.rule({ at: 'hub', path: '/tree/', trouble: { kind: 'status', status: 404 } });

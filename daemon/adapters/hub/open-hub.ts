@@ -8,21 +8,33 @@ import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
-import { FaultError } from '../../../proto/fault.ts';
-import { HUB_PREFIX, type HubName, parseHubName, splitTag } from '../../../proto/hub-name.ts';
+import { FaultError, isOneOf } from '../../../proto/fault.ts';
+import {
+  HUB_PREFIX,
+  type HubSourceName,
+  parseHubSource,
+  splitTag,
+} from '../../../proto/hub-name.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
 import type { Source } from '../../ports/index.ts';
-import { sizeOf } from '../disk/file-access.ts';
 import { isFolderInUse } from '../disk/folders-in-use.ts';
-import { system } from '../system/system.ts';
 import { openConnection } from './connection/open-connection.ts';
+import {
+  findDownloads,
+  type ListCommit,
+  renameEarlierStore,
+  reuseFiles,
+  storeName,
+  writeListing,
+} from './earlier-downloads.ts';
 import { HubCache } from './hub-cache.ts';
 import { hubFaults } from './hub-faults.ts';
 import type { HubRepository, Pace } from './hub-repository.ts';
 import { type HubHashOptions, openHubSource } from './hub-source.ts';
 import { HubStore } from './hub-store.ts';
 import { HubTransport, parseHubUrl } from './hub-transport.ts';
-import { openCachedRepository, openHubRepository } from './open-repository.ts';
+import { openLocalCopy, withLocalCopyHint } from './local-copies.ts';
+import { openHubRepository } from './open-repository.ts';
 import { cachedSourceBytes, trimSourceCache } from './source-cache.ts';
 import { taggedFile } from './tagged-file.ts';
 
@@ -30,6 +42,18 @@ export type { Pace };
 
 const HUB_URL = 'https://huggingface.co';
 const LOOK_POLL_MS = 100;
+/** After these a local copy is used. */
+const OUTAGES = [hubFaults.unreachable, hubFaults.busy];
+/** After these it is only named: the user should decide whether the hub's refusal matters. */
+const REFUSALS = [
+  hubFaults.forbidden,
+  hubFaults.tokenWanted,
+  hubFaults.tokenRefused,
+  hubFaults.licenceNotAccepted,
+  hubFaults.repositoryMissing,
+  hubFaults.disabled,
+  hubFaults.allowanceUsed,
+];
 /** Folders that a dry run has open. It ends soon, so a run waits for it. */
 const lookedAt = new Set<string>();
 
@@ -63,11 +87,11 @@ export async function openHub(source: string, options: OpenHubOptions): Promise<
   const { access } = options;
   const cache =
     access.cache === undefined ? undefined : new HubCache(access.cache, name.repository);
-  const repository = await findRepository(name, cache, options);
+  const parent = join(options.directory, name.repository.replace('/', '--'));
+  const { repository, isLocal, listCommit } = await findRepository(name, cache, parent, options);
   repository.limit(options.pace);
   const file = tag === undefined ? name.file : taggedFile([...repository.files.keys()], tag);
-  const folder = name.repository.replace('/', '--');
-  const shared = join(options.directory, folder, repository.commit);
+  const shared = join(parent, storeName(repository));
   const { dryRun = false, isLongLived = false, signal } = options;
   while (!dryRun && lookedAt.has(shared)) await setTimeout(LOOK_POLL_MS, undefined, { signal });
   // Whoever only looks does not wait for a run, but takes a folder of its own.
@@ -82,9 +106,13 @@ export async function openHub(source: string, options: OpenHubOptions): Promise<
   };
   let store: HubStore | undefined;
   try {
+    const earlier = await findDownloads(parent, listCommit);
+    if (!dryRun) await renameEarlierStore(directory, repository, earlier);
     store = await HubStore.open(directory, options.hashFile);
     await store.mark(keep);
-    if (isBeside) await linkFrom(shared, repository, store);
+    // A local copy may list only some of the files.
+    if (!isLocal) await writeListing(directory, repository, name.revision);
+    await reuseFiles(store, repository, earlier, !dryRun);
     const trimCache = () => trimSourceCache(options.directory);
     const cachedBytes = () => cachedSourceBytes(options.directory, repository.repository);
     const wanted = {
@@ -104,33 +132,40 @@ export async function openHub(source: string, options: OpenHubOptions): Promise<
   }
 }
 
-/** Spares a second download of the files that another run has complete. */
-async function linkFrom(folder: string, { files }: HubRepository, store: HubStore): Promise<void> {
-  for (const file of files.values()) {
-    if (!system.isValidPath(file.file)) continue;
-    const path = join(folder, 'files', file.file);
-    if ((await sizeOf(path)) === file.bytes) await store.hardLink(file, path);
-  }
-}
-
-/** If the hub cannot be reached, its local cache is used, as Hugging Face's own tools do. */
 async function findRepository(
-  name: HubName,
+  name: HubSourceName,
   cache: HubCache | undefined,
+  parent: string,
   { access, hashFile, signal, notify }: OpenHubOptions,
-): Promise<HubRepository> {
+): Promise<{ repository: HubRepository; isLocal: boolean; listCommit: ListCommit }> {
   const transport = transportOf(name.repository, access, notify);
-  if (access.offline === true) return openCachedRepository(transport, name, { cache, hashFile });
+  // Only the user's own commands have a cache. Other machines' runs must not get local copies of private models.
+  const search = cache && { transport, name, cache, parent, hashFile };
+  let found: HubRepository;
+  let isLocal = access.offline === true;
   try {
-    return await openHubRepository(transport, name, signal);
-  } catch (why) {
-    if (!(why instanceof FaultError) || why.kind !== hubFaults.unreachable) throw why;
-    return openCachedRepository(transport, name, { cache, hashFile, why });
+    found = await (search && isLocal
+      ? openLocalCopy(search)
+      : openHubRepository(transport, name, signal));
+  } catch (error) {
+    if (search === undefined || !(error instanceof FaultError)) throw error;
+    if (isOneOf(error.kind, REFUSALS)) throw await withLocalCopyHint(search, error);
+    if (!isOneOf(error.kind, OUTAGES)) throw error;
+    [found, isLocal] = [await openLocalCopy(search, error), true];
   }
+  const listCommit: ListCommit = async (commit) => {
+    if (commit === found.commit && found.folder === undefined) return found.files.values();
+    if (isLocal) return undefined;
+    const listing = openHubRepository(transport, { revision: commit }, signal);
+    return (await listing.catch(() => undefined))?.files.values();
+  };
+  const { folder } = name;
+  const repository = folder === undefined || folder === found.folder ? found : found.within(folder);
+  return { repository, isLocal, listCommit };
 }
 
-function nameOf(source: string): HubName {
-  const name = parseHubName(source);
+function nameOf(source: string): HubSourceName {
+  const name = parseHubSource(source);
   if (name !== undefined) return name;
   throw new FaultError(hubFaults.badName, { why: JSON.stringify(source.slice(HUB_PREFIX.length)) });
 }

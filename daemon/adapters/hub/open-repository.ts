@@ -21,6 +21,8 @@ interface WantedRepository {
   readonly revision?: string;
   /** The only file that is needed, if there is one. */
   readonly file?: string;
+  /** The folder with the checkpoint, if it is not at the top. */
+  readonly folder?: string | undefined;
 }
 
 interface CachedOptions {
@@ -36,7 +38,7 @@ const UNSAID: ReadonlySet<FaultKind> = new Set([
   ...[hubFaults.fileMissing, hubFaults.unexpectedReply, hubFaults.forbidden],
 ]);
 const WITHOUT_LIST: ReadonlySet<FaultKind> = new Set([
-  ...[hubFaults.repositoryMissing, hubFaults.revisionMissing],
+  ...[hubFaults.repositoryMissing, hubFaults.revisionMissing, hubFaults.unexpectedReply],
   ...[hubFaults.tokenWanted, hubFaults.tokenRefused, hubFaults.forbidden],
 ]);
 
@@ -50,24 +52,21 @@ const UNLISTED = 'the hub does not list files, so files with the usual names are
  */
 export async function openHubRepository(
   transport: HubTransport,
-  { revision = 'main', file }: WantedRepository,
+  { revision = 'main', file, folder }: WantedRepository,
   signal?: AbortSignal,
 ): Promise<HubRepository> {
   const fetch = fetchOf(transport, signal);
+  const configs = CONFIG_FILES.map((name) => (folder === undefined ? name : `${folder}/${name}`));
   const commit = COMMIT.test(revision)
     ? revision
-    : ((await commitOfFiles(
-        transport,
-        revision,
-        file === undefined ? CONFIG_FILES : [file],
-        signal,
-      )) ?? (await commitByApi(transport, revision, fetch)));
+    : ((await commitOfFiles(transport, revision, file === undefined ? configs : [file], signal)) ??
+      (await commitByApi(transport, revision, fetch)));
   try {
-    const files = await understood(() => listByApi(transport, commit, fetch));
+    const files = await understood(() => listByApi(transport, commit, fetch, signal));
     return new HubRepository(transport, commit, files);
   } catch (fault) {
     if (!isOneOf(fault, WITHOUT_LIST)) throw fault;
-    const files = await listByNames(transport, commit, file, signal);
+    const files = await listByNames(transport, commit, { file, folder }, signal);
     if (files.size === 0) throw fault;
     return new HubRepository(transport, commit, files, [UNLISTED]);
   }
@@ -83,7 +82,7 @@ export async function openPublished(
 ): Promise<HubRepository> {
   const fetch = fetchOf(transport, signal);
   const commit = await commitByApi(transport, 'main', fetch);
-  const files = await understood(() => listByApi(transport, commit, fetch));
+  const files = await understood(() => listByApi(transport, commit, fetch, signal));
   return new HubRepository(transport, commit, files);
 }
 
@@ -102,7 +101,7 @@ export async function openCachedRepository(
     const hint = `with a connection: hf download ${transport.repository}, or unset HF_HUB_OFFLINE`;
     throw why ?? new FaultError(hubFaults.offline, { file: transport.repository, hint });
   }
-  const notice = `${why?.detail.why ?? ''}: using the last downloaded revision from the hub's cache`;
+  const notice = `${why?.detail.why ?? ''}: using the last downloaded revision from the hub's cache, commit ${commit}`;
   const files = await cache.files(commit, hashFile);
   const isCheckpoint = file === undefined && CONFIG_FILES.some((name) => files.has(name));
   const gaps = isCheckpoint ? await checkComplete(transport.repository, cache, commit, files) : [];

@@ -10,7 +10,7 @@ import { renameSync } from 'node:fs';
 import { rmdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { FaultError } from '../../../proto/fault.ts';
-import { parseHubName } from '../../../proto/hub-name.ts';
+import { parseHubSource } from '../../../proto/hub-name.ts';
 import { isFolderInUse } from '../disk/folders-in-use.ts';
 import { freeBytes } from '../disk/free-space.ts';
 import { CACHED_MARK, sourcesIn } from '../disk/held-data.ts';
@@ -35,7 +35,7 @@ export async function trimSourceCache(
   bytesMax = BYTES_MAX,
   spared = '',
 ): Promise<boolean> {
-  const cached = await cachedSources(directory, parseHubName(spared)?.repository);
+  const cached = await cachedSources(directory, parseHubSource(spared)?.repository);
   if (cached.length === 0) return false;
   const space = cached.reduce((sum, { bytes }) => sum + bytes, await freeBytes(directory));
   let room = Math.min(bytesMax, DISK_SHARE_MAX * space);

@@ -6,7 +6,7 @@
 
 import { printable, shellWord } from '../../../proto/encoding/escape.ts';
 import { type FaultDetail, FaultError } from '../../../proto/fault.ts';
-import { HUB_PREFIX, parseHubName } from '../../../proto/hub-name.ts';
+import { HUB_PREFIX, parseHubSource } from '../../../proto/hub-name.ts';
 import { checkpointFaults } from '../checkpoint/faults.ts';
 import { indexName, isModelFile } from '../checkpoint/shard-index.ts';
 import { ADAPTER_FILE } from '../checkpoint/unsupported.ts';
@@ -116,12 +116,11 @@ export class TrainerFolder {
     return { why, hint: this.#adviseSource(latest) };
   }
 
-  /** A subfolder of a repository cannot be a source. */
   #adviseSource(inner: string): string {
-    const repeat = `repeat the command with this source: ${shellWord(`${this.path ?? 'DIR'}/${inner}`)}`;
-    if (this.path !== undefined) return repeat;
-    const { repository, revision } = parseHubName(this.#source) ?? {};
-    return `run hf download ${repository}${revision ? ` --revision ${revision}` : ''} --local-dir DIR, then ${repeat}`;
+    const { repository, folder, revision } = parseHubSource(this.#source) ?? {};
+    const parent = this.path ?? (folder === undefined ? repository : `${repository}/${folder}`);
+    const source = `${parent}/${inner}${revision === undefined ? '' : `@${revision}`}`;
+    return `repeat the command with this source: ${shellWord(source)}`;
   }
 }
 

@@ -19,6 +19,8 @@ export interface RunConditions {
 export interface WeightFiles {
   readonly files: readonly SourceFile[];
   readonly isOnHub: boolean;
+  /** Whether that hub can send only whole files. */
+  readonly ignoresRanges?: boolean | undefined;
   /** Whether an adapter is merged into them, which only this machine can do. */
   readonly hasAdapter: boolean;
   /** The bytes that are still to be downloaded. */

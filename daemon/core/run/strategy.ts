@@ -123,6 +123,7 @@ export function choosePassWindows(
 /** Why a run has to have its whole source; undefined if it can be streamed. */
 export function whyNotStreamed(run: RunConditions): string | undefined {
   if (!run.weights.isOnHub) return 'it is not on a hub';
+  if (run.weights.ignoresRanges) return 'the hub ignores byte ranges';
   return run.spec.request.keepSource ? '--keep-source keeps all of it' : whyOneWindow(run);
 }
 

@@ -299,6 +299,12 @@ function withConversionHint(
   return new FaultError(error.kind, { ...error.detail, hint });
 }
 
+function hintForHubFile(repository: string, file: string): string {
+  const slash = file.lastIndexOf('/');
+  if (slash < 0) return `give its repository: ${repository}`;
+  return `give its folder: ${shellWord(`${repository}/${file.slice(0, slash)}`)}`;
+}
+
 /** A GGUF of any architecture; a requested name does not change its metadata. */
 async function describeFile(
   source: Source,
@@ -313,7 +319,7 @@ async function describeFile(
   if (named.endsWith('.safetensors')) {
     throw new FaultError(checkpointFaults.fileOfHub, {
       file: named,
-      ...(source.remote && { hint: `give its repository: ${source.remote.repository}` }),
+      ...(source.remote && { hint: hintForHubFile(source.remote.repository, named) }),
     });
   }
   const parts = await openGguf(source, named, signal);

@@ -200,6 +200,7 @@ export class MergedSource implements Source {
     return {
       repository: main.repository,
       commit: main.commit,
+      folder: main.folder,
       hubUrl: main.hubUrl,
       notices: [...(adapter.remote?.notices ?? []), ...(base.remote?.notices ?? [])],
       missingBytes: async (files) =>

@@ -157,6 +157,7 @@ export async function sharedOf(
   const { request, source, network, store } = wanted;
   const { remote } = source;
   if (remote === undefined || network === undefined || store === undefined) return undefined;
+  if (remote.ignoresRanges) return undefined;
   // No hub has the rows of a merged source.
   if (source.merged !== undefined) return undefined;
   if (request.keepSource === true || !network.peers().some(isWorking)) return undefined;

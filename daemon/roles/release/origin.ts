@@ -5,7 +5,8 @@ import type { Source } from '../../ports/index.ts';
 
 export type Origin = Pick<PureLock['source'], 'repository' | 'commit'>;
 
-/** The repository and commit of the source; none for local files. */
+/** The repository and commit of the source; none for local files, or for a folder, which a lockfile cannot name. */
 export function repositoryOf({ remote }: Source): Origin {
-  return remote === undefined ? {} : { repository: remote.repository, commit: remote.commit };
+  if (remote === undefined || remote.folder !== undefined) return {};
+  return { repository: remote.repository, commit: remote.commit };
 }

@@ -65,6 +65,7 @@ export function workersDownload(
   source: Source,
   ports: RunPorts,
 ): boolean {
+  if (source.remote?.ignoresRanges) return false;
   const needsAll = keepSource === true || sizes !== undefined || source.merged !== undefined;
   return !needsAll && (ports.network()?.peers().length ?? 0) > 0;
 }

@@ -120,6 +120,8 @@ async function planOpened(
   const { remote, named: file, merged } = source;
   if (merged !== undefined || remote === undefined)
     return { kind: 'ordinary', why: 'its source is an adapter' };
+  if (remote.folder !== undefined)
+    return { kind: 'ordinary', why: 'its source is a folder of a repository' };
   const given = request.calibration?.files ?? [];
   const texts = given.map(({ path, given: _, ...options }, at): Assignment['texts'][number] => {
     const { bytes = 0, sha256 = '' } = text?.files[at] ?? {};

@@ -3,6 +3,7 @@
  * Method: the loopback hub under a name that only a loopback proxy can resolve.
  */
 
+import net from 'node:net';
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { type LoopbackHub, startHub } from '../../../../cluster-tests/support/hub/loopback-hub.ts';
 import { startProxy } from '../../../../cluster-tests/support/hub/loopback-proxy.ts';
@@ -103,6 +104,17 @@ test('an address that is not a proxy is refused without being quoted', async () 
   const reading = read('http://hub.example', { HTTP_PROXY: 'ftp://me:word@host' }, 'config.json');
   await expect(reading).rejects.toThrow('QD-2525');
   await expect(reading).rejects.not.toThrow(/word/);
+});
+
+test('each address of a host gets seconds to answer', async () => {
+  const connect = vi.spyOn(net, 'connect');
+  const other = await startHub(memoryRepository(contents));
+  onTestFinished(async () => {
+    connect.mockRestore();
+    await other.close();
+  });
+  await read(other.url, {}, 'config.json');
+  expect(connect.mock.calls[0]?.[0]).toMatchObject({ autoSelectFamilyAttemptTimeout: 3000 });
 });
 
 test("downloads do not use Node's own fetch", async () => {

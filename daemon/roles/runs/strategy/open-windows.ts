@@ -65,7 +65,8 @@ export async function openWindows(run: StrategyInputs): Promise<RunWindows> {
   if (strategy.windowLayers === undefined)
     return { ...opened, conditions, strategy, strategyRecord };
   const { measurements } = opened.quarantine;
-  const folder = ['samples', source.remote?.commit ?? '', spec.outDir];
+  const { commit = '', folder: inner = '' } = source.remote ?? {};
+  const folder = ['samples', commit + inner, spec.outDir];
   const openSamples = () => CheckedFiles.open(folder, { ...ports, measurements });
   const state = new WindowState(strategyRecord.findFolder(strategy), openSamples, ports.sha256);
   return { ...opened, conditions, strategy, strategyRecord, state };

@@ -32,6 +32,7 @@ export async function measureConditions(
   const weights = {
     files: listWeightFiles(source, described),
     isOnHub: findWeightSource(source).partial !== undefined && !isDelegated,
+    ignoresRanges: findWeightSource(source).remote?.ignoresRanges,
     hasAdapter: source.merged !== undefined,
     missingBytes: await undownloadedBytes(source, described),
     cutWindows: () => cutWindows(source, described, longestPass(spec) && spec.source.loadForward()),

@@ -2,7 +2,7 @@
 
 import type { BegunWindows, HomePlan } from '../../../core/run/conditions.ts';
 import type { Strategy } from '../../../core/run/strategy.ts';
-import type { Source } from '../../../ports/index.ts';
+import type { RemoteFiles, Source } from '../../../ports/index.ts';
 import { CheckedFiles } from '../../windows/checked-files.ts';
 import type { RunPorts, StrategyInputs } from '../run-ports.ts';
 
@@ -32,8 +32,7 @@ export class StrategyRecord {
     const { spec, source, ports } = run;
     const { remote } = source;
     const stored = await openFolder([spec.request.source, spec.outDir], ports);
-    const streamed =
-      remote && (await openFolder([remote.repository, remote.commit, spec.outDir], ports));
+    const streamed = remote && (await openFolder(streamKey(remote, spec.outDir), ports));
     return new StrategyRecord(run, stored, streamed);
   }
 
@@ -115,6 +114,10 @@ export async function hasBegunStream(
   ports: RunPorts,
 ): Promise<boolean> {
   if (remote === undefined) return false;
-  const shared = await CheckedFiles.open([remote.repository, remote.commit, outDir], ports);
+  const shared = await CheckedFiles.open(streamKey(remote, outDir), ports);
   return shared.has(PREFETCHES);
+}
+
+function streamKey({ repository, commit, folder = '' }: RemoteFiles, outDir: string): string[] {
+  return [repository, commit + folder, outDir];
 }

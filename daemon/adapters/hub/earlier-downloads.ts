@@ -1,0 +1,212 @@
+/**
+ * Finds what quantd has downloaded of a repository before, at any commit. A file is known by its digest.
+ *
+ *   <data>/hub/<org>--<name>/<commit>/listing.json ──▶ files with the same digest ──▶ linked or moved to the new commit
+ */
+
+import { createHash } from 'node:crypto';
+import { stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import * as z from 'zod';
+import { namesIn, readAll, sizeOf } from '../disk/file-access.ts';
+import { isFolderInUse, releaseFolder, takeFolder } from '../disk/folders-in-use.ts';
+import { TEMPORARY_MARK } from '../disk/held-data.ts';
+import { replaceFile } from '../disk/whole-file.ts';
+import { rename, rm } from '../system/files.ts';
+import { system } from '../system/system.ts';
+import type { HubFile } from './hub-file.ts';
+import type { HubRepository } from './hub-repository.ts';
+import { HubStore } from './hub-store.ts';
+
+const LISTING_FILE = 'listing.json';
+const FORMAT = 1;
+// Other names are those of a dry run's folder, or of one that is being deleted.
+const STORE_NAME = /^([0-9a-f]{40,64})(?:-[0-9a-f]{12})?$/;
+const WEIGHTS = /\.(?:safetensors|gguf|bin)$/;
+
+const storedListing = z.object({
+  format: z.literal(FORMAT),
+  /** The checkpoint's folder in the repository; the paths of the files start there. */
+  folder: z.string().optional(),
+  /** The branches and tags that have stood for the commit. */
+  revisions: z.array(z.string()),
+  files: z.array(
+    z.object({
+      file: z.string(),
+      bytes: z.int(),
+      sha256: z.string().optional(),
+      blob: z.string().optional(),
+    }),
+  ),
+});
+
+type Listing = Omit<z.infer<typeof storedListing>, 'format'>;
+
+interface EarlierDownload extends Listing {
+  readonly commit: string;
+  /** Whether the user has asked to keep it. */
+  readonly isKept: boolean;
+  readonly directory: string;
+}
+
+/** Lists the files of a commit that a version without listings has downloaded. */
+export type ListCommit = (commit: string) => Promise<Iterable<HubFile> | undefined>;
+
+/** The name of the store for a commit, or for one folder of it. */
+export function storeName({ commit, folder }: HubRepository): string {
+  if (folder === undefined) return commit;
+  return `${commit}-${createHash('sha256').update(folder).digest('hex').slice(0, 12)}`;
+}
+
+/** Records which files a store is for. A store works without that, so a failure is ignored. */
+export async function writeListing(
+  directory: string,
+  { folder, files }: HubRepository,
+  revision = 'main',
+): Promise<void> {
+  const earlier = (await readListing(directory))?.revisions ?? [];
+  const revisions = [...new Set([...earlier, revision])];
+  const text = JSON.stringify({ format: FORMAT, folder, revisions, files: [...files.values()] });
+  await replaceFile(join(directory, LISTING_FILE), text, { mode: 0o600 }).catch(() => undefined);
+}
+
+async function readListing(directory: string): Promise<Listing | undefined> {
+  try {
+    const bytes = await readAll(join(directory, LISTING_FILE));
+    return storedListing.parse(JSON.parse(new TextDecoder().decode(bytes)));
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * @param parent the repository's folder in the data directory
+ * @returns the most recently used first
+ */
+export async function findDownloads(
+  parent: string,
+  listCommit: ListCommit = async () => undefined,
+): Promise<EarlierDownload[]> {
+  const found = [];
+  for (const name of await namesIn(parent)) {
+    const [directory, commit] = [join(parent, name), STORE_NAME.exec(name)?.[1]];
+    if (commit === undefined) continue;
+    const listing = await readListing(directory);
+    const files = listing?.files ?? (name === commit ? await listCommit(commit) : undefined);
+    if (files === undefined) continue;
+    const listed = await stat(join(directory, LISTING_FILE)).catch(() => undefined);
+    found.push({
+      revisions: [],
+      ...listing,
+      commit,
+      directory,
+      files: [...files].filter(({ file }) => system.isValidPath(file)),
+      isKept: (await sizeOf(join(directory, TEMPORARY_MARK))) === undefined,
+      usedMs: listed?.mtimeMs ?? 0,
+    });
+  }
+  return found.sort((a, b) => b.usedMs - a.usedMs);
+}
+
+/** The names of the files of a download that are complete. */
+export async function listWholeFiles({ directory, files }: EarlierDownload): Promise<string[]> {
+  const whole: string[] = [];
+  for (const { file, bytes } of files) {
+    if ((await sizeOf(join(directory, 'files', file))) === bytes) whole.push(file);
+  }
+  return whole;
+}
+
+/**
+ * If a new commit has the weights of an earlier one, renames that one's store. So even a stream continues, whose
+ * records are valid only together with all its files. After a failure, `reuseFiles` takes what it can.
+ */
+export async function renameEarlierStore(
+  directory: string,
+  repository: HubRepository,
+  downloads: readonly EarlierDownload[],
+): Promise<void> {
+  if ((await sizeOf(directory)) !== undefined) return;
+  const earlier = downloads.find(
+    (each) =>
+      !each.isKept &&
+      !isFolderInUse(each.directory) &&
+      each.folder === repository.folder &&
+      !listChanged(each, repository).some((file) => WEIGHTS.test(file)),
+  );
+  if (earlier === undefined || !takeFolder(earlier.directory)) return;
+  try {
+    for (const file of listChanged(earlier, repository)) {
+      await rm(join(earlier.directory, 'files', file), { force: true });
+    }
+    await rm(join(earlier.directory, LISTING_FILE), { force: true });
+    await rename(earlier.directory, directory);
+  } catch {
+    // The earlier store is still valid.
+  } finally {
+    releaseFolder(earlier.directory);
+  }
+}
+
+/**
+ * Gives a store the files that other stores have with the same digest. They are verified like any file of an
+ * earlier run.
+ * @param mayMove false for a dry run, which leaves other stores as they are
+ */
+export async function reuseFiles(
+  store: HubStore,
+  repository: HubRepository,
+  downloads: readonly EarlierDownload[],
+  mayMove: boolean,
+): Promise<void> {
+  for (const earlier of downloads.filter(({ directory }) => directory !== store.directory)) {
+    const other = new HubStore(earlier.directory, false, store.hashFile);
+    const isTaken = mayMove && takeFolder(earlier.directory);
+    try {
+      for (const { same, file } of pairByDigest(earlier, repository)) {
+        // A damaged file is deleted from this store, and must not come back with the next run.
+        if (store.isNew) await store.linkFrom(other, same, file, { mayCopy: mayMove });
+        if (isTaken) await store.movePartFrom(other, same, file);
+      }
+    } finally {
+      if (isTaken) releaseFolder(earlier.directory);
+    }
+  }
+  const change = store.isNew ? await describeChange(repository, downloads) : undefined;
+  if (change !== undefined) repository.addNotice(change);
+}
+
+function pairByDigest(earlier: EarlierDownload, { files }: HubRepository) {
+  const byDigest = new Map(earlier.files.map((file) => [digestOf(file), file]));
+  return [...files.values()].flatMap((file) => {
+    const same = byDigest.get(digestOf(file));
+    return same !== undefined && system.isValidPath(file.file) ? [{ same, file }] : [];
+  });
+}
+
+/** Explains why weights that the user has downloaded before are downloaded again. */
+async function describeChange(
+  repository: HubRepository,
+  downloads: readonly EarlierDownload[],
+): Promise<string | undefined> {
+  const earlier = downloads.find(({ folder }) => folder === repository.folder);
+  if (earlier === undefined) return undefined;
+  const whole = new Set(await listWholeFiles(earlier));
+  const file = listChanged(earlier, repository).find(
+    (each) => WEIGHTS.test(each) && whole.has(each) && repository.files.has(each),
+  );
+  return file && `${file} has changed since commit ${earlier.commit}, so it is downloaded again`;
+}
+
+/** The files of an earlier commit that the repository now lacks, or has with other bytes. */
+function listChanged(earlier: EarlierDownload, { files }: HubRepository): string[] {
+  const isSame = (file: HubFile): boolean => {
+    const current = files.get(file.file);
+    return current !== undefined && digestOf(current) === digestOf(file);
+  };
+  return earlier.files.filter((file) => !isSame(file)).map(({ file }) => file);
+}
+
+function digestOf({ bytes, sha256, blob }: HubFile): string {
+  return `${bytes} ${sha256 ?? blob}`;
+}
