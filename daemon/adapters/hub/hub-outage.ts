@@ -32,7 +32,8 @@ export class Outage {
    * @param hasStorageWorked a storage that has never worked is more likely blocked than down
    */
   covers(passing: Passing, hasStorageWorked: boolean): boolean {
-    if (passing instanceof StorageRefusal) return hasStorageWorked;
+    // A CDN may refuse its own signatures for a while, but a missing file stays missing.
+    if (passing instanceof StorageRefusal) return hasStorageWorked && passing.status === 403;
     const { fault, waitMs = 0 } = passing;
     const isDown = fault.kind === hubFaults.unreachable || fault.kind === hubFaults.busy;
     return isDown && waitMs <= OUTAGE_MS_MAX;

@@ -36,9 +36,11 @@ export class Passing extends Error {
 export class StorageRefusal extends Passing {
   /** Whether the storage says that the address, or the upload behind it, has expired. */
   readonly isExpired: boolean;
+  readonly status: number;
 
-  constructor(fault: FaultError, isExpired: boolean) {
+  constructor(fault: FaultError, status: number, isExpired: boolean) {
     super(fault, undefined, { isRefusal: true });
+    this.status = status;
     this.isExpired = isExpired;
   }
 }
@@ -101,7 +103,7 @@ function refusalOfStorage(status: number, reason: string, asked: Asked): Storage
     why: `the hub's storage at ${asked.host} returned ${reason}`,
     hint: `${allowHint(asked.host)}; otherwise try the same command again later`,
   });
-  return new StorageRefusal(fault, status === 404 || /\bexpired\b/i.test(reason));
+  return new StorageRefusal(fault, status, status === 404 || /\bexpired\b/i.test(reason));
 }
 
 function allowHint(host: string): string {

@@ -126,9 +126,13 @@ export class HubStore {
   async linkFrom(other: HubStore, same: HubFile, file: HubFile, { mayCopy }: { mayCopy: boolean }) {
     const isThere = (await other.isWhole(same)) && !(await other.isBorrowed(same));
     if (!isThere || (await this.isWhole(file))) return;
-    const [from, to] = [join(other.filesDirectory, same.file), join(this.filesDirectory, file.file)];
+    const [from, to] = [
+      join(other.filesDirectory, same.file),
+      join(this.filesDirectory, file.file),
+    ];
     // Large files are hashed later, with progress.
-    if (file.blob !== undefined && (await this.#hash(file, from).catch(() => '')) !== file.blob) return;
+    if (file.blob !== undefined && (await this.#hash(file, from).catch(() => '')) !== file.blob)
+      return;
     await stored(file.file, () => mkdir(dirname(to), { recursive: true }));
     await link(from, to).catch(async () => {
       if (!mayCopy) return;
@@ -141,7 +145,10 @@ export class HubStore {
 
   /** Takes an unfinished file from a store that is not in use, if more of it has arrived there. */
   async movePartFrom(other: HubStore, same: HubFile, file: HubFile): Promise<void> {
-    const [[path, listPath], [from, fromList]] = [this.#partPaths(file.file), other.#partPaths(same.file)];
+    const [[path, listPath], [from, fromList]] = [
+      this.#partPaths(file.file),
+      other.#partPaths(same.file),
+    ];
     const isLonger = ((await sizeOf(fromList)) ?? 0) > ((await sizeOf(listPath)) ?? 0);
     if (!isLonger || (await this.isWhole(file))) return;
     await stored(file.file, async () => {

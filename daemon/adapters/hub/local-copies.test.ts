@@ -149,7 +149,9 @@ describe('a hub that is of no use', () => {
 
   function writeSnapshot(commit: string, files: readonly string[]): void {
     const top = join(directory, 'cache/models--test-org--tiny');
-    const texts = files.map((file) => [`snapshots/${commit}/${file}`, current[file] ?? ''] as const);
+    const texts = files.map(
+      (file) => [`snapshots/${commit}/${file}`, current[file] ?? ''] as const,
+    );
     for (const [path, text] of [...texts, ['refs/main', commit] as const]) {
       mkdirSync(dirname(join(top, path)), { recursive: true });
       writeFileSync(join(top, path), text);
@@ -184,14 +186,17 @@ describe('a hub that is of no use', () => {
     [403, {}, 'QD-2524'],
     [401, { 'x-error-code': 'GatedRepo' }, 'QD-2504'],
     [404, { 'x-error-code': 'RepoNotFound' }, 'QD-2502'],
-  ])('status %i stays a refusal, whose hint names a copy that works', async (status, headers, code) => {
-    writeSnapshot(repository.commit, Object.keys(contents));
-    answerAll(status, headers);
-    const name = `${repository.name}@${repository.commit}`;
-    const hint = expect.stringContaining(`HF_HUB_OFFLINE=1, and give ${name}`);
-    await expect(download()).rejects.toMatchObject({ kind: { code }, detail: { hint } });
-    await download({ name, offline: true });
-  });
+  ])(
+    'status %i stays a refusal, whose hint names a copy that works',
+    async (status, headers, code) => {
+      writeSnapshot(repository.commit, Object.keys(contents));
+      answerAll(status, headers);
+      const name = `${repository.name}@${repository.commit}`;
+      const hint = expect.stringContaining(`HF_HUB_OFFLINE=1, and give ${name}`);
+      await expect(download()).rejects.toMatchObject({ kind: { code }, detail: { hint } });
+      await download({ name, offline: true });
+    },
+  );
 
   test('if main has only a config, the complete snapshot is named', async () => {
     writeSnapshot(repository.commit, Object.keys(contents));

@@ -87,6 +87,8 @@ test('a storage that refuses is named, and waited for only if it has worked befo
   hub.rule({ ...refusal, times: 20 });
   await expectRange(found);
   expect(notices[0]).toMatch(/^waiting for the hub.*storage at/);
+  hub.rule({ ...refusal, times: 8, trouble: { kind: 'status', status: 404 } });
+  await expect(expectRange(found)).rejects.toThrow(/QD-2509.*404/);
 });
 
 test('a long wait for the rate limit is announced', async () => {
