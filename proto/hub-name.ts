@@ -75,7 +75,8 @@ export function parseHubName(text: string): HubName | undefined {
 
 /** As `parseHubName`, but `org/name/checkpoint-500` is the checkpoint in that folder. */
 export function parseHubSource(text: string): HubSourceName | undefined {
-  const [, start = '', folder = '', revision = ''] = /^([^/]+\/[^/@]+)\/([^@]+)(@.*)?$/.exec(text) ?? [];
+  const [, start = '', folder = '', revision = ''] =
+    /^([^/]+\/[^/@]+)\/([^@]+)(@.*)?$/.exec(text) ?? [];
   const isFolder =
     FOLDER.test(folder) && !EXTENSION.test(folder) && !/(^|\/)\.\.?(\/|$)/.test(folder);
   const name = parseHubName(text);

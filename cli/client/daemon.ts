@@ -22,8 +22,8 @@ import { commandFaults } from '../faults.ts';
 import { writeLines } from '../format.ts';
 import { rm } from '../system/files.ts';
 import { join, resolve } from '../system/paths.ts';
-import { watchExit } from './crash-reason.ts';
 import { Client, ReportedFault } from './client.ts';
+import { watchExit } from './crash-reason.ts';
 import { type Notify, provideKernels } from './kernels.ts';
 
 export interface Connection {

@@ -9,7 +9,13 @@ import { homedir } from 'node:os';
 import { dirname } from 'node:path';
 import { type Command, InvalidArgumentError, Option, type OptionValues } from 'commander';
 import { handledFaults } from '../../proto/handled-faults.ts';
-import { HUB_PREFIX, nameOfAddress, parseHubName, parseHubSource, splitTag } from '../../proto/hub-name.ts';
+import {
+  HUB_PREFIX,
+  nameOfAddress,
+  parseHubName,
+  parseHubSource,
+  splitTag,
+} from '../../proto/hub-name.ts';
 import { accessOfEnvironment } from '../../proto/requests/hub-access.ts';
 import type { HubAccess } from '../../proto/requests/requests.ts';
 import { ReportedFault } from '../client/client.ts';
@@ -179,7 +185,9 @@ function refuseOllamaName(text: string): void {
   });
 }
 
-export function baseField({ base, hubUrl }: Pick<SourceOptions, 'base' | 'hubUrl'>): { base?: string } {
+export function baseField({ base, hubUrl }: Pick<SourceOptions, 'base' | 'hubUrl'>): {
+  base?: string;
+} {
   return base === undefined ? {} : { base: sourceOf(base, hubUrl) };
 }
 

@@ -40,7 +40,10 @@ test.each([
   ['test-org/tiny/checkpoint-500/model-00001-of-00002.safetensors', 'QD-2232'],
 ])('the error for %s names the folder', async (source, code) => {
   const hint = expect.stringMatching(/ test-org\/tiny\/checkpoint-500$/);
-  expect(parseEvents(await runQuantd(quantize(source, 'none'))).at(-1)).toMatchObject({ code, hint });
+  expect(parseEvents(await runQuantd(quantize(source, 'none'))).at(-1)).toMatchObject({
+    code,
+    hint,
+  });
 });
 
 test("the address of the folder's page on a mirror works, also as a stream", async () => {
