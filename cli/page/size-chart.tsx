@@ -12,6 +12,7 @@ const [LEFT, RIGHT, TOP, BOTTOM] = [82, 6, 42, 26];
 const TICK_SPACE = 76;
 const LABEL_WIDTH = 190;
 const [ERROR_MIN, ERROR_MAX] = [0.001, 3];
+const UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
 // A limit that is further to the right would squeeze the points together.
 const LIMIT_RATIO_MAX = 1.6;
 
@@ -35,6 +36,7 @@ interface Scale {
   readonly ticks: readonly number[];
   readonly maxBytes: number;
   x(bytes: number): number;
+  label(bytes: number): string;
 }
 
 function y(error: number): number {
@@ -63,9 +65,11 @@ function makeScale(types: readonly TypeChoice[], limits: readonly Limit[], width
   const right = width - RIGHT;
   const x = (bytes: number): number =>
     LEFT + Math.min(1, Math.max(0, (bytes - minBytes) / (maxBytes - minBytes))) * (right - LEFT);
-  const unit = 1024 ** Math.floor(Math.log(maxBytes) / Math.log(1024));
+  const power = Math.min(UNITS.length - 1, Math.floor(Math.log(maxBytes) / Math.log(1024)));
+  const unit = 1024 ** power;
+  const label = (bytes: number): string => `${Number((bytes / unit).toFixed(2))} ${UNITS[power]}`;
   const wanted = ((maxBytes - minBytes) * TICK_SPACE) / (right - LEFT);
-  const steps = [0.01, 0.1, 1, 10, 100].flatMap((power) => [1, 2, 5].map((n) => n * power * unit));
+  const steps = [0.01, 0.1, 1, 10, 100].flatMap((tens) => [1, 2, 5].map((n) => n * tens * unit));
   const step = steps.find((each) => each >= wanted) ?? maxBytes;
   const first = Math.ceil(minBytes / step);
   const ticks = Array.from(
@@ -76,6 +80,7 @@ function makeScale(types: readonly TypeChoice[], limits: readonly Limit[], width
     right,
     maxBytes,
     x,
+    label,
     ticks: ticks.filter((bytes) => x(bytes) > LEFT + 12 && x(bytes) < width - TICK_SPACE / 2),
   };
 }
@@ -121,7 +126,7 @@ export function SizeChart(props: ChartProps) {
           </text>
           {scale.ticks.map((bytes) => (
             <text key={bytes} x={scale.x(bytes)} y={HEIGHT - 5} class="middle">
-              {bytesText(bytes).replace(/\.?0+(?<=\.\d+) /, ' ')}
+              {scale.label(bytes)}
             </text>
           ))}
           <Points {...props} scale={scale} />

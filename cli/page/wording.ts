@@ -111,7 +111,7 @@ export function placementText({ fitsBytes }: ChoiceReport, type: TypeChoice): st
   if (!fits) return `It needs ${ram} of free RAM beside the card, which is more than there is.`;
   return offload.isSplit
     ? `It fills the graphics card, and takes ${ram} of RAM beside it.`
-    : 'It runs entirely on the graphics card, which is fastest.';
+    : 'It runs entirely on the graphics card.';
 }
 
 // All machines share these stages; downloading and hashing do not get faster.
