@@ -11,7 +11,9 @@ const HEIGHT = 276;
 const [LEFT, RIGHT, TOP, BOTTOM] = [82, 6, 42, 26];
 const TICK_SPACE = 76;
 const LABEL_WIDTH = 190;
-const [ERROR_MIN, ERROR_MAX] = [0.001, 3];
+const [ERROR_MIN, ERROR_MAX] = [0.001, 4];
+// The last verdict has no upper bound, so a greater error is drawn here.
+const POINT_ERROR_MAX = 2.4;
 const UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
 // A limit that is further to the right would squeeze the points together.
 const LIMIT_RATIO_MAX = 1.6;
@@ -185,7 +187,9 @@ function Bands({ verdicts, right }: { verdicts: readonly Verdict[]; right: numbe
 function Points({ report, types, selected, onSelect, scale }: ChartProps & { scale: Scale }) {
   const points = types.flatMap((type) => {
     const error = findTypicalError(report, type);
-    return error === undefined ? [] : { type, error, x: scale.x(type.bytes), y: y(error) };
+    return error === undefined
+      ? []
+      : { type, error, x: scale.x(type.bytes), y: y(Math.min(error, POINT_ERROR_MAX)) };
   });
   const chosen = points.find(({ type }) => type === selected);
   return (

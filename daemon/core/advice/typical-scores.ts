@@ -1,4 +1,4 @@
-/** Mean KL divergences of types on real models. docs/quality.md says how they were measured. */
+/** Mean KL divergences of types on real models. docs/internals/benchmarks.md says how they were measured. */
 
 import type { TypicalScores } from '../../../proto/reports/choice.ts';
 
@@ -13,8 +13,11 @@ export const typicalScores: readonly TypicalScores[] = [
       Q4_K_M: 0.037,
       IQ4_XS: 0.054,
       Q3_K_M: 0.11,
+      IQ3_M: 0.14,
+      IQ3_XXS: 0.34,
       Q2_K: 0.48,
       IQ2_M: 0.52,
+      IQ2_XXS: 17,
     },
   },
   {
