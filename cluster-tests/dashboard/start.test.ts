@@ -74,7 +74,7 @@ describe.skipIf(requireOrSkip('starting runs in a browser', whyNoBrowser))('the 
     // A finished file is a source too, but not once it is quantized. The folder is remembered.
     const next = await desk.open();
     await enter(next, 'Model', file);
-    await sees(next, 'or its F16 or BF16 GGUF');
+    await sees(next, "Give the model's checkpoint");
     await enter(next, 'Model', OPEN_MODEL);
     expect(await next.getByLabel('Save in').inputValue()).toBe(folder);
   });
