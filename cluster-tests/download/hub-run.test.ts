@@ -140,7 +140,9 @@ test('plan downloads only headers and small files, and stores nothing', async ()
   const more = ['--plan', '--calibration', 'default', '--chunks', '2'];
   const run = await mustRunQuantd([...args('none'), ...more], { data, environment });
   expect(parseEvents(run).at(-1)).toMatchObject({ type: 'done', outputs: 0 });
-  expect((hub.served.get(SECOND) ?? 0) - before).toBe(MIB);
+  // The first fragment, and its header once more.
+  const headerBytes = 8 + readFileSync(join(CHECKPOINT, SECOND)).readUInt32LE();
+  expect((hub.served.get(SECOND) ?? 0) - before).toBe(MIB + headerBytes);
   const estimate = parseEvents(run).find(({ type }) => type === 'estimate');
   // Two headers of a fragment each are here; how fast its matrices are cannot be known without any.
   const sizes = [FIRST, SECOND].map((file) => statSync(join(CHECKPOINT, file)).size);

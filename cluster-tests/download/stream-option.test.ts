@@ -23,7 +23,13 @@ import {
 import { reshardedRepository } from '../support/hub/resharded.ts';
 import { makeScratch } from '../support/quantd.ts';
 import { soakTest } from '../support/soak.ts';
-import { headerBytes, resultsOf, servedBytes, streamedPast, tensorFileBytes } from './streamed.ts';
+import {
+  firstFragmentBytes,
+  resultsOf,
+  servedBytes,
+  streamedPast,
+  tensorFileBytes,
+} from './streamed.ts';
 
 const CALIBRATION = ['--calibration', 'default', '--chunks', '18', '--ctx', '16'];
 const REFINED = [
@@ -80,9 +86,17 @@ async function quantize(
   return run;
 }
 
+/** What describes a model is downloaded twice. A dry run downloads nothing else, apart from the fragments that contain it. */
+async function countConfirmedBytes(repository: Repository): Promise<number> {
+  const before = servedBytes(hub);
+  await quantize('streamed', repository, ['--type', 'Q8_0', '--dry-run']);
+  return servedBytes(hub) - before - firstFragmentBytes(repository);
+}
+
 /** @returns the streamed run, and how often it has downloaded the source */
 async function compare(repository: Repository, options: readonly string[]) {
   const ordinary = await quantize('ordinary', repository, options);
+  const confirmed = await countConfirmedBytes(repository);
   const before = servedBytes(hub);
   const { events } = await quantize('streamed', repository, options);
   expect(events.some(streamedPast(1))).toBe(true);
@@ -90,8 +104,7 @@ async function compare(repository: Repository, options: readonly string[]) {
   const digests = digestsOf(at(`${repository.name}/streamed`));
   expect(digests.size).toBeGreaterThan(0);
   expect(digests).toEqual(digestsOf(at(`${repository.name}/ordinary`)));
-  // Headers are downloaded twice.
-  const served = servedBytes(hub) - before - (await headerBytes(repository));
+  const served = servedBytes(hub) - before - confirmed;
   return { events, downloads: served / tensorFileBytes(repository) };
 }
 

@@ -28,7 +28,7 @@ import { requireOrSkip, whyFails } from '../support/privileges.ts';
 import { makeScratch } from '../support/quantd.ts';
 import { ImageDisks } from '../support/small-disk.ts';
 import { soakTest } from '../support/soak.ts';
-import { resultsOf, servedBytes, streamedPast, tensorFileBytes } from './streamed.ts';
+import { headerBytes, resultsOf, servedBytes, streamedPast, tensorFileBytes } from './streamed.ts';
 
 const MIB = 1 << 20;
 const isLarge = process.env['QUANTD_SOAK'] !== undefined;
@@ -67,6 +67,7 @@ describe.skipIf(requireOrSkip('small disks', why))(
     const memory = new Map<string, MemoryGroup>();
     let ordinary: RunningCommand;
     let [sourceBytes, outputBytes] = [0, 0];
+    let confirmedBytes: number;
     const disks = new ImageDisks();
     const at = (name: string): string => join(scratch.path, name);
 
@@ -103,6 +104,7 @@ describe.skipIf(requireOrSkip('small disks', why))(
       await writeRepeatedCheckpoint(at('source'), SPEC);
       const repository = await directoryRepository(at('source'), { name: NAME });
       sourceBytes = tensorFileBytes(repository);
+      confirmedBytes = await headerBytes(repository);
       hub = await startHub(repository);
       const daemon = await startDaemon(['up', '--repeat', '0'], { data: at('ordinary/data') });
       ordinary = await finished(release(at('ordinary')));
@@ -198,7 +200,7 @@ describe.skipIf(requireOrSkip('small disks', why))(
         const before = servedBytes(hub);
         const run = await finished(release(disk, '--leave'));
         expect(run.events.some(streamedPast(1))).toBe(true);
-        expect(servedBytes(hub) - before).toBe(sourceBytes);
+        expect(servedBytes(hub) - before).toBe(sourceBytes + confirmedBytes);
         await expectKeptByWorkers(disk, run);
       },
     );

@@ -3,11 +3,9 @@
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { RunEvent } from '../../proto/events/events.ts';
+import { FRAGMENT_BYTES } from '../../proto/peer/peer-messages.ts';
 import type { LoopbackHub } from '../support/hub/loopback-hub.ts';
 import type { Repository } from '../support/hub/repository.ts';
-
-// The first read of a GGUF, which has all of a fixture's header.
-const GGUF_PREFIX_BYTES = 65_536;
 
 const isTensorFile = (path: string): boolean => /\.(safetensors|gguf)$/.test(path);
 
@@ -15,14 +13,18 @@ export function tensorFileBytes({ files }: Repository): number {
   return files.reduce((sum, { path, bytes }) => sum + (isTensorFile(path) ? bytes : 0), 0);
 }
 
-/** What a run reads of the tensor files before it downloads them. */
+/** The headers of a checkpoint, which are downloaded twice. */
 export async function headerBytes({ files }: Repository): Promise<number> {
   let sum = 0;
-  for (const { path, bytes, read } of files) {
-    if (path.endsWith('.gguf')) sum += Math.min(bytes, GGUF_PREFIX_BYTES);
-    else if (isTensorFile(path)) sum += 8 + Buffer.from(await read(0, 8)).readUInt32LE();
-  }
+  for (const { path, read } of files)
+    if (path.endsWith('.safetensors')) sum += 8 + Buffer.from(await read(0, 8)).readUInt32LE();
   return sum;
+}
+
+/** The first fragment of each tensor file, which has its header. */
+export function firstFragmentBytes({ files }: Repository): number {
+  const tensorFiles = files.filter(({ path }) => isTensorFile(path));
+  return tensorFiles.reduce((sum, { bytes }) => sum + Math.min(bytes, FRAGMENT_BYTES), 0);
 }
 
 export function servedBytes({ served }: LoopbackHub): number {

@@ -19,6 +19,7 @@ import { type OutputPlan, planOutputs } from '../../daemon/core/plan/outputs.ts'
 import { parseFtype } from '../../daemon/core/recipe/ftypes.ts';
 import { defaultOptions } from '../../daemon/core/recipe/type-rules.ts';
 import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
+import { headerBytes } from '../download/streamed.ts';
 import { writePublishedCheckpoint } from '../support/checkpoints/generate.ts';
 import { startHub } from '../support/hub/loopback-hub.ts';
 import { generatedRepository } from '../support/hub/repository.ts';
@@ -123,7 +124,7 @@ test('planning also works from a hub that generates the checkpoint on demand', a
     expect(sum(weights.map(({ bytes }) => bytes))).toBeGreaterThan(2 * PARAMETERS);
     // Of the weights no more than headers, which a first fragment of each file holds.
     expect(sum(weights.map(({ path }) => hub.served.get(path) ?? 0))).toBeLessThanOrEqual(
-      weights.length * 2 ** 20,
+      weights.length * 2 ** 20 + (await headerBytes(repository)),
     );
   } finally {
     await hub.close();

@@ -11,6 +11,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { Connection } from '../../cli/client/daemon.ts';
 import { takeLock } from '../../daemon/adapters/disk/lock-file.ts';
 import { loadFileLock } from '../../daemon/adapters/native/kernels.ts';
+import { firstFragmentBytes, headerBytes, servedBytes } from '../download/streamed.ts';
 import { addonPath } from '../support/built.ts';
 import { startHub } from '../support/hub/loopback-hub.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
@@ -142,7 +143,8 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot()))('small disks', () => 
   });
 
   test('if source and outputs do not fit on one disk together, streams or refuses --keep-source', async () => {
-    const hub = await startHub(await directoryRepository(SOURCE, { name: 'test-org/tiny' }));
+    const repository = await directoryRepository(SOURCE, { name: 'test-org/tiny' });
+    const hub = await startHub(repository);
     // 64 MiB stay free; the source has 9.3 MiB and the output 3.4.
     await withSmallDisk(at('shared'), '75m', async (disk) => {
       const out = ['--type', 'Q4_K_M', '--out', join(disk.path, 'out')];
@@ -150,9 +152,9 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot()))('small disks', () => 
       const run = await runQuantd([...args, '--keep-source'], { data: join(disk.path, 'data') });
       const fault = parseEvents(run).at(-1);
       expect(fault).toMatchObject({ code: 'QD-6003', why: expect.stringContaining('of SOURCE') });
-      // Two headers, of a fragment each.
-      const fetched = [...hub.served].filter(([file]) => file.endsWith('.safetensors'));
-      expect(fetched.map(([, bytes]) => bytes)).toEqual([2 ** 20, 2 ** 20]);
+      expect(servedBytes(hub)).toBe(
+        firstFragmentBytes(repository) + (await headerBytes(repository)),
+      );
       await mustRunQuantd([...args, '--keep-source'], { data: at('data-elsewhere') });
       // There is space for one shard at a time.
       for (const folder of ['out', 'data/hub'])
