@@ -1,4 +1,4 @@
-// Bench: the kernels beside llama.cpp's, then every other bench. docs/speed.md has the results.
+// Bench: the kernels beside llama.cpp's, then every other bench. docs/benchmarks.md has the results.
 //   npm run bench                 an hour
 //   npm run bench -- --smoke      small ones, to see that they still run
 import { hasLlama, libraries } from './bench/bench-programs.mjs';

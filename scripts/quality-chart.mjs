@@ -1,5 +1,5 @@
 // @ts-check
-// Draws the README's chart from the first table of docs/quality.md: KL divergence against size, for each model.
+// Draws the manual's chart from the first table of docs/benchmarks.md: KL divergence against size, for each model.
 //   node scripts/quality-chart.mjs            writes docs/quality.svg
 //   node scripts/quality-chart.mjs --print    prints it instead
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -110,6 +110,6 @@ function drawChart(rows) {
 }
 
 const docs = new URL('../docs/', import.meta.url);
-const chart = drawChart(readRows(readFileSync(new URL('quality.md', docs), 'utf8')));
+const chart = drawChart(readRows(readFileSync(new URL('benchmarks.md', docs), 'utf8')));
 if (process.argv.includes('--print')) process.stdout.write(chart);
 else writeFileSync(new URL('quality.svg', docs), chart);

@@ -130,7 +130,7 @@ test('the docs list exactly the fault codes that the program has', () => {
   expect(read('docs/errors.md').match(/QD-\d{4}(?= \| \d+ \|)/g)).toEqual([...known].sort());
 });
 
-test('the chart shows the table of docs/quality.md', () => {
+test('the chart shows the table of docs/benchmarks.md', () => {
   const script = join(root, 'scripts/quality-chart.mjs');
   const drawn = execFileSync(process.execPath, [script, '--print'], { encoding: 'utf8' });
   expect(read('docs/quality.svg')).toBe(drawn);

@@ -1,6 +1,6 @@
 /**
  * Goal: what the README shows works as it stands there.
- * Method: each of its commands is run, with a small model for the real one and a folder of the test's.
+ * Method: each of its commands is run, with a small model. real-walkthrough.test.ts checks its transcript.
  */
 
 import { spawn } from 'node:child_process';
@@ -20,7 +20,7 @@ import { makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const shown = readFileSync(join(root, 'README.md'), 'utf8')
   .split('\n')
-  .flatMap((line) => /^ {4}(?:cli\/)?quantd (.*?)(?:\s+#.*)?$/.exec(line)?.[1] ?? [])
+  .flatMap((line) => /^ {4}quantd (.*?)(?:\s+#.*)?$/.exec(line)?.[1] ?? [])
   .map((argv) => argv.split(/\s+/));
 const hasOwnTest = ([command = '']: readonly string[]): boolean =>
   ['up', 'join', 'publish'].includes(command);
@@ -32,7 +32,6 @@ beforeAll(async () => {
 afterAll(() => scratch.remove());
 
 const places: Readonly<Record<string, string>> = {
-  'HuggingFaceTB/SmolLM2-135M-Instruct': join(root, 'fixtures/published/smollm'),
   SOURCE: join(root, 'fixtures/published/smollm'),
   'DIR/MODEL-GGUF': 'DIR/smollm-GGUF',
 };

@@ -209,24 +209,34 @@ describe('modules', () => {
   );
 });
 
-describe('"Where do I change it?" in ARCHITECTURE.md', () => {
-  const [, table = ''] =
-    /^## Where do I change it\?$(.*?)^\[/ms.exec(read('ARCHITECTURE.md')) ?? [];
-  // Below the two lines of its head.
-  const lines = table
-    .split('\n')
-    .filter((line) => line.startsWith('|'))
-    .slice(2);
+describe('"Where do I change it?"', () => {
+  /** Without the two lines of the table's head. */
+  const rowsOf = (page: string): string[] => {
+    const [, section = ''] = read(page).split('## Where do I change it?');
+    return section
+      .split('\n')
+      .filter((line) => line.startsWith('|'))
+      .slice(2);
+  };
+  const readmes = ['cli', 'cluster-tests', 'daemon', 'kernels', 'proto'].flatMap((folder) =>
+    filesBelow(folder, /README\.md$/),
+  );
+  const rows = ['ARCHITECTURE.md', ...readmes].flatMap((page) =>
+    rowsOf(page).map((row) => [row, dirname(page)] as const),
+  );
 
-  test('is not empty', () => {
-    expect(lines.length).toBeGreaterThan(10);
+  test('has rows in ARCHITECTURE.md and in the modules', () => {
+    expect(rowsOf('ARCHITECTURE.md')).not.toEqual([]);
+    expect(rows.length).toBeGreaterThan(rowsOf('ARCHITECTURE.md').length);
   });
 
-  test.each(lines)('%s', (line) => {
+  test.each(rows)('names files that exist: %s', (row, folder) => {
     const cells =
-      /^\| [^|]+ \| \[[\w/-]+\]\(([\w/-]+)\/\) \| `([^`]+)` \| `([^`]+\.test\.ts)` \|$/.exec(line);
-    expect(cells, 'each line names one module, a file in it and a test').not.toBeNull();
-    const [, module = '', file = '', tested = ''] = cells ?? [];
+      /^\| [^|]+ \|(?: \[[\w/-]+\]\(([\w/-]+)\/\) \|)? `([^`]+)` \| `([^`]+\.test\.ts)` \|$/.exec(
+        row,
+      );
+    expect(cells, 'each row names a file of a module, and a test').not.toBeNull();
+    const [, module = folder, file = '', tested = ''] = cells ?? [];
     const missing = [`${module}/README.md`, `${module}/${file}`, tested].filter(
       (path) => !existsSync(join(root, path)),
     );

@@ -1,5 +1,5 @@
 // Bench divergence: the KL divergence of GGUFs as libllama runs them on a CPU, on human-written text.
-// docs/quality.md has results. It keeps the result of each chunk, so the same command resumes.
+// docs/benchmarks.md has results. It keeps the result of each chunk, so the same command resumes.
 // DIR takes 4 bytes for each scored token and word of the vocabulary.
 //   node scripts/bench/bench-divergence.mjs BF16.gguf BASELINE.gguf FILE… --work DIR
 //     --text KIND=FILE    one more kind of text (repeatable)

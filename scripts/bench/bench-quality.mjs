@@ -1,6 +1,6 @@
 // @ts-check
 // Bench quality: compares the files that `--best` and `tune` write with the plain types of their sizes.
-// docs/quality.md and docs/tune.md have results. It takes hours of CPU time for a model of 1.7 B weights; the same
+// docs/benchmarks.md has results. It takes hours of CPU time for a model of 1.7 B weights; the same
 // command resumes.
 //   node scripts/bench/bench-quality.mjs SOURCE --work DIR
 //     --sizes TYPES       default: Q4_K_M,Q3_K_M,IQ2_M

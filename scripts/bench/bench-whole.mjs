@@ -1,5 +1,5 @@
 // Bench, end to end: `quantd quantize --solo` beside llama.cpp's own quantizer, and six types at
-// once beside one after the other. docs/speed.md has the method and the results.
+// once beside one after the other. docs/benchmarks.md has the method and the results.
 //   node scripts/bench/bench-whole.mjs              4.2 GB of BF16, outputs in memory and on disk
 //     --smoke                                 half a GB, one row: whether the bench still runs
 //     --turns=2 --only=tmpfs-warm,six         other or fewer measurements
