@@ -74,9 +74,15 @@ function rowsOf(items: readonly HeldItem[], runs: CleanReport['runs']): string[]
     `  ${bytesText(item.bytes)}`,
     describeItem(item, runs),
     `${ageText(item.idleSeconds)}`,
-    item.kind === 'source' && item.state === 'abandoned' ? 'cached' : reasons[item.state],
+    reasonOf(item),
   ]);
   return tableText(rows, [0]);
+}
+
+function reasonOf({ kind, state }: HeldItem): string {
+  if (kind === 'source' && state === 'abandoned') return 'cached';
+  if (kind === 'pieces' && state === 'kept') return 'kept for an hour; --all frees it';
+  return reasons[state];
 }
 
 /** The names of the others are digests. */

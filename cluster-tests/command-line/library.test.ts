@@ -46,6 +46,7 @@ test("quantize writes the planned files, identical to the CLI's", async () => {
   expect(files).toMatchObject(planned.files.slice(0, 2));
   expect(planned.problems).toEqual([]);
   expect(planned.machines[0]?.diskBytes).toBeGreaterThan(0);
+  expect(planned.machines[0]?.ramBytesMin).toBeLessThanOrEqual(planned.machines[0]?.ramBytes ?? 0);
   expect(existsSync(at('planned'))).toBe(false);
 });
 

@@ -5,6 +5,8 @@
  * @module-tag long
  */
 
+import { readdirSync, statSync, writeFileSync } from 'node:fs';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { RESERVE_BYTES } from '../../daemon/core/estimate/fit.ts';
@@ -82,6 +84,13 @@ const findRecommendation = (events: readonly RunEvent[]) =>
 const listNotices = ({ events }: RunningCommand): string =>
   events.flatMap((event) => (event.type === 'notice' ? event.text : [])).join('\n');
 
+function damageWeights(folder: string): void {
+  for (const name of readdirSync(folder, { recursive: true, encoding: 'utf8' })) {
+    const file = join(folder, name);
+    if (statSync(file).size > 65_536) writeFileSync(file, 'damage', { flag: 'r+' });
+  }
+}
+
 describe.skipIf(requireOrSkip('small disks', whyNoRoot() ?? whyFails('which', 'mkfs.ext4')))(
   'disks that hold the source together',
   () => {
@@ -158,7 +167,10 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot() ?? whyFails('which', 'm
       await untilCluster(desk, (view) => connectedNames(view).length === workers.length, 'whole');
       const servedBefore = servedBytes(hub);
       /** @returns the number of downloads */
-      const expectSameResults = async (run: RunningCommand): Promise<number> => {
+      const expectSameResults = async (
+        run: RunningCommand,
+        comparison: 'made' | 'left out' = 'made',
+      ): Promise<number> => {
         let peak = 0;
         await sampleUntil(run.done, 20, () => {
           peak = Math.max(peak, usedBytes(disk));
@@ -166,7 +178,7 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot() ?? whyFails('which', 'm
         await run.done;
         expect(resultsOf(run.events)).toEqual(resultsOf(alone.events));
         expect(findRecommendation(run.events)?.plain).toEqual(
-          findRecommendation(alone.events)?.plain,
+          comparison === 'made' ? findRecommendation(alone.events)?.plain : undefined,
         );
         // The whole source would fit into the reserve.
         expect(peak, 'peak disk use').toBeLessThanOrEqual(spaceBytes);
@@ -220,8 +232,25 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot() ?? whyFails('which', 'm
       const run = quantize(disk);
       await run.until(streamedPast(0.4));
       await worker?.daemon.kill();
-      expect(await expectSameResults(run)).toBeGreaterThan(1.3);
+      expect(await expectSameResults(run, 'left out')).toBeGreaterThan(1.3);
       expect(listNotices(run)).toContain('w0 cannot store its layers now');
+    });
+
+    test('a full disk and a damaged one are reported, and cost no more than a stream', async () => {
+      const home = { ...HOMES.mixture, ownSpace: 0.1 };
+      const { disk, workers, expectSameResults } = await startHome(home, 'open', 0);
+      const [full = '', damaged = ''] = workers.map(({ daemon }) => daemon.data);
+      const run = quantize(disk);
+      await run.until(streamedPast(0.1));
+      await expect(writeFile(join(full, 'filler'), Buffer.alloc(200 * MIB))).rejects.toThrow(
+        'ENOSPC',
+      );
+      await run.until(({ type }) => type === 'mix');
+      damageWeights(join(damaged, 'leaves'));
+      // A stream takes two downloads, and the full disk wastes an attempt in each.
+      expect(await expectSameResults(run, 'left out')).toBeLessThanOrEqual(2.25);
+      expect(listNotices(run)).toMatch(/w0 cannot store its layers now.* again/);
+      expect(listNotices(run)).toContain('w1 has lost or damaged weights');
     });
 
     soakTest('machines that do not compute still store layers', async () => {

@@ -65,12 +65,13 @@ test('--out FILE.gguf names the single output, and a folder is still treated as 
 });
 
 test('--tensor-type-file is applied, and retouch accepts uint32 and a template in JSON', async () => {
-  await writeFile(at('types.txt'), '# mine\nattn_q=q6_k  attn_v=q5_k\n');
+  await writeFile(at('types.txt'), '# mine\nattn_q=q6_k  attn_v=q5_k\nattn_k = Q8_0\n');
   const args = ['--type', 'q4_k_m', '--tensor-type-file', 'types.txt', '--out', 'typed.gguf'];
   await quantd('quantize', '.', ...args);
   const typed = await typesIn('typed.gguf');
   expect(typed.get('blk.0.attn_q.weight')).toBe('Q6_K');
   expect(typed.get('blk.0.attn_v.weight')).toBe('Q5_K');
+  expect(typed.get('blk.0.attn_k.weight')).toBe('Q8_0');
   const set = ['--set', 'a.b=uint32:5', '--chat-template', 'tokenizer_config.json'];
   await quantd('retouch', 'typed.gguf', ...set, '--out', 'set.gguf');
   const keys = await typesIn('set.gguf');

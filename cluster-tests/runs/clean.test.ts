@@ -96,6 +96,15 @@ test('clean lists files, deletes by age, and spares kept files and uncollected o
   await daemon.close();
 });
 
+test("only --all deletes another machine's weights within an hour of their last use", async () => {
+  const data = leave('recent', { pieces: 0 });
+  const { stdout } = await mustRunQuantd(['clean'], { data });
+  expect(stdout).toContain('kept for an hour; --all frees it');
+  expect(thereIn(data)).toEqual(['pieces']);
+  await clean(data, '--all');
+  expect(thereIn(data)).toEqual([]);
+});
+
 test('files that no run has used for a month are deleted automatically', async () => {
   const data = leave('old', {
     fetched: 31,

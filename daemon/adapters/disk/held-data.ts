@@ -37,9 +37,10 @@ export function openHeldData(
         sourcesIn(at('hub')),
         measurementsIn(at('measurements')),
         itemsIn(at('matrices'), 'matrix', () => 'kept'),
-        itemsIn(at('leaves'), 'pieces', ({ name, idleSeconds }) =>
-          idleSeconds < QUIET_SECONDS || store?.isPinned(name) ? 'in-use' : 'abandoned',
-        ),
+        itemsIn(at('leaves'), 'pieces', ({ name, idleSeconds }) => {
+          if (store?.isPinned(name)) return 'in-use';
+          return idleSeconds < QUIET_SECONDS ? 'kept' : 'abandoned';
+        }),
         outputsIn(at('outputs')),
         // Their coordinator may be about to collect them.
         itemsIn(at(ASSIGNMENTS_FOLDER), 'output', ({ path, idleSeconds }) =>

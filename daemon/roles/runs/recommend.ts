@@ -67,6 +67,13 @@ async function scoreWithPlainTypes(
   const plain = [...new Map([...spec.plainTypes.values()].map((one) => [one.name, one])).values()];
   if (!comparesPlainTypes(spec, strategy) || importance === undefined)
     return { outputs: byFile(await scoreWith([])) };
+  if (run.windows.hasLostWeights?.()) {
+    run.report({
+      type: 'notice',
+      text: 'not comparing with the plain type, which would take another download',
+    });
+    return { outputs: byFile(await scoreWith([])) };
+  }
   const trials = planTrials(run, plain, importance, await run.digests());
   const scores = await withTrials(run, trials, scoreWith);
   const plainTypes = plain.flatMap(({ name }, at) => {

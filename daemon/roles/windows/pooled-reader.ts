@@ -13,6 +13,7 @@ import type { FilePiece } from '../../core/plan/file-segments.ts';
 import { contains, endOf } from '../../core/run/byte-ranges.ts';
 import type { Segment } from '../../core/run/segments.ts';
 import type {
+  ConnectedPeer,
   Kernels,
   Network,
   PartialFiles,
@@ -52,6 +53,8 @@ interface ReaderParts {
 export class PooledReader implements PooledWeights {
   /** The run must read its weights through this source. */
   readonly source: Source;
+  /** The segments whose keepers could not return them, so that they were read from the hub. */
+  readonly unreadable = new Map<Segment, ConnectedPeer>();
   readonly #parts: ReaderParts;
   readonly #pieces = new Map<Segment, readonly HashedPiece[]>();
   readonly #copies = new Map<Segment, Promise<void>>();
@@ -126,7 +129,7 @@ export class PooledReader implements PooledWeights {
   }
 
   async #read(file: string, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void> {
-    const { source, drain } = this.#parts;
+    const { source, homes, drain } = this.#parts;
     const range = { file, offset, bytes: into.length };
     const segment = this.#findSegment(range);
     if (segment === undefined || this.#copied.has(segment))
@@ -135,21 +138,18 @@ export class PooledReader implements PooledWeights {
       const [start, end] = [Math.max(offset, piece.offset), Math.min(endOf(range), endOf(piece))];
       if (start >= end) continue;
       const cover = coverRange(piece, start, end);
-      const bytes =
-        (await this.#pull(segment, piece, cover, signal ?? drain).catch(() => undefined)) ??
-        (await this.#download(cover, signal ?? drain));
+      const keeper = homes.findKeeper(segment.layer);
+      const pulling = keeper && this.#pull(keeper.peer, piece, cover, signal ?? drain);
+      const pulled = await pulling?.catch(() => undefined);
+      const bytes = pulled ?? (await this.#download(cover, signal ?? drain));
+      if (keeper && pulled === undefined) this.unreadable.set(segment, keeper);
       into.set(bytes, start - offset);
     }
   }
 
-  /**
-   * @returns undefined if the keeper is offline
-   * @throws if it no longer has these bytes
-   */
-  async #pull({ layer }: Segment, piece: FilePiece, cover: Cover, signal: AbortSignal) {
-    const { homes, network, openFolder, sha256 } = this.#parts;
-    const keeper = homes.findKeeper(layer)?.peer;
-    if (keeper === undefined) return undefined;
+  /** @throws if the keeper no longer has these bytes */
+  async #pull(keeper: ConnectedPeer['peer'], piece: FilePiece, cover: Cover, signal: AbortSignal) {
+    const { network, openFolder, sha256 } = this.#parts;
     const { bytes, fragments, start, end } = cover;
     const [run, key] = [await openFolder(), fromHex(fragmentKey(sha256, piece))];
     const offset = cover.offset - piece.offset;

@@ -10,7 +10,9 @@
 import { reasonOf } from '../../../proto/fault.ts';
 import type { RunId } from '../../../proto/peer/peer-messages.ts';
 import type { SourceRange } from '../../core/checkpoint/checkpoint.ts';
+import { sizeText } from '../../core/estimate/size-text.ts';
 import { type FilePiece, pieceKey } from '../../core/plan/file-segments.ts';
+import { totalBytes } from '../../core/run/byte-ranges.ts';
 import { cutIntoPieces, type Segment } from '../../core/run/segments.ts';
 import type {
   ConnectedPeer,
@@ -59,6 +61,8 @@ export class PooledSegments implements SegmentStore {
   #orphans: readonly Segment[] = [];
   /** Their keepers get another chance in the next sweep. */
   readonly #failed = new Set<Segment>();
+  /** The segments that their keepers have failed to store or to return, and have not stored since. */
+  readonly #lacking = new Map<Segment, ConnectedPeer>();
   readonly #notices = new Set<string>();
 
   constructor(parts: PoolParts) {
@@ -92,8 +96,35 @@ export class PooledSegments implements SegmentStore {
       throw new KeepersChanged();
   }
 
-  endSweep(): void {
+  /** Deletes damaged segments, so that the next sweep stores them again. */
+  async endSweep(): Promise<void> {
     this.#failed.clear();
+    for (const [segment, keeper] of this.reader.unreadable) {
+      if (!this.#isConnected(segment, keeper)) continue;
+      this.#notice(
+        keeper,
+        'has lost or damaged weights, which were downloaded again',
+        'check its disk',
+      );
+      this.#lacking.set(segment, keeper);
+      if (this.#keepers.has(segment)) await this.deleteSegment(segment);
+    }
+    this.reader.unreadable.clear();
+  }
+
+  /** What another sweep would have to download, although the plan gave it to workers. */
+  countMissingBytes(): number {
+    const { segments, homes } = this.#parts;
+    const missing = segments.filter((segment) => {
+      const failed = this.#lacking.get(segment);
+      return !homes.findKeeper(segment.layer) || (failed && this.#isConnected(segment, failed));
+    });
+    return totalBytes(missing);
+  }
+
+  /** If a keeper has left since a failure, that was the cause, and its disk is probably intact. */
+  #isConnected({ layer }: Segment, { hello }: ConnectedPeer): boolean {
+    return this.#parts.homes.findKeeper(layer)?.hello === hello;
   }
 
   /** Lets the workers delete all that they have downloaded. */
@@ -146,7 +177,12 @@ export class PooledSegments implements SegmentStore {
       return await work(keeper);
     } catch (error) {
       signal.throwIfAborted();
-      this.#failed.add(segment);
+      // A full disk would refuse the keeper's other segments too, and each attempt costs a download.
+      for (const [other, { peer }] of this.#keepers) {
+        if (other !== segment && (peer !== keeper.peer || this.reader.findPieces(other))) continue;
+        this.#failed.add(other);
+        this.#lacking.set(other, keeper);
+      }
       this.#noticeLoss(keeper, reasonOf(error));
       throw new KeepersChanged();
     }
@@ -197,6 +233,7 @@ export class PooledSegments implements SegmentStore {
       state = link.state;
     }
     this.reader.add(segment, pieces);
+    this.#lacking.delete(segment);
     return state;
   }
 
@@ -207,7 +244,12 @@ export class PooledSegments implements SegmentStore {
   }
 
   #noticeLoss(keeper: ConnectedPeer, why: string): void {
-    this.#notice(keeper, 'cannot store its layers now, so this machine streams them', why);
+    const cost = `each later pass downloads up to ${sizeText(this.countMissingBytes())} again`;
+    this.#notice(
+      keeper,
+      'cannot store its layers now, so this machine streams them',
+      `${why}; ${cost}`,
+    );
   }
 
   #notice({ peer, hello }: ConnectedPeer, what: string, why: string): void {

@@ -34,6 +34,9 @@ interface StreamParts extends WindowParts {
   readonly quarantine: Quarantine;
 }
 
+// An optional sweep may download this much of the source again.
+const LOST_SHARE_MAX = 0.1;
+
 const ignore = (): void => undefined;
 
 export class StreamedSource implements Windows {
@@ -73,8 +76,13 @@ export class StreamedSource implements Windows {
       throw error;
     } finally {
       this.isDownloading = false;
-      this.#parts.pool?.endSweep();
+      await this.#parts.pool?.endSweep();
     }
+  }
+
+  hasLostWeights(): boolean {
+    const { pool, files } = this.#parts;
+    return (pool?.countMissingBytes() ?? 0) > LOST_SHARE_MAX * totalBytes(files);
   }
 
   /** A sweep without windows only finishes the hashes. */

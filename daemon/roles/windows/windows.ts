@@ -33,6 +33,8 @@ export interface Windows {
   ): AsyncIterable<LayerWindow> | Iterable<LayerWindow>;
   /** Verifies the weights that an interrupted sweep has used, and downloads what that takes. */
   verify?(): Promise<void>;
+  /** Whether workers have lost so much of the source that another sweep would be a large download. */
+  hasLostWeights?(): boolean;
   /** Deletes the weights that were kept for later sweeps. */
   drop?(): Promise<void>;
 }
