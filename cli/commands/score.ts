@@ -25,7 +25,10 @@ export function addScoreCommand(program: Command): void {
   const command = program
     .command('score')
     .description('measure how far GGUFs diverge from their source: KL divergence, same top token')
-    .argument('<source>', 'checkpoint directory, unquantized GGUF, or org/name[@revision] on a hub')
+    .argument(
+      '<source>',
+      'checkpoint directory, GGUF of 8 bits or more, or org/name[@revision] on a hub',
+    )
     .argument(
       '<files...>',
       'GGUFs of that model, from any publisher: paths, org/name/file.gguf or org/name:TYPE',

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { root } from '../support/built.ts';
 import { requireOrSkip } from '../support/privileges.ts';
+import { mustRunQuantd } from '../support/quantd.ts';
 import { soakTest } from '../support/soak.ts';
 import { expectSameBytes, findOnlyGguf, findRamFor, makeBestFile, sha256 } from './best-file.ts';
 import { enter, look, press, sees, tabTo, whyNoBrowser } from './browser.ts';
@@ -71,11 +72,15 @@ describe.skipIf(requireOrSkip('starting runs in a browser', whyNoBrowser))('the 
     await expectSameBytes(command, file, desk);
     expect([root, desk.home].filter((at) => existsSync(join(at, 'run')))).toEqual([]);
 
-    // A finished file is a source too, but not once it is quantized. The folder is remembered.
+    // A finished file is a source too, if it has 8 bits or more. The folder is remembered.
     const next = await desk.open();
     await enter(next, 'Model', file);
     await sees(next, "Give the model's checkpoint");
-    await enter(next, 'Model', OPEN_MODEL);
+    const q8 = join(desk.home, 'q8.gguf');
+    await mustRunQuantd(['quantize', CHECKPOINT, '--type', 'Q8_0', '--out', q8]);
+    await enter(next, 'Model', q8);
+    await untilEstimated(next);
+    expect(await readLine(next, 'The same in a terminal')).toContain('--allow-requantize');
     expect(await next.getByLabel('Save in').inputValue()).toBe(folder);
   });
 
