@@ -5,7 +5,7 @@
  * @module-tag long
  */
 
-import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { eightBitNames, models } from '../published/families.ts';
@@ -138,6 +138,17 @@ test('a split GGUF with a given imatrix needs only one download', async () => {
   const options = ['--type', 'IQ4_XS', '--imatrix', `${folder}/${matrix}`];
   const { downloads } = await compare({ ...repository, name, files: parts }, options);
   expect(downloads).toBe(1);
+});
+
+test('--like --best needs no search, and so only one download', async () => {
+  const repository = serve('tiny-gemma4', 1);
+  const { name } = repository;
+  await quantize('ordinary', repository, ['--type', 'Q3_K_M', '--name', 'layout']);
+  renameSync(at(`${name}/ordinary`), at(`${name}/layout`));
+  const like = ['--like', at(`${name}/layout/layout-Q3_K_M.gguf`), '--best'];
+  const brief = ['--chunks', '2', '--ctx', '16', '--score-chunks', '1'];
+  const { downloads } = await compare(repository, [...like, ...brief]);
+  expect(downloads).toBeLessThanOrEqual(1.35);
 });
 
 test('mixes of two sizes need at most three downloads', async () => {
