@@ -35,6 +35,8 @@ const transcripts = transcriptsOf('docs/getting-started.md');
 const isMembership = ({ command }: Transcript): boolean => /^quantd (up|join) /.test(command);
 
 const scratch = await makeScratch('walkthrough');
+// Other tests turn scoring off.
+const { QUANTD_SCORE_CHUNKS: _, ...environment } = process.env;
 const children: ChildProcess[] = [];
 
 afterAll(async () => {
@@ -47,7 +49,7 @@ afterAll(async () => {
 function startInTerminal(command: string, data: string) {
   const child = spawn('script', ['-qec', `stty cols 110; ${command}`, '/dev/null'], {
     cwd: scratch.path,
-    env: { ...process.env, LANG: 'C.UTF-8', TERM: 'xterm', QUANTD_DATA: join(scratch.path, data) },
+    env: { ...environment, LANG: 'C.UTF-8', TERM: 'xterm', QUANTD_DATA: join(scratch.path, data) },
   });
   children.push(child);
   let output = '';
