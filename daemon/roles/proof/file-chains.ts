@@ -242,21 +242,26 @@ export class FileChains {
     }
   }
 
+  /** Whether the file's digest has covered the recorded fragments of this piece. */
+  isProven(piece: FilePiece): boolean {
+    return this.#isClosed && this.has(piece) && this.#parts.records.get(piece) !== undefined;
+  }
+
   /**
    * Reads a piece again after its chain has closed, from this disk or else from the hub.
    * @throws FaultError QD-2514 if these are not the bytes that were proven
    */
   async readProven(piece: FilePiece, into: Uint8Array, signal: AbortSignal): Promise<void> {
     const { store, run, pieces, reader, records, sha256 } = this.#parts;
-    const isProven = (): boolean => {
+    const matches = (): boolean => {
       const found = fragmentSizes(into.length).map((bytes, at) =>
         sha256(into.subarray(at * FRAGMENT_BYTES, at * FRAGMENT_BYTES + bytes)),
       );
       return isSameFragments(records.get(piece)?.fragments ?? [], found);
     };
-    if ((await store.read(run, pieces.key(piece), into)) && isProven()) return;
+    if ((await store.read(run, pieces.key(piece), into)) && matches()) return;
     await reader.read(piece, piece.offset, into, signal);
-    if (!isProven()) throw differsFromEarlier(piece);
+    if (!matches()) throw differsFromEarlier(piece);
   }
 
   /** The fault of a file that does not match the repository. */

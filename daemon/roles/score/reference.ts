@@ -89,11 +89,13 @@ async function storeReference(
   const pass = { ...prepared, names: [of.name], variants: [{ ...prepared, source }] };
   if (missing.length === 0 && isListed({ ...pass, ...local, calibration }))
     return steps.addEarlier(calibration.chunks.length * prepared.model.layers.length);
-  const copyFrom = async (proven: FileChains | undefined): Promise<void> => {
+  const copyFrom = async (chains: FileChains | undefined): Promise<void> => {
+    // If no layer reads the output matrix, the chains have no digest of it, so it is downloaded twice and compared.
+    const reader = (chains && source.remote) ?? source;
     for (const piece of pieces) {
       const bytes = new Uint8Array(piece.bytes);
-      if (proven !== undefined) await proven.readProven(piece, bytes, context.drain);
-      else await source.read(piece.file, piece.offset, bytes, context.drain);
+      if (chains?.isProven(piece)) await chains.readProven(piece, bytes, context.drain);
+      else await reader.read(piece.file, piece.offset, bytes, context.drain);
       await copy.write(nameOf(piece), bytes);
     }
   };
@@ -104,7 +106,7 @@ async function storeReference(
   const needed = [...prepared.weights.flat(), ...prepared.embedding].flatMap((each) => each.pieces);
   if (chains?.isClosed && needed.every((piece) => chains.has(piece))) {
     // The pass deletes the downloads when it ends.
-    for (const piece of pieces) await chains.keep(piece);
+    for (const piece of pieces.filter((each) => chains.has(each))) await chains.keep(piece);
     await copyFrom(chains);
     return await run({ ...local, chains });
   }
