@@ -210,7 +210,8 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot() ?? whyFails('which', 'm
       },
     );
 
-    test('a worker that is killed and returns reuses its layers', async () => {
+    // released/streams.test.ts restarts a worker that has layers, in every run.
+    soakTest('a worker that is killed and returns reuses its layers', async () => {
       const {
         disk,
         workers: [worker],

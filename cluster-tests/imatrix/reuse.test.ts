@@ -10,7 +10,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { RunEvent } from '../../proto/events/events.ts';
-import { FRAGMENT_BYTES } from '../../proto/peer/peer-messages.ts';
+import { firstFragmentBytes, headerBytes, servedBytes } from '../download/streamed.ts';
 import { endDaemons } from '../support/cluster.ts';
 import { digestsOf, startRun } from '../support/cluster-run.ts';
 import { startHub } from '../support/hub/loopback-hub.ts';
@@ -89,7 +89,8 @@ test('recalibrates if the options differ or the cached imatrix is damaged', asyn
 });
 
 test('a cached imatrix is reused without downloading the model', async () => {
-  const hub = await startHub(await directoryRepository(SOURCE, { name: 'org/tiny' }));
+  const repository = await directoryRepository(SOURCE, { name: 'org/tiny' });
+  const hub = await startHub(repository);
   const args = ['imatrix', 'org/tiny', ...calibration, '--hub-url', hub.url, '--json'];
   const measure = async (out: string): Promise<readonly RunEvent[]> => {
     const run = await mustRunQuantd([...args, '--out', join(scratch.path, out)], { data });
@@ -97,9 +98,7 @@ test('a cached imatrix is reused without downloading the model', async () => {
   };
   // The files are those of the folder, and so is the matrix.
   expectReused(await measure('fetched.gguf'));
-  const fetched = [...hub.served].filter(([file]) => file.endsWith('.safetensors'));
-  // A header each.
-  expect(fetched.map(([, bytes]) => bytes)).toEqual([FRAGMENT_BYTES, FRAGMENT_BYTES]);
+  expect(servedBytes(hub)).toBe(firstFragmentBytes(repository) + (await headerBytes(repository)));
   await hub.close();
 });
 

@@ -8,7 +8,13 @@
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import type { RunEvent } from '../../proto/events/events.ts';
-import { resultsOf, servedBytes, streamedPast, tensorFileBytes } from '../download/streamed.ts';
+import {
+  headerBytes,
+  resultsOf,
+  servedBytes,
+  streamedPast,
+  tensorFileBytes,
+} from '../download/streamed.ts';
 import { published } from '../published/families.ts';
 import { endDaemons, startDaemon } from '../support/cluster.ts';
 import { digestsOf, type RunningCommand, startRun } from '../support/cluster-run.ts';
@@ -81,9 +87,8 @@ test('coverage names each layer once', () => {
 test('a stream downloads a looped layer once in each sweep', async () => {
   const before = servedBytes(hub);
   await expectSame('streamed', start('streamed', (await up('streamed')).data, '--stream'));
-  expect((servedBytes(hub) - before) / tensorFileBytes(repository)).toBeLessThanOrEqual(
-    isSoak ? 2 : 1,
-  );
+  const served = servedBytes(hub) - before - (await headerBytes(repository));
+  expect(served / tensorFileBytes(repository)).toBeLessThanOrEqual(isSoak ? 2 : 1);
 });
 
 test('a cluster splits the looped layers between machines', async () => {

@@ -8,6 +8,7 @@
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { headerBytes } from '../download/streamed.ts';
 import { startHub } from '../support/hub/loopback-hub.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
@@ -28,7 +29,8 @@ test('an embedding model whose head duplicates its embedding is downloaded only 
   edited.text('modules.json', '[{"type":"x.Pooling","path":"1_Pooling"}]');
   edited.text('1_Pooling/config.json', '{"pooling_mode_cls_token":true}');
   const folder = await edited.write(scratch.path);
-  const hub = await startHub(await directoryRepository(folder, { name: 'test-org/vectors' }));
+  const repository = await directoryRepository(folder, { name: 'test-org/vectors' });
+  const hub = await startHub(repository);
   try {
     const out = join(scratch.path, 'vectors.gguf');
     const args = ['convert', 'test-org/vectors', '--type', 'F16', '--out', out];
@@ -37,7 +39,7 @@ test('an embedding model whose head duplicates its embedding is downloaded only 
     expect(keys['qwen3.pooling_type']?.value).toBe(2);
     expect(tensors.map(({ name }) => name)).not.toContain('output.weight');
     const { size } = await stat(join(folder, 'model.safetensors'));
-    expect(hub.served.get('model.safetensors')).toBe(size);
+    expect(hub.served.get('model.safetensors')).toBe(size + (await headerBytes(repository)));
   } finally {
     await hub.close();
   }

@@ -95,7 +95,8 @@ describe.skipIf(whyNoOracle() !== undefined)('quantd recipe from', () => {
     const asking = quantd('recipe', 'from', `test-org/m/${file}`, '--hub-url', hub.url);
     const { stdout } = await asking.finally(() => hub.close());
     expect(stdout).toMatch(/name = "Q4_K_M_MOE"\nftype = "Q4_K_M_MOE"\n$/);
-    expect(hub.served.get(file)).toBeLessThanOrEqual(2 ** 20);
+    // One fragment, and the 128 KiB with the header again.
+    expect(hub.served.get(file)).toBeLessThanOrEqual(2 ** 20 + 2 ** 17);
     const [logits] = await oracle.logits(at('ours', file), [[2, 100]]);
     expect(logits?.every(Number.isFinite)).toBe(true);
   });

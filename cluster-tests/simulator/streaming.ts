@@ -79,7 +79,8 @@ export class Streaming {
     };
     const missingBytes = async (files: readonly string[]) =>
       files.reduce((sum, file) => sum + (this.#files.get(file)?.length ?? 0), 0);
-    const remote = { ...downloadedRemote, missingBytes, read: (hub ?? source).read };
+    const readUnverified = hub?.readUnverified ?? source.read;
+    const remote = { ...downloadedRemote, missingBytes, read: source.read, readUnverified };
     const partial = this.#openPartial(process);
     const discard = async (): Promise<void> => {
       this.#record = undefined;

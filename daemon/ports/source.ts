@@ -34,6 +34,11 @@ export interface Source {
    * mapped file, before the result is used.
    */
   checkUnchanged(file?: string): Promise<void>;
+  /**
+   * Set for a repository: `read` without a second download. It stores the bytes, so the file's digest will cover them.
+   * Use it only where a wrong byte makes the run need more of the file, never less.
+   */
+  readAhead?(file: string, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void>;
   /** Set for a repository: its files are on this machine only after `fetch`. */
   readonly remote?: RemoteFiles;
   /** Set for a repository: makes ranges of its files readable before the files are complete. */

@@ -214,7 +214,20 @@ class HubSource implements Source {
     return entries.sort((a, b) => (a.file < b.file ? -1 : 1));
   }
 
-  async read(file: string, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void> {
+  read(file: string, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void> {
+    return this.#read({ file, offset }, into, 'confirmed', signal);
+  }
+
+  readAhead(file: string, offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void> {
+    return this.#read({ file, offset }, into, 'once', signal);
+  }
+
+  async #read(
+    { file, offset }: { readonly file: string; readonly offset: number },
+    into: Uint8Array,
+    download: 'confirmed' | 'once',
+    signal: AbortSignal | undefined,
+  ): Promise<void> {
     const entry = this.#file(file);
     if (offset + into.length > entry.bytes) {
       const why = `it has ${entry.bytes} bytes, expected at least ${offset + into.length}`;
@@ -228,7 +241,7 @@ class HubSource implements Source {
         // A download may have finished the file meanwhile.
         if (await this.#store.isWhole(entry)) return false;
         await this.#readFragments(entry, offset, into, signal);
-        await this.#confirmStored(entry, offset, into, signal);
+        if (download === 'confirmed') await this.#confirmStored(entry, offset, into, signal);
         return true;
       });
       if (isRead) return;

@@ -23,7 +23,7 @@ export interface Comparison {
 }
 
 export async function isSame(
-  source: Pick<Source, 'read'>,
+  source: Pick<Source, 'read' | 'readAhead'>,
   one: SourceRange,
   other: SourceRange,
   { signal, isSampled, onBegin, onBytes }: Comparison,
@@ -32,7 +32,8 @@ export async function isSame(
   if (one.file === other.file && one.offset === other.offset) return true;
   const read = async ({ file, offset }: SourceRange, at: number, bytes: number) => {
     const into = new Uint8Array(bytes);
-    await source.read(file, offset + at, into, signal);
+    // A wrong byte only makes the tensors differ. The run then needs both, and checks their file.
+    await (source.readAhead ?? source.read).call(source, file, offset + at, into, signal);
     return into;
   };
   const isSameAt = async (at: number, wanted: number): Promise<boolean> => {
