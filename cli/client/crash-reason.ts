@@ -7,7 +7,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 
 // kernels/system/posix.cpp writes this line.
 const BUS_ERROR = /quantd: SIGBUS while reading (.+)\n$/;
-// An older line is that of another daemon.
+// A log line older than this came from an earlier daemon.
 const AGE_MS_MAX = 30_000;
 // A process's sockets close a moment before its parent learns of its end.
 const EXIT_MS_MAX = 500;

@@ -1,7 +1,7 @@
 /**
  * Where the installer puts quantd.
  *
- *   command ──▶ Node ──▶ FOLDER/quantd.cjs ──▶ FOLDER/versions/quantd-XXXXXX/cli/quantd
+ *   command ──▶ Node ──▶ FOLDER/quantd.cjs ──▶ FOLDER/versions/quantd-<random>/cli/quantd
  *
  * Every installation gets a new folder in `versions`, and replacing the entry file switches to it. A daemon that
  * is running therefore keeps its files, and the paths in a service stay valid.

@@ -61,7 +61,7 @@ export function removeNpmInstallation({ bin, folder }: NpmInstallation, layout: 
   }
 }
 
-/** Warns of the commands that come earlier in PATH, such as those of a clone or of npm as root. */
+/** Warns if another `quantd` comes earlier in PATH, for example from a clone or a global npm install. */
 export function listHidingWarnings(layout: Layout): string[] {
   const path = listPath();
   const earlier = isInPath(layout) ? path.slice(0, path.indexOf(binOf(layout))) : path;

@@ -12,6 +12,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { findDaemon } from '../../cli/client/daemon.ts';
 import { readRuns } from '../../cli/client/run-files.ts';
 import type * as Api from '../../cli/library/api.d.ts';
+import type { RunEvent } from '../../proto/events/events.ts';
 import { sha256Hex } from '../simulator/sha256.ts';
 import { libraryScript, root } from '../support/built.ts';
 import { digestsOf } from '../support/cluster-run.ts';
@@ -46,8 +47,17 @@ test("quantize writes the planned files, identical to the CLI's", async () => {
   expect(files).toMatchObject(planned.files.slice(0, 2));
   expect(planned.problems).toEqual([]);
   expect(planned.machines[0]?.diskBytes).toBeGreaterThan(0);
-  expect(planned.machines[0]?.ramBytesMin).toBeLessThanOrEqual(planned.machines[0]?.ramBytes ?? 0);
+  expect(planned.machines[0]?.ramBytesMin).toBeLessThan(planned.machines[0]?.ramBytes ?? 0);
   expect(existsSync(at('planned'))).toBe(false);
+});
+
+test('ramBytesMin is within --ram for a run that fits, even if the peak is not', async () => {
+  const options = ['--type', 'Q4_K_M', '--best', '--chunks', '2', '--ram', '128MiB', '--solo'];
+  const run = await mustRunQuantd(['plan', 'fixtures/published/llama3', ...options, '--json']);
+  const events = parseEvents(run) as unknown as RunEvent[];
+  const [peer] = events.find((event) => event.type === 'estimate')?.peers ?? [];
+  expect(peer?.ramOffered).toBe(128 * 2 ** 20);
+  expect(peer?.ramBytesMin).toBeLessThanOrEqual(128 * 2 ** 20);
 });
 
 test('inspect and score describe a file', async () => {

@@ -1,4 +1,4 @@
-/** Steps that make a best file in the page, and compare it with that of the shown command. */
+/** Steps that make a best file in the page, and compare it with the output of the command that the page shows. */
 
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';

@@ -59,7 +59,7 @@ export interface PageParts {
 const BODY_BYTES_MAX = 64 * 1024;
 /** In the data directory: the folder of the last run that the page has started. */
 const FOLDER_FILE = 'output-folder';
-/** In the home folder. */
+/** The default output folder, relative to the user's home. */
 const DEFAULT_FOLDER = 'quantd-models';
 const INVITE = { uses: 1, ttlSeconds: 86_400, role: 'worker' };
 

@@ -6,7 +6,7 @@ import { promisify } from 'node:util';
 
 const USUAL_BLOCK_BYTES_MAX = 4096;
 
-/** By device. */
+/** Caches the block size of each device. */
 const blockSizes = new Map<number, Promise<number>>();
 
 /** The free space of the disk with this path; infinite if it reports no size, as some object stores do. */

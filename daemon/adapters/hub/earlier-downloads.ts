@@ -20,7 +20,7 @@ import { HubStore } from './hub-store.ts';
 
 const LISTING_FILE = 'listing.json';
 const FORMAT = 1;
-// Other names are those of a dry run's folder, or of one that is being deleted.
+// A folder with any other name belongs to a dry run, or is being deleted.
 const STORE_NAME = /^([0-9a-f]{40,64})(?:-[0-9a-f]{12})?$/;
 const WEIGHTS = /\.(?:safetensors|gguf|bin)$/;
 

@@ -167,7 +167,7 @@ test('without a connection quantd uses the cache, and says so', async () => {
   hub = await startHub();
 });
 
-/** As hf 2.9 records the repository's list. */
+/** Writes the repository's file list in the format of hf 2.9. */
 async function writeTree(...more: string[]): Promise<void> {
   const listed = [...Object.keys(contents), ...more];
   const files = Object.fromEntries(

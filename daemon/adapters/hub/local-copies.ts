@@ -75,7 +75,7 @@ async function findOwnCopy({ parent, name }: LocalSearch) {
   return undefined;
 }
 
-/** The commit of a snapshot with all weights, preferably that of the revision. */
+/** Finds a cached commit that has all weights. It prefers the commit that the revision names. */
 async function findCompleteSnapshot({ cache, name }: LocalSearch): Promise<string | undefined> {
   const named = await cache.commitOf(name.revision ?? 'main');
   for (const commit of [...(named === undefined ? [] : [named]), ...(await cache.commits())]) {

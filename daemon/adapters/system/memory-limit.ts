@@ -1,4 +1,4 @@
-/** Reads the memory limit of this process. Node knows only that of its own cgroup, not those above it. */
+/** Reads the memory limit of this process. Node ignores the limits of parent cgroups. */
 
 import { readFileSync } from 'node:fs';
 import { posix } from 'node:path';

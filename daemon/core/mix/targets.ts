@@ -300,7 +300,7 @@ function tensorsOf(
   for (const tensor of model.tensors) {
     const { name, shape } = tensor;
     const ordinary = below.types.get(name);
-    // A tensor of a Q8_0 source is as free as that of a checkpoint, even where the type keeps it.
+    // The search may change a Q8_0 tensor even if the plain type would copy it.
     const isCopied = ordinary === sourceType(tensor) && ordinary !== 'Q8_0';
     if (ordinary === undefined || isCopied) continue;
     if (!mayBeQuantized(name, shape, model.shape)) continue;

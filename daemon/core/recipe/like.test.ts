@@ -52,7 +52,7 @@ function typesLike(model: Model, other: Model): Types {
   );
 }
 
-test('a fused tensor gets the largest type of its parts, and parts get that of the fused tensor', () => {
+test('a fused tensor gets the largest type of its parts, and separate parts get the fused type', () => {
   const parts = { 'blk.0.ffn_gate': 'Q3_K', 'blk.0.ffn_up': 'Q5_K' } as const;
   expect(typesLike(sourceOf('blk.0.ffn_gate_up'), modelOf(parts))).toEqual({
     'blk.0.ffn_gate_up': 'Q5_K',
@@ -92,7 +92,7 @@ test('an MTP layer may be missing on either side, and gets no type that needs an
 });
 
 test.each([
-  [{ architecture: 'llama' }, 'its architecture is llama, and that of the source is qwen3'],
+  [{ architecture: 'llama' }, "its architecture is llama, but the source's is qwen3"],
   [{ layers: 2 }, 'it has 2 layers, and the source has 1'],
 ])('a file of another model is refused: %o', (traits, why) => {
   const other = modelOf({ token_embd: 'Q4_K' }, traits);

@@ -29,11 +29,11 @@ import { assignTypes, defaultOptions } from './type-rules.ts';
 /** The GGUF whose types are taken. */
 export interface Layout {
   readonly model: Model;
-  /** As the user has named it. */
+  /** The argument of `--like`, for messages. */
   readonly given: string;
-  /** Without its folder. */
+  /** The file's name without its folder. */
   readonly fileName: string;
-  /** Set if it is on a hub. */
+  /** Set if the file is on a hub. */
   readonly repository: string | undefined;
 }
 
@@ -72,7 +72,7 @@ export function outputLike(
 function checkSameKind(own: Model, { model: other, given: file }: Layout): void {
   const [ours, theirs] = [own.shape.architecture, other.shape.architecture];
   if (ours !== theirs) {
-    const why = `its architecture is ${theirs}, and that of the source is ${ours}`;
+    const why = `its architecture is ${theirs}, but the source's is ${ours}`;
     throw new FaultError(recipeFaults.otherModel, { file, why });
   }
   if (depthOf(own) !== depthOf(other)) {
@@ -114,7 +114,7 @@ function matchTypes(model: Model, layout: Layout, ftype: Ftype) {
   });
   const notices = [
     ...noticeOf(missing, (names) => `${given} lacks ${names}: using the types of ${ftype.name}`),
-    ...noticeOf(fixed, (names) => `${given} has quantized ${names}, which quantd does not`),
+    ...noticeOf(fixed, (names) => `${given} quantizes ${names}, but quantd cannot`),
     ...noticeOf(resized, (names) => `${given} has another width in ${names}: is it of this model?`),
     ...raised,
   ];

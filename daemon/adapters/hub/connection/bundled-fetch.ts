@@ -7,7 +7,7 @@ import { once } from '../../../util/once.ts';
 // `fetch` keeps a copy of a body in memory, in case it has to send it again after a redirect.
 const COPIED_BYTES_MAX = 64 << 20;
 
-// In the bundle the package has only a default export.
+// Once it is bundled, undici has only a default export.
 export const loadUndici = once(async () => (await import('undici')).default);
 
 // The global dispatcher may be Node's own.

@@ -24,7 +24,7 @@ export interface UploadContext {
   readonly transport: HubTransport;
   readonly uplink: Uplink;
   readonly records: UploadRecords;
-  /** Called with bytes that need not be sent, and with a negative number for those of a lost upload. */
+  /** Reports bytes that the hub already has. The count is negative if the hub has discarded a partial upload. */
   readonly onSkipped: (bytes: number) => void;
   readonly notify: (text: string) => void;
   readonly signal: AbortSignal;
