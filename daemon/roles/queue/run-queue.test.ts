@@ -26,12 +26,16 @@ class Life {
   readonly started: RunRequest[] = [];
   readonly #disk: Map<number, RunRecord>;
 
-  constructor(disk: Map<number, RunRecord>) {
+  /** @param sync delays each write */
+  constructor(disk: Map<number, RunRecord>, sync?: () => Promise<void>) {
     this.#disk = disk;
     const records: QueuePorts['records'] = {
       last: Math.max(0, ...disk.keys()),
       unfinished: [...disk.values()].filter(({ state }) => !/done|failed/.test(state)),
-      write: async (record) => void disk.set(record.run, record),
+      write: async (record) => {
+        await sync?.();
+        disk.set(record.run, record);
+      },
       spend: async () => undefined,
       appendHistory: async () => undefined,
     };
@@ -90,6 +94,12 @@ test('long runs are queued, while short and explicitly concurrent runs start at 
   expect(await reported).toEqual([['done', 'done']]);
   await settled();
   expect(life.running.has('/b')).toBe(true);
+});
+
+test('a run that starts at once is recorded as running before it is accepted, even on a slow disk', async () => {
+  const disk = new Map<number, RunRecord>();
+  const { run } = await new Life(disk, settled).queue.submit(request('/a'), {});
+  expect(disk.get(run)?.state).toBe('runs');
 });
 
 test('dry runs do not use up run numbers', async () => {

@@ -115,6 +115,8 @@ export class RunQueue implements LocalRuns {
     // Too late for this daemon: the run is handed over like the others.
     if (this.#isClosed && held.ending === undefined) await this.#drain(held, 'paused');
     this.#beginNext();
+    // `quantd runs` reads the record, which must not say that a started run is waiting.
+    await held.written;
     return submitted(held, earlier?.asked);
   }
 
