@@ -28,8 +28,9 @@ const SPEEDS_MAX = 120;
 export class RunWatch implements Watch {
   readonly #parts: WatchParts;
   #forecast: (Forecast & { readonly timeLeft: TimeLeft; readonly speed: number }) | undefined;
-  #snapshot: Snapshot | undefined;
-  #early: Snapshot | undefined;
+  /** The work that runs now, oldest first: that of the current stage, and that of later ones. */
+  readonly #current = new Set<Snapshot>();
+  readonly #early = new Set<Snapshot>();
   /** As the stage has reported it, and the time left that was reported with it. */
   #progress: Progress | undefined;
   #told: number | undefined;
@@ -52,29 +53,37 @@ export class RunWatch implements Watch {
   }
 
   get snapshot(): Snapshot | undefined {
-    return this.#snapshot;
+    return [...this.#current][0];
   }
 
-  show(snapshot: Snapshot | undefined): void {
-    this.look();
-    this.#snapshot = snapshot;
+  show(snapshot: Snapshot): void {
+    this.#early.delete(snapshot);
+    this.#current.add(snapshot);
   }
 
-  showEarly(snapshot: Snapshot | undefined): void {
-    this.#early = snapshot;
+  showEarly(snapshot: Snapshot): void {
+    this.#early.add(snapshot);
   }
 
-  /** What each machine does, for the current stage or else for a later one. */
+  hide(snapshot: Snapshot): void {
+    if (this.#current.delete(snapshot)) this.history.see(snapshot);
+    this.#early.delete(snapshot);
+  }
+
+  /** What each machine does, for the oldest work in which it is not waiting. */
   get activities(): ReadonlyMap<string, Activity> | undefined {
-    const [current, early] = [this.#snapshot?.machines(), this.#early?.machines()];
-    if (current === undefined || early === undefined) return current;
-    const working = [...early].filter(([peer, { work }]) => work && !current.get(peer)?.work);
-    return new Map([...current, ...working]);
+    if (this.snapshot === undefined) return undefined;
+    const activities = new Map(this.snapshot.machines());
+    for (const later of [...this.#current, ...this.#early].slice(1)) {
+      for (const [peer, activity] of later.machines())
+        if (activity.work && !activities.get(peer)?.work) activities.set(peer, activity);
+    }
+    return activities;
   }
 
   /** Updates the run state with what the stage's coordinator sees. */
   look(): void {
-    if (this.#snapshot !== undefined) this.history.see(this.#snapshot);
+    if (this.snapshot !== undefined) this.history.see(this.snapshot);
   }
 
   /** Reports the event; progress with the time left of the whole run. */
@@ -117,24 +126,24 @@ export class RunWatch implements Watch {
 
   #report({ secondsLeft: own, ...progress }: Progress, secondsLeft: number | undefined): void {
     this.#told = secondsLeft;
-    const isUnknown = secondsLeft === undefined && this.#snapshot?.stuck() === undefined;
+    const isUnknown = secondsLeft === undefined && this.snapshot?.stuck() === undefined;
     this.#parts.report({ ...progress, secondsLeft, stageSecondsLeft: isUnknown ? own : undefined });
   }
 
   #secondsLeft(progress: Progress): number | undefined {
     const { stage, bytesDone, bytesTotal, secondsLeft } = progress;
-    const isStuck = this.#snapshot?.stuck() !== undefined;
+    const isStuck = this.snapshot?.stuck() !== undefined;
     if (this.#forecast === undefined)
       return this.#parts.isLast(stage) && !isStuck ? secondsLeft : undefined;
     const { timeLeft, secondsOf, speed } = this.#forecast;
     // Bytes and steps take very different times.
-    const weighed = this.#snapshot?.share(secondsOf, progress);
+    const weighed = this.snapshot?.share(secondsOf, progress);
     return timeLeft.after({
       seconds: this.#parts.seconds(),
       stage,
       share: bytesDone >= bytesTotal ? 1 : (weighed ?? bytesDone / bytesTotal),
       stageSecondsLeft: secondsLeft,
-      shareRead: this.#snapshot?.shareRead?.(),
+      shareRead: this.snapshot?.shareRead?.(),
       power: isStuck ? 0 : speed > 0 ? this.#parts.speed() / speed : 1,
     });
   }

@@ -152,6 +152,8 @@ const cases = {
   'best-dense': bestOf(SMOL),
   'best-moe': bestOf(GRANITE),
   'tight-disks': { ...bestOf(GRANITE), workBytes: 330 * 2 ** 20 },
+  // As with a gated model, the workers may not download, and get their weights through the coordinator.
+  gated: { ...bestOf(GRANITE), workBytes: 330 * 2 ** 20, isGated: true },
 };
 
 async function generated(spec) {
@@ -278,7 +280,7 @@ async function runCase(name, cluster, home, source) {
 /** Each case has new machines, with the disks that it needs. */
 async function runOnMachines(name, cluster, source) {
   const { speeds, megabits } = clusters[cluster];
-  const { workBytes } = cases[name];
+  const { workBytes, isGated } = cases[name];
   const home = new Home(`quantd${process.pid}-${cluster}`, {
     program: join(resolve(given.program ?? root), 'cli/quantd'),
     scratch: join(scratch, `${name}-${cluster}`),
@@ -286,7 +288,7 @@ async function runOnMachines(name, cluster, source) {
     digests: await hashSource(source, join(scratch, name)),
     megabits,
     diskBytes: workBytes && Math.round(bytesIn(source) / 2) + workBytes,
-    hub: workBytes && { folder: source, repository: REPOSITORY },
+    hub: workBytes && { folder: source, repository: REPOSITORY, isGated },
   });
   homes.add(home);
   try {

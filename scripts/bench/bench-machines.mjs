@@ -60,7 +60,7 @@ export class Home {
   /**
    * @param options `program`, `scratch`, the `rate` of emulated seconds per real one, and the `megabits` of a link;
    * optionally the `diskBytes` that each data directory can take, the coordinator's file of source `digests`, and the
-   * `folder` and `repository` of a `hub`
+   * `folder` and `repository` of a `hub`, which only the coordinator uses if it `isGated`
    */
   constructor(name, options) {
     this.#name = name;
@@ -249,12 +249,14 @@ export class Home {
 
   async #startDaemon(machine, args) {
     const { name, speed } = machine;
-    const { rate, diskBytes = 8 * 2 ** 30 } = this.#options;
+    const { rate, hub, diskBytes = 8 * 2 ** 30 } = this.#options;
     const offer = [`--threads=${CORES}`, `--disk=${Math.floor(diskBytes / 2 ** 20)}MiB`];
     const preload = new URL('bench-clock.mjs', import.meta.url);
     const env = {
       BENCH_CLOCK: JSON.stringify({ rate, speed, cores: CORES, epochMs: this.#epochMs }),
       NODE_OPTIONS: `${process.env.NODE_OPTIONS ?? ''} --import=${preload}`,
+      // quantd sends no token over plain HTTP, so a worker is kept out by giving it no hub.
+      ...(hub?.isGated && machine !== this.machines[0] && { HF_ENDPOINT: undefined }),
     };
     const { lines } = this.#spawn(machine, [...args, '--name', name, ...offer], name, env);
     const [line] = await once(lines, 'line', { signal: AbortSignal.timeout(START_MS_MAX) });

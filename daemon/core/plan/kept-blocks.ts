@@ -24,9 +24,9 @@ interface ExtentPart<Extent> {
   readonly rows: number;
 }
 
-/** The name of an output among machines. */
-export function shortId({ id }: Pick<PlannedOutput, 'id'>): string {
-  return hex(id.subarray(0, 16));
+/** The name of an output among machines. One with a draft has the name that its blocks got when they were made. */
+export function shortId({ id, draft }: Pick<PlannedOutput, 'id' | 'draft'>): string {
+  return hex((draft ?? id).subarray(0, 16));
 }
 
 /** The places of a lease's extents in the outputs. Further ones than a lease can name are sent from the file. */
@@ -42,7 +42,8 @@ export function keptExtents(
       return file && offset !== undefined ? { extent: at, output: shortId(file), offset } : [];
     }),
   );
-  return { places: places.slice(0, mostOf('KeptExtents', 'places')) };
+  const outlastsWindow = outputs.some(({ draft }) => draft !== undefined) || undefined;
+  return { outlastsWindow, places: places.slice(0, mostOf('KeptExtents', 'places')) };
 }
 
 /**

@@ -81,6 +81,8 @@ export interface HomePlan {
   readonly peers: readonly string[];
   /** Whether the disks together keep all of a streamed source. */
   readonly holdsSource: boolean;
+  /** Whether the disks have space for two running windows. Up to 0.8.0, no plan had. */
+  readonly isPipelined?: boolean;
 }
 
 export interface LayerHome {

@@ -32,6 +32,7 @@ export function describeStrategy(
 ): EstimatedStrategy {
   const active = {
     ...overlaps,
+    windows: overlaps.windows !== 'none',
     prefetch: loading === 'ahead',
     passes: spec.searchesFirst && overlaps.passes.size > 1,
   };
@@ -53,7 +54,9 @@ export function describeHome(
     share: sumBytes(spec, own) / Math.max(1, sumBytes(spec, all)),
     layerCount: own.reduce((count, { from, to }) => count + Math.min(to, head) - from, 0),
     fetchBytes: sumBytes(spec, received),
-    diskBytes: workerDiskBytes(spec, all, strategy.windows, peer),
+    diskBytes:
+      workerDiskBytes(spec, strategy.homes ?? { layers: [] }, strategy.windows, peer) +
+      (strategy.keptBlockBytes?.get(peer) ?? 0),
   };
 }
 

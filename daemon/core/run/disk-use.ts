@@ -168,7 +168,7 @@ export function overlapBytes(spec: RunSpec): number {
 }
 
 /** Those before a window, and those after it. */
-function activationBytes(spec: RunSpec, tokens: number): number {
+export function activationBytes(spec: RunSpec, tokens: number): number {
   const pass = longestPass(spec);
   return pass ? passActivationBytes({ ...pass, tokens }) : 0;
 }

@@ -55,7 +55,7 @@ function describeRun(workers: readonly Worker[], options = {}): RunConditions {
 
 function place(run: RunConditions, layers: number) {
   const windows = joinWindows(smallest, layers);
-  const plan = planHomes(run, smallest)(windows) ?? expect.unreachable();
+  const plan = planHomes(run, smallest)(windows, false) ?? expect.unreachable();
   return { windows, plan, pooled: keepElsewhere(run, plan, windows, () => false) };
 }
 
@@ -135,9 +135,7 @@ test('stages cover all layers in order, and stay within every disk', () => {
           ...stages.map(({ to }) => to),
         ]);
         for (const { peer, spaceBytes, speed } of run.machines.members) {
-          expect(workerDiskBytes(run.spec, pooled.layers, windows, peer)).toBeLessThanOrEqual(
-            spaceBytes,
-          );
+          expect(workerDiskBytes(run.spec, pooled, windows, peer)).toBeLessThanOrEqual(spaceBytes);
           if (speed === 0) expect(spell(pooled, 'peer')).not.toContain(peer);
         }
       },

@@ -80,19 +80,20 @@ export function fitsInCaches({ spec, machines }: RunConditions, stages: readonly
 export function planHomes(
   run: RunConditions,
   smallest: readonly LayerWindow[],
-): (windows: readonly LayerWindow[]) => HomePlan | undefined {
+): (windows: readonly LayerWindow[], isPipelined: boolean) => HomePlan | undefined {
   if (run.begun.homes !== undefined || !canPlanHomes(run)) return () => run.begun.homes;
   const shares = shareOutWork(run);
   const parts = smallest.filter(({ from, to }) => from < to);
   const peers = run.machines.members.map(({ peer }) => peer);
-  return (windows) => {
+  return (windows, isPipelined) => {
     const quotas = shares.map((share) => ({ ...share, count: 0 }));
     const layers = windows.flatMap((window) => {
       const own = parts.filter((part) => isWithin(part, window));
       // A single layer cannot be pipelined, so the coordinator calibrates it (addsInPlace).
       return placeWindow(run.spec, own, own.length > 1 ? quotas : quotas.slice(0, 1));
     });
-    return { layers: keepAtHomes(run, layers, windows), peers, holdsSource: false };
+    const plan = { layers, peers, holdsSource: false, isPipelined };
+    return { ...plan, layers: keepAtHomes(run, plan, windows) };
   };
 }
 
@@ -106,7 +107,7 @@ export function keepElsewhere(
   windows: readonly LayerWindow[],
   isEnough: (plan: HomePlan) => boolean,
 ): HomePlan {
-  const spare = measureSpareSpace(run, plan.layers, windows);
+  const spare = measureSpareSpace(run, plan, windows);
   for (const { peer, link } of run.machines.members) if (link !== undefined) spare.delete(peer);
   const layers = [...plan.layers];
   for (const [at, home] of [...layers.entries()].reverse()) {
@@ -170,6 +171,10 @@ export function listStages(
   });
 }
 
+export function countKept(plan: HomePlan | undefined): number {
+  return plan?.layers.filter(({ keeper }) => keeper !== undefined).length ?? 0;
+}
+
 export function findHome(
   plan: HomePlan | undefined,
   layer: number | undefined,
@@ -186,17 +191,17 @@ export function layerBytes(spec: RunSpec, { from, to }: LayerRange): number {
   );
 }
 
-/** The most that a worker stores: the weights that it keeps, and the files of one window. */
+/** The most that a worker stores: the weights that it keeps, and the files of each running window. */
 export function workerDiskBytes(
   spec: RunSpec,
-  layers: readonly LayerHome[],
+  { layers, isPipelined }: Pick<HomePlan, 'layers' | 'isPipelined'>,
   windows: readonly LayerRange[],
   worker: string,
 ): number {
   const kept = layers.filter(({ keeper }) => keeper === worker);
   const stages = listStages({ layers }, windows).filter(({ peers }) => peers.includes(worker));
   const passing = Math.max(0, ...stages.map((stage) => passingBytes(spec, stage)));
-  return sum(kept.map((home) => layerBytes(spec, home))) + passing;
+  return sum(kept.map((home) => layerBytes(spec, home))) + (isPipelined ? 2 : 1) * passing;
 }
 
 /** The Gram matrices of a stage, and either its weights, if they are not kept, or the blocks that are scored. */
@@ -252,18 +257,18 @@ function placeWindow(
 /** The last layers come first, because the coordinator can keep early ones in the space of unwritten outputs. */
 function keepAtHomes(
   run: RunConditions,
-  layers: readonly LayerHome[],
+  plan: HomePlan,
   windows: readonly LayerWindow[],
 ): LayerHome[] {
-  const spare = measureSpareSpace(run, layers, windows);
+  const spare = measureSpareSpace(run, plan, windows);
   const keep = (home: LayerHome): LayerHome =>
     takeSpace(run.spec, home, home.peer, spare) ? { ...home, keeper: home.peer } : home;
-  return layers.toReversed().map(keep).reverse();
+  return plan.layers.toReversed().map(keep).reverse();
 }
 
 function measureSpareSpace(
   { spec, machines }: RunConditions,
-  layers: readonly LayerHome[],
+  plan: HomePlan,
   windows: readonly LayerWindow[],
 ): Map<string, number> {
   if (!keepsLayers(spec)) return new Map();
@@ -271,7 +276,7 @@ function measureSpareSpace(
   return new Map(
     workers.map(({ peer, spaceBytes }) => [
       peer,
-      DISK_SHARE * spaceBytes - workerDiskBytes(spec, layers, windows, peer),
+      DISK_SHARE * spaceBytes - workerDiskBytes(spec, plan, windows, peer),
     ]),
   );
 }

@@ -25,6 +25,7 @@ import {
 } from './disk-use.ts';
 import {
   canPlanHomes,
+  countKept,
   fitsInCaches,
   layerBytes,
   listStages,
@@ -33,6 +34,13 @@ import {
 } from './home-plan.ts';
 import { chooseLoading, countCachedWindows, fitsInCache, type Loading } from './page-cache.ts';
 import type { PassSpec } from './passes.ts';
+import {
+  canPipeline,
+  hasMemoryToPipeline,
+  listPipelinedSizes,
+  planKeptBlocks,
+  secondWindowBytes,
+} from './pipelining.ts';
 import type { RunSpec } from './run-spec.ts';
 import { isStreamAsked, longestPass } from './run-spec.ts';
 import { planStream, type StreamPlan } from './stream-plan.ts';
@@ -52,17 +60,24 @@ export interface Strategy {
   readonly stream?: StreamPlan;
   /** Set for a cluster with shared sweeps. */
   readonly homes?: HomePlan | undefined;
+  /** The workers that keep the blocks of their layers until the score, and the space that this takes on each. */
+  readonly keptBlockBytes?: ReadonlyMap<string, number>;
   readonly overlaps: Overlaps;
   readonly disk: DiskPlan;
 }
+
+/**
+ * What a window may do before the one before it has ended. With `blocks`, a single machine calibrates it while it
+ * quantizes that one. With `all`, a cluster starts all its passes, and each chunk follows as soon as it can.
+ */
+export type WindowOverlap = 'none' | 'blocks' | 'all';
 
 export interface Overlaps {
   /** The source is hashed while the run is planned. */
   readonly hashing: boolean;
   /** The first stage runs while a source that stays is downloaded. */
   readonly download: boolean;
-  /** Each window is quantized while the next is calibrated. */
-  readonly windows: boolean;
+  readonly windows: WindowOverlap;
   /** The passes of several stages run at once, as long as all layers are on these machines. */
   readonly passes: ReadonlySet<string>;
 }
@@ -81,8 +96,17 @@ export interface DiskPlan {
   readonly reservedBytes?: number;
 }
 
-/** Streams a source if that was asked for, if this run has begun that way, or if it needs less of a disk that is too small. */
 export function chooseStrategy(run: RunConditions): Strategy {
+  const strategy = chooseWindows(run);
+  const { homes, windows, overlaps } = strategy;
+  // Without a plain type, the score has a single window, in which layers get other homes.
+  if (!homes || overlaps.windows !== 'all' || !comparesPlainTypes(run.spec, strategy))
+    return strategy;
+  return { ...strategy, keptBlockBytes: planKeptBlocks(run, homes, windows) };
+}
+
+/** Streams a source if that was asked for, if this run has begun that way, or if it needs less of a disk that is too small. */
+function chooseWindows(run: RunConditions): Strategy {
   const { spec, weights, machines, begun } = run;
   const stored = withEarlyStart(run, planStored(run));
   if (whyNotStreamed(run) !== undefined) return stored;
@@ -147,7 +171,7 @@ function whyOneWindow({ spec: { request }, machines }: RunConditions): string | 
 
 function defaultOverlaps({ weights, machines }: RunConditions): Overlaps {
   const hashing = hashesAhead(weights.isOnHub, machines.threads);
-  return { hashing, download: false, windows: false, passes: new Set() };
+  return { hashing, download: false, windows: 'none', passes: new Set() };
 }
 
 /** Whether some machine's layers would not stay in its page cache, in a run of one window. */
@@ -209,42 +233,56 @@ function planWindows(run: RunConditions, sharesSweeps: boolean): Strategy {
   const required = [disks.outputs, download, ...disks.head];
   const listParts = sharesSweeps ? listSharedParts : listStagedParts;
   const placeIn = planHomes(run, smallest);
-  const fits = (layers: number): boolean => {
+  const fits = (layers: number, isPipelined: boolean): boolean => {
     const joined = joinWindows(smallest, layers);
-    if (!fitsBesideOutputs(run, [download, ...listParts(run, joined, false)])) return false;
-    return fitsInCaches(run, listStages(placeIn(joined), joined));
+    const plan = placeIn(joined, isPipelined);
+    const parts = listParts(run, joined, isPipelined ? 'all' : 'none', plan);
+    if (!fitsBesideOutputs(run, [download, ...parts])) return false;
+    if (!isPipelined) return fitsInCaches(run, listStages(plan, joined));
+    // Weights that a worker cannot keep are sent again in every sweep.
+    return canPipeline(run, plan, joined) && countKept(plan) >= countKept(placeIn(joined, false));
   };
-  const windowLayers = begun.storedLayers ?? listWindowSizes(run).find(fits) ?? 1;
+  const pipelined = sharesSweeps
+    ? listPipelinedSizes(run).find((layers) => fits(layers, true))
+    : undefined;
+  const windowLayers =
+    begun.storedLayers ?? pipelined ?? listWindowSizes(run).find((size) => fits(size, false)) ?? 1;
   const windows = joinWindows(smallest, windowLayers);
+  const homes = sharesSweeps ? placeIn(windows, pipelined !== undefined) : undefined;
   const cachedWindows = countCachedWindows(windows, machines.totalMemoryBytes);
-  // Workers delete the Gram matrices of a window when it ends.
-  const overlapsWindows =
+  const overlapsBlocks =
     !machines.isCluster &&
     machines.threads > 1 &&
     machines.holdsTwoWindows &&
     (!sharesSweeps || cachedWindows >= 3) &&
-    missingSpace([...required, ...listParts(run, windows, true)]) === undefined;
+    missingSpace([...required, ...listParts(run, windows, 'blocks')]) === undefined;
+  const overlap = overlapsBlocks ? 'blocks' : chooseClusterOverlap(run, homes);
   const isCached = fitsInCache(totalBytes(weights.files), machines.totalMemoryBytes);
   const loading =
     sharesSweeps && !isCached ? chooseLoading(windows, machines.totalMemoryBytes) : 'on-demand';
   const disk = {
-    temporary: [download, ...listParts(run, windows, overlapsWindows)],
+    temporary: [download, ...listParts(run, windows, overlap, homes)],
     required,
     // What a resumed run has stored is no longer free, and must not count twice.
-    calibration: begun.storedLayers ? [] : listParts(run, windows, false),
+    calibration: begun.storedLayers ? [] : listParts(run, windows, 'none'),
     pagesSums: pagesSums(run, windows),
   };
-  const overlaps = { ...defaultOverlaps(run), windows: overlapsWindows };
-  const homes = sharesSweeps ? placeIn(windows) : undefined;
+  const overlaps = { ...defaultOverlaps(run), windows: overlap };
   return { windows, windowLayers, sharesSweeps, loading, homes, overlaps, disk };
+}
+
+/** A resumed run keeps its plan of the disks, but its machines may have less memory now. */
+function chooseClusterOverlap(run: RunConditions, homes: HomePlan | undefined): WindowOverlap {
+  return homes?.isPipelined && hasMemoryToPipeline(run, homes) ? 'all' : 'none';
 }
 
 /** The calibration's sums are deleted before the files are scored, so the score counts only as far as it needs more. */
 function listStagedParts(
   { spec, disks: { data, out }, machines }: RunConditions,
   windows: readonly LayerWindow[],
-  overlaps: boolean,
+  overlap: WindowOverlap,
 ): WrittenPart[] {
+  const overlaps = overlap === 'blocks';
   const { calibrating, scoring } = storedSourceBytes(spec, windows, machines, overlaps);
   const sums = Math.max(calibrating, scoring);
   const scored = overlaps ? joinScoreWindows(spec, windows) : windows;
@@ -260,15 +298,21 @@ function listStagedParts(
 function listSharedParts(
   { spec, weights, disks: { data, out }, machines }: RunConditions,
   windows: readonly LayerWindow[],
-  overlaps: boolean,
+  overlap: WindowOverlap,
+  homes?: HomePlan,
 ): WrittenPart[] {
-  const earlierGram = overlaps ? largestGramBytes(spec, windows) : 0;
+  const earlierGram = overlap === 'blocks' ? largestGramBytes(spec, windows) : 0;
+  const second = secondWindowBytes(spec, homes, windows);
   const share = largestWindowBytes(windows) / totalBytes(weights.files);
   const trials = Math.max(windowedFinalistsBytes(spec, share), plainTypesBytes(spec, windows));
   return [
-    { name: 'sums', bytes: windowedBytes(spec, windows, machines) + earlierGram, disk: data },
+    {
+      name: 'sums',
+      bytes: windowedBytes(spec, windows, machines) + earlierGram + second.sums,
+      disk: data,
+    },
     { name: 'matrix', bytes: matrixBytes(spec.passes.calibration), disk: out },
-    { name: 'finalists', bytes: trials, disk: out },
+    { name: 'finalists', bytes: trials + second.plainTypes, disk: out },
   ];
 }
 
@@ -332,7 +376,7 @@ function planStreamed(run: RunConditions): Strategy {
     reservedBytes: totalBytes(temporary.filter((part) => part.disk?.id === disks.out?.id)),
   };
   const loading = stream.prefetches ? 'ahead' : 'before-use';
-  const overlaps = defaultOverlaps(run);
+  const overlaps = { ...defaultOverlaps(run), windows: chooseClusterOverlap(run, homes) };
   return { windows, windowLayers, sharesSweeps: true, loading, stream, homes, overlaps, disk };
 }
 

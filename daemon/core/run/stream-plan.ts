@@ -19,6 +19,7 @@ import {
   listStages,
   planHomes,
 } from './home-plan.ts';
+import { canPipeline, listPipelinedSizes, secondWindowBytes } from './pipelining.ts';
 import type { RunSpec } from './run-spec.ts';
 import { isStreamAsked } from './run-spec.ts';
 import type { Segment } from './segments.ts';
@@ -77,25 +78,33 @@ export function planStream(run: RunConditions, smallest: readonly LayerWindow[])
   const { machines, begun } = run;
   const workersDownload = machines.workersDownload || canKeepShares(run);
   const placeIn = planHomes({ ...run, machines: { ...machines, workersDownload } }, smallest);
-  const layOut = (layers: number, prefetches: boolean): StreamLayout => {
+  const layOut = (layers: number, prefetches: boolean, isPipelined = false): StreamLayout => {
     const windows = joinWindows(smallest, layers);
     return poolDisks(
       run,
-      layOutStream(run, windows, { layers, prefetches, homes: placeIn(windows) }),
+      layOutStream(run, windows, { layers, prefetches, homes: placeIn(windows, isPipelined) }),
     );
   };
-  if (begun.stream) return predict(run, layOut(begun.stream.layers, begun.stream.prefetches));
+  const resumed = begun.stream && layOut(begun.stream.layers, begun.stream.prefetches);
+  const pipelinedSizes = listPipelinedSizes(run);
+  if (resumed && pipelinedSizes.length === 0) return predict(run, resumed);
   const least = layOut(1, false);
   const avoidsRepeats = !repeatsDownloads(run, least);
   const oneEach = least.homes && predict(run, layOut(countCalibrating(run), false));
+  const fits = (layout: StreamLayout): boolean => {
+    if (!fitsInCaches(run, listStages(layout.homes, layout.windows))) return false;
+    if (avoidsRepeats && repeatsDownloads(run, layout)) return false;
+    const plan = predict(run, layout);
+    return fitsBesideOutputs(run, plan.temporary) && !(oneEach && transfersMore(plan, oneEach));
+  };
+  // The window that would only be downloading runs instead, so the weights need no more space.
+  for (const layers of pipelinedSizes) {
+    const layout = layOut(layers, true, true);
+    if (canPipeline(run, layout.homes, layout.windows) && fits(layout)) return predict(run, layout);
+  }
+  if (resumed) return predict(run, resumed);
   const findLargest = (prefetches: boolean): number | undefined =>
-    listWindowSizes(run).find((layers) => {
-      const layout = layOut(layers, prefetches);
-      if (!fitsInCaches(run, listStages(layout.homes, layout.windows))) return false;
-      if (avoidsRepeats && repeatsDownloads(run, layout)) return false;
-      const plan = predict(run, layout);
-      return fitsBesideOutputs(run, plan.temporary) && !(oneEach && transfersMore(plan, oneEach));
-    });
+    listWindowSizes(run).find((layers) => fits(layOut(layers, prefetches)));
   const [ahead = 0, plain = 1] = [findLargest(true), findLargest(false)];
   // A layer for each machine counts for more than downloading ahead.
   const prefetches = ahead >= Math.min(countCalibrating(run), plain);
@@ -130,7 +139,8 @@ function poolDisks(run: RunConditions, layout: StreamLayout): StreamLayout {
   const { spec, disks, begun } = run;
   const { homes, windows, work } = layout;
   if (homes === undefined || !keepsLayers(spec) || listSweeps(spec).length === 1) return layout;
-  const plainTypes = { name: 'finalists', bytes: plainTypesBytes(spec, windows), disk: disks.out };
+  const bytes = plainTypesBytes(spec, windows) + secondWindowBytes(spec, homes, windows).plainTypes;
+  const plainTypes = { name: 'finalists', bytes, disk: disks.out };
   const whole = { ...layout, work: [...work, plainTypes] };
   if (begun.homes !== undefined) return homes.holdsSource ? whole : layout;
   const ownBytes = findSweepSpace(whole, disks, 'search').keptBytes;
@@ -188,8 +198,9 @@ function layOutStream(
 ): StreamLayout {
   const { spec, weights, disks, machines } = run;
   const share = largestWindowBytes(windows) / totalBytes(weights.files);
+  const second = secondWindowBytes(spec, chosen.homes, windows);
   const work = [
-    { name: 'sums', bytes: windowedBytes(spec, windows, machines), disk: disks.data },
+    { name: 'sums', bytes: windowedBytes(spec, windows, machines) + second.sums, disk: disks.data },
     { name: 'matrix', bytes: matrixBytes(spec.passes.calibration), disk: disks.out },
     { name: 'finalists', bytes: windowedFinalistsBytes(spec, share), disk: disks.out },
   ];

@@ -51,13 +51,22 @@ interface FollowedPlan {
   readonly folder: WorkerFolder;
 }
 
+/** What the homes of a run share with those of its windows. */
+class RunState {
+  readonly paces = new Map<PeerId, number>();
+  readonly fragments = new WeakMap<object, FragmentDigests>();
+  readonly noticed = new Set<PeerId>();
+  readonly processor = new Semaphore(1);
+  work: RunWork | undefined;
+}
+
 export class Homes {
   readonly #ports: HomesPorts;
   readonly #report: Report;
   readonly #holds = new Map<PeerId, Set<number>>();
-  readonly #paces = new Map<PeerId, number>();
-  readonly #fragments = new WeakMap<object, FragmentDigests>();
-  readonly #noticed = new Set<PeerId>();
+  /** The homes of the windows of the current sweep. */
+  readonly #windows: Homes[] = [];
+  #run = new RunState();
   #folder: WorkerFolder | undefined;
   #followed: FollowedPlan | undefined;
   /** The stages, and the machines and speeds that they were chosen for. */
@@ -65,22 +74,26 @@ export class Homes {
   #layers: readonly LayerCost[] = [];
   /** What workers keep besides the weights, for each byte of them. */
   #keptShare = 0;
-  #work: RunWork | undefined;
-  /** This replaces `#work` while one of several windows runs. */
+  /** In the homes of a window, this replaces the work of the run. */
   #window: WindowWork | undefined;
+  /** Set in a window that may start before the one before it has ended. It settles with that window. */
+  earlierWindow: Promise<void> | undefined;
   readonly provenance: Provenance;
   #downloads: FileChains | undefined;
   readonly sending: SendOrder;
   /** Whether several passes may run at once (runs/lookahead.ts). They take turns at each machine's processor. */
   overlapsPasses = false;
-  /** This machine's processor. */
-  readonly processor = new Semaphore(1);
 
   constructor(ports: HomesPorts, report: Report, provenance = new Provenance()) {
     this.provenance = provenance;
     this.#ports = ports;
     this.#report = report;
     this.sending = new SendOrder(ports.network);
+  }
+
+  /** This machine's processor. */
+  get processor(): Semaphore {
+    return this.#run.processor;
   }
 
   /** The layers whose weights each machine has, or is about to get. */
@@ -149,6 +162,7 @@ export class Homes {
 
   /** @param isSealed whether workers may delete the folder: otherwise the same command resumes with it */
   close(isSealed: boolean): void {
+    for (const window of this.#windows.splice(0)) window.close(isSealed);
     this.#folder?.close(isSealed);
     this.#folder = undefined;
     this.#holds.clear();
@@ -158,19 +172,26 @@ export class Homes {
 
   /** Places layers for all this work from now on. Otherwise they are placed for each pass alone. */
   planFor(work: RunWork | undefined): void {
-    this.#work = work;
+    this.#run.work = work;
   }
 
-  /** Places only the layers of this window, until `leaveWindow`. */
-  enterWindow(window: WindowWork): void {
-    this.close(true);
-    this.#window = window;
+  /** Returns homes that place only the layers of this window. They are closed with these at the latest. */
+  openWindow(window: WindowWork, earlierWindow: Promise<void> | undefined): Homes {
+    const homes = new Homes(this.#ports, this.#report, this.provenance);
+    homes.#run = this.#run;
+    homes.#followed = this.#followed;
+    homes.#window = window;
+    homes.earlierWindow = earlierWindow;
+    this.#windows.push(homes);
     this.#placed = undefined;
+    return homes;
   }
 
-  leaveWindow(): void {
-    this.#window = undefined;
-    this.#placed = undefined;
+  /** What this machine has to wait for before it runs these layers: it has space for those of others in only one window. */
+  awaitSpace({ from, to }: Pick<Stage, 'from' | 'to'>): Promise<void> | undefined {
+    const planned = this.#followed?.plan.layers.filter((home) => home.from < to && from < home.to);
+    const isOwn = planned?.every(({ peer, keeper }) => peer === LOCAL_PEER && !keeper);
+    return isOwn ? undefined : this.earlierWindow;
   }
 
   /** Has `end` also end these downloads, which later stages may still read. */
@@ -187,8 +208,9 @@ export class Homes {
 
   /** The digests of a source, computed once for all stages. */
   fragmentsOf(source: Pick<Source, 'read'>): FragmentDigests {
-    const known = this.#fragments.get(source) ?? new FragmentDigests(source, this.#ports.kernels);
-    this.#fragments.set(source, known);
+    const known =
+      this.#run.fragments.get(source) ?? new FragmentDigests(source, this.#ports.kernels);
+    this.#run.fragments.set(source, known);
     return known;
   }
 
@@ -212,9 +234,10 @@ export class Homes {
       const kept = new Set(this.#keptLayers(peer));
       const holds = (layer: number): boolean =>
         this.#holds.get(peer)?.has(layer) === true || kept.has(layer);
-      return { ...offer, peer, speed: speed * (this.#paces.get(peer) ?? 1), holds };
+      return { ...offer, peer, speed: speed * (this.#run.paces.get(peer) ?? 1), holds };
     });
-    if (stage === 'measure' && this.#work) this.#work = { ...this.#work, measureTokens: 0 };
+    if (stage === 'measure' && this.#run.work)
+      this.#run.work = { ...this.#run.work, measureTokens: 0 };
     const among = String(peers.map(({ peer, speed }) => `${peer} ${speed}`).sort());
     if (this.#placed?.among !== among) {
       const own = { ...pass, peers, byteSeconds: byteSeconds(this.#ports.offer.bytesPerSecond) };
@@ -233,8 +256,8 @@ export class Homes {
 
   /** Gives every layer a home before its weights are quantized, if passes follow. */
   settle(stage: 'search' | 'quantize', workersDownload: boolean): void {
-    const work = this.#window ?? this.#work;
-    const laterTokens = this.#window?.tokens ?? this.#work?.scoreTokens;
+    const work = this.#window ?? this.#run.work;
+    const laterTokens = this.#window?.tokens ?? this.#run.work?.scoreTokens;
     if (work === undefined || (stage === 'quantize' && laterTokens === 0)) return;
     const pass = { ...work, left: { groups: 1, tokens: 0 }, workersDownload };
     for (const { from, to, peers } of this.place(stage, pass) ?? []) {
@@ -246,7 +269,7 @@ export class Homes {
   /** @param pace the part of its offered speed that the machine has reached */
   learn(peer: PeerId, layers: Iterable<number>, pace = 1): void {
     this.#holds.set(peer, new Set([...(this.#holds.get(peer) ?? []), ...layers]));
-    if (pace < 1) this.#paces.set(peer, pace);
+    if (pace < 1) this.#run.paces.set(peer, pace);
   }
 
   /**
@@ -289,7 +312,7 @@ export class Homes {
     if ((findHome(plan, from)?.to ?? to) >= to) return undefined;
     const stages = stagesUpTo(listStages(plan, [{ from, to }]), to, from);
     const isReady = (peer: PeerId): boolean =>
-      [LOCAL_PEER, ...workers].includes(peer) && !this.#paces.has(peer);
+      [LOCAL_PEER, ...workers].includes(peer) && !this.#run.paces.has(peer);
     return stages.length > 0 && stages.every(({ peers }) => peers.every(isReady))
       ? stages
       : undefined;
@@ -314,13 +337,13 @@ export class Homes {
       return withWindowAhead(pass, this.#window, multiplicationsPerSecond / bytesPerSecond);
     // A pass may resume at a later layer, but the next one needs them all.
     const whole = { ...pass, firstLayer: 0 };
-    return this.#work ? withWorkAhead(whole, this.#work, stage) : whole;
+    return this.#run.work ? withWorkAhead(whole, this.#run.work, stage) : whole;
   }
 
   #notice(linkBound: readonly PeerId[]): void {
     for (const { peer, hello, link } of this.workers) {
-      if (!linkBound.includes(peer) || this.#noticed.has(peer)) continue;
-      this.#noticed.add(peer);
+      if (!linkBound.includes(peer) || this.#run.noticed.has(peer)) continue;
+      this.#run.noticed.add(peer);
       this.#report({
         type: 'notice',
         text: `${hello.name} gets no layers: ${whyLinkBound(link())}`,

@@ -6,7 +6,8 @@
 
 import type { BlobName, PeerId, StateBlob } from '../../../proto/peer/peer-messages.ts';
 import { stateBytes } from '../../core/schedule/layer-costs.ts';
-import type { BlobProvider, Network } from '../../ports/index.ts';
+import type { BlobProvider, Clock, Network } from '../../ports/index.ts';
+import { Deferred } from '../../util/deferred.ts';
 import { partOf } from '../shared/machines.ts';
 import type { Homes } from './homes.ts';
 import { LayerFragments } from './layer-fragments.ts';
@@ -18,6 +19,7 @@ import { gather } from './stage-io.ts';
 interface MeasureBlobsParts extends Pick<OwnStage, 'embedding' | 'input' | 'kept'> {
   readonly of: Measuring;
   readonly network: Network;
+  readonly clock: Clock;
   readonly homes: Pick<Homes, 'fragmentsOf'>;
   readonly leases: Pick<PassLeases, 'descriptionOf'>;
   /** Aborted when the measurement fails or is closed. */
@@ -27,6 +29,7 @@ interface MeasureBlobsParts extends Pick<OwnStage, 'embedding' | 'input' | 'kept
 }
 
 const INPUTS_CACHED = 8;
+const INPUT_WAIT_MS = 4000;
 
 export function measureBlobs(
   parts: MeasureBlobsParts,
@@ -58,7 +61,12 @@ export function measureBlobs(
     if (blob.kind !== 'state') return undefined;
     if (stateBytes(model.boundaries[blob.boundary] ?? [], model.positions) !== blob.bytes)
       return undefined;
-    if (blob.boundary === input.boundary) return await readInput(blob.chunk);
+    if (blob.boundary === input.boundary) {
+      // A waiting pull takes one of the streams that the earlier window needs, so the worker has to ask again.
+      const waiting = new Deferred<undefined>();
+      const cancel = parts.clock.after(INPUT_WAIT_MS, () => waiting.resolve(undefined));
+      return await Promise.race([readInput(blob.chunk), waiting.promise]).finally(cancel);
+    }
     const sources = sourcesFor(peer, blob);
     return sources.length === 0 ? undefined : await relay.read(blob, sources);
   };

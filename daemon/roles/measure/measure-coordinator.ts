@@ -16,6 +16,7 @@ import type {
 } from '../../../proto/peer/peer-messages.ts';
 import { GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
 import { groupSet } from '../../core/importance/group-set.ts';
+import type { Snapshot } from '../../core/overview/snapshot.ts';
 import { stateBytes } from '../../core/schedule/layer-costs.ts';
 import type { Measurement } from '../../core/schedule/measurement.ts';
 import type {
@@ -67,6 +68,7 @@ export class MeasureCoordinator {
   readonly #offloaded: OffloadedGroups | undefined;
   readonly #held: HeldSums | undefined;
   readonly #leases: PassLeases;
+  readonly #snapshot: Snapshot;
   readonly #busy = new TaskGroup((error) => this.stop.abort(error));
   readonly #given = new Map<number, Given>();
   readonly #links = new FarLinks();
@@ -124,7 +126,16 @@ export class MeasureCoordinator {
         : undefined;
     this.own = openOwnStage(of, ports, homes.processor);
     const { embedding, input, kept } = this.own;
-    const served = { of, homes, leases, embedding, input, kept, stop: this.stop };
+    const served = {
+      of,
+      homes,
+      leases,
+      embedding,
+      input,
+      kept,
+      clock: ports.clock,
+      stop: this.stop,
+    };
     this.#blobs =
       network && measureBlobs({ ...served, network, sourcesFor: this.#sourcesFor.bind(this) });
     this.machines = new Machines<StageLease, typeof COUNTS>({
@@ -141,6 +152,7 @@ export class MeasureCoordinator {
       },
       onNotice: (text) => this.#notice(text),
     });
+    this.#snapshot = measureSnapshot(of, leases, this.machines);
     this.#offloaded =
       guests &&
       new OffloadedGroups({
@@ -169,7 +181,7 @@ export class MeasureCoordinator {
     }
     this.machines.start();
     this.#offloaded?.start();
-    this.#ports.watch?.show(measureSnapshot(this.#of, this.#leases, this.machines));
+    this.#ports.watch?.show(this.#snapshot);
     await this.#untilFinished();
   }
 
@@ -193,7 +205,7 @@ export class MeasureCoordinator {
 
   /** Stops running leases; group-checkpoints.ts has their progress. @param isSealed as Machines.stop */
   async close(isSealed: boolean | undefined): Promise<void> {
-    this.#ports.watch?.show(undefined);
+    this.#ports.watch?.hide(this.#snapshot);
     this.stop.abort();
     this.machines.stop(this.#isAbandoned || isSealed);
     await this.#offloaded?.stop(isSealed);
@@ -327,7 +339,8 @@ export class MeasureCoordinator {
     try {
       const { connected } = machine;
       const built = this.#of.variants[request.variant ?? 0]?.built;
-      if (built) await built.then(() => signal.throwIfAborted());
+      const ready = connected ? built : (this.#context.homes.awaitSpace(request) ?? built);
+      if (ready) await ready.then(() => signal.throwIfAborted());
       if (connected && !this.#of.chains && !request.outputs?.ids.length) {
         this.#blobs?.hashAhead(request);
         given.endTurn = await this.#context.homes.sending.wait(connected, request, signal);

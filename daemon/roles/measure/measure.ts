@@ -210,8 +210,9 @@ async function findAtHomes(
   if (atHomes.size === 0) return { model };
   for (const [layer, { entries }] of atHomes) writer?.expect(layer, entries);
   const statistics = model.statistics.map((own, at) => (atHomes.has(at) ? withoutGram(own) : own));
-  const parts = { ...ports, run: homes.open(run), provenance: homes.provenance };
-  return { model: { ...model, statistics }, remote: new RemoteGram(atHomes.values(), parts) };
+  const remote = new RemoteGram({ ...ports, provenance: homes.provenance });
+  remote.add(atHomes.values(), homes.open(run));
+  return { model: { ...model, statistics }, remote };
 }
 
 async function guestsOf(

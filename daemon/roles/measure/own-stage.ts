@@ -67,8 +67,11 @@ export async function runOwnLease(
 }
 
 function inputOf({ window }: Measuring, embedding: InputEmbeddings): PassInput {
-  if (window !== undefined && window.from > 0)
-    return { boundary: window.from, read: window.readInput };
+  if (window !== undefined && window.from > 0) {
+    const read: PassInput['read'] = (chunk, into) =>
+      window.awaitInput(chunk).then(() => window.readInput(chunk, into));
+    return { boundary: window.from, read };
+  }
   return {
     boundary: 0,
     read: async (chunk, into) => into.set(gather(await embedding.state(chunk))),

@@ -44,6 +44,8 @@ export class PassLeases {
   /** The machines that have space to add up the Gram matrices of their layers, and have not lost any. */
   readonly keepers: Set<PeerId>;
   readonly hasGram: boolean;
+  /** False for a pass that leaves the cores to the quantizers, since its times would make machines look slow. */
+  readonly isTimed: boolean;
   readonly #of: Measuring;
   /** Of each variant's description. */
   readonly #digests: readonly Uint8Array[];
@@ -53,8 +55,10 @@ export class PassLeases {
   constructor(of: Measuring, homes: Homes, sha256: Sha256) {
     const { run, model, weights, calibration, variants, options, chains } = of;
     this.#of = of;
-    const overlaps = homes.overlapsPasses || variants.some(({ built }) => built);
+    const isPipelined = homes.earlierWindow !== undefined;
+    const overlaps = homes.overlapsPasses || isPipelined || variants.some(({ built }) => built);
     this.#rank = overlaps ? RANKS[of.stage] : undefined;
+    this.isTimed = this.#rank !== RANKS.score && !(isPipelined && of.stage === 'measure');
     this.#digests = variants.map(({ description }) => sha256(description));
     this.groups = variants.flatMap(() => groupSizes(calibration.chunks.length));
     const { from, to } = layerRange(of);
@@ -85,11 +89,6 @@ export class PassLeases {
   get ubatchHint(): number | undefined {
     const pass = { chunks: this.#chunks, positions: this.#of.model.positions };
     return ubatchHint(pass, this.measurement.stages.length, GROUP_CHUNKS);
-  }
-
-  /** A score that runs early leaves the cores to the quantizers, so its times would make machines look slow. */
-  get isTimed(): boolean {
-    return this.#rank !== RANKS.score;
   }
 
   descriptionOf(digest: Uint8Array): Uint8Array | undefined {

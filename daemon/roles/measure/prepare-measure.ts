@@ -19,6 +19,7 @@ import { headOptionsOf, measuredModel } from '../../core/models/forward/measured
 import { arithmeticOf, isAsReleased } from '../../core/plan/arithmetic.ts';
 import { tensorPieces } from '../../core/plan/file-segments.ts';
 import { type LayerPiece, type WeightSource, weightSources } from '../../core/plan/layer-source.ts';
+import type { LayerWindow } from '../../core/run/windows.ts';
 import type { HomeStage } from '../../core/schedule/homes.ts';
 import type { Pass } from '../../core/score/passes.ts';
 import type {
@@ -147,7 +148,7 @@ export interface PassedModel extends Prepared {
   /** The location of a piece on this machine, if the source has no paths. */
   readonly locate?: (piece: LayerPiece) => Promise<WeightPiece[]>;
   /** Frees what `locate` has stored; it is called after each window. */
-  readonly release?: (() => Promise<void>) | undefined;
+  readonly release?: ((window: LayerWindow) => Promise<void>) | undefined;
   /** Set if its blocks are made while the pass runs the files before it. */
   readonly built?: Promise<unknown> | undefined;
   /** As in StageLease. */
@@ -177,6 +178,8 @@ export interface Measuring extends Prepared, Fetching, Pick<MeasureRequest, 'kee
 export interface PassWindow {
   readonly from: number;
   readonly to: number;
+  /** Resolves when the window before it has stored a chunk's activations, and rejects if that window fails. */
+  awaitInput(chunk: number): Promise<void>;
   /** The activations before `from`, unless that is the first layer. */
   readInput(chunk: number, into: Uint8Array): Promise<unknown>;
   /** The activations before `to`, unless that is the end. */

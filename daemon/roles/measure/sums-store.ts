@@ -24,6 +24,7 @@ import type { LayerSums } from '../../core/importance/partial-sums.ts';
 import { checkSums, gramOffset, sumsBytes } from '../../core/importance/statistics.ts';
 import type { Statistic } from '../../core/models/forward.ts';
 import { SUMS_FILES_MAX } from '../../core/run/disk-use.ts';
+import { ALL_LAYERS, type LayerWindow } from '../../core/run/windows.ts';
 import type { DurableFiles, Kernels } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { Mutex } from '../../util/mutex.ts';
@@ -51,6 +52,7 @@ interface Header {
   readonly home?: PeerId | undefined;
 }
 
+type LayerRange = Pick<LayerWindow, 'from' | 'to'>;
 type IsValid = (group: number, leftOut: readonly number[]) => boolean;
 
 const LENGTH_BYTES = 4;
@@ -150,9 +152,9 @@ export class SumsStore {
   }
 
   /** The Gram matrices that are at their homes, by layer. */
-  async listAtHomes(): Promise<Map<number, GramAtHome>> {
+  async listAtHomes(layers: LayerRange = ALL_LAYERS): Promise<Map<number, GramAtHome>> {
     const found = new Map<number, GramAtHome>();
-    for (const stored of this.#stored) {
+    for (const stored of this.#within(layers)) {
       const { layer, home } = stored;
       if (home === undefined) continue;
       const entries = readGramEntries(this.#statistics[layer] ?? [], await this.#readBytes(stored));
@@ -187,10 +189,10 @@ export class SumsStore {
     });
   }
 
-  /** Deletes everything. */
-  clear(): Promise<void> {
+  /** Deletes the sums of these layers. */
+  clear(layers: LayerRange = ALL_LAYERS): Promise<void> {
     return this.#turn.run(async () => {
-      for (const stored of [...this.#stored]) await this.#remove(stored);
+      for (const stored of this.#within(layers)) await this.#remove(stored);
     });
   }
 
@@ -247,6 +249,10 @@ export class SumsStore {
     const stored = this.#stored.find((each) => each.layer === layer && each.groups[0] === group);
     assert(stored !== undefined, `layer ${layer} has the list of group ${group}`);
     return await this.#readBytes(stored);
+  }
+
+  #within({ from, to }: LayerRange): Stored[] {
+    return this.#stored.filter(({ layer }) => from <= layer && layer < to);
   }
 
   #inOrder(layer: number): Stored[] {

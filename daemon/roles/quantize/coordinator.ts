@@ -155,7 +155,7 @@ export class Coordinator {
       await this.#commitWhereDue().catch((error: unknown) => this.#stop.abort(error));
       this.#stop.signal.throwIfAborted();
     } finally {
-      watch?.show(undefined);
+      watch?.hide(this.#snapshot);
       stopTicking();
       drain.removeEventListener('abort', onDrain);
       this.#machines.stop(isSealed() || proof?.chains.isWorthless === true);

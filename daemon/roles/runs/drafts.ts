@@ -25,7 +25,7 @@ import { findForeign, type OpenOutputs, type OutputInputs, openOutputs } from '.
 import type { Run } from './open-run.ts';
 import type { OutputsPlan } from './plan-blocks.ts';
 
-type DraftInputs = OutputInputs & Pick<Run, 'digests'>;
+type DraftInputs = OutputInputs & Pick<Run, 'digests' | 'strategy'>;
 
 export interface Drafts {
   readonly blocks: WindowBlocks;
@@ -46,8 +46,12 @@ export async function openDrafts(
   const drafts = await planDrafts(run, outputs.plan(blank), calibrator.id, overwrite);
   if (drafts.outputs.length === 0) return undefined;
   const open = await openOutputs(run, drafts, overwrite);
+  const seeds = drafts.outputs.map((output) => draftSeed(run, calibrator.id, output));
+  const kept = { seeds, on: new Set(run.strategy.keptBlockBytes?.keys()) };
   return {
-    blocks: new WindowBlocks(open.request, (window) => readWindow(run, calibrator, blank, window)),
+    blocks: new WindowBlocks({ ...open.request, kept }, (window) =>
+      readWindow(run, calibrator, blank, window),
+    ),
     close: (isWrong) => (isWrong ? erase(open).finally(open.close) : open.close()),
   };
 }

@@ -78,15 +78,16 @@ class HiddenStage {
         if (this.#events === undefined) watch.show(snapshot);
         else watch.showEarly(snapshot);
       },
+      hide: (snapshot) => {
+        this.#snapshot = undefined;
+        watch.hide(snapshot);
+      },
     };
   }
 
   reveal(): void {
     const { report, ports } = this.#run;
-    if (this.#snapshot !== undefined) {
-      ports.watch?.showEarly(undefined);
-      ports.watch?.show(this.#snapshot);
-    }
+    if (this.#snapshot !== undefined) ports.watch?.show(this.#snapshot);
     for (const event of this.#events ?? []) report(event);
     this.#events = undefined;
   }

@@ -105,7 +105,7 @@ export async function makeOutputs(run: Run, onPlanned?: () => Promise<void>): Pr
     const result = await quantize(run, chosen, onPlanned);
     await chosen.joinReference?.();
     // The score uses their space for larger windows.
-    if (run.windows.overlaps) await chosen.imatrix.moments?.forget(false);
+    if (run.windows.overlap === 'blocks') await chosen.imatrix.moments?.forget(false);
     if (!comparesPlainTypes(run.spec, run.strategy)) await dropKeptWeights(run);
     return result;
   } catch (error) {
@@ -156,11 +156,14 @@ async function chooseThenCalibrate(run: Run, lookahead: Lookahead): Promise<Chos
   const overlaps = overlapsPasses(run);
   const joinCalibration = overlaps ? lookahead.start(calibrateAll) : undefined;
   let joinReference = overlaps ? lookahead.start(runReference) : undefined;
-  const importance = await shortPass.estimateImportance(await calibrate(shortPass, probes));
+  // The first sweep of a pipelined stream waits for the download, so its machines have time for more.
+  const hasTime = windows.overlap === 'all' && windows.deletesFiles && probes.length > 0;
+  const ahead = [...probes, ...(hasTime ? await referenceTasks(run) : [])];
+  const importance = await shortPass.estimateImportance(await calibrate(shortPass, ahead));
   const outputs = await chooseTypes(run, importance);
   const { calibrator, measured } = await (joinCalibration?.() ?? calibrateAll(run, outputs));
   // Copying and verifying the drafts keeps only one core busy.
-  if (windows.overlaps && !windows.sharesSweeps && measured.measuredAt === undefined)
+  if (windows.overlap === 'blocks' && !windows.sharesSweeps && measured.measuredAt === undefined)
     joinReference = lookahead.start(runReferenceAlone);
   const imatrix = await saveImatrix(run, measured);
   return { outputs, imatrix, calibrators: [shortPass.calibrator, calibrator], joinReference };

@@ -24,9 +24,11 @@ export async function scoreRunFiles(
   downloads: ScoreOptions['source']['downloads'],
 ): Promise<CheckedScore[]> {
   const { spec, source, described, homes, ports, report, drain } = run;
-  const { all, overlaps, sharesSweeps } = run.windows;
+  const { all, overlap, sharesSweeps } = run.windows;
   const windows =
-    overlaps && !sharesSweeps ? { ...run.windows, all: joinScoreWindows(spec, all) } : run.windows;
+    overlap === 'blocks' && !sharesSweeps
+      ? { ...run.windows, all: joinScoreWindows(spec, all) }
+      : run.windows;
   const context = { report, drain, homes, windows, progress: new Progress(ports.clock, report) };
   const model: Scored = { name: described.name, use: (work) => work(source) };
   const known = await readModelInfo(model.name, source, described, context);

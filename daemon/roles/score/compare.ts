@@ -18,7 +18,7 @@ import { openSums, type PassedModel, type Prepared } from '../measure/prepare-me
 import type { SumsStore } from '../measure/sums-store.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
 import { mapPiece, mapStored } from '../shared/mapped-weights.ts';
-import { runTasks } from '../windows/sweep.ts';
+import { runTask, runTasks } from '../windows/sweep.ts';
 import { singleWindow } from '../windows/windows.ts';
 import {
   createScoringTask,
@@ -117,16 +117,21 @@ async function buildAndRun(
   const context = { ...scoring.context, windows };
   if (!scoring.overlapsBuilds) {
     const task = await createScoringTask(pass, { ...scoring, context });
-    const building = [...builds].map((build) => ({ ...task, tokens: 0, run: build }));
+    const building = [...builds].map((run) => ({
+      needs: task.needs,
+      tokens: 0,
+      readsSource: true,
+      run,
+    }));
     return await runTasks(context, [...building, { ...task, readsSource: false }]);
   }
   if (isListed({ ...pass, calibration: scoring.calibration })) return;
-  const built = Promise.all([...builds].map((build) => build(ALL_LAYERS)));
+  const built = Promise.all([...builds].map((build) => build(ALL_LAYERS, context.homes)));
   const variants = pass.variants.map((variant, at) =>
     files[at]?.scored.build ? { ...variant, built } : variant,
   );
   const running = createScoringTask({ ...pass, variants }, { ...scoring, context }).then((task) =>
-    task.run(ALL_LAYERS),
+    runTask(task, { window: ALL_LAYERS, homes: context.homes }),
   );
   // Both use the scratch file, which the caller deletes.
   await Promise.allSettled([built, running]);

@@ -13,6 +13,7 @@ import { scoreFaults } from '../../core/score/faults.ts';
 import { listOf, passOf, resultLayers } from '../../core/score/passes.ts';
 import type { Source } from '../../ports/index.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
+import type { Homes } from '../measure/homes.ts';
 import { sharesEvents } from '../measure/measure.ts';
 import {
   chunkOf,
@@ -42,7 +43,7 @@ export interface Scored {
   readonly locate?: PassedModel['locate'];
   readonly release?: PassedModel['release'];
   /** Quantizes one window of a trial. Trials that share this function are built once. */
-  readonly build?: (window: LayerWindow) => Promise<void>;
+  readonly build?: (window: LayerWindow, homes: Homes) => Promise<void>;
 }
 
 /** What the headers of a source or file say. */
@@ -101,10 +102,12 @@ export async function createScoringTask(
     tokens: windowed.tokens,
     readsSource: true,
     needs: (window) => windowed.needs(window) && !isListed(measuring),
-    run: async (window) => {
+    run: async (window, homes) => {
       const isReported = window === ALL_LAYERS && !isListed(measuring);
-      const result = await windowed.run(window);
+      const result = await windowed.run(window, homes);
       if (isReported) for (const event of sharesEvents([result])) context.report(event);
+    },
+    commit: async (window) => {
       if (window.to < pass.model.layers.length) await windowed.advance(window);
       else await windowed.drop();
     },

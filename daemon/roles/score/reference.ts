@@ -22,7 +22,7 @@ import {
 import type { FileChains } from '../proof/file-chains.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
 import { copyRanges } from '../windows/copy-ranges.ts';
-import { runTasks, type WindowTask } from '../windows/sweep.ts';
+import { runTask, runTasks, type WindowTask } from '../windows/sweep.ts';
 import {
   createScoringTask,
   isListed,
@@ -101,7 +101,10 @@ async function storeReference(
   };
   // Even with all results stored, the pass has to prove or delete the downloads.
   const run = async (fetching: Fetching): Promise<void> =>
-    await (await createScoringTask({ ...pass, ...fetching }, scoring)).run(ALL_LAYERS);
+    await runTask(await createScoringTask({ ...pass, ...fetching }, scoring), {
+      window: ALL_LAYERS,
+      homes: context.homes,
+    });
   const chains = of.downloads;
   const needed = [...prepared.weights.flat(), ...prepared.embedding].flatMap((each) => each.pieces);
   if (chains?.isClosed && needed.every((piece) => chains.has(piece))) {

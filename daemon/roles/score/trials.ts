@@ -13,6 +13,7 @@ import { type PlannedOutput, type PlanRequest, planning } from '../../core/plan/
 import { type LayerWindow, listTensorNames } from '../../core/run/windows.ts';
 import type { Source } from '../../ports/index.ts';
 import { inTurns } from '../../util/in-turns.ts';
+import { Mutex } from '../../util/mutex.ts';
 import type { Homes } from '../measure/homes.ts';
 import type { OutputAssembler } from '../outputs/output-assembler.ts';
 import {
@@ -35,8 +36,10 @@ interface TrialParts extends ScratchParts, RunCoordination, Pick<CoordinatorPart
 export function openTrials(parts: TrialParts): { files: Scored[]; close: () => Promise<void> } {
   const { tasks, outputs } = parts.plan;
   const blocks = new ScratchBlocks(parts);
-  const build = (window: LayerWindow) => quantizeWindow(parts, blocks, window);
-  const release = () => blocks.clear();
+  const building = new Mutex();
+  const build: Scored['build'] = (window, homes) =>
+    building.run(() => quantizeWindow({ ...parts, homes }, blocks, window));
+  const release = (window: LayerWindow) => blocks.release(window);
   const files = outputs.map((output): Scored => {
     const source = toSource(output, blocks, parts);
     const locate: Scored['locate'] = async (piece) => {
@@ -49,10 +52,12 @@ export function openTrials(parts: TrialParts): { files: Scored[]; close: () => P
     const outputIds = new Map([[output.file, shortId(output)]]);
     return { name: output.file, outputIds, build, locate, release, use: (work) => work(source) };
   });
-  return { files, close: release };
+  return { files, close: () => blocks.settle() };
 }
 
-async function quantizeWindow(parts: TrialParts, blocks: ScratchBlocks, { from, to }: LayerWindow) {
+async function quantizeWindow(parts: TrialParts, blocks: ScratchBlocks, window: LayerWindow) {
+  const { from, to } = window;
+  blocks.begin(window);
   const { request, plan: whole, forward, source, homes, cluster, offer, clock, drain } = parts;
   const layers = [...forward.layers, forward.head].slice(from, to);
   const names = new Set(listTensorNames(layers.flatMap(({ weights }) => weights)));
@@ -78,7 +83,8 @@ async function quantizeWindow(parts: TrialParts, blocks: ScratchBlocks, { from, 
   if ((await coordinator.run(drain)).hasExpelled) {
     // No pass may use the blocks of that machine.
     homes.close(true);
-    await blocks.clear();
+    await blocks.release(window);
+    blocks.begin(window);
   }
   // Only this machine looks up tokens, so tied embeddings may be made twice.
   const tables = from === 0 ? forward.embedding.lookups.map(({ table }) => table.tensor) : [];

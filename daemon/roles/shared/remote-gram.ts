@@ -24,9 +24,15 @@ interface RemoteGramParts {
   readonly network: Network | undefined;
   readonly clock: Clock;
   readonly kernels: Pick<Kernels, 'sha256'>;
-  /** The folder of the homes. */
-  readonly run: RunId;
   readonly provenance: Provenance;
+}
+
+interface RemoteMatrix {
+  readonly home: PeerId;
+  /** Its folder there. */
+  readonly run: RunId;
+  readonly bytes: number;
+  isFetched?: true;
 }
 
 // Each pull waits ten seconds for a machine that is away. Most broken links work again sooner.
@@ -35,18 +41,27 @@ const PATIENCE = { attempts: 2, pauseMs: 1000 };
 export class RemoteGram {
   readonly #parts: RemoteGramParts;
   /** By digest. */
-  readonly #matrices = new Map<string, { readonly home: PeerId; readonly bytes: number }>();
-  readonly #fetched = new Set<string>();
+  readonly #matrices = new Map<string, RemoteMatrix>();
   readonly #turns = new KeyedMutex();
 
-  constructor(layers: Iterable<GramAtHome>, parts: RemoteGramParts) {
+  constructor(parts: RemoteGramParts) {
     this.#parts = parts;
+  }
+
+  /** @param run the folder of the homes */
+  add(layers: Iterable<GramAtHome>, run: RunId): void {
     for (const { home, entries } of layers) {
       for (const { digests, columns, headWidth, span } of entries) {
         const bytes = squareBytes(columns, headWidth ?? span);
-        for (const digest of digests) if (digest) this.#matrices.set(digest, { home, bytes });
+        for (const digest of digests) if (digest) this.#matrices.set(digest, { home, run, bytes });
       }
     }
+  }
+
+  /** Call it when the homes delete these matrices. */
+  forget(entries: readonly LockedGram[]): void {
+    for (const digest of entries.flatMap(({ digests }) => digests))
+      if (digest) this.#matrices.delete(digest);
   }
 
   /** Undefined for one that this machine has measured. @throws LostGram once any matrix is lost */
@@ -63,20 +78,20 @@ export class RemoteGram {
   ): Promise<void> {
     return this.#turns.take(digest, async () => {
       const matrix = this.#matrices.get(digest);
-      if (matrix === undefined || this.#fetched.has(digest)) return;
-      const bytes = await this.#pull(digest, matrix.home, matrix.bytes, signal);
+      if (matrix === undefined || matrix.isFetched) return;
+      const bytes = await this.#pull(digest, matrix, signal);
       signal.throwIfAborted();
       if (bytes === undefined) {
         this.#parts.provenance.hasLostGram = true;
         throw new LostGram();
       }
       await keep(bytes);
-      this.#fetched.add(digest);
+      matrix.isFetched = true;
     });
   }
 
-  async #pull(name: string, home: PeerId, bytes: number, signal: AbortSignal) {
-    const { network, run, provenance } = this.#parts;
+  async #pull(name: string, { home, run, bytes }: RemoteMatrix, signal: AbortSignal) {
+    const { network, provenance } = this.#parts;
     if (network === undefined || provenance.hasLostGram) return undefined;
     const [ports, digest] = [{ ...this.#parts, network }, fromHex(name)];
     const blob = { kind: 'importance', run, digest, bytes } as const;

@@ -18,10 +18,12 @@ export interface Watch {
   readonly forecast: Forecast | undefined;
   /** Called once, before the first long stage. */
   expect(forecast: Forecast): void;
-  /** Called when a stage has got its machines, and with undefined at its end. */
-  show(snapshot: Snapshot | undefined): void;
+  /** Called when a stage, or one of its windows, has got its machines. */
+  show(snapshot: Snapshot): void;
   /** The same for a later stage that has begun early. */
-  showEarly(snapshot: Snapshot | undefined): void;
+  showEarly(snapshot: Snapshot): void;
+  /** Called when that work has ended. */
+  hide(snapshot: Snapshot): void;
 }
 
 export interface Watched {

@@ -68,6 +68,8 @@ export class Pipeline {
   /** Peers that have connected since the last batch began. */
   readonly #arrived = new Set<string>();
   readonly #stopListening: (() => void) | undefined;
+  /** Removes the current placement from overviews. */
+  #hide: (() => void) | undefined;
   readonly #toClose: TunedLayers[] = [];
   #opened: Opened | undefined;
 
@@ -109,7 +111,7 @@ export class Pipeline {
 
   close(): void {
     this.#stopListening?.();
-    this.#tuning.parts.ports.watch?.show(undefined);
+    this.#hide?.();
     this.#closeLayers();
   }
 
@@ -182,7 +184,10 @@ export class Pipeline {
     const { model, prepared, file, ports, report } = this.#tuning.parts;
     const { network } = ports;
     const placed = this.#place();
-    ports.watch?.show(snapshotOf(placed));
+    const snapshot = snapshotOf(placed);
+    this.#hide?.();
+    ports.watch?.show(snapshot);
+    this.#hide = () => ports.watch?.hide(snapshot);
     if (placed.some(({ machine }) => machine.peer !== LOCAL_PEER)) {
       const stages = placed.map(({ from, to, machine }) => ({ from, to, names: [machine.name] }));
       report({ type: 'layers', stages });

@@ -7,6 +7,7 @@
 import { ALL_LAYERS, type LayerWindow } from '../../core/run/windows.ts';
 import { assert } from '../../util/assert.ts';
 import { fetchSource } from '../inputs/fetch-source.ts';
+import type { Homes } from '../measure/homes.ts';
 import {
   findMeasured,
   type Measured,
@@ -29,12 +30,13 @@ export class BadChunks extends Error {
   }
 }
 
-export interface CalibrationTask extends WindowTask<BadChunks | undefined> {
-  /**
-   * Makes the results of the window that has just run durable.
-   * @param refining an earlier window whose Gram matrices are still in use
-   */
-  store(window: LayerWindow, refining: LayerWindow | undefined): Promise<void>;
+export interface CalibrationTask {
+  /** @throws BadChunks */
+  readonly compute: WindowTask;
+  /** Finishes and stores the sums that `compute` has left. */
+  readonly store?: WindowTask;
+  /** Call it when a window has been quantized. */
+  dropGram?(window: LayerWindow): Promise<void>;
 }
 
 export interface Calibrator {
@@ -50,12 +52,6 @@ export interface Calibrator {
   finish(): Promise<Measured>;
   /** Deletes what it has stored between windows. */
   drop(): Promise<void>;
-}
-
-/** Turns the error that stops a pass into its result. */
-export function catchBadChunks(error: unknown): BadChunks {
-  if (error instanceof BadChunks) return error;
-  throw error;
 }
 
 /** Describes a pass through weights that are on this machine. */
@@ -102,13 +98,14 @@ export class WholeCalibrator implements Calibrator {
   }
 
   async createTask(): Promise<CalibrationTask> {
-    return {
+    const compute: WindowTask = {
       tokens: this.#early?.tokens ?? 0,
       readsSource: true,
       needs: (window) => window === ALL_LAYERS || this.#early?.needs(window) === true,
-      run: (window) => this.#run(window).catch(catchBadChunks),
-      store: async (window) => await this.#early?.advance(window),
+      run: (window, homes) => this.#run(window, homes),
+      commit: async (window) => await this.#early?.advance(window),
     };
+    return { compute };
   }
 
   /** A pass through all layers at once can leave out a chunk by itself. */
@@ -128,14 +125,14 @@ export class WholeCalibrator implements Calibrator {
     this.#early = undefined;
   }
 
-  async #run(window: LayerWindow): Promise<undefined> {
+  async #run(window: LayerWindow, homes: Homes): Promise<void> {
     const { request, context } = this.#opened;
     const early = this.#early;
-    if (window !== ALL_LAYERS) return void (await early?.run(window));
+    if (window !== ALL_LAYERS) return void (await early?.run(window, homes));
     if (early !== undefined && early.boundary > 0 && !early.isFinished) {
       await fetchSource(request.source, request.described, context.progress, context.drain);
       early.beginProgress();
-      await early.run(ALL_LAYERS);
+      await early.run(ALL_LAYERS, homes);
     }
     await this.drop();
     this.#measured = await measure(this.#opened);

@@ -10,11 +10,12 @@ import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import { mergeAdjacent } from '../../core/run/byte-ranges.ts';
 import type { LayerWindow } from '../../core/run/windows.ts';
 import type { PartialFiles, RemoteFiles } from '../../ports/index.ts';
+import { runInTurn } from '../../util/run-in-turn.ts';
 import { Waiters } from '../../util/waiters.ts';
 import { fetchFiles, interruptedDownload } from '../inputs/fetch-source.ts';
 import type { Quarantine } from '../proof/quarantine.ts';
 import { Progress } from '../shared/progress.ts';
-import type { WindowParts, Windows } from './windows.ts';
+import type { WindowParts, WindowRunner, Windows } from './windows.ts';
 
 interface EarlyParts extends WindowParts {
   readonly remote: RemoteFiles;
@@ -43,7 +44,7 @@ export class EarlyWindows implements Windows {
     this.#names = parts.files.map(({ file }) => file);
   }
 
-  async *fetch(wanted: readonly LayerWindow[]): AsyncGenerator<LayerWindow> {
+  async fetch(wanted: readonly LayerWindow[], _: unknown, runner: WindowRunner): Promise<void> {
     const { remote, start, clock, report, drain } = this.#parts;
     const bytes = await remote.missingBytes(this.#names);
     if (bytes === 0) return;
@@ -52,7 +53,7 @@ export class EarlyWindows implements Windows {
     progress.begin('fetch', bytes);
     this.isDownloading = true;
     try {
-      yield* this.#download(wanted, (arrived) => progress.add(arrived));
+      await this.#download(wanted, runner, (arrived) => progress.add(arrived));
     } catch (error) {
       throw drain.aborted ? interruptedDownload() : error;
     } finally {
@@ -65,7 +66,11 @@ export class EarlyWindows implements Windows {
     if (this.#parts.quarantine.isPending) await this.#finishFiles();
   }
 
-  async *#download(wanted: readonly LayerWindow[], onBytes: (bytes: number) => void) {
+  async #download(
+    wanted: readonly LayerWindow[],
+    runner: WindowRunner,
+    onBytes: (bytes: number) => void,
+  ) {
     const { remote, partial, weightFiles, quarantine, clock, drain } = this.#parts;
     // An adapter's own weights come with any download.
     await remote.fetch([], onBytes, drain);
@@ -81,13 +86,18 @@ export class EarlyWindows implements Windows {
     const settled = Promise.allSettled([fetching]).then(() => ended.abort());
     try {
       await arrivals.wait('delay', ended.signal, (end) => clock.after(OVERLAP_AFTER_MS, end));
-      for (const [group, window] of wanted.entries()) {
-        while (!ended.signal.aborted && !arrived.has(group))
-          await arrivals.wait('group', ended.signal);
-        if (ended.signal.aborted) break;
-        await quarantine.hold();
-        yield window;
-      }
+      await runInTurn(wanted, {
+        ...runner,
+        loadedMax: runner.runningMax,
+        begin: async (group) => {
+          while (!ended.signal.aborted && !arrived.has(group))
+            await arrivals.wait('group', ended.signal);
+          if (!ended.signal.aborted) await quarantine.hold();
+        },
+        run: async (window, earlier) => {
+          if (!ended.signal.aborted) await runner.run(window, earlier);
+        },
+      });
       await fetching;
     } finally {
       ended.abort();

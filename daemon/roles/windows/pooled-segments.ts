@@ -134,6 +134,7 @@ export class PooledSegments implements SegmentStore {
 
   /** @throws KeepersChanged */
   async fetchSegments(segments: readonly Segment[], signal: AbortSignal): Promise<void> {
+    this.checkKeepers();
     const missing = segments.filter((segment) => !this.reader.findPieces(segment));
     const peerOf = (segment: Segment) => this.#keepers.get(segment)?.peer;
     const fetching = [...new Set(missing.map(peerOf))].map(async (peer) => {

@@ -9,33 +9,32 @@ import { findHome } from '../../core/run/home-plan.ts';
 import type { Strategy } from '../../core/run/strategy.ts';
 import type { LayerWindow, WindowRange } from '../../core/run/windows.ts';
 import type { Source } from '../../ports/index.ts';
+import { Mutex } from '../../util/mutex.ts';
+import { runInTurn } from '../../util/run-in-turn.ts';
 import { fetchFiles } from '../inputs/fetch-source.ts';
 import { Progress } from '../shared/progress.ts';
 import { findWeightSource } from './weight-files.ts';
-import { loadInTurn, singleWindow, type WindowParts, type Windows } from './windows.ts';
+import { singleWindow, type WindowParts, type Windows } from './windows.ts';
 
 const READ_BYTES = 8 * 2 ** 20;
 
 export function storedWindows(
-  { all, layers, source, files, start, clock, report, drain }: WindowParts,
+  { all, layers, overlap, source, files, start, clock, report, drain }: WindowParts,
   { sharesSweeps, loading, homes }: Pick<Strategy, 'sharesSweeps' | 'loading' | 'homes'>,
 ): Windows {
   const isReadHere = ({ layer }: WindowRange): boolean => !findHome(homes, layer)?.keeper;
-  async function* fetch(wanted: readonly LayerWindow[]): AsyncGenerator<LayerWindow> {
+  const fetch: Windows['fetch'] = async (wanted, purpose, runner) => {
     await start?.();
     const names = files.map(({ file }) => file);
     if (source.remote) await fetchFiles(source.remote, names, new Progress(clock, report), drain);
-    if (loading === 'on-demand') return yield* wanted;
-    const load = (index: number, signal: AbortSignal) =>
-      readIntoCache(
-        findWeightSource(source),
-        wanted[index]?.ranges.filter(isReadHere) ?? [],
-        signal,
-      );
-    for await (const { window } of loadInTurn(wanted, load, loading === 'ahead', drain))
-      yield window;
-  }
-  return { ...singleWindow, all, layers, sharesSweeps, fetch };
+    if (loading === 'on-demand') return await singleWindow.fetch(wanted, purpose, runner);
+    const disk = new Mutex();
+    const load = ({ ranges }: LayerWindow, signal: AbortSignal) =>
+      disk.run(() => readIntoCache(findWeightSource(source), ranges.filter(isReadHere), signal));
+    const loadedMax = runner.runningMax + Number(loading === 'ahead');
+    await runInTurn(wanted, { ...runner, load, loadedMax }, drain);
+  };
+  return { ...singleWindow, all, layers, overlap, sharesSweeps, fetch };
 }
 
 /** Hard disks and network drives serve large sequential reads many times faster than the page faults of a pass. */

@@ -1,7 +1,7 @@
 /**
  * Streams a source from a hub, so that it is never on the disk as a whole.
  *
- *   stored segments + free space ──▶ planSweep ──▶ before each window: delete, download, hash ──▶ yield it
+ *   stored segments + free space ──▶ planSweep ──▶ before each window: delete, download, hash ──▶ run it
  *
  * Windows run in quarantine until every file that they have read has matched the hub's digest. In a cluster, workers
  * keep the segments of their layers (pooled-segments.ts), and the rest of a sweep is planned again if one comes or goes.
@@ -10,18 +10,21 @@
 import { totalBytes } from '../../core/run/byte-ranges.ts';
 import type { Segment, SegmentsByFile } from '../../core/run/segments.ts';
 import type { SweepPurpose } from '../../core/run/stream-plan.ts';
-import { planSweep, type SweepSpace, type Transfer } from '../../core/run/sweep-plan.ts';
+import { planSweep, type SweepSpace } from '../../core/run/sweep-plan.ts';
 import type { LayerWindow } from '../../core/run/windows.ts';
 import type { PartialFiles } from '../../ports/index.ts';
 import { once } from '../../util/once.ts';
+import { runInTurn, type Turns } from '../../util/run-in-turn.ts';
+import { allEnded } from '../../util/task-group.ts';
 import type { DownloadRecord } from '../proof/download-record.ts';
 import type { Quarantine } from '../proof/quarantine.ts';
 import type { SegmentStore } from '../proof/segment-proof.ts';
 import { SegmentProof, WrongSegment } from '../proof/segment-proof.ts';
+import { TransferQueue } from '../proof/transfer-queue.ts';
 import { Progress } from '../shared/progress.ts';
 import { KeepersChanged, type PooledSegments } from './pooled-segments.ts';
 import { findWeightSource } from './weight-files.ts';
-import { loadInTurn, type WindowParts, type Windows } from './windows.ts';
+import type { WindowParts, WindowRunner, Windows } from './windows.ts';
 
 interface StreamParts extends WindowParts {
   readonly partial: PartialFiles;
@@ -34,6 +37,11 @@ interface StreamParts extends WindowParts {
   readonly quarantine: Quarantine;
 }
 
+interface Sweep extends WindowRunner {
+  readonly purpose: SweepPurpose;
+  readonly proof: SegmentProof;
+}
+
 // An optional sweep may download this much of the source again.
 const LOST_SHARE_MAX = 0.1;
 
@@ -42,6 +50,7 @@ const ignore = (): void => undefined;
 export class StreamedSource implements Windows {
   readonly all: Windows['all'];
   readonly layers: Windows['layers'];
+  readonly overlap: Windows['overlap'];
   readonly deletesFiles = true;
   readonly sharesSweeps = true;
   isDownloading = false;
@@ -52,6 +61,7 @@ export class StreamedSource implements Windows {
   constructor(parts: StreamParts) {
     this.all = parts.all;
     this.layers = parts.layers;
+    this.overlap = parts.overlap;
     this.#parts = parts;
     const [source, store] = [findWeightSource(parts.source), parts.pool ?? parts.partial];
     this.#store = store;
@@ -60,12 +70,16 @@ export class StreamedSource implements Windows {
     );
   }
 
-  async *fetch(wanted: readonly LayerWindow[], purpose: SweepPurpose): AsyncGenerator<LayerWindow> {
+  async fetch(
+    wanted: readonly LayerWindow[],
+    purpose: SweepPurpose,
+    runner: WindowRunner,
+  ): Promise<void> {
     await this.#parts.start?.();
     const proof = await this.#openProof();
     this.isDownloading = true;
     try {
-      yield* this.#sweep(wanted, purpose, proof);
+      await this.#sweep(wanted, { ...runner, purpose, proof });
     } catch (error) {
       // No window is running any more, so nothing has these bytes mapped.
       if (error instanceof WrongSegment) {
@@ -87,7 +101,8 @@ export class StreamedSource implements Windows {
 
   /** A sweep without windows only finishes the hashes. */
   async verify(): Promise<void> {
-    if (this.#parts.quarantine.isPending) await this.fetch([], 'search').next();
+    if (this.#parts.quarantine.isPending)
+      await this.fetch([], 'search', { runningMax: 1, run: async () => undefined });
   }
 
   async drop(): Promise<void> {
@@ -95,29 +110,30 @@ export class StreamedSource implements Windows {
     for (const segment of await partial.listSegments()) await partial.deleteSegment(segment);
   }
 
-  async *#sweep(wanted: readonly LayerWindow[], purpose: SweepPurpose, proof: SegmentProof) {
+  async #sweep(wanted: readonly LayerWindow[], sweep: Sweep): Promise<void> {
     const { clock, report } = this.#parts;
     const sizeOf = (some: readonly LayerWindow[]) =>
       totalBytes(some.flatMap(({ ranges }) => ranges));
     const progress = new Progress(clock, report);
     progress.begin('stream', sizeOf(this.all));
     progress.addEarlier(sizeOf(this.all) - sizeOf(wanted));
-    for (let done = 0; ; ) {
+    let done = 0;
+    const run: WindowRunner['run'] = async (window, earlier) => {
+      await sweep.run(window, earlier);
+      progress.add(sizeOf([window]));
+      done++;
+    };
+    for (;;) {
       try {
-        for await (const window of this.#followPlan(wanted.slice(done), purpose, proof)) {
-          yield window;
-          progress.add(sizeOf([window]));
-          done++;
-        }
-        return;
+        return await this.#followPlan(wanted.slice(done), { ...sweep, run });
       } catch (error) {
         if (!(error instanceof KeepersChanged)) throw error;
       }
     }
   }
 
-  /** @throws KeepersChanged between two windows */
-  async *#followPlan(wanted: readonly LayerWindow[], purpose: SweepPurpose, proof: SegmentProof) {
+  /** @throws KeepersChanged once the running windows have ended */
+  async #followPlan(wanted: readonly LayerWindow[], { purpose, proof, ...runner }: Sweep) {
     const { segments, pool, prefetches, quarantine, drain } = this.#parts;
     const lastUses = new Map(
       wanted.flatMap(({ ranges }, at) => ranges.map(({ file }) => [file, at])),
@@ -126,22 +142,30 @@ export class StreamedSource implements Windows {
     const whole = await this.#verifyWholeFiles([...lastUses.keys()], proof);
     const { steps, ending } = await this.#plan(wanted, purpose, proof, whole);
     const isVerified: boolean[] = [];
-    const load = async (index: number, signal: AbortSignal): Promise<void> => {
-      pool?.checkKeepers();
-      await this.#transfer(steps[index] ?? [], proof, signal);
-      isVerified[index] = proof.unverified.length === 0;
+    const transfers = new TransferQueue(proof, this.#store);
+    // Only a download that takes the space of earlier windows has to wait for them.
+    const deletes = steps.flat().some(({ kind }) => kind === 'delete');
+    const turns: Turns<LayerWindow> = {
+      runningMax: runner.runningMax,
+      loadedMax: prefetches ? (deletes ? 2 : wanted.length) : 1,
+      load: async (_, signal, index) => {
+        await transfers.add(steps[index] ?? [], signal);
+        isVerified[index] = proof.unverified.length === 0;
+      },
+      begin: async (index) => {
+        pool?.checkKeepers();
+        await (isVerified[index] ? quarantine.release() : quarantine.hold());
+      },
+      run: async (window, earlier, index) => {
+        // The earlier window may still be using its copies, if this one has failed.
+        await allEnded([earlier, runner.run(window, earlier)]).finally(() =>
+          pool?.reader.dropCopies(),
+        );
+        for (const [file, lastUse] of lastUses) if (lastUse === index) await this.#evict(file);
+      },
     };
-    for await (const { window, index } of loadInTurn(wanted, load, prefetches, drain)) {
-      pool?.checkKeepers();
-      await (isVerified[index] ? quarantine.release() : quarantine.hold());
-      try {
-        yield window;
-      } finally {
-        await pool?.reader.dropCopies();
-      }
-      for (const [file, lastUse] of lastUses) if (lastUse === index) await this.#evict(file);
-    }
-    await this.#transfer(ending, proof, drain);
+    await runInTurn(wanted, turns, drain);
+    await transfers.add(ending, drain);
     await quarantine.release();
   }
 
@@ -187,18 +211,6 @@ export class StreamedSource implements Windows {
       pooled,
       hashed: proof.hashed,
     });
-  }
-
-  async #transfer(transfers: readonly Transfer[], proof: SegmentProof, signal: AbortSignal) {
-    for (const { kind, segments } of transfers) {
-      if (kind === 'download') await this.#store.fetchSegments(segments, signal);
-      for (const segment of segments) {
-        if (kind === 'hash') await proof.extend(segment, signal);
-        else if (kind === 'check') await proof.check(segment, signal);
-        else if (kind === 'delete') await proof.delete(segment);
-      }
-    }
-    await proof.save();
   }
 
   /** Frees what an earlier command has downloaded into the file itself. */

@@ -7,6 +7,7 @@
  */
 
 import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
+import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import { gramOf } from '../../core/importance/gram.ts';
 import type { Importance } from '../../core/importance/importance.ts';
@@ -41,6 +42,8 @@ export interface BlocksRequest {
   /** These two have the order of `outputs`. An assembler is replaced when its output moves. */
   readonly mapped: readonly MappedOutput[];
   readonly assemblers: readonly OutputAssembler[];
+  /** For drafts: the seed of each, and the workers that keep their blocks for the score. */
+  readonly kept?: { readonly seeds: readonly Uint8Array[]; readonly on: ReadonlySet<PeerId> };
   readonly coordination: RunCoordination;
   readonly homes: Homes;
   readonly drain: AbortSignal;
@@ -52,9 +55,6 @@ export interface WindowPlan extends Pick<WindowImatrix, 'moments'> {
   /** The index of each of the plan's outputs among all outputs. */
   readonly lacking: readonly number[];
 }
-
-/** The machines that quantize a window. */
-export type BlockMakers = 'local' | 'all';
 
 export const blocksLost = {
   code: 'QD-6007',
@@ -110,24 +110,30 @@ export class WindowBlocks implements WindowTask {
     return load;
   }
 
-  async run(window: LayerWindow): Promise<void> {
-    await this.make(await this.plan(window), 'all');
+  async run(window: LayerWindow, homes: Homes): Promise<void> {
+    const planned = await this.plan(window);
+    await homes.earlierWindow;
+    await this.make(planned, homes);
   }
 
   /** One window at a time can be made, but the next may be planned meanwhile. */
-  async make(planned: WindowPlan, machines: BlockMakers): Promise<void> {
-    const { plan, moments } = planned;
-    const { source, coordination, homes, drain } = this.#request;
-    const { kernels, clock, repeats, onNotice } = coordination;
-    const cluster = machines === 'all' ? coordination.cluster : undefined;
+  async make(planned: WindowPlan, homes: Homes): Promise<void> {
+    const { plan, moments, lacking } = planned;
+    const { source, coordination, kept, drain } = this.#request;
+    const { kernels, clock, cluster, repeats, onNotice } = coordination;
     this.#openParts(planned);
     if (this.#failure !== undefined) throw this.#failure.error;
     const ids = plan.outputs.map(({ id }) => id);
     const run = homes.open(runId(this.#request.tensors.sha256, ['step', ...ids]));
     homes.settle('quantize', false);
+    const outputs = plan.outputs.map((part, at) => ({
+      ...part,
+      draft: kept?.seeds[lacking[at] ?? 0],
+    }));
     const coordinator = new Coordinator({
       ...coordination,
-      plan,
+      plan: { ...plan, outputs },
+      keepers: kept?.on,
       source,
       moments,
       assemblers: [...this.#current.values()],

@@ -1,9 +1,22 @@
-/** Takes a calibration, the blocks of the outputs and the passes of later stages through the windows together. */
+/**
+ * Takes a calibration, the blocks of the outputs and the passes of later stages through the windows together.
+ *
+ * A single machine quantizes one window behind its calibration, so that the cores have work while that stores and reads:
+ *
+ *   calibration:  compute 1 │ store 1, read 2 │ compute 2 │ store 2, read 3 │ compute 3
+ *   blocks:                 │ window 0             │      │ window 1             │
+ */
 
 import type { Measured, Reused } from '../measure/measure.ts';
-import { BlocksQueue } from './blocks-queue.ts';
-import type { BadChunks, Calibrator } from './calibrator.ts';
-import { type SweepContext, sweep, type WindowTask } from './sweep.ts';
+import { BadChunks, type Calibrator } from './calibrator.ts';
+import {
+  endWindow,
+  type OpenWindow,
+  runTask,
+  type SweepContext,
+  sweep,
+  type WindowTask,
+} from './sweep.ts';
 import type { WindowBlocks } from './window-blocks.ts';
 import type { OpenCalibration } from './windowed-calibrator.ts';
 import { verifyWeights } from './windows.ts';
@@ -15,6 +28,9 @@ interface WindowWork {
   readonly ahead: readonly WindowTask[];
 }
 
+// One is being quantized, one waits for that with its Gram matrices, and one is being calibrated.
+const STAGGERED_WINDOWS = 3;
+
 /** The loop of every run. @returns the reason if it has to restart */
 export async function runWindows(
   context: SweepContext,
@@ -22,29 +38,45 @@ export async function runWindows(
 ): Promise<BadChunks | undefined> {
   const firstRefined = context.windows.all.find((window) => blocks?.needsGram(window));
   const calibration = await calibrator?.createTask(firstRefined);
-  const tasks = [calibration, blocks, ...ahead].filter((task) => task !== undefined);
-  const queue = blocks && new BlocksQueue(blocks);
-  try {
-    for await (const { window, due } of sweep(context, tasks)) {
-      const calibrating = calibration && due.includes(calibration) ? calibration : undefined;
-      const bad = await calibrating?.run(window);
-      if (bad !== undefined) return bad;
-      const refining = await queue?.advance();
-      await calibrating?.store(window, refining);
-      if (blocks && due.includes(blocks)) queue?.add(window);
-      if (!quantizesInBackground(context)) await queue?.finish();
-      for (const task of ahead.filter((each) => due.includes(each))) await task.run(window);
-    }
-    await queue?.finish();
-    return undefined;
-  } finally {
-    await queue?.settle();
-  }
-}
+  const tasks = [calibration?.compute, calibration?.store, ...ahead, blocks].filter(
+    (task) => task !== undefined,
+  );
+  const isStaggered = blocks !== undefined && context.windows.overlap === 'blocks';
+  let passes = Promise.resolve();
+  let computing: Promise<void> | undefined;
+  let last: OpenWindow | undefined;
 
-/** A worker that has joined since the start can only help before a window's homes end. */
-function quantizesInBackground({ windows, homes }: SweepContext): boolean {
-  return windows.overlaps === true && !homes.hasWorkers;
+  const runPasses = async (open: OpenWindow, previous: OpenWindow | undefined): Promise<void> => {
+    for (const task of open.due.filter((each) => each !== blocks)) {
+      // The disk has space for the Gram matrices of two windows.
+      if (task === calibration?.store) await previous?.earlier;
+      const running = runTask(task, open);
+      if (task === calibration?.compute) computing = running;
+      await running;
+    }
+  };
+
+  const runWindow = async (open: OpenWindow): Promise<void> => {
+    const { window, homes, due, earlier } = open;
+    const previous = last;
+    last = open;
+    passes = isStaggered ? passes.then(() => runPasses(open, previous)) : runPasses(open, previous);
+    await passes;
+    const planned = blocks && due.includes(blocks) ? await blocks.plan(window) : undefined;
+    await earlier;
+    if (isStaggered) await Promise.allSettled([computing]);
+    if (planned) await blocks?.make(planned, homes);
+    await endWindow(open);
+    await calibration?.dropGram?.(window);
+  };
+
+  try {
+    await sweep(context, tasks, runWindow, isStaggered ? STAGGERED_WINDOWS : undefined);
+    return undefined;
+  } catch (error) {
+    if (error instanceof BadChunks) return error;
+    throw error;
+  }
 }
 
 export async function calibrate(

@@ -17,6 +17,7 @@ import { addsInPlace, pagedSumsBytes } from '../../core/run/disk-use.ts';
 import { ALL_LAYERS, type LayerWindow } from '../../core/run/windows.ts';
 import { assert } from '../../util/assert.ts';
 import { mapConcurrently } from '../../util/concurrently.ts';
+import { Mutex } from '../../util/mutex.ts';
 import { once } from '../../util/once.ts';
 import {
   dropChecked,
@@ -33,6 +34,7 @@ import {
   gramId,
   gramStoreOf,
 } from '../measure/gram-store.ts';
+import type { Homes } from '../measure/homes.ts';
 import {
   addVisits,
   type Measured,
@@ -44,18 +46,19 @@ import {
 } from '../measure/measure.ts';
 import { measureFaults } from '../measure/measure-faults.ts';
 import { PagedSums } from '../measure/paged-sums.ts';
+import type { Measuring } from '../measure/prepare-measure.ts';
 import { addSums } from '../shared/add-sums.ts';
 import { addShares } from '../shared/machines.ts';
+import { RemoteGram } from '../shared/remote-gram.ts';
 import {
   type BadChunks,
   type CalibrationTask,
   type Calibrator,
-  catchBadChunks,
   prepareLocalPass,
   WholeCalibrator,
 } from './calibrator.ts';
 import { CheckedFiles, REMOVALS_AT_A_TIME } from './checked-files.ts';
-import type { SweepContext } from './sweep.ts';
+import type { SweepContext, WindowTask } from './sweep.ts';
 import { WindowedPass } from './windowed-pass.ts';
 import { isSingle, type Windows } from './windows.ts';
 
@@ -91,6 +94,8 @@ export class WindowedCalibrator implements Calibrator {
   readonly #layers: CheckedFiles;
   readonly #gramFolder: string;
   readonly #paged: PagedSums | undefined;
+  /** Set if the Gram matrices of a window stay at their homes. */
+  readonly #remote: RemoteGram | undefined;
   readonly #results: Pick<PassResult, 'shares' | 'stateBytes'>[] = [];
   #leftOut: readonly number[] = [];
   /** Whether a run with `--keep-moments` has left the Gram matrices of all layers. */
@@ -109,6 +114,9 @@ export class WindowedCalibrator implements Calibrator {
     this.#paged = isInPlace
       ? new PagedSums(model, bytes, pageOut, opened.ports.kernels)
       : undefined;
+    const { provenance } = opened.context.homes;
+    const staysAtHomes = windows.overlap === 'all' && opened.request.keepsGramAtHomes;
+    this.#remote = staysAtHomes ? new RemoteGram({ ...opened.ports, provenance }) : undefined;
   }
 
   static async open(opened: OpenedMeasurement, windows: Windows) {
@@ -128,7 +136,7 @@ export class WindowedCalibrator implements Calibrator {
   }
 
   get isFinished(): boolean {
-    return this.#layers.has(`gram/${this.#statistics.length - 1}`);
+    return this.#listLayers(ALL_LAYERS).every((layer) => this.#layers.has(`gram/${layer}`));
   }
 
   /** Unless `--keep-moments` has kept the Gram matrices, the cache has only their digests. */
@@ -150,40 +158,55 @@ export class WindowedCalibrator implements Calibrator {
 
   async createTask(refined?: LayerWindow): Promise<CalibrationTask> {
     const windowed = await this.#openPass();
-    const { boundary, tokens } = windowed;
+    const { boundary, tokens, pass } = windowed;
     const isLost = boundary > 0 && !this.#layers.has(`gram/${boundary - 1}`);
     if (isLost || !(await this.#hasGram({ from: refined?.from ?? boundary, to: boundary })))
       await windowed.drop();
+    let storedTo = windowed.boundary;
+    await this.#dropGramExcept({ from: refined?.from ?? storedTo, to: storedTo });
+    await pass.store.dropAtHomes();
     this.#opened.context.homes.provenance.noteResult(() => this.#discard());
     const beginProgress = once(async () => windowed.beginProgress());
-    let ran: PassResult | undefined;
-    const run = async (window: LayerWindow): Promise<undefined> => {
-      await beginProgress();
-      if (!this.#windows.overlaps) await this.#dropGramExcept(undefined);
-      this.#paged?.start(window.from);
-      ran = await windowed.run(window);
-    };
-    const store: CalibrationTask['store'] = async (window, refining) => {
-      assert(ran !== undefined, 'the window has run');
-      const { shares, stateBytes, sumsOf } = ran;
-      ran = undefined;
-      this.#results.push({ shares, stateBytes });
-      await this.#dropGramExcept(refining);
-      for (const layer of this.#listLayers(window)) await this.#keep(layer, await sumsOf(layer));
-      await windowed.advance(window);
-      await windowed.pass.store.clear();
-      for (const layer of this.#listLayers(window)) {
-        const earlier = this.#visitBefore(layer);
-        if (earlier !== undefined) await this.#layers.remove(`total/${earlier}`);
-      }
-    };
-    return {
+    const results = new Map<LayerWindow, PassResult>();
+    // Deleting Gram matrices must not meet those that another window has written, but not yet listed.
+    const gramFolder = new Mutex();
+    const compute: WindowTask = {
       tokens,
       readsSource: true,
       needs: (window) => windowed.needs(window),
-      run: (window) => run(window).catch(catchBadChunks),
-      store,
+      run: async (window, homes) => {
+        await beginProgress();
+        this.#paged?.start(window.from);
+        results.set(window, await windowed.run(window, homes));
+      },
     };
+    const store: WindowTask = {
+      ...compute,
+      tokens: 0,
+      run: async (window, homes) => {
+        const result = results.get(window);
+        assert(result !== undefined, 'the window has run');
+        results.delete(window);
+        // A looped layer adds to the total of its earlier visits.
+        if (this.#listEarlierVisits(window).length > 0) await homes.earlierWindow;
+        await gramFolder.run(async () => {
+          await this.#keepWindow(window, homes, pass, result);
+          storedTo = Math.max(storedTo, window.to);
+        });
+      },
+      commit: async (window) => {
+        await windowed.advance(window);
+        for (const visit of this.#listEarlierVisits(window))
+          await this.#layers.remove(`total/${visit}`);
+      },
+    };
+    const dropGram = async (window: LayerWindow): Promise<void> => {
+      this.#remote?.forget(await this.#readGramEntries(window));
+      // Those of the last window can still repair a damaged block.
+      if (window.to < pass.model.layers.length)
+        await gramFolder.run(() => this.#dropGramExcept({ from: window.to, to: storedTo }));
+    };
+    return { compute, store, dropGram };
   }
 
   async restart({ chunks, message }: BadChunks): Promise<void> {
@@ -256,6 +279,10 @@ export class WindowedCalibrator implements Calibrator {
     return visitsOf(this.#opened.prepared.model.layers, layer).findLast((visit) => visit < layer);
   }
 
+  #listEarlierVisits(window: LayerWindow): number[] {
+    return this.#listLayers(window).flatMap((layer) => this.#visitBefore(layer) ?? []);
+  }
+
   async #openPass(): Promise<WindowedPass> {
     const { ports, context, name } = this.#opened;
     const leftOut = this.#leftOut;
@@ -266,10 +293,27 @@ export class WindowedCalibrator implements Calibrator {
     const pass = await prepareLocalPass(this.#opened, prepared);
     const paged = this.#paged;
     const own = paged ? { ...ports, network: undefined } : ports;
-    return await WindowedPass.open({ ...pass, paged, leftOut }, this.#windows.all, own, context);
+    const keepsGramAtHomes = this.#remote !== undefined;
+    return await WindowedPass.open(
+      { ...pass, paged, leftOut, keepsGramAtHomes },
+      this.#windows.all,
+      own,
+      context,
+    );
   }
 
-  async #keep(layer: number, bytes: Uint8Array): Promise<void> {
+  async #keepWindow(window: LayerWindow, homes: Homes, pass: Measuring, result: PassResult) {
+    const { shares, stateBytes, sumsOf } = result;
+    this.#results.push({ shares, stateBytes });
+    const atHomes = await pass.store.listAtHomes(window);
+    this.#remote?.add(atHomes.values(), homes.open(pass.run));
+    for (const layer of this.#listLayers(window))
+      await this.#keep(layer, await sumsOf(layer), atHomes.get(layer)?.entries);
+    await pass.store.clear(window);
+  }
+
+  /** @param atHome the layer's Gram matrices, if its home has finished them */
+  async #keep(layer: number, bytes: Uint8Array, atHome?: readonly LockedGram[]): Promise<void> {
     const { ports, context } = this.#opened;
     const { model } = this.#opened.prepared;
     const statistics = model.statistics[layer] ?? [];
@@ -277,7 +321,8 @@ export class WindowedCalibrator implements Calibrator {
     const total = earlier === undefined ? bytes : await this.#layers.read(`total/${earlier}`);
     if (earlier !== undefined) await addSums(statistics, total, bytes, ports.kernels);
     const writer = new GramWriter(this.#gramFolder, ports, context.drain);
-    if (isLastVisit(model.layers, layer)) await writer.add({ statistics, bytes: total });
+    if (atHome !== undefined) writer.expect(layer, atHome);
+    if (isLastVisit(model.layers, layer)) await writer.add({ statistics, bytes: total }, layer);
     else await this.#layers.write(`total/${layer}`, total);
     await this.#layers.write(`sums/${layer}`, bytes.subarray(0, gramOffset(statistics)));
     await this.#layers.writeJson(`gram/${layer}`, writer.entries);
@@ -301,9 +346,9 @@ export class WindowedCalibrator implements Calibrator {
     return (await this.#listGramFiles(layers)).every((name) => stored.has(name));
   }
 
-  async #dropGramExcept(window: LayerWindow | undefined): Promise<void> {
+  async #dropGramExcept(layers: LayerRange): Promise<void> {
     const folder = await this.#opened.ports.measurements.open(this.#gramFolder);
-    const kept = new Set(window && (await this.#listGramFiles(window)));
+    const kept = new Set(await this.#listGramFiles(layers));
     const others = (await folder.list()).filter((name) => !kept.has(name));
     await mapConcurrently(others, REMOVALS_AT_A_TIME, (name) => folder.remove(name));
   }
@@ -312,6 +357,6 @@ export class WindowedCalibrator implements Calibrator {
     const { request, ports } = this.#opened;
     if (!request.calibration.moments) return undefined;
     const files = await ports.measurements.open(this.#gramFolder);
-    return gramStoreOf(this.#gramFolder, files, entries, ports);
+    return gramStoreOf(this.#gramFolder, files, entries, ports, this.#remote);
   }
 }

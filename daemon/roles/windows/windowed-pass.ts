@@ -10,6 +10,8 @@ import type { Report } from '../../../proto/events/events.ts';
 import { GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import { ALL_LAYERS, type LayerWindow } from '../../core/run/windows.ts';
+import { Waiters } from '../../util/waiters.ts';
+import type { Homes } from '../measure/homes.ts';
 import { type PassResult, runPass } from '../measure/measure.ts';
 import type {
   MeasureContext,
@@ -24,6 +26,9 @@ const BOUNDARY = 'boundary';
 export class WindowedPass {
   readonly pass: Measuring;
   readonly #activations: CheckedFiles;
+  readonly #windows: readonly LayerWindow[];
+  /** A window waits here for the chunks that are still in the one before it. */
+  readonly #arrivals = new Waiters();
   readonly #ports: MeasurePorts;
   readonly #context: MeasureContext;
   /** All chunks have passed the layers before it. */
@@ -32,11 +37,13 @@ export class WindowedPass {
   private constructor(
     pass: Measuring,
     activations: CheckedFiles,
+    windows: readonly LayerWindow[],
     ports: MeasurePorts,
     context: MeasureContext,
   ) {
     this.pass = pass;
     this.#activations = activations;
+    this.#windows = windows;
     this.#ports = ports;
     this.#context = context;
   }
@@ -49,7 +56,13 @@ export class WindowedPass {
     context: MeasureContext,
   ): Promise<WindowedPass> {
     const folder = ['activations', pass.id, ...(pass.leftOut ?? [])];
-    const opened = new WindowedPass(pass, await CheckedFiles.open(folder, ports), ports, context);
+    const opened = new WindowedPass(
+      pass,
+      await CheckedFiles.open(folder, ports),
+      windows,
+      ports,
+      context,
+    );
     opened.boundary = await opened.#activations.readJson(BOUNDARY, 0);
     const canResume =
       opened.isFinished || windows.some((each) => opened.#startOf(each) === opened.boundary);
@@ -79,8 +92,8 @@ export class WindowedPass {
   }
 
   /** Its results are in the pass's store. They count once `advance` has been called. */
-  async run(layers: LayerWindow): Promise<PassResult> {
-    const window = this.#passWindow(layers);
+  async run(layers: LayerWindow, homes: Homes): Promise<PassResult> {
+    const window = this.#passWindow(layers, homes);
     const { sha256, quarantine } = this.#ports;
     const { variants } = this.pass;
     // Machines store checkpoints under this id, and no other download may resume from them.
@@ -91,10 +104,10 @@ export class WindowedPass {
     this.#context.homes.provenance.noteResult(() => this.drop());
     // A table of the machines for each window would hide all else.
     const report: Report = (event) => event.type === 'layers' || this.#context.report(event);
-    const context = { ...this.#context, report, resumes: false };
+    const context = { ...this.#context, homes, report, resumes: false };
     const result = await runPass({ ...this.pass, run, window }, this.#ports, context);
     await this.#ports.store.drop(run);
-    for (const variant of variants) await variant.release?.();
+    for (const variant of variants) await variant.release?.(layers);
     return result;
   }
 
@@ -103,7 +116,12 @@ export class WindowedPass {
     const to = this.#endOf(window);
     await this.#activations.writeJson(BOUNDARY, to);
     this.boundary = to;
-    const states = chunkNumbers(this.pass).map((chunk) => `${to}/${chunk}`);
+    // The next window may be writing its own.
+    const next = this.#windows.filter(({ from }) => from === to).map((each) => this.#endOf(each));
+    const chunks = chunkNumbers(this.pass);
+    const states = [to, ...next].flatMap((boundary) =>
+      chunks.map((chunk) => `${boundary}/${chunk}`),
+    );
     await this.#activations.keepOnly([BOUNDARY, ...states]);
   }
 
@@ -121,15 +139,25 @@ export class WindowedPass {
     return Math.min(to, this.pass.model.layers.length);
   }
 
-  #passWindow(window: LayerWindow): PassWindow | undefined {
+  #passWindow(window: LayerWindow, { earlierWindow }: Homes): PassWindow | undefined {
     const [from, to] = [this.#startOf(window), this.#endOf(window)];
     if (from === 0 && to === this.pass.model.layers.length) return undefined;
     const activations = this.#activations;
     return {
       from,
       to,
+      awaitInput: async (chunk) => {
+        const key = `${from}/${chunk}`;
+        if (earlierWindow && !activations.has(key))
+          await Promise.race([this.#arrivals.wait(key), earlierWindow]);
+      },
       readInput: (chunk, into) => activations.read(`${from}/${chunk}`, into),
-      writeOutput: (chunk, state) => activations.write(`${to}/${chunk}`, state),
+      writeOutput: async (chunk, state) => {
+        const key = `${to}/${chunk}`;
+        // The next window may be reading an earlier copy, which has the same bytes.
+        if (!activations.has(key)) await activations.write(key, state);
+        this.#arrivals.wake(key);
+      },
       hasOutput: (chunk) => activations.has(`${to}/${chunk}`),
     };
   }

@@ -7,10 +7,18 @@
 import type { Report } from '../../../proto/events/events.ts';
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import type { PassSpec } from '../../core/run/passes.ts';
+import type { WindowOverlap } from '../../core/run/strategy.ts';
 import type { SweepPurpose } from '../../core/run/stream-plan.ts';
 import { ALL_LAYERS, type LayerWindow } from '../../core/run/windows.ts';
 import type { RunWork } from '../../core/schedule/homes.ts';
 import type { Clock, Source } from '../../ports/index.ts';
+import { runInTurn } from '../../util/run-in-turn.ts';
+
+export interface WindowRunner {
+  readonly runningMax: number;
+  /** @param earlier resolves when the windows before it have ended */
+  run(window: LayerWindow, earlier: Promise<void>): Promise<void>;
+}
 
 export interface Windows {
   readonly all: readonly LayerWindow[];
@@ -20,17 +28,13 @@ export interface Windows {
   readonly deletesFiles: boolean;
   /** Whether passes share their sweeps, because each one reads the whole source again. */
   readonly sharesSweeps: boolean;
-  /** Whether there are threads, memory and disk space to work on two windows at once. */
-  readonly overlaps?: boolean;
+  readonly overlap?: WindowOverlap | undefined;
   /** Whether a download has the progress bar now. */
   readonly isDownloading: boolean;
   /** The windows that can run while a source that stays is downloaded. Their `fetch` ends with the download. */
   readonly early?: Windows | undefined;
-  /** Yields each window when its weights can be read. They are verified by the time the iteration ends. */
-  fetch(
-    wanted: readonly LayerWindow[],
-    purpose: SweepPurpose,
-  ): AsyncIterable<LayerWindow> | Iterable<LayerWindow>;
+  /** Runs each window when its weights can be read. They are verified by the time it resolves. */
+  fetch(wanted: readonly LayerWindow[], purpose: SweepPurpose, runner: WindowRunner): Promise<void>;
   /** Verifies the weights that an interrupted sweep has used, and downloads what that takes. */
   verify?(): Promise<void>;
   /** Whether workers have lost so much of the source that another sweep would be a large download. */
@@ -40,7 +44,7 @@ export interface Windows {
 }
 
 /** The inputs of every implementation of `Windows`. */
-export interface WindowParts extends Pick<Windows, 'all' | 'layers'> {
+export interface WindowParts extends Pick<Windows, 'all' | 'layers' | 'overlap'> {
   readonly source: Source;
   /** The files of the source that the run needs. */
   readonly files: readonly SourceFile[];
@@ -58,7 +62,7 @@ export const singleWindow: Windows = {
   deletesFiles: false,
   sharesSweeps: false,
   isDownloading: false,
-  fetch: (wanted) => wanted,
+  fetch: (wanted, _, runner) => runInTurn(wanted, { ...runner, loadedMax: runner.runningMax }),
 };
 
 export function describeLayers(pass: PassSpec | undefined): Windows['layers'] {
@@ -73,31 +77,4 @@ export function isSingle({ all }: Windows): boolean {
 /** Call it before the results of a sweep are cached or named. */
 export async function verifyWeights(windows: Windows): Promise<void> {
   await (windows.early ?? windows).verify?.();
-}
-
-/**
- * Yields each window when `load` has finished for it.
- * @param prefetches whether the next window loads meanwhile; its error waits until that window is due
- */
-export async function* loadInTurn(
-  windows: readonly LayerWindow[],
-  load: (index: number, signal: AbortSignal) => Promise<void>,
-  prefetches: boolean,
-  drain: AbortSignal,
-): AsyncGenerator<{ readonly window: LayerWindow; readonly index: number }> {
-  const stop = new AbortController();
-  const signal = AbortSignal.any([drain, stop.signal]);
-  let ahead: Promise<void> | undefined;
-  try {
-    for (const [index, window] of windows.entries()) {
-      drain.throwIfAborted();
-      await (ahead ?? load(index, signal));
-      ahead = prefetches && index + 1 < windows.length ? load(index + 1, signal) : undefined;
-      ahead?.catch(() => undefined);
-      yield { window, index };
-    }
-  } finally {
-    stop.abort();
-    await ahead?.catch(() => undefined);
-  }
 }

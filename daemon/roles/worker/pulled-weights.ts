@@ -65,10 +65,11 @@ export class PulledWeights {
   }
 
   #find(layer: number, piece: LayerPiece): WeightPiece[] | undefined {
-    const { home, scored, store, sha256 } = this.#parts;
+    const { home, keptWeights, scored, store, sha256 } = this.#parts;
     const output = scored.get(piece.file);
-    const blocks = output === undefined ? undefined : home.blocksOf(output, piece);
-    if (blocks !== undefined) return blocks;
+    const blocks =
+      output && (home.blocksOf(output, piece) ?? keptWeights?.home.blocksOf(output, piece));
+    if (blocks) return blocks;
     const [{ run, checked }, key] = [this.#folderOf(layer, piece), fragmentKey(sha256, piece)];
     if (!checked.has(key)) return undefined;
     return [mapStored(store, { run, key }, piece.rows)];

@@ -119,7 +119,8 @@ async function computeTask(
   const all = [...task.extents.keys()];
   const { extents, release } = await ports.runner.compute(filled, all, { read }, signal);
   const made = extents.map((each) => ({ ...each, unit: task.extents[each.extent]?.unit ?? '' }));
-  await run.home.keep(leased, new Map(made.map(({ unit, bytes }) => [unit, bytes])));
+  const home = leased.keep?.outlastsWindow ? run.keptWeights?.home : run.home;
+  await home?.keep(leased, new Map(made.map(({ unit, bytes }) => [unit, bytes])));
   run.sourceBytes += task.group.sourceBytes;
   return { made, used, release };
 }

@@ -75,9 +75,7 @@ export async function openWindows(run: StrategyInputs): Promise<RunWindows> {
 function openStored(run: ChosenRun): OpenedSource {
   const { spec, source, strategy, conditions, ports } = run;
   const isSingle = strategy.windowLayers === undefined;
-  const windows = isSingle
-    ? singleWindow
-    : { ...storedWindows(describeWindows(run), strategy), overlaps: strategy.overlaps.windows };
+  const windows = isSingle ? singleWindow : storedWindows(describeWindows(run), strategy);
   // Cutting the largest models takes seconds, which a plan can save.
   const isPlan = spec.request.kind === 'quantize' && spec.request.dryRun;
   if (!strategy.overlaps.download || source.remote === undefined || isPlan)
@@ -132,6 +130,7 @@ function describeWindows(run: ChosenRun): WindowParts {
   const { spec, source, described, strategy, strategyRecord, ports, report, drain } = run;
   return {
     all: strategy.windows,
+    overlap: strategy.overlaps.windows,
     layers: describeLayers(longestPass(spec)),
     source,
     files: wantedFiles(modelRead(described), described.files),

@@ -40,9 +40,10 @@ export function estimatePeakMemory(run: MemoryInputs, { tasks }: Plan): number {
   // Paged sums are mapped, but their rounded copy is not.
   const rounded = calibration && pagesSums ? largestSums(calibration.model) : 0;
   const calibrating = passBytes(run, calibration, pagesSums) + rounded;
+  const beside = { none: 0, blocks: quantizing, all: Math.max(calibrating, quantizing) };
   const stages = [
     passBytes(run, search, true),
-    calibrating + (strategy.overlaps.windows ? quantizing : 0),
+    calibrating + beside[strategy.overlaps.windows],
     quantizing,
     spec.scoreChunks === undefined ? 0 : passBytes(run, score, true),
   ];
