@@ -186,6 +186,14 @@ const parts = [
     '--count',
     '200',
   ],
+  [
+    '200 simulated runs of --best with two windows at once',
+    'scripts/simulate.mjs',
+    '--best',
+    '--pipelined',
+    '--count',
+    '200',
+  ],
 ];
 
 const table = `${root}/build/soak-results.tsv`;

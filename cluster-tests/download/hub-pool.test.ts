@@ -47,6 +47,7 @@ const MIB = 1 << 20;
 const BLOCK = 4096;
 // The embedding; nothing else of the model is so large.
 const PIECE_MAX = MIB;
+const NORM_BYTES = 512;
 // The same kernels on all of them: each gets its share.
 const SLOW = { QUANTD_ISA: 'scalar' };
 const [OWN_TOKEN = '', ...WORKER_TOKENS] = MACHINE_TOKENS;
@@ -250,8 +251,8 @@ test.each(
   const source = SHARDS.reduce((sum, file) => sum + sizeOf(file), 0);
   const served = total(hub.served) - before;
   console.log(`the hub served ${served} bytes for a source of ${source}`);
-  // Besides the layers: the headers, and the embedding for the first and the last stage.
-  expect(served).toBeLessThanOrEqual(source + SHARDS.length * MIB + PIECE_MAX);
+  // Besides the layers: the headers, and the coordinator's copy of the head, which is the embedding and a norm.
+  expect(served).toBeLessThanOrEqual(source + SHARDS.length * MIB + PIECE_MAX + NORM_BYTES);
   for (const { data } of [desk, worker]) {
     await until(() => readdirSync(join(data, 'leaves')).length === 0);
   }

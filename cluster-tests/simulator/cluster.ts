@@ -456,6 +456,9 @@ export class Cluster {
         machine.disk.trouble.fullUntilMs = this.#world.nowMs + what.forMs;
         machine.fragments.fullUntilMs = this.#world.nowMs + what.forMs;
         break;
+      case 'deleted files':
+        for (const files of machine.fragments.runs.values()) files.clear();
+        break;
       case 'changed source':
         this.#sourceWriter.overwrite(what.forMs);
         break;

@@ -1,7 +1,7 @@
 /**
  * Main: runs seeds from the command line.
  *
- *   npm run simulate -- [--measure | --best] [--guests | --stream | --pooled] [--seed N] [--count N] [--from N]
+ *   npm run simulate -- [--measure | --best] [--guests | --stream | --pooled | --pipelined] [--seed N] [--count N] [--from N]
  *   npm run simulate -- --chances
  *
  * One seed is told event by event; of many only those that fail.
@@ -16,6 +16,7 @@ import {
   simulateBest,
   simulateGuests,
   simulateMeasure,
+  simulatePipelinedBest,
   simulatePooled,
   simulatePooledBest,
   simulateStream,
@@ -32,6 +33,7 @@ const { values } = parseArgs({
     measure: { type: 'boolean', default: false },
     best: { type: 'boolean', default: false },
     pooled: { type: 'boolean', default: false },
+    pipelined: { type: 'boolean', default: false },
     stream: { type: 'boolean', default: false },
     guests: { type: 'boolean', default: false },
     chances: { type: 'boolean', default: false },
@@ -50,7 +52,8 @@ const best = values.stream
 const guests = [{ owner: 'a' }, { owner: 'b' }, { owner: 'x', lies: 0.2 }, { owner: 'y', lies: 1 }];
 const withGuests = (seed: number, options = {}): Promise<Outcome> =>
   simulateGuests(seed, { ...options, guests, measures: values.measure });
-const trusted = values.best ? best : values.measure ? measure : quantize;
+const searching = values.pipelined ? simulatePipelinedBest : best;
+const trusted = values.best ? searching : values.measure ? measure : quantize;
 const play = values.guests ? withGuests : trusted;
 
 if (values.chances) {

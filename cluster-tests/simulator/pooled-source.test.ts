@@ -9,12 +9,19 @@
 import { expect, test } from 'vitest';
 import { expectEvents, findEventMs } from './expect-events.ts';
 import { calmCalibration, type MeasureScenario } from './scenario.ts';
-import { type Outcome, simulateBest, simulatePooledBest } from './simulate.ts';
+import {
+  type Outcome,
+  simulateBest,
+  simulatePipelinedBest,
+  simulatePooledBest,
+} from './simulate.ts';
 import { testSeeds } from './test-seeds.ts';
 
 const stream = { layers: 3, prefetches: true, isCaughtLate: false, workersKeep: 'own' } as const;
+const CHUNKS = 32;
 const calm: Partial<MeasureScenario> = {
   ...calmCalibration(2),
+  chunks: CHUNKS,
   best: 4,
   stream,
   hub: { flips: 0, hasNoWay: [] },
@@ -33,6 +40,13 @@ testSeeds(
   'npm run simulate -- --best --pooled --seed',
 );
 
+testSeeds(
+  'two windows at once give the results of a single machine despite random failures',
+  { from: 1, to: 3 },
+  simulatePipelinedBest,
+  'npm run simulate -- --best --pipelined --seed',
+);
+
 test('only the first sweep downloads, and the plain type is still scored', async () => {
   const outcome = await play(calm);
   expectEvents(outcome, [/worker\d downloads/, /begins a download/, /begins a download/]);
@@ -40,6 +54,45 @@ test('only the first sweep downloads, and the plain type is still scored', async
   const later = outcome.trace.slice(outcome.trace.indexOf(second ?? ''));
   expect(later.filter((line) => line.includes('downloads from the hub'))).toEqual([]);
   expect(outcome.best?.plainScores).toBeDefined();
+});
+
+test('a window is calibrated before the one before it is quantized', async () => {
+  const outcome = await play(calm);
+  expect(outcome.violation).toBeUndefined();
+  const calibratesLater = findEventMs(outcome, /"from":3,"to":4.*"keepsSums":true/);
+  expect(calibratesLater).toBeLessThan(findEventMs(outcome, /"kind":"lease".*"blk\.1\./));
+});
+
+test('Gram matrices and blocks stay at their homes, unless windows have to run one by one', async () => {
+  const sentBy = async (prefetches: boolean) => {
+    const { violation, account } = await play({ ...calm, stream: { ...stream, prefetches } });
+    expect(violation).toBeUndefined();
+    return account.sentBytes;
+  };
+  const [pipelined, serial] = [await sentBy(true), await sentBy(false)];
+  expect(pipelined.get('sums')).toBeLessThan((serial.get('sums') ?? 0) / 2);
+  expect(pipelined.get('source')).toBeLessThan((serial.get('source') ?? 0) / 10);
+});
+
+test('a home that is lost with its Gram matrices costs only the running windows', async () => {
+  const undisturbed = await play(troubled);
+  const atMs = findEventMs(undisturbed, /→ worker1 .*"kind":"lease".*"blk\.4\./);
+  const misfortunes = [{ atMs, machine: 1, what: { kind: 'kill', awayMs: 100_000 } }] as const;
+  const outcome = await play({ ...troubled, misfortunes });
+  expectEvents(outcome, [/worker1 is killed/, /has left with the Gram matrices/, /has done all/]);
+  // The first window has three of the seven layers, and has ended by then.
+  const repeated = outcome.passed - undisturbed.passed;
+  expect(repeated).toBeGreaterThan(0);
+  expect(repeated).toBeLessThanOrEqual(5 * CHUNKS);
+});
+
+test('weights that vanish from a home between sweeps cost one note, and no declined layer', async () => {
+  const atMs = findEventMs(await play(troubled), /"keepsSums":true/) - 100;
+  const misfortunes = [{ atMs, machine: 1, what: { kind: 'deleted files' } }] as const;
+  const outcome = await play({ ...troubled, misfortunes });
+  expectEvents(outcome, [/has done all/]);
+  const notes = outcome.trace.filter((line) => /worker1 (has lost|gets no layers)/.test(line));
+  expect(notes).toEqual([expect.stringContaining('has lost or damaged weights')]);
 });
 
 test('the search samples rows without fetching their whole fragments', async () => {

@@ -17,6 +17,8 @@ type Failure =
   | { readonly kind: 'stall'; readonly forMs: number }
   | { readonly kind: 'broken links'; readonly forMs: number }
   | { readonly kind: 'disconnect' }
+  /** Another program deletes all that a worker has stored. */
+  | { readonly kind: 'deleted files' }
   /** It gets another address: who was told the former one calls in vain. */
   | { readonly kind: 'move' }
   /** Ctrl-C at the coordinator. */
@@ -377,6 +379,7 @@ function generateFailure(rng: Rng, kind: Failure['kind']): Failure {
     case 'full disk':
       return { kind, forMs: rng.skewed(10, 60_000) };
     case 'disconnect':
+    case 'deleted files':
     case 'move':
     case 'interrupt':
       return { kind };

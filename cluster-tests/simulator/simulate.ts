@@ -167,6 +167,21 @@ export function simulatePooledBest(
   return simulateBest(seed, { ...options, scenario });
 }
 
+/** A pooled stream, or for odd seeds a stored source, whose cluster runs two windows at once. */
+export function simulatePipelinedBest(
+  seed: number,
+  options: SimulateOptions<MeasureScenario> = {},
+): ReturnType<typeof simulateMeasure> {
+  const layers = 2 + (seed % 3);
+  const workersKeep = seed % 8 === 0 ? 'all' : 'own';
+  const source: Partial<MeasureScenario> =
+    seed % 2 === 0
+      ? { stream: { layers, prefetches: true, isCaughtLate: false, workersKeep } }
+      : { stream: undefined, hub: undefined, storedWindowLayers: layers, sharesSweeps: true };
+  const scenario = { best: 4, ...source, ...options.scenario } as const;
+  return simulatePooledBest(seed, { ...options, scenario });
+}
+
 /** Quantizes in several windows; a third of the seeds have outputs on workers' disks. */
 export function simulateStream(
   seed: number,

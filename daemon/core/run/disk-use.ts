@@ -225,9 +225,17 @@ export function plainTypesBytes(spec: RunSpec, windows?: readonly LayerWindow[])
   return windows ? Math.max(...plainBytesByWindow(spec, windows)) : bytesOf(planPlainTypes(spec));
 }
 
-function planPlainTypes({ plainTypes, outputs, importance }: RunSpec): OutputPlan[] {
+// A strategy asks for them again with every size of windows that it tries.
+const plainPlans = new WeakMap<RunSpec, OutputPlan[]>();
+
+function planPlainTypes(spec: RunSpec): OutputPlan[] {
+  const { plainTypes, outputs, importance } = spec;
   if (importance === undefined) return [];
-  return [...plainTypes.values()].flatMap((plain) => outputs.planTrial(importance, plain));
+  const planned =
+    plainPlans.get(spec) ??
+    [...plainTypes.values()].flatMap((plain) => outputs.planTrial(importance, plain));
+  plainPlans.set(spec, planned);
+  return planned;
 }
 
 function plainBytesByWindow(spec: RunSpec, windows: readonly LayerWindow[]): number[] {

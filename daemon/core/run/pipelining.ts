@@ -6,7 +6,7 @@
  */
 
 import { bytesOf } from '../mix/targets.ts';
-import { mergeOverlapping, totalBytes } from './byte-ranges.ts';
+import { totalBytes } from './byte-ranges.ts';
 import type { HomePlan, RunConditions } from './conditions.ts';
 import { activationBytes, addsInPlace, calibrationBytes, plainTypesBytes } from './disk-use.ts';
 import { canPlanHomes, DISK_SHARE, layerBytes, listStages, workerDiskBytes } from './home-plan.ts';
@@ -37,7 +37,7 @@ export function canPipeline(
   const { spec, machines } = run;
   const { calibration } = spec.passes;
   if (plan === undefined || calibration === undefined) return false;
-  if (!areIndependent(windows.filter(({ from, to }) => from < to))) return false;
+  if (windows.filter(({ from, to }) => from < to).length < 2) return false;
   if (addsInPlace(calibration.model, windows, machines) || !hasMemoryToPipeline(run, plan))
     return false;
   const stages = listStages(plan, windows);
@@ -49,17 +49,6 @@ export function canPipeline(
     const hasSpace = workerDiskBytes(spec, plan, windows, peer) <= DISK_SHARE * spaceBytes;
     return isCached && (isLocal || hasSpace);
   });
-}
-
-/** A window deletes the blocks of its trials when it ends, so the next one must not read the same tensors. */
-function areIndependent(windows: readonly LayerWindow[]): boolean {
-  const pairs = windows
-    .slice(1)
-    .map((next, at) => [...(windows[at]?.ranges ?? []), ...next.ranges]);
-  return (
-    pairs.length > 0 &&
-    pairs.every((ranges) => totalBytes(mergeOverlapping(ranges)) === totalBytes(ranges))
-  );
 }
 
 /** The coordinator may have to take over any layer. Machines that are not connected now do not count. */

@@ -100,6 +100,14 @@ export function largestWindowBytes(windows: readonly LayerWindow[]): number {
   return windows.reduce((most, { ranges }) => Math.max(most, totalBytes(ranges)), 0);
 }
 
+/** Whether two consecutive windows read the same tensor, as with per-layer embeddings or looped layers. */
+export function shareTensors(windows: readonly LayerWindow[]): boolean {
+  return windows.slice(1).some((next, at) => {
+    const ranges = [...(windows[at]?.ranges ?? []), ...next.ranges];
+    return totalBytes(mergeOverlapping(ranges)) < totalBytes(ranges);
+  });
+}
+
 export function listTensorNames(weights: readonly Weight[]): string[] {
   return weights.flatMap(({ tensor, joined }) => (joined ? [tensor, joined] : tensor));
 }

@@ -23,7 +23,7 @@ import type { WindowedCalibrator } from '../windows/windowed-calibrator.ts';
 import type { Imatrix } from './imatrix/run-imatrix.ts';
 import { findForeign, type OpenOutputs, type OutputInputs, openOutputs } from './open-outputs.ts';
 import type { Run } from './open-run.ts';
-import type { OutputsPlan } from './plan-blocks.ts';
+import type { BlockPlan, OutputsPlan } from './plan-blocks.ts';
 
 type DraftInputs = OutputInputs & Pick<Run, 'digests' | 'strategy'>;
 
@@ -57,16 +57,13 @@ export async function openDrafts(
 }
 
 /** Tells the outputs of a plan which drafts they can take over. */
-export function withDrafts(
-  run: DraftInputs,
-  { plan, outputs }: OutputsPlan,
-  { draftId }: Imatrix,
-): OutputsPlan {
-  if (draftId === undefined) return { plan, outputs };
+export function withDrafts(run: DraftInputs, blocks: BlockPlan, { draftId }: Imatrix): BlockPlan {
+  if (draftId === undefined) return blocks;
+  const { plan, outputs } = blocks;
   const known = plan.outputs.map((output, at) => {
     return { ...output, draft: outputs[at] && draftSeed(run, draftId, outputs[at]) };
   });
-  return { outputs, plan: { ...plan, outputs: known } };
+  return { ...blocks, plan: { ...plan, outputs: known } };
 }
 
 /** An existing file gets no draft: it may turn out to be the output, once the imatrix is known. */

@@ -38,7 +38,7 @@ import { adviseGrid } from './advice/grid-advice.ts';
 import { adviseMatrix } from './advice/matrix-advice.ts';
 import { beginCalibration, noteLeftOutChunks, saveImatrix } from './calibrate.ts';
 import { keepEarlierResults } from './compat-version.ts';
-import { openDrafts } from './drafts.ts';
+import { openDrafts, withDrafts } from './drafts.ts';
 import { reportPlan } from './estimate.ts';
 import { forecast } from './forecast.ts';
 import type { Imatrix } from './imatrix/run-imatrix.ts';
@@ -52,7 +52,7 @@ import { recommend, reportReady, scoreOutputs } from './recommend.ts';
 import type { RunPorts } from './run-ports.ts';
 import { overlapsPasses, referenceTasks, runReference, runReferenceAlone } from './score-stage.ts';
 import { canSealFromSource, openFinalOutputs, type RunResult, seal } from './seal.ts';
-import { beginSearch, chooseTypes, fetchForSearch } from './search/search-mixes.ts';
+import { beginSearch, chooseTypes, fetchForSearch, leaveHeads } from './search/search-mixes.ts';
 import { beginShortPass } from './search/short-pass.ts';
 import { checkRequest, selectCommand } from './select-outputs.ts';
 import { readHeaders, withSession } from './session.ts';
@@ -135,7 +135,7 @@ async function quantize(
   { outputs, imatrix, calibrators }: Chosen,
   onPlanned: (() => Promise<void>) | undefined,
 ): Promise<RunResult> {
-  const blocks = await planBlocks(run, outputs, imatrix);
+  const blocks = withDrafts(run, await planBlocks(run, outputs, imatrix), imatrix);
   await onPlanned?.();
   const open = await openFinalOutputs(run, blocks, imatrix);
   try {
@@ -158,7 +158,7 @@ async function chooseThenCalibrate(run: Run, lookahead: Lookahead): Promise<Chos
   let joinReference = overlaps ? lookahead.start(runReference) : undefined;
   // The first sweep of a pipelined stream waits for the download, so its machines have time for more.
   const hasTime = windows.overlap === 'all' && windows.deletesFiles && probes.length > 0;
-  const ahead = [...probes, ...(hasTime ? await referenceTasks(run) : [])];
+  const ahead = leaveHeads(run, [...probes, ...(hasTime ? await referenceTasks(run) : [])]);
   const importance = await shortPass.estimateImportance(await calibrate(shortPass, ahead));
   const outputs = await chooseTypes(run, importance);
   const { calibrator, measured } = await (joinCalibration?.() ?? calibrateAll(run, outputs));

@@ -22,7 +22,6 @@ import { LOCAL_PEER } from '../shared/offers.ts';
 import type { Calibrator } from '../windows/calibrator.ts';
 import { deletedSource } from '../windows/window-blocks.ts';
 import { isSingle } from '../windows/windows.ts';
-import { withDrafts } from './drafts.ts';
 import type { Imatrix } from './imatrix/run-imatrix.ts';
 import { type OpenOutputs, type OutputInputs, openOutputs, openPool } from './open-outputs.ts';
 import type { Run } from './open-run.ts';
@@ -66,7 +65,7 @@ export async function openFinalOutputs(
   blocks: BlockPlan,
   imatrix: Imatrix,
 ): Promise<OpenOutputs> {
-  const open = await openOutputs(run, withDrafts(run, blocks, imatrix), overwrites(run, imatrix));
+  const open = await openOutputs(run, blocks, overwrites(run, imatrix));
   run.homes.provenance.noteOutputs();
   run.report(planEvent(run, blocks, open.earlierBytes));
   return open;

@@ -8,7 +8,7 @@ import { GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import type { Peaks } from '../../core/importance/overflow.ts';
 import { type LayerPiece, sourceBytesOf } from '../../core/plan/layer-source.ts';
-import { ALL_LAYERS } from '../../core/run/windows.ts';
+import { ALL_LAYERS, shareTensors } from '../../core/run/windows.ts';
 import { OF_SOURCE } from '../../core/score/passes.ts';
 import { decodePeaks } from '../../core/score/peaks.ts';
 import type { Source, WeightPiece } from '../../ports/index.ts';
@@ -123,7 +123,9 @@ async function buildAndRun(
       readsSource: true,
       run,
     }));
-    return await runTasks(context, [...building, { ...task, readsSource: false }]);
+    // A window deletes its blocks when it ends, while the next one might still need some of them.
+    const isSerial = shareTensors(windows.all);
+    return await runTasks({ ...context, isSerial }, [...building, { ...task, readsSource: false }]);
   }
   if (isListed({ ...pass, calibration: scoring.calibration })) return;
   const built = Promise.all([...builds].map((build) => build(ALL_LAYERS, context.homes)));

@@ -144,7 +144,10 @@ export class StreamedSource implements Windows {
     const isVerified: boolean[] = [];
     const transfers = new TransferQueue(proof, this.#store);
     // Only a download that takes the space of earlier windows has to wait for them.
-    const deletes = steps.flat().some(({ kind }) => kind === 'delete');
+    const deleted = steps
+      .flat()
+      .flatMap(({ kind, segments: own }) => (kind === 'delete' ? own : []));
+    const deletes = deleted.some(({ readers }) => readers.size > 0);
     const turns: Turns<LayerWindow> = {
       runningMax: runner.runningMax,
       loadedMax: prefetches ? (deletes ? 2 : wanted.length) : 1,

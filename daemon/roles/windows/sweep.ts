@@ -33,6 +33,8 @@ export interface WindowTask {
 export interface SweepContext {
   readonly windows: Windows;
   readonly homes: Homes;
+  /** Whether these tasks need each window to end before the next one starts. */
+  readonly isSerial?: boolean;
 }
 
 export interface OpenWindow {
@@ -44,8 +46,8 @@ export interface OpenWindow {
 }
 
 /** Once a home has been lost with its Gram matrices, the coordinator copies them, and has space for one window of them. */
-export function isPipelined({ windows, homes }: SweepContext): boolean {
-  return windows.overlap === 'all' && !homes.provenance.hasLostGram;
+function isPipelined({ windows, homes, isSerial }: SweepContext): boolean {
+  return windows.overlap === 'all' && !isSerial && !homes.provenance.hasLostGram;
 }
 
 /** Calls `run` for each window that has work. Its weights can be read, and its homes last, until that call ends. */

@@ -10,12 +10,19 @@
 import { DIGEST_BYTES } from '../../../proto/peer/peer-messages.ts';
 import { fragmentsOf, type LayerPiece, type WeightSource } from '../../core/plan/layer-source.ts';
 import type { WeightPiece } from '../../ports/index.ts';
+import { mapConcurrently } from '../../util/concurrently.ts';
 import { fragmentKey } from '../proof/fragment-digests.ts';
 import { mapStored } from '../shared/mapped-weights.ts';
 import { retry } from '../shared/retry.ts';
 import type { KeptWeights } from './home.ts';
 import { Home } from './home.ts';
-import { type From, type PiecePorts, PieceQueue, takePiece } from './source-pieces.ts';
+import {
+  type From,
+  PIECES_AT_A_TIME,
+  type PiecePorts,
+  PieceQueue,
+  takePiece,
+} from './source-pieces.ts';
 
 interface PulledWeightsParts extends PiecePorts, From {
   readonly home: Home;
@@ -47,6 +54,7 @@ export class PulledWeights {
     signal: AbortSignal,
   ): Promise<WeightPiece[][]> {
     const pieces = sources.flatMap((source) => source.pieces);
+    await this.#forgetLost(layer, pieces);
     const isMissing = (piece: LayerPiece): boolean => this.#find(layer, piece) === undefined;
     if (pieces.some(isMissing)) {
       const checked = await this.#withFragments(layer, pieces, signal);
@@ -62,6 +70,21 @@ export class PulledWeights {
   close(): void {
     const { run, checked } = this.#passing;
     for (const key of checked.keys()) this.#parts.store.remove(run, key).catch(() => undefined);
+  }
+
+  /** Kept weights lie unused between sweeps. Those that are gone or changed by now are pulled again. */
+  async #forgetLost(layer: number, pieces: readonly LayerPiece[]): Promise<void> {
+    const { keptWeights, store, sha256 } = this.#parts;
+    const kept = pieces.filter((piece) => this.#folderOf(layer, piece) === keptWeights?.home);
+    await mapConcurrently(kept, PIECES_AT_A_TIME, async (piece) => {
+      const [{ run, checked }, key] = [this.#folderOf(layer, piece), fragmentKey(sha256, piece)];
+      if (!checked.has(key)) return;
+      const isIntact = await store
+        .watch(run, key)()
+        .then(() => store.readPart(run, key, piece.bytes - 1, new Uint8Array(1)))
+        .catch(() => false);
+      if (!isIntact) checked.delete(key);
+    });
   }
 
   #find(layer: number, piece: LayerPiece): WeightPiece[] | undefined {

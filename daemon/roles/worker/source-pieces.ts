@@ -41,7 +41,7 @@ export interface From {
 type Piece = Omit<SourcePiece, 'file'>;
 
 // While some pieces are checked and written, others arrive.
-const PIECES_AT_A_TIME = 6;
+export const PIECES_AT_A_TIME = 6;
 
 /** Fetches layers in the order of the requests, so that the first can run early. The link does not pause between two. */
 export class PieceQueue {

@@ -78,6 +78,19 @@ export async function fetchForSearch(run: SearchInputs): Promise<WindowTask[]> {
   return [];
 }
 
+/** Where the source stays, passes leave their last window to `chooseTypes`, whose sampling keeps only one core busy. */
+export function leaveHeads(
+  { strategy, windows }: SearchInputs,
+  tasks: readonly WindowTask[],
+): readonly WindowTask[] {
+  if (windows.overlap !== 'all' || (strategy.stream && !strategy.homes?.holdsSource)) return tasks;
+  const needs =
+    (task: WindowTask): WindowTask['needs'] =>
+    (window) =>
+      task.needs(window) && (task.tokens === 0 || window.to < windows.layers.layers.length);
+  return tasks.map((task) => ({ ...task, needs: needs(task) }));
+}
+
 /** Starts the progress bar. @returns the steps that the short pass stands for */
 export async function beginSearch({
   spec,
@@ -103,7 +116,7 @@ export async function chooseTypes(
   run: SearchInputs,
   importance: Importance | undefined,
 ): Promise<Outputs> {
-  const { spec, described, windows, report, ports } = run;
+  const { spec, described, report, ports } = run;
   const found =
     importance === spec.importance
       ? spec.expected.search
@@ -111,7 +124,6 @@ export async function chooseTypes(
   assert(found !== undefined, 'the run has sizes');
   const { mixing, targets } = reportTargets(run, found);
   const search = await openSearch(run, mixing);
-  if (windows.sharesSweeps) await runTasks(run, await search.tasks(targets));
   const mixes = await search.find(targets);
   const isCorrected = described.corrections.has('f16-overflow');
   const types = isCorrected ? [] : mixes.flatMap(mixing.plan).flatMap((file) => [...file.types]);
@@ -251,9 +263,16 @@ class Search {
     const probes = probesFor(targets);
     const tokens = searchTokens(probes.length, spec.method);
     const rounded = probes.map(({ tensors }) => tensors);
+    const tasks = windows.sharesSweeps ? await this.tasks(targets) : [];
+    const swept = windows.sharesSweeps ? runTasks(this.#run, tasks) : Promise.resolve();
+    // Sampling needs the rows that a stream has yet to copy.
+    if (tasks.some((task) => task.tokens === 0 && windows.all.some((each) => task.needs(each))))
+      await swept;
     const part = beginPart(this.#run, probesJoinShortPass(spec, windows) ? 0 : tokens.probes);
     const scoring = this.#probing(part.context);
-    const probing = probeSource(this.#source, rounded, scoring, spec.method.trimmedShare);
+    const probing = swept.then(() =>
+      probeSource(this.#source, rounded, scoring, spec.method.trimmedShare),
+    );
     // This machine samples the errors while it waits for the others' layers.
     const sampling = this.#errorsByMethod(targets);
     await Promise.allSettled([probing, sampling]);
