@@ -210,6 +210,18 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot() ?? whyFails('which', 'm
       },
     );
 
+    test('with space for two windows at once, the results and the disk use are as planned', async () => {
+      const home = { ...HOMES.mixture, workerDisks: [1.2, 1.2], ownSpace: 0.7 };
+      const { disk, expectSameResults } = await startHome(home, 'open');
+      const plan = quantize(disk, '--dry-run');
+      await plan.done;
+      const estimate = plan.events.find((event) => event.type === 'estimate');
+      expect(estimate?.strategy?.overlaps).toContain('windows');
+      const run = quantize(disk);
+      expect(await expectSameResults(run)).toBeLessThanOrEqual(1.1);
+      expect(listNotices(run)).toContain('spread over the cluster');
+    });
+
     // released/streams.test.ts restarts a worker that has layers, in every run.
     soakTest('a worker that is killed and returns reuses its layers', async () => {
       const {
@@ -241,11 +253,11 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot() ?? whyFails('which', 'm
       const home = { ...HOMES.mixture, ownSpace: 0.1 };
       const { disk, workers, expectSameResults } = await startHome(home, 'open', 0);
       const [full = '', damaged = ''] = workers.map(({ daemon }) => daemon.data);
-      const run = quantize(disk);
-      await run.until(streamedPast(0.1));
+      // The worker has offered its space already.
       await expect(writeFile(join(full, 'filler'), Buffer.alloc(200 * MIB))).rejects.toThrow(
         'ENOSPC',
       );
+      const run = quantize(disk);
       await run.until(({ type }) => type === 'mix');
       damageWeights(join(damaged, 'leaves'));
       // A stream takes two downloads, and the full disk wastes an attempt in each.

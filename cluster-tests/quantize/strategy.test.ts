@@ -11,7 +11,11 @@ import { openSourceDirectory } from '../../daemon/adapters/disk/source/source-di
 import { totalBytes } from '../../daemon/core/run/byte-ranges.ts';
 import type { BegunWindows, RunConditions } from '../../daemon/core/run/conditions.ts';
 import { longestPass, resolveRun } from '../../daemon/core/run/run-spec.ts';
-import { chooseStrategy, type Strategy } from '../../daemon/core/run/strategy.ts';
+import {
+  chooseStrategy,
+  type Strategy,
+  type WindowOverlap,
+} from '../../daemon/core/run/strategy.ts';
 import type { Source } from '../../daemon/ports/index.ts';
 import { describeSource } from '../../daemon/roles/inputs/describe-source.ts';
 import { expectImportance } from '../../daemon/roles/runs/imatrix/run-imatrix.ts';
@@ -142,7 +146,7 @@ function describeHome(home: Home): RunConditions {
       workers: workerDisks.length,
       workersBytes: workerDisks.reduce((sum, space) => sum + space * GIB, 0),
       workersDownload: isOnHub && isCluster && !options?.keepSource,
-      overlappingPeers: new Set(),
+      overlappingPeers: new Set(home.memory >= 16 ? members.map(({ peer }) => peer) : []),
     },
     begun,
   };
@@ -206,4 +210,16 @@ test.each<[string, Home, string]>([
   ],
 ])('%s', (_, home, expected) => {
   expect(summarize(chooseStrategy(describeHome(home)))).toBe(expected);
+});
+
+test.each<[string, Home, WindowOverlap]>([
+  ['one machine', { ...best, from: 'disk', memory: 32 }, 'blocks'],
+  ['one thread', { ...best, from: 'disk', memory: 32, threads: 1 }, 'none'],
+  ['a cluster with ample disks', { ...best, from: 'disk', workerDisks: [500, 500] }, 'all'],
+  ['three disks of 50 GiB', { ...best, disk: 50, workerDisks: [50, 50] }, 'all'],
+  ['three disks of 40 GiB', { ...best, disk: 40, workerDisks: [40, 40] }, 'all'],
+  ['a cluster with little memory', { ...best, disk: 50, workerDisks: [50, 50], memory: 8 }, 'none'],
+  ['disks that would have to download more', { ...best, disk: 30, workerDisks: [15, 15] }, 'none'],
+])('the overlap of windows on %s', (_, home, overlap) => {
+  expect(chooseStrategy(describeHome(home)).overlaps.windows).toBe(overlap);
 });
