@@ -124,7 +124,7 @@ test('shows the strategy, the reads and what a slow disk costs', () => {
   });
   expect(lines.slice(0, 2)).toEqual([
     'needs    47.0 GiB to read 4 times · 93.4 GiB to write',
-    '  the run takes the model in 31 windows and loads the next window ahead',
+    '  the run takes the model in 31 parts and loads the next part ahead',
   ]);
   expect(lines).toContain('  the source is on a slow disk: a faster one would save up to 1 h 00 m');
 });

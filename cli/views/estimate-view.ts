@@ -53,15 +53,15 @@ function aloneText({ aloneSeconds }: RunEstimate): string {
 const overlapTexts = {
   hashing: 'hashes while it plans',
   download: 'computes during the download',
-  prefetch: 'loads the next window ahead',
-  windows: 'quantizes one window while it calibrates the next',
+  prefetch: 'loads the next part ahead',
+  windows: 'quantizes one part while it calibrates the next',
   passes: 'searches, calibrates and scores at the same time',
 } as const;
 
 function renderStrategy({ strategy }: RunEstimate): string[] {
   if (strategy === undefined) return [];
   const { windows, overlaps } = strategy;
-  const order = windows > 1 ? `the model in ${windows} windows` : 'the whole model at once';
+  const order = windows > 1 ? `the model in ${windows} parts` : 'the whole model at once';
   const clauses = [`takes ${order}`, ...overlaps.map((overlap) => overlapTexts[overlap])];
   return wrapped(`the run ${new Intl.ListFormat('en').format(clauses)}`, '  ');
 }

@@ -211,7 +211,7 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot() ?? whyFails('which', 'm
     );
 
     test('with space for two windows at once, the results and the disk use are as planned', async () => {
-      const home = { ...HOMES.mixture, workerDisks: [1.2, 1.2], ownSpace: 0.7 };
+      const home = { ...HOMES.mixture, workerDisks: [1.2, 1.2], ownSpace: 0.58 };
       const { disk, expectSameResults } = await startHome(home, 'open');
       const plan = quantize(disk, '--dry-run');
       await plan.done;
