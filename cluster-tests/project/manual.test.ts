@@ -68,10 +68,9 @@ function runnable(command: string): string {
   return (command + (calibrates ? ' --chunks 4 --ctx 64' : ''))
     .replace(/^quantd tune .*/, '$& --steps 2 --ctx 64 --score-chunks 1')
     .replace('15GiB', `${statSync(at('files/FILE.gguf')).size}`)
-    .replace(/<Model>|(?<=publish )DIR(?= )|(?<=verify )DIR/, (name) =>
-      name === 'DIR' ? 'DIR/SOURCE-GGUF' : 'SOURCE',
-    )
-    .replace(/(?<=reproduce )(DIR\/)?/, 'DIR/SOURCE-GGUF/')
+    .replace('<Model>', 'SOURCE')
+    .replace(/(?<=reproduce )(?=quantd\.lock)/, 'RELEASE/')
+    .replace(/\bRELEASE\b/, 'DIR/SOURCE-GGUF')
     .replace('…', '--best --out DIR --chunks 4 --ctx 64')
     .replace(/--notify '.*'/, '--notify true')
     .replace('--repo org/name', '--repo org/published')

@@ -17,6 +17,7 @@ import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
 import { readGguf } from '../oracle/gguf-file.ts';
 import { openOracle, whyNoOracle } from '../oracle/llama.ts';
 import { readSafetensors, writeSafetensors } from '../support/checkpoints/rewrite-safetensors.ts';
+import { provideProgram } from '../support/install/conda.ts';
 import {
   connectQuantd,
   makeScratch,
@@ -233,24 +234,23 @@ describe.skipIf(whyNoOracle() !== undefined)('llama.cpp', () => {
 });
 
 const ANSWER_BYTES = 100;
-const hasMtmd = spawnSync('llama-mtmd-cli', ['--version']).status === 0;
-if (!hasMtmd) console.warn('Pictures and sound in llama.cpp: left out, no llama-mtmd-cli in PATH');
 
 const PICTURE = ['--image', join(BOTH, 'image.png')];
 
-test.skipIf(!hasMtmd).each([
+test.for([
   { name: 'a picture and a sound', source: BOTH, other: ['--audio', join(BOTH, 'sound.wav')] },
   { name: 'two pictures in Qwen3-VL', source: QWEN, other: ['--image', join(QWEN, 'image.png')] },
 ])(
   'llama-mtmd-cli gives the same answer for $name as with the official file',
-  async ({ source, other }) => {
+  async ({ source, other }, { skip }) => {
+    const program = provideProgram('llama.cpp=9222=cpu*', 'bin/llama-mtmd-cli') ?? skip();
     const model = await made('convert', source, 'F32');
     // The likeliest token of a random model is the one before it, whatever it has seen.
     const drawn = '--temp 1.5 --seed 1 --top-k 0 --top-p 1 --min-p 0 --ignore-eos -n 200 -t 1';
     const answers = (encoders: string): string[] =>
       [PICTURE, other].map((input) => {
         const args = ['-m', model, '--mmproj', encoders, '--jinja', ...input, '-p', 'What is it?'];
-        const run = spawnSync('llama-mtmd-cli', [...args, ...drawn.split(' ')]);
+        const run = spawnSync(program, [...args, ...drawn.split(' ')]);
         expect(run.status, String(run.stderr)).toBe(0);
         // On a busy machine it ends before it has written its last tokens.
         expect(run.stdout.length).toBeGreaterThan(ANSWER_BYTES);

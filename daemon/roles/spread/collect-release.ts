@@ -9,6 +9,7 @@ import { fromHex } from '../../../proto/encoding/bytes.ts';
 import type { PeerWork, Report } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { ReleaseRequest } from '../../../proto/requests/requests.ts';
+import { quantizedReference } from '../../core/models/from-gguf/gguf-checkpoint.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import { readAttestation } from '../../core/release/read-attestations.ts';
 import { decodeBase64, SIGNATURE_BYTES, type Verify } from '../../core/release/signature.ts';
@@ -55,17 +56,19 @@ export function collectRelease(
 
 /** Reports the delivered scores, and returns what the stages of an ordinary run would have. */
 export function reportResult(
-  { report }: Run,
+  { report, described }: Run,
   { imatrix, blocks }: Pick<RunResult, 'imatrix' | 'blocks'>,
   makers: Makers,
   { delivery, readAttestations }: CollectParts,
 ): RunResult {
   const outputs = new Map(delivery.outputs.map((output) => [output.file, output]));
+  const reference = quantizedReference(described.model);
   for (const { file, name } of blocks.outputs) {
     const parts = blocks.outputs.filter((part) => part.name === name);
     const bytes = parts.reduce((sum, { layout }) => sum + layout.fileBytes, 0);
     const score = outputs.get(file)?.score;
-    if (score !== undefined) report({ type: 'score', file, bytes, ...score });
+    if (score !== undefined)
+      report({ type: 'score', file, bytes, ...score, ...(reference && { reference }) });
   }
   const work = workOf(blocks.plan);
   const files = {

@@ -265,9 +265,10 @@ class Search {
     const rounded = probes.map(({ tensors }) => tensors);
     const tasks = windows.sharesSweeps ? await this.tasks(targets) : [];
     const swept = windows.sharesSweeps ? runTasks(this.#run, tasks) : Promise.resolve();
-    // Sampling needs the rows that a stream has yet to copy.
-    if (tasks.some((task) => task.tokens === 0 && windows.all.some((each) => task.needs(each))))
-      await swept;
+    // Sampling needs the rows that a stream has yet to copy or to verify.
+    const copies = tasks.filter(({ tokens: passed }) => passed === 0);
+    const isCopying = copies.some((task) => windows.all.some((each) => task.needs(each)));
+    if (isCopying || this.#run.ports.quarantine.isPending) await swept;
     const part = beginPart(this.#run, probesJoinShortPass(spec, windows) ? 0 : tokens.probes);
     const scoring = this.#probing(part.context);
     const probing = swept.then(() =>
