@@ -28,7 +28,7 @@ const SPEEDS_MAX = 120;
 export class RunWatch implements Watch {
   readonly #parts: WatchParts;
   #forecast: (Forecast & { readonly timeLeft: TimeLeft; readonly speed: number }) | undefined;
-  /** The work that runs now, oldest first: that of the current stage, and that of later ones. */
+  /** Snapshots of the running work, oldest first, for the current stage and for later stages. */
   readonly #current = new Set<Snapshot>();
   readonly #early = new Set<Snapshot>();
   /** As the stage has reported it, and the time left that was reported with it. */

@@ -1,7 +1,7 @@
 /**
  * Decides whether a cluster can run two windows at once, and counts what the second one stores.
  *
- * Only the coordinator's own layers count twice. If it has to take over those of other machines, it does so in one
+ * Only the coordinator's own layers count twice. If it takes over other machines' layers, it does so in one
  * window at a time (Homes.awaitSpace).
  */
 

@@ -51,7 +51,7 @@ interface FollowedPlan {
   readonly folder: WorkerFolder;
 }
 
-/** What the homes of a run share with those of its windows. */
+/** State that a run shares with all of its windows. */
 class RunState {
   readonly paces = new Map<PeerId, number>();
   readonly fragments = new WeakMap<object, FragmentDigests>();
@@ -187,7 +187,7 @@ export class Homes {
     return homes;
   }
 
-  /** What this machine has to wait for before it runs these layers: it has space for those of others in only one window. */
+  /** This machine has space for other machines' layers in only one window, so such layers wait for the earlier window to end. */
   awaitSpace({ from, to }: Pick<Stage, 'from' | 'to'>): Promise<void> | undefined {
     const planned = this.#followed?.plan.layers.filter((home) => home.from < to && from < home.to);
     const isOwn = planned?.every(({ peer, keeper }) => peer === LOCAL_PEER && !keeper);

@@ -24,7 +24,7 @@ export interface WindowTask {
   readonly readsSource: boolean;
   /** Whether it has yet to run this window. */
   needs(window: LayerWindow): boolean;
-  /** @param homes those of this window */
+  /** @param homes the homes of this window's layers */
   run(window: LayerWindow, homes: Homes): Promise<void>;
   /** Records that the window is done. It is called in the order of the windows. */
   commit?(window: LayerWindow): Promise<void>;

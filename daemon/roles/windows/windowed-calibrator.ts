@@ -202,7 +202,7 @@ export class WindowedCalibrator implements Calibrator {
     };
     const dropGram = async (window: LayerWindow): Promise<void> => {
       this.#remote?.forget(await this.#readGramEntries(window));
-      // Those of the last window can still repair a damaged block.
+      // The last window's Gram matrices stay, so that a damaged block can still be repaired.
       if (window.to < pass.model.layers.length)
         await gramFolder.run(() => this.#dropGramExcept({ from: window.to, to: storedTo }));
     };
