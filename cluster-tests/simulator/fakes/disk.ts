@@ -60,6 +60,8 @@ export class FakeDisk {
   /** The journals, in a folder of their own. */
   readonly journals: DiskFolder = new DiskFolder();
   freeBytes: number = 2 ** 40;
+  /** How many writes have stored other bytes. */
+  corruptions = 0;
   readonly rng: Rng;
   readonly witness: DiskWitness;
   /** Ends the process that is at the disk. */
@@ -296,6 +298,7 @@ class FakeOutput implements OutputFile {
       part.write(offset + first, bytes.subarray(first));
       if (isOutput && bytes.length > 0 && rng.chance(trouble.badWrites)) {
         part.write(offset + rng.between(0, bytes.length - 1), rng.bytes(1));
+        this.#disk.corruptions++;
         const { world, name } = this.#process;
         world.tell(() => `${name} ${this.#file}: bad write at ${offset}`);
       }

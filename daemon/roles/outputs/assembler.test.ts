@@ -301,3 +301,15 @@ test('a later run recomputes only the invalidated extents', async () => {
   await last.close();
   await directory.close();
 });
+
+test('closing waits for an invalidation that is still being committed', async () => {
+  const parts = [7, 8].map((byte) => [0, new Uint8Array(50).fill(byte)] as const);
+  const made = makeOutput(Uint8Array.of(1), parts, 0);
+  const { assembler, path, close } = await assemble(made);
+  await Promise.all([assembler.invalidate([1 as OutputExtentIndex]), close()]);
+  const directory = await openOutputDirectory(dirname(path), kernels);
+  const next = await Assembler.open(made.output, false, { directory, sha256 });
+  expect(next.storedExtents()).toEqual([0]);
+  await next.close();
+  await directory.close();
+});

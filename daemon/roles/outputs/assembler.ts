@@ -373,9 +373,10 @@ export class Assembler implements OutputAssembler {
     return this.#file.read(offset, into);
   }
 
+  /** Waits for the commits that have begun, since a task of a failed run may still have one. */
   close(): Promise<void> {
     this.#isClosed = true;
-    return this.#file.close();
+    return this.#committing.run(() => this.#file.close());
   }
 
   #extent(index: OutputExtentIndex): FilePlace {
