@@ -395,7 +395,9 @@ export class Cluster {
     if (event.type === 'output') this.account.seeDigest(event.file, event.sha256, build.salt !== 0);
     const endsStage =
       event.type === 'mix' || (event.type === 'output' && event.file.includes('_MIX'));
-    if (endsStage) this.#leases.beginStage();
+    // A calibration that has to leave out a chunk discards the drafts.
+    const restarts = event.type === 'notice' && event.text.includes('starts again at the first');
+    if (endsStage || restarts) this.#leases.beginStage();
     if (event.type !== 'mismatch') return;
     this.#world.tell(() => `${event.peer} has damaged memory`);
     if (event.peer !== this.#damaged) throw new Violation(`${event.peer} is wrongly blamed`);
@@ -510,7 +512,10 @@ export class Cluster {
     // What a machine takes with it that assembles is made again.
     if (kind === 'troubled' || (kind === 'one death' && outputs !== undefined)) return;
     const repeated = this.#leases.repeatedWithoutNeed();
-    if (repeated.length > 0) throw new Violation(`leased again without need: ${repeated}`);
+    // Each bad write damages one extent, which any worker may make again.
+    const corruptions = this.#machines.reduce((sum, { disk }) => sum + disk.corruptions, 0);
+    if (repeated.length > corruptions)
+      throw new Violation(`leased again without need: ${repeated}`);
     if (this.#machines.some(({ fragments }) => fragments.refusals > 0)) {
       throw new Violation('a worker was given more source than it has room for');
     }

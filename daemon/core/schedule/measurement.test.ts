@@ -203,6 +203,11 @@ test('layers that fit on no peer are reported, and earlier layers are still meas
   expect(measurement.step({ kind: 'peer-left', peer: 'nobody' }, 1)).toEqual([]);
 });
 
+test('chunks that are left out before any peer has joined report no lack of space', () => {
+  const measurement = new Measurement(rowOf(4, 9));
+  expect(measurement.step({ kind: 'bad-chunks', group: 0, chunks: [0] }, 0)).toEqual([]);
+});
+
 test('a fast first stage gets only a bounded lead over a slow one', () => {
   const measurement = new Measurement(rowOf(2, 99));
   let effects = measurement.step({ kind: 'peers-joined', peers: [peer('a'), peer('b')] }, 0);

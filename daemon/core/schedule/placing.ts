@@ -21,6 +21,7 @@ export class Placing {
   /** Machines across the internet that run whole groups beside the stages. */
   whole: readonly WholeTaker[] = [];
   #unplaced: UnplacedLayers | undefined;
+  #hasHadPeers = false;
   /** The stages to begin with, until they are used. */
   #homes: readonly Stage[] | undefined;
   /** What machines across the internet were last told. */
@@ -69,6 +70,9 @@ export class Placing {
     peers: readonly StagePeer[],
     open: readonly { readonly chunks: number }[],
   ): MeasurementEffect[] {
+    this.#hasHadPeers ||= peers.length > 0;
+    // Before the first peers have joined, unplaced layers say nothing about their disks.
+    if (!this.#hasHadPeers) return [];
     const { positions = 1 } = this.#plan;
     const tokens = positions * open.reduce((sum, { chunks }) => sum + chunks, 0);
     const left = { groups: open.length, tokens };
