@@ -337,6 +337,23 @@ test('an idle peer repeats a lease that takes far too long, and the first answer
   ).toEqual([]);
 });
 
+test('a late lease is not repeated once all its extents are stored', () => {
+  const plan = samplePlan(4);
+  const schedule = new Schedule(plan);
+  schedule.step(joined({ peer: 'slow', isLocal: true }, { peer: 'quick' }), 0);
+  for (const task of [2, 3]) {
+    schedule.step(
+      { kind: 'task-answered', peer: 'quick', task, extents: [0, 1] as TaskExtentIndex[] },
+      100,
+    );
+  }
+  const placements = [...(plan.tasks[0]?.extents ?? [])].flatMap((each) => each.placements);
+  for (const { output, extent } of placements) {
+    schedule.step({ kind: 'extents-stored', output, extents: [extent] }, 200);
+  }
+  expect(tasksOf(schedule.step({ kind: 'tick' }, 10_500), 'quick')).toEqual([1]);
+});
+
 test("a declining peer's tasks are reassigned, and it gets no new ones", () => {
   const schedule = new Schedule(samplePlan(4));
   schedule.step(joined({ peer: 'full' }, { peer: 'roomy' }), 0);

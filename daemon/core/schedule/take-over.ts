@@ -66,6 +66,8 @@ function leasedTask(idle: Backlog, owner: Backlog, stage: Stage): number | undef
   if (left <= PINNED_SECONDS) return undefined;
   return [...owner.leased.keys()].find((task) => {
     if (idle.leased.has(task) || (stage.holders[task] ?? 0) >= HOLDERS_MAX) return false;
+    // A task's extents can all be stored before its lease ends.
+    if (!stage.isWanted(task)) return false;
     const seconds = finishSeconds(idle, owner, task, stage);
     const least = Math.max(
       needsSource(idle, task, stage) ? RESEND_SECONDS : PINNED_SECONDS,
