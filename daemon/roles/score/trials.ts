@@ -4,8 +4,8 @@
  *   Coordinator ──▶ a layer's home keeps its blocks; this machine's go to scratch-blocks.ts
  */
 
-import type { PeerId } from '../../../proto/peer/peer-messages.ts';
-import { hex } from '../../core/ids/unit-id.ts';
+import type { PeerId, RunId } from '../../../proto/peer/peer-messages.ts';
+import { hex, runId } from '../../core/ids/unit-id.ts';
 import type { Forward } from '../../core/models/forward.ts';
 import type { OutputExtentIndex } from '../../core/plan/extent-list.ts';
 import { partsOf, shortId } from '../../core/plan/kept-blocks.ts';
@@ -68,12 +68,14 @@ async function quantizeWindow(parts: TrialParts, blocks: ScratchBlocks, window: 
   homes.settle('search', false);
   const keepers = homes.reserve(scratchBytes(whole) / whole.sourceBytes);
   const usesWorkers = homes.isShared || offer.bytesPerSecond === 0;
+  // Workers may still be deleting the folder of the previous window, so each has its own.
+  const openFolder = (run: RunId) => homes.open(runId(request.sha256, ['trials', run, from]));
   const coordinator = new Coordinator({
     ...parts,
     plan: { ...plan, outputs },
     assemblers: outputs.map((output) => createAssembler(output, blocks, keepers)),
     runner: new TaskRunner(parts.kernels),
-    cluster: cluster && usesWorkers ? { ...cluster, run: homes.open(cluster.run) } : undefined,
+    cluster: cluster && usesWorkers ? { ...cluster, run: openFolder(cluster.run) } : undefined,
     holds: homes.holdsTensors,
     keepers,
     pinning: 'tight',

@@ -100,16 +100,25 @@ export class PooledSegments implements SegmentStore {
   async endSweep(): Promise<void> {
     this.#failed.clear();
     for (const [segment, keeper] of this.reader.unreadable) {
-      if (!this.#isConnected(segment, keeper)) continue;
-      this.#notice(
-        keeper,
-        'has lost or damaged weights, which were downloaded again',
-        'check its disk',
-      );
-      this.#lacking.set(segment, keeper);
-      if (this.#keepers.has(segment)) await this.deleteSegment(segment);
+      if (this.#isConnected(segment, keeper)) await this.#deleteDamaged(segment, keeper);
     }
     this.reader.unreadable.clear();
+  }
+
+  /** Streams a segment whose keeper has the wrong bytes. @returns false if this machine had it */
+  async reject(segment: Segment): Promise<boolean> {
+    const keeper = this.#keepers.get(segment);
+    if (keeper === undefined) return false;
+    await this.#deleteDamaged(segment, keeper);
+    this.#failed.add(segment);
+    return true;
+  }
+
+  async #deleteDamaged(segment: Segment, keeper: ConnectedPeer): Promise<void> {
+    const what = 'has lost or damaged weights, which were downloaded again';
+    this.#notice(keeper, what, 'check its disk');
+    this.#lacking.set(segment, keeper);
+    if (this.#keepers.has(segment)) await this.deleteSegment(segment);
   }
 
   /** What another sweep would have to download, although the plan gave it to workers. */

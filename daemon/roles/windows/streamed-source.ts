@@ -127,7 +127,11 @@ export class StreamedSource implements Windows {
       try {
         return await this.#followPlan(wanted.slice(done), { ...sweep, run });
       } catch (error) {
-        if (!(error instanceof KeepersChanged)) throw error;
+        if (error instanceof KeepersChanged) continue;
+        // Once a file is verified, a copy that differs has tainted nothing.
+        const isBadCopy =
+          error instanceof WrongSegment && !sweep.proof.unverified.includes(error.segment.file);
+        if (!isBadCopy || !(await this.#parts.pool?.reject(error.segment))) throw error;
       }
     }
   }
