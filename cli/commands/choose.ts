@@ -62,16 +62,21 @@ export function addChooseCommand(program: Command): void {
     const { client } = await connect(options);
     const card = options.vram === undefined ? detectCard(client) : undefined;
     const report = (await client.ask('POST', '/v1/recipes/choose', request)) as ChoiceReport;
-    const base = options.base ? ['--base', options.base] : [];
     const choice = withCommands(report, await card, {
       program: options.json ? 'quantd' : programName(),
-      model: [source, ...base].map(shellWord),
+      model: [source, ...sourceArguments(options)].map(shellWord),
       context: options.fitsCtx,
     });
     if (options.json) printJson({ type: 'choice', ...choice });
     else print(renderChoice(choice, { isDefaultMemory: options.fits === undefined }));
     if (report.best === undefined) process.exitCode = exitCodes.environment;
   });
+}
+
+/** The options without which a suggested command would not find the model. */
+function sourceArguments({ base, hubUrl }: { base?: string; hubUrl?: string }): string[] {
+  const isTyped = hubUrl && hubUrl !== process.env['HF_ENDPOINT'];
+  return [...(base ? ['--base', base] : []), ...(isTyped ? ['--hub-url', hubUrl] : [])];
 }
 
 async function detectCard(client: Client): Promise<GraphicsCard | undefined> {

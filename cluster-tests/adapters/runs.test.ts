@@ -194,3 +194,8 @@ test('the commands that only read headers take --base', async () => {
   );
   expect((await mustRunQuantd(['choose', ...source], options)).stdout).toContain('--base');
 });
+
+test('the commands that choose suggests use the same hub', async () => {
+  const { stdout } = await mustRunQuantd(['choose', at('tuned'), '--hub-url', hub.url]);
+  expect(stdout).toMatch(new RegExp(`^make .* --hub-url '?${hub.url}`, 'm'));
+});
