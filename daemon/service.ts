@@ -64,6 +64,7 @@ import { applyRecordedVersion } from './roles/recorded-version.ts';
 import { choose } from './roles/runs/choose.ts';
 import { clean } from './roles/runs/clean.ts';
 import { Costs } from './roles/runs/costs.ts';
+import { DiskTooSmall } from './roles/runs/disk-space.ts';
 import { checkRecipe, listRecipes, recipeOfFile, showRecipe } from './roles/runs/recipes.ts';
 import type { SourceOptions } from './roles/runs/run-ports.ts';
 import { outputFaults } from './roles/shared/faults.ts';
@@ -322,15 +323,12 @@ export class Service implements LocalService {
     }
   }
 
-  /** Tries again without the cached sources if the disk is full. */
+  /** Tries again without the cached sources if their disk is full. */
   async #start(...[request, ports, report, drain]: Parameters<typeof startRun>): Promise<void> {
     await startRun(request, ports, report, drain).catch(async (error: unknown) => {
-      const isFull =
-        error instanceof FaultError &&
-        (error.kind === outputFaults.notEnoughDisk || isDownloadFull(error));
       const downloads = join(this.#settings.dataDirectory, 'hub');
-      if (!isFull || isTrial(request) || !(await trimSourceCache(downloads, 0, placeOf(request))))
-        throw error;
+      if (isTrial(request) || !(await isDiskFull(error, downloads))) throw error;
+      if (!(await trimSourceCache(downloads, 0, placeOf(request)))) throw error;
       report({ type: 'notice', text: 'deleted cached sources to make room' });
       await startRun(request, ports, report, drain);
     });
@@ -466,4 +464,12 @@ function notify(record: RunRecord, log: Log): void {
     if (code !== 0) fail(`it exited with ${signal ?? code}`);
   });
   child.unref();
+}
+
+/** Whether the error may mean that the disk of `folder` lacks space. */
+async function isDiskFull(error: unknown, folder: string): Promise<boolean> {
+  if (error instanceof DiskTooSmall)
+    return error.diskId === (await outputFreeSpace(folder, []))?.disk;
+  if (!(error instanceof FaultError)) return false;
+  return error.kind === outputFaults.notEnoughDisk || isDownloadFull(error);
 }

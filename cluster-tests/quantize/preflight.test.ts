@@ -11,6 +11,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { Connection } from '../../cli/client/daemon.ts';
 import { takeLock } from '../../daemon/adapters/disk/lock-file.ts';
 import { loadFileLock } from '../../daemon/adapters/native/kernels.ts';
+import { RESERVE_BYTES } from '../../daemon/core/estimate/fit.ts';
 import { firstFragmentBytes, headerBytes, servedBytes } from '../download/streamed.ts';
 import { addonPath } from '../support/built.ts';
 import { startHub } from '../support/hub/loopback-hub.ts';
@@ -122,6 +123,26 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot()))('small disks', () => 
         exit: 3,
       });
     });
+  });
+
+  test('cached downloads are deleted only if their own disk is too small', async () => {
+    const hub = await startHub(await directoryRepository(SOURCE, { name: 'test-org/tiny' }));
+    await withSmallDisk(at('cache'), '200m', async (disk) => {
+      const options = { data: join(disk.path, 'data') };
+      const download = ['test-org/tiny', '--hub-url', hub.url, ...quantized('downloaded')];
+      await mustRunQuantd(['quantize', ...download], options);
+      const quantizeTo = (out: string) =>
+        runQuantd(['quantize', SOURCE, '--type', 'Q4_K_M', '--out', out, '--json'], options);
+      await withSmallDisk(at('full'), '2m', async (other) => {
+        const refused = await quantizeTo(other.path);
+        expect(parseEvents(refused).at(-1)).toMatchObject({ code: 'QD-6003' });
+        expect(refused.stdout).not.toContain('deleted cached sources');
+      });
+      disk.fill(RESERVE_BYTES);
+      const made = await quantizeTo(join(disk.path, 'out'));
+      expect(made.stdout).toContain('deleted cached sources');
+      expect(parseEvents(made).at(-1)).toMatchObject({ type: 'done' });
+    }).finally(() => hub.close());
   });
 
   test('a stream budgets for the activations of all chunks, even without --chunks', async () => {

@@ -10,10 +10,21 @@ import { wantedFiles } from '../inputs/fingerprint.ts';
 import { outputFaults } from '../shared/faults.ts';
 import type { RunPorts } from './run-ports.ts';
 
-/** @throws FaultError notEnoughDisk */
+export class DiskTooSmall extends FaultError {
+  readonly diskId: string | undefined;
+
+  constructor(diskId: string | undefined, why: string) {
+    super(outputFaults.notEnoughDisk, { why });
+    this.diskId = diskId;
+  }
+}
+
+/** @throws DiskTooSmall */
 export function requireSpace(parts: readonly WrittenPart[]): void {
-  const why = missingSpace(parts);
-  if (why !== undefined) throw new FaultError(outputFaults.notEnoughDisk, { why });
+  for (const id of new Set(parts.map(({ disk }) => disk?.id))) {
+    const why = missingSpace(parts.filter(({ disk }) => disk?.id === id));
+    if (why !== undefined) throw new DiskTooSmall(id, why);
+  }
 }
 
 export async function findDisk(
