@@ -73,3 +73,12 @@ test('a release is reproduced from its recorded commit, or from a local copy', a
   expect(await lastOf({ ...again, hub: access() })).toMatchObject({ type: 'done' });
   expect(await lastOf({ ...again, source: COPY })).toMatchObject({ type: 'done' });
 });
+
+test('a mistyped path is not taken for an incomplete download', async () => {
+  const verify = { kind: 'verify', release: `${folder}s`, spot: 0, seed: 0 } as const;
+  expect(await lastOf(verify)).toMatchObject({
+    code: 'QD-6552',
+    why: 'this path does not exist',
+    hint: expect.stringContaining('quantd.lock.json'),
+  });
+});

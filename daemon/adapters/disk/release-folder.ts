@@ -25,7 +25,11 @@ const ENTRIES_MAX = 10_000;
  * @throws FaultError if there is neither
  */
 export async function openReleaseFolder(path: string, hasher: FileHasher): Promise<ReleaseFolder> {
-  const found = await faultsOf(path, () => stat(path));
+  const found = await faultsOf(path, () => stat(path)).catch((error: unknown) => {
+    if (!(error instanceof FaultError) || error.kind !== folderFaults.missing) throw error;
+    const detail = { file: path, why: 'this path does not exist', hint: whichPath };
+    throw new FaultError(error.kind, detail, { cause: error });
+  });
   if (!found.isFile() && !found.isDirectory()) {
     throw new FaultError(folderFaults.notFolder, { file: path });
   }
@@ -131,6 +135,7 @@ async function faultsOf<Result>(file: string, action: () => Promise<Result>): Pr
 }
 
 const { mismatch, input } = exitCodes;
+const whichPath = 'specify the folder that contains quantd.lock.json, or a file in it';
 const again = 'download the file again from where the release is published';
 
 export const folderFaults = {
@@ -138,13 +143,13 @@ export const folderFaults = {
     code: 'QD-6550',
     exit: input,
     what: 'the path to verify is neither a folder nor a file',
-    hint: 'specify the folder that contains quantd.lock.json, or a file in it',
+    hint: whichPath,
   },
   tooMany: {
     code: 'QD-6551',
     exit: input,
     what: 'the folder has too many files to be a release',
-    hint: 'specify the folder that contains quantd.lock.json, or a file in it',
+    hint: whichPath,
   },
   missing: {
     code: 'QD-6552',

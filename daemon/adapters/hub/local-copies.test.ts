@@ -176,6 +176,15 @@ describe('a hub that is of no use', () => {
     await expect(missingBytes({ cache: undefined })).rejects.toThrow('QD-2508');
   });
 
+  test('offline, a file that the copy lacks is named', async () => {
+    await withSource({ keep: true }, async ({ remote }) =>
+      remote?.fetch([FIRST, SECOND], () => undefined, signal),
+    );
+    await expect(download({ offline: true })).rejects.toThrow(
+      /QD-2526.*(README.md|config.json) has not been downloaded/,
+    );
+  });
+
   test('busy, the cache of hf download is used', async () => {
     writeSnapshot(repository.commit, Object.keys(contents));
     answerAll(503, { 'retry-after': '0' });

@@ -186,8 +186,10 @@ export function transportOf(
   notify?: (text: string) => void,
 ): HubTransport {
   const token = (login === undefined ? undefined : readLogin(login)) ?? access.token;
-  const sendNothing = async (): Promise<never> => {
-    throw new FaultError(hubFaults.offline, { file: repository });
+  const sendNothing: typeof fetch = async (address) => {
+    const path = /\/resolve\/[^/]+\/(.+)$/.exec(String(address))?.[1];
+    const why = path && `${decodeURIComponent(path)} has not been downloaded`;
+    throw new FaultError(hubFaults.offline, { file: repository, why });
   };
   return new HubTransport({
     url: parseHubUrl(url, token !== undefined),
