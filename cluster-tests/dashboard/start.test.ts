@@ -1,3 +1,10 @@
+/**
+ * Goal: the form makes the same bytes as the command that it shows, with the mouse or the keyboard.
+ * Method: Chromium and a real daemon, with tiny models on the disk and on a loopback hub.
+ *
+ * @module-tag long
+ */
+
 import { cpSync, existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
