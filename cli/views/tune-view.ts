@@ -62,11 +62,12 @@ function renderGain({ steps, tuned }: EventOf<'tuned'>, scores: Scores): string[
 
 export function renderTuneAdvice(advice: TuneAdvice | undefined): string[] {
   if (advice === undefined) return [];
-  const { source, base, file, out, calibration = [] } = advice;
+  const { source, base, hubUrl, file, out, calibration = [] } = advice;
   const words = [
     source,
     file,
     ...(base === undefined ? [] : ['--base', base]),
+    ...(hubUrl === undefined ? [] : ['--hub-url', hubUrl]),
     ...calibration.flatMap((text) => ['--calibration', text]),
     '--out',
     out,

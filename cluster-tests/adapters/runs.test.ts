@@ -199,3 +199,9 @@ test('the commands that choose suggests use the same hub', async () => {
   const { stdout } = await mustRunQuantd(['choose', at('tuned'), '--hub-url', hub.url]);
   expect(stdout).toMatch(new RegExp(`^make .* --hub-url '?${hub.url}`, 'm'));
 });
+
+test('the commands that plan suggests use the same hub', async () => {
+  const source = ['test-org/base', '--hub-url', hub.url];
+  const { stdout } = await mustRunQuantd(['plan', ...source, '--vram', '12GB', '--best']);
+  expect(stdout).toMatch(new RegExp(`^make .* --hub-url '?${hub.url}`, 'm'));
+});

@@ -8,7 +8,7 @@
 import { createHash } from 'node:crypto';
 import { cpSync, existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Client } from '../../cli/client/client.ts';
 import type { tune as libraryTune } from '../../cli/library/api.d.ts';
 import type { EventOf, RunEvent } from '../../proto/events/events.ts';
@@ -103,6 +103,17 @@ test('--best suggests a tune command, which starts from the same score', async (
   const tuning = await run(['tune', source, file, '--out', out, '--steps=1', ...both]);
   expect(scoresOf(tuning)[0]?.all).toEqual(scoresOf(events)[0]?.all);
   expect(adviceOf(await best('Q4_K_M'))).not.toHaveProperty('tune');
+});
+
+test('the suggested tune command uses the same hub', async () => {
+  const hub = await startHub(await directoryRepository(join(root, SOURCE), { name: 'org/model' }));
+  onTestFinished(() => hub.close());
+  const { stdout } = await mustRunQuantd([
+    ...['quantize', 'org/model', '--hub-url', hub.url, '--out', at('mirrored')],
+    ...['--best', '--type=Q2_K', '--chunks=2', '--score-chunks=4'],
+    '--calibration=fixtures/evaluation.txt',
+  ]);
+  expect(stdout).toMatch(new RegExp(`^improve .* --hub-url '?${hub.url}`, 'm'));
 });
 
 test('folding the trained factors into the blocks preserves their gain', () => {

@@ -111,6 +111,8 @@ export interface Recommendation {
 export interface TuneAdvice {
   readonly source: string;
   readonly base?: string | undefined;
+  /** Present if the run was given a hub or mirror. */
+  readonly hubUrl?: string | undefined;
   readonly file: string;
   /** The run's own calibration texts, if it had any. */
   readonly calibration?: readonly string[] | undefined;

@@ -4,9 +4,10 @@ import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 
 /** @param options say what to make */
 export function quantizeArguments(
-  { source, base, out }: Pick<QuantizeRequest, 'source' | 'base' | 'out'>,
+  { source, base, hub, out }: Pick<QuantizeRequest, 'source' | 'base' | 'hub' | 'out'>,
   options: readonly string[],
 ): string[] {
   const baseOption = base === undefined ? [] : ['--base', base];
-  return ['quantize', source, ...baseOption, ...options, '--out', out];
+  const hubOption = hub?.url === undefined ? [] : ['--hub-url', hub.url];
+  return ['quantize', source, ...baseOption, ...hubOption, ...options, '--out', out];
 }

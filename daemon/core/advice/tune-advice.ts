@@ -19,7 +19,7 @@ function isSmall({ ftype }: MadeFile): boolean {
 export function adviseTuning(
   files: readonly (MadeFile & { readonly path: string })[],
   { shape }: Pick<Model, 'shape'>,
-  { source, base, calibration }: Pick<QuantizeRequest, 'source' | 'base' | 'calibration'>,
+  request: Pick<QuantizeRequest, 'source' | 'base' | 'hub' | 'calibration'>,
 ): TuneAdvice | undefined {
   if (!TUNED_ARCHITECTURES.includes(shape.architecture)) return undefined;
   const [smallest] = usable(files)
@@ -27,10 +27,12 @@ export function adviseTuning(
     .toSorted((a, b) => a.bytes - b.bytes);
   if (smallest === undefined) return undefined;
   const out = smallest.path.replace(/(-\d{5}-of-\d{5})?(\.gguf)?$/, '-tuned.gguf');
+  const { source, base, hub, calibration } = request;
   const texts = calibration?.files.map(({ path }) => path) ?? [];
   return {
     source,
     base,
+    hubUrl: hub?.url,
     file: smallest.path,
     calibration: texts.length > 0 ? texts : undefined,
     out,
