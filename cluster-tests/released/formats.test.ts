@@ -1,0 +1,85 @@
+/**
+ * Goal: a stored format whose fields have changed since the last release has a new number, so that an older
+ * quantd says that a newer one is needed.
+ * Method: the names of each schema's fields are hashed, and compared with those of the last release.
+ */
+
+import { execFileSync } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import * as z from 'zod';
+import { CLUSTER_FILE_VERSION, clusterFile } from '../../proto/formats/cluster-file.ts';
+import {
+  attestationLine,
+  LOCK_SCHEMA,
+  lockFile,
+  lockSignature,
+} from '../../proto/formats/lockfile.ts';
+import { OUTPUT_RECORDS_VERSION, outputRecords } from '../../proto/formats/output-records.ts';
+import { RECIPE_SCHEMAS, recipeFile } from '../../proto/formats/recipe-file.ts';
+import {
+  REMOTE_OUTPUTS_SCHEMA,
+  remoteOutputsRecord,
+} from '../../proto/formats/remote-outputs-record.ts';
+import { root } from '../support/built.ts';
+
+/** Each format, its number, and its number and fields in the last release. Update those with a release. */
+const FORMATS: [string, z.ZodType, number, { number: number; fields: string }][] = [
+  ['lockfile', lockFile, LOCK_SCHEMA, { number: 8, fields: '77992c04df48' }],
+  ['signature', lockSignature, LOCK_SCHEMA, { number: 8, fields: 'b174edc77c4c' }],
+  ['attestations', attestationLine, LOCK_SCHEMA, { number: 8, fields: 'eb5b776b74ae' }],
+  ['recipe', recipeFile, Math.max(...RECIPE_SCHEMAS), { number: 5, fields: 'f394f3bfe46f' }],
+  ['outputs.json', outputRecords, OUTPUT_RECORDS_VERSION, { number: 2, fields: '3b128b4eee47' }],
+  [
+    'left record',
+    remoteOutputsRecord,
+    REMOTE_OUTPUTS_SCHEMA,
+    { number: 1, fields: '83e1e6b596be' },
+  ],
+  ['cluster file', clusterFile, CLUSTER_FILE_VERSION, { number: 1, fields: 'd0f09974512d' }],
+];
+
+/** The path of each field in a JSON schema. */
+function listFields(node: unknown, path = ''): string[] {
+  if (typeof node !== 'object' || node === null) return [];
+  return Object.entries(node).flatMap(([key, child]) => {
+    if (key !== 'properties') return listFields(child, path);
+    return Object.entries(child as object).flatMap(([name, field]) => [
+      `${path}.${name}`,
+      ...listFields(field, `${path}.${name}`),
+    ]);
+  });
+}
+
+function hashFields(schema: z.ZodType): string {
+  const fields = listFields(z.toJSONSchema(schema, { io: 'input' })).sort();
+  return createHash('sha256').update(fields.join('\n')).digest('hex').slice(0, 12);
+}
+
+test.each(FORMATS)('%s: other fields need a new number', (_, schema, number, released) => {
+  const isSame = hashFields(schema) === released.fields;
+  expect(isSame ? [released.number, released.number + 1] : [released.number + 1]).toContain(number);
+});
+
+test('a new field is noticed at any depth', () => {
+  const nest = (inner: z.ZodType): z.ZodType => z.object({ list: z.array(inner).optional() });
+  const inner = z.object({ old: z.string() });
+  expect(hashFields(nest(inner.extend({ new: z.string() })))).not.toBe(hashFields(nest(inner)));
+});
+
+test('CONTRIBUTING.md lists the format version of each file in a data directory', () => {
+  const released = join(root, 'fixtures', 'released');
+  const page = readFileSync(join(root, 'CONTRIBUTING.md'), 'utf8');
+  const [, table = ''] = /\n## Formats\n(.*?)(\n## |$)/s.exec(page) ?? [];
+  for (const version of readdirSync(released)) {
+    const archive = join(released, version, 'data.tar.gz');
+    const files = execFileSync('tar', ['-tzf', archive], { encoding: 'utf8' }).split('\n');
+    const names = files.flatMap(
+      (file) => /^(?:nas|attic|desk|shelf)\/([^/]+)/.exec(file)?.[1] ?? [],
+    );
+    expect(names).toContain('identity');
+    for (const name of new Set(names)) expect(table).toContain(`\`${name}\``);
+  }
+});
