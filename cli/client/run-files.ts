@@ -9,12 +9,12 @@ import type { RunEvent } from '../../proto/events/events.ts';
 import {
   hasEnded,
   historyFileName,
-  parseRecord,
   RUNS_FOLDER,
   type RunRecord,
   recordFileName,
   recordNumbers,
 } from '../../proto/formats/run-record.ts';
+import { parseRecord } from '../../proto/formats/upgrade-run-record.ts';
 import { handledFaults } from '../../proto/handled-faults.ts';
 import { join } from '../system/paths.ts';
 import { type Client, ReportedFault } from './client.ts';

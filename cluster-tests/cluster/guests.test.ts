@@ -17,7 +17,8 @@ import { decodeToken } from '../../daemon/core/membership/token.ts';
 import { programDigest } from '../../daemon/core/plan/used-kernels.ts';
 import { readAttestation } from '../../daemon/core/release/read-attestations.ts';
 import { readSelfTests } from '../../kernels/self-tests.mjs';
-import { comparison, type GuestsView } from '../../proto/reports/guests.ts';
+import { comparison } from '../../proto/formats/comparison.ts';
+import type { GuestsView } from '../../proto/reports/guests.ts';
 import { root } from '../support/built.ts';
 import {
   connectedNames,

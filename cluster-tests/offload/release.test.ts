@@ -29,8 +29,11 @@ const release = (...args: string[]): string[] => [
 const read = (file: string): Buffer => readFileSync(join(out, 'm-GGUF', file));
 
 function readGpus() {
-  const { outputs, wishes } = readLock(read('quantd.lock.json')).lock;
-  return { last: wishes.gpu, ...Object.fromEntries(outputs.map(({ ftype, gpu }) => [ftype, gpu])) };
+  const { outputs, options } = readLock(read('quantd.lock.json')).lock;
+  return {
+    last: options.gpu,
+    ...Object.fromEntries(outputs.map(({ ftype, gpu }) => [ftype, gpu])),
+  };
 }
 
 beforeAll(async () => {

@@ -92,7 +92,7 @@ test('a release includes its recipe, and is reproduced from that copy', async ()
   const folder = at('first', 'k-GGUF');
   const locked = bytes(folder, 'quantd.lock.json').toString();
   const { lock } = lockFile.parse(JSON.parse(locked));
-  expect(lock.wishes.recipe?.plain.output.map(({ name }) => name)).toEqual([
+  expect(lock.options.recipe?.plain.output.map(({ name }) => name)).toEqual([
     'Q4_K_M-attn',
     'Q4_K_M',
   ]);

@@ -61,7 +61,7 @@ test('the file has the bytes that lockfiles of method 4 depend on', () => {
     '853f4935ff069075c4fd9b6e4770be8d78eb65414928b1e3e37fba05f1629710',
   );
   const recipe = readFileSync(at('alone', 'm-Q4_K_M_MIXR.toml'), 'utf8');
-  expect(recipe).toMatch(/^recipe = 5$.*^method = 4$/ms);
+  expect(recipe).toMatch(/^recipe = 6$.*^method = 4$/ms);
 });
 
 test('--method 3 gives the same bytes as 0.5.0', () => {
@@ -69,7 +69,7 @@ test('--method 3 gives the same bytes as 0.5.0', () => {
     '49a5ca65ea2522ed3bf16bda2ee877d4ec16c5cf385ee4386b3b7531eeacc45d',
   );
   const recipe = readFileSync(at('three', 'm-Q4_K_M_MIXR.toml'), 'utf8');
-  expect(recipe).toMatch(/^recipe = 4$.*^method = 3$/ms);
+  expect(recipe).toMatch(/^recipe = 6$.*^method = 3$/ms);
 });
 
 test('--method 2 gives the same bytes as 0.4.0', async () => {

@@ -85,7 +85,7 @@ test('a release of the first format gets encoders only on request', async () => 
   await release('older', { mmproj: [] });
   const older = lockOf('older');
   older.lock.schema = 1;
-  older.lock.wishes.mmproj = undefined;
+  older.lock.options.mmproj = undefined;
   writeFileSync(within('older', LOCK_FILE), JSON.stringify(older));
   const command = releaseCommand(older.lock, { at: String, out: '.', isNamed: false });
   expect(command).toContain('--mmproj none');

@@ -18,11 +18,14 @@ import {
   lockSignature,
 } from '../../proto/formats/lockfile.ts';
 import { OUTPUT_RECORDS_VERSION, outputRecords } from '../../proto/formats/output-records.ts';
-import { RECIPE_SCHEMAS, recipeFile } from '../../proto/formats/recipe-file.ts';
+import { RECIPE_SCHEMA, recipeFile } from '../../proto/formats/recipe-file.ts';
 import {
   REMOTE_OUTPUTS_SCHEMA,
   remoteOutputsRecord,
 } from '../../proto/formats/remote-outputs-record.ts';
+import { RECORD_VERSION } from '../../proto/formats/run-record.ts';
+import { SPREAD_STATE_VERSION, spreadState } from '../../proto/formats/spread-record.ts';
+import { runRequest } from '../../proto/requests/requests.ts';
 import { root } from '../support/built.ts';
 
 /** Each format, its number, and its number and fields in the last release. Update those with a release. */
@@ -30,7 +33,7 @@ const FORMATS: [string, z.ZodType, number, { number: number; fields: string }][]
   ['lockfile', lockFile, LOCK_SCHEMA, { number: 8, fields: '77992c04df48' }],
   ['signature', lockSignature, LOCK_SCHEMA, { number: 8, fields: 'b174edc77c4c' }],
   ['attestations', attestationLine, LOCK_SCHEMA, { number: 8, fields: 'eb5b776b74ae' }],
-  ['recipe', recipeFile, Math.max(...RECIPE_SCHEMAS), { number: 5, fields: 'f394f3bfe46f' }],
+  ['recipe', recipeFile, RECIPE_SCHEMA, { number: 5, fields: 'f394f3bfe46f' }],
   ['outputs.json', outputRecords, OUTPUT_RECORDS_VERSION, { number: 2, fields: '3b128b4eee47' }],
   [
     'left record',
@@ -38,6 +41,8 @@ const FORMATS: [string, z.ZodType, number, { number: number; fields: string }][]
     REMOTE_OUTPUTS_SCHEMA,
     { number: 1, fields: '83e1e6b596be' },
   ],
+  ['request of a run record', runRequest, RECORD_VERSION, { number: 6, fields: '04123dff199e' }],
+  ['spread record', spreadState, SPREAD_STATE_VERSION, { number: 1, fields: '3ef3503ccf9e' }],
   ['cluster file', clusterFile, CLUSTER_FILE_VERSION, { number: 1, fields: 'd0f09974512d' }],
 ];
 

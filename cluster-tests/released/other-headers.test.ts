@@ -40,7 +40,7 @@ function copyWith(
   const path = join(copy, 'quantd.lock.json');
   const lock = lockFile.parse(JSON.parse(readFileSync(path, 'utf8')));
   Object.assign(lock.lock.contracts, contracts);
-  lock.lock.wishes.overrideKv = [];
+  lock.lock.options.overrideKv = [];
   edit(lock);
   writeFileSync(path, encodeLock(lock));
   rmSync(`${path}.sig`);

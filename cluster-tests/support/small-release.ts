@@ -108,7 +108,7 @@ export function makeSmallRelease(): { files: Files; lock: LockFile } {
       },
       model: { name: 'Small', architecture: 'gemma4', tensors: 2, elements: 101 },
       source: { files: [{ file: 'model.safetensors', bytes: 12, sha256: sample }] },
-      wishes: { types: ['Q8_0', 'Q4_0'], name: 'Small' },
+      options: { types: ['Q8_0', 'Q4_0'], name: 'Small' },
       imatrix: { ...matrix, name: 'Small-imatrix.gguf', entries: 1, chunks: 1 },
       outputs: outputs.map(({ output }) => output),
       files: listed,

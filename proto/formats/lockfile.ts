@@ -3,19 +3,14 @@
  *
  *   { lock, run }      lock: the pure part, the same in every cluster; run: how this run went
  *
- * Two releases are the same if and only if their pure parts are. docs/internals/releases.md explains the fields.
+ * Two releases are the same if and only if their pure parts are. docs/internals/releases.md explains the fields,
+ * and upgrade-lockfile.ts reads the earlier formats.
  */
 
 import * as z from 'zod';
 import { COMMIT } from '../build.ts';
 import { fileScore, overflow } from '../events/score.ts';
-import {
-  calibrationRequest,
-  gpuMemory,
-  mmprojTypes,
-  quantizeRequest,
-} from '../requests/requests.ts';
-import { recipeFile } from './recipe-file.ts';
+import { lockedCalibrationOptions, lockedGpu, lockedOptions } from './locked-options.ts';
 
 export const LOCK_FILE = 'quantd.lock.json';
 export const SIGNATURE_FILE = 'quantd.lock.json.sig';
@@ -24,7 +19,7 @@ export const SIGNATURE_FILE = 'quantd.lock.json.sig';
  * attestations.ndjson, calibration/MANIFEST.json. Raise it with the first change of a field, new ones
  * included, after a release of quantd: older programs then say that a newer one is needed.
  */
-export const LOCK_SCHEMA = 8;
+export const LOCK_SCHEMA = 9;
 /** More than the tensors of forty outputs of the largest models take. */
 export const LOCK_BYTES_MAX: number = 256 * 1024 * 1024;
 
@@ -48,36 +43,6 @@ const digestedFile = z.strictObject({ file: inside, bytes, sha256 });
 /** A file of the source, by its path relative to SOURCE. */
 const sourceFile = z.strictObject({ file: text, bytes, sha256 });
 
-/** The options of the request, without paths: together with the inputs they determine every byte. */
-export const wishes = quantizeRequest
-  .omit({
-    kind: true,
-    source: true,
-    base: true,
-    workingDirectory: true,
-    hub: true,
-    keepSource: true,
-    keepMoments: true,
-    stream: true,
-    out: true,
-    overwrite: true,
-    imatrix: true,
-    calibration: true,
-    dryRun: true,
-    isStrict: true,
-    assembly: true,
-    sizes: true,
-    best: true,
-    like: true,
-  })
-  .extend({
-    name: text,
-    /** The types of the mmproj files that were made. */
-    mmproj: mmprojTypes.optional(),
-    /** The outputs in canonical form; the calibration has its own field. */
-    recipe: z.strictObject({ plain: recipeFile }).optional(),
-  });
-
 const lockedText = z.strictObject({
   name: text,
   bytes,
@@ -99,14 +64,7 @@ const lockedCalibration = z.strictObject({
   texts: z.array(lockedText.extend({ file: inside })),
   /** Texts that are not in the release. */
   privateTexts: z.array(lockedText).optional(),
-  options: calibrationRequest.omit({
-    files: true,
-    default: true,
-    recognize: true,
-    signed: true,
-    replicas: true,
-    waveChunks: true,
-  }),
+  options: lockedCalibrationOptions,
 });
 
 const lockedGram = z.strictObject({
@@ -129,7 +87,7 @@ const lockedOutput = digestedFile.extend({
   /** Found by the imatrix or the score; absent without any. Of a split output the first part has them. */
   overflows: z.array(overflow).optional(),
   /** The `--vram`, `--fits` and `--fits-ctx` that a mix was made for. Of a split output the first part has them. */
-  gpu: gpuMemory.optional(),
+  gpu: lockedGpu.optional(),
   /** SHA-256 of everything in front of the tensor data, padding included. */
   header: sha256,
   /** In the order of the file: name, type and SHA-256 of each tensor. */
@@ -183,7 +141,7 @@ const pureLock = z.strictObject({
   mtp: lockedSource.optional(),
   /** SHA-256 over names and digests of the vocabulary's files. */
   tokenizer: sha256.optional(),
-  wishes,
+  options: lockedOptions,
   calibration: lockedCalibration.optional(),
   imatrix: digestedFile
     .extend({
@@ -255,12 +213,14 @@ export const attestationLine = z.strictObject({
 });
 
 export type AttestationLine = z.infer<typeof attestationLine>;
-export type ReleaseOptions = z.infer<typeof wishes>;
 export type LockedText = z.infer<typeof lockedText>;
 export type LockedCalibration = z.infer<typeof lockedCalibration>;
 export type LockedGram = z.infer<typeof lockedGram>;
 export type LockedOutput = z.infer<typeof lockedOutput>;
 export type PureLock = z.infer<typeof pureLock>;
 export type LockedRun = z.infer<typeof lockedRun>;
-export type LockFile = z.infer<typeof lockFile>;
+export type LockFile = z.infer<typeof lockFile> & {
+  /** Not stored: what the tensors were made with that today's code lacks. If there is any, it cannot make them. */
+  readonly retired?: readonly string[];
+};
 export type LockSignature = z.infer<typeof lockSignature>;

@@ -1,14 +1,14 @@
 /**
  * The schema of a recipe. The file is TOML; docs/recipe.md explains the fields.
  *
- *   TOML ──▶ plain values ──▶ recipeFile ──▶ daemon/core/recipe/read-recipe.ts
+ *   TOML ──▶ plain values ──▶ upgrade-recipe.ts ──▶ RecipeFile ──▶ daemon/core/recipe/read-recipe.ts
  */
 
 import * as z from 'zod';
-import { calibrationRequest, method, PATTERNS_MAX } from '../requests/requests.ts';
+import { PATTERNS_MAX } from '../requests/requests.ts';
 
-/** The supported schema versions. Add one with a new field, or when a field or the rules behind the ftypes change. */
-export const RECIPE_SCHEMAS = [1, 2, 3, 4, 5] as const;
+/** Raise it with a new field, or when a field or the rules behind the ftypes change. */
+export const RECIPE_SCHEMA = 6;
 /** Enough for several mixes of the largest models, with a line for each tensor. */
 export const RECIPE_BYTES_MAX: number = 1024 * 1024;
 
@@ -67,29 +67,37 @@ export const recipeFileOutput = z.strictObject({
   pure: z.boolean().optional(),
   /** Whether its blocks are refined with the Gram matrices of their inputs. */
   refine: z.boolean().optional(),
-  method,
+  method: z.literal([2, 3, 4]).optional(),
   /** Whether tied embeddings take the importance of the output matrix. */
   'weigh-embeddings': z.boolean().optional(),
   note,
 });
 
-const ways = calibrationRequest.shape;
+const count = z
+  .number()
+  .int()
+  .max(2 ** 31 - 1);
 /** How importance is measured; texts are named on the command line. */
 export const recipeFileCalibration = z.strictObject({
   default: z.boolean().optional(),
-  mixed: ways.mixed,
+  mixed: z.literal(true).optional(),
   chat: z.boolean().optional(),
   'parse-special': z.boolean().optional(),
-  ctx: ways.ctx.unwrap().optional(),
-  chunks: ways.chunks,
-  'from-chunk': ways.fromChunk.unwrap().optional(),
+  ctx: z
+    .number()
+    .int()
+    .min(16)
+    .max(2 ** 20)
+    .optional(),
+  chunks: count.min(1).optional(),
+  'from-chunk': count.min(0).optional(),
   'process-output': z.boolean().optional(),
-  'tied-output': ways.tiedOutput,
-  'min-expert-tokens': ways.minExpertTokens,
+  'tied-output': z.literal(true).optional(),
+  'min-expert-tokens': count.min(1).optional(),
 });
 
 export const recipeFile = z.strictObject({
-  recipe: z.literal(RECIPE_SCHEMAS),
+  recipe: z.literal(RECIPE_SCHEMA),
   name: line.max(NAME_CHARACTERS_MAX).optional(),
   mix: z.record(mixName, recipeMix).optional(),
   calibration: recipeFileCalibration.optional(),

@@ -17,8 +17,8 @@ import type { RunRequest } from '../requests/requests.ts';
 export const RUNS_FOLDER = 'runs';
 export const LAST_RUN_FILE = 'last';
 
-/** Versions 2 to 6 added optional fields, so an earlier record reads as it is. */
-export const RECORD_VERSION = 6;
+/** Raise it when a field changes, also one of the request. upgrade-run-record.ts reads the earlier versions. */
+export const RECORD_VERSION = 7;
 
 /** Dry runs are numbered apart, so that the user's runs have consecutive numbers. */
 export const DRY_RUNS_FROM = 1_000_000_000;
@@ -30,7 +30,7 @@ export const DRY_RUNS_FROM = 1_000_000_000;
 export type RunState = 'waits' | 'runs' | 'paused' | 'stopped' | 'done' | 'failed';
 
 export interface RunRecord {
-  readonly v: 1 | 2 | 3 | 4 | 5 | typeof RECORD_VERSION;
+  readonly v: typeof RECORD_VERSION;
   /** Never used again in the same data directory. */
   readonly run: number;
   readonly state: RunState;
@@ -87,22 +87,6 @@ export function recordNumbers(names: readonly string[]): number[] {
     .flatMap((name) => /^([1-9]\d{0,14})\.json$/.exec(name)?.[1] ?? [])
     .map(Number)
     .sort((one, other) => one - other);
-}
-
-/** Undefined if the text is not a record, or one of a later version. */
-export function parseRecord(text: string): RunRecord | undefined {
-  try {
-    const record = JSON.parse(text) as Partial<RunRecord> | null;
-    const isWhole =
-      record?.v !== undefined &&
-      [1, 2, 3, 4, 5, RECORD_VERSION].includes(record.v) &&
-      typeof record.run === 'number' &&
-      typeof record.state === 'string' &&
-      typeof record.request?.kind === 'string';
-    return isWhole ? (record as RunRecord) : undefined;
-  } catch {
-    return undefined;
-  }
 }
 
 /** Runs that keep a machine busy for hours: they are queued, so that each has the whole machine. */

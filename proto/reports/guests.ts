@@ -1,33 +1,12 @@
 /** What the local API and a release say about guests (untrusted machines). Read next: docs/cluster.md. */
 
 import * as z from 'zod';
-import { attestationLine } from '../formats/lockfile.ts';
+import { comparison } from '../formats/comparison.ts';
 
 /** The file of a release with a `comparison` on each line. */
 export const GUESTS_FILE = 'guests.ndjson';
 
 const count = z.number().int().min(0);
-
-const signed = attestationLine.extend({
-  /** A wrong answer may have none. */
-  units: z.array(attestationLine.shape.units.element),
-  /** The invite that the guest came with; absent for trusted members, whose coordinator signs. */
-  invite: z.string().optional(),
-  /** The name by which the guest wants to be credited. */
-  credit: z.string().optional(),
-});
-
-/** Two signed results of the same work. If they differ, the second is from a trusted member. */
-export const comparison = z.strictObject({
-  what: z.string(),
-  /** Of a group of chunks: the id of its measurement, and its number. */
-  sums: z.strictObject({ id: z.string(), group: count }).optional(),
-  /** Of a whole run: the SHA-256 of its outputs. */
-  outputs: z.array(z.string()).optional(),
-  isSame: z.boolean(),
-  first: signed,
-  second: signed,
-});
 
 /** The coordinator's file about its guests, by invite. */
 export const guestLedgerFile = z.record(
@@ -42,7 +21,7 @@ export const guestLedgerFile = z.record(
   }),
 );
 
-export type Signed = z.infer<typeof signed>;
+export type Signed = Comparison['first'];
 export type Comparison = z.infer<typeof comparison>;
 export type GuestLedgerFile = z.infer<typeof guestLedgerFile>;
 

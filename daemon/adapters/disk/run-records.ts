@@ -9,11 +9,11 @@ import {
   hasEnded,
   historyFileName,
   LAST_RUN_FILE,
-  parseRecord,
   type RunRecord,
   recordFileName,
   recordNumbers,
 } from '../../../proto/formats/run-record.ts';
+import { parseRecord } from '../../../proto/formats/upgrade-run-record.ts';
 import type { RunRecords } from '../../ports/queue.ts';
 import { openDurableFiles, readText } from './durable-files.ts';
 

@@ -4,18 +4,17 @@
  *   Recipe ──▶ plainRecipe ──▶ canonicalRecipe ──▶ recipeDigest
  *
  * It is itself a recipe file, as JSON: mixes are expanded, patterns are lower case, type names are normalized,
- * and defaults are omitted. So comments, key order and spelling do not matter, and a field added in a later
- * version does not change the digest of recipes that do not use it.
+ * and defaults are omitted. So comments, key order and spelling do not matter.
  */
 
-import type {
-  RecipeFile,
-  RecipeFileCalibration,
-  RecipeFileOutput,
+import {
+  RECIPE_SCHEMA,
+  type RecipeFile,
+  type RecipeFileCalibration,
+  type RecipeFileOutput,
 } from '../../../proto/formats/recipe-file.ts';
 import { canonicalJson } from '../ids/canonical.ts';
 import { hex, type Sha256 } from '../ids/unit-id.ts';
-import { newestMethod } from './methods.ts';
 import { lowerCase } from './overrides.ts';
 import {
   calibrationFields,
@@ -27,22 +26,11 @@ import {
 } from './recipe.ts';
 
 const encoder = new TextEncoder();
-/** The first schema that has each method. */
-const METHOD_SCHEMAS = { 2: 3, 3: 4, 4: 5 } as const;
 
 /** The recipe as the plain values of its file; `readRecipe` turns them back into the same recipe. */
 export function plainRecipe({ name, outputs, calibration }: Recipe): RecipeFile {
-  // A recipe without the keys of a version keeps its digest, and an earlier quantd reads it.
-  const isNewer =
-    (calibration?.mixed ?? calibration?.tiedOutput) ||
-    outputs.some(
-      ({ refine, weighsEmbeddings, options }) =>
-        refine || weighsEmbeddings || options.tensorTypes.some(({ why }) => why),
-    );
-  const method = newestMethod(outputs);
-  const olderSchema = isNewer ? 2 : 1;
   return {
-    recipe: method === undefined ? olderSchema : METHOD_SCHEMAS[method],
+    recipe: RECIPE_SCHEMA,
     ...(name === undefined ? {} : { name }),
     ...(calibration === undefined ? {} : { calibration: plainCalibration(calibration) }),
     output: outputs.map(plainOutput),

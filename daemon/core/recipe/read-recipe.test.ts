@@ -174,7 +174,7 @@ test("the tensor rules of mixes follow the output's own, in order of use", () =>
     type = "Q6_K"`);
   expect(canonicalRecipe(mixed)).toBe(
     '{"output":[{"ftype":"Q4_K_M","name":"Q4_K_M","tensors":[{"pattern":"ffn","type":"Q5_K"},' +
-      '{"pattern":"blk\\\\.0\\\\.","type":"Q8_0"},{"pattern":"attn_q","type":"Q6_K"}]}],"recipe":1}',
+      '{"pattern":"blk\\\\.0\\\\.","type":"Q8_0"},{"pattern":"attn_q","type":"Q6_K"}]}],"recipe":6}',
   );
   expect(digestOf(written)).toBe(digestOf(mixed));
   // As sha256sum says of that text.
@@ -254,7 +254,7 @@ test('if two outputs have one name, the fault names the later one, however its t
 
 test.each([
   ['', 'QD-5405 undefined recipe,QD-5405 undefined output'],
-  ['recipe = 6\nwhatever = 3', 'QD-5406 1 recipe'],
+  ['recipe = 7\nwhatever = 3', 'QD-5406 1 recipe'],
   ['recipe = "1"', 'QD-5406 1 recipe'],
   ['recipe = 1\noutput = []', 'QD-5404 2 output'],
   ['recipe = 1\noutput = 3', 'QD-5404 2 output'],

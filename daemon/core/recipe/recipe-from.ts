@@ -5,6 +5,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
+import { RECIPE_SCHEMA } from '../../../proto/formats/recipe-file.ts';
 import type { ShippedRecipe } from '../../../proto/reports/recipe-report.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
 import { quantizedOrder } from '../gguf/layout.ts';
@@ -42,7 +43,7 @@ export function recipeFrom(model: Model): ShippedRecipe {
     ...(fixed.length === 0
       ? []
       : [`# ${fixed.length} tensors are quantized in the file that no recipe quantizes.`]),
-    renderRecipe({ recipe: 1, output: [output] }),
+    renderRecipe({ recipe: RECIPE_SCHEMA, output: [output] }),
   ].join('\n');
   return { ftype: ftype.name, text };
 }

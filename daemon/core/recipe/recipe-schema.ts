@@ -6,7 +6,6 @@
 
 import { type FaultDetail, FaultError } from '../../../proto/fault.ts';
 import {
-  RECIPE_SCHEMAS,
   type RecipeFile,
   type RecipeIssue,
   recipeFile,
@@ -14,6 +13,11 @@ import {
   recipeFileOutput,
   recipeMix,
 } from '../../../proto/formats/recipe-file.ts';
+import {
+  RECIPE_SCHEMAS,
+  storedRecipe,
+  upgradeRecipe,
+} from '../../../proto/formats/upgrade-recipe.ts';
 import { quoted } from '../models/quoted.ts';
 import { explainUnknown } from './nearest-names.ts';
 import { recipeFileFaults as faults } from './recipe-file-faults.ts';
@@ -67,8 +71,8 @@ export function checkSchema(
     const why = `it says ${shown(stated)}; supported: ${RECIPE_SCHEMAS.join(', ')}`;
     return { faults: [new FaultError(faults.otherSchema, { ...place.of(['recipe']), why })] };
   }
-  const result = recipeFile.safeParse(document);
-  if (result.success) return { file: result.data };
+  const result = storedRecipe.safeParse(document);
+  if (result.success) return { file: upgradeRecipe(result.data) };
   return { faults: result.error.issues.flatMap((issue) => faultsOf(issue, document, place)) };
 }
 

@@ -14,7 +14,7 @@ import { parseTypeName } from '../recipe/ftypes.ts';
 import { refinedName } from '../recipe/refined.ts';
 import { rowsOf } from './card/card-rows.ts';
 import { makeFaults } from './make-faults.ts';
-import { lockedMmproj, releaseCommand } from './release-command.ts';
+import { releaseCommand } from './release-command.ts';
 
 interface Existing {
   readonly lock: PureLock;
@@ -45,7 +45,7 @@ export function withKept(
     .filter((row) => !named.includes(row.name) && row.files.some((file) => files.has(file)))
     .map(({ name }) => name);
   if (kept.length === 0) return { request: asked, kept: encoders.kept };
-  const { wishes: options } = lock;
+  const { options } = lock;
   // A refined twin is derived from its plain output.
   const hasTwin = (name: string): boolean =>
     options.refine === true && kept.includes(refinedName(name));
@@ -62,7 +62,7 @@ export function withKept(
     return { request: { ...asked, types, recipe }, kept: [...kept, ...encoders.kept] };
   }
   const command = releaseCommand(
-    { ...lock, wishes: { ...options, types } },
+    { ...lock, options: { ...options, types } },
     {
       at: (file) => `${outDir}/${file}`,
       out: asked.out,
@@ -83,9 +83,9 @@ function encodersOf(
   { mmproj }: QuantizeRequest,
   { lock, files }: Existing,
 ): { readonly mmproj: QuantizeRequest['mmproj']; readonly kept: readonly string[] } {
-  const previous = lockedMmproj(lock);
+  const previous = lock.options.mmproj;
   if (previous === undefined) return { mmproj, kept: [] };
-  const fileOf = (type: string): string => mmprojFile(lock.wishes.name, type);
+  const fileOf = (type: string): string => mmprojFile(lock.options.name, type);
   const there = previous.filter((type) => files.has(fileOf(type)));
   if (!Array.isArray(mmproj)) return { mmproj: there.length > 0 ? there : previous, kept: [] };
   const kept = there.filter((type) => !mmproj.includes(type)).map(fileOf);
@@ -109,7 +109,7 @@ const sameOptions = [
 ] as const;
 
 function otherOption(asked: QuantizeRequest, lock: PureLock): string | undefined {
-  const { wishes: options, imatrix, calibration } = lock;
+  const { options, imatrix, calibration } = lock;
   const hasMatrix = asked.imatrix !== undefined || asked.calibration !== undefined;
   if (hasMatrix !== (imatrix !== undefined)) {
     return (asked.calibration ?? calibration) ? '--calibration' : '--imatrix';

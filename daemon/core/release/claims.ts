@@ -37,14 +37,14 @@ type Outputs = readonly { readonly file: string; readonly sha256: string }[];
 
 /** @param build the program that made the files */
 export function statementOf(lock: Omit<PureLock, 'files'>, { version, commit }: Build): string {
-  const { source, base, mtp, tokenizer, wishes: options, calibration, imatrix } = lock;
+  const { source, base, mtp, tokenizer, options, calibration, imatrix } = lock;
   return JSON.stringify({
     _type: STATEMENT_TYPE,
     subject: lock.outputs.map(({ file, sha256 }) => ({ name: file, digest: { sha256 } })),
     predicateType: PREDICATE_TYPE,
     predicate: {
       quantd: { version, commit },
-      inputs: { source, base, mtp, tokenizer, wishes: options, calibration, imatrix },
+      inputs: { source, base, mtp, tokenizer, options, calibration, imatrix },
     },
   });
 }

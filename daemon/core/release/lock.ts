@@ -4,14 +4,13 @@
  *   model + request + calibration + digests ──▶ pureLockOf ──▶ PureLock   (proto/formats/lockfile.ts)
  */
 
+import { lockedOptions, type ReleaseOptions } from '../../../proto/formats/locked-options.ts';
 import {
   LOCK_SCHEMA,
   type LockedCalibration,
   type LockedOutput,
   type LockFile,
-  wishes as optionsSchema,
   type PureLock,
-  type ReleaseOptions,
 } from '../../../proto/formats/lockfile.ts';
 import type {
   CalibrationRequest,
@@ -43,7 +42,7 @@ interface LockFacts {
   readonly reference?: PureLock['model']['reference'];
   /** What was measured, where anything was. */
   readonly checkpoint: Checkpoint | undefined;
-  readonly wishes: ReleaseOptions;
+  readonly options: ReleaseOptions;
   readonly source: PureLock['source'];
   readonly base?: PureLock['base'];
   readonly mergeVersion?: MergeVersion | undefined;
@@ -70,7 +69,7 @@ export function pureLockOf(facts: LockFacts): Omit<PureLock, 'files'> {
     quantd: facts.version,
     contracts: contractsOf(facts),
     model: {
-      name: facts.wishes.name,
+      name: facts.options.name,
       architecture: model.shape.architecture,
       tensors: model.tensors.length,
       elements: model.tensors.reduce((sum, { shape }) => sum + elementsOf(shape), 0),
@@ -81,7 +80,7 @@ export function pureLockOf(facts: LockFacts): Omit<PureLock, 'files'> {
     ...(tokenizer.length === 0
       ? {}
       : { tokenizer: hex(digestFields(facts.sha256, ['tokenizer', ...fields])) }),
-    wishes: facts.wishes,
+    options: facts.options,
     calibration,
     imatrix,
     moments: facts.moments,
@@ -98,7 +97,7 @@ function contractsOf(facts: LockFacts): PureLock['contracts'] {
     ...model.tensors.map(sourceType),
     ...made,
     ...(facts.moments ? [REFINED] : []),
-    ...methodSelfTests(releaseMethod(facts.wishes)),
+    ...methodSelfTests(releaseMethod(facts.options)),
   ]);
   const operations = digestsOf(selfTests.operations, measuringOperations(facts));
   const over = (digests: Digests): string => hex(digestOver(sha256, digests));
@@ -150,11 +149,13 @@ export function requestedOptionsOf(
     sizes,
     best,
     like,
-    ...wishes
+    ...options
   } = request;
   const isAsTyped = called === undefined || (called.from === 'option' && called.id === name);
   const found = isAsTyped ? { called: undefined } : { called };
-  return optionsSchema.parse({ ...wishes, name, ...found });
+  // The compiler rejects an option of the request that is neither left out above nor in the lockfile's schema.
+  options satisfies Record<Exclude<keyof typeof options, keyof ReleaseOptions>, never>;
+  return lockedOptions.parse({ ...options, name, ...found });
 }
 
 /** How a calibration was chunked, without its texts and without who measured it. */

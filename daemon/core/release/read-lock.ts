@@ -19,6 +19,7 @@ import {
   type PureLock,
   SIGNATURE_FILE,
 } from '../../../proto/formats/lockfile.ts';
+import { earlierLockFile, upgradeLockFile } from '../../../proto/formats/upgrade-lockfile.ts';
 import { decodeUtf8 } from '../checkpoint/config.ts';
 import { type Json, parseJson } from '../checkpoint/json.ts';
 import { releaseFaults } from './faults.ts';
@@ -26,7 +27,10 @@ import { releaseFaults } from './faults.ts';
 // The lists of a lockfile nest seven deep.
 const DEPTH_MAX = 16;
 
-/** @throws FaultError badLock, newerLock */
+/**
+ * A lockfile of an earlier format comes back in today's form, so check a signature against the bytes.
+ * @throws FaultError badLock, newerLock
+ */
 export function readLock(bytes: Uint8Array): LockFile {
   if (bytes.length > LOCK_BYTES_MAX) {
     throw badLock(`${bytes.length} bytes, where ${LOCK_BYTES_MAX} are allowed`);
@@ -38,7 +42,10 @@ export function readLock(bytes: Uint8Array): LockFile {
     const why = `quantd ${head.quantd} wrote it, in format ${head.schema}; this one reads formats up to ${LOCK_SCHEMA}`;
     throw new FaultError(releaseFaults.newerLock, { file: LOCK_FILE, why });
   }
-  const lock = checked(value, lockFile, badLock);
+  const isEarlier = head !== undefined && head.schema < LOCK_SCHEMA;
+  const lock = isEarlier
+    ? upgradeLockFile(checked(value, earlierLockFile, badLock))
+    : checked(value, lockFile, badLock);
   checkNames(lock);
   return lock;
 }

@@ -4,7 +4,6 @@
  *   PureLock + where its inputs are on this machine ──▶ requestFromLock ──▶ ReleaseRequest
  */
 
-import { parseCompatVersion } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { LOCK_FILE, type LockedText, type PureLock } from '../../../proto/formats/lockfile.ts';
 import type { ReleaseRequest } from '../../../proto/requests/requests.ts';
@@ -23,20 +22,11 @@ export interface RebuildPaths {
   readonly imatrix: string | undefined;
 }
 
-/** The options of a release, with those that make this version act as the one that made it. */
-export function lockedOptions({ wishes: options, quantd }: PureLock): PureLock['wishes'] {
-  if (/^0\.[123]\./.test(quantd)) return { ...options, compatVersion: '0.3.0' };
-  if (quantd.startsWith('0.4.')) return { ...options, compatVersion: '0.4.0' };
-  // Later versions name the version themselves if they have continued an earlier one's release.
-  const { compatVersion = parseCompatVersion(quantd.replace(/\.\d+$/, '.0')) } = options;
-  return compatVersion === undefined ? options : { ...options, compatVersion };
-}
-
 export function requestFromLock(lock: PureLock, paths: RebuildPaths): ReleaseRequest {
   const { calibration, imatrix } = lock;
   const { source, mtp, out } = paths;
   const request = {
-    ...lockedOptions(lock),
+    ...lock.options,
     ...source,
     ...(mtp && { mtp }),
     kind: 'release',
@@ -70,9 +60,9 @@ export function textsOf({
 export const PLAIN_NAME: RegExp = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
 
 /** What the folder of the release is called. @throws FaultError badLock if it is not a valid name */
-export function folderName({ wishes: options }: PureLock): string {
+export function folderName({ options }: PureLock): string {
   // It becomes part of a path before the source has been asked.
   if (PLAIN_NAME.test(options.name)) return `${options.name}-GGUF`;
-  const why = `wishes.name: ${JSON.stringify(options.name)} is not a valid file name`;
+  const why = `options.name: ${JSON.stringify(options.name)} is not a valid file name`;
   throw new FaultError(releaseFaults.badLock, { file: LOCK_FILE, why });
 }

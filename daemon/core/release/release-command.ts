@@ -37,17 +37,9 @@ const each = (option: string, values: readonly string[]): string[] =>
 const flag = (option: string, isSet: boolean | undefined): string[] =>
   isSet === true ? [option] : [];
 
-/** The types of a release's mmproj files. Before format 2 none were made, which today takes `none`. */
-export function lockedMmproj({
-  schema,
-  wishes: requested,
-}: PureLock): PureLock['wishes']['mmproj'] {
-  return requested.mmproj ?? (schema < 2 ? [] : undefined);
-}
-
 function optionArgs(lock: PureLock, { at, title }: Places): string[] {
-  const { wishes: requested, source, rebuilt, outputs } = lock;
-  const encoders = lockedMmproj(lock);
+  const { options: requested, source, rebuilt, outputs } = lock;
+  const encoders = requested.mmproj;
   return [
     ...(requested.types.length > 0 ? ['--type', requested.types.join(',')] : []),
     ...one('--recipe', requested.recipe && at(RECIPE_FILE)),
@@ -79,7 +71,7 @@ function optionArgs(lock: PureLock, { at, title }: Places): string[] {
 
 /** A repository has its name wherever it is read; a folder may have another name elsewhere. */
 function nameArgs(
-  { name, called, metadata }: PureLock['wishes'],
+  { name, called, metadata }: PureLock['options'],
   title: string | undefined,
   isRepository: boolean,
 ): string[] {
@@ -93,7 +85,7 @@ function nameArgs(
 }
 
 /** Undefined if nobody asked: then a release splits what is too large for the Hub. */
-function splitSize({ splitMaxBytes, splitAboveBytes }: PureLock['wishes']): string | undefined {
+function splitSize({ splitMaxBytes, splitAboveBytes }: PureLock['options']): string | undefined {
   if (splitMaxBytes === undefined || splitAboveBytes !== undefined) return undefined;
   return splitMaxBytes % 1e9 === 0 ? `${splitMaxBytes / 1e9}G` : `${splitMaxBytes / 1e6}M`;
 }

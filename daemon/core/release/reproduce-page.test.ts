@@ -18,10 +18,10 @@ test('the page lists the digests of SHA256SUMS, wherever the lockfile records th
 test.each(HOSTILE)('escapes machine names, file names and options (%#)', (text) => {
   const pageWith = (output: string): string => {
     const source = { files: [{ file: output, bytes: 1, sha256: 'ab'.repeat(32) }] };
-    const options = { ...lock.lock.wishes, overrideKv: [`general.description=str:${output}`] };
+    const options = { ...lock.lock.options, overrideKv: [`general.description=str:${output}`] };
     const peer = { name: output, tasks: 1, units: 1, sourceBytes: 1, resultBytes: 1 };
     const run = { ...lock.run, peers: [peer] };
-    return reproducePageOf({ ...lock.lock, source, wishes: options }, run, {
+    return reproducePageOf({ ...lock.lock, source, options }, run, {
       title: output,
       isNamed: false,
     });

@@ -8,8 +8,9 @@
  */
 
 import { hex } from '../../../proto/encoding/bytes.ts';
+import { comparison } from '../../../proto/formats/comparison.ts';
 import type { Ask, SourceOrigin } from '../../../proto/peer/peer-messages.ts';
-import { type Comparison, comparison } from '../../../proto/reports/guests.ts';
+import type { Comparison } from '../../../proto/reports/guests.ts';
 import type { SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { Clock, DurableFiles, DurableFolders } from '../../ports/index.ts';

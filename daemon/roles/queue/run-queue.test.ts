@@ -4,7 +4,6 @@
  */
 
 import { expect, test } from 'vitest';
-import { LAST_CORRECTED_VERSION } from '../../../proto/corrections.ts';
 import type { Report, RunEvent } from '../../../proto/events/events.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import type { RunRecord } from '../../../proto/formats/run-record.ts';
@@ -145,43 +144,6 @@ test('a release started by 0.2.0 is matched despite newer calibration and scorin
   const before = await queue.submit(typed({ calibration: { default: true } }), {});
   const calibration = { default: true, mixed: true, recognize: true };
   expect((await queue.submit(typed({ calibration, scoreChunks: 16 }), {})).run).toBe(before.run);
-});
-
-test.each([
-  [1, '0.3.0'],
-  [2, '0.4.0'],
-  [3, '0.5.0'],
-  [4, '0.6.0'],
-  [5, undefined],
-] as const)(
-  'a run with a record of format %i, and its plan, keep the results of %s',
-  async (v, version) => {
-    const times = { asked: '2026-01-01', began: '2026-01-01', secondsBefore: 0 };
-    const record = { v, run: 1, request: request('/a'), isBeside: false, crashes: 0, ...times };
-    const life = new Life(new Map([[1, { ...record, state: 'stopped' }]]));
-    await life.queue.submit(request('/a', { dryRun: true, isStrict: true }), {});
-    await life.queue.submit(request('/a'), {});
-    await life.queue.submit(request('/b'), { isBeside: true });
-    await settled();
-    const versions = life.started.map((each) =>
-      'compatVersion' in each ? each.compatVersion : undefined,
-    );
-    expect(versions).toEqual([version, version, undefined]);
-  },
-);
-
-test('records the version that starts a run, and trusts it over the format', async () => {
-  const times = { asked: '2026-01-01', began: '2026-01-01', secondsBefore: 0 };
-  const record = { run: 1, request: request('/a'), isBeside: false, crashes: 0, ...times };
-  const life = new Life(new Map([[1, { ...record, v: 5, beganWith: '0.6.0', state: 'stopped' }]]));
-  await life.queue.submit(request('/a'), {});
-  await life.queue.submit(request('/b'), { isBeside: true });
-  await settled();
-  expect(life.started[0]).toMatchObject({ compatVersion: '0.6.0' });
-  expect(life.queue.records.map(({ beganWith }) => beganWith)).toEqual([
-    '0.6.0',
-    LAST_CORRECTED_VERSION,
-  ]);
 });
 
 test('a run started before conversation detection existed resumes without it', async () => {

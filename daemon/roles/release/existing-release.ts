@@ -13,7 +13,6 @@ import { methodOfCalibration } from '../../core/recipe/methods.ts';
 import { withKept } from '../../core/release/added-types.ts';
 import { isFlatPart } from '../../core/release/card/card-rows.ts';
 import { readLock } from '../../core/release/read-lock.ts';
-import { lockedOptions } from '../../core/release/rebuild.ts';
 import type { Clock } from '../../ports/index.ts';
 import type { ReleaseFolder } from '../../ports/release.ts';
 import { asFinding, readWhole } from './release-documents.ts';
@@ -31,7 +30,7 @@ export async function existingCompatVersion(
 ): Promise<CompatVersion | undefined> {
   const folder = await asFinding([], () => openRelease(outDir));
   const found = folder && (await readExistingLock(folder));
-  return found && lockedOptions(found.lock).compatVersion;
+  return found?.lock.options.compatVersion;
 }
 
 /** `--best` keeps to the method of a release's calibration, since another would replace its imatrix. */

@@ -1,7 +1,8 @@
 /** Gathers the comparisons for what guests computed of a release, in this run and before a type was added. */
 
+import { comparison } from '../../../proto/formats/comparison.ts';
 import type { PureLock } from '../../../proto/formats/lockfile.ts';
-import { type Comparison, comparison, GUESTS_FILE } from '../../../proto/reports/guests.ts';
+import { type Comparison, GUESTS_FILE } from '../../../proto/reports/guests.ts';
 import type { Plan } from '../../core/plan/plan.ts';
 import type { FolderFiles } from '../../ports/index.ts';
 

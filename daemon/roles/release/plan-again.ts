@@ -15,7 +15,6 @@ import { type Plan, planning } from '../../core/plan/plan.ts';
 import type { Finding } from '../../core/release/findings.ts';
 import { RULES } from '../../core/release/lock.ts';
 import type { RebuildPaths } from '../../core/release/rebuild.ts';
-import { lockedOptions } from '../../core/release/rebuild.ts';
 import {
   comparePlan,
   compareSource,
@@ -132,7 +131,7 @@ const noImportance: Importance = {
 /** The options of a release as a request, with the paths of this machine. */
 function requestedOptionsOf(lock: PureLock, folder: string): QuantizeRequest {
   const { imatrix } = lock;
-  const request = { ...lockedOptions(lock), kind: 'quantize', source: '', out: '' } as const;
+  const request = { ...lock.options, kind: 'quantize', source: '', out: '' } as const;
   const flags = { overwrite: false, dryRun: false };
   if (imatrix === undefined) return { ...request, ...flags };
   const path = `${folder}/${imatrix.file}`;

@@ -193,7 +193,7 @@ class Publication {
 
   /** Earlier versions put the user's texts into releases, and their names into all outputs. */
   async #checkTexts(files: readonly SentFile[], lock: PureLock | undefined): Promise<void> {
-    if (this.#request.shareCalibration === true || lock?.wishes.shareCalibration === true) return;
+    if (this.#request.shareCalibration === true || lock?.options.shareCalibration === true) return;
     const file = files.find(isUsersText)?.file ?? (await this.#naming(files));
     if (file === undefined) return;
     const folder = this.#request.folder;

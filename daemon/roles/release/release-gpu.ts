@@ -12,16 +12,16 @@ import { outputFaults } from '../shared/faults.ts';
 
 interface EarlierRelease {
   readonly outputs: readonly LockedOutput[];
-  readonly wishes?: PureLock['wishes'];
+  readonly options?: PureLock['options'];
 }
 
 /** A mix gets the request's card if this run has chosen its types, and otherwise keeps its own. */
 export function recordGpus(
-  lock: Pick<PureLock, 'model' | 'outputs' | 'wishes'>,
+  lock: Pick<PureLock, 'model' | 'outputs' | 'options'>,
   { expected }: Run['spec'],
   request: ReleaseRequest,
   earlier: EarlierRelease | undefined,
-): Pick<PureLock, 'outputs' | 'wishes'> {
+): Pick<PureLock, 'outputs' | 'options'> {
   const searched = expected.search?.targets.map(({ name }) => name) ?? [];
   const earlierRows = rowsOf({ ...lock, outputs: [...(earlier?.outputs ?? [])] });
   const findGpu = (row: CardRow): GpuMemory | undefined => {
@@ -34,8 +34,8 @@ export function recordGpus(
   const gpus = new Map(rowsOf(lock).map((row) => [row.files[0], findGpu(row)]));
   const outputs = lock.outputs.map((output) => ({ ...output, gpu: gpus.get(output.file) }));
   const startsOver = (request.overwrite || request.replaceTypes) && !outputs.some(({ gpu }) => gpu);
-  const gpu = request.gpu ?? (startsOver ? undefined : earlier?.wishes?.gpu);
-  return { outputs, wishes: { ...lock.wishes, gpu } };
+  const gpu = request.gpu ?? (startsOver ? undefined : earlier?.options?.gpu);
+  return { outputs, options: { ...lock.options, gpu } };
 }
 
 const listTypes = ({ types }: CardRow): string => types.map(([, type]) => type).join();
@@ -53,8 +53,7 @@ export function explainOtherGpu(
     files.some((file) => error.detail.file?.endsWith(file)),
   );
   if (row === undefined || !/_MIXR?$/.test(row.name)) return error;
-  // Format 6 has only the options of the last command.
-  const gpu = existing.schema < 7 ? existing.wishes.gpu : row.gpu;
+  const { gpu } = row;
   if (gpu === undefined || canonicalJson(gpu) === canonicalJson(request.gpu ?? {})) return error;
   const options = gpuArguments(gpu).join(' ');
   return new FaultError(otherPlan, {

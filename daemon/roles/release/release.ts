@@ -7,13 +7,13 @@
  * Outputs may stay on other machines. Read next: core/release/lock.ts; docs/release.md.
  */
 
-import type { Makers } from '../../../proto/assignment.ts';
 import type { Build } from '../../../proto/build.ts';
 import { compatVersionOf } from '../../../proto/corrections.ts';
 import type { Report } from '../../../proto/events/events.ts';
 import type { CheckedScore } from '../../../proto/events/score.ts';
 import type { LockedOutput, PureLock } from '../../../proto/formats/lockfile.ts';
 import { REMOTE_OUTPUTS_FILE } from '../../../proto/formats/remote-outputs-record.ts';
+import type { Makers } from '../../../proto/formats/spread-record.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { Comparison } from '../../../proto/reports/guests.ts';
 import type { QuantizeRequest, ReleaseRequest } from '../../../proto/requests/requests.ts';
@@ -325,7 +325,7 @@ class ReleaseProducer {
       rebuilt: rebuilt.keys,
       model: described.model,
       checkpoint: calibration === undefined ? undefined : described.measured?.(),
-      wishes: options,
+      options,
       source: {
         ...(this.#making.previous?.origin ?? repositoryOf(source.merged?.adapter ?? source)),
         files: await this.#inputs.sourceFiles(source, plan, licenseFile),
@@ -376,7 +376,7 @@ class ReleaseProducer {
     request: QuantizeRequest,
     described: DescribedSource,
     folder: DigestedFolder,
-  ): Promise<PureLock['wishes']> {
+  ): Promise<PureLock['options']> {
     // What the user has asked for, which is absent where an earlier version did not ask.
     const { shareCalibration } = this.#request;
     const compatVersion = compatVersionOf(described.corrections);

@@ -135,7 +135,7 @@ function reusableScore(
 
 /** Everything that determines the score of the output with these files. */
 function inputsOf(
-  { quantd, source, base, wishes: options, outputs }: Lock,
+  { quantd, source, base, options, outputs }: Lock,
   files: readonly string[],
 ): string {
   return canonicalJson([

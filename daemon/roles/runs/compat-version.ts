@@ -8,7 +8,6 @@
  * Frozen: add no rules for versions after 0.6.0, which record their commands (../recorded-version.ts).
  */
 
-import { SPREAD_STATE_FILE } from '../../../proto/assignment.ts';
 import {
   COMPAT_VERSIONS,
   type CompatVersion,
@@ -17,6 +16,7 @@ import {
 } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { OutputRecord } from '../../../proto/formats/output-records.ts';
+import { SPREAD_STATE_FILE } from '../../../proto/formats/spread-record.ts';
 import { matrixName } from '../../core/importance/text-names.ts';
 import { finalistFiles } from '../../core/mix/probes.ts';
 import {

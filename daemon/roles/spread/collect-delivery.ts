@@ -7,10 +7,10 @@
  * source, and each file must then have the digest that was delivered.
  */
 
-import type { Delivery } from '../../../proto/assignment.ts';
 import { hex } from '../../../proto/encoding/bytes.ts';
 import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
+import type { Delivery } from '../../../proto/formats/spread-record.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import { mergeMatrices } from '../../core/importance/merge-files.ts';
 import { matrixName } from '../../core/importance/text-names.ts';

@@ -4,7 +4,7 @@
  *   the source's headers + Delivery ──▶ collect-delivery.ts ──▶ the recipes of mixes, the file to use
  */
 
-import type { Delivery } from '../../../proto/assignment.ts';
+import type { Delivery } from '../../../proto/formats/spread-record.ts';
 import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { plainRecipe } from '../../core/recipe/canonical.ts';
 import { recipeCalibration } from '../../core/recipe/recipe.ts';

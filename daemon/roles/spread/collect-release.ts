@@ -4,10 +4,10 @@
  *   the source's headers + Delivery ──▶ collect-delivery.ts ──▶ release.ts writes card, lockfile and signature
  */
 
-import type { Delivery, Makers } from '../../../proto/assignment.ts';
 import { fromHex } from '../../../proto/encoding/bytes.ts';
 import type { PeerWork, Report } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import type { Delivery, Makers } from '../../../proto/formats/spread-record.ts';
 import type { ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { quantizedReference } from '../../core/models/from-gguf/gguf-checkpoint.ts';
 import type { Plan } from '../../core/plan/plan.ts';

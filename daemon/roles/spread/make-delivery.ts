@@ -1,10 +1,7 @@
 /** Executes a request as `quantd release` or `quantd quantize` does, and describes what was computed for it. */
 
-import {
-  type Delivery,
-  delivery as deliverySchema,
-  type SpreadRequest,
-} from '../../../proto/assignment.ts';
+import type { SpreadRequest } from '../../../proto/assignment.ts';
+import { type Delivery, delivery as deliverySchema } from '../../../proto/formats/spread-record.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import { readExtentJournal } from '../../core/plan/extent-journal.ts';
 import type { Plan } from '../../core/plan/plan.ts';

@@ -6,8 +6,8 @@
  * Either way, only bytes with the delivered digest are written.
  */
 
-import type { Delivery } from '../../../proto/assignment.ts';
 import { fromHex, hex } from '../../../proto/encoding/bytes.ts';
+import type { Delivery } from '../../../proto/formats/spread-record.ts';
 import type { OutputExtentIndex } from '../../core/plan/extent-list.ts';
 import type { Extent, Task } from '../../core/plan/plan.ts';
 import { isQuick } from '../../core/spread/quick-blocks.ts';

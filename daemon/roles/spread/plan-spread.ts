@@ -7,14 +7,17 @@
 import {
   ASSIGNMENT_BYTES_MAX,
   type Assignment,
-  modelStateFile,
-  SPREAD_STATE_FILE,
   type SpreadRequest,
-  type SpreadState,
-  spreadState,
 } from '../../../proto/assignment.ts';
 import { compatVersionOf } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import {
+  modelStateFile,
+  parseSpreadState,
+  SPREAD_STATE_FILE,
+  SPREAD_STATE_VERSION,
+  type SpreadState,
+} from '../../../proto/formats/spread-record.ts';
 import { HUB_PREFIX } from '../../../proto/hub-name.ts';
 import type { Ask, Assign, RunId } from '../../../proto/peer/peer-messages.ts';
 import { estimating } from '../../core/estimate/estimate-run.ts';
@@ -186,7 +189,9 @@ async function readModelState(
   if (state?.run === id) return state;
   const matrix = spec.calibration ? [{ file: matrixName(described.name) }] : [];
   const existing = await findExisting(spec.outDir, [...spec.expected.files, ...matrix], ports);
-  return existing.size > 0 && !spec.request.overwrite ? undefined : { v: 1, run: id, shares: {} };
+  return existing.size > 0 && !spec.request.overwrite
+    ? undefined
+    : { v: SPREAD_STATE_VERSION, run: id, shares: {} };
 }
 
 async function readReleaseState(
@@ -205,15 +210,11 @@ async function readReleaseState(
     if (!(error instanceof FaultError)) throw error;
   });
   const hasOutputs = (await folder?.list())?.some(({ file }) => /\.gguf(\.part)?$/.test(file));
-  return existing || hasOutputs ? undefined : { v: 1, run: id, shares: {} };
+  return existing || hasOutputs ? undefined : { v: SPREAD_STATE_VERSION, run: id, shares: {} };
 }
 
 function parseState(bytes: Uint8Array): SpreadState | undefined {
-  try {
-    return spreadState.parse(JSON.parse(new TextDecoder().decode(bytes)));
-  } catch {
-    return undefined;
-  }
+  return parseSpreadState(new TextDecoder().decode(bytes));
 }
 
 /** The estimate of `quantd plan` for this machine alone, without its present load. */

@@ -6,15 +6,15 @@
  * If the files do not arrive, or are not made from the source, the run waits for another result.
  */
 
+import type { SpreadRequest } from '../../../proto/assignment.ts';
+import type { Report } from '../../../proto/events/events.ts';
+import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import {
   type Delivery,
   delivery as deliverySchema,
   type Makers,
-  type SpreadRequest,
   type SpreadState,
-} from '../../../proto/assignment.ts';
-import type { Report } from '../../../proto/events/events.ts';
-import { FaultError, reasonOf } from '../../../proto/fault.ts';
+} from '../../../proto/formats/spread-record.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import { parseStrictly } from '../../core/release/read-lock.ts';
 import { encodeJson } from '../../core/spread/assignment.ts';

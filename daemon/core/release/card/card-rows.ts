@@ -22,13 +22,13 @@ export interface CardRow extends MadeFile {
 export const PART_ENDING: RegExp = /-\d{5}-of-\d{5}\.gguf$/;
 
 /** The largest first. */
-export function rowsOf(lock: Pick<PureLock, 'model' | 'outputs' | 'wishes'>): CardRow[] {
+export function rowsOf(lock: Pick<PureLock, 'model' | 'outputs' | 'options'>): CardRow[] {
   const nameOf = (file: string): string =>
     file
       .replace(/^.*\//, '')
       .replace(PART_ENDING, '.gguf')
       .slice(lock.model.name.length + 1, -'.gguf'.length);
-  const stated = lock.wishes.recipe?.plain.output ?? [];
+  const stated = lock.options.recipe?.plain.output ?? [];
   const models = lock.outputs.filter(({ file }) => !isCompanion(file, lock.model.name));
   const rows = models.flatMap((first): CardRow[] => {
     const name = nameOf(first.file);

@@ -43,7 +43,7 @@ const facts: CardFacts = {
     },
     model: { name: 'M', architecture: 'gemma4', tensors: 2, elements: 10 },
     source: { repository: 'org/m', commit: '0123456789abcdef', files: [] },
-    wishes: {
+    options: {
       name: 'M',
       types: ['Q4_K_M'],
       tensorTypes: [],
@@ -237,8 +237,8 @@ test('the lines for a model with sliding layers limit its checkpoints and the sl
 
 test("a recipe's note replaces the default one", () => {
   const output = [{ name: 'Q4_K_M', ftype: 'Q4_K_M', note: 'for 8 | 16 GB *at* best' }];
-  const options = { ...facts.lock.wishes, recipe: { plain: { recipe: 1 as const, output } } };
-  const card = cardOf({ ...facts, lock: { ...facts.lock, wishes: options } });
+  const options = { ...facts.lock.options, recipe: { plain: { recipe: 6 as const, output } } };
+  const card = cardOf({ ...facts, lock: { ...facts.lock, options } });
   expect(card).toContain('GiB | for 8 \\| 16 GB \\*at\\* best |');
 });
 
@@ -301,8 +301,8 @@ test.each(HOSTILE)(
         gating: [['extra_gated_prompt', printed]],
       };
       const output = [{ name: 'Q8_0', ftype: 'Q8_0', note: printed }];
-      const options = { ...facts.lock.wishes, recipe: { plain: { recipe: 1 as const, output } } };
-      const lock = { ...facts.lock, wishes: options, source: { repository: printed, files: [] } };
+      const options = { ...facts.lock.options, recipe: { plain: { recipe: 6 as const, output } } };
+      const lock = { ...facts.lock, options, source: { repository: printed, files: [] } };
       return cardOf({ ...facts, source, lock, chatFormat: printed });
     };
     const card = cardWith(text);

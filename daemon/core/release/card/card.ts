@@ -62,12 +62,12 @@ export function sectionOf(facts: CardFacts): string {
     lock.model.reference === undefined
       ? ''
       : `The source was a ${lock.model.reference} GGUF. Below, "the original" is that file, not the unquantized weights.`,
-    choiceSection(rows, model, lock.wishes.gpu),
-    runSection(rows, facts.use, model, lock.wishes.gpu),
+    choiceSection(rows, model, lock.options.gpu),
+    runSection(rows, facts.use, model, lock.options.gpu),
     ...companionSections(lock, recommended(rows, model), rows, options),
     chatSection(facts.chatFormat),
     facts.use === 'embedding' ? promptsSection(facts.sentenceSettings) : '',
-    qualitySection(rows, releaseMethod(lock.wishes) !== undefined),
+    qualitySection(rows, releaseMethod(lock.options) !== undefined),
     madeSection(facts, rows),
     coverageSection(facts),
     verifySection(lock),
@@ -103,15 +103,18 @@ function repositoryLink({ repository, commit }: CardFacts['lock']['source']): st
 }
 
 /** Who chose the types and the blocks of which files. */
-function methodLines({ wishes, contracts }: CardFacts['lock'], rows: readonly CardRow[]): string[] {
-  const outputs = wishes.recipe?.plain.output ?? [];
+function methodLines(
+  { options, contracts }: CardFacts['lock'],
+  rows: readonly CardRow[],
+): string[] {
+  const outputs = options.recipe?.plain.output ?? [];
   const stated = outputs.map(({ name, ftype }) => name ?? ftype);
   const plain = rows
     .filter(({ name, ftype }) => name === ftype && !stated.includes(name))
     .filter(({ ftype }) => parseFtype(ftype).experts === undefined)
     .map(({ name }) => markdownText(name));
   const hasMethod = (name: string): boolean =>
-    (wishes.method !== undefined && name.endsWith('R') && !stated.includes(name)) ||
+    (options.method !== undefined && name.endsWith('R') && !stated.includes(name)) ||
     outputs.some(
       (output) =>
         output.method &&
@@ -219,7 +222,7 @@ function reproduceSection({ lock, programUrl }: CardFacts): string {
 function limitsSection({ lock, model, coverage, differences = [] }: CardFacts): string {
   const few = coverage?.layers.reduce((sum, { belowFloor }) => sum + belowFloor, 0) ?? 0;
   const hasEncoders = model.leftOut.some(isOfEncoders);
-  const isTextOnly = hasEncoders && !lock.wishes.mmproj?.length;
+  const isTextOnly = hasEncoders && !lock.options.mmproj?.length;
   const isScored = lock.outputs.some(({ score }) => score !== undefined);
   const lines = [
     ...differences.map((text) => `- ${markdownText(text)}.`),

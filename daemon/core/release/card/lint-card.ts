@@ -112,7 +112,7 @@ export function withHint(finding: CardFinding, lock: PureLock | undefined): Card
   const option =
     metadata === undefined || lock.source.files.some(({ file }) => file.endsWith('.gguf'))
       ? `--card FILE, with "${line}" in its front matter`
-      : `--metadata ${shellWord(JSON.stringify({ ...lock.wishes.metadata, ...metadata }))}`;
+      : `--metadata ${shellWord(JSON.stringify({ ...lock.options.metadata, ...metadata }))}`;
   const other = lock.card === undefined ? '' : `${edit}, or `;
   return { ...finding, hint: `${other}repeat quantd release with ${option}` };
 }

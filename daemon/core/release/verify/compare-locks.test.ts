@@ -111,7 +111,7 @@ describe('a release reproduced with different header rules', () => {
 
 test.each([
   [['source', 'files', '0', 'sha256'], { file: 'source/model.safetensors' }],
-  [['wishes', 'types', '1'], { key: 'wishes.types.1' }],
+  [['options', 'types', '1'], { key: 'options.types.1' }],
   [['imatrix', 'sha256'], { file: 'Small-imatrix.gguf' }],
   [['files', '2', 'sha256'], { file: 'README.md' }],
 ])('a change of %s is named', (path, detail) => {
@@ -156,12 +156,12 @@ describe('a request rebuilt from a lockfile', () => {
             compat === undefined ? common : { ...common, compat },
           );
           const options = requestedOptionsOf(request, { name: 'Small' });
-          const { kind, ...again } = requestFromLock({ ...lock, wishes: options }, paths);
+          const { kind, ...again } = requestFromLock({ ...lock, options }, paths);
           expect(kind).toBe('release');
           expect(again).toMatchObject({ source: '/s', out: '/o', overwrite: false });
           expect(
             requestedOptionsOf({ ...again, kind: 'quantize', dryRun: false }, { name: 'Small' }),
-          ).toEqual({ ...options, compatVersion: '0.3.0' });
+          ).toEqual({ ...options });
         },
       ),
     );
@@ -175,7 +175,7 @@ describe('a request rebuilt from a lockfile', () => {
   });
 
   test('with a name that is a path is refused', () => {
-    const hostile = { ...lock, wishes: { ...lock.wishes, name: '../../etc' } };
+    const hostile = { ...lock, options: { ...lock.options, name: '../../etc' } };
     expect(() => folderName(hostile)).toThrow(FaultError);
     expect(folderName(lock)).toBe('Small-GGUF');
   });

@@ -20,7 +20,7 @@ import { RECIPE_FILE } from '../shell.ts';
 const PLAIN_FIELDS = [
   'model',
   'tokenizer',
-  'wishes',
+  'options',
   'calibration',
   'moments',
 ] as const satisfies readonly (keyof PureLock)[];
@@ -98,7 +98,7 @@ function madeOf(whole: PureLock, other: PureLock): Made {
   return {
     ...made,
     // Earlier versions did not name themselves there.
-    wishes: { ...lock.wishes, compatVersion: undefined },
+    options: { ...lock.options, compatVersion: undefined },
     source: { ...lock.source, files: sources },
     // Another version may score in another way.
     outputs: lock.outputs.map(({ score, overflows, ...output }) => output),

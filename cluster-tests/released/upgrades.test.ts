@@ -1,0 +1,91 @@
+/**
+ * Goal: every number of every stored format opens, and comes back in today's form.
+ * Method: the files are those that the released versions have written.
+ */
+
+import { execFileSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { parse as parseToml } from 'smol-toml';
+import { afterAll, expect, test } from 'vitest';
+import { readRecipe } from '../../daemon/core/recipe/read-recipe.ts';
+import { placeIn } from '../../daemon/core/recipe/recipe-schema.ts';
+import { readLock } from '../../daemon/core/release/read-lock.ts';
+import { lockFile } from '../../proto/formats/lockfile.ts';
+import { RECORD_VERSION } from '../../proto/formats/run-record.ts';
+import { parseSpreadState, spreadState } from '../../proto/formats/spread-record.ts';
+import { parseRecord } from '../../proto/formats/upgrade-run-record.ts';
+import { runRequest } from '../../proto/requests/requests.ts';
+
+const fixtures = join(import.meta.dirname, '..', '..', 'fixtures');
+const unpacked = mkdtempSync(join(tmpdir(), 'quantd-upgrades-'));
+afterAll(() => rmSync(unpacked, { recursive: true }));
+for (const version of readdirSync(join(fixtures, 'released'))) {
+  const archive = join(fixtures, 'released', version, 'data.tar.gz');
+  mkdirSync(join(unpacked, version));
+  execFileSync('tar', ['-xzf', archive, '-C', join(unpacked, version)]);
+}
+
+/** The texts of the stored files whose paths match. */
+function readStored(pattern: RegExp): string[] {
+  return [unpacked, join(fixtures, 'formats')].flatMap((folder) =>
+    readdirSync(folder, { recursive: true, encoding: 'utf8' })
+      .filter((path) => pattern.test(path))
+      .map((path) => readFileSync(join(folder, path), 'utf8')),
+  );
+}
+
+const numbersUpTo = (last: number): number[] => Array.from({ length: last }, (_, at) => at + 1);
+const distinct = (numbers: readonly unknown[]): unknown[] => [...new Set(numbers)].sort();
+
+test('lockfiles 1 to 8 open with all their outputs and options', () => {
+  const numbers = readStored(/(quantd\.lock|lockfile-\d+)\.json$/).map((text) => {
+    const stored = JSON.parse(text);
+    const { lock, run } = readLock(Buffer.from(text));
+    expect(lockFile.safeParse({ lock, run }).error).toBeUndefined();
+    expect(run).toEqual(stored.run);
+    expect(lock.outputs).toEqual(stored.lock.outputs);
+    const { name, types, pruneLayers, splitMaxBytes } = stored.lock.wishes;
+    expect(lock.options).toMatchObject({ name, types, pruneLayers });
+    expect(lock.options.splitMaxBytes).toBe(splitMaxBytes);
+    return lock.schema;
+  });
+  expect(distinct(numbers)).toEqual(numbersUpTo(8));
+});
+
+test('recipes 1 to 5 open with all their outputs', () => {
+  const numbers = readStored(/\.toml$/).map((text) => {
+    const stored = parseToml(text);
+    const { recipe } = readRecipe(stored, placeIn(undefined));
+    expect(recipe?.outputs).toHaveLength((stored['output'] as unknown[]).length);
+    return stored['recipe'];
+  });
+  expect(distinct(numbers)).toEqual(numbersUpTo(5));
+});
+
+test("run records 1 to 6 open with a request that today's daemon accepts", () => {
+  const numbers = readStored(/(runs.\d+|run-record-\d+)\.json$/).map((text) => {
+    const { v, run, state, request } = JSON.parse(text);
+    const record = parseRecord(text);
+    expect(record).toMatchObject({ v: RECORD_VERSION, run, state });
+    expect(record?.request.kind).toBe(request.kind);
+    expect(runRequest.safeParse(record?.request).error).toBeUndefined();
+    return v;
+  });
+  expect(distinct(numbers)).toEqual(numbersUpTo(6));
+});
+
+test('a run record of a later version is not misread', () => {
+  const [text = ''] = readStored(/run-record-6\.json$/);
+  expect(parseRecord(text.replace('"v":6', `"v":${RECORD_VERSION + 1}`))).toBeUndefined();
+});
+
+test('spread record 1 opens with its delivery', () => {
+  const [text = ''] = readStored(/spread-1\.json$/);
+  const { run, collected } = JSON.parse(text);
+  const { outputs, imatrix, moments } = collected.delivery;
+  const state = parseSpreadState(text);
+  expect(spreadState.safeParse(state).error).toBeUndefined();
+  expect(state).toMatchObject({ run, collected: { delivery: { outputs, imatrix, moments } } });
+});

@@ -1,0 +1,38 @@
+/**
+ * Reads a run record of any version as one of today's. No other code knows the earlier versions.
+ *
+ *   text ──▶ storedRecord ──▶ upgradeRecord ──▶ RunRecord
+ *
+ * The schema names only what identifies a record and what an upgrade changes, so that no change of a limit drops a
+ * run from the queue. The daemon checked the request when it accepted the run.
+ */
+
+import * as z from 'zod';
+import { RECORD_VERSION, type RunRecord } from './run-record.ts';
+
+const storedRequest = z.looseObject({ kind: z.string() });
+
+const storedRecord = z.looseObject({
+  v: z.number().int().min(1).max(RECORD_VERSION),
+  run: z.number(),
+  state: z.string(),
+  request: storedRequest,
+});
+
+type StoredRecord = z.infer<typeof storedRecord>;
+
+/** Undefined if the text is not a record, or one of a later version. */
+export function parseRecord(text: string): RunRecord | undefined {
+  try {
+    const stored = storedRecord.parse(JSON.parse(text));
+    const record = stored.v === RECORD_VERSION ? stored : upgradeRecord(stored);
+    return record as unknown as RunRecord;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Versions 2 to 6 only added optional fields. */
+function upgradeRecord({ request, ...record }: StoredRecord): StoredRecord {
+  return { ...record, v: RECORD_VERSION, request };
+}
