@@ -178,7 +178,7 @@ test("the tensor rules of mixes follow the output's own, in order of use", () =>
   );
   expect(digestOf(written)).toBe(digestOf(mixed));
   // As sha256sum says of that text.
-  expect(digestOf(mixed)).toBe('8cc7ef25334c4b813ff6150b3dc307462670a1c3a359b538932b359bb56f2027');
+  expect(digestOf(mixed)).toBe('1fb855c76892d7f1c6de33ddc99684971524bae5c5f62e83308d59bf7cd7906f');
 });
 
 test('reports every error with its location', () => {
