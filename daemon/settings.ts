@@ -9,7 +9,7 @@ import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { exitCodes, FaultError, type FaultKind, reasonOf } from '../proto/fault.ts';
 import { type GuestOptions, parseGuestOptions } from '../proto/requests/guest-options.ts';
-import { accessOfEnvironment } from '../proto/requests/hub-access.ts';
+import { accessOfEnvironment, allowsLogin } from '../proto/requests/hub-access.ts';
 import type { HubAccess } from '../proto/requests/requests.ts';
 import { cgroupMemoryLimit } from './adapters/system/memory-limit.ts';
 import { system } from './adapters/system/system.ts';
@@ -123,11 +123,12 @@ export function parseData(text: string): string {
 function parseHub(environment: NodeJS.ProcessEnv): HubAccess {
   const { HF_ENDPOINT = '', HF_TOKEN = '', HF_TOKEN_PATH = '' } = environment;
   const token = HF_TOKEN.trim();
+  const usesLogin = token === '' && HF_TOKEN_PATH !== '' && allowsLogin(environment);
   return {
     ...accessOfEnvironment(environment),
     ...(HF_ENDPOINT === '' ? {} : { url: HF_ENDPOINT }),
     ...(token === '' ? {} : { token }),
-    ...(token !== '' || HF_TOKEN_PATH === '' ? {} : { login: HF_TOKEN_PATH }),
+    ...(usesLogin ? { login: HF_TOKEN_PATH } : {}),
   };
 }
 

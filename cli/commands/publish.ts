@@ -46,7 +46,7 @@ export function addPublishCommand(program: Command): void {
       private: options.private ?? false,
       shareCalibration: options.shareCalibration,
       prune: options.prune,
-      hub: hubOf(options),
+      hub: hubOf(options, 'upload'),
     };
     return submit(options, request, showPublish);
   });

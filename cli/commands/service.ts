@@ -11,20 +11,22 @@ import { dataDirectory, stopIdleDaemon, waitForDaemon } from '../client/daemon.t
 import { commandFaults } from '../faults.ts';
 import { print } from '../format.ts';
 import { managerOf } from '../service/service-manager.ts';
+import { resolve } from '../system/paths.ts';
 import { system } from '../system/system.ts';
 import { type ForegroundOptions, machineArgs, withMachineOptions } from './foreground.ts';
 
 export function addServiceCommands(program: Command): void {
   const service = program.command('service').description('run quantd up as a background service');
+  // The service gets the file's path, since other users can read its arguments.
+  let tokenFile: string | undefined;
   withMachineOptions(
     service.command('install').description('start quantd up now and after each restart'),
   )
     .addHelpText('after', '\nIt takes the options of quantd up. Repeat it to change them.')
+    .on('option:hub-token-file', (path: string) => {
+      tokenFile = resolve(path);
+    })
     .action(async (options) => {
-      if (options.hubTokenFile !== undefined) {
-        const hint = 'it uses the token saved by hf auth login';
-        throw new FaultError(commandFaults.badUsage, { why: '--hub-token-file', hint });
-      }
       const directory = dataDirectory(options.data);
       const manager = managerOf(system.serviceManager);
       const isOurs = existsSync(manager.path);
@@ -33,7 +35,7 @@ export function addServiceCommands(program: Command): void {
         throw new FaultError(commandFaults.alreadyRuns, { file: directory, hint });
       }
       const left = await manager
-        .install(upArgs(directory, options), directory)
+        .install(upArgs(directory, options, tokenFile), directory)
         .catch((error: unknown) => {
           if (!isOurs) rmSync(manager.path, { force: true });
           throw error;
@@ -60,7 +62,7 @@ export function addServiceCommands(program: Command): void {
 }
 
 /** The arguments for this program's `up`, without an invite, which would end up in the system log. */
-function upArgs(directory: string, options: ForegroundOptions): string[] {
+function upArgs(directory: string, options: ForegroundOptions, tokenFile?: string): string[] {
   // A version manager may have put a link into a directory that the next restart empties.
   const launcher = realpathSync(process.argv[1] ?? '');
   return [
@@ -69,5 +71,6 @@ function upArgs(directory: string, options: ForegroundOptions): string[] {
     ...['up', '--no-invite', '--data', directory],
     ...machineArgs(options),
     ...(options.hubUrl ? [`--hub-url=${options.hubUrl}`] : []),
+    ...(tokenFile === undefined ? [] : [`--hub-token-file=${tokenFile}`]),
   ];
 }

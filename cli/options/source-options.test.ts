@@ -114,7 +114,7 @@ describe('hub defaults match the Hugging Face tools', () => {
   const names = [
     ...['HF_TOKEN', 'HUGGING_FACE_HUB_TOKEN', 'HF_TOKEN_PATH', 'HF_HOME', 'HF_HUB_CACHE'],
     ...['HF_HUB_OFFLINE', 'HTTPS_PROXY', 'https_proxy', 'HTTP_PROXY', 'http_proxy'],
-    ...['NO_PROXY', 'no_proxy'],
+    ...['NO_PROXY', 'no_proxy', 'HF_HUB_DISABLE_IMPLICIT_TOKEN'],
   ];
   beforeEach(() => {
     for (const name of names) vi.stubEnv(name, undefined);
@@ -131,6 +131,27 @@ describe('hub defaults match the Hugging Face tools', () => {
     vi.stubEnv('HUGGING_FACE_HUB_TOKEN', 'hf_old');
     expect(hubOf({}).token).toBe('hf_old');
     expect(hubOf({}).login).toBe(undefined);
+  });
+
+  test.each([
+    ['https://huggingface.co/', 'hf_login'],
+    ['https://HuggingFace.co:443', 'hf_login'],
+    ['http://huggingface.co', undefined],
+    ['https://huggingface.co.example', undefined],
+    ['https://mirror.example/huggingface.co', undefined],
+  ])('with a login, the token for %s is %s', (hubUrl, token) => {
+    writeFileSync('token', 'hf_login');
+    expect([hubOf({ hubUrl }).token, hubOf({ hubUrl }, 'upload').token]).toEqual([token, token]);
+    vi.stubEnv('HF_TOKEN', 'hf_named');
+    expect(hubOf({ hubUrl }).token).toBe('hf_named');
+  });
+
+  test('HF_HUB_DISABLE_IMPLICIT_TOKEN leaves the login to uploads', () => {
+    writeFileSync('token', 'hf_login');
+    vi.stubEnv('HF_HUB_DISABLE_IMPLICIT_TOKEN', '1');
+    expect(JSON.stringify(hubOf({}))).not.toMatch(/token|login/);
+    expect(hubOf({}, 'upload').token).toBe('hf_login');
+    expect(hubOf({ hubTokenFile: 'hf_named' }).token).toBe('hf_named');
   });
 
   test('expands ~ and $HOME in HF_HOME and HF_HUB_CACHE', () => {

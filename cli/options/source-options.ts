@@ -16,7 +16,11 @@ import {
   parseHubSource,
   splitTag,
 } from '../../proto/hub-name.ts';
-import { accessOfEnvironment } from '../../proto/requests/hub-access.ts';
+import {
+  accessOfEnvironment,
+  allowsLogin,
+  restrictLogin,
+} from '../../proto/requests/hub-access.ts';
 import type { HubAccess } from '../../proto/requests/requests.ts';
 import { ReportedFault } from '../client/client.ts';
 import { join, resolve } from '../system/paths.ts';
@@ -40,7 +44,7 @@ export function withHubOptions<A extends unknown[], O extends OptionValues>(
     )
     .option(
       '--hub-token-file <file>',
-      'file containing the hub token (default: HF_TOKEN, or the token from hf auth login)',
+      'file containing the hub token (default: HF_TOKEN, or for huggingface.co the token from hf auth login)',
       readToken,
     );
 }
@@ -191,14 +195,21 @@ export function baseField({ base, hubUrl }: Pick<SourceOptions, 'base' | 'hubUrl
   return base === undefined ? {} : { base: sourceOf(base, hubUrl) };
 }
 
-export function hubOf({ hubUrl, hubTokenFile }: HubOptions): HubAccess {
+/** As with Hugging Face's own tools, HF_HUB_DISABLE_IMPLICIT_TOKEN does not apply to uploads. */
+export function hubOf(
+  { hubUrl, hubTokenFile }: HubOptions,
+  purpose: 'download' | 'upload' = 'download',
+): HubAccess {
   const { HF_HUB_CACHE, HUGGINGFACE_HUB_CACHE } = process.env;
-  return {
+  const token = hubTokenFile ?? tokenOfEnvironment();
+  const usesLogin = token === undefined && (purpose === 'upload' || allowsLogin(process.env));
+  return restrictLogin({
     ...accessOfEnvironment(process.env, resolve),
     ...(hubUrl === undefined || hubUrl === '' ? {} : { url: hubUrl }),
-    ...(hubTokenFile === undefined ? tokenOfUser() : { token: hubTokenFile }),
+    ...(token === undefined ? {} : { token }),
+    ...(usesLogin ? storedLogin() : {}),
     cache: resolve(expanded(HF_HUB_CACHE || HUGGINGFACE_HUB_CACHE) ?? join(hubHome(), 'hub')),
-  };
+  });
 }
 
 /** A path from the environment; in configuration files no shell has expanded `~` and `$HOME`. */
@@ -214,12 +225,14 @@ function hubHome(): string {
   );
 }
 
-/** The token as Hugging Face's own tools find it: the environment, else that of `hf auth login`. */
-function tokenOfUser(): Pick<HubAccess, 'token' | 'login'> {
-  const { HF_TOKEN, HUGGING_FACE_HUB_TOKEN, HF_TOKEN_PATH } = process.env;
-  const stated = [HF_TOKEN, HUGGING_FACE_HUB_TOKEN].find((token) => token?.trim());
-  if (stated !== undefined) return { token: stated.trim() };
-  const login = resolve(expanded(HF_TOKEN_PATH) ?? join(hubHome(), 'token'));
+function tokenOfEnvironment(): string | undefined {
+  const { HF_TOKEN, HUGGING_FACE_HUB_TOKEN } = process.env;
+  return HF_TOKEN?.trim() || HUGGING_FACE_HUB_TOKEN?.trim() || undefined;
+}
+
+/** The token of `hf auth login`, and its file. */
+function storedLogin(): Pick<HubAccess, 'token' | 'login'> {
+  const login = resolve(expanded(process.env['HF_TOKEN_PATH']) ?? join(hubHome(), 'token'));
   try {
     const token = readFileSync(login, 'utf8').trim();
     return token === '' ? {} : { token, login };

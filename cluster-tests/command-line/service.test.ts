@@ -5,7 +5,7 @@
  * @module-tag long
  */
 
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { makeScratch, mustRunQuantd, type Run } from '../support/quantd.ts';
@@ -44,6 +44,15 @@ test('the next command finds the daemon', async () => {
   const { stdout } = await quantd('service', 'install', '--threads', '1');
   expect(stdout).toContain('quantd up is running');
   expect((await quantd('status')).stdout).toMatch(/^threads +1\b/m);
+});
+
+test('the service gets the path of a token file, not the token', async () => {
+  const path = join(home.path, 'mirror-token');
+  writeFileSync(path, 'hf_secret');
+  await quantd('service', 'install', '--threads', '1', '--hub-token-file', path);
+  const unit = readFileSync(join(home.path, 'systemd/user/quantd.service'), 'utf8');
+  expect(unit).toContain(`--hub-token-file=${path}`);
+  expect(unit).not.toContain('hf_secret');
 });
 
 test('a daemon that fails to start is not reported as running, and its log path is shown', async () => {

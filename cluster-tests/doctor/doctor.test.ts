@@ -6,9 +6,11 @@
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import * as hubProbes from '../../daemon/adapters/hub/probe-hub.ts';
 import { PROBED_FILE } from '../../daemon/adapters/hub/probe-hub.ts';
-import { problems } from '../../proto/reports/doctor.ts';
+import { checkHub } from '../../daemon/doctor/hub.ts';
+import { type DoctorRequest, problems } from '../../proto/reports/doctor.ts';
 import { MockOllama } from '../import/mock-ollama.ts';
 import { root } from '../support/built.ts';
 import { type LoopbackHub, startHub, TOKEN } from '../support/hub/loopback-hub.ts';
@@ -84,18 +86,31 @@ test('on a healthy machine, prints six lines and changes nothing', async () => {
   expect(readdirSync(patient.home)).toEqual(['bin']);
 });
 
-test('reports a rejected token, an expired login, clock skew and an unreachable hub', async () => {
+test('reports a rejected token, clock skew and an unreachable hub', async () => {
   const [patient, hub] = await withHub();
   await patient.finds('hub', { 'token-refused': /create a new token/ }, 'export HF_TOKEN=hf_old');
   patient.write('.cache/huggingface/token', 'hf_old');
   const headers = { date: new Date(Date.now() + 3_600_000).toUTCString() };
   hub.rule({ at: 'hub', path: 'whoami', trouble: { kind: 'status', status: 401, headers } });
-  await patient.finds('hub', {
-    'login-expired': /hf auth login/,
-    clock: /60 minutes behind.*set-ntp/,
-  });
+  await patient.finds('hub', { clock: /60 minutes behind.*set-ntp/ });
+  // This hub is a mirror, which does not get the login.
+  expect(hub.asked.findLast(({ url }) => url.includes('whoami'))?.authorization).toBeUndefined();
   await hub.close();
   await patient.finds('hub', { 'hub-unreachable': /ECONNREFUSED.*HF_ENDPOINT/ });
+});
+
+test('reports an expired login', async () => {
+  const probes = [
+    vi.spyOn(hubProbes, 'probeHub').mockResolvedValue({ url: '', status: 401, aheadSeconds: 0 }),
+    vi.spyOn(hubProbes, 'probeStorage').mockResolvedValue(undefined),
+  ];
+  onTestFinished(() => {
+    for (const probe of probes) probe.mockRestore();
+  });
+  const request = { hub: { token: 'hf_old', login: 'token' } } as DoctorRequest;
+  const hints: Record<string, string | undefined> = {};
+  for await (const { problem, hint } of checkHub(request)) if (problem) hints[problem] = hint;
+  expect(hints).toEqual({ 'login-expired': expect.stringContaining('hf auth login') });
 });
 
 test('names a storage host that refuses, although the hub answers', async () => {

@@ -1,6 +1,7 @@
 /** Checks that the hub and its storage answer and that it accepts the token, and compares its clock with ours. */
 
 import { type DoctorRequest, type Finding, fine, found } from '../../proto/reports/doctor.ts';
+import { isPublicHub } from '../../proto/requests/hub-access.ts';
 import type { HubAccess } from '../../proto/requests/requests.ts';
 import { type Greeting, probeHub, probeStorage } from '../adapters/hub/probe-hub.ts';
 import { checkClock, ofFault } from './findings.ts';
@@ -39,8 +40,11 @@ async function checkStorage(hub: HubAccess): Promise<Finding> {
   });
 }
 
-function checkToken({ token, login }: HubAccess, { status }: Greeting): Finding {
-  if (token === undefined) return fine('no token, which public models do not need');
+function checkToken({ url, token, login }: HubAccess, { status }: Greeting): Finding {
+  if (token === undefined) {
+    const unsent = isPublicHub(url) ? '' : '; a stored login is sent only to huggingface.co';
+    return fine(`no token, which public models do not need${unsent}`);
+  }
   if (status === 200) return fine('it accepts the token');
   if (status !== 401) return fine('it does not say whether the token is valid');
   if (login !== undefined) {

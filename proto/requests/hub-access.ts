@@ -2,6 +2,8 @@
 
 import * as z from 'zod';
 
+export const PUBLIC_HUB_URL = 'https://huggingface.co';
+
 // Longer than any address.
 const text = z.string().min(1).max(4096);
 // Tokens of the hub have 37 characters; those of other kinds a few hundreds.
@@ -45,6 +47,25 @@ export type HubProxy = z.infer<typeof hubProxy>;
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
+function isOn(value = ''): boolean {
+  return /^(1|on|yes|true)$/i.test(value);
+}
+
+export function isPublicHub(url: string = PUBLIC_HUB_URL): boolean {
+  return URL.canParse(url) && new URL(url).origin === PUBLIC_HUB_URL;
+}
+
+/** The token of `hf auth login` is for huggingface.co. Another hub gets only a token that the user has named. */
+export function restrictLogin(access: HubAccess): HubAccess {
+  const { token, login, ...anonymous } = access;
+  return login === undefined || isPublicHub(access.url) ? access : anonymous;
+}
+
+/** Whether downloads may use the token of `hf auth login`. */
+export function allowsLogin(environment: Environment): boolean {
+  return !isOn(environment['HF_HUB_DISABLE_IMPLICIT_TOKEN']);
+}
+
 /** Proxies, certificates and HF_HUB_OFFLINE, read as the hub's own tools do. */
 export function accessOfEnvironment(
   environment: Environment,
@@ -59,9 +80,8 @@ export function accessOfEnvironment(
     except: stated('NO_PROXY'),
   };
   const proxy = Object.fromEntries(Object.entries(named).filter(([, value]) => value !== ''));
-  const isOffline = ['HF_HUB_OFFLINE', 'TRANSFORMERS_OFFLINE'].some((name) =>
-    /^(1|on|yes|true)$/i.test(environment[name] ?? ''),
-  );
+  const isOffline =
+    isOn(environment['HF_HUB_OFFLINE']) || isOn(environment['TRANSFORMERS_OFFLINE']);
   const hasProxy = named.https !== '' || named.http !== '';
   const paths = [
     ...CERTIFICATE_FILES.map((name) => environment[name] ?? ''),

@@ -12,7 +12,7 @@ import { createInterface } from 'node:readline';
 import { FaultError } from '../../../proto/fault.ts';
 import { KEEP_DAEMON_VARIABLE } from '../../../proto/page/commands.ts';
 import type { PageEnvironment } from '../../../proto/page/requests.ts';
-import { accessOfEnvironment } from '../../../proto/requests/hub-access.ts';
+import { accessOfEnvironment, allowsLogin } from '../../../proto/requests/hub-access.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
 import { system } from '../system/system.ts';
 import { apiFaults } from './api-faults.ts';
@@ -42,7 +42,7 @@ export class PageCommands {
   get hubSecrets(): HubAccess {
     const variables = this.#variables();
     const token = (variables['HF_TOKEN'] || variables['HUGGING_FACE_HUB_TOKEN'])?.trim();
-    const login = variables['HF_TOKEN_PATH'] || undefined;
+    const login = (allowsLogin(variables) && variables['HF_TOKEN_PATH']) || undefined;
     const { proxy, certificates } = accessOfEnvironment(variables);
     return {
       url: variables['HF_ENDPOINT'] || undefined,

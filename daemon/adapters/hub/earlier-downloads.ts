@@ -14,22 +14,21 @@ import { TEMPORARY_MARK } from '../disk/held-data.ts';
 import { replaceFile } from '../disk/whole-file.ts';
 import { rename, rm } from '../system/files.ts';
 import { system } from '../system/system.ts';
-import type { HubFile } from './hub-file.ts';
+import type { HubFile, Ref } from './hub-file.ts';
 import type { HubRepository } from './hub-repository.ts';
 import { HubStore } from './hub-store.ts';
 
 const LISTING_FILE = 'listing.json';
-const FORMAT = 1;
+const FORMAT = 2;
 // A folder with any other name belongs to a dry run, or is being deleted.
 const STORE_NAME = /^([0-9a-f]{40,64})(?:-[0-9a-f]{12})?$/;
 const WEIGHTS = /\.(?:safetensors|gguf|bin)$/;
 
-const storedListing = z.object({
-  format: z.literal(FORMAT),
+const ref = z.object({ revision: z.string(), commit: z.string(), seenMs: z.number() });
+
+const listedFiles = z.object({
   /** The checkpoint's folder in the repository; the paths of the files start there. */
   folder: z.string().optional(),
-  /** The branches and tags that have stood for the commit. */
-  revisions: z.array(z.string()),
   files: z.array(
     z.object({
       file: z.string(),
@@ -40,7 +39,14 @@ const storedListing = z.object({
   ),
 });
 
-type Listing = Omit<z.infer<typeof storedListing>, 'format'>;
+const storedListing = z.discriminatedUnion('format', [
+  // Every listing has the refs of the whole repository, so none is lost when a store is deleted.
+  listedFiles.extend({ format: z.literal(FORMAT), refs: z.array(ref) }),
+  // The branches and tags that have stood for this commit at some time.
+  listedFiles.extend({ format: z.literal(1), revisions: z.array(z.string()) }),
+]);
+
+type Listing = z.infer<typeof listedFiles> & { readonly refs: readonly Ref[] };
 
 interface EarlierDownload extends Listing {
   readonly commit: string;
@@ -58,22 +64,43 @@ export function storeName({ commit, folder }: HubRepository): string {
   return `${commit}-${createHash('sha256').update(folder).digest('hex').slice(0, 12)}`;
 }
 
-/** Records which files a store is for. A store works without that, so a failure is ignored. */
-export async function writeListing(
+/** Records which files a store is for, and tells the repository's other stores if the revision has moved. */
+export async function writeListings(
   directory: string,
-  { folder, files }: HubRepository,
+  { commit, folder, files }: HubRepository,
+  downloads: readonly EarlierDownload[],
   revision = 'main',
 ): Promise<void> {
-  const earlier = (await readListing(directory))?.revisions ?? [];
-  const revisions = [...new Set([...earlier, revision])];
-  const text = JSON.stringify({ format: FORMAT, folder, revisions, files: [...files.values()] });
+  const seen = revision === commit ? [] : [{ revision, commit, seenMs: Date.now() }];
+  const known = newestRefs(downloads.flatMap(({ refs }) => refs));
+  const refs = [...known.filter((each) => each.revision !== revision), ...seen];
+  const isOutdated = (each: Ref): boolean => each.revision === revision && each.commit !== commit;
+  for (const other of downloads) {
+    if (other.refs.some(isOutdated)) await writeListing(other.directory, { ...other, refs });
+  }
+  await writeListing(directory, { folder, refs, files: [...files.values()] });
+}
+
+/** The latest sighting of each branch and tag. */
+export function newestRefs(refs: readonly Ref[]): Ref[] {
+  const oldestFirst = refs.toSorted((a, b) => a.seenMs - b.seenMs);
+  return [...new Map(oldestFirst.map((each) => [each.revision, each])).values()];
+}
+
+/** A store works without a listing, so a failure is ignored. */
+async function writeListing(directory: string, { folder, refs, files }: Listing): Promise<void> {
+  const text = JSON.stringify({ format: FORMAT, folder, refs, files });
   await replaceFile(join(directory, LISTING_FILE), text, { mode: 0o600 }).catch(() => undefined);
 }
 
-async function readListing(directory: string): Promise<Listing | undefined> {
+async function readListing(directory: string, commit: string): Promise<Listing | undefined> {
   try {
     const bytes = await readAll(join(directory, LISTING_FILE));
-    return storedListing.parse(JSON.parse(new TextDecoder().decode(bytes)));
+    const stored = storedListing.parse(JSON.parse(new TextDecoder().decode(bytes)));
+    if (stored.format === FORMAT) return stored;
+    // Format 1 has no times, but the store of a later commit was created later.
+    const seenMs = (await stat(directory)).birthtimeMs;
+    return { ...stored, refs: stored.revisions.map((revision) => ({ revision, commit, seenMs })) };
   } catch {
     return undefined;
   }
@@ -91,12 +118,12 @@ export async function findDownloads(
   for (const name of await namesIn(parent)) {
     const [directory, commit] = [join(parent, name), STORE_NAME.exec(name)?.[1]];
     if (commit === undefined) continue;
-    const listing = await readListing(directory);
+    const listing = await readListing(directory, commit);
     const files = listing?.files ?? (name === commit ? await listCommit(commit) : undefined);
     if (files === undefined) continue;
     const listed = await stat(join(directory, LISTING_FILE)).catch(() => undefined);
     found.push({
-      revisions: [],
+      refs: [],
       ...listing,
       commit,
       directory,

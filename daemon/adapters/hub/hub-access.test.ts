@@ -7,7 +7,7 @@
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { hashPieces } from '../../../cluster-tests/support/hub/hash-pieces.ts';
 import {
   type LoopbackHub,
@@ -17,9 +17,12 @@ import {
 import { memoryRepository } from '../../../cluster-tests/support/hub/repository.ts';
 import { FaultError, type FaultMessage } from '../../../proto/fault.ts';
 import { parseHubName } from '../../../proto/hub-name.ts';
+import { PUBLIC_HUB_URL } from '../../../proto/requests/hub-access.ts';
+import * as connections from './connection/open-connection.ts';
 import { faultOfReply, Passing } from './hub-replies.ts';
 import { parseHubUrl } from './hub-transport.ts';
-import { openHub } from './open-hub.ts';
+import { openHub, transportOf } from './open-hub.ts';
+import { openHubRepository } from './open-repository.ts';
 import { trimSourceCache } from './source-cache.ts';
 
 let directory: string;
@@ -152,18 +155,56 @@ test('waits for the rate limit to reset only when no requests remain', async () 
 describe('a login', () => {
   const login = (): string => join(directory, 'token');
 
+  /** Opens a repository of huggingface.co, whose requests all go to the loopback hub. */
+  async function openPublic(repository: string, token: string): Promise<number> {
+    const connection = vi.spyOn(connections, 'openConnection');
+    connection.mockReturnValue((url, init) =>
+      fetch(String(url).replace(PUBLIC_HUB_URL, hub.url), init),
+    );
+    const transport = transportOf(repository, { token, login: login() });
+    connection.mockRestore();
+    return (await openHubRepository(transport, {})).files.size;
+  }
+
   test('that has expired does not block public repositories', async () => {
     writeFileSync(login(), 'hf_expired\n');
-    expect(await readAll('an-org/open', 'hf_expired', login())).toEqual(Object.values(contents));
-    const fault = await faultOf(readAll('an-org/private', 'hf_expired', login()));
+    expect(await openPublic('an-org/open', 'hf_expired')).toBe(2);
+    const fault = await faultOf(openPublic('an-org/private', 'hf_expired'));
     expect(fault).toMatchObject({ code: 'QD-2506' });
     expect(fault.hint).toContain(`${login()} has expired: hf auth login`);
   });
 
   test('is read again at each use', async () => {
     writeFileSync(login(), TOKEN);
-    expect(await readAll('an-org/gated', 'hf_expired', login())).toEqual(Object.values(contents));
+    expect(await openPublic('an-org/gated', 'hf_expired')).toBe(2);
   });
+
+  test.each(['gated', 'private'])(
+    'is not sent to a mirror, as the error for a %s model says',
+    async (name) => {
+      writeFileSync(login(), TOKEN);
+      const before = hub.asked.length;
+      const fault = await faultOf(readAll(`an-org/${name}`, TOKEN, login()));
+      expect(fault.hint).toMatch(/HF_TOKEN.*login is sent only to huggingface.co/);
+      expect(hub.asked.slice(before).filter(({ authorization }) => authorization)).toEqual([]);
+    },
+  );
+});
+
+test.each([
+  ['a header', { headers: { 'x-error-message': `bad: Bearer ${TOKEN}` } }],
+  ['plain text', { text: `bad: Bearer ${TOKEN}` }],
+  ['JSON', { text: JSON.stringify({ error: `bad: Bearer ${TOKEN}` }) }],
+  [
+    'JSON, where a message is cut',
+    { text: JSON.stringify({ error: `${'x'.repeat(292)}${TOKEN}` }) },
+  ],
+])('a token that the hub quotes in %s is masked', async (_, reply) => {
+  hub.rule({ at: 'hub', path: '', times: 99, trouble: { kind: 'status', status: 403, ...reply } });
+  const { why } = await faultOf(readAll('an-org/open', TOKEN));
+  hub.calm();
+  expect(why).toContain('[token]');
+  expect(why).not.toContain('hf_');
 });
 
 describe('the token', () => {

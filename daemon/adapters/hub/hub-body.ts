@@ -53,12 +53,16 @@ export async function letGo(response: Response, signal: AbortSignal | undefined)
   await readShort(response, signal);
 }
 
-/** The plain-text reason in an error response, such as a proxy's, or the message in S3's XML. HTML is ignored. */
-export async function sentenceIn(
+/** The start of a body that is meant for people. */
+export async function readShortText(
   response: Response,
   signal: AbortSignal | undefined,
 ): Promise<string> {
-  const text = (await readShort(response, signal)).toString().trim();
+  return (await readShort(response, signal)).toString().trim();
+}
+
+/** The plain-text reason in an error response, such as a proxy's, or the message in S3's XML. HTML is ignored. */
+export function sentenceIn(text: string): string {
   if (!/^[<{[]/.test(text)) return text;
   return /(?:<Message>|"(?:message|error)": ?")([^<"]{1,300})/.exec(text)?.[1] ?? '';
 }

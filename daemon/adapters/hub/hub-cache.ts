@@ -17,7 +17,7 @@ import {
 } from '../disk/source/check-hf-download.ts';
 import { readTree } from '../disk/source/hf-records.ts';
 import { system } from '../system/system.ts';
-import { COMMIT, fileOfEntry, type HubFile } from './hub-file.ts';
+import { COMMIT, fileOfEntry, type HubFile, type Ref } from './hub-file.ts';
 
 type HashFile = (path: string) => Promise<Uint8Array>;
 
@@ -34,14 +34,19 @@ export class HubCache {
     this.#directory = join(cache, `models--${repository.replace('/', '--')}`);
   }
 
-  /** The commit of a revision when somebody last asked the hub. */
-  async commitOf(revision: string): Promise<string | undefined> {
+  /** The commit of a branch or tag when somebody last asked the hub, and a time at which that was true. */
+  async refOf(revision: string): Promise<Ref | undefined> {
     if (!system.isValidPath(revision)) return undefined;
-    const stated = COMMIT.test(revision)
-      ? revision
-      : (await orNothing(readFile(join(this.#directory, 'refs', revision), 'utf8')))?.trim();
-    if (stated === undefined || !COMMIT.test(stated)) return undefined;
-    return (await orNothing(stat(this.#snapshot(stated)))) && stated;
+    const path = join(this.#directory, 'refs', revision);
+    const commit = (await orNothing(readFile(path, 'utf8')))?.trim();
+    if (commit === undefined || !COMMIT.test(commit)) return undefined;
+    return { revision, commit, seenMs: (await orNothing(stat(path)))?.mtimeMs ?? 0 };
+  }
+
+  /** The commit of a revision, if the cache has a snapshot of it. */
+  async commitOf(revision: string): Promise<string | undefined> {
+    const commit = COMMIT.test(revision) ? revision : (await this.refOf(revision))?.commit;
+    return commit && (await orNothing(stat(this.#snapshot(commit)))) && commit;
   }
 
   /** The files of a commit that are there; some may be missing. */

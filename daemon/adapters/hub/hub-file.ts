@@ -106,3 +106,10 @@ export function firstHeader(all: readonly Headers[], name: string): string | und
 export function bareEtag(etag: string | undefined): string | undefined {
   return etag?.replace(/^W\//, '').replaceAll('"', '');
 }
+
+/** The commit that a branch or tag stood for, and when. */
+export interface Ref {
+  readonly revision: string;
+  readonly commit: string;
+  readonly seenMs: number;
+}

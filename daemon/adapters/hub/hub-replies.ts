@@ -53,6 +53,8 @@ interface Asked {
   /** The host that has answered. The rest of a signed address is a secret. */
   readonly host: string;
   readonly hasToken: boolean;
+  /** Whether the hub is another than huggingface.co, and so gets no stored login. */
+  readonly isMirror?: boolean;
   /** The file of a login that the hub no longer accepts. */
   readonly expired?: string;
   /** The page of the repository, on which users accept its licence. */
@@ -73,15 +75,16 @@ const UNSENT = new Set([
   'ENETUNREACH',
   'UND_ERR_CONNECT_TIMEOUT',
 ]);
+const LOGIN_NOT_SENT = '; a stored login is sent only to huggingface.co';
 const MESSAGE = 'x-error-message';
 // The hub's reasons are shorter; a longer text explains nothing.
 const MESSAGE_LENGTH_MAX = 300;
 
-/** @param text the body, if it is meant for people */
+/** @param text the reason that the response gives, without the token */
 export function faultOfReply(response: Response, text: string, asked: Asked): Error {
   const { status } = response;
   const file = asked.file ?? asked.repository;
-  const why = `status ${status}${sentenceOf(response, text)}`;
+  const why = `status ${status}${sentenceOf(text)}`;
   if (PASSING.has(status) || isCdnFailure(status)) {
     const isRefusal = status === 429 || status === 503;
     return new Passing(new FaultError(hubFaults.busy, { file, why }), waitOf(response), {
@@ -145,7 +148,8 @@ function kindOf(response: Response, { hasToken, file }: Asked): FaultKind {
   return hubFaults.unexpectedReply;
 }
 
-function hintOf(kind: FaultKind, { page, expired, forwardedTo }: Asked): string | undefined {
+function hintOf(kind: FaultKind, asked: Asked): string | undefined {
+  const { page, expired, forwardedTo, isMirror, hasToken } = asked;
   const needsToken = kind === hubFaults.tokenWanted || kind === hubFaults.repositoryMissing;
   if (needsToken && forwardedTo !== undefined) {
     return `the mirror only forwards to ${forwardedTo}, which does not get your token; for a gated or private model, set HF_TOKEN and use --hub-url ${forwardedTo}`;
@@ -156,14 +160,15 @@ function hintOf(kind: FaultKind, { page, expired, forwardedTo }: Asked): string 
   if (kind === hubFaults.licenceNotAccepted) {
     return `accept its licence at ${page}, then run the same command again`;
   }
+  const unsent = isMirror && !hasToken ? LOGIN_NOT_SENT : '';
   if (kind === hubFaults.tokenWanted) {
-    return `accept its licence at ${page}, then set HF_TOKEN, or use --hub-token-file FILE`;
+    return `accept its licence at ${page}, then set HF_TOKEN, or use --hub-token-file FILE${unsent}`;
   }
-  return undefined;
+  const mayNeedToken = kind === hubFaults.repositoryMissing || kind === hubFaults.forbidden;
+  return mayNeedToken ? `${kind.hint}${unsent}` : undefined;
 }
 
-function sentenceOf({ headers }: Response, text: string): string {
-  const message = headers.get(MESSAGE) ?? text;
+function sentenceOf(message: string): string {
   // Removes everything that would move the cursor of a terminal.
   const plain = message.replace(/[^\x20-\x7e]/g, ' ').slice(0, MESSAGE_LENGTH_MAX);
   return plain === '' ? '' : `: ${plain}`;

@@ -10,10 +10,11 @@
 
 import { setTimeout as delay } from 'node:timers/promises';
 import { FaultError } from '../../../proto/fault.ts';
+import { isPublicHub } from '../../../proto/requests/hub-access.ts';
 import { bundledFetch } from './connection/bundled-fetch.ts';
 import { isLoopback } from './connection/hub-proxy.ts';
 import { Silence } from './connection/silence.ts';
-import { letGo, orAborted, partsOf, sentenceIn } from './hub-body.ts';
+import { letGo, orAborted, partsOf, readShortText, sentenceIn } from './hub-body.ts';
 import { hubFaults } from './hub-faults.ts';
 import { type Outage, QUIET_MS_MAX } from './hub-outage.ts';
 import { faultOfReply, isPassing, type Passing, passingOf } from './hub-replies.ts';
@@ -96,6 +97,8 @@ export class HubTransport {
   readonly hubUrl: string;
   readonly #origin: string;
   #token: string | undefined;
+  /** The token, also after an expired one is no longer sent. */
+  readonly #secret: string | undefined;
   readonly #login: string | undefined;
   readonly #repository: string;
   readonly #send: typeof fetch;
@@ -124,6 +127,7 @@ export class HubTransport {
     this.hubUrl = url.href.replace(/\/+$/, '');
     this.#origin = url.origin;
     this.#token = token;
+    this.#secret = token;
     this.#login = login;
     this.#repository = repository;
     this.#send = send;
@@ -139,6 +143,10 @@ export class HubTransport {
   get forwardsTo(): string | undefined {
     return this.#forwardsTo;
   }
+
+  /** A text from the hub, fit for messages and records: a server may quote the request's headers. */
+  readonly mask = (text: string): string =>
+    this.#secret === undefined ? text : text.replaceAll(this.#secret, '[token]');
 
   /** From now on, requests wait for a hub that is down instead of failing. */
   waitOut(outage: Outage): void {
@@ -380,13 +388,15 @@ export class HubTransport {
   }
 
   async #refusal(response: Response, url: string, { file, signal }: HubRequest): Promise<Error> {
-    const text = await sentenceIn(response, signal);
-    return faultOfReply(response, text, {
+    const body = this.mask(await readShortText(response, signal));
+    const message = this.mask(response.headers.get('x-error-message') ?? sentenceIn(body));
+    return faultOfReply(response, message, {
       isHub: !this.#isStorage(url),
       forwardedTo: this.#isHub(url) ? undefined : this.#forwardsTo,
       host: new URL(url).host,
       hasToken: this.#token !== undefined && this.#isHub(url),
       expired: this.#token === undefined ? this.#login : undefined,
+      isMirror: !isPublicHub(this.hubUrl),
       page: `${this.#forwardsTo ?? this.hubUrl}/${this.#repository}`,
       repository: this.#repository,
       file,

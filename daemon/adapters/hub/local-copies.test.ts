@@ -4,7 +4,15 @@
  */
 
 import { createHash } from 'node:crypto';
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  utimesSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
@@ -166,6 +174,59 @@ describe('a hub that is of no use', () => {
     expect(await download()).toEqual(notices);
     expect(await download({ name: `${repository.name}@${repository.commit}` })).toEqual(notices);
     await expect(download({ name: `${repository.name}@v2` })).rejects.toThrow('QD-2508');
+  });
+
+  describe('after main has moved', () => {
+    const older = `${repository.name}@${repository.commit}`;
+    const commitOffline = (name = repository.name) =>
+      withSource({ name, offline: true }, async ({ remote }) => remote?.commit);
+    function moveMain(): string {
+      push({ [SECOND]: Buffer.alloc(1000, 'other') });
+      return memoryRepository(current).commit;
+    }
+
+    test('the newer commit is used, even if the older one was used last', async () => {
+      await download({ keep: true });
+      const newer = moveMain();
+      await download();
+      hub.serve(repository);
+      await missingBytes({ name: older, dryRun: true });
+      expect([await commitOffline(), await commitOffline(older)]).toEqual([
+        newer,
+        repository.commit,
+      ]);
+    });
+
+    test('the older commit is only suggested if the newer one is not here', async () => {
+      await download({ keep: true });
+      const newer = moveMain();
+      await missingBytes({ dryRun: true });
+      rmSync(stores(newer), { recursive: true, force: true });
+      const hint = expect.stringContaining(older);
+      await expect(commitOffline()).rejects.toMatchObject({ detail: { hint } });
+    });
+
+    test('the cache of hf download counts only if it has asked later than quantd', async () => {
+      const ref = join(directory, 'cache/models--test-org--tiny/refs/main');
+      writeSnapshot(repository.commit, Object.keys(contents));
+      const newer = moveMain();
+      await download();
+      expect(await commitOffline()).toBe(newer);
+      utimesSync(ref, new Date(), new Date(Date.now() + 1000));
+      expect(await commitOffline()).toBe(repository.commit);
+    });
+
+    test('of two listings in format 1 that claim main, the later download wins', async () => {
+      await download({ keep: true });
+      const newer = moveMain();
+      await download();
+      for (const commit of [newer, repository.commit]) {
+        const path = stores(commit, 'listing.json');
+        const { files } = JSON.parse(readFileSync(path, 'utf8'));
+        writeFileSync(path, JSON.stringify({ format: 1, revisions: ['main'], files }));
+      }
+      expect(await commitOffline()).toBe(newer);
+    });
   });
 
   test("an incomplete copy is not used, nor is any for another machine's run", async () => {

@@ -6,9 +6,10 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import type { HubSourceName } from '../../../proto/hub-name.ts';
-import { findDownloads, listWholeFiles } from './earlier-downloads.ts';
+import { findDownloads, listWholeFiles, newestRefs } from './earlier-downloads.ts';
 import type { HubCache } from './hub-cache.ts';
 import { hubFaults } from './hub-faults.ts';
+import { COMMIT } from './hub-file.ts';
 import { HubRepository } from './hub-repository.ts';
 import type { HubTransport } from './hub-transport.ts';
 import { openCachedRepository } from './open-repository.ts';
@@ -30,21 +31,23 @@ const SHARD = /-\d+-of-(\d+)\.\w+$/;
  * @throws FaultError QD-2526, or `why`, if there is no copy of the revision
  */
 export async function openLocalCopy(search: LocalSearch, why?: FaultError): Promise<HubRepository> {
-  const { transport, name, cache, hashFile } = search;
+  const { transport, cache, hashFile } = search;
+  const wanted = await findLastCommit(search);
+  const name = { ...search.name, revision: wanted ?? search.name.revision };
   const openCached = () => openCachedRepository(transport, name, { cache, hashFile, why });
   const cached = await openCached().catch(() => undefined);
   if (cached !== undefined && isComplete([...cached.files.keys()], name)) return cached;
-  const own = await findOwnCopy(search);
+  const ownCopies = await findOwnCopies(search);
+  const own = ownCopies.find(({ commit }) => commit === wanted);
   if (own !== undefined) {
     const files = new Map(own.files.map((file) => [file.file, file]));
     const reason = why === undefined ? 'HF_HUB_OFFLINE is set' : (why.detail.why ?? why.kind.what);
     const notice = `${reason}: using commit ${own.commit}, which quantd has downloaded before`;
     return new HubRepository(transport, own.commit, files, [notice], name.folder);
   }
-  const commit = await findCompleteSnapshot(search);
-  if (commit === undefined || commit === (await cache.commitOf(name.revision ?? 'main')))
-    return cached ?? (await openCached());
-  const hint = `the hub's cache has all weights of another commit: use ${pinned(name, commit)}`;
+  const commit = (await findCompleteSnapshot({ ...search, name })) ?? ownCopies[0]?.commit;
+  if (commit === undefined || commit === wanted) return cached ?? (await openCached());
+  const hint = `this machine has all weights of another commit: use ${pinned(name, commit)}`;
   throw new FaultError(why?.kind ?? hubFaults.offline, {
     file: name.repository,
     ...why?.detail,
@@ -52,12 +55,23 @@ export async function openLocalCopy(search: LocalSearch, why?: FaultError): Prom
   });
 }
 
+/** The commit of the revision when quantd or the hub's own tools last asked. A copy of an earlier one will not do. */
+async function findLastCommit({ parent, name, cache }: LocalSearch): Promise<string | undefined> {
+  const { revision = 'main' } = name;
+  if (COMMIT.test(revision)) return revision;
+  const own = (await findDownloads(parent)).flatMap(({ refs }) => refs);
+  const cached = await cache.refOf(revision);
+  return newestRefs(cached ? [...own, cached] : own).find((ref) => ref.revision === revision)
+    ?.commit;
+}
+
 /** The hub's refusal stands, but its hint names a local copy, if there is one. */
 export async function withLocalCopyHint(
   search: LocalSearch,
   refusal: FaultError,
 ): Promise<FaultError> {
-  const own = await findOwnCopy(search);
+  const wanted = await findLastCommit(search);
+  const own = (await findOwnCopies(search)).find(({ commit }) => commit === wanted);
   const commit = own?.commit ?? (await findCompleteSnapshot(search));
   if (commit === undefined) return refusal;
   const place = own === undefined ? "the hub's cache on this machine" : "quantd's data directory";
@@ -65,14 +79,14 @@ export async function withLocalCopyHint(
   return new FaultError(refusal.kind, { ...refusal.detail, hint }, { cause: refusal });
 }
 
-async function findOwnCopy({ parent, name }: LocalSearch) {
-  const { revision = 'main' } = name;
+/** The complete downloads of any commit, the most recently used first. */
+async function findOwnCopies({ parent, name }: LocalSearch) {
+  const complete = [];
   for (const download of await findDownloads(parent)) {
-    const isNamed = download.commit === revision || download.revisions.includes(revision);
-    if (!isNamed || download.folder !== name.folder) continue;
-    if (isComplete(await listWholeFiles(download), { file: name.file })) return download;
+    if (download.folder !== name.folder) continue;
+    if (isComplete(await listWholeFiles(download), { file: name.file })) complete.push(download);
   }
-  return undefined;
+  return complete;
 }
 
 /** Finds a cached commit that has all weights. It prefers the commit that the revision names. */

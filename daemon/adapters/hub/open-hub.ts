@@ -15,6 +15,7 @@ import {
   parseHubSource,
   splitTag,
 } from '../../../proto/hub-name.ts';
+import { PUBLIC_HUB_URL, restrictLogin } from '../../../proto/requests/hub-access.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
 import type { Source } from '../../ports/index.ts';
 import { isFolderInUse } from '../disk/folders-in-use.ts';
@@ -25,7 +26,7 @@ import {
   renameEarlierStore,
   reuseFiles,
   storeName,
-  writeListing,
+  writeListings,
 } from './earlier-downloads.ts';
 import { HubCache } from './hub-cache.ts';
 import { hubFaults } from './hub-faults.ts';
@@ -40,7 +41,6 @@ import { taggedFile } from './tagged-file.ts';
 
 export type { Pace };
 
-const HUB_URL = 'https://huggingface.co';
 const LOOK_POLL_MS = 100;
 /** After these a local copy is used. */
 const OUTAGES = [hubFaults.unreachable, hubFaults.busy];
@@ -111,7 +111,7 @@ export async function openHub(source: string, options: OpenHubOptions): Promise<
     store = await HubStore.open(directory, options.hashFile);
     await store.mark(keep);
     // A local copy may list only some of the files.
-    if (!isLocal) await writeListing(directory, repository, name.revision);
+    if (!isLocal) await writeListings(directory, repository, earlier, name.revision);
     await reuseFiles(store, repository, earlier, !dryRun);
     const trimCache = () => trimSourceCache(options.directory);
     const cachedBytes = () => cachedSourceBytes(options.directory, repository.repository);
@@ -182,9 +182,11 @@ function readLogin(path: string): string | undefined {
 /** @throws FaultError QD-2517, QD-2518 */
 export function transportOf(
   repository: string,
-  { url = HUB_URL, login, offline, ...access }: HubAccess,
+  given: HubAccess,
   notify?: (text: string) => void,
 ): HubTransport {
+  // A stored run, or the daemon's own settings, may pair a login with a mirror.
+  const { url = PUBLIC_HUB_URL, login, offline, ...access } = restrictLogin(given);
   const token = (login === undefined ? undefined : readLogin(login)) ?? access.token;
   const sendNothing: typeof fetch = async (address) => {
     const path = /\/resolve\/[^/]+\/(.+)$/.exec(String(address))?.[1];

@@ -91,7 +91,7 @@ export async function requestUploads(
     for (const file of batch) {
       const object = objects.find(({ oid }) => oid === file.sha256);
       const why = object === undefined ? 'no reason given' : object.error?.message;
-      if (why !== undefined) throw unexpected(file, why);
+      if (why !== undefined) throw unexpected(file, transport.mask(why));
       if (object?.actions?.upload) uploads.set(file, uploadOf(file, object.actions.upload));
     }
   }
