@@ -48,6 +48,7 @@ import { system } from './adapters/system/system.ts';
 import { openChatTemplate } from './adapters/text/chat-template.ts';
 import { openTextTokenizer } from './adapters/text/text-tokenizer.ts';
 import { parseToml } from './adapters/text/toml.ts';
+import { identifyCommand } from './core/ids/command-digest.ts';
 import type { Sha256 } from './core/ids/unit-id.ts';
 import { publicKeyOf } from './core/membership/peer-id.ts';
 import { Watches } from './overview/watches.ts';
@@ -60,11 +61,11 @@ import { inspectFile, inspectRemote } from './roles/inputs/inspect.ts';
 import { openModelSource } from './roles/lora/open-adapter.ts';
 import type { MeasureTools } from './roles/measure/prepare-measure.ts';
 import { RunQueue } from './roles/queue/run-queue.ts';
-import { applyRecordedVersion } from './roles/recorded-version.ts';
 import { choose } from './roles/runs/choose.ts';
 import { clean } from './roles/runs/clean.ts';
 import { Costs } from './roles/runs/costs.ts';
 import { DiskTooSmall } from './roles/runs/disk-space.ts';
+import { findNamedOutput } from './roles/runs/output-paths.ts';
 import { checkRecipe, listRecipes, recipeOfFile, showRecipe } from './roles/runs/recipes.ts';
 import type { SourceOptions } from './roles/runs/run-ports.ts';
 import { outputFaults } from './roles/shared/faults.ts';
@@ -275,12 +276,15 @@ export class Service implements LocalService {
 
   async #carryOut(
     run: number,
-    submitted: RunRequest,
+    request: RunRequest,
     report: Report,
     drain: AbortSignal,
     isSpread: boolean,
   ): Promise<void> {
-    const { request, ports: commandPorts } = await applyRecordedVersion(submitted, this.#ports);
+    const { sha256, build } = this.#ports;
+    const named = findNamedOutput(request, this.#ports);
+    const command = identifyCommand(sha256, request, build.version, named?.file);
+    const commandPorts = { ...this.#ports, command };
     const costs = new Costs(commandPorts, () => this.#kernels.spent());
     const watch = this.watches.begin(run, request, () => costs.now(), report);
     const masked = (text: string): string => withoutTextNames(text, [request]);

@@ -1,16 +1,23 @@
-// Record data: what a released version leaves on disks, for the tests of all later ones.
+// Records the data that users store with a released version, for the tests of all later ones.
 //   node scripts/record-data.mjs CHECKOUT      that version's checkout, set up; needs root on Linux
 //
 // It runs in namespaces of its own: /srv is an empty folder there, so that no path of this machine is
 // in the data, and a disk is as small as it has to be for outputs to go to another machine.
-// The record stays small by leaving out what earlier ones cover and has not changed since: method 1, tuning,
-// and `--best` killed with a local source.
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
-import { basename, join, resolve } from 'node:path';
+import { join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { load } from './load.mjs';
 
@@ -25,6 +32,8 @@ const ADDRESS = '127.0.0.1:21861';
 const TTL = '3660d';
 // Enough for the chunks that are asked for below.
 const TEXT_BYTES = 1500;
+// Downloaded weights repeat after this many bytes, so that they take little space in the archive.
+const PERIOD_BYTES = 1028;
 
 const recipes = {
   'every-field.toml': `# Every field that a recipe of version 1 can have.
@@ -63,6 +72,9 @@ note = "for tests alone"
 };
 
 const UP = ['up', '--listen', ADDRESS];
+const PRUNED =
+  '--name Pruned --type TQ1_0 --pure --token-embedding-type TQ1_0 --prune-layers 1'.split(' ');
+const SHORT_TEXT = '--ctx 64 --chunks 4'.split(' ');
 const MEASURED = '--recipe every-field.toml --calibration text.txt --name Measured'.split(' ');
 
 const [, , checkout] = process.argv;
@@ -72,7 +84,6 @@ if (checkout === undefined) {
 }
 const program = resolve(checkout, 'cli/quantd');
 const { version } = JSON.parse(readFileSync(resolve(checkout, 'package.json'), 'utf8'));
-const { prunedRelease } = await load('released/streams.ts');
 if (process.env[INSIDE] === undefined) enter();
 else await record();
 
@@ -121,13 +132,16 @@ function end(machine, signal) {
   process.kill(Number(pid), signal);
 }
 
-/** Runs a command, and kills its daemon when more than a share of a stage is done. */
-async function killPast(machine, stage, share, args) {
-  const { last } = await quantd(machine, args, (event) => {
-    const isPast = event.stage === stage && event.bytesDone > share * event.bytesTotal;
-    if (event.type === 'progress' && isPast) end(machine, 'SIGKILL');
+/** Runs a command, and calls `interrupt` when it has begun to calibrate. */
+async function interruptCalibration(machine, args, interrupt) {
+  let isInterrupted = false;
+  const { last } = await quantd(machine, args, (event, command) => {
+    if (isInterrupted || event.stage !== 'measure' || !(event.bytesDone > 0)) return;
+    isInterrupted = true;
+    interrupt(command);
   });
-  if (last.type === 'done') throw new Error(`${args[0]} was over before it was killed`);
+  if (!isInterrupted || last.type === 'done')
+    throw new Error(`${args[0]} was not interrupted: ${JSON.stringify(last)}`);
 }
 
 /** Two releases whose outputs lie on the machine of another member. */
@@ -138,55 +152,76 @@ async function leaveReleases() {
   mkdirSync('/srv/small-disk');
   // Room for a matrix beside the 64 MiB that quantd leaves free, and for no output.
   execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=65736k', 'tmpfs', '/srv/small-disk']);
-  const pruned = prunedRelease(version);
   for (const args of [
     [SOURCE, ...MEASURED],
-    [basename(pruned.fixture), ...pruned.options],
+    [MIX_SOURCE, ...PRUNED],
   ])
     await mustQuantd('nas', ['release', ...args, '--out', 'small-disk', '--leave']);
   cpSync('/srv/small-disk', '/srv/releases', { recursive: true });
-  for (const machine of ['attic', 'nas']) end(machine, 'SIGTERM');
 }
 
-/** A release of the best file, by the best method of that version. */
-async function releaseBest() {
-  const outputs = '--name Best --type Q2_K --best --score-chunks 2 --out releases'.split(' ');
-  await mustQuantd('studio', ['release', MIX_SOURCE, ...outputs, '--ctx', '64', '--chunks', '4']);
-}
-
-/** The commands whose results the next version corrects: all finished, and a mix also interrupted. */
-async function leaveCorrected() {
-  const { CORRECTED_COMMANDS, interruptedCommand, writeCorrectedSources } =
-    await load('released/corrected.ts');
-  writeCorrectedSources(join(root, 'fixtures'), '/srv');
-  const interrupted = interruptedCommand(version);
-  const commands = (CORRECTED_COMMANDS[version] ?? []).map(({ args }) => args);
-  for (const args of [...commands, interrupted])
-    await mustQuantd('porch', [...args, '--out', 'finished']);
-  process.env.QUANTD_ISA = 'scalar';
-  await killPast('cellar', 'measure', 0, [...interrupted, '--out', 'begun']);
-  delete process.env.QUANTD_ISA;
-}
-
-/** Kills a measurement, and an output whose measurement is complete. */
-async function leaveUnfinished() {
-  // The slowest kernels, so that there is a middle to be killed in.
-  process.env.QUANTD_ISA = 'scalar';
-  const text = ['--calibration', 'text.txt', '--ctx', '64', '--chunks', '20'];
-  // A daemon that starts continues with what was unfinished, so each has a machine of its own.
-  await killPast('shelf', 'measure', 0.5, [
+/** A run of the cluster that its user has cancelled: it leaves a download, sums, and weights on the worker. */
+async function cancelRun() {
+  const { startHub } = await load('support/hub/loopback-hub.ts');
+  const { directoryRepository } = await load('support/hub/repository.ts');
+  cpSync(`/srv/${MIX_SOURCE}`, '/srv/periodic', { recursive: true });
+  const weights = readFileSync('/srv/periodic/model.safetensors');
+  const start = 8 + Number(weights.readBigUInt64LE());
+  weights.fill(Buffer.from(weights.subarray(start, start + PERIOD_BYTES)), start);
+  writeFileSync('/srv/periodic/model.safetensors', weights);
+  const hub = await startHub(await directoryRepository('/srv/periodic', { name: 'org/tiny' }));
+  const args = [
     'imatrix',
-    SOURCE,
-    ...text,
+    'org/tiny',
+    '--hub-url',
+    hub.url,
+    '--ctx',
+    '64',
+    '--chunks',
+    '64',
     '--out',
-    'unfinished/matrix.gguf',
-  ]);
-  const quantize = ['quantize', SOURCE, ...MEASURED, '--out', 'unfinished', '--threads', '1'];
-  // What is under way when a run is told to end is durable; what a killed one wrote since is not.
-  await quantd('desk', quantize, (event, command) => {
-    if (event.type === 'progress' && event.stage === 'quantize') command.kill('SIGINT');
-  });
-  await killPast('desk', 'quantize', 0, quantize);
+    'never.gguf',
+  ];
+  await interruptCalibration('nas', args, (command) => command.kill('SIGINT'));
+  await hub.close();
+}
+
+/** The releases of `--best` and of `--refine`, and an imatrix. */
+async function makeFiles() {
+  const release = [
+    'release',
+    MIX_SOURCE,
+    ...SHORT_TEXT,
+    '--score-chunks',
+    '2',
+    '--out',
+    'releases',
+  ];
+  await mustQuantd('studio', [...release, '--name', 'Best', '--type', 'Q2_K', '--best']);
+  const refined = ['--type', 'Q2_K_R', '--refine', '--calibration', 'default'];
+  await mustQuantd('studio', [...release, '--name', 'Refined', ...refined]);
+  await mustQuantd('studio', ['imatrix', MIX_SOURCE, ...SHORT_TEXT, '--out', 'imatrix.gguf']);
+}
+
+/** A run that waits behind another one when their daemon is stopped. */
+async function leaveQueue() {
+  const waiting = ['quantize', MIX_SOURCE, '--type', 'Q4_K_M', '--refine', ...SHORT_TEXT];
+  const first = ['quantize', MIX_SOURCE, '--type', 'Q4_K_M', '--calibration', 'default'];
+  await interruptCalibration(
+    'desk',
+    [...first, '--ctx', '64', '--chunks', '64', '--out', 'first'],
+    async () => {
+      await mustQuantd('desk', [
+        ...waiting,
+        '--calibration',
+        'default',
+        '--out',
+        'second',
+        '--detach',
+      ]);
+      end('desk', 'SIGTERM');
+    },
+  );
 }
 
 async function record() {
@@ -195,28 +230,22 @@ async function record() {
   for (const [file, text] of Object.entries(recipes)) writeFileSync(`/srv/${file}`, text);
   const text = readFileSync(join(root, 'fixtures/evaluation.txt'));
   writeFileSync('/srv/text.txt', text.subarray(0, TEXT_BYTES));
-  await startDaemon('nas', UP);
+  await makeFiles();
+  // The slowest kernels leave time to interrupt a calibration.
+  process.env.QUANTD_ISA = 'scalar';
+  await leaveQueue();
+  await startDaemon('nas', UP, 0);
   await leaveReleases();
-  await releaseBest();
-  await leaveCorrected();
-  await leaveUnfinished();
+  await cancelRun();
+  for (const machine of ['attic', 'nas']) end(machine, 'SIGTERM');
+  while (['attic', 'nas', 'desk'].some((machine) => existsSync(`/srv/${machine}/lock`)))
+    await sleep(100);
 
   const folder = join(root, 'fixtures/released', version);
   mkdirSync(folder, { recursive: true });
   const archive = join(folder, 'data.tar.gz');
-  const folders = [
-    'nas',
-    'attic',
-    'desk',
-    'shelf',
-    'studio',
-    'cellar',
-    'releases',
-    'finished',
-    'begun',
-    'unfinished',
-  ];
-  const kept = [...folders, 'token', 'text.txt', ...Object.keys(recipes)];
+  const folders = ['nas', 'attic', 'desk', 'studio', 'releases', 'first'];
+  const kept = [...folders, 'imatrix.gguf', 'token', 'text.txt', ...Object.keys(recipes)];
   // The larger of the outputs would be most of it, and shows nothing that the other does not.
   // The default text comes with every version.
   const omitted = ['Measured-one-bit.gguf', 'quantd-default-2.jsonl', 'api.sock'];

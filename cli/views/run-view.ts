@@ -103,10 +103,10 @@ export function renderMismatch(event: EventOf<'mismatch'>): string[] {
 
 /** The blocks of an earlier run that an output reuses, and the file that had them. */
 export function renderTakenOver(taken: EventOf<'taken-over'>): string {
-  const { file, from, bytes, isWhole, fromStays } = taken;
+  const { file, from, bytes, isWhole } = taken;
   const what = isWhole ? 'all of its blocks' : `${bytesText(bytes)} of its blocks`;
   if (file === from) return `kept     ${file}: ${what}, under a new header`;
-  return `kept     ${file}: ${what}, from ${from}${fromStays ? ', which is kept' : ''}`;
+  return `kept     ${file}: ${what}, from ${from}`;
 }
 
 /** The machine that writes each output. */

@@ -222,8 +222,7 @@ describe.skipIf(requireOrSkip('small disks', whyNoRoot() ?? whyFails('which', 'm
       expect(listNotices(run)).toContain('spread over the cluster');
     });
 
-    // released/streams.test.ts restarts a worker that has layers, in every run.
-    soakTest('a worker that is killed and returns reuses its layers', async () => {
+    test('a worker that is killed and returns reuses its layers', async () => {
       const {
         disk,
         workers: [worker],

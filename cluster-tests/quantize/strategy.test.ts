@@ -86,7 +86,7 @@ async function resolve(fields: object) {
   // Selecting the outputs of a new folder uses no other port.
   const session = { request, source, ports, drain, report: () => undefined } as unknown as Session;
   const described = await describeSource(source, request, session.ports, drain);
-  const destination = { outDir: '/out', previousDirs: [], previousNames: [], isRelease: false };
+  const destination = { outDir: '/out', isRelease: false };
   const { model, outputs } = await selectCommand(session, request, described, destination);
   const importance = await expectImportance(outputs.request, undefined, described, session.ports);
   const steps = resolveRun({

@@ -9,10 +9,10 @@ import { forwardOf } from '../../daemon/core/models/families.ts';
 import type { OutputRequest } from '../../daemon/core/plan/plan.ts';
 import { parseFtype } from '../../daemon/core/recipe/ftypes.ts';
 import type { Outputs } from '../../daemon/core/run/outputs.ts';
+import type { Destination } from '../../daemon/core/run/run-spec.ts';
 import type { DescribedSource } from '../../daemon/roles/inputs/describe-source.ts';
 import { measuredOf } from '../../daemon/roles/measure/measure-source.ts';
 import { openRun, type Run } from '../../daemon/roles/runs/open-run.ts';
-import type { NamedDestination } from '../../daemon/roles/runs/output-paths.ts';
 import { scoreOutputs } from '../../daemon/roles/runs/recommend.ts';
 import { finishRun, makeOutputs } from '../../daemon/roles/runs/run.ts';
 import type { RunResult } from '../../daemon/roles/runs/seal.ts';
@@ -38,12 +38,7 @@ export interface JobResult extends RunResult {
   readonly scores: Awaited<ReturnType<typeof scoreOutputs>>;
 }
 
-export const destination: NamedDestination = {
-  outDir: OUT,
-  previousDirs: [],
-  previousNames: [],
-  isRelease: false,
-};
+export const destination: Destination = { outDir: OUT, isRelease: false };
 
 export function runJob(job: Job, context: CommandContext): Promise<JobResult> {
   return withSession(job.request, context, async (session) => {

@@ -295,7 +295,7 @@ test('two runs of one daemon cannot write the same remote output concurrently', 
       placedBefore: [],
     };
     const directory = new FakeDisk(world.rng, unwatched, () => undefined).openFor(process);
-    const plan = { outputs: [{ ...good, previousFiles: [] }] };
+    const plan = { outputs: [good] };
     return (
       await Promise.all([
         openAssemblers({ plan, directory, sha256, spread } as never).catch(String),

@@ -283,7 +283,7 @@ describe('with five machines and 100 chunks', { tags: 'long' }, () => {
     const times = { chunkMs: 50, calmFromMs: 30_000, network: calmNetwork };
     const troubled = { ...quiet, ...times, kind, workers: 3, misfortunes };
     const passed = new Map<OlderBuild, number>();
-    for (const older of ['same', 'other', 'named'] as const) {
+    for (const older of ['same', 'other'] as const) {
       const outcome = await simulateMeasure(3, { scenario: { ...troubled, older } });
       expect(outcome.violation).toBeUndefined();
       expect(outcome.deaths).toBe(4);
@@ -291,7 +291,6 @@ describe('with five machines and 100 chunks', { tags: 'long' }, () => {
     }
     const again = passed.get('same') ?? 0;
     expect(passed.get('other')).toBeGreaterThan(again);
-    expect(passed.get('named')).toBeGreaterThan(again);
   });
 
   test('a coordinator that crashes repeatedly never recomputes a stored group', async () => {

@@ -56,7 +56,7 @@ export function openPorts(life: Life, { scenario, plant, files, source }: PortPa
     openOutputs: async () => disk.openFor(process),
     openFolder: () => files.openOutputFolder(),
     placements: files.openPlacements(process),
-    measurements: files.measurements.openFor(process, build),
+    measurements: files.measurements.openFor(process),
     finished: files.openCache(true),
     store: fragments.openFor(process),
 

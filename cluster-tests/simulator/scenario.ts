@@ -190,7 +190,7 @@ export function inventScenario(rng: Rng): QuantizeScenario {
     outputs: undefined,
     tightDisk: false,
     // Of a number that is drawn already: what a seed has found without it, it finds again.
-    older: isTroubled && calmFromMs % 4 < 1 ? 'named' : undefined,
+    older: isTroubled && calmFromMs % 4 < 1 ? 'other' : undefined,
     startsMs: Array.from({ length: workers }, () =>
       isTroubled && rng.chance(0.3) ? rng.between(0, calmFromMs) : rng.between(0, 50),
     ),
@@ -219,7 +219,7 @@ export function inventMeasureScenario(rng: Rng): MeasureScenario {
   // Of numbers that are drawn already: what a seed of a measurement alone has found it finds again.
   const quantizes = (chunks + drawn.chunkMs) % 3 === 0;
   const hub = (chunks + 2 * drawn.chunkMs) % 5 < 2 ? hubOf(chunks, scenario) : undefined;
-  const older = olderOf(drawn, { quantizes, hub });
+  const older = olderOf(drawn, quantizes);
   const far = chunks % 3 === 0 ? farOf(drawn.chunkMs) : undefined;
   const outputs = quantizes ? ([undefined, 'left', 'collected'] as const)[chunks % 3] : undefined;
   const badWrites = chunks % 2 === 0 ? 0.02 : 0;
@@ -274,13 +274,13 @@ function farOf(drawn: number): Scenario['far'] {
   return { machine: 1, link: { toBytesPerSecond: speed, fromBytesPerSecond: speed } };
 }
 
-/** Not where outputs follow: those are expected of one program. Nor does 0.1.0 name its records. */
+/** Not where outputs follow: those are expected of one program. */
 function olderOf(
   { kind, chunks, chunkMs }: Pick<MeasureScenario, 'kind' | 'chunks' | 'chunkMs'>,
-  { quantizes, hub }: Pick<MeasureScenario, 'quantizes' | 'hub'>,
+  quantizes: boolean,
 ): OlderBuild | undefined {
   if (kind !== 'troubled' || quantizes || (chunks + chunkMs) % 2 === 0) return undefined;
-  return hub === undefined ? (['same', 'other', 'named'] as const)[chunks % 3] : 'named';
+  return chunks % 3 === 0 ? 'same' : 'other';
 }
 
 /** Not where one machine that has to run all would take longer than a world is given. */

@@ -150,12 +150,11 @@ test('reusing blocks from another folder removes a partial file, but keeps a fin
     const [disk, elsewhere] = [new Disk(), new Disk()];
     await elsewhere.leave(old, count, isSealed);
     const directory = elsewhere.disk.openFor(new Process(disk.world, 'nas'));
-    const formers = [{ directory, file: 'model.gguf', name: 'Old-GGUF/model.gguf' }];
+    const formers = [{ directory, file: 'model.gguf' }];
     const { taken } = (await disk.takeOver(renamed, formers)) ?? {};
     expect(taken).toMatchObject({
-      from: 'Old-GGUF/model.gguf',
+      from: 'model.gguf',
       extents: count,
-      fromStays: isSealed,
     });
     expect(await disk.stored(renamed)).toHaveLength(count);
     expect([...elsewhere.disk.outputs.entries.keys()]).toEqual(isSealed ? ['model.gguf'] : []);

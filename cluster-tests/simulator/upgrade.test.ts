@@ -6,7 +6,7 @@
 import { expect, test } from 'vitest';
 import { simulate } from './simulate.ts';
 
-const scenario = { kind: 'troubled', older: 'named' } as const;
+const scenario = { kind: 'troubled', older: 'other' } as const;
 
 test('after an upgrade, unfinished outputs restart, and finished ones are replaced on request', async () => {
   const reported = new Set<string>();

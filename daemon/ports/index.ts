@@ -334,8 +334,6 @@ export interface DurableFolders {
   /** The path of a file, so that it can be mapped. */
   path(id: string, name: string): string;
   list(): Promise<readonly string[]>;
-  /** Renames a folder; `to` must be free. */
-  rename(id: string, to: string): Promise<void>;
 }
 
 /** Returns the same numbers, in a mapped file if they are many. They may be changed there. */

@@ -1,16 +1,15 @@
 /** Deletes the unfinished outputs of a command whose source was modified, so that it can run again on the new weights. */
 
 import type { RunRequest } from '../../proto/requests/requests.ts';
-import { locateOutputs } from './recorded-version.ts';
+import { listOutputDirectories } from './runs/output-paths.ts';
 import { readRecords } from './runs/output-records.ts';
 import type { RunPorts } from './runs/run-ports.ts';
 
 /** Finished outputs stay, and so do the files of other commands. */
 export async function discardUnfinished(request: RunRequest, ports: RunPorts): Promise<void> {
   const digest = ports.command?.digest;
-  const location = await locateOutputs(request, ports);
-  if (digest === undefined || location === undefined) return;
-  for (const path of location.directories) {
+  if (digest === undefined) return;
+  for (const path of await listOutputDirectories(request, ports)) {
     const records = [...(await readRecords(path, ports)).values()];
     const names = new Set(await ports.openFolder(path).list());
     const unfinished = records.filter(

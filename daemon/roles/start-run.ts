@@ -10,7 +10,6 @@ import { discardUnfinished } from './discard-unfinished.ts';
 import { type GuestPorts, Offloading } from './guests/offloading.ts';
 import { fetchMatrices } from './inputs/fetch-matrices.ts';
 import { withLayout } from './inputs/open-layout.ts';
-import { keepEarlierReading } from './keep-earlier-reading.ts';
 import { convertAdapter } from './lora/convert-adapter.ts';
 import { withoutUnverified } from './proof/quarantine.ts';
 import { type PublishPorts, publish } from './release/publish.ts';
@@ -61,9 +60,7 @@ export async function startRun(
     const request = await withLayout(fetched, ports, onNotice, drain);
     const start = (used: StartPorts): Promise<void> =>
       resumeIfTouched(onNotice, () =>
-        keepPlainText(request, report, (tried, tell) =>
-          keepEarlierReading(tried, used, drain, (...read) => carryOut(...read, tell, drain)),
-        ),
+        keepPlainText(request, report, (tried, tell) => carryOut(tried, used, tell, drain)),
       );
     if (guestAccess !== undefined && WITH_GUESTS.includes(request.kind)) {
       const offloading = new Offloading({ ...ports, guestAccess, onNotice });

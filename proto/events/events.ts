@@ -293,8 +293,6 @@ export type RunEvent =
       readonly bytes: number;
       /** Nothing is left to compute. */
       readonly isWhole: boolean;
-      /** The earlier output is a finished file with another name, and stays. */
-      readonly fromStays: boolean;
     }
   /** Printed by 0.1 alone: what machines quantized while others still measured. */
   | {

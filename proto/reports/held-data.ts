@@ -35,7 +35,7 @@ export interface HeldItem {
 /** Outputs of this machine's runs that another machine has. */
 export interface PlacedElsewhere {
   readonly machine: string;
-  /** Their directory here; empty if 0.1.0 has placed them. */
+  /** Their directory here; empty if it was not recorded. */
   readonly directory: string;
   readonly outputs: number;
 }

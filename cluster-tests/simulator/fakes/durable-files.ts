@@ -8,13 +8,9 @@
 
 import type { DurableFiles, DurableFolders } from '../../../daemon/ports/index.ts';
 import { joinBytes } from '../../../proto/encoding/bytes.ts';
-import type { WorldBuild } from '../builds.ts';
 import type { Process } from '../world.ts';
 
 type Step = <T>(what: string, work: () => T) => Promise<T>;
-
-// Of the inputs, in the name of sums.
-const INPUT_DIGITS = 32;
 
 /** Each takes a while. */
 export const stepOf =
@@ -47,22 +43,16 @@ export class KeptMeasurements {
     return this.#kept.get(id)?.get(name);
   }
 
-  openFor(process: Process, { namesArithmetic }: WorldBuild): DurableFolders {
+  openFor(process: Process): DurableFolders {
     const step = stepOf(process, 'sums', 30);
     return {
       open: async (id) => {
-        const name = namesArithmetic ? id : id.slice(0, INPUT_DIGITS);
-        const files = this.#kept.get(name) ?? new Map<string, Uint8Array>();
-        this.#kept.set(name, files);
+        const files = this.#kept.get(id) ?? new Map<string, Uint8Array>();
+        this.#kept.set(id, files);
         return keptFiles(files, step);
       },
-      list: async () => (namesArithmetic ? [...this.#kept.keys()] : []),
-      path: (id, name) => `${namesArithmetic ? id : id.slice(0, INPUT_DIGITS)}/${name}`,
-      rename: (id, to) =>
-        process.later(1, 'sums: rename', () => {
-          this.#kept.set(to, this.#kept.get(id) ?? new Map());
-          this.#kept.delete(id);
-        }),
+      list: async () => [...this.#kept.keys()],
+      path: (id, name) => `${id}/${name}`,
     };
   }
 }

@@ -8,7 +8,7 @@ import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { DurableFiles, DurableFolders } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
-import { rename, rm } from '../system/files.ts';
+import { rm } from '../system/files.ts';
 import { system } from '../system/system.ts';
 import { namesIn, readAll } from './file-access.ts';
 import { replaceFile } from './whole-file.ts';
@@ -56,10 +56,6 @@ export function openDurableFolders(directory: string): DurableFolders {
     }),
     list: async () => (await namesIn(directory)).filter(isId),
     path: (id, name) => system.toPortablePath(join(path(id), name)),
-    rename: async (id, to) => {
-      await rename(path(id), path(to));
-      await system.syncDirectory(directory);
-    },
   };
 }
 

@@ -41,12 +41,6 @@ test('the kernel lock decides ownership, whatever the lock file contains', async
   }
 });
 
-test('respects the lock of a 0.1.0 process, which takes no kernel lock', async () => {
-  const path = pathOf('released');
-  writeFileSync(path, `${self.pid} ${self.start}`);
-  await expect(takeLock(path, kernelLock)).rejects.toThrow(/QD-6103/);
-});
-
 test('on a drive without shared locks, the owner is the machine that keeps refreshing the lock file', async () => {
   const path = pathOf('drive');
   const taken = (options: LockOptions) => takeLock(path, noLocks, { beatMs, ...options });

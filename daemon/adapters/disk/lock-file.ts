@@ -131,9 +131,7 @@ class FileLock implements Lock {
   async #outwait(isLocked: boolean, isCertain: boolean): Promise<boolean> {
     const text = await this.#read();
     const owner = readOwner(text);
-    // 0.1.0 does not ask the kernel for a lock.
-    const isAskable = owner !== undefined && (owner.boot === undefined || this.#isNear(owner));
-    if (isAskable && (!isLocked || owner.boot === undefined)) {
+    if (!isLocked && owner !== undefined && this.#isNear(owner)) {
       if (isAlive(owner)) throw await this.#refusal();
       return false;
     }

@@ -2,8 +2,6 @@
  * Identifies the owner of a lock file by process id, container and boot id.
  *
  *   whoWeAre ──▶ spell ──▶ `pid start boot namespace host` ──▶ readOwner ──▶ isAlive, if it can be looked up
- *
- * 0.1.0 writes and reads only the first two.
  */
 
 import { readFileSync, readlinkSync } from 'node:fs';
@@ -15,7 +13,7 @@ export interface LockOwner {
   /** The start of the process, in clock ticks since the machine started; '' if the system does not report it. */
   readonly start: string;
   /** The kernel generates it at boot, so it is the same in all containers of a machine. */
-  readonly boot: string | undefined;
+  readonly boot: string;
   /** The namespace in which the process id is valid. */
   readonly namespace: string;
   /** The machine's name, for the user. */
@@ -33,13 +31,13 @@ export function whoWeAre(): LockOwner {
   };
 }
 
-export function spell({ pid, start, boot = '', namespace, host }: LockOwner): string {
+export function spell({ pid, start, boot, namespace, host }: LockOwner): string {
   return [pid, start, boot, namespace, host].join(' ');
 }
 
 /** Undefined if the text is not an owner. */
 export function readOwner(text: string): LockOwner | undefined {
-  const [pid = '', start = '', boot, namespace = '', host = ''] = text.trimEnd().split(' ');
+  const [pid = '', start = '', boot = '', namespace = '', host = ''] = text.trimEnd().split(' ');
   if (!/^\d{1,10}$/.test(pid)) return undefined;
   return { pid: Number(pid), start, boot, namespace, host };
 }

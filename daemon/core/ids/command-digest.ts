@@ -7,7 +7,6 @@ import { runId, type Sha256 } from './unit-id.ts';
 /** These fields say where and how a command runs, but not what it makes. */
 const IGNORED_FIELDS: ReadonlySet<string> = new Set([
   'assembly',
-  'compatVersion',
   'dryRun',
   'hub',
   'isStrict',
@@ -19,7 +18,30 @@ const IGNORED_FIELDS: ReadonlySet<string> = new Set([
   'workingDirectory',
 ]);
 
+/** Identifies a command in the records of its outputs, and in the state that resumes it. */
+export interface CommandIdentity {
+  readonly digest: string;
+  /** The same for a command and for `quantd plan` with its options. It names the state, which no other version reads. */
+  readonly planDigest: string;
+  readonly version: string;
+}
+
 /** @param outputName the base name of `out`, if that is a file; the folder may be moved */
+export function identifyCommand(
+  sha256: Sha256,
+  request: RunRequest,
+  version: string,
+  outputName = '',
+): CommandIdentity {
+  // `plan` always includes a score and an mmproj file.
+  const planned = { ...request, scoreChunks: undefined, mmproj: undefined } as RunRequest;
+  return {
+    digest: digestCommand(sha256, request, outputName),
+    planDigest: runId(sha256, [digestCommand(sha256, planned, outputName), version]),
+    version,
+  };
+}
+
 export function digestCommand(sha256: Sha256, request: RunRequest, outputName = ''): string {
   const fields = Object.entries(request).filter(([name]) => !IGNORED_FIELDS.has(name));
   const options = JSON.parse(JSON.stringify(Object.fromEntries(fields), omitUnset));

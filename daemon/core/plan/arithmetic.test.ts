@@ -4,11 +4,11 @@ import { createHash } from 'node:crypto';
 import { fileURLToPath } from 'node:url';
 import { beforeAll, expect, test } from 'vitest';
 import { readCheckpoint } from '../../../cluster-tests/damage/checkpoint-directory.ts';
+import { readSelfTests } from '../../../kernels/self-tests.mjs';
 import { forwardOf } from '../models/families.ts';
 import { measuredModel } from '../models/forward/measured-model.ts';
 import type { Forward } from '../models/forward.ts';
-import { arithmeticOf, isAsReleased } from './arithmetic.ts';
-import { releasedOperations } from './earlier-kernels.ts';
+import { arithmeticOf } from './arithmetic.ts';
 
 const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
 const head = { perplexity: false, output: false };
@@ -20,13 +20,12 @@ beforeAll(async () => {
   }
 });
 
+const own = readSelfTests().operations;
 const forwardIn = (name: string): Forward => forwards.get(name) ?? expect.unreachable(name);
-const nameOf = (forward: Forward, operations = releasedOperations, positions = 512): string =>
+const nameOf = (forward: Forward, operations = own, positions = 512): string =>
   arithmeticOf(sha256, forward, measuredModel(forward, positions, head), operations);
 
-test('the gemma4 arithmetic digests are unchanged, so sums from 0.1.0 can be resumed', () => {
-  // Another digest here means: other numbers, or only other names. After other numbers isAsReleased
-  // has to say no for this family; after other names the new digests belong here.
+test('the gemma4 arithmetic digests are unchanged, so cached imatrices stay usable', () => {
   expect([...forwards.values()].map((forward) => nameOf(forward))).toEqual([
     '703a104b6a3a37590c1002fcf7436b5d',
     '6a59f813c1634598c627f00976d0bdce',
@@ -36,14 +35,11 @@ test('the gemma4 arithmetic digests are unchanged, so sums from 0.1.0 can be res
 
 test('the arithmetic digest depends on used kernels, steps and RoPE angles, but not unused kernels', () => {
   const forward = forwardIn('tiny-gemma4-e');
-  const model = measuredModel(forward, 512, head);
   const other = 'f'.repeat(64);
-  const changed = { ...releasedOperations, 'product BF16': other };
-  const unused = { ...releasedOperations, route: other, silu: other };
+  const changed = { ...own, 'product BF16': other };
+  const unused = { ...own, route: other, silu: other };
   expect(nameOf(forward, unused)).toBe(nameOf(forward));
-  expect(isAsReleased(forward, model, unused)).toBe(true);
   expect(nameOf(forward, changed)).not.toBe(nameOf(forward));
-  expect(isAsReleased(forward, model, changed)).toBe(false);
 
   const [first, ...rest] = forward.layers;
   const steps = (first ?? expect.unreachable()).operations;

@@ -4,7 +4,7 @@
  *   operations in their order, RoPE tables, digests of their self-tests ──▶ arithmeticOf ──▶ 32 digits
  *
  * Sums with different digests are never added: it is part of the key that sums are stored under, and of the run
- * id. Read next: used-kernels.ts, roles/measure/earlier-sums.ts.
+ * id. Read next: used-kernels.ts, roles/measure/sums-folders.ts.
  */
 
 import type { Digests } from '../../../proto/self-tests.ts';
@@ -13,7 +13,6 @@ import { digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
 import type { MeasuredModel } from '../models/forward/measured-model.ts';
 import { ropeAnglesOf } from '../models/forward/rope-angles.ts';
 import type { Forward, Layer } from '../models/forward.ts';
-import { releasedOperations } from './earlier-kernels.ts';
 import { digestOver, digestsOf, usedOperations } from './used-kernels.ts';
 
 // Sixteen bytes, like a run id.
@@ -46,15 +45,4 @@ export function arithmeticOf(
 /** The fields of a layer that decide what it computes, without those for planning. */
 function stepsOf({ registers, multiplications, ...steps }: Layer): Omit<Layer, 'registers'> {
   return { ...steps, multiplications: 0 };
-}
-
-/** Whether the kernels give what those of 0.1.0 gave, whose sums name no arithmetic. */
-export function isAsReleased(
-  forward: Forward,
-  { layers }: Pick<MeasuredModel, 'layers'>,
-  operations: Digests,
-): boolean {
-  return [...usedOperations(forward, layers)].every(
-    (name) => operations[name] !== undefined && operations[name] === releasedOperations[name],
-  );
 }

@@ -52,5 +52,5 @@ export function draftOf(
   });
   const extents = draftExtents(seed, spans);
   const id = outputId(sha256, layout.header, layout.fileBytes, extents);
-  return { file, previousFiles: [], layout, extents: outputExtents(extents), id };
+  return { file, layout, extents: outputExtents(extents), id };
 }

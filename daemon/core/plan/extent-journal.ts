@@ -10,7 +10,7 @@
  *   record  extent index (u32) · SHA-256 of its bytes (32) · check (4)
  *
  * The first record may have the index 2^32 − 1, which is not an extent: then its digest names the kernels that
- * made the blocks (used-kernels.ts). Without it they were those of 0.1.0.
+ * made the blocks (used-kernels.ts).
  *
  * A record with the index 2^32 − 2 names the download whose unverified bytes some blocks were made from, and one with a
  * zero digest says that those bytes have matched. Until then the journal lists no extent, except to a run that continues
@@ -35,7 +35,7 @@ export interface StoredExtent {
   readonly digest: Uint8Array;
 }
 
-/** @param arithmetic of the kernels, in hex; undefined for those of 0.1.0 */
+/** @param arithmetic of the kernels, in hex */
 export function journalHead(
   sha256: Sha256,
   id: Uint8Array,
@@ -106,6 +106,13 @@ interface ExtentJournal {
   readonly isUnverified: boolean;
   /** Length of the head and the records that count. What follows is torn, or comes from another download. */
   readonly wholeBytes: number;
+}
+
+type NamedKernels = Partial<Pick<ExtentJournal, 'arithmetic'>>;
+
+/** A journal that names no kernels counts as made by today's, so that its finished file stays usable. */
+export function hasSameKernels(found: NamedKernels, wanted: NamedKernels): boolean {
+  return found.arithmetic === undefined || found.arithmetic === wanted.arithmetic;
 }
 
 /** The id of the output in a journal; undefined if it is torn, or not a journal. */

@@ -35,7 +35,6 @@ import {
 import { assignTypes } from '../recipe/type-rules.ts';
 import { planFaults } from './faults.ts';
 import type { OutputRequest } from './plan.ts';
-import { previousFiles } from './previous-names.ts';
 import { cutBy, cutShards, type Shard } from './shards.ts';
 
 export interface OutputPlan extends OutputRequest {
@@ -67,8 +66,6 @@ export interface OutputOptions {
   /** `--override-kv`, in the order they were given. */
   readonly overrides: readonly KeyValue[];
   readonly importance: Importance | undefined;
-  /** Earlier versions' names for the model; see previous-names.ts. */
-  readonly previousNames?: readonly string[];
   readonly compat: Compat;
   /** The name of the only output, without its extension; by default it consists of model and type. */
   readonly stem?: string;
@@ -90,7 +87,7 @@ export function planOutputs(
   outputs: readonly RecipeOutput[],
   options: OutputOptions,
 ): OutputPlan[] {
-  const { keepSplit, importance, previousNames = [] } = options;
+  const { keepSplit, importance } = options;
   const { leavesPackedExperts = !options.allowRequantize } = options;
   if (keepSplit && model.shards === undefined) throw new FaultError(planFaults.nothingSplit);
   checkNames(outputs, options);
@@ -146,7 +143,6 @@ export function planOutputs(
     const stem = options.stem ?? `${modelName}-${name}`;
     const planOf = (shard: Shard): OutputPlan => ({
       ...outputPlan(shard.file, ftype, shard.tensors, shard.pick(assignments), shard.metadata),
-      previousFiles: previousFiles(shard.file, modelName, previousNames),
       name,
       notices,
       isRefined: refine,

@@ -58,8 +58,6 @@ import {
 export interface OutputRequest {
   /** File name of the finished output. */
   readonly file: string;
-  /** Earlier versions' names for it: blocks in files of these names are reused. */
-  readonly previousFiles?: readonly string[];
   readonly layout: GgufLayout;
   /** The type of each tensor, by name. */
   readonly types: ReadonlyMap<string, BlockTypeName>;
@@ -113,8 +111,6 @@ export interface OutputExtent {
 
 export interface PlannedOutput {
   readonly file: string;
-  /** As in OutputRequest. */
-  readonly previousFiles: readonly string[];
   readonly layout: GgufLayout;
   readonly extents: OutputExtents<OutputExtent>;
   /** Digest of the header, of the file's length and of every unit id: equal ids mean equal bytes. */
@@ -416,9 +412,9 @@ function placeExtents(
     extent.placements = extent.placements.concat({ output: index, extent: position });
     return { unit: extent.unit, task, offset, bytes: extent.bytes };
   });
-  const { file, previousFiles = [], layout } = output;
+  const { file, layout } = output;
   const id = outputId(sha256, layout.header, layout.fileBytes, extents);
-  return { file, previousFiles, layout, extents: outputExtents(extents), id };
+  return { file, layout, extents: outputExtents(extents), id };
 }
 
 /** `PlannedOutput.arithmetic` for the outputs of these tasks. */

@@ -35,10 +35,11 @@ test('every type that can be made has a digest of its own', () => {
   expect(new Set(digests).size).toBe(digests.length);
 });
 
-test('blocks get an arithmetic digest only if they can differ from those of 0.1.0', () => {
-  const released = ['Q4_K', 'Q6_K', 'BF16'];
-  expect(blocksArithmetic(sha256, own.types, released)).toBeUndefined();
-  expect(blocksArithmetic(sha256, own.types, [...released, FAR_VALUES])).toMatch(/^[0-9a-f]{64}$/);
+test('blocks depend on the self-test of far values only if a column has almost no importance', () => {
+  const types = ['Q4_K', 'Q6_K', 'BF16'];
+  expect(blocksArithmetic(sha256, own.types, [...types, FAR_VALUES])).not.toBe(
+    blocksArithmetic(sha256, own.types, types),
+  );
   const weights = (least: number): Float32Array => Float32Array.of(3, least, 1e3);
   expect(hasFaintColumns(weights(1))).toBe(false);
   for (const least of [0, 1e-8]) expect(hasFaintColumns(weights(least))).toBe(true);

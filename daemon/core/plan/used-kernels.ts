@@ -12,7 +12,6 @@ import { METHOD_NUMBERS, type Method } from '../../../proto/requests/requests.ts
 import type { Digests, SelfTests } from '../../../proto/self-tests.ts';
 import { digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
 import type { Forward, Layer, Operation, TensorName, Weight } from '../models/forward.ts';
-import { releasedTypes } from './earlier-kernels.ts';
 
 /** The digests of `names`, sorted by name; types that are only copied have none. */
 export function digestsOf(all: Digests, names: Iterable<string>): Digests {
@@ -29,7 +28,7 @@ export function digestOver(sha256: Sha256, digests: Digests): Uint8Array {
   );
 }
 
-/** The self-test for outliers with negligible importance. Only for these does 0.1.0 compute different blocks. */
+/** The self-test for outliers with negligible importance. */
 export const FAR_VALUES = 'far values';
 
 export const methodSelfTest = (method: Method): string => `method ${method}`;
@@ -58,18 +57,11 @@ export function hasFaintColumns(weights: Float32Array): boolean {
 }
 
 /**
- * Identifies the kernels that make blocks of these types, since ids do not depend on them; undefined if they
- * are those of 0.1.0, whose journals do not record it.
+ * Identifies the kernels that make blocks of these types, since ids do not depend on them.
  * @param types and FAR_VALUES, if there can be any
  */
-export function blocksArithmetic(
-  sha256: Sha256,
-  all: Digests,
-  types: Iterable<string>,
-): string | undefined {
-  const used = digestsOf(all, types);
-  const isAsReleased = Object.entries(used).every(([type, own]) => releasedTypes[type] === own);
-  return isAsReleased ? undefined : hex(digestOver(sha256, used));
+export function blocksArithmetic(sha256: Sha256, all: Digests, types: Iterable<string>): string {
+  return hex(digestOver(sha256, digestsOf(all, types)));
 }
 
 /** One digest for all kernels of a program, in hex. */

@@ -81,7 +81,7 @@ export interface HomePlan {
   readonly peers: readonly string[];
   /** Whether the disks together keep all of a streamed source. */
   readonly holdsSource: boolean;
-  /** Whether the disks have space for two running windows. Up to 0.8.0, no plan had. */
+  /** Whether the disks have space for two running windows. */
   readonly isPipelined?: boolean;
 }
 
@@ -99,7 +99,7 @@ export interface BegunWindows {
   readonly storedLayers?: number | undefined;
   readonly homes?: HomePlan | undefined;
   readonly stream?: { readonly layers: number; readonly prefetches: boolean } | undefined;
-  /** Whether each pass had a sweep of its own. Up to 0.7.0, only streams shared sweeps. */
+  /** Whether each pass had a sweep of its own. */
   readonly hasSeparatePasses?: boolean;
 }
 

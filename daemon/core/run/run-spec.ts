@@ -21,8 +21,6 @@ import { type Passes, type PassSpec, planPasses } from './passes.ts';
 
 export interface Destination {
   readonly outDir: string;
-  /** Directories that earlier versions would have chosen. */
-  readonly previousDirs: readonly string[];
   readonly isRelease: boolean;
 }
 

@@ -17,7 +17,7 @@ import { FragmentDigests } from '../proof/fragment-digests.ts';
 import { ownPieces, type ProofPorts, segmentsOf, sharedOf } from '../proof/open-proof.ts';
 import { isSameFragments } from '../proof/origin-pieces.ts';
 import { PieceRecords } from '../proof/piece-records.ts';
-import { recordsId } from './earlier-sums.ts';
+import { recordsId } from './sums-folders.ts';
 import type { SumsStore } from './sums-store.ts';
 
 interface MeasureOriginPorts extends ProofPorts {

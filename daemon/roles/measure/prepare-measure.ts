@@ -16,7 +16,7 @@ import { CONTRACT, type Field, runId, type Sha256 } from '../../core/ids/unit-id
 import { forwardOf, tensorsOf } from '../../core/models/families.ts';
 import { encodeDescription, type PassOptions } from '../../core/models/forward/description.ts';
 import { headOptionsOf, measuredModel } from '../../core/models/forward/measured-model.ts';
-import { arithmeticOf, isAsReleased } from '../../core/plan/arithmetic.ts';
+import { arithmeticOf } from '../../core/plan/arithmetic.ts';
 import { tensorPieces } from '../../core/plan/file-segments.ts';
 import { type LayerPiece, type WeightSource, weightSources } from '../../core/plan/layer-source.ts';
 import type { LayerWindow } from '../../core/run/windows.ts';
@@ -45,12 +45,11 @@ import type { PieceHasher } from '../proof/origin-pieces.ts';
 import type { Quarantine } from '../proof/quarantine.ts';
 import type { Offer } from '../shared/offers.ts';
 import type { Progress } from '../shared/progress.ts';
-import { isBegun, settleEarlierSums, sumsId } from './earlier-sums.ts';
-import { findChecked, finishedId } from './finished-matrices.ts';
 import type { Homes } from './homes.ts';
 import { measureFaults } from './measure-faults.ts';
 import { isRunOn, openMeasuredChains, settleSums } from './measure-origin.ts';
 import type { PagedSums } from './paged-sums.ts';
+import { dropOtherSums, sumsId } from './sums-folders.ts';
 import { SumsStore } from './sums-store.ts';
 
 /** What a daemon needs to measure, for its own runs and those of others. */
@@ -216,37 +215,14 @@ export async function prepare(
   // A reranker is measured with its whole head, of which the outputs have two rows.
   const all = [...tensorsOf(checkpoint), ...described.model.tensors];
   const tensors = new Map(all.map((tensor) => [tensor.name, tensor]));
-  const passOf = async (signed: boolean | undefined) => {
-    const head = headOptionsOf({ ...request.calibration, signed }, forward);
-    const model = measuredModel(forward, chunkTokens, head);
-    const description = await describePass(request, {
-      positions: chunkTokens,
-      pass: { kind: 'imatrix', head },
-    });
-    return { forward, model, tensors, fileDigests, description, purpose };
-  };
-  const { signed, moments } = request.calibration;
-  const wanted = await passOf(signed);
-  const older = signed === undefined ? await passOf(false) : undefined;
-  if (older && (await isBegun(namesOf(older, calibration, ports), ports.measurements))) {
-    const text =
-      'this measurement was started without signed sums, so its imatrix uses the older format';
-    report({ type: 'notice', text });
-    return await preparePass(older, calibration, ports, report);
-  }
-  const isFinished = async (pass: typeof wanted): Promise<boolean> => {
-    const id = sumsId(namesOf(pass, calibration, ports));
-    const name = finishedId(ports.sha256, id, request.calibration);
-    return (await findChecked(name, ports)) !== undefined;
-  };
-  // A stored matrix may have lost its Gram matrices, and would be recomputed in the older format.
-  if (older && !moments && (await isFinished(older)) && !(await isFinished(wanted))) {
-    const text =
-      'the cached imatrix has the older format; run quantd clean --all to recompute it in the current one';
-    report({ type: 'notice', text });
-    return await preparePass(older, calibration, ports, report);
-  }
-  return await preparePass(wanted, calibration, ports, report);
+  const head = headOptionsOf(request.calibration, forward);
+  const model = measuredModel(forward, chunkTokens, head);
+  const description = await describePass(request, {
+    positions: chunkTokens,
+    pass: { kind: 'imatrix', head },
+  });
+  const pass = { forward, model, tensors, fileDigests, description, purpose };
+  return await preparePass(pass, calibration, ports, report);
 }
 
 function namesOf(
@@ -259,7 +235,6 @@ function namesOf(
     fields,
     inputs: runId(sha256, fields),
     arithmetic: arithmeticOf(sha256, forward, model, selfTests.operations),
-    isAsReleased: isAsReleased(forward, model, selfTests.operations),
   };
 }
 
@@ -298,7 +273,7 @@ export async function preparePass(
   const named = new Map(embeddings.map((each) => [each.weight.tensor, each]));
   const { sha256, measurements } = ports;
   const names = namesOf(pass, calibration, ports);
-  await settleEarlierSums(names, { measurements, sha256 }, report);
+  await dropOtherSums(names, { measurements, sha256 }, report);
   const id = sumsId(names);
   return {
     ...pass,

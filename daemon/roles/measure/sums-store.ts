@@ -300,8 +300,7 @@ export class SumsStore {
       const why = 'stored results of the measurement are missing or damaged';
       throw new FaultError(systemFaults.gone, { why });
     }
-    // Earlier versions did not pad the header.
-    return read.bytes.byteOffset % LENGTH_BYTES === 0 ? read.bytes : new Uint8Array(read.bytes);
+    return read.bytes;
   }
 
   async #checked(name: string, file: Uint8Array | undefined): Promise<Stored | undefined> {

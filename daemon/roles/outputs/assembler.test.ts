@@ -56,7 +56,7 @@ function makeOutput(
   expected.set(header);
   for (const [index, [, bytes]] of parts.entries()) expected.set(bytes, extents[index]?.offset);
   const layout = { header, fileBytes, dataStart: header.length, tensors: [] };
-  const named = { file: 'model.gguf', previousFiles: [], layout };
+  const named = { file: 'model.gguf', layout };
   const output = { ...named, extents: outputExtents(extents), id: sha256(expected) };
   return { output, extents: outputExtents(parts.map(([, bytes]) => bytes)), expected };
 }

@@ -12,6 +12,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import {
   downloadRecord,
+  hasSameKernels,
   journalHead,
   journalRecords,
   lostRecords,
@@ -138,7 +139,7 @@ export class Assembler implements OutputAssembler {
       if (journal === undefined) {
         throw new FaultError(outputFaults.otherPlan, { file: output.file });
       }
-      if (journal.arithmetic !== output.arithmetic) {
+      if (!hasSameKernels(journal, output)) {
         if (file.state === 'sealed') {
           const why = 'it was written by a version of quantd that computes different blocks';
           throw new FaultError(outputFaults.otherPlan, { file: output.file, why });

@@ -20,8 +20,6 @@ import type { Download } from './output-assembler.ts';
 export interface PreviousFile {
   readonly directory: OutputDirectory;
   readonly file: string;
-  /** Its name for the user: with its folder, if that is not the output's own. */
-  readonly name?: string;
 }
 
 export interface FoundPrevious extends PreviousOutput, PreviousFile {

@@ -41,7 +41,7 @@ interface OpenAssemblersParts {
   readonly plan: Plan;
   readonly directory: OutputDirectory;
   readonly overwrite: boolean;
-  /** Reuses blocks under another header or name; without it, such files are in the way. */
+  /** Reuses blocks under another header; without it, such files are in the way. */
   readonly takingOver?: TakingOver;
   /** Undefined if this machine works alone: then it writes every output. */
   readonly spread?: SpreadParts;
@@ -52,8 +52,6 @@ interface OpenAssemblersParts {
 }
 
 export interface TakingOver extends Pick<TakeOverPorts, 'progress' | 'drain' | 'memory'> {
-  /** Other directories, which may have outputs under earlier names. */
-  readonly places: readonly { readonly name: string; readonly directory: OutputDirectory }[];
   readonly onTaken: (taken: TakenOver) => void;
 }
 
@@ -107,17 +105,11 @@ export async function openAssemblers(parts: OpenAssemblersParts): Promise<Opened
  * @returns the SHA-256 of the files that are finished, by name
  */
 async function takeOverAll(parts: OpenAssemblersParts): Promise<ReadonlyMap<string, string>> {
-  const { plan, directory: own, overwrite, takingOver } = parts;
+  const { plan, overwrite, takingOver } = parts;
   const finished = new Map<string, string>();
   if (overwrite || takingOver === undefined) return finished;
   for (const output of plan.outputs) {
-    const previousPlaces = output.previousFiles.flatMap((file) => [
-      { directory: own, file },
-      ...takingOver.places.map(({ name, directory }) => {
-        return { directory, file, name: `${name}/${file}` };
-      }),
-    ]);
-    const taken = await takeOver(output, previousPlaces, { ...parts, ...takingOver });
+    const taken = await takeOver(output, [], { ...parts, ...takingOver });
     if (taken === undefined) continue;
     const { sha256, ...reused } = taken;
     if (sha256 !== undefined) finished.set(output.file, sha256);
@@ -254,7 +246,7 @@ class Opening {
     const { placedBefore, onNotice } = spread;
     const peers = placedBefore.map(({ peer }) => peer);
     const here = await waitForPeers(peers, spread, takingOver?.drain);
-    // 0.1.0 did not record for which directory an output was placed.
+    // A record without a directory may belong to any other.
     const away = placedBefore.filter((on) => on.directory !== undefined && !here.has(on.peer));
     const names = away.map(({ name }) => name).join(', ');
     if (names !== '') {
@@ -282,15 +274,9 @@ class Opening {
     }
   }
 
-  #previousOutputsOn(
-    machine: PeerId,
-    { file, previousFiles }: PlannedOutput,
-  ): readonly OutputPlace[] {
+  #previousOutputsOn(machine: PeerId, { file }: PlannedOutput): readonly OutputPlace[] {
     const on = this.#parts.spread?.placedBefore.find(({ peer }) => peer === machine);
-    const files = [heldName(file), ...previousFiles];
-    const places = on?.releases.flatMap((release) =>
-      files.map((each) => ({ release, file: each })),
-    );
+    const places = on?.releases.map((release) => ({ release, file: heldName(file) }));
     return places?.slice(0, mostOf('Assemble', 'formers')) ?? [];
   }
 
@@ -300,7 +286,7 @@ class Opening {
     const bytes = stored.reduce((sum, extent) => sum + (extents[extent]?.bytes ?? 0), 0);
     const isWhole = stored.length === extents.length;
     const from = `${remote.name}: ${file}`;
-    const reused = { file, from, extents: stored.length, bytes, isWhole, fromStays: false };
+    const reused = { file, from, extents: stored.length, bytes, isWhole };
     this.#parts.takingOver?.onTaken(reused);
   }
 

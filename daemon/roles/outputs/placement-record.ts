@@ -16,7 +16,7 @@ export interface PlacedOn {
   readonly peer: PeerId;
   /** The machine's name, for the user, who may have to start it again. */
   readonly name: string;
-  /** The user's directory, for which the output was made; 0.1.0 did not record it. */
+  /** The user's directory, for which the output was made, if the record has it. */
   readonly directory?: string;
 }
 

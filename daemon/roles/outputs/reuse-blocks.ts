@@ -1,5 +1,5 @@
 /**
- * Lets an output reuse the blocks of an earlier one that has a different header or name.
+ * Lets an output reuse the blocks of an earlier one that has a different header, or is in another folder of a worker.
  *
  *   <file>, or its part ──▶ blocks, read and written ──▶ its successor ──succeed──▶ <file>, or its part
  *
@@ -11,6 +11,7 @@
 import { FaultError } from '../../../proto/fault.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { MappedOutput } from '../../core/plan/assembly-map.ts';
+import { hasSameKernels } from '../../core/plan/extent-journal.ts';
 import type { PreviousExtent } from '../../core/plan/previous-output.ts';
 import type { Kernels, OutputDirectory, OutputFile } from '../../ports/index.ts';
 import { mapConcurrently } from '../../util/concurrently.ts';
@@ -44,8 +45,6 @@ export interface TakenOver {
   readonly bytes: number;
   /** Nothing is left to make. */
   readonly isWhole: boolean;
-  /** The earlier output is a finished file with another name, and stays. */
-  readonly fromStays: boolean;
 }
 
 /** With the SHA-256 of the file, if it is finished. */
@@ -53,7 +52,7 @@ type Taken = TakenOver & { readonly sha256?: string };
 
 /**
  * Undefined if there is nothing to reuse, or only the output itself.
- * @param previousPlaces locations of the same output under other names
+ * @param previousPlaces other locations of the same output
  * @throws FaultError notEnoughDisk, interrupted; the next run continues
  */
 export async function takeOver(
@@ -72,7 +71,7 @@ export async function takeOver(
   const isOwn = previous !== undefined && isSameFile(previous, own);
   if (isOwn && isSame(previous.output, output)) return undefined;
   if (previous === undefined && begun === undefined) return undefined;
-  if (previous === undefined || previous.output.arithmetic === output.arithmetic) {
+  if (previous === undefined || hasSameKernels(previous.output, output)) {
     return await new Succession(output, previous, ports).run();
   }
   // Different kernels computed the blocks: a finished file is kept, an unfinished one is restarted.
@@ -141,10 +140,9 @@ class Succession {
     await this.#removePrevious();
     const taken = successor.storedExtents();
     const bytes = taken.reduce((sum, extent) => sum + (extents[extent]?.bytes ?? 0), 0);
-    const from = this.#previous?.name ?? this.#previous?.file ?? file;
+    const from = this.#previous?.file ?? file;
     const isWhole = taken.length === extents.length;
-    const fromStays = this.#previous?.isSealed === true && from !== file;
-    const reused = { file, from, extents: taken.length, bytes, isWhole, fromStays };
+    const reused = { file, from, extents: taken.length, bytes, isWhole };
     return digest === undefined ? reused : { ...reused, sha256: digest };
   }
 

@@ -8,15 +8,9 @@
  * to be cleaned up after a wrong download: its id is never used again.
  */
 
-import { digestFields, hex, runId, type Sha256 } from '../../core/ids/unit-id.ts';
-import type { DurableFiles, DurableFolders, FolderFiles } from '../../ports/index.ts';
+import { digestFields, hex, type Sha256 } from '../../core/ids/unit-id.ts';
+import type { DurableFiles, DurableFolders } from '../../ports/index.ts';
 import type { Download, OutputAssembler } from '../outputs/output-assembler.ts';
-
-/** The place of a mark. */
-interface Mark {
-  readonly files: Pick<FolderFiles, 'read' | 'write' | 'remove'>;
-  readonly name: string;
-}
 
 interface QuarantinePorts {
   readonly measurements: DurableFolders;
@@ -31,8 +25,8 @@ export class Quarantine {
   readonly measurements: DurableFolders;
   readonly #ports: QuarantinePorts;
   readonly #findDownload: (() => Promise<string>) | undefined;
-  /** The marks that exist or are being written, by the id of their folder or the name of an older output's mark. */
-  readonly #marked = new Map<string, Promise<Mark>>();
+  /** The folders whose marks exist or are being written, by their ids. */
+  readonly #marked = new Map<string, Promise<DurableFiles>>();
   /** The lists are live: an output that moves to another machine gets a new assembler. */
   readonly #outputs: (readonly OutputAssembler[])[] = [];
   #hasUnverifiedOutputs = false;
@@ -66,8 +60,8 @@ export class Quarantine {
     this.#hasUnverifiedOutputs = false;
     for (const assembler of this.#outputs.flat()) await assembler.markVerified?.();
     for (const [key, marking] of this.#marked) {
-      const { files, name } = await marking;
-      await files.remove(name);
+      const files = await marking;
+      await files.remove(FOLDER_MARK);
       this.#marked.delete(key);
     }
   }
@@ -85,32 +79,18 @@ export class Quarantine {
     this.#hasUnverifiedOutputs ||= assemblers.some(({ isUnverified }) => isUnverified);
   }
 
-  /**
-   * Version 0.8.0 kept the mark of an output in a file that was named after it.
-   * @param discard deletes the blocks, if they come from another download
-   */
-  async admitNamedMark(
-    files: FolderFiles,
-    file: string,
-    discard: () => Promise<void>,
-  ): Promise<void> {
-    const name = `.quantd/${runId(this.#ports.sha256, [file])}.unverified`;
-    await this.#admit(name, { files, name }, discard);
-  }
-
   async #openFolder(id: string): Promise<DurableFiles> {
     const files = await this.#ports.measurements.open(id);
-    const mark = { files, name: FOLDER_MARK };
     const list = async () => (await files.list()).filter((name) => name !== FOLDER_MARK);
     const removeResults = async (): Promise<void> => {
       for (const name of await list()) await files.remove(name);
     };
-    await this.#admit(id, mark, removeResults);
+    await this.#admit(id, files, removeResults);
     return {
       ...files,
       list,
       write: async (...file) => {
-        await this.#write(id, mark);
+        await this.#write(id, files);
         await files.write(...file);
       },
       drop: async () => {
@@ -122,21 +102,21 @@ export class Quarantine {
     };
   }
 
-  async #admit(key: string, mark: Mark, discard: () => Promise<void>): Promise<void> {
-    const found = this.#marked.has(key) ? undefined : await mark.files.read(mark.name);
+  async #admit(key: string, files: DurableFiles, discard: () => Promise<void>): Promise<void> {
+    const found = this.#marked.has(key) ? undefined : await files.read(FOLDER_MARK);
     if (found === undefined) return;
     if (new TextDecoder().decode(found) === (await this.#findDownload?.())) {
-      this.#marked.set(key, Promise.resolve(mark));
+      this.#marked.set(key, Promise.resolve(files));
     } else {
       await discard();
-      await mark.files.remove(mark.name);
+      await files.remove(FOLDER_MARK);
     }
   }
 
-  async #write(key: string, mark: Mark): Promise<void> {
+  async #write(key: string, files: DurableFiles): Promise<void> {
     if (this.#heldId === undefined) return;
     const id = new TextEncoder().encode(this.#heldId);
-    const marking = this.#marked.get(key) ?? mark.files.write(mark.name, id).then(() => mark);
+    const marking = this.#marked.get(key) ?? files.write(FOLDER_MARK, id).then(() => files);
     this.#marked.set(key, marking);
     await marking;
   }

@@ -138,24 +138,6 @@ test('repeating a request resumes its stopped run', async () => {
   expect((await life.queue.submit(request('/a'), {})).run).toBe(3);
 });
 
-test('a release started by 0.2.0 is matched despite newer calibration and scoring defaults', async () => {
-  const { queue } = new Life(new Map());
-  const typed = (more: object): RunRequest => request('/a', { kind: 'release', ...more });
-  const before = await queue.submit(typed({ calibration: { default: true } }), {});
-  const calibration = { default: true, mixed: true, recognize: true };
-  expect((await queue.submit(typed({ calibration, scoreChunks: 16 }), {})).run).toBe(before.run);
-});
-
-test('a run started before conversation detection existed resumes without it', async () => {
-  const life = new Life(new Map());
-  const typed = (source: string, more: object): RunRequest =>
-    request(source, { calibration: { files: [{ path: '/c', given: 'c' }], ...more } });
-  const before = await life.queue.submit(typed('/a', {}), {});
-  expect((await life.queue.submit(typed('/a', { recognize: true }), {})).run).toBe(before.run);
-  const other = await life.queue.submit(typed('/b', { recognize: true }), {});
-  expect((await life.queue.submit(typed('/b', { recognize: false }), {})).run).not.toBe(other.run);
-});
-
 test('a run is reported as stopping everywhere until it has ended', async () => {
   const life = new Life(new Map());
   const run = await life.queue.submit(request('/busy'), {});

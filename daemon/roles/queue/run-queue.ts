@@ -6,11 +6,6 @@
  * Each record is durable before it is reported. Read next: proto/formats/run-record.ts.
  */
 
-import {
-  type CompatVersion,
-  LAST_CORRECTED_VERSION,
-  parseCompatVersion,
-} from '../../../proto/corrections.ts';
 import type { EventOf, RunEvent } from '../../../proto/events/events.ts';
 import { exitCodes, FaultError, type FaultMessage, reasonOf } from '../../../proto/fault.ts';
 import {
@@ -92,9 +87,8 @@ export class RunQueue implements LocalRuns {
     this.#beginNext();
   }
 
-  async submit(asked: RunRequest, options: ReleaseOptions): Promise<Submitted> {
-    this.#ports.check(asked);
-    const request = this.#asBegun(asked);
+  async submit(request: RunRequest, options: ReleaseOptions): Promise<Submitted> {
+    this.#ports.check(request);
     const isRecorded = options.isSolo !== true && !isTrial(request);
     const running = isRecorded ? this.#runningOf(request) : undefined;
     if (running?.ending !== undefined) {
@@ -120,18 +114,6 @@ export class RunQueue implements LocalRuns {
     return submitted(held, earlier?.asked);
   }
 
-  /** 0.2.0 read conversations as plain text, had another default text and no scores: its runs resume that way. */
-  #asBegun(request: RunRequest): RunRequest {
-    if (request.kind !== 'quantize' && request.kind !== 'release' && request.kind !== 'imatrix')
-      return request;
-    const { recognize, mixed, ...calibration } = request.calibration ?? {};
-    if (recognize === false && mixed === undefined) return request;
-    const { scoreChunks, ...rest } = { scoreChunks: undefined, ...request };
-    const plain = runRequest.parse(request.calibration ? { ...rest, calibration } : rest);
-    const records = [...this.#resting.values(), ...this.records];
-    return records.some((record) => isSame(record.request, plain)) ? plain : request;
-  }
-
   #runningOf(request: RunRequest): Held | undefined {
     const held = [...this.#held.values()];
     return held.find(({ isRecorded, record }) => isRecorded && isSame(record.request, request));
@@ -155,7 +137,7 @@ export class RunQueue implements LocalRuns {
       run: begun?.run ?? (isTrial(request) ? ++this.#lastDryRun : ++this.#last),
       secondsBefore: 0,
       asked: this.#ports.date().toISOString(),
-      ...(begun ?? this.#compatOfDryRun(request)),
+      ...begun,
       state: 'waits',
       request,
       isBeside,
@@ -163,16 +145,6 @@ export class RunQueue implements LocalRuns {
       crashes: 0,
       notify: notify ?? begun?.notify,
     };
-  }
-
-  /** The plan before a repeated command must be that of the run that it will continue. */
-  #compatOfDryRun(request: RunRequest): Pick<RunRecord, 'compatVersion'> {
-    if (!isTrial(request)) return {};
-    const asRun = (of: RunRequest) =>
-      ({ ...of, dryRun: undefined, isStrict: undefined }) as RunRequest;
-    const records = [...this.#resting.values(), ...this.records];
-    const earlier = records.find((record) => isSame(asRun(record.request), asRun(request)));
-    return { compatVersion: earlier && continued(earlier).compatVersion };
   }
 
   find(run: number): Submitted {
@@ -304,10 +276,9 @@ export class RunQueue implements LocalRuns {
 
   #noteBegin(held: Held, machines?: readonly string[]): Promise<void> {
     const began = this.#ports.date().toISOString();
-    const { beganWith = held.record.compatVersion ?? LAST_CORRECTED_VERSION } = held.record;
     this.#change(held, {
       machines,
-      ...(held.record.state === 'waits' && { state: 'runs', began, beganWith }),
+      ...(held.record.state === 'waits' && { state: 'runs', began }),
     });
     return this.#write(held);
   }
@@ -370,20 +341,9 @@ function stopping({ progress }: RunRecord): RunProgress {
   return { stage: 'stopping', bytesDone, bytesTotal };
 }
 
-/** The last version of quantd that wrote each format without `beganWith`. */
-const WRITERS: ReadonlyMap<number, CompatVersion> = new Map([
-  [1, '0.3.0'],
-  [2, '0.4.0'],
-  [3, '0.5.0'],
-  [4, '0.6.0'],
-]);
-
 /** The record of a run that continues, without the fault and the time of its last end. */
 function continued({ fault, ended, machines, ...record }: RunRecord): RunRecord {
-  const writer = record.began === undefined ? undefined : WRITERS.get(record.v);
-  const earlier = record.beganWith === undefined ? writer : parseCompatVersion(record.beganWith);
-  const { compatVersion = earlier } = record;
-  return { ...record, v: RECORD_VERSION, state: 'waits', ...(compatVersion && { compatVersion }) };
+  return { ...record, v: RECORD_VERSION, state: 'waits' };
 }
 
 function endedRecord(
@@ -433,17 +393,8 @@ function submitted({ record, isRecorded, history }: Held, since?: string): Submi
 }
 
 /** Once a run has replaced the outputs of others, the files there are its own. */
-function wantedOf({ request, compatVersion, hasReplaced = false }: RunRecord): RunRequest {
-  const wanted = hasReplaced && 'overwrite' in request ? { ...request, overwrite: false } : request;
-  switch (wanted.kind) {
-    case 'quantize':
-    case 'release':
-    case 'convert':
-    case 'imatrix':
-      return compatVersion === undefined ? wanted : { ...wanted, compatVersion };
-    default:
-      return wanted;
-  }
+function wantedOf({ request, hasReplaced = false }: RunRecord): RunRequest {
+  return hasReplaced && 'overwrite' in request ? { ...request, overwrite: false } : request;
 }
 
 /** Token, proxy, certificates and working directory may differ. The schema sorts all fields. */

@@ -22,8 +22,6 @@ import { encoded } from './digested-folder.ts';
 
 export class AttestationLog {
   readonly #folder: Pick<FolderFiles, 'append' | 'read'>;
-  /** Folders of the same release before it was renamed. */
-  readonly #previous: readonly Pick<FolderFiles, 'read'>[];
   readonly #key: Identity;
   readonly #self: PeerId;
   /** Lines that are not written yet; the first newline ends a line that a crash may have torn. */
@@ -31,13 +29,8 @@ export class AttestationLog {
   readonly #writing = new Mutex();
 
   /** @param key this machine's key, which signs what it makes itself */
-  constructor(
-    folder: Pick<FolderFiles, 'append' | 'read'>,
-    key: Identity,
-    previous: readonly Pick<FolderFiles, 'read'>[] = [],
-  ) {
+  constructor(folder: Pick<FolderFiles, 'append' | 'read'>, key: Identity) {
     this.#folder = folder;
-    this.#previous = previous;
     this.#key = key;
     this.#self = peerIdOf(key.publicKey);
   }
@@ -53,10 +46,9 @@ export class AttestationLog {
   /** The file's final text, and how many units of the plan have no signature. */
   async text({ tasks }: Plan): Promise<ReturnType<typeof keepAttestations>> {
     await this.#writing.run(() => this.#write());
-    const logs = [this.#folder, ...this.#previous].map((folder) => folder.read(ATTESTATIONS_FILE));
-    const texts = (await Promise.all(logs)).map((found) => new TextDecoder().decode(found));
+    const logged = new TextDecoder().decode(await this.#folder.read(ATTESTATIONS_FILE));
     const units = tasks.flatMap(({ extents }) => extents.map(({ unit }) => unit));
-    return keepAttestations(texts.join('\n'), units);
+    return keepAttestations(logged, units);
   }
 
   async #write(): Promise<void> {

@@ -86,7 +86,7 @@ export async function planHead(
       const disk = await findDisk(outDir, ports);
       requireSpace([{ name: 'outputs', bytes: needs.bytesOn(), disk }]);
       const expected = { named: outputs, files: [{ file: plan.file }] };
-      await claimOutputs({ request, source: head, outDir, expected }, ports);
+      await claimOutputs({ request, outDir, expected }, ports);
     }
     const { file, ftype, layout, bitsPerWeight } = plan;
     const sizes = { bytes: layout.fileBytes, bitsPerWeight, bytesDone: 0, fallbacks: 0 };
@@ -157,7 +157,7 @@ export async function makeHead(
   };
   return await withSession(request, { ports, report: tell, drain }, async (session) => {
     const described = await readHeaders(session);
-    const destination = findDestination(request, described, session.source, ports);
+    const destination = findDestination(request, ports);
     const run = await openRun(
       session,
       await selectCommand(session, request, described, destination),

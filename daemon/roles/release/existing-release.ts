@@ -1,6 +1,5 @@
 /** Reads the release that a folder already contains, and adjusts the request to it. */
 
-import type { CompatVersion } from '../../../proto/corrections.ts';
 import type { Report } from '../../../proto/events/events.ts';
 import {
   LOCK_BYTES_MAX,
@@ -21,16 +20,6 @@ import { readRemoteOutputs } from './remote-outputs.ts';
 export interface ExistingPorts {
   readonly openRelease: (path: string) => Promise<ReleaseFolder>;
   readonly clock: Clock;
-}
-
-/** The earlier version whose results the release in this folder has, if any. */
-export async function existingCompatVersion(
-  outDir: string,
-  { openRelease }: ExistingPorts,
-): Promise<CompatVersion | undefined> {
-  const folder = await asFinding([], () => openRelease(outDir));
-  const found = folder && (await readExistingLock(folder));
-  return found?.lock.options.compatVersion;
 }
 
 /** `--best` keeps to the method of a release's calibration, since another would replace its imatrix. */

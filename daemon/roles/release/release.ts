@@ -39,10 +39,9 @@ import type { DescribedSource } from '../inputs/describe-source.ts';
 import { madeEncoders } from '../inputs/open-encoders.ts';
 import { inlineRecipe } from '../inputs/open-recipe.ts';
 import { referenceOf } from '../measure/measure-source.ts';
-import { keepEarlierResults } from '../runs/compat-version.ts';
 import { reportPlan } from '../runs/estimate.ts';
 import { openRun, type Run } from '../runs/open-run.ts';
-import { findDestination, releaseDestination } from '../runs/output-paths.ts';
+import { releaseDestination } from '../runs/output-paths.ts';
 import { recommend } from '../runs/recommend.ts';
 import { finishRun, makeOutputs } from '../runs/run.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
@@ -61,12 +60,7 @@ import {
   type PlannedHead,
   planHead,
 } from './draft-head.ts';
-import {
-  type ExistingPorts,
-  existingCompatVersion,
-  existingMethod,
-  joinExisting,
-} from './existing-release.ts';
+import { type ExistingPorts, existingMethod, joinExisting } from './existing-release.ts';
 import { gatherComparisons } from './gather-comparisons.ts';
 import { type Origin, repositoryOf } from './origin.ts';
 import { putOllama } from './put-ollama.ts';
@@ -224,30 +218,15 @@ class ReleaseProducer {
   }
 
   async open(session: Session, commandRecipe: Recipe | undefined): Promise<OpenRelease> {
-    const { source, request } = session;
     const ports = this.#ports;
-    await this.#inputs.readFirst(source);
-    const headers = await readHeaders(session);
-    const { previousNames } = findDestination(request, headers, source, ports);
-    const destination = releaseDestination(this.#request.out, headers.name, previousNames);
-    const { outDir, previousDirs } = destination;
-    const locked = await existingCompatVersion(outDir, ports);
-    const described = await keepEarlierResults(
-      session,
-      this.quantize,
-      headers,
-      destination,
-      locked,
-    );
+    await this.#inputs.readFirst(session.source);
+    const described = await readHeaders(session);
+    const destination = releaseDestination(this.#request.out, described.name);
+    const { outDir } = destination;
     this.#inputs.noteModel(described);
     const checked = await checkRequest(await this.#complete(outDir, described), ports);
     const selection = await selectOutputs(session, described, destination, checked, commandRecipe);
-    const { openFolder } = ports;
-    const log = new AttestationLog(
-      openFolder(outDir),
-      this.#making.key,
-      previousDirs.map(openFolder),
-    );
+    const log = new AttestationLog(ports.openFolder(outDir), this.#making.key);
     const head = this.#head;
     const run = await openRun(session, selection, { head, onAttested: log.attest.bind(log) });
     return {

@@ -92,9 +92,8 @@ function imatrixFile({ spec, described, ports }: CalibrationInputs): ImatrixPlac
   // A run that starts again finds its own file, which may have withdrawn sums.
   const hasOwnFile = ports.offloading?.lastImatrix !== undefined;
   if (spec.request.overwrite || hasOwnFile) return { ...file, onConflict: 'replace' };
-  // A release has a single matrix, and so had the folders of versions before 0.5.0.
-  const hasOne = spec.isRelease || !described.corrections.has('method-3');
-  return { ...file, onConflict: hasOne ? 'refuse' : 'keep-both' };
+  // A release has a single matrix.
+  return { ...file, onConflict: spec.isRelease ? 'refuse' : 'keep-both' };
 }
 
 async function checkExistingFiles(run: CalibrationInputs, calibration: Calibration): Promise<void> {

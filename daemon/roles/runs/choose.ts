@@ -60,7 +60,7 @@ export async function choose(
       const headers = { ...ports, skipsWeights: true };
       const described = await describeSource(session.source, calibrated, headers, drain);
       const select = (request: QuantizeRequest): Promise<Selection> => {
-        const destination = findDestination(request, described, session.source, ports);
+        const destination = findDestination(request, ports);
         return selectCommand({ ...session, request }, request, described, destination);
       };
       const importance = await unlessRefused(

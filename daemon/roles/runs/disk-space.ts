@@ -35,12 +35,9 @@ export async function findDisk(
   return space && { id: space.disk, freeBytes: space.freeBytes };
 }
 
-/** The names of all files that may have blocks of these outputs, earlier names included. */
-export function filesOf(outputs: readonly Pick<OutputPlan, 'file' | 'previousFiles'>[]): string[] {
-  return outputs.flatMap(({ file, previousFiles = [] }) => [
-    ...[file, `${file}.next`],
-    ...previousFiles.map((previous) => `${previous}.part`),
-  ]);
+/** The names of all files that may have blocks of these outputs. */
+export function filesOf(outputs: readonly Pick<OutputPlan, 'file'>[]): string[] {
+  return outputs.flatMap(({ file }) => [file, `${file}.next`]);
 }
 
 /** The space that these files take already, finished or not. */

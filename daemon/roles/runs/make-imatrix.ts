@@ -38,7 +38,6 @@ import { openPassWindows } from '../windows/pass-windows.ts';
 import { calibrate } from '../windows/window-loop.ts';
 import { WindowedCalibrator } from '../windows/windowed-calibrator.ts';
 import { isSingle, type Windows } from '../windows/windows.ts';
-import { compatVersionOfFile } from './compat-version.ts';
 import { findDisk, requireSpace, undownloadedBytes, workersDownload } from './disk-space.ts';
 import { requireMemory } from './imatrix/memory-use.ts';
 import { checkImatrixPlace, writeImatrix } from './imatrix/write-imatrix.ts';
@@ -104,8 +103,7 @@ async function measureAlone(
 ): Promise<Measured | Reused> {
   const { report, progress, drain } = context;
   const { directory, file } = ports.splitPath(request.out);
-  const compatVersion = await compatVersionOfFile({ request, outDir: directory, ports }, file);
-  const described = await describeSource(source, { ...request, compatVersion }, ports, drain);
+  const described = await describeSource(source, request, ports, drain);
   reportRepository(source, report);
   for (const text of described.notices) report({ type: 'notice', text });
   const { model, files } = described;
@@ -140,7 +138,7 @@ async function measureAlone(
   }
   const windows = await openPassWindows({ source, described }, pass, ports, context);
   const measured = cached ?? (await measureIn(windows, opened));
-  await recordSingleOutput({ ...request, compatVersion }, ports);
+  await recordSingleOutput(request, ports);
   return measured;
 }
 

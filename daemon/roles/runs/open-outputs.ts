@@ -18,7 +18,6 @@ import { mismatchEvent } from '../quantize/rechecks.ts';
 import { outputFaults } from '../shared/faults.ts';
 import type { BlocksRequest } from '../windows/window-blocks.ts';
 import type { Run } from './open-run.ts';
-import { findDirsInUse } from './output-paths.ts';
 import type { OutputsPlan } from './plan-blocks.ts';
 
 export type CoordinationInputs = Pick<Run, 'source' | 'homes' | 'ports' | 'report'>;
@@ -104,7 +103,7 @@ export async function findForeign(
 /** Chooses a machine for each output, if there are several, and opens the output there. */
 async function placeOutputs(
   run: OutputInputs,
-  { plan, outputs }: OutputsPlan,
+  { plan }: OutputsPlan,
   directory: OutputDirectory,
   overwrite: boolean,
 ): Promise<OpenedAssemblers> {
@@ -130,45 +129,10 @@ async function placeOutputs(
     workBytes: strategy.disk.reservedBytes,
     onNotice,
   };
-  const places: { name: string; directory: OutputDirectory }[] = [];
-  try {
-    await discardMarkedByName(run, plan, { path: outDir, directory }, spread?.record);
-    for (const path of await findDirsInUse(spec, outputs, ports)) {
-      const previous = await ports.openOutputs(path);
-      places.push({ name: ports.splitPath(path).file, directory: previous });
-      await discardMarkedByName(run, plan, { path, directory: previous });
-    }
-    const takingOver = { progress, drain, places, onTaken, memory: ports.kernels.memory };
-    const { checksums } = run.homes.provenance;
-    const parts = { plan, directory, overwrite, sha256, checksums, onNotice, takingOver, spread };
-    return await openAssemblers({ ...parts, download: await ports.quarantine.findDownload() });
-  } finally {
-    await Promise.all(places.map((previous) => previous.directory.close()));
-  }
-}
-
-/**
- * Deletes the blocks that version 0.8.0 has made from another download, before any of them are reused.
- * @param record of the outputs on other machines, which are then made again
- */
-async function discardMarkedByName(
-  { ports }: OutputInputs,
-  { outputs }: Plan,
-  { path, directory }: { readonly path: string; readonly directory: OutputDirectory },
-  record?: PlacementRecord,
-): Promise<void> {
-  const folder = ports.openFolder(path);
-  for (const output of outputs) {
-    for (const file of [output.file, ...output.previousFiles]) {
-      await ports.quarantine.admitNamedMark(folder, file, async () => {
-        await record?.markSuspect(output);
-        const there = await directory.open(file, 0, { overwrite: false });
-        await there.close();
-        if (there.state === 'partial')
-          await (await directory.open(file, 0, { overwrite: true })).close();
-      });
-    }
-  }
+  const takingOver = { progress, drain, onTaken, memory: ports.kernels.memory };
+  const { checksums } = run.homes.provenance;
+  const parts = { plan, directory, overwrite, sha256, checksums, onNotice, takingOver, spread };
+  return await openAssemblers({ ...parts, download: await ports.quarantine.findDownload() });
 }
 
 /** The parts that all coordinators of a plan share. */

@@ -1,13 +1,9 @@
 /**
- * Records what each file of an output directory was begun with, so that a later run can repeat it.
+ * Records what each file of an output directory was begun with.
  *
- *   DIR/.quantd/outputs.json      by file: the command that began it, the version whose results it has,
- *                                 and the size that a mix aims at
- *
- * Versions before 0.5.0 wrote no such record.
+ *   DIR/.quantd/outputs.json      by file: the command and the version that began it, and the size that a mix aims at
  */
 
-import { type CompatVersion, LAST_CORRECTED_VERSION } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import {
   OUTPUT_RECORDS_FILE,
@@ -22,7 +18,6 @@ type RecordPorts = Pick<RunPorts, 'openFolder' | 'openFile' | 'command'>;
 
 interface RecordedRequest {
   readonly overwrite: boolean;
-  readonly compatVersion?: CompatVersion | undefined;
 }
 
 /** A file that some run has begun or finished. */
@@ -84,8 +79,7 @@ export async function recordOutputs(
   const begun = files.filter(({ file }) => !kept.has(file));
   if (begun.length === 0) return;
   const records = await readRecords(outDir, ports);
-  const version = request.compatVersion ?? LAST_CORRECTED_VERSION;
-  const command = ports.command?.digest;
+  const { digest: command, version = '' } = ports.command ?? {};
   for (const { file, mixBytes } of begun) records.set(file, { file, version, command, mixBytes });
   const text = JSON.stringify({ v: OUTPUT_RECORDS_VERSION, files: [...records.values()] });
   await ports.openFolder(outDir).write(OUTPUT_RECORDS_FILE, new TextEncoder().encode(text));
@@ -107,29 +101,4 @@ export function hasOtherSize(
   { mixBytes }: Pick<OutputFileName, 'mixBytes'>,
 ): boolean {
   return record.mixBytes !== undefined && mixBytes !== undefined && record.mixBytes !== mixBytes;
-}
-
-/** The files that have a journal; undefined if no run has used the folder. */
-export async function listJournals(
-  outDir: string,
-  { openFolder }: RecordPorts,
-): Promise<string[] | undefined> {
-  const names = await openFolder(`${outDir}/.quantd`)
-    .list()
-    .catch(() => undefined);
-  return names?.flatMap((name) => /^(.*)\.runs$/.exec(name)?.[1] ?? []);
-}
-
-/** Finds a file that this command has claimed, begun or finished, and that the user has not deleted since. */
-export async function findRecordOfCommand(
-  outDir: string,
-  digest: string,
-  ports: RecordPorts,
-): Promise<OutputRecord | undefined> {
-  const records = [...(await readRecords(outDir, ports)).values()];
-  const own = records.filter(({ command }) => command === digest);
-  if (own.length === 0) return undefined;
-  const existing = await findExisting(outDir, own, ports);
-  const journals = (await listJournals(outDir, ports)) ?? [];
-  return own.find(({ file }) => existing.has(file) || !journals.includes(file));
 }

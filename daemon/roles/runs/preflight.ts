@@ -7,7 +7,6 @@
  * importance is known.
  */
 
-import { compatVersionOf } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { listOutputFiles, type OutputFileName } from '../../core/run/outputs.ts';
 import type { RunSpec } from '../../core/run/run-spec.ts';
@@ -48,13 +47,12 @@ export async function preflight({
 }
 
 interface Claim extends Pick<RunSpec, 'request' | 'outDir'> {
-  readonly source: Pick<RunSpec['source'], 'corrections'>;
   readonly expected: Pick<RunSpec['expected'], 'named' | 'files'>;
 }
 
 /** Checks the files that exist already, and records what the run begins. */
 export async function claimOutputs(
-  { request, source, outDir, expected }: Claim,
+  { request, outDir, expected }: Claim,
   ports: RunPorts,
 ): Promise<void> {
   const { overwrite } = request;
@@ -72,8 +70,7 @@ export async function claimOutputs(
       }
     }
     if (!overwrite) await checkMixes(outDir, expected.files, ports);
-    const compatVersion = compatVersionOf(source.corrections);
-    await recordOutputs(outDir, expected.files, { ...request, compatVersion }, ports);
+    await recordOutputs(outDir, expected.files, request, ports);
   } finally {
     await directory.close();
   }

@@ -5,6 +5,7 @@ import type { EventOf, Report } from '../../../proto/events/events.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
 import type { SelfTests } from '../../../proto/self-tests.ts';
+import type { CommandIdentity } from '../../core/ids/command-digest.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { RunSpec } from '../../core/run/run-spec.ts';
 import type {
@@ -57,15 +58,6 @@ export interface SourceOptions {
   readonly signal?: AbortSignal;
 }
 
-/** Identifies a command in the records of its outputs. */
-export interface CommandIdentity {
-  readonly digest: string;
-  /** Like `digest`, but the same for a command and for `quantd plan` with its options. */
-  readonly planDigest: string;
-  /** Whether a record has named its version, so that nothing has to be inferred from its files. */
-  readonly isRecorded: boolean;
-}
-
 export interface RunPorts
   extends MeasureTools,
     GuestPorts,
@@ -73,7 +65,7 @@ export interface RunPorts
     Pick<CalibrationPorts, 'openTokenizer' | 'openTemplate' | 'readTable' | 'textDirectory'>,
     Pick<RecipePorts, 'parseToml'>,
     DescribePorts {
-  /** Absent for commands whose results do not depend on the version. */
+  /** Absent for work that another machine has assigned. */
   readonly command?: CommandIdentity;
   /** A path, or a repository after `hf:`. */
   readonly openSource: (source: string, options?: SourceOptions) => Promise<Source>;

@@ -37,7 +37,6 @@ import { verifyWeights } from '../windows/windows.ts';
 import { adviseGrid } from './advice/grid-advice.ts';
 import { adviseMatrix } from './advice/matrix-advice.ts';
 import { beginCalibration, noteLeftOutChunks, saveImatrix } from './calibrate.ts';
-import { keepEarlierResults } from './compat-version.ts';
 import { openDrafts, withDrafts } from './drafts.ts';
 import { reportPlan } from './estimate.ts';
 import { forecast } from './forecast.ts';
@@ -75,9 +74,8 @@ export async function runCommand(
     return await makeImatrix(command, withoutUnverified(ports), report, drain);
   const { request } = await checkRequest(command, ports);
   await withSession(request, { ports, report, drain }, async (session) => {
-    const headers = await readHeaders(session);
-    const destination = findDestination(request, headers, session.source, ports);
-    const described = await keepEarlierResults(session, command, headers, destination);
+    const described = await readHeaders(session);
+    const destination = findDestination(request, ports);
     const run = await openRun(
       session,
       await selectCommand(session, command, described, destination),

@@ -25,13 +25,13 @@ import {
   quantizedOutputs,
   type SourceModel,
 } from '../../core/run/outputs.ts';
+import type { Destination } from '../../core/run/run-spec.ts';
 import { assert } from '../../util/assert.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import { mmprojOutputs, withEncoders } from '../inputs/open-encoders.ts';
 import { openRecipe } from '../inputs/open-recipe.ts';
 import { optionsOf } from '../inputs/output-options.ts';
 import { measuredOf } from '../measure/measure-source.ts';
-import type { NamedDestination } from './output-paths.ts';
 import { keepDefaultText } from './previous-calibration.ts';
 import type { RunPorts } from './run-ports.ts';
 import type { Session } from './session.ts';
@@ -47,7 +47,7 @@ export interface Selection {
   readonly described: DescribedSource;
   readonly model: SourceModel;
   readonly outputs: Outputs;
-  readonly destination: NamedDestination;
+  readonly destination: Destination;
 }
 
 /**
@@ -91,7 +91,7 @@ export async function selectCommand(
   session: Session,
   command: OutputsRequest,
   described: DescribedSource,
-  destination: NamedDestination,
+  destination: Destination,
 ): Promise<Selection> {
   const request =
     command.kind === 'quantize' ? withBest(command, described, session.report) : command;
@@ -103,7 +103,7 @@ export async function selectCommand(
 export async function selectOutputs(
   session: Session,
   headers: DescribedSource,
-  destination: NamedDestination,
+  destination: Destination,
   { request, quantization }: CheckedRequest,
   commandRecipe: Recipe | undefined = quantization?.recipe,
 ): Promise<Selection> {
@@ -128,8 +128,7 @@ export async function selectOutputs(
     );
     for (const text of unrefinedNotice(own, method)) report({ type: 'notice', text });
   }
-  const options = { ...quantization.options, previousNames: destination.previousNames };
-  const complete = { ...quantization, request: calibrated, options };
+  const complete = { ...quantization, request: calibrated };
   return { ...selection, outputs: quantizedOutputs(complete, described, mmprojOutputs(described)) };
 }
 

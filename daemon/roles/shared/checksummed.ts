@@ -5,8 +5,7 @@ import { DIGEST_BYTES } from '../../../proto/peer/peer-messages.ts';
 import { checksum } from '../../util/checksum.ts';
 
 type Hash = (bytes: Uint8Array) => Promise<Uint8Array> | Uint8Array;
-/** SHA-256 was the checksum of versions before 0.6.0. */
-type Hashes = Readonly<Record<'checksum' | 'sha256', Hash>>;
+type Hashes = Readonly<Record<'checksum', Hash>>;
 
 /** @param parts of the body, which is copied only once */
 export function addChecksum(parts: readonly Uint8Array[]): Uint8Array {
@@ -36,6 +35,5 @@ export async function isIntact(
   body: Uint8Array,
   hashes: Hashes,
 ): Promise<boolean> {
-  const stated = statedChecksum(head);
-  return hex(await hashes.checksum(body)) === stated || hex(await hashes.sha256(body)) === stated;
+  return hex(await hashes.checksum(body)) === statedChecksum(head);
 }

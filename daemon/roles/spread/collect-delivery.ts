@@ -62,7 +62,6 @@ export async function collectOutputs(
 ): Promise<{ imatrix: Imatrix; blocks: BlockPlan }> {
   const { delivery, senders, remakesQuickBlocks, mayReplace } = collection;
   const { spec, source, ports, report, progress, drain } = run;
-  // Claim first: an imatrix without a record would pass for the remains of a run of 0.4.0.
   // Existing files are checked by `openAssembler`, which may replace them.
   await claimOutputs({ ...spec, expected: { ...spec.expected, named: [] } }, ports);
   const imatrix = await collectMatrix(run, collection);

@@ -1,7 +1,6 @@
 /** Opens the run of a `quantize --spread`, as release.ts opens that of a release. */
 
 import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
-import { keepEarlierResults } from '../runs/compat-version.ts';
 import { openRun, type Run } from '../runs/open-run.ts';
 import { findDestination } from '../runs/output-paths.ts';
 import { checkRequest, selectCommand } from '../runs/select-outputs.ts';
@@ -15,11 +14,8 @@ export async function withQuantize<Result>(
 ): Promise<Result> {
   const { request } = await checkRequest(command, context.ports);
   return await withSession(request, context, async (session) => {
-    const headers = await readHeaders(session);
-    const destination = findDestination(request, headers, session.source, context.ports);
-    // It would take the state of this run for the remains of an old version's.
-    const silent = { ...session, report: () => undefined };
-    const described = await keepEarlierResults(silent, command, headers, destination);
+    const described = await readHeaders(session);
+    const destination = findDestination(request, context.ports);
     const selection = await selectCommand(session, command, described, destination);
     return await use(await openRun(session, selection));
   });

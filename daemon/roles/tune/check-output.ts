@@ -14,8 +14,7 @@ import type { TuneRun } from './tune-ports.ts';
 export interface ExistingOutput {
   readonly file: string;
   readonly state: OutputFile['state'];
-  /** `unknown`: the header matches, but 0.6.0 did not record the inputs that a header does not name. */
-  readonly inputs: 'same' | 'unknown' | 'other';
+  readonly hasSameInputs: boolean;
 }
 
 /** @throws FaultError QD-5323 */
@@ -39,26 +38,21 @@ export async function findExisting(
   files: readonly CopiedFile[],
   inputsId: string,
 ): Promise<ExistingOutput[]> {
-  const compareInputs = async (
-    planned: CopiedFile,
-    opened: OutputFile,
-  ): Promise<ExistingOutput['inputs']> => {
-    if (opened.state !== 'partial' && opened.state !== 'sealed') return 'other';
+  const compareInputs = async (planned: CopiedFile, opened: OutputFile): Promise<boolean> => {
+    if (opened.state !== 'partial' && opened.state !== 'sealed') return false;
     const journal = await opened.readJournal();
-    const hasId = (id: Uint8Array): boolean =>
-      readExtentJournal(sha256, journal, id, planned.extents.length) !== undefined;
-    if (hasId(copyId(sha256, planned, inputsId))) return 'same';
-    return hasId(copyId(sha256, planned)) ? 'unknown' : 'other';
+    const id = copyId(sha256, planned, inputsId);
+    return readExtentJournal(sha256, journal, id, planned.extents.length) !== undefined;
   };
   const existing: ExistingOutput[] = [];
   for (const planned of files) {
     const { file, layout } = planned;
     const opened = await directory.open(file, layout.fileBytes, { overwrite: false });
     const { state } = opened;
-    const inputs = await compareInputs(planned, opened).finally(() => opened.close());
-    if (state !== 'new') existing.push({ file, state, inputs });
+    const hasSameInputs = await compareInputs(planned, opened).finally(() => opened.close());
+    if (state !== 'new') existing.push({ file, state, hasSameInputs });
   }
-  const other = existing.find(({ inputs }) => inputs === 'other');
+  const other = existing.find(({ hasSameInputs }) => !hasSameInputs);
   if (other === undefined || request.overwrite) return existing;
   const fault = other.state === 'foreign' ? outputFaults.foreignFile : outputFaults.otherPlan;
   throw new FaultError(fault, { file: other.file });

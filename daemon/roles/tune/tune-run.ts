@@ -113,12 +113,7 @@ async function tune(prepared: PreparedRun, directory: OutputDirectory): Promise<
   const { progress, homes } = scoring.context;
   const inputsId = hiddenInputsId(ports.sha256, source.pass.forward, inputs.text);
   const existing = await findExisting(run, directory, outputs, inputsId);
-  const isLegacy = !request.overwrite && existing.some((each) => each.inputs === 'unknown');
   const stored = await findStored(prepared, existing);
-  if (isLegacy && stored === undefined) {
-    const text = `${request.out} exists, and is kept unless you add --overwrite: this run only checks that it gets the same result`;
-    report({ type: 'notice', text });
-  }
   const isBegun = stored !== undefined || (await source.pass.files.list()).length > 0;
   await checkSpace(run, outputs, isBegun ? 0 : temporaryBytes(inputs.work));
 
@@ -138,7 +133,7 @@ async function tune(prepared: PreparedRun, directory: OutputDirectory): Promise<
         directory: directory.path,
         inPlace: false,
         overwrite: request.overwrite,
-        inputsId: isLegacy ? undefined : inputsId,
+        inputsId,
       };
       await copyInto(directory, copy, ports, report, drain);
     }
@@ -184,7 +179,7 @@ async function tune(prepared: PreparedRun, directory: OutputDirectory): Promise<
 async function findStored({ run, id }: PreparedRun, existing: readonly ExistingOutput[]) {
   const stored = await findChecked(id, run.ports);
   const wasWriting = existing.some(
-    ({ state, inputs }) => state === 'partial' && inputs !== 'other',
+    ({ state, hasSameInputs }) => state === 'partial' && hasSameInputs,
   );
   if (stored === undefined || !run.request.overwrite || wasWriting) return stored;
   await dropChecked(id, run.ports);

@@ -14,7 +14,7 @@ import { isIntact } from '../shared/checksummed.ts';
 export interface CheckedPorts {
   readonly measurements: DurableFolders;
   readonly openFile: OpenFile;
-  readonly kernels: Pick<Kernels, 'sha256' | 'checksum'>;
+  readonly kernels: Pick<Kernels, 'checksum'>;
   readonly sha256: Sha256;
 }
 

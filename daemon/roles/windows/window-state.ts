@@ -24,7 +24,7 @@ export class WindowState {
   readonly #openSamples: () => Promise<CheckedFiles>;
   readonly #sha256: Sha256;
 
-  /** Sampled rows may be unverified, so they have a folder of their own. Version 0.7.0 kept them in `files`. */
+  /** Sampled rows may be unverified, so they have a folder of their own. */
   constructor(files: CheckedFiles, openSamples: () => Promise<CheckedFiles>, sha256: Sha256) {
     this.#files = files;
     this.#openSamples = once(openSamples);
@@ -53,9 +53,7 @@ export class WindowState {
   ): Promise<WindowTask> {
     const samples = await this.#openSamples();
     const byKey = new Map(ranges.map((range) => [rangeKey(from, range), range]));
-    const missing = [...byKey].flatMap(([key, range]) =>
-      samples.has(key) || this.#files.has(key) ? [] : range,
-    );
+    const missing = [...byKey].flatMap(([key, range]) => (samples.has(key) ? [] : range));
     return copyRanges(missing, all, from.source, (range, bytes) =>
       samples.write(rangeKey(from, range), bytes),
     );
@@ -67,9 +65,9 @@ export class WindowState {
       read: async (file, offset, into, signal) => {
         const range = { file, offset, bytes: into.length };
         const key = rangeKey(from, range);
-        const folder = [await this.#openSamples(), this.#files].find((each) => each.has(key));
-        if (folder === undefined) return await known.read(range, into, signal);
-        into.set(await folder.read(key));
+        const samples = await this.#openSamples();
+        if (!samples.has(key)) return await known.read(range, into, signal);
+        into.set(await samples.read(key));
         known.note(range, into);
       },
     };

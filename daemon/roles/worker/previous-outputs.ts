@@ -1,15 +1,16 @@
 /**
- * Reuses the blocks that this machine has of an output under the header or name of an earlier plan.
+ * Reuses the blocks that this machine has of an output under the header of an earlier plan.
  *
  *   OutputPlace[] ──▶ findHeld ──▶ moveHeld: its blocks are in the new output
  *
  * The earlier output is deleted, finished or not, because the coordinator no longer asks for it. Its blocks
- * never take space twice. Read next: ../outputs/take-over.ts.
+ * never take space twice. Read next: ../outputs/reuse-blocks.ts.
  */
 
 import type { OutputPlace } from '../../../proto/peer/peer-messages.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { MappedOutput } from '../../core/plan/assembly-map.ts';
+import { hasSameKernels } from '../../core/plan/extent-journal.ts';
 import type { OutputDirectory } from '../../ports/index.ts';
 import { findPrevious } from '../outputs/find-previous.ts';
 import { type TakeOverPorts, takeOver } from '../outputs/reuse-blocks.ts';
@@ -31,7 +32,7 @@ export async function findHeld(
     const { directory, close } = await folders.open(previous.release);
     try {
       const found = await findPrevious(output, { directory, file: previous.file }, { sha256 });
-      if (found?.output.arithmetic !== output.arithmetic || found === undefined) continue;
+      if (found === undefined || !hasSameKernels(found.output, output)) continue;
       if (found.isSealed) await directory.unseal(previous.file);
       return previous;
     } finally {

@@ -2,14 +2,15 @@
 
 import type { BegunWindows, HomePlan } from '../../../core/run/conditions.ts';
 import type { Strategy } from '../../../core/run/strategy.ts';
-import type { RemoteFiles, Source } from '../../../ports/index.ts';
+import type { RemoteFiles } from '../../../ports/index.ts';
 import { CheckedFiles } from '../../windows/checked-files.ts';
 import type { RunPorts, StrategyInputs } from '../run-ports.ts';
 
-// Only a stream has the first. Version 0.4.0 wrote no other, and took one layer at a time.
+// Only a stream has the first.
 const PREFETCHES = 'prefetches';
 const WINDOW_LAYERS = 'window layers';
 const SHARES_SWEEPS = 'shares sweeps';
+const CLUSTER = 'cluster';
 const HOMES = 'homes';
 
 export class StrategyRecord {
@@ -36,15 +37,8 @@ export class StrategyRecord {
     return new StrategyRecord(run, stored, streamed);
   }
 
-  /** Up to 0.7.0, every daemon with a network planned for a cluster. */
   get beganOnCluster(): boolean {
-    return this.#stored.has(clusterKey(this.#run.ports)) || this.#isOfEarlierVersion;
-  }
-
-  get #isOfEarlierVersion(): boolean {
-    const { spec, ports } = this.#run;
-    // The correction came with 0.8.0.
-    return ports.command?.isRecorded === true && !spec.source.corrections.has('pruned-pattern');
+    return this.#stored.has(CLUSTER);
   }
 
   async readWindows(): Promise<BegunWindows> {
@@ -60,9 +54,7 @@ export class StrategyRecord {
       homes:
         this.#run.ports.network() &&
         (await folder.readJson<HomePlan | undefined>(HOMES, undefined)),
-      hasSeparatePasses: stored.has(WINDOW_LAYERS)
-        ? !stored.has(SHARES_SWEEPS)
-        : this.#isOfEarlierVersion,
+      hasSeparatePasses: stored.has(WINDOW_LAYERS) && !stored.has(SHARES_SWEEPS),
     };
   }
 
@@ -82,40 +74,17 @@ export class StrategyRecord {
 
   /** A resumed run then plans for a cluster, although its workers may not have reconnected yet. */
   async noteCluster(): Promise<void> {
-    const key = clusterKey(this.#run.ports);
-    if (!this.#stored.has(key)) await this.#stored.writeJson(key, true);
+    if (!this.beganOnCluster) await this.#stored.writeJson(CLUSTER, true);
   }
 
   async forgetCluster(): Promise<void> {
-    const key = clusterKey(this.#run.ports);
-    if (!this.#stored.has(key)) return;
-    // In the folder of an earlier version, another command may have its windows.
-    if (this.#stored.has(WINDOW_LAYERS)) await this.#stored.remove(key);
-    else await this.#stored.drop();
+    if (this.beganOnCluster) await this.#stored.drop();
   }
 }
 
-function clusterKey({ command }: RunPorts): string {
-  return `cluster ${command?.digest}`;
-}
-
-/** Each command has a folder of its own. Up to 0.8.0, all commands with the same source and `--out` shared one. */
-async function openFolder(fields: readonly string[], ports: RunPorts): Promise<CheckedFiles> {
-  const shared = await CheckedFiles.open(fields, ports);
-  const isInUse = [PREFETCHES, WINDOW_LAYERS, clusterKey(ports)].some((key) => shared.has(key));
-  if (isInUse || ports.command === undefined) return shared;
-  return await CheckedFiles.open([...fields, ports.command.planDigest], ports);
-}
-
-/** Whether a version up to 0.8.0 has begun a stream into this folder. */
-export async function hasBegunStream(
-  { remote }: Source,
-  outDir: string,
-  ports: RunPorts,
-): Promise<boolean> {
-  if (remote === undefined) return false;
-  const shared = await CheckedFiles.open(streamKey(remote, outDir), ports);
-  return shared.has(PREFETCHES);
+/** Each command has a folder of its own. */
+function openFolder(fields: readonly string[], ports: RunPorts): Promise<CheckedFiles> {
+  return CheckedFiles.open([...fields, ports.command?.planDigest ?? ''], ports);
 }
 
 function streamKey({ repository, commit, folder = '' }: RemoteFiles, outDir: string): string[] {

@@ -1,21 +1,13 @@
 /**
- * Goal: a new chat template costs no block that was made, by a released version or by this one.
- * Method: a checkpoint whose template has changed, and what was begun or finished before it did. The
+ * Goal: a new chat template costs no block that was made.
+ * Method: a checkpoint whose template has changed, and what was finished before it did. The
  * bytes are compared with those of a run that began with the new template.
  *
  * @module-tag long
  */
 
-import { execFileSync, spawn } from 'node:child_process';
-import {
-  cpSync,
-  existsSync,
-  mkdirSync,
-  readFileSync,
-  renameSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs';
+import { spawn } from 'node:child_process';
+import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
@@ -25,18 +17,11 @@ import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/q
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const TYPES = 'Q8_0,Q4_0,Q5_1,Q4_K_M,Q6_K,F16';
-// Read next: daemon/core/plan/extent-journal.ts.
-const JOURNAL_HEAD_BYTES = 48;
-const JOURNAL_RECORD_BYTES = 40;
-
-const archive = join(root, 'fixtures', 'released', '0.1.0', 'data.tar.gz');
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 const at = (...names: string[]): string => join(scratch.path, ...names);
 beforeAll(async () => {
   scratch = await makeScratch('header');
-  mkdirSync(at('again'));
-  execFileSync('tar', ['-xzf', archive, '-C', scratch.path]);
 });
 afterAll(() => scratch.remove());
 
@@ -57,41 +42,6 @@ async function run(...args: string[]): Promise<Record<string, unknown>[]> {
 }
 const of = (events: Record<string, unknown>[], wanted: string): Record<string, unknown>[] =>
   events.filter(({ type }) => type === wanted);
-
-test('an output interrupted under 0.1.0 resumes with the new header', async () => {
-  const source = changedSource('tiny-gemma4-e');
-  const requested = [source, ...'--recipe every-field.toml --calibration text.txt'.split(' ')];
-  const args = ['quantize', ...requested, '--name', 'Measured', '--out'];
-  const journal = at('unfinished', '.quantd', 'Measured-one-bit.gguf.runs');
-  const runs = (statSync(journal).size - JOURNAL_HEAD_BYTES) / JOURNAL_RECORD_BYTES;
-  const events = await run(...args, 'unfinished');
-  const file = 'Measured-one-bit.gguf';
-  expect(of(events, 'taken-over')).toMatchObject([{ file, from: file, runs, isWhole: false }]);
-  const units = Number(of(events, 'plan')[0]?.['units']);
-  expect(of(events, 'done')).toMatchObject([{ unitsMade: units - runs }]);
-  await run(...args, 'anew');
-  expect(digestsOf(at('unfinished')).get(file)).toBe(digestsOf(at('anew')).get(file));
-});
-
-test('an old output gets the current default name unless the user chose one', async () => {
-  // As the same run would have left it without --name; no name is in the id of an output.
-  const name = 'Measured-one-bit.gguf';
-  const old = 'gemma4-one-bit.gguf';
-  execFileSync('tar', ['-xzf', archive, '-C', at('again')]);
-  const out = at('again', 'unfinished');
-  renameSync(join(out, `${name}.part`), join(out, `${old}.part`));
-  renameSync(join(out, '.quantd', `${name}.runs`), join(out, '.quantd', `${old}.runs`));
-  const requested = '--recipe every-field.toml --calibration text.txt --out again/unfinished';
-  const source = join(root, 'fixtures', 'tiny-gemma4-e');
-  const events = await run('quantize', source, ...requested.split(' '));
-  const file = 'tiny-gemma4-e-one-bit.gguf';
-  expect(of(events, 'taken-over')).toMatchObject([{ file, from: old, fromStays: false }]);
-  const [{ runs } = { runs: 0 }] = of(events, 'taken-over');
-  const units = Number(of(events, 'plan')[0]?.['units']);
-  expect(of(events, 'done')).toMatchObject([{ unitsMade: units - Number(runs) }]);
-  expect([...digestsOf(out).keys()]).toContain(file);
-  expect(existsSync(join(out, `${old}.part`))).toBe(false);
-});
 
 test('finished outputs get the new header, even if the rewrite is killed', async () => {
   const args = ['--name', 'Tiny', '--type', TYPES, '--out'];

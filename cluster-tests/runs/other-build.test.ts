@@ -38,7 +38,6 @@ beforeAll(async () => {
   const chunks = at('program', 'build', 'chunks');
   for (const name of readdirSync(chunks).filter((each) => each.endsWith('.mjs'))) {
     const text = readFileSync(join(chunks, name), 'utf8');
-    // What 0.1.0 gave stands in the program too, without this one.
     if (!text.includes(silu ?? expect.unreachable())) continue;
     const changed = [types['Q4_K'], product].reduce<string>(
       (before, digest) => before.replaceAll(digest ?? expect.unreachable(), 'f'.repeat(64)),
