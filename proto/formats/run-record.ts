@@ -8,7 +8,6 @@
  * The daemon writes them. Commands read them too, so that `quantd runs` needs no daemon.
  */
 
-import type { CompatVersion } from '../corrections.ts';
 import type { StageName } from '../events/events.ts';
 import type { FaultMessage } from '../fault.ts';
 import type { RunRequest } from '../requests/requests.ts';
@@ -35,10 +34,6 @@ export interface RunRecord {
   readonly run: number;
   readonly state: RunState;
   readonly request: RunRequest;
-  /** Set if an earlier version began the run, which then keeps that version's results. */
-  readonly compatVersion?: CompatVersion | undefined;
-  /** The `LAST_CORRECTED_VERSION` of the daemon that first started the run. Absent before format 5. */
-  readonly beganWith?: string;
   /** Whether it runs in parallel with others, without waiting. */
   readonly isBeside: boolean;
   /** Whether an idle machine may take the whole run, and the machines that have it. */

@@ -33,6 +33,8 @@ export function parseRecord(text: string): RunRecord | undefined {
 }
 
 /** Versions 2 to 6 only added optional fields. */
-function upgradeRecord({ request, ...record }: StoredRecord): StoredRecord {
+function upgradeRecord(stored: StoredRecord): StoredRecord {
+  // The run begins its unfinished outputs again, so it needs its `overwrite` again too.
+  const { request, compatVersion, beganWith, hasReplaced, ...record } = stored;
   return { ...record, v: RECORD_VERSION, request };
 }

@@ -22,12 +22,16 @@ export function findNamedOutput(
   request: RunRequest,
   { splitPath }: PathPorts,
 ): ReturnType<RunPorts['splitPath']> | undefined {
-  const isNamed = request.kind === 'convert' || request.kind === 'imatrix' || request.kind === 'tune';
+  const isNamed =
+    request.kind === 'convert' || request.kind === 'imatrix' || request.kind === 'tune';
   return isNamed && request.out !== undefined ? splitPath(request.out) : undefined;
 }
 
 /** The directories that may have outputs of a command whose source has not been read. */
-export async function listOutputDirectories(request: RunRequest, ports: RunPorts): Promise<string[]> {
+export async function listOutputDirectories(
+  request: RunRequest,
+  ports: RunPorts,
+): Promise<string[]> {
   if (request.kind === 'quantize') return [request.out];
   if (request.kind === 'release') {
     const names = (await ports.openFolder(request.out).list()) ?? [];
