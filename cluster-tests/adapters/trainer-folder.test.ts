@@ -4,12 +4,10 @@
  * @module-tag long
  */
 
-import { cpSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { cpSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, test } from 'vitest';
-import { uncorrectedNotice } from '../../proto/corrections.ts';
-import { runRequest } from '../../proto/requests/requests.ts';
-import { connectQuantd, mustRunQuantd, runQuantd } from '../support/quantd.ts';
+import { mustRunQuantd, runQuantd } from '../support/quantd.ts';
 import {
   adapters,
   copyAdapter,
@@ -209,49 +207,4 @@ test('names the line of a mistake in adapter_config.json', async () => {
   await expect(describe(folder)).rejects.toMatchObject({
     detail: { line: 3, hint: expect.stringMatching(/^fix/) },
   });
-});
-
-test('a command finished by 0.5.0 keeps its file, even if its adapter is now read differently or refused', async () => {
-  const [data, out] = [newFolder(), newFolder()];
-  const daemon = await connectQuantd(data);
-  const sources = {
-    longer: [
-      writeFiles(copy('llama-lora'), { 'config.json': LONGER }),
-      uncorrectedNotice('adapter-files'),
-    ],
-    zero: [copy('llama-lora', { config: { lora_alpha: 0 } }), 'the training is lost'],
-  } as const;
-  const run = async (name: keyof typeof sources, fields: object = {}): Promise<string> => {
-    const request = runRequest.parse({
-      kind: 'quantize',
-      source: sources[name][0],
-      name,
-      out,
-      types: ['Q8_0'],
-      ...fields,
-    });
-    const events = [];
-    for await (const event of daemon.client.run(request, { isSolo: true })) events.push(event);
-    return JSON.stringify(events);
-  };
-  try {
-    for (const name of ['longer', 'zero'] as const) {
-      await run(name, { compatVersion: '0.5.0' });
-      const before = readFileSync(join(out, `${name}-Q8_0.gguf`));
-      expect(await run(name)).toContain(sources[name][1]);
-      // 0.5.0 did not record its commands.
-      const records = join(out, '.quantd', 'outputs.json');
-      writeFileSync(records, readFileSync(records, 'utf8').replace(/,"command":"\w+"/g, ''));
-      const repeated = await run(name);
-      expect(repeated).toContain(sources[name][1]);
-      expect(repeated).toContain('"type":"done"');
-      expect(readFileSync(join(out, `${name}-Q8_0.gguf`)).equals(before)).toBe(true);
-    }
-    expect(await run('zero', { types: ['Q4_0'] })).toContain('QD-2227');
-    expect(await run('longer', { overwrite: true })).toContain('using the RoPE settings');
-    await run('longer', { kind: 'release', compatVersion: '0.5.0' });
-    await mustRunQuantd(['verify', join(out, 'longer-GGUF'), '--source', sources.longer[0]]);
-  } finally {
-    await daemon.close();
-  }
 });

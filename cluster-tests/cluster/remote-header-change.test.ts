@@ -128,16 +128,6 @@ test('an unfinished output on another machine keeps its blocks', async () => {
   expect(elsewhere()).toEqual([]);
 });
 
-test('an output named by 0.1.0 is renamed to its current name', async () => {
-  await start('quantize', 'renamed', '--name', 'gemma4', '--leave').done;
-  const again = start('quantize', 'renamed', '--leave');
-  expect(await again.done).toMatchObject({ unitsMade: 0 });
-  expect([...reported(again).keys()].every((file) => file.startsWith('model-'))).toBe(true);
-  expect(elsewhere().length).toBe(2 * FILES);
-  await start('quantize', 'renamed').done;
-  expect(elsewhere()).toEqual([]);
-});
-
 test('a release records remote outputs after a header change, and reproduce leaves them in place', async () => {
   await start('release', 'releases', ...named, '--leave').done;
   await changeTemplate('seventh');

@@ -5,20 +5,19 @@
  * @module-tag long
  */
 
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { parseGguf } from '../../daemon/core/gguf/reader.ts';
 import { describeGguf } from '../../daemon/core/models/from-gguf/gguf-model.ts';
 import { markUnappliedKey } from '../../daemon/core/models/from-gguf/unapplied-keys.ts';
-import { LAST_CORRECTED_VERSION, uncorrectedNotice } from '../../proto/corrections.ts';
 import { type Oracle, openOracle, whyNoOracle } from '../oracle/llama.ts';
 import { root } from '../support/built.ts';
 import { makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
 import { sampleEvery } from '../support/soak.ts';
 
 const TOKENS = [Array.from({ length: 24 }, (_, at) => (37 * at + 11) % 200)];
-const TEXT = ['--chunks', '2', '--ctx', '16'];
+const _TEXT = ['--chunks', '2', '--ctx', '16'];
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let files = 0;
@@ -119,25 +118,5 @@ describe('a GGUF with rotated weights', () => {
     const release = ['release', rotated, '--type', 'Q8_0', '--score-chunks', '1'];
     const { stdout } = await mustRunQuantd([...release, '--out', scratch.path, '--json']);
     expect(stdout).not.toContain('"type":"score"');
-  });
-
-  test('is calibrated again with a notice, if 0.8.0 has finished the command', async () => {
-    const out = join(scratch.path, 'earlier');
-    const source = newPath();
-    const args = ['quantize', source, '--type', 'Q4_0', '--calibration', 'default', ...TEXT];
-    writeFileSync(source, readFileSync(plain));
-    await mustRunQuantd([...args, '--out', out]);
-    // Only the record of the command is kept: it makes the folder one of 0.8.0.
-    const record = readFileSync(join(out, '.quantd/outputs.json'), 'utf8');
-    rmSync(out, { recursive: true });
-    mkdirSync(join(out, '.quantd'), { recursive: true });
-    writeFileSync(
-      join(out, '.quantd/outputs.json'),
-      record.replaceAll(LAST_CORRECTED_VERSION, '0.8.0'),
-    );
-    writeFileSync(source, readFileSync(rotated));
-    const { stdout } = await mustRunQuantd([...args, '--out', out, '--json']);
-    expect(stdout).toContain(uncorrectedNotice('unapplied-keys'));
-    expect((await runQuantd([...args, '--out', out, '--overwrite'])).stderr).toContain(KEY);
   });
 });

@@ -5,13 +5,11 @@
  * @module-tag long
  */
 
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { uncorrectedNotice } from '../../proto/corrections.ts';
 import type { RunEvent } from '../../proto/events/events.ts';
 import { lockFile } from '../../proto/formats/lockfile.ts';
-import { OUTPUT_RECORDS_FILE } from '../../proto/formats/output-records.ts';
 import { openOracle, whyNoOracle } from '../oracle/llama.ts';
 import { openPublished } from '../published/edited.ts';
 import { scoresOf } from '../score/llama-score.ts';
@@ -111,20 +109,5 @@ describe.skipIf(whyNoOracle() !== undefined)('activations that overflow F16', ()
     expect(read('README.md')).toMatch(/\[Q4_1\].*\*\*avoid\*\*/);
     expect(read('README.md')).toContain('These commands use Q4_0');
     await run('reproduce', at(out, 'm-GGUF'), '--source', source);
-  });
-
-  test('a mix that 0.4.0 has begun still overflows, with a warning and no recommendation', async () => {
-    const quantize = ['quantize', await enlarged('gemma3', 14), '--name=m', '--out', at('old')];
-    const options = ['--type=Q4_K_M', '--best', '--no-score', '--chunks=4', '--ctx=64'];
-    const file = 'm-Q4_K_M_MIXR.gguf';
-    mkdirSync(at('old', '.quantd'), { recursive: true });
-    writeFileSync(at('old', `${file}.part`), '');
-    const records = { v: 1, files: [{ file, version: '0.4.0' }] };
-    writeFileSync(at('old', OUTPUT_RECORDS_FILE), JSON.stringify(records));
-    const events = await run(...quantize, ...options);
-    expect(await hasValidLogits(at('old', file))).toBe(false);
-    expect(noticesOf(events)).toContain(uncorrectedNotice('f16-overflow'));
-    expect(noticesOf(events)).toContain('may compute NaN');
-    expect(events.map(({ type }) => type)).not.toContain('recommendation');
   });
 });

@@ -191,7 +191,7 @@ test.each<[string, Home, string]>([
   ['--best with little memory', { ...best, from: 'disk' }, 'shared sweeps'],
   ['--best from a hub', best, 'shared sweeps, during the download'],
   [
-    '--best that 0.7.0 has begun',
+    '--best that has begun with separate passes',
     { ...best, from: 'disk', begun: { storedLayers: 1, hasSeparatePasses: true } },
     'windows',
   ],

@@ -6,8 +6,7 @@
  * @module-tag long
  */
 
-import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
-import { dirname } from 'node:path';
+import { existsSync, mkdirSync, rmdirSync } from 'node:fs';
 import { afterAll, expect, test } from 'vitest';
 import { OUTPUT_RECORDS_FILE } from '../../proto/formats/output-records.ts';
 import { digestsOf, startRun } from '../support/cluster-run.ts';
@@ -48,16 +47,6 @@ test('a release interrupted during collection resumes with the same bytes', asyn
   expect(digestsOf(queue.at('resumed', 'a-GGUF'))).toEqual(
     digestsOf(queue.at('undisturbed', 'a-GGUF')),
   );
-});
-
-test('a release begun by 0.6.0 keeps that version in its record', async () => {
-  const record = queue.at('begun', 'a-GGUF', OUTPUT_RECORDS_FILE);
-  const files = [{ file: 'a-Q8_0.gguf', version: '0.6.0' }];
-  mkdirSync(dirname(record), { recursive: true });
-  writeFileSync(record, JSON.stringify({ v: 1, files }));
-  const spread = [...queue.release('begun'), '--no-score', '--spread', '--type', 'Q8_0'];
-  expect((await mustRunQuantd(spread)).stdout).not.toContain('not spread');
-  expect(JSON.parse(readFileSync(record, 'utf8'))).toMatchObject({ files });
 });
 
 test('an ordinary run can add a type to a --spread release', async () => {

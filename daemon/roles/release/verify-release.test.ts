@@ -52,7 +52,7 @@ async function verify(
     openSource: unused,
     openTemplate: unused,
     openFile: unused,
-    measurements: { open: unused, path: unused, list: unused, rename: unused },
+    measurements: { open: unused, path: unused, list: unused },
     splitPath: unused,
     parseToml: unused,
     parseYaml: unused,
