@@ -17,7 +17,6 @@ import { makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
 import { sampleEvery } from '../support/soak.ts';
 
 const TOKENS = [Array.from({ length: 24 }, (_, at) => (37 * at + 11) % 200)];
-const _TEXT = ['--chunks', '2', '--ctx', '16'];
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let files = 0;

@@ -211,6 +211,17 @@ describe.each(sampleCases(versions, usual))('data written by %s', (version) => {
       expect(first).toMatchObject({ type: 'joined', coordinator: 'nas', role: 'worker' });
     });
 
+    test('its other machine keeps what a release has left there', async () => {
+      const [report] = parseEvents(
+        await mustRunQuantd(['clean', '--all', '--json'], { data: at('attic') }),
+      );
+      expect(report?.['stays']).toContainEqual(
+        expect.objectContaining({ kind: 'output', state: 'finished' }),
+      );
+    });
+
+    // The earlier records have pruned a model that llama.cpp would not run correctly, which is now refused.
+    if (!isSince(version, '0.7.0')) return;
     test('collects what a release has left on its other machine', async () => {
       const { outputs } = lockOf('Pruned-GGUF').lock;
       const left = leftFolder();

@@ -34,7 +34,7 @@ test.each([
   ],
   [
     'the only chunk of the last group turns out bad after a worker has kept its sums',
-    1001928,
+    1032971,
     [/"chunks":\[32\].*"keepsSums":true/, /chunk 32 produces NaN/],
   ],
   ['a remote link is too slow for layers', 1000112, [/worker1 is not used for measuring/]],

@@ -219,7 +219,7 @@ export function inventMeasureScenario(rng: Rng): MeasureScenario {
   // Of numbers that are drawn already: what a seed of a measurement alone has found it finds again.
   const quantizes = (chunks + drawn.chunkMs) % 3 === 0;
   const hub = (chunks + 2 * drawn.chunkMs) % 5 < 2 ? hubOf(chunks, scenario) : undefined;
-  const older = olderOf(drawn, quantizes);
+  const older = olderOf(drawn, { quantizes, hub });
   const far = chunks % 3 === 0 ? farOf(drawn.chunkMs) : undefined;
   const outputs = quantizes ? ([undefined, 'left', 'collected'] as const)[chunks % 3] : undefined;
   const badWrites = chunks % 2 === 0 ? 0.02 : 0;
@@ -277,10 +277,10 @@ function farOf(drawn: number): Scenario['far'] {
 /** Not where outputs follow: those are expected of one program. */
 function olderOf(
   { kind, chunks, chunkMs }: Pick<MeasureScenario, 'kind' | 'chunks' | 'chunkMs'>,
-  quantizes: boolean,
+  { quantizes, hub }: Pick<MeasureScenario, 'quantizes' | 'hub'>,
 ): OlderBuild | undefined {
   if (kind !== 'troubled' || quantizes || (chunks + chunkMs) % 2 === 0) return undefined;
-  return chunks % 3 === 0 ? 'same' : 'other';
+  return hub === undefined && chunks % 3 === 0 ? 'same' : 'other';
 }
 
 /** Not where one machine that has to run all would take longer than a world is given. */

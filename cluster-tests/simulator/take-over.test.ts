@@ -162,10 +162,11 @@ test('reusing blocks from another folder removes a partial file, but keeps a fin
 });
 
 test('blocks from different kernels are recomputed, and their finished file is kept', async () => {
+  const theirs = { ...old, output: { ...old.output, arithmetic: 'cd'.repeat(32) } };
   const ours = { ...next, output: { ...next.output, arithmetic: 'ab'.repeat(32) } };
   for (const isSealed of [false, true]) {
     const disk = new Disk();
-    await disk.leave(old, count, isSealed);
+    await disk.leave(theirs, count, isSealed);
     const taken = await disk.takeOver(ours, []);
     if (!isSealed) {
       expect(taken).toMatchObject({ taken: { extents: 0, isWhole: false } });

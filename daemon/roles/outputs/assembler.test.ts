@@ -252,12 +252,10 @@ test('blocks from different kernels are recomputed, and a file sealed with them 
     }
     await assembler.commit();
   };
-  const first = await open();
+  const first = await open('ab'.repeat(32));
   await write(first);
   await first.close();
-  // A journal that names no kernels is accepted.
   for (const [arithmetic, stored] of [
-    ['ab'.repeat(32), 2],
     ['ab'.repeat(32), 2],
     ['cd'.repeat(32), 0],
   ] as const) {

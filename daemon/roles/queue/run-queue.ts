@@ -21,6 +21,7 @@ import {
   takesTurns,
 } from '../../../proto/formats/run-record.ts';
 import { type RunRequest, runRequest } from '../../../proto/requests/requests.ts';
+import { canonicalJson } from '../../core/ids/canonical.ts';
 import type { LocalRuns, QueuePorts, ReleaseOptions, Submitted } from '../../ports/queue.ts';
 import { runFaults } from '../shared/faults.ts';
 import { queueFaults } from './queue-faults.ts';
@@ -397,10 +398,10 @@ function wantedOf({ request, hasReplaced = false }: RunRecord): RunRequest {
   return hasReplaced && 'overwrite' in request ? { ...request, overwrite: false } : request;
 }
 
-/** Token, proxy, certificates and working directory may differ. The schema sorts all fields. */
+/** Token, proxy, certificates and working directory may differ. */
 function isSame(one: RunRequest, other: RunRequest): boolean {
   const encode = (request: RunRequest): string =>
-    JSON.stringify({ ...withoutSecrets(request), workingDirectory: undefined });
+    canonicalJson({ ...withoutSecrets(request), workingDirectory: undefined });
   return encode(one) === encode(other);
 }
 
