@@ -24,7 +24,32 @@
 
   $folder = [IO.Path]::Combine($env:LOCALAPPDATA, 'Programs', 'quantd')
   $bin = Join-Path $folder 'bin'
-  $temporary = Join-Path $folder "tmp-$([IO.Path]::GetRandomFileName())"
+  $id = [Guid]::NewGuid().ToString('N').Substring(0, 12)
+  $temporary = Join-Path $folder "script-$id"
+  $receipt = Join-Path $folder "receipt-$id"
+  $receiptStart = '{"quantdReceipt":1}'
+  $description = 'Make GGUF files, and watch runs and machines'
+
+  # The receipt lets a later installer remove the folder if this script is killed (see receipts.ts).
+  function New-TemporaryFolder {
+    $null = [IO.Directory]::CreateDirectory($folder)
+    $lines = $receiptStart, "{`"kind`":`"script`",`"pid`":$PID}", "{`"kind`":`"scratch`",`"path`":`"script-$id`"}", ''
+    [IO.File]::WriteAllText($receipt, $lines -join "`n")
+    $null = [IO.Directory]::CreateDirectory($temporary)
+  }
+
+  function Remove-TemporaryFolder {
+    if (![IO.File]::Exists($receipt)) { return }
+    if ([IO.Directory]::Exists($temporary)) { [IO.Directory]::Delete($temporary, $true) }
+    [IO.File]::Delete($receipt)
+    if (![IO.Directory]::GetFileSystemEntries($folder)) { [IO.Directory]::Delete($folder) }
+  }
+
+  # Whether a file of that pattern in the program's folder contains the text.
+  function Test-Text($Pattern, $Text) {
+    [IO.Directory]::Exists($folder) -and
+      @([IO.Directory]::GetFiles($folder, $Pattern) | Where-Object { [IO.File]::ReadAllText($_).Contains($Text) }).Count -gt 0
+  }
 
   # -OutFile would take brackets in the name of the home folder for wildcards.
   function Save-Download($Url, $Path) {
@@ -115,7 +140,6 @@
     $mirror = if ($env:QUANTD_NODE_MIRROR) { $env:QUANTD_NODE_MIRROR } else { 'https://nodejs.org/dist' }
     $release = "$($mirror.TrimEnd('/'))/latest-v$nodeLine.x"
     Write-Host "This machine has no Node $nodeMin or newer for x64, so quantd gets its own."
-    $null = [IO.Directory]::CreateDirectory($temporary)
     $checksums = Join-Path $temporary 'SHASUMS256.txt'
     try {
       Save-Download "$release/SHASUMS256.txt" $checksums
@@ -189,25 +213,42 @@
     Join-Path ([Environment]::GetFolderPath('Programs')) 'quantd.lnk'
   }
 
+  # Windows rewrites shortcuts, so a digest would not recognize this one. Its description is stored as UTF-16.
+  function Test-OwnShortcut {
+    $path = Get-ShortcutPath
+    [IO.File]::Exists($path) -and
+      [Text.Encoding]::ASCII.GetString([IO.File]::ReadAllBytes($path)).Replace("`0", '').Contains($description)
+  }
+
   function Add-Shortcut {
+    if ((Test-Path -LiteralPath (Get-ShortcutPath)) -and !(Test-OwnShortcut)) {
+      Write-Host "Added no menu entry, because you have your own $(Get-ShortcutPath)."
+      return
+    }
     $shortcut = (New-Object -ComObject WScript.Shell).CreateShortcut((Get-ShortcutPath))
     $shortcut.TargetPath = Join-Path $bin 'quantd.cmd'
     $shortcut.Arguments = 'dashboard'
-    $shortcut.Description = 'Make GGUF files, and watch runs and machines'
+    $shortcut.Description = $description
     # The console window stays minimized.
     $shortcut.WindowStyle = 7
     $shortcut.Save()
   }
 
-  function Install-Quantd {
-    if (!$Source) {
+  # Returns the package, and the installer in it.
+  function Get-Installer {
+    if (!$Source -or $Source -eq '--uninstall') {
       $Source = Get-DefaultSource
       if (!$Sha256) { $Sha256 = $package_sha256 }
     }
-    $null = [IO.Directory]::CreateDirectory($temporary)
     $package = Get-Package $Source $Sha256
     $installer = Join-Path $temporary 'installer.mjs'
     Expand-Installer $package $installer
+    $package, $installer
+  }
+
+  function Install-Quantd {
+    New-TemporaryFolder
+    $package, $installer = Get-Installer
     Invoke-Installer (Get-Node) @($installer, 'install', $folder, $package)
     $env:Path = Edit-PathList $env:Path $true
     if (!$env:QUANTD_NO_MODIFY_PATH) {
@@ -217,16 +258,26 @@
   }
 
   function Uninstall-Quantd {
-    $installer = Join-Path $folder 'installer.mjs'
-    if (!(Test-Path -LiteralPath $installer)) {
+    if (!(Test-Text 'receipt-*' $receiptStart) -and !(Test-Text 'quantd.cjs' "Written by quantd's installer")) {
       Write-Host "quantd is not installed in $folder"
       return
     }
-    Invoke-Installer (Get-Node) @($installer, 'uninstall', $folder)
+    New-TemporaryFolder
+    $installer = Join-Path $folder 'installer.mjs'
+    # This script's own installer also knows an unfinished installation, and one without a receipt.
+    if (![IO.File]::Exists($installer) -or !(Test-Text 'receipt-*' '"path":"installer.mjs"')) {
+      $null, $installer = Get-Installer
+    }
+    Invoke-Installer (Get-Node) @($installer, 'uninstall', $folder, $temporary)
     $env:Path = Edit-PathList $env:Path $false
     try { Set-UserPath $false } catch { Write-Warning "cannot remove $bin from your Path: $_" }
-    try { [IO.File]::Delete((Get-ShortcutPath)) } catch { Write-Warning "cannot remove quantd from the Start menu: $_" }
-    [IO.Directory]::Delete($folder, $true)
+    try {
+      if (Test-OwnShortcut) { [IO.File]::Delete((Get-ShortcutPath)) }
+    } catch {
+      Write-Warning "cannot remove quantd from the Start menu: $_"
+    }
+    Remove-TemporaryFolder
+    if ([IO.Directory]::Exists($folder)) { Write-Host "$folder stays, because it has files that the installer did not write." }
   }
 
   try {
@@ -237,8 +288,6 @@
     [Console]::Error.WriteLine("error: $($_.Exception.Message)")
     exit 3
   } finally {
-    # These fail if there is no temporary folder, or if quantd is installed.
-    try { [IO.Directory]::Delete($temporary, $true) } catch { }
-    try { [IO.Directory]::Delete($folder) } catch { }
+    try { Remove-TemporaryFolder } catch { Write-Warning "cannot remove ${temporary}: $_" }
   }
 } @args

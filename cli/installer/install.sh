@@ -11,6 +11,7 @@ package_sha256=''
 package_url=''
 
 node_min=20.20
+receipt_start='{"quantdReceipt":1}'
 
 usage() {
   cat <<'END'
@@ -48,15 +49,28 @@ is_older() {
 }
 
 # The temporary folder is beside the program, because /tmp may be small or forbid running programs.
+# The receipt lets a later installer remove it if this script is killed (see receipts.ts).
 make_temporary_folder() {
   [ -z "$temporary" ] || return 0
-  { mkdir -p "$folder" && temporary=$(mktemp -d "$folder/tmp-XXXXXX"); } ||
-    fail "cannot write to $folder. The disk may be full or read-only."
+  {
+    mkdir -p "$folder" && receipt=$(mktemp "$folder/receipt-XXXXXXXXXXXX") &&
+      name=script-${receipt##*-} &&
+      printf '%s\n{"kind":"script","pid":%s}\n{"kind":"scratch","path":"%s"}\n' \
+        "$receipt_start" $$ "$name" >"$receipt" &&
+      mkdir -m 700 "$folder/$name" && temporary=$folder/$name
+  } || fail "cannot write to $folder. The disk may be full or read-only."
+}
+
+remove_empty_folders() {
+  rmdir "$folder" "$HOME/.local/lib" "$HOME/.local" 2>/dev/null || true
 }
 
 clean_up() {
+  [ -n "$receipt" ] || return 0
   [ -z "$temporary" ] || rm -rf "$temporary"
-  rmdir "$folder" "$HOME/.local/lib" "$HOME/.local" 2>/dev/null || true
+  rm -f "$receipt"
+  receipt='' temporary=''
+  remove_empty_folders
 }
 
 require_megabytes() {
@@ -207,7 +221,8 @@ provide_node() {
   download_node
 }
 
-install_quantd() {
+# Sets $package, and $installer to the installer in it.
+fetch_installer() {
   [ -n "$source" ] || choose_default_package
   for tool in tar gzip; do
     has $tool || fail "unpacking needs $tool. Install it, and try again."
@@ -215,26 +230,39 @@ install_quantd() {
   make_temporary_folder
   require_megabytes 50
   fetch_package
-  tar -xzOf - package/build/installer.mjs <"$package" >"$temporary/installer.mjs" ||
+  installer=$temporary/installer.mjs
+  tar -xzOf - package/build/installer.mjs <"$package" >"$installer" ||
     fail "$source is damaged or older than quantd 0.9, or the disk is full."
+}
+
+install_quantd() {
+  fetch_installer
   provide_node
-  "$node" "$temporary/installer.mjs" install "$folder" "$package" </dev/null
+  "$node" "$installer" install "$folder" "$package" </dev/null
 }
 
 uninstall_quantd() {
-  if [ -f "$folder/installer.mjs" ]; then
-    provide_node
-    "$node" "$folder/installer.mjs" uninstall "$folder" </dev/null
-  else
-    echo "quantd is not installed in $folder"
+  installer=$folder/installer.mjs
+  if ! { [ -f "$installer" ] && grep -qsF '"path":"installer.mjs"' "$folder"/receipt-*; }; then
+    # This script's own installer also knows an unfinished installation, and one without a receipt.
+    if ! grep -qsF -e "$receipt_start" -e "Written by quantd's installer" \
+      "$folder"/receipt-* "$folder/quantd.cjs"; then
+      echo "quantd is not installed in $folder"
+      return
+    fi
+    fetch_installer
   fi
-  rm -rf "$folder"
+  provide_node
+  "$node" "$installer" uninstall "$folder" </dev/null
+  clean_up
+  remove_empty_folders
+  [ ! -d "$folder" ] || echo "$folder stays, because it has files that the installer did not write."
 }
 
 main() {
   trap - EXIT
   set -eu
-  action=install source='' sha256='' temporary=''
+  action=install source='' sha256='' temporary='' receipt=''
   while [ $# -gt 0 ]; do
     case $1 in
       -h | --help) usage && return ;;

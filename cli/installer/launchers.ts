@@ -1,24 +1,16 @@
 /** Generates the small files that start an installed quantd: the command, and the entry file behind it. */
 
-import { lstatSync, readFileSync } from 'node:fs';
 import { homedir } from 'node:os';
-import { join } from 'node:path';
 import { posixWord, shellWord } from '../../proto/encoding/escape.ts';
 import { ENTRY_NAME, isWindows, type Layout } from './layout.ts';
 
 export const MARK = "Written by quantd's installer";
 
-/** Whether the installer has written this file, and may therefore replace or delete it. */
-export function isOwnFile(path: string): boolean {
-  const isFile = lstatSync(path, { throwIfNoEntry: false })?.isFile() === true;
-  return isFile && readFileSync(path, 'utf8').includes(MARK);
-}
-
 /** The command that runs the installed copy of the install script. */
-export function installCommand({ folder }: Layout): string {
+export function installCommand({ script }: Layout): string {
   return isWindows
-    ? `powershell -ExecutionPolicy Bypass -File "${join(folder, 'install.ps1')}"`
-    : `sh ${shellWord(join(folder, 'install.sh'))}`;
+    ? `powershell -ExecutionPolicy Bypass -File "${script}"`
+    : `sh ${shellWord(script)}`;
 }
 
 /** The command may fall back on any Node in PATH, so this file checks the version, in syntax that old ones read. */

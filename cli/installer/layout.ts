@@ -9,15 +9,24 @@
 
 import { homedir } from 'node:os';
 import { join } from 'node:path';
+import type { InstallScript } from '../../proto/system/install-scripts.ts';
 
 export const ENTRY_NAME = 'quantd.cjs';
 
 export const isWindows: boolean = process.platform === 'win32';
 
+export const SCRIPT_NAME: InstallScript = isWindows ? 'install.ps1' : 'install.sh';
+
 export interface Layout {
   readonly folder: string;
   readonly versions: string;
   readonly entry: string;
+  /** With these three copies, the user can uninstall or repair quantd without downloading it again. */
+  readonly tarball: string;
+  readonly script: string;
+  readonly installer: string;
+  /** A scheduled task needs a path that outlasts a version. */
+  readonly supervisor: string;
   /** quantd's own Node, which exists only if the machine has no suitable one. */
   readonly ownNode: string;
   /** The file that users run as `quantd`. */
@@ -29,6 +38,10 @@ export function layoutOf(folder: string): Layout {
     folder,
     versions: join(folder, 'versions'),
     entry: join(folder, ENTRY_NAME),
+    tarball: join(folder, 'quantd.tgz'),
+    script: join(folder, SCRIPT_NAME),
+    installer: join(folder, 'installer.mjs'),
+    supervisor: join(folder, 'supervisor.mjs'),
     ownNode: join(folder, 'node', isWindows ? 'node.exe' : 'node'),
     command: isWindows
       ? join(folder, 'bin', 'quantd.cmd')

@@ -3,31 +3,31 @@
  * they take out of the package.
  *
  *   node installer.mjs install FOLDER TARBALL
- *   node installer.mjs uninstall FOLDER
+ *   node installer.mjs uninstall FOLDER [TEMPORARY]
  */
 
 import { normalize } from 'node:path';
 import { exitCodes, reasonOf } from '../../proto/fault.ts';
-import { codeOf } from '../../proto/system-faults.ts';
 import { writeLines } from '../format.ts';
 import { install } from './install.ts';
 import { layoutOf } from './layout.ts';
+import { isDiskFull } from './receipts.ts';
 import { uninstall } from './uninstall.ts';
 
-const [action, folder, tarball] = process.argv.slice(2);
+const [action, folder, path] = process.argv.slice(2);
 
 async function run(): Promise<void> {
-  if (action === 'install' && folder && tarball)
-    return install(layoutOf(normalize(folder)), tarball);
-  if (action === 'uninstall' && folder) return uninstall(layoutOf(normalize(folder)));
+  if (action === 'install' && folder && path) return install(layoutOf(normalize(folder)), path);
+  if (action === 'uninstall' && folder) return uninstall(layoutOf(normalize(folder)), path);
   throw new Error('run install.sh or install.ps1, which start this program.');
 }
 
 try {
   await run();
 } catch (error) {
-  const isFull = ['ENOSPC', 'EDQUOT'].includes(codeOf(error));
-  const reason = isFull ? 'the disk is full. Free some space, and try again.' : reasonOf(error);
+  const reason = isDiskFull(error)
+    ? 'the disk is full. Free some space, and try again.'
+    : reasonOf(error);
   writeLines(process.stderr, [`error: ${reason}`]);
   process.exitCode = exitCodes.environment;
 }

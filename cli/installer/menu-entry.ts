@@ -1,17 +1,17 @@
 /** The entry that opens the dashboard from a Linux desktop's menu, or from Launchpad. install.ps1 does this for Windows. */
 
-import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { homedir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { posixWord } from '../../proto/encoding/escape.ts';
-import { isOwnFile, MARK } from './launchers.ts';
+import { MARK } from './launchers.ts';
+import type { OwnFiles } from './own-files.ts';
 
 // Some desktops send a program's output to a pipe, and `dashboard` would then only print its address.
 const ARGUMENTS = 'dashboard --open';
 
 const isMac = process.platform === 'darwin';
-const macApp = (): string => join(homedir(), 'Applications', 'quantd.app');
-const macProgram = (): string => join(macApp(), 'Contents', 'MacOS', 'quantd');
+export const macApp = (): string => join(homedir(), 'Applications', 'quantd.app');
 
 function desktopFile(): string {
   const data = process.env['XDG_DATA_HOME'] || join(homedir(), '.local', 'share');
@@ -25,26 +25,31 @@ function hasDesktop(): boolean {
   return ['/usr/share/xsessions', '/usr/share/wayland-sessions'].some(existsSync);
 }
 
-/** @returns whether this machine has a menu */
-export function addMenuEntry(command: string): boolean {
-  if (isMac) {
-    write(join(macApp(), 'Contents', 'Info.plist'), MAC_INFO);
-    write(macProgram(), `#!/bin/sh\n# ${MARK}.\nexec ${posixWord(command)} ${ARGUMENTS}\n`, 0o755);
-    return true;
-  }
-  if (!hasDesktop()) return false;
-  write(desktopFile(), desktopEntry(command));
-  return true;
+export interface MenuFile {
+  readonly path: string;
+  readonly text: string;
+  readonly mode: number;
 }
 
-export function removeMenuEntry(): void {
-  if (isOwnFile(macProgram())) rmSync(macApp(), { recursive: true });
-  if (isOwnFile(desktopFile())) rmSync(desktopFile());
+export function listMenuFiles(command: string): MenuFile[] {
+  if (!isMac) return [{ path: desktopFile(), text: desktopEntry(command), mode: 0o644 }];
+  const contents = join(macApp(), 'Contents');
+  const program = `#!/bin/sh\n# ${MARK}.\nexec ${posixWord(command)} ${ARGUMENTS}\n`;
+  return [
+    { path: join(contents, 'Info.plist'), text: MAC_INFO, mode: 0o644 },
+    { path: join(contents, 'MacOS', 'quantd'), text: program, mode: 0o755 },
+  ];
 }
 
-function write(path: string, text: string, mode = 0o644): void {
-  mkdirSync(dirname(path), { recursive: true });
-  writeFileSync(path, text, { mode });
+/** @returns what to tell the user */
+export async function addMenuEntry(files: OwnFiles, command: string): Promise<string[]> {
+  if (!isMac && !hasDesktop()) return [];
+  const menuFiles = listMenuFiles(command);
+  const other = menuFiles.find(({ path }) => !files.mayWrite(path));
+  if (other !== undefined) return [`Added no menu entry, because you have your own ${other.path}.`];
+  for (const { path, text, mode } of menuFiles) files.stage(path, text, mode);
+  await files.commit();
+  return ['The menu entry "quantd" opens the dashboard.'];
 }
 
 function desktopEntry(command: string): string {

@@ -1,10 +1,19 @@
 /** Removes the quantd that npm has installed, and warns of any other that would hide the new command. */
 
-import { existsSync, lstatSync, readlinkSync, realpathSync, rmSync, unlinkSync } from 'node:fs';
+import {
+  existsSync,
+  lstatSync,
+  readFileSync,
+  readlinkSync,
+  realpathSync,
+  rmSync,
+  unlinkSync,
+} from 'node:fs';
 import { delimiter, dirname, isAbsolute, join } from 'node:path';
 import { codeOf } from '../../proto/system-faults.ts';
 import { isInUse } from './in-use.ts';
 import { isWindows, type Layout } from './layout.ts';
+import { isPlainFile, isPresent } from './path-kinds.ts';
 
 const COMMAND_NAMES = isWindows ? ['quantd.cmd', 'quantd.ps1', 'quantd'] : ['quantd'];
 
@@ -33,21 +42,32 @@ export function findNpmInstallations(layout: Layout): NpmInstallation[] {
   });
 }
 
-function hasNpmCommand(bin: string): boolean {
+const hasNpmCommand = (bin: string): boolean =>
+  COMMAND_NAMES.some((name) => isNpmCommand(join(bin, name)));
+
+/** npm's commands are links into its package, or on Windows scripts that name it. */
+export function isNpmCommand(path: string): boolean {
   if (isWindows)
-    return ['quantd.cmd', 'node_modules/quantd'].every((name) => existsSync(join(bin, name)));
-  const command = join(bin, 'quantd');
-  const isLink = lstatSync(command, { throwIfNoEntry: false })?.isSymbolicLink() === true;
-  return isLink && readlinkSync(command).endsWith('lib/node_modules/quantd/cli/quantd');
+    return isPlainFile(path) && /node_modules.quantd.cli.quantd/.test(readFileSync(path, 'utf8'));
+  const isLink = isPresent(path) && lstatSync(path).isSymbolicLink();
+  return isLink && readlinkSync(path).endsWith('lib/node_modules/quantd/cli/quantd');
+}
+
+/** Whether npm has unpacked quantd here. A clone is the user's work. */
+function isNpmPackage(folder: string): boolean {
+  const manifest = join(folder, 'package.json');
+  if (!isPlainFile(manifest) || existsSync(join(folder, '.git'))) return false;
+  return /"name":\s*"quantd"/.test(readFileSync(manifest, 'utf8'));
 }
 
 /** @returns what to tell the user */
-export function removeNpmInstallation({ bin, folder }: NpmInstallation, layout: Layout): string[] {
+export function removeNpmInstallation({ bin, folder }: NpmInstallation): string[] {
   try {
-    if (bin !== binOf(layout))
-      for (const name of COMMAND_NAMES) rmSync(join(bin, name), { force: true });
+    for (const command of COMMAND_NAMES.map((name) => join(bin, name)).filter(isNpmCommand))
+      rmSync(command);
     // `npm link` leaves a link to a clone, whose files are not npm's.
     if (lstatSync(folder).isSymbolicLink()) unlinkSync(folder);
+    else if (!isNpmPackage(folder)) return [`This replaces the quantd in ${folder}, which stays.`];
     else if (isInUse(folder)) {
       return [
         `This replaces the quantd that npm had installed. Delete ${folder} when that has stopped running.`,

@@ -1,20 +1,11 @@
 /** Adds ~/.local/bin to PATH in the startup files of the user's shells, and takes that line out again. */
 
-import {
-  appendFileSync,
-  existsSync,
-  lstatSync,
-  mkdirSync,
-  readFileSync,
-  realpathSync,
-  renameSync,
-  rmSync,
-  statSync,
-  truncateSync,
-  writeFileSync,
-} from 'node:fs';
+import { appendFileSync, existsSync, readFileSync, truncateSync, writeFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
+import { reasonOf } from '../../proto/fault.ts';
+import { type OwnFiles, sha256Of } from './own-files.ts';
+import { isPresent } from './path-kinds.ts';
 
 const COMMENT = "# Added by quantd's installer";
 const SH_LINE = `case ":$PATH:" in *":$HOME/.local/bin:"*) ;; *) export PATH="$HOME/.local/bin:$PATH" ;; esac ${COMMENT}\n`;
@@ -27,7 +18,7 @@ interface Profile {
   readonly isNeeded: boolean;
 }
 
-function listProfiles(): Profile[] {
+export function listProfiles(): Profile[] {
   const { SHELL = '', ZDOTDIR, XDG_CONFIG_HOME } = process.env;
   const home = homedir();
   const shell = basename(SHELL);
@@ -52,19 +43,20 @@ const readProfile = (path: string): string =>
   existsSync(path) ? readFileSync(path, 'latin1') : '';
 
 /** @returns the files that have the line now; a read-only one is left out */
-export function addToProfiles(): string[] {
+export function addToProfiles(files: OwnFiles): string[] {
   return listProfiles()
     .filter(({ path, isNeeded }) => isNeeded || existsSync(path))
-    .filter(addLine)
+    .filter((profile) => addLine(files, profile))
     .map(({ path }) => path);
 }
 
-function addLine({ path, line }: Profile): boolean {
+function addLine(files: OwnFiles, { path, line }: Profile): boolean {
   let text: string | undefined;
   try {
     text = readProfile(path);
     if (text.includes(line)) return true;
-    mkdirSync(dirname(path), { recursive: true });
+    files.makeFolder(dirname(path));
+    if (!isPresent(path)) files.record([{ kind: 'file', path, sha256: sha256Of(line) }]);
     appendFileSync(path, text === '' || text.endsWith('\n') ? line : `\n${line}`);
     return true;
   } catch {
@@ -74,22 +66,22 @@ function addLine({ path, line }: Profile): boolean {
   }
 }
 
-export function removeFromProfiles(): void {
-  for (const { path, line } of listProfiles()) {
+/**
+ * Takes the line out of the user's own files. They are edited in place, which keeps their links, owner and permissions.
+ * @returns warnings
+ */
+export function removeFromProfiles(files: OwnFiles): string[] {
+  return listProfiles().flatMap(({ path, line }) => {
     const text = readProfile(path);
-    if (!text.includes(line)) continue;
-    // The file may be a link into a repository of dotfiles, which has to stay a link.
-    if (text === line && lstatSync(path).isFile()) rmSync(path);
-    else replaceFile(realpathSync(path), text.replaceAll(line, ''));
-  }
-}
-
-function replaceFile(path: string, text: string): void {
-  const temporary = `${path}.${process.pid}.new`;
-  try {
-    writeFileSync(temporary, text, { encoding: 'latin1', mode: statSync(path).mode });
-    renameSync(temporary, path);
-  } finally {
-    rmSync(temporary, { force: true });
-  }
+    if (!text.includes(line) || files.owns(path)) return [];
+    const rest = text.replaceAll(line, '');
+    try {
+      // The padding keeps the file valid if this process is killed between the two calls.
+      writeFileSync(path, rest.padEnd(text.length, '\n'), { encoding: 'latin1', flag: 'r+' });
+      truncateSync(path, rest.length);
+      return [];
+    } catch (error) {
+      return [`warning: cannot remove quantd's line from ${path}: ${reasonOf(error)}`];
+    }
+  });
 }

@@ -1,13 +1,15 @@
 /** Unpacks a package, and checks that it can run on this machine. */
 
 import { spawnSync } from 'node:child_process';
+import { createHash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
-import { extract } from 'tar';
+import { extract, list } from 'tar';
 import { isOlder } from '../../proto/build.ts';
 import { reasonOf } from '../../proto/fault.ts';
 import { isWindows } from './layout.ts';
+import type { Entry } from './receipts.ts';
 
 // The package for all platforms unpacks to less than a tenth of this.
 const UNPACKED_BYTES_MAX = 512 * 1024 * 1024;
@@ -18,8 +20,28 @@ export interface Unpacked {
   readonly nodeMin: string;
 }
 
-export function unpack(tarball: string, into: string): Unpacked {
-  const archive = decompress(tarball);
+/** What a package consists of once it is unpacked in `home`. */
+export function listPackage(archive: Buffer, home: string): Entry[] {
+  const entries: Entry[] = [{ kind: 'build', path: join(home, 'build', 'kernels') }];
+  const folders = new Set([home]);
+  const parser = list({
+    sync: true,
+    onReadEntry: (entry) => {
+      const path = join(home, ...entry.path.split('/').slice(1));
+      const isFolder = entry.type === 'Directory';
+      for (let at = isFolder ? path : dirname(path); at.length > home.length; at = dirname(at))
+        folders.add(at);
+      if (isFolder) return;
+      const hash = createHash('sha256');
+      entry.on('data', (bytes) => hash.update(bytes));
+      entry.on('end', () => entries.push({ kind: 'file', path, sha256: hash.digest('hex') }));
+    },
+  });
+  parser.end(archive);
+  return [...entries, ...[...folders].map((path): Entry => ({ kind: 'folder', path }))];
+}
+
+export function unpack(archive: Buffer, into: string): Unpacked {
   const errors: unknown[] = [];
   const unpacker = extract({ cwd: into, strip: 1, strict: true, sync: true, preserveOwner: false });
   unpacker.on('error', (error) => errors.push(error));
@@ -43,8 +65,7 @@ export function unpack(tarball: string, into: string): Unpacked {
 }
 
 /** Decompressing the whole file first checks its CRC, which matters if nobody has given a checksum. */
-function decompress(tarball: string): Buffer {
-  const bytes = readFileSync(tarball);
+export function decompress(bytes: Buffer): Buffer {
   try {
     return gunzipSync(bytes, { maxOutputLength: UNPACKED_BYTES_MAX });
   } catch (error) {

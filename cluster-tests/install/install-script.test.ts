@@ -15,6 +15,7 @@ import {
   readFileSync,
   rmSync,
   symlinkSync,
+  utimesSync,
   writeFileSync,
 } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -172,12 +173,7 @@ describe.skipIf(requireOrSkip('install.sh', whyNot))('install.sh', () => {
       expect(execFileSync('desktop-file-validate', [entry], { encoding: 'utf8' })).toBe('');
 
     await machine.must(`${UNINSTALL}; rm -r .local/share/quantd`);
-    expect(machine.list()).toEqual([
-      '.bashrc',
-      '.local',
-      '.local/share',
-      '.local/share/applications',
-    ]);
+    expect(machine.list()).toEqual(['.bashrc', '.local', '.local/share']);
     expect(readFileSync(join(machine.home, '.bashrc'))).toEqual(bashrc);
     expect(await machine.must(`${INSTALL} --uninstall`)).toContain('not installed');
   });
@@ -259,8 +255,11 @@ describe.skipIf(requireOrSkip('install.sh', whyNot))('install.sh', () => {
       }
       for free in 0 1M 10M 24M; do attempt $free; done
       HONEST=1; export HONEST; attempt 10M
-      .local/bin/quantd --version`);
+      .local/bin/quantd --version
+      cat /dev/zero >>filler 2>/dev/null || ${UNINSTALL} >/dev/null
+      find . -type f`);
     const lines = output.trim().split('\n');
+    expect(lines.pop()).toBe('./filler');
     expect(lines.pop()).toContain(OLD_VERSION);
     expect(lines).toEqual(Array(5).fill(expect.stringMatching(/disk (is|may be) (too )?full/)));
   });
@@ -382,5 +381,148 @@ esac`;
     );
     await machine.must('echo "exec my-own-build" >.local/bin/quantd');
     expect(await machine.refuse(INSTALL)).toContain('is in the way');
+  });
+
+  describe("the user's own files", () => {
+    const listFiles = ({ home }: Machine): string[] =>
+      execFileSync('find', ['.', '!', '-type', 'd', '-printf', '%P\\n'], { cwd: home })
+        .toString()
+        .split('\n')
+        .filter((path) => path !== '')
+        .sort();
+
+    /** Writes old files with names like the installer's, also into its current version. @returns their paths */
+    async function scatter(machine: Machine): Promise<string[]> {
+      const names = [
+        ...['notes', 'receipt-0123456789ab', 'tmp-AbCdEf/installer.mjs', 'script-0123456789ab/a'],
+        ...['node/notes', 'quantd.cjs.123.new', 'versions/quantd-AbCdEf/package.json'],
+        `versions/${listVersions(machine)[0]}/docs/notes`,
+      ].map((name) => `${FOLDER}/${name}`);
+      const paths = [...names, '.local/bin/quantd.123.new', '.local/bin/quantd.0123456789ab.new'];
+      for (const path of paths) {
+        await machine.must(`mkdir -p ${dirname(path)}; echo mine >${path}`);
+        for (const each of [path, dirname(path)]) utimesSync(join(machine.home, each), 1e9, 1e9);
+      }
+      return paths.sort();
+    }
+
+    function expectOnly(machine: Machine, paths: readonly string[]): void {
+      expect(listFiles(machine)).toEqual(paths);
+      for (const path of paths)
+        expect(readFileSync(join(machine.home, path), 'utf8')).toBe('mine\n');
+    }
+
+    const asNewUser = ({ tools }: Machine) => `export PATH='${tools}' SHELL=/bin/zsh DISPLAY=:0`;
+
+    test('outlast an upgrade and --uninstall', async () => {
+      const machine = await makeMachine();
+      await machine.must(`${asNewUser(machine)}; ${INSTALL_OLD}`);
+      const paths = await scatter(machine);
+      expect(await machine.must(`${INSTALL}; quantd --version`)).toContain(version);
+      await machine.must(
+        `mkdir ${FOLDER}/versions/$(sed -n 's/.*versions.\\(quantd-[0-9a-f]*\\).*/\\1/p' ${FOLDER}/quantd.cjs)/build/kernels`,
+      );
+      expect(await machine.must(UNINSTALL)).toContain('files that the installer did not write');
+      expectOnly(machine, paths);
+      expect(listVersions(machine)).toHaveLength(2);
+      expect(await machine.must(`${INSTALL} --uninstall`)).toContain('not installed');
+      expectOnly(machine, paths);
+    });
+
+    test.each([
+      ['upgraded and uninstalled', `${INSTALL}; ${UNINSTALL}`],
+      ['uninstalled', `${INSTALL} --uninstall`],
+    ])('are all that stays when the installation of 0.9.0 is %s', async (_, line) => {
+      const machine = await makeMachine();
+      await machine.must(`${asNewUser(machine)}; ${INSTALL_OLD}`);
+      // 0.9.0 wrote the same files, but no receipt, and had shorter names for its versions.
+      const home = listVersions(machine)[0];
+      await machine.must(`cd ${FOLDER}; rm receipt-*; mv versions/${home} versions/quantd-x1Y2z3
+        sed -i s/${home}/quantd-x1Y2z3/ quantd.cjs
+        mkdir tmp-killed; cat installer.mjs >tmp-killed/installer.mjs
+        for file in quantd.tgz install.sh ../../bin/quantd; do cat $file >$file.77.new; done`);
+      const paths = await scatter(machine);
+      await machine.must(line);
+      expectOnly(machine, paths);
+    });
+
+    test.each([
+      ['.local/bin/quantd', 'ln -s "$HOME/missing"'],
+      [`${FOLDER}/install.sh`, 'echo mine >'],
+      [`${FOLDER}/installer.mjs`, 'echo mine >'],
+      [`${FOLDER}/quantd.cjs`, 'echo mine >'],
+      [`${FOLDER}/quantd.tgz`, 'echo mine >'],
+    ])('stop the installation if one is at %s', async (path, create) => {
+      const machine = await makeMachine({ commands: ['ln'] });
+      await machine.must(`mkdir -p ${dirname(path)}; ${create} ${path}`);
+      const before = machine.list();
+      expect(await machine.refuse(INSTALL)).toContain(`${path} is in the way`);
+      expect(await machine.must(`${INSTALL} --uninstall`)).toContain('not installed');
+      expect(machine.list()).toEqual(before);
+    });
+
+    test('include a menu entry, an empty profile, and a profile with two names', async () => {
+      const machine = await makeMachine({ commands: ['ln'] });
+      const entry = '.local/share/applications/quantd.desktop';
+      await machine.must(`mkdir -p ${dirname(entry)}; echo mine >${entry}
+        : >.zshrc; echo first >rc; ln rc .bashrc`);
+      expect(await machine.must(`${asNewUser(machine)}; ${INSTALL}`)).toContain('no menu entry');
+      await machine.must(`echo last >>rc; ${UNINSTALL}; [ rc -ef .bashrc ]`);
+      expect(listFiles(machine)).toEqual(['.bashrc', entry, '.zshrc', 'rc']);
+      expect(await machine.must(`cat .zshrc rc ${entry}`)).toBe('first\nlast\nmine\n');
+    });
+
+    test('do not include the command of a program folder that was deleted by hand', async () => {
+      const machine = await makeMachine();
+      await machine.must(`${INSTALL_OLD}; rm -r ${FOLDER}; ${INSTALL}; ${UNINSTALL}`);
+      expect(machine.list()).toEqual([]);
+    });
+  });
+
+  test('installers that start together take turns', async () => {
+    const machine = await makeMachine();
+    await machine.must(INSTALL_OLD);
+    const outputs = await Promise.all([1, 2, 3].map(() => machine.must(INSTALL)));
+    expect(outputs.join()).toContain('Waiting for another installer');
+    expect(await machine.must('quantd --version')).toContain(version);
+    expect(listVersions(machine)).toHaveLength(1);
+    await machine.must(UNINSTALL);
+    expect(machine.list()).toEqual([]);
+  });
+
+  test.each([
+    ['--uninstall', `${INSTALL} --uninstall`],
+    [
+      'the next installation',
+      `${INSTALL}; ! find . | grep -E '[.]new$|script-' || exit 1; ${UNINSTALL}`,
+    ],
+  ])('%s removes what killed installers have left', async (_, line) => {
+    const machine = await makeMachine({ commands: ['find'] });
+    // This kills the script and the installer just before a rename.
+    const hook = write(
+      at('kill.cjs'),
+      `const fs = require('node:fs/promises'), { rename } = fs;
+      fs.rename = (from, to) => {
+        if (to.includes(process.env.KILL_AT)) for (const pid of [process.ppid, process.pid]) process.kill(pid, 'SIGKILL');
+        return rename(from, to);
+      };
+      require('node:module').syncBuiltinESMExports();`,
+    );
+    for (const name of ['versions/', 'quantd.tgz', 'installer.mjs', 'quantd.cjs']) {
+      const killed = `KILL_AT=${name} NODE_OPTIONS='--require ${hook}' ${INSTALL} || echo "exit $?"`;
+      expect(await machine.must(killed)).toContain('exit 137');
+    }
+    await machine.must(line);
+    expect(machine.list()).toEqual([]);
+  });
+
+  test('a command that waits for input keeps its version during an upgrade', async () => {
+    const machine = await makeMachine();
+    await machine.must(INSTALL_OLD);
+    const waiting = machine.start([join(machine.home, '.local/bin/quantd'), 'join', '-']);
+    onTestFinished(() => void waiting.kill());
+    expect(await machine.must(INSTALL)).toContain('The earlier quantd is still running');
+    expect(listVersions(machine)).toHaveLength(2);
+    expect(await machine.refuse(UNINSTALL)).toContain('quantd is still running');
   });
 });

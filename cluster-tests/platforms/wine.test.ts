@@ -242,7 +242,8 @@ describe.skipIf(programs === undefined)('under Wine', () => {
     const before = listVersions();
     mkdirSync(join(wine.drive, 'npm/node_modules/quantd'), { recursive: true });
     for (const shim of ['quantd', 'quantd.cmd', 'quantd.ps1'])
-      writeFileSync(join(wine.drive, 'npm', shim), '');
+      writeFileSync(join(wine.drive, 'npm', shim), 'node node_modules/quantd/cli/quantd');
+    writeFileSync(join(wine.drive, 'npm/node_modules/quantd/package.json'), '{"name":"quantd"}');
     const tarball = readFileSync(join(wine.downloads, TARBALL));
     writeFileSync(join(wine.drive, 'cut.tgz'), tarball.subarray(0, 100_000));
 
