@@ -23,6 +23,12 @@ export const commandFaults = {
     what: 'the system service manager refused the request',
     hint: 'log in as this user, not through su or sudo; without systemd or launchd, start quantd up yourself',
   },
+  otherService: {
+    code: 'QD-1010',
+    exit: exitCodes.environment,
+    what: 'a service of this name exists, and quantd service did not install it',
+    hint: 'remove or rename it yourself, and run the command again',
+  },
   noKernels: {
     code: 'QD-5101',
     exit: exitCodes.environment,

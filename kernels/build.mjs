@@ -182,7 +182,7 @@ async function compile(objects, compiler) {
   if (missing.length === 0) return;
   const removeOlder = (name) => {
     for (const old of present) {
-      if (old.length === name.length + 19 && old.startsWith(`${name}-`)) {
+      if (old.startsWith(name) && /^-[0-9a-f]{16}\.o$/.test(old.slice(name.length))) {
         rmSync(path.join(directory, old), { force: true });
       }
     }

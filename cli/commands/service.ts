@@ -4,13 +4,14 @@
  *   options of up ──▶ a systemd unit, a launchd agent or a scheduled task ──▶ started, now and after each restart
  */
 
-import { existsSync, realpathSync, rmSync } from 'node:fs';
+import { realpathSync, rmSync } from 'node:fs';
 import type { Command } from 'commander';
 import { FaultError } from '../../proto/fault.ts';
 import { dataDirectory, stopIdleDaemon, waitForDaemon } from '../client/daemon.ts';
 import { commandFaults } from '../faults.ts';
 import { print } from '../format.ts';
-import { managerOf } from '../service/service-manager.ts';
+import { isInstalled, managerOf } from '../service/service-manager.ts';
+import { UP_ARGS } from '../service/service-unit.ts';
 import { resolve } from '../system/paths.ts';
 import { system } from '../system/system.ts';
 import { type ForegroundOptions, machineArgs, withMachineOptions } from './foreground.ts';
@@ -29,7 +30,7 @@ export function addServiceCommands(program: Command): void {
     .action(async (options) => {
       const directory = dataDirectory(options.data);
       const manager = managerOf(system.serviceManager);
-      const isOurs = existsSync(manager.path);
+      const isOurs = isInstalled(manager);
       if (!isOurs && (await stopIdleDaemon(directory)) !== undefined) {
         const hint = 'stop it first: Ctrl-C in the terminal of quantd up';
         throw new FaultError(commandFaults.alreadyRuns, { file: directory, hint });
@@ -55,20 +56,20 @@ export function addServiceCommands(program: Command): void {
     .description('stop and remove the service; data and runs are kept')
     .action(async () => {
       const manager = managerOf(system.serviceManager);
-      if (!existsSync(manager.path)) return print([`there is no service: ${manager.path}`]);
+      if (!isInstalled(manager)) return print([`there is no service: ${manager.path}`]);
       await manager.remove();
       print(['the service has been stopped and removed']);
     });
 }
 
-/** The arguments for this program's `up`, without an invite, which would end up in the system log. */
 function upArgs(directory: string, options: ForegroundOptions, tokenFile?: string): string[] {
   // A version manager may have put a link into a directory that the next restart empties.
   const launcher = realpathSync(process.argv[1] ?? '');
   return [
     process.execPath,
     launcher,
-    ...['up', '--no-invite', '--data', directory],
+    ...UP_ARGS,
+    directory,
     ...machineArgs(options),
     ...(options.hubUrl ? [`--hub-url=${options.hubUrl}`] : []),
     ...(tokenFile === undefined ? [] : [`--hub-token-file=${tokenFile}`]),

@@ -1,9 +1,17 @@
 /** Copies a model into LM Studio's models folder, which lists files as PUBLISHER/MODEL/FILE.gguf. */
 
-import { constants, createWriteStream, existsSync, readFileSync, statSync } from 'node:fs';
+import { createHash } from 'node:crypto';
+import {
+  constants,
+  createWriteStream,
+  existsSync,
+  lstatSync,
+  readFileSync,
+  statSync,
+} from 'node:fs';
 import { chmod, mkdir, open } from 'node:fs/promises';
 import { homedir } from 'node:os';
-import { basename, isAbsolute } from 'node:path';
+import { basename, dirname, isAbsolute } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { FaultError } from '../../proto/fault.ts';
 import { modelName } from '../gguf-names.ts';
@@ -27,7 +35,7 @@ export function openLmStudio(overwrite: boolean): Target {
       // A finished output may be the very file that is there.
       for (const path of overwrite ? [] : paths.filter((each) => !existsSync(each))) {
         const file = join(models, libraryName(path), basename(path));
-        if (existsSync(file)) throw new FaultError(importFaults.nameTaken, { file });
+        requireFree(file);
       }
     },
     add: (source, context) => add(models, overwrite, source, context),
@@ -97,18 +105,32 @@ async function add(
   const pending = [];
   for (const { from, to } of copies) {
     if (await isSameFile(from, to, context)) continue;
-    if (existsSync(to) && !overwrite) throw new FaultError(importFaults.nameTaken, { file: to });
-    pending.push({ from, to, part: `${to}.part` });
+    if (!overwrite) requireFree(to);
+    pending.push({ from, to, part: partPath(from, to) });
   }
   await mkdir(folder, { recursive: true });
   try {
     for (const { from, part } of pending) await copy(from, part, context);
+    // A file may have appeared during the copy.
+    if (!overwrite) for (const { to } of pending) requireFree(to);
     for (const { part, to } of pending) await rename(part, to);
   } finally {
     for (const { part } of pending) await rm(part, { force: true });
   }
   const changed = pending.length > 0;
   return { program: 'lm-studio', name, file, mmproj: mmproj?.path, folder, changed };
+}
+
+/** A link to a drive that is unplugged takes the name too. */
+function requireFree(file: string): void {
+  if (lstatSync(file, { throwIfNoEntry: false }) !== undefined)
+    throw new FaultError(importFaults.nameTaken, { file });
+}
+
+/** Only an import of the same file has this name, so repeating a killed one replaces its leftover and nothing else. */
+function partPath(from: string, to: string): string {
+  const id = createHash('sha256').update(`${from}\0${to}`).digest('hex').slice(0, 32);
+  return join(dirname(to), `quantd-${id}.part`);
 }
 
 function ggufName(path: string): string {

@@ -162,6 +162,8 @@ async function createModel(
       model.use === 'chat' ? await findChatFormat(plain, names.trial, model, context) : undefined;
     // `copy` leaves the files of the model that it replaces, but `delete` removes them.
     if (overwrite) await api.copyIfThere(name, names.replaced);
+    // A model may have got the name during the upload.
+    else if ((await api.listFiles(name)) !== undefined) throw nameTaken(name);
     await api.copy(chosen ? names.trial : names.plain, name);
     // Otherwise its parent would be a model that is about to be deleted.
     if (chosen) await api.derive(name, name, chosen.settings);

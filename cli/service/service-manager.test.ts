@@ -3,11 +3,12 @@
  * refuses an agent while it has one of that name, and has one for a while after it was told to end it.
  */
 
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { managerOf } from './service-manager.ts';
+import { isInstalled, managerOf } from './service-manager.ts';
+import { UP_ARGS } from './service-unit.ts';
 
 const launchctl = `#!/bin/sh
 cd "$(dirname "$0")"
@@ -55,6 +56,29 @@ test('a launchd service does not log to its data directory, which may be on an e
   expect(loaded()).toContain(`<string>${home}/Library/Logs/quantd.log</string>`);
 });
 
+test.each(['systemd', 'launchd', 'task-scheduler'] as const)(
+  "%s tells quantd's own file from the user's",
+  (name) => {
+    vi.stubEnv('XDG_CONFIG_HOME', home);
+    for (const program of ['systemctl', 'schtasks'])
+      writeFileSync(join(home, program), '#!/bin/sh\n', { mode: 0o755 });
+    const manager = managerOf(name);
+    expect(isInstalled(manager)).toBe(false);
+    manager.update(['node', 'quantd', ...UP_ARGS, home]);
+    expect(isInstalled(manager)).toBe(true);
+
+    writeFileSync(
+      manager.path,
+      '[Service]\nExecStart=node quantd.cjs up --no-invite --data /srv\n',
+    );
+    expect(manager.readCommand()).toBeUndefined();
+    expect(() => isInstalled(manager)).toThrow('quantd service did not install it');
+    rmSync(manager.path);
+    symlinkSync('missing', manager.path);
+    expect(() => isInstalled(manager)).toThrow('quantd service did not install it');
+  },
+);
+
 test('a scheduled task runs quantd under the supervisor', async () => {
   writeFileSync(join(home, 'schtasks'), '#!/bin/sh\n', { mode: 0o755 });
   const manager = managerOf('task-scheduler');
@@ -68,7 +92,7 @@ test("a scheduled task takes the supervisor beside the install script's launcher
   writeFileSync(join(home, 'schtasks'), '#!/bin/sh\n', { mode: 0o755 });
   writeFileSync(join(home, 'supervisor.mjs'), '');
   const manager = managerOf('task-scheduler');
-  const argv = ['own-node', join(home, 'quantd.cjs'), 'up'];
+  const argv = ['own-node', join(home, 'quantd.cjs'), ...UP_ARGS, home];
   manager.update(argv);
   expect(manager.readCommand()).toEqual(['own-node', join(home, 'supervisor.mjs'), '10', ...argv]);
 });

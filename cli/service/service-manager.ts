@@ -5,7 +5,7 @@
  */
 
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, lstatSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { homedir, hostname, userInfo } from 'node:os';
 import { dirname, normalize } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -17,6 +17,8 @@ import { join } from '../system/paths.ts';
 import type { System } from '../system/system-interface.ts';
 import {
   AGENT_LABEL,
+  isOwnCommand,
+  isOwnUnit,
   launchdAgent,
   parseLaunchdAgent,
   parseScheduledTask,
@@ -40,7 +42,7 @@ interface Manager {
   install(argv: readonly string[], directory: string): Promise<string[]>;
   /** Changes the command for the next start, and leaves a running service alone. @throws FaultError `noService` */
   update(argv: readonly string[]): void;
-  /** The words of the command in the file; undefined if there is no service. */
+  /** The words of the command in the file; undefined if there is no service, or if somebody else has written the file. */
   readCommand(): string[] | undefined;
   /** Ends the service and removes the file. @throws FaultError `noService` */
   remove(): Promise<void>;
@@ -50,6 +52,13 @@ interface Manager {
 
 export function managerOf(name: System['serviceManager']): Manager {
   return { systemd, launchd, 'task-scheduler': taskScheduler }[name]();
+}
+
+/** Call it before any change. @throws FaultError `otherService` if the file is somebody else's */
+export function isInstalled({ path, readCommand }: Manager): boolean {
+  if (readCommand() !== undefined) return true;
+  if (lstatSync(path, { throwIfNoEntry: false }) === undefined) return false;
+  throw new FaultError(commandFaults.otherService, { file: path });
 }
 
 const LOOK_MS = 200;
@@ -72,7 +81,7 @@ function launchd(): Manager {
   return {
     path,
     update,
-    readCommand: () => read(path, 'utf8', parseLaunchdAgent),
+    readCommand: () => ifOwn(parseLaunchdAgent(read(path, 'utf8'))),
     install: async (argv) => {
       mkdirSync(dirname(log), { recursive: true });
       update(argv);
@@ -99,7 +108,10 @@ function systemd(): Manager {
   return {
     path,
     update,
-    readCommand: () => read(path, 'utf8', parseSystemdUnit),
+    readCommand: () => {
+      const unit = read(path, 'utf8');
+      return isOwnUnit(unit) ? parseSystemdUnit(unit) : undefined;
+    },
     install: async (argv) => {
       update(argv);
       systemctl('enable', UNIT_NAME);
@@ -143,7 +155,7 @@ function taskScheduler(): Manager {
   return {
     path,
     update,
-    readCommand: () => read(path, 'utf16le', parseScheduledTask),
+    readCommand: () => ifOwn(parseScheduledTask(read(path, 'utf16le'))),
     install: async (argv, directory) => {
       await end();
       update(argv);
@@ -166,13 +178,11 @@ function findSupervisor(launcher: string): string {
   return existsSync(beside) ? beside : join(dirname(bundledDaemon()), 'supervisor.mjs');
 }
 
-function read(
-  path: string,
-  encoding: BufferEncoding,
-  parse: (text: string) => string[],
-): string[] | undefined {
-  return existsSync(path) ? parse(readFileSync(path, encoding)) : undefined;
+function read(path: string, encoding: BufferEncoding): string {
+  return existsSync(path) ? readFileSync(path, encoding) : '';
 }
+
+const ifOwn = (words: string[]): string[] | undefined => (isOwnCommand(words) ? words : undefined);
 
 function stabilize([node = '', launcher = '', ...args]: readonly string[]): string[] {
   return stableCommand(node, launcher, args);

@@ -10,6 +10,10 @@ export const UNIT_NAME = 'quantd.service';
 export const AGENT_LABEL = 'quantd';
 export const TASK_NAME = 'quantd';
 
+const UNIT_MARK = '# Written by quantd service install';
+/** The command of every service starts like this, without an invite, which would end up in the system log. */
+export const UP_ARGS = ['up', '--no-invite', '--data'];
+
 // The daemon finishes and writes its current tasks before it ends.
 export const STOP_SECONDS = 120;
 export const RESTART_SECONDS = 10;
@@ -40,7 +44,7 @@ const quoted = (text: string): string => (text === '' ? '' : shellWord(text));
 
 /** A unit for `systemctl --user`. */
 export function systemdUnit(args: readonly string[]): string {
-  return `# Written by quantd service install, which writes it anew.
+  return `${UNIT_MARK}, which writes it anew.
 [Unit]
 Description=quantd, which makes GGUF files with the machines at home
 
@@ -134,6 +138,12 @@ function xmlText(text: string): string {
 function parseXmlText(text: string): string {
   return text.replaceAll('&lt;', '<').replaceAll('&gt;', '>').replaceAll('&amp;', '&');
 }
+
+export const isOwnUnit = (unit: string): boolean => unit.startsWith(UNIT_MARK);
+
+/** launchd and Task Scheduler have no mark, so their command shows who has written it. */
+export const isOwnCommand = (words: readonly string[]): boolean =>
+  words.some((_, start) => UP_ARGS.every((word, index) => words[start + index] === word));
 
 const QUOTED_OR_BARE = /"((?:\\.|[^"\\])*)"|(\S+)/g;
 

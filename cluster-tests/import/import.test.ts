@@ -5,7 +5,15 @@
  * @module-tag long
  */
 
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import { findDaemon } from '../../cli/client/daemon.ts';
@@ -70,6 +78,18 @@ describe('LM Studio', () => {
     expect((await run()).stderr).toContain('QD-1403');
     expect((await run('--overwrite')).code).toBe(0);
     expectCopies();
+  });
+
+  test("leaves a download's part and a broken link alone", async () => {
+    const folder = at('other/.lmstudio/models/quantd/m');
+    const run = () => quantd(['import', `out/${PARTS[1]}`, '--lm-studio'], 'other');
+    mkdirSync(folder, { recursive: true });
+    writeFileSync(join(folder, `${MMPROJ}.part`), 'mine');
+    symlinkSync('unplugged', join(folder, MMPROJ));
+    expect((await run()).stderr).toContain('QD-1403');
+    rmSync(join(folder, MMPROJ));
+    expect((await run()).code).toBe(0);
+    expect(readFileSync(join(folder, `${MMPROJ}.part`), 'utf8')).toBe('mine');
   });
 
   test('quantize follows the home pointer and the settings, and checks the name first', async () => {
