@@ -16,7 +16,7 @@ export class SourceModified extends FaultError {
   }
 }
 
-/** The file has a new mtime but the same bytes. It may have had others while they were mapped, so the run has to resume. */
+/** The file has new times, so it may have had other bytes while they were in use. The run resumes, which checks it again. */
 export class SourceTouched extends FaultError {
   constructor(file: string) {
     super(sourceChanged, { file });

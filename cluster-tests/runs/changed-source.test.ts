@@ -86,6 +86,7 @@ test('chmod does not end a run', async () => {
   const args = quantize('out', ['--type', 'Q4_K_M', ...CALIBRATION, '--chunks', '8']);
   const end = await runDisturbed(args, 'measure', () => chmodSync(weights(), 0o600));
   expect(end).toMatchObject({ type: 'done' });
+  await expectUndisturbedFiles(['--type', 'Q4_K_M', ...CALIBRATION, '--chunks', '8']);
 });
 
 test.each([

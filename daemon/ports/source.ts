@@ -23,8 +23,6 @@ export interface Source {
   digest(file: string, signal?: AbortSignal, onDone?: (bytes: number) => void): Promise<string>;
   /** Whether `digest` would answer without reading the file. */
   hasDigest?(file: string): Promise<boolean>;
-  /** Whether a file's times have moved. Then its digest does not vouch for what was read before it was hashed. */
-  wasTouched?(): boolean;
   /** The path of a file, so that it can be mapped; undefined if the files are not on this machine. */
   path?(file: string): string;
   /** Whether the file at an absolute path is one of these, under whatever name; for files on a disk. */

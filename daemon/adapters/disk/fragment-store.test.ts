@@ -10,7 +10,9 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { afterEach, beforeEach, expect, test } from 'vitest';
+import { SourceTouched } from '../../../proto/source-changed.ts';
 import { DiskFragmentStore } from './fragment-store.ts';
 
 const run = 'a'.repeat(32);
@@ -106,6 +108,25 @@ test('a mapped piece that another program changes fails all its users, and is de
   expect(store.bytes).toBe(0);
   await store.put(run, key('1'), bytes(100, 7));
   await store.watch(run, key('1'))();
+});
+
+test('mapped pieces that are overwritten with their mtime restored are deleted, and the run resumes once', async () => {
+  const store = await DiskFragmentStore.open(directory, 1000);
+  const keys = [key('1'), key('2')];
+  for (const each of keys) {
+    await store.put(run, each, bytes(100, 7));
+    utimesSync(store.path(run, each), 1, 1);
+  }
+  const checks = keys.map((each) => store.watch(run, each));
+  for (const check of checks) await check();
+  await delay(20);
+  for (const each of keys) {
+    writeFileSync(store.path(run, each), bytes(100, 8));
+    utimesSync(store.path(run, each), 1, 1);
+  }
+  await expect(checks[0]?.()).rejects.toBeInstanceOf(SourceTouched);
+  expect(store.bytes).toBe(0);
+  await expect(checks[1]?.()).rejects.toBeInstanceOf(SourceTouched);
 });
 
 test('a mapped piece may be stored again, or deleted by the store itself', async () => {

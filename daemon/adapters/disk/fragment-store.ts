@@ -11,6 +11,7 @@
 import { mkdir, open, readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { exitCodes, FaultError, type FaultKind, reasonOf } from '../../../proto/fault.ts';
+import { SourceTouched } from '../../../proto/source-changed.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
 import type { FragmentStore, OfferedDisk } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
@@ -40,7 +41,7 @@ const NAME = /^[0-9a-f]{32,64}$/;
 const COMPARED_BYTES = 1024 ** 2;
 
 /** Every layer that has mapped a changed piece must fail, also after the first one has deleted it. */
-const changed = new WeakSet<FileWatch>();
+const changed = new WeakMap<FileWatch, 'touched' | 'changed'>();
 
 export class DiskFragmentStore implements FragmentStore, OfferedDisk {
   readonly #directory: string;
@@ -152,18 +153,27 @@ export class DiskFragmentStore implements FragmentStore, OfferedDisk {
     this.#runs.set(run, kept);
     kept.watches ??= new Map();
     const { watches } = kept;
-    const isUnchanged = watches.get(key) ?? watchFile(this.#path(run, key));
-    watches.set(key, isUnchanged);
+    const look = watches.get(key) ?? watchFile(this.#path(run, key));
+    watches.set(key, look);
     return async () => {
-      if (await isUnchanged()) return;
-      // This store has replaced or deleted the file itself, which leaves mapped bytes as they are.
-      if (!changed.has(isUnchanged) && this.#runs.get(run)?.watches?.get(key) !== isUnchanged)
-        return;
-      changed.add(isUnchanged);
-      await this.remove(run, key).catch(() => undefined);
+      if ((await look()) === 'unchanged') return;
+      // One chmod touches many pieces, which should cost the run only one interruption.
+      if (this.#runs.get(run)?.watches?.get(key) === look) await this.#removeChanged(run, watches);
+      // Otherwise this store has replaced or deleted the file itself, which leaves mapped bytes as they are.
+      const state = changed.get(look);
+      if (state === 'touched') throw new SourceTouched(this.#path(run, key));
       const why = 'stored weights have changed on this disk since they were checked';
-      throw new FaultError(systemFaults.gone, { why });
+      if (state === 'changed') throw new FaultError(systemFaults.gone, { why });
     };
+  }
+
+  async #removeChanged(run: string, watches: ReadonlyMap<string, FileWatch>): Promise<void> {
+    for (const [key, look] of [...watches]) {
+      const state = await look();
+      if (state === 'unchanged' || watches.get(key) !== look) continue;
+      changed.set(look, state);
+      await this.remove(run, key).catch(() => undefined);
+    }
   }
 
   async remove(run: string, key: string): Promise<void> {

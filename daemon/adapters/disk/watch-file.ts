@@ -1,17 +1,19 @@
 /** Notices a write to a file in the data directory that a run has checked and goes on using. */
 
 import { stat } from 'node:fs/promises';
+import { type FileIdentity, identityOf } from './source/file-identity.ts';
+import { hasSameCtime } from './source/own-links.ts';
 
-/** Resolves to false if the file has been written to or deleted. */
-export type FileWatch = () => Promise<boolean>;
+/** `touched` means that only the ctime has moved: by chmod, or by a write whose mtime was restored. */
+export type FileWatch = () => Promise<'unchanged' | 'touched' | 'changed'>;
 
-/** Only the size and the mtime count, so `chmod -R` on the data directory costs no work. */
 export function watchFile(path: string): FileWatch {
-  const describe = (): Promise<string | undefined> =>
-    stat(path, { bigint: true }).then(
-      ({ size, mtimeNs }) => `${size} ${mtimeNs}`,
-      () => undefined,
-    );
-  const pinned = describe();
-  return async () => (await pinned) === (await describe());
+  const identify = (): Promise<FileIdentity | undefined> =>
+    stat(path, { bigint: true }).then(identityOf, () => undefined);
+  const pinned = identify();
+  return async () => {
+    const [before, after] = [await pinned, await identify()];
+    if (before?.bytes !== after?.bytes || before?.mtimeNs !== after?.mtimeNs) return 'changed';
+    return before && after && !hasSameCtime(before, after) ? 'touched' : 'unchanged';
+  };
 }

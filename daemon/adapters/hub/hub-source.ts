@@ -423,8 +423,6 @@ class HubSource implements Source {
     const isBorrowed = await this.#store.isBorrowed(file);
     try {
       await this.#checkKept(file, signal);
-      // Every dry run links to our own downloads, which moves their ctime.
-      if (!isBorrowed) this.#local.ignoreCtime(file.file);
       return true;
     } catch (error) {
       const isOther = error instanceof FaultError && error.kind === hubFaults.digestMismatch;

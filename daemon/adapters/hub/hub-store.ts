@@ -6,7 +6,7 @@
  * A file moves to `files` only when its digest is that of the repository. Read next: part-file.ts, hub-source.ts.
  */
 
-import { createReadStream } from 'node:fs';
+import { createReadStream, linkSync, unlinkSync } from 'node:fs';
 import { copyFile, link, lstat, mkdir, rmdir, symlink, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { FaultError } from '../../../proto/fault.ts';
@@ -18,6 +18,7 @@ import { releaseFolder, takeFolder } from '../disk/folders-in-use.ts';
 import { freeBytes } from '../disk/free-space.ts';
 import { CACHED_MARK, TEMPORARY_MARK } from '../disk/held-data.ts';
 import { blobName } from '../disk/source/blob-name.ts';
+import { changeLinks } from '../disk/source/own-links.ts';
 import { temporaryPath } from '../disk/whole-file.ts';
 import { rename, rm } from '../system/files.ts';
 import { system } from '../system/system.ts';
@@ -45,6 +46,8 @@ export class HubStore {
   readonly #parts = new Map<string, Promise<PartFile>>();
   /** The digests of complete parts, which wait for their names. */
   readonly #partDigests = new Map<string, string>();
+  /** The hard links to the files of other stores, which a run may be using. */
+  readonly #links: { readonly from: string; readonly to: string }[] = [];
 
   /** @throws FaultError QD-2521 if another run of this process uses it, QD-2520 */
   static async open(directory: string, hashFile: HashFile): Promise<HubStore> {
@@ -134,13 +137,16 @@ export class HubStore {
     if (file.blob !== undefined && (await this.#hash(file, from).catch(() => '')) !== file.blob)
       return;
     await stored(file.file, () => mkdir(dirname(to), { recursive: true }));
-    await link(from, to).catch(async () => {
+    try {
+      changeLinks(from, () => linkSync(from, to));
+      this.#links.push({ from, to });
+    } catch {
       if (!mayCopy) return;
       const copy = temporaryPath(this.directory);
       await copyFile(from, copy)
         .then(() => rename(copy, to))
         .catch(() => rm(copy, { force: true }));
-    });
+    }
   }
 
   /** Takes an unfinished file from a store that is not in use, if more of it has arrived there. */
@@ -309,6 +315,13 @@ export class HubStore {
   /** Closes the store, and deletes everything of the commit. */
   async drop(): Promise<void> {
     await this.close();
+    for (const { from, to } of this.#links.splice(0)) {
+      try {
+        changeLinks(from, () => unlinkSync(to));
+      } catch {
+        // It is gone, or the next call reports why it cannot be deleted.
+      }
+    }
     await stored('', () => rm(this.directory, { recursive: true, force: true }));
     // The repository's folder, if this was its only commit here.
     await rmdir(dirname(this.directory)).catch(() => undefined);

@@ -2,6 +2,7 @@
 
 import { open } from 'node:fs/promises';
 import { FaultError } from '../../../proto/fault.ts';
+import { SourceTouched } from '../../../proto/source-changed.ts';
 import type { PartialFiles } from '../../ports/index.ts';
 import { fill } from '../disk/file-access.ts';
 import { type FileWatch, watchFile } from '../disk/watch-file.ts';
@@ -21,7 +22,7 @@ interface Place {
 
 interface Pin {
   readonly file: string;
-  readonly isUnchanged: FileWatch;
+  readonly look: FileWatch;
   readonly discard: () => Promise<void>;
 }
 
@@ -42,9 +43,9 @@ export class PlacedRanges {
    * @param discard deletes them
    */
   async pin(file: string, path: string, discard: () => Promise<void>): Promise<void> {
-    const isUnchanged = watchFile(path);
-    this.#pins.set(path, { file, isUnchanged, discard });
-    await isUnchanged();
+    const look = watchFile(path);
+    this.#pins.set(path, { file, look, discard });
+    await look();
   }
 
   /** @throws FaultError QD-2514 if another program has written to the stored bytes of this file */
@@ -54,7 +55,9 @@ export class PlacedRanges {
 
   async #check(path: string): Promise<void> {
     const pin = this.#pins.get(path);
-    if (pin === undefined || (await pin.isUnchanged()) || this.#pins.get(path) !== pin) return;
+    const state = await pin?.look();
+    if (pin === undefined || state === 'unchanged' || this.#pins.get(path) !== pin) return;
+    if (state === 'touched') throw new SourceTouched(pin.file);
     // Windows cannot delete a mapped file. The next run then finds the change by its digest.
     await pin.discard().catch(() => undefined);
     const why = 'it has changed on this disk since it was downloaded';

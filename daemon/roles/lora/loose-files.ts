@@ -28,7 +28,6 @@ export function addFiles(folder: Source, files: ReadonlyMap<string, Source>): So
     read: (file, ...rest) => (files.get(file) ?? folder).read(file, ...rest),
     digest: (file, ...rest) => (files.get(file) ?? folder).digest(file, ...rest),
     isAt: async (path) => (await forAll((each) => each.isAt?.(path))).includes(true),
-    wasTouched: () => all.some((each) => each.wasTouched?.()),
     checkUnchanged: async () => {
       await forAll((each) => each.checkUnchanged());
     },

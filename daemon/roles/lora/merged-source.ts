@@ -126,11 +126,6 @@ export class MergedSource implements Source {
     return (await base.isAt?.(path)) === true || (await adapter.isAt?.(path)) === true;
   }
 
-  wasTouched(): boolean {
-    const { base, adapter } = this.#inputs;
-    return [base, adapter].some((source) => source.wasTouched?.());
-  }
-
   async checkUnchanged(): Promise<void> {
     await this.#inputs.adapter.checkUnchanged();
     await this.#inputs.base.checkUnchanged();

@@ -28,8 +28,8 @@ interface Found extends FinishedMatrix {
   readonly measuredAt: Date;
 }
 
-// Bump it when the file format changes.
-const FORMAT = 1;
+// Bump it when the file format changes, or when cached matrices may be wrong.
+const FORMAT = 2;
 // As much as the cache holds: a larger matrix would be encoded in memory for nothing.
 const MATRIX_BYTES_MAX = 1024 ** 3;
 

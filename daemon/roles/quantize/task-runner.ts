@@ -105,10 +105,6 @@ export class TaskRunner {
     await Promise.allSettled(Array.from({ length: leasesMax }, work));
   }
 
-  discardAhead(): void {
-    this.#ahead.clear();
-  }
-
   /**
    * Makes the extents `wanted` (indexes into `task.extents`) and hands them to `keep`, which can use
    * their bytes until it resolves.

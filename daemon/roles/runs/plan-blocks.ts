@@ -60,7 +60,6 @@ export async function planBlocks(
     await runner.runAhead(ahead.tasks, source, ports.offer, stop);
   });
   const hashed = planning({ ...unhashed, fileDigests: await run.digests() });
-  if (source.wasTouched?.()) runner.discardAhead();
   return { request: chosen.request, outputs, plan: await inTurns(hashed, ports.clock), runner };
 }
 

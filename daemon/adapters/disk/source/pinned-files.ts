@@ -5,6 +5,7 @@
  *
  * A write updates the file's times before its bytes, so a check that follows a read vouches for that read. New times may
  * also come from chmod, touch or a backup program, so the file is hashed again, and only another digest counts as a change.
+ * But a hash vouches only for the reads that follow it. A read that cannot be repeated makes the run resume.
  */
 
 import { createHash } from 'node:crypto';
@@ -17,6 +18,7 @@ import type { Kernels } from '../../../ports/index.ts';
 import { DigestCache } from './digest-cache.ts';
 import { type FileIdentity, identityOf, isUntouched } from './file-identity.ts';
 import { OpenFiles } from './open-files.ts';
+import { hasSameCtime } from './own-links.ts';
 import { sourceFaults } from './source-faults.ts';
 import { faultsOf, readFully, shorter, statOf } from './source-io.ts';
 
@@ -39,7 +41,8 @@ interface Pin {
   rehashing?: Promise<string> | undefined;
   /** Stays set when the file is restored, since results from the other bytes may still be in memory. */
   fault?: FaultError;
-  ignoresCtime?: true;
+  /** Whether a caller has got any of its bytes. */
+  wasRead?: true;
 }
 
 // Few enough for a process that may open 256 files and also has outputs and peers.
@@ -52,8 +55,6 @@ const MTIME_GRAIN_MS = 2_000;
 const ATTEMPTS_MAX = 4;
 
 export class PinnedFiles {
-  /** As in Source. */
-  wasTouched = false;
   readonly #root: string;
   readonly #options: HashOptions;
   readonly #identify: (file: string) => Promise<FileIdentity>;
@@ -96,12 +97,12 @@ export class PinnedFiles {
       // The file was replaced by a copy, and the handle still has the old one.
       if (!isUntouched(pin.identity, found)) await this.#open.closeFile(path);
       // A new hash only vouches for the reads that follow it.
-      else if (isSame(pin.identity, before)) return noteWholeRead(pin, into);
+      else if (isSame(pin.identity, before)) return noteRead(pin, into);
     }
     throw fail(pin, new FaultError(sourceFaults.sourceChanged, { file }));
   }
 
-  /** Call it before a file is mapped. Such reads cannot be repeated, so a new mtime then interrupts the run. */
+  /** Call it before a file is mapped. Such reads cannot be repeated, so any new time then interrupts the run. */
   noteMapped(file: string): void {
     this.#mapped.add(file);
   }
@@ -132,12 +133,6 @@ export class PinnedFiles {
     await this.#open.closeFile(join(this.#root, file));
   }
 
-  /** From now on a new ctime alone is accepted without hashing the file. */
-  ignoreCtime(file: string): void {
-    const pin = this.#pins.get(file);
-    if (pin !== undefined) pin.ignoresCtime = true;
-  }
-
   close(): Promise<void> {
     return this.#open.close();
   }
@@ -151,9 +146,11 @@ export class PinnedFiles {
 
   async #check(pin: Pin, found: BigIntStats): Promise<FileIdentity> {
     const identity = compare(pin, found);
-    const acceptsCtime = pin.digest === undefined || pin.ignoresCtime === true;
-    if (acceptsCtime ? isUntouched(pin.identity, identity) : isSame(pin.identity, identity))
+    if (isSame(pin.identity, identity)) return identity;
+    if (pin.digest === undefined) {
+      this.#advance(pin, identity);
       return identity;
+    }
     pin.rehashing ??= this.#hash(pin, this.#options.signal).finally(() => {
       pin.rehashing = undefined;
     });
@@ -173,16 +170,21 @@ export class PinnedFiles {
       if (pin.digest !== undefined && digest !== pin.digest)
         throw fail(pin, new SourceModified(file));
       if (!isSame(before, compare(pin, await this.#stat(file)))) continue;
-      if (this.#mapped.has(file) && !isUntouched(pin.identity, before))
-        throw fail(pin, new SourceTouched(file));
-      this.wasTouched ||= !isSame(pin.identity, before);
-      pin.identity = before;
-      pin.digest = digest;
+      // A run that resumes finds the digest here.
       if (cached === undefined && isSettled(before))
         await this.#cache?.remember(path, before, digest);
+      this.#advance(pin, before);
+      pin.digest = digest;
       return digest;
     }
     throw fail(pin, new FaultError(sourceFaults.sourceChanged, { file }));
+  }
+
+  /** Accepts new times, unless bytes are in use for which no hash can vouch. */
+  #advance(pin: Pin, identity: FileIdentity): void {
+    const isUnproven = this.#mapped.has(pin.file) || (pin.wasRead && pin.digest === undefined);
+    if (isUnproven && !isSame(pin.identity, identity)) throw fail(pin, new SourceTouched(pin.file));
+    pin.identity = identity;
   }
 
   #stat(file: string): Promise<BigIntStats> {
@@ -213,11 +215,12 @@ function fail(pin: Pin, fault: FaultError): FaultError {
 }
 
 function isSame(before: FileIdentity, after: FileIdentity): boolean {
-  return isUntouched(before, after) && before.ctimeNs === after.ctimeNs;
+  return isUntouched(before, after) && hasSameCtime(before, after);
 }
 
-/** Configs and tokenizers are read whole, and nobody asks for their digests. */
-function noteWholeRead(pin: Pin, bytes: Uint8Array): void {
+function noteRead(pin: Pin, bytes: Uint8Array): void {
+  pin.wasRead = true;
+  // Configs and tokenizers are read whole, and nobody asks for their digests.
   if (pin.digest === undefined && bytes.length === pin.identity.bytes)
     pin.digest = createHash('sha256').update(bytes).digest('hex');
 }

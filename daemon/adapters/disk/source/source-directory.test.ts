@@ -2,7 +2,7 @@
 
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { constants } from 'node:fs';
+import { constants, linkSync, unlinkSync } from 'node:fs';
 import {
   chmod,
   link,
@@ -27,6 +27,7 @@ import { SourceModified, SourceTouched } from '../../../../proto/source-changed.
 import type { Source } from '../../../ports/index.ts';
 import { DigestCache } from './digest-cache.ts';
 import { OpenFiles } from './open-files.ts';
+import { changeLinks } from './own-links.ts';
 import { openSource, openSourceDirectory, openSourceFile } from './source-directory.ts';
 
 let top = '';
@@ -280,13 +281,48 @@ test('a config may be touched but not edited, although nobody has asked for its 
   await expect(source.checkUnchanged()).rejects.toBeInstanceOf(SourceModified);
 });
 
-test('a mapped file that is overwritten and restored between two checks discredits its results', async () => {
+test.each([
+  ['a new mtime', (text: string) => writeFile(join(dir, 'a'), text)],
+  ['its mtime restored', writeWithFixedMtime],
+])(
+  'a mapped file that is overwritten and restored with %s discredits its results',
+  async (_, write) => {
+    const source = await openInUse();
+    source.path?.('a');
+    await write('new');
+    await write('old');
+    await expect(source.checkUnchanged('a')).rejects.toBeInstanceOf(SourceTouched);
+  },
+);
+
+test("this process's own hard links neither cost a hash nor hide a write", async () => {
   const source = await openInUse();
   source.path?.('a');
-  await writeFile(join(dir, 'a'), 'new');
-  await writeFile(join(dir, 'a'), 'old');
+  const [file, other] = [join(dir, 'a'), join(top, 'b')];
+  const relink = async (): Promise<void> => {
+    await delay(20);
+    changeLinks(file, () => linkSync(file, other));
+    await delay(20);
+    changeLinks(file, () => unlinkSync(other));
+  };
+  await relink();
+  await source.checkUnchanged('a');
+  expect(hashed).toHaveLength(1);
+  await writeWithFixedMtime('old');
+  await relink();
   await expect(source.checkUnchanged('a')).rejects.toBeInstanceOf(SourceTouched);
 });
+
+test.each(['digest', 'checkUnchanged'] as const)(
+  '%s discredits a header that was read before the file was overwritten with its mtime restored',
+  async (call) => {
+    await writeWithFixedMtime('old');
+    const source = await openDir();
+    await source.read('a', 0, new Uint8Array(1));
+    await writeWithFixedMtime('new');
+    await expect(source[call]('a')).rejects.toBeInstanceOf(SourceTouched);
+  },
+);
 
 test('a read is repeated if the file is restored while it is hashed again', async () => {
   const source = await openInUse(async (path) => {
@@ -297,7 +333,7 @@ test('a read is repeated if the file is restored while it is hashed again', asyn
   expect(await readText(source)).toBe('old');
 });
 
-test('a write during the first hash gives the new digest, and discredits earlier reads', async () => {
+test('a write during the first hash gives the new digest', async () => {
   await writeWithFixedMtime('old');
   const source = await openSourceDirectory(dir, {
     hashFile: async (path) => {
@@ -306,9 +342,7 @@ test('a write during the first hash gives the new digest, and discredits earlier
       return digest;
     },
   });
-  expect(source.wasTouched?.()).toBe(false);
   expect(await source.digest('a')).toBe(createHash('sha256').update('new').digest('hex'));
-  expect(source.wasTouched?.()).toBe(true);
 });
 
 test('an abort stops a read', async () => {

@@ -183,10 +183,6 @@ class SourceDirectory implements Source {
     return this.#files.has(file) && (await this.#pinned.hasDigest(file));
   }
 
-  wasTouched(): boolean {
-    return this.#pinned.wasTouched;
-  }
-
   async isAt(path: string): Promise<boolean> {
     const found = await stat(path, { bigint: true }).catch(() => undefined);
     if (found === undefined) return false;
