@@ -229,8 +229,7 @@ void Refine(const Kernels& kernels, const QuantizeRequest& request, const Target
     ReadSpan(kernels, request, {first * request.columns, rows, request.columns}, values.data());
     RefineRows(kernels, *PickForward(kernels.isa),
                {target.format, rows, request.columns, request.gram, values.data(),
-                target.into + first * row_bytes, request.channel_factors, target.descent,
-                request.gram_span},
+                target.into + first * row_bytes, request.channel_factors, request.gram_span},
                goes_on);
   }
 }
@@ -268,7 +267,7 @@ void RefineByHeads(const Kernels& kernels, const QuantizeRequest& request, const
     }
     RefineRows(kernels, forward,
                {target.format, rows.size(), columns, request.gram, values, blocks.data(),
-                request.channel_factors, target.descent, request.gram_span},
+                request.channel_factors, request.gram_span},
                goes_on);
     kernels.dequantize[target.format](blocks.data(), rows.size() * columns, values);
     for (size_t at = 0; at < rows.size(); ++at) {
@@ -349,7 +348,7 @@ QuantizeReply RunQuantize(const Kernels& kernels, const DigestCodes& codes,
   if (request.gram != nullptr) {
     for (const Target& target : request.targets) {
       if (!target.is_refined) continue;
-      if (target.descent == Descent::kRefit && request.head_gram.squares != nullptr) {
+      if (request.head_gram.squares != nullptr) {
         RefineByHeads(kernels, request, target, goes_on);
       } else {
         Refine(kernels, request, target, goes_on);

@@ -32,7 +32,6 @@ struct Target {
   uint32_t format;  // Index into kFormats.
   uint8_t* into;    // Exactly the bytes of the rows in this format.
   bool is_refined = false;  // Only if the format IsRefinable and there is a Gram matrix.
-  Descent descent = Descent::kFull;
   bool keeps_grid = false;  // Only in Q4_0: see refine/keep-grid.h.
 };
 
@@ -60,7 +59,7 @@ struct QuantizeRequest {
   // (columns + rows), or null: each element is multiplied by the factor of its column, then by that of
   // its row. `importance` is that of the results, `gram` that of the source.
   const float* channel_factors = nullptr;
-  // If it has squares, Descent::kRefit rounds by heads. The first row is `head_row` of their rows.
+  // If it has squares, refined targets are rounded by heads. The first row is `head_row` of their rows.
   HeadGram head_gram = {};
   size_t head_row = 0;
   size_t gram_span = 0;  // Of `gram`; IsGramSpan.

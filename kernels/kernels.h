@@ -33,16 +33,6 @@ using FindNonFinite = size_t (*)(const uint8_t* source, size_t count);
 // Row stride of a Gram matrix: not a power of two, to avoid cache conflicts.
 inline constexpr size_t kRefinedStride = kBlockElementsMax + 16;
 
-// Which of d and m take a step in a block of kBlockElementsMax columns.
-enum class BlockSteps { kNone, kScale, kScaleAndMinimum };
-
-// How the descent goes through the sub-blocks of a run.
-enum class Sweep {
-  kTwice,       // With BlockSteps in between.
-  kRefit,       // Once, and searches the scales of each sub-block.
-  kFirstRefit,  // The same, but the slopes lack the run's own errors, which count as it reaches them.
-};
-
 // A run of at most kBlockElementsMax columns of some rows, whose blocks are refined (refine.h).
 struct DescentRequest {
   uint32_t format;
@@ -53,8 +43,7 @@ struct DescentRequest {
   float* errors;         // (rows, kBlockElementsMax); they follow the blocks.
   uint8_t* blocks;
   size_t row_bytes;
-  Sweep sweep;
-  BlockSteps block_steps;
+  bool is_first_pass;  // Then the slopes lack the run's own errors, which count as it reaches them.
 };
 
 inline constexpr size_t kUpdateRows = 4;

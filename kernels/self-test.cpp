@@ -173,7 +173,7 @@ void HashFarValues(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
   WriteHex(digest, hash);
 }
 
-static void HashDescent(const Kernels& kernels, Descent descent, char hash[2 * kSha256Bytes + 1]) {
+void HashRefined(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
   const FpEnvironment controlled;
   const std::vector<float> ones(kWidth, 1.0f);
   const std::vector<uint8_t> gram = SampleGram();
@@ -183,14 +183,13 @@ static void HashDescent(const Kernels& kernels, Descent descent, char hash[2 * k
   Sha256 state;
   Sha256Start(state);
   for (uint32_t format = 0; format < kFormatCount; ++format) {
-    // Method 1 does not refine IQ2, which needs importance.
-    if (!IsRefinable(format) || (IsIq2(format) && descent == Descent::kFull)) continue;
+    if (!IsRefinable(format)) continue;
+    // IQ2 needs importance.
     const float* const importance = IsIq2(format) ? ones.data() : nullptr;
     uint8_t blocks[kRows * kWidth];
     FindQuantizer(kernels, format, importance != nullptr)(values, kRows, kWidth, importance, blocks);
     RefineRows(kernels, *FindForward(kernels.isa),
-               {format, kRows, kWidth, gram.data(), values, blocks, nullptr, descent},
-               [] { return true; });
+               {format, kRows, kWidth, gram.data(), values, blocks}, [] { return true; });
     const Format& row = kFormats[format];
     Sha256Update(code, state, blocks, kRows * kWidth / row.block_elements * row.block_bytes);
   }
@@ -199,19 +198,7 @@ static void HashDescent(const Kernels& kernels, Descent descent, char hash[2 * k
   WriteHex(digest, hash);
 }
 
-void HashRefined(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
-  HashDescent(kernels, Descent::kFull, hash);
-}
-
-void HashMethod3(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
-  HashDescent(kernels, Descent::kFast, hash);
-}
-
-void HashMethod4(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
-  HashDescent(kernels, Descent::kRefit, hash);
-}
-
-void HashMethod2(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
+void HashScaled(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]) {
   const FpEnvironment controlled;
   const std::vector<uint8_t> gram = SampleGram();
   float values[kRows * kWidth];
@@ -293,12 +280,8 @@ const char* RunSelfTest(const Kernels& kernels) {
   char refined[2 * kSha256Bytes + 1];
   HashRefined(kernels, refined);
   if (!IsStored(kRefined, true, refined)) return kRefined;
-  HashMethod2(kernels, refined);
-  if (!IsStored(kMethod2, true, refined)) return kMethod2;
-  HashMethod3(kernels, refined);
-  if (!IsStored(kMethod3, true, refined)) return kMethod3;
-  HashMethod4(kernels, refined);
-  return IsStored(kMethod4, true, refined) ? nullptr : kMethod4;
+  HashScaled(kernels, refined);
+  return IsStored(kScaled, true, refined) ? nullptr : kScaled;
 }
 
 }  // namespace quantd

@@ -22,23 +22,13 @@ void HashFarValues(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]);
 
 inline constexpr char kRefined[] = "refined";
 
-// SHA-256 of refined blocks of every format that has them in method 1.
+// SHA-256 of refined blocks of every format that has them.
 void HashRefined(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]);
 
-inline constexpr char kMethod2[] = "method 2";
+inline constexpr char kScaled[] = "scaled";
 
-// SHA-256 of what method 2 adds: refined IQ2, scaled channels and kept grids.
-void HashMethod2(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]);
-
-inline constexpr char kMethod3[] = "method 3";
-
-// SHA-256 of what method 3 adds: blocks that are refined by the fast descent.
-void HashMethod3(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]);
-
-inline constexpr char kMethod4[] = "method 4";
-
-// SHA-256 of blocks that are refined by the refitting descent.
-void HashMethod4(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]);
+// SHA-256 of refined blocks of scaled channels, and of kept grids.
+void HashScaled(const Kernels& kernels, char hash[2 * kSha256Bytes + 1]);
 
 // SHA-256 of the floats that random blocks of a format stand for.
 void HashDequantizer(DequantizeBlocks dequantize, uint32_t format,

@@ -9,7 +9,7 @@ import { basename, dirname, sep } from 'node:path';
 import { type Command, Option } from 'commander';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { MMPROJ_TYPES } from '../../proto/requests/mmproj-types.ts';
-import { METHOD_NUMBERS, type QuantizeRequest } from '../../proto/requests/requests.ts';
+import type { QuantizeRequest } from '../../proto/requests/requests.ts';
 import { runAndImport } from '../import/import-outputs.ts';
 import { calibrationOf, withCalibrationOptions } from '../options/calibration-options.ts';
 import { noMtpOption } from '../options/mtp-option.ts';
@@ -209,12 +209,6 @@ function withRefineOptions(command: Command) {
       '--refine',
       'also write a refined output, with less error at the same size, as NAME-TYPE_R.gguf (docs/quantize.md)',
     )
-    .addOption(
-      new Option(
-        '--method <n>',
-        'version of the method behind --best, --refine, --size and --fits (default: 4 with --best, otherwise 1; see docs/quantize.md)',
-      ).choices(['1', '2', '3', '4']),
-    )
     .option('--keep-moments', 'keep the Gram matrices of --refine for later runs');
 }
 
@@ -309,24 +303,6 @@ function placeOf(
   return { out: dirname(path), file: basename(path) };
 }
 
-/** @param isUsed whether the options ask for a mix or a refined output */
-function methodOf(
-  { method, best, type, recipe }: QuantizeOptions,
-  isUsed: boolean,
-  command: Usage,
-): QuantizeRequest['method'] {
-  // The command that rebuilds a release has its mixes in the recipe.
-  if (method !== undefined && !isUsed && recipe === undefined) {
-    command.error('error: --method needs --refine, --size or --fits');
-  }
-  if (method === '1' && (best || type.some((name) => /_MIXR$/i.test(name)))) {
-    command.error(
-      'error: --best and _MIXR types need method 2 or later; for method 1, use --size with --refine',
-    );
-  }
-  return METHOD_NUMBERS.find((number) => String(number) === method);
-}
-
 /** Only the daemon reads the recipe, so it decides whether there is a calibration for `--chunks`. */
 function calibrationFields(
   options: QuantizeOptions,
@@ -356,7 +332,6 @@ export function recipeFields(
     command.error('error: --keep-moments needs --refine');
   }
   const isImproved = sizes !== undefined || refine === true || best === true || hasSuffix;
-  const method = methodOf(options, isImproved, command);
   const like = layoutFile(options);
   const isCalibrated = isImproved || like !== undefined;
   const needsText = isCalibrated && options.imatrix === undefined && options.recipe === undefined;
@@ -373,7 +348,6 @@ export function recipeFields(
     gpu: gpuOf(options),
     best,
     refine,
-    method,
     keepMoments,
     stream: options.stream,
     recipe: options.recipe === undefined ? undefined : givenFile(options.recipe),

@@ -7,6 +7,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { readGguf } from '../oracle/gguf-file.ts';
 import { openOracle, whyNoOracle } from '../oracle/llama.ts';
 import { makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
 import { sampleEvery } from '../support/soak.ts';
@@ -59,6 +60,43 @@ describe.skipIf(whyNoOracle() !== undefined)('in llama.cpp', () => {
     expect(measure(await compute(base, lora))).toBeLessThan(DISTANCE_MAX);
     expect(measure(await compute(base))).toBeGreaterThan(2 * DISTANCE_MAX);
   }
+
+  test('an adapter of the original fits a refined file, but not one with scaled channels', async () => {
+    const folder = copyAdapter('llama-lora', at('fitting'), {});
+    const { base_model_name_or_path: source } = readJsonFile(folder, 'adapter_config.json');
+    const [merged, lora] = [at('fitting-whole.gguf'), at('fitting-lora.gguf')];
+    await mustRunQuantd(['convert', folder, '--type', 'BF16', '--out', merged]);
+    await convertAlone(folder, lora, '--type', 'F32');
+    const options = ['--name', 'm', '--chunks', '4', '--ctx', '64', '--out', at('fitted')];
+    await mustRunQuantd(['quantize', source, '--type', 'Q5_1_R,Q5_1_MIXR', ...options]);
+    const { tokens } = readJsonFile(folder, 'logits.json');
+    const compute = async (file: string, adapter?: string) => [
+      ...((await oracle.allLogits(file, [tokens], adapter))[0]?.at(-1) ?? []),
+    ];
+    const expected = await compute(merged);
+    const measure = (logits: number[]): number =>
+      Math.hypot(...expected.map((logit, id) => logit - (logits[id] ?? Number.NaN)));
+    const refined = at('fitted/m-Q5_1_R.gguf');
+    console.error(
+      'LORA',
+      measure(await compute(refined, lora)),
+      measure(await compute(refined)),
+      measure(await compute(at('fitted/m-Q5_1_MIXR.gguf'), lora)),
+      Math.hypot(...expected),
+    );
+    expect(measure(await compute(refined, lora))).toBeLessThan(measure(await compute(refined)) / 2);
+    // Scaling changes the norms, whatever the model's channels are like.
+    await mustRunQuantd(['convert', source, '--type', 'BF16', '--out', at('fitting-base.gguf')]);
+    const normsOf = async (file: string) =>
+      (await readGguf(file)).tensors
+        .flatMap(({ name, bytes }) =>
+          name.includes('norm') ? `${name} ${bytes.toString('hex')}` : [],
+        )
+        .sort();
+    const original = await normsOf(at('fitting-base.gguf'));
+    expect(await normsOf(refined)).toEqual(original);
+    expect(await normsOf(at('fitted/m-Q5_1_MIXR.gguf'))).not.toEqual(original);
+  });
 
   const title = '%s in %s has the logits of the merged file';
   test.each([

@@ -130,9 +130,8 @@ test.each(
     [
       ['quantizes', PLAIN],
       ['calibrates', [...CALIBRATED, '--refine']],
-      ['calibrates and refines with method 3', [...CALIBRATED, '--refine', '--method', '3']],
+      ['probes for a mix', [...CALIBRATED, '--size', 'Q5_K_M']],
       ['probes for --best', BEST],
-      ['probes for --best with method 2', [...BEST, '--method', '2']],
     ],
     3,
   ),

@@ -15,11 +15,9 @@ import { digestsOf } from '../support/cluster-run.ts';
 import { type LoopbackHub, startHub } from '../support/hub/loopback-hub.ts';
 import { directoryRepository } from '../support/hub/repository.ts';
 import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
-import { soakTest } from '../support/soak.ts';
 
 const MODEL = 'test-org/deep';
 const TEXT = ['--chunks', '18', '--ctx', '16'];
-const BEST = ['--type', 'Q4_K_M', '--best', '--score-chunks', '1', ...TEXT];
 const EDITED = '# edited\n';
 const BROKEN = {
   NODE_OPTIONS: `--require=${JSON.stringify(join(root, 'cluster-tests/support/broken-memory.cjs'))}`,
@@ -86,19 +84,6 @@ test('a miscomputing machine is caught once, and excluded from all later windows
   const mismatches = events.filter(({ type }) => type === 'mismatch');
   expect(mismatches).toEqual([expect.objectContaining({ name: 'laptop' })]);
 });
-
-soakTest(
-  'a machine that is caught during the search has its passes redone, and quantizes nothing',
-  async () => {
-    const events = await streamOnCluster([...BEST, '--method', '2'], BROKEN);
-    const notices = events.flatMap(({ type, text }) => (type === 'notice' ? String(text) : []));
-    expect(notices).toContainEqual(expect.stringContaining('laptop computed wrong blocks'));
-    expect(notices).toContainEqual(expect.stringContaining('starts again without it'));
-    const { peers } = events.at(-1) as { peers?: { name: string }[] };
-    expect(peers?.map(({ name }) => name)).toContain('tower');
-    expect(peers?.map(({ name }) => name)).not.toContain('laptop');
-  },
-);
 
 test('a machine that is caught while refining has the calibration redone', async () => {
   const events = await streamOnCluster(['--type', 'Q4_K_M_R', ...TEXT], BROKEN);

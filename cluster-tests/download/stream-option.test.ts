@@ -32,15 +32,7 @@ import {
 } from './streamed.ts';
 
 const CALIBRATION = ['--calibration', 'default', '--chunks', '18', '--ctx', '16'];
-const REFINED = [
-  '--type',
-  'Q4_K_M',
-  '--refine',
-  '--method',
-  '2',
-  '--process-output',
-  ...CALIBRATION,
-];
+const REFINED = ['--type', 'Q4_K_M', '--refine', '--process-output', ...CALIBRATION];
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let hub: LoopbackHub;

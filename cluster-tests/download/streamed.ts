@@ -36,7 +36,7 @@ export function resultsOf(events: readonly RunEvent[]): Record<string, unknown> 
   const results = events.flatMap((event): [string, unknown][] => {
     if (event.type === 'output') return [[event.file, event.sha256]];
     if (event.type === 'imatrix') return [['imatrix', event.sha256]];
-    if (event.type === 'mix') return [[event.name, [event.probes, event.finalists]]];
+    if (event.type === 'mix') return [[event.name, [event.probes, event.estimatedKld]]];
     return event.type === 'score' ? [[`score of ${event.file}`, event.all]] : [];
   });
   return Object.fromEntries(results);

@@ -42,7 +42,7 @@ test.each(isas)(
         const model = await openNative(kernels, fixture(name));
         const { layers, head } = model.forward;
         const inIntegers = layers.slice(-1).flatMap((layer) => {
-          return (['I8', 'I12'] as const).map((precision) => ({ ...withGram(layer), precision }));
+          return (['I8', 'I16'] as const).map((precision) => ({ ...withGram(layer), precision }));
         });
         for (const layer of [...layers, head, ...inIntegers]) {
           const asked = await layerScratch(model, layer, ubatches);

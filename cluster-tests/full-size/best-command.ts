@@ -8,7 +8,7 @@ const { QUANTD_TEST_SIZE = '26B', QUANTD_TEST_OPTIONS } = process.env;
 
 export const SIZE: string = QUANTD_TEST_SIZE;
 export const NAME = 'test-org/generated';
-export const DEFAULTS: readonly string[] = ['--type', 'Q4_K_M', '--best', '--method', '4'];
+export const DEFAULTS: readonly string[] = ['--type', 'Q4_K_M', '--best'];
 export const OPTIONS: readonly string[] = [
   ...DEFAULTS,
   ...(QUANTD_TEST_OPTIONS ?? '--chunks 8 --score-chunks 2').split(' '),

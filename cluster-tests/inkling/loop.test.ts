@@ -31,7 +31,7 @@ const repository = reshardedRepository(join(published, 'inkling2'), {
 // Two groups of chunks, so that the order of groups and visits matters for Gram matrices.
 const TEXT = ['--chunks', '18', '--ctx', '16'];
 // The probes of a search take most of the time.
-const METHOD = isSoak ? ['--best', '--score-chunks', '1'] : ['--refine', '--method', '4'];
+const STEPS = isSoak ? ['--best', '--score-chunks', '1'] : ['--refine'];
 /** Positions in a pass. */
 const LOOP = { from: 2, to: 14 };
 
@@ -43,7 +43,7 @@ const up = (name: string) => startDaemon(['up'], { data: at(`${name} data`) });
 
 function start(name: string, data: string, ...more: string[]): RunningCommand {
   const source = [repository.name, '--hub-url', hub.url, '--mmproj', 'none'];
-  const options = ['--type', 'Q4_K_M', ...METHOD, ...TEXT, ...more];
+  const options = ['--type', 'Q4_K_M', ...STEPS, ...TEXT, ...more];
   return startRun(['quantize', ...source, ...options, '--out', at(name), '--json'], data);
 }
 

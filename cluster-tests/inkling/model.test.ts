@@ -162,7 +162,7 @@ test('divergence is 0 for the lossless file, and grows with fewer bits', LONG, a
 });
 
 test('channel scaling preserves the logits, including in looped layers', LONG, async () => {
-  const recipe = 'recipe = 3\n[[output]]\nname = "scaled"\nftype = "F32"\nmethod = 2\n';
+  const recipe = 'recipe = 6\n[[output]]\nname = "scaled"\nftype = "F32"\nscale = true\n';
   writeFileSync(at('recipe.toml'), recipe);
   const text = ['--chunks=2', '--ctx=64'];
   const outputs = ['--recipe', at('recipe.toml'), '--name', 'm', '--out', at('scaling')];

@@ -48,7 +48,7 @@ test('--best writes one scored file, and its type name rebuilds it in a reproduc
     run: events.find((event) => event.type === 'recommendation')?.run,
   });
   expect(JSON.stringify(events)).toContain('LoRA adapters of the original model do not fit');
-  await run('release', 'named', '--type', 'q5_k_m_mixr,Q4_0_R', '--method', '4', '--no-score');
+  await run('release', 'named', '--type', 'q5_k_m_mixr,Q4_0_R', '--no-score');
   expect(filesIn('named/m-GGUF').sort()).toEqual(['m-Q4_0_R.gguf', file]);
   const bytes = readFileSync(at(`named/m-GGUF/${file}`));
   expect(bytes.equals(readFileSync(at(`best/${file}`)))).toBe(true);

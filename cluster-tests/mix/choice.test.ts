@@ -7,8 +7,8 @@
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Importance } from '../../daemon/core/importance/importance.ts';
+import { chooseMix, type Measurements, unmeasuredMix } from '../../daemon/core/mix/choose-mix.ts';
 import { ErrorSums, weighingOf } from '../../daemon/core/mix/errors.ts';
-import { finalistsOf, type Measurements, unmeasuredMix } from '../../daemon/core/mix/finalists.ts';
 import { type Probe, probesOf, underratedTensors } from '../../daemon/core/mix/probes.ts';
 import { activeWeights, SLOWDOWN_MAX, timeOf } from '../../daemon/core/mix/speed.ts';
 import {
@@ -21,12 +21,11 @@ import {
 import { forwardOf } from '../../daemon/core/models/families.ts';
 import { type OutputOptions, planOutputs } from '../../daemon/core/plan/outputs.ts';
 import { parseFtype } from '../../daemon/core/recipe/ftypes.ts';
-import type { TensorType } from '../../daemon/core/recipe/overrides.ts';
 import type { RecipeOutput } from '../../daemon/core/recipe/recipe.ts';
 import { defaultOptions } from '../../daemon/core/recipe/type-rules.ts';
 import { optionsOf } from '../../daemon/roles/inputs/output-options.ts';
 import { ALL_CORRECTIONS } from '../../proto/corrections.ts';
-import { type Method, quantizeRequest } from '../../proto/requests/requests.ts';
+import { quantizeRequest } from '../../proto/requests/requests.ts';
 import { sumErrors } from '../reference/sum-errors.ts';
 import { openModel } from '../score/open-model.ts';
 import { atOnce } from '../support/at-once.ts';
@@ -116,7 +115,7 @@ function measurementsOf(
   const probes = probesOf(free.map(({ tensor }) => tensor.name));
   const errors = free.map(({ tensor, types }) => {
     const own = new Map(types.map((one) => [one, 4 ** -bitsOf(one)]));
-    return [tensor.name, { probe: 1, types: own }] as const;
+    return [tensor.name, { probe: 1, grid: 1, types: own }] as const;
   });
   return {
     probes: probes.map((probe, at) => ({ ...probe, divergence: divergenceOf(probe, at) })),
@@ -124,7 +123,7 @@ function measurementsOf(
   };
 }
 
-test.each(['Q2_K', 'Q4_K_M'])('method 2 keeps the size and nearly the speed of %s', (type) => {
+test.each(['Q2_K', 'Q4_K_M'])('a mix keeps the size and nearly the speed of %s', (type) => {
   const mixing = mixingOf();
   const active = activeWeights(mixing.model, mixing.forward);
   const tokenTime = (output: RecipeOutput): number =>
@@ -133,29 +132,29 @@ test.each(['Q2_K', 'Q4_K_M'])('method 2 keeps the size and nearly the speed of %
       .flatMap(({ types }) => [...types])
       .reduce((sum, [name, own]) => sum + (active.get(name) ?? 0) * timeOf(own), 0);
   const plain = tokenTime({ name: type, ftype: parseFtype(type), options: defaultOptions });
-  const targets = atOnce(targetsOf([{ type }, { type, method: 2, refine: true }], mixing));
-  const hurried = targets.slice(1).map((target) => ({ ...target, timeMax: 0 }));
-  const [first, second, fastest] = [...targets, ...hurried].map((target) => {
+  const [limited = expect.unreachable()] = atOnce(targetsOf([{ type }], mixing));
+  const [free, usual, fastest] = [Infinity, limited.timeMax, 0].map((timeMax) => {
+    const target = { ...limited, timeMax };
     const measured = measurementsOf(target, (_, at) => 1 + (at % 4));
-    return finalistsOf(target, measured, mixing).map(({ output }) => {
-      expect(bytesOf(mixing.plan(output)) / target.bytes).toBeGreaterThanOrEqual(0.995);
-      return tokenTime(output) / plain;
-    });
+    const { output } = chooseMix(target, measured, mixing);
+    expect(bytesOf(mixing.plan(output)) / target.bytes).toBeGreaterThanOrEqual(0.995);
+    return tokenTime(output) / plain;
   });
-  expect(Math.min(...(first ?? []))).toBeGreaterThan(SLOWDOWN_MAX);
-  expect(Math.max(...(second ?? []))).toBeLessThanOrEqual(SLOWDOWN_MAX);
+  expect(free).toBeGreaterThan(SLOWDOWN_MAX);
+  expect(usual).toBeLessThanOrEqual(SLOWDOWN_MAX);
   // It is no faster than it must be, since that costs error.
-  expect(Math.min(...(second ?? []))).toBeGreaterThan(Math.max(...(fastest ?? [])));
+  expect(usual).toBeGreaterThan(Number(fastest));
 });
 
-/** The types that a method chooses if all tensors are equally sensitive. */
-function chosenTypes(type: string, method: Method): readonly TensorType[] {
+test.each(['Q4_0', 'Q4_1', 'IQ4_NL'])('--best keeps the types of %s', (type) => {
   const mixing = mixingOf();
-  return atOnce(targetsOf([{ type, method }], mixing)).flatMap((target) => {
-    const measured = measurementsOf(target, ({ tensors }) => tensors.length);
-    return finalistsOf(target, measured, mixing)[0]?.output.options.tensorTypes ?? [];
-  });
-}
+  const typesOf = (output: RecipeOutput) => mixing.plan(output).flatMap(({ types }) => [...types]);
+  const [target = expect.unreachable()] = atOnce(targetsOf([{ type, refine: true }], mixing));
+  const measured = measurementsOf(target, ({ tensors }) => tensors.length);
+  const { output } = chooseMix(target, measured, mixing);
+  const plain = typesOf({ name: type, ftype: parseFtype(type), options: defaultOptions });
+  expect(typesOf(output)).toEqual(plain);
+});
 
 test('underratedTensors selects queries, keys, and the first and last layers', () => {
   const underrated = ['blk.0.ffn_up', 'blk.9.attn_q', 'blk.9.attn_k', 'blk.10.ffn_down'];
@@ -164,29 +163,30 @@ test('underratedTensors selects queries, keys, and the first and last layers', (
   expect([...underratedTensors(namesOf([...underrated, ...others]))]).toEqual(namesOf(underrated));
 });
 
-test('method 3 gives 2-bit types to fewer underrated tensors than method 2, and leaves larger mixes alone', () => {
-  const underrated = underratedTensors(opened.model.tensors.map(({ name }) => name));
-  const countTwoBit = (method: Method): number =>
-    chosenTypes('IQ2_M', method).filter(({ pattern, type }) => {
-      return bitsOf(type) < 3 && [...underrated].some((name) => name.match(pattern));
-    }).length;
-  expect(countTwoBit(3)).toBeLessThan(countTwoBit(2));
-  const largeTypes = (method: Method) => chosenTypes('Q6_K', method).map(({ type }) => type);
-  expect(largeTypes(3)).toEqual(largeTypes(2));
+test('2-bit types cost half as much again in underrated tensors, and larger ones do not', () => {
+  const mixing = mixingOf();
+  const [whole = expect.unreachable()] = atOnce(targetsOf([{ type: 'Q2_K' }], mixing));
+  const costOf = (name: string, type: 'Q2_K' | 'Q4_K'): number => {
+    const free = whole.free.map((one) => ({ ...one, types: [type] }));
+    const target = { ...whole, free, bytes: 2 * whole.bytes };
+    const probes = [{ kind: 'own', label: 'own', tensors: [name], divergence: 1 }];
+    return chooseMix(target, { ...measurementsOf(target, () => 1), probes }, mixing).estimatedKld;
+  };
+  const [query, output] = ['blk.1.attn_q.weight', 'blk.1.attn_output.weight'];
+  expect(costOf(query, 'Q2_K') / costOf(output, 'Q2_K')).toBeCloseTo(1.5);
+  expect(costOf(query, 'Q4_K') / costOf(output, 'Q4_K')).toBeCloseTo(1);
 });
 
 test('a mix estimates less error for tensors that will be rounded per head', () => {
   const mixing = mixingOf();
   const withHeadGram = new Set(mixing.model.tensors.map(({ name }) => name));
-  const estimate = (method: Method, refine?: true): number => {
-    const [target = expect.unreachable()] = atOnce(
-      targetsOf([{ type: 'Q4_K_M', method, refine }], mixing),
-    );
-    const measured = { ...measurementsOf(target, ({ tensors }) => tensors.length), withHeadGram };
-    return Number(finalistsOf(target, measured, mixing)[0]?.estimatedKld);
+  const estimate = (refine: true | undefined, heads: Measurements['withHeadGram']): number => {
+    const [target = expect.unreachable()] = atOnce(targetsOf([{ type: 'Q4_K_M', refine }], mixing));
+    const measured = measurementsOf(target, ({ tensors }) => tensors.length);
+    return chooseMix(target, { ...measured, withHeadGram: heads }, mixing).estimatedKld;
   };
-  expect(estimate(4, true) / estimate(3, true)).toBeCloseTo(0.6);
-  expect(estimate(4)).toBe(estimate(3));
+  expect(estimate(true, withHeadGram) / estimate(true, undefined)).toBeCloseTo(0.6);
+  expect(estimate(undefined, withHeadGram)).toBe(estimate(undefined, undefined));
 });
 
 test('a huge column that quantizes exactly does not mask the error of the others', () => {

@@ -5,7 +5,14 @@
  * @module-tag long
  */
 
-import { appendFileSync, copyFileSync, mkdirSync, readFileSync, rmSync } from 'node:fs';
+import {
+  appendFileSync,
+  copyFileSync,
+  mkdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { blockTypes } from '../../daemon/core/gguf/block-types.ts';
@@ -70,18 +77,13 @@ describe.skipIf(whyNoOracle() !== undefined)('with files of llama.cpp', () => {
     const output = at('f32.gguf');
     await oracle.quantize({ input: q8(), output, ftype: 'F32', allowRequantize: true });
     // Tensors that stay Q8_0 must be scaled too.
-    const options = [
-      '--type',
-      'Q4_K_M_R',
-      '--tensor-type',
-      'attn_v=q8_0',
-      '--method',
-      '4',
-      ...TEXT,
-    ];
+    const tensors = 'tensors = [{ pattern = "attn_v", type = "Q8_0" }]';
+    const steps = 'name = "scaled"\nftype = "Q4_K_M"\nscale = true\nrefine = true';
+    writeFileSync(at('scaled.toml'), `recipe = 6\n[[output]]\n${steps}\n${tensors}\n`);
+    const options = ['--recipe', at('scaled.toml'), '--calibration', 'default', ...TEXT];
     const tensorsFrom = async (source: string, out: string) => {
       await mustRun('quantize', source, out, options);
-      return (await readGguf(at(out, 'm-Q4_K_M_R.gguf'))).tensors;
+      return (await readGguf(at(out, 'm-scaled.gguf'))).tensors;
     };
     const [direct, expanded] = [await tensorsFrom(q8(), 'q8'), await tensorsFrom(output, 'f32')];
     const different = direct.filter(({ bytes }, index) => !expanded[index]?.bytes.equals(bytes));
@@ -102,7 +104,7 @@ describe.skipIf(whyNoOracle() !== undefined)('with files of llama.cpp', () => {
   });
 
   test('a release with a mix and a plain type names its reference, and reproduces', async () => {
-    const options = ['--type', 'Q4_K_M_MIXR,Q5_0', '--method', '4', '--score-chunks', '2', ...TEXT];
+    const options = ['--type', 'Q4_K_M_MIXR,Q5_0', '--score-chunks', '2', ...TEXT];
     const events = await mustRun('release', q8(), 'release', options);
     expect(events.find(({ type }) => type === 'score')).toMatchObject({ reference: 'Q8_0' });
     const read = (file: string): string => readFileSync(at('release', 'm-GGUF', file), 'utf8');

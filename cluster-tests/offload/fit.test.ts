@@ -12,7 +12,7 @@ import { chooseType } from '../../daemon/core/advice/choose-type.ts';
 import { FITS_CONTEXT, sizedFile } from '../../daemon/core/advice/memory.ts';
 import { placeFile } from '../../daemon/core/advice/offload.ts';
 import type { Importance } from '../../daemon/core/importance/importance.ts';
-import { finalistsOf, unmeasuredMix } from '../../daemon/core/mix/finalists.ts';
+import { chooseMix, unmeasuredMix } from '../../daemon/core/mix/choose-mix.ts';
 import { probesOf } from '../../daemon/core/mix/probes.ts';
 import { bitsOf, bytesOf, type Mixing, targetsOf } from '../../daemon/core/mix/targets.ts';
 import { describeModel, forwardOf } from '../../daemon/core/models/families.ts';
@@ -112,9 +112,7 @@ describe.each(['gemma-4-26B-A4B-it', 'Qwen3.5-35B-A3B', 'Qwen3-32B'])('%s', (nam
 
 /** Each bit quarters a tensor's error, and all tensors are equally sensitive. */
 function searchMix(mixing: Mixing) {
-  const [target = expect.unreachable()] = atOnce(
-    targetsOf([{ type: 'Q4_K_M', method: 4 }], mixing),
-  );
+  const [target = expect.unreachable()] = atOnce(targetsOf([{ type: 'Q4_K_M' }], mixing));
   const probes = probesOf(target.free.map(({ tensor }) => tensor.name)).map((probe) => ({
     ...probe,
     divergence: probe.tensors.length,
@@ -122,14 +120,10 @@ function searchMix(mixing: Mixing) {
   const errors = new Map(
     target.free.map(({ tensor, types }) => [
       tensor.name,
-      { probe: 1, types: new Map(types.map((type) => [type, 4 ** -bitsOf(type)])) },
+      { probe: 1, grid: 1, types: new Map(types.map((type) => [type, 4 ** -bitsOf(type)])) },
     ]),
   );
-  const [{ output, estimatedKld } = expect.unreachable()] = finalistsOf(
-    target,
-    { probes, errors },
-    mixing,
-  );
+  const { output, estimatedKld } = chooseMix(target, { probes, errors }, mixing);
   return { estimatedKld, types: sizedFile(...mixing.plan(output)).types };
 }
 

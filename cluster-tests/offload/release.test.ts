@@ -13,7 +13,7 @@ import { makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
 const MODEL = 'fixtures/published/qwen3-moe';
 const TEXT = ['--calibration', 'default', '--chunks', '2', '--ctx', '64', '--no-score'];
 // For this size, the search chooses other types with a graphics card than without.
-const MIX = ['--type', 'Q5_K_M_MIX', '--method', '4'];
+const MIX = ['--type', 'Q5_K_M_MIX'];
 const CARD = ['--vram', '8GB', '--fits-ctx', '512'];
 const GPU = { vramBytes: 8 * 1024 ** 3, context: 512 };
 

@@ -113,7 +113,7 @@ test('a plain type is the same with a new and with a cached imatrix, and so is i
 const COMMANDS = [
   ['imatrix', '--calibration', 'default', '--chunks', '17', '--ctx', '16'],
   ['release', ...PLAIN, '--from-chunk', '1', '--score-chunks', '1'],
-  ['quantize', ...BEST, '--method', '2'],
+  ['quantize', ...PLAIN, '--size', 'Q5_K_M'],
 ];
 test.each(sampleCases(COMMANDS, COMMANDS.slice(0, 2)))(
   '%s gives the same results',

@@ -131,7 +131,7 @@ function describeHome(home: Home): RunConditions {
       outputs: { name: 'outputs', bytes: 16 * GIB, disk },
       begunMixBytes: 0,
       head: [],
-      finalistsBytes: 0,
+      trialBytes: 0,
       cachedBytes: 0,
     },
     machines: {

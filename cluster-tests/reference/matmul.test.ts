@@ -52,7 +52,6 @@ function* triangles(samples: SampleSource, precision: IntegerPrecision): Generat
 
 describe.each([
   { precision: 'I8', error: 0.02 },
-  { precision: 'I12', error: 0.001 },
   { precision: 'I16', error: 0.0003 },
 ] as const)('matmuls in $precision', ({ precision, error }) => {
   test.each([

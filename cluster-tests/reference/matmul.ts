@@ -38,7 +38,6 @@ function transform(x: Float32Array): Float32Array {
 }
 
 function scaleOf(y: Float32Array, precision: IntegerPrecision): number {
-  if (precision === 'I12') return divide(Math.max(...y.map(Math.abs)), 2047);
   if (precision === 'I16') {
     const s = new Float32Array(4);
     for (const [i, value] of y.entries()) s[i % 4] = fma(value, value, at(s, i % 4));

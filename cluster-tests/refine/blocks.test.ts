@@ -8,12 +8,7 @@
 import { afterAll, describe, expect, test } from 'vitest';
 import { loadKernels } from '../../daemon/adapters/native/kernels.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../../daemon/core/gguf/block-types.ts';
-import {
-  type Descent,
-  isRefinable,
-  splitGram,
-  squareBytes,
-} from '../../daemon/core/importance/gram.ts';
+import { isRefinable, splitGram, squareBytes } from '../../daemon/core/importance/gram.ts';
 import { spansOf } from '../../daemon/core/models/forward/with-gram.ts';
 import type { QuantizeJob } from '../../daemon/ports/index.ts';
 import { joinBytes } from '../../proto/encoding/bytes.ts';
@@ -25,7 +20,7 @@ import { addonPath } from '../support/built.ts';
 
 // More than the lanes of any instruction set, and no multiple of them.
 const [ROWS, COLUMNS, TOKENS, SHARED] = [19, 512, 2048, 24];
-const types = (Object.keys(blockTypes) as BlockTypeName[]).filter((type) => isRefinable(type, 2));
+const types = (Object.keys(blockTypes) as BlockTypeName[]).filter((type) => isRefinable(type));
 const random = new Random(44);
 const bells = (length: number, size = 1): Float32Array =>
   Float32Array.from({ length }, () => size * random.bell());
@@ -87,15 +82,12 @@ async function make(
     kernels = fastest,
     job = {} as Partial<QuantizeJob>,
     keepsGrid = false,
-    descent = undefined as Descent | undefined,
   } = {},
 ): Promise<Buffer> {
   const rows = values.length / columns;
   const into = Buffer.alloc(rows * rowBytes(type, columns));
   const source = new Uint8Array(values.slice().buffer);
-  const targets = [
-    { type: blockTypes[type].id, isRefined: given !== undefined, keepsGrid, descent, into },
-  ];
+  const targets = [{ type: blockTypes[type].id, isRefined: given !== undefined, keepsGrid, into }];
   const result = await kernels.quantize({
     source,
     element: 'F32',
@@ -113,10 +105,7 @@ async function make(
 const why = whyNoGgml();
 if (why !== undefined) console.warn(`The comparison with llama.cpp is left out: ${why}.`);
 
-const descents = [undefined, 'refit'] as const;
-const cases = types.flatMap((type) => descents.map((descent) => ({ type, descent })));
-
-describe.each(cases)('$type with descent $descent', ({ type, descent }) => {
+describe.each(types)('%s', (type) => {
   test.skipIf(why !== undefined)("lowers every row's error on held-out tokens", async () => {
     const errorsOf = (blocks: Uint8Array): number[] => {
       const errors = ggmlNumbers(type, blocks, weights.length).map((x, i) => x - (weights[i] ?? 0));
@@ -126,25 +115,25 @@ describe.each(cases)('$type with descent $descent', ({ type, descent }) => {
     };
     // oracle/quantizers*.test.ts shows that the plain blocks are llama.cpp's.
     const before = errorsOf(await make(type, undefined));
-    const left = errorsOf(await make(type, moments, { descent })).map(
+    const left = errorsOf(await make(type, moments)).map(
       (error, row) => error / (before[row] ?? 0),
     );
     expect(Math.max(...left)).toBeLessThan(0.85);
   });
 
   test('gives the same bytes for any instruction set and row split', async () => {
-    const whole = await make(type, moments, { descent });
+    const whole = await make(type, moments);
     for (const kernels of opened) {
       const parts = [weights.subarray(0, 2 * COLUMNS), weights.subarray(2 * COLUMNS)];
       const made = await Promise.all(
-        parts.map((values) => make(type, moments, { values, kernels, descent })),
+        parts.map((values) => make(type, moments, { values, kernels })),
       );
       expect(Buffer.concat(made).equals(whole), kernels.info.isa).toBe(true);
     }
   });
 
   test('gives the unrefined blocks for all-zero Gram matrices', async () => {
-    const made = await make(type, new Uint8Array(moments.length), { descent });
+    const made = await make(type, new Uint8Array(moments.length));
     expect(made.equals(await make(type, undefined))).toBe(true);
   });
 
@@ -152,40 +141,12 @@ describe.each(cases)('$type with descent $descent', ({ type, descent }) => {
     const source = await make(
       type,
       moments.map(() => random.bits()),
-      { descent },
     );
     const targets = [{ type: blockTypes.F32.id, into: new Uint8Array(weights.byteLength) }];
     const job = { source, element: type, rows: ROWS, columns: COLUMNS, targets };
     expect((await fastest.quantize(job)).ok).toBe(true);
   });
 });
-
-describe.each(['IQ2_XXS', 'IQ2_XS', 'IQ2_S', 'IQ3_XXS', 'IQ3_S'] as const)(
-  '%s in method 3',
-  (type) => {
-    test.skipIf(why !== undefined)('overfits and shrinks less than in method 2', async () => {
-      const plain = errorsIn(type, await make(type, undefined));
-      const second = errorsIn(type, await make(type, moments));
-      const third = errorsIn(type, await make(type, moments, { descent: 'fast' }));
-      // The error of the weights is that of tokens that have nothing in common with the calibration.
-      expect(dot(third, third) / dot(second, second)).toBeLessThan(0.98);
-      expect(Math.abs(dot(third, weights) / dot(second, weights))).toBeLessThan(0.8);
-      const outputError = (errors: Float32Array): number => {
-        const outputs = unseen.flatMap((x) => cut(errors, COLUMNS).map((row) => dot(row, x)));
-        return sumSquares(outputs);
-      };
-      expect(outputError(third) / outputError(plain)).toBeLessThan(0.85);
-    });
-
-    test('every instruction set gives the same bytes', async () => {
-      const expected = await make(type, moments, { descent: 'fast' });
-      for (const kernels of opened) {
-        const made = await make(type, moments, { kernels, descent: 'fast' });
-        expect(made.equals(expected), kernels.info.isa).toBe(true);
-      }
-    });
-  },
-);
 
 const errorsIn = (type: BlockTypeName, blocks: Uint8Array, values = weights): Float32Array =>
   ggmlNumbers(type, blocks, values.length).map((x, at) => x - (values[at] ?? 0));
@@ -205,11 +166,11 @@ function createSquares(
 const identity = createSquares(COLUMNS, COLUMNS, (row, column) => Number(row === column));
 
 test.skipIf(why !== undefined).each(['Q2_K', 'Q4_K', 'Q5_K', 'Q6_K', 'IQ4_XS', 'Q4_1'] as const)(
-  'refitting %s finds scales that single steps miss',
+  "refitting %s finds better scales than llama.cpp's, even if columns are independent",
   async (type) => {
-    const stepped = errorsIn(type, await make(type, identity, { descent: 'fast' }));
-    const refitted = errorsIn(type, await make(type, identity, { descent: 'refit' }));
-    expect(dot(refitted, refitted) / dot(stepped, stepped)).toBeLessThan(0.995);
+    const plain = errorsIn(type, await make(type, undefined));
+    const refitted = errorsIn(type, await make(type, identity));
+    expect(dot(refitted, refitted) / dot(plain, plain)).toBeLessThan(0.995);
   },
 );
 
@@ -230,7 +191,7 @@ describe('per-head rounding', () => {
     firstRow: 0,
   };
   const round = (type: BlockTypeName, job: Partial<QuantizeJob>, more = {}): Promise<Buffer> =>
-    make(type, identity, { values, descent: 'refit', job, ...more });
+    make(type, identity, { values, job, ...more });
 
   function productError(type: BlockTypeName, blocks: Uint8Array): number {
     const errors = cut(errorsIn(type, blocks, values), COLUMNS);
@@ -270,11 +231,9 @@ describe('per-head rounding', () => {
     }
   });
 
-  test('has no effect with all-zero Gram matrices, or in method 3', async () => {
+  test('has no effect with all-zero Gram matrices', async () => {
     const zeros = { ...headGram, values: headGram.values.map(() => 0) };
     expect(await round('Q4_K', { headGram: zeros })).toEqual(await round('Q4_K', {}));
-    const fast = { descent: 'fast' };
-    expect(await round('Q4_K', { headGram }, fast)).toEqual(await round('Q4_K', {}, fast));
   });
 
   test.each(types)('makes valid %s from any bytes', async (type) => {
@@ -292,7 +251,7 @@ describe('per-head rounding', () => {
   });
 });
 
-test.each(descents)('descent %s refines a wide row span by span', async (descent) => {
+test('a wide row is refined span by span', async () => {
   const columns = 8192 + 96;
   const spans = spansOf(columns);
   expect(spans).toEqual([4352, 3936]);
@@ -304,9 +263,9 @@ test.each(descents)('descent %s refines a wide row span by span', async (descent
     return new Uint8Array(square.buffer);
   });
   const parts = [values.subarray(0, spans[0]), values.subarray(spans[0])].map((part, at) =>
-    make('Q4_0', squares[at], { values: part, columns: part.length, descent }),
+    make('Q4_0', squares[at], { values: part, columns: part.length }),
   );
-  const whole = await make('Q4_0', joinBytes(squares), { values, columns, descent });
+  const whole = await make('Q4_0', joinBytes(squares), { values, columns });
   expect(whole.equals(Buffer.concat(await Promise.all(parts)))).toBe(true);
   expect(whole.equals(await make('Q4_0', undefined, { values, columns }))).toBe(false);
 });
@@ -318,10 +277,9 @@ test('a job can request narrower spans of whole blocks', async () => {
     make('Q4_K', joinBytes([moments, moments]), {
       values,
       columns,
-      descent: 'refit',
       job: { gramSpan },
     });
-  expect(await split(COLUMNS)).toEqual(await make('Q4_K', moments, { values, descent: 'refit' }));
+  expect(await split(COLUMNS)).toEqual(await make('Q4_K', moments, { values }));
   for (const span of [0, 100, 16_384]) await expect(split(span)).rejects.toThrow('invalid span');
 });
 

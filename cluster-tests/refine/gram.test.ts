@@ -118,7 +118,7 @@ test.each([
   expect(at).toBe(found.length);
 });
 
-test.each(['I8', 'I12'] as const)(
+test.each(['I8', 'I16'] as const)(
   'Gram matrices in %s match the reference bit for bit',
   async (precision) => {
     // More columns than one work item has lines.

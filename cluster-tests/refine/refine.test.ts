@@ -71,11 +71,12 @@ async function changedIn(out: string, type = 'Q3_K_M'): Promise<string[]> {
   );
 }
 
-test('--refine changes neither the plain file nor the imatrix', async () => {
-  await mustRunQuantd([...args('plain'), '--calibration', 'default', ...MEASURE]);
-  const plain = digestsOf(at('plain'));
+test('the plain file of --refine has the blocks that its imatrix gives', async () => {
+  await mustRunQuantd([...args('plain'), '--imatrix', at('alone', 'm-imatrix.gguf')]);
+  const tensorsIn = async (out: string) => (await readGguf(at(out, 'm-Q3_K_M.gguf'))).tensors;
+  const [given, beside] = [await tensorsIn('plain'), await tensorsIn('alone')];
   expect([...reference.keys()]).toEqual(['m-Q3_K_M.gguf', 'm-Q3_K_M_R.gguf', 'm-imatrix.gguf']);
-  expect([...reference].filter(([file]) => !file.includes('_R'))).toEqual([...plain]);
+  expect(beside.filter(({ bytes }, index) => !given[index]?.bytes.equals(bytes))).toEqual([]);
   expect(await changedIn('alone')).toContain('token_embd.weight');
 });
 

@@ -14,13 +14,13 @@ import { models } from '../published/families.ts';
 import { connectQuantd, makeScratch, mustRunQuantd } from '../support/quantd.ts';
 import { sampleCases } from '../support/soak.ts';
 
-const RECIPE = `recipe = 3
+const RECIPE = `recipe = 6
 [[output]]
 ftype = "F32"
 [[output]]
 name = "scaled"
 ftype = "F32"
-method = 2
+scale = true
 `;
 const TOKENS = Array.from({ length: 24 }, (_, at) => 5 + 7 * at);
 const sources = [
@@ -29,7 +29,7 @@ const sources = [
 ];
 
 const ATTENTION = 'attn_k attn_norm attn_q attn_v';
-/** The kinds of tensors that change. They decide the bytes of method 2, so a list may never change. */
+/** The kinds of tensors that change. They decide the bytes of `_MIXR`. */
 const SCALED: Readonly<Record<string, string>> = {
   'published/llama3': `${ATTENTION} ffn_down ffn_gate ffn_norm ffn_up`,
   'published/phi3': 'attn_norm attn_qkv ffn_down ffn_norm ffn_up',

@@ -76,6 +76,46 @@ test("run records 1 to 6 open with a request that today's daemon accepts", () =>
   expect(distinct(numbers)).toEqual(numbersUpTo(6));
 });
 
+test("only releases that today's method cannot make are marked as retired", () => {
+  const locks = readStored(/quantd\.lock\.json$/).map((text) => readLock(Buffer.from(text)));
+  const withMethod = locks.filter(({ retired }) =>
+    retired?.some((text) => text.includes('method')),
+  );
+  const names = withMethod.map(({ lock }) => `${lock.options.name} ${lock.quantd}`);
+  expect(names).toEqual(expect.arrayContaining(['Best 0.4.0', 'Best 0.5.0', 'Mixed 0.6.0']));
+  expect(names.filter((name) => !/^(Mixed|Best 0\.[45])/.test(name))).toEqual([]);
+});
+
+test.each([
+  [{ name: 'Q4_K_M_MIX' }, { searched: true }],
+  [{ name: 'Q4_K_M_MIX', method: 3 }, { searched: true }],
+  [
+    { name: 'Q4_K_M_MIXR', refine: true },
+    { searched: true, scale: true, refine: true },
+  ],
+  [{ name: 'Q4_K_M_R', refine: true, method: 4 }, { refine: true }],
+  [
+    { name: 'mine', refine: true, method: 2 },
+    { scale: true, refine: true },
+  ],
+])('the output %j of an earlier recipe gets the steps %j', (output, steps) => {
+  const stored = { recipe: 5, output: [{ ftype: 'Q4_K_M', ...output }] };
+  const { searched, scale, refine } =
+    readRecipe(stored, placeIn(undefined)).recipe?.outputs[0] ?? {};
+  expect({ searched, scale, refine }).toEqual(steps);
+});
+
+test('a waiting run that has asked for a method stays in the queue', () => {
+  const [text = ''] = readStored(/run-record-6\.json$/);
+  const stored = JSON.parse(text);
+  const sizes = [{ type: 'Q3_K_M', method: 2 }];
+  const calibration = { ...stored.request.calibration, precision: 'I8', excerpts: true };
+  const request = { ...stored.request, method: 3, sizes, calibration };
+  const record = parseRecord(JSON.stringify({ ...stored, state: 'waits', request }));
+  expect(record?.state).toBe('waits');
+  expect(runRequest.parse(record?.request)).toMatchObject({ sizes: [{ type: 'Q3_K_M' }] });
+});
+
 test('a run record of a later version is not misread', () => {
   const [text = ''] = readStored(/run-record-6\.json$/);
   expect(parseRecord(text.replace('"v":6', `"v":${RECORD_VERSION + 1}`))).toBeUndefined();

@@ -17,7 +17,7 @@ import { testSeeds } from './test-seeds.ts';
 
 const calm = (workers: number): Partial<MeasureScenario> => ({
   ...calmCalibration(workers),
-  best: 4,
+  best: 'MIXR',
 });
 
 testSeeds(
@@ -27,21 +27,19 @@ testSeeds(
   'npm run simulate -- --best --seed',
 );
 
-test.each([2, 4] as const)('method %i keeps each layer on one machine', async (best) => {
-  const scenario = { ...calm(2), best };
-  const { violation, account, trace } = await simulateBest(1, { scenario, traced: true });
+test('--best keeps each layer on one machine', async () => {
+  const { violation, account, trace } = await simulateBest(1, { scenario: calm(2), traced: true });
   expect(violation).toBeUndefined();
   expect(account.sentAgain()).toEqual([]);
   const { fileDigests } = await worldModel();
   expect(account.sentFiles.size).toBeGreaterThan(0);
   const weights = [...fileDigests.values()];
   const others = [...account.sentFiles].filter((digest) => !weights.includes(digest));
-  // Method 2 may make blocks of its output away from their home, but no blocks of its finalists.
-  expect(others.length).toBeLessThanOrEqual(best === 2 ? 1 : 0);
+  expect(others).toEqual([]);
   expect(trace.some((line) => line.includes('"keepsSums":true'))).toBe(true);
   const looksAhead = trace.some((line) => line.includes('"rank":1'));
-  expect(looksAhead).toBe(best === 4);
-  expect(trace.some((line) => line.includes('finalist'))).toBe(true);
+  expect(looksAhead).toBe(true);
+  expect(trace.some((line) => line.includes('-trial.gguf'))).toBe(true);
 });
 
 test('Gram matrices are not transferred unless another machine needs them', async () => {
@@ -72,9 +70,9 @@ test('a worker with little memory gets no more tasks than fit', async () => {
   expectEvents(outcome, [/→ worker\d .*"kind":"lease"/]);
 });
 
-test('a worker can rejoin while the finalists are being quantized', async () => {
-  const scenario = { ...calm(2), best: 2, kind: 'troubled', calmFromMs: 120_000 } as const;
-  const write = /finalist-1.gguf: write/;
+test('a worker can rejoin while a mix is being quantized', async () => {
+  const scenario = { ...calm(2), best: 'MIX', kind: 'troubled', calmFromMs: 120_000 } as const;
+  const write = /_MIX.gguf: write/;
   const lease = /→ worker1 .*"kind":"lease"/;
   const atMs = findEventMs(await simulateBest(1, { scenario, traced: true }), lease);
   const misfortunes = [{ atMs, machine: 1, what: { kind: 'kill', awayMs: 10 } }] as const;
@@ -82,12 +80,12 @@ test('a worker can rejoin while the finalists are being quantized', async () => 
   expectEvents(outcome, [/worker1 is killed/, /coordinator – worker1 connected/, write]);
 });
 
-test('a stream of method 2 probes before it deletes the source', async () => {
-  const scenario = { ...calm(1), best: 2 } as const;
+test('a stream of a mix probes before it deletes the source', async () => {
+  const scenario = { ...calm(1), best: 'MIX' } as const;
   const outcome = await simulateStreamedBest(2, { scenario, traced: true });
-  expectEvents(outcome, [/begins a download/, /has measured all/, /finalist/]);
-  // The probes share the calibration's download. The finalists and the output take one each.
-  expect(outcome.trace.filter((line) => line.includes('begins a download'))).toHaveLength(3);
+  expectEvents(outcome, [/begins a download/, /has measured all/, /_MIX.gguf/]);
+  // The probes share the download of the short pass, and the output that of the calibration.
+  expect(outcome.trace.filter((line) => line.includes('begins a download'))).toHaveLength(2);
 });
 
 test('repeating a finished --best command keeps its files and scores', async () => {
@@ -123,20 +121,6 @@ test('a stream downloads the source twice', async () => {
   const { violation, trace } = await simulateStreamedBest(2, { scenario: calm(2), traced: true });
   expect(violation).toBeUndefined();
   expect(trace.filter((line) => line.includes('begins a download'))).toHaveLength(2);
-});
-
-test('an interrupted search does not calibrate again if the cache cannot take the imatrix', async () => {
-  const scenario = { ...calm(0), best: 2, kind: 'troubled', calmFromMs: 60_000 } as const;
-  const whole = await simulateBest(1, { scenario });
-  const interrupt = {
-    atMs: whole.measuredMs + 500,
-    machine: 0,
-    what: { kind: 'interrupt' },
-  } as const;
-  const resumed = await simulateBest(1, { scenario: { ...scenario, misfortunes: [interrupt] } });
-  expect(resumed).toMatchObject({ violation: undefined, faults: ['QD-1301'] });
-  // The calibration runs 20 chunks through seven layers.
-  expect(resumed.passed - whole.passed).toBeLessThan(20 * 7);
 });
 
 test('a power cut costs one window, although two are in progress', async () => {

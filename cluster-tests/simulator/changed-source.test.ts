@@ -80,7 +80,7 @@ test.each([0, 2])(
     changeSourceDuring(
       (trouble) =>
         simulateBest(1, {
-          scenario: { ...calmCalibration(workers), best: 4, ...trouble },
+          scenario: { ...calmCalibration(workers), best: 'MIXR', ...trouble },
           traced: true,
         }),
       sampleCases(TENTHS, [2, 7]),

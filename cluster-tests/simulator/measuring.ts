@@ -243,10 +243,8 @@ export class Measuring {
     }
     const request: QuantizeRequest = {
       ...plain,
-      best: true,
-      method: best,
-      // At the larger size, method 2 has several finalists to make and score.
-      types: [best === 2 ? 'Q5_1' : 'Q5_0'],
+      // `_MIX` is not scored, and has no Gram matrices.
+      ...(best === 'MIX' ? { types: ['Q5_0_MIX'] } : { types: ['Q5_0'], best: true }),
       scoreChunks: 2,
     };
     return {
@@ -262,7 +260,7 @@ export class Measuring {
       ...context.ports,
       ...this.toolsOf(life),
       openTokenizer: () => ({ encode: async () => calibrationIds(TEXT_CHUNKS).slice(1) }),
-      finished: this.files.openCache(this.#scenario.best !== 4),
+      finished: this.files.openCache(this.#scenario.best === undefined),
     };
     const report = (event: RunEvent): void => {
       context.report(event);

@@ -22,7 +22,7 @@ const CHUNKS = 32;
 const calm: Partial<MeasureScenario> = {
   ...calmCalibration(2),
   chunks: CHUNKS,
-  best: 4,
+  best: 'MIXR',
   stream,
   hub: { flips: 0, hasNoWay: [] },
 };
@@ -104,7 +104,7 @@ test('the search samples rows without fetching their whole fragments', async () 
 test('the layers of a local source cross the network once in a run of several windows', async () => {
   const scenario = {
     ...calmCalibration(2),
-    best: 4,
+    best: 'MIXR',
     storedWindowLayers: 3,
     sharesSweeps: true,
   } as const;

@@ -123,8 +123,8 @@ export interface MeasureScenario extends Scenario {
   readonly isStreamed: boolean;
   /** Gram matrices are measured too. */
   readonly refines: boolean;
-  /** Set for `--best`: method 2 searches after the calibration, and method 4 before it or beside it. */
-  readonly best: 2 | 4 | undefined;
+  /** Set for a run with a search: the mix that it makes. `MIXR` is that of `--best`. */
+  readonly best: 'MIX' | 'MIXR' | undefined;
   /** Outputs are made with what is measured. */
   readonly quantizes: boolean;
   /** The source is a repository: each machine fetches its part, with this share of wrong ranges. */
@@ -228,7 +228,7 @@ export function inventMeasureScenario(rng: Rng): MeasureScenario {
   return { ...drawn, ...work, hub, slow: slowOf(drawn), far, older, outputs, badWrites };
 }
 
-/** Turns a measurement into a run of `--best`. The seed chooses its method and its windows. */
+/** Turns a measurement into a run of `--best`. The seed chooses its steps and its windows. */
 export function bestScenario(
   seed: number,
   { badAt, chunkMs, misfortunes, calmFromMs }: MeasureScenario,
@@ -238,7 +238,7 @@ export function bestScenario(
   return {
     misfortunes: misfortunes.map((failure) => ({ ...failure, atMs: failure.atMs + delayMs })),
     calmFromMs: calmFromMs + delayMs,
-    best: seed % 5 === 0 ? 2 : 4,
+    best: seed % 5 === 0 ? 'MIX' : 'MIXR',
     storedWindowLayers: seed % 3 === 0 ? 1 + (seed % 4) : undefined,
     sharesSweeps: seed % 12 !== 3,
     chunks: BEST_CHUNKS,

@@ -178,7 +178,7 @@ export function simulatePipelinedBest(
     seed % 2 === 0
       ? { stream: { layers, prefetches: true, isCaughtLate: false, workersKeep } }
       : { stream: undefined, hub: undefined, storedWindowLayers: layers, sharesSweeps: true };
-  const scenario = { best: 4, ...source, ...options.scenario } as const;
+  const scenario = { best: 'MIXR', ...source, ...options.scenario } as const;
   return simulatePooledBest(seed, { ...options, scenario });
 }
 

@@ -1,6 +1,6 @@
 /** The port of the kernels that quantize and hash. */
 
-import type { Descent, GramSpan } from '../core/importance/gram.ts';
+import type { GramSpan } from '../core/importance/gram.ts';
 import type { ColumnWeights } from '../core/mix/errors.ts';
 import type { Scaling, StoredForm } from '../core/models/forward.ts';
 
@@ -34,7 +34,7 @@ export interface QuantizeJob {
   readonly moments?: Uint8Array;
   /** The columns of its spans. Default: `spanOf(columns)`. */
   readonly gramSpan?: number;
-  /** With this, the descent `refit` rounds by heads. `firstRow` counts through all heads. */
+  /** With this, refined targets are rounded by heads. `firstRow` counts through all heads. */
   readonly headGram?: {
     readonly values: Uint8Array;
     readonly width: number;
@@ -49,7 +49,6 @@ export interface QuantizeJob {
   readonly targets: readonly {
     readonly type: number;
     readonly isRefined?: boolean;
-    readonly descent?: Descent;
     /** Only for Q4_0: blocks whose weights are on a grid of 16 values keep it. */
     readonly keepsGrid?: boolean;
     readonly into: Uint8Array;

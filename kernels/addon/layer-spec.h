@@ -72,7 +72,7 @@ class Fields {
     return OneOf<Function>(name, {"sigmoid", "sqrtsoftplus", "signed root", "silu", "relu2"});
   }
   Precision IntegerPrecision(const char* name) {
-    return OneOf<Precision>(name, {"", "I8", "I12", "I16"});
+    return OneOf<Precision>(name, {"", "I8", "I16"});
   }
   Activation Gate() {
     return OneOf<Activation>("activation",

@@ -281,9 +281,6 @@ class QuantizeTask : public Promised {
     target.is_refined = Fields(value).Flag("isRefined");
     if (target.is_refined && request_.gram == nullptr) return "is refined without moments";
     if (target.is_refined && !IsRefinable(target.format)) return "type cannot be refined";
-    Fields fields(value);
-    target.descent = fields.OneOf<Descent>("descent", {"", "fast", "refit"});
-    if (!fields.fits) return "descent is unknown";
     target.keeps_grid = Fields(value).Flag("keepsGrid");
     if (target.keeps_grid && target.format != kQ4_0) return "type cannot keep a grid";
     Bytes into = {};

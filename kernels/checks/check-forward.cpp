@@ -254,7 +254,7 @@ void CheckIntegers(const IntegerKernels& kernels, size_t step) {
   for (size_t i = 0; i < 63 && &kernels != &scalar::kIntegers; i += step) {
     const Shape shape = {columns[i % 14], rows[i % 9], 1 + i * 5 % 53};
     const Sample sample = MakeSample(kTypes[i / 4 % 3], shape, i % 5 == 3 ? 5 : 0);
-    for (const Precision precision : {Precision::kI8, Precision::kI12, Precision::kI16}) {
+    for (const Precision precision : {Precision::kI8, Precision::kI16}) {
       const std::vector<float> made = MultiplyIntegers(kernels, precision, sample);
       const std::vector<float> expected = MultiplyIntegers(scalar::kIntegers, precision, sample);
       if (memcmp(made.data(), expected.data(), made.size() * sizeof(float)) != 0) {

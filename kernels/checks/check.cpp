@@ -285,12 +285,8 @@ void PrintHashes() {
   PrintHash(kFarValues, true, hash);
   HashRefined(scalar::kKernels, hash);
   PrintHash(kRefined, true, hash);
-  HashMethod2(scalar::kKernels, hash);
-  PrintHash(kMethod2, true, hash);
-  HashMethod3(scalar::kKernels, hash);
-  PrintHash(kMethod3, true, hash);
-  HashMethod4(scalar::kKernels, hash);
-  PrintHash(kMethod4, true, hash);
+  HashScaled(scalar::kKernels, hash);
+  PrintHash(kScaled, true, hash);
 }
 
 void PrintFloatHashes() {

@@ -18,7 +18,7 @@ enum class WeightType : uint32_t { kF32, kF16, kBF16 };
 constexpr uint32_t kWeightTypes = 3;
 
 // What a matmul computes in: the mode of §6 that goes with its weights, or integers, §18.
-enum class Precision : uint32_t { kFloat, kI8, kI12, kI16 };
+enum class Precision : uint32_t { kFloat, kI8, kI16 };
 
 // The matmul of one precision and one type of weights.
 struct MatmulKernel {
@@ -75,10 +75,9 @@ struct IntegerMatmuls {
 struct IntegerKernels {
   const char* isa;
   IntegerMatmuls i8;
-  IntegerMatmuls i12;
   IntegerMatmuls i16;
   const IntegerMatmuls& In(Precision precision) const {
-    return precision == Precision::kI8 ? i8 : precision == Precision::kI12 ? i12 : i16;
+    return precision == Precision::kI8 ? i8 : i16;
   }
 };
 

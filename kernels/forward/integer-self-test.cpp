@@ -89,7 +89,7 @@ void HashGram(const IntegerMatmuls& kernels, ForwardSamples& samples, Digest& di
 const char* RunIntegerSelfTest(const IntegerKernels& kernels) {
   const FpEnvironment controlled;
   const Stored* stored = kStored;
-  for (const IntegerMatmuls* precision : {&kernels.i8, &kernels.i12, &kernels.i16}) {
+  for (const IntegerMatmuls* precision : {&kernels.i8, &kernels.i16}) {
     for (const auto operation : {HashMatmuls, HashGram}) {
       ForwardSamples samples(0);
       Digest digest;

@@ -1,7 +1,7 @@
 // Coordinate descent for refining: the steps in one run of columns, each of which lowers e G eᵀ of
 // its row.
 //
-//   Parts, slopes g = e G ──▶ scales and codes of each sub-block ──▶ d and m ──▶ each sub-block again
+//   Parts, slopes g = e G ──▶ for each sub-block: its scales, then its codes
 //
 // A lane is a row. Lanes never interact, so that their number changes no bit.
 // docs/internals/refine.md defines the steps.
@@ -78,12 +78,8 @@ class RunDescent {
     LoadElements<W>(slopes, 0, columns_, slopes_);
     for (int c = 0; c < columns_; ++c) added_[c] = Zero();
     const int sub = p_.ranges.sub_block;
-    if (request_.sweep == Sweep::kFirstRefit) LoadElements<W>(errors, 0, columns_, errors_);
-    if (request_.sweep == Sweep::kTwice) {
-      for (int at = 0; at < columns_; at += sub) StepSubBlock(at, 0);
-      if (p_.block == kRun) StepBlock({kRun, request_.gram, slopes_, added_}, 0, request_.block_steps);
-    }
-    for (int at = 0; at < columns_; at += sub) StepSubBlock(at, at + sub);
+    if (request_.is_first_pass) LoadElements<W>(errors, 0, columns_, errors_);
+    for (int at = 0; at < columns_; at += sub) StepSubBlock(at);
     rows_.Store(p_.level, columns_);
     for (int l = 0; l < rows; ++l) {
       p_.Write(request_.blocks + (first + l) * request_.row_bytes, columns_, l, rows_.of[l]);
@@ -98,8 +94,7 @@ class RunDescent {
   }
 
  private:
-  // Columns before `needed` will not be looked at again.
-  void StepSubBlock(int at, int needed) {
+  void StepSubBlock(int at) {
     const Ranges& r = p_.ranges;
     const int count = r.sub_block;
     const float* const gram = request_.gram + at * kRefinedStride;
@@ -111,20 +106,15 @@ class RunDescent {
     }
     const Stretch stretch = {count, gram + at, slopes, added};
     F& scale = p_.scale[at / count];
-    const bool adds_errors = request_.sweep == Sweep::kFirstRefit;
+    const bool adds_errors = request_.is_first_pass;
     if (adds_errors) AddProduct(stretch.gram, errors_ + at, count, count, slopes);
-    const bool refits = request_.sweep != Sweep::kTwice && r.levels != Levels::kGrid;
+    const bool refits = r.levels != Levels::kGrid;
     if (refits) RefitSubBlock(stretch, at);
     if (p_.block == count) {
-      StepBlock(stretch, at, BlockSteps::kScaleAndMinimum);
+      StepBlock(stretch, at);
     } else if (!refits) {
       for (int j = 0; j < count; ++j) u_[j] = p_.d[0] * p_.level[at + j];
       Step(stretch, scale, [&](F to) { return NearestStep(to, r.scale_low, r.scale_high); });
-      if (p_.has_m) {
-        for (int j = 0; j < count; ++j) u_[j] = p_.m[0];
-        Step(stretch, p_.minimum[at / count],
-             [&](F to) { return NearestStep(to, r.minimum_low, r.minimum_high); });
-      }
     }
     const F factor = p_.d[at / p_.block] * scale;
     if (p_.grid.columns == 8) {
@@ -136,7 +126,9 @@ class RunDescent {
     }
     for (int j = 0; j < count; ++j) added_[at + j] = added_[at + j] + added[j];
     for (int j = 0; j < count && adds_errors; ++j) added[j] = added[j] + errors_[at + j];
-    AddProduct(gram + needed, added, count, columns_ - needed, slopes_ + needed);
+    // Only the later columns still need their slopes.
+    const int next = at + count;
+    AddProduct(gram + next, added, count, columns_ - next, slopes_ + next);
   }
 
   // Quantizes the weights that the slopes ask for, and keeps the result if it lowers the error.
@@ -195,12 +187,11 @@ class RunDescent {
   }
 
   // Of the block that starts at `at`.
-  void StepBlock(const Stretch& block, int at, BlockSteps steps) {
-    if (steps == BlockSteps::kNone) return;
+  void StepBlock(const Stretch& block, int at) {
     const int sub = p_.ranges.sub_block;
     for (int j = 0; j < block.count; ++j) u_[j] = p_.scale[(at + j) / sub] * p_.level[at + j];
     Step(block, p_.d[at / p_.block], NearestHalf);
-    if (!p_.has_m || steps == BlockSteps::kScale) return;
+    if (!p_.has_m) return;
     for (int j = 0; j < block.count; ++j) u_[j] = p_.minimum[(at + j) / sub];
     Step(block, p_.m[at / p_.block], NearestHalf);
   }

@@ -3,7 +3,6 @@
 #include <string.h>
 
 #include <algorithm>
-#include <optional>
 #include <vector>
 
 #include "refine/scaled-gram.h"
@@ -12,19 +11,11 @@
 namespace quantd {
 namespace {
 
-// Over all columns.
-constexpr int kPasses = 2;
 constexpr size_t kRun = kBlockElementsMax;
 
 struct alignas(64) Line {
   uint8_t bytes[64];
 };
-
-// These steps take half of the multiplications within a run, and give little of the gain.
-BlockSteps BlockStepsOf(Descent descent, int pass) {
-  if (descent == Descent::kFull) return BlockSteps::kScaleAndMinimum;
-  return pass + 1 == kPasses ? BlockSteps::kScale : BlockSteps::kNone;
-}
 
 // About how much smaller than its source a least-squares fit comes out.
 constexpr float ShrinkageOf(uint32_t format) {
@@ -38,16 +29,9 @@ constexpr float ShrinkageOf(uint32_t format) {
   }
 }
 
-// With the stored damping, blocks overfit the calibration text: docs/internals/settings.md.
-std::optional<Damping> ExtraDamping(Descent descent, uint32_t format) {
-  if (descent == Descent::kRefit) return Damping{1.5f, 1.5f};
-  if (descent == Descent::kFast && IsIq2OrIq3(format)) return Damping{3, 0};
-  return std::nullopt;
-}
-
 // Below 4.5 bits a refit finds less, and further passes more.
-int RefitPasses(const Format& format) {
-  return 16 * format.block_bytes < 9 * format.block_elements ? 2 * kPasses : kPasses;
+int CountPasses(const Format& format) {
+  return 16 * format.block_bytes < 9 * format.block_elements ? 4 : 2;
 }
 
 // Refines the columns that have one Gram matrix. Columns count from the start of that span.
@@ -57,50 +41,25 @@ class SpanRefiner {
               Columns span, const uint8_t* gram)
       : kernels_(kernels),
         forward_(forward),
-        matmuls_(forward.MatmulFor(WeightType::kBF16, given.descent == Descent::kFull
-                                                          ? Precision::kFloat
-                                                          : Precision::kI8)),
+        matmuls_(forward.MatmulFor(WeightType::kBF16, Precision::kI8)),
         given_(given),
         span_(span),
-        gram_(gram),
+        scaled_(gram, span.size(), given.factors == nullptr ? nullptr : given.factors + span.begin),
         slopes_(given.rows * kRun),
         square_(kRun * kRefinedStride),
         packed_(matmuls_.packed_bytes(given.rows, span.size()) / sizeof(Line)) {
     for (size_t at = 0; at < span.size(); at += kRun) {
       runs_.push_back({at, std::min(at + kRun, span.size())});
     }
-    const float* const factors = given.factors == nullptr ? nullptr : given.factors + span.begin;
-    const std::optional<Damping> damping = ExtraDamping(given.descent, given.format);
-    if (factors != nullptr || damping) {
-      scaled_.emplace(gram, span.size(), factors, damping.value_or(Damping{}));
-    }
   }
 
-  // Methods 1 to 3: every run sees the errors of all others.
-  void Descend(const std::function<bool()>& goes_on) {
-    std::vector<float> errors(runs_.size() * slopes_.size());
-    const auto errors_of = [&](Columns run) { return &errors[run.begin * given_.rows]; };
-    for (const Columns run : runs_) {
-      FindErrors(run, errors_of(run));
-      Pack(run, errors_of(run));
-    }
-    const Columns all = {0, span_.size()};
-    for (int pass = 0; pass < kPasses; ++pass) {
-      for (const Columns run : runs_) {
-        if (!goes_on()) return;
-        Multiply(LoadLines(run, all), run, all, slopes_.data());
-        Step(run, errors_of(run), Sweep::kTwice, BlockStepsOf(given_.descent, pass));
-      }
-    }
-  }
-
-  // Method 4 goes back and forth. The slopes from the runs ahead are still those that the last pass
+  // The passes go back and forth. The slopes from the runs ahead are still those that the last pass
   // found, so each pass needs half of the Gram matrix. The first ignores the errors ahead.
-  void Refit(const std::function<bool()>& goes_on) {
+  void Refine(const std::function<bool()>& goes_on) {
     const size_t count = slopes_.size();
     std::vector<float> errors(count);
     std::vector<float> from_other_runs(runs_.size() * count);
-    for (int pass = 0; pass < RefitPasses(kFormats[given_.format]); ++pass) {
+    for (int pass = 0; pass < CountPasses(kFormats[given_.format]); ++pass) {
       const bool is_forward = pass % 2 == 0;
       for (const Columns run : runs_) {
         if (!goes_on()) return;
@@ -113,7 +72,7 @@ class SpanRefiner {
         Multiply(lines, run, behind, others);
         forward_.add(others, slopes_.data(), count, slopes_.data());
         FindErrors(run, errors.data());
-        Step(run, errors.data(), pass == 0 ? Sweep::kFirstRefit : Sweep::kRefit);
+        Step(run, errors.data(), pass == 0);
       }
       std::reverse(runs_.begin(), runs_.end());
     }
@@ -176,8 +135,7 @@ class SpanRefiner {
   // Returns the run's rows of the Gram matrix, and keeps their square. `needed` includes the run.
   const uint8_t* LoadLines(Columns run, Columns needed) {
     const size_t width = span_.size();
-    const uint8_t* const lines =
-        scaled_ ? scaled_->Lines(kernels_, run, needed) : gram_ + 2 * run.begin * width;
+    const uint8_t* const lines = scaled_.Lines(kernels_, run, needed);
     for (size_t c = 0; c < run.size(); ++c) {
       kernels_.dequantize[kBF16](lines + 2 * (c * width + run.begin), run.size(),
                                  &square_[c * kRefinedStride]);
@@ -192,11 +150,11 @@ class SpanRefiner {
                       2 * span_.size(), run.size(), slopes, kRun);
   }
 
-  void Step(Columns run, float* errors, Sweep sweep, BlockSteps steps = BlockSteps::kNone) {
-    if (given_.descent != Descent::kFull && IsIq2OrIq3(given_.format)) OffsetShrinkage(run);
+  void Step(Columns run, float* errors, bool is_first_pass) {
+    if (IsIq2OrIq3(given_.format)) OffsetShrinkage(run);
     kernels_.descend({given_.format, given_.rows, run.size(), square_.data(), slopes_.data(), errors,
-                      given_.blocks + BytesOf(ElementAt(0, run)), BytesOf(given_.columns), sweep,
-                      steps});
+                      given_.blocks + BytesOf(ElementAt(0, run)), BytesOf(given_.columns),
+                      is_first_pass});
     Pack(run, errors);
   }
 
@@ -204,7 +162,7 @@ class SpanRefiner {
   // larger weights, which hardly moves the directions that the Gram matrix dominates.
   void OffsetShrinkage(Columns run) {
     const float shrinkage = ShrinkageOf(given_.format);
-    const float* const damping = scaled_->damping() + run.begin;
+    const float* const damping = scaled_.damping() + run.begin;
     for (size_t r = 0; r < given_.rows; ++r) {
       const float* const values = given_.values + ElementAt(r, run);
       float* const slopes = &slopes_[r * kRun];
@@ -217,9 +175,8 @@ class SpanRefiner {
   const MatmulKernel& matmuls_;
   const RefinedRows& given_;
   const Columns span_;
-  const uint8_t* const gram_;
+  ScaledGram scaled_;
   std::vector<Columns> runs_;
-  std::optional<ScaledGram> scaled_;
   std::vector<float> slopes_;
   std::vector<float> square_;
   std::vector<Line> packed_;
@@ -233,12 +190,7 @@ void RefineRows(const Kernels& kernels, const ForwardKernels& forward, const Ref
   const size_t width = given.span;
   for (size_t first = 0; first < given.columns && goes_on(); first += width) {
     const Columns span = {first, std::min(first + width, given.columns)};
-    SpanRefiner refiner(kernels, forward, given, span, given.gram + 2 * first * width);
-    if (given.descent == Descent::kRefit) {
-      refiner.Refit(goes_on);
-    } else {
-      refiner.Descend(goes_on);
-    }
+    SpanRefiner(kernels, forward, given, span, given.gram + 2 * first * width).Refine(goes_on);
   }
 }
 

@@ -17,7 +17,7 @@ namespace quantd {
 // Inputs that are wider have a Gram matrix for each span of their columns, and none between spans.
 inline constexpr size_t kGramSpanMax = 8192;
 
-// Columns of each span but the last, unless a method chooses fewer.
+// Columns of each span but the last, unless the caller chooses fewer.
 constexpr size_t GramSpan(size_t columns) {
   const size_t spans = (columns + kGramSpanMax - 1) / kGramSpanMax;
   return (columns + spans * kBlockElementsMax - 1) / (spans * kBlockElementsMax) *
@@ -54,16 +54,6 @@ constexpr size_t RefinedRowsMax(size_t columns) {
   return columns <= kGramSpanMax / 2 ? 1024 : columns <= kGramSpanMax ? 512 : 256;
 }
 
-enum class Descent : uint32_t {
-  // Methods 1 and 2.
-  kFull,
-  // Method 3: slopes in I8, and one step of d for a block of 256 columns, in the last pass.
-  // IQ2 and IQ3 also get more damping, and a correction of their shrinkage.
-  kFast,
-  // Method 4: passes in both directions, which refit every sub-block. All types get more damping.
-  kRefit,
-};
-
 struct RefinedRows {
   uint32_t format;  // IsRefinable.
   size_t rows;
@@ -73,7 +63,6 @@ struct RefinedRows {
   uint8_t* blocks;         // Of the same rows, none of them bad.
   // (columns), or null: what the columns of `values` were multiplied by since `gram` was measured.
   const float* factors = nullptr;
-  Descent descent = Descent::kFull;
   size_t span = GramSpan(columns);
 };
 

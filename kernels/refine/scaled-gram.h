@@ -16,11 +16,9 @@
 namespace quantd {
 namespace {
 
-// Multiples of the stored damping: towards the mean of the diagonal, and towards each of its entries.
-struct Damping {
-  float mean = 1;
-  float own = 0;
-};
+// With the stored damping alone, blocks overfit the calibration text: docs/internals/settings.md. So this multiple
+// of it pulls towards the mean of the diagonal, and as much towards each of its entries.
+constexpr float kDampingTimes = 1.5f;
 
 struct Columns {
   size_t begin;
@@ -31,7 +29,7 @@ struct Columns {
 class ScaledGram {
  public:
   // Without `factors`, only the damping changes.
-  ScaledGram(const uint8_t* square, size_t width, const float* factors, Damping times)
+  ScaledGram(const uint8_t* square, size_t width, const float* factors)
       : square_(square), width_(width), inverses_(width), diagonal_(width), damping_(width) {
     const auto count = static_cast<double>(width);
     double trace = 0;
@@ -45,9 +43,9 @@ class ScaledGram {
       diagonal_[c] = undamped * (inverses_[c] * inverses_[c]);
       trace += diagonal_[c];
     }
-    const float common = times.mean * damping * static_cast<float>(trace / count);
+    const float common = kDampingTimes * damping * static_cast<float>(trace / count);
     for (size_t c = 0; c < width; ++c) {
-      damping_[c] = common + times.own * damping * diagonal_[c];
+      damping_[c] = common + kDampingTimes * damping * diagonal_[c];
       diagonal_[c] = diagonal_[c] + damping_[c];
     }
   }

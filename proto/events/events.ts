@@ -21,7 +21,7 @@ import type { RunEstimate } from './estimate.ts';
 import type { ImportanceStatistics } from './importance-statistics.ts';
 import type { RunPreview } from './preview.ts';
 import type { PublishPlan } from './publish-plan.ts';
-import type { CheckedScore, Figure, Offload, Recommendation, TuneResult } from './score.ts';
+import type { CheckedScore, Offload, Recommendation, TuneResult } from './score.ts';
 import type { ReproduceReport, VerifyReport } from './verify.ts';
 
 /** Version of every line that `--json` prints. */
@@ -345,14 +345,8 @@ export type RunEvent =
       readonly bytesAsked: number;
       /** The KL divergence of the source with one group of tensors in Q4_0. */
       readonly probes: readonly { readonly label: string; readonly kld: number }[];
-      /** A single one is not scored: its `kld` is the search's estimate before refining, with an `error` of 0. */
-      readonly finalists: readonly {
-        readonly way: string;
-        readonly kld?: Figure;
-        readonly isEstimate?: true;
-      }[];
-      /** That of the best. */
-      readonly way: string;
+      /** The KL divergence that the probes predict for the mix, before refining. */
+      readonly estimatedKld: number;
       /** The path of its recipe; a release has one for all outputs. */
       readonly recipe?: string;
     }

@@ -13,7 +13,7 @@ export const RECIPE_SCHEMA = 6;
 export const RECIPE_BYTES_MAX: number = 1024 * 1024;
 
 // There are about forty ftypes, so more outputs are a mistake.
-const OUTPUTS_MAX = 64;
+export const OUTPUTS_MAX = 64;
 const MIXES_MAX = 64;
 /** A pattern over names of at most 63 characters; longer ones are accidents or attacks. */
 export const PATTERN_CHARACTERS_MAX = 512;
@@ -65,9 +65,12 @@ export const recipeFileOutput = z.strictObject({
   'token-embedding': type.optional(),
   'leave-output-tensor': z.boolean().optional(),
   pure: z.boolean().optional(),
+  /** Whether a search has chosen its types, so that the run calibrates as that of the search did. */
+  searched: z.boolean().optional(),
+  /** Whether its channels are scaled. */
+  scale: z.boolean().optional(),
   /** Whether its blocks are refined with the Gram matrices of their inputs. */
   refine: z.boolean().optional(),
-  method: z.literal([2, 3, 4]).optional(),
   /** Whether tied embeddings take the importance of the output matrix. */
   'weigh-embeddings': z.boolean().optional(),
   note,

@@ -7,18 +7,33 @@
  */
 
 import * as z from 'zod';
-import { lockedOptions, type ReleaseOptions } from './locked-options.ts';
-import { type LockFile, lockFile } from './lockfile.ts';
-import { storedRecipe, upgradeRecipe } from './upgrade-recipe.ts';
+import { lockedCalibrationOptions, lockedOptions, type ReleaseOptions } from './locked-options.ts';
+import { type LockFile, lockFile, type PureLock } from './lockfile.ts';
+import { findSteps, storedRecipe, upgradeRecipe } from './upgrade-recipe.ts';
 
 /** Today's options and the retired ones, which `upgradeOptions` removes. */
 const wishes = lockedOptions.extend({
   recipe: z.strictObject({ plain: storedRecipe }).optional(),
+  /** Of refined types and twins. Method 1 had no number. */
+  method: z.literal([2, 3, 4]).optional(),
 });
 
-const earlierLock = lockFile.shape.lock
-  .omit({ options: true })
-  .extend({ schema: z.number().int().min(1).max(8), wishes });
+/** Methods 3 and 4 set these in place of `quick`. */
+const calibrationOptions = lockedCalibrationOptions.extend({
+  precision: z.literal('I8').optional(),
+  excerpts: z.literal(true).optional(),
+  excerptTokens: z.number().int().min(1).optional(),
+  attentionGram: z.literal(true).optional(),
+  splitDown: z.literal(true).optional(),
+});
+
+const { calibration } = lockFile.shape.lock.shape;
+
+const earlierLock = lockFile.shape.lock.omit({ options: true }).extend({
+  schema: z.number().int().min(1).max(8),
+  wishes,
+  calibration: calibration.unwrap().extend({ options: calibrationOptions }).optional(),
+});
 
 export const earlierLockFile = lockFile.extend({ lock: earlierLock });
 
@@ -26,11 +41,16 @@ type EarlierLock = z.infer<typeof earlierLock>;
 
 export function upgradeLockFile({ lock, run }: z.infer<typeof earlierLockFile>): LockFile {
   const { wishes: _, ...unchanged } = lock;
-  return { lock: { ...unchanged, options: upgradeOptions(lock) }, run, retired: listRetired(lock) };
+  const upgraded = {
+    options: upgradeOptions(lock),
+    calibration: upgradeCalibration(lock),
+    contracts: upgradeContracts(lock),
+  };
+  return { lock: { ...unchanged, ...upgraded }, run, retired: listRetired(lock) };
 }
 
 function upgradeOptions(lock: EarlierLock): ReleaseOptions {
-  const { recipe, ...options } = lock.wishes;
+  const { recipe, method, ...options } = lock.wishes;
   return {
     ...options,
     compatVersion: findCompatVersion(lock),
@@ -40,9 +60,34 @@ function upgradeOptions(lock: EarlierLock): ReleaseOptions {
   };
 }
 
+function upgradeCalibration({ calibration }: EarlierLock): PureLock['calibration'] {
+  if (calibration === undefined) return undefined;
+  const { precision, excerpts, excerptTokens, attentionGram, splitDown, ...options } =
+    calibration.options;
+  return { ...calibration, options: { ...options, ...(precision && { quick: true }) } };
+}
+
+/** The self-test of method 4's descent is now called `refined`, and those of the other methods are gone. */
+function upgradeContracts({ contracts }: EarlierLock): PureLock['contracts'] {
+  const refined = contracts.types?.['method 4'];
+  if (refined === undefined) return contracts;
+  const kept = Object.entries(contracts.types ?? {}).filter(([name]) => !/^method \d$/.test(name));
+  return { ...contracts, types: { ...Object.fromEntries(kept), refined } };
+}
+
 /** What the release's tensors were made with that today's code lacks. Each entry completes "it was made with …". */
-function listRetired(_lock: EarlierLock): string[] {
-  return [];
+function listRetired(lock: EarlierLock): string[] {
+  return hasRetiredMethod(lock) ? ['an earlier method of mixing and refining'] : [];
+}
+
+/** Today's method is method 4, but it scales the channels of neither `_R` nor `_MIX`. */
+function hasRetiredMethod({ wishes: { refine, types, recipe } }: EarlierLock): boolean {
+  if (refine || types.some((type) => /_R$/i.test(type))) return true;
+  return (recipe?.plain.output ?? []).some((output) => {
+    const { searched, scale } = findSteps(output);
+    if (output.method === undefined) return searched || output.refine;
+    return output.method !== 4 || !scale;
+  });
 }
 
 /** The version whose results the release has; undefined if they are those of 0.9.0. */

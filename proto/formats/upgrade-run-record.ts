@@ -10,7 +10,11 @@
 import * as z from 'zod';
 import { RECORD_VERSION, type RunRecord } from './run-record.ts';
 
-const storedRequest = z.looseObject({ kind: z.string() });
+const storedRequest = z.looseObject({
+  kind: z.string(),
+  sizes: z.array(z.looseObject({})).optional(),
+  calibration: z.looseObject({}).optional(),
+});
 
 const storedRecord = z.looseObject({
   v: z.number().int().min(1).max(RECORD_VERSION),
@@ -19,6 +23,7 @@ const storedRecord = z.looseObject({
   request: storedRequest,
 });
 
+type StoredRequest = z.infer<typeof storedRequest>;
 type StoredRecord = z.infer<typeof storedRecord>;
 
 /** Undefined if the text is not a record, or one of a later version. */
@@ -36,5 +41,20 @@ export function parseRecord(text: string): RunRecord | undefined {
 function upgradeRecord(stored: StoredRecord): StoredRecord {
   // The run begins its unfinished outputs again, so it needs its `overwrite` again too.
   const { request, compatVersion, beganWith, hasReplaced, ...record } = stored;
-  return { ...record, v: RECORD_VERSION, request };
+  return { ...record, v: RECORD_VERSION, request: upgradeRequest(request) };
+}
+
+/** Today's method applies, whichever the run has asked for. */
+function upgradeRequest({ method, ...request }: StoredRequest): StoredRequest {
+  const { sizes, calibration } = request;
+  return {
+    ...request,
+    ...(sizes && { sizes: sizes.map(({ method: _, ...size }) => size) }),
+    ...(calibration && { calibration: upgradeCalibration(calibration) }),
+  };
+}
+
+function upgradeCalibration(stored: Record<string, unknown>): Record<string, unknown> {
+  const { precision, excerpts, excerptTokens, attentionGram, splitDown, ...calibration } = stored;
+  return calibration;
 }

@@ -112,16 +112,11 @@ export const calibrationRequest = z.strictObject({
   tiedOutput: z.literal(true).optional(),
   /** Whether to collect the Gram matrices that refined outputs need; the daemon sets it for those. */
   moments: z.literal(true).optional(),
-  /** Matmuls in integers (kernels/DET-1.md §18). The daemon sets this and the next three by the method. */
-  precision: z.literal('I8').optional(),
-  /** Whether a mixed text gives excerpts of all its samples. */
-  excerpts: z.literal(true).optional(),
-  /** Their total length unless `chunks` is given; that of method 3 if absent. */
-  excerptTokens: count.optional(),
-  /** Whether Gram matrices weight the attention sink, and heads of queries and keys get their own. */
-  attentionGram: z.literal(true).optional(),
-  /** Set by method 4: wide down projections get Gram matrices of narrower spans. */
-  splitDown: z.literal(true).optional(),
+  /**
+   * Whether matmuls are in integers (kernels/DET-1.md §18), and a mixed text gives excerpts of all its samples.
+   * The daemon sets it for mixes and refined outputs.
+   */
+  quick: z.literal(true).optional(),
   /** Whether the imatrix has `.in_sum` and `.stats`; if absent it has, unless it was started without them. */
   signed: z.boolean().optional(),
   /** Whether to report the perplexity of the text. */
@@ -144,13 +139,8 @@ const shareCalibration = z.boolean().optional();
 const outputFile = z.string().regex(/^[^/\\\p{Cc}]{1,230}\.gguf$/u);
 
 const byteCount = z.number().int().min(1).max(Number.MAX_SAFE_INTEGER);
-export const METHOD_NUMBERS = [2, 3, 4] as const;
-/** How mixes and refined outputs are made (docs/quantize.md); if absent, by method 1. */
-export const method = z.literal(METHOD_NUMBERS).optional();
-export type Method = NonNullable<z.infer<typeof method>>;
 const mix = z.strictObject({
-  method,
-  /** Whether only the refined file is made. */
+  /** Whether it is also scaled and refined. */
   refine: z.literal(true).optional(),
 });
 /** One pool of free RAM or VRAM, which must also hold this many tokens of context. */
@@ -207,8 +197,6 @@ export const quantizeRequest = z.strictObject({
   pure: z.boolean().default(false),
   /** Whether each output gets a refined counterpart. */
   refine: z.literal(true).optional(),
-  /** Of the sizes, the refined types and the refined counterparts; a recipe names its own. */
-  method,
   /** Whether the Gram matrices stay in the data directory after the run, for later ones. */
   keepMoments: z.literal(true).optional(),
   /** Whether a source on a hub is streamed even if it fits on the disk. */

@@ -187,7 +187,7 @@ export class FakeDisk {
 
 /** The imatrix and the scratch file of a search have no journal of extents, and are not read back. */
 export function isSideFile(file: string): boolean {
-  return /-(imatrix|finalist)/.test(file);
+  return /-(imatrix|trial)/.test(file);
 }
 
 function successorOf(file: string): string {

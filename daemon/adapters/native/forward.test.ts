@@ -71,7 +71,7 @@ const bitsOf = ({ state, sums }: InterpretedUbatch): unknown => [
   Buffer.from(sums ?? []).toString('hex'),
 ];
 
-const precisions = ([undefined, 'I8', 'I12', 'I16'] as const).map((precision) => {
+const precisions = ([undefined, 'I8', 'I16'] as const).map((precision) => {
   return { name: precision ?? 'floats', model: { ...model, layer: { ...model.layer, precision } } };
 });
 

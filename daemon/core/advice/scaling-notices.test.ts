@@ -9,7 +9,7 @@ test('one notice about adapters names each scaled output once', () => {
   ]);
 });
 
-test('--imatrix gets a notice only if the source was made with method 2', () => {
+test('--imatrix gets a notice only if the source has scaled channels', () => {
   expect(givenMatrixNotices({ general: [u32('quantd.method', 2)] })).toHaveLength(1);
   expect(givenMatrixNotices({ general: [u32('general.quantization_version', 2)] })).toEqual([]);
 });

@@ -1,5 +1,6 @@
-/** Notices about what no longer fits a model after method 2 has scaled its channels. */
+/** Notices about what no longer fits a model after its channels have been scaled. */
 
+import { SCALED_KEY } from '../importance/channel-scales.ts';
 import type { Model } from '../models/family.ts';
 
 /** @param scaled the names of the outputs whose channels are scaled */
@@ -7,15 +8,15 @@ export function adapterNotices(scaled: readonly string[]): string[] {
   if (scaled.length === 0) return [];
   const names = [...new Set(scaled)].join(', ');
   return [
-    `LoRA adapters of the original model do not fit ${names}, so merge them first, or use --refine without --best and --method`,
+    `LoRA adapters of the original model do not fit ${names}, so merge them first, or use --type with --refine instead of --best`,
   ];
 }
 
 /** For a run with `--imatrix`. A matrix does not record which file it was computed from. */
 export function givenMatrixNotices({ general }: Pick<Model, 'general'>): string[] {
-  const isScaled = general.some(({ key, value }) => key === 'quantd.method' && value.value !== 1);
+  const isScaled = general.some(({ key }) => key === SCALED_KEY);
   if (!isScaled) return [];
   return [
-    "SOURCE has scaled channels (method 2 or later), so the original model's imatrix does not fit it: quantize the original instead, unless --imatrix was computed from this file",
+    "SOURCE has scaled channels, so the original model's imatrix does not fit it: quantize the original instead, unless --imatrix was computed from this file",
   ];
 }

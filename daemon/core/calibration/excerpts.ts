@@ -2,15 +2,15 @@
 
 import { CHUNKS_MIN } from './chunks.ts';
 
-const DEFAULT_TOKENS = 48 * 512;
+const DEFAULT_TOKENS = 24 * 512;
 // Shorter excerpts would give the model too little context.
 const EXCERPT_TOKENS_MIN = 96;
 // Coprime, so that successive excerpts come from all parts of their samples.
 const [PLACE_STEP, PLACES] = [5, 8];
 
 /** The number of chunks that a text of excerpts has by default. */
-export function excerptChunks(chunkTokens: number, tokens: number = DEFAULT_TOKENS): number {
-  return Math.max(CHUNKS_MIN, Math.ceil(tokens / chunkTokens));
+export function excerptChunks(chunkTokens: number): number {
+  return Math.max(CHUNKS_MIN, Math.ceil(DEFAULT_TOKENS / chunkTokens));
 }
 
 /** Excerpts with at least `tokens` ids together, unless the samples have fewer; then they stay whole. */

@@ -25,7 +25,7 @@ const SPAN_TOKENS = 256;
 const PANEL_TOKENS_MAX = 32;
 // In integers: the tokens of a span without and with AMX, and the bytes of a block of 256 columns.
 const INTEGER_SPAN_TOKENS = [240, 256];
-const INTEGER_BLOCK_BYTES = { I8: 320, I12: 576, I16: 576 };
+const INTEGER_BLOCK_BYTES = { I8: 320, I16: 576 };
 // Queries of a block of attention, the tiles beside them, and the numbers after each of its rows.
 const QUERIES = 64;
 const SCORE_STRIDE = 80;

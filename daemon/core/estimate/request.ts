@@ -5,7 +5,7 @@
  */
 
 import type { BlockTypeName } from '../gguf/block-types.ts';
-import { type Descent, squareBytes } from '../importance/gram.ts';
+import { squareBytes } from '../importance/gram.ts';
 import type { ModelTensor } from '../models/family.ts';
 import { sourceType } from '../models/row-groups.ts';
 import { taskExtents } from '../plan/extent-list.ts';
@@ -31,7 +31,6 @@ export interface Making {
   readonly isWeighted: boolean;
   /** Set if the blocks are refined: the Gram matrix entries per column. */
   readonly moments?: number | undefined;
-  readonly descent?: Descent | undefined;
 }
 
 /** The time of quantizing on the machine that was measured, with all its threads. */
@@ -92,11 +91,10 @@ export interface EstimateRequest {
   readonly isRelease?: boolean;
   /** One pass of a score. */
   readonly scoring?: MeasuringWork;
-  /** A search for mixes: one pass of a finalist, how many such passes it is worth, and for how many sizes. */
+  /** A search for mixes: its short pass, and how many such passes it is worth. */
   readonly searching?: {
     readonly pass: MeasuringWork;
     readonly passes: number;
-    readonly sizes: number;
     readonly skipped?: RunWork['searchSkips'];
   };
   /** Whether the calibration runs beside the search, and its Gram matrices stay at their homes. */
@@ -138,10 +136,10 @@ export function outputBytes({ plan }: Pick<EstimateRequest, 'plan'>): number {
 /** The pair of types for each extent of a task. */
 export function makingsOf({ tensor, extents, importance, columns, moments: gram }: Task): Making[] {
   const element = sourceType(tensor);
-  return extents.map(({ type, isRefined, descent }) => {
+  return extents.map(({ type, isRefined }) => {
     const isWeighted = importance !== undefined && isMadeWithImportance(type, element);
     const moments = isRefined ? squareBytes(columns, gram?.span) / 2 / columns : undefined;
-    return { element, type, isWeighted, moments, descent };
+    return { element, type, isWeighted, moments };
   });
 }
 

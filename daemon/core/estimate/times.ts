@@ -9,7 +9,6 @@
 
 import type { RunEstimate } from '../../../proto/events/estimate.ts';
 import { GROUP_CHUNKS } from '../calibration/chunks.ts';
-import { taskExtents } from '../plan/extent-list.ts';
 import type { Plan } from '../plan/plan.ts';
 import {
   arrivalSeconds,
@@ -45,6 +44,8 @@ const VERIFY_SHARE = 0.6;
 const GRAM_SHARES = { adding: 0.3, finishing: 1 };
 // A probe skips the layers before its band, and the other passes of such a search skip the head.
 const SEARCH_SHARE = 0.8;
+// The short pass, the source's pass and that of the probes each fill the pipeline.
+const SEARCH_PASSES = 3;
 // The messages of a pull cost as much as moving this many bytes.
 const PULL_BYTES = 150_000;
 
@@ -108,23 +109,11 @@ function searchTimes(
   if (request.searching === undefined) return [];
   if (placed.unplaced !== undefined || quantizing === null)
     return [{ stage: 'search', seconds: null }];
-  const { plan, costs, searching } = request;
-  const { pass, passes, sizes } = searching;
-  // The calibration fills the pipeline between its passes, and there are no finalists.
+  const { pass, passes } = request.searching;
+  // The calibration fills the pipeline between its passes.
   if (request.overlapsPasses)
     return [{ stage: 'search', seconds: pipelineSeconds(pass, placed, SEARCH_SHARE * passes) }];
-  // Finalists differ in some tensors, so together they are about two plain files. Their blocks are not sent.
-  const plain = plan.tasks.map((task) => {
-    const extents = [...task.extents].filter(({ isRefined }) => !isRefined);
-    return taskSeconds({ ...task, extents: taskExtents(extents.slice(0, 1)) }, costs);
-  });
-  const homes = placed.peers.filter(({ offer }) =>
-    placed.homes?.stages.some(({ peers }) => peers.includes(offer.peer)),
-  );
-  const building = (2 * sum(plain)) / sum(homes.map(({ offer }) => rateOf(request, offer)));
-  // The probes, and the finalists of each size, have a pass of their own and one through the source.
-  const count = 2 * (1 + sizes);
-  const seconds = count * pipelineSeconds(pass, placed, passes / count) + sizes * building;
+  const seconds = SEARCH_PASSES * pipelineSeconds(pass, placed, passes / SEARCH_PASSES);
   return [{ stage: 'search', seconds }];
 }
 

@@ -17,6 +17,10 @@ import { numberBytes } from './weights.ts';
 
 /** Its blocks keep a grid that the weights were trained for, which scaling would destroy. */
 export const GRID_TYPE = 'Q4_0';
+/** The name of the self-test of scaled channels and kept grids, beside those of the types. */
+export const SCALED = 'scaled';
+/** A file has this key only if its channels are scaled. */
+export const SCALED_KEY = 'quantd.method';
 
 // Channels that are nearly dead, or huge for a few tokens, must not distort the blocks that they are in.
 const [SCALE_MIN, SCALE_MAX] = [0.5, 16];

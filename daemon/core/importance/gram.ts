@@ -9,7 +9,6 @@
 
 import { fromHex } from '../../../proto/encoding/bytes.ts';
 import type { LockedGram } from '../../../proto/formats/lockfile.ts';
-import type { Method } from '../../../proto/requests/requests.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
 import { categoryOf } from '../models/categories.ts';
 import { spanOf, spansOf, triangle, triangleNumbers } from '../models/forward/with-gram.ts';
@@ -20,18 +19,13 @@ export const REFINING = { method: 'descent', version: 1 } as const;
 /** The name of its self-test, beside those of the types. */
 export const REFINED = 'refined';
 
-/** The variants of methods 3 and 4: see kernels/refine/refine.h. */
-export type Descent = 'fast' | 'refit';
-
 const refinable: ReadonlySet<BlockTypeName> = new Set([
   ...(['Q4_0', 'Q4_1', 'Q5_0', 'Q5_1', 'Q2_K', 'Q3_K', 'Q4_K', 'Q5_K', 'Q6_K'] as const),
-  ...(['IQ4_NL', 'IQ4_XS', 'IQ3_XXS', 'IQ3_S'] as const),
+  ...(['IQ4_NL', 'IQ4_XS', 'IQ3_XXS', 'IQ3_S', 'IQ2_XXS', 'IQ2_XS', 'IQ2_S'] as const),
 ]);
 
-const refinableInMethod2: ReadonlySet<BlockTypeName> = new Set(['IQ2_XXS', 'IQ2_XS', 'IQ2_S']);
-
-export function isRefinable(type: BlockTypeName, method: Method | undefined): boolean {
-  return refinable.has(type) || (method !== undefined && refinableInMethod2.has(type));
+export function isRefinable(type: BlockTypeName): boolean {
+  return refinable.has(type);
 }
 
 // In Granite and SmolLM2, such columns exceed the median by 500,000 times or more, and no others by 10,000.

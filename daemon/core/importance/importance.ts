@@ -8,7 +8,6 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { Method } from '../../../proto/requests/requests.ts';
 import { assert } from '../../util/assert.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
 import type { TypeAssignment } from '../models/categories.ts';
@@ -120,7 +119,6 @@ export function checkSizes(
 interface OutputTypes {
   readonly types: ReadonlyMap<string, BlockTypeName>;
   readonly isRefined?: boolean;
-  readonly method?: Method;
 }
 
 /** Notices about uses of the matrix that the user may not expect. */
@@ -132,10 +130,10 @@ export function coverageNotices(
   // A tensor that keeps its type is copied.
   const stored = new Map(tensors.map((tensor) => [tensor.name, sourceType(tensor)]));
   const weighted = new Set<string>();
-  for (const { types, isRefined, method } of outputs) {
+  for (const { types, isRefined } of outputs) {
     for (const [name, type] of types) {
       // The output matrix has a Gram matrix even without an entry, and that calibrates it.
-      if (name === outputTensor && isRefined && isRefinable(type, method)) continue;
+      if (name === outputTensor && isRefined && isRefinable(type)) continue;
       if (usesImportance(type) && stored.get(name) !== type) weighted.add(name);
     }
   }

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { parseFtype } from '../recipe/ftypes.ts';
 import { avoidOverflow } from './avoid-overflow.ts';
-import { finalistsOf, type Measurements } from './finalists.ts';
+import { chooseMix, type Measurements } from './choose-mix.ts';
 import type { Mixing, Target } from './targets.ts';
 
 const name = 'blk.0.ffn_down.weight';
@@ -23,6 +23,12 @@ test.each([
     errors: new Map([[name, { probe: 0.01, grid: 1e-6, types: new Map([['Q6_K', 1e-3]]) }]]),
   } as unknown as Measurements;
   const safe = avoidOverflow(target, { tensors: new Map() });
-  const finalists = finalistsOf(safe, measured, { plan: () => [] } as unknown as Mixing);
-  expect(finalists.map(({ output }) => output.options.tensorTypes[0]?.type)).toEqual([type]);
+  const { output } = chooseMix(safe, measured, { plan: () => [] } as unknown as Mixing);
+  expect(output.options.tensorTypes[0]?.type).toBe(type);
+});
+
+test('a mix that keeps Q4_1 gives Q4_0 to a tensor that overflows it', () => {
+  const free = [{ tensor: { name }, importance: { peak: 1e5 }, types: ['Q4_1'] }];
+  const target = { free, fixed: new Map() } as unknown as Target;
+  expect(avoidOverflow(target, { tensors: new Map() }).free[0]?.types).toEqual(['Q4_0']);
 });

@@ -7,7 +7,7 @@
 import { type Calibration, GROUP_CHUNKS } from '../calibration/chunks.ts';
 import { digestFields, type Sha256 } from '../ids/unit-id.ts';
 import { type Category, categoryOf, isOfExperts, layerOf } from '../models/categories.ts';
-import type { MethodSpec } from '../recipe/methods.ts';
+import type { ScoreArithmetic } from '../models/forward/description.ts';
 
 export interface Probe {
   /** Such as `values`; for a tensor outside of the layers its name. */
@@ -17,17 +17,17 @@ export interface Probe {
   readonly tensors: readonly string[];
 }
 
-/** Tokens of each of the 16 chunks on which a finalist is compared with the source. */
-export const FINALIST_TOKENS = 128;
-/** And of those from which a search estimates the importance, if it comes before the calibration. */
-export const shortPassTokens = ({ probeTokens }: MethodSpec): number => 4 * probeTokens;
+/** Tokens of each of the 16 chunks on which a probe is compared with the source. */
+export const PROBE_TOKENS = 32;
+/** And of those from which a search estimates the importance. */
+export const SHORT_PASS_TOKENS: number = 4 * PROBE_TOKENS;
+export const PROBE_ARITHMETIC: ScoreArithmetic = { precision: 'I8', firstScored: 8 };
+/** A few tokens would decide so short a probe, so it ignores this share of them, the most divergent. */
+export const TRIMMED_SHARE = 0.2;
 // In the layers. With more, the search would take longer than computing the imatrix on the default text.
 const PROBES_MAX = 15;
-const BANDS_MAX = 3;
-const FINALIST_NAMES = ['finalist-1', 'finalist-2', 'finalist-3'] as const;
-export const FINALISTS_MAX: number = FINALIST_NAMES.length;
-// For the progress bar: building the finalists of a dense model takes about as long as this many tokens.
-const BUILDING_TOKENS = 2048;
+// Where the bands of layers meet, as shares of all layers: the first and the last layers are the most sensitive.
+const BAND_SHARES = [1 / 8, 3 / 4];
 
 const kinds: Partial<Record<Category, string>> = {
   query: 'queries and keys',
@@ -49,18 +49,15 @@ function kindOf(name: string, hasExperts: boolean): string {
 }
 
 /** The first layer of each band, and the end of the last. */
-function bandEdges(layers: number, kinds: number, shares: MethodSpec['bands']): number[] {
-  const bands = Math.min(BANDS_MAX, layers, Math.floor(PROBES_MAX / kinds) || 1);
-  if (shares === undefined)
-    return Array.from({ length: bands + 1 }, (_, band) => Math.floor((band * layers) / bands));
-  const inner = shares.slice(0, bands - 1).map((share) => Math.max(1, Math.floor(share * layers)));
+function bandEdges(layers: number, kinds: number): number[] {
+  const bands = Math.min(layers, Math.floor(PROBES_MAX / kinds) || 1);
+  const inner = BAND_SHARES.slice(0, bands - 1).map((share) =>
+    Math.max(1, Math.floor(share * layers)),
+  );
   return [...new Set([0, ...inner, layers])];
 }
 
-export function probesOf(
-  names: readonly string[],
-  { bands }: Pick<MethodSpec, 'bands'> = {},
-): Probe[] {
+export function probesOf(names: readonly string[]): Probe[] {
   const hasExperts = names.some(isOfExperts);
   const inLayers = names.flatMap((name) => {
     const layer = layerOf(name);
@@ -68,7 +65,7 @@ export function probesOf(
   });
   const layers = inLayers.reduce((most, { layer }) => Math.max(most, layer + 1), 0);
   const present = [...new Set(inLayers.map(({ kind }) => kind))].sort();
-  const edges = bandEdges(layers, present.length, bands);
+  const edges = bandEdges(layers, present.length);
   const banded = present.flatMap((kind) =>
     edges.slice(1).map((to, band): Probe => {
       const from = edges[band] ?? 0;
@@ -129,35 +126,20 @@ export function excerptOf(
   };
 }
 
-export type SearchTokens = Record<'shortPass' | 'probes' | 'building' | 'finalists', number>;
-
-/** The parts of a search in tokens that pass the model: one pass for the source, and one for each that is compared. */
-export function searchTokens(probes: number, method: MethodSpec): SearchTokens {
-  const { choosesTypesFirst, probeTokens, ways } = method;
-  const hasFinalists = ways.length > 1;
+/** The parts of a search in tokens that pass the model. The probes have one more pass, through the source. */
+export function searchTokens(probes: number): Record<'shortPass' | 'probes', number> {
   return {
-    shortPass: choosesTypesFirst ? GROUP_CHUNKS * shortPassTokens(method) : 0,
-    probes: (1 + probes) * GROUP_CHUNKS * probeTokens,
-    building: hasFinalists ? BUILDING_TOKENS : 0,
-    finalists: hasFinalists ? (1 + ways.length) * GROUP_CHUNKS * FINALIST_TOKENS : 0,
+    shortPass: GROUP_CHUNKS * SHORT_PASS_TOKENS,
+    probes: (1 + probes) * GROUP_CHUNKS * PROBE_TOKENS,
   };
 }
 
 /** For each layer, the tokens of the probes that start after it, from cached activations (score/probe-prefix.ts). */
-export function countSkippedTokens(
-  probes: readonly Probe[],
-  { probeTokens }: MethodSpec,
-  layers: number,
-): number[] {
+export function countSkippedTokens(probes: readonly Probe[], layers: number): number[] {
   const starts = probes.map(({ tensors }) =>
     Math.min(...tensors.map((name) => layerOf(name) ?? 0)),
   );
   return Array.from({ length: layers }, (_, layer) => {
-    return starts.filter((start) => start > layer).length * GROUP_CHUNKS * probeTokens;
+    return starts.filter((start) => start > layer).length * GROUP_CHUNKS * PROBE_TOKENS;
   });
-}
-
-/** The scratch file of a search, and those that earlier versions have used. */
-export function finalistFiles(model: string): { readonly file: string }[] {
-  return FINALIST_NAMES.map((name) => ({ file: `${model}-${name}.gguf` }));
 }

@@ -1,5 +1,5 @@
 /**
- * Keeps a mix of method 2 nearly as fast on a CPU as the ordinary type of its size.
+ * Keeps a mix nearly as fast on a CPU as the ordinary type of its size.
  *
  *   forward pass + the time of a weight in each type ──▶ time of a token ──▶ the least price of time that meets a limit
  */

@@ -1,7 +1,7 @@
 /**
  * Determines a mix's size, name and allowed types before anything is measured.
  *
- *   sizes of the request + model ──▶ targetsOf ──▶ Target of each  (read next: finalists.ts)
+ *   sizes of the request + model ──▶ targetsOf ──▶ Target of each  (read next: choose-mix.ts)
  */
 
 import {
@@ -15,7 +15,6 @@ import {
   type GpuMemory,
   isMemoryLimit,
   type MemoryLimit,
-  type Method,
   type MixSize,
 } from '../../../proto/requests/requests.ts';
 import { assert } from '../../util/assert.ts';
@@ -24,6 +23,7 @@ import { spareBytes, VRAM_HINT } from '../advice/memory-limit.ts';
 import { type CardShares, neededRamGb, placeFile } from '../advice/offload.ts';
 import { sizeText } from '../estimate/size-text.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../gguf/block-types.ts';
+import { GRID_TYPE } from '../importance/channel-scales.ts';
 import type { Importance, TensorImportance } from '../importance/importance.ts';
 import { isOfExperts, mayBeQuantized, tokenEmbedding } from '../models/categories.ts';
 import type { Model, ModelTensor } from '../models/family.ts';
@@ -33,6 +33,7 @@ import { sourceType } from '../models/row-groups.ts';
 import type { OutputPlan } from '../plan/outputs.ts';
 import { type Ftype, parseFtype } from '../recipe/ftypes.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';
+import type { Steps } from '../recipe/steps.ts';
 import { defaultOptions } from '../recipe/type-rules.ts';
 import { mixFaults } from './faults.ts';
 import { activeWeights, placedTime, SLOWDOWN_MAX } from './speed.ts';
@@ -56,8 +57,8 @@ export interface FreeTensor {
   readonly types: readonly BlockTypeName[];
   /** Whether smaller types are left out, since some of its experts have hardly seen a token. */
   readonly isGuarded: boolean;
-  /** Whether its activations overflow the type that keeps a 4-bit grid. */
-  readonly overflowsGrid?: boolean;
+  /** Whether it must not get the type that keeps a 4-bit grid. */
+  readonly excludesGrid?: boolean;
   /** The weights that one token is multiplied by. */
   readonly active: number;
 }
@@ -68,9 +69,8 @@ export interface Target {
   readonly ftype: Ftype;
   /** The largest one that is no larger. */
   readonly plain: Ftype;
-  /** Whether only its refined twin is made. */
+  /** Whether it is also scaled and refined. */
   readonly refine: boolean;
-  readonly method: Method | undefined;
   /** The total size of its files. */
   readonly bytes: number;
   /** It must also fit this card and RAM, which depends on its types as well as its size. */
@@ -78,7 +78,7 @@ export interface Target {
   /** How much of the nearest ordinary type lies on the card; undefined without one. */
   readonly shares: CardShares | undefined;
   readonly free: readonly FreeTensor[];
-  /** What a token may take in these tensors, as speed.ts counts it; method 1 has no limit. */
+  /** What a token may take in these tensors, as speed.ts counts it. */
   readonly timeMax: number;
   /** The types of matrices that no token passes, such as those of an MTP layer. */
   readonly fixed: ReadonlyMap<string, BlockTypeName>;
@@ -92,6 +92,8 @@ const WIDE_TYPES = ['Q2_K', 'Q3_K', 'IQ4_XS', 'Q4_K', 'Q5_K', 'Q6_K', 'Q8_0'] as
 // Slow to quantize and to run, so only for files below Q3_K_S. They need importance.
 const GRID_TYPES = ['IQ2_XXS', 'IQ2_XS', 'IQ2_S', 'IQ3_XXS', 'IQ3_S'] as const;
 const NARROW_TYPES = ['IQ4_NL', 'Q4_1', 'Q5_0', 'Q5_1', 'Q8_0'] as const;
+// People choose these for their hardware, so `--best` keeps them.
+const KEPT_TYPES = ['Q4_0', 'Q4_1', 'IQ4_NL'];
 // With fewer tokens an expert's importance is noise, as `coverage` events count it.
 const SEEN_TOKENS = 32;
 // From this type on, wrong importance does little harm.
@@ -118,10 +120,7 @@ export function* targetsOf(sizes: readonly MixSize[], mixing: Mixing): Generator
     targets.push(targetOf(size, ordinary, mixing));
     yield;
   }
-  const twice = targets.find(
-    ({ name, refine }, at) =>
-      targets.findIndex((one) => one.name === name && one.refine === refine) < at,
-  );
+  const twice = targets.find(({ name }, at) => targets.findIndex((one) => one.name === name) < at);
   if (twice !== undefined) throw new FaultError(mixFaults.sameName, { why: twice.name });
   return targets;
 }
@@ -132,9 +131,9 @@ interface Ordinary {
   readonly types: ReadonlyMap<string, BlockTypeName>;
 }
 
-function ordinaryOf(name: string, { plan }: Mixing, refine?: boolean): Ordinary {
+function ordinaryOf(name: string, { plan }: Mixing, steps?: Steps): Ordinary {
   const ftype = parseFtype(name);
-  const files = plan({ name: ftype.name, ftype, options: defaultOptions, refine });
+  const files = plan({ name: ftype.name, ftype, options: defaultOptions, ...steps });
   return { ftype, bytes: bytesOf(files), types: new Map(files.flatMap(({ types }) => [...types])) };
 }
 
@@ -198,7 +197,9 @@ function sizeMix(size: MixSize, bySize: readonly Ordinary[], mixing: Mixing): Si
     const roomy = isAbove(bytes) ? ['even Q8_0 fits this memory, so the mix has its size'] : [];
     return { asked: bytes, below, notices: [...roomy, ...keptSizeNotices(size, bySize, mixing)] };
   }
-  const asked = 'type' in size ? ordinaryOf(size.type, mixing, size.refine).bytes : size.bytes;
+  // Steps add keys to the header, which must not cost a file with kept types one of them.
+  const steps = { refine: size.refine, scale: keepsTypes(size) };
+  const asked = 'type' in size ? ordinaryOf(size.type, mixing, steps).bytes : size.bytes;
   const below = bySize.find(({ bytes }) => bytes <= asked);
   if (below === undefined) {
     const isBare = 'bytes' in size && asked < BARE_NUMBER_MAX;
@@ -246,8 +247,10 @@ function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing):
   // A table that is read from the disk keeps its type: bytes that it gave up would take memory elsewhere.
   const isLazy =
     isMemoryLimit(size) && lazyBytes(mixing.model, [...below.types], mixing.corrections) > 0;
-  const tensors = tensorsOf({ below, isSmall, isLazy }, active, mixing);
-  const rival = ordinary.find((one) => one.ftype.name === ftype.name) ?? nearest;
+  const kept = keepsTypes(size) ? ordinaryOf(ftype.name, mixing) : undefined;
+  const searched = tensorsOf({ below: kept ?? below, isSmall, isLazy }, active, mixing);
+  const tensors = kept ? keepTypes(searched, kept) : searched;
+  const rival = kept ?? ordinary.find((one) => one.ftype.name === ftype.name) ?? nearest;
   const { gpu } = mixing;
   const placement = gpu && placeFile(mixing.model, [...rival.types], gpu);
   const shares = placement?.shares;
@@ -255,18 +258,32 @@ function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing):
   const staysOnCard = gpu !== undefined && 'type' in size && !placement?.offload.isSplit;
   const cardLimit = staysOnCard ? { vramBytes: gpu.vramBytes, context: gpu.context } : undefined;
   return {
-    name: `${ftype.name}_MIX`,
+    name: `${ftype.name}${refine ? '_MIXR' : '_MIX'}`,
     ftype,
     plain: 'type' in size ? ftype : below.ftype,
     refine,
-    method: size.method,
     bytes,
     gpuLimit: 'vramBytes' in size ? size : cardLimit,
     shares,
     notices,
     ...tensors,
-    timeMax: size.method ? timeLimit(rival, { bytes, shares, ...tensors }, active) : Infinity,
+    timeMax: timeLimit(rival, { bytes, shares, ...tensors }, active),
   };
+}
+
+type Tensors = Pick<Target, 'free' | 'fixed'>;
+
+function keepsTypes(size: MixSize): boolean {
+  return size.refine === true && 'type' in size && KEPT_TYPES.includes(parseFtype(size.type).name);
+}
+
+/** Leaves each tensor the type that names the plain file, and the larger one that it may have there. */
+function keepTypes({ free, fixed }: Tensors, { ftype, types: plain }: Ordinary): Tensors {
+  const kept = free.map((one) => {
+    const types = [...new Set([ftype.type, plain.get(one.tensor.name) ?? ftype.type])];
+    return { ...one, types, isGuarded: false, excludesGrid: ftype.type !== GRID_TYPE };
+  });
+  return { free: kept, fixed };
 }
 
 /** A mix that is larger than its rival may be slower by as much. */
@@ -287,7 +304,7 @@ function tensorsOf(
   { below, isSmall, isLazy }: { below: Ordinary; isSmall: boolean; isLazy: boolean },
   active: ReadonlyMap<string, number>,
   mixing: Mixing,
-): Pick<Target, 'free' | 'fixed'> {
+): Tensors {
   const { model, forward, importance: matrix } = mixing;
   const { embedding, layers, head } = forward;
   const weights = [

@@ -55,7 +55,7 @@ export interface RopeTable {
 export type WeightType = 'BF16' | 'F16' | 'F32';
 
 /** Matmuls and Gram matrices in integers of 8 or of 12 bits, after a Hadamard transform. §18 */
-export type IntegerPrecision = 'I8' | 'I12' | 'I16';
+export type IntegerPrecision = 'I8' | 'I16';
 
 /**
  * How FP8 (F8_E4M3) is widened to BF16: each block of this many rows and columns has a scale factor.

@@ -22,7 +22,7 @@ import { MICROSCALED } from '../checkpoint/microscaled.ts';
 import { type BlockTypeName, blockTypes, isBlockType, rowBytes } from '../gguf/block-types.ts';
 import type { Sha256, UnitId } from '../ids/unit-id.ts';
 import { type ChannelFactors, GRID_TYPE, isScalable } from '../importance/channel-scales.ts';
-import { type Descent, isRefinable, squareBytes } from '../importance/gram.ts';
+import { isRefinable, squareBytes } from '../importance/gram.ts';
 import type { ModelTensor } from '../models/family.ts';
 import { SPAN_STEP } from '../models/forward/with-gram.ts';
 import type { StoredForm } from '../models/forward.ts';
@@ -85,7 +85,6 @@ export function describeTask(
             type: blocks.type,
             bytes: blocks.bytes,
             isRefined: blocks.isRefined,
-            descent: blocks.descent,
             keepsGrid: blocks.keepsGrid,
           },
         ];
@@ -246,11 +245,9 @@ function extentsOf(leased: LeasedTask, tensor: ModelTensor, sha256: Sha256): Ext
   }
   return leased.extents.map((extent) => {
     const { isRefined, keepsGrid } = extent;
-    // peer.proto lets only the known values through.
-    const descent = extent.descent as Descent | undefined;
     const type = blockTypeOf(extent.type);
     demand(
-      !isRefined || (moments !== undefined && isRefinable(type, 2)),
+      !isRefined || (moments !== undefined && isRefinable(type)),
       'blocks that cannot be refined',
     );
     demand(!keepsGrid || type === GRID_TYPE, 'blocks that cannot keep a grid');
@@ -265,7 +262,6 @@ function extentsOf(leased: LeasedTask, tensor: ModelTensor, sha256: Sha256): Ext
       ...(isWeighted ? { importance: leased.importance } : {}),
       moments: isRefined ? moments : undefined,
       headGram,
-      descent,
       keepsGrid,
     });
     checkExtent(extent, unit, leased.rows * rowBytes(type, columns), columns, type);
@@ -273,7 +269,6 @@ function extentsOf(leased: LeasedTask, tensor: ModelTensor, sha256: Sha256): Ext
       unit,
       type,
       isRefined,
-      ...(descent && { descent }),
       ...(keepsGrid && { keepsGrid }),
       bytes: extent.bytes,
       placements: [],

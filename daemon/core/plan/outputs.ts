@@ -12,6 +12,7 @@ import { cutTensors, type PartLimit } from '../gguf/cut-parts.ts';
 import { layoutGguf, mergeMetadata, quantizedOrder } from '../gguf/layout.ts';
 import type { KeyValue } from '../gguf/metadata.ts';
 import { withoutLastOnes } from '../gguf/tensor-size.ts';
+import { SCALED_KEY } from '../importance/channel-scales.ts';
 import { REFINING } from '../importance/gram.ts';
 import { checkSizes, type Importance } from '../importance/importance.ts';
 import { type Compat, importanceKeys } from '../importance/importance-keys.ts';
@@ -32,6 +33,7 @@ import {
   missingImportance,
   raiseUnmeasured,
 } from '../recipe/requirements.ts';
+import { isImproved, type Steps } from '../recipe/steps.ts';
 import { assignTypes } from '../recipe/type-rules.ts';
 import { planFaults } from './faults.ts';
 import type { OutputRequest } from './plan.ts';
@@ -101,7 +103,8 @@ export function planOutputs(
   }));
   const requantizing = requantizingOf(outputs, options);
   const importanceText = importance === undefined ? [] : importanceKeys(importance, options.compat);
-  return outputs.flatMap(({ name, ftype, options: choices, weighsEmbeddings, refine, method }) => {
+  return outputs.flatMap((output) => {
+    const { name, ftype, options: choices, weighsEmbeddings } = output;
     const wanted = assignTypes({
       shape: model.shape,
       tensors: recipeTensors,
@@ -133,20 +136,16 @@ export function planOutputs(
         quantizationVersion,
         ...(ftype.name === 'COPY' ? fileTypeOfCopy(model, native) : [fileType(ftype)]),
       ],
-      [
-        ...options.overrides,
-        ...importanceText,
-        ...methodKeys({ refine, method }),
-        ...(model.overrides ?? []),
-      ],
+      [...options.overrides, ...importanceText, ...stepKeys(output), ...(model.overrides ?? [])],
     );
     const stem = options.stem ?? `${modelName}-${name}`;
     const planOf = (shard: Shard): OutputPlan => ({
       ...outputPlan(shard.file, ftype, shard.tensors, shard.pick(assignments), shard.metadata),
       name,
       notices,
-      isRefined: refine,
-      method,
+      isRefined: output.refine,
+      isScaled: output.scale,
+      keepsGrid: isImproved(output),
       tied,
     });
     const partOf = (shard: Shard): OutputPlan => ({
@@ -165,8 +164,8 @@ export function planOutputs(
 /** Only a run of plain types follows llama-quantize, which requantizes nothing unless it is told to. */
 function requantizingOf(outputs: readonly RecipeOutput[], options: OutputOptions): Requantizing {
   if (options.allowRequantize) return 'all';
-  const isImproved = outputs.some(({ refine, weighsEmbeddings }) => refine || weighsEmbeddings);
-  return isImproved || options.hasImprovedOutputs ? 'Q8_0' : 'none';
+  const hasImproved = outputs.some((output) => isImproved(output) || output.weighsEmbeddings);
+  return hasImproved || options.hasImprovedOutputs ? 'Q8_0' : 'none';
 }
 
 function trimShapes(tensor: ModelTensor): ModelTensor {
@@ -286,13 +285,13 @@ export const quantizationVersion: KeyValue = {
   value: { type: 'u32', value: QUANTIZATION_VERSION },
 };
 
-function methodKeys({ refine, method }: Pick<RecipeOutput, 'refine' | 'method'>): KeyValue[] {
+function stepKeys({ refine, scale }: Steps): KeyValue[] {
   const refining: KeyValue[] = [
     { key: 'quantd.refine.method', value: { type: 'string', value: REFINING.method } },
     { key: 'quantd.refine.version', value: { type: 'u32', value: REFINING.version } },
   ];
-  const own = method && ({ key: 'quantd.method', value: { type: 'u32', value: method } } as const);
-  return [...(refine ? refining : []), ...(own ? [own] : [])];
+  const scaling: KeyValue = { key: SCALED_KEY, value: { type: 'u32', value: 4 } };
+  return [...(refine ? refining : []), ...(scale ? [scaling] : [])];
 }
 
 function fileType({ id }: Ftype): KeyValue {

@@ -212,7 +212,7 @@ test('an output records the self-test of far values only if its blocks may have 
   expect(faint[1]).toBe(usual[1]);
 });
 
-test('method 2 alone leaves the down projection of an expert with massive activations unrefined', () => {
+test('the down projection of an expert with massive activations stays unrefined', () => {
   const refinedOf = (name: string, largest: number): (boolean | undefined)[][] => {
     const shape = [256, 1, 2];
     const part = { name, dtype: 'BF16', shape, file: 'm', offset: 0, bytes: 1024 } as const;
@@ -229,10 +229,7 @@ test('method 2 alone leaves the down projection of an expert with massive activa
       gramOf: () => ({ digest: new Uint8Array(32), heads: undefined }),
       tensors: [{ name, shape, keepF32: false, source }],
       importance: new Map([[name, { weights, digests }]]),
-      outputs: [
-        { ...output, file: 'one.gguf' },
-        { ...output, file: 'two.gguf', method: 2 },
-      ],
+      outputs: [{ ...output, file: 'one.gguf' }],
     });
     const made = tasks.flatMap(({ extents }) => [...extents]);
     return outputs.map(({ extents }) =>
@@ -240,9 +237,9 @@ test('method 2 alone leaves the down projection of an expert with massive activa
     );
   };
   const all = [true, true];
-  expect(refinedOf('blk.0.ffn_down_exps.weight', 1e6)).toEqual([all, [true, undefined]]);
-  expect(refinedOf('blk.0.ffn_down_exps.weight', 1e4)).toEqual([all, all]);
-  expect(refinedOf('blk.0.ffn_up_exps.weight', 1e6)).toEqual([all, all]);
+  expect(refinedOf('blk.0.ffn_down_exps.weight', 1e6)).toEqual([[true, undefined]]);
+  expect(refinedOf('blk.0.ffn_down_exps.weight', 1e4)).toEqual([all]);
+  expect(refinedOf('blk.0.ffn_up_exps.weight', 1e6)).toEqual([all]);
 });
 
 test('the rows of an extent are whole blocks of its type', () => {

@@ -7,7 +7,6 @@
  * unit's result; outputs that want the same type of a tensor share the extent.
  */
 
-import type { Method } from '../../../proto/requests/requests.ts';
 import type { SelfTests } from '../../../proto/self-tests.ts';
 import { assert } from '../../util/assert.ts';
 import { type BlockTypeName, rowBytes } from '../gguf/block-types.ts';
@@ -18,10 +17,10 @@ import {
   ChannelScales,
   type Digested,
   GRID_TYPE,
+  SCALED,
   type TensorScaling,
 } from '../importance/channel-scales.ts';
 import {
-  type Descent,
   type GramOf,
   type HeadGram,
   hasMassiveInput,
@@ -35,7 +34,6 @@ import { tokenEmbedding } from '../models/categories.ts';
 import type { ModelTensor } from '../models/family.ts';
 import type { ChannelGroup } from '../models/forward/channel-groups.ts';
 import { cutRowGroups, type RowGroup, sourceType, tensorRows } from '../models/row-groups.ts';
-import { methodSpec } from '../recipe/methods.ts';
 import {
   type OutputExtentIndex,
   type OutputExtents,
@@ -46,13 +44,7 @@ import {
 } from './extent-list.ts';
 import { factorFields, quantizeUnit, sourceFields } from './quantize-unit.ts';
 import { byPlace, bySource } from './task-order.ts';
-import {
-  affineTypes,
-  blocksArithmetic,
-  FAR_VALUES,
-  hasFaintColumns,
-  methodSelfTests,
-} from './used-kernels.ts';
+import { affineTypes, blocksArithmetic, FAR_VALUES, hasFaintColumns } from './used-kernels.ts';
 
 /** One output's choice of types for the model's tensors. */
 export interface OutputRequest {
@@ -63,7 +55,9 @@ export interface OutputRequest {
   readonly types: ReadonlyMap<string, BlockTypeName>;
   /** Whether its blocks are refined, wherever type and Gram matrices allow it. */
   readonly isRefined?: boolean;
-  readonly method?: Method;
+  readonly isScaled?: boolean;
+  /** Whether its Q4_0 blocks keep a grid that the weights were trained for. */
+  readonly keepsGrid?: boolean;
   /** The importance of its token embeddings, in place of that of other outputs. */
   readonly tied?: TensorImportance;
 }
@@ -78,7 +72,6 @@ export interface Extent {
   readonly unit: UnitId;
   readonly type: BlockTypeName;
   readonly isRefined?: boolean;
-  readonly descent?: Descent;
   readonly keepsGrid?: boolean;
   readonly bytes: number;
   readonly placements: readonly Placement[];
@@ -143,7 +136,7 @@ export interface PlanRequest {
   /** By tensor name; tensors without an entry have no importance. */
   readonly importance?: ReadonlyMap<string, TensorImportance>;
   readonly gramOf?: GramOf;
-  /** Called only if an output has method 2 or later. */
+  /** Called only if an output is scaled. */
   readonly channels?: () => readonly ChannelGroup[];
   readonly sha256: Sha256;
   /** Of this program; needed to continue outputs. */
@@ -169,7 +162,9 @@ export function planRun(request: PlanRequest): Plan {
 /** Yields after each tensor and each output. */
 export function* planning(request: PlanRequest): Generator<void, Plan> {
   const tasks: DraftTask[] = [];
-  const channels = request.outputs.some(({ method }) => method) ? request.channels?.() : undefined;
+  const channels = request.outputs.some(({ isScaled }) => isScaled)
+    ? request.channels?.()
+    : undefined;
   const scales = channels && new ChannelScales({ ...request, channels });
   for (const tensor of request.part ?? request.tensors) {
     const parts = byImportance(tensor, request).flatMap((part) => byScaling(tensor, part, scales));
@@ -212,7 +207,7 @@ function byScaling(
   if (scales === undefined) return [request];
   const parts = new Map<string | undefined, ScaledRequest>();
   for (const output of request.outputs.filter(({ types }) => types.has(name))) {
-    const scaling = output.method && scales.scalingOf(name, output.types);
+    const scaling = output.isScaled ? scales.scalingOf(name, output.types) : undefined;
     const outputs = [...(parts.get(scaling?.key)?.outputs ?? []), output];
     parts.set(scaling?.key, { ...request, outputs, scaling });
   }
@@ -261,12 +256,11 @@ function drafting(
   const weightsOf = ({ type }: Blocks): Uint8Array | undefined =>
     isMadeWithImportance(type, sourceType(tensor)) ? slice?.digest : undefined;
   const isMassive = digest && slice && hasMassiveInput(tensor.name, slice.weights);
-  const mayRefine = ({ method }: OutputRequest): boolean =>
-    digest !== undefined && !(method !== undefined && isMassive);
+  const mayRefine = digest !== undefined && !isMassive;
   const wanted: Blocks[] = [];
   const taken = new Map<OutputRequest, Blocks>();
   for (const output of outputs) {
-    const blocks = blocksOf(output, tensor, mayRefine(output));
+    const blocks = blocksOf(output, tensor, mayRefine);
     if (blocks === undefined) continue;
     taken.set(output, blocks);
     if (!wanted.some((other) => isAlike(other, blocks))) wanted.push(blocks);
@@ -280,7 +274,7 @@ function drafting(
   return (group) => {
     const inputs = [...inputFields(tensor, group, request), ...factorFields(factors)];
     const extents = wanted.map((blocks) => {
-      const { type, isRefined, descent, keepsGrid } = blocks;
+      const { type, isRefined, keepsGrid } = blocks;
       const unit = quantizeUnit(sha256, {
         tensor: tensor.name,
         group,
@@ -291,7 +285,6 @@ function drafting(
         importance: weightsOf(blocks),
         moments: isRefined ? digest : undefined,
         headGram,
-        descent,
         keepsGrid,
       });
       const bytes = group.rows * rowBytes(type, columns);
@@ -301,7 +294,6 @@ function drafting(
         isRefined,
         bytes,
         placements: UNPLACED,
-        ...(descent && { descent }),
         ...(keepsGrid && { keepsGrid }),
       };
     });
@@ -324,13 +316,10 @@ function drafting(
 
 const UNPLACED: readonly Placement[] = [];
 
-type Blocks = Pick<Extent, 'type' | 'isRefined' | 'descent' | 'keepsGrid'>;
+type Blocks = Pick<Extent, 'type' | 'isRefined' | 'keepsGrid'>;
 
 const isAlike = (a: Blocks, b: Blocks): boolean =>
-  a.type === b.type &&
-  a.isRefined === b.isRefined &&
-  a.descent === b.descent &&
-  a.keepsGrid === b.keepsGrid;
+  a.type === b.type && a.isRefined === b.isRefined && a.keepsGrid === b.keepsGrid;
 
 /** What an output wants of a tensor. Blocks that are copied stay as they are. */
 function blocksOf(
@@ -341,12 +330,11 @@ function blocksOf(
   const type = output.types.get(tensor.name);
   if (type === undefined) return undefined;
   if (type === sourceType(tensor)) return { type };
-  const isRefined = mayRefine && output.isRefined && isRefinable(type, output.method);
-  const { descent } = methodSpec(output.method);
-  const keepsGrid = output.method !== undefined && type === GRID_TYPE;
+  const isRefined = mayRefine && output.isRefined && isRefinable(type);
+  const keepsGrid = output.keepsGrid && type === GRID_TYPE;
   return {
     type,
-    ...(isRefined && { isRefined, ...(descent && { descent }) }),
+    ...(isRefined && { isRefined }),
     ...(keepsGrid && { keepsGrid }),
   };
 }
@@ -421,14 +409,14 @@ function placeExtents(
 function arithmeticFor(tasks: readonly DraftTask[], { sha256, selfTests }: PlanRequest) {
   const read = new Set(tasks.map(({ tensor }) => sourceType(tensor)));
   const faint = new Set(tasks.flatMap(({ tensor, isFaint }) => (isFaint ? tensor.name : [])));
-  return ({ types, isRefined, method }: OutputRequest): string | undefined => {
+  return ({ types, isRefined, keepsGrid }: OutputRequest): string | undefined => {
     const hasFarValues = [...faint].some((name) => affineTypes.has(types.get(name) ?? ''));
     return blocksArithmetic(sha256, selfTests?.types ?? {}, [
       ...types.values(),
       ...read,
       ...(hasFarValues ? [FAR_VALUES] : []),
       ...(isRefined ? [REFINED] : []),
-      ...methodSelfTests(method),
+      ...(keepsGrid ? [SCALED] : []),
     ]);
   };
 }

@@ -4,7 +4,7 @@ import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
 import { canonicalJson } from '../ids/canonical.ts';
 import { type Field, type Sha256, type UnitId, unitId } from '../ids/unit-id.ts';
 import type { ChannelFactors } from '../importance/channel-scales.ts';
-import { type Descent, type HeadGram, REFINING } from '../importance/gram.ts';
+import { type HeadGram, REFINING } from '../importance/gram.ts';
 import type { ModelTensor } from '../models/family.ts';
 import { type RowGroup, scalingOf, sourceType } from '../models/row-groups.ts';
 import { formOf } from '../models/stored-form.ts';
@@ -49,11 +49,10 @@ export function quantizeUnit(
     /** Digest of the Gram matrices, if the blocks are refined. */
     readonly moments?: Uint8Array;
     readonly headGram?: HeadGram;
-    readonly descent?: Descent;
     readonly keepsGrid?: boolean;
   },
 ): UnitId {
-  const heads = unit.descent === 'refit' && unit.headGram;
+  const heads = unit.moments && unit.headGram;
   return unitId(sha256, 'quantize', [
     unit.tensor,
     unit.group.rowStart,
@@ -63,8 +62,9 @@ export function quantizeUnit(
     ...unit.inputs,
     ...(unit.headRows === undefined ? [] : ['head-rows', unit.headRows]),
     ...(unit.importance === undefined ? [] : ['importance', unit.importance]),
-    ...(unit.moments === undefined ? [] : [REFINING.method, REFINING.version, unit.moments]),
-    ...(unit.descent ? [`${unit.descent}-descent`] : []),
+    ...(unit.moments === undefined
+      ? []
+      : [REFINING.method, REFINING.version, unit.moments, 'refit-descent']),
     ...(heads ? ['head-gram', heads.width, heads.digest] : []),
     ...(unit.keepsGrid ? ['keep-grid'] : []),
   ]);

@@ -22,14 +22,7 @@ const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(by
 
 test('every type that can be made has a digest of its own', () => {
   const makeable = Object.values(blockTypes).filter((type) => type.makeable);
-  const names = [
-    ...makeable.map(({ name }) => name),
-    FAR_VALUES,
-    'refined',
-    'method 2',
-    'method 3',
-    'method 4',
-  ];
+  const names = [...makeable.map(({ name }) => name), FAR_VALUES, 'refined', 'scaled'];
   expect(Object.keys(own.types).sort()).toEqual(names.sort());
   const digests = [...Object.values(own.types), ...Object.values(own.operations)];
   expect(new Set(digests).size).toBe(digests.length);

@@ -8,7 +8,6 @@
  */
 
 import { joinBytes } from '../../../proto/encoding/bytes.ts';
-import { METHOD_NUMBERS, type Method } from '../../../proto/requests/requests.ts';
 import type { Digests, SelfTests } from '../../../proto/self-tests.ts';
 import { digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
 import type { Forward, Layer, Operation, TensorName, Weight } from '../models/forward.ts';
@@ -30,14 +29,6 @@ export function digestOver(sha256: Sha256, digests: Digests): Uint8Array {
 
 /** The self-test for outliers with negligible importance. */
 export const FAR_VALUES = 'far values';
-
-export const methodSelfTest = (method: Method): string => `method ${method}`;
-
-/** The self-tests of what a method adds to method 1. */
-export function methodSelfTests(method: Method | undefined): string[] {
-  if (method === undefined) return [];
-  return METHOD_NUMBERS.filter((each) => each <= method).map(methodSelfTest);
-}
 
 // The types that have them, with importance.
 export const affineTypes: ReadonlySet<string> = new Set(['Q4_1', 'Q5_1', 'Q2_K', 'Q4_K', 'Q5_K']);

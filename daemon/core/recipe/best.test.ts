@@ -13,10 +13,10 @@ function expanded(fields: object, bytes: Record<string, number> = WIDE) {
     bytesOf,
     fits: (type, limit) => 'fitsBytes' in limit && bytesOf(type) + 100 <= limit.fitsBytes,
   };
-  const { types, sizes } = expandBest(requestOf(fields), model, 2).request;
+  const { types, sizes } = expandBest(requestOf(fields), model).request;
   return { types, sizes };
 }
-const best = (...types: string[]) => types.map((type) => ({ type, refine: true, method: 2 }));
+const best = (...types: string[]) => types.map((type) => ({ type, refine: true }));
 
 test('--best without a size makes a range of sizes, skipping near duplicates', () => {
   expect(expanded({ best: true })).toEqual({
@@ -31,7 +31,7 @@ test('Q8_0 is chosen as soon as it fits, without a search', () => {
   expect(expanded({ best: true, sizes: [{ fitsBytes: 950 }] })).toEqual({ types: ['Q8_0'] });
   expect(expanded({ best: true, types: ['q8_0', 'Q4_K'], sizes: [{ fitsBytes: 949 }] })).toEqual({
     types: ['Q8_0'],
-    sizes: [...best('Q4_K_M'), { fitsBytes: 949, refine: true, method: 2 }],
+    sizes: [...best('Q4_K_M'), { fitsBytes: 949, refine: true }],
   });
 });
 
@@ -39,6 +39,15 @@ test('commands that worked without --best keep their mix', () => {
   const sizes = [{ fitsBytes: 950 }];
   expect(expanded({ sizes })).toEqual({ types: [], sizes });
   expect(expanded({ sizes, refine: true, types: ['Q4_0'] })).toEqual({ types: ['Q4_0'], sizes });
+});
+
+test('a size with --refine makes both mixes, or only the refined one for a named file', () => {
+  const asked = { sizes: [{ type: 'Q4_K_M' }], refine: true };
+  const { request } = completeRequest(requestOf(asked), undefined);
+  expect(request.sizes).toEqual([{ type: 'Q4_K_M' }, ...best('Q4_K_M')]);
+  expect(completeRequest(request, undefined).request).toEqual(request);
+  const named = completeRequest(requestOf({ ...asked, file: 'one.gguf' }), undefined);
+  expect(named.request.sizes).toEqual(best('Q4_K_M'));
 });
 
 test('the suffix of a type asks for a search, for refining or for both', () => {

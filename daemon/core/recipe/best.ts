@@ -1,19 +1,19 @@
 /**
- * Expands `--best` into types and sizes, and the names of mixes among the types into sizes.
+ * Expands `--best`, `--refine` and the names of mixes into types and sizes.
  *
- *   QuantizeRequest + sizes of the model's types ──▶ expandBest ──▶ withNamedMixes ──▶ complete-request.ts
+ *   QuantizeRequest + sizes of the model's types ──▶ expandBest ──▶ withMixSizes ──▶ complete-request.ts
  *
- * The rest of a run sees only sizes and refined outputs. Both take the default text unless one is given.
+ * The rest of a run sees only sizes and outputs with their steps.
  */
 
 import {
   isMemoryLimit,
   type MemoryLimit,
-  type Method,
   type MixSize,
   type QuantizeRequest,
 } from '../../../proto/requests/requests.ts';
 import { blockTypes } from '../gguf/block-types.ts';
+import { canonicalJson } from '../ids/canonical.ts';
 import { type Ftype, parseTypeName } from './ftypes.ts';
 
 // Each is a sixth to a fifth smaller than the next larger one. The first is always made.
@@ -31,30 +31,24 @@ export interface ModelSizes {
 }
 
 /** What `--best` and the names that end in _MIXR make of a size. */
-function refinedMix(size: MixSize, method: Method): MixSize {
-  return { ...size, refine: true, method };
+function bestOf(size: MixSize): MixSize {
+  return { ...size, refine: true };
 }
 
-/**
- * @param defaultMethod if the request names none
- * @throws FaultError unknownFtype
- */
+/** @throws FaultError unknownFtype */
 export function expandBest(
   request: QuantizeRequest,
   model: ModelSizes,
-  defaultMethod: Method,
 ): { readonly request: QuantizeRequest; readonly notices: readonly string[] } {
-  const { best, refine, recipe, types, sizes = [], method = defaultMethod } = request;
-  const bestOf = (size: MixSize): MixSize => refinedMix(size, method);
+  const { best, refine, recipe, types, sizes = [] } = request;
   const isRoomy = (size: MixSize): boolean => isMemoryLimit(size) && model.fits('Q8_0', size);
   const hasOnlySizes = types.length === 0 && recipe === undefined;
   // A mix as large as Q8_0 would leave `--refine` nothing to do.
   const isBlocked = refine && hasOnlySizes && sizes.length > 0 && sizes.every(isRoomy);
   if (!best && !isBlocked) return { request, notices: [] };
-  const twins = best && refine && { method };
   if (hasOnlySizes && sizes.length === 0) {
     const ladder = ladderOf(model).map((type) => bestOf({ type }));
-    return { request: { ...request, ...twins, types: PLAIN, sizes: ladder }, notices: [] };
+    return { request: { ...request, types: PLAIN, sizes: ladder }, notices: [] };
   }
   const wanted = [...types.map((type) => ({ type })), ...sizes].map((size) => {
     if (!('type' in size)) return isRoomy(size) ? 'Q8_0' : bestOf(size);
@@ -64,11 +58,10 @@ export function expandBest(
   const plain = [...new Set(wanted.filter((each) => typeof each === 'string'))];
   const mixes = wanted.filter((each) => typeof each !== 'string');
   const isPlain = mixes.length === 0 && recipe === undefined;
-  const idle = isPlain && { refine: undefined, method: undefined, calibration: undefined };
+  const idle = isPlain && { refine: undefined, calibration: undefined };
   return {
     request: {
       ...request,
-      ...twins,
       ...idle,
       types: plain,
       sizes: mixes.length > 0 ? mixes : undefined,
@@ -95,16 +88,24 @@ function ladderOf({ bytesOf }: ModelSizes): string[] {
     .map(({ type }) => type);
 }
 
-/** @throws FaultError unknownFtype */
-export function withNamedMixes(request: QuantizeRequest): QuantizeRequest {
+/**
+ * The request with a size for each mix that its types name, and for each that `--refine` adds.
+ * @throws FaultError unknownFtype
+ */
+export function withMixSizes(request: QuantizeRequest): QuantizeRequest {
   const mixes = request.types.map(parseTypeName).filter(({ isMix }) => isMix);
-  if (mixes.length === 0) return request;
-  const sizes = mixes.map(({ ftype: { name: type }, refine }) =>
-    refine ? refinedMix({ type }, request.method ?? 2) : { type },
+  const named = mixes.map(({ ftype: { name: type }, refine }) =>
+    refine ? bestOf({ type }) : { type },
   );
-  return {
-    ...request,
-    types: request.types.filter((type) => !parseTypeName(type).isMix),
-    sizes: [...sizes, ...(request.sizes ?? [])],
-  };
+  const wanted = withRefinedSizes([...named, ...(request.sizes ?? [])], request);
+  // A request may be completed twice.
+  const sizes = [...new Map(wanted.map((size) => [canonicalJson(size), size])).values()];
+  if (sizes.length === 0) return request;
+  return { ...request, types: request.types.filter((type) => !parseTypeName(type).isMix), sizes };
+}
+
+/** A refined mix has a search of its own, which counts on the later steps. A file that the user has named is that mix alone. */
+function withRefinedSizes(sizes: readonly MixSize[], { refine, file }: QuantizeRequest) {
+  if (!refine) return sizes;
+  return sizes.flatMap((size) => (file === undefined ? [size, bestOf(size)] : [bestOf(size)]));
 }

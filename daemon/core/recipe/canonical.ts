@@ -66,8 +66,9 @@ function plainOutput(output: RecipeOutput): RecipeFileOutput {
     ...(tokenEmbeddingType === undefined ? {} : { 'token-embedding': tokenEmbeddingType }),
     ...(leaveOutputTensor ? { 'leave-output-tensor': true } : {}),
     ...(pure ? { pure } : {}),
+    ...(output.searched ? { searched: true } : {}),
+    ...(output.scale ? { scale: true } : {}),
     ...(output.refine ? { refine: true } : {}),
-    ...(output.method && { method: output.method }),
     ...(weighsEmbeddings ? { 'weigh-embeddings': true } : {}),
     ...(note === undefined ? {} : { note }),
   };

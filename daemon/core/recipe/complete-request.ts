@@ -11,13 +11,11 @@ import { handledFaults } from '../../../proto/handled-faults.ts';
 import {
   type CalibrationRequest,
   calibrationRequest,
-  type Method,
   type QuantizeRequest,
 } from '../../../proto/requests/requests.ts';
-import { withNamedMixes } from './best.ts';
+import { withMixSizes } from './best.ts';
 import { plainRecipe } from './canonical.ts';
 import { parseBlockType, parseTypeName } from './ftypes.ts';
-import { methodSpec, newestMethod } from './methods.ts';
 import { parseTensorTypeOption } from './overrides.ts';
 import {
   calibrationFields,
@@ -30,6 +28,7 @@ import {
 } from './recipe.ts';
 import { recipeFileFaults as faults } from './recipe-file-faults.ts';
 import { withRefined } from './refined.ts';
+import { isImproved } from './steps.ts';
 import type { RecipeOptions } from './type-rules.ts';
 
 const defaultText = calibrationRequest.parse({ default: true, mixed: true });
@@ -49,7 +48,7 @@ export interface CompleteRequest {
  *   wrong with the options
  */
 export function completeRequest(asked: QuantizeRequest, file: Recipe | undefined): CompleteRequest {
-  const { recipe: _, recipeChunks, ...request } = withNamedMixes(asked);
+  const { recipe: _, recipeChunks, ...request } = withMixSizes(asked);
   if (request.types.length === 0) {
     if (file === undefined && request.sizes === undefined && !request.best)
       throw new FaultError(faults.nothingAsked);
@@ -80,14 +79,6 @@ function withChunks(
   return calibrationRequest.parse({ ...calibration, chunks });
 }
 
-/** The method that decides how the run calibrates, searches and scores. */
-export function runMethod(
-  { method, sizes = [] }: Pick<QuantizeRequest, 'method' | 'sizes'>,
-  outputs: readonly RecipeOutput[],
-): Method | undefined {
-  return newestMethod([...outputs, ...sizes.map((size) => ({ method, ...size }))]);
-}
-
 /** With what mixes and refined outputs need of it; they take the default text if none is named. */
 function calibrationFor(
   request: Options,
@@ -97,13 +88,13 @@ function calibrationFor(
   const isSearched = request.sizes !== undefined;
   const isRefined =
     request.refine ?? [...outputs, ...(request.sizes ?? [])].some(({ refine }) => refine);
-  const needsText = (isSearched || isRefined) && request.imatrix === undefined;
+  const isQuick = isSearched || isRefined || outputs.some(isImproved);
+  const needsText = isQuick && request.imatrix === undefined;
   const joined = joinCalibrations(request, stated) ?? (needsText ? defaultText : undefined);
   const needsTied = isSearched || outputs.some(({ weighsEmbeddings }) => weighsEmbeddings);
   if (joined === undefined) return undefined;
   const needs = { ...(needsTied && { tiedOutput: true }), ...(isRefined && { moments: true }) };
-  const { calibration } = methodSpec(runMethod(request, outputs));
-  return calibrationRequest.parse({ ...joined, ...needs, ...calibration });
+  return calibrationRequest.parse({ ...joined, ...needs, ...(isQuick && { quick: true }) });
 }
 
 /** The request with the mixes that were found for its sizes, in place of outputs with their names. */
@@ -182,13 +173,7 @@ function isContradiction(
 
 type RecipeRequest = Pick<
   QuantizeRequest,
-  | 'types'
-  | 'method'
-  | 'tensorTypes'
-  | 'outputTensorType'
-  | 'tokenEmbeddingType'
-  | 'leaveOutputTensor'
-  | 'pure'
+  'types' | 'tensorTypes' | 'outputTensorType' | 'tokenEmbeddingType' | 'leaveOutputTensor' | 'pure'
 >;
 
 /**
@@ -196,12 +181,12 @@ type RecipeRequest = Pick<
  * @throws FaultError unknownFtype, unknownBlockType, badTensorTypeOption, badPattern
  */
 export function outputsOfOptions(request: RecipeRequest): RecipeOutput[] {
-  const [options, method] = [optionsOf(request), request.method];
+  const options = optionsOf(request);
   return request.types.map(parseTypeName).map(({ name, ftype, refine }) => ({
     name,
     ftype,
     options,
-    ...(refine && { refine, ...(method && { method }) }),
+    ...(refine && { refine }),
   }));
 }
 

@@ -44,7 +44,7 @@ function layoutOf(model: Model, more: Partial<Layout> = {}): Layout {
 
 /** The types that the recipe gives to the source. */
 function typesLike(model: Model, other: Model): Types {
-  const { ftype, options } = outputLike({ model, whole: model }, layoutOf(other), undefined).output;
+  const { ftype, options } = outputLike({ model, whole: model }, layoutOf(other), false).output;
   const tensors = withStoredTypes(model);
   const types = assignTypes({ shape: model.shape, tensors, ftype, options, hasImportance: true });
   return Object.fromEntries(
@@ -102,16 +102,16 @@ test.each([
 });
 
 test.each([
-  ['Qwen3-8B-UD-Q4_K_XL-00001-of-00002.gguf', 'unsloth/Qwen3-8B-GGUF', 'like-unsloth-Q4_K_XL_R'],
-  ['qwen3.i1-iq3_xxs.gguf', undefined, 'like-IQ3_XXS_R'],
-  ['\u202emodel.gguf', undefined, 'like-Q4_K_M_R'],
+  ['Qwen3-8B-UD-Q4_K_XL-00001-of-00002.gguf', 'unsloth/Qwen3-8B-GGUF', 'like-unsloth-Q4_K_XL_MIXR'],
+  ['qwen3.i1-iq3_xxs.gguf', undefined, 'like-IQ3_XXS_MIXR'],
+  ['\u202emodel.gguf', undefined, 'like-Q4_K_M_MIXR'],
 ])(
   'the output for %s has a name of its own, and credits the file',
   (fileName, repository, name) => {
     const model = sourceOf('token_embd');
     const layout = layoutOf(modelOf({ token_embd: 'Q4_K' }), { fileName, repository });
-    const { output } = outputLike({ model, whole: model }, layout, 4);
-    expect(output).toMatchObject({ name, refine: true, method: 4 });
+    const { output } = outputLike({ model, whole: model }, layout, true);
+    expect(output).toMatchObject({ name, refine: true, scale: true });
     expect(output.note).toContain(fileName.replace('\u202e', '?'));
   },
 );

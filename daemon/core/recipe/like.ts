@@ -5,7 +5,6 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { Method } from '../../../proto/requests/requests.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
 import {
   mayBeQuantized,
@@ -22,7 +21,7 @@ import type { Ftype } from './ftypes.ts';
 import { largestType } from './overrides.ts';
 import type { RecipeOutput } from './recipe.ts';
 import { patternFtype, patternsOf, withStoredTypes } from './recipe-from.ts';
-import { refinedIfAble } from './refined.ts';
+import { bestTwin } from './refined.ts';
 import { raiseUnmeasured } from './requirements.ts';
 import { assignTypes, defaultOptions } from './type-rules.ts';
 
@@ -48,13 +47,13 @@ const ORIGIN_CHARACTERS_MAX = 200;
 
 /**
  * @param whole the model with its pruned layers
- * @param method refines the output, if it is set
+ * @param isBest whether the output is scaled and refined
  * @throws FaultError QD-4111 if the layout is of another architecture or depth
  */
 export function outputLike(
   { model, whole }: { readonly model: Model; readonly whole: Model },
   layout: Layout,
-  method: Method | undefined,
+  isBest: boolean,
 ): Like {
   checkSameKind(whole, layout);
   const ftype = patternFtype(layout.model);
@@ -65,8 +64,7 @@ export function outputLike(
     options: { ...defaultOptions, tensorTypes: patternsOf(tensors) },
     weighsEmbeddings: true,
   };
-  const refined = method && refinedIfAble({ ...plain, method });
-  return { output: { ...(refined?.refine ? refined : plain), note: creditOf(layout) }, notices };
+  return { output: { ...(isBest ? bestTwin(plain) : plain), note: creditOf(layout) }, notices };
 }
 
 function checkSameKind(own: Model, { model: other, given: file }: Layout): void {

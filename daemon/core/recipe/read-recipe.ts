@@ -158,8 +158,9 @@ class Reader {
         ftype,
         options,
         note,
+        searched: output.searched,
+        scale: output.scale,
         refine: output.refine,
-        method: output.method,
         weighsEmbeddings: output['weigh-embeddings'],
       },
     ];

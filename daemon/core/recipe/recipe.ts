@@ -6,16 +6,13 @@
  */
 
 import type { RecipeFileCalibration } from '../../../proto/formats/recipe-file.ts';
-import {
-  type CalibrationRequest,
-  calibrationRequest,
-  type Method,
-} from '../../../proto/requests/requests.ts';
+import { type CalibrationRequest, calibrationRequest } from '../../../proto/requests/requests.ts';
 import type { Ftype } from './ftypes.ts';
+import type { Steps } from './steps.ts';
 import type { RecipeOptions } from './type-rules.ts';
 
 /** One output, and the tensor types that it sets explicitly. */
-export interface RecipeOutput {
+export interface RecipeOutput extends Steps {
   /** The end of the file's name: `<model>-<name>.gguf`. */
   readonly name: string;
   /** Its rules decide where no pattern matches; it becomes `general.file_type`. */
@@ -23,10 +20,6 @@ export interface RecipeOutput {
   readonly options: RecipeOptions;
   /** Whether tied embeddings take the importance of the output matrix. */
   readonly weighsEmbeddings?: boolean;
-  /** Whether its blocks are refined with the Gram matrices of their inputs. */
-  readonly refine?: boolean;
-  /** Absent for method 1; see methods.ts. */
-  readonly method?: Method;
   /** The line about it in a model card. */
   readonly note?: string;
 }
@@ -36,18 +29,7 @@ export interface RecipeOutput {
  */
 export type RecipeCalibration = Omit<
   CalibrationRequest,
-  | 'files'
-  | 'recognize'
-  | 'ppl'
-  | 'moments'
-  | 'precision'
-  | 'excerpts'
-  | 'excerptTokens'
-  | 'attentionGram'
-  | 'splitDown'
-  | 'signed'
-  | 'replicas'
-  | 'waveChunks'
+  'files' | 'recognize' | 'ppl' | 'moments' | 'quick' | 'signed' | 'replicas' | 'waveChunks'
 >;
 
 export interface Recipe {
@@ -82,8 +64,7 @@ export const calibrationFields = Object.keys(
 export function recipeCalibration(request: CalibrationRequest): RecipeCalibration {
   const { files, recognize, ppl, signed, replicas, waveChunks, ...options } = request;
   // These follow from the outputs.
-  const { moments, precision, excerpts, excerptTokens, attentionGram, splitDown, ...calibration } =
-    options;
+  const { moments, quick, ...calibration } = options;
   return calibration;
 }
 

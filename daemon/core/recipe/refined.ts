@@ -6,7 +6,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
-import type { Method, QuantizeRequest } from '../../../proto/requests/requests.ts';
+import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { isRefinable } from '../importance/gram.ts';
 import type { Recipe, RecipeOutput } from './recipe.ts';
 import { recipeFileFaults as faults } from './recipe-file-faults.ts';
@@ -16,19 +16,27 @@ export function refinedName(name: string): string {
   return name.endsWith('_MIX') ? `${name}R` : `${name}_R`;
 }
 
+/** A name always means the same steps, so the twin of a mix is scaled too. */
 function refinedTwin({ note: _, ...output }: RecipeOutput): RecipeOutput {
-  return { ...output, name: refinedName(output.name), refine: true };
+  const name = refinedName(output.name);
+  return { ...output, name, refine: true, ...(name.endsWith('_MIXR') && { scale: true }) };
 }
 
-/** The inverse of `refinedTwin`, for an output that is not a mix. */
-export function unrefinedTwin({ refine, method, ...output }: RecipeOutput): RecipeOutput {
-  return { ...output, name: output.name.replace(/_R$/, '') };
+/** What `--best` makes of an output whose types are given: it is scaled and refined, if its types allow that. */
+export function bestTwin(output: RecipeOutput): RecipeOutput {
+  if (!hasRefinable(output)) return output;
+  return { ...output, name: `${output.name}_MIXR`, scale: true, refine: true };
+}
+
+/** The inverse of `bestTwin`. */
+export function plainTwin({ refine, scale, ...output }: RecipeOutput): RecipeOutput {
+  return { ...output, name: output.name.replace(/_MIXR$/, '') };
 }
 
 /** The warning about a recipe that `--best` leaves as it is. */
-export function unrefinedNotice(stated: readonly RecipeOutput[], method: Method): string[] {
+export function unrefinedNotice(stated: readonly RecipeOutput[]): string[] {
   const names = stated
-    .filter((output) => !output.refine && hasRefinable({ ...output, method }))
+    .filter((output) => !output.refine && hasRefinable(output))
     .map(({ name }) => name);
   if (names.length === 0) return [];
   return [
@@ -37,24 +45,19 @@ export function unrefinedNotice(stated: readonly RecipeOutput[], method: Method)
 }
 
 /** Whether an output is meant to have types that can be refined. */
-function hasRefinable({ ftype, options, method }: RecipeOutput): boolean {
-  return [ftype, ...options.tensorTypes].some(({ type }) => isRefinable(type, method));
-}
-
-/** The refined twin in place of an output, if it has one. */
-export function refinedIfAble(output: RecipeOutput): RecipeOutput {
-  return hasRefinable(output) ? refinedTwin(output) : output;
+function hasRefinable({ ftype, options }: RecipeOutput): boolean {
+  return [ftype, ...options.tensorTypes].some(({ type }) => isRefinable(type));
 }
 
 /** The outputs with the twins that `--refine` adds; a file that the user has named is the twin alone. */
 export function withRefined(
   outputs: readonly RecipeOutput[],
-  { refine, method, file }: Pick<QuantizeRequest, 'refine' | 'method' | 'file'>,
+  { refine, file }: Pick<QuantizeRequest, 'refine' | 'file'>,
 ): readonly RecipeOutput[] {
   if (refine !== true) return outputs;
   const names = new Set(outputs.map(({ name }) => name));
   return outputs.flatMap((output) => {
-    const twin = refinedTwin({ ...output, ...(method && { method }) });
+    const twin = refinedTwin(output);
     if (output.refine || !hasRefinable(twin) || names.has(twin.name)) return output;
     return file === undefined ? [output, twin] : twin;
   });

@@ -114,9 +114,6 @@ function otherOption(asked: QuantizeRequest, lock: PureLock): string | undefined
   if (hasMatrix !== (imatrix !== undefined)) {
     return (asked.calibration ?? calibration) ? '--calibration' : '--imatrix';
   }
-  // Mixes have their method in the recipe.
-  const isRefined = options.refine || options.types.some((type) => parseTypeName(type).refine);
-  if (isRefined && asked.method !== options.method) return '--method';
   // New values only rewrite headers, but forgotten ones would be lost silently.
   if (options.metadata !== undefined && asked.metadata === undefined) return '--metadata';
   if (options.overrideKv.length > 0 && asked.overrideKv.length === 0) return '--override-kv';

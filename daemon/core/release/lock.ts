@@ -15,12 +15,12 @@ import {
 import type {
   CalibrationRequest,
   CalledModel,
-  Method,
   QuantizeRequest,
 } from '../../../proto/requests/requests.ts';
 import type { Digests, SelfTests } from '../../../proto/self-tests.ts';
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import { CONTRACT, digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
+import { SCALED } from '../importance/channel-scales.ts';
 import { REFINED, REFINING } from '../importance/gram.ts';
 import type { MergeVersion } from '../lora/merged-files.ts';
 import { forwardOf } from '../models/families.ts';
@@ -28,8 +28,8 @@ import type { Model } from '../models/family.ts';
 import { headOptionsOf, measuredModel } from '../models/forward/measured-model.ts';
 import { elementsOf } from '../models/metadata/size-label.ts';
 import { sourceType } from '../models/row-groups.ts';
-import { digestOver, digestsOf, methodSelfTests, usedOperations } from '../plan/used-kernels.ts';
-import { newestMethod } from '../recipe/methods.ts';
+import { digestOver, digestsOf, usedOperations } from '../plan/used-kernels.ts';
+import { isImproved } from '../recipe/steps.ts';
 import { HEADER_RULES } from './header-rules.ts';
 
 /** The program whose types and blocks quantd matches. */
@@ -97,7 +97,7 @@ function contractsOf(facts: LockFacts): PureLock['contracts'] {
     ...model.tensors.map(sourceType),
     ...made,
     ...(facts.moments ? [REFINED] : []),
-    ...methodSelfTests(releaseMethod(facts.options)),
+    ...(hasImprovedOutputs(facts.options) ? [SCALED] : []),
   ]);
   const operations = digestsOf(selfTests.operations, measuringOperations(facts));
   const over = (digests: Digests): string => hex(digestOver(sha256, digests));
@@ -112,9 +112,10 @@ function contractsOf(facts: LockFacts): PureLock['contracts'] {
   };
 }
 
-/** The newest that any output of a release has; undefined for method 1. */
-export function releaseMethod({ method, recipe }: ReleaseOptions): Method | undefined {
-  return newestMethod([{ method }, ...(recipe?.plain.output ?? [])]);
+/** Whether any output of a release is searched for, scaled or refined. */
+export function hasImprovedOutputs({ refine, types, recipe }: ReleaseOptions): boolean {
+  const isRefined = refine === true || types.some((type) => /_R$/i.test(type));
+  return isRefined || (recipe?.plain.output ?? []).some(isImproved);
 }
 
 function measuringOperations({ calibration, checkpoint }: LockFacts): Iterable<string> {

@@ -50,7 +50,6 @@ function optionArgs(lock: PureLock, { at, title }: Places): string[] {
     ...flag('--leave-output-tensor', requested.leaveOutputTensor),
     ...flag('--pure', requested.pure),
     ...flag('--refine', requested.refine),
-    ...one('--method', requested.method),
     ...flag('--allow-requantize', requested.allowRequantize),
     ...flag('--keep-split', requested.keepSplit),
     ...one('--split-max-tensors', requested.splitMaxTensors),

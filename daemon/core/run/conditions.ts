@@ -40,7 +40,7 @@ export interface Disks {
   /** The space for the MTP head of a release. */
   readonly head: readonly WrittenPart[];
   /** The space that trials need beyond the outputs, in a run of one window. */
-  readonly finalistsBytes: number;
+  readonly trialBytes: number;
   /** Other sources in the cache, which is emptied when a run needs the space. */
   readonly cachedBytes: number;
 }

@@ -6,6 +6,7 @@ import type {
   EstimatedStream,
 } from '../../../proto/events/estimate.ts';
 import { GROUP_CHUNKS } from '../calibration/chunks.ts';
+import { PROBE_TOKENS } from '../mix/probes.ts';
 import { totalBytes } from './byte-ranges.ts';
 import type { LayerHome } from './conditions.ts';
 import { layerBytes, workerDiskBytes } from './home-plan.ts';
@@ -34,7 +35,7 @@ export function describeStrategy(
     ...overlaps,
     windows: overlaps.windows !== 'none',
     prefetch: loading === 'ahead',
-    passes: spec.searchesFirst && overlaps.passes.size > 1,
+    passes: spec.hasShortPass && overlaps.passes.size > 1,
   };
   const kinds = ['hashing', 'download', 'prefetch', 'windows', 'passes'] as const;
   return { windows: windows.length, overlaps: kinds.filter((kind) => active[kind]) };
@@ -75,7 +76,7 @@ function sumBytes(spec: RunSpec, homes: readonly LayerHome[]): number {
 
 /** How often each stage of a single machine reads a source that the page cache cannot hold. Hashing is not counted. */
 export function countReads(
-  { passes, method, searchesFirst, scoreChunks, plainTypes }: RunSpec,
+  { passes, scoreChunks, plainTypes }: RunSpec,
   { sharesSweeps }: Strategy,
 ): Record<'search' | 'measure' | 'quantize' | 'score', number> {
   const { calibration, search, score } = passes;
@@ -84,19 +85,18 @@ export function countReads(
     // Each group of chunks goes through all layers on its own.
     const countGroups = (chunks = 0): number => Math.ceil(chunks / GROUP_CHUNKS);
     return {
-      search: countGroups(search && search.tokens / method.probeTokens),
+      search: countGroups(search && search.tokens / PROBE_TOKENS),
       measure: countGroups(calibration?.chunks),
       quantize: 1,
       score: plain + (isScored ? countGroups(score?.chunks) : 0),
     };
   }
-  const probesAlone = searchesFirst || calibration === undefined;
-  // Such a sweep also quantizes, and runs the source's pass of the score.
-  const calibratesLast = calibration !== undefined && (searchesFirst || search === undefined);
+  // The sweep of a calibration also quantizes, and runs the source's pass of the score.
+  const calibrates = calibration !== undefined;
   return {
-    search: search ? Number(probesAlone) + Number(method.ways.length > 1) : 0,
-    measure: Number(calibration !== undefined),
-    quantize: Number(!calibratesLast),
-    score: plain + Number(isScored && !calibratesLast),
+    search: Number(search !== undefined),
+    measure: Number(calibrates),
+    quantize: Number(!calibrates),
+    score: plain + Number(isScored && !calibrates),
   };
 }

@@ -104,17 +104,18 @@ export function pagedSumsBytes(
 }
 
 /** What files are compared with: the source's output matrix, and its input for the tokens that count. */
-export function referenceBytes({ passes, method, scoreChunks }: RunSpec): number {
+export function referenceBytes({ passes, scoring, scoreChunks }: RunSpec): number {
   const score = scoreChunks === undefined ? undefined : passes.score;
   const pass = score ?? passes.search;
   if (pass === undefined) return 0;
   const head = pass.layers.at(-1)?.sourceBytes ?? 0;
   if (score === undefined) return head;
   const reads = pass.forward.head.reads.slice(0, 1);
-  if (method.score.firstScored === undefined) return head + stateBytes(reads, score.tokens / 2);
+  if (scoring.arithmetic.firstScored === undefined)
+    return head + stateBytes(reads, score.tokens / 2);
   // Such a score has half a group by default, which takes the space of a whole one.
   const chunks = GROUP_CHUNKS * Math.ceil(score.chunks / GROUP_CHUNKS);
-  const { tokens } = countedOf({ ...score.model, ...method.score });
+  const { tokens } = countedOf({ ...score.model, ...scoring.arithmetic });
   return head + stateBytes(reads, chunks * tokens);
 }
 
@@ -200,25 +201,8 @@ function loopedSumsBytes({ layers, statistics }: MeasuredModel): number {
   return sum(statistics.map((own, at) => (visitsOf(layers, at)[1] === at ? sumsBytes(own) : 0)));
 }
 
-/** The size of each mix, with all its parts; a refined twin has the same. */
-function mixSizes(mixes: readonly (readonly OutputPlan[])[]): number[] {
-  return mixes.map((files) => bytesOf(files.filter(({ name }) => name === files[0]?.name)));
-}
-
-/** A method with a single way builds none. */
-function finalistCount({ method: { ways } }: RunSpec): number {
-  return ways.length > 1 ? ways.length : 0;
-}
-
-/** The finalists of one size at a time. */
-export function finalistsBytes(spec: RunSpec): number {
-  return finalistCount(spec) * Math.max(0, ...mixSizes(spec.expected.mixes));
-}
-
-/** The finalists of all sizes. @param share of the source that is on the disk at a time */
-export function windowedFinalistsBytes(spec: RunSpec, share: number): number {
-  return Math.ceil(finalistCount(spec) * sum(mixSizes(spec.expected.mixes)) * share);
-}
+/** The scratch file that holds the blocks of the plain types. */
+export const trialFile = (model: string): string => `${model}-trial.gguf`;
 
 /** The blocks of the plain types that mixes are compared with, in the largest of these windows, or all of them. */
 export function plainTypesBytes(spec: RunSpec, windows?: readonly LayerWindow[]): number {

@@ -6,11 +6,11 @@
 
 import type { Corrections } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import type { Method, ModelRequest } from '../../../proto/requests/requests.ts';
+import type { ModelRequest } from '../../../proto/requests/requests.ts';
 import { assert } from '../../util/assert.ts';
 import type { Importance } from '../importance/importance.ts';
+import { unmeasuredMix } from '../mix/choose-mix.ts';
 import { mixFaults } from '../mix/faults.ts';
-import { unmeasuredMix } from '../mix/finalists.ts';
 import { type Mixing, type Target, targetsOf } from '../mix/targets.ts';
 import type { Model } from '../models/family.ts';
 import type { Forward } from '../models/forward.ts';
@@ -21,10 +21,11 @@ import {
   planConversion,
   planOutputs,
 } from '../plan/outputs.ts';
-import { type CompleteRequest, runMethod, withMixes } from '../recipe/complete-request.ts';
+import { type CompleteRequest, withMixes } from '../recipe/complete-request.ts';
 import { parseFtype } from '../recipe/ftypes.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';
 import { checkRefinable } from '../recipe/refined.ts';
+import { isImproved } from '../recipe/steps.ts';
 import { whyNotScored } from '../score/comparable.ts';
 
 export type OutputsRequest = Exclude<ModelRequest, { readonly kind: 'imatrix' }>;
@@ -49,8 +50,8 @@ export interface Quantization extends CompleteRequest {
 export interface Outputs {
   /** Once its mixes are found, it has them in its recipe, and no sizes. */
   readonly request: OutputsRequest;
-  /** The newest among the outputs and sizes; undefined for method 1. */
-  readonly method?: Method | undefined;
+  /** Whether any is searched for, scaled or refined. */
+  readonly isImproved?: boolean;
   /** The outputs that the request's recipe lists. */
   readonly stated: readonly RecipeOutput[];
   /** Types and headers depend on the importance. */
@@ -71,16 +72,14 @@ export function quantizedOutputs(
   const outputs: Outputs = {
     request,
     stated: quantization.stated,
-    method: runMethod(request, recipe.outputs),
+    isImproved: request.sizes !== undefined || recipe.outputs.some(isImproved),
     plan: (importance) => [
       ...planOutputs(model, name, recipe.outputs, { ...options, importance }),
       ...companions,
     ],
     planTrial: (importance, trial) => {
-      // The header of a refined twin is longer, and must fit too.
-      const output = { ...trial, refine: request.refine ?? trial.refine };
       const ofTrial = { ...options, hasImprovedOutputs: true, importance, dryRun: true };
-      return planOutputs(model, name, [output], ofTrial);
+      return planOutputs(model, name, [trial], ofTrial);
     },
     withMixes: (mixes) =>
       mixes.length === 0
@@ -127,8 +126,7 @@ export function* findTargets(
   if (why !== undefined) throw new FaultError(mixFaults.unmixable, { why });
   const plan: Mixing['plan'] = (output) => outputs.planTrial(importance, output);
   const mixing = { model, forward: loadForward(), importance, corrections, gpu: request.gpu, plan };
-  const sizes = request.sizes.map((size) => ({ method: request.method, ...size }));
-  const targets = yield* targetsOf(sizes, mixing);
+  const targets = yield* targetsOf(request.sizes, mixing);
   if (request.refine && !outputs.plan(importance).some(({ isRefined }) => isRefined))
     checkRefinable(targets.map((target) => unmeasuredMix(target, mixing)));
   return { mixing, targets };
@@ -171,13 +169,11 @@ export function* expectOutputs(
     const mix = unmeasuredMix(target, mixing);
     // The size of a type follows from the header, which a later run may change.
     const mixBytes = 'type' in (request.sizes?.[index] ?? {}) ? undefined : target.bytes;
-    // A mix and its refined twin are each an output of their own.
     const all = outputs.withMixes([mix]).plan(importance);
-    const own = all.filter(({ file }) => !named.some((other) => other.file === file));
-    for (const { name, file } of own) {
-      const parts = own.filter((other) => other.name === name);
-      if (parts[0]?.file === file) files.push({ file, mixBytes, parts: parts.length });
-    }
+    const own = all.filter(
+      ({ name, file }) => name === mix.name && !named.some((other) => other.file === file),
+    );
+    if (own[0] !== undefined) files.push({ file: own[0].file, mixBytes, parts: own.length });
     mixes.push(own);
   }
   return { named, mixes, files, search };

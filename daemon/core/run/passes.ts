@@ -10,8 +10,14 @@ import {
   calibrationRequest,
   type QuantizeRequest,
 } from '../../../proto/requests/requests.ts';
-import { CHUNKS_MIN, GROUP_CHUNKS } from '../calibration/chunks.ts';
-import { countSkippedTokens, FINALIST_TOKENS, probesOf, searchTokens } from '../mix/probes.ts';
+import { GROUP_CHUNKS } from '../calibration/chunks.ts';
+import {
+  countSkippedTokens,
+  PROBE_ARITHMETIC,
+  probesOf,
+  SHORT_PASS_TOKENS,
+  searchTokens,
+} from '../mix/probes.ts';
 import { mayBeQuantized } from '../models/categories.ts';
 import type { Model } from '../models/family.ts';
 import {
@@ -21,11 +27,11 @@ import {
 } from '../models/forward/measured-model.ts';
 import type { Forward } from '../models/forward.ts';
 import { weightBytes } from '../plan/layer-source.ts';
-import type { MethodSpec } from '../recipe/methods.ts';
 import { layerCosts } from '../schedule/layer-costs.ts';
 import type { LayerCost } from '../schedule/stages.ts';
 import { whyNotScored } from '../score/comparable.ts';
 import { inIntegers, inPrecision } from '../score/precision.ts';
+import { type ScoreSettings, scoredChunks } from '../score/score-settings.ts';
 import type { SourceModel } from './outputs.ts';
 
 export interface PassSpec {
@@ -38,9 +44,8 @@ export interface PassSpec {
   readonly replicas: number;
 }
 
-/** The pass of one finalist; `tokens` counts the probes and the finalists of all sizes. */
+/** The short pass; `tokens` also counts the probes. */
 interface SearchSpec extends PassSpec {
-  readonly sizes: number;
   /** For each layer, the share of the tokens that skip it. */
   readonly skipped: readonly number[];
 }
@@ -55,7 +60,7 @@ export interface Passes {
 /** @throws FaultError if the model cannot be calibrated or searched */
 export function planPasses(
   request: QuantizeRequest,
-  method: MethodSpec,
+  scoring: ScoreSettings,
   source: SourceModel,
   calibrationChunks: number,
 ): Passes {
@@ -63,8 +68,8 @@ export function planPasses(
   return {
     calibration:
       calibration && planPass(source.loadForward(), source.whole, calibration, calibrationChunks),
-    search: sizes && planSearch(source, method, sizes.length),
-    score: scoreChunks === undefined ? undefined : planScore(source, method, scoreChunks),
+    search: sizes && planSearch(source),
+    score: scoreChunks === undefined ? undefined : planScore(source, scoring, scoreChunks),
   };
 }
 
@@ -79,7 +84,7 @@ export function planPass(
   const bytes = model.layers.map(({ weights }) => weightBytes(weights, tensors));
   const layers = layerCosts(model, bytes);
   return {
-    forward: text.precision ? inIntegers(text.precision, forward) : forward,
+    forward: text.quick ? inIntegers('I8', forward) : forward,
     model,
     layers,
     chunks,
@@ -88,40 +93,30 @@ export function planPass(
   };
 }
 
-function planSearch(
-  { model, whole, loadForward }: SourceModel,
-  method: MethodSpec,
-  sizes: number,
-): SearchSpec {
-  const text = calibrationRequest.parse({ ppl: true, ctx: FINALIST_TOKENS });
-  const forward = inPrecision(method.search.precision, loadForward());
+function planSearch({ model, whole, loadForward }: SourceModel): SearchSpec {
+  const text = calibrationRequest.parse({ ppl: true, ctx: SHORT_PASS_TOKENS });
+  const forward = inPrecision(PROBE_ARITHMETIC.precision, loadForward());
   const pass = planPass(forward, whole, text, GROUP_CHUNKS);
   const matrices = model.tensors.filter((one) => mayBeQuantized(one.name, one.shape, model.shape));
   const names = matrices.map(({ name }) => name);
-  const probes = probesOf(names, method);
-  const parts = searchTokens(probes.length, method);
-  const tokens = parts.shortPass + parts.probes + sizes * parts.finalists;
-  const skipped = countSkippedTokens(probes, method, pass.layers.length);
-  return { ...pass, sizes, tokens, skipped: skipped.map((count) => count / tokens) };
-}
-
-/** `--score-chunks` counts half of each chunk, so a method that scores nearly all positions needs half as many. */
-export function scoredChunks({ score }: MethodSpec, chunks: number): number {
-  if (score.firstScored === undefined) return chunks;
-  return Math.max(Math.min(chunks, CHUNKS_MIN), Math.ceil(chunks / 2));
+  const probes = probesOf(names);
+  const parts = searchTokens(probes.length);
+  const tokens = parts.shortPass + parts.probes;
+  const skipped = countSkippedTokens(probes, pass.layers.length);
+  return { ...pass, tokens, skipped: skipped.map((count) => count / tokens) };
 }
 
 /** It is as much work as a measurement with perplexity. */
 function planScore(
   { whole, loadForward }: SourceModel,
-  method: MethodSpec,
+  scoring: ScoreSettings,
   chunks: number,
 ): PassSpec | undefined {
   if (whyNotScored(whole) !== undefined) return undefined;
   try {
     const text = calibrationRequest.parse({ ppl: true });
-    const forward = inPrecision(method.score.precision, loadForward());
-    return planPass(forward, whole, text, scoredChunks(method, chunks));
+    const forward = inPrecision(scoring.arithmetic.precision, loadForward());
+    return planPass(forward, whole, text, scoredChunks(scoring, chunks));
   } catch (error) {
     // The run goes without scores then, and says why.
     if (error instanceof FaultError) return undefined;

@@ -6,10 +6,10 @@
 
 import type { CalibrationRequest, MixSize } from '../../../proto/requests/requests.ts';
 import type { Importance } from '../importance/importance.ts';
-import { type MethodSpec, methodSpec } from '../recipe/methods.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';
-import { unrefinedTwin } from '../recipe/refined.ts';
+import { plainTwin } from '../recipe/refined.ts';
 import { defaultOptions } from '../recipe/type-rules.ts';
+import { IMPROVED_SCORE, PLAIN_SCORE, type ScoreSettings } from '../score/score-settings.ts';
 import {
   type ExpectedOutputs,
   expectOutputs,
@@ -28,20 +28,20 @@ export interface RunSpec extends Destination {
   readonly request: OutputsRequest;
   readonly source: SourceModel;
   readonly outputs: Outputs;
-  readonly method: MethodSpec;
   /** The given one; or, if the run calibrates, one with the right entries and no values. */
   readonly importance: Importance | undefined;
   readonly expected: ExpectedOutputs;
   readonly calibration: CalibrationRequest | undefined;
   /** The sizes that mixes are searched for. */
   readonly sizes: readonly MixSize[];
-  /** Whether the search comes before the calibration. */
-  readonly searchesFirst: boolean;
+  /** Whether a search estimates the importance in a short pass, because no imatrix is given. */
+  readonly hasShortPass: boolean;
   /** Whether other machines need not send their Gram matrices, which are used once and then deleted. */
   readonly keepsGramAtHomes: boolean;
   readonly passes: Passes;
   /** The chunks on which the outputs are scored; undefined if they are not. */
   readonly scoreChunks: number | undefined;
+  readonly scoring: ScoreSettings;
   /** What each mix, or the output of `--like`, is scored beside, by its name: a plain type, or the same types unrefined. */
   readonly plainTypes: ReadonlyMap<string, RecipeOutput>;
   /** Whether the outputs go to the disks of all machines and stay there. */
@@ -59,28 +59,28 @@ export function* resolveRun(inputs: RunInputs): Generator<void, RunSpec> {
   const { request } = outputs;
   const quantize = request.kind === 'quantize' ? request : undefined;
   const isScored = destination.isRelease || quantize?.best === true;
-  const method = methodSpec(outputs.method);
+  const scoring = outputs.isImproved ? IMPROVED_SCORE : PLAIN_SCORE;
   const expected = yield* expectOutputs(outputs, source, importance);
   const scoreChunks = isScored ? quantize?.scoreChunks : undefined;
   // A release has a plain type of its own.
-  const isCompared = method.scoresPlainType && scoreChunks !== undefined && !destination.isRelease;
-  const searchesFirst = method.choosesTypesFirst && !!quantize?.sizes && !!quantize.calibration;
+  const isCompared = scoreChunks !== undefined && !destination.isRelease;
+  const hasShortPass = !!quantize?.sizes && !!quantize.calibration;
   const isAdaptive = quantize?.calibration?.minExpertTokens !== undefined;
   return {
     ...destination,
     request,
     source,
     outputs,
-    method,
     importance,
     expected,
     calibration: quantize?.calibration,
     sizes: quantize?.sizes ?? [],
-    searchesFirst,
-    keepsGramAtHomes: searchesFirst && !quantize.keepMoments && !isAdaptive,
-    passes: quantize ? planPasses(quantize, method, source, calibrationChunks) : {},
+    hasShortPass,
+    keepsGramAtHomes: hasShortPass && !quantize.keepMoments && !isAdaptive,
+    passes: quantize ? planPasses(quantize, scoring, source, calibrationChunks) : {},
     scoreChunks,
-    plainTypes: new Map(isCompared ? [...plainTypesOf(expected), ...unrefinedLayout(outputs)] : []),
+    scoring,
+    plainTypes: new Map(isCompared ? [...plainTypesOf(expected), ...plainLayout(outputs)] : []),
     keepsOutputsRemote: quantize?.assembly === 'left',
   };
 }
@@ -94,9 +94,9 @@ function plainTypesOf({ search, mixes }: ExpectedOutputs): Map<string, RecipeOut
   );
 }
 
-function unrefinedLayout({ request, stated }: Outputs): [string, RecipeOutput][] {
+function plainLayout({ request, stated }: Outputs): [string, RecipeOutput][] {
   if (request.kind !== 'quantize' || request.like === undefined) return [];
-  return stated.flatMap((output) => (output.refine ? [[output.name, unrefinedTwin(output)]] : []));
+  return stated.flatMap((output) => (output.scale ? [[output.name, plainTwin(output)]] : []));
 }
 
 /** Of the passes that the run makes, one with the most layers. */

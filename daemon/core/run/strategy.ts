@@ -21,7 +21,6 @@ import {
   referenceBytes,
   storedSourceBytes,
   windowedBytes,
-  windowedFinalistsBytes,
 } from './disk-use.ts';
 import {
   canPlanHomes,
@@ -45,7 +44,7 @@ import type { RunSpec } from './run-spec.ts';
 import { isStreamAsked, longestPass } from './run-spec.ts';
 import { planStream, type StreamPlan } from './stream-plan.ts';
 import { fitsBesideOutputs, listWindowSizes, remoteOutputBytes } from './window-size.ts';
-import { ALL_LAYERS, joinWindows, type LayerWindow, largestWindowBytes } from './windows.ts';
+import { ALL_LAYERS, joinWindows, type LayerWindow } from './windows.ts';
 
 export interface Strategy {
   readonly windows: readonly LayerWindow[];
@@ -183,13 +182,13 @@ function rereadsWeights(run: RunConditions): boolean {
   return !fitsInCaches(run, placeWholeRun(run, machines.members));
 }
 
-/** Methods 3 and 4 delete each Gram matrix once it is used. A cluster is faster in one window, if that fits. */
+/** Windows delete each Gram matrix once it is used. A cluster is faster in one window, if that fits. */
 function planStored(run: RunConditions): Strategy {
   const { spec, weights, machines, begun } = run;
   const single = planSingle(run);
   if (longestPass(spec) === undefined || whyOneWindow(run) !== undefined) return single;
   const isLarge = !fitsInCache(totalBytes(weights.files), machines.totalMemoryBytes);
-  const deletesGram = spec.method.choosesTypesFirst && spec.calibration?.moments === true;
+  const deletesGram = spec.calibration?.moments === true;
   const fits = !deletesGram || hasSpace(single);
   if (machines.isCluster && !begun.storedLayers && fits && !rereadsWeights(run))
     return deletesGram || isLarge ? { ...single, countsOnWorkers: true } : single;
@@ -211,14 +210,14 @@ function planSingle(run: RunConditions): Strategy {
   const { calibration: pass } = spec.passes;
   const downloadBytes = machines.workersDownload ? 0 : weights.missingBytes;
   const download = { name: 'SOURCE', bytes: downloadBytes, disk: data };
-  const finalists = { name: 'finalists', bytes: disks.finalistsBytes, disk: out };
+  const trials = { name: 'trials', bytes: disks.trialBytes, disk: out };
   const sums = pass ? calibrationBytes(pass, machines.workers, ALL_LAYERS) : 0;
   const matrix = { name: 'matrix', bytes: matrixBytes(pass), disk: out };
   // The matrix is paged out beside the sums.
   const stored = sums + matrix.bytes + referenceBytes(spec);
   const disk = {
-    temporary: [download, { name: 'sums', bytes: stored, disk: data }, matrix, finalists],
-    required: [disks.outputs, download, ...disks.head, finalists],
+    temporary: [download, { name: 'sums', bytes: stored, disk: data }, matrix, trials],
+    required: [disks.outputs, download, ...disks.head, trials],
     calibration: [{ name: 'sums', bytes: sums, disk: data }, matrix],
     pagesSums: false,
   };
@@ -290,21 +289,19 @@ function listStagedParts(
   return [
     { name: 'sums', bytes: sums, disk: data },
     { name: 'matrix', bytes: matrixBytes(spec.passes.calibration), disk: out },
-    { name: 'finalists', bytes: Math.max(0, plainTypesBytes(spec, scored) - freed), disk: out },
+    { name: 'trials', bytes: Math.max(0, plainTypesBytes(spec, scored) - freed), disk: out },
   ];
 }
 
 /** Shared sweeps store what a stream does, and also a window of the plain types. */
 function listSharedParts(
-  { spec, weights, disks: { data, out }, machines }: RunConditions,
+  { spec, disks: { data, out }, machines }: RunConditions,
   windows: readonly LayerWindow[],
   overlap: WindowOverlap,
   homes?: HomePlan,
 ): WrittenPart[] {
   const earlierGram = overlap === 'blocks' ? largestGramBytes(spec, windows) : 0;
   const second = secondWindowBytes(spec, homes, windows);
-  const share = largestWindowBytes(windows) / totalBytes(weights.files);
-  const trials = Math.max(windowedFinalistsBytes(spec, share), plainTypesBytes(spec, windows));
   return [
     {
       name: 'sums',
@@ -312,7 +309,7 @@ function listSharedParts(
       disk: data,
     },
     { name: 'matrix', bytes: matrixBytes(spec.passes.calibration), disk: out },
-    { name: 'finalists', bytes: trials + second.plainTypes, disk: out },
+    { name: 'trials', bytes: plainTypesBytes(spec, windows) + second.plainTypes, disk: out },
   ];
 }
 

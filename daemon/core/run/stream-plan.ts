@@ -8,7 +8,7 @@ import type { WrittenPart } from '../estimate/disk-space.ts';
 import { RESERVE_BYTES } from '../estimate/fit.ts';
 import { totalBytes } from './byte-ranges.ts';
 import type { Disks, HomePlan, RunConditions } from './conditions.ts';
-import { matrixBytes, plainTypesBytes, windowedBytes, windowedFinalistsBytes } from './disk-use.ts';
+import { matrixBytes, plainTypesBytes, windowedBytes } from './disk-use.ts';
 import {
   canKeepShares,
   findHome,
@@ -68,10 +68,9 @@ const KEPT_SHARE = 0.9;
 // Larger windows leave the workers less space for kept layers. They are worth this share of a download.
 const EXTRA_DOWNLOAD_MAX = 0.05;
 
-/** A search needs its probes, then its finalists if it has any, before any block of a mix can be made. */
-export function listSweeps({ sizes, method }: RunSpec): SweepPurpose[] {
-  if (sizes.length === 0) return ['outputs'];
-  return method.ways.length > 1 ? ['search', 'search', 'outputs'] : ['search', 'outputs'];
+/** A search needs its probes before any block of a mix can be made. */
+export function listSweeps({ sizes }: RunSpec): SweepPurpose[] {
+  return sizes.length === 0 ? ['outputs'] : ['search', 'outputs'];
 }
 
 export function planStream(run: RunConditions, smallest: readonly LayerWindow[]): StreamPlan {
@@ -140,7 +139,7 @@ function poolDisks(run: RunConditions, layout: StreamLayout): StreamLayout {
   const { homes, windows, work } = layout;
   if (homes === undefined || !keepsLayers(spec) || listSweeps(spec).length === 1) return layout;
   const bytes = plainTypesBytes(spec, windows) + secondWindowBytes(spec, homes, windows).plainTypes;
-  const plainTypes = { name: 'finalists', bytes, disk: disks.out };
+  const plainTypes = { name: 'trials', bytes, disk: disks.out };
   const whole = { ...layout, work: [...work, plainTypes] };
   if (begun.homes !== undefined) return homes.holdsSource ? whole : layout;
   const ownBytes = findSweepSpace(whole, disks, 'search').keptBytes;
@@ -197,12 +196,10 @@ function layOutStream(
   chosen: Pick<StreamLayout, 'layers' | 'prefetches' | 'homes'>,
 ): StreamLayout {
   const { spec, weights, disks, machines } = run;
-  const share = largestWindowBytes(windows) / totalBytes(weights.files);
   const second = secondWindowBytes(spec, chosen.homes, windows);
   const work = [
     { name: 'sums', bytes: windowedBytes(spec, windows, machines) + second.sums, disk: disks.data },
     { name: 'matrix', bytes: matrixBytes(spec.passes.calibration), disk: disks.out },
-    { name: 'finalists', bytes: windowedFinalistsBytes(spec, share), disk: disks.out },
   ];
   const segments = cutSegments(windows, weights.files);
   return {

@@ -83,9 +83,7 @@ export function passOf(description: Uint8Array, referenceOf = sourcePassOf): Pas
   if (matrix !== undefined) tensors.set(`${OF_SOURCE}${weight}`, ofSource(matrix));
   const digests = new Map(fileDigests);
   for (const [file, digest] of source.fileDigests) digests.set(`${OF_SOURCE}${file}`, digest);
-  const scored = scoredModel(forward, chunk, other);
-  // A search compares in BF16, and its finalists avoid overflow already.
-  const model = pass.precision === 'BF16' ? scored : withPeaks(scored);
+  const model = withPeaks(scoredModel(forward, chunk, other));
   return { forward, model, tensors, fileDigests: digests };
 }
 

@@ -13,10 +13,8 @@ export function inPrecision(precision: Precision, forward: Forward): Forward {
     );
     return inIntegers(precision, widened);
   }
-  const isChanged = ({ type, isKeptF32, shape }: Weight): boolean =>
-    precision === 'F32' ? type === 'BF16' : type !== 'BF16' && !isKeptF32 && shape.length >= 2;
   return withWeights(forward, (weight) =>
-    isChanged(weight) ? countedAs(precision, weight) : weight,
+    weight.type === 'BF16' ? countedAs('F32', weight) : weight,
   );
 }
 

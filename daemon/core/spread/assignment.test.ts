@@ -9,13 +9,13 @@ const file = { path: '/secret/file', given: 'secret' };
 const described = assignmentOf(
   releaseRequest.parse({
     ...{ kind: 'release', source: 'hf:org/a', out: '/secret', hub: { token: 'secret' } },
-    ...{ types: ['Q4_K_M'], method: 2, card: file, calibration: { files: [file], ctx: 64 } },
+    ...{ types: ['Q4_K_M'], refine: true, card: file, calibration: { files: [file], ctx: 64 } },
   }),
   { texts: [] },
 );
 
 test('a description has the options, and no path or token', () => {
-  expect(read(described)).toMatchObject({ options: { method: 2 }, calibration: { ctx: 64 } });
+  expect(read(described)).toMatchObject({ options: { refine: true }, calibration: { ctx: 64 } });
   expect(JSON.stringify(described)).not.toContain('secret');
 });
 

@@ -2,14 +2,10 @@
 
 import type { Figure } from '../../../proto/events/score.ts';
 import { ln } from '../models/forward/rope-angles.ts';
-import { methodSpec } from '../recipe/methods.ts';
 import { COMPARE_NUMBERS } from '../score/figures.ts';
 
 /** The first position that is trained on and judged: the one before it has no context. */
 export const FIRST_POSITION = 1;
-
-/** Files are scored as by this method, so the input of a tuning has the score that `--best` gave it. */
-export const SCORED_AS = methodSpec(4);
 
 const CHECKS = 4;
 // One check can be a miss by chance, while the learning rate is still high.

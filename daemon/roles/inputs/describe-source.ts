@@ -93,7 +93,7 @@ export function modelRead({ model, encoders }: Pick<DescribedSource, 'model' | '
   return { ...model, tensors: [...model.tensors, ...(encoders?.model.tensors ?? [])] };
 }
 
-/** The channels that method 2 scales; none of a source that cannot be calibrated. */
+/** The channels that can be scaled; none of a source that cannot be calibrated. */
 export function channelsOf({ measured, whole }: DescribedSource): ChannelGroup[] {
   const tensors = whole.tensors.map(({ name }) => name);
   if (measured === undefined) return [];

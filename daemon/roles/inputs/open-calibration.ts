@@ -265,10 +265,10 @@ class Reading {
 
   /** The same for a text whose kinds are interleaved. */
   async mix({ path, given, name }: TextFile, idsMax: number): Promise<ReadFile> {
-    const { ctx, fromChunk, excerpts, excerptTokens, minExpertTokens } = this.#request;
+    const { ctx, fromChunk, quick, minExpertTokens } = this.#request;
     // A reserve for rare experts needs all of the text.
-    const isShortened = excerpts === true && minExpertTokens === undefined;
-    const { chunks = isShortened ? excerptChunks(ctx, excerptTokens) : undefined } = this.#request;
+    const isShortened = quick === true && minExpertTokens === undefined;
+    const { chunks = isShortened ? excerptChunks(ctx) : undefined } = this.#request;
     const shortened = isShortened ? fromChunk + Math.max(CHUNKS_MIN, chunks ?? 0) : undefined;
     const reader = await openGiven({ path, given, faults }, this.#ports.openFile);
     try {

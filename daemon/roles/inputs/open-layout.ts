@@ -4,14 +4,12 @@
  *   request ──▶ headers of FILE and of the source ──▶ outputLike ──▶ the request with a recipe
  */
 
-import { correctionsOf } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { QuantizeRequest, RunRequest } from '../../../proto/requests/requests.ts';
 import { describeGguf } from '../../core/models/from-gguf/gguf-model.ts';
 import { plainRecipe } from '../../core/recipe/canonical.ts';
 import { recipeFaults } from '../../core/recipe/faults.ts';
 import { type Layout, outputLike } from '../../core/recipe/like.ts';
-import { bestMethod } from '../../core/recipe/methods.ts';
 import type { Source } from '../../ports/index.ts';
 import { type DescribePorts, describeSource } from './describe-source.ts';
 import { openGguf } from './open-gguf.ts';
@@ -31,7 +29,7 @@ export async function withLayout(
   signal: AbortSignal,
 ): Promise<RunRequest> {
   if (request.kind !== 'quantize' && request.kind !== 'release') return request;
-  const { like, hub, base, best, compatVersion } = request;
+  const { like, hub, base, best } = request;
   if (like === undefined) return request;
   if (request.recipe !== undefined) throw new FaultError(recipeFaults.layoutAndRecipe);
   const layout = await withHeaders(
@@ -43,8 +41,7 @@ export async function withLayout(
     await ports.openSource(request.source, { hub, base, signal, dryRun: true }),
     (source) => describeSource(source, planned, { ...ports, skipsWeights: true }, signal),
   );
-  const method = best && (request.method ?? bestMethod(correctionsOf(compatVersion)));
-  const { output, notices } = outputLike(described, layout, method);
+  const { output, notices } = outputLike(described, layout, best === true);
   for (const text of notices) onNotice(text);
   return { ...request, recipe: { plain: plainRecipe({ outputs: [output] }) } };
 }

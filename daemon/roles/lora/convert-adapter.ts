@@ -182,7 +182,7 @@ async function adviseUse(
   { adapter, baseName }: MergedParts,
   request: ConvertRequest,
 ): Promise<string[]> {
-  const use = `load it with --lora ${shellWord(request.out)} on a GGUF of ${baseName} that was made without --best and --method`;
+  const use = `load it with --lora ${shellWord(request.out)} on a GGUF of ${baseName} whose name does not end in _MIXR`;
   const isSetting = (file: string) =>
     isTokenizer(file) || isTemplate(file) || isPooling(file) || file === 'config.json';
   const files = (await adapter.list()).map(({ file }) => file).filter(isSetting);

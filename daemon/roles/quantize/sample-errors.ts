@@ -5,7 +5,6 @@
  */
 
 import { joinBytes } from '../../../proto/encoding/bytes.ts';
-import type { Method } from '../../../proto/requests/requests.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../../core/gguf/block-types.ts';
 import {
   type Digested,
@@ -14,8 +13,8 @@ import {
   type TensorScaling,
 } from '../../core/importance/channel-scales.ts';
 import { sliceOf, usesImportance } from '../../core/importance/importance.ts';
+import type { TensorErrors } from '../../core/mix/choose-mix.ts';
 import { ErrorSums, RUN_ROWS, sampleOf, weighingOf } from '../../core/mix/errors.ts';
-import type { TensorErrors } from '../../core/mix/finalists.ts';
 import type { FreeTensor } from '../../core/mix/targets.ts';
 import { tensorRows } from '../../core/models/row-groups.ts';
 import { PROBE_TYPE } from '../../core/score/passes.ts';
@@ -23,14 +22,12 @@ import type { ErrorsJob, Kernels, Source } from '../../ports/index.ts';
 import { TaskRunner } from './task-runner.ts';
 
 interface Sampled extends Pick<FreeTensor, 'tensor' | 'importance' | 'types'> {
-  /** With method 2 the error of keeping a grid is among the results. */
-  readonly method?: Method | undefined;
   readonly scaling?: TensorScaling | undefined;
 }
 
 /** @throws FaultError if the source cannot be read, or has a number that is not finite */
 export async function sampleErrors(
-  { tensor, importance, types, method, scaling }: Sampled,
+  { tensor, importance, types, scaling }: Sampled,
   { source, kernels }: { readonly source: Pick<Source, 'read'>; readonly kernels: Kernels },
   signal: AbortSignal,
 ): Promise<TensorErrors> {
@@ -61,7 +58,7 @@ export async function sampleErrors(
     };
     await Promise.all([
       addErrors(probe, sample, { type: PROBE_TYPE }, kernels),
-      method && addErrors(grid, sample, { type: GRID_TYPE, keepsGrid: true }, kernels),
+      addErrors(grid, sample, { type: GRID_TYPE, keepsGrid: true }, kernels),
       ...[...sums].map(async ([type, own]) => {
         if (!(await addErrors(own, sample, { type, weights, scales }, kernels))) unable.add(type);
       }),
@@ -70,7 +67,7 @@ export async function sampleErrors(
   const errors = [...sums].map(
     ([type, { error }]) => [type, unable.has(type) ? Infinity : error] as const,
   );
-  return { probe: probe.error, types: new Map(errors), ...(method && { grid: grid.error }) };
+  return { probe: probe.error, types: new Map(errors), grid: grid.error };
 }
 
 interface Rounding {

@@ -243,8 +243,8 @@ export class TaskRunner {
       moments: task.moments?.values,
       gramSpan: task.moments?.span,
       headGram: headGramOf(task),
-      targets: targets.map(({ extent: { type, isRefined, descent, keepsGrid }, into }) => {
-        return { type: blockTypes[type].id, isRefined, descent, keepsGrid, into };
+      targets: targets.map(({ extent: { type, isRefined, keepsGrid }, into }) => {
+        return { type: blockTypes[type].id, isRefined, keepsGrid, into };
       }),
     });
     if (!result.ok) throw numberFault(task, result, targets[result.target ?? -1]?.extent.type);

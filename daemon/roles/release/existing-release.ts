@@ -7,8 +7,7 @@ import {
   type LockFile,
   type PureLock,
 } from '../../../proto/formats/lockfile.ts';
-import type { Method, QuantizeRequest } from '../../../proto/requests/requests.ts';
-import { methodOfCalibration } from '../../core/recipe/methods.ts';
+import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { withKept } from '../../core/release/added-types.ts';
 import { isFlatPart } from '../../core/release/card/card-rows.ts';
 import { readLock } from '../../core/release/read-lock.ts';
@@ -20,17 +19,6 @@ import { readRemoteOutputs } from './remote-outputs.ts';
 export interface ExistingPorts {
   readonly openRelease: (path: string) => Promise<ReleaseFolder>;
   readonly clock: Clock;
-}
-
-/** `--best` keeps to the method of a release's calibration, since another would replace its imatrix. */
-export async function existingMethod(
-  outDir: string,
-  { overwrite }: QuantizeRequest,
-  { openRelease }: ExistingPorts,
-): Promise<Method | undefined> {
-  const folder = overwrite ? undefined : await asFinding([], () => openRelease(outDir));
-  const calibration = folder && (await readExistingLock(folder))?.lock.calibration;
-  return calibration && methodOfCalibration(calibration.options);
 }
 
 async function readExistingLock(folder: ReleaseFolder): Promise<LockFile | undefined> {

@@ -5,7 +5,6 @@ import type { LockedOutput, PureLock } from '../../../proto/formats/lockfile.ts'
 import { gpuArguments } from '../../../proto/requests/memory-arguments.ts';
 import type { GpuMemory, ReleaseRequest } from '../../../proto/requests/requests.ts';
 import { canonicalJson } from '../../core/ids/canonical.ts';
-import { refinedName } from '../../core/recipe/refined.ts';
 import { type CardRow, rowsOf } from '../../core/release/card/card-rows.ts';
 import type { Run } from '../runs/open-run.ts';
 import { outputFaults } from '../shared/faults.ts';
@@ -25,7 +24,7 @@ export function recordGpus(
   const searched = expected.search?.targets.map(({ name }) => name) ?? [];
   const earlierRows = rowsOf({ ...lock, outputs: [...(earlier?.outputs ?? [])] });
   const findGpu = (row: CardRow): GpuMemory | undefined => {
-    const isSearched = searched.some((name) => [name, refinedName(name)].includes(row.name));
+    const isSearched = searched.includes(row.name);
     if (isSearched && (request.gpu || request.overwrite)) return request.gpu;
     return earlierRows.find(
       (other) => other.name === row.name && listTypes(other) === listTypes(row),

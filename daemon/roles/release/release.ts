@@ -60,7 +60,7 @@ import {
   type PlannedHead,
   planHead,
 } from './draft-head.ts';
-import { type ExistingPorts, existingMethod, joinExisting } from './existing-release.ts';
+import { type ExistingPorts, joinExisting } from './existing-release.ts';
 import { gatherComparisons } from './gather-comparisons.ts';
 import { type Origin, repositoryOf } from './origin.ts';
 import { putOllama } from './put-ollama.ts';
@@ -255,8 +255,7 @@ class ReleaseProducer {
     const into = { outDir, replaceTypes: this.#request.replaceTypes };
     // The other files of the release may need the calibration.
     const { calibration } = this.quantize;
-    const method = await existingMethod(outDir, this.quantize, this.#ports);
-    const wanted = { ...withBest(this.quantize, described, report, method), calibration };
+    const wanted = { ...withBest(this.quantize, described, report), calibration };
     const { request, lock, files } = await joinExisting(wanted, into, this.#ports, report);
     this.#existing = lock;
     if (this.#head === undefined && lock !== undefined && files?.has(headFile(lock.model.name))) {

@@ -13,7 +13,7 @@ import { quantizedReference } from '../../core/models/from-gguf/gguf-checkpoint.
 import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
 import { shortIds } from '../../core/plan/kept-blocks.ts';
 import { isCompanion } from '../../core/plan/mmproj.ts';
-import { releaseMethod } from '../../core/release/lock.ts';
+import { hasImprovedOutputs } from '../../core/release/lock.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
 import type { Source } from '../../ports/index.ts';
 import { Mutex } from '../../util/mutex.ts';
@@ -144,7 +144,7 @@ function inputsOf(
       ({ file }) => !/^(README|LICENSE|COPYING)/.test(file),
     ),
     options.scoreChunks ?? 0,
-    releaseMethod(options) ?? 1,
+    hasImprovedOutputs(options),
     options.overrideKv,
     outputs.filter(({ file }) => files.includes(file)).map(({ tensors }) => tensors),
   ]);

@@ -17,7 +17,6 @@ import {
 import { chooseType } from '../../core/advice/choose-type.ts';
 import { excerptChunks } from '../../core/calibration/excerpts.ts';
 import { uncut } from '../../core/models/row-groups.ts';
-import { bestMethod, methodSpec } from '../../core/recipe/methods.ts';
 import { once } from '../../util/once.ts';
 import { describeSource } from '../inputs/describe-source.ts';
 import { type OpenedCalibration, openCalibration } from '../inputs/open-calibration.ts';
@@ -102,8 +101,7 @@ export async function choose(
       const timeMix = async (type: ChosenType, size: MixSize) => {
         if (!canImprove(report, type.ftype)) return undefined;
         const request = requestWith({ sizes: [size], best: true, calibration, scoreChunks });
-        const { excerptTokens } = methodSpec(bestMethod(described.corrections)).calibration;
-        return await unlessRefused(time(request, excerptChunks(calibration.ctx, excerptTokens)));
+        return await unlessRefused(time(request, excerptChunks(calibration.ctx)));
       };
       const largest = { best: await timeType(best), mix: await timeMix(best, memory) };
       if (recommended === undefined) return { ...report, ...largest };

@@ -6,13 +6,11 @@
  * Read next: core/plan/draft-output.ts.
  */
 
-import { METHOD_NUMBERS } from '../../../proto/requests/requests.ts';
 import { canonicalJson } from '../../core/ids/canonical.ts';
 import { digestFields } from '../../core/ids/unit-id.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import { draftOf } from '../../core/plan/draft-output.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
-import { methodSelfTest } from '../../core/plan/used-kernels.ts';
 import type { Outputs } from '../../core/run/outputs.ts';
 import type { LayerWindow } from '../../core/run/windows.ts';
 import { assert } from '../../util/assert.ts';
@@ -92,15 +90,12 @@ async function planDrafts(
 function draftSeed(
   { spec, ports }: DraftInputs,
   draftId: string,
-  { layout, tied, method }: OutputPlan,
+  { layout, tied }: OutputPlan,
 ): Uint8Array {
   assert(spec.request.kind === 'quantize', 'only a quantization calibrates');
   const { pruneLayers, includeWeights, excludeWeights } = spec.request;
   const options = [pruneLayers, includeWeights, excludeWeights, tied !== undefined];
-  // The drafts that an earlier version has begun know nothing of the self-tests of later methods.
-  const later = METHOD_NUMBERS.filter((each) => each > (method ?? 2)).map(methodSelfTest);
-  const known = Object.entries(ports.selfTests.types).filter(([name]) => !later.includes(name));
-  const inputs = canonicalJson([options, Object.fromEntries(known)]);
+  const inputs = canonicalJson([options, ports.selfTests.types]);
   return digestFields(ports.sha256, ['draft', draftId, inputs, layout.header]);
 }
 

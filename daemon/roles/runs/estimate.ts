@@ -228,7 +228,6 @@ async function estimateRequest(
   const searching = search && {
     pass: await timePass(run, plan, search),
     passes: search.tokens / (search.chunks * search.model.positions),
-    sizes: search.sizes,
     skipped: search.skipped,
   };
   const hashing = {

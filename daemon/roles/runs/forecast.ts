@@ -41,15 +41,11 @@ export async function forecast(run: Run, passes: Passes): Promise<RunWork | unde
   return runWorkOf(request);
 }
 
-/** A search may come first, and several windows quantize while they calibrate. */
-export function inRunOrder(
-  { spec, windows }: Run,
-  stages: readonly ExpectedStage[],
-): ExpectedStage[] {
+/** A search comes first, and several windows quantize while they calibrate. */
+export function inRunOrder({ windows }: Run, stages: readonly ExpectedStage[]): ExpectedStage[] {
   const named = (name: string): ExpectedStage[] => stages.filter(({ stage }) => stage === name);
   const [measure] = named('measure');
-  if (measure === undefined || (spec.sizes.length > 0 && !spec.method.choosesTypesFirst))
-    return [...stages];
+  if (measure === undefined) return [...stages];
   const joined = [measure, ...(windows.all.length > 1 ? named('quantize') : [])];
   const moved = [...named('search'), ...joined];
   const measuring = { stage: measure.stage, seconds: wholeSeconds(joined) };

@@ -34,7 +34,7 @@ export async function preflight({
   requireSpace(disk.required);
   const { outputs, source, importance, expected, sizes } = spec;
   // The calibration checks its own space, but only after such a search.
-  if (spec.searchesFirst && (await allocatedBytes(spec.outDir, expected.mixes.flat(), ports)) === 0)
+  if (spec.hasShortPass && (await allocatedBytes(spec.outDir, expected.mixes.flat(), ports)) === 0)
     requireSpace([...disk.required, ...disk.calibration]);
   const files =
     sizes.length > 0

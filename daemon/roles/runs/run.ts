@@ -3,8 +3,7 @@
  *
  *   choose types ──▶ for each window: calibrate, quantize ──▶ seal ──▶ score
  *
- * Methods 1 and 2 need the whole imatrix to choose types, so they calibrate, choose, and then quantize.
- * With later methods in a single window, a cluster also has two more passes running, for machines that would wait:
+ * Only a run with sizes chooses types, and only one with a text calibrates. In a single window, a cluster also has two more passes running, for machines that would wait:
  *
  *   choose types ─────────────┬─▶ quantize ──▶ seal ─┬─▶ score
  *   calibrate ────────────────┘                      │
@@ -40,7 +39,6 @@ import { beginCalibration, noteLeftOutChunks, saveImatrix } from './calibrate.ts
 import { openDrafts, withDrafts } from './drafts.ts';
 import { reportPlan } from './estimate.ts';
 import { forecast } from './forecast.ts';
-import type { Imatrix } from './imatrix/run-imatrix.ts';
 import { Lookahead } from './lookahead.ts';
 import { makeImatrix } from './make-imatrix.ts';
 import { openRun, type Run } from './open-run.ts';
@@ -97,9 +95,7 @@ export async function makeOutputs(run: Run, onPlanned?: () => Promise<void>): Pr
   if (run.strategy.countsOnWorkers) await run.strategyRecord.noteCluster();
   const lookahead = new Lookahead(run);
   try {
-    const chosen = run.spec.searchesFirst
-      ? await chooseThenCalibrate(run, lookahead)
-      : await calibrateThenChoose(run);
+    const chosen = await chooseAndCalibrate(run, lookahead);
     const result = await quantize(run, chosen, onPlanned);
     await chosen.joinReference?.();
     // The score uses their space for larger windows.
@@ -145,58 +141,61 @@ async function quantize(
   }
 }
 
-/** `--best` knows its types before it calibrates, so it quantizes each window at once. */
-async function chooseThenCalibrate(run: Run, lookahead: Lookahead): Promise<Chosen> {
+/** The types are known before the calibration, so that each window is quantized at once. */
+async function chooseAndCalibrate(run: Run, lookahead: Lookahead): Promise<Chosen> {
   const { spec, homes, windows } = run;
-  homes.planFor(await forecast(run, spec.passes));
+  const searches = spec.expected.search !== undefined;
+  // Without a search, a cached imatrix leaves no pass to place the layers for.
+  const opened = !searches && spec.calibration ? await beginCalibration(run) : undefined;
+  const passes = opened?.cached ? { ...spec.passes, calibration: undefined } : spec.passes;
+  homes.planFor(await forecast(run, passes));
+  const searched = searches ? await search(run, lookahead) : undefined;
+  const { outputs = spec.outputs, calibrators = [] } = searched ?? {};
+  if (spec.calibration === undefined)
+    return { outputs, imatrix: { importance: spec.importance, events: [] }, calibrators };
+  const { calibrator, measured } = await (searched?.joinCalibration?.() ??
+    calibrateAll(run, outputs, opened));
+  // Copying and verifying the drafts keeps only one core busy.
+  const isIdle = windows.overlap === 'blocks' && !windows.sharesSweeps;
+  const joinReference =
+    isIdle && measured.measuredAt === undefined
+      ? lookahead.start(runReferenceAlone)
+      : searched?.joinReference;
+  const imatrix = await saveImatrix(run, measured);
+  return { outputs, imatrix, calibrators: [...calibrators, calibrator], joinReference };
+}
+
+interface Searched extends Omit<Chosen, 'imatrix'> {
+  /** Set if the calibration has begun. */
+  readonly joinCalibration?: (() => ReturnType<typeof calibrateAll>) | undefined;
+}
+
+/** Chooses the types of the mixes, with the given imatrix or with the estimate of a short pass. */
+async function search(run: Run, lookahead: Lookahead): Promise<Searched> {
+  const { spec, windows } = run;
   const probes = await fetchForSearch(run);
-  const shortPass = await beginShortPass(run, await beginSearch(run));
+  const steps = await beginSearch(run);
+  if (!spec.hasShortPass)
+    return { outputs: await chooseTypes(run, spec.importance), calibrators: [] };
+  const shortPass = await beginShortPass(run, steps);
   const overlaps = overlapsPasses(run);
   const joinCalibration = overlaps ? lookahead.start(calibrateAll) : undefined;
-  let joinReference = overlaps ? lookahead.start(runReference) : undefined;
+  const joinReference = overlaps ? lookahead.start(runReference) : undefined;
   // The first sweep of a pipelined stream waits for the download, so its machines have time for more.
   const hasTime = windows.overlap === 'all' && windows.deletesFiles && probes.length > 0;
   const ahead = leaveHeads(run, [...probes, ...(hasTime ? await referenceTasks(run) : [])]);
   const importance = await shortPass.estimateImportance(await calibrate(shortPass, ahead));
   const outputs = await chooseTypes(run, importance);
-  const { calibrator, measured } = await (joinCalibration?.() ?? calibrateAll(run, outputs));
-  // Copying and verifying the drafts keeps only one core busy.
-  if (windows.overlap === 'blocks' && !windows.sharesSweeps && measured.measuredAt === undefined)
-    joinReference = lookahead.start(runReferenceAlone);
-  const imatrix = await saveImatrix(run, measured);
-  return { outputs, imatrix, calibrators: [shortPass.calibrator, calibrator], joinReference };
+  return { outputs, calibrators: [shortPass.calibrator], joinCalibration, joinReference };
 }
 
 /** @param outputs are quantized meanwhile, if the run has several windows */
-async function calibrateAll(run: Run, outputs?: Outputs) {
-  const calibration = await beginCalibration(run);
+async function calibrateAll(run: Run, outputs?: Outputs, opened?: OpenCalibration) {
+  const calibration = opened ?? (await beginCalibration(run));
   const measured = outputs
     ? await calibrateAndQuantize(run, calibration, outputs)
     : await calibrate(calibration, []);
   return { calibrator: calibration.calibrator, measured };
-}
-
-/** All other runs calibrate if they have a text, and then search if they have sizes. */
-async function calibrateThenChoose(run: Run): Promise<Chosen> {
-  const { spec, homes } = run;
-  const searches = spec.expected.search !== undefined;
-  const probes = searches ? await fetchForSearch(run) : [];
-  const calibration = spec.calibration && (await beginCalibration(run));
-  const passes = calibration?.cached ? { ...spec.passes, calibration: undefined } : spec.passes;
-  homes.planFor(await forecast(run, passes));
-  let imatrix: Imatrix = { importance: spec.importance, events: [] };
-  if (calibration !== undefined) {
-    const measured = searches
-      ? await calibrate(calibration, probes)
-      : await calibrateAndQuantize(run, calibration, spec.outputs);
-    imatrix = await saveImatrix(run, measured);
-  }
-  const calibrators = calibration ? [calibration.calibrator] : [];
-  if (!searches) return { outputs: spec.outputs, imatrix, calibrators };
-  // The finalists need the space of the sums.
-  await imatrix.measured?.cache();
-  await beginSearch(run);
-  return { outputs: await chooseTypes(run, imatrix.importance), imatrix, calibrators };
 }
 
 /** Quantizes each window into drafts before its Gram matrices and files are deleted. A single window deletes nothing. */

@@ -3,7 +3,7 @@
 import type { CheckedScore } from '../../../proto/events/score.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { joinScoreWindows } from '../../core/run/disk-use.ts';
-import { scoredChunks } from '../../core/run/passes.ts';
+import { scoredChunks } from '../../core/score/score-settings.ts';
 import { Homes } from '../measure/homes.ts';
 import {
   readModelInfo,
@@ -80,11 +80,8 @@ async function planReference(run: PassInputs): Promise<WindowTask[]> {
 }
 
 function scoreOptions({ spec }: PassInputs): Pick<ScoreOptions, 'text' | 'stage' | 'arithmetic'> {
-  const { request, method, isRelease, scoreChunks } = spec;
-  const namesMethod = isRelease && request.kind === 'quantize' && request.method !== undefined;
-  const text = {
-    chunks: scoreChunks && scoredChunks(method, scoreChunks),
-    isHuman: namesMethod || method.scoresOnHumanText,
-  };
-  return { text, stage: 'score', arithmetic: method.score };
+  const { scoring, scoreChunks } = spec;
+  const { arithmetic, isHuman } = scoring;
+  const chunks = scoreChunks && scoredChunks(scoring, scoreChunks);
+  return { text: { chunks, isHuman }, stage: 'score', arithmetic };
 }

@@ -4,9 +4,8 @@
  *   request ──▶ checkRequest (its recipe) ──▶ withBest (the model's sizes) ──▶ selectOutputs ──▶ open-run.ts
  */
 
-import { uncorrectedNotice } from '../../../proto/corrections.ts';
 import type { Report } from '../../../proto/events/events.ts';
-import type { Method, QuantizeRequest } from '../../../proto/requests/requests.ts';
+import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { modelSizes } from '../../core/advice/choose-type.ts';
 import { checkRunRequest } from '../../core/calibration/check-request.ts';
 import { matrixName } from '../../core/importance/text-names.ts';
@@ -14,7 +13,6 @@ import { forwardOf } from '../../core/models/families.ts';
 import type { Forward } from '../../core/models/forward.ts';
 import { idleOptions } from '../../core/plan/unused-options.ts';
 import { expandBest } from '../../core/recipe/best.ts';
-import { bestMethod } from '../../core/recipe/methods.ts';
 import type { Recipe } from '../../core/recipe/recipe.ts';
 import { checkRefined, unrefinedNotice } from '../../core/recipe/refined.ts';
 import {
@@ -67,22 +65,15 @@ export async function checkRequest(
   return { request: complete.request, quantization };
 }
 
-/**
- * The request with the types and sizes that `--best` stands for with this model.
- * @param keptMethod that of the release which the outputs join
- */
+/** The request with the types and sizes that `--best` stands for with this model. */
 export function withBest(
   command: QuantizeRequest,
   { model, name, measured, corrections }: DescribedSource,
   report: Report,
-  keptMethod?: Method,
 ): QuantizeRequest {
   // `--refine` has its own error for such a source.
   if (measured === undefined && !command.best) return command;
-  const method = keptMethod ?? bestMethod(corrections);
-  const { request, notices } = expandBest(command, modelSizes(model, name, corrections), method);
-  if (command.best && request.sizes && command.method === undefined && method < 4)
-    report({ type: 'notice', text: uncorrectedNotice(method === 2 ? 'method-3' : 'method-4') });
+  const { request, notices } = expandBest(command, modelSizes(model, name, corrections));
   for (const text of notices) report({ type: 'notice', text });
   return request;
 }
@@ -122,11 +113,10 @@ export async function selectOutputs(
   }
   assert(quantization !== undefined && calibrated !== undefined, 'a quantization has its options');
   if (request.best && !request.refine) {
-    const method = request.method ?? bestMethod(described.corrections);
     const own = quantization.stated.filter(({ name }) =>
       commandRecipe?.outputs.some((one) => one.name === name),
     );
-    for (const text of unrefinedNotice(own, method)) report({ type: 'notice', text });
+    for (const text of unrefinedNotice(own)) report({ type: 'notice', text });
   }
   const complete = { ...quantization, request: calibrated };
   return { ...selection, outputs: quantizedOutputs(complete, described, mmprojOutputs(described)) };

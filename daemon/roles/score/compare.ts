@@ -110,7 +110,7 @@ async function buildAndRun(
   scoring: Scoring,
 ): Promise<void> {
   const builds = new Set(files.flatMap(({ scored }) => scored.build ?? []));
-  // Finalists and outputs on other machines take space here, so only one window of them is stored.
+  // Trials and outputs on other machines take space here, so only one window of them is stored.
   const windows = pass.variants.some(({ release }) => release)
     ? scoring.context.windows
     : singleWindow;
@@ -140,7 +140,7 @@ async function buildAndRun(
   await Promise.all([built, running]);
 }
 
-/** The largest of all groups; none in the pass of a search. */
+/** The largest of all groups. */
 async function readPeaks(
   { forward }: Prepared,
   store: SumsStore,

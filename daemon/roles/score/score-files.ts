@@ -202,7 +202,7 @@ class Scores {
   }
 
   add({ scored, described }: CheckedFile, score: CheckedScore): void {
-    // Finalists and other trials are no files of the user's.
+    // Trials are no files of the user's.
     if (scored.build === undefined) this.#reportScore({ scored, described }, score);
     this.inOrder.push(score);
     this.#addEarlier();

@@ -52,14 +52,12 @@ export async function timed(
   return Math.max(Math.min(now() - startMs, cpuMs), 1e-3);
 }
 
-const keyOf = ({ element, type, isWeighted, moments, descent }: Making): string =>
-  `${element} ${type} ${isWeighted} ${moments !== undefined} ${descent}`;
+const keyOf = ({ element, type, isWeighted, moments }: Making): string =>
+  `${element} ${type} ${isWeighted} ${moments !== undefined}`;
 
 // Refining costs time per weight, and more per Gram matrix entry of its column: two widths determine both.
 const NARROW = { rows: 256, columns: 256 };
 const WIDE = { rows: 256, columns: 2048 };
-
-type Refining = Shape & Pick<Making, 'descent'>;
 
 /** The results of earlier benchmarks, which are not repeated. */
 export type Timings = Map<string, number>;
@@ -79,13 +77,13 @@ export async function benchmarkTypes(
   for (const [key, way] of waysOf(plan)) {
     // Validating a queued run cancels its dry run after the plan; free the threads for the others.
     if (drain?.aborted) throw new FaultError(runFaults.interrupted);
-    const { element, type, isWeighted, descent } = way;
+    const { element, type, isWeighted } = way;
     const read = reading.get(element) ?? (await readingSeconds(timer, element));
     reading.set(element, read);
-    const refined = way.moments === undefined ? undefined : { ...NARROW, descent };
+    const refined = way.moments === undefined ? undefined : NARROW;
     const seconds = await timer.secondsOf(element, [type], isWeighted, refined);
     if (refined !== undefined && momentSeconds === undefined) {
-      const wide = await timer.secondsOf(element, [type], isWeighted, { ...WIDE, descent });
+      const wide = await timer.secondsOf(element, [type], isWeighted, WIDE);
       momentSeconds = Math.max(0, wide - seconds) / (WIDE.columns - NARROW.columns);
     }
     making.set(key, Math.max(0, seconds - read));
@@ -135,7 +133,7 @@ class Timer {
     element: BlockTypeName,
     types: readonly BlockTypeName[],
     isWeighted: boolean,
-    refined?: Refining,
+    refined?: Shape,
   ): Promise<number> {
     const able = types.map((type) => this.#quantizer(type));
     // A copy, or a type without a kernel, takes next to no time.
@@ -198,7 +196,7 @@ function jobOf(
   element: BlockTypeName,
   types: readonly BlockTypeName[],
   importance: Float32Array | undefined,
-  refined?: Refining,
+  refined?: Shape,
 ): QuantizeJob {
   const { rows, columns } = refined ?? USUAL;
   const times = (rows * columns) / ELEMENTS;
@@ -209,12 +207,7 @@ function jobOf(
     columns,
     targets: types.map((type) => {
       const into = new Uint8Array(rows * rowBytes(type, columns));
-      return {
-        type: blockTypes[type].id,
-        isRefined: refined !== undefined,
-        descent: refined?.descent,
-        into,
-      };
+      return { type: blockTypes[type].id, isRefined: refined !== undefined, into };
     }),
     importance,
     // Their values do not change the time.

@@ -17,7 +17,6 @@ import { matrixName } from '../../core/importance/text-names.ts';
 import { bytesOf } from '../../core/mix/targets.ts';
 import { type Plan, planning } from '../../core/plan/plan.ts';
 import type { RecipeOutput } from '../../core/recipe/recipe.ts';
-import { refinedName } from '../../core/recipe/refined.ts';
 import { maxImatrixBytes } from '../../core/spread/size-limits.ts';
 import type { OutputDirectory } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
@@ -180,10 +179,8 @@ export async function findDeliveredMixes(
   const { search } = spec.expected;
   if (search === undefined) return [];
   const reading = recipe && (await readNamed({ plain: recipe }, ports));
-  const find = (name: string) => reading?.recipe?.outputs.find((output) => output.name === name);
-  return search.targets.map(({ name, refine }) => {
-    // A mix without a type that can be refined keeps its plain name.
-    const mix = (refine ? find(refinedName(name)) : undefined) ?? find(name);
+  return search.targets.map(({ name }) => {
+    const mix = reading?.recipe?.outputs.find((output) => output.name === name);
     if (mix === undefined) throw new Rejected(`it has no mix ${name}`);
     return mix;
   });

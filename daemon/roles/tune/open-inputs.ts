@@ -9,12 +9,12 @@ import type { Model } from '../../core/models/family.ts';
 import { describeGguf } from '../../core/models/from-gguf/gguf-model.ts';
 import { markUnappliedKey } from '../../core/models/from-gguf/unapplied-keys.ts';
 import { weightBytes } from '../../core/plan/layer-source.ts';
-import { scoredChunks } from '../../core/run/passes.ts';
 import { checkSameModel, companionKind, whyNotScored } from '../../core/score/comparable.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
 import { scoredModel } from '../../core/score/passes.ts';
+import { IMPROVED_SCORE, scoredChunks } from '../../core/score/score-settings.ts';
 import { estimateTuning, type TuningWork } from '../../core/tune/estimate.ts';
-import { FIRST_POSITION, SCORED_AS } from '../../core/tune/judge.ts';
+import { FIRST_POSITION } from '../../core/tune/judge.ts';
 import { placeLayers } from '../../core/tune/placement.ts';
 import { checkTunable, tunedModel } from '../../core/tune/tuned-model.ts';
 import { arrangeText, chunksWanted } from '../../core/tune/tuning-text.ts';
@@ -115,7 +115,7 @@ async function openTexts({ request, ports, drain }: TuneRun, model: Model) {
   const own = await openCalibration(calibrationRequest.parse({ ...chosen, ctx }), model, ports, {
     signal: drain,
   });
-  const chunks = scoreChunks && scoredChunks(SCORED_AS, scoreChunks);
+  const chunks = scoreChunks && scoredChunks(IMPROVED_SCORE, scoreChunks);
   const human = { text: { chunks, ctx, isHuman: true }, corrections: ALL_CORRECTIONS };
   const scoring = chunks === undefined ? undefined : await openText(human, model, ports, drain);
   const text = arrangeText(own.calibration, scoring?.calibration, steps, ports.sha256);

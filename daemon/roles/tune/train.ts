@@ -9,6 +9,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import { countedOf } from '../../core/models/forward/measured-model.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
 import { scoreOf } from '../../core/score/figures.ts';
+import { IMPROVED_SCORE } from '../../core/score/score-settings.ts';
 import { chunkPasses } from '../../core/tune/estimate.ts';
 import {
   checkedSteps,
@@ -18,7 +19,6 @@ import {
   isGain,
   MISSES_MAX,
   meanOf,
-  SCORED_AS,
 } from '../../core/tune/judge.ts';
 import { learningRate, Optimizer } from '../../core/tune/optimizer.ts';
 import { rangeSizes } from '../../core/tune/tuned-model.ts';
@@ -184,7 +184,7 @@ async function measureFile(
     }
   }
   if (divergencesOf(states).some(Number.isNaN)) return undefined;
-  const { first } = countedOf({ ...SCORED_AS.score, positions: model.positions });
+  const { first } = countedOf({ ...IMPROVED_SCORE.arithmetic, positions: model.positions });
   const scored = states
     .slice(0, text.scored.length)
     .map((numbers, at) => ({ kind: kinds[at] ?? '', numbers: comparedFrom(first, numbers) }));

@@ -7,8 +7,9 @@
 import type { Report } from '../../../proto/events/events.ts';
 import type { TuneRequest } from '../../../proto/requests/requests.ts';
 import { runId } from '../../core/ids/unit-id.ts';
+import { IMPROVED_SCORE } from '../../core/score/score-settings.ts';
 import { temporaryBytes } from '../../core/tune/estimate.ts';
-import { FIRST_POSITION, SCORED_AS, worseScoreWarning } from '../../core/tune/judge.ts';
+import { FIRST_POSITION, worseScoreWarning } from '../../core/tune/judge.ts';
 import { hiddenInputsId, planTunedFiles, TUNE_METHOD } from '../../core/tune/tuned-files.ts';
 import { tunedModel } from '../../core/tune/tuned-model.ts';
 import type { OutputDirectory, Source } from '../../ports/index.ts';
@@ -78,7 +79,7 @@ async function prepare(run: TuneRun, inputs: TuneInputs, homes: Homes) {
   const { request, ports, report, drain } = run;
   const progress = new Progress(ports.clock, report);
   const context = { report, drain, homes, progress, windows: singleWindow };
-  const arithmetic = { ...SCORED_AS.score, firstScored: FIRST_POSITION };
+  const arithmetic = { ...IMPROVED_SCORE.arithmetic, firstScored: FIRST_POSITION };
   const steps = new Progress(ports.clock, report);
   const { calibration } = inputs.text;
   const scoring: Scoring = { stage: 'score', arithmetic, calibration, ports, steps, context };

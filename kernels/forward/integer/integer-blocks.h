@@ -174,20 +174,6 @@ struct I8 {
   }
 };
 
-struct I12 {
-  using Step = ShortStep;
-  static constexpr size_t kWordColumns = 2;
-  static constexpr bool kIsTransformed = true;
-
-  static Floats Scale(const Floats* y, size_t length) {
-    Floats most = Floats::Set(0.0f);
-    for (size_t i = 0; i < length; i += 2) {
-      most = Larger(most, Larger(Magnitude(y[i]), Magnitude(y[i + 1])));
-    }
-    return most / Floats::Set(2047.0f);
-  }
-};
-
 // The norm bounds the integers and their sums. The transform would not change it.
 struct I16 {
   using Step = ShortStep;

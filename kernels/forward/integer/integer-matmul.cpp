@@ -307,6 +307,6 @@ static_assert(kGramLines % kPanelTokens == 0);
 }  // namespace
 
 constinit const IntegerKernels kIntegers = {QUANTD_TEXT(QUANTD_ISA), Matmul<I8>::kKernels,
-                                            Matmul<I12>::kKernels, Matmul<I16>::kKernels};
+                                            Matmul<I16>::kKernels};
 
 }  // namespace quantd::QUANTD_ISA

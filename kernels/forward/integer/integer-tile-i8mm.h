@@ -1,5 +1,5 @@
 // The inner loop of the I8 matmul with Arm's smmla, which multiplies two tokens by two rows over
-// eight columns. I12 and I16 take the loop of integer-tile.h.
+// eight columns. I16 takes the loop of integer-tile.h.
 #ifndef QUANTD_FORWARD_INTEGER_TILE_I8MM_H_
 #define QUANTD_FORWARD_INTEGER_TILE_I8MM_H_
 

@@ -2,7 +2,7 @@
  * Extends a layer's Gram matrices by what attention adds to the cost of an error.
  *
  * The first token of a chunk counts more, and heads of queries and keys get Gram matrices of their own.
- * docs/internals/refine.md has the definitions. The rules here decide the bytes of method 4.
+ * docs/internals/refine.md has the definitions. The rules here decide the bytes of refined outputs.
  */
 
 import type { Layer, Operation, Register, Statistic, TensorName } from '../forward.ts';

@@ -5,7 +5,7 @@
  *
  * A channel qualifies if one weight produces it linearly and only matmuls read it: behind a norm, or between the
  * up and down projections of a gated FFN. Whatever this file does not know is left alone. The groups of a family
- * decide the bytes of method 2, so they must not change once it is released.
+ * decide the bytes of scaled outputs.
  */
 
 import { layerOf } from '../categories.ts';

@@ -26,10 +26,10 @@ interface DescribedFile extends SourceFile {
 }
 
 /** The inputs of matmuls. I16 is faster than F32, and nearly as accurate. */
-export type Precision = 'F32' | 'BF16' | IntegerPrecision;
+export type Precision = 'F32' | IntegerPrecision;
 
 export function isIntegerPrecision(value: unknown): value is IntegerPrecision {
-  return value === 'I8' || value === 'I12' || value === 'I16';
+  return value === 'I8' || value === 'I16';
 }
 
 /** What a reference and its comparisons must agree on. */
@@ -86,8 +86,7 @@ export function encodeDescription(description: Description): Uint8Array {
   // These bytes name stored sums and scores, so they keep their first form.
   const head = pass.kind === 'imatrix' ? pass.head : 'score';
   const against = pass.kind === 'comparison' ? text(pass.against) : undefined;
-  const isBf16 = 'precision' in pass && pass.precision === 'BF16';
-  const probes = pass.kind === 'probe' ? pass.probes : isBf16 ? [] : undefined;
+  const probes = pass.kind === 'probe' ? pass.probes : undefined;
   const rounds = pass.kind === 'comparison' ? pass.roundsActivations : undefined;
   const model = { config: text(config), files: listed };
   const integers =
@@ -139,8 +138,7 @@ export function decodeDescription(bytes: Uint8Array): DescribedCheckpoint {
 function readScoring(fields: Record<string, unknown>): PassKind {
   const { against, probes: listed, rounds, integers, first } = fields;
   const probes = listed === undefined ? undefined : readProbes(listed);
-  const floats = probes === undefined ? 'F32' : 'BF16';
-  const precision = isIntegerPrecision(integers) ? integers : floats;
+  const precision = isIntegerPrecision(integers) ? integers : 'F32';
   const arithmetic: ScoreArithmetic = {
     precision,
     ...(first !== undefined && { firstScored: readFirst(first) }),
@@ -174,9 +172,7 @@ function readHead(value: unknown): HeadOptions {
   const [perplexity, output] = [value['perplexity'] === true, value['output'] === true];
   const signed = value['signed'] === true || undefined;
   const precision = value['precision'] === 'I8' ? 'I8' : undefined;
-  const attentionGram = value['attentionGram'] === true || undefined;
-  const splitDown = value['splitDown'] === true || undefined;
-  return { perplexity, output, tied, moments, signed, precision, attentionGram, splitDown };
+  return { perplexity, output, tied, moments, signed, precision };
 }
 
 const empty: JsonObject = {};

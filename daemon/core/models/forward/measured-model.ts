@@ -70,10 +70,6 @@ export interface HeadOptions {
   readonly signed?: true;
   /** Of the matmuls and Gram matrices in every layer. */
   readonly precision?: IntegerPrecision;
-  /** Only with `moments`: see attention-gram.ts. */
-  readonly attentionGram?: true;
-  /** Only with `moments`: see `withSplitDown`. */
-  readonly splitDown?: true;
 }
 
 export function headOptionsOf(
@@ -83,19 +79,10 @@ export function headOptionsOf(
     tiedOutput,
     moments,
     signed = true,
-    precision,
-    attentionGram,
-    splitDown,
+    quick,
   }: Pick<
     CalibrationRequest,
-    | 'ppl'
-    | 'processOutput'
-    | 'tiedOutput'
-    | 'moments'
-    | 'signed'
-    | 'precision'
-    | 'attentionGram'
-    | 'splitDown'
+    'ppl' | 'processOutput' | 'tiedOutput' | 'moments' | 'signed' | 'quick'
   >,
   { head }: Forward,
 ): HeadOptions {
@@ -107,9 +94,7 @@ export function headOptionsOf(
     tied,
     moments,
     signed: signed || undefined,
-    precision,
-    attentionGram: moments && attentionGram,
-    splitDown: moments && splitDown,
+    precision: quick && 'I8',
   };
 }
 
@@ -143,10 +128,9 @@ export function measuredModel(
     return options.moments ? withGram(summed) : summed;
   };
   const head = headOf(measured(forward.head), options);
-  const body = forward.layers
-    .map((layer) => (options.splitDown ? withSplitDown(layer) : layer))
-    .map(measured)
-    .map((layer) => (options.attentionGram ? withAttentionGram(layer) : layer));
+  const body = forward.layers.map((layer) =>
+    options.moments ? withAttentionGram(measured(withSplitDown(layer))) : measured(layer),
+  );
   const layers = [...body, ...(head === undefined ? [] : [head])];
   const own = layers.map(({ statistics }) => statistics);
   const hasLoss = head !== undefined && options.perplexity;

@@ -17,8 +17,7 @@ import type { SentenceSettings } from '../../checkpoint/sentence-settings.ts';
 import type { Model } from '../../models/family.ts';
 import { isOfEncoders } from '../../models/tensor-table.ts';
 import { parseFtype } from '../../recipe/ftypes.ts';
-import { refinedName } from '../../recipe/refined.ts';
-import { releaseMethod } from '../lock.ts';
+import { hasImprovedOutputs } from '../lock.ts';
 import { reproduceLine, variablesOf } from '../shell.ts';
 import { choiceSection, qualitySection } from './card-choice.ts';
 import { companionSections } from './card-companions.ts';
@@ -67,7 +66,7 @@ export function sectionOf(facts: CardFacts): string {
     ...companionSections(lock, recommended(rows, model), rows, options),
     chatSection(facts.chatFormat),
     facts.use === 'embedding' ? promptsSection(facts.sentenceSettings) : '',
-    qualitySection(rows, releaseMethod(lock.options) !== undefined),
+    qualitySection(rows, hasImprovedOutputs(lock.options)),
     madeSection(facts, rows),
     coverageSection(facts),
     verifySection(lock),
@@ -113,18 +112,13 @@ function methodLines(
     .filter(({ name, ftype }) => name === ftype && !stated.includes(name))
     .filter(({ ftype }) => parseFtype(ftype).experts === undefined)
     .map(({ name }) => markdownText(name));
-  const hasMethod = (name: string): boolean =>
-    (options.method !== undefined && name.endsWith('R') && !stated.includes(name)) ||
-    outputs.some(
-      (output) =>
-        output.method &&
-        [output.name ?? output.ftype].flatMap((own) => [own, refinedName(own)]).includes(name),
-    );
-  const scaled = rows.filter(({ name }) => hasMethod(name)).map(({ name }) => markdownText(name));
+  const isScaled = (name: string): boolean =>
+    stated.includes(name) ? outputs[stated.indexOf(name)]?.scale === true : name.endsWith('_MIXR');
+  const scaled = rows.filter(({ name }) => isScaled(name)).map(({ name }) => markdownText(name));
   return [
     plain.length > 0 &&
       `- ${plain.join(', ')}: the same tensors as ${contracts.rules} makes with the same options.`,
-    rows.some(({ name }) => /_MIXR?$/.test(name)) &&
+    outputs.some(({ searched }) => searched) &&
       '- In mixes, a search on calibration text chose the type of each tensor; [recipe.toml](recipe.toml) lists them.',
     contracts.refining !== undefined &&
       "- In refined files, quantd re-optimized the codes and scales of llama.cpp's blocks, so that the output of each matrix changes least.",

@@ -31,6 +31,9 @@ export function checkContracts(
   file: LockFile,
   { build, selfTests }: { readonly build: Build; readonly selfTests: SelfTests },
 ): Finding[] {
+  const [retired] = file.retired ?? [];
+  if (retired !== undefined)
+    throw otherContract(file, { key: 'rules', why: `it was made with ${retired}` });
   const { measuring, refining = REFINING } = file.lock.contracts;
   const pairs: Pair[] = [
     ['measuring.name', measuring.name, CONTRACT],

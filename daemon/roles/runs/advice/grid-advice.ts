@@ -3,7 +3,7 @@
 import { FaultError } from '../../../../proto/fault.ts';
 import { blockTypes } from '../../../core/gguf/block-types.ts';
 import { GRID_TYPE } from '../../../core/importance/channel-scales.ts';
-import { isOnGrid } from '../../../core/mix/finalists.ts';
+import { isOnGrid } from '../../../core/mix/choose-mix.ts';
 import { elementsOf } from '../../../core/models/metadata/size-label.ts';
 import { sourceType } from '../../../core/models/row-groups.ts';
 import type { OutputPlan } from '../../../core/plan/outputs.ts';
@@ -14,7 +14,7 @@ import type { Run } from '../open-run.ts';
 export async function adviseGrid(run: Run, outputs: readonly OutputPlan[]): Promise<void> {
   const { spec, source, described, ports, report, drain } = run;
   if (spec.request.kind !== 'quantize' || source.remote !== undefined) return;
-  if (described.measured === undefined || outputs.some(({ method }) => method)) return;
+  if (described.measured === undefined || outputs.some(({ keepsGrid }) => keepsGrid)) return;
   const isRounded = (name: string): boolean =>
     outputs.some(({ types }) => blockTypes[types.get(name) ?? 'F32'].quantized);
   const [tensor] = described.model.tensors
@@ -23,7 +23,7 @@ export async function adviseGrid(run: Run, outputs: readonly OutputPlan[]): Prom
     .toSorted((a, b) => elementsOf(b.shape) - elementsOf(a.shape));
   if (tensor === undefined) return;
   try {
-    const wanted = { tensor, importance: undefined, types: [], method: 2 } as const;
+    const wanted = { tensor, importance: undefined, types: [] };
     if (!isOnGrid(await sampleErrors(wanted, { source, kernels: ports.kernels }, drain))) return;
   } catch (error) {
     // The outputs are finished, whatever has become of the source since.

@@ -20,7 +20,7 @@ export function scalingNotices(
   { spec: { request }, described, source }: Pick<Run, 'spec' | 'source' | 'described'>,
   outputs: readonly OutputPlan[],
 ): EventOf<'notice'>[] {
-  const names = outputs.filter(({ method }) => method !== undefined).map(({ name }) => name);
+  const names = outputs.filter(({ isScaled }) => isScaled).map(({ name }) => name);
   const isScaled = names.length > 0 && channelsOf(described).length > 0;
   const hasGivenMatrix = request.kind === 'quantize' && request.imatrix !== undefined;
   const details = adapterNotices(isScaled && source.merged === undefined ? names : []);

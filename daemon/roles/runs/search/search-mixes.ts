@@ -1,40 +1,37 @@
 /**
  * Finds the types of each mix that a request asks for by its size.
  *
- *   probes + errors of tensors ──▶ finalists ──▶ made and scored at the layers' homes ──▶ the best, as an output of the recipe
+ *   probes + errors of tensors ──▶ chooseMix ──▶ an output of the recipe
  *
  * What is measured is stored, so the same command resumes. Read next: core/mix/README.md.
  */
 
 import { uncorrectedNotice } from '../../../../proto/corrections.ts';
-import type { Figure, FileScore } from '../../../../proto/events/score.ts';
 import { FaultError } from '../../../../proto/fault.ts';
 import { calibrationRequest, type QuantizeRequest } from '../../../../proto/requests/requests.ts';
 import { type Calibration, GROUP_CHUNKS } from '../../../core/calibration/chunks.ts';
-import { digestFields, hex, runId } from '../../../core/ids/unit-id.ts';
 import { ChannelScales } from '../../../core/importance/channel-scales.ts';
 import type { Importance } from '../../../core/importance/importance.ts';
 import { findOverflows } from '../../../core/importance/overflow.ts';
 import { avoidOverflow } from '../../../core/mix/avoid-overflow.ts';
-import { sampleOf } from '../../../core/mix/errors.ts';
 import {
-  type Finalist,
-  finalistsOf,
+  chooseMix,
   isOnGrid,
   type TensorErrors,
   unmeasuredMix,
-} from '../../../core/mix/finalists.ts';
+} from '../../../core/mix/choose-mix.ts';
+import { sampleOf } from '../../../core/mix/errors.ts';
 import {
   excerptOf,
-  FINALIST_TOKENS,
+  PROBE_ARITHMETIC,
+  PROBE_TOKENS,
   type Probe,
   probesOf,
-  type SearchTokens,
   searchTokens,
+  TRIMMED_SHARE,
 } from '../../../core/mix/probes.ts';
 import { bytesOf, type Mixing, SLACK, type Target } from '../../../core/mix/targets.ts';
 import { listHeadTensors } from '../../../core/models/forward/attention-gram.ts';
-import { methodSpec, newestMethod } from '../../../core/recipe/methods.ts';
 import type { RecipeOutput } from '../../../core/recipe/recipe.ts';
 import { findTargets, type MixTargets, type Outputs } from '../../../core/run/outputs.ts';
 import { assert } from '../../../util/assert.ts';
@@ -43,19 +40,17 @@ import { inTurns } from '../../../util/in-turns.ts';
 import { channelsOf } from '../../inputs/describe-source.ts';
 import { fetchSource } from '../../inputs/fetch-source.ts';
 import { openCalibration } from '../../inputs/open-calibration.ts';
-import { dropChecked, findChecked, keepChecked } from '../../measure/finished-matrices.ts';
 import { KnownRanges } from '../../proof/known-ranges.ts';
 import { sampleErrors } from '../../quantize/sample-errors.ts';
 import type { Scoring } from '../../score/pass.ts';
 import { probeSource, probeTasks } from '../../score/probe.ts';
-import { readModelInfo, referenceAhead, type Scored, scoreFiles } from '../../score/score-files.ts';
+import { readModelInfo } from '../../score/score-files.ts';
 import { runFaults } from '../../shared/faults.ts';
 import { Progress } from '../../shared/progress.ts';
 import { runTasks, type WindowTask } from '../../windows/sweep.ts';
 import type { PassInputs, Run } from '../open-run.ts';
 import { writeRecipe } from '../write-recipe.ts';
 import { beginPart } from './search-part.ts';
-import { planTrials, removeTrials, withTrials } from './trial-files.ts';
 
 // A run with a given imatrix searches on two rounds of the default text's kinds.
 const DEFAULT_CHUNKS = 20;
@@ -100,15 +95,13 @@ export async function beginSearch({
 }: SearchInputs): Promise<number> {
   await digests();
   const targets = spec.expected.search?.targets ?? [];
-  const tokens = searchTokens(probesFor(targets).length, spec.method);
-  const { shortPass, probes, building, finalists } = tokens;
-  const first = spec.searchesFirst ? shortPass : 0;
-  progress.begin('search', first + probes + targets.length * (building + finalists));
+  const { shortPass, probes } = searchTokens(probesFor(targets).length);
+  progress.begin('search', (spec.hasShortPass ? shortPass : 0) + probes);
   return probesJoinShortPass(spec, windows) ? shortPass + probes : shortPass;
 }
 
 function probesJoinShortPass(spec: Run['spec'], windows: Run['windows']): boolean {
-  return spec.searchesFirst && windows.sharesSweeps;
+  return spec.hasShortPass && windows.sharesSweeps;
 }
 
 /** Returns the outputs with a mix for each size. @throws FaultError if the search cannot end */
@@ -140,7 +133,7 @@ export function guessTypes(run: SearchInputs): Outputs {
   return outputs.withMixes(targets.map((target) => unmeasuredMix(target, mixing)));
 }
 
-/** What a search needs of the source before it has finalists; the values of the importance do not matter. */
+/** What a search needs of the source; the values of the importance do not matter. */
 async function searchTasks(run: SearchInputs): Promise<WindowTask[]> {
   const { search } = run.spec.expected;
   return search ? await (await openSearch(run, search.mixing)).tasks(search.targets) : [];
@@ -177,7 +170,7 @@ async function openSearch(run: SearchInputs, mixing: Mixing): Promise<Search> {
 function probesFor(targets: readonly Target[]): Probe[] {
   const free = targets.flatMap((target) => target.free);
   const names = new Set(free.map(({ tensor }) => tensor.name));
-  return probesOf([...names], methodSpec(newestMethod(targets)));
+  return probesOf([...names]);
 }
 
 type Probed = Parameters<typeof probeSource>[0];
@@ -203,19 +196,15 @@ class Search {
     this.#text = text;
   }
 
-  /** The probes, the source's pass for the finalists, and the sampled rows. */
+  /** The probes and the sampled rows. */
   async tasks(targets: readonly Target[]): Promise<WindowTask[]> {
-    const { spec, ports } = this.#run;
+    const { ports } = this.#run;
     // The download has the progress bar, or the pass whose sweep these tasks join.
     const progress = new Progress(ports.clock, () => undefined);
     const scoring = this.#probing({ ...this.#run, progress });
     const probes = probesFor(targets).map(({ tensors }) => tensors);
     const probing = await probeTasks(this.#source, probes, scoring);
-    const reference =
-      probing.length > 0 && spec.method.ways.length > 1
-        ? await referenceAhead(this.#run, this.#finalistOptions, scoring.ports, this.#run)
-        : [];
-    return [probing, reference, await this.#copySamples(targets, probing.length > 0)].flat();
+    return [...probing, ...(await this.#copySamples(targets, probing.length > 0))];
   }
 
   /** A stream copies the sampled rows while it has them. Rows with known digests are not worth a download of their own. */
@@ -239,29 +228,16 @@ class Search {
 
   #probing(context: Scoring['context']): Scoring {
     const ports = { ...this.#run.ports, network: this.#run.ports.network() };
-    const calibration = this.#excerpt(this.#run.spec.method.probeTokens);
-    const { stage, arithmetic } = this.#finalistOptions;
-    return { stage, arithmetic, calibration, context, ports, steps: context.progress };
-  }
-
-  get #finalistOptions() {
-    const arithmetic = this.#run.spec.method.search;
-    return { text: this.#finalistText, stage: 'search', arithmetic } as const;
-  }
-
-  get #finalistText() {
-    const excerpt = this.#excerpt(FINALIST_TOKENS);
-    // With short chunks the probes have the same text, and would delete the source's pass for the finalists.
-    const own = digestFields(this.#run.ports.sha256, ['finalists', excerpt.digest]);
-    const { probeTokens } = this.#run.spec.method;
-    const calibration = excerpt.chunkTokens > probeTokens ? excerpt : { ...excerpt, digest: own };
-    return { calibration, kinds: calibration.chunks.map(() => 'calibration'), notices: [] };
+    const wanted = { chunks: GROUP_CHUNKS, tokens: PROBE_TOKENS };
+    const calibration = excerptOf(this.#text, wanted, ports.sha256);
+    const { progress: steps } = context;
+    return { stage: 'search', arithmetic: PROBE_ARITHMETIC, calibration, context, ports, steps };
   }
 
   async find(targets: readonly Target[]): Promise<RecipeOutput[]> {
     const { spec, windows, report } = this.#run;
     const probes = probesFor(targets);
-    const tokens = searchTokens(probes.length, spec.method);
+    const tokens = searchTokens(probes.length);
     const rounded = probes.map(({ tensors }) => tensors);
     const tasks = windows.sharesSweeps ? await this.tasks(targets) : [];
     const swept = windows.sharesSweeps ? runTasks(this.#run, tasks) : Promise.resolve();
@@ -271,11 +247,9 @@ class Search {
     if (isCopying || this.#run.ports.quarantine.isPending) await swept;
     const part = beginPart(this.#run, probesJoinShortPass(spec, windows) ? 0 : tokens.probes);
     const scoring = this.#probing(part.context);
-    const probing = swept.then(() =>
-      probeSource(this.#source, rounded, scoring, spec.method.trimmedShare),
-    );
+    const probing = swept.then(() => probeSource(this.#source, rounded, scoring, TRIMMED_SHARE));
     // This machine samples the errors while it waits for the others' layers.
-    const sampling = this.#errorsByMethod(targets);
+    const sampling = this.#sampleTargets(targets);
     await Promise.allSettled([probing, sampling]);
     const divergences = await probing;
     part.end();
@@ -284,27 +258,11 @@ class Search {
       withHeadGram: listHeadTensors(spec.passes.calibration?.model.layers ?? []),
     };
     const sensitivities = probes.map(({ label }, at) => ({ label, kld: divergences[at] ?? 0 }));
-    const byMethod = await sampling;
+    const sampled = await sampling;
     const found: RecipeOutput[] = [];
-    const rounds = targets.map((target) => {
-      const errors = byMethod.get(target.method) ?? new Map();
-      return { target, finalists: finalistsOf(target, { ...measured, errors }, this.#mixing) };
-    });
-    // One sweep for the finalists of all sizes saves reading the source again.
-    const rivals = rounds.flatMap(({ finalists }) => (finalists.length > 1 ? finalists : []));
-    const together = windows.sharesSweeps && (await this.#score(rivals, tokens));
-    for (const { target, finalists } of rounds) {
-      const figures = together
-        ? finalists.flatMap((each) => together[rivals.indexOf(each)] ?? [])
-        : await this.#score(finalists, tokens);
-      const scored = finalists.map(({ way, estimatedKld }, at) => {
-        const estimate = { kld: { value: estimatedKld, error: 0 }, isEstimate: true } as const;
-        return figures[at] ? { way, kld: figures[at] } : { way, ...estimate };
-      });
-      const least = Math.min(...figures.map(({ value }) => value));
-      const best = finalists.find((_, at) => figures[at]?.value === least) ?? finalists[0];
-      assert(best !== undefined, 'a size has a finalist');
-      const { output, way } = best;
+    for (const target of targets) {
+      const errors = sampled.get(target.refine) ?? new Map();
+      const { output, estimatedKld } = chooseMix(target, { ...measured, errors }, this.#mixing);
       const bytes = bytesOf(this.#mixing.plan(output));
       // A release has one recipe for all its outputs.
       const recipe = spec.isRelease
@@ -317,8 +275,7 @@ class Search {
         bytes,
         bytesAsked: target.bytes,
         probes: sensitivities,
-        finalists: scored,
-        way,
+        estimatedKld,
         recipe,
       });
       if (bytes < target.bytes * (1 - SLACK)) {
@@ -332,34 +289,27 @@ class Search {
     return found;
   }
 
-  #excerpt(tokens: number): Calibration {
-    return excerptOf(this.#text, { chunks: GROUP_CHUNKS, tokens }, this.#run.ports.sha256);
-  }
-
-  async #errorsByMethod(targets: readonly Target[]) {
-    const byMethod = new Map<Target['method'], Map<string, TensorErrors>>();
-    for (const method of new Set(targets.map((target) => target.method))) {
-      const free = targets.flatMap((target) => (target.method === method ? target.free : []));
-      const errors = await this.#errors(free, method);
-      byMethod.set(method, errors);
-      const onGrid = [...errors.values()].filter(isOnGrid).length;
-      if (onGrid === 0) continue;
-      const text = `${onGrid} of ${errors.size} matrices were trained for a 4-bit grid (QAT): Q4_0 keeps it, so they get no larger type`;
-      this.#run.report({ type: 'notice', text });
+  /** The errors of each tensor, by whether its channels are scaled. */
+  async #sampleTargets(targets: readonly Target[]) {
+    const sampled = new Map<boolean, Map<string, TensorErrors>>();
+    for (const isScaled of new Set(targets.map(({ refine }) => refine))) {
+      const free = targets.flatMap((target) => (target.refine === isScaled ? target.free : []));
+      sampled.set(isScaled, await this.#errors(free, isScaled));
     }
-    return byMethod;
+    const [errors = new Map()] = sampled.values();
+    const onGrid = [...errors.values()].filter(isOnGrid).length;
+    const text = `${onGrid} of ${errors.size} matrices were trained for a 4-bit grid (QAT): Q4_0 keeps it, so they get no larger type`;
+    if (onGrid > 0) this.#run.report({ type: 'notice', text });
+    return sampled;
   }
 
-  async #errors(
-    free: Target['free'],
-    method: Target['method'],
-  ): Promise<Map<string, TensorErrors>> {
+  async #errors(free: Target['free'], isScaled: boolean): Promise<Map<string, TensorErrors>> {
     const { described, ports, drain } = this.#run;
     const state = this.#streamState;
     const known = state && (await this.#openKnownRanges());
     const source = (known && state.openRanges(this.#source, known)) ?? this.#run.source;
     const scales = new ChannelScales({
-      channels: method ? channelsOf(described) : [],
+      channels: isScaled ? channelsOf(described) : [],
       tensors: described.model.tensors,
       importance: this.#mixing.importance.tensors,
       sha256: ports.sha256,
@@ -377,7 +327,6 @@ class Search {
       const wanted = {
         ...one,
         types: [...types],
-        method,
         scaling: scales.scalingOf(one.tensor.name, new Map()),
       };
       const sampled = await sampleErrors(wanted, { source, kernels: ports.kernels }, drain);
@@ -385,63 +334,5 @@ class Search {
     });
     await known?.save();
     return new Map(errors);
-  }
-
-  /** Computes each finalist's KL divergence, unless there is only one. All are made from one read of the source. */
-  async #score(finalists: readonly Finalist[], tokens: SearchTokens): Promise<Figure[]> {
-    const { ports, progress } = this.#run;
-    if (finalists.length <= 1) return await this.#skipScores([], tokens);
-    const trials = finalists.map(({ output }, at) => ({
-      ...output,
-      name: `finalist-${at + 1}`,
-      refine: undefined,
-    }));
-    const planned = planTrials(
-      this.#run,
-      trials,
-      this.#mixing.importance,
-      this.#source.fileDigests,
-    );
-    const id = runId(ports.sha256, [
-      'finalists',
-      this.#finalistText.calibration.digest,
-      ...planned.plan.outputs.map((each) => hex(each.id)),
-    ]);
-    const earlier = await findChecked(id, ports);
-    if (earlier !== undefined)
-      return await this.#skipScores(JSON.parse(new TextDecoder().decode(earlier.bytes)), tokens);
-    const { sourceBytes } = planned.plan;
-    let stepsLeft = tokens.building;
-    let bytesLeft = sourceBytes;
-    const count = (bytes: number): void => {
-      bytesLeft = Math.max(0, bytesLeft - bytes);
-      const steps = stepsLeft - Math.ceil((tokens.building * bytesLeft) / sourceBytes);
-      stepsLeft -= steps;
-      progress.add(steps);
-    };
-    const score = (files: readonly Scored[]) => this.#scoreFiles(files, tokens.finalists);
-    const scores = await withTrials(this.#run, planned, score, count);
-    count(bytesLeft);
-    const figures = scores.map(({ all }) => all.kld);
-    this.#run.homes.provenance.noteResult(() => dropChecked(id, ports));
-    await keepChecked(id, new TextEncoder().encode(JSON.stringify(figures)), ports);
-    return figures;
-  }
-
-  async #skipScores(known: Figure[], tokens: SearchTokens): Promise<Figure[]> {
-    this.#run.progress.addEarlier(tokens.building + tokens.finalists);
-    await removeTrials(this.#run);
-    return known;
-  }
-
-  async #scoreFiles(files: readonly Scored[], steps: number): Promise<FileScore[]> {
-    const { source: open, described, ports } = this.#run;
-    const use: Scored['use'] = (work) => work(open);
-    const source = { ...this.#source, use, keepSource: true };
-    const options = { ...this.#finalistOptions, source, files, corrections: described.corrections };
-    const { context, end } = beginPart(this.#run, steps);
-    const scores = await scoreFiles(options, { ...ports, network: ports.network() }, context);
-    end();
-    return scores;
   }
 }

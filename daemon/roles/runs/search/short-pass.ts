@@ -3,7 +3,7 @@
 import { GROUP_CHUNKS } from '../../../core/calibration/chunks.ts';
 import { runId } from '../../../core/ids/unit-id.ts';
 import type { Importance, TensorImportance } from '../../../core/importance/importance.ts';
-import { excerptOf, shortPassTokens } from '../../../core/mix/probes.ts';
+import { excerptOf, SHORT_PASS_TOKENS } from '../../../core/mix/probes.ts';
 import { assert } from '../../../util/assert.ts';
 import { type Measured, openMeasurement, type Reused } from '../../measure/measure.ts';
 import { measureRequestOf } from '../../measure/measure-source.ts';
@@ -28,7 +28,7 @@ export async function beginShortPass(
     request.kind === 'quantize' && spec.calibration !== undefined && text !== undefined,
     'the run calibrates',
   );
-  const wanted = { chunks: GROUP_CHUNKS, tokens: shortPassTokens(spec.method) };
+  const wanted = { chunks: GROUP_CHUNKS, tokens: SHORT_PASS_TOKENS };
   const excerpt = excerptOf(text.calibration, wanted, ports.sha256);
   const calibration = {
     ...spec.calibration,

@@ -1,17 +1,16 @@
 /**
- * Makes outputs only to score them: the finalists of a search, or the plain type that a mix is compared with.
+ * Makes outputs only to score them: the plain types that the files of `--best` are compared with.
  *
  *   RecipeOutput ──▶ planTrials ──▶ withTrials: blocks in a scratch file or at the layers' homes, as if they were files
  */
 
 import type { Importance } from '../../../core/importance/importance.ts';
-import { finalistFiles } from '../../../core/mix/probes.ts';
 import { planOutputs } from '../../../core/plan/outputs.ts';
 import { type Plan, type PlanRequest, planRun } from '../../../core/plan/plan.ts';
 import type { RecipeOutput } from '../../../core/recipe/recipe.ts';
+import { trialFile } from '../../../core/run/disk-use.ts';
 import type { OutputFile } from '../../../ports/index.ts';
 import { assert } from '../../../util/assert.ts';
-import { channelsOf } from '../../inputs/describe-source.ts';
 import { optionsOf } from '../../inputs/output-options.ts';
 import type { Mismatch } from '../../quantize/rechecks.ts';
 import type { Scored } from '../../score/score-files.ts';
@@ -38,7 +37,6 @@ export function planTrials(
     tensors: model.tensors,
     outputs: planOutputs(model, name, trials, options),
     importance: importance.tensors,
-    channels: () => channelsOf(described),
     fileDigests,
     sha256: ports.sha256,
     selfTests: ports.selfTests,
@@ -51,15 +49,11 @@ interface Trials {
   readonly plan: Plan;
 }
 
-/**
- * The blocks are made while `score` reads the files, and deleted afterwards.
- * @param onBytes counts the source bytes that are quantized
- */
+/** The blocks are made while `score` reads the files, and deleted afterwards. */
 export function withTrials<Result>(
   run: TrialInputs,
   { request, plan }: Trials,
   score: (files: readonly Scored[]) => Promise<Result>,
-  onBytes: (bytes: number) => void = ignore,
 ): Promise<Result> {
   const { spec, source, ports, homes, drain } = run;
   const coordination = coordinate(run, plan);
@@ -69,17 +63,12 @@ export function withTrials<Result>(
       `${name} computed wrong blocks and gets no more work in this run: check its memory`,
     );
   const repeats = ports.repeats && { ...ports.repeats, onMismatch };
-  const progress = { begin: ignore, addEarlier: ignore, add: onBytes };
+  const progress = { begin: ignore, addEarlier: ignore, add: ignore };
   const parts = { ...coordination, repeats, progress, request, plan, source, homes, drain };
   return withScratch(run, scratchBytes(plan), (scratch) => {
     const { files, close } = openTrials({ ...parts, scratch, forward: spec.source.loadForward() });
     return score(files).finally(close);
   });
-}
-
-/** Deletes the scratch file of a run that crashed. */
-export function removeTrials(run: TrialInputs): Promise<void> {
-  return withScratch(run, 0, async () => undefined);
 }
 
 /** An unfinished file beside the outputs, whose disk has the space. */
@@ -88,25 +77,18 @@ async function withScratch<Result>(
   bytes: number,
   use: (scratch: Pick<OutputFile, 'read' | 'write'> & { path: string }) => Promise<Result>,
 ): Promise<Result> {
-  const files = finalistFiles(described.name).map(({ file }) => file);
+  const name = trialFile(described.name);
   const directory = await ports.openOutputs(outDir);
-  const remove = async (file: string): Promise<void> => {
-    const there = await directory.open(file, 0, { overwrite: false });
-    await there.close();
-    // Version 0.3.0 sealed its finalists, and overwriting removes only what is unfinished.
-    if (there.state === 'sealed') await directory.unseal(file);
-    await (await directory.open(file, 0, { overwrite: true })).close();
-  };
-  const [name = ''] = files;
+  // Opening a file to overwrite it deletes what is unfinished.
+  const remove = async () => (await directory.open(name, 0, { overwrite: true })).close();
   let file: OutputFile | undefined;
   try {
-    for (const each of files) await remove(each);
     file = await directory.open(name, bytes, { overwrite: true });
     if (bytes > 0) await file.restart(new Uint8Array(0), new Uint8Array(0));
     const [read, write] = [file.read.bind(file), file.write.bind(file)];
     return await use({ read, write, path: `${outDir}/${name}.part` });
   } finally {
     await file?.close();
-    await remove(name).finally(() => directory.close());
+    await remove().finally(() => directory.close());
   }
 }

@@ -5,7 +5,6 @@ import { RESERVE_BYTES } from '../../../core/estimate/fit.ts';
 import type { EstimateRequest } from '../../../core/estimate/request.ts';
 import { spreadOutputs } from '../../../core/estimate/spread-outputs.ts';
 import { GRAM_COPIES } from '../../../core/importance/gram.ts';
-import { FINALISTS_MAX } from '../../../core/mix/probes.ts';
 import { totalBytes } from '../../../core/run/byte-ranges.ts';
 import {
   describeHome,
@@ -78,7 +77,7 @@ function keptBytes(
   { outputBytes }: RunEstimate,
   { measuring, searching, isRelease }: EstimateRequest,
 ): number {
-  const blocks = (isRelease ? outputBytes : 0) + (searching ? FINALISTS_MAX * outputBytes : 0);
+  const blocks = (isRelease ? outputBytes : 0) + (searching ? outputBytes : 0);
   const wanted = share * (GRAM_COPIES * (measuring?.gramBytes ?? 0) + blocks);
   return Math.round(Math.max(0, Math.min(wanted, (diskOffered ?? 0) - diskBytes)));
 }

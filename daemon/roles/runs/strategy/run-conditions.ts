@@ -1,10 +1,9 @@
 /** Measures the disks, memory and machines from which core/run/strategy.ts chooses how a run proceeds. */
 
 import type { WrittenPart } from '../../../core/estimate/disk-space.ts';
-import { finalistFiles } from '../../../core/mix/probes.ts';
 import { bytesOf } from '../../../core/mix/targets.ts';
 import type { Disks, RunConditions, RunMachines } from '../../../core/run/conditions.ts';
-import { finalistsBytes, plainTypesBytes } from '../../../core/run/disk-use.ts';
+import { plainTypesBytes, trialFile } from '../../../core/run/disk-use.ts';
 import { longestPass } from '../../../core/run/run-spec.ts';
 import { byteSeconds } from '../../../core/schedule/task-costs.ts';
 import { isWorking } from '../../shared/offers.ts';
@@ -76,17 +75,14 @@ async function measureDisks(run: StrategyInputs, reclaimableBytes: number): Prom
     begunMixBytes:
       isSearched && !keepsOutputsRemote ? await unwrittenBytes(outDir, mixes, ports) : 0,
     head: listHeadParts(run, data, out),
-    finalistsBytes: unbegun.length === 0 ? 0 : await extraFinalistsBytes(run),
+    trialBytes: unbegun.length === 0 ? 0 : await unwrittenTrialBytes(run),
     cachedBytes: (await source.remote?.cachedBytes()) ?? 0,
   };
 }
 
-/** Finalists are deleted before the mixes are written, so only what they take beyond those counts. */
-async function extraFinalistsBytes({ spec, ports }: StrategyInputs): Promise<number> {
-  const { outDir, source, expected, keepsOutputsRemote } = spec;
-  const begun = await allocatedBytes(outDir, finalistFiles(source.name), ports);
-  const extra = finalistsBytes(spec) - (keepsOutputsRemote ? 0 : bytesOf(expected.mixes.flat()));
-  return Math.max(0, Math.max(extra, plainTypesBytes(spec)) - begun);
+async function unwrittenTrialBytes({ spec, ports }: StrategyInputs): Promise<number> {
+  const begun = await allocatedBytes(spec.outDir, [{ file: trialFile(spec.source.name) }], ports);
+  return Math.max(0, plainTypesBytes(spec) - begun);
 }
 
 /** The head takes space on the disk of the outputs, and on the disk of downloads. */

@@ -1,16 +1,14 @@
 /**
- * Goal: method 4 gives the same bytes in any windows, on any machines and after a crash; its scores are llama.cpp's;
- * and what methods 2 and 3 have made stays as it is.
+ * Goal: `--best` gives the same bytes in any windows, on any machines and after a crash, and its scores are llama.cpp's.
  * Method: whole processes on a small trained model.
  *
  * @module-tag long
  */
 
-import { readdirSync, readFileSync } from 'node:fs';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { Client } from '../../cli/client/client.ts';
-import { uncorrectedNotice } from '../../proto/corrections.ts';
 import type { EventOf, RunEvent } from '../../proto/events/events.ts';
 import { lockFile } from '../../proto/formats/lockfile.ts';
 import { servedBytes, tensorFileBytes } from '../download/streamed.ts';
@@ -34,7 +32,6 @@ const FILE = 'm-Q4_K_M_MIXR.gguf';
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 let alone: RunEvent[];
-let three: RunEvent[];
 const at = (...names: string[]): string => join(scratch.path, ...names);
 const args = (command: string, out: string, ...more: string[]): string[] => [
   ...[command, SOURCE, '--name', 'm', '--json', '--out', at(out), ...more],
@@ -49,35 +46,26 @@ function eventsOf<Type extends RunEvent['type']>(events: readonly RunEvent[], ty
 }
 
 beforeAll(async () => {
-  scratch = await makeScratch('method-4');
+  scratch = await makeScratch('refine-best');
   alone = await run(args('quantize', 'alone', ...BEST, '--score-chunks', '8'));
-  three = await run(args('quantize', 'three', ...BEST, '--score-chunks', '8', '--method', '3'));
 });
 afterEach(endDaemons);
 afterAll(() => scratch.remove());
 
-test('the file has the bytes that lockfiles of method 4 depend on', () => {
+test('the file has the bytes that lockfiles depend on', () => {
   expect(digestsOf(at('alone')).get(FILE)).toBe(
     '853f4935ff069075c4fd9b6e4770be8d78eb65414928b1e3e37fba05f1629710',
   );
   const recipe = readFileSync(at('alone', 'm-Q4_K_M_MIXR.toml'), 'utf8');
-  expect(recipe).toMatch(/^recipe = 6$.*^method = 4$/ms);
+  expect(recipe).toMatch(/^recipe = 6$.*^searched = true\nscale = true\nrefine = true$/ms);
 });
 
-test('--method 3 gives the same bytes as 0.5.0', () => {
-  expect(digestsOf(at('three')).get(FILE)).toBe(
-    '49a5ca65ea2522ed3bf16bda2ee877d4ec16c5cf385ee4386b3b7531eeacc45d',
-  );
-  const recipe = readFileSync(at('three', 'm-Q4_K_M_MIXR.toml'), 'utf8');
-  expect(recipe).toMatch(/^recipe = 6$.*^method = 3$/ms);
-});
-
-test('--method 2 gives the same bytes as 0.4.0', async () => {
-  const options = ['--type', 'Q4_K_M', '--best', '--chunks', '16', '--ctx', '64', '--method', '2'];
-  await run(args('quantize', 'two', ...options));
-  expect(digestsOf(at('two')).get(FILE)).toBe(
-    '4e46c76316db0add2248f7e304b024df967d0059a2594e4bbecfc8b91c9f2d2d',
-  );
+test.each([
+  ['--type', 'Q4_K_M_MIXR'],
+  ['--size', 'Q4_K_M', '--refine'],
+])('%s %s gives the same file as --best', async (...options) => {
+  await run(args('quantize', options[0], ...options, ...TEXT));
+  expect(digestsOf(at(options[0])).get(FILE)).toBe(digestsOf(at('alone')).get(FILE));
 });
 
 test('types are chosen first, and only the final outputs are reported and kept', () => {
@@ -90,24 +78,15 @@ test('types are chosen first, and only the final outputs are reported and kept',
   expect(left.sort()).toEqual([FILE, 'm-Q4_K_M_MIXR.toml', 'm-imatrix.gguf']);
 });
 
-test('the only finalist has an estimated divergence of the right magnitude', () => {
-  const [finalist] = eventsOf(alone, 'mix')[0]?.finalists ?? [];
-  expect(finalist?.isEstimate).toBe(true);
-  const ratio = Number(finalist?.kld?.value) / Number(eventsOf(alone, 'score')[0]?.all.kld.value);
+test('the estimated divergence of the mix has the right magnitude', () => {
+  const ratio =
+    Number(eventsOf(alone, 'mix')[0]?.estimatedKld) /
+    Number(eventsOf(alone, 'score')[0]?.all.kld.value);
   expect(Math.abs(Math.log10(ratio))).toBeLessThan(1);
 });
 
-test.skipIf(whyNoOracle() !== undefined).each(
-  sampleEvery(
-    [
-      { method: 3, out: 'three' },
-      { method: 4, out: 'alone' },
-    ],
-    2,
-    1,
-  ),
-)("the scores of method $method match llama.cpp's", async ({ method, out }) => {
-  const [events, folder] = [method === 3 ? three : alone, `plain-${method}`];
+test.skipIf(whyNoOracle() !== undefined)("the scores match llama.cpp's", async () => {
+  const [events, out, folder] = [alone, 'alone', 'plain'];
   await run(
     args('quantize', folder, '--type', 'BF16,Q4_K_M', '--imatrix', at(out, 'm-imatrix.gguf')),
   );
@@ -144,7 +123,7 @@ test('a cluster makes the same file in one window, and its release reproduces', 
   const { lock } = lockFile.parse(
     JSON.parse(readFileSync(join(folder, 'quantd.lock.json'), 'utf8')),
   );
-  expect(lock.contracts.types).toHaveProperty(['method 4']);
+  expect(lock.contracts.types).toHaveProperty(['scaled']);
   expect(lock.contracts.measuring.operations).toHaveProperty(['gram I8']);
   await run(['verify', folder, '--source', SOURCE, '--json']);
   const again = await run(['reproduce', folder, '--source', SOURCE, '--json'], 'other');
@@ -273,23 +252,13 @@ test('a wide down projection is split into spans, and its release verifies', asy
   expect(digestsOf(at('shared-wide', 'm-GGUF'))).toEqual(digestsOf(folder));
 });
 
-test.each(
-  sampleEvery(
-    [
-      ['2', 'method-3'],
-      ['3', 'method-4'],
-    ],
-    2,
-    1,
-  ),
-)('a type that is added to a release of method %s gets that method', async (method, missed) => {
-  const small = ['--best', '--chunks', '2', '--ctx', '16'];
-  const folder = at(missed, 'm-GGUF');
-  await run(args('release', missed, '--type', 'Q4_K_M', ...small, '--method', method));
-  const before = digestsOf(folder);
-  const events = await run(args('release', missed, '--type', 'Q5_K_M', ...small));
-  expect(eventsOf(events, 'notice').map(({ text }) => text)).toContain(uncorrectedNotice(missed));
-  expect([...digestsOf(folder)]).toEqual(expect.arrayContaining([...before]));
-  const methods = readFileSync(join(folder, 'recipe.toml'), 'utf8').match(/^method = \d$/gm);
-  expect(methods).toEqual([`method = ${method}`, `method = ${method}`]);
+test('the recipe of 0.9.0 for this file still gives its bytes', async () => {
+  const today = readFileSync(at('alone', 'm-Q4_K_M_MIXR.toml'), 'utf8');
+  const steps = 'searched = true\nscale = true\nrefine = true';
+  const earlier = today
+    .replace('recipe = 6', 'recipe = 5')
+    .replace(steps, 'refine = true\nmethod = 4');
+  writeFileSync(at('earlier.toml'), earlier);
+  await run(args('quantize', 'earlier', '--recipe', at('earlier.toml')));
+  expect(digestsOf(at('earlier'))).toEqual(digestsOf(at('alone')));
 });

@@ -1,5 +1,5 @@
 /**
- * Builds the few candidate mixes of a size that the measurements favour, as recipe outputs.
+ * Chooses the mix of a size that the measurements favour, as a recipe output.
  *
  *   divergence of each probe + error of each tensor in each type ──▶ costs ──▶ speed.ts, allocate.ts ──▶ RecipeOutput
  */
@@ -14,10 +14,8 @@ import type { BlockTypeName } from '../gguf/block-types.ts';
 import { GRID_TYPE } from '../importance/channel-scales.ts';
 import { isOfExperts } from '../models/categories.ts';
 import { elementsOf } from '../models/metadata/size-label.ts';
-import { methodSpec, type Way } from '../recipe/methods.ts';
 import type { TensorType } from '../recipe/overrides.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';
-import { refinedIfAble } from '../recipe/refined.ts';
 import { defaultOptions } from '../recipe/type-rules.ts';
 import { mixFaults } from './faults.ts';
 import { allocatePaired } from './gate-up.ts';
@@ -35,15 +33,15 @@ export interface TensorErrors {
   readonly probe: number;
   /** Infinite if the type cannot hold its numbers. */
   readonly types: ReadonlyMap<BlockTypeName, number>;
-  /** In Q4_0 with the scales of the grid that its weights are on, if any; not in method 1. */
-  readonly grid?: number;
+  /** In Q4_0 with the scales of the grid that its weights are on, if any. */
+  readonly grid: number;
 }
 
 // Rounding a grid to BF16 leaves a tenth of this, and Q8_0 loses more of any ordinary matrix.
 const GRID_ERROR_MAX = 2e-5;
 
 /** Whether a tensor was trained for a 4-bit grid, or published on one. One of zeros has no error in a probe. */
-export function isOnGrid({ probe, grid = Infinity }: TensorErrors): boolean {
+export function isOnGrid({ probe, grid }: TensorErrors): boolean {
   return probe > 0 && grid < GRID_ERROR_MAX;
 }
 
@@ -57,42 +55,19 @@ export interface Measurements {
 
 // Rounding by heads halves their error, but they matter more in a long context than in a probe.
 const BY_HEADS_SHARE = 0.6;
+// Multiplies the cost of 2-bit types in the tensors that probes underrate.
+const TWO_BIT_PENALTY = 1.5;
 
-export interface Finalist {
-  /** How it interprets the measurements. */
-  readonly way: string;
+interface Mix {
   readonly output: RecipeOutput;
   /** The KL divergence that the probes predict for it, before refining. */
   readonly estimatedKld: number;
 }
 
-interface Totals {
-  readonly divergence: number;
-  readonly error: number;
-}
-
-/** Totals of a probe, of all probes of its kind, and of all, scaled to as many weights as the probe has. */
-type Slope = (own: Totals, kind: Totals, all: Totals) => number;
-
-// A probe has few tokens, so all ways but the first trust it less.
-const slopes: Readonly<Record<Way, Slope>> = {
-  'as measured': (own) => own.divergence / own.error,
-  'layers alike': (_, kind) => kind.divergence / kind.error,
-  'halfway to even': (own, _, all) => Math.sqrt(own.divergence * all.divergence) / own.error,
-  'halfway to alike': (own, kind) =>
-    Math.sqrt((own.divergence / own.error) * (kind.divergence / kind.error)),
-};
-
-/** Strategies that give the same mix share one finalist. */
-export function finalistsOf(target: Target, measured: Measurements, mixing: Mixing): Finalist[] {
-  const byTypes = new Map<string, Finalist>();
-  for (const way of methodSpec(target.method).ways) {
-    const costs = costsOf(target, measured, slopes[way]);
-    const output = mixOf(target, costs, mixing);
-    const key = output.options.tensorTypes.map(({ type }) => type).join();
-    if (!byTypes.has(key)) byTypes.set(key, { way, output, estimatedKld: sumCosts(output, costs) });
-  }
-  return [...byTypes.values()];
+export function chooseMix(target: Target, measured: Measurements, mixing: Mixing): Mix {
+  const costs = costsOf(target, measured);
+  const output = mixOf(target, costs, mixing);
+  return { output, estimatedKld: sumCosts(output, costs) };
 }
 
 function sumCosts({ options: { tensorTypes } }: RecipeOutput, costs: readonly Costs[]): number {
@@ -121,9 +96,8 @@ interface Costs {
 
 /** A tensor costs its error times what a unit of error has cost in its probe. */
 function costsOf(
-  { free, method, refine, shares }: Target,
+  { free, refine, shares }: Target,
   { probes, errors, withHeadGram }: Measurements,
-  slopeOf: Slope,
 ): Costs[] {
   const sizes = new Map(free.map(({ tensor }) => [tensor.name, elementsOf(tensor.shape)]));
   const sumOf = <Item>(items: readonly Item[], of: (item: Item) => number | undefined): number =>
@@ -133,7 +107,8 @@ function costsOf(
     sumOf(namesOf(some), (name) => sizes.get(name));
   const known = new Map(
     probes.flatMap((probe) => {
-      const totalsOf = (some: readonly MeasuredProbe[]): Totals => {
+      // Scaled to as many weights as the probe has.
+      const totalsOf = (some: readonly MeasuredProbe[]) => {
         const share = weightsOf([probe]) / weightsOf(some);
         return {
           divergence: share * sumOf(some, ({ divergence }) => divergence),
@@ -144,17 +119,18 @@ function costsOf(
         totalsOf([probe]),
         totalsOf(probes.filter((one) => one.kind === probe.kind)),
       ];
+      // A probe has few tokens, so those of its kind count as much as it does.
+      const mean = Math.sqrt((own.divergence / own.error) * (kind.divergence / kind.error));
       // Tensors that rounding does not change give no information.
-      const slope = own.error > 0 ? slopeOf(own, kind, totalsOf(probes)) : 0;
+      const slope = own.error > 0 ? mean : 0;
       return probe.tensors.map((name) => [name, { slope, label: probe.label }] as const);
     }),
   );
-  const { twoBitPenalty, descent } = methodSpec(method);
   const underrated = underratedTensors([...sizes.keys()]);
-  return free.map(({ tensor, types: allowed, active, overflowsGrid }) => {
+  return free.map(({ tensor, types: allowed, active, excludesGrid }) => {
     const { slope = 0, label = '' } = known.get(tensor.name) ?? {};
     const own = errors.get(tensor.name);
-    const hasGrid = own !== undefined && isOnGrid(own) && !overflowsGrid;
+    const hasGrid = own !== undefined && isOnGrid(own) && !excludesGrid;
     // No larger type holds such weights better.
     const types: readonly BlockTypeName[] = hasGrid
       ? [...allowed.filter((type) => bitsOf(type) < bitsOf(GRID_TYPE)), GRID_TYPE]
@@ -162,12 +138,12 @@ function costsOf(
     const errorOf = (type: BlockTypeName): number =>
       (hasGrid && type === GRID_TYPE ? own.grid : own?.types.get(type)) ?? 0;
     const able = types.filter((type) => Number.isFinite(errorOf(type)));
-    const isByHeads = refine && descent === 'refit' && withHeadGram?.has(tensor.name);
+    const isByHeads = refine && withHeadGram?.has(tensor.name);
     const share = isByHeads ? BY_HEADS_SHARE : 1;
     // If no type can represent it, quantizing will report the value that is too large.
     const choices = (able.length > 0 ? able : types).map((type) => {
       const time = active * placedTime(tensor.name, type, shares);
-      const penalty = underrated.has(tensor.name) && bitsOf(type) < 3 ? twoBitPenalty : 1;
+      const penalty = underrated.has(tensor.name) && bitsOf(type) < 3 ? TWO_BIT_PENALTY : 1;
       return {
         type,
         bytes: tensorBytes(tensor, type),
@@ -243,7 +219,7 @@ function outputOf(
   costs: readonly Costs[],
   chosen: readonly number[],
 ): RecipeOutput {
-  const { name, ftype, free, fixed, method } = target;
+  const { name, ftype, free, fixed, refine } = target;
   const patternOf = (tensor: string): string => `^${tensor.replaceAll('.', '\\.')}$`;
   const searched = free.map(({ tensor, isGuarded }, at): TensorType => {
     const { label = '', choices = [] } = costs[at] ?? {};
@@ -268,6 +244,6 @@ function outputOf(
     return { pattern: patternOf(tensor), type, why: 'not searched: as in the ordinary type' };
   });
   const options = { ...defaultOptions, tensorTypes: [...searched, ...others] };
-  const output = { name, ftype, options, weighsEmbeddings: true, ...(method && { method }) };
-  return target.refine ? refinedIfAble(output) : output;
+  const steps = { searched: true, ...(refine && { scale: true, refine }) };
+  return { name, ftype, options, weighsEmbeddings: true, ...steps };
 }

@@ -1,6 +1,6 @@
 /**
- * Goal: method 2 lowers the error in llama.cpp, changes no output of method 1, and gives the same bytes on any
- * machines; a model that was trained for a grid keeps it.
+ * Goal: refining IQ2 and scaling channels lower the error in llama.cpp, `_R` has the same bytes on any machines, and a
+ * model that was trained for a grid keeps it.
  * Method: whole processes on small trained models.
  *
  * @module-tag long
@@ -22,7 +22,7 @@ import {
 import { endDaemons } from '../support/cluster.ts';
 import { digestsOf, startRun } from '../support/cluster-run.ts';
 import { startCoordinator, startWorkers } from '../support/imatrix-run.ts';
-import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
+import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
 import { soakTest } from '../support/soak.ts';
 
 // Its rows take K types.
@@ -38,9 +38,8 @@ const args = (out: string, source: string, ...more: string[]): string[] => [
 const run = async (...all: string[]) => parseEvents(await mustRunQuantd(all, { data: at('data') }));
 
 beforeAll(async () => {
-  scratch = await makeScratch('method-2');
-  await run('quantize', ...args('one', SOURCE, ...TWINS));
-  await run('quantize', ...args('two', SOURCE, ...TWINS, '--method', '2'));
+  scratch = await makeScratch('steps');
+  await run('quantize', ...args('two', SOURCE, ...TWINS));
 });
 afterAll(async () => {
   await endDaemons();
@@ -64,12 +63,7 @@ function edited(name: string, edit: (values: Float32Array, tensor: StoredTensor)
   return at(name);
 }
 
-test('method 2 changes only the refined files, and also refines IQ2', async () => {
-  const [one, two] = [digestsOf(at('one')), digestsOf(at('two'))];
-  expect(
-    [...two].filter(([file, digest]) => one.get(file) !== digest).map(([file]) => file),
-  ).toEqual(['m-IQ2_XS_R.gguf', 'm-Q4_K_M_R.gguf']);
-  expect(one.has('m-IQ2_XS_R.gguf')).toBe(false);
+test('IQ2 is refined too', async () => {
   const files = ['m-IQ2_XS.gguf', 'm-IQ2_XS_R.gguf'].map((file) => at('two', file));
   const [plain, refined] = scoresOf(await run('score', SOURCE, ...files, '--ctx', '64', '--json'));
   expect(refined?.all.kld.value).toBeLessThan(0.9 * (plain?.all.kld.value ?? 0));
@@ -78,14 +72,14 @@ test('method 2 changes only the refined files, and also refines IQ2', async () =
 test.each([
   ['Q4_K_M_R', '2119323285bd52f4533bdb5814ef9df9774642a6af5cf4bedefa094e34fc4f3b'],
   ['IQ2_XS_R', '6dbfee9eccbc1ef3a4614ce72a0410350f592beac0bb868ec8af3b4581802a83'],
-])('%s has the tensors that lockfiles of method 2 depend on', async (type, digest) => {
+])('%s has the tensors that lockfiles depend on', async (type, digest) => {
   const { tensors } = await readGguf(at('two', `m-${type}.gguf`));
   const bytes = Buffer.concat(tensors.map((tensor) => tensor.bytes));
   expect(createHash('sha256').update(bytes).digest('hex')).toBe(digest);
 });
 
 test.skipIf(whyNoOracle() !== undefined)(
-  'method 2 lowers the error that outlier channels cause in llama.cpp',
+  'scaling lowers the error that outlier channels cause in llama.cpp',
   async () => {
     // The same function: a few channels are 32 times as large behind the norms, and their weights as small.
     const source = edited('outliers', (values, { name, shape }) => {
@@ -99,7 +93,10 @@ test.skipIf(whyNoOracle() !== undefined)(
     });
     const options = ['--type', 'Q6_K_R', ...TEXT];
     await run('quantize', ...args('o1', source, ...options, '--type', 'F32'));
-    await run('quantize', ...args('o2', source, ...options, '--method', '2'));
+    const output = 'name = "scaled"\nftype = "Q6_K"\nscale = true\nrefine = true';
+    writeFileSync(at('scaled.toml'), `recipe = 6\n[[output]]\n${output}\n`);
+    const recipe = ['--recipe', at('scaled.toml'), '--calibration', 'default', ...TEXT];
+    await run('quantize', ...args('o2', source, ...recipe));
     const oracle = openOracle();
     const text = readFileSync('fixtures/evaluation.txt', 'utf8').slice(0, 1000);
     const [ids = []] = await oracle.tokenize(at('o1/m-F32.gguf'), [text]);
@@ -108,7 +105,7 @@ test.skipIf(whyNoOracle() !== undefined)(
     const wanted = await logitsOf('o1/m-F32.gguf');
     const errorOf = async (file: string): Promise<number> =>
       (await logitsOf(file)).reduce((sum, logit, i) => sum + (logit - (wanted[i] ?? 0)) ** 2, 0);
-    const left = (await errorOf('o2/m-Q6_K_R.gguf')) / (await errorOf('o1/m-Q6_K_R.gguf'));
+    const left = (await errorOf('o2/m-scaled.gguf')) / (await errorOf('o1/m-Q6_K_R.gguf'));
     await oracle.close();
     expect(left).toBeLessThan(0.5);
   },
@@ -119,38 +116,22 @@ soakTest(
   async () => {
     const coordinator = await startCoordinator(scratch.path);
     await startWorkers(scratch.path, coordinator, [{ name: 'a' }, { name: 'b', isa: 'scalar' }]);
-    const options = [...TWINS, '--method', '2', '--score-chunks', '4'];
+    const options = [...TWINS, '--score-chunks', '4'];
     await startRun(['release', ...args('release', SOURCE, ...options)], coordinator.data).done;
     const folder = at('release', 'm-GGUF');
     expect(digestsOf(folder)).toEqual(digestsOf(at('two')));
     const read = (file: string): string => readFileSync(join(folder, file), 'utf8');
     const { lock } = lockFile.parse(JSON.parse(read('quantd.lock.json')));
-    expect(lock.contracts.types).toHaveProperty(['method 2']);
+    expect(lock.contracts.types).toHaveProperty(['refined']);
     expect(read('README.md')).toMatch(/tokens of human-written text/);
-    expect(read('README.md')).toMatch(/- [^ ]+_R, [^ ]+_R: channels are scaled.*LoRA adapters/);
-    expect(read('REPRODUCE.md')).toContain('--refine --method 2');
-    const file = 'm-Q4_K_M_R.gguf';
-    const scoring = ['score', SOURCE, join(folder, file), '--chunks', '4', '--json'];
-    const [human] = scoresOf(await run(...scoring, '--human-text'));
-    expect(human?.kinds.map(({ kind }) => kind).sort()).toEqual(['code', 'languages', 'prose']);
-    expect(lock.outputs.find((output) => output.file === file)?.score?.all).toEqual(human?.all);
+    expect(read('README.md')).not.toContain('channels are scaled');
+    expect(read('REPRODUCE.md')).toContain('--refine');
+    const kinds = lock.outputs[0]?.score?.kinds.map(({ kind }) => kind);
+    expect(kinds?.sort()).toEqual(['code', 'languages', 'prose']);
     await run('verify', folder, '--source', SOURCE, '--spot', '9999', '--json');
     await run('reproduce', folder, '--source', SOURCE, '--json');
-    const later = ['release', ...args('release', SOURCE, '--type', 'Q8_0', '--refine', ...TEXT)];
-    expect((await runQuantd(later)).stdout).toContain('--method differs from what was used');
   },
 );
-
-test.each([
-  ['--type Q4_K_M --method 2', '--method needs --refine'],
-  ['--type Q4_K_M --best --method 1', 'need method 2'],
-])('%s is refused', async (options, message) => {
-  const { stdout, stderr } = await runQuantd([
-    'quantize',
-    ...args('no', SOURCE, ...options.split(' ')),
-  ]);
-  expect(stdout + stderr).toContain(message);
-});
 
 test('detects weights trained on a 4-bit grid, and --best preserves them', async () => {
   const source = edited('trained', (values, { name, shape }) => {
