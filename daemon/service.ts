@@ -155,6 +155,8 @@ export class Service implements LocalService {
       openFile: openSourceFile,
       openPublishTarget: (repository, access) =>
         openPublishTarget(repository, access, join(settings.dataDirectory, 'uploads')),
+      findPictures: async (card, repository) =>
+        (await import('./adapters/text/card-pictures.ts')).findPictures(card, repository),
       openRelease: (path) => openReleaseFolder(path, kernels),
       openRebuild: openRebuildFolder,
       verify: cryptography.verify,

@@ -315,6 +315,8 @@ class TextView implements View {
   }
 
   #ending(event: EventOf<'done'>): string[] {
+    // The last line says who can see the repository.
+    if (this.#stage === 'publish') return [];
     if (this.#hasVerdict) return [renderSeconds(event)];
     if (this.#isCopy && event.outputs === 0) return ['nothing was written'];
     if (this.#isCopy) return ['', ...renderCopied(this.#copied), '', renderSeconds(event)];

@@ -295,7 +295,14 @@ export function renderPublish(plan: EventOf<'publish'>): string[] {
   return [
     `publish  ${place} · ${sent.length} of ${plan.files.length} files to send, ${bytesText(bytes)}`,
     ...tableText(rows, [1]),
+    ...listLines(
+      'left out',
+      plan.leftOut,
+      'outside the release; --add FILE uploads one',
+      LISTED_FILES_MAX,
+    ),
     ...staleLines(plan),
+    ...listLines('keep', plan.foreign, 'that quantd did not upload', LISTED_FILES_MAX),
     ...plan.card.flatMap(({ severity, key, text, hint }) => [
       `card     ${severity}: ${key === undefined ? '' : `${key} `}${text}`,
       ...(hint === undefined ? [] : [`         ${hint}`]),
@@ -304,27 +311,44 @@ export function renderPublish(plan: EventOf<'publish'>): string[] {
 }
 
 function staleLines({ stale }: EventOf<'publish'>): string[] {
-  if (stale === undefined || stale.files.length === 0) return [];
-  const which = `${countedText(stale.files.length, 'file')} in the repository but not in the release`;
+  const which = 'of earlier uploads that the release no longer has';
+  return stale?.prune
+    ? listLines('delete', stale.files, `${which}; the history keeps them`)
+    : listLines('keep', stale?.files, `${which}; --prune deletes them`);
+}
+
+// A folder or repository may have thousands of other files; --json lists them all.
+const LISTED_FILES_MAX = 20;
+
+function listLines(
+  label: string,
+  files: readonly string[] = [],
+  which: string,
+  countMax = files.length,
+): string[] {
+  if (files.length === 0) return [];
   return [
-    stale.prune
-      ? `delete   ${which}; its history keeps them`
-      : `keep     ${which}; --prune deletes them`,
-    ...stale.files.map((file) => `  ${file}`),
+    `${label.padEnd(8)} ${countedText(files.length, 'file')} ${which}`,
+    ...files.slice(0, countMax).map((file) => `  ${file}`),
+    ...(files.length > countMax ? [`  and ${files.length - countMax} more`] : []),
   ];
 }
 
 function existenceText({ exists, private: isPrivate }: EventOf<'publish'>): string {
   if (exists === undefined) return ' (not asked)';
-  return exists ? '' : ` (new${isPrivate ? ', private' : ''})`;
+  return ` (${exists ? '' : 'new, '}${isPrivate ? 'private' : 'public'})`;
 }
 
 export function renderPublished(event: EventOf<'published'>): string[] {
-  const { files, bytes, commit, url, deleted = 0 } = event;
-  if (files + deleted === 0) return [`everything is already uploaded, at commit ${commit}`];
+  const { repository, files, bytes, commit, url, deleted = 0 } = event;
+  const visibility =
+    event.private === undefined ? [] : [`${repository} is ${event.private ? 'private' : 'public'}`];
+  if (files + deleted === 0)
+    return [`everything is already uploaded, at commit ${commit}`, ...visibility];
   const pruned = deleted === 0 ? '' : `, and deleted ${deleted}`;
   return [
     `sent     ${countedText(files, 'file')}, ${bytesText(bytes)}${pruned}, as commit ${commit}`,
     url,
+    ...visibility,
   ];
 }

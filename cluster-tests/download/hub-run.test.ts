@@ -185,7 +185,8 @@ test('a release records its repository but not the token, and is published uncha
     ['publish', folder, '--repo', 'my-org/tiny-GGUF', '--yes', '--hub-url', hub.url],
     { data, environment },
   );
-  expect(published.stdout).toMatch(/^publish {2}my-org\/tiny-GGUF on http.* \(new\) · /);
+  expect(published.stdout).toMatch(/^publish {2}my-org\/tiny-GGUF on http.* \(new, private\) · /);
+  expect(published.stdout).toMatch(/\nmy-org\/tiny-GGUF is private\n$/);
   const inspected = await mustRunQuantd(
     ['inspect', 'my-org/tiny-GGUF/tiny-Q8_0.gguf', '--json', '--hub-url', hub.url],
     { data, environment },
@@ -195,6 +196,7 @@ test('a release records its repository but not the token, and is published uncha
   const there = readdirSync(folder, { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile() && !entry.parentPath.includes('.quantd'))
     .map((entry) => join(entry.parentPath, entry.name));
+  expect(sent.delete('.quantd-published.json')).toBe(true);
   expect(sent.size).toBe(there.length);
   for (const [file, content] of sent) {
     const own = readFileSync(join(folder, file));

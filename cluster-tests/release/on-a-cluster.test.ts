@@ -15,7 +15,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Client } from '../../cli/client/client.ts';
-import { attestationLine } from '../../proto/formats/lockfile.ts';
+import { attestationLine, type LockFile } from '../../proto/formats/lockfile.ts';
 import { openOracle, whyNoOracle } from '../oracle/llama.ts';
 import { type Daemon, endDaemons } from '../support/cluster.ts';
 import { startRun } from '../support/cluster-run.ts';
@@ -50,6 +50,17 @@ test('three daemons build a release together', async () => {
   expect(placed?.peers.map(({ name }) => name)).toEqual(expect.arrayContaining(['a', 'b']));
   folder = join(scratch.path, 'Tiny-GGUF');
   expect(existsSync(join(folder, 'quantd.lock.json.sig'))).toBe(true);
+});
+
+test('the release numbers its machines instead of naming them', () => {
+  const { run } = JSON.parse(readFileSync(join(folder, 'quantd.lock.json'), 'utf8')) as LockFile;
+  const names = run.peers.map(({ name }) => name);
+  expect(names.length).toBeGreaterThan(1);
+  expect(names).toEqual(names.map((_, index) => `machine ${index + 1}`));
+  const rows = readFileSync(join(folder, 'REPRODUCE.md'), 'utf8').match(
+    /^\| [^|]+(?= \| \d+ \| \d+ \|)/gm,
+  );
+  expect(rows).toEqual(names.map((name) => `| ${name}`));
 });
 
 test('every contributing machine has signed its work', () => {

@@ -15,6 +15,7 @@ import type { ReleaseFolder } from '../../daemon/ports/release.ts';
 import { FaultError } from '../../proto/fault.ts';
 import {
   LOCK_FILE,
+  LOCK_SCHEMA,
   type LockedOutput,
   type LockFile,
   lockFile,
@@ -99,7 +100,7 @@ export function makeSmallRelease(): { files: Files; lock: LockFile } {
   const sample = sha256Hex(encoded('sample'));
   const lock = lockFile.parse({
     lock: {
-      schema: 2,
+      schema: LOCK_SCHEMA,
       quantd: '0.1.0',
       contracts: {
         rules: 'rules',

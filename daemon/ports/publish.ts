@@ -1,5 +1,7 @@
 /** The port for uploading a folder to a repository. Re-exported by index.ts. */
 
+import type { CardFinding } from '../../proto/events/publish-plan.ts';
+
 /** A repository on a hub, which may not exist yet. */
 export interface PublishTarget {
   readonly hubUrl: string;
@@ -8,6 +10,10 @@ export interface PublishTarget {
   /** The repository's files; undefined if it does not exist, or this user may not see it. */
   list(signal: AbortSignal): Promise<PublishedState | undefined>;
   create(isPrivate: boolean): Promise<void>;
+  /** Whether the same hub gives another repository's commit to anybody, without a token or a licence to accept. */
+  isPublic(repository: string, commit: string, signal: AbortSignal): Promise<boolean>;
+  /** What the hub finds in the front matter of a card; undefined if it does not check cards. */
+  checkCard(head: string, signal: AbortSignal): Promise<CardFinding[] | undefined>;
   /** Whether the repository lists a file with these bytes. */
   isSame(listed: PublishedFile, sent: SentFile, signal: AbortSignal): Promise<boolean>;
   /**
@@ -18,6 +24,8 @@ export interface PublishTarget {
     files: readonly SentFile[],
     options: {
       readonly title: string;
+      /** The hub refuses the commit if the branch has moved on from this one. */
+      readonly parent: string;
       /** Files that the same commit deletes. */
       readonly deleted: readonly string[];
       /** Called with the bytes that were sent since the last call; negative if sending restarts. */
@@ -33,7 +41,11 @@ export interface PublishTarget {
 export interface PublishedState {
   /** The commit of the main branch. */
   readonly commit: string;
+  /** Undefined if the hub does not say. */
+  readonly isPrivate: boolean | undefined;
   readonly files: ReadonlyMap<string, PublishedFile>;
+  /** Downloads one of the files, at that commit. */
+  read(file: string): Promise<Uint8Array>;
 }
 
 export interface PublishedFile {

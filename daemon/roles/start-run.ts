@@ -12,7 +12,7 @@ import { fetchMatrices } from './inputs/fetch-matrices.ts';
 import { withLayout } from './inputs/open-layout.ts';
 import { convertAdapter } from './lora/convert-adapter.ts';
 import { withoutUnverified } from './proof/quarantine.ts';
-import { type PublishPorts, publish } from './release/publish.ts';
+import { type PublishPorts, publish } from './publish/publish.ts';
 import { type ReleasePorts, release } from './release/release.ts';
 import { type ReproducePorts, reproduce } from './release/reproduce.ts';
 import { type VerifyPorts, verifyRelease } from './release/verify-release.ts';

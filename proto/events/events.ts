@@ -184,6 +184,8 @@ export type RunEvent =
   | {
       readonly type: 'published';
       readonly repository: string;
+      /** Absent in the records of runs before 0.10.0. */
+      readonly private?: boolean;
       readonly commit: string;
       readonly url: string;
       /** The number of files that `--prune` has deleted. */

@@ -17,10 +17,15 @@ export interface PublishPlan {
   readonly hubUrl: string;
   /** Undefined if the hub could not be reached. */
   readonly exists?: boolean;
+  /** The visibility that the repository has, or that a new one gets. */
   readonly private: boolean;
   /** Sorted by name. */
   readonly files: readonly PublishFile[];
-  /** Files of the repository that the folder does not have, and whether they are deleted. */
+  /** Files of the folder that are not sent. */
+  readonly leftOut?: readonly string[];
+  /** Files of the repository that quantd did not upload. They stay. */
+  readonly foreign?: readonly string[];
+  /** Files that quantd has uploaded before but that are no longer in the release, and whether they are deleted. */
   readonly stale?: { readonly files: readonly string[]; readonly prune: boolean };
   /** Problems in the card's front matter; with a fault nothing is sent. */
   readonly card: readonly CardFinding[];

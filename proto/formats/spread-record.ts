@@ -52,7 +52,7 @@ export const delivery = z.strictObject({
 
 /** Who has made a delivery. */
 const makers = z.strictObject({
-  /** As the release may name them. */
+  /** For the summary of the run. */
   names: z.array(z.string()),
   seconds: z.number(),
   comparisons: z.array(comparison),

@@ -135,6 +135,10 @@ class Hub implements LoopbackHub, UploadHub {
     this.#repositories.set(repository.name, repository);
   };
 
+  commitOf(name: string): string | undefined {
+    return this.#repositories.get(name)?.commit;
+  }
+
   async start(hubPort: number): Promise<void> {
     for (const server of [this.#hub, ...this.#storages]) {
       await once(server.listen(server === this.#hub ? hubPort : 0, this.#address), 'listening');

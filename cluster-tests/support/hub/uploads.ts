@@ -29,6 +29,7 @@ export interface UploadHub {
   readonly uploads: Uploads;
   readonly habits: Habits;
   serve(repository: Repository): void;
+  commitOf(name: string): string | undefined;
 }
 
 interface Asking {
@@ -159,16 +160,26 @@ function etagOf(part: Uint8Array): string {
 
 interface CommitLine {
   readonly key: string;
-  readonly value: { readonly path: string; readonly content?: string; readonly oid?: string };
+  readonly value: {
+    readonly path: string;
+    readonly content?: string;
+    readonly oid?: string;
+    readonly parentCommit?: string;
+  };
 }
 
 function commit(name: string): Answer {
   return (hub, body, response) => {
     const made = hub.uploads.repositories.get(name);
     if (made === undefined) return refuse(response, 404, 'RepoNotFound');
-    for (const line of body.toString().split('\n')) {
-      const { key, value } = JSON.parse(line) as CommitLine;
-      if (key === 'header' || (key === 'deletedFile' && made.files.delete(value.path))) continue;
+    const [header, ...lines] = body
+      .toString()
+      .split('\n')
+      .map((line) => JSON.parse(line) as CommitLine);
+    if (header?.value.parentCommit !== hub.commitOf(name))
+      return send(response, 412, 'A commit has happened since.');
+    for (const { key, value } of lines) {
+      if (key === 'deletedFile' && made.files.delete(value.path)) continue;
       const content = contentOf(key, value, hub.uploads);
       if (content === undefined) return send(response, 400, `no ${key} of that name`);
       made.files.set(value.path, content);

@@ -65,13 +65,19 @@ export const hubFaults = {
     code: 'QD-2535',
     exit: exitCodes.input,
     what: 'the account has no storage left on the hub',
-    hint: 'delete other repositories, publish without --private, or see the billing page of the hub; the same command continues',
+    hint: 'delete other repositories, publish to a public repository, or see the billing page of the hub; the same command continues',
   },
   uploadExpired: {
     code: 'QD-2536',
     exit: exitCodes.network,
     what: 'the upload of a file takes longer than the hub allows',
     hint: 'use a faster connection, or make smaller files: quantd release --split-max-size 5G',
+  },
+  branchMoved: {
+    code: 'QD-2537',
+    exit: exitCodes.mismatch,
+    what: 'somebody else has committed to the repository during the upload',
+    hint: 'look at that commit, then run the same command again: the large files are not sent twice',
   },
   commitUnknown: {
     code: 'QD-2530',

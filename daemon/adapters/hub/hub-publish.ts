@@ -7,24 +7,29 @@
  * Read next: large-upload.ts, upload/commit.ts.
  */
 
-import { FaultError } from '../../../proto/fault.ts';
+import type { CardFinding } from '../../../proto/events/publish-plan.ts';
+import { FaultError, isOneOf } from '../../../proto/fault.ts';
 import { parseHubName } from '../../../proto/hub-name.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
 import type { PublishedFile, PublishedState, PublishTarget, SentFile } from '../../ports/index.ts';
 import { openDurableFolders } from '../disk/durable-files.ts';
 import { blobName } from '../disk/source/blob-name.ts';
 import { hubFaults } from './hub-faults.ts';
+import { withoutToken } from './hub-origin.ts';
 import { Outage } from './hub-outage.ts';
+import { readInto } from './hub-repository.ts';
 import type { HubTransport } from './hub-transport.ts';
 import { totalBytes, uploadFiles } from './large-upload.ts';
 import { transportOf } from './open-hub.ts';
-import { openPublished } from './open-repository.ts';
+import { describeRevision, openPublished } from './open-repository.ts';
+import { checkCard } from './upload/card-check.ts';
 import { findLargeFiles, makeCommit } from './upload/commit.ts';
 import { DiskBlob } from './upload/disk-blob.ts';
 import { Uplink } from './upload/uplink.ts';
 import { UploadRecords } from './upload/upload-records.ts';
 
 type SendOptions = Parameters<PublishTarget['send']>[1];
+type OpenTransport = (repository: string) => HubTransport;
 
 // The library only checks that there is a token; the transport adds the real one, or none.
 const TOKEN_PLACEHOLDER = 'hf_';
@@ -45,14 +50,18 @@ export function openPublishTarget(
       hint: 'write --repo org/name',
     });
   }
-  return new HubTarget(transportOf(name.repository, access), directory);
+  const openAnonymous = (other: string) => transportOf(other, withoutToken(access));
+  return new HubTarget(transportOf(name.repository, access), directory, openAnonymous);
 }
 
 export class HubTarget implements PublishTarget {
   readonly #transport: HubTransport;
   readonly #records: UploadRecords;
+  readonly #openAnonymous: OpenTransport;
 
-  constructor(transport: HubTransport, directory: string) {
+  /** @param openAnonymous reaches another repository of the same hub, without a token */
+  constructor(transport: HubTransport, directory: string, openAnonymous: OpenTransport) {
+    this.#openAnonymous = openAnonymous;
     this.#transport = transport;
     const url = `${transport.hubUrl}/${transport.repository}`;
     this.#records = new UploadRecords(openDurableFolders(directory), url);
@@ -68,7 +77,14 @@ export class HubTarget implements PublishTarget {
 
   async list(signal: AbortSignal): Promise<PublishedState | undefined> {
     try {
-      return await openPublished(this.#transport, signal);
+      const { repository, isPrivate } = await openPublished(this.#transport, signal);
+      const read = async (name: string): Promise<Uint8Array> => {
+        const file = repository.file(name);
+        const bytes = new Uint8Array(file.bytes);
+        await readInto(repository, file, 0, bytes, signal);
+        return bytes;
+      };
+      return { commit: repository.commit, files: repository.files, isPrivate, read };
     } catch (error) {
       const isMissing = error instanceof FaultError && error.kind === hubFaults.repositoryMissing;
       if (isMissing) return undefined;
@@ -81,12 +97,31 @@ export class HubTarget implements PublishTarget {
     await this.#asked(() =>
       createRepo({
         repo: this.#repo,
-        ...(isPrivate ? { visibility: 'private' } : {}),
+        visibility: isPrivate ? 'private' : 'public',
         accessToken: TOKEN_PLACEHOLDER,
         hubUrl: this.hubUrl,
         fetch: this.#transport.fetch,
       }),
     );
+  }
+
+  /** A lockfile does not name its hub, but no other repository of that name has the commit. */
+  async isPublic(repository: string, commit: string, signal: AbortSignal): Promise<boolean> {
+    if (parseHubName(repository)?.repository !== repository) return false;
+    try {
+      const found = await describeRevision(this.#openAnonymous(repository), commit, signal);
+      return found.commit === commit && found.isPrivate !== true && !found.isGated;
+    } catch (error) {
+      const isRefusal =
+        error instanceof FaultError &&
+        !isOneOf(error.kind, [hubFaults.unreachable, hubFaults.busy]);
+      if (isRefusal) return false;
+      throw error;
+    }
+  }
+
+  checkCard(head: string, signal: AbortSignal): Promise<CardFinding[] | undefined> {
+    return checkCard(this.#transport, head, signal);
   }
 
   async isSame(listed: PublishedFile, sent: SentFile, signal: AbortSignal): Promise<boolean> {
@@ -100,7 +135,7 @@ export class HubTarget implements PublishTarget {
 
   async send(
     files: readonly SentFile[],
-    { title, deleted, onBytes, onSkipped, notify, signal }: SendOptions,
+    { title, parent, deleted, onBytes, onSkipped, notify, signal }: SendOptions,
   ): Promise<{ commit: string; url: string }> {
     const [transport, records] = [this.#transport, this.#records];
     transport.waitOut(new Outage(notify, signal, 'upload'));
@@ -108,7 +143,7 @@ export class HubTarget implements PublishTarget {
       const large = await findLargeFiles(transport, files, signal);
       const uplink = new Uplink(transport, onBytes);
       await uploadFiles([...large], { transport, uplink, records, onSkipped, notify, signal });
-      const made = await makeCommit(transport, { title, files, large, deleted }, signal);
+      const made = await makeCommit(transport, { title, parent, files, large, deleted }, signal);
       onBytes(totalBytes(files) - totalBytes([...large]));
       return made;
     } catch (error) {

@@ -46,6 +46,8 @@ interface HubRequest {
   readonly file?: string;
   /** Whether a redirect to another host is itself the response, and is not followed. */
   readonly isForHub?: boolean;
+  /** Error statuses that the caller handles itself. */
+  readonly expectedErrors?: readonly number[];
 }
 
 export interface HubReply {
@@ -241,7 +243,8 @@ export class HubTransport {
       const response = await this.#once(at, { ...request, method, body });
       headers.unshift(response.headers);
       if (!REDIRECTS.has(response.status)) {
-        if (!response.ok) throw await this.#refusal(response, at, request);
+        const isExpected = response.ok || request.expectedErrors?.includes(response.status);
+        if (!isExpected) throw await this.#refusal(response, at, request);
         this.#hasStorageWorked ||= this.#isStorage(at);
         return { response, headers, url: at };
       }

@@ -60,7 +60,7 @@ export async function openHubRepository(
   const commit = COMMIT.test(revision)
     ? revision
     : ((await commitOfFiles(transport, revision, file === undefined ? configs : [file], signal)) ??
-      (await commitByApi(transport, revision, fetch)));
+      (await describeRevision(transport, revision, signal)).commit);
   try {
     const files = await understood(() => listByApi(transport, commit, fetch, signal));
     return new HubRepository(transport, commit, files);
@@ -79,11 +79,11 @@ export async function openHubRepository(
 export async function openPublished(
   transport: HubTransport,
   signal: AbortSignal,
-): Promise<HubRepository> {
+): Promise<{ repository: HubRepository; isPrivate: boolean | undefined }> {
   const fetch = fetchOf(transport, signal);
-  const commit = await commitByApi(transport, 'main', fetch);
+  const { commit, isPrivate } = await describeRevision(transport, 'main', signal);
   const files = await understood(() => listByApi(transport, commit, fetch, signal));
-  return new HubRepository(transport, commit, files);
+  return { repository: new HubRepository(transport, commit, files), isPrivate };
 }
 
 /**
@@ -152,15 +152,19 @@ async function commitOfFiles(
   return undefined;
 }
 
-async function commitByApi(
-  { repository, hubUrl }: HubTransport,
+/** What the API says about a revision. A mirror may leave out whether the repository is private. */
+export async function describeRevision(
+  transport: HubTransport,
   revision: string,
-  fetch: typeof globalThis.fetch,
-): Promise<string> {
+  signal: AbortSignal | undefined,
+): Promise<{ commit: string; isPrivate: boolean | undefined; isGated: boolean }> {
+  const { repository, hubUrl } = transport;
+  const fetch = fetchOf(transport, signal);
   const { modelInfo } = await import('@huggingface/hub');
   const wanted = { name: repository, revision, additionalFields: ['sha' as const] };
-  const { sha } = await understood(() => modelInfo({ ...wanted, hubUrl, fetch }));
-  if (COMMIT.test(sha)) return sha;
+  const info = await understood(() => modelInfo({ ...wanted, hubUrl, fetch }));
+  const isPrivate = typeof info.private === 'boolean' ? info.private : undefined;
+  if (COMMIT.test(info.sha)) return { commit: info.sha, isPrivate, isGated: Boolean(info.gated) };
   throw new FaultError(hubFaults.unexpectedReply, {
     why: 'the revision does not resolve to a commit',
   });

@@ -184,3 +184,8 @@ export function encodeLock(file: LockFile): string {
   );
   return `${rows}\n`;
 }
+
+/** A release numbers its machines, since a host name can reveal its owner. */
+export function machineLabel(index: number): string {
+  return `machine ${index + 1}`;
+}

@@ -25,7 +25,7 @@ export const publishFaults = {
     code: 'QD-6304',
     exit: exitCodes.input,
     what: 'the folder contains nothing to publish',
-    hint: 'pass a folder created by quantd release',
+    hint: 'pass a folder created by quantd release, or name the files with --add FILE',
   },
   notRegular: {
     code: 'QD-6305',
@@ -36,14 +36,14 @@ export const publishFaults = {
   otherSums: {
     code: 'QD-6306',
     exit: exitCodes.mismatch,
-    what: 'a file does not match SHA256SUMS',
+    what: 'a file does not match the checksums of the release',
     hint: 'run quantd verify FOLDER to list all differences',
   },
   noToken: {
     code: 'QD-6307',
     exit: exitCodes.usage,
     what: 'publishing needs a token',
-    hint: 'set HF_TOKEN, or use --hub-token-file FILE',
+    hint: 'set HF_TOKEN, or use --hub-token-file FILE; hf auth login works only for huggingface.co',
   },
   privateText: {
     code: 'QD-6309',
@@ -56,5 +56,29 @@ export const publishFaults = {
     exit: exitCodes.mismatch,
     what: 'the repository does not list a file as it was sent',
     hint: 'run the same command again to upload the files that differ',
+  },
+  otherVisibility: {
+    code: 'QD-6310',
+    exit: exitCodes.input,
+    what: 'the repository does not have the requested visibility',
+    hint: 'change it in its settings on the hub, or choose another --repo',
+  },
+  foreignFiles: {
+    code: 'QD-6311',
+    exit: exitCodes.usage,
+    what: 'the upload would replace files that quantd did not upload, or that were edited since',
+    hint: 'choose another --repo, or save what you need of them and add --overwrite',
+  },
+  changed: {
+    code: 'QD-6312',
+    exit: exitCodes.mismatch,
+    what: 'a file changed while it was being published',
+    hint: 'wait until no program writes to the folder, then run the same command again',
+  },
+  badAddition: {
+    code: 'QD-6313',
+    exit: exitCodes.usage,
+    what: 'a file of --add cannot be published',
+    hint: 'copy the file into the release folder, and give --add its name there',
   },
 } as const satisfies Record<string, FaultKind>;

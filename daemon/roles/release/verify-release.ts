@@ -13,6 +13,7 @@ import type { Report } from '../../../proto/events/events.ts';
 import type { SpotReport } from '../../../proto/events/verify.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { LOCK_FILE, SIGNATURE_FILE } from '../../../proto/formats/lockfile.ts';
+import { PUBLISHED_FILE } from '../../../proto/formats/published-record.ts';
 import { REMOTE_OUTPUTS_FILE } from '../../../proto/formats/remote-outputs-record.ts';
 import type { VerifyRequest } from '../../../proto/requests/release-requests.ts';
 import type { PlacedTensor } from '../../core/gguf/layout.ts';
@@ -361,7 +362,14 @@ function sumsAsFiles(
 }
 
 function unlisted(known: readonly ExpectedFile[], entries: readonly FolderEntry[]): Finding[] {
-  const own = [LOCK_FILE, SIGNATURE_FILE, SUMS_FILE, REMOTE_OUTPUTS_FILE, CARD_FILE];
+  const own = [
+    LOCK_FILE,
+    SIGNATURE_FILE,
+    SUMS_FILE,
+    REMOTE_OUTPUTS_FILE,
+    PUBLISHED_FILE,
+    CARD_FILE,
+  ];
   const names = new Set([...known.map(({ file }) => file), ...own]);
   return entries
     .filter(({ file }) => !names.has(file))

@@ -11,7 +11,7 @@ import { ATTESTATIONS_FILE } from '../../core/release/attestations.ts';
 import { SUMS_FILE } from '../../core/release/checksums.ts';
 import { CLAIM_FILE, REBUILT_FILE, signClaim, statementOf } from '../../core/release/claims.ts';
 import { encodeComparisons, guestsSection } from '../../core/release/guests.ts';
-import { encodeLock } from '../../core/release/lock.ts';
+import { encodeLock, machineLabel } from '../../core/release/lock.ts';
 import { pureFiles } from '../../core/release/read-lock.ts';
 import { reproducePageOf } from '../../core/release/reproduce-page.ts';
 import { encodeSums } from '../../core/release/write-sums.ts';
@@ -50,8 +50,8 @@ export async function writeLock(
       (sum, { bytes }) => sum + bytes,
       0,
     ),
-    peers: peers.map(({ name, tasks, units, sourceBytes, resultBytes }) => ({
-      name,
+    peers: peers.map(({ tasks, units, sourceBytes, resultBytes }, index) => ({
+      name: machineLabel(index),
       tasks,
       units,
       sourceBytes,

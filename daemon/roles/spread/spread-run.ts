@@ -16,6 +16,7 @@ import {
   type SpreadState,
 } from '../../../proto/formats/spread-record.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
+import { machineLabel } from '../../core/release/lock.ts';
 import { parseStrictly } from '../../core/release/read-lock.ts';
 import { encodeJson } from '../../core/spread/assignment.ts';
 import type { BlobProvider } from '../../ports/index.ts';
@@ -277,7 +278,9 @@ class SpreadRun {
       seconds: decider.result.seconds,
       comparisons,
     };
-    this.#collected = { delivery, makers };
+    // The record is in the release's folder, which other tools may upload as a whole.
+    const names = makers.names.map((_, index) => machineLabel(index));
+    this.#collected = { delivery, makers: { ...makers, names } };
     await this.#writeState();
     return makers;
   }

@@ -15,6 +15,7 @@ import { inBatches, parseReply } from './lfs-batch.ts';
 
 interface Commit {
   readonly title: string;
+  readonly parent: string;
   readonly files: readonly SentFile[];
   /** The files that are in the storage; the commit itself carries the others. */
   readonly large: ReadonlySet<SentFile>;
@@ -25,6 +26,8 @@ interface Commit {
 const SAMPLE_BYTES = 512;
 // The hub answers a commit of thousands of files when it has made it.
 const COMMIT_MS_MAX = 15 * 60_000;
+// Another commit is being made, or has been made since the parent.
+const BRANCH_MOVED = [409, 412];
 
 const preuploadReply = z.object({
   files: z.array(z.object({ path: z.string(), uploadMode: z.string() })),
@@ -69,6 +72,7 @@ export async function makeCommit(
     method: 'POST',
     headers: { 'content-type': 'application/x-ndjson' },
     body: await encodeCommit(commit, signal),
+    expectedErrors: BRANCH_MOVED,
   };
   const reply = await transport.persist(async () => {
     const silence = new Silence(signal, COMMIT_MS_MAX);
@@ -83,15 +87,16 @@ export async function makeCommit(
       silence.end();
     }
   }, signal);
+  if (!reply.ok) throw new FaultError(hubFaults.branchMoved, { file: transport.repository });
   const { commitOid, commitUrl } = await parseReply(reply, commitReply, 'commit');
-  return { commit: commitOid, url: commitUrl };
+  return { commit: commitOid, url: transport.mask(commitUrl) };
 }
 
 async function encodeCommit(
-  { title, files, large, deleted }: Commit,
+  { title, parent, files, large, deleted }: Commit,
   signal: AbortSignal,
 ): Promise<string> {
-  const lines: object[] = [{ key: 'header', value: { summary: title } }];
+  const lines: object[] = [{ key: 'header', value: { summary: title, parentCommit: parent } }];
   for (const sent of files) {
     const { file: path, bytes: size, sha256: oid } = sent;
     if (large.has(sent)) {

@@ -40,7 +40,7 @@ beforeEach(async () => {
   directory = mkdtempSync(join(tmpdir(), 'quantd-uploads-'));
   [nowMs, sentBytes, notices, bodies, onPut] = [0, 0, [], new Map(), () => undefined];
   Object.assign(hub.habits, { partBytes: PART_BYTES, now: () => nowMs });
-  await new HubTarget(openTransport(), directory).create(false);
+  await openTarget().create(false);
 });
 afterEach(async () => {
   await hub.close();
@@ -66,6 +66,10 @@ function openTransport(through = send): HubTransport {
   return new HubTransport({ url, token: TOKEN, repository: REPOSITORY, send: through, wait });
 }
 
+const openTarget = (through = send) =>
+  new HubTarget(openTransport(through), directory, () => openTransport());
+const findHead = async () => (await openTarget().list(new AbortController().signal))?.commit ?? '';
+
 const contentOf = (file: string, bytes: number) => Buffer.alloc(bytes, `${file} `);
 
 function fileOf(file: string, bytes: number): SentFile {
@@ -83,8 +87,9 @@ async function publish(
   const count = (bytes: number): void => {
     shownBytes += bytes;
   };
-  await new HubTarget(openTransport(through), directory).send(files, {
+  await openTarget(through).send(files, {
     title: 'Upload',
+    parent: await findHead(),
     deleted,
     onBytes: count,
     onSkipped: count,
@@ -208,7 +213,7 @@ test("the requests are those of the hub's own library", async () => {
       bodies.delete(`${hub.url}/api/models/${REPOSITORY}/${route}/main`);
       return body.split('\n').map((line) => JSON.parse(line));
     });
-  await publish([fileOf('old', 1)]);
+  await publish([...files, fileOf('old', 1)]);
   await publish(files, { deleted: ['old'] });
   const ours = takeRequests();
   await publish([fileOf('old', 1)]);
@@ -219,6 +224,7 @@ test("the requests are those of the hub's own library", async () => {
   }));
   await commit({
     repo: REPOSITORY,
+    parentCommit: await findHead(),
     title: 'Upload',
     operations: [...added, { operation: 'delete', path: 'old' }],
     hubUrl: hub.url,

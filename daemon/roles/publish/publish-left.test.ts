@@ -23,7 +23,8 @@ import {
 } from '../../../cluster-tests/support/small-release.ts';
 import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { LOCK_FILE, type LockedOutput } from '../../../proto/formats/lockfile.ts';
+import { LOCK_FILE, type LockedOutput, SIGNATURE_FILE } from '../../../proto/formats/lockfile.ts';
+import { PUBLISHED_FILE } from '../../../proto/formats/published-record.ts';
 import {
   REMOTE_OUTPUTS_FILE,
   type RemoteOutput,
@@ -94,7 +95,13 @@ function makeFolder(): Files {
   return new Map([
     ['README.md', card],
     ['SHA256SUMS', encoded(encodeSums([...outputs, ...pure]))],
-    [LOCK_FILE, encoded(encodeLock({ ...lock, lock: { ...rest, outputs, files: pure } }))],
+    [
+      LOCK_FILE,
+      encoded(
+        encodeLock({ run: { ...lock.run, files: [] }, lock: { ...rest, outputs, files: pure } }),
+      ),
+    ],
+    [SIGNATURE_FILE, encoded('{}')],
     [REMOTE_OUTPUTS_FILE, encodeRemoteOutputs({ release: RELEASE, outputs: leftOutputs() })],
   ]);
 }
@@ -123,6 +130,7 @@ async function run(
     openPublishTarget: (repository: string, access: HubAccess) =>
       openPublishTarget(repository, access, records),
     sha256,
+    findPictures: async () => [],
     parseYaml: async (text) => parseYaml(text),
     clock: {
       now: () => 0,
@@ -165,7 +173,9 @@ const count = Object.keys(contents).length;
 
 function expectAllReceived(): void {
   const local = [...files.keys()].filter((file) => file !== REMOTE_OUTPUTS_FILE);
-  expect(new Set(received().keys())).toEqual(new Set([...Object.keys(contents), ...local]));
+  expect(new Set(received().keys())).toEqual(
+    new Set([...Object.keys(contents), ...local, PUBLISHED_FILE]),
+  );
   for (const [file, bytes] of Object.entries(contents)) {
     expect(digestOf(received().get(file) ?? new Uint8Array(0))).toBe(digestOf(bytes));
   }
@@ -224,7 +234,9 @@ test('an offline machine is reported before any upload, and in the preview', asy
   expect(events.find((event) => event.type === 'notice')).toMatchObject({
     text: expect.stringContaining('a-small.gguf could not be sent now: machine a'),
   });
-  expect(hub.asked.filter(({ method }) => method !== 'GET')).toEqual([]);
+  expect(
+    hub.asked.filter(({ method, url }) => method !== 'GET' && !url.includes('validate-yaml')),
+  ).toEqual([]);
 });
 
 test('publishing fails if a machine disconnects mid-upload, and resumes later', async () => {

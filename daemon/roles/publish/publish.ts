@@ -1,0 +1,284 @@
+/**
+ * Sends a release to a repository on a hub, and checks that it arrived.
+ *
+ *   PublishRequest ──▶ gather-files.ts ──▶ what is there ──▶ plan-commit.ts ──▶ one commit ──▶ listed as sent
+ *
+ * Every reason to refuse is found before the first byte is sent, and by a dry run.
+ */
+
+import type { Report } from '../../../proto/events/events.ts';
+import type { CardFinding, PublishFile } from '../../../proto/events/publish-plan.ts';
+import { FaultError, isOneOf } from '../../../proto/fault.ts';
+import { handledFaults } from '../../../proto/handled-faults.ts';
+import type { PublishRequest } from '../../../proto/requests/publish-request.ts';
+import type { HubAccess } from '../../../proto/requests/requests.ts';
+import type { Sha256 } from '../../core/ids/unit-id.ts';
+import { CARD_FILE, splitCard } from '../../core/release/card/card-text.ts';
+import { withHint } from '../../core/release/card/lint-card.ts';
+import { largeFiles } from '../../core/release/large-files.ts';
+import type { Clock, Network, PublishedState, PublishTarget } from '../../ports/index.ts';
+import type { ReleaseFile, ReleaseFolder } from '../../ports/release.ts';
+import { publishFaults } from '../release/publish-faults.ts';
+import { lintHead, refuseFaulty } from '../release/release-card.ts';
+import { missingOf } from '../release/remote-outputs.ts';
+import { runFaults } from '../shared/faults.ts';
+import { doneEvent, Progress } from '../shared/progress.ts';
+import { type GatherContext, type Gathered, gatherFiles } from './gather-files.ts';
+import { ATTRIBUTES_FILE, type CommitPlan, type PlannedFile, planCommit } from './plan-commit.ts';
+import { checkTexts, reportHostNames } from './private-details.ts';
+import { readSmall } from './sent-files.ts';
+import { checkVisibility, hasPublicSources } from './visibility.ts';
+
+export interface PublishPorts {
+  readonly openRelease: (path: string) => Promise<ReleaseFolder>;
+  readonly openPublishTarget: (repository: string, access: HubAccess) => PublishTarget;
+  /** @throws Error with the problem of the text */
+  readonly parseYaml: (text: string) => Promise<unknown>;
+  readonly findPictures: GatherContext['findPictures'];
+  readonly sha256: Sha256;
+  readonly clock: Clock;
+  /** The cluster's network; undefined if the daemon is not in a cluster. */
+  readonly network: () => Pick<Network, 'pull' | 'peers'> | undefined;
+}
+
+// A line for each file of the largest repositories.
+const ATTRIBUTES_BYTES_MAX: number = 4 * 1024 * 1024;
+
+/** @throws FaultError QD-63xx, or a fault of the hub; files that have arrived are not sent again */
+export async function publish(
+  request: PublishRequest,
+  ports: PublishPorts,
+  report: Report,
+  drain: AbortSignal,
+): Promise<void> {
+  const publication = new Publication(request, ports, report, drain);
+  try {
+    await publication.run();
+  } catch (error) {
+    if (!drain.aborted) throw error;
+    const why = 'no commit was made';
+    throw new FaultError(runFaults.interrupted, { why }, { cause: error });
+  } finally {
+    await publication.close();
+  }
+}
+
+class Publication {
+  readonly #request: PublishRequest;
+  readonly #ports: PublishPorts;
+  readonly #report: Report;
+  readonly #signal: AbortSignal;
+  readonly #progress: Progress;
+  readonly #target: PublishTarget;
+  readonly #opened: ReleaseFile[] = [];
+
+  constructor(request: PublishRequest, ports: PublishPorts, report: Report, signal: AbortSignal) {
+    this.#request = request;
+    this.#ports = ports;
+    this.#report = report;
+    this.#signal = signal;
+    this.#progress = new Progress(ports.clock, report);
+    this.#target = ports.openPublishTarget(request.repository, request.hub ?? {});
+  }
+
+  async run(): Promise<void> {
+    const { clock, sha256 } = this.#ports;
+    const { repository, confirmed, dryRun, preview, prune = false } = this.#request;
+    const [target, signal] = [this.#target, this.#signal];
+    const startMs = clock.now();
+    if ((confirmed || preview) && this.#request.hub?.token === undefined) {
+      throw new FaultError(publishFaults.noToken);
+    }
+    const release = await this.#gather();
+    // After the hashing, which can take an hour: the commit names this state as its parent.
+    const listed = await this.#listed();
+    const isReachable = listed !== 'unknown';
+    const existing = isReachable ? listed : undefined;
+    if (existing !== undefined) checkVisibility(this.#request, existing);
+    const isPrivate = existing
+      ? existing.isPrivate === true
+      : await this.#createsPrivate(release, isReachable);
+    const plan = await planCommit(release.files, existing, { target, sha256, prune, signal });
+    const card = await this.#checkCard(release, isReachable);
+    this.#report({
+      type: 'publish',
+      repository,
+      hubUrl: target.hubUrl,
+      private: isPrivate,
+      ...(isReachable ? { exists: existing !== undefined } : {}),
+      files: await describeFiles(plan.files),
+      leftOut: release.leftOut,
+      stale: { files: plan.stale, prune },
+      foreign: plan.foreign,
+      card,
+    });
+    refuseFaulty(CARD_FILE, card);
+    if (plan.conflicts.length > 0 && this.#request.overwrite !== true) {
+      throw new FaultError(publishFaults.foreignFiles, {
+        file: repository,
+        why: plan.conflicts.join(', '),
+      });
+    }
+    await checkTexts(release.files, release.lock, this.#request, this.#report);
+    reportHostNames(release.lock, this.#report);
+    await this.#checkRemoteOutputs(release, plan);
+    if (confirmed) await this.#send(plan, existing ?? (await this.#create(isPrivate)), isPrivate);
+    else if (!dryRun) throw new FaultError(publishFaults.notConfirmed);
+    this.#report(doneEvent(clock, startMs));
+  }
+
+  async close(): Promise<void> {
+    for (const file of this.#opened) await file.close();
+  }
+
+  async #gather(): Promise<Gathered> {
+    const { openRelease, network, clock, sha256, findPictures } = this.#ports;
+    return await gatherFiles(await openRelease(this.#request.folder), this.#request, {
+      repository: this.#target.repository,
+      network: network(),
+      clock,
+      sha256,
+      findPictures,
+      opened: this.#opened,
+      progress: this.#progress,
+      report: this.#report,
+      signal: this.#signal,
+    });
+  }
+
+  /** The repository's files; `unknown` if a dry run cannot reach the hub. */
+  async #listed(): Promise<PublishedState | undefined | 'unknown'> {
+    try {
+      return await this.#target.list(this.#signal);
+    } catch (error) {
+      // It cannot be reached, or the user asked to stay offline.
+      const isAway =
+        error instanceof FaultError &&
+        isOneOf(error.kind, [handledFaults.hubUnreachable, handledFaults.hubOffline]);
+      if (this.#request.confirmed || !isAway) throw error;
+      this.#report({
+        type: 'notice',
+        text: 'the hub was not reached, so the repository contents are unknown',
+      });
+      return 'unknown';
+    }
+  }
+
+  async #createsPrivate({ lock }: Gathered, isReachable: boolean): Promise<boolean> {
+    if (this.#request.private) return true;
+    if (this.#request.public === true) return false;
+    return !isReachable || !(await hasPublicSources(lock?.lock, this.#target, this.#signal));
+  }
+
+  /** If the hub checks cards, it decides, and what our own check finds is only a warning. */
+  async #checkCard({ card, lock }: Gathered, isReachable: boolean): Promise<CardFinding[]> {
+    if (card === undefined) return [{ severity: 'fault', text: `there is no ${CARD_FILE}` }];
+    const { head } = splitCard(card);
+    const ours = (await lintHead(head, this.#ports)).map((finding) =>
+      withHint(finding, lock?.lock),
+    );
+    const theirs = isReachable ? await this.#target.checkCard(head, this.#signal) : undefined;
+    if (theirs === undefined) return ours;
+    return [...theirs, ...ours.map((finding) => ({ ...finding, severity: 'warning' as const }))];
+  }
+
+  /** Half a release helps nobody. */
+  async #checkRemoteOutputs({ remote }: Gathered, { files }: CommitPlan): Promise<void> {
+    const isSent = new Set(files.flatMap(({ file, state }) => (state === 'same' ? [] : [file])));
+    const wanted = remote.filter(({ output }) => isSent.has(output.file));
+    const missing = await missingOf(wanted, this.#signal);
+    if (missing === undefined) return;
+    if (this.#request.confirmed) throw missing;
+    const { file, why } = missing.detail;
+    this.#report({ type: 'notice', text: `${file} could not be sent now: ${why}` });
+  }
+
+  /** A hub may ignore the visibility that it is asked for. */
+  async #create(isPrivate: boolean): Promise<PublishedState> {
+    await this.#target.create(isPrivate);
+    const created = await this.#listVisible();
+    const asked = { ...this.#request, private: isPrivate };
+    checkVisibility(asked, { isPrivate: created.isPrivate ?? isPrivate });
+    return created;
+  }
+
+  async #send(
+    { files, stale }: CommitPlan,
+    parent: PublishedState,
+    isPrivate: boolean,
+  ): Promise<void> {
+    const { repository, prune } = this.#request;
+    const sent = files.filter(({ state }) => state !== 'same');
+    const deleted = prune === true ? stale : [];
+    const bytes = sent.reduce((sum, file) => sum + file.bytes, 0);
+    this.#progress.begin('publish', bytes);
+    const made =
+      sent.length + deleted.length === 0
+        ? undefined
+        : await this.#target.send(sent, {
+            title: `Upload ${sent.length} files${deleted.length === 0 ? '' : ` and delete ${deleted.length}`} with quantd`,
+            parent: parent.commit,
+            deleted,
+            onBytes: (part) => this.#progress.add(part),
+            onSkipped: (part) => this.#progress.addEarlier(part),
+            notify: (text) => this.#report({ type: 'notice', text }),
+            signal: this.#signal,
+          });
+    const received = await this.#received(files, deleted);
+    this.#report({
+      type: 'published',
+      repository,
+      private: received.isPrivate ?? isPrivate,
+      commit: received.commit,
+      url: made?.url ?? `${this.#target.hubUrl}/${repository}`,
+      files: sent.length,
+      bytes,
+      deleted: deleted.length,
+    });
+  }
+
+  /** The files of the repository after the commit. */
+  async #received(
+    files: readonly PlannedFile[],
+    deleted: readonly string[],
+  ): Promise<PublishedState> {
+    const listed = await this.#listVisible();
+    for (const sent of files) {
+      // The hub adds lines of its own to this file.
+      if (sent.file === ATTRIBUTES_FILE) continue;
+      const there = listed.files.get(sent.file);
+      if (there !== undefined && (await this.#target.isSame(there, sent, this.#signal))) continue;
+      const why =
+        there === undefined ? 'it is missing' : `the repository has ${there.sha256 ?? there.blob}`;
+      throw new FaultError(publishFaults.notReceived, { file: sent.file, why });
+    }
+    const file = deleted.find((each) => listed.files.has(each));
+    if (file === undefined) return listed;
+    throw new FaultError(publishFaults.notReceived, { file, why: 'it was not deleted' });
+  }
+
+  async #listVisible(): Promise<PublishedState> {
+    const listed = await this.#target.list(this.#signal);
+    if (listed !== undefined) return listed;
+    throw new FaultError(publishFaults.notReceived, { why: 'the repository is not visible' });
+  }
+}
+
+async function describeFiles(files: readonly PlannedFile[]): Promise<PublishFile[]> {
+  const attributes = files.find(({ file }) => file === ATTRIBUTES_FILE);
+  const text = new TextDecoder().decode(
+    attributes && (await readSmall(attributes, ATTRIBUTES_BYTES_MAX)),
+  );
+  const isLarge = largeFiles(text);
+  return files.map(({ file, bytes, sha256, state, machine }) => {
+    // A file from another machine always goes to the storage, whatever the repository says of its name.
+    return {
+      file,
+      bytes,
+      sha256,
+      isLarge: machine !== undefined || isLarge(file, bytes),
+      state,
+      machine,
+    };
+  });
+}
