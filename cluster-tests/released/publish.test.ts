@@ -43,12 +43,12 @@ async function publish(folder: string, repository: string, ...options: string[])
   );
 }
 
-/** Unpacks a calibrated release, and fetches the output that it has left on another machine. */
+/** Unpacks a release, and fetches the output that it has left on another machine. */
 function unpackRelease(version: string): string {
   const into = join(scratch.path, version);
   mkdirSync(into);
   execFileSync('tar', ['-xzf', join(fixtures, version, 'data.tar.gz'), '-C', into]);
-  const folder = join(into, 'releases', 'Measured-GGUF');
+  const folder = join(into, 'releases', 'Pruned-GGUF');
   const paths = readdirSync(into, { recursive: true, encoding: 'utf8' });
   const left = JSON.parse(
     readFileSync(join(folder, REMOTE_OUTPUTS_FILE), 'utf8'),
@@ -65,7 +65,7 @@ test.each(readdirSync(fixtures))('a release of %s', async (version) => {
   const gguf = readdirSync(folder).find((file) => file.endsWith('.gguf')) ?? '';
   await mustRunQuantd(['verify', folder]);
   await mustRunQuantd(['inspect', join(folder, gguf)]);
-  await publish(folder, name, '--share-calibration');
+  await publish(folder, name);
   const files = hub.uploads.repositories.get(name)?.files ?? new Map();
   expect(readFileSync(join(folder, gguf)).equals(files.get(gguf))).toBe(true);
 
