@@ -11,7 +11,6 @@ import { published } from './fixtures.ts';
 
 const ADD_EOS = 'tokenizer.ggml.add_eos_token';
 const EOT = 'tokenizer.ggml.eot_token_id';
-const EARLIER = { compatVersion: '0.5.0' };
 const END_ID = 393;
 const readKey = async (model: Edited, key: string, options = {}) =>
   (await model.describe(options)).keys.get(key);
@@ -40,7 +39,6 @@ test('only embedding models keep add_eos_token', async () => {
   }));
   expect(await readKey(model, ADD_EOS)).toBe(false);
   expect((await model.describe()).notices.join()).toContain('add_eos_token is set to false');
-  expect(await readKey(model, ADD_EOS, EARLIER)).toBe(true);
   expect(await readKey(model, ADD_EOS, { name: 'Tiny-Embedding' })).toBe(true);
   model.text('modules.json', '[{"type": "Pooling"}]');
   expect(await readKey(model, ADD_EOS)).toBe(true);
@@ -55,7 +53,6 @@ test.each([
 ])('a template whose turns are %j sets the EOT token to %s', async (turn, id) => {
   const model = await openWithEnd('<|done|>', turn);
   expect(await readKey(model, EOT)).toBe(id);
-  expect(await readKey(model, EOT, EARLIER)).toBeUndefined();
 });
 
 test('without a template, names the option for an end token of generation_config.json', async () => {
@@ -67,8 +64,8 @@ test('without a template, names the option for an end token of generation_config
 test('published models keep their metadata', async () => {
   for (const name of readdirSync(published)) {
     if (!existsSync(join(published, name, 'model.safetensors'))) continue;
-    const { notices } = await (await openPublished(name)).describe(EARLIER);
-    expect(notices.join(), name).not.toMatch(/keeping the result|may not stop/);
+    const { notices } = await (await openPublished(name)).describe();
+    expect(notices.join(), name).not.toMatch(/add_eos_token is set|it is written as|may not stop/);
   }
 });
 

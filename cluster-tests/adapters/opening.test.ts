@@ -10,10 +10,8 @@ import { expect, test } from 'vitest';
 import { AdapterConfig } from '../../daemon/core/lora/adapter-config.ts';
 import { listBaseCandidates } from '../../daemon/core/lora/base-name.ts';
 import { planMerge } from '../../daemon/core/lora/plan-merge.ts';
-import { TargetCorrection } from '../../daemon/core/lora/target-correction.ts';
 import type { Source } from '../../daemon/ports/index.ts';
 import { readSmall } from '../../daemon/roles/inputs/read-file.ts';
-import { ALL_CORRECTIONS } from '../../proto/corrections.ts';
 import {
   rewriteSafetensors,
   type StoredTensor,
@@ -188,7 +186,6 @@ test.each([
           peft_version,
           target_parameters: ['down_proj'],
         }),
-        new TargetCorrection(ALL_CORRECTIONS),
       );
     for (const [at, name] of ['Qwen3MoeForCausalLM', 'GptOssForCausalLM'].entries()) {
       expect(plan(name, version)[0]?.updates[0]?.left?.tensor.name).toContain(factors[at]);

@@ -9,7 +9,7 @@ import { digest, setUpAdapters, WEIGHTS } from './in-process.ts';
 import { openListedModel } from './listings.ts';
 import { PEFT, type Shapes, writeAdapter, writeUngatedFactors } from './seeded.ts';
 
-const { newFolder, merge, use, copy } = setUpAdapters();
+const { newFolder, merge, copy } = setUpAdapters();
 const nemotron = join(published, 'nemotron3');
 
 const writePeft = (config: object, shapes: Shapes): string =>
@@ -33,16 +33,6 @@ test.each([[[]], [['up_proj', 'down_proj']]])(
     );
   },
 );
-
-test('a merge keeps its 0.6.0 digest unless its bytes have changed', async () => {
-  const isKept = async (name: string): Promise<boolean> => {
-    const folder = writeUngatedFactors(newFolder(), [name]);
-    const digestAs = (compatVersion?: '0.6.0') =>
-      use(folder, { base: nemotron, compatVersion }, (source) => source.digest(WEIGHTS));
-    return (await digestAs('0.6.0')) === (await digestAs());
-  };
-  expect([await isKept('up_proj'), await isKept('down_proj')]).toEqual([false, true]);
-});
 
 test.each(['muse-glimmer', 'inkling2'])(
   'changes that bypass the norm of the embedding of %s are refused',

@@ -187,9 +187,6 @@ test('looks for a relative base in every parent, and refuses to choose between t
   expect((await read(folder)).notes).toContain(`into ${root}/saves/merged`);
   const second = copyModel('llama3', join(dirname(folder), 'merged'));
   await expect(describe(folder, { workingDirectory })).rejects.toThrow(`${first} or ${second}`);
-  expect((await read(folder, { workingDirectory, compatVersion: '0.5.0' })).notes).toContain(
-    `into ${second}`,
-  );
 });
 
 test("looks in the user's working directory, not in the daemon's", async () => {

@@ -1,7 +1,6 @@
 /** Goal: each setting of sentence-transformers and the tokenizer is applied, named in a note, or refused. */
 
 import { describe, expect, test } from 'vitest';
-import { type Correction, uncorrectedNotice } from '../../proto/corrections.ts';
 import type { Values } from '../published/edited.ts';
 import { MEAN_POOLING, openVariant } from './variants.ts';
 
@@ -15,9 +14,9 @@ const poolingAt = (path: string) => ({ 'modules.json': [{ type: 'Pooling', path 
 const word = (id: number, content: string, flags: Values = {}) =>
   tokenizerConfig({ added_tokens_decoder: { [id]: { content, ...flags } } });
 
-async function describeVariant(name: string, edits: Values = {}, compatVersion?: string) {
+async function describeVariant(name: string, edits: Values = {}) {
   const modules = name === 'qwen3' && MEAN_POOLING;
-  return await (await openVariant(name, { ...modules, ...edits })).describe({ compatVersion });
+  return await (await openVariant(name, { ...modules, ...edits })).describe();
 }
 
 async function expectNewNotice(name: string, text: string, edits: Values): Promise<void> {
@@ -61,18 +60,9 @@ test.each<[string, string, Values]>([
   ['xlm-roberta-reranker', 'applies "Tanh"', output({ activation_fn: 'torch.nn.Tanh' })],
 ])('%s gets a note: %s', expectNewNotice);
 
-test.each<[string, Correction, Values]>([
-  ['qwen3', 'embedder-settings', config({ is_causal: false })],
-  ['modernbert', 'embedder-settings', poolingAt('./1_Pooling/')],
-  ['bert', 'embedder-tokens', tokenizer({ normalizer: { lowercase: false } })],
-  ['nomic-bert', 'embedder-tokens', word(299, 'Kubernetes')],
-  ['bert-unigram', 'embedder-tokens', word(302, '量子化')],
-])('a 0.7.0 run on %s reports that it lacks %s', async (name, correction, edits) => {
-  const notice = uncorrectedNotice(correction);
-  const kept = await describeVariant(name, edits, '0.7.0');
-  expect(kept.notices).toContain(notice);
-  expect(kept.keys).not.toEqual((await describeVariant(name, edits)).keys);
-  expect((await describeVariant(name, {}, '0.7.0')).notices).not.toContain(notice);
+test('the path of a module may have dots and slashes', async () => {
+  const { keys } = await describeVariant('modernbert', poolingAt('./1_Pooling/'));
+  expect(keys).toEqual((await describeVariant('modernbert')).keys);
 });
 
 test.each<[string, string, Values]>([
@@ -81,10 +71,8 @@ test.each<[string, string, Values]>([
   ['bert', 'QD-2307.*is_causal', config({ is_causal: true })],
   ['gpt-oss', 'QD-2307.*is_causal', config({ is_causal: false })],
   ['qwen3-vl', 'QD-2307.*text_config', config({ is_causal: false })],
-])('%s is refused, except in a 0.7.0 run: %s', async (name, pattern, edits) => {
+])('%s is refused: %s', async (name, pattern, edits) => {
   await expect(describeVariant(name, edits)).rejects.toThrow(new RegExp(pattern));
-  const { notices } = await describeVariant(name, edits, '0.7.0');
-  expect(notices).toContain(uncorrectedNotice('embedder-settings'));
 });
 
 test.each<[string, string, Values]>([

@@ -17,7 +17,6 @@ import {
   openCalibration,
 } from '../../daemon/roles/inputs/open-calibration.ts';
 import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
-import { correctionsOf, uncorrectedNotice } from '../../proto/corrections.ts';
 import { type CalibrationRequest, calibrationRequest } from '../../proto/requests/requests.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
@@ -75,12 +74,10 @@ const TEMPLATE = `{{ tools | tojson if tools }}{% for m in messages %}<|turn>{{ 
 const user = { role: 'user', content: whale };
 const reply = { role: 'assistant', content: 'Yes.' };
 const plain = `<|turn>${whale}<|turn>Yes.`;
-const openRow = (row: object, version?: '0.5.0', template = TEMPLATE) => {
+const openRow = (row: object, template = TEMPLATE) => {
   const files = [{ path: at(write('row.jsonl', JSON.stringify(row))), given: 'row.jsonl' }];
   const request = calibrationRequest.parse({ files, ctx: 16, recognize: true });
-  return openCalibration(request, withTemplate(template), ports, {
-    corrections: correctionsOf(version),
-  });
+  return openCalibration(request, withTemplate(template), ports);
 };
 const expectText = async (opened: OpenedCalibration, text: string, parseSpecial = true) => {
   const { calibration, files } = await open([write('wanted.txt', text)], { parseSpecial });
@@ -93,15 +90,11 @@ test.each([
     'reasoning',
     { messages: [user, { ...reply, reasoning_content: 'So. ' }] },
     `<|turn>${whale}<|turn>So. Yes.`,
-    plain,
   ],
-  ['tools', { messages: [user, reply], tools: [{ name: 'f' }] }, `[{"name": "f"}]${plain}`, plain],
-  ['lone prompts', { prompt: whale }, `<|turn>${whale}<|turn>`, JSON.stringify({ prompt: whale })],
-])('the chat template receives %s, except in a 0.5.0 run', async (_, row, text, oldText) => {
+  ['tools', { messages: [user, reply], tools: [{ name: 'f' }] }, `[{"name": "f"}]${plain}`],
+  ['lone prompts', { prompt: whale }, `<|turn>${whale}<|turn>`],
+])('the chat template receives %s', async (_, row, text) => {
   await expectText(await openRow(row), text);
-  const old = await openRow(row, '0.5.0');
-  await expectText(old, oldText);
-  expect(old.notices).toContain(uncorrectedNotice('training-data'));
 });
 
 test('a 0.5.0 run gets no notice if its samples are unchanged', async () => {
@@ -112,9 +105,6 @@ test('a 0.5.0 run gets no notice if its samples are unchanged', async () => {
 test('a formatted row has its control tokens and one BOS; a plain text gets advice', async () => {
   const text = `<bos>${plain}`;
   await expectText(await openRow({ text }), plain);
-  const old = await openRow({ text }, '0.5.0');
-  await expectText(old, text, false);
-  expect(old.notices).toContain(uncorrectedNotice('formatted-texts'));
   expect((await open([write('turns.txt', text)])).notices.join()).toContain('--parse-special');
 });
 
@@ -127,11 +117,7 @@ test('names the parts that the template leaves out', async () => {
 
 test('uses the plain messages if the template rejects tools or omits calls', async () => {
   const row = { messages: [user, reply], tools: [{ name: 'f' }] };
-  const strict = await openRow(
-    row,
-    undefined,
-    `{{ raise_exception('no tools') if tools }}${TEMPLATE}`,
-  );
+  const strict = await openRow(row, `{{ raise_exception('no tools') if tools }}${TEMPLATE}`);
   await expectText(strict, plain);
   expect(strict.notices.join()).toContain('(no tools)');
   const call = { role: 'tool_call', content: '{"name":"f"}' };

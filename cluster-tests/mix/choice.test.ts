@@ -24,7 +24,6 @@ import { parseFtype } from '../../daemon/core/recipe/ftypes.ts';
 import type { RecipeOutput } from '../../daemon/core/recipe/recipe.ts';
 import { defaultOptions } from '../../daemon/core/recipe/type-rules.ts';
 import { optionsOf } from '../../daemon/roles/inputs/output-options.ts';
-import { ALL_CORRECTIONS } from '../../proto/corrections.ts';
 import { quantizeRequest } from '../../proto/requests/requests.ts';
 import { sumErrors } from '../reference/sum-errors.ts';
 import { openModel } from '../score/open-model.ts';
@@ -66,7 +65,7 @@ function mixingOf(parts?: OutputOptions['parts']): Mixing {
   const request = quantizeRequest.parse({ kind: 'quantize', source: 'm', out: '.', dryRun: true });
   const options = { ...optionsOf(request), importance, parts };
   const plan: Mixing['plan'] = (output) => planOutputs(model, 'm', [output], options);
-  return { model, forward: forwardOf(checkpoint), importance, corrections: ALL_CORRECTIONS, plan };
+  return { model, forward: forwardOf(checkpoint), importance, plan };
 }
 
 test.each([

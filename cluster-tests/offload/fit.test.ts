@@ -22,7 +22,6 @@ import type { RecipeOutput } from '../../daemon/core/recipe/recipe.ts';
 import { defaultOptions } from '../../daemon/core/recipe/type-rules.ts';
 import { openCheckpoint } from '../../daemon/roles/inputs/open-checkpoint.ts';
 import { optionsOf } from '../../daemon/roles/inputs/output-options.ts';
-import { ALL_CORRECTIONS } from '../../proto/corrections.ts';
 import { type GpuMemory, quantizeRequest } from '../../proto/requests/requests.ts';
 import { atOnce } from '../support/at-once.ts';
 import { writeSparseModel } from '../support/checkpoints/real-shapes.ts';
@@ -67,7 +66,7 @@ async function openShapes(name: string): Promise<Mixing> {
   const request = quantizeRequest.parse({ kind: 'quantize', source: name, out: '.', dryRun: true });
   const options = { ...optionsOf(request), importance };
   const plan: Mixing['plan'] = (output) => planOutputs(model, name, [output], options);
-  return { model, forward: forwardOf(checkpoint), importance, corrections: ALL_CORRECTIONS, plan };
+  return { model, forward: forwardOf(checkpoint), importance, plan };
 }
 
 function plainOutput(name: string): RecipeOutput {

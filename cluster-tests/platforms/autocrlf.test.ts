@@ -8,8 +8,6 @@ import { execFileSync } from 'node:child_process';
 import { cpSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { chooseTemplates } from '../../daemon/core/checkpoint/chat-templates.ts';
-import { correctionsOf, uncorrectedNotice } from '../../proto/corrections.ts';
 import { root } from '../support/built.ts';
 import { digestsOf } from '../support/cluster-run.ts';
 import { makeScratch, mustRunQuantd } from '../support/quantd.ts';
@@ -62,19 +60,4 @@ test('a cloned model gives the same file, and a cloned release verifies', async 
   await mustRunQuantd(['release', source, ...options, scratch.path]);
   checkOut(at('m-GGUF'), at('release-clone'));
   await mustRunQuantd(['verify', at('release-clone')]);
-});
-
-test('a 0.6.0 run keeps the CRLF line endings of its chat template', () => {
-  const files = new Map([['chat_template.jinja', 'a\r\nb']]);
-  expect(
-    chooseTemplates({
-      files,
-      json: undefined,
-      tokenizerConfig: {},
-      corrections: correctionsOf('0.6.0'),
-    }),
-  ).toEqual({
-    templates: [{ name: 'default', text: 'a\r\nb' }],
-    notices: [uncorrectedNotice('line-endings')],
-  });
 });

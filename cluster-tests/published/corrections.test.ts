@@ -1,28 +1,23 @@
 /**
- * Goal: checkpoints that 0.4.0 misread or refused are read correctly, and a run of 0.4.0 keeps its result.
- * Method: edited copies of the fixtures, described with and without the corrections.
+ * Goal: checkpoints that need more than their files say are read correctly.
+ * Method: edited copies of the fixtures.
  */
 
 import { expect, test } from 'vitest';
 import { chooseTensorFiles } from '../../daemon/core/checkpoint/shard-index.ts';
 import { type Edited, openPublished } from './edited.ts';
 
-async function expectCorrected(model: Edited, key: string, before: unknown, after: unknown) {
-  expect((await model.describe()).keys.get(key)).toEqual(after);
-  const { keys, notices } = await model.describe({ compatVersion: '0.4.0' });
-  expect(keys.get(key)).toEqual(before);
-  expect(notices.join()).toContain('keeping the result of an earlier version');
+async function expectKey(model: Edited, key: string, value: unknown) {
+  expect((await model.describe()).keys.get(key)).toEqual(value);
 }
 
 test.each([
-  ['Phi-3.5-mini-instruct', 'Phi 3.5 Mini Instruct', 'Phi-3.5 Mini Instruct'],
-  ['Tuned-mini', 'Tuned Mini', 'Tuned Mini (Phi-3)'],
-])('%s gets a name that llama.cpp recognizes as Phi-3', async (id, before, after) => {
+  ['Phi-3.5-mini-instruct', 'Phi-3.5 Mini Instruct'],
+  ['Tuned-mini', 'Tuned Mini (Phi-3)'],
+])('%s gets a name that llama.cpp recognizes as Phi-3', async (id, name) => {
   const model = await openPublished('phi3');
   const called = { id, from: 'folder' };
-  expect((await model.describe({ called })).keys.get('general.name')).toBe(after);
-  const { keys } = await model.describe({ called, compatVersion: '0.4.0' });
-  expect(keys.get('general.name')).toBe(before);
+  expect((await model.describe({ called })).keys.get('general.name')).toBe(name);
 });
 
 test('a user-supplied Phi-3 name is kept, with a note; Phi-4 gets no note', async () => {
@@ -36,25 +31,25 @@ test('a user-supplied Phi-3 name is kept, with a note; Phi-4 gets no note', asyn
 test('a Qwen3-VL reranker is converted as a reranker', async () => {
   const model = await openPublished('qwen3-vl');
   model.text('README.md', '---\n{"pipeline_tag": "text-ranking"}\n---\n');
-  await expectCorrected(model, 'qwen3vl.pooling_type', undefined, 4);
+  await expectKey(model, 'qwen3vl.pooling_type', 4);
 });
 
 test('Phi-4-mini gets back the pre-tokenizer that GPT2Tokenizer replaced', async () => {
   const model = await openPublished('phi4');
   model.edit('tokenizer.json', (values) => ({ ...values, pre_tokenizer: { type: 'ByteLevel' } }));
-  await expectCorrected(model, 'tokenizer.ggml.pre', 'gpt-2', 'gpt-4o');
+  await expectKey(model, 'tokenizer.ggml.pre', 'gpt-4o');
 });
 
 test.each([
-  ['phi4', '<|im_sep|>', 'gpt-2'],
-  ['granite', '<|start_of_role|>', 'refact'],
-])('%s with the token %s gets back the pre-tokenizer dbrx', async (name, token, before) => {
+  ['phi4', '<|im_sep|>'],
+  ['granite', '<|start_of_role|>'],
+])('%s with the token %s gets back the pre-tokenizer dbrx', async (name, token) => {
   const [model, donor] = [await openPublished(name), await openPublished('phi4')];
   // Only this fixture has a vocabulary of OpenAI's kind, as Phi-4 and Granite 4 do.
   const tokenizer = { ...donor.json('tokenizer.json'), pre_tokenizer: { type: 'ByteLevel' } };
   model.text('tokenizer.json', JSON.stringify(tokenizer).replace('<|tool|>', token));
   model.text('tokenizer_config.json', JSON.stringify({ eos_token: '<|endoftext|>' }));
-  await expectCorrected(model, 'tokenizer.ggml.pre', before, 'dbrx');
+  await expectKey(model, 'tokenizer.ggml.pre', 'dbrx');
 });
 
 test('Granite 3 keeps its pre-tokenizer, although it has the same chat tokens', async () => {

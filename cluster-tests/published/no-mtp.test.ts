@@ -43,13 +43,6 @@ test.each([
   }
 });
 
-test('a 0.4.0 run that pruned the MTP layer keeps its result', async () => {
-  const options = { ...quantize, pruneLayers: [3], compatVersion: '0.4.0' };
-  const { keys, notices } = await (await openPublished('glm4-moe')).describe(options);
-  expect(keys.get('glm4moe.nextn_predict_layers')).toBe(1);
-  expect(notices.join()).toContain('keeping the result of an earlier version');
-});
-
 test('--no-mtp says so if there is no MTP layer', async () => {
   const { notices } = await (await openPublished('qwen3')).describe({ ...quantize, noMtp: true });
   expect(notices.join()).toContain('--no-mtp has no effect');

@@ -1,7 +1,6 @@
 /** Goal: the pruning of a checkpoint is refused with its reason. prune-layers.test.ts checks the reasons with llama.cpp. */
 
 import { expect, test } from 'vitest';
-import { uncorrectedNotice } from '../../proto/corrections.ts';
 import { openPublished } from './edited.ts';
 
 async function prune(name: string, pruneLayers: readonly number[], options: object = {}) {
@@ -25,12 +24,6 @@ test.each([
   ['deepseek4', [1, 3], 'no layer with an indexer'],
 ])('for %s, refuses to prune layers %j', async (name, layers, why) => {
   await expect(prune(name, layers)).rejects.toThrow(new RegExp(`QD-3305.*${why}`, 's'));
-});
-
-test('a 0.7.0 run keeps its pruned file and its metadata, with a notice', async () => {
-  const { model, notices } = await prune('smollm3', [1], { compatVersion: '0.7.0' });
-  expect(notices).toContain(uncorrectedNotice('pruned-pattern'));
-  expect(model.overrides?.map(({ value }) => value.value)).toEqual([[true, true, false, true], 4]);
 });
 
 test('--compat prunes layers that shift a pattern, with a warning', async () => {

@@ -17,7 +17,6 @@ import { scoreOutputs } from '../../daemon/roles/runs/recommend.ts';
 import { finishRun, makeOutputs } from '../../daemon/roles/runs/run.ts';
 import type { RunResult } from '../../daemon/roles/runs/seal.ts';
 import { type Session, type SessionContext, withSession } from '../../daemon/roles/runs/session.ts';
-import { ALL_CORRECTIONS } from '../../proto/corrections.ts';
 import { type QuantizeRequest, quantizeRequest } from '../../proto/requests/requests.ts';
 import { OUT, SOURCE } from './fakes/coordinator-files.ts';
 import type { GeneratedModel } from './model.ts';
@@ -96,7 +95,6 @@ export function generatedJob(generated: GeneratedModel, scenario: Scenario): Job
     whole: model,
     name: 'model',
     files: [...generated.files].map(([file, { length }]) => ({ file, bytes: length })),
-    corrections: ALL_CORRECTIONS,
     notices: [],
   };
   const importance: Importance = {

@@ -17,7 +17,6 @@ import { readMatrix } from '../../daemon/roles/inputs/read-imatrix.ts';
 import { openRun } from '../../daemon/roles/runs/open-run.ts';
 import { runCommand } from '../../daemon/roles/runs/run.ts';
 import { selectCommand } from '../../daemon/roles/runs/select-outputs.ts';
-import { ALL_CORRECTIONS } from '../../proto/corrections.ts';
 import type { RunEvent } from '../../proto/events/events.ts';
 import type {
   CalibrationRequest,
@@ -232,7 +231,6 @@ export class Measuring {
       measured: () => checkpoint,
       name: 'world',
       files: checkpoint.files,
-      corrections: ALL_CORRECTIONS,
       notices: [],
     };
     const plain = { ...baseRequest(this.#scenario), calibration: this.#calibration() };

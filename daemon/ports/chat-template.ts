@@ -1,6 +1,10 @@
 /** The port of chat templates. */
 
-import type { Corrections } from '../../proto/corrections.ts';
+/**
+ * `basic` lacks some of Python's ways to print tools and line breaks. The texts that come with quantd are rendered in it,
+ * because matrices and scores depend on their tokens.
+ */
+export type JinjaDialect = 'basic' | 'full';
 
 /** Formats conversations as the model was trained on them. */
 export interface ChatTemplate {
@@ -8,6 +12,6 @@ export interface ChatTemplate {
   render(
     messages: readonly { readonly role: string; readonly content: unknown }[],
     variables?: Readonly<Record<string, unknown>>,
-    corrections?: Corrections,
+    dialect?: JinjaDialect,
   ): string;
 }

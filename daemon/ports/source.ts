@@ -1,7 +1,6 @@
 /** The port for reading the files of a model. Re-exported by index.ts. */
 
 import type { Checkpoint, SourceRange, SourceTensor } from '../core/checkpoint/checkpoint.ts';
-import type { MergeVersion } from '../core/lora/merged-files.ts';
 import type { MergedTensor } from '../core/lora/merged-tensor.ts';
 import type { PieceDigests } from './outputs.ts';
 import type { MappedPiece, WeightPiece } from './weight-piece.ts';
@@ -61,9 +60,6 @@ export interface MergedParts {
   /** Its path or repository, for messages. */
   readonly baseName: string;
   readonly adapter: Source;
-  /** Whether 0.5.0 took another base, tokenizer or config for this adapter. */
-  readonly isCorrected: boolean;
-  readonly version: MergeVersion;
   /** As the files of the base have them. */
   readonly baseTensors: Pick<Checkpoint, 'tensors' | 'unusable' | 'files' | 'config'>;
   /** The adapter's file with tensors. */

@@ -28,7 +28,6 @@ export const lockedOptions = z.strictObject({
     .strictObject({ id: text, from: z.enum(['option', 'repository', 'card', 'folder', 'config']) })
     .optional(),
   metadata: z.record(text, z.union([scalar, z.array(scalar)])).optional(),
-  compatVersion: z.enum(['0.3.0', '0.4.0', '0.5.0', '0.6.0', '0.7.0', '0.8.0']).optional(),
   types: texts,
   gpu: lockedGpu.optional(),
   /** The outputs in canonical form; the calibration has its own field. */

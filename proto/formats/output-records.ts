@@ -7,7 +7,7 @@ export const OUTPUT_RECORDS_VERSION = 2;
 
 const outputRecord = z.object({
   file: z.string(),
-  /** The version whose results the file has: see proto/corrections.ts. */
+  /** The version of quantd that began the file. */
   version: z.string(),
   /** The digest of the command that began the file. Format 1 has none. */
   command: z.string().optional(),

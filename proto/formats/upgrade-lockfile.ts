@@ -14,6 +14,8 @@ import { findSteps, storedRecipe, upgradeRecipe } from './upgrade-recipe.ts';
 /** Today's options and the retired ones, which `upgradeOptions` removes. */
 const wishes = lockedOptions.extend({
   recipe: z.strictObject({ plain: storedRecipe }).optional(),
+  /** The version whose known faults the release has kept. */
+  compatVersion: z.string().optional(),
   /** Of refined types and twins. Method 1 had no number. */
   method: z.literal([2, 3, 4]).optional(),
 });
@@ -50,10 +52,9 @@ export function upgradeLockFile({ lock, run }: z.infer<typeof earlierLockFile>):
 }
 
 function upgradeOptions(lock: EarlierLock): ReleaseOptions {
-  const { recipe, method, ...options } = lock.wishes;
+  const { recipe, method, compatVersion, ...options } = lock.wishes;
   return {
     ...options,
-    compatVersion: findCompatVersion(lock),
     recipe: recipe && { plain: upgradeRecipe(recipe.plain) },
     // Format 1 made no mmproj files, while a later release makes them unless its list is empty.
     mmproj: options.mmproj ?? (lock.schema < 2 ? [] : undefined),
@@ -88,13 +89,4 @@ function hasRetiredMethod({ wishes: { refine, types, recipe } }: EarlierLock): b
     if (output.method === undefined) return searched || output.refine;
     return output.method !== 4 || !scale;
   });
-}
-
-/** The version whose results the release has; undefined if they are those of 0.9.0. */
-function findCompatVersion({ quantd, wishes }: EarlierLock): ReleaseOptions['compatVersion'] {
-  if (/^0\.[123]\./.test(quantd)) return '0.3.0';
-  if (quantd.startsWith('0.4.')) return '0.4.0';
-  // Later versions name the version themselves if they have continued an earlier one's release.
-  const own = lockedOptions.shape.compatVersion.safeParse(quantd.replace(/\.\d+$/, '.0'));
-  return wishes.compatVersion ?? own.data;
 }

@@ -45,7 +45,7 @@ function upgradeRecord(stored: StoredRecord): StoredRecord {
 }
 
 /** Today's method applies, whichever the run has asked for. */
-function upgradeRequest({ method, ...request }: StoredRequest): StoredRequest {
+function upgradeRequest({ method, compatVersion, ...request }: StoredRequest): StoredRequest {
   const { sizes, calibration } = request;
   return {
     ...request,

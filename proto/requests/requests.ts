@@ -5,7 +5,6 @@
  */
 
 import * as z from 'zod';
-import { COMPAT_VERSIONS } from '../corrections.ts';
 import { mergeRequest, metadataEditRequest, splitRequest } from './gguf-requests.ts';
 import { hubAccess } from './hub-access.ts';
 import { MMPROJ_TYPES } from './mmproj-types.ts';
@@ -70,8 +69,6 @@ const common = {
   /** Values of `general.*` by key; they win over the model card. */
   metadata: z.record(text, flat).optional(),
   overwrite: z.boolean().default(false),
-  /** The earlier version whose results the run keeps (proto/corrections.ts); the daemon sets it. */
-  compatVersion: z.enum(COMPAT_VERSIONS).optional(),
 };
 
 /** A file: its absolute path, and the path as the user typed it. */

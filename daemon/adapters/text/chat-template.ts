@@ -8,8 +8,7 @@
  */
 
 import { createContext, Script } from 'node:vm';
-import { Environment, Interpreter, parse, tokenize } from '@huggingface/jinja';
-import { ALL_CORRECTIONS } from '../../../proto/corrections.ts';
+import { Environment, type Interpreter, parse, tokenize } from '@huggingface/jinja';
 import { FaultError } from '../../../proto/fault.ts';
 import type { ChatTemplate } from '../../ports/index.ts';
 import { PythonInterpreter, ToolsInterpreter } from './python-jinja.ts';
@@ -46,10 +45,9 @@ export function openChatTemplate(template: string, options: ChatTemplateOptions)
   const normalized = template.includes('\r') ? compile(template.replace(/\r\n?/g, '\n')) : verbatim;
   const clock = options.hasClock ? clockAt(localTime()) : {};
   return {
-    render(messages, given, corrections = ALL_CORRECTIONS) {
-      const [Evaluator, program] = corrections.has('training-data')
-        ? [ToolsInterpreter, normalized]
-        : [corrections.has('template-inputs') ? PythonInterpreter : Interpreter, verbatim];
+    render(messages, given, dialect = 'full') {
+      const [Evaluator, program]: [typeof Interpreter, typeof verbatim] =
+        dialect === 'full' ? [ToolsInterpreter, normalized] : [PythonInterpreter, verbatim];
       const run = (functions: object): { readonly value: unknown } => {
         const variables = { ...given, ...options.namedTexts, ...functions, messages };
         return new Evaluator(environment(variables)).run(program);
@@ -59,7 +57,7 @@ export function openChatTemplate(template: string, options: ChatTemplateOptions)
           // A template that tests for strftime_now has a date of its own, and keeps it.
           return run(clock);
         } catch (error) {
-          if (!corrections.has('template-date') || !template.includes('strftime_now')) throw error;
+          if (!template.includes('strftime_now')) throw error;
           return run(clockAt(FIXED_TIME));
         }
       }, textFaults.refusedMessages);

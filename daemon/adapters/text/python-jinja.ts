@@ -1,4 +1,4 @@
-/** Interpreters that follow Python's Jinja where @huggingface/jinja does not. Each belongs to a correction. */
+/** Interpreters that follow Python's Jinja where @huggingface/jinja does not. */
 
 import { Interpreter } from '@huggingface/jinja';
 

@@ -4,7 +4,6 @@
  *   Model + memory ──▶ chooseType ──▶ ChoiceReport
  */
 
-import type { Corrections } from '../../../proto/corrections.ts';
 import { shellWord } from '../../../proto/encoding/escape.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import {
@@ -222,12 +221,12 @@ function vramNotices(types: readonly TypeChoice[], fitsBytes: number): string[] 
 }
 
 /** From the model's headers alone, without the few keys and types that an imatrix changes. */
-export function modelSizes(model: Model, name: string, corrections: Corrections): ModelSizes {
+export function modelSizes(model: Model, name: string): ModelSizes {
   const fileOf = (type: string) =>
     sizedFile(...plansOf(type, { model, name, importance: undefined }));
   return {
     bytesOf: (type) => fileOf(type).bytes,
-    fits: (type, limit) => spareBytes(model, fileOf(type), limit, corrections) >= 0,
+    fits: (type, limit) => spareBytes(model, fileOf(type), limit) >= 0,
   };
 }
 

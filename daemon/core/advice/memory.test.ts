@@ -1,7 +1,6 @@
 /** The expected figures are those that `llama-fit-params -v` of llama.cpp b9222 prints, in MiB. */
 
 import { expect, test } from 'vitest';
-import { correctionsOf } from '../../../proto/corrections.ts';
 import type { KeyValue } from '../gguf/metadata.ts';
 import { bools, i32s, u32 } from '../models/key-values.ts';
 import {
@@ -160,8 +159,6 @@ test('latent attention has no V cache', () => {
     u32('attention.key_length_mla', 48),
   ]);
   expect(cacheBytes(deepseek, 4096) / MIB).toBeCloseTo(6.38, 1);
-  const before = memoryBytes(deepseek, EMPTY, 4096, correctionsOf('0.4.0'));
-  expect((before - memoryBytes(deepseek, EMPTY, 4096)) / MIB).toBe(6);
 });
 
 /** A file with F16 tensors of these sizes in MiB, and the memory that it needs besides. */

@@ -6,7 +6,6 @@
  * docs/internals/estimates.md compares the formula with what llama.cpp reports, and with what it takes.
  */
 
-import { ALL_CORRECTIONS } from '../../../proto/corrections.ts';
 import type { MemorySplit } from '../../../proto/events/score.ts';
 import { blockTypes } from '../gguf/block-types.ts';
 import type { MetadataValue } from '../gguf/metadata.ts';
@@ -77,28 +76,21 @@ export function sizedFile(
 }
 
 /** The memory of a run on the CPU alone. No device needs more, so this is what must fit. */
-export function memoryBytes(
-  model: Sized,
-  file: SizedFile,
-  context: number,
-  corrections = ALL_CORRECTIONS,
-): number {
-  const hasValueCache = !corrections.has('unused-memory') || !isLatent(model);
-  const cache = cacheBytes(model, context, { hasValueCache });
+export function memoryBytes(model: Sized, file: SizedFile, context: number): number {
+  const cache = cacheBytes(model, context);
   const states = recurrentBytes(model) + CHECKPOINTS * checkpointBytes(model, context);
   return (
     file.bytes -
-    lazyBytes(model, file.types, corrections) +
+    lazyBytes(model, file.types) +
     cache +
-    (corrections.has('context-checkpoints') ? states : 0) +
+    states +
     bufferBytes(model, context) +
     PROGRAM_BYTES
   );
 }
 
 /** The size of the table that llama.cpp reads from the disk on demand; 0 if it loads all of them. */
-export function lazyBytes(model: Sized, types: TensorTypes, corrections = ALL_CORRECTIONS): number {
-  if (!corrections.has('unused-memory')) return 0;
+export function lazyBytes(model: Sized, types: TensorTypes): number {
   const bytes = tensorBytes(model, types, (name) => name === PER_LAYER_TABLE);
   return bytes > LAZY_ABOVE_BYTES ? bytes : 0;
 }
@@ -247,7 +239,7 @@ const LAYERS_MAX = 4096;
 export function cacheBytes(
   model: Sized,
   context: number,
-  { isCounted = (_layer: number): boolean => true, hasValueCache = !isLatent(model) } = {},
+  { isCounted = (_layer: number): boolean => true } = {},
 ): number {
   const at = (name: string, layer?: number) => numberAt(model, `attention.${name}`, layer);
   // Layers that share the keys and values of others come last and hold none.
@@ -261,7 +253,7 @@ export function cacheBytes(
     const widthOf = (name: string): number =>
       (slides ? at(`${name}_swa`) : undefined) ?? at(name) ?? hiddenOf(model) / heads;
     const positions = Math.ceil((slides ? window : context) / CACHE_STEP) * CACHE_STEP;
-    const width = widthOf('key_length') + (hasValueCache ? widthOf('value_length') : 0);
+    const width = widthOf('key_length') + (isLatent(model) ? 0 : widthOf('value_length'));
     const kvHeads = at('head_count_kv', layer) ?? heads;
     bytes += countVisits(model, layer) * positions * kvHeads * width * ELEMENT_BYTES;
   }

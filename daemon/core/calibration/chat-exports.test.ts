@@ -4,7 +4,6 @@
  */
 
 import { expect, test } from 'vitest';
-import { ALL_CORRECTIONS } from '../../../proto/corrections.ts';
 import { type Content, conversationsOf } from './conversation.ts';
 import { RowFilter } from './row-filter.ts';
 import { SampleReader } from './samples.ts';
@@ -129,7 +128,7 @@ test('images embedded in an export are not kept in memory', () => {
   const mebibyte = 'A'.repeat(1024 * 1024);
   const messages = { a: { parentId: null, role: 'user', content: whale } };
   const begin = `[{"chat":{"history":{"messages":${JSON.stringify(messages)}},"files":[{"url":"data:image/png;base64,`;
-  const reader = new SampleReader('f', new RowFilter('f', ALL_CORRECTIONS));
+  const reader = new SampleReader('f', new RowFilter('f'));
   const push = (text: string): number => [...reader.push(new TextEncoder().encode(text))].length;
   push(begin);
   for (let size = 0; size < 70; size++) push(mebibyte);
@@ -137,7 +136,7 @@ test('images embedded in an export are not kept in memory', () => {
   reader.end();
 
   // Any other text of that length is refused.
-  const other = new SampleReader('f', new RowFilter('f', ALL_CORRECTIONS));
+  const other = new SampleReader('f', new RowFilter('f'));
   void [...other.push(new TextEncoder().encode('[{"text":"'))];
   const block = new TextEncoder().encode(mebibyte);
   expect(() => {

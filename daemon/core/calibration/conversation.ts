@@ -4,8 +4,7 @@
  *   JSON ──▶ conversationsOf ──▶ ChatMessage[] of each sample, or a text
  *
  * Data sets have `messages` (OpenAI), `conversations` with `from` and `value` (ShareGPT), an instruction with
- * its output (Alpaca), a prompt with its answer, or only a text. Runs without the correction `training-data`
- * read nothing else. Read next: chat-exports.ts, training-row.ts.
+ * its output (Alpaca), a prompt with its answer, or only a text. Read next: chat-exports.ts, training-row.ts.
  */
 
 import { isJsonObject } from '../checkpoint/config.ts';
@@ -102,19 +101,6 @@ export function conversationsOf(value: Json, fail: Fail): Content[] {
   return isMissing ? [] : fail('there is no list of messages and no text');
 }
 
-/** Whether a row has a known format, but lacks a value that the format needs. */
-export function isIncomplete(row: Json): boolean {
-  if (Array.isArray(row)) return row.length === 0 || row.some(lacksContent);
-  if (!isJsonObject(row)) return false;
-  if (isBlankRow(row)) return Object.keys(row).some(isSampleColumn);
-  if (exportedChat(row) !== undefined) return false;
-  const list = firstOf(row, lists);
-  if (list !== undefined) return list === '' || (Array.isArray(list) && isIncomplete(list));
-  const has = (keys: readonly string[]): boolean => firstOf(row, keys) !== undefined;
-  if (has(texts) || (has(questions) && has(answers))) return false;
-  return Object.keys(row).some(isSampleColumn);
-}
-
 /** A shortcut for spreadsheets, which may end with a million blank rows. */
 export function isBlankRow(row: Json): boolean {
   return isJsonObject(row) && Object.values(row).every(isBlank);
@@ -122,13 +108,6 @@ export function isBlankRow(row: Json): boolean {
 
 function isBlank(value: Json): boolean {
   return value === null || (typeof value === 'string' && value.trim() === '');
-}
-
-function lacksContent(message: Json): boolean {
-  if (!isJsonObject(message) || !isMessage(message)) return false;
-  const { content, value, tool_calls: calls } = message;
-  const isNull = (content === null || value === null) && (content ?? value ?? null) === null;
-  return isNull && !(Array.isArray(calls) && calls.length > 0);
 }
 
 function answered(

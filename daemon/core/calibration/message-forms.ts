@@ -11,11 +11,6 @@ import type { ChatMessage } from './conversation.ts';
 
 export type TemplateMessage = Omit<ChatMessage, 'content' | 'parts'> & { readonly content: Json };
 
-/** The only form without the correction `template-inputs`. */
-export function basicForm(messages: readonly ChatMessage[]): TemplateMessage[] {
-  return messages.map(({ parts, tool_call_id, ...message }) => message);
-}
-
 /** In order of preference, without duplicates. */
 export function* messageForms(messages: readonly ChatMessage[]): Generator<TemplateMessage[]> {
   const contentForms: ((text: string, parts: Json | undefined) => Json)[] = [(text) => text];

@@ -1,11 +1,10 @@
 /** Goal: the blank rows of a whole spreadsheet are skipped, and one more is refused. */
 
 import { expect, test } from 'vitest';
-import { ALL_CORRECTIONS } from '../../../proto/corrections.ts';
 import { RowFilter } from './row-filter.ts';
 
 test('skips up to 1048576 rows, and then names the limit', () => {
-  const filter = new RowFilter('set.csv', ALL_CORRECTIONS);
+  const filter = new RowFilter('set.csv');
   const skip = () => filter.read({ text: '' }, 'row 1', expect.unreachable);
   for (let row = 0; row < 2 ** 20; row++) skip();
   expect(filter.notices).toEqual([expect.stringContaining('skipped 1048576 empty')]);

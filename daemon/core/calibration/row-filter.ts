@@ -1,14 +1,9 @@
 /** Turns the rows of a data set into samples, and reports what it skips or leaves out. */
 
-import {
-  type Correction,
-  type Corrections,
-  uncorrectedNotice,
-} from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { Json } from '../checkpoint/json.ts';
 import type { ControlTokens } from './control-tokens.ts';
-import { type Content, conversationsOf, isBlankRow, isIncomplete } from './conversation.ts';
+import { type Content, conversationsOf, isBlankRow } from './conversation.ts';
 import { calibrationFaults as faults } from './faults.ts';
 import type { Fail } from './json-parts.ts';
 import { explainKeys, quoteKeys, readTrainingRow, type TrainingSample } from './training-row.ts';
@@ -24,10 +19,7 @@ export interface RowSample extends TrainingSample {
 
 export class RowFilter {
   readonly #file: string;
-  readonly #corrections: Corrections;
   readonly #tokens: ControlTokens | undefined;
-  /** The missing corrections that would have changed a sample. */
-  readonly #uncorrected = new Set<Correction>();
   readonly #unused = new UnusedFields();
   readonly #counts = { samples: 0, prompts: 0, formatted: 0, media: 0, skipped: 0 };
   #firstSkipped: { readonly place: string; readonly keys: string } | undefined;
@@ -36,18 +28,15 @@ export class RowFilter {
    * @param file as the user wrote it
    * @param tokens undefined if no text counts as formatted
    */
-  constructor(file: string, corrections: Corrections, tokens?: ControlTokens) {
+  constructor(file: string, tokens?: ControlTokens) {
     this.#file = file;
-    this.#corrections = corrections;
     this.#tokens = tokens;
   }
 
   /** The samples in a row. @throws FaultError QD-8409 through `fail`, QD-8410 after too many empty rows */
   read(row: Json, place: string, fail: Fail): readonly RowSample[] {
-    const samples = this.#corrections.has('training-data')
-      ? this.#readWhole(row, fail)
-      : this.#readBasic(row, fail);
-    if (samples.length === 0 && this.#corrections.has('data-set-rows')) this.#skip(row, place);
+    const samples = this.#findSamples(row, fail);
+    if (samples.length === 0) this.#skip(row, place);
     this.#counts.samples += samples.length;
     return samples;
   }
@@ -75,15 +64,13 @@ export class RowFilter {
       media > 0 && `left out the images, video and audio in ${rows(media)}`,
       unused !== '' &&
         `the text in ${unused} of ${file} is not used; docs/calibration.md lists the keys that are`,
-      ...[...this.#uncorrected].map(uncorrectedNotice),
     ].filter((text) => text !== false);
   }
 
-  #readWhole(row: Json, fail: Fail): readonly RowSample[] {
+  #findSamples(row: Json, fail: Fail): readonly RowSample[] {
     if (isBlankRow(row)) return [];
     const counts = this.#counts;
-    const tokens = this.#corrections.has('formatted-texts') ? this.#tokens : undefined;
-    const found = readTrainingRow(row, tokens, fail);
+    const found = readTrainingRow(row, this.#tokens, fail);
     // Among rows with answers, a prompt alone is an incomplete row.
     const hasAnswers = counts.samples > counts.prompts;
     const samples = found.samples.filter(
@@ -97,24 +84,6 @@ export class RowFilter {
     if (found.hasMedia) counts.media++;
     const simplify = () => unlessRefused(() => conversationsOf(row, fail))?.[0];
     return found.samples.length === 1 ? [{ ...first, simplify }] : samples;
-  }
-
-  /** Reads a row as 0.5.0 did, or an earlier version. */
-  #readBasic(row: Json, fail: Fail): readonly RowSample[] {
-    const skipsRows = this.#corrections.has('data-set-rows');
-    const found = (skipsRows && isIncomplete(row) ? [] : conversationsOf(row, fail)).map(
-      (content) => ({ content }),
-    );
-    const filled = found.filter(({ content }) => !isEmpty(content));
-    if (!skipsRows && filled.length < found.length) this.#uncorrected.add('data-set-rows');
-    const corrected = unlessRefused(() => readTrainingRow(row, this.#tokens, fail))?.samples ?? [];
-    if (corrected.some(({ isFormatted }) => isFormatted)) this.#uncorrected.add('formatted-texts');
-    else if (
-      JSON.stringify(corrected.filter(({ content }) => !isEmpty(content))) !==
-      JSON.stringify(filled)
-    )
-      this.#uncorrected.add('training-data');
-    return skipsRows ? filled : found;
   }
 
   #skip(row: Json, place: string): void {

@@ -2,7 +2,6 @@
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { correctionsOf } from '../../../proto/corrections.ts';
 import { RowFilter } from './row-filter.ts';
 import { paragraphsOf, type Sample, SampleReader, sampleFormatOf } from './samples.ts';
 
@@ -10,7 +9,7 @@ import { paragraphsOf, type Sample, SampleReader, sampleFormatOf } from './sampl
 function readSamples(file: string, text: string, blockBytes = 7): Sample[] {
   const bytes = new TextEncoder().encode(text);
   if (sampleFormatOf(bytes)?.name !== 'JSON') return [...paragraphsOf(file, text)];
-  const reader = new SampleReader(file, new RowFilter(file, correctionsOf('0.4.0')));
+  const reader = new SampleReader(file, new RowFilter(file));
   const samples: Sample[] = [];
   for (let at = 0; at < bytes.length; at += blockBytes) {
     samples.push(...reader.push(bytes.subarray(at, at + blockBytes)));
@@ -19,7 +18,10 @@ function readSamples(file: string, text: string, blockBytes = 7): Sample[] {
   return samples;
 }
 
-const message = fc.record({ role: fc.constantFrom('user', 'model'), content: fc.string() });
+const message = fc.record({
+  role: fc.constantFrom('user', 'model'),
+  content: fc.string().filter((text) => text.trim() !== ''),
+});
 const samples = fc.array(fc.array(message, { minLength: 1, maxLength: 4 }), { minLength: 1 });
 const ending = fc.constantFrom('\n', '\r\n', '\n\n', '\n \n');
 
@@ -55,9 +57,8 @@ test('a sample records its line number', () => {
 });
 
 test.each([
-  ['{"messages":[]}', 'line 1: the list of messages is empty'],
-  ['{"messages":1}', 'line 1: there is no list'],
-  ['[{"role":"user","content":"x"}]\n{}', 'line 2: there is no list'],
+  ['{"messages":[]}', 'every row is empty or incomplete; line 1'],
+  ['{"messages":1}', 'line 1: its messages are not a list'],
   ['[{"role":"user","content":["x"]}]', 'message 1 has no text'],
   ['{"messages":[{"content":"x"}]}', 'message 1 has no role'],
   ['[{"role":"user","content":"x"}', 'line 1: the file ends before'],
@@ -124,9 +125,4 @@ test('joins an input to its instruction, and passes tool calls to the template',
   expect(readSamples('f', JSON.stringify(tools))[0]?.content).toEqual([
     { role: 'assistant', content: '', tool_calls: calls },
   ]);
-});
-
-test('a message with an image is refused, since only text is measured', () => {
-  const seen = [{ role: 'user', content: [{ type: 'image' }] }];
-  expect(() => readSamples('f', JSON.stringify(seen))).toThrow('not text: image');
 });

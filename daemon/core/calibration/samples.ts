@@ -7,7 +7,6 @@
  * paragraph is one user message. Read next: row-filter.ts.
  */
 
-import { ALL_CORRECTIONS } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { type Json, type JsonObject, parseJson } from '../checkpoint/json.ts';
 import { isMessage, isSampleColumn } from './conversation.ts';
@@ -32,10 +31,7 @@ export type SampleFormat = TableFormat | { readonly name: 'JSON' };
  * The format of a file that starts with these bytes; undefined for plain text. The file name is ignored, so
  * that a release can be reproduced with a renamed copy.
  */
-export function sampleFormatOf(
-  head: Uint8Array,
-  corrections = ALL_CORRECTIONS,
-): SampleFormat | undefined {
+export function sampleFormatOf(head: Uint8Array): SampleFormat | undefined {
   const text = new TextDecoder().decode(head);
   if (text.startsWith('PAR1') && head.includes(0)) return { name: 'Parquet' };
   if (/^\s*[{[]/.test(text)) return { name: 'JSON' };
@@ -45,9 +41,7 @@ export function sampleFormatOf(
     .toLowerCase()
     .split(delimiter)
     .map((name) => name.trim().replace(/^"(.*)"$/, '$1'));
-  const hasText =
-    columns.some(isSampleColumn) ||
-    (corrections.has('training-data') && hasQuestionAndAnswer(columns));
+  const hasText = columns.some(isSampleColumn) || hasQuestionAndAnswer(columns);
   return hasText ? { name: 'CSV', delimiter } : undefined;
 }
 

@@ -1,8 +1,6 @@
 /** Goal: each trainer's form of a conversation gives the same messages, and what is left out is named. */
 
-import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
-import { ALL_CORRECTIONS, correctionsOf } from '../../../proto/corrections.ts';
 import { ControlTokens } from './control-tokens.ts';
 import { RowFilter } from './row-filter.ts';
 import { SampleReader } from './samples.ts';
@@ -11,8 +9,8 @@ const tokens = new ControlTokens({
   specials: ['<s>', '<unk>'].map((text, id) => ({ id, text, always: false })),
 });
 
-function read(rows: readonly unknown[], corrections = ALL_CORRECTIONS) {
-  const filter = new RowFilter('f', corrections, tokens);
+function read(rows: readonly unknown[]) {
+  const filter = new RowFilter('f', tokens);
   const reader = new SampleReader('f', filter);
   const samples = [...reader.push(Buffer.from(rows.map((row) => JSON.stringify(row)).join('\n')))];
   reader.end();
@@ -110,17 +108,3 @@ test('skips a message without content on any line, and a lone prompt after answe
 test.each(['input_ids', 'output'])('names the keys of rows that have only %s', (key) => {
   expect(() => read([{ [key]: [1] }])).toThrow(`line 1: found "${key}"; expected "messages"`);
 });
-
-test.each(['quantd-default-2', 'evaluation', 'human'])(
-  'reads the bundled %s as 0.5.0 did',
-  (name) => {
-    const text = readFileSync(new URL(`../../texts/${name}.jsonl`, import.meta.url), 'utf8');
-    const rows = text
-      .trim()
-      .split('\n')
-      .map((line) => JSON.parse(line));
-    expect(JSON.stringify(read(rows).contents)).toBe(
-      JSON.stringify(read(rows, correctionsOf('0.5.0')).contents),
-    );
-  },
-);

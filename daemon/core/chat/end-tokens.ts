@@ -4,15 +4,9 @@
  *   Model + its chat template ──▶ correctEndTokens ──▶ `add_eos_token`, `eot_token_id`
  */
 
-import {
-  type Correction,
-  type Corrections,
-  uncorrectedNotice,
-} from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import { setKey } from '../gguf/layout.ts';
-import type { KeyValue } from '../gguf/metadata.ts';
 import { byKey } from '../gguf/split.ts';
 import type { Model } from '../models/family.ts';
 import { bool, u32 } from '../models/key-values.ts';
@@ -47,18 +41,11 @@ const LISTED_MAX = 16;
 /** Runs the chat template without a generation prompt. @throws FaultError */
 type Render = (messages: readonly (typeof ANSWER)[]) => string;
 
-interface Fix {
-  readonly correction: Correction;
-  readonly entry: KeyValue;
-  readonly notice: string;
-}
-
 /** @param render undefined if the model has no chat template */
 export function correctEndTokens(
   model: Model,
   { generationConfig }: Checkpoint,
   render: Render | undefined,
-  corrections: Corrections,
 ): { readonly model: Model; readonly notices: readonly string[] } {
   let { vocabulary } = model;
   const keys = byKey(vocabulary);
@@ -69,13 +56,13 @@ export function correctEndTokens(
   const list = keys.get('tokenizer.ggml.tokens');
   const tokens = list?.type === 'array' && list.of === 'string' ? [...list.value] : [];
   const freeKey = keys.has(EOT) ? EOM : EOT;
-  const fixes: Fix[] = [];
   const notices: string[] = [];
 
   if (keys.get(ADD_EOS)?.value === true) {
-    const notice =
-      'the tokenizer appends EOS to every text, as for training: add_eos_token is set to false, so that prompts do not get it';
-    fixes.push({ correction: 'prompt-eos', entry: bool(ADD_EOS, false), notice });
+    vocabulary = setKey(vocabulary, bool(ADD_EOS, false));
+    notices.push(
+      'the tokenizer appends EOS to every text, as for training: add_eos_token is set to false, so that prompts do not get it',
+    );
   }
   const listed = [generationConfig?.['eos_token_id']]
     .flat()
@@ -85,16 +72,14 @@ export function correctEndTokens(
   const end = closing.find((text) => listed.includes(text)) ?? closing[0];
   const missed = specials.find((text) => listed.includes(text) && !stops.includes(text));
   if (end !== undefined) {
-    const notice = `the chat template ends answers with ${quoted(end)}: it is written as ${freeKey}, so that llama.cpp stops there`;
-    fixes.push({ correction: 'end-of-turn', entry: u32(freeKey, tokens.indexOf(end)), notice });
+    vocabulary = setKey(vocabulary, u32(freeKey, tokens.indexOf(end)));
+    notices.push(
+      `the chat template ends answers with ${quoted(end)}: it is written as ${freeKey}, so that llama.cpp stops there`,
+    );
   } else if (render === undefined && missed !== undefined) {
     notices.push(
       `generation_config.json ends texts with ${quoted(missed)}, at which llama.cpp may not stop: quantize with --override-kv ${freeKey}=int:${tokens.indexOf(missed)}`,
     );
-  }
-  for (const { correction, entry, notice } of fixes) {
-    if (corrections.has(correction)) vocabulary = setKey(vocabulary, entry);
-    notices.push(corrections.has(correction) ? notice : uncorrectedNotice(correction));
   }
   return { model: { ...model, vocabulary }, notices };
 }

@@ -7,11 +7,6 @@
  * transformers looks in the same order; older exports leave an older template in the last file.
  */
 
-import {
-  ALL_CORRECTIONS,
-  type Corrections,
-  uncorrectedNotice,
-} from '../../../proto/corrections.ts';
 import { ConfigReader, isJsonObject, parseJsonFile } from './config.ts';
 import type { JsonObject } from './json.ts';
 
@@ -31,7 +26,6 @@ interface TemplateSources {
   /** The content of chat_template.json, if it exists. */
   readonly json: JsonObject | undefined;
   readonly tokenizerConfig: JsonObject;
-  readonly corrections?: Corrections | undefined;
 }
 
 interface ChosenTemplates {
@@ -49,12 +43,10 @@ export function chooseTemplates({
   files,
   json,
   tokenizerConfig,
-  corrections = ALL_CORRECTIONS,
 }: TemplateSources): ChosenTemplates {
-  const keepsCrlf =
-    !corrections.has('line-endings') && [...files.values()].some((text) => text.includes('\r\n'));
   const texts = [...files].map(([file, saved]): ChatTemplate => {
-    const text = keepsCrlf ? saved : saved.replaceAll('\r\n', '\n');
+    // With core.autocrlf, a clone would otherwise give another output.
+    const text = saved.replaceAll('\r\n', '\n');
     const name = file.slice(TEMPLATE_FOLDER.length).replace(/\.jinja$/, '');
     return { name: file === TEMPLATE_FILE ? DEFAULT_TEMPLATE : name, text };
   });
@@ -71,7 +63,6 @@ export function chooseTemplates({
   const text = defaultOf(used.templates);
   const other = places.find(({ templates }) => defaultOf(templates) !== text);
   const notices = [
-    ...(keepsCrlf ? [uncorrectedNotice('line-endings')] : []),
     ...(other === undefined
       ? []
       : [`${other.file} has a different chat template from ${used.file}, which is the one used`]),

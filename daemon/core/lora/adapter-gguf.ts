@@ -24,7 +24,6 @@ import {
   type MergedTensor,
   type Update,
 } from './merged-tensor.ts';
-import type { TargetCorrection } from './target-correction.ts';
 
 const EMBEDDING = 'token_embd.weight';
 // A factor is built in memory, as F32.
@@ -70,11 +69,7 @@ export function needsMerge(
  * @param changed the tensors that training has changed
  * @throws FaultError QD-2237 with the first change that llama.cpp would not apply
  */
-export function planAdapterGguf(
-  base: BaseModel,
-  changed: readonly MergedTensor[],
-  correction: TargetCorrection,
-) {
+export function planAdapterGguf(base: BaseModel, changed: readonly MergedTensor[]) {
   const { family, tensors } = describeBase(base);
   const isTied = !tensors.some(({ name }) => name === 'output.weight');
   for (const tensor of changed) checkPlainLora(tensor, isTied);
@@ -86,7 +81,7 @@ export function planAdapterGguf(
   } of pairs) {
     if (span === undefined || family.lora?.applied?.includes(tensorKind(target.name))) continue;
     const why = `llama.cpp may not apply factors for ${target.name} correctly`;
-    correction.refuse(needsMerge(span.update.right.tensor, why));
+    throw needsMerge(span.update.right.tensor, why);
   }
   const placed = new Set(pairs.flatMap(({ spans }) => spans.map(({ update }) => update)));
   const lost = changed.flatMap(({ updates }) => updates).find((update) => !placed.has(update));

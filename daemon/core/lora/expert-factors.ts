@@ -13,7 +13,6 @@ import { type LoraModule, WRAPPERS } from './adapter-modules.ts';
 import { type BaseTensors, type Matrix, REARRANGED } from './base-tensors.ts';
 import { mismatch, unsupported } from './faults.ts';
 import type { Update } from './merged-tensor.ts';
-import type { TargetCorrection } from './target-correction.ts';
 
 export interface MatrixUpdate extends Required<Pick<Update, 'left' | 'right' | 'rank' | 'scale'>> {
   readonly matrix: Matrix;
@@ -29,12 +28,11 @@ export function findMlxExperts(
   path: string,
   tensor: SourceTensor,
   base: BaseTensors,
-  correction: TargetCorrection,
 ): readonly Matrix[] | undefined {
   const [, block, parameter] = MLX_STACK.exec(path) ?? [];
   if (parameter === undefined) return undefined;
   // MLX-LM never holds them transposed.
-  if (base.storesTransposed(`${block}.experts`)) correction.refuse(unsupported(tensor, REARRANGED));
+  if (base.storesTransposed(`${block}.experts`)) throw unsupported(tensor, REARRANGED);
   return base.experts(`${block}.experts`, parameter);
 }
 
@@ -43,18 +41,16 @@ export function expertUpdates(
   module: LoraModule,
   config: AdapterConfig,
   base: BaseTensors,
-  correction: TargetCorrection,
 ): MatrixUpdate[] | undefined {
   const path = module.path.replace(WRAPPERS, '');
-  const ofMlx =
-    config.format === 'mlx' ? findMlxExperts(path, module.a, base, correction) : undefined;
+  const ofMlx = config.format === 'mlx' ? findMlxExperts(path, module.a, base) : undefined;
   if (ofMlx === undefined && !(config.format === 'peft' && path.endsWith('.experts'))) {
     return undefined;
   }
   const extra = module.magnitudes ?? module.bias;
   if (extra !== undefined) throw unsupported(extra, 'stacked experts support only plain LoRA');
   if (ofMlx !== undefined) return mlxUpdates(module, ofMlx, config);
-  return peftUpdates({ ...module, path }, config, base, correction);
+  return peftUpdates({ ...module, path }, config, base);
 }
 
 /** PEFT's names leave out the parameter. Shapes alone cannot tell it: without a gate, up is down transposed. */
@@ -62,7 +58,6 @@ function findParameter(
   { path, a, b, nesting }: LoraModule,
   config: AdapterConfig,
   base: BaseTensors,
-  correction: TargetCorrection,
 ): string {
   const [[, inputs], [outputs]] = [a.shape, b.shape];
   const parameters = base.experts(path, 'gate_up_proj').length > 0 ? GATED : UNGATED;
@@ -70,18 +65,15 @@ function findParameter(
     const sizes = `${measure(base.experts(path, each), a)}`;
     return sizes === `${[outputs, inputs]}` || sizes === `${[inputs, outputs]}`;
   });
-  // 0.6.0 took the last matrix whose shape fits.
-  const byShape = fitting.at(-1);
-  if (byShape === undefined) throw misfit(a, b);
+  if (fitting.length === 0) throw misfit(a, b);
   const [stated, another] =
     nesting === undefined
       ? fitting.filter((each) => config.isParameter(`${path}.${each}`))
       : [fitting.at(nesting === 'inner' ? 0 : -1)];
-  if (stated !== undefined && another === undefined) return correction.choose(stated, byShape);
+  if (stated !== undefined && another === undefined) return stated;
   const why = 'target_parameters does not say which matrix of the experts it belongs to';
   const hint = `list only the trained ones of ${parameters.join(' and ')} there, in ${ADAPTER_FILE}`;
-  correction.refuse(unsupported(a, why, hint));
-  return byShape;
+  throw unsupported(a, why, hint);
 }
 
 /** Rows and columns of each expert's matrix. */
@@ -117,14 +109,9 @@ function mlxUpdates(
 }
 
 /** A is [experts · rank, in], and B is [out, rank · experts]. */
-function peftUpdates(
-  module: LoraModule,
-  config: AdapterConfig,
-  base: BaseTensors,
-  correction: TargetCorrection,
-): MatrixUpdate[] {
+function peftUpdates(module: LoraModule, config: AdapterConfig, base: BaseTensors): MatrixUpdate[] {
   const { path, a, b } = module;
-  const parameter = findParameter(module, config, base, correction);
+  const parameter = findParameter(module, config, base);
   const [stacked = 0, inputs = 0] = a.shape;
   const [outputs = 0] = b.shape;
   const name = `${path}.${parameter}`;
@@ -137,9 +124,7 @@ function peftUpdates(
   const scale = config.scale(name, rank, a);
   const [rows, columns] = measure(experts, a);
   if (rows === columns && base.storesTransposed(path) && !base.savedAs.hasTransposedExperts) {
-    correction.refuse(
-      unsupported(a, 'its experts are square, and transformers may or may not transpose them'),
-    );
+    throw unsupported(a, 'its experts are square, and transformers may or may not transpose them');
   }
   const isTransposed = rows === columns ? isSquareTransposed(a, config, base) : rows === inputs;
   return experts.map((matrix, expert) => {

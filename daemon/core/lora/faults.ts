@@ -69,12 +69,3 @@ export function missingTarget(tensor: Named, target: string): FaultError {
   const why = `the base model has no ${target}`;
   return new FaultError(loraFaults.mismatch, { file: tensor.file, tensor: tensor.name, why, hint });
 }
-
-/** Refuses a source that an earlier version may have accepted. If that version began the outputs, its run is repeated instead. */
-export class NewRefusal extends FaultError {
-  static from(error: unknown): unknown {
-    return error instanceof FaultError
-      ? new NewRefusal(error.kind, error.detail, { cause: error })
-      : error;
-  }
-}

@@ -15,8 +15,8 @@ import { ADAPTER_FILE } from '../checkpoint/unsupported.ts';
 import { digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
 import { countElements, type MergedTensor } from './merged-tensor.ts';
 
-/** A merge has the first version that gave its bytes. 2 differs only in the up projection of ungated experts. */
-export type MergeVersion = 1 | 2;
+/** Raise it when the same adapter and base give other bytes. A lockfile names the version of its release. */
+export const MERGE_VERSION = 2;
 
 export const INDEX_FILE = 'model.safetensors.index.json';
 
@@ -91,7 +91,7 @@ export interface MergeInputs {
 }
 
 /** Stands for the SHA-256 of a merged file in unit ids, and is known without computing the file. */
-export function mergedDigest(sha256: Sha256, version: MergeVersion, inputs: MergeInputs): string {
+export function mergedDigest(sha256: Sha256, version: number, inputs: MergeInputs): string {
   const { base, baseConfig, adapter, adapterConfig } = inputs;
   const fields = ['merged', version, base, baseConfig, adapter, adapterConfig];
   return hex(digestFields(sha256, fields));
@@ -100,7 +100,7 @@ export function mergedDigest(sha256: Sha256, version: MergeVersion, inputs: Merg
 /** The same for every file of the base, from the digests in a lockfile. */
 export function mergedDigests(
   sha256: Sha256,
-  version: MergeVersion,
+  version: number,
   adapter: ReadonlyMap<string, string>,
   base: ReadonlyMap<string, string>,
 ): Map<string, string> {

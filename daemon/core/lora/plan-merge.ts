@@ -22,7 +22,6 @@ import {
   type Replacement,
   type Update,
 } from './merged-tensor.ts';
-import type { TargetCorrection } from './target-correction.ts';
 import { normalizeName } from './tensor-names.ts';
 
 const EMBEDDING = 'model.embed_tokens.weight';
@@ -48,10 +47,9 @@ export function planMerge(
   base: BaseModel,
   adapter: readonly UnusableTensor[],
   config: AdapterConfig,
-  correction: TargetCorrection,
 ): MergedTensor[] {
   const { saved, tokens, modules } = groupTensors(adapter, config);
-  const merge = new Merge(base, config, correction);
+  const merge = new Merge(base, config);
   for (const [name, tensor] of saved)
     merge.replace(name, config.format === 'mlx' ? restoreKernelShape(tensor) : tensor);
   merge.shareSaved();
@@ -65,15 +63,13 @@ export function planMerge(
 class Merge {
   readonly base: BaseTensors;
   readonly #config: AdapterConfig;
-  readonly #correction: TargetCorrection;
   readonly #drafts = new Map<string, Draft>();
   /** Set if the base model uses its embedding as its head. */
   readonly #tied: { embedding: Draft; head: Draft; isStored: boolean } | undefined;
 
-  constructor(model: BaseModel, config: AdapterConfig, correction: TargetCorrection) {
+  constructor(model: BaseModel, config: AdapterConfig) {
     this.base = new BaseTensors(model);
     this.#config = config;
-    this.#correction = correction;
     for (const tensor of [...model.tensors.values(), ...model.unusable.values()]) {
       this.#addDraft(tensor.name, tensor);
     }
@@ -90,7 +86,7 @@ class Merge {
   replace(name: string, tensor: SourceTensor): void {
     const isMlx = this.#config.format === 'mlx';
     const experts = isMlx
-      ? findMlxExperts(name.replace(/\.weight$/, ''), tensor, this.base, this.#correction)
+      ? findMlxExperts(name.replace(/\.weight$/, ''), tensor, this.base)
       : undefined;
     if (experts !== undefined) {
       const targets = experts.flat();
@@ -100,7 +96,7 @@ class Merge {
       return;
     }
     if (isMlx && this.base.savedAs.hasShiftedMlxNorms && name.endsWith('norm.weight')) {
-      this.#correction.refuse(unsupported(tensor, 'MLX may or may not have added 1 to this norm'));
+      throw unsupported(tensor, 'MLX may or may not have added 1 to this norm');
     }
     const target = this.#find(name, tensor);
     const draft = this.#draftOf(target, tensor);
@@ -139,7 +135,7 @@ class Merge {
     const { a, b, bias, magnitudes, isEmbedding } = module;
     const large = [a, b].find(({ shape }) => countElements(shape) > FACTOR_ELEMENTS_MAX);
     if (large) throw unsupported(large, `it has more than ${FACTOR_ELEMENTS_MAX} elements`);
-    const ofExperts = expertUpdates(module, this.#config, this.base, this.#correction);
+    const ofExperts = expertUpdates(module, this.#config, this.base);
     for (const update of ofExperts ?? []) this.#addUpdate(update);
     if (ofExperts !== undefined) return;
 
@@ -194,7 +190,7 @@ class Merge {
     const why =
       "it bypasses the norm of this model's embedding, so no merged table gives the trained model";
     const hint = 'train again with embed_tokens only in modules_to_save, or without it';
-    this.#correction.refuse(unsupported(tensor, why, hint));
+    throw unsupported(tensor, why, hint);
   }
 
   #plainUpdate(path: string, { a, b, isEmbedding }: LoraModule, target: Target): MatrixUpdate {

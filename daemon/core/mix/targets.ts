@@ -4,12 +4,6 @@
  *   sizes of the request + model ──▶ targetsOf ──▶ Target of each  (read next: choose-mix.ts)
  */
 
-import {
-  ALL_CORRECTIONS,
-  type Correction,
-  type Corrections,
-  uncorrectedNotice,
-} from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import {
   type GpuMemory,
@@ -42,7 +36,6 @@ export interface Mixing {
   readonly model: Model;
   readonly forward: Forward;
   readonly importance: Importance;
-  readonly corrections: Corrections;
   /** The machine that will run the mixes; absent for a CPU alone. */
   readonly gpu?: GpuMemory | undefined;
   /** The files of an output, as the run would write them. */
@@ -145,10 +138,10 @@ export function bytesOf(files: readonly OutputPlan[]): number {
 function fittingBytes(
   limit: MemoryLimit,
   bySize: readonly Ordinary[],
-  { model, corrections }: Pick<Mixing, 'model' | 'corrections'>,
+  { model }: Mixing,
 ): { readonly bytes: number; readonly below: Ordinary | undefined; readonly missingBytes: number } {
   const spares = bySize.map(({ bytes, types }) =>
-    spareBytes(model, { bytes, types: [...types] }, limit, corrections),
+    spareBytes(model, { bytes, types: [...types] }, limit),
   );
   const index = spares.findIndex((spare) => spare >= 0);
   const below = bySize[index];
@@ -195,7 +188,7 @@ function sizeMix(size: MixSize, bySize: readonly Ordinary[], mixing: Mixing): Si
       throw tooLittleMemory(need, size, mixing);
     }
     const roomy = isAbove(bytes) ? ['even Q8_0 fits this memory, so the mix has its size'] : [];
-    return { asked: bytes, below, notices: [...roomy, ...keptSizeNotices(size, bySize, mixing)] };
+    return { asked: bytes, below, notices: roomy };
   }
   // Steps add keys to the header, which must not cost a file with kept types one of them.
   const steps = { refine: size.refine, scale: keepsTypes(size) };
@@ -218,22 +211,6 @@ function sizeMix(size: MixSize, bySize: readonly Ordinary[], mixing: Mixing): Si
   return { asked, below, notices: [] };
 }
 
-/** For a run that keeps an earlier version's memory estimate, if today's gives another size. */
-function keptSizeNotices(size: MemoryLimit, bySize: readonly Ordinary[], mixing: Mixing): string[] {
-  const { model, corrections } = mixing;
-  const bytesWith = (names: Iterable<Correction>): number =>
-    fittingBytes(size, bySize, { model, corrections: new Set(names) }).bytes;
-  const kept = bytesWith(corrections);
-  const missing = [...ALL_CORRECTIONS].filter(
-    (name) => !corrections.has(name) && bytesWith([...corrections, name]) !== kept,
-  );
-  if (missing.length === 0) return [];
-  const today = bytesWith(ALL_CORRECTIONS);
-  const room = today === 0 ? 'no mix' : `a mix of ${sizeText(today)}`;
-  const estimate = `by today's estimate, ${room} fits this memory; this one keeps ${sizeText(kept)}`;
-  return [...missing.map(uncorrectedNotice), estimate];
-}
-
 function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing): Target {
   const bySize = ordinary.toSorted((a, b) => b.bytes - a.bytes);
   const { asked, below, notices } = sizeMix(size, bySize, mixing);
@@ -245,8 +222,7 @@ function targetOf(size: MixSize, ordinary: readonly Ordinary[], mixing: Mixing):
   const refine = size.refine === true;
   const active = activeWeights(mixing.model, mixing.forward);
   // A table that is read from the disk keeps its type: bytes that it gave up would take memory elsewhere.
-  const isLazy =
-    isMemoryLimit(size) && lazyBytes(mixing.model, [...below.types], mixing.corrections) > 0;
+  const isLazy = isMemoryLimit(size) && lazyBytes(mixing.model, [...below.types]) > 0;
   const kept = keepsTypes(size) ? ordinaryOf(ftype.name, mixing) : undefined;
   const searched = tensorsOf({ below: kept ?? below, isSmall, isLazy }, active, mixing);
   const tensors = kept ? keepTypes(searched, kept) : searched;

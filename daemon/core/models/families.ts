@@ -112,8 +112,6 @@ interface ModelOptions extends DescribeOptions {
   /** The front matter of the model card, as parsed YAML. */
   readonly card?: unknown;
   readonly metadata?: GivenMetadata;
-  /** Set for a reranker that an earlier version converted as a chat model. */
-  readonly isKeptAsChat?: boolean;
 }
 
 /**
@@ -126,9 +124,7 @@ export function describeModel(
   name: string,
   options: ModelOptions = {},
 ): Model {
-  const purpose = options.isKeptAsChat
-    ? undefined
-    : purposeOf(checkpoint, { name, card: options.card }, findFamily(checkpoint));
+  const purpose = purposeOf(checkpoint, { name, card: options.card }, findFamily(checkpoint));
   const described = withPurpose(
     familyOf(checkpoint).describe(withQuestion(checkpoint, purpose), options),
     purpose,

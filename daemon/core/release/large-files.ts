@@ -4,8 +4,6 @@
  *   .gitattributes ──▶ largeFiles ──▶ file, bytes ──▶ yes or no
  */
 
-import type { Corrections } from '../../../proto/corrections.ts';
-
 // The hub keeps anything larger out of git, whatever the attributes say.
 const GIT_BYTES_MAX: number = 10 * 1024 * 1024;
 
@@ -36,9 +34,5 @@ function matcher(pattern: string): RegExp {
   return new RegExp(pattern.includes('/') ? `^${text}$` : `(^|/)${text}$`);
 }
 
-/** The .gitattributes of a release. */
-export function gitAttributes(corrections: Corrections): string {
-  const largeFiles = '*.gguf filter=lfs diff=lfs merge=lfs -text\n';
-  // With core.autocrlf, a clone would fail its checksums.
-  return corrections.has('line-endings') ? `* -text\n${largeFiles}` : largeFiles;
-}
+/** The .gitattributes of a release. Without the first line, a clone with core.autocrlf would fail its checksums. */
+export const GIT_ATTRIBUTES = '* -text\n*.gguf filter=lfs diff=lfs merge=lfs -text\n';

@@ -22,7 +22,7 @@ import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import { CONTRACT, digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
 import { SCALED } from '../importance/channel-scales.ts';
 import { REFINED, REFINING } from '../importance/gram.ts';
-import type { MergeVersion } from '../lora/merged-files.ts';
+import { MERGE_VERSION } from '../lora/merged-files.ts';
 import { forwardOf } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
 import { headOptionsOf, measuredModel } from '../models/forward/measured-model.ts';
@@ -45,7 +45,6 @@ interface LockFacts {
   readonly options: ReleaseOptions;
   readonly source: PureLock['source'];
   readonly base?: PureLock['base'];
-  readonly mergeVersion?: MergeVersion | undefined;
   readonly calibration: LockedCalibration | undefined;
   readonly imatrix: PureLock['imatrix'];
   readonly moments?: PureLock['moments'];
@@ -106,7 +105,7 @@ function contractsOf(facts: LockFacts): PureLock['contracts'] {
     header: HEADER_RULES,
     quantizers: over(types),
     types,
-    ...(facts.base && { merging: facts.mergeVersion }),
+    ...(facts.base && { merging: MERGE_VERSION }),
     refining: facts.moments && REFINING,
     measuring: { name: CONTRACT, selfTest: over(operations), operations },
   };

@@ -4,7 +4,6 @@
  *   complete request + model ──▶ describeOutputs ──▶ Outputs ──▶ plan, or withMixes once a search has found types
  */
 
-import type { Corrections } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { ModelRequest } from '../../../proto/requests/requests.ts';
 import { assert } from '../../util/assert.ts';
@@ -37,7 +36,6 @@ export interface SourceModel {
   readonly whole: Model;
   /** The prefix of the outputs' names. */
   readonly name: string;
-  readonly corrections: Corrections;
   /** @throws FaultError if the model cannot be run */
   readonly loadForward: () => Forward;
 }
@@ -115,7 +113,7 @@ export interface MixTargets {
  */
 export function* findTargets(
   outputs: Outputs,
-  { model, whole, corrections, loadForward }: SourceModel,
+  { model, whole, loadForward }: SourceModel,
   importance: Importance | undefined,
 ): Generator<void, MixTargets | undefined> {
   const { request } = outputs;
@@ -125,7 +123,7 @@ export function* findTargets(
   const why = isPruned ? 'with --prune-layers it is a different model' : whyNotScored(whole);
   if (why !== undefined) throw new FaultError(mixFaults.unmixable, { why });
   const plan: Mixing['plan'] = (output) => outputs.planTrial(importance, output);
-  const mixing = { model, forward: loadForward(), importance, corrections, gpu: request.gpu, plan };
+  const mixing = { model, forward: loadForward(), importance, gpu: request.gpu, plan };
   const targets = yield* targetsOf(request.sizes, mixing);
   if (request.refine && !outputs.plan(importance).some(({ isRefined }) => isRefined))
     checkRefinable(targets.map((target) => unmeasuredMix(target, mixing)));

@@ -1,11 +1,9 @@
 /** Goal: a template gets a conversation in a form that it accepts, and 0.4.0's texts can still be made. */
 
 import { expect, test } from 'vitest';
-import { ALL_CORRECTIONS, correctionsOf, uncorrectedNotice } from '../../../proto/corrections.ts';
 import { openChatTemplate } from '../../adapters/text/chat-template.ts';
 import { ChatFormatter } from './chat-formatter.ts';
 
-const OLD = correctionsOf('0.4.0');
 const label = { kind: 'chat', tools: undefined } as const;
 const question = { role: 'user', content: 'sum?' };
 const call = (values: string | { a: boolean }) => ({
@@ -15,19 +13,13 @@ const call = (values: string | { a: boolean }) => ({
 });
 const ARGUMENTS = 'messages[0].tool_calls[0].function.arguments';
 
-function open(template: string, corrections = ALL_CORRECTIONS): ChatFormatter {
-  return new ChatFormatter(() => openChatTemplate(template, { namedTexts: {} }), corrections);
+function open(template: string): ChatFormatter {
+  return new ChatFormatter(() => openChatTemplate(template, { namedTexts: {} }));
 }
 
-test('strftime_now has a fixed date; without the correction the fallback is reported', () => {
+test('strftime_now has a fixed date', () => {
   const template = "{{ strftime_now('%A, %B %d, %Y') }}";
   expect(open(template).format([question], { label }).text).toBe('Thursday, January 15, 2026');
-  const old = open(template, OLD);
-  expect(old.format([question], { label })).toEqual({ text: 'sum?', isFramed: false });
-  expect(old.notices('f')).toEqual([
-    expect.stringMatching(/rejects 1 of 1 conversations.*not a function/),
-    uncorrectedNotice('template-date'),
-  ]);
 });
 
 test.each([
@@ -38,12 +30,6 @@ test.each([
   ['{% for part in messages[0].content %}{{ part.text }}{% endfor %}', question, 'sum?'],
 ])('the template %s gets messages in the form that it needs', (template, message, text) => {
   expect(open(template).format([message]).text).toBe(text);
-});
-
-test('without the correction, arguments stay as the file has them', () => {
-  const old = open(`{{ ${ARGUMENTS} | tojson }}`, OLD);
-  expect(old.format([call('{}')]).text).toBe('"{}"');
-  expect(old.notices('f')).toEqual([uncorrectedNotice('template-inputs')]);
 });
 
 test.each([
@@ -88,7 +74,4 @@ test("only the user's own data is rendered as transformers does it", () => {
   const template = '{{ tools is none }}\r\n.';
   expect(open(template).format([question]).text).toBe('True\n.');
   expect(open(template).format([question], { label }).text).toBe('False\r\n.');
-  const old = open(template, correctionsOf('0.5.0'));
-  expect(old.format([question]).text).toBe('False\r\n.');
-  expect(old.notices('f')).toEqual([uncorrectedNotice('training-data')]);
 });

@@ -1,14 +1,9 @@
 /** Formats the conversations of one file with the model's chat template, and reports what it could not format. */
 
-import {
-  type Correction,
-  type Corrections,
-  uncorrectedNotice,
-} from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { handledFaults } from '../../../proto/handled-faults.ts';
 import { type ChatMessage, plainText } from '../../core/calibration/conversation.ts';
-import { basicForm, messageForms } from '../../core/calibration/message-forms.ts';
+import { messageForms } from '../../core/calibration/message-forms.ts';
 import {
   type OptionalPart,
   removeParts,
@@ -16,7 +11,7 @@ import {
 } from '../../core/calibration/optional-parts.ts';
 import type { Sample } from '../../core/calibration/samples.ts';
 import { type Label, plainTurns } from '../../core/calibration/text-blend.ts';
-import type { ChatTemplate } from '../../ports/index.ts';
+import type { ChatTemplate, JinjaDialect } from '../../ports/chat-template.ts';
 
 type Messages = readonly ChatMessage[];
 type SampleDetails = Pick<Sample, 'label' | 'variables' | 'simplify'>;
@@ -29,13 +24,8 @@ export interface Formatted {
   readonly isFramed: boolean;
 }
 
-const TEMPLATE_CORRECTIONS = ['template-date', 'template-inputs', 'training-data'] as const;
-
 export class ChatFormatter {
   readonly #openTemplate: () => ChatTemplate | undefined;
-  readonly #corrections: Corrections;
-  /** The missing corrections that would have changed a text. */
-  readonly #uncorrected = new Set<Correction>();
   readonly #printed = new Set<OptionalPart>();
   readonly #omitted = new Set<OptionalPart>();
   #whySimplified: string | undefined;
@@ -44,9 +34,8 @@ export class ChatFormatter {
   #firstRefusal: FaultError | undefined;
 
   /** @param openTemplate is not called for a file without conversations */
-  constructor(openTemplate: () => ChatTemplate | undefined, corrections: Corrections) {
+  constructor(openTemplate: () => ChatTemplate | undefined) {
     this.#openTemplate = openTemplate;
-    this.#corrections = corrections;
   }
 
   /**
@@ -59,12 +48,11 @@ export class ChatFormatter {
     const template = this.#openTemplate();
     if (template !== undefined) {
       const text = label
-        ? this.#render(template, messages, sample)
+        ? renderBlended(template, messages, label)
         : this.#renderOwn(template, messages, sample);
       if (typeof text === 'string') return { text, isFramed: true };
       if (label === undefined) {
-        const accepts = (probe: Messages): boolean =>
-          typeof render(template, this.#corrections, probe) === 'string';
+        const accepts = (probe: Messages): boolean => typeof render(template, probe) === 'string';
         throw new FaultError(text.kind, { ...text.detail, hint: findHint(messages, accepts) });
       }
       this.#firstRefusal ??= text;
@@ -85,7 +73,6 @@ export class ChatFormatter {
       omitted.length > 0 && `the chat template leaves out the ${omitted.join(' and ')} of ${file}`,
       this.#whySimplified !== undefined &&
         `the chat template cannot format every field of ${file}, so only the plain messages of such rows are used (${this.#whySimplified})`,
-      ...[...this.#uncorrected].map(uncorrectedNotice),
     ].filter((text) => text !== false);
   }
 
@@ -95,17 +82,16 @@ export class ChatFormatter {
     messages: Messages,
     { variables, simplify }: SampleDetails,
   ): Rendering {
-    const text = this.#render(template, messages, { variables });
+    const text = render(template, messages, variables);
     if (typeof text !== 'string') {
       const basic = simplify?.();
       this.#whySimplified ??= text.detail.why;
-      return typeof basic === 'object' ? this.#render(template, basic, {}) : text;
+      return typeof basic === 'object' ? render(template, basic) : text;
     }
     const omitted = this.#findOmitted(template, { messages, variables }, text);
-    const restored =
-      omitted.includes('tool calls') && this.#corrections.has('training-data')
-        ? this.#restoreCalls(template, { messages, variables })
-        : undefined;
+    const restored = omitted.includes('tool calls')
+      ? this.#restoreCalls(template, { messages, variables })
+      : undefined;
     for (const part of omitted) if (part !== 'tool calls' || !restored) this.#omitted.add(part);
     return restored ?? text;
   }
@@ -115,7 +101,7 @@ export class ChatFormatter {
     template: ChatTemplate,
     { messages, variables }: TemplateInput,
   ): string | undefined {
-    const attempt = (form: Messages) => render(template, this.#corrections, form, variables);
+    const attempt = (form: Messages) => render(template, form, variables);
     // DeepSeek's templates print the calls only of a message whose content is null.
     const nulled = messages.map((message) => ({ ...message, isNull: !message.content }));
     const text = attempt(nulled);
@@ -135,45 +121,26 @@ export class ChatFormatter {
   #findOmitted(template: ChatTemplate, input: TemplateInput, text: string): OptionalPart[] {
     return removeParts(input).flatMap(([part, { messages, variables }]) => {
       if (this.#printed.has(part)) return [];
-      if (render(template, this.#corrections, messages, variables) === text) return part;
+      if (render(template, messages, variables) === text) return part;
       this.#printed.add(part);
       return [];
     });
-  }
-
-  #render(
-    template: ChatTemplate,
-    messages: Messages,
-    { label, variables }: SampleDetails,
-  ): Rendering {
-    const renderWith = (corrections: Corrections): Rendering =>
-      label
-        ? renderBlended(template, corrections, messages, label)
-        : render(template, corrections, messages, variables);
-    const text = renderWith(this.#corrections);
-    for (const name of TEMPLATE_CORRECTIONS) {
-      if (this.#corrections.has(name) || this.#uncorrected.has(name)) continue;
-      const corrected = renderWith(new Set([...this.#corrections, name]));
-      if (typeof corrected === 'string' && corrected !== text) this.#uncorrected.add(name);
-    }
-    return text;
   }
 }
 
 /** Renders the first form that the template accepts; otherwise returns its first refusal. */
 function render(
   template: ChatTemplate,
-  corrections: Corrections,
   messages: Messages,
   variables?: TemplateInput['variables'],
+  dialect: JinjaDialect = 'full',
 ): Rendering {
-  const forms = corrections.has('template-inputs') ? messageForms(messages) : [basicForm(messages)];
   // transformers defines these even without a value, and some templates tell the difference.
-  const unset = corrections.has('training-data') && { tools: null, documents: null };
+  const unset = dialect === 'full' && { tools: null, documents: null };
   let refusal: FaultError | undefined;
-  for (const form of forms) {
+  for (const form of messageForms(messages)) {
     try {
-      return template.render(form, { ...unset, ...variables }, corrections);
+      return template.render(form, { ...unset, ...variables }, dialect);
     } catch (error) {
       // A template that is too slow is still an error: the chunks must not depend on the machine.
       if (!(error instanceof FaultError) || error.kind !== handledFaults.refusedMessages)
@@ -185,20 +152,13 @@ function render(
 }
 
 /** Falls back to plain turns if the template rejects the conversation or omits its tool calls. */
-function renderBlended(
-  template: ChatTemplate,
-  given: Corrections,
-  messages: Messages,
-  { tools }: Label,
-): Rendering {
-  // The bundled texts keep their tokens, so that scores stay comparable.
-  const corrections = new Set([...given].filter((name) => name !== 'training-data'));
-  const text = render(template, corrections, messages, tools === undefined ? {} : { tools });
+function renderBlended(template: ChatTemplate, messages: Messages, { tools }: Label): Rendering {
+  const text = render(template, messages, tools === undefined ? {} : { tools }, 'basic');
   const withoutCalls = messages.map(({ tool_calls, ...message }) => message);
   const isComplete =
     typeof text === 'string' &&
-    (tools === undefined || text !== render(template, corrections, withoutCalls));
-  return isComplete ? text : render(template, corrections, plainTurns(messages, tools));
+    (tools === undefined || text !== render(template, withoutCalls, {}, 'basic'));
+  return isComplete ? text : render(template, plainTurns(messages, tools), {}, 'basic');
 }
 
 /** Finds out what the template objects to by giving it simpler conversations; undefined for the general hint. */

@@ -4,7 +4,6 @@
  *   Source + ModelRequest ──▶ describeSource ──▶ DescribedSource  (read next: core/plan/outputs.ts)
  */
 
-import { type Corrections, correctionsOf, uncorrectedNotice } from '../../../proto/corrections.ts';
 import { shellWord } from '../../../proto/encoding/escape.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type { MmprojType } from '../../../proto/requests/mmproj-types.ts';
@@ -17,7 +16,7 @@ import { ConfigReader, parseTextFile } from '../../core/checkpoint/config.ts';
 import { checkpointFaults } from '../../core/checkpoint/faults.ts';
 import type { StoredTensor } from '../../core/checkpoint/zero-run.ts';
 import type { KeyValue } from '../../core/gguf/metadata.ts';
-import { loraFaults, NewRefusal, notAnAdapter } from '../../core/lora/faults.ts';
+import { loraFaults, notAnAdapter } from '../../core/lora/faults.ts';
 import { inheritCard } from '../../core/lora/inherit-card.ts';
 import { TrainerFolder } from '../../core/lora/trainer-folder.ts';
 import { describeModel, forwardOf, isEncoderOnly } from '../../core/models/families.ts';
@@ -28,28 +27,23 @@ import { isLastVisit } from '../../core/models/forward/visits.ts';
 import { dropMtp, mtpLayerNumbers } from '../../core/models/from-gguf/drop-mtp.ts';
 import {
   ggufCheckpoint,
-  quantizedReference,
   ropeTensorsOf,
   whyNotMeasured,
 } from '../../core/models/from-gguf/gguf-checkpoint.ts';
-import {
-  describeGguf,
-  fileStem,
-  withoutHybridRules,
-} from '../../core/models/from-gguf/gguf-model.ts';
+import { describeGguf, fileStem } from '../../core/models/from-gguf/gguf-model.ts';
 import { markUnappliedKey } from '../../core/models/from-gguf/unapplied-keys.ts';
 import { withAliases } from '../../core/models/fused-tensors.ts';
 import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
 import { textConfig } from '../../core/models/kit/hparams.ts';
 import { checkRotaryFactors } from '../../core/models/kit/rope-config.ts';
 import { fileStemOf, findName, type ModelName } from '../../core/models/metadata/model-name.ts';
-import { generatesText, isVlReranker } from '../../core/models/metadata/model-task.ts';
+import { generatesText } from '../../core/models/metadata/model-task.ts';
 import { withPhi3Name } from '../../core/models/metadata/phi3-name.ts';
 import { checkVocabulary } from '../../core/models/vocabulary/check-vocabulary.ts';
 import { parseKeyOverride } from '../../core/plan/key-overrides.ts';
 import { cardHead, isPublic, withoutPlaces } from '../../core/release/card/source-card.ts';
 import type { ChatTemplate, Source } from '../../ports/index.ts';
-import { outputFaults, runFaults } from '../shared/faults.ts';
+import { runFaults } from '../shared/faults.ts';
 import type { Progress } from '../shared/progress.ts';
 import { checkTextApplied, noteMissingTokens } from './check-adapter.ts';
 import { checkArrived, storedInCheckpoint, storedInGguf, zerosNotice } from './check-arrived.ts';
@@ -82,8 +76,6 @@ export interface DescribedSource {
   readonly card?: unknown;
   /** Every file with tensors. */
   readonly files: readonly SourceFile[];
-  /** All of them, unless the run keeps the results of an earlier version. */
-  readonly corrections: Corrections;
   /** Informational notices for the user. */
   readonly notices: readonly string[];
 }
@@ -103,7 +95,7 @@ export function channelsOf({ measured, whole }: DescribedSource): ChannelGroup[]
   return channelGroupsOf({ ...forward, layers }, tensors);
 }
 
-type Found = Omit<DescribedSource, 'whole' | 'corrections'> & {
+type Found = Omit<DescribedSource, 'whole'> & {
   readonly stored: readonly StoredTensor[];
 };
 
@@ -123,13 +115,10 @@ export async function describeSource(
   signal: AbortSignal,
 ): Promise<DescribedSource> {
   const { merged } = source;
-  const corrections = correctionsOf(request.compatVersion);
-  checkReading(source, corrections);
   const found =
     source.named === undefined
       ? await describeDirectory(source, request, ports, signal).catch((error: unknown) => {
-          const hinted = withConversionHint(error, source, request);
-          throw merged?.isCorrected ? NewRefusal.from(hinted) : hinted;
+          throw withConversionHint(error, source, request);
         })
       : await describeFile(source, source.named, request, signal);
   if (request.base !== undefined && merged === undefined) {
@@ -137,12 +126,10 @@ export async function describeSource(
       'leave out --base, or pass the folder that has adapter_config.json and its weights';
     throw notAnAdapter({ hint });
   }
-  const { whole, layers, notices: ofMtp } = selectLayers(found.model, request, corrections);
+  const { whole, layers, notices: ofMtp } = selectLayers(found.model, request);
   const compat = request.kind === 'quantize' ? request.compat : undefined;
-  const { model: pruned, notices: ofPruning } = pruneModel(whole, layers, corrections, compat);
-  const model = corrections.has('fused-names')
-    ? { ...pruned, tensors: withAliases(pruned.tensors) }
-    : pruned;
+  const { model: pruned, notices: ofPruning } = pruneModel(whole, layers, compat);
+  const model = { ...pruned, tensors: withAliases(pruned.tensors) };
   // Files on a hub are compared with their digests instead.
   const weights = merged?.base ?? source;
   const inFiles = merged ? storedInCheckpoint(merged.baseTensors) : found.stored;
@@ -162,25 +149,13 @@ export async function describeSource(
     ...ofPruning,
   ];
   const { stored, ...described } = found;
-  return { ...described, model, whole, corrections, notices };
-}
-
-/** @throws NewRefusal if the source was opened with a correction that the run lacks */
-function checkReading({ merged }: Source, corrections: Corrections): void {
-  const hasOtherFiles = merged?.isCorrected && !corrections.has('adapter-files');
-  const hasOtherTargets = merged?.version === 2 && !corrections.has('adapter-targets');
-  if (hasOtherFiles || hasOtherTargets) {
-    throw new NewRefusal(outputFaults.otherPlan, {
-      why: 'an earlier version read this adapter differently',
-    });
-  }
+  return { ...described, model, whole, notices };
 }
 
 /** Drops the MTP layers if the request asks for that in either way, and returns the layers still to be pruned. */
 function selectLayers(
   model: Model,
   request: ModelRequest,
-  corrections: Corrections,
 ): { whole: Model; layers: readonly number[]; notices: readonly string[] } {
   if (request.kind !== 'quantize') return { whole: model, layers: [], notices: [] };
   const { pruneLayers: layers, noMtp } = request;
@@ -195,9 +170,6 @@ function selectLayers(
       notices: noMtp ? ['--no-mtp has no effect: there is no MTP layer to leave out'] : [],
     };
   }
-  if (!noMtp && !corrections.has('pruned-mtp')) {
-    return { ...unchanged, notices: [uncorrectedNotice('pruned-mtp')] };
-  }
   return { whole, layers: layers.filter((layer) => !mtp.includes(layer)), notices: [] };
 }
 
@@ -208,33 +180,28 @@ async function describeDirectory(
   signal: AbortSignal,
 ): Promise<Found> {
   const progress = source.remote === undefined ? undefined : ports.progress;
-  const corrections = correctionsOf(request.compatVersion);
   const { checkpoint, stored, notices } = await openCheckpoint(source, signal, {
-    corrections,
     isSampled: ports.skipsWeights || (request.kind === 'quantize' && request.dryRun),
     onBegin: (bytes) => progress?.begin('fetch', bytes),
     onBytes: (bytes) => progress?.add(bytes),
   });
-  if (corrections.has('rotary-range')) checkConfig(checkpoint);
+  checkRotaryFactors(new ConfigReader('config.json', textConfig(checkpoint.config)));
   const card = await readSourceHead(source, ports, signal);
   const { id, from, stem, isGuess } = nameOf(source, request, checkpoint, card.head);
   const called = { id, from };
-  const isKeptAsChat =
-    !corrections.has('vl-reranker') && isVlReranker(checkpoint, { name: id, card: card.head });
   const described = describeModel(checkpoint, id, {
-    isKeptAsChat,
     from,
     card: card.head,
     metadata: request.metadata,
     preTokenizer: statedPreTokenizer(request),
   });
   const isTyped = from === 'option' || request.metadata?.['general.name'] !== undefined;
-  const corrected = correctEmbedder(described, checkpoint, corrections);
-  const named = withPhi3Name(corrected.model, checkpoint, { isTyped, corrections });
-  const isCausal = !isEncoderOnly(described.shape) && !corrected.model.isBidirectionalDecoder;
+  const corrected = correctEmbedder(described, checkpoint);
+  const named = withPhi3Name(corrected, checkpoint, { isTyped });
+  const isCausal = !isEncoderOnly(described.shape) && !corrected.isBidirectionalDecoder;
   const { model, notices: ofEnds } =
     isCausal && generatesText(checkpoint, { name: id, card: card.head })
-      ? correctEndTokens(named.model, checkpoint, openRenderer(described, ports), corrections)
+      ? correctEndTokens(named.model, checkpoint, openRenderer(described, ports))
       : { model: named.model, notices: [] };
   const leftOut = model.leftOut.map(leftOutNotice);
   const { files } = checkpoint;
@@ -243,8 +210,6 @@ async function describeDirectory(
   const unnamed = isGuess === true && request.kind !== 'imatrix' ? [guess] : [];
   const allNotices = [
     ...[...found, ...notices, ...card.notices, ...unnamed, ...named.notices, ...ofEnds],
-    ...(isKeptAsChat ? [uncorrectedNotice('vl-reranker')] : []),
-    ...corrected.notices,
     ...listPurposeNotices(model, checkpoint),
     ...leftOut,
   ];
@@ -256,18 +221,9 @@ async function describeDirectory(
     called,
     card: card.head,
     files,
-    // Several settings may report the same missing correction.
-    notices: [...new Set(allNotices)],
+    notices: allNotices,
     stored: storedInCheckpoint(stored),
   };
-}
-
-function checkConfig({ config }: Checkpoint): void {
-  try {
-    checkRotaryFactors(new ConfigReader('config.json', textConfig(config)));
-  } catch (error) {
-    throw NewRefusal.from(error);
-  }
 }
 
 function openRenderer(model: Model, { openTemplate }: DescribePorts) {
@@ -326,42 +282,25 @@ async function describeFile(
   const isAdapter = parts[0]?.gguf.metadata.some(
     ({ key, value }) => key === 'general.type' && value.value === 'adapter',
   );
-  const corrections = correctionsOf(request.compatVersion);
-  if (isAdapter && corrections.has('adapter-files')) {
-    throw new NewRefusal(ggufModelFaults.noModel, {
+  if (isAdapter) {
+    throw new FaultError(ggufModelFaults.noModel, {
       file: named,
       why: 'it is a LoRA adapter in GGUF form (general.type is adapter)',
       hint: 'pass the folder from which it was made, which has adapter_config.json',
     });
   }
-  const { whole, notices: ofCorrections } = correctGguf(describeGguf(parts), corrections);
+  const whole = markUnappliedKey(markBidirectionalGguf(describeGguf(parts)));
   const isAsked = request.kind === 'quantize' && request.compat !== undefined;
   const hidden = isAsked ? [] : whole.general.filter(hasPath);
   const model = { ...whole, general: whole.general.filter((entry) => !hidden.includes(entry)) };
   const files = parts.map(({ file, gguf }) => ({ file, bytes: gguf.fileBytes }));
   const name = request.name === undefined ? fileStem(model) : stemOf(request.name);
   const isRunnable = whyNotMeasured(model) === undefined;
-  // An earlier version's release from a Q8_0 has no scores.
-  const isUnmeasured = quantizedReference(model) !== undefined && !corrections.has('q8-source');
-  const measured =
-    isRunnable && !isUnmeasured ? await checkpointOfGguf(model, files, source, signal) : undefined;
+  const measured = isRunnable ? await checkpointOfGguf(model, files, source, signal) : undefined;
   const stored = storedInGguf(parts);
   const keys = hidden.map(({ key }) => key).join(', ');
   const notices = keys === '' ? [] : [`${named} contains local paths, which are left out: ${keys}`];
-  notices.push(...ofCorrections);
   return { model, ...(measured && { measured }), name, files, notices, stored };
-}
-
-function correctGguf(latest: Model, corrections: Corrections) {
-  const uncorrected = corrections.has('hybrid-ggufs') ? undefined : withoutHybridRules(latest);
-  const unmarked = markBidirectionalGguf(uncorrected ?? latest, corrections);
-  const marked = markUnappliedKey(unmarked);
-  const whole = corrections.has('unapplied-keys') ? marked : unmarked;
-  const notices = [
-    ...(uncorrected === undefined ? [] : [uncorrectedNotice('hybrid-ggufs')]),
-    ...(whole === marked ? [] : [uncorrectedNotice('unapplied-keys')]),
-  ];
-  return { whole, notices };
 }
 
 /** Whether metadata written by the publisher or the quantizing program contains a local path. */

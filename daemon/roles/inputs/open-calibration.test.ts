@@ -10,7 +10,6 @@ import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { correctionsOf, uncorrectedNotice } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { type CalibrationRequest, calibrationRequest } from '../../../proto/requests/requests.ts';
 import { openSource, openSourceFile } from '../../adapters/disk/source/source-directory.ts';
@@ -404,20 +403,6 @@ describe('data sets', () => {
     const { files, notices } = await recognized(write(name, content));
     expect(files[0]?.tokens).toBe(wanted.files[0]?.tokens);
     expect(notices).toContain(`skipped 1 empty or incomplete row of given/${name} (${place})`);
-  });
-
-  test.each([
-    ['old.jsonl', jsonl(half, full)],
-    ['old.csv', `${table},\n`],
-  ])('0.4.0 keeps the incomplete row of %s, with a notice', async (name, content) => {
-    const corrected = await recognized(write(name, content));
-    const files = [{ path: at(name), given: name }];
-    const request = calibrationRequest.parse({ files, ctx: 16, recognize: true });
-    const old = await openCalibration(request, model, ports, {
-      corrections: correctionsOf('0.4.0'),
-    });
-    expect(old.files[0]?.tokens).toBeGreaterThan(corrected.files[0]?.tokens ?? Number.NaN);
-    expect(old.notices).toContain(uncorrectedNotice('data-set-rows'));
   });
 
   test.each([

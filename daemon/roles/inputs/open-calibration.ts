@@ -6,11 +6,6 @@
  * Conversations are read block by block, and nothing is read past the last chunk that is used.
  */
 
-import {
-  ALL_CORRECTIONS,
-  type Corrections,
-  uncorrectedNotice,
-} from '../../../proto/corrections.ts';
 import { joinNumbers } from '../../../proto/encoding/bytes.ts';
 import type { CalibrationFile, Report } from '../../../proto/events/events.ts';
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';
@@ -45,7 +40,6 @@ import {
   type DataSet,
   explainPlainText,
   type FirstSample,
-  findMissedCorrection,
   firstSample,
   jsonSamples,
   type ReadTable,
@@ -80,12 +74,6 @@ export interface OpenedCalibration {
   readonly notices: readonly string[];
 }
 
-interface CalibrationOptions {
-  readonly signal?: AbortSignal;
-  /** All of them by default. */
-  readonly corrections?: Corrections;
-}
-
 type CalibratedModel = Pick<Model, 'general' | 'parameters' | 'vocabulary'>;
 
 /**
@@ -95,10 +83,10 @@ export async function openCalibration(
   request: CalibrationRequest,
   model: CalibratedModel,
   ports: CalibrationPorts,
-  options: CalibrationOptions = {},
+  signal?: AbortSignal,
 ): Promise<OpenedCalibration> {
   const vocabulary = vocabularyOf(model);
-  const reading = new Reading(request, vocabulary, ports, options);
+  const reading = new Reading(request, vocabulary, ports, signal);
   const read: ReadFile[] = [];
   const { ctx, minExpertTokens, chunks = Number.POSITIVE_INFINITY } = request;
   // A reserve holds all remaining chunks.
@@ -198,7 +186,6 @@ class Reading {
   readonly #vocabulary: Vocabulary;
   readonly #ports: CalibrationPorts;
   readonly #signal: AbortSignal | undefined;
-  readonly #corrections: Corrections;
   readonly #controlTokens: ControlTokens;
   readonly #tokenizers = new Map<boolean, TextTokenizer>();
   #openedTemplate: ChatTemplate | undefined;
@@ -207,14 +194,13 @@ class Reading {
     request: CalibrationRequest,
     vocabulary: Vocabulary,
     ports: CalibrationPorts,
-    { signal, corrections = ALL_CORRECTIONS }: CalibrationOptions,
+    signal: AbortSignal | undefined,
   ) {
     this.#request = request;
     this.#vocabulary = vocabulary;
     this.#controlTokens = new ControlTokens(vocabulary);
     this.#ports = ports;
     this.#signal = signal;
-    this.#corrections = corrections;
   }
 
   /** @param idsMax the ids that count: what follows them is not read */
@@ -224,21 +210,18 @@ class Reading {
     try {
       const head = await readBytes(reader, 0, HEAD_BYTES);
       checkHead(given, head);
-      const format = sampleFormatOf(head, this.#corrections);
+      const format = sampleFormatOf(head);
       const { readTable } = this.#ports;
-      const opened = { file: given, reader, readTable, signal: this.#signal };
-      const dataSet = format && { ...opened, format };
+      const dataSet = format && { file: given, format, reader, readTable, signal: this.#signal };
       // Parquet cannot be read as plain text.
       const isAsked = format?.name === 'Parquet' || (file.chat ?? this.#request.chat);
       const isSought = this.#request.recognize === true && !isAsked;
-      const found = isSought && dataSet ? await firstSample(dataSet, this.#corrections) : {};
+      const found = isSought && dataSet ? await firstSample(dataSet) : {};
       const whyNot =
         (isSought || isAsked) && !dataSet ? explainPlainText(given, head) : found.whyNot;
       const chat = isAsked || found.sample !== undefined;
-      const missed =
-        isSought && !chat && (await findMissedCorrection(opened, head, this.#corrections));
-      const filter = new RowFilter(given, this.#corrections, this.#controlTokens);
-      const formatter = new ChatFormatter(() => this.#template, this.#corrections);
+      const filter = new RowFilter(given, this.#controlTokens);
+      const formatter = new ChatFormatter(() => this.#template);
       const plain = chat ? undefined : await this.#readText(file);
       const samples =
         plain === undefined ? await this.#readSamples(file, dataSet, filter) : [{ content: plain }];
@@ -253,7 +236,7 @@ class Reading {
         sha256: hex(await this.#ports.kernels.sha256File(path, this.#signal)),
         notices: [
           ...noticesOf(given, { ...found, whyNot, format: format?.name, isCut }),
-          ...(missed ? [uncorrectedNotice(missed)] : filter.notices),
+          ...filter.notices,
           ...this.#suggestParsing(given, plain),
           ...formatter.notices(given),
         ],
@@ -274,9 +257,9 @@ class Reading {
     try {
       const { bytes } = reader;
       if (bytes > CALIBRATION_BYTES_MAX) throw new FaultError(faults.fileTooLarge, { file: given });
-      const formatter = new ChatFormatter(() => this.#template, this.#corrections);
+      const formatter = new ChatFormatter(() => this.#template);
       const { ids, kinds, inProportion } = await mixChunks(
-        jsonSamples(given, reader, new RowFilter(given, this.#corrections), this.#signal),
+        jsonSamples(given, reader, new RowFilter(given), this.#signal),
         {
           encode: async (sample) =>
             (await this.#encode(sample, formatter, isShortened ? Infinity : idsMax)).ids,

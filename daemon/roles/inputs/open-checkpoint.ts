@@ -5,7 +5,6 @@
  *   Source ──▶ openCheckpoint ──▶ Checkpoint + notices  (read next: core/models/family.ts)
  */
 
-import { ALL_CORRECTIONS, type Corrections } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
 import { chooseTemplates } from '../../core/checkpoint/chat-templates.ts';
@@ -47,7 +46,6 @@ import {
   withoutFiles,
 } from '../../core/checkpoint/shard-index.ts';
 import { refuseQuantized, refuseUnfinished } from '../../core/checkpoint/unsupported.ts';
-import { NewRefusal } from '../../core/lora/faults.ts';
 import { correctClass, withDecoderClass } from '../../core/models/class-name.ts';
 import { correctionNotices } from '../../core/models/corrections.ts';
 import {
@@ -78,10 +76,7 @@ import { type Comparison, isSame } from './compare-tensors.ts';
 import { MODULES, readEmbedderFiles, readModules } from './read-embedder.ts';
 import { TopFiles } from './top-files.ts';
 
-interface OpenOptions extends Pick<Comparison, 'isSampled' | 'onBegin' | 'onBytes'> {
-  /** All by default. */
-  readonly corrections?: Corrections;
-}
+type OpenOptions = Pick<Comparison, 'isSampled' | 'onBegin' | 'onBytes'>;
 
 interface OpenedCheckpoint {
   readonly checkpoint: Checkpoint;
@@ -98,7 +93,7 @@ interface OpenedCheckpoint {
 export async function openCheckpoint(
   source: Source,
   signal?: AbortSignal,
-  { corrections = ALL_CORRECTIONS, ...comparing }: OpenOptions = { isSampled: false },
+  comparing: OpenOptions = { isSampled: false },
 ): Promise<OpenedCheckpoint> {
   const entries = await source.list();
   refusePytorchFolder(entries.map(({ file }) => file));
@@ -108,22 +103,13 @@ export async function openCheckpoint(
   const chosen = chooseTensorFiles(files.names, index);
   if (stated === undefined) throw new FaultError(faults.configMissing);
   const { config, notices: ofClass, isInner } = readClass(files, stated);
-  const { modules, notices: ofModules } = await readModules(files, corrections);
-  const embedder = await readEmbedderFiles(files, { config, modules }, corrections).catch(
-    (error: unknown) => {
-      throw NewRefusal.from(error);
-    },
-  );
-  const { notices: restored, ...vocabulary } = await readVocabulary(
-    files,
-    { config, ...embedder },
-    corrections,
-  );
+  const modules = await readModules(files);
+  const embedder = await readEmbedderFiles(files, { config, modules });
+  const { notices: restored, ...vocabulary } = await readVocabulary(files, { config, ...embedder });
   const chats = chooseTemplates({
     files: await readTemplates(files),
     json: await files.json('chat_template.json', CHAT_TEMPLATE_BYTES_MAX),
     tokenizerConfig: vocabulary.tokenizerConfig,
-    corrections,
   });
   const family = findFamily({ config });
   const small = {
@@ -160,7 +146,6 @@ export async function openCheckpoint(
     ...unreadable,
     ...chosen.notices,
     ...ofClass,
-    ...ofModules,
     ...chats.notices,
     ...(usesTekken(files.names) && chats.templates.length === 0 ? [TEMPLATE_NOTICE] : []),
     ...codeNotices(files.names, small),
@@ -308,7 +293,6 @@ async function readIndex(files: TopFiles): Promise<{ index?: ShardIndex; notices
 async function readVocabulary(
   files: TopFiles,
   { config, sentenceSettings }: Pick<Checkpoint, 'config' | 'sentenceSettings'>,
-  corrections: Corrections,
 ): Promise<
   Pick<Checkpoint, 'tokenizer' | 'tokenizerConfig' | 'pieceModel' | 'sentenceSettings'> &
     Pick<OpenedCheckpoint, 'notices'>
@@ -336,13 +320,9 @@ async function readVocabulary(
     throw new FaultError(faults.tokenizerMissing, { file: TOKENIZER_CONFIG });
   }
   const resolved = sentenceSettings
-    ? resolveNormalizer({ config, tokenizer, tokenizerConfig }, sentenceSettings, corrections)
+    ? resolveNormalizer({ config, tokenizer, tokenizerConfig }, sentenceSettings)
     : { tokenizer, notices: [] };
-  const restored = restoreTokenizer(
-    { tokenizer: resolved.tokenizer, tokenizerConfig },
-    config,
-    corrections,
-  );
+  const restored = restoreTokenizer({ tokenizer: resolved.tokenizer, tokenizerConfig }, config);
   return {
     ...resolved,
     ...restored,

@@ -1,8 +1,6 @@
 /** Applies `--prune-layers` so that each remaining layer computes what it did, or refuses. */
 
-import { type Corrections, uncorrectedNotice } from '../../../proto/corrections.ts';
 import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
-import { NewRefusal } from '../../core/lora/faults.ts';
 import { families } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
 import { lowerLastCounts, renumberKeys } from '../../core/models/from-gguf/layer-keys.ts';
@@ -16,7 +14,6 @@ const STALE_KEYS =
 export function pruneModel(
   whole: Model,
   layers: readonly number[],
-  corrections: Corrections,
   compat: QuantizeRequest['compat'],
 ): { readonly model: Model; readonly notices: readonly string[] } {
   if (layers.length === 0) return { model: whole, notices: [] };
@@ -26,18 +23,14 @@ export function pruneModel(
   const lastCounts = lowerLastCounts(whole, layers);
   const obstacle = checks.findObstacle(layers);
   const change = checks.findChange(layers);
-  const isStale = keys.length > 0 || obstacle !== undefined;
-  if (compat !== undefined)
-    return { model, notices: noteCompat(isStale || lastCounts.length > 0, change) };
-  if (isStale && !corrections.has('pruned-keys'))
-    return { model, notices: [uncorrectedNotice('pruned-keys')] };
-  if (obstacle !== undefined) throw NewRefusal.from(checks.explainRefusal(layers, obstacle));
-  const overrides = [...keys, ...(model.overrides ?? [])];
-  if ((change !== undefined || lastCounts.length > 0) && !corrections.has('pruned-pattern'))
-    return { model: { ...model, overrides }, notices: [uncorrectedNotice('pruned-pattern')] };
-  if (change !== undefined) throw NewRefusal.from(checks.explainRefusal(layers, change));
+  const problem = obstacle ?? change;
+  if (compat !== undefined) {
+    const hasStaleKeys = keys.length > 0 || lastCounts.length > 0 || obstacle !== undefined;
+    return { model, notices: noteCompat(hasStaleKeys, change) };
+  }
+  if (problem !== undefined) throw checks.explainRefusal(layers, problem);
   return {
-    model: { ...model, overrides: [...lastCounts, ...overrides] },
+    model: { ...model, overrides: [...lastCounts, ...keys, ...(model.overrides ?? [])] },
     notices: [...checks.noteOlderBuilds(layers), ...noteUnknownArchitecture(whole)],
   };
 }

@@ -1,7 +1,5 @@
 /** Reads the files that sentence-transformers saves beside a model of any family. */
 
-import type { Corrections } from '../../../proto/corrections.ts';
-import { uncorrectedNotice } from '../../../proto/corrections.ts';
 import type { Checkpoint, SentenceModule } from '../../core/checkpoint/checkpoint.ts';
 import {
   CONFIG_BYTES_MAX,
@@ -21,40 +19,32 @@ import { MODULES_MAX, type TopFiles } from './top-files.ts';
 
 export const MODULES = 'modules.json';
 
-export async function readModules(
-  files: TopFiles,
-  corrections: Corrections,
-): Promise<{ readonly modules?: SentenceModule[]; readonly notices: string[] }> {
-  const notices: string[] = [];
-  if (!files.names.includes(MODULES)) return { notices };
+export async function readModules(files: TopFiles): Promise<SentenceModule[] | undefined> {
+  if (!files.names.includes(MODULES)) return undefined;
   const listed = parseJsonValue(MODULES, await files.bytes(MODULES, CONFIG_BYTES_MAX));
-  if (!isList(listed)) return { notices };
+  if (!isList(listed)) return undefined;
   const modules: SentenceModule[] = [];
   for (const entry of listed.slice(0, MODULES_MAX)) {
     const { type, path: value } = isJsonObject(entry) ? entry : {};
     const stated = typeof value === 'string' ? value : '';
-    const normalized = stated
+    const path = stated
       .split(/[/\\]/)
       .filter((part) => part !== '' && part !== '.')
       .join('/');
-    const path = corrections.has('embedder-settings') ? normalized : stated;
-    if (path !== normalized && normalized !== '')
-      notices.push(uncorrectedNotice('embedder-settings'));
     const config = await files.json(`${path}/config.json`, CONFIG_BYTES_MAX);
     modules.push({ type: String(type).replace(/^.*\./, ''), path, config: config ?? {} });
   }
-  return { modules, notices };
+  return modules;
 }
 
 /** @returns no values for a model that generates text */
 export async function readEmbedderFiles(
   files: TopFiles,
   { config, modules = [] }: Pick<Checkpoint, 'config' | 'modules'>,
-  corrections: Corrections,
 ): Promise<Pick<Checkpoint, 'unigramModel' | 'sentenceSettings' | 'embedderFiles'>> {
   const isEncoder = findFamily({ config })?.isEncoderOnly === true;
   const hasOutputModule = modules.some(({ type }) => type === 'Pooling' || type === 'LogitScore');
-  if (!isEncoder && !(hasOutputModule && corrections.has('embedder-settings'))) return {};
+  if (!isEncoder && !hasOutputModule) return {};
   const embedderFiles = [PROMPTS_FILE, INPUT_FILE, UNIGRAM_MODEL];
   if (isEncoder && !files.names.includes('tokenizer.json')) embedderFiles.push(WORD_PIECES);
   return {

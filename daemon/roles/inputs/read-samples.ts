@@ -1,6 +1,5 @@
 /** Reads the samples of a data set in JSON, CSV or Parquet without holding the whole file in memory. */
 
-import type { Correction, Corrections } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { calibrationFaults as faults } from '../../core/calibration/faults.ts';
 import { RowFilter } from '../../core/calibration/row-filter.ts';
@@ -8,7 +7,6 @@ import {
   type Sample,
   type SampleFormat,
   SampleReader,
-  sampleFormatOf,
   samplesOfRow,
 } from '../../core/calibration/samples.ts';
 import { CALIBRATION_BYTES_MAX } from '../../core/calibration/text.ts';
@@ -84,38 +82,17 @@ export function explainPlainText(file: string, head: Uint8Array): string | undef
 }
 
 /** Finds out whether a file is a data set, if the user has not said. */
-export async function firstSample(
-  dataSet: DataSet,
-  corrections: Corrections,
-): Promise<FirstSample> {
+export async function firstSample(dataSet: DataSet): Promise<FirstSample> {
   const { file } = dataSet;
   // Prose can begin like a CSV header, so here the name must agree.
   const isNamedCsv = CSV_NAME.test(file);
   if (dataSet.format.name === 'CSV' && !isNamedCsv) return {};
   try {
-    for await (const sample of samplesIn(dataSet, new RowFilter(file, corrections)))
-      return { sample };
+    for await (const sample of samplesIn(dataSet, new RowFilter(file))) return { sample };
   } catch (error) {
     const isText = error instanceof FaultError && error.kind === faults.badMessages;
     if (!isText || dataSet.reader.bytes > CALIBRATION_BYTES_MAX) throw error;
     if (isNamedCsv || JSON_NAME.test(file)) return { whyNot: error.detail.why };
   }
   return {};
-}
-
-/** For a file that a run reads as plain text: the missing correction that would make it a data set. */
-export async function findMissedCorrection(
-  file: Omit<DataSet, 'format'>,
-  head: Uint8Array,
-  corrections: Corrections,
-): Promise<Correction | undefined> {
-  for (const name of ['data-set-rows', 'training-data'] as const) {
-    const more = new Set([...corrections, 'data-set-rows', name] as const);
-    const format = sampleFormatOf(head, more);
-    if (corrections.has(name) || format === undefined) continue;
-    // Only a notice depends on it.
-    const found = await firstSample({ ...file, format }, more).catch(() => undefined);
-    if (found?.sample) return name;
-  }
-  return undefined;
 }

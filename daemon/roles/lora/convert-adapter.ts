@@ -4,7 +4,6 @@
  *   the adapter + the headers of its base ──▶ core/lora/adapter-gguf.ts ──▶ factors ──▶ copyGguf
  */
 
-import { correctionsOf } from '../../../proto/corrections.ts';
 import { shellWord } from '../../../proto/encoding/escape.ts';
 import type { Report } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
@@ -13,10 +12,9 @@ import type { SourceTensor } from '../../core/checkpoint/checkpoint.ts';
 import { isSourceDtype, type SourceDtype } from '../../core/checkpoint/checkpoint.ts';
 import { planCopy } from '../../core/gguf/copy-plan.ts';
 import { buildFactor, type GgufFactor, planAdapterGguf } from '../../core/lora/adapter-gguf.ts';
-import { loraFaults, NewRefusal, notAnAdapter } from '../../core/lora/faults.ts';
+import { loraFaults, notAnAdapter } from '../../core/lora/faults.ts';
 import { isPooling, isTemplate, isTokenizer } from '../../core/lora/merged-files.ts';
 import { countElements, type MergedTensor } from '../../core/lora/merged-tensor.ts';
-import { TargetCorrection } from '../../core/lora/target-correction.ts';
 import { TrainerFolder } from '../../core/lora/trainer-folder.ts';
 import { f32, str } from '../../core/models/key-values.ts';
 import { otherEncoders } from '../../core/models/tensor-table.ts';
@@ -27,7 +25,7 @@ import { fetchFiles, reportRepository } from '../inputs/fetch-source.ts';
 import { copyGguf } from '../runs/copy-gguf.ts';
 import { recordSingleOutput } from '../runs/output-records.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
-import { numberFaults, outputFaults } from '../shared/faults.ts';
+import { numberFaults } from '../shared/faults.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
 import { AdapterValues, convert, elementBytes } from './adapter-values.ts';
 import { isSavedUnchanged } from './merged-rows.ts';
@@ -53,11 +51,9 @@ export async function convertAdapter(
     reportRepository(source, report);
     if (adapter.remote)
       await fetchFiles(adapter.remote, [weightsFile], new Progress(ports.clock, report), drain);
-    const correction = new TargetCorrection(correctionsOf(request.compatVersion));
     const { architecture, factors } = planAdapterGguf(
       merged.baseTensors,
       await selectTrained(merged, ports, drain),
-      correction,
     );
     const tensors = factors.map(({ name, shape }) => {
       const bytes = countElements(shape) * elementBytes(type);
@@ -65,11 +61,7 @@ export async function convertAdapter(
     });
     const { directory, file } = ports.splitPath(request.out);
     const output = planCopy(file, listKeys(architecture, request), tensors);
-    for (const text of [
-      ...(source.notices ?? []),
-      ...correction.notices,
-      ...(await adviseUse(merged, request)),
-    ])
+    for (const text of [...(source.notices ?? []), ...(await adviseUse(merged, request))])
       report({ type: 'notice', text });
     const bytes = tensors.reduce((sum, { tensor }) => sum + tensor.bytes, 0);
     const files = [{ file, tensors: tensors.length, bytes: output.layout.fileBytes }];
@@ -111,7 +103,7 @@ export async function convertAdapter(
       outputs: 1,
     });
   } catch (error) {
-    throw error instanceof FaultError ? explainError(error, request, source) : error;
+    throw error instanceof FaultError ? explainError(error, request) : error;
   } finally {
     await source.close();
   }
@@ -129,17 +121,13 @@ function listKeys(architecture: string, request: ConvertRequest) {
 }
 
 /** Gives an error the advice that fits this command. */
-function explainError(error: FaultError, request: ConvertRequest, source: Source): unknown {
+function explainError(error: FaultError, request: ConvertRequest): FaultError {
   const { kind, detail } = error;
   if (kind === numberFaults.scaleOverflow)
     return new FaultError(kind, { ...detail, hint: 'use --type F32' });
-  // The existing file may be what 0.6.0 made of the same adapter.
-  if (kind === outputFaults.otherPlan && source.merged?.version === 2)
-    return NewRefusal.from(error);
   if (kind !== loraFaults.needsMerge) return error;
   const hint = `merge it instead: ${formatMergeCommand(request, detail.tensor)}`;
-  const hinted = new FaultError(kind, { ...detail, hint });
-  return error instanceof NewRefusal ? NewRefusal.from(hinted) : hinted;
+  return new FaultError(kind, { ...detail, hint });
 }
 
 async function refuseModel(source: Source, request: ConvertRequest): Promise<never> {

@@ -1,6 +1,5 @@
 /** Finds and opens the base model of an adapter. */
 
-import { type Corrections, uncorrectedNotice } from '../../../proto/corrections.ts';
 import { shellWord } from '../../../proto/encoding/escape.ts';
 import { exitCodes, FaultError, isOneOf } from '../../../proto/fault.ts';
 import { handledFaults } from '../../../proto/handled-faults.ts';
@@ -13,7 +12,7 @@ import {
   listBaseCandidates,
   listBaseFolders,
 } from '../../core/lora/base-name.ts';
-import { loraFaults, NewRefusal } from '../../core/lora/faults.ts';
+import { loraFaults } from '../../core/lora/faults.ts';
 import { TrainerFolder } from '../../core/lora/trainer-folder.ts';
 import type { Source } from '../../ports/index.ts';
 import { openWeights } from '../inputs/open-checkpoint.ts';
@@ -28,30 +27,19 @@ interface BaseSearch {
   readonly folder: string | undefined;
   readonly given: string | undefined;
   readonly workingDirectory: string | undefined;
-  readonly corrections: Corrections;
-}
-
-interface FoundBase extends BaseCandidates {
-  /** Whether 0.5.0 looked elsewhere. */
-  readonly isCorrected?: boolean;
 }
 
 /** @throws FaultError QD-2234 if the adapter's relative path leads to several models */
-export async function findBase(search: BaseSearch, open: Open): Promise<FoundBase> {
-  const { config, folder, given, workingDirectory, corrections } = search;
+export async function findBase(search: BaseSearch, open: Open): Promise<BaseCandidates> {
+  const { config, folder, given, workingDirectory } = search;
   if (given !== undefined) return { sources: [given], notices: [] };
-  const usual = listBaseCandidates(config, folder);
   const [first, ...others] = await selectModels(
     listBaseFolders(config, folder, workingDirectory),
     open,
   );
-  if (first === undefined) return usual;
-  const isCorrected = others.length > 0 || !usual.sources.includes(first);
-  if (!corrections.has('base-lookup')) {
-    return isCorrected ? { ...usual, notices: [uncorrectedNotice('base-lookup')] } : usual;
-  }
-  if (others.length === 0) return { sources: [first], notices: [], isCorrected };
-  throw new NewRefusal(loraFaults.base, {
+  if (first === undefined) return listBaseCandidates(config, folder);
+  if (others.length === 0) return { sources: [first], notices: [] };
+  throw new FaultError(loraFaults.base, {
     why: `${shown(config.base)} could be ${[first, ...others].map(shown).join(' or ')}`,
     hint: `name the one that it was trained on, such as --base ${shellWord(first)}`,
   });

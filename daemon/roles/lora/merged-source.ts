@@ -12,6 +12,7 @@ import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import {
   encodeIndex,
   INDEX_FILE,
+  MERGE_VERSION,
   type MergedFile,
   mergedDigest,
   type PlacedTensor,
@@ -113,7 +114,7 @@ export class MergedSource implements Source {
       base.digest(merged.baseFile, signal, report),
       this.#digestShared(signal),
     ]);
-    return mergedDigest(this.#sha256, this.merged.version, {
+    return mergedDigest(this.#sha256, MERGE_VERSION, {
       base: own,
       baseConfig,
       adapter,

@@ -7,16 +7,14 @@
  * An adapter that is damaged or does not fit is refused here, before any tensor is read.
  */
 
-import { type CompatVersion, type Corrections, correctionsOf } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { parseTensorHeader } from '../../core/checkpoint/safetensors.ts';
 import { ADAPTER_FILE } from '../../core/checkpoint/unsupported.ts';
 import { AdapterConfig } from '../../core/lora/adapter-config.ts';
-import { loraFaults, NewRefusal } from '../../core/lora/faults.ts';
+import { loraFaults } from '../../core/lora/faults.ts';
 import { layOutFiles } from '../../core/lora/merged-files.ts';
 import type { MergedTensor } from '../../core/lora/merged-tensor.ts';
 import { planMerge } from '../../core/lora/plan-merge.ts';
-import { TargetCorrection } from '../../core/lora/target-correction.ts';
 import { TrainerFolder } from '../../core/lora/trainer-folder.ts';
 import type { Source } from '../../ports/index.ts';
 import { openWeights } from '../inputs/open-checkpoint.ts';
@@ -37,7 +35,6 @@ export interface AdapterOptions {
   readonly base?: string | undefined;
   /** The user's, not the daemon's. */
   readonly workingDirectory?: string | undefined;
-  readonly compatVersion?: CompatVersion | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -79,48 +76,29 @@ async function openAdapter(
   ports: AdapterPorts,
 ): Promise<Source> {
   const { base: given, workingDirectory, signal = new AbortController().signal } = options;
-  const corrections = correctionsOf(options.compatVersion);
   const values = (await readJson(adapter, ADAPTER_FILE, signal)) ?? {};
   const weightsFile = folder.findAdapterWeights(values['peft_type'] != null);
   const config = new AdapterConfig(values, weightsFile);
   const weights = await readWeights(adapter, weightsFile, signal);
-  const search = { config, folder: folder.path, given, workingDirectory, corrections };
+  const search = { config, folder: folder.path, given, workingDirectory };
   const found = await findBase(search, ports.open);
-  try {
-    const { base, name } = await openBase(found, search, ports.open);
-    const model = await readBase(base, name, signal);
-    const correction = new TargetCorrection(corrections);
-    const tensors = planMerge(model, weights, config, correction);
-    const ofScale = checkScale(tensors, config, corrections);
-    const saved = await chooseSavedFiles(
-      { adapter, base, path: folder.path },
-      corrections,
-      ports.open,
-      signal,
-    );
-    return new MergedSource(
-      {
-        ...saved,
-        base,
-        baseName: name,
-        baseTensors: model,
-        weightsFile,
-        files: layOutFiles(tensors),
-        isCorrected: found.isCorrected || saved.isCorrected,
-        version: correction.isApplied ? 2 : 1,
-        notices: [
-          ...found.notices,
-          ...model.notices,
-          ...correction.notices,
-          ...ofScale,
-          ...saved.notices,
-        ],
-      },
-      ports,
-    );
-  } catch (error) {
-    throw found.isCorrected ? NewRefusal.from(error) : error;
-  }
+  const { base, name } = await openBase(found, search, ports.open);
+  const model = await readBase(base, name, signal);
+  const tensors = planMerge(model, weights, config);
+  checkScale(tensors, config);
+  const saved = await chooseSavedFiles({ adapter, base, path: folder.path }, ports.open, signal);
+  return new MergedSource(
+    {
+      ...saved,
+      base,
+      baseName: name,
+      baseTensors: model,
+      weightsFile,
+      files: layOutFiles(tensors),
+      notices: [...found.notices, ...model.notices, ...saved.notices],
+    },
+    ports,
+  );
 }
 
 async function readHeaders(source: Source, path: string, options: AdapterOptions): Promise<void> {
@@ -139,17 +117,12 @@ async function readWeights(adapter: Source, file: string, signal: AbortSignal) {
   throw new FaultError(loraFaults.unsupported, { file, why, hint: 'save the adapter again' });
 }
 
-/** verl has written `lora_alpha` 0 into trained adapters. @returns notices for a run of 0.5.0, which merged them */
-function checkScale(
-  tensors: readonly MergedTensor[],
-  { format }: AdapterConfig,
-  corrections: Corrections,
-): string[] {
+/** verl has written `lora_alpha` 0 into trained adapters. */
+function checkScale(tensors: readonly MergedTensor[], { format }: AdapterConfig): void {
   const updates = tensors.flatMap((tensor) => tensor.updates);
-  if (updates.length === 0 || updates.some(({ scale }) => scale !== 0)) return [];
+  if (updates.length === 0 || updates.some(({ scale }) => scale !== 0)) return;
   const key = format === 'mlx' ? 'lora_parameters.scale' : 'lora_alpha';
   const why = 'the scale of every module is 0, so the training is lost';
   const hint = `set ${key} in ${ADAPTER_FILE} to the value that was used in training`;
-  if (!corrections.has('adapter-files')) return [`${why}: ${hint}`];
-  throw new NewRefusal(loraFaults.unsupported, { file: ADAPTER_FILE, key, why, hint });
+  throw new FaultError(loraFaults.unsupported, { file: ADAPTER_FILE, key, why, hint });
 }

@@ -1,6 +1,5 @@
 /** Chooses the tokenizer, template, config and pooling of the merged model from what the trainer has saved. */
 
-import { type Corrections, uncorrectedNotice } from '../../../proto/corrections.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import { isJsonObject, TOKENIZER_BYTES_MAX } from '../../core/checkpoint/config.ts';
 import { ADAPTER_FILE } from '../../core/checkpoint/unsupported.ts';
@@ -43,8 +42,6 @@ interface SavedFiles {
   readonly small: { readonly base: readonly string[]; readonly adapter: readonly string[] };
   readonly generated: ReadonlyMap<string, Uint8Array>;
   readonly notices: readonly string[];
-  /** Whether 0.5.0 chose other files. */
-  readonly isCorrected: boolean;
 }
 
 const listNames = async (source: Source) => (await source.list()).map(({ file }) => file);
@@ -52,7 +49,6 @@ const encodeJson = (value: object): Uint8Array => new TextEncoder().encode(JSON.
 
 export async function chooseSavedFiles(
   folders: Folders,
-  corrections: Corrections,
   open: Open,
   signal: AbortSignal,
 ): Promise<SavedFiles> {
@@ -62,17 +58,6 @@ export async function chooseSavedFiles(
   const { config, notices } = await readTrainedConfig(adapter, base, signal);
   const names = await listNames(adapter);
   const pooling = names.includes('modules.json') ? names.filter(isPooling) : [];
-  const isCorrected = above.files.size > 0 || config !== undefined || pooling.length > 0;
-  if (!corrections.has('adapter-files')) {
-    for (const file of above.files.values()) await file.close();
-    const kept = await chooseTokenizer(folders.adapter, base, signal);
-    return {
-      ...kept,
-      adapter: folders.adapter,
-      notices: isCorrected ? [uncorrectedNotice('adapter-files')] : [],
-      isCorrected: false,
-    };
-  }
   const { small, generated } = await chooseTokenizer(adapter, base, signal);
   if (config !== undefined) generated.set(CONFIG, encodeJson(config));
   const isReplaced = (file: string) =>
@@ -85,7 +70,6 @@ export async function chooseSavedFiles(
     },
     generated,
     notices: [...above.notices, ...notices],
-    isCorrected,
   };
 }
 

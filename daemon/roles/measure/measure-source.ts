@@ -4,7 +4,6 @@
  *   DescribedSource + CalibrationRequest ──▶ MeasureRequest (measure.ts), or a blank matrix for a plan
  */
 
-import { uncorrectedNotice } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { CalibrationRequest, QuantizeRequest } from '../../../proto/requests/requests.ts';
 import type { Calibration } from '../../core/calibration/chunks.ts';
@@ -61,7 +60,6 @@ export function measureRequestOf(
     keepSource: undefined,
     keepMoments: undefined,
     shareCalibration: undefined,
-    compatVersion: undefined,
   });
   return {
     calibration: request.calibration,
@@ -105,7 +103,7 @@ export function measuredOf({ measured, whole }: DescribedSource): Checkpoint {
   if (isEncoderOnly(whole.shape)) throw new FaultError(encoderOnly);
   checkKeys(whole);
   throw new FaultError(measureFaults.gguf, {
-    why: whyNotMeasured(whole) ?? uncorrectedNotice('q8-source'),
+    why: whyNotMeasured(whole),
   });
 }
 
@@ -135,7 +133,7 @@ export function checkRunnable(
     hint: 'pass the checkpoint, or a GGUF in BF16, F16, F32 or Q8_0; or use --type without --best, --size, --fits and --refine',
   };
   throw new FaultError(fault, {
-    why: whyNotMeasured(described.whole) ?? uncorrectedNotice('q8-source'),
+    why: whyNotMeasured(described.whole),
   });
 }
 

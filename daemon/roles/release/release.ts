@@ -8,7 +8,6 @@
  */
 
 import type { Build } from '../../../proto/build.ts';
-import { compatVersionOf } from '../../../proto/corrections.ts';
 import type { Report } from '../../../proto/events/events.ts';
 import type { CheckedScore } from '../../../proto/events/score.ts';
 import type { LockedOutput, PureLock } from '../../../proto/formats/lockfile.ts';
@@ -27,7 +26,7 @@ import { rowsOf } from '../../core/release/card/card-rows.ts';
 import type { CardParts } from '../../core/release/card/card-text.ts';
 import { REBUILT_FILE } from '../../core/release/claims.ts';
 import { sharedLabelWarnings } from '../../core/release/hub-labels.ts';
-import { gitAttributes } from '../../core/release/large-files.ts';
+import { GIT_ATTRIBUTES } from '../../core/release/large-files.ts';
 import { pureLockOf, requestedOptionsOf } from '../../core/release/lock.ts';
 import { pureFiles } from '../../core/release/read-lock.ts';
 import { encodeRemoteOutputs } from '../../core/release/remote-outputs.ts';
@@ -308,7 +307,6 @@ class ReleaseProducer {
         ...(this.#making.previous?.origin ?? repositoryOf(source.merged?.adapter ?? source)),
         files: await this.#inputs.sourceFiles(source, plan, licenseFile),
       },
-      mergeVersion: source.merged?.version,
       base: source.merged && (await this.#lockBase(source.merged, licenseFile)),
     });
     if (head !== undefined) lock.mtp = head.source;
@@ -325,7 +323,7 @@ class ReleaseProducer {
       const where = { folder, outDir, existing: this.#existing, report: this.#making.report };
       await putOllama(described.model, where, this.#ports);
     }
-    await folder.put('.gitattributes', gitAttributes(described.corrections));
+    await folder.put('.gitattributes', GIT_ATTRIBUTES);
     const whole = { ...lock, card, files: folder.files };
     await this.#writeRemoteOutputs(result.files, folder.raw);
     const attestations = await this.#attestations(plan, log);
@@ -357,9 +355,8 @@ class ReleaseProducer {
   ): Promise<PureLock['options']> {
     // What the user has asked for, which is absent where an earlier version did not ask.
     const { shareCalibration } = this.#request;
-    const compatVersion = compatVersionOf(described.corrections);
     const options = requestedOptionsOf(
-      { ...request, shareCalibration, compatVersion, mmproj: madeEncoders({ request, described }) },
+      { ...request, shareCalibration, mmproj: madeEncoders({ request, described }) },
       described,
     );
     if (options.recipe !== undefined)

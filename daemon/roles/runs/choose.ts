@@ -71,9 +71,7 @@ export async function choose(
       const { best, recommended } = report;
       if (best === undefined) return report;
       const calibration = calibrationRequest.parse(DEFAULT_TEXT);
-      const readText = once(() =>
-        openCalibration(calibration, described.model, ports, { signal: drain }),
-      );
+      const readText = once(() => openCalibration(calibration, described.model, ports, drain));
       // Each command would read the headers and the text again, and `plan` counts that too.
       const headersMs = ports.clock.now() - session.startMs;
       const measureText = once(async () => {

@@ -109,8 +109,7 @@ async function measureAlone(
   const { model, files } = described;
   const { calibration } = request;
   const forward = forwardOf(measuredOf(described));
-  const options = { signal: drain, corrections: described.corrections };
-  const text = await openCalibration(calibration, described.whole, ports, options);
+  const text = await openCalibration(calibration, described.whole, ports, drain);
   const pass = planPass(forward, described.whole, calibration, text.calibration.chunks.length);
   requireMemory(pass, false, ports);
   const digests = await fingerprint(source, model, files, progress, drain);

@@ -71,11 +71,10 @@ export async function openRun(
     !isPlan && hashesAhead(source.remote !== undefined, ports.kernels.info.threads)
       ? hashAhead(source, listFiles(), session.closing)
       : source;
-  const options = { signal: drain, corrections: described.corrections };
   // A measurement includes the layers that the outputs leave out.
   const text =
     calibration &&
-    (knownText ?? (await openCalibration(calibration, described.whole, ports, options)));
+    (knownText ?? (await openCalibration(calibration, described.whole, ports, drain)));
   const importance = await expectImportance(request, text, described, ports);
   const calibrationChunks = text?.calibration.chunks.length ?? 0;
   const inputs = { source: model, outputs, importance, destination, calibrationChunks };

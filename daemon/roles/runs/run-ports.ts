@@ -1,6 +1,5 @@
 /** Defines the ports that a run needs. */
 
-import type { CompatVersion } from '../../../proto/corrections.ts';
 import type { EventOf, Report } from '../../../proto/events/events.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
@@ -44,8 +43,6 @@ export interface SourceOptions {
   readonly base?: string;
   /** The user's, where the relative path of a base model may start. */
   readonly workingDirectory?: string;
-  /** Reads an adapter as that version did. */
-  readonly compatVersion?: CompatVersion;
   readonly hub?: HubAccess;
   readonly keepSource?: boolean;
   /** Only headers and small files will be read, so another run may have the source open. */

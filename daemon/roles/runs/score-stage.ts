@@ -37,9 +37,6 @@ export async function scoreRunFiles(
     files,
     overlapsBuilds: overlapsPasses(run),
     ...scoreOptions(run),
-    corrections: described.corrections,
-    // A card must not recommend a file that was never checked for overflow.
-    ...(spec.isRelease && { needsCheck: true }),
   };
   return await scoreFiles(options, { ...ports, network: ports.network() }, context);
 }

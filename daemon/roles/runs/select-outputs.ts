@@ -68,12 +68,12 @@ export async function checkRequest(
 /** The request with the types and sizes that `--best` stands for with this model. */
 export function withBest(
   command: QuantizeRequest,
-  { model, name, measured, corrections }: DescribedSource,
+  { model, name, measured }: DescribedSource,
   report: Report,
 ): QuantizeRequest {
   // `--refine` has its own error for such a source.
   if (measured === undefined && !command.best) return command;
-  const { request, notices } = expandBest(command, modelSizes(model, name, corrections));
+  const { request, notices } = expandBest(command, modelSizes(model, name));
   for (const text of notices) report({ type: 'notice', text });
   return request;
 }
@@ -123,11 +123,11 @@ export async function selectOutputs(
 }
 
 function toSourceModel(described: DescribedSource): SourceModel {
-  const { model, whole, name, corrections } = described;
+  const { model, whole, name } = described;
   let forward: Forward | undefined;
   const loadForward = (): Forward => {
     forward ??= forwardOf(measuredOf(described));
     return forward;
   };
-  return { model, whole, name, corrections, loadForward };
+  return { model, whole, name, loadForward };
 }

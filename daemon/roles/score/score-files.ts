@@ -4,7 +4,6 @@
  *   texts ──▶ chunks;  headers of all files, checked ──▶ reference.ts ──▶ compare.ts ──▶ score of each
  */
 
-import type { Corrections } from '../../../proto/corrections.ts';
 import { type CheckedScore, checkedScore } from '../../../proto/events/score.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import type { CalibrationRequest } from '../../../proto/requests/requests.ts';
@@ -45,10 +44,6 @@ export interface ScoreOptions {
   readonly files: readonly Scored[];
   readonly stage: Scoring['stage'];
   readonly arithmetic: Scoring['arithmetic'];
-  /** The run's corrections apply, so that an earlier version's release is scored on the same tokens. */
-  readonly corrections: Corrections;
-  /** Whether a stored score that was not checked for overflow must be computed again. */
-  readonly needsCheck?: true;
   readonly overlapsBuilds?: Scoring['overlapsBuilds'];
   readonly roundsActivations?: true | undefined;
   /** The default is one of the bundled texts: model-written or human-written. */
@@ -62,7 +57,6 @@ export interface ScoreOptions {
 interface CheckedFile extends ComparedFile {
   /** The name of its finished score. */
   readonly id: string;
-  /** A score that a version before 0.5.0 stored has no `overflows`. */
   readonly earlier: CheckedScore | undefined;
 }
 
@@ -79,10 +73,9 @@ export async function scoreFiles(
   context: Context,
 ): Promise<CheckedScore[]> {
   const { report, drain } = context;
-  const { source, files, stage, arithmetic, overlapsBuilds, needsCheck, roundsActivations } =
-    options;
+  const { source, files, stage, arithmetic, overlapsBuilds, roundsActivations } = options;
   const { model } = source.described;
-  const { calibration, kinds, notices } = await openText(options, model, ports, drain);
+  const { calibration, kinds, notices } = await openText(options.text, model, ports, drain);
   for (const notice of notices) report({ type: 'notice', text: notice });
   const steps = new Progress(ports.clock, report);
   const scoring = { stage, arithmetic, overlapsBuilds, calibration, ports, steps, context };
@@ -115,7 +108,7 @@ export async function scoreFiles(
       const known = await readFile(scored.name, parts, open, model, context);
       const prepared = await prepareScored({ ...known, source: open }, scoring, pass, first);
       const id = runId(ports.sha256, ['score', FORMAT, first.id, prepared.id, ...kinds]);
-      const earlier = await findStored(id, scored.name, scoring, needsCheck);
+      const earlier = await findStored(id, scoring);
       // A vocabulary for each file would take much memory.
       const described = { ...known.described, model: { ...known.described.model, general: [] } };
       checked.push({ scored, described, prepared, id, earlier });
@@ -155,8 +148,8 @@ export async function referenceAhead(
   const context = { report, drain, homes, windows, progress: steps };
   try {
     const known = { ...(await readModelInfo(described.name, source, described, context)), source };
-    const { name, whole, corrections } = described;
-    const { calibration } = await openText({ text, corrections }, whole, ports, drain);
+    const { name, whole } = described;
+    const { calibration } = await openText(text, whole, ports, drain);
     const scoring = { stage, arithmetic, calibration, ports, steps, context };
     const pass = { kind: 'reference', ...arithmetic } as const;
     const prepared = await prepareScored(known, scoring, pass);
@@ -168,19 +161,14 @@ export async function referenceAhead(
   }
 }
 
+/** A score that was not checked for overflow is computed again, since a card must not recommend such a file. */
 async function findStored(
   id: string,
-  file: string,
-  { stage, ports, context }: Scoring,
-  needsCheck = false,
+  { stage, ports }: Scoring,
 ): Promise<CheckedScore | undefined> {
   const found = await findChecked(id, ports);
   const score = found && checkedScore.parse(JSON.parse(new TextDecoder().decode(found.bytes)));
-  if (score === undefined || score.overflows !== undefined || stage === 'search') return score;
-  if (needsCheck) return undefined;
-  const text = `${file} was scored by an earlier version, which did not check it for overflow: run quantd clean --all to score it again`;
-  context.report({ type: 'notice', text });
-  return score;
+  return score?.overflows !== undefined || stage === 'search' ? score : undefined;
 }
 
 /** Reports the scores in the order of the files, each as soon as those before it are known. */
@@ -228,7 +216,7 @@ class Scores {
 }
 
 export async function openText(
-  { text, corrections }: Pick<ScoreOptions, 'text' | 'corrections'>,
+  text: ScoreOptions['text'],
   model: Model,
   ports: MeasurePorts,
   drain: AbortSignal,
@@ -245,10 +233,7 @@ export async function openText(
     mixed: true,
   };
   const request = { ...options, recognize: true, ...(!text.files?.length && own) };
-  return await openCalibration(calibrationRequest.parse(request), model, ports, {
-    signal: drain,
-    corrections,
-  });
+  return await openCalibration(calibrationRequest.parse(request), model, ports, drain);
 }
 
 /** The parts of one output in a directory, whose digests are known. */

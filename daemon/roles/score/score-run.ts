@@ -1,6 +1,5 @@
 /** Opens the source and the files of a ScoreRequest, on disks or hubs, for score-files.ts. */
 
-import { ALL_CORRECTIONS } from '../../../proto/corrections.ts';
 import type { Report } from '../../../proto/events/events.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import {
@@ -76,7 +75,6 @@ export async function scoreRun(
         text,
         stage: 'score',
         arithmetic: { precision: 'F32' },
-        corrections: ALL_CORRECTIONS,
         roundsActivations,
       },
       ports,

@@ -9,7 +9,6 @@ import {
   type Assignment,
   type SpreadRequest,
 } from '../../../proto/assignment.ts';
-import { compatVersionOf } from '../../../proto/corrections.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import {
   modelStateFile,
@@ -119,7 +118,7 @@ async function planOpened(
   ports: ReleasePorts,
   timings: Timings,
 ): Promise<SpreadPlan | Unspread> {
-  const { spec, source, described, text } = run;
+  const { spec, source, text } = run;
   const { remote, named: file, merged } = source;
   if (merged !== undefined || remote === undefined)
     return { kind: 'ordinary', why: 'its source is an adapter' };
@@ -131,19 +130,15 @@ async function planOpened(
     return { ...options, name: ports.splitPath(path).file, bytes, sha256 };
   });
   const { hubUrl, repository, commit } = remote;
-  const describe = (wanted: SpreadRequest): Assign => ({
+  const assign: Assign = {
     kind: 'assign',
     origin: { hubUrl, repository, commit },
-    description: encodeJson(assignmentOf(wanted, { file, texts })),
-  });
-  // A builder cannot see which version began the folder's files, and an upgrade must not orphan the state.
-  const compatVersion = compatVersionOf(described.corrections);
-  const assign = describe({ ...request, compatVersion });
-  const stateId = assignmentId(describe({ ...request, compatVersion: undefined }), ports.sha256);
+    description: encodeJson(assignmentOf(request, { file, texts })),
+  };
   if (assign.description.length > ASSIGNMENT_BYTES_MAX)
     return { kind: 'ordinary', why: `its recipe takes more than ${ASSIGNMENT_BYTES_MAX} bytes` };
   const id = assignmentId(assign, ports.sha256);
-  const state = await readState(stateId);
+  const state = await readState(id);
   if (state === undefined)
     return { kind: 'ordinary', why: 'its folder has outputs of another run' };
   if (!request.dryRun) await requireOutputSpace(run, ports);

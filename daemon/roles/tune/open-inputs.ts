@@ -1,6 +1,5 @@
 /** Reads the headers and texts of a tuning, refuses what cannot be tuned, and estimates the rest. */
 
-import { ALL_CORRECTIONS } from '../../../proto/corrections.ts';
 import type { RunEstimate } from '../../../proto/events/estimate.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { calibrationRequest } from '../../../proto/requests/requests.ts';
@@ -112,11 +111,14 @@ async function openTexts({ request, ports, drain }: TuneRun, model: Model) {
     files.length === 0
       ? { default: true, mixed: true, chunks: wanted }
       : { files, recognize: true, chunks: Math.max(wanted, OWN_CHUNKS) };
-  const own = await openCalibration(calibrationRequest.parse({ ...chosen, ctx }), model, ports, {
-    signal: drain,
-  });
+  const own = await openCalibration(
+    calibrationRequest.parse({ ...chosen, ctx }),
+    model,
+    ports,
+    drain,
+  );
   const chunks = scoreChunks && scoredChunks(IMPROVED_SCORE, scoreChunks);
-  const human = { text: { chunks, ctx, isHuman: true }, corrections: ALL_CORRECTIONS };
+  const human = { chunks, ctx, isHuman: true };
   const scoring = chunks === undefined ? undefined : await openText(human, model, ports, drain);
   const text = arrangeText(own.calibration, scoring?.calibration, steps, ports.sha256);
   return { own, text, kinds: scoring?.kinds ?? [] };

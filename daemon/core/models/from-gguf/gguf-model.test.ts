@@ -12,7 +12,7 @@ import type { KeyValue, MetadataValue } from '../../gguf/metadata.ts';
 import { type GgufPart, parseGguf } from '../../gguf/reader.ts';
 import { mayBeQuantized } from '../categories.ts';
 import type { Model } from '../family.ts';
-import { describeGguf, fileStem, withoutHybridRules } from './gguf-model.ts';
+import { describeGguf, fileStem } from './gguf-model.ts';
 import { renumberKeys } from './layer-keys.ts';
 import { pruneLayers } from './prune.ts';
 
@@ -86,23 +86,14 @@ test('without a block count, layers are counted from the tensors', () => {
   expect(describeGguf([partOf({ metadata: keys({}), tensors })]).shape.layers).toBe(12);
 });
 
-// A run of 0.5.0 is repeated with its types, and with its row groups, on which the ids of its files depend.
-test('looped layers and convolutions can be read as 0.5.0 read them', () => {
+test('recognizes looped layers and the convolutions of linear attention', () => {
   const loop = { block_count: 4, 'loop.start': 1, 'loop.end': 3, 'loop.count': 3 };
   const entries = Object.entries(loop).map(([key, value]) => [`llama.${key}`, u32(value)]);
   const tensors = [{ name: 'blk.0.ssm_conv1d_q.weight', shape: [4, 1, 8], type: 'F32' as const }];
-  const latest = describeGguf([partOf({ metadata: keys(Object.fromEntries(entries)), tensors })]);
-  const summarize = (model: Model | undefined) =>
-    model && {
-      visits: model.shape.visits,
-      convolution: model.tensors[0]?.shape,
-      quantizesControllers: mayBeQuantized('blk.1.loop_q_ctrl_down.weight', [64, 8], model.shape),
-    };
-  expect([latest, withoutHybridRules(latest)].map(summarize)).toEqual([
-    { visits: 8, convolution: [4, 8], quantizesControllers: false },
-    { visits: undefined, convolution: [4, 1, 8], quantizesControllers: true },
-  ]);
-  expect(withoutHybridRules(describeKeys({}))).toBeUndefined();
+  const model = describeGguf([partOf({ metadata: keys(Object.fromEntries(entries)), tensors })]);
+  expect(model.shape.visits).toBe(8);
+  expect(model.tensors[0]?.shape).toEqual([4, 8]);
+  expect(mayBeQuantized('blk.1.loop_q_ctrl_down.weight', [64, 8], model.shape)).toBe(false);
 });
 
 test.each([

@@ -56,18 +56,6 @@ function shapesOf(
   return isSpread ? { shape: [taps, channels], writtenShape: shape } : { shape };
 }
 
-/** The model without the correction `hybrid-ggufs`; undefined if that changes nothing. */
-export function withoutHybridRules(model: Model): Model | undefined {
-  const { visits, ...shape } = model.shape;
-  if (visits === undefined && !model.tensors.some(({ writtenShape }) => writtenShape))
-    return undefined;
-  const tensors = model.tensors.map(({ writtenShape, ...tensor }) => ({
-    ...tensor,
-    shape: writtenShape ?? tensor.shape,
-  }));
-  return { ...model, shape, tensors };
-}
-
 function inOrder(files: readonly GgufPart[]): readonly GgufPart[] {
   const [only] = files;
   if (files.length === 1 && only?.gguf.split === undefined) return files;

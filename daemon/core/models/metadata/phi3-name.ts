@@ -5,7 +5,6 @@
  * `phi-3` or `phi3`, and the usual title, "Phi 3.5 Mini Instruct", has neither.
  */
 
-import { type Corrections, uncorrectedNotice } from '../../../../proto/corrections.ts';
 import type { Checkpoint } from '../../checkpoint/checkpoint.ts';
 import { isJsonObject, isList } from '../../checkpoint/config.ts';
 import type { Model } from '../family.ts';
@@ -21,7 +20,7 @@ const TOKENS = ['<unk>', '<s>', '</s>', '<|endoftext|>'];
 export function withPhi3Name(
   model: Model,
   checkpoint: Checkpoint,
-  { isTyped, corrections }: { readonly isTyped: boolean; readonly corrections: Corrections },
+  { isTyped }: { readonly isTyped: boolean },
 ): { readonly model: Model; readonly notices: readonly string[] } {
   const name = String(model.general.find(({ key }) => key === KEY)?.value.value);
   if (model.shape.architecture !== 'phi3' || RECOGNIZED.test(name) || !stripsSpaces(checkpoint)) {
@@ -31,7 +30,6 @@ export function withPhi3Name(
     const notice = `llama.cpp tokenizes this model's chats correctly only if its name contains "Phi-3": add that to ${quoted(name)} with --name`;
     return { model, notices: [notice] };
   }
-  if (!corrections.has('phi3-name')) return { model, notices: [uncorrectedNotice('phi3-name')] };
   const hyphenated = name.replace(/(phi) 3/i, '$1-3');
   const entry = str(KEY, RECOGNIZED.test(hyphenated) ? hyphenated : `${name} (Phi-3)`);
   const general = model.general.map((each) => (each.key === KEY ? entry : each));

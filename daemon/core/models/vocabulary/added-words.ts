@@ -6,7 +6,6 @@
  * advice/tokenizer-limits.ts reports the words that llama.cpp still treats differently.
  */
 
-import { type Corrections, uncorrectedNotice } from '../../../../proto/corrections.ts';
 import type { Checkpoint } from '../../checkpoint/checkpoint.ts';
 import { ConfigReader, isJsonObject } from '../../checkpoint/config.ts';
 import { byKey } from '../../gguf/split.ts';
@@ -67,20 +66,11 @@ export function listAddedWords(checkpoint: Checkpoint, { tokens }: StoredVocabul
   });
 }
 
-export function correctAddedWords(
-  model: Model,
-  checkpoint: Checkpoint,
-  corrections: Corrections,
-): { readonly model: Model; readonly notices: readonly string[] } {
-  const unchanged = { model, notices: [] };
+export function correctAddedWords(model: Model, checkpoint: Checkpoint): Model {
   const stored = readStoredVocabulary(model);
-  if (stored.kind !== 'bert' && stored.kind !== 't5') return unchanged;
+  if (stored.kind !== 'bert' && stored.kind !== 't5') return model;
   const correct = stored.kind === 'bert' ? correctWordPiece : correctUnigram;
   const { tokens, types } = correct(stored, listAddedWords(checkpoint, stored));
-  if (tokens.every((text, id) => text === stored.tokens[id] && types[id] === stored.types[id]))
-    return unchanged;
-  if (!corrections.has('embedder-tokens'))
-    return { model, notices: [uncorrectedNotice('embedder-tokens')] };
   const corrected = [
     strings('tokenizer.ggml.tokens', tokens),
     i32s('tokenizer.ggml.token_type', types),
@@ -88,7 +78,7 @@ export function correctAddedWords(
   const vocabulary = model.vocabulary.map(
     (entry) => corrected.find(({ key }) => key === entry.key) ?? entry,
   );
-  return { model: { ...model, vocabulary }, notices: [] };
+  return { ...model, vocabulary };
 }
 
 /**

@@ -4,7 +4,6 @@
  *   tokenizer.json, tokenizer_config.json, sentence_bert_config.json ──▶ resolveNormalizer ──▶ tokenizer.json
  */
 
-import { type Corrections, uncorrectedNotice } from '../../../../proto/corrections.ts';
 import type { Checkpoint } from '../../checkpoint/checkpoint.ts';
 import type { Json, JsonObject } from '../../checkpoint/json.ts';
 import type { SentenceSettings } from '../../checkpoint/sentence-settings.ts';
@@ -31,18 +30,13 @@ function readCasing(normalizer: JsonObject) {
   return { lowercases, stripsAccents: normalizer['strip_accents'] ?? lowercases };
 }
 
-export function resolveNormalizer(
-  files: Files,
-  settings: SentenceSettings,
-  corrections: Corrections,
-): Resolved {
+export function resolveNormalizer(files: Files, settings: SentenceSettings): Resolved {
   const { tokenizer } = files;
   // sentence-transformers 6 saves do_lower_case as a step of its own.
   const saved = stepsOf(tokenizer['normalizer'], 'normalizers');
   const steps = saved.filter(({ type }) => type !== 'Lowercase');
   const hasLowercaseStep = steps.length < saved.length;
   const sentenceSettings = { ...settings, lowercases: settings.lowercases || hasLowercaseStep };
-  const unchanged = { tokenizer, sentenceSettings, notices: [] };
   const withNormalizer = (normalizer: Json, notices: readonly string[] = []): Resolved => ({
     tokenizer: { ...tokenizer, normalizer },
     sentenceSettings,
@@ -50,7 +44,7 @@ export function resolveNormalizer(
   });
   const [first] = steps;
   if (first?.['type'] !== 'BertNormalizer' || steps.length > 1) {
-    if (!hasLowercaseStep || !corrections.has('embedder-tokens')) return unchanged;
+    if (!hasLowercaseStep) return { tokenizer, sentenceSettings, notices: [] };
     return withNormalizer(joinSteps(steps));
   }
 
@@ -65,8 +59,6 @@ export function resolveNormalizer(
   // A GGUF has strip_accents only if tokenizer.json states it.
   if (hasSameCasing(normalizer, first))
     return withNormalizer({ ...normalizer, strip_accents: first['strip_accents'] ?? null });
-  if (!corrections.has('embedder-tokens'))
-    return { ...unchanged, notices: [uncorrectedNotice('embedder-tokens')] };
   const notices = hasSameCasing(loaded, first) ? [] : [CONFIG_WINS];
   if (addsLowercase && !settings.lowercases && isBertTokenizer(files)) notices.push(LOWERCASE_KEPT);
   return withNormalizer(normalizer, notices);

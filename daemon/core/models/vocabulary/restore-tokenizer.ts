@@ -7,11 +7,6 @@
  * over those of the file. Tokens and merges survive, so they and the model's family decide.
  */
 
-import {
-  ALL_CORRECTIONS,
-  type Corrections,
-  uncorrectedNotice,
-} from '../../../../proto/corrections.ts';
 import type { Checkpoint } from '../../checkpoint/checkpoint.ts';
 import { ConfigReader, isJsonObject, isList } from '../../checkpoint/config.ts';
 import type { Json, JsonObject } from '../../checkpoint/json.ts';
@@ -29,11 +24,7 @@ const CLASS_RULES: readonly string[] = [METASPACE, 'gpt-2', 'qwen2'];
 /** A semicolon and a line break. GPT-2's rule splits between them, so it never produces this token. */
 const LINE_END = ';Ċ';
 
-export function restoreTokenizer(
-  files: Files,
-  config: JsonObject,
-  corrections: Corrections = ALL_CORRECTIONS,
-): Restored {
+export function restoreTokenizer(files: Files, config: JsonObject): Restored {
   const { tokenizer } = files;
   const unchanged = { ...files, notices: [] };
   const model = objectOf(tokenizer['model']);
@@ -49,7 +40,7 @@ export function restoreTokenizer(
   const vocab = objectOf(model['vocab']);
   const found = { ...files, model, vocab, written, architecture };
   if ('<0x0A>' in vocab) return '▁' in vocab ? (restorePieces(found) ?? unchanged) : unchanged;
-  return 'Ġ' in vocab ? (restoreByteLevel(found, corrections) ?? unchanged) : unchanged;
+  return 'Ġ' in vocab ? (restoreByteLevel(found) ?? unchanged) : unchanged;
 }
 
 interface Found extends Files {
@@ -69,17 +60,14 @@ function restorePieces(found: Found): Restored | undefined {
   return restored(found, METASPACE, { ...METASPACE_STEPS, model }, { add_prefix_space: null });
 }
 
-function restoreByteLevel(found: Found, corrections: Corrections): Restored | undefined {
+function restoreByteLevel(found: Found): Restored | undefined {
   const { tokenizer, tokenizerConfig, vocab, written } = found;
-  const replaced = ruleBeforeGpt2(found);
-  const own =
-    ruleOfVocabulary(found) ?? (corrections.has('gpt2-pre-tokenizer') ? replaced : undefined);
+  const own = ruleOfVocabulary(found) ?? ruleBeforeGpt2(found);
   if (own === written) return undefined;
   const model = { ...found.model, byte_fallback: false };
   if (own === undefined) {
     // Metaspace is rejected later as an unknown rule, unless the user names the right one.
-    const notice = replaced === undefined ? SUSPECT : uncorrectedNotice('gpt2-pre-tokenizer');
-    const notices = written === 'gpt-2' && LINE_END in vocab ? [notice] : [];
+    const notices = written === 'gpt-2' && LINE_END in vocab ? [SUSPECT] : [];
     return { tokenizer: { ...tokenizer, model }, tokenizerConfig, notices };
   }
   const { wholeWords, ...rule } = stepsOfRule(own);

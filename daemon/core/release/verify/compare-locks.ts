@@ -97,8 +97,6 @@ function madeOf(whole: PureLock, other: PureLock): Made {
   const sources = lock.source.files.filter(({ file }) => known.has(file));
   return {
     ...made,
-    // Earlier versions did not name themselves there.
-    options: { ...lock.options, compatVersion: undefined },
     source: { ...lock.source, files: sources },
     // Another version may score in another way.
     outputs: lock.outputs.map(({ score, overflows, ...output }) => output),

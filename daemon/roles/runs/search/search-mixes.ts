@@ -6,13 +6,11 @@
  * What is measured is stored, so the same command resumes. Read next: core/mix/README.md.
  */
 
-import { uncorrectedNotice } from '../../../../proto/corrections.ts';
 import { FaultError } from '../../../../proto/fault.ts';
 import { calibrationRequest, type QuantizeRequest } from '../../../../proto/requests/requests.ts';
 import { type Calibration, GROUP_CHUNKS } from '../../../core/calibration/chunks.ts';
 import { ChannelScales } from '../../../core/importance/channel-scales.ts';
 import type { Importance } from '../../../core/importance/importance.ts';
-import { findOverflows } from '../../../core/importance/overflow.ts';
 import { avoidOverflow } from '../../../core/mix/avoid-overflow.ts';
 import {
   chooseMix,
@@ -109,7 +107,7 @@ export async function chooseTypes(
   run: SearchInputs,
   importance: Importance | undefined,
 ): Promise<Outputs> {
-  const { spec, described, report, ports } = run;
+  const { spec, ports } = run;
   const found =
     importance === spec.importance
       ? spec.expected.search
@@ -118,10 +116,6 @@ export async function chooseTypes(
   const { mixing, targets } = reportTargets(run, found);
   const search = await openSearch(run, mixing);
   const mixes = await search.find(targets);
-  const isCorrected = described.corrections.has('f16-overflow');
-  const types = isCorrected ? [] : mixes.flatMap(mixing.plan).flatMap((file) => [...file.types]);
-  if (findOverflows(types, mixing.importance).length > 0)
-    report({ type: 'notice', text: uncorrectedNotice('f16-overflow') });
   return spec.outputs.withMixes(mixes);
 }
 
@@ -139,11 +133,9 @@ async function searchTasks(run: SearchInputs): Promise<WindowTask[]> {
   return search ? await (await openSearch(run, search.mixing)).tasks(search.targets) : [];
 }
 
-function reportTargets({ spec, report }: SearchInputs, found: MixTargets): MixTargets {
+function reportTargets({ report }: SearchInputs, found: MixTargets): MixTargets {
   const { mixing } = found;
-  const targets = spec.source.corrections.has('f16-overflow')
-    ? found.targets.map((target) => avoidOverflow(target, mixing.importance))
-    : found.targets;
+  const targets = found.targets.map((target) => avoidOverflow(target, mixing.importance));
   for (const text of targets.flatMap(({ notices }) => notices)) report({ type: 'notice', text });
   return { mixing, targets };
 }
@@ -156,9 +148,8 @@ async function openSearch(run: SearchInputs, mixing: Mixing): Promise<Search> {
     mixed: true,
     chunks: DEFAULT_CHUNKS,
   });
-  const options = { signal: drain, corrections: described.corrections };
   const { calibration } =
-    run.text ?? (await openCalibration(defaultText, described.model, ports, options));
+    run.text ?? (await openCalibration(defaultText, described.model, ports, drain));
   // Joins a hash that is still running. Afterwards the digests are known, and need no progress bar.
   await run.digests();
   const silent = { drain, progress: new Progress(ports.clock, () => undefined) };
