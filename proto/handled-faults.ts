@@ -32,7 +32,7 @@ export const handledFaults = {
     code: 'QD-8432',
     exit: exitCodes.input,
     what: 'the chat template of SOURCE cannot be parsed',
-    hint: 'fix the template (chat_template.jinja if there is one, else chat_template in tokenizer_config.json), or calibrate on plain text: --calibration default-1',
+    hint: 'fix the template (chat_template.jinja if there is one, else chat_template in tokenizer_config.json), or calibrate on a file of plain text: --calibration FILE',
   },
   refusedMessages: {
     code: 'QD-8433',

@@ -34,9 +34,7 @@ export function addImatrixCommand(program: Command): void {
       '\nWithout --calibration and --in-file it uses the built-in calibration text.',
     );
   withQueueOptions(withSourceOptions(withCalibrationOptions(command))).action((given, options) => {
-    // Matrices that are only merged can also be written in the older form.
-    const { oldImatrix: isOld, ...others } = options;
-    const calibration = calibrationOf(others, options.inFile.length === 0, command);
+    const calibration = calibrationOf(options, options.inFile.length === 0, command);
     // If matrices are only merged, the first stands for SOURCE.
     const source = given ?? (calibration === undefined ? options.inFile[0] : undefined);
     if (source === undefined) return command.error("error: missing required argument 'source'");
@@ -50,11 +48,10 @@ export function addImatrixCommand(program: Command): void {
       ...sourceFields(source, options, inFiles),
       out: options.out === undefined ? undefined : resolve(options.out),
       format: options.format,
-      isOld,
       inFiles,
       showStatistics: options.showStatistics ?? false,
       overwrite: options.overwrite ?? false,
-      calibration: calibration && { ...calibration, signed: isOld && false },
+      calibration,
       shareCalibration: options.shareCalibration,
     });
   });

@@ -16,14 +16,13 @@ export const CHUNK_TOKENS_MIN = 16;
 export const CHUNK_TOKENS_MAX: number = 2 ** 20;
 const REPLICAS_MAX = 256;
 const DEFAULT_TEXT = 'default';
-const OWN_TEXTS = [DEFAULT_TEXT, 'default-1'];
 
 export function withCalibrationOptions<A extends unknown[], O extends OptionValues>(
   command: Command<A, O>,
 ) {
   const calibration = new Option(
     '--calibration <files>',
-    'texts for computing an importance matrix, which can halve the error below 6 bits: files (repeatable), default, or default-1 (the default of 0.2.0)',
+    'texts for computing an importance matrix, which can halve the error below 6 bits: files (repeatable), or default',
   );
   return command
     .addOption(calibration.argParser(list).default<string[]>([], 'none'))
@@ -47,7 +46,6 @@ export function withCalibrationOptions<A extends unknown[], O extends OptionValu
     .option('--parse-special', 'parse special tokens in the text')
     .option('--process-output', 'also collect data for output.weight')
     .option('--tied-output', 'also collect data for tied embeddings (used only by mixes)')
-    .option('--old-imatrix', 'write the imatrix as 0.2.0 did, without .in_sum and .stats')
     .option('--ppl', 'print the perplexity of the text')
     .option(
       '--min-expert-tokens <n>',
@@ -80,12 +78,11 @@ export function calibrationOf(
     return undefined;
   }
   const texts = options.calibration.length > 0 ? options.calibration : [DEFAULT_TEXT];
-  const files = texts.filter((text) => !OWN_TEXTS.includes(text)).map(givenFile);
+  const files = texts.filter((text) => text !== DEFAULT_TEXT).map(givenFile);
   if (files.length < texts.length && new Set(texts).size > 1) {
     command.error('error: --calibration default cannot be mixed with other texts');
   }
-  const request = requestOf(files, options);
-  return texts.includes(DEFAULT_TEXT) ? { ...request, mixed: true } : request;
+  return requestOf(files, options);
 }
 
 function requestOf(
@@ -104,7 +101,6 @@ function requestOf(
     processOutput: options.processOutput ?? false,
     tiedOutput: options.tiedOutput,
     ppl: options.ppl ?? false,
-    ...(options.oldImatrix && { signed: false }),
     replicas: options.replicas ?? 1,
     chunks,
     minExpertTokens,

@@ -20,10 +20,10 @@ test.each(commands ?? [])('%s --help fits on one screen', async (command) => {
   expect(stdout).toContain('--help-all');
 });
 
-test('only --help-all has aliases and options for old versions', async () => {
+test('only --help-all has the aliases of llama.cpp', async () => {
   const short = await ask('quantd quantize', '--help');
   const all = await ask('quantd quantize', '--help-all');
-  const old = '--plan --chunk --max-buffer-size --old-imatrix default-1'.split(' ');
+  const old = '--plan --chunk --max-buffer-size'.split(' ');
   const findIn = (text: string) => old.filter((name) => text.includes(` ${name} `));
   expect(findIn(short.stdout)).toEqual([]);
   expect(findIn(all.stdout.replace(/\s/g, ' '))).toEqual(old);

@@ -45,7 +45,13 @@ describe.skipIf((whyNoOracle() ?? whyNoGgml()) !== undefined)(
     beforeAll(async () => {
       scratch = await makeScratch('matrix-gains');
       daemon = await connectQuantd(at('data'));
-      await run('imatrix', trained, '--calibration=default-1', '--out', at('matrix.gguf'));
+      await run(
+        'imatrix',
+        trained,
+        `--calibration=${join(fixtures, 'calibration.txt')}`,
+        '--out',
+        at('matrix.gguf'),
+      );
       await quantize('Q2_K,Q3_K_S,Q3_K_M', 'without');
       await quantize('F32', 'source');
       await quantize('Q2_K,Q3_K_S,Q3_K_M,IQ3_XXS', 'with', '--imatrix', at('matrix.gguf'));

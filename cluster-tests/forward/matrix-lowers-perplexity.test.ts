@@ -48,7 +48,7 @@ describe.skipIf(whyNoOracle() !== undefined)('on the trained model', () => {
     await run(
       'imatrix',
       source,
-      '--calibration=default-1',
+      '--calibration=fixtures/calibration.txt',
       '--out',
       out,
       '--chunks',

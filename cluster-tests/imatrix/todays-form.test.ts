@@ -1,5 +1,5 @@
 /**
- * Goal: an importance matrix has what today's llama-imatrix writes, and the older form on request.
+ * Goal: an importance matrix has what today's llama-imatrix writes, and the older form is read.
  * Method: a file of llama-imatrix is read and written again; measured sums are compared with what they must be.
  *
  * @module-tag long
@@ -59,7 +59,10 @@ test('merging adds the signed sums, and drops them if one file has none', async 
   const name = 'blk.3.ffn_down.weight.in_sum';
   const twice = await written('twice.gguf', '--in-file', `${THEIRS},${THEIRS}`);
   expect(twice.of(name)).toEqual((await read(THEIRS)).of(name).map((sum) => 2 * sum));
-  await written('old.gguf', '--in-file', THEIRS, '--old-imatrix');
+  // The .dat format has no signed sums.
+  const dat = ['imatrix', '--in-file', THEIRS, '--format', 'dat', '--out', at('old.dat')];
+  await mustRunQuantd(dat, { data: at('data') });
+  await written('old.gguf', '--in-file', at('old.dat'));
   const mixed = await written('mixed.gguf', '--in-file', `${THEIRS},${at('old.gguf')}`);
   expect([...mixed.numbers.keys()].filter((each) => !/(in_sum2|counts)$/.test(each))).toEqual([]);
   expect(mixed.metadata.map(({ key }) => key)).not.toContain('imatrix.stats_schema');
@@ -67,11 +70,16 @@ test('merging adds the signed sums, and drops them if one file has none', async 
 
 test('signed sums equal the sums of the inputs, including for experts', async () => {
   const model = join(published, 'qwen3-moe');
-  const args = [model, '--calibration', 'default-1', '--ctx', '32', '--chunks', '17'];
+  const args = [
+    model,
+    '--calibration',
+    'fixtures/calibration.txt',
+    '--ctx',
+    '32',
+    '--chunks',
+    '17',
+  ];
   const { of, numbers } = await written('measured.gguf', ...args);
-  const old = await written('measured-old.gguf', ...args, '--old-imatrix');
-  const older = [...numbers].filter(([name]) => /(in_sum2|counts)$/.test(name));
-  expect([...old.numbers]).toEqual(older);
   // Each token that the router sees goes to so many experts.
   const [router, experts] = ['blk.1.ffn_gate_inp.weight', 'blk.1.ffn_up_exps.weight'];
   const [tokens = 0] = of(`${router}.counts`);
@@ -82,10 +90,8 @@ test('signed sums equal the sums of the inputs, including for experts', async ()
     const parts = of(`${experts}.in_sum`).filter((_, index) => index % sums.length === column);
     expect(parts.reduce((all, part) => all + part) / used).toBeCloseTo(sum, 3);
   }
-  // From the data directory this time, and over a file of the older form.
-  expect((await written('measured-old.gguf', ...args)).numbers).toEqual(numbers);
-  // The other way round, but not over another matrix.
-  expect((await written('measured.gguf', ...args, '--old-imatrix')).numbers).toEqual(old.numbers);
-  const other = written('measured-old.gguf', '--in-file', THEIRS, '--old-imatrix');
+  // From the data directory this time.
+  expect((await written('again.gguf', ...args)).numbers).toEqual(numbers);
+  const other = written('measured.gguf', '--in-file', THEIRS);
   await expect(other).rejects.toThrow('QD-6001');
 });

@@ -194,7 +194,7 @@ describe.skipIf(whyNoOracle() !== undefined)('in llama.cpp', () => {
     expect(found.logits).toBeLessThanOrEqual(logitLimits.A);
     expect(matrixExcesses(found, matrixLimits.A)).toEqual([]);
     // Its settings can be read back.
-    const short = ['--calibration', 'default-1', '--chunks', '1', '--ctx', '16'];
+    const short = ['--calibration', 'fixtures/calibration.txt', '--chunks', '1', '--ctx', '16'];
     await mustRunQuantd([
       'imatrix',
       gguf,

@@ -62,7 +62,7 @@ describe.skipIf(whyNoOracle() !== undefined)('in llama.cpp', () => {
   test.each(sampleCases(sources, usual))(
     '%s has the same logits with scaled channels',
     async (source) => {
-      const text = ['--calibration', 'default-1', '--chunks', '2', '--ctx', '64'];
+      const text = ['--calibration', 'fixtures/calibration.txt', '--chunks', '2', '--ctx', '64'];
       const outputs = ['--recipe', at('recipe.toml'), '--name', 'm', '--out', at(source)];
       await mustRunQuantd(['quantize', `fixtures/${source}`, ...text, ...outputs], {
         data: at('data'),

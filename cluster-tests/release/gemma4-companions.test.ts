@@ -146,7 +146,7 @@ soakTest('machines that download their own parts make the same encoders', async 
     const joining = ['join', nas.token, '--name', 'attic', '--threads', '1'];
     await startDaemon(joining, { data: at('attic'), environment });
     await untilCluster(nas, (view) => connectedNames(view).length === 1, 'whole');
-    const measured = ['--calibration', 'default-1', '--ctx', '64', '--chunks', '2'];
+    const measured = ['--calibration', 'fixtures/calibration.txt', '--ctx', '64', '--chunks', '2'];
     const options = ['--type', 'Q4_0', '--no-score', '--mtp', 'test-org/head', ...measured];
     await mustRunQuantd(wordsOf('test-org/tiny', 'pool', ...options), {
       data: nas.data,

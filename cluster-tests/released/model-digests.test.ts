@@ -31,7 +31,6 @@ const short = (data: Uint8Array | string): string =>
 const { operations } = readSelfTests();
 const passes = {
   imatrix: {},
-  'imatrix of 0.2.0': { signed: false },
   perplexity: { ppl: true, processOutput: true },
   refine: { moments: true, tiedOutput: true },
 };

@@ -97,8 +97,8 @@ async function chunksOf(
   gguf: string,
   { chunks, ctx, name = 'evaluation' }: ScoredText,
 ): ReturnType<typeof openCalibration> {
-  const files = [{ path: join(root, `daemon/texts/${name}.jsonl`), given: name }];
-  const request = calibrationRequest.parse({ chunks, ctx, files, mixed: true });
+  const files = [{ path: join(root, `daemon/texts/${name}.jsonl`), given: name, blended: true }];
+  const request = calibrationRequest.parse({ chunks, ctx, files });
   return await openCalibration(request, (await openModel(gguf)).model, {
     openFile: openSourceFile,
     splitPath: (path) => ({ file: basename(path) }),

@@ -16,7 +16,6 @@ import { type PublishPorts, publish } from './publish/publish.ts';
 import { type ReleasePorts, release } from './release/release.ts';
 import { type ReproducePorts, reproduce } from './release/reproduce.ts';
 import { type VerifyPorts, verifyRelease } from './release/verify-release.ts';
-import { keepPlainText } from './runs/previous-calibration.ts';
 import { isGgufRequest, rewriteGguf } from './runs/rewrite-gguf.ts';
 import { runCommand } from './runs/run.ts';
 import { scoreRun } from './score/score-run.ts';
@@ -59,9 +58,7 @@ export async function startRun(
     const ports = { ...own, openFile, openSource };
     const request = await withLayout(fetched, ports, onNotice, drain);
     const start = (used: StartPorts): Promise<void> =>
-      resumeIfTouched(onNotice, () =>
-        keepPlainText(request, report, (tried, tell) => carryOut(tried, used, tell, drain)),
-      );
+      resumeIfTouched(onNotice, () => carryOut(request, used, report, drain));
     if (guestAccess !== undefined && WITH_GUESTS.includes(request.kind)) {
       const offloading = new Offloading({ ...ports, guestAccess, onNotice });
       await offloading.carry(() => start({ ...ports, offloading }));

@@ -68,6 +68,7 @@ const tokenCount = count.max(2 ** 31 - 1);
 
 /** How the texts were chunked and measured. */
 export const lockedCalibrationOptions = z.strictObject({
+  /** Whether the text is that of `--calibration default`. */
   mixed: mark,
   chat: flag,
   parseSpecial: flag,

@@ -83,7 +83,6 @@ const count = z
 /** How importance is measured; texts are named on the command line. */
 export const recipeFileCalibration = z.strictObject({
   default: z.boolean().optional(),
-  mixed: z.literal(true).optional(),
   chat: z.boolean().optional(),
   'parse-special': z.boolean().optional(),
   ctx: z

@@ -11,6 +11,7 @@ import {
   type RecipeFile,
   type RecipeFileOutput,
   recipeFile,
+  recipeFileCalibration,
   recipeFileOutput,
 } from './recipe-file.ts';
 
@@ -21,9 +22,15 @@ const storedOutput = recipeFileOutput.extend({
   method: z.literal([2, 3, 4]).optional(),
 });
 
+const storedCalibration = recipeFileCalibration.extend({
+  /** Up to version 5. Without it, `default` meant a text that quantd no longer has. */
+  mixed: z.literal(true).optional(),
+});
+
 /** Today's keys and the retired ones, which `upgradeRecipe` removes. */
 export const storedRecipe = recipeFile.extend({
   recipe: z.literal(RECIPE_SCHEMAS),
+  calibration: storedCalibration.optional(),
   output: z.array(storedOutput).min(1).max(OUTPUTS_MAX),
 });
 
@@ -34,7 +41,8 @@ export function upgradeRecipe(stored: z.infer<typeof storedRecipe>): RecipeFile 
   const output = stored.output.map(({ method, ...own }) =>
     isEarlier || method ? { ...findSteps({ ...own, method }), ...own } : own,
   );
-  return { ...stored, recipe: RECIPE_SCHEMA, output };
+  const { mixed, ...calibration } = stored.calibration ?? {};
+  return { ...stored, recipe: RECIPE_SCHEMA, output, ...(stored.calibration && { calibration }) };
 }
 
 /** A name always means the same steps, whichever method has made the output. */

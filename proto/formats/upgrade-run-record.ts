@@ -44,8 +44,13 @@ function upgradeRecord(stored: StoredRecord): StoredRecord {
   return { ...record, v: RECORD_VERSION, request: upgradeRequest(request) };
 }
 
-/** Today's method applies, whichever the run has asked for. */
-function upgradeRequest({ method, compatVersion, ...request }: StoredRequest): StoredRequest {
+/** Today's method and default text apply, whichever the run has asked for. */
+function upgradeRequest({
+  method,
+  compatVersion,
+  isOld,
+  ...request
+}: StoredRequest): StoredRequest {
   const { sizes, calibration } = request;
   return {
     ...request,
@@ -55,6 +60,7 @@ function upgradeRequest({ method, compatVersion, ...request }: StoredRequest): S
 }
 
 function upgradeCalibration(stored: Record<string, unknown>): Record<string, unknown> {
-  const { precision, excerpts, excerptTokens, attentionGram, splitDown, ...calibration } = stored;
+  const { precision, excerpts, excerptTokens, attentionGram, splitDown, ...others } = stored;
+  const { mixed, signed, ...calibration } = others;
   return calibration;
 }

@@ -79,6 +79,8 @@ const count = z.number().int().min(1).max(COUNT_MAX);
 const calibrationFile = namedFile.extend({
   /** In place of the calibration's `chat`. */
   chat: z.boolean().optional(),
+  /** Whether its samples name their kinds, which are interleaved, as in the texts that come with quantd. */
+  blended: z.literal(true).optional(),
   /** Tokens to read, when reproducing a release: of later ones it counted all, or fewer. */
   tokens: count.optional(),
 });
@@ -89,8 +91,6 @@ export const calibrationRequest = z.strictObject({
   files: z.array(calibrationFile).max(FILES_MAX).default([]),
   /** Whether to use the text that comes with quantd. */
   default: z.boolean().default(false),
-  /** Whether samples name their kinds, which are interleaved. With `default` it chooses the text that does. */
-  mixed: z.literal(true).optional(),
   /** Whether to format samples with the model's own chat template. */
   chat: z.boolean().default(false),
   /** Whether to do so where a file turns out to have conversations: nobody has said what it is. */
@@ -110,12 +110,10 @@ export const calibrationRequest = z.strictObject({
   /** Whether to collect the Gram matrices that refined outputs need; the daemon sets it for those. */
   moments: z.literal(true).optional(),
   /**
-   * Whether matmuls are in integers (kernels/DET-1.md §18), and a mixed text gives excerpts of all its samples.
+   * Whether matmuls are in integers (kernels/DET-1.md §18), and a blended text gives excerpts of all its samples.
    * The daemon sets it for mixes and refined outputs.
    */
   quick: z.literal(true).optional(),
-  /** Whether the imatrix has `.in_sum` and `.stats`; if absent it has, unless it was started without them. */
-  signed: z.boolean().optional(),
   /** Whether to report the perplexity of the text. */
   ppl: z.boolean().default(false),
   /** Adds groups of chunks until every expert has seen this many tokens; needs `chunks`. */
@@ -282,8 +280,6 @@ const makeImatrixRequest = z
     /** Absolute path of the output file; without it, only the statistics of `inFiles` are shown. */
     out: text.optional(),
     format: z.enum(['gguf', 'dat']).default('gguf'),
-    /** Whether to write it without `.in_sum` and `.stats`. */
-    isOld: z.boolean().optional(),
     inFiles: z.array(namedFile).max(FILES_MAX).default([]),
     shareCalibration,
     showStatistics: z.boolean().default(false),

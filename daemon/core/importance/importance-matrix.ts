@@ -34,11 +34,6 @@ export function hasSigned({ entries }: Pick<ImportanceMatrix, 'entries'>): boole
   return entries.some(({ signed }) => signed !== undefined);
 }
 
-/** The matrix as older files have it. */
-export function withoutSigned(matrix: ImportanceMatrix): ImportanceMatrix {
-  return { ...matrix, entries: matrix.entries.map(({ signed, ...entry }) => entry) };
-}
-
 /** Sorted by the bytes of their names, as in every file. */
 export function sortedByName<T extends { readonly name: string }>(entries: readonly T[]): T[] {
   // Code points compare as the bytes of their UTF-8 do; UTF-16 units do not.

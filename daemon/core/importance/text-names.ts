@@ -11,12 +11,11 @@ import type { KeyValue } from '../gguf/metadata.ts';
 
 const DIGITS = 8;
 
-const HIDDEN = /^(private(-[0-9a-f]{8})?|)$/;
+// Stored matrices may also name quantd-default.txt, which was never a user's text.
+const HIDDEN = /^(private(-[0-9a-f]{8})?|quantd-default\.txt|)$/;
 
-/** The name of a text that comes with quantd: `default` is mixed, `default-1` is not. */
-export function defaultDataset({ mixed }: { readonly mixed?: boolean | undefined }): string {
-  return mixed === true ? 'quantd-default-2.jsonl' : 'quantd-default.txt';
-}
+/** The file of `--calibration default`. */
+export const DEFAULT_DATASET = 'quantd-default-2.jsonl';
 
 interface Text {
   readonly name: string;
@@ -34,7 +33,7 @@ export function hideNames(datasets: readonly string[]): string[] {
 }
 
 export function isHidden(name: string): boolean {
-  return [true, false].some((mixed) => name === defaultDataset({ mixed })) || HIDDEN.test(name);
+  return name === DEFAULT_DATASET || HIDDEN.test(name);
 }
 
 // SHA-256 of the texts that have shipped with quantd.

@@ -31,7 +31,7 @@ import { withRefined } from './refined.ts';
 import { isImproved } from './steps.ts';
 import type { RecipeOptions } from './type-rules.ts';
 
-const defaultText = calibrationRequest.parse({ default: true, mixed: true });
+const defaultText = calibrationRequest.parse({ default: true });
 
 export interface CompleteRequest {
   /** It has the complete calibration, and the recipe itself in place of a file. */
@@ -161,7 +161,6 @@ function isContradiction(
 ): boolean {
   // The text comes from the command line, unless the recipe names it.
   if (field === 'default') return stated.default && !asked.default;
-  if (field === 'mixed') return stated.mixed === true && asked.mixed !== true;
   if (field === 'chunks') return false;
   // It changes no other entry.
   if (field === 'tiedOutput') return false;

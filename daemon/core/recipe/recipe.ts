@@ -44,7 +44,6 @@ export interface Recipe {
 /** The recipe file's keys for the fields of a calibration. */
 export const calibrationKeys = {
   default: 'default',
-  mixed: 'mixed',
   chat: 'chat',
   parseSpecial: 'parse-special',
   ctx: 'ctx',
@@ -62,7 +61,7 @@ export const calibrationFields = Object.keys(
 
 /** The part of a calibration that a recipe contains. */
 export function recipeCalibration(request: CalibrationRequest): RecipeCalibration {
-  const { files, recognize, ppl, signed, replicas, waveChunks, ...options } = request;
+  const { files, recognize, ppl, replicas, waveChunks, ...options } = request;
   // These follow from the outputs.
   const { moments, quick, ...calibration } = options;
   return calibration;

@@ -161,16 +161,9 @@ export function requestedOptionsOf(
 /** How a calibration was chunked, without its texts and without who measured it. */
 export function calibrationOptions(request: CalibrationRequest): LockedCalibration['options'] {
   // The built-in text is one of the release's own texts like any other.
-  const {
-    files,
-    default: isDefault,
-    recognize,
-    signed,
-    replicas,
-    waveChunks,
-    ...options
-  } = request;
-  return options;
+  const { files, default: isDefault, recognize, replicas, waveChunks, ...options } = request;
+  const isBlended = isDefault || files.some(({ blended }) => blended);
+  return { ...(isBlended && { mixed: true }), ...options };
 }
 
 /** The file's text: a line for each field, so that changes show up in a diff. */

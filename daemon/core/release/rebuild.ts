@@ -35,14 +35,14 @@ export function requestFromLock(lock: PureLock, paths: RebuildPaths): ReleaseReq
   } as const;
   if (calibration !== undefined) {
     const texts = textsOf(lock);
+    const { mixed, ...options } = calibration.options;
     const files = paths.texts.map((path, index) => {
       const { name, tokens, chat } = texts[index] ?? {};
-      return { path, given: name ?? path, tokens, chat };
+      return { path, given: name ?? path, tokens, chat, blended: mixed };
     });
-    const signed = imatrix?.form !== undefined;
     return {
       ...request,
-      calibration: { ...calibration.options, files, default: false, replicas: 1, signed },
+      calibration: { ...options, files, default: false, replicas: 1 },
     };
   }
   if (imatrix === undefined || paths.imatrix === undefined) return request;

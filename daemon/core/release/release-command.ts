@@ -6,7 +6,6 @@
 
 import { posixWord } from '../../../proto/encoding/escape.ts';
 import type { PureLock } from '../../../proto/formats/lockfile.ts';
-import { defaultDataset } from '../importance/text-names.ts';
 import { isFlatPart } from './card/card-rows.ts';
 import { REBUILT_FILE } from './claims.ts';
 import { textsOf } from './rebuild.ts';
@@ -94,12 +93,11 @@ function imatrixArgs({ calibration, imatrix }: PureLock, { at, isNamed }: Places
   const share = flag('--share-calibration', isNamed);
   if (calibration === undefined) return ['--imatrix', at(imatrix.file), ...share];
   const { options, texts } = calibration;
-  const isOwn = options.mixed === true || (!isNamed && texts[0]?.name === defaultDataset(options));
-  const own = options.mixed === true ? 'default' : 'default-1';
+  const isOwn = options.mixed === true;
   // Without it, conversations would be recognized in a text of the user.
   const isPlain =
     !isOwn && !options.chat && textsOf({ calibration }).every(({ chat }) => chat !== true);
-  const files = isOwn ? own : texts.map(({ file }) => at(file)).join(',');
+  const files = isOwn ? 'default' : texts.map(({ file }) => at(file)).join(',');
   return [
     ...one('--calibration', files || undefined),
     ...share,
@@ -107,12 +105,11 @@ function imatrixArgs({ calibration, imatrix }: PureLock, { at, isNamed }: Places
     ...one('--chunks', options.chunks),
     ...one('--from-chunk', options.fromChunk || undefined),
     ...one('--min-expert-tokens', options.minExpertTokens),
-    ...flag('--chat', options.chat && options.mixed !== true),
+    ...flag('--chat', options.chat && !isOwn),
     ...flag('--no-chat', isPlain),
     ...flag('--parse-special', options.parseSpecial),
     ...flag('--process-output', options.processOutput),
     ...flag('--tied-output', options.tiedOutput === true),
-    ...flag('--old-imatrix', imatrix.form === undefined),
     ...flag('--ppl', options.ppl),
   ];
 }

@@ -268,7 +268,7 @@ test('reading many short conversations yields to the event loop', async () => {
 });
 
 test('every prefix of the default text keeps the proportions of its kinds of content', async () => {
-  const { kinds, files, notices } = await open([], { default: true, mixed: true, ctx: 512 });
+  const { kinds, files, notices } = await open([], { default: true, ctx: 512 });
   expect(isUsersText({ file: 'calibration/a', sha256: files[0]?.sha256 ?? '' })).toBe(false);
   expect(kinds.length).toBeGreaterThan(60);
   expect(notices).toEqual([]);
@@ -280,21 +280,20 @@ test('every prefix of the default text keeps the proportions of its kinds of con
       expect(Math.abs(count - share * (at + 1))).toBeLessThan(1);
     }
   }
-  const more = await open([], { default: true, mixed: true, ctx: 512, chunks: kinds.length + 5 });
+  const more = await open([], { default: true, ctx: 512, chunks: kinds.length + 5 });
   expect(more.kinds).toHaveLength(kinds.length + 5);
   expect(more.notices.join()).toContain(`the first ${kinds.length} chunks`);
 });
 
-test('default-1 has enough chunks, and a name that identifies its origin', async () => {
+test('the default text has a name that identifies its origin', async () => {
   const { calibration, files } = await openCalibration(
     calibrationRequest.parse({ default: true }),
     model,
     ports,
   );
-  expect(calibration.datasets).toEqual(['quantd-default.txt']);
+  expect(calibration.datasets).toEqual(['quantd-default-2.jsonl']);
   // Another text would be another matrix under the same name.
-  expect(files[0]?.sha256).toBe('37b8a0f963e89b939b60bf9a6c8d2bc31947ff2ef6c232f904d8cd40ca2bc4a6');
-  expect(calibration.chunks.length).toBeGreaterThan(100);
+  expect(files[0]?.sha256).toBe('f13a5439b6d63471d292fb03b04a4da7bf2fc2b12a03332e8940b5c34be4422f');
   expect(calibration.chunkTokens).toBe(512);
 });
 

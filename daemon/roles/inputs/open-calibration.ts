@@ -29,7 +29,7 @@ import {
 } from '../../core/calibration/text.ts';
 import { type Vocabulary, vocabularyOf } from '../../core/calibration/vocabulary.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
-import { defaultDataset } from '../../core/importance/text-names.ts';
+import { DEFAULT_DATASET } from '../../core/importance/text-names.ts';
 import type { Model } from '../../core/models/family.ts';
 import type { ChatTemplate, Kernels, TextTokenizer, TextVocabulary } from '../../ports/index.ts';
 import { mixChunks } from './blended-text.ts';
@@ -68,7 +68,7 @@ export interface OpenedCalibration {
   readonly calibration: Calibration;
   /** All texts, in the order of the request. */
   readonly files: readonly CalibrationFile[];
-  /** Of each chunk: its kind in a mixed text, else the name of its text. */
+  /** Of each chunk: its kind in a blended text, else the name of its text. */
   readonly kinds: readonly string[];
   /** Notices about anything handled differently than the user may expect. */
   readonly notices: readonly string[];
@@ -94,7 +94,7 @@ export async function openCalibration(
   // One at a time, since a text and its ids may take a few hundred megabytes meanwhile.
   for (const file of textsOf(request, ports)) {
     const { tokens = ctx * Math.max(CHUNKS_MIN, chunksLeft ?? Number.POSITIVE_INFINITY) } = file;
-    const found = await (request.mixed ? reading.mix(file, tokens) : reading.read(file, tokens));
+    const found = await (file.blended ? reading.mix(file, tokens) : reading.read(file, tokens));
     read.push(found);
     if (chunksLeft !== undefined) chunksLeft -= Math.floor(found.ids.length / ctx);
   }
@@ -161,14 +161,14 @@ type TextFile = CalibrationRequest['files'][number] & {
 
 function textsOf(request: CalibrationRequest, ports: CalibrationPorts): readonly TextFile[] {
   if (request.default) {
-    const name = defaultDataset(request);
-    return [{ path: `${ports.textDirectory}/${name}`, given: 'default', name }];
+    const name = DEFAULT_DATASET;
+    return [{ path: `${ports.textDirectory}/${name}`, given: 'default', name, blended: true }];
   }
   return request.files.map((file) => ({ ...file, name: ports.splitPath(file.path).file }));
 }
 
 interface ReadFile extends FileTokens, Pick<CalibrationFile, 'sha256' | 'bytes' | 'chat'> {
-  /** Of each chunk of a mixed text. */
+  /** Of each chunk of a blended text. */
   readonly kinds?: readonly string[];
   readonly notices: readonly string[];
 }

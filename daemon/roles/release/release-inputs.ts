@@ -14,7 +14,7 @@ import { UNIGRAM_MODEL } from '../../core/checkpoint/sentencepiece-model.ts';
 import { ADAPTER_FILE } from '../../core/checkpoint/unsupported.ts';
 import { CONTRACT, hex } from '../../core/ids/unit-id.ts';
 import { withoutNames } from '../../core/importance/hide-names.ts';
-import { datasetsOf, defaultDataset, matrixName } from '../../core/importance/text-names.ts';
+import { DEFAULT_DATASET, datasetsOf, matrixName } from '../../core/importance/text-names.ts';
 import { WORD_PIECES } from '../../core/models/vocabulary/legacy-tokenizer.ts';
 import { TEKKEN, usesTekken } from '../../core/models/vocabulary/tekken.ts';
 import type { Plan } from '../../core/plan/plan.ts';
@@ -147,7 +147,7 @@ export class ReleaseInputs {
   ): Promise<LockedCalibration | undefined> {
     if (request === undefined || reported === undefined) return undefined;
     const paths = request.default
-      ? [`${this.#ports.textDirectory}/${defaultDataset(request)}`]
+      ? [`${this.#ports.textDirectory}/${DEFAULT_DATASET}`]
       : request.files.map(({ path }) => path);
     const isPrivate = !this.#isNamed && !request.default;
     const names = datasetsOf(reported.files, !isPrivate);

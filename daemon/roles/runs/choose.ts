@@ -28,7 +28,7 @@ import type { RunPorts } from './run-ports.ts';
 import { type Selection, selectCommand } from './select-outputs.ts';
 import { withSession } from './session.ts';
 
-const DEFAULT_TEXT = { default: true, mixed: true, recognize: true } as const;
+const DEFAULT_TEXT = { default: true, recognize: true } as const;
 const UNTIMED = { seconds: undefined };
 
 /** @throws FaultError if the source cannot be read or quantized */

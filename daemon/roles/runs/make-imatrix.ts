@@ -7,7 +7,6 @@
 import type { Report } from '../../../proto/events/events.ts';
 import type { CalibrationRequest, MakeImatrixRequest } from '../../../proto/requests/requests.ts';
 import { checkRunRequest } from '../../core/calibration/check-request.ts';
-import { withoutSigned } from '../../core/importance/importance-matrix.ts';
 import { mergeMatrices } from '../../core/importance/merge-files.ts';
 import { statisticsOf } from '../../core/importance/show-statistics.ts';
 import { hideNames } from '../../core/importance/text-names.ts';
@@ -42,7 +41,6 @@ import { findDisk, requireSpace, undownloadedBytes, workersDownload } from './di
 import { requireMemory } from './imatrix/memory-use.ts';
 import { checkImatrixPlace, writeImatrix } from './imatrix/write-imatrix.ts';
 import { recordSingleOutput } from './output-records.ts';
-import { keepDefaultText } from './previous-calibration.ts';
 import type { RunPorts } from './run-ports.ts';
 
 /** @throws FaultError if the run cannot finish; the same request resumes the measurement */
@@ -64,7 +62,7 @@ export async function makeImatrix(
   const homes = new Homes({ ...ports, network: ports.network() }, report);
   const progress = new Progress(ports.clock, report);
   const context = { report, drain, progress, homes, resumes: false };
-  const { calibration } = out ? await keepDefaultText(request, out, ports, report) : request;
+  const { calibration } = request;
   const place = { ...request, signal: drain };
   const source = calibration && (await ports.openSource(request.source, place));
   try {
@@ -79,7 +77,7 @@ export async function makeImatrix(
     const into = { directory, file, format: request.format, onConflict: onConflict(request) };
     const datasets =
       request.shareCalibration === true ? matrix.datasets : hideNames(matrix.datasets);
-    const written = { ...(request.isOld ? withoutSigned(matrix) : matrix), datasets };
+    const written = { ...matrix, datasets };
     if (out !== undefined) report(await writeImatrix(written, into, ports, measured?.measuredAt));
     if (showStatistics) report({ type: 'statistics', ...statisticsOf(file, matrix) });
     if (measured?.measuredAt === undefined) await measured?.forget();

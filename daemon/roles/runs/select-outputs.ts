@@ -8,7 +8,6 @@ import type { Report } from '../../../proto/events/events.ts';
 import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { modelSizes } from '../../core/advice/choose-type.ts';
 import { checkRunRequest } from '../../core/calibration/check-request.ts';
-import { matrixName } from '../../core/importance/text-names.ts';
 import { forwardOf } from '../../core/models/families.ts';
 import type { Forward } from '../../core/models/forward.ts';
 import { idleOptions } from '../../core/plan/unused-options.ts';
@@ -30,7 +29,6 @@ import { mmprojOutputs, withEncoders } from '../inputs/open-encoders.ts';
 import { openRecipe } from '../inputs/open-recipe.ts';
 import { optionsOf } from '../inputs/output-options.ts';
 import { measuredOf } from '../measure/measure-source.ts';
-import { keepDefaultText } from './previous-calibration.ts';
 import type { RunPorts } from './run-ports.ts';
 import type { Session } from './session.ts';
 
@@ -99,9 +97,6 @@ export async function selectOutputs(
   commandRecipe: Recipe | undefined = quantization?.recipe,
 ): Promise<Selection> {
   const { source, ports, report, drain } = session;
-  const matrixPath = `${destination.outDir}/${matrixName(headers.name)}`;
-  const calibrated =
-    quantization && (await keepDefaultText(quantization.request, matrixPath, ports, report));
   const described = await withEncoders(headers, request, source, drain);
   const isBest = request.kind === 'quantize' && request.best;
   const unused = idleOptions(described.model, isBest ? request : session.request, commandRecipe);
@@ -111,15 +106,17 @@ export async function selectOutputs(
     const { file } = ports.splitPath(request.out);
     return { ...selection, outputs: convertedOutputs(request, described.model, file) };
   }
-  assert(quantization !== undefined && calibrated !== undefined, 'a quantization has its options');
+  assert(quantization !== undefined, 'a quantization has its options');
   if (request.best && !request.refine) {
     const own = quantization.stated.filter(({ name }) =>
       commandRecipe?.outputs.some((one) => one.name === name),
     );
     for (const text of unrefinedNotice(own)) report({ type: 'notice', text });
   }
-  const complete = { ...quantization, request: calibrated };
-  return { ...selection, outputs: quantizedOutputs(complete, described, mmprojOutputs(described)) };
+  return {
+    ...selection,
+    outputs: quantizedOutputs(quantization, described, mmprojOutputs(described)),
+  };
 }
 
 function toSourceModel(described: DescribedSource): SourceModel {

@@ -48,7 +48,7 @@ export interface ScoreOptions {
   readonly roundsActivations?: true | undefined;
   /** The default is one of the bundled texts: model-written or human-written. */
   readonly text:
-    | (Partial<Pick<CalibrationRequest, 'files' | 'chunks' | 'ctx' | 'mixed'>> & {
+    | (Partial<Pick<CalibrationRequest, 'files' | 'chunks' | 'ctx'>> & {
         readonly isHuman?: boolean;
       })
     | Text;
@@ -228,9 +228,9 @@ export async function openText(
       {
         path: `${ports.textDirectory}/${isHuman ? 'human' : 'evaluation'}.jsonl`,
         given: 'default',
+        blended: true,
       },
     ],
-    mixed: true,
   };
   const request = { ...options, recognize: true, ...(!text.files?.length && own) };
   return await openCalibration(calibrationRequest.parse(request), model, ports, drain);

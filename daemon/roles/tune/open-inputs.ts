@@ -109,7 +109,7 @@ async function openTexts({ request, ports, drain }: TuneRun, model: Model) {
   const wanted = chunksWanted(steps);
   const chosen =
     files.length === 0
-      ? { default: true, mixed: true, chunks: wanted }
+      ? { default: true, chunks: wanted }
       : { files, recognize: true, chunks: Math.max(wanted, OWN_CHUNKS) };
   const own = await openCalibration(
     calibrationRequest.parse({ ...chosen, ctx }),

@@ -78,12 +78,8 @@ export function headOptionsOf(
     processOutput,
     tiedOutput,
     moments,
-    signed = true,
     quick,
-  }: Pick<
-    CalibrationRequest,
-    'ppl' | 'processOutput' | 'tiedOutput' | 'moments' | 'signed' | 'quick'
-  >,
+  }: Pick<CalibrationRequest, 'ppl' | 'processOutput' | 'tiedOutput' | 'moments' | 'quick'>,
   { head }: Forward,
 ): HeadOptions {
   const isTied = head.statistics.some(({ names }) => names.includes(tokenEmbedding));
@@ -93,7 +89,7 @@ export function headOptionsOf(
     output: processOutput,
     tied,
     moments,
-    signed: signed || undefined,
+    signed: true,
     precision: quick && 'I8',
   };
 }

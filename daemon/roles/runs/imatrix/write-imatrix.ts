@@ -15,7 +15,6 @@ import {
   hasSigned,
   type ImportanceMatrix,
   type MatrixEntry,
-  withoutSigned,
 } from '../../../core/importance/importance-matrix.ts';
 import { mergeMatrices } from '../../../core/importance/merge-files.ts';
 import { hideNames, isHidden } from '../../../core/importance/text-names.ts';
@@ -44,7 +43,7 @@ interface WritePorts extends Pick<ImportancePorts, 'openFile'> {
 
 /**
  * Leaves the file unchanged if it already has the same matrix. Replaces one that differs only in the names of
- * the texts, in having an entry for the output matrix, or in format.
+ * the texts, or in having an entry for the output matrix.
  * @param measuredAt when an earlier run has measured it
  * @throws FaultError if another file has this name and conflicts are refused
  */
@@ -122,7 +121,7 @@ function digestOf(pieces: Iterable<Uint8Array>, digest: RunningDigest) {
   return { bytes, sha256: hex(digest.digest()) };
 }
 
-/** The matrix with the file's format, texts and entry for the output matrix; undefined if the file is not an imatrix. */
+/** The matrix with the file's texts and entry for the output matrix; undefined if the file is not an imatrix. */
 async function asThere(
   matrix: ImportanceMatrix,
   at: { readonly path: string; readonly file: string },
@@ -134,11 +133,7 @@ async function asThere(
     const others = matrix.entries.filter((entry) => !isOutput(entry));
     const isInBoth = all.some(isOutput) && others.length < matrix.entries.length;
     const entries = isInBoth ? matrix.entries : [...others, ...all.filter(isOutput)];
-    if (!hasSigned({ entries: all })) return withoutSigned({ ...matrix, datasets, entries });
-    // For a matrix in the older format, only the squares can be compared.
-    const signs = new Map(all.map(({ name, signed }) => [name, signed]));
-    const signed = entries.map((one) => ({ ...one, signed: one.signed ?? signs.get(one.name) }));
-    return { ...matrix, datasets, entries: signed };
+    return { ...matrix, datasets, entries };
   } catch (error) {
     if (error instanceof FaultError) return undefined;
     throw error;

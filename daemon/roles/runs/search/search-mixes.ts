@@ -145,7 +145,6 @@ async function openSearch(run: SearchInputs, mixing: Mixing): Promise<Search> {
   assert(spec.request.kind === 'quantize', 'only a quantization has sizes');
   const defaultText = calibrationRequest.parse({
     default: true,
-    mixed: true,
     chunks: DEFAULT_CHUNKS,
   });
   const { calibration } =
