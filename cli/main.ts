@@ -49,12 +49,6 @@ declare const QUANTD_BUILD: Build;
 const program = new Command('quantd')
   .description('Turns Hugging Face models into GGUF files for llama.cpp, Ollama and LM Studio.')
   .version(buildText(QUANTD_BUILD), '-v, --version')
-  // The option had this name in 0.1.0.
-  .option('-V', 'same as --version')
-  .on('option:V', () => {
-    print([buildText(QUANTD_BUILD)]);
-    throw new CommanderError(0, 'commander.version', '');
-  })
   .showSuggestionAfterError()
   .exitOverride()
   .configureOutput({

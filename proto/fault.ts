@@ -17,8 +17,6 @@ export const exitCodes = {
   input: 4,
   network: 5,
   mismatch: 6,
-  /** No fault uses it. It stays because 0.1.0 had it. */
-  partial: 7,
   interrupted: 130,
 } as const;
 type ExitCode = (typeof exitCodes)[keyof typeof exitCodes];

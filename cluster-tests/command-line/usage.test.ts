@@ -149,7 +149,7 @@ test('--version prints the version, and the commit if built from a checkout', as
   const { version } = JSON.parse(readFileSync('package.json', 'utf8')) as { version: string };
   const { code, stdout } = await runQuantd(['--version']);
   const isCheckout = existsSync('.git');
-  for (const short of ['-v', '-V']) expect((await runQuantd([short])).stdout).toBe(stdout);
+  expect((await runQuantd(['-v'])).stdout).toBe(stdout);
   expect({ code, version: stdout.split(' ')[0]?.trim() }).toEqual({ code: 0, version });
   expect(/ \([0-9a-f]{7,}(-dirty)?\)\n$/.test(stdout)).toBe(isCheckout);
 });

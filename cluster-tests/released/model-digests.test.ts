@@ -1,7 +1,7 @@
 /**
  * Goal: refactoring changes neither what a model's GGUF declares nor the name of its stored sums, into which
  * the names of operations and registers are hashed.
- * Method: digests of every fixture, from its checkpoint and from a GGUF, as 0.3.0 computed them.
+ * Method: digests of every fixture, from its checkpoint and from a GGUF, in a snapshot.
  */
 
 import { createHash } from 'node:crypto';
@@ -82,7 +82,7 @@ async function digestsOf(name: string): Promise<object> {
   return { ...described, fromCheckpoint: arithmetics(checkpoint), fromGguf };
 }
 
-test('every fixture has the digests that it had in 0.3.0', async () => {
+test('every fixture keeps its digests', async () => {
   const names = ['.', 'published']
     .flatMap((folder) => readdirSync(join(fixtures, folder)).map((name) => join(folder, name)))
     .filter((name) => existsSync(join(fixtures, name, 'config.json')))

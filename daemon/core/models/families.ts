@@ -51,7 +51,6 @@ import type { Described, DescribeOptions, Model, ModelFamily, ModelTensor } from
 import { modelFaults } from './faults.ts';
 import type { Forward } from './forward.ts';
 import { GgufMetadata } from './gguf-facts.ts';
-import { isReleased } from './kit/released-families.ts';
 import { generalKeys } from './metadata/general-keys.ts';
 import { purposeOf, withPurpose, withQuestion } from './metadata/model-task.ts';
 import { countElements, sizeLabel } from './metadata/size-label.ts';
@@ -170,7 +169,6 @@ function withGeneral(
     isTyped: from === 'option',
     card,
     metadata,
-    asIn030: isReleased(familyOf(checkpoint).classes[0] ?? ''),
     generationConfig: checkpoint.generationConfig,
     elements: countElements(tensors),
     counted: sizeLabel(tensors, shape.experts),

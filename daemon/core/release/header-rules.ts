@@ -11,7 +11,7 @@ import { releaseFaults } from './faults.ts';
 import { type Finding, warning } from './findings.ts';
 
 /** Bump this when the same checkpoint gets a different header or different file names. */
-export const HEADER_RULES = 4;
+export const HEADER_RULES = 5;
 
 // Of 0.1.0, whose lockfiles do not record it.
 const FIRST_RULES = 1;

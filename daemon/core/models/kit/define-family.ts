@@ -37,7 +37,6 @@ import {
   writeHparams,
 } from './hparams.ts';
 import { type Build, HIDDEN, LayerBuilder, type Prefixes } from './layer-builder.ts';
-import { asReleased, isReleased } from './released-families.ts';
 
 interface Sizes extends EndSizes {
   readonly layers: number;
@@ -96,10 +95,10 @@ export interface FamilyDefinition<H>
 export function tokenizerKeys(
   checkpoint: Checkpoint,
   rows: number,
-  { preTokenizer, asIn030 }: DescribeOptions & { readonly asIn030: boolean },
+  { preTokenizer }: DescribeOptions,
 ): KeyValue[] {
   return isSentencePiece(checkpoint)
-    ? describeSentencePiece(checkpoint, rows, asIn030)
+    ? describeSentencePiece(checkpoint, rows)
     : describeByteLevel(checkpoint, rows, preTokenizer);
 }
 
@@ -157,10 +156,11 @@ export function defineFamily<H extends Sizes>(family: FamilyDefinition<H>): Mode
         parameters: writeHparams(hparams, h, config).map(({ key, value }) => {
           return { key: `${architecture}.${key}`, value };
         }),
-        vocabulary: (family.vocabulary ?? tokenizerKeys)(checkpoint, h.tokens ?? h.vocabulary, {
-          ...options,
-          asIn030: isReleased(firstClass),
-        }),
+        vocabulary: (family.vocabulary ?? tokenizerKeys)(
+          checkpoint,
+          h.tokens ?? h.vocabulary,
+          options,
+        ),
         leftOut,
       };
     },
@@ -168,8 +168,7 @@ export function defineFamily<H extends Sizes>(family: FamilyDefinition<H>): Mode
       const { h, tensors } = open(family, checkpoint);
       return run(family, h, { ...buildOf(family, h, checkpoint), weights: weightsOf(tensors) });
     },
-    configOf: (facts) =>
-      asReleased(firstClass, { architectures: [firstClass], ...readBack(hparams, facts) }),
+    configOf: (facts) => ({ architectures: [firstClass], ...readBack(hparams, facts) }),
     tensors: (checkpoint) => open(family, checkpoint).tensors,
   };
 }

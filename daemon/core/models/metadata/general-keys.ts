@@ -20,8 +20,6 @@ export interface Identity {
   readonly name: string;
   /** Whether a person chose the name, which is then written as it is. */
   readonly isTyped: boolean;
-  /** Set for the families that 0.3.0 knew, whose files keep their bytes. */
-  readonly asIn030: boolean;
   /** The front matter of the model card, as parsed YAML. */
   readonly card: unknown;
   /** Values that the user sets by key. */
@@ -46,9 +44,8 @@ export function generalKeys(identity: Identity): KeyValue[] {
     ...relatives(
       'base_model',
       given.names('base_models') ?? first(['base_model', 'base_models', 'base_model_sources']),
-      identity,
     ),
-    ...relatives('dataset', first(['datasets', 'dataset', 'dataset_sources']), identity),
+    ...relatives('dataset', first(['datasets', 'dataset', 'dataset_sources'])),
     ...given.list('tags', [...card.list('tags'), ...card.list('pipeline_tag')]),
     ...given.list('languages', [...card.list('languages'), ...card.list('language')]),
   ];
@@ -60,7 +57,7 @@ function textKeys(identity: Identity, card: Card, given: Given): KeyValue[] {
   const { name, isTyped, elements, counted } = identity;
   const parts = cutName(name, elements);
   const texts: readonly (readonly [key: string, value: string | undefined])[] = [
-    ['name', isTyped ? name : (card.ofModel('name') ?? titleOf(name, identity.asIn030))],
+    ['name', isTyped ? name : (card.ofModel('name') ?? titleOf(name))],
     ['author', card.ofModel('author') ?? card.text('model_creator')],
     ['version', card.ofModel('version') ?? parts.version],
     ['organization', card.ofModel('organization')],
@@ -117,10 +114,10 @@ const relativeFields = [
 ] as const;
 
 /** What a model is derived from: `org/name`, a URL, or a map of the fields. */
-function relatives(kind: string, list: readonly unknown[], { asIn030 }: Identity): KeyValue[] {
+function relatives(kind: string, list: readonly unknown[]): KeyValue[] {
   if (list.length === 0) return [];
   const keys = list.flatMap((entry, index) => {
-    const fields = fieldsOf(entry, asIn030);
+    const fields = fieldsOf(entry);
     return relativeFields.flatMap((field) => {
       const value = fields[field];
       return value === undefined ? [] : [str(`general.${kind}.${index}.${field}`, value)];
@@ -131,7 +128,7 @@ function relatives(kind: string, list: readonly unknown[], { asIn030 }: Identity
 
 type Fields = Partial<Record<(typeof relativeFields)[number], string>>;
 
-function fieldsOf(entry: unknown, asIn030: boolean): Fields {
+function fieldsOf(entry: unknown): Fields {
   if (typeof entry === 'object' && entry !== null) {
     const values = new Map<string, unknown>(Object.entries(entry));
     return Object.fromEntries(
@@ -144,12 +141,12 @@ function fieldsOf(entry: unknown, asIn030: boolean): Fields {
   const text = String(entry);
   if (/^https?:\/\//.test(text)) return { repo_url: text };
   const [organization = '', name] = text.split('/', 2);
-  if (name === undefined) return { name: titleOf(text, asIn030) };
+  if (name === undefined) return { name: titleOf(text) };
   // The element count is arbitrary: that of the other model is unknown.
   const { version } = cutName(name, Number.NaN);
   return {
-    name: titleOf(name, asIn030),
-    organization: titleOf(organization, asIn030),
+    name: titleOf(name),
+    organization: titleOf(organization),
     version,
     repo_url: `${HUB}/${text}`,
   };

@@ -42,7 +42,3 @@ test.each([
 ])('formats %s as the title %s', (name, title) => {
   expect(titleOf(name)).toBe(title);
 });
-
-test('the families of 0.3.0 keep their names', () => {
-  expect(titleOf('qwen3-30b-a3b', true)).toBe('Qwen3 30b A3b');
-});

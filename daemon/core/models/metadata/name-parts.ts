@@ -91,12 +91,9 @@ function sizePart(text: string, match: RegExpExecArray, elements: number): Part 
   return { text: `${factor}${number}${unit}`, kind: 'size' };
 }
 
-/**
- * As people write it: capitalized words with spaces.
- * @param asIn030 capitalizes only the first letter of a word, `A400m`, where llama.cpp's converter writes `A400M`
- */
-export function titleOf(name: string, asIn030 = false): string {
-  const initials = asIn030 ? /^./gu : /(?<!\p{L})\p{L}/gu;
+/** As people write it: capitalized words with spaces. */
+export function titleOf(name: string): string {
+  const initials = /(?<!\p{L})\p{L}/gu;
   const capital = (word: string): string => word.replace(initials, (each) => each.toUpperCase());
   return name
     .split('-')

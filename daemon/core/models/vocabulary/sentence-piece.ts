@@ -41,25 +41,18 @@ export function isSentencePiece({ tokenizer }: Checkpoint): boolean {
 
 /**
  * @param rows of the embedding table: llama.cpp needs exactly as many tokens
- * @param asIn030 keeps the bytes of the families that 0.3.0 knew, which differ from llama.cpp's converter in the
- *   score of padding, in the key that says that no EOS is added, and in the spaces of user-defined pieces
  * @throws FaultError QD-2228, QD-2401 to QD-2409; QD-2205 and QD-2206 for single values
  */
-export function describeSentencePiece(
-  checkpoint: Checkpoint,
-  rows: number,
-  asIn030: boolean,
-): KeyValue[] {
+export function describeSentencePiece(checkpoint: Checkpoint, rows: number): KeyValue[] {
   const tokenizer = new ConfigReader('tokenizer.json', checkpoint.tokenizer);
   const config = new ConfigReader('tokenizer_config.json', checkpoint.tokenizerConfig);
   const spaces = checkKind(tokenizer);
   const table = readTokens(tokenizer, config, rows);
   const pieces = readPieces(checkpoint) ?? piecesOf(tokenizer, table);
   const listed = config.has('added_tokens_decoder') ? table.added : new Map<string, number>();
-  const padding = asIn030 ? LAST_SCORE : PADDING_SCORE;
   const found = Array.from({ length: rows }, (_, id): Omit<Piece, 'text'> => {
     const text = table.tokens[id];
-    if (text === undefined) return { score: padding, type: tokenTypes.unused };
+    if (text === undefined) return { score: PADDING_SCORE, type: tokenTypes.unused };
     const piece = listed.has(text) ? undefined : pieces.get(text);
     const { score, type } = piece ?? { score: ADDED_SCORE, type: tokenTypes.userDefined };
     return { score, type: type === tokenTypes.userDefined ? addedType(text, table.special) : type };
@@ -67,12 +60,10 @@ export function describeSentencePiece(
   const types = found.map(({ type }) => type);
   const frame = readFrame(tokenizer);
   const addsBos = frame?.before ?? config.boolean('add_bos_token', { default: true });
-  const deniesEos = !asIn030 && frame?.after !== true && config.has('add_eos_token');
+  const deniesEos = frame?.after !== true && config.has('add_eos_token');
   // llama.cpp looks for user-defined tokens in the text before it replaces its spaces.
   const tokens = paddedTokens(table, types).map((text, id) =>
-    !asIn030 && listed.has(text) && types[id] === tokenTypes.userDefined
-      ? text.replaceAll('▁', ' ')
-      : text,
+    listed.has(text) && types[id] === tokenTypes.userDefined ? text.replaceAll('▁', ' ') : text,
   );
   return [
     ...(spaces.areAdded || config.has('add_prefix_space')
