@@ -91,7 +91,7 @@ test('signed sums equal the sums of the inputs, including for experts', async ()
     expect(parts.reduce((all, part) => all + part) / used).toBeCloseTo(sum, 3);
   }
   // From the data directory this time.
-  expect((await written('again.gguf', ...args)).numbers).toEqual(numbers);
+  expect((await written('cached.gguf', ...args)).numbers).toEqual(numbers);
   const other = written('measured.gguf', '--in-file', THEIRS);
   await expect(other).rejects.toThrow('QD-6001');
 });

@@ -1,4 +1,4 @@
-/** Goal: a row of training data gives the tokens of the text that its trainer saw, except in runs of 0.5.0. */
+/** Goal: a row of training data gives the tokens of the text that its trainer saw. */
 
 import { createHash } from 'node:crypto';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -95,11 +95,6 @@ test.each([
   ['lone prompts', { prompt: whale }, `<|turn>${whale}<|turn>`],
 ])('the chat template receives %s', async (_, row, text) => {
   await expectText(await openRow(row), text);
-});
-
-test('a 0.5.0 run gets no notice if its samples are unchanged', async () => {
-  const row = { system: 'Be brief.', instruction: whale, input: 'Well?', output: 'Yes.' };
-  expect(await openRow(row, '0.5.0')).toEqual(await openRow(row));
 });
 
 test('a formatted row has its control tokens and one BOS; a plain text gets advice', async () => {

@@ -171,7 +171,13 @@ describe.each(sampleCases(versions, usual))('data written by %s', (version) => {
     cpSync(at('releases', 'Pruned-GGUF'), whole, { recursive: true });
     rmSync(join(whole, REMOTE_OUTPUTS_FILE));
     cpSync(join(leftFolder(), file), join(whole, file));
-    const events = await run('laptop', 'verify', whole, '--source', prunedSource);
+    const verifying = run('laptop', 'verify', whole, '--source', prunedSource);
+    if (!isSince(version, '0.7.0')) {
+      await expect(verifying).rejects.toThrow('git checkout');
+      const alone = await run('laptop', 'verify', whole);
+      return expect(alone('verified')).toMatchObject([{ faults: 0 }]);
+    }
+    const events = await verifying;
     expect(events('finding').map(({ code }) => code)).toEqual([OTHER_VERSION]);
     expect(events('verified')).toMatchObject([{ types: 'source', faults: 0 }]);
   });

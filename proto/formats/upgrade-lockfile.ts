@@ -78,7 +78,11 @@ function upgradeContracts({ contracts }: EarlierLock): PureLock['contracts'] {
 
 /** What the release's tensors were made with that today's code lacks. Each entry completes "it was made with …". */
 function listRetired(lock: EarlierLock): string[] {
-  return hasRetiredMethod(lock) ? ['an earlier method of mixing and refining'] : [];
+  const hasRetiredPruning = /^0\.[1-6]\./.test(lock.quantd) && lock.wishes.pruneLayers.length > 0;
+  return [
+    ...(hasRetiredMethod(lock) ? ['an earlier method of mixing and refining'] : []),
+    ...(hasRetiredPruning ? ['an earlier way of pruning layers'] : []),
+  ];
 }
 
 /** Today's method is method 4, but it scales the channels of neither `_R` nor `_MIX`. */

@@ -1,4 +1,4 @@
-/** Goal: a template gets a conversation in a form that it accepts, and 0.4.0's texts can still be made. */
+/** Goal: a template gets a conversation in a form that it accepts. */
 
 import { expect, test } from 'vitest';
 import { openChatTemplate } from '../../adapters/text/chat-template.ts';
