@@ -8,7 +8,7 @@ import { totalmem } from 'node:os';
 import { Command } from 'commander';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { exitCodes } from '../../proto/fault.ts';
-import type { ChoiceReport } from '../../proto/reports/choice.ts';
+import type { ChoiceReport, ChosenType } from '../../proto/reports/choice.ts';
 import {
   cardOptions,
   fillingOptions,
@@ -101,16 +101,15 @@ function withCommands(
   const command = (name: string, options: OutputOptions): string =>
     [program, name, ...model, ...outputArguments(options)].join(' ');
   const quantize = (options: OutputOptions): string => `${command('quantize', options)} --out .`;
+  const makeType = ({ ftype, isSource }: ChosenType, memory: OutputOptions): string | undefined =>
+    isSource ? undefined : quantize({ ...quickOptions(report, ftype), ...memory });
   const card = cardOptions(report, context);
   const neededRamBytes = gpu?.neededRamGb && gpu.neededRamGb * 1024 ** 3;
   return {
     ...report,
-    best: best && { ...best, make: quantize(quickOptions(report, best.ftype)) },
+    best: best && { ...best, make: makeType(best, {}) },
     mix: mix && { ...mix, make: quantize(fillingOptions(report, context)) },
-    recommended: recommended && {
-      ...recommended,
-      make: quantize({ ...quickOptions(report, recommended.ftype), ...card }),
-    },
+    recommended: recommended && { ...recommended, make: makeType(recommended, card) },
     recommendedMix: recommended &&
       recommendedMix && {
         ...recommendedMix,

@@ -105,8 +105,8 @@ export function quantizeRequest(
   command: Usage,
 ): QuantizeRequest {
   const request = recipeFields(source, options, command);
-  const { best, types, sizes, recipe, like } = request;
-  if (best && types.length === 0 && (sizes ?? recipe ?? like) === undefined) {
+  const { best, types, sizes, gpu, recipe, like } = request;
+  if (best && types.length === 0 && (sizes ?? gpu ?? recipe ?? like) === undefined) {
     command.error('error: --best needs a size: add --fits 16GB, --size 4GB or --type Q4_K_M');
   }
   return { ...request, scoreChunks: best && scoreChunksOf(options), dryRun: false };
@@ -296,7 +296,8 @@ function placeOf(
 ): Pick<QuantizeRequest, 'out' | 'file'> {
   const path = resolve(out);
   const outputs = type.length + mixes + (like === undefined ? 0 : 1);
-  const isOne = outputs === 1 && recipe === undefined && /[^/]\.gguf$/.test(out);
+  // Without any, `--vram` asks for one.
+  const isOne = outputs <= 1 && recipe === undefined && /[^/]\.gguf$/.test(out);
   if (!isOne || statSync(path, { throwIfNoEntry: false })?.isDirectory() === true) {
     return { out: path, file: undefined };
   }
@@ -331,10 +332,10 @@ export function recipeFields(
   if (keepMoments && !refine && !best && !hasSuffix && options.recipe === undefined) {
     command.error('error: --keep-moments needs --refine');
   }
-  const isImproved = sizes !== undefined || refine === true || best === true || hasSuffix;
   const like = layoutFile(options);
-  const isCalibrated = isImproved || like !== undefined;
-  const needsText = isCalibrated && options.imatrix === undefined && options.recipe === undefined;
+  // The daemon drops the default text again if it finds that no output gains from it.
+  const isPlain = options.type.length > 0 && !(sizes || refine || best || hasSuffix || like);
+  const needsText = !isPlain && options.imatrix === undefined && options.recipe === undefined;
   const imatrix = options.imatrix === undefined ? undefined : matrixFile(options.imatrix);
   return {
     kind: 'quantize',

@@ -42,17 +42,15 @@ export function gpuOf({ vram, fits, fitsCtx }: MemoryOptions): GpuMemory | undef
 }
 
 export function sizesOf(
-  options: MemoryOptions & { size: Sizes; type: readonly string[]; recipe?: string },
+  options: MemoryOptions & { size: Sizes },
   command: Pick<Command, 'error'>,
 ): Sizes | undefined {
-  const { size, type, recipe, fits, fitsCtx } = options;
+  const { size, fits, fitsCtx } = options;
   const gpu = gpuOf(options);
   if (fits !== undefined) return [...size, gpu ?? { fitsBytes: fits, context: fitsCtx }];
   if (gpu === undefined && fitsCtx !== undefined)
     command.error('error: --fits-ctx needs --fits or --vram');
-  if (size.length > 0) return size;
-  // The card alone sets the size only if nothing else does.
-  return gpu !== undefined && type.length === 0 && recipe === undefined ? [gpu] : undefined;
+  return size.length > 0 ? size : undefined;
 }
 
 /**

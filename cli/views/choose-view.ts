@@ -12,8 +12,8 @@ import { bytesText, countText, secondsText, tableText, wrappedCommand } from '..
 import { renderGpu, renderReserves } from './gpu-view.ts';
 
 interface Makeable {
-  /** The quantd command that makes the file. */
-  readonly make: string;
+  /** The quantd command that makes the file; absent if the source is that file. */
+  readonly make: string | undefined;
   readonly seconds: number | undefined;
 }
 
@@ -140,7 +140,7 @@ function renderAdvice(choice: Choice, best: ChosenType & Makeable): string[] {
 function renderType(label: string, type: ChosenType & Makeable): string[] {
   return [
     `${label.padEnd(9)}${type.ftype} · ${bytesText(type.bytes)} · ${type.verdict}${timeText(type)}`,
-    `make     ${type.make}`,
+    ...(type.make === undefined ? [] : [`make     ${type.make}`]),
     ...wrappedCommand('run      ', type.run, process.stdout.columns),
     ...renderGpu(type),
   ];

@@ -98,6 +98,35 @@ describe.skipIf(whyNoOracle() !== undefined)('with files of llama.cpp', () => {
     expect(report).toMatchObject({ reference: 'Q8_0', isCalibrated: true });
   });
 
+  test('choose says that a Q8_0 which fits needs no quantizing', async () => {
+    const { stdout } = await mustRunQuantd(['choose', q8(), '--fits', '8GB'], { data: at('data') });
+    expect(stdout).toContain('fits as it is');
+    expect(stdout).toContain('-m m-Q8_0.gguf');
+    expect(stdout).not.toContain('quantd quantize');
+  });
+
+  test('--like with --vram makes only the file that --out names', async () => {
+    const options = ['--like', at('hub', PUBLISHED), '--vram', '8GB', ...TEXT];
+    const events = await mustRun('quantize', MODEL, 'one.gguf', options);
+    const outputs = events.flatMap((event) => (event.type === 'output' ? event.path : []));
+    expect(outputs).toEqual([at('one.gguf')]);
+  });
+
+  test.each([
+    ['Q8_0', []],
+    ['Q8_0', ['--best', '--no-score']],
+    ['BF16', ['--best', '--no-score']],
+  ])('--like a %s file with %j calibrates nothing, and names that type', async (type, more) => {
+    const like = type === 'Q8_0' ? q8() : at('bf16.gguf');
+    const out = `like-${type}-${more.length}`;
+    const events = await mustRun('quantize', MODEL, out, ['--like', like, ...more, ...TEXT]);
+    expect(events.filter((event) => event.type === 'imatrix')).toEqual([]);
+    expect(JSON.stringify(events)).not.toContain('has no effect');
+    expect(events.filter((event) => event.type === 'output')).toMatchObject([
+      { file: `m-like-${type}.gguf`, ftype: type },
+    ]);
+  });
+
   test('a source with fewer bits is refused with the reason', async () => {
     const events = await run('quantize', at('hub', PUBLISHED), 'lossy', BEST);
     expect(events.at(-1)).toMatchObject({ type: 'fault', why: expect.stringMatching(/is Q\d_/) });
@@ -117,7 +146,7 @@ describe.skipIf(whyNoOracle() !== undefined)('with files of llama.cpp', () => {
   test("--like --best has the file's types, downloads only its header, and leaves a recipe", async () => {
     const like = ['--like', 'publisher/base-GGUF:UD-Q3_K_XL', '--best', '--score-chunks', '2'];
     const events = await mustRun('quantize', MODEL, 'like', [...like, ...TEXT]);
-    const name = 'like-publisher-Q3_K_XL_R';
+    const name = 'like-publisher-Q3_K_XL_MIXR';
     const typesOf = async (file: string) =>
       new Map((await readGguf(file)).tensors.map(({ name, type }) => [name, type]));
     expect(await typesOf(at('like', `m-${name}.gguf`))).toEqual(

@@ -66,6 +66,8 @@ interface Timed {
 }
 
 export interface ChosenType extends TypeChoice, Timed {
+  /** Set if the source has these types already, so that there is nothing to make. */
+  readonly isSource?: true;
   /** The llama.cpp command that runs its file. */
   readonly run: string;
 }

@@ -20,11 +20,13 @@ import { MIX } from '../calibration/text-blend.ts';
 import { sizeText } from '../estimate/size-text.ts';
 import type { Importance } from '../importance/importance.ts';
 import { parseCompat } from '../importance/importance-keys.ts';
+import { tensorBytes } from '../mix/targets.ts';
 import { isEncoderOnly } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
 import { quantizedReference } from '../models/from-gguf/gguf-checkpoint.ts';
 import { ggufModelFaults } from '../models/gguf-faults.ts';
 import { elementsOf } from '../models/metadata/size-label.ts';
+import { sourceType } from '../models/row-groups.ts';
 import { type OutputPlan, planOutputs } from '../plan/outputs.ts';
 import type { ModelSizes } from '../recipe/best.ts';
 import { parseFtype } from '../recipe/ftypes.ts';
@@ -52,6 +54,8 @@ interface Question {
   /** The imatrix that a run would compute; undefined if the model cannot be calibrated. */
   readonly importance: Importance | undefined;
   readonly memory: MemoryLimit;
+  /** The name of the source's file, if it is a GGUF. */
+  readonly sourceFile?: string | undefined;
 }
 
 // From the best to the smallest; `quantd recipe list` has those in between.
@@ -89,16 +93,22 @@ export function chooseType(question: Question): ChoiceReport {
       : { types: choices, fitsBytes: memory.fitsBytes, gpu: undefined };
   const best = types.find(({ fits }) => fits);
   const recommended = gpu && recommendForGpu(types, gpu);
-  const withCommand = (type: TypeChoice): ChosenType => ({
-    ...type,
-    seconds: undefined,
-    run: llamaLine(useOf(model), `-m ${shellWord(type.file)}`, memoryOptions(model, context)),
-  });
+  const isQuantized = quantizedReference(model) !== undefined;
+  const usable = isQuantized && sourceFits(planned, question) ? question.sourceFile : undefined;
+  const withCommand = (type: TypeChoice): ChosenType => {
+    const source = type.ftype === 'Q8_0' ? usable : undefined;
+    const file = source ?? type.file;
+    const run = llamaLine(useOf(model), `-m ${shellWord(file)}`, memoryOptions(model, context));
+    return { ...type, file, seconds: undefined, run, ...(source && { isSource: true }) };
+  };
   const shorter = planned.find(
     (plan) => spareBytes(model, sizedFile(plan), { ...memory, context: SHORT_CONTEXT }) >= 0,
   )?.ftype.name;
   const longest = contextOf(model, context);
   const notices = [
+    usable !== undefined &&
+      (recommended ?? best)?.ftype === 'Q8_0' &&
+      'this Q8_0 file fits as it is, so there is nothing to make',
     longest < context && `the model was trained for at most ${longest} tokens`,
     isEncoderOnly(model.shape) &&
       'Q8_0 is the right choice for an embedder or reranker: it is nearly exact, and smaller types save little',
@@ -133,6 +143,14 @@ export function chooseType(question: Question): ChoiceReport {
     recommended: recommended && withCommand(recommended),
     notices,
   };
+}
+
+/** Publishers leave some tensors of a Q8_0 in 16 bits, so it may be larger than the first of the plans. */
+function sourceFits([first]: readonly OutputPlan[], { model, memory }: Question): boolean {
+  const types = model.tensors.map((tensor) => [tensor.name, sourceType(tensor)] as const);
+  const sizes = model.tensors.map((tensor) => tensorBytes(tensor, sourceType(tensor)));
+  const bytes = sizes.reduce((sum, size) => sum + size, first?.layout.dataStart ?? 0);
+  return spareBytes(model, { bytes, types }, memory) >= 0;
 }
 
 function findFileLimits(

@@ -16,6 +16,7 @@ import {
 import type { Model } from '../models/family.ts';
 import { isCompanion } from '../plan/mmproj.ts';
 import type { OutputPlan } from '../plan/outputs.ts';
+import { listSizes } from '../recipe/best.ts';
 import { chooseType, plansOf, SPEEDUP_MIN, USUAL_TYPE } from './choose-type.ts';
 import { sizedFile, type TensorTypes } from './memory.ts';
 import { neededRamGb, placeFile } from './offload.ts';
@@ -68,7 +69,7 @@ function listAlternatives(
   files: readonly PreviewedFile[],
   command: QuantizeRequest,
 ): Alternative[] {
-  const memory = command.sizes?.find(isMemoryLimit);
+  const memory = listSizes(command)?.find(isMemoryLimit);
   if (memory === undefined || files.length === 0) return [];
   const report = chooseType({ ...source, importance: undefined, memory });
   const alternatives: Alternative[] = [];

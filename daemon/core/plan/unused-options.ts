@@ -8,12 +8,11 @@
 
 import type { ModelRequest, QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { blockTypes } from '../gguf/block-types.ts';
-import { usesImportance } from '../importance/importance.ts';
 import { outputTensor } from '../models/categories.ts';
 import type { Model } from '../models/family.ts';
 import { typeOption } from '../recipe/complete-request.ts';
 import { idlePatterns } from '../recipe/pattern-uses.ts';
-import type { Recipe, RecipeOutput } from '../recipe/recipe.ts';
+import { type Recipe, type RecipeOutput, usesImatrix } from '../recipe/recipe.ts';
 
 /** @throws FaultError badPattern */
 export function idleOptions(
@@ -59,14 +58,10 @@ function idleMatrix(
     const option = includeWeights.length > 0 ? '--include-weights' : '--exclude-weights';
     return parts.length > 0 ? [`${option} has no effect without an importance matrix`] : [];
   }
-  const types = outputs.flatMap(({ ftype, options }) => [
-    ftype.type,
-    ...options.tensorTypes.map(({ type }) => type),
-  ]);
   const names = tensors.map(({ name, originalName }) => originalName ?? name);
   const unknown = parts.filter((part) => !names.some((name) => name.includes(part)));
   return [
-    ...(sizes !== undefined || types.some(usesImportance)
+    ...(sizes !== undefined || outputs.some(usesImatrix)
       ? []
       : ['an importance matrix has no effect on these types']),
     ...unknown.map((part) => `no tensor has ${JSON.stringify(part)} in its name`),

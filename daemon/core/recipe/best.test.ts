@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { quantizeRequest } from '../../../proto/requests/requests.ts';
-import { expandBest, type ModelSizes } from './best.ts';
+import { type ModelSizes, withImplied } from './best.ts';
 import { completeRequest } from './complete-request.ts';
 
 const requestOf = (fields: object) =>
@@ -13,7 +13,7 @@ function expanded(fields: object, bytes: Record<string, number> = WIDE) {
     bytesOf,
     fits: (type, limit) => 'fitsBytes' in limit && bytesOf(type) + 100 <= limit.fitsBytes,
   };
-  const { types, sizes } = expandBest(requestOf(fields), model).request;
+  const { types, sizes } = withImplied(requestOf(fields), [], model).request;
   return { types, sizes };
 }
 const best = (...types: string[]) => types.map((type) => ({ type, refine: true }));
@@ -39,6 +39,14 @@ test('commands that worked without --best keep their mix', () => {
   const sizes = [{ fitsBytes: 950 }];
   expect(expanded({ sizes })).toEqual({ types: [], sizes });
   expect(expanded({ sizes, refine: true, types: ['Q4_0'] })).toEqual({ types: ['Q4_0'], sizes });
+});
+
+test('the card sets the size only if nothing else does', () => {
+  const gpu = { vramBytes: 900 };
+  expect(expanded({ gpu })).toEqual({ types: [], sizes: [gpu] });
+  expect(expanded({ gpu, best: true }).sizes).toEqual([{ ...gpu, refine: true }]);
+  expect(expanded({ gpu, types: ['Q4_0'] }).sizes).toBeUndefined();
+  expect(expanded({ gpu, recipe: { plain: {} } }).sizes).toBeUndefined();
 });
 
 test('a size with --refine makes both mixes, or only the refined one for a named file', () => {

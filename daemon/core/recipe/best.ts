@@ -1,9 +1,9 @@
 /**
- * Expands `--best`, `--refine` and the names of mixes into types and sizes.
+ * Decides what the options imply, once `--like` and a recipe have been resolved.
  *
- *   QuantizeRequest + sizes of the model's types ──▶ expandBest ──▶ withMixSizes ──▶ complete-request.ts
+ *   QuantizeRequest + the recipe's outputs + the model's sizes ──▶ withImplied ──▶ withMixSizes ──▶ complete-request.ts
  *
- * The rest of a run sees only sizes and outputs with their steps.
+ * The rest of a run sees only sizes, outputs with their steps, and a calibration that something needs.
  */
 
 import {
@@ -15,6 +15,7 @@ import {
 import { blockTypes } from '../gguf/block-types.ts';
 import { canonicalJson } from '../ids/canonical.ts';
 import { type Ftype, parseTypeName } from './ftypes.ts';
+import { type RecipeOutput, usesImatrix } from './recipe.ts';
 
 // Each is a sixth to a fifth smaller than the next larger one. The first is always made.
 const LADDER = ['Q4_K_M', 'Q6_K', 'Q5_K_M', 'Q3_K_M', 'Q2_K'];
@@ -35,11 +36,47 @@ function bestOf(size: MixSize): MixSize {
   return { ...size, refine: true };
 }
 
-/** @throws FaultError unknownFtype */
-export function expandBest(
-  request: QuantizeRequest,
-  model: ModelSizes,
-): { readonly request: QuantizeRequest; readonly notices: readonly string[] } {
+interface Implied {
+  readonly request: QuantizeRequest;
+  readonly notices: readonly string[];
+}
+
+/**
+ * @param stated the outputs of the request's recipe, or that of `--like`
+ * @param model undefined if no mix can be made of it
+ * @throws FaultError unknownFtype
+ */
+export function withImplied(
+  asked: QuantizeRequest,
+  stated: readonly RecipeOutput[],
+  model: ModelSizes | undefined,
+): Implied {
+  const sized = { ...asked, sizes: listSizes(asked) };
+  const { request, notices } = model ? expandBest(sized, model) : { request: sized, notices: [] };
+  const isIdle = isCalibrationIdle(asked, request, stated);
+  return { request: isIdle ? { ...request, calibration: undefined } : request, notices };
+}
+
+/** The card alone sets the size only if nothing else does. */
+export function listSizes({ sizes, gpu, types, recipe }: QuantizeRequest): MixSize[] | undefined {
+  return sizes ?? (gpu !== undefined && types.length === 0 && !recipe ? [gpu] : undefined);
+}
+
+/** `--best`, a size and `--like` bring a calibration along, before anyone knows which types they stand for. */
+function isCalibrationIdle(
+  asked: QuantizeRequest,
+  { types, sizes }: QuantizeRequest,
+  stated: readonly RecipeOutput[],
+): boolean {
+  const isImplied = asked.best || asked.like || listSizes(asked);
+  if (!isImplied || sizes !== undefined) return false;
+  const isExact = asked.tensorTypes.length === 0 && !stated.some(usesImatrix);
+  return (
+    isExact && types.map(parseTypeName).every(({ ftype, isMix }) => !isMix && isLossless(ftype))
+  );
+}
+
+function expandBest(request: QuantizeRequest, model: ModelSizes): Implied {
   const { best, refine, recipe, types, sizes = [] } = request;
   const isRoomy = (size: MixSize): boolean => isMemoryLimit(size) && model.fits('Q8_0', size);
   const hasOnlySizes = types.length === 0 && recipe === undefined;
@@ -58,7 +95,7 @@ export function expandBest(
   const plain = [...new Set(wanted.filter((each) => typeof each === 'string'))];
   const mixes = wanted.filter((each) => typeof each !== 'string');
   const isPlain = mixes.length === 0 && recipe === undefined;
-  const idle = isPlain && { refine: undefined, calibration: undefined };
+  const idle = isPlain && { refine: undefined };
   return {
     request: {
       ...request,

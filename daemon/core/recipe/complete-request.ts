@@ -50,9 +50,9 @@ export interface CompleteRequest {
 export function completeRequest(asked: QuantizeRequest, file: Recipe | undefined): CompleteRequest {
   const { recipe: _, recipeChunks, ...request } = withMixSizes(asked);
   if (request.types.length === 0) {
-    if (file === undefined && request.sizes === undefined && !request.best)
+    if (file === undefined && (request.sizes ?? request.gpu ?? request.best) === undefined)
       throw new FaultError(faults.nothingAsked);
-    checkNoOptions(request);
+    checkNoOptions(request, file);
   }
   const stated = file?.outputs ?? [];
   const outputs = withRefined([...stated, ...outputsOfOptions(request)], request);
@@ -127,11 +127,11 @@ export function typeOption(request: Options): string | undefined {
   ].find((option) => option !== false);
 }
 
-function checkNoOptions(request: Options): void {
+function checkNoOptions(request: Options, file: Recipe | undefined): void {
   const why = typeOption(request);
   if (why === undefined) return;
   const hint = `the search for a mix ignores ${why}: leave it out, then edit the recipe that the search writes and use --recipe`;
-  throw new FaultError(faults.optionsWithoutType, { why, ...(request.sizes && { hint }) });
+  throw new FaultError(faults.optionsWithoutType, { why, ...(!file && { hint }) });
 }
 
 function joinCalibrations(

@@ -19,8 +19,8 @@ import { sourceType } from '../models/row-groups.ts';
 import { recipeFaults } from './faults.ts';
 import type { Ftype } from './ftypes.ts';
 import { largestType } from './overrides.ts';
-import type { RecipeOutput } from './recipe.ts';
-import { patternFtype, patternsOf, withStoredTypes } from './recipe-from.ts';
+import { type RecipeOutput, usesImatrix } from './recipe.ts';
+import { findFloatFtype, patternFtype, patternsOf, withStoredTypes } from './recipe-from.ts';
 import { bestTwin } from './refined.ts';
 import { raiseUnmeasured } from './requirements.ts';
 import { assignTypes, defaultOptions } from './type-rules.ts';
@@ -56,14 +56,16 @@ export function outputLike(
   isBest: boolean,
 ): Like {
   checkSameKind(whole, layout);
+  const floats = findFloatFtype(layout.model);
+  if (floats !== undefined) {
+    const output = { name: nameOf(layout, floats), ftype: floats, options: defaultOptions };
+    return { output: { ...output, note: creditOf(layout) }, notices: [] };
+  }
   const ftype = patternFtype(layout.model);
   const { tensors, notices } = matchTypes(model, layout, ftype);
-  const plain: RecipeOutput = {
-    name: nameOf(layout, ftype),
-    ftype,
-    options: { ...defaultOptions, tensorTypes: patternsOf(tensors) },
-    weighsEmbeddings: true,
-  };
+  const options = { ...defaultOptions, tensorTypes: patternsOf(tensors) };
+  const weighsEmbeddings = usesImatrix({ ftype, options });
+  const plain: RecipeOutput = { name: nameOf(layout, ftype), ftype, options, weighsEmbeddings };
   return { output: { ...(isBest ? bestTwin(plain) : plain), note: creditOf(layout) }, notices };
 }
 

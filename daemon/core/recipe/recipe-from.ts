@@ -58,6 +58,14 @@ export function patternFtype(model: Model): Ftype {
   return blockTypes[stated.type].quantized ? stated : parseFtype('Q8_0');
 }
 
+/** The ftype of a file without any quantized tensor. */
+export function findFloatFtype(model: Model): Ftype | undefined {
+  const tensors = withStoredTypes(model);
+  if (tensors.some(({ sourceType: type }) => blockTypes[type].quantized)) return undefined;
+  // Its header may claim otherwise.
+  return ftypeOf({ ...model, fileType: undefined }, tensors);
+}
+
 /** What the file says; if that is not one of ours, the ftype of its largest tensor. */
 function ftypeOf({ fileType }: Model, tensors: readonly Found[]): Ftype {
   const [largest] = tensors.toSorted((a, b) => elementsOf(b.shape) - elementsOf(a.shape));

@@ -7,6 +7,7 @@
 
 import type { RecipeFileCalibration } from '../../../proto/formats/recipe-file.ts';
 import { type CalibrationRequest, calibrationRequest } from '../../../proto/requests/requests.ts';
+import { usesImportance } from '../importance/importance.ts';
 import type { Ftype } from './ftypes.ts';
 import type { Steps } from './steps.ts';
 import type { RecipeOptions } from './type-rules.ts';
@@ -22,6 +23,11 @@ export interface RecipeOutput extends Steps {
   readonly weighsEmbeddings?: boolean;
   /** The line about it in a model card. */
   readonly note?: string;
+}
+
+/** Whether an imatrix changes the blocks of any type that the output names. */
+export function usesImatrix({ ftype, options }: Pick<RecipeOutput, 'ftype' | 'options'>): boolean {
+  return [ftype, ...options.tensorTypes].some(({ type }) => usesImportance(type));
 }
 
 /**

@@ -45,7 +45,7 @@ import { recommend } from '../runs/recommend.ts';
 import { finishRun, makeOutputs } from '../runs/run.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
 import { findEvent, type RunResult, type SealedOutputs } from '../runs/seal.ts';
-import { checkRequest, selectOutputs, withBest } from '../runs/select-outputs.ts';
+import { checkRequest, resolveOptions, selectOutputs } from '../runs/select-outputs.ts';
 import { readHeaders, type Session, type SessionContext, withSession } from '../runs/session.ts';
 import { Progress } from '../shared/progress.ts';
 import { AttestationLog } from './attestation-log.ts';
@@ -254,7 +254,8 @@ class ReleaseProducer {
     const into = { outDir, replaceTypes: this.#request.replaceTypes };
     // The other files of the release may need the calibration.
     const { calibration } = this.quantize;
-    const wanted = { ...withBest(this.quantize, described, report), calibration };
+    const implied = await resolveOptions(this.quantize, described, { ports: this.#ports, report });
+    const wanted = { ...implied, calibration };
     const { request, lock, files } = await joinExisting(wanted, into, this.#ports, report);
     this.#existing = lock;
     if (this.#head === undefined && lock !== undefined && files?.has(headFile(lock.model.name))) {

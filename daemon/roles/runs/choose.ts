@@ -67,7 +67,12 @@ export async function choose(
           expectImportance(outputs.request, undefined, described, ports),
         ),
       );
-      const report = chooseType({ ...described, memory, importance });
+      const report = chooseType({
+        ...described,
+        memory,
+        importance,
+        sourceFile: session.source.named,
+      });
       const { best, recommended } = report;
       if (best === undefined) return report;
       const calibration = calibrationRequest.parse(DEFAULT_TEXT);

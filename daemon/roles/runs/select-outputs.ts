@@ -1,17 +1,16 @@
 /**
  * Decides which files a command makes of its source, and where.
  *
- *   request ──▶ checkRequest (its recipe) ──▶ withBest (the model's sizes) ──▶ selectOutputs ──▶ open-run.ts
+ *   request ──▶ checkRequest (its recipe) ──▶ resolveOptions (the model's sizes) ──▶ selectOutputs ──▶ open-run.ts
  */
 
-import type { Report } from '../../../proto/events/events.ts';
 import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { modelSizes } from '../../core/advice/choose-type.ts';
 import { checkRunRequest } from '../../core/calibration/check-request.ts';
 import { forwardOf } from '../../core/models/families.ts';
 import type { Forward } from '../../core/models/forward.ts';
 import { idleOptions } from '../../core/plan/unused-options.ts';
-import { expandBest } from '../../core/recipe/best.ts';
+import { withImplied } from '../../core/recipe/best.ts';
 import type { Recipe } from '../../core/recipe/recipe.ts';
 import { checkRefined, unrefinedNotice } from '../../core/recipe/refined.ts';
 import {
@@ -63,15 +62,16 @@ export async function checkRequest(
   return { request: complete.request, quantization };
 }
 
-/** The request with the types and sizes that `--best` stands for with this model. */
-export function withBest(
+/** The request with all that its options imply for this model and its recipe. */
+export async function resolveOptions(
   command: QuantizeRequest,
   { model, name, measured }: DescribedSource,
-  report: Report,
-): QuantizeRequest {
-  // `--refine` has its own error for such a source.
-  if (measured === undefined && !command.best) return command;
-  const { request, notices } = expandBest(command, modelSizes(model, name));
+  { ports, report }: Pick<Session, 'ports' | 'report'>,
+): Promise<QuantizeRequest> {
+  const { stated } = await openRecipe(command, ports);
+  // `--refine` has its own error for a source that cannot be calibrated.
+  const sizes = measured || command.best ? modelSizes(model, name) : undefined;
+  const { request, notices } = withImplied(command, stated, sizes);
   for (const text of notices) report({ type: 'notice', text });
   return request;
 }
@@ -83,7 +83,7 @@ export async function selectCommand(
   destination: Destination,
 ): Promise<Selection> {
   const request =
-    command.kind === 'quantize' ? withBest(command, described, session.report) : command;
+    command.kind === 'quantize' ? await resolveOptions(command, described, session) : command;
   const checked = await checkRequest(request, session.ports);
   return await selectOutputs(session, described, destination, checked);
 }
