@@ -61,7 +61,7 @@ describe.skipIf(whyNoOracle() !== undefined)('in llama.cpp', () => {
     expect(measure(await compute(base))).toBeGreaterThan(2 * DISTANCE_MAX);
   }
 
-  test('an adapter of the original fits a refined file, but not one with scaled channels', async () => {
+  test('an adapter of the original fits a refined file, whose channels are not scaled', async () => {
     const folder = copyAdapter('llama-lora', at('fitting'), {});
     const { base_model_name_or_path: source } = readJsonFile(folder, 'adapter_config.json');
     const [merged, lora] = [at('fitting-whole.gguf'), at('fitting-lora.gguf')];
@@ -77,15 +77,8 @@ describe.skipIf(whyNoOracle() !== undefined)('in llama.cpp', () => {
     const measure = (logits: number[]): number =>
       Math.hypot(...expected.map((logit, id) => logit - (logits[id] ?? Number.NaN)));
     const refined = at('fitted/m-Q5_1_R.gguf');
-    console.error(
-      'LORA',
-      measure(await compute(refined, lora)),
-      measure(await compute(refined)),
-      measure(await compute(at('fitted/m-Q5_1_MIXR.gguf'), lora)),
-      Math.hypot(...expected),
-    );
     expect(measure(await compute(refined, lora))).toBeLessThan(measure(await compute(refined)) / 2);
-    // Scaling changes the norms, whatever the model's channels are like.
+    // This model's channels are so alike that scaling them hardly moves the logits, but it changes the norms.
     await mustRunQuantd(['convert', source, '--type', 'BF16', '--out', at('fitting-base.gguf')]);
     const normsOf = async (file: string) =>
       (await readGguf(file)).tensors

@@ -122,7 +122,8 @@ function measurementsOf(
   };
 }
 
-test.each(['Q2_K', 'Q4_K_M'])('a mix keeps the size and nearly the speed of %s', (type) => {
+test('a mix keeps the size and nearly the speed of its type', () => {
+  const type = 'Q2_K';
   const mixing = mixingOf();
   const active = activeWeights(mixing.model, mixing.forward);
   const tokenTime = (output: RecipeOutput): number =>

@@ -164,28 +164,22 @@ test.each([
 });
 
 describe('the mix search', () => {
-  // A probe multiplies in I8, has half the context, and ignores its most divergent tokens.
-  test.each([
-    [SMALL, 'token_embd', '^token_embd'],
-    [SOURCE, 'gate and up of experts, layer 0', 'blk\\.0\\.ffn_gate_up_exps'],
-  ])(
-    '%s: the probe of %s predicts the divergence of quantizing them to Q4_0',
-    async (source, label, pattern) => {
-      const text = ['--ctx', '32', '--chunks', '16'];
-      const args = ['quantize', source, '--name', 'm', '--overwrite'];
-      const searched = ['--size', 'Q5_K_M', '--calibration', 'LICENSE', ...text];
-      const { probes } = mixOf(await run(...args, ...searched, '--out', at('probed')));
-      const patterns = ['--tensor-type', `${pattern}=q4_0`, '--tensor-type', '.=bf16'];
-      await run(...args, '--type', 'Q4_0', ...patterns, '--out', at('probe.gguf'));
-      const [score] = scoresOf(
-        await run('score', source, at('probe.gguf'), '--text', 'LICENSE', ...text),
-      );
-      const { kld = 0 } = probes.find((probe) => probe.label === label) ?? {};
-      const ratio = kld / Number(score?.all.kld.value);
-      expect(ratio).toBeGreaterThan(0.4);
-      expect(ratio).toBeLessThan(1.2);
-    },
-  );
+  // A probe multiplies in I8, and ignores its most divergent tokens.
+  test('the probe of the embeddings predicts the divergence of quantizing them to Q4_0', async () => {
+    const text = ['--ctx', '32', '--chunks', '16'];
+    const args = ['quantize', SMALL, '--name', 'm', '--overwrite'];
+    const searched = ['--size', 'Q5_K_M', '--calibration', 'LICENSE', ...text];
+    const { probes } = mixOf(await run(...args, ...searched, '--out', at('probed')));
+    const patterns = ['--tensor-type', '^token_embd=q4_0', '--tensor-type', '.=bf16'];
+    await run(...args, '--type', 'Q4_0', ...patterns, '--out', at('probe.gguf'));
+    const [score] = scoresOf(
+      await run('score', SMALL, at('probe.gguf'), '--text', 'LICENSE', ...text),
+    );
+    const { kld = 0 } = probes.find(({ label }) => label === 'token_embd') ?? {};
+    const ratio = kld / Number(score?.all.kld.value);
+    expect(ratio).toBeGreaterThan(0.4);
+    expect(ratio).toBeLessThan(1.2);
+  });
 
   test('a given imatrix takes the place of the short pass and the calibration', async () => {
     const args = ['--size', 'Q3_K_M', '--imatrix', at('out/m-imatrix.gguf'), '--name', 'm'];

@@ -106,8 +106,8 @@ describe.skipIf(whyNoOracle() !== undefined)('llama.cpp', () => {
 
 test('kept Gram matrices let the next run skip calibration, unless they are damaged', async () => {
   const data = at('data');
-  const measures = async (out: string): Promise<boolean> => {
-    const events = parseEvents(await mustRunQuantd([...refining(out)], { data }));
+  const measures = async (out: string, ...more: string[]): Promise<boolean> => {
+    const events = parseEvents(await mustRunQuantd([...refining(out), ...more], { data }));
     expect(digestsOf(at(out))).toEqual(reference);
     return events.some(({ stage }) => stage === 'measure');
   };
@@ -118,7 +118,7 @@ test('kept Gram matrices let the next run skip calibration, unless they are dama
   expect((await runQuantd([...refining('damaged')], { data })).stdout).toContain(
     'Gram matrices are missing or damaged',
   );
-  expect(await measures('damaged')).toBe(true);
+  expect(await measures('damaged', '--keep-moments')).toBe(true);
   const { stdout } = await mustRunQuantd(['clean', '--dry-run'], { data });
   expect(stdout).toMatch(/Gram matrices for refining.*--all frees it/);
 });

@@ -70,8 +70,8 @@ test('IQ2 is refined too', async () => {
 });
 
 test.each([
-  ['Q4_K_M_R', '2119323285bd52f4533bdb5814ef9df9774642a6af5cf4bedefa094e34fc4f3b'],
-  ['IQ2_XS_R', '6dbfee9eccbc1ef3a4614ce72a0410350f592beac0bb868ec8af3b4581802a83'],
+  ['Q4_K_M_R', 'dc4c38eb1ece6c91016a0b03a350a2d8f956f4334dee7067e09e37e14a9fc6c1'],
+  ['IQ2_XS_R', '3e1c97a5f2b39ecaa0601af79482182d68400e28592c66caa0cfba304d692e18'],
 ])('%s has the tensors that lockfiles depend on', async (type, digest) => {
   const { tensors } = await readGguf(at('two', `m-${type}.gguf`));
   const bytes = Buffer.concat(tensors.map((tensor) => tensor.bytes));

@@ -83,7 +83,7 @@ test("only releases that today's method cannot make are marked as retired", () =
   );
   const names = withMethod.map(({ lock }) => `${lock.options.name} ${lock.quantd}`);
   expect(names).toEqual(expect.arrayContaining(['Best 0.4.0', 'Best 0.5.0', 'Mixed 0.6.0']));
-  expect(names.filter((name) => !/^(Mixed|Best 0\.[45])/.test(name))).toEqual([]);
+  expect(names.filter((name) => !/^(Mixed|Refined|Best 0\.[45])/.test(name))).toEqual([]);
 });
 
 test.each([

@@ -18,9 +18,9 @@ import type { GpuMemory, MemoryLimit } from '../../../proto/requests/requests.ts
 import { assert } from '../../util/assert.ts';
 import { MIX } from '../calibration/text-blend.ts';
 import { sizeText } from '../estimate/size-text.ts';
+import { rowBytes } from '../gguf/block-types.ts';
 import type { Importance } from '../importance/importance.ts';
 import { parseCompat } from '../importance/importance-keys.ts';
-import { tensorBytes } from '../mix/targets.ts';
 import { isEncoderOnly } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
 import { quantizedReference } from '../models/from-gguf/gguf-checkpoint.ts';
@@ -93,8 +93,7 @@ export function chooseType(question: Question): ChoiceReport {
       : { types: choices, fitsBytes: memory.fitsBytes, gpu: undefined };
   const best = types.find(({ fits }) => fits);
   const recommended = gpu && recommendForGpu(types, gpu);
-  const isQuantized = quantizedReference(model) !== undefined;
-  const usable = isQuantized && sourceFits(planned, question) ? question.sourceFile : undefined;
+  const usable = findUsableSource(planned, question);
   const withCommand = (type: TypeChoice): ChosenType => {
     const source = type.ftype === 'Q8_0' ? usable : undefined;
     const file = source ?? type.file;
@@ -145,12 +144,18 @@ export function chooseType(question: Question): ChoiceReport {
   };
 }
 
-/** Publishers leave some tensors of a Q8_0 in 16 bits, so it may be larger than the first of the plans. */
-function sourceFits([first]: readonly OutputPlan[], { model, memory }: Question): boolean {
+/** The source's file, if it is a Q8_0 that fits. Publishers leave some tensors in 16 bits, so it may exceed the plan's. */
+function findUsableSource(
+  [first]: readonly OutputPlan[],
+  { model, memory, sourceFile }: Question,
+): string | undefined {
+  if (quantizedReference(model) === undefined) return undefined;
   const types = model.tensors.map((tensor) => [tensor.name, sourceType(tensor)] as const);
-  const sizes = model.tensors.map((tensor) => tensorBytes(tensor, sourceType(tensor)));
+  const sizes = model.tensors.map((tensor) =>
+    rowBytes(sourceType(tensor), elementsOf(tensor.shape)),
+  );
   const bytes = sizes.reduce((sum, size) => sum + size, first?.layout.dataStart ?? 0);
-  return spareBytes(model, { bytes, types }, memory) >= 0;
+  return spareBytes(model, { bytes, types }, memory) >= 0 ? sourceFile : undefined;
 }
 
 function findFileLimits(

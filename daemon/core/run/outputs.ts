@@ -25,6 +25,7 @@ import { parseFtype } from '../recipe/ftypes.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';
 import { checkRefinable } from '../recipe/refined.ts';
 import { isImproved } from '../recipe/steps.ts';
+import { defaultOptions } from '../recipe/type-rules.ts';
 import { whyNotScored } from '../score/comparable.ts';
 
 export type OutputsRequest = Exclude<ModelRequest, { readonly kind: 'imatrix' }>;
@@ -126,7 +127,9 @@ export function* findTargets(
   const mixing = { model, forward: loadForward(), importance, gpu: request.gpu, plan };
   const targets = yield* targetsOf(request.sizes, mixing);
   if (request.refine && !outputs.plan(importance).some(({ isRefined }) => isRefined))
-    checkRefinable(targets.map((target) => unmeasuredMix(target, mixing)));
+    checkRefinable(
+      targets.map(({ name, plain }) => ({ name, ftype: plain, options: defaultOptions })),
+    );
   return { mixing, targets };
 }
 

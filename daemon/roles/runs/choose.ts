@@ -67,12 +67,8 @@ export async function choose(
           expectImportance(outputs.request, undefined, described, ports),
         ),
       );
-      const report = chooseType({
-        ...described,
-        memory,
-        importance,
-        sourceFile: session.source.named,
-      });
+      const { named: sourceFile } = session.source;
+      const report = chooseType({ ...described, memory, importance, sourceFile });
       const { best, recommended } = report;
       if (best === undefined) return report;
       const calibration = calibrationRequest.parse(DEFAULT_TEXT);

@@ -98,8 +98,7 @@ export async function selectOutputs(
 ): Promise<Selection> {
   const { source, ports, report, drain } = session;
   const described = await withEncoders(headers, request, source, drain);
-  const isBest = request.kind === 'quantize' && request.best;
-  const unused = idleOptions(described.model, isBest ? request : session.request, commandRecipe);
+  const unused = idleOptions(described.model, request, commandRecipe);
   for (const text of [...described.notices, ...unused]) report({ type: 'notice', text });
   const selection = { described, model: toSourceModel(described), destination };
   if (request.kind === 'convert') {

@@ -136,7 +136,8 @@ async function searchTasks(run: SearchInputs): Promise<WindowTask[]> {
 function reportTargets({ report }: SearchInputs, found: MixTargets): MixTargets {
   const { mixing } = found;
   const targets = found.targets.map((target) => avoidOverflow(target, mixing.importance));
-  for (const text of targets.flatMap(({ notices }) => notices)) report({ type: 'notice', text });
+  for (const text of new Set(targets.flatMap(({ notices }) => notices)))
+    report({ type: 'notice', text });
   return { mixing, targets };
 }
 
