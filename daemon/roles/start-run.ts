@@ -30,8 +30,8 @@ export type StartPorts = ReleasePorts &
   GuestPorts &
   TuningTools;
 
-// Each costs one hash of the touched files.
-const TOUCHES_MAX = 3;
+// Each costs one hash of the touched files. A backup program may touch them every night of a long run.
+const TOUCHES_MAX = 20;
 
 // Other kinds take no guests; in particular `reproduce` must not depend on anyone's attestation.
 const WITH_GUESTS: readonly RunRequest['kind'][] = ['quantize', 'imatrix', 'release'];
@@ -82,7 +82,7 @@ async function resumeIfTouched(
       return await run();
     } catch (error) {
       if (!(error instanceof SourceTouched) || touches === TOUCHES_MAX) throw error;
-      onNotice(`${error.detail.file} has a new modification time but the same bytes: resuming`);
+      onNotice(`${error.detail.file} has been touched: checking it again, and resuming`);
     }
   }
 }
