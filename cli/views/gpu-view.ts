@@ -25,7 +25,7 @@ export function renderGpu({
       '         do not add -ngl or --cpu-moe, which turn off its --fit',
     ];
   }
-  // The events that 0.4.0 has stored lack it.
+  // A stored event may lack it.
   if (onGpu === undefined) return [];
   const whole = `gpu      roughly ${splitText(onGpu)}, with all layers on a GPU`;
   if (expertsOnCpu === undefined) return [whole];

@@ -212,7 +212,7 @@ export class Meeting {
 // Makes this machine a member over the connection that its coordinator has opened. A firewall that blocks
 // incoming connections at the coordinator lets answers to its outgoing connections through.
 
-// A coordinator of 0.1.0 does not know this request, and waits to be dialled.
+// Without an answer by then, this machine dials the coordinator.
 const ANSWER_MS_MAX = 4000;
 
 interface ApprovedJoinOptions {

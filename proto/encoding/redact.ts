@@ -42,7 +42,7 @@ export function withoutTextNames(text: string, requests: readonly RunRequest[]):
 }
 
 function privatePaths(request: RunRequest): readonly string[] {
-  // A record of 0.2.0 has none.
+  // A stored record may have none.
   if (request.kind === 'reproduce') return request.calibration ?? [];
   const files = [
     ...(('calibration' in request && request.calibration?.files) || []),

@@ -68,7 +68,7 @@ export interface Download {
 
 /** The download of this quantd for other machines, while somebody may need it. */
 export interface PackageView extends Download {
-  /** The scripts that install it. A daemon of 0.8.0 or older serves none. */
+  /** The scripts that install it. A daemon that an upgrade has left running may serve none. */
   readonly scripts?: { readonly sh: Download; readonly powerShell: Download };
 }
 

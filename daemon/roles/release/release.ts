@@ -354,7 +354,7 @@ class ReleaseProducer {
     described: DescribedSource,
     folder: DigestedFolder,
   ): Promise<PureLock['options']> {
-    // What the user has asked for, which is absent where an earlier version did not ask.
+    // This is what the user has asked for, not the default that follows from it.
     const { shareCalibration } = this.#request;
     const options = requestedOptionsOf(
       { ...request, shareCalibration, mmproj: madeEncoders({ request, described }) },

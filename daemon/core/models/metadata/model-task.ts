@@ -73,12 +73,6 @@ export function isClassifier({ config, modules = [] }: Checkpoint): boolean {
   );
 }
 
-export function isVlReranker(checkpoint: Checkpoint, known: Known): boolean {
-  return (
-    classOf(checkpoint.config) === QWEN3_VL && purposeOf(checkpoint, known)?.kind === 'reranker'
-  );
-}
-
 /** An embedding model without modules.json has no pooling, but its class, name or card reveals it. */
 export function generatesText(checkpoint: Checkpoint, known: Known): boolean {
   const { pipeline_tag: task }: Record<string, unknown> = Object(known.card);
