@@ -58,7 +58,9 @@ test('one run is taken over from a member that vanishes, and one resumes after t
 
   for (const name of ['a', 'b']) {
     await queue.expectSame('spread', name);
-    expect(queue.text('spread', name, 'REPRODUCE.md')).toContain('| tower |');
+    expect(queue.text('spread', name, 'REPRODUCE.md')).toContain('| machine 1 |');
+    expect(queue.text('spread', name, 'quantd.lock.json')).not.toContain('tower');
+    expect(queue.text('spread', name, '.quantd/spread.json')).not.toContain('tower');
     expect(queue.text('spread', name, 'attestations.ndjson')).not.toBe('');
     const signer = JSON.parse(queue.text('spread', name, 'quantd.lock.json.sig')).peer;
     expect(signer).toBe((await nas.view()).members.find(({ isSelf }) => isSelf)?.peer);
