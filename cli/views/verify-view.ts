@@ -68,15 +68,15 @@ const typeTexts = {
 } as const;
 
 function renderReproduced(report: EventOf<'reproduced'>): string[] {
-  const { model, isSame, files, bytes, tensors, differences, reworded, headersBy, path } = report;
+  const { model, isSame, files, bytes, tensors, differences, madeBy, headersBy, path } = report;
   const { attested } = report;
   const kept = path === undefined ? [] : [`kept     ${path}`];
   if (!isSame) {
     const count = countedText(differences, 'difference');
     return ['', ...kept, `not reproduced: ${model} came out with ${count}`];
   }
-  const compared = `${files} files, ${tensors} tensors and ${bytesText(bytes)}`;
-  const all = reworded === undefined && headersBy === undefined ? 'all of its ' : '';
+  const compared = `${countedText(files, 'file')}, ${tensors} tensors and ${bytesText(bytes)}`;
+  const all = madeBy === undefined ? 'all of its ' : '';
   const headers =
     headersBy === undefined
       ? ''

@@ -1,105 +1,184 @@
 /**
- * Goal: what a released version has made can be made again by this one, also after it gets other kernels.
- * Method: a daemon's service with the real kernels and the digests of one more type; of the release
- * only what its maker would hand on is there: lockfile, signature and texts.
+ * Goal: the tensors of another version's release are made again if this version can make them, and the keys that
+ * differ are listed. Otherwise the version to use is named before anything is computed.
+ * Method: the recorded releases, and a new one whose lockfile is edited.
+ *
+ * @module-tag long
  */
 
-import { createHash } from 'node:crypto';
-import { cp, mkdir } from 'node:fs/promises';
+import { execFileSync } from 'node:child_process';
+import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
-import { afterAll, beforeAll, expect, test } from 'vitest';
-import { openDurableFolders } from '../../daemon/adapters/disk/durable-files.ts';
-import { openFinishedFiles } from '../../daemon/adapters/disk/finished-files.ts';
-import { DiskFragmentStore } from '../../daemon/adapters/disk/fragment-store.ts';
-import { LogFile } from '../../daemon/adapters/disk/log-file.ts';
-import { openRunRecords } from '../../daemon/adapters/disk/run-records.ts';
-import { loadForward } from '../../daemon/adapters/native/forward.ts';
-import { type Addon, loadKernels } from '../../daemon/adapters/native/kernels.ts';
-import { planRegisters } from '../../daemon/core/models/forward/registers.ts';
-import { Service } from '../../daemon/service.ts';
-import { parseSettings } from '../../daemon/settings.ts';
-import { readSelfTests } from '../../kernels/self-tests.mjs';
-import type { RunEvent } from '../../proto/events/events.ts';
-import type { SelfTests } from '../../proto/self-tests.ts';
-import { addonPath } from '../support/built.ts';
-import { makeScratch } from '../support/quantd.ts';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { encodeLock } from '../../daemon/core/release/lock.ts';
+import { LOCK_FILE, lockFile, type PureLock } from '../../proto/formats/lockfile.ts';
+import { root } from '../support/built.ts';
+import { makeScratch, mustRunQuantd, parseEvents, runQuantd } from '../support/quantd.ts';
 
-const root = fileURLToPath(new URL('../..', import.meta.url));
-const own = readSelfTests();
+const fixture = (...names: string[]): string => join(root, 'fixtures', ...names);
+const SOURCE = fixture('tiny-gemma4-k');
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
-let kernels: Addon;
 beforeAll(async () => {
-  scratch = await makeScratch('released');
-  kernels = loadKernels({ addonPath, threads: 1 });
-  const release = join(root, 'fixtures/released/0.1.0/release');
-  await cp(release, join(scratch.path, 'release'), { recursive: true });
-  await mkdir(join(scratch.path, 'data'));
+  scratch = await makeScratch('reproduce');
 });
-afterAll(async () => {
-  kernels.close();
-  await scratch.remove();
-});
+afterAll(() => scratch.remove());
 
-const onLoss = (why: string): never => expect.unreachable(why);
-
-/** What a daemon says whose kernels give `selfTests`. */
-async function reproduce(selfTests: SelfTests): Promise<RunEvent[]> {
-  const data = join(scratch.path, 'data');
-  const installed = { buildDirectory: '', addonPath, textDirectory: '', version: '99.0.0' };
-  const service = new Service({
-    settings: parseSettings(['--data', data, '--threads', '1'], {}, { ...installed, selfTests }),
-    kernels,
-    sha256: (bytes) => createHash('sha256').update(bytes).digest(),
-    clock: {
-      now: () => performance.now(),
-      after: (milliseconds, work) => {
-        const timer = setTimeout(work, milliseconds);
-        return () => clearTimeout(timer);
-      },
-    },
-    peers: undefined,
-    helps: () => [],
-    records: await openRunRecords(join(data, 'runs')),
-    log: new LogFile({ directory: join(data, 'log'), machine: 'nas', hasMessages: false, onLoss }),
-    tools: {
-      openForward: () => loadForward({ addonPath, planRegisters, threads: 1 }),
-      openTuning: () => loadForward({ addonPath, planRegisters, threads: 1 }),
-      multiplicationsPerSecond: async () => 1,
-      int8MultiplicationsPerSecond: async () => 1,
-      measurements: openDurableFolders(join(data, 'measurements')),
-      finished: openFinishedFiles(join(data, 'matrices')),
-      store: await DiskFragmentStore.open(join(data, 'leaves'), 1e9),
-      cacheBytes: 0,
-      drawNumber: () => 1,
-    },
-  });
-  const events: RunEvent[] = [];
-  const source = join(root, 'fixtures/tiny-gemma4-k');
-  const request = { kind: 'reproduce', release: join(scratch.path, 'release'), source } as const;
-  try {
-    const run = await service.runs.submit({ ...request, calibration: [], keep: false }, {});
-    await run.follow((event) => events.push(event), new AbortController().signal);
-    return events;
-  } finally {
-    await service.close();
-  }
+async function run(command: string, folder: string, source = SOURCE) {
+  const done = await runQuantd([command, folder, '--source', source, '--json']);
+  const events = parseEvents(done);
+  return {
+    code: done.code,
+    faults: events.filter(({ type, severity }) => type === 'fault' || severity === 'fault'),
+    headers: events.find(({ code }) => code === 'QD-6543')?.['why'],
+    report: events.find(({ type }) => type === 'reproduced'),
+    hasComputed: events.some(({ stage }) => stage === 'quantize' || stage === 'spot'),
+  };
 }
 
-const other = 'f'.repeat(64);
+function unpack(version: string, release: string): string {
+  const into = join(scratch.path, version);
+  const archive = fixture('released', version, 'data.tar.gz');
+  mkdirSync(into, { recursive: true });
+  execFileSync('tar', ['-xzf', archive, '-C', into, `releases/${release}`]);
+  const folder = join(into, 'releases', release);
+  // The archive leaves out the text that comes with quantd.
+  const text = 'quantd-default-2.jsonl';
+  if (/^(Best|Mixed|Refined)/.test(release))
+    cpSync(join(root, 'daemon', 'texts', text), join(folder, 'calibration', text));
+  return folder;
+}
 
-test('a 0.1.0 release is still reproduced after a kernel for a new type is added', async () => {
-  const events = await reproduce({ ...own, types: { ...own.types, Q9_K: other } });
-  expect(events.find(({ type }) => type === 'reproduced')).toMatchObject({
-    isSame: true,
-    differences: 0,
+const [GEMMA, QWEN3] = [fixture('tiny-gemma4-e'), fixture('published/qwen3')];
+
+describe.each(['verify', 'reproduce'])('%s with the source', (command) => {
+  test.each([
+    ['0.1.0', 'Pruned-GGUF', GEMMA],
+    ['0.3.0', 'Mixed-GGUF', QWEN3],
+    ['0.4.0', 'Best-GGUF', QWEN3],
+    ['0.5.0', 'Best-GGUF', QWEN3],
+    ['0.9.0', 'Refined-GGUF', QWEN3],
+  ])('names %s at once for %s', async (version, release, source) => {
+    const result = await run(command, unpack(version, release), source);
+    const hint = expect.stringMatching(`quantd ${version}.*git checkout [0-9a-f]{7}`);
+    expect(result).toMatchObject({
+      code: 6,
+      faults: [{ code: 'QD-6530', hint }],
+      hasComputed: false,
+    });
   });
-  expect(events.at(-1)?.type).toBe('done');
+
+  test.each([
+    ['0.1.0', 'Measured-GGUF', GEMMA],
+    ['0.2.0', 'Measured-GGUF', GEMMA],
+    ['0.6.0', 'Best-GGUF', QWEN3],
+    ['0.7.0', 'Pruned-GGUF', QWEN3],
+    ['0.8.0', 'Pruned-GGUF', QWEN3],
+    ['0.9.0', 'Best-GGUF', QWEN3],
+  ])('finds the same tensors as %s in %s', async (version, release, source) => {
+    const result = await run(command, unpack(version, release), source);
+    expect(result).toMatchObject({ code: 0, faults: [] });
+  });
 });
 
-test('if a kernel that the release used has changed, nothing is computed', async () => {
-  const events = await reproduce({ ...own, types: { ...own.types, Q4_K: other } });
-  const key = expect.stringContaining('contracts.types.Q4_K');
-  expect(events.at(-1)).toMatchObject({ type: 'fault', code: 'QD-6530', key });
+test('a calibrated release of 0.1.0 is reproduced from its lockfile and text', async () => {
+  const folder = join(scratch.path, 'lockfile-only');
+  cpSync(fixture('released/0.1.0/release'), folder, { recursive: true });
+  expect(await run('reproduce', folder)).toMatchObject({
+    code: 0,
+    report: { isSame: true, madeBy: '0.1.0' },
+  });
+});
+
+describe('a release whose lockfile forgets a key of its headers', () => {
+  beforeAll(async () => {
+    const key = ['--override-kv', 'general.url=str:https://example.org'];
+    const calibration = ['--calibration', 'default', '--chunks', '1', '--ctx', '32', '--no-score'];
+    await mustRunQuantd([
+      'release',
+      SOURCE,
+      '--type',
+      'Q4_0',
+      '--name',
+      'Tiny',
+      '--out',
+      scratch.path,
+      ...key,
+      ...calibration,
+    ]);
+  });
+
+  function copyWith(
+    name: string,
+    edit: (lock: PureLock) => void,
+    version: string | null = '0.9.9',
+  ): string {
+    const copy = join(scratch.path, name, 'Tiny-GGUF');
+    cpSync(join(scratch.path, 'Tiny-GGUF'), copy, { recursive: true });
+    const path = join(copy, LOCK_FILE);
+    const file = lockFile.parse(JSON.parse(readFileSync(path, 'utf8')));
+    file.lock.options.overrideKv = [];
+    file.lock.quantd = version ?? file.lock.quantd;
+    edit(file.lock);
+    writeFileSync(path, encodeLock(file));
+    rmSync(`${path}.sig`);
+    return copy;
+  }
+
+  test.each(['verify', 'reproduce'])(
+    '%s lists the key if another version made it',
+    async (command) => {
+      const headers = 'quantd 0.9.9 wrote them; these keys differ: general.url';
+      expect(
+        await run(
+          command,
+          copyWith(command, () => undefined),
+        ),
+      ).toMatchObject({ code: 0, headers });
+    },
+  );
+
+  test('is wrong if this version made it', async () => {
+    const copy = copyWith('own', () => undefined, null);
+    expect((await run('verify', copy)).faults[0]).toMatchObject({ code: 'QD-6524' });
+    expect((await run('reproduce', copy)).faults[0]).toMatchObject({
+      code: 'QD-6541',
+      why: 'its header differs',
+    });
+  });
+
+  test.each(['verify', 'reproduce'])(
+    '%s names the version at once if a type differs',
+    async (command) => {
+      const copy = copyWith(`type-${command}`, ({ outputs }) =>
+        outputs[0]?.tensors[0]?.splice(1, 1, 'F16'),
+      );
+      expect(await run(command, copy)).toMatchObject({
+        faults: [{ code: 'QD-6530' }],
+        hasComputed: false,
+      });
+    },
+  );
+
+  test('reproduce names the version at once if the calibration has other tokens', async () => {
+    const copy = copyWith('tokens', ({ calibration }) =>
+      Object.assign(calibration ?? {}, { tokens: 'f'.repeat(64) }),
+    );
+    expect(await run('reproduce', copy)).toMatchObject({
+      faults: [{ code: 'QD-6530' }],
+      hasComputed: false,
+    });
+    expect(readdirSync(join(copy, '..'))).toEqual(['Tiny-GGUF']);
+  });
+
+  test('reproduce fails, and names the version, if a tensor differs', async () => {
+    const copy = copyWith('tensor', ({ outputs }) =>
+      outputs[0]?.tensors[0]?.splice(2, 1, 'f'.repeat(64)),
+    );
+    const last = { code: 'QD-6540', hint: expect.stringContaining('quantd 0.9.9') };
+    expect(await run('reproduce', copy)).toMatchObject({
+      code: 6,
+      faults: [{ code: 'QD-6541' }, last],
+    });
+  });
 });

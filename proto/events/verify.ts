@@ -20,10 +20,10 @@ export interface ReproduceReport {
   readonly tensors: number;
   /** The number of differences; each is a finding. */
   readonly differences: number;
-  /** Texts that this version of quantd words differently, and that were not compared; absent without any. */
-  readonly reworded?: number;
+  /** The version that made the release, if it is another. Then only the outputs were compared. */
+  readonly madeBy?: string;
   /**
-   * The version that wrote the headers by other rules, so that only the tensors were
+   * The version that wrote other headers, so that only the tensors were
    * compared; absent if the headers were compared too.
    */
   readonly headersBy?: string;

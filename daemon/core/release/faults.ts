@@ -211,12 +211,6 @@ export const releaseFaults = {
     what: 'an output is on another machine and was not read',
     hint: 'quantd publish sends it from there; quantd release again without --leave brings it here',
   },
-  otherWords: {
-    code: 'QD-6542',
-    exit: mismatch,
-    what: 'this version words a text file of the release differently',
-    hint: 'this does not count as a difference: the lockfile has the same facts',
-  },
   otherHeaders: {
     code: 'QD-6543',
     exit: mismatch,

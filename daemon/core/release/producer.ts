@@ -17,6 +17,11 @@ export function producerOf({ lock, run }: Pick<LockFile, 'lock' | 'run'>): Build
   return { version: lock.quantd, commit };
 }
 
+export function producerHint(file: LockFile): string {
+  const producer = producerOf(file);
+  return `use quantd ${producer.version}, which made it: ${howToGet(producer)}`;
+}
+
 export function compareProducer(file: LockFile, own: Build): Finding[] {
   const producer = producerOf(file);
   if (producer.version === own.version) return [];

@@ -13,10 +13,9 @@ import { headFile, isCompanion } from '../../core/plan/mmproj.ts';
 import { type OutputPlan, planOutputs } from '../../core/plan/outputs.ts';
 import { type Plan, planning } from '../../core/plan/plan.ts';
 import type { Finding } from '../../core/release/findings.ts';
-import { RULES } from '../../core/release/lock.ts';
 import type { RebuildPaths } from '../../core/release/rebuild.ts';
 import {
-  comparePlan,
+  compareHeaders,
   compareSource,
   compareTypes,
   lockedDigests,
@@ -39,7 +38,10 @@ import type { RunPorts } from '../runs/run-ports.ts';
 export interface PlannedAgain {
   readonly plan: Plan;
   readonly outputs: readonly OutputPlan[];
-  readonly findings: readonly Finding[];
+  /** Differences of the source, of the tensors' types, and of the headers. */
+  readonly sourceFindings: readonly Finding[];
+  readonly typeFindings: readonly Finding[];
+  readonly headerFindings: readonly Finding[];
 }
 
 export type PlanPorts = ImportancePorts &
@@ -79,18 +81,20 @@ export async function planAgain(
     }),
     ports.clock,
   );
-  const findings = [
+  const sourceFindings = [
     ...compareSource(lock, await (source.merged?.adapter ?? source).list()),
     ...(lock.base
       ? compareSource({ source: lock.base }, (await source.merged?.base.list()) ?? [])
       : []),
-    ...comparePlan(outputs, { ...lock, outputs: locked }, ports.sha256),
   ];
-  return { plan, outputs, findings };
+  const typeFindings = compareTypes(outputs, locked);
+  const headerFindings =
+    typeFindings.length > 0 ? [] : compareHeaders(outputs, locked, ports.sha256);
+  return { plan, outputs, sourceFindings, typeFindings, headerFindings };
 }
 
 /**
- * Differently named type rules are accepted if they give every tensor the same type.
+ * Checks that this version gives every tensor of another version's release the same type.
  * @throws FaultError otherContract with the first tensor that gets another type
  */
 export async function checkRules(
@@ -100,8 +104,6 @@ export async function checkRules(
   signal: AbortSignal,
 ): Promise<void> {
   const { lock } = file;
-  const { rules } = lock.contracts;
-  if (rules === RULES) return;
   const { request, recipe } = await openRecipe(requestedOptionsOf(lock, ''), ports);
   const source = await ports.openSource(place.source, place);
   const { model, name } = await describeSource(source, request, ports, signal).finally(() =>
@@ -111,10 +113,12 @@ export async function checkRules(
   const importance = lock.imatrix && noImportance;
   const options = { ...optionsOf(request), importance, dryRun: true };
   const locked = lock.outputs.filter((output) => !isCompanion(output.file, name));
-  const [first] = compareTypes(planOutputs(model, name, recipe.outputs, options), locked);
-  if (first === undefined) return;
-  const why = `${rules} in the lockfile, ${RULES} here: ${first.detail.why}`;
-  throw otherContract(file, { ...first.detail, key: 'rules', why });
+  refuseOtherTypes(file, compareTypes(planOutputs(model, name, recipe.outputs, options), locked));
+}
+
+/** @throws FaultError otherContract with the first of the differences */
+export function refuseOtherTypes(file: LockFile, [first]: readonly Finding[]): void {
+  if (first !== undefined) throw otherContract(file, { ...first.detail, key: 'rules' });
 }
 
 const noImportance: Importance = {

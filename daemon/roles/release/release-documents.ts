@@ -11,12 +11,14 @@ import {
   type LockFile,
   SIGNATURE_FILE,
 } from '../../../proto/formats/lockfile.ts';
+import type { GgufFile } from '../../core/gguf/reader.ts';
 import { compareSums, readSums, SUMS_BYTES_MAX, SUMS_FILE } from '../../core/release/checksums.ts';
 import { releaseFaults } from '../../core/release/faults.ts';
 import { type Finding, faulty } from '../../core/release/findings.ts';
 import { pureFiles, readLock } from '../../core/release/read-lock.ts';
 import { checkSignature, SIGNATURE_BYTES_MAX, type Verify } from '../../core/release/signature.ts';
 import type { ReleaseFile, ReleaseFolder } from '../../ports/release.ts';
+import { readGguf } from '../inputs/inspect.ts';
 import { readBytes } from '../inputs/read-file.ts';
 
 export interface Documents {
@@ -72,6 +74,11 @@ export async function readSome(
   bytesMax: number,
 ): Promise<Uint8Array> {
   return await withFile(folder, file, (opened) => readBytes(opened, 0, bytesMax + 1));
+}
+
+/** Undefined if the file is missing, or not a GGUF. */
+export function readHeader(folder: ReleaseFolder, file: string): Promise<GgufFile | undefined> {
+  return asFinding([], () => withFile(folder, file, (opened) => readGguf(opened, file)));
 }
 
 /** Opens a file of the folder while `use` runs. */

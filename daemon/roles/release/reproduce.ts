@@ -3,11 +3,12 @@
  *
  *   ReproduceRequest ──▶ inputs compared ──▶ release.ts rebuilds it ──▶ every byte compared
  *
+ * Of another version's release only the tensors must be the same.
  * The folder of the result stays until the comparison has ended, so that the same command can resume.
  */
 
 import type { EventOf, Report, RunEvent } from '../../../proto/events/events.ts';
-import { FaultError, type FaultKind } from '../../../proto/fault.ts';
+import { FaultError } from '../../../proto/fault.ts';
 import {
   LOCK_BYTES_MAX,
   LOCK_FILE,
@@ -18,10 +19,10 @@ import { HUB_PREFIX } from '../../../proto/hub-name.ts';
 import type { ReproduceRequest } from '../../../proto/requests/release-requests.ts';
 import { canonicalJson } from '../../core/ids/canonical.ts';
 import { hex } from '../../core/ids/unit-id.ts';
-import { OLLAMA_FILES } from '../../core/release/card/ollama-files.ts';
 import { signClaim, statementOf } from '../../core/release/claims.ts';
 import { releaseFaults } from '../../core/release/faults.ts';
 import { type Finding, messageOf } from '../../core/release/findings.ts';
+import { producerHint } from '../../core/release/producer.ts';
 import { pureFiles, readLock } from '../../core/release/read-lock.ts';
 import {
   folderName,
@@ -30,8 +31,9 @@ import {
   textsOf,
 } from '../../core/release/rebuild.ts';
 import { checkSignature, SIGNATURE_BYTES_MAX, type Verify } from '../../core/release/signature.ts';
-import { compareLocks } from '../../core/release/verify/compare-locks.ts';
-import { checkContracts } from '../../core/release/verify/contracts.ts';
+import { otherHeaders, otherKeys } from '../../core/release/verify/compare-headers.ts';
+import { compareTensors, compareWhole } from '../../core/release/verify/compare-rebuilt.ts';
+import { checkContracts, otherContract } from '../../core/release/verify/contracts.ts';
 import type { RebuildFolder, ReleaseFolder } from '../../ports/release.ts';
 import { checkFreeSpace } from '../shared/free-space.ts';
 import { Progress } from '../shared/progress.ts';
@@ -40,7 +42,7 @@ import { encoded } from './digested-folder.ts';
 import { checkRules } from './plan-again.ts';
 import { findText } from './private-texts.ts';
 import { type ReleasePorts, release } from './release.ts';
-import { readWhole } from './release-documents.ts';
+import { readHeader, readWhole } from './release-documents.ts';
 import { type FileChecked, verifyFiles } from './verify-file.ts';
 
 export interface ReproducePorts extends ReleasePorts {
@@ -81,47 +83,46 @@ export async function reproduce(
   const paths = pathsOf(lock, { ...request, calibration }, folder);
   const progress = new Progress(ports.clock, report);
   await compareInputs(lock, paths, ports, { progress, drain });
-  await checkRules(lockFile, paths.source, ports, drain);
+  const isOwn = lock.quantd === ports.build.version;
+  if (!isOwn) await checkRules(lockFile, paths.source, ports, drain);
   const place = await ports.openRebuild(request.out ?? beside, name, id);
   await checkSpace(lock, place);
-  const done = await make(lock, { ...paths, out: place.path }, ports, report, drain);
+  const done = await make(lockFile, paths, { place, ports, report, drain });
   const made = await ports.openRelease(`${place.path}/${name}`);
-  const compared = await compare(lock, made, { ports, progress, drain });
+  const compared = await compare(lock, { folder, made, isOwn }, { ports, progress, drain });
   tell(compared.findings);
   await (request.keep ? place.keep() : place.remove());
   const { checked } = compared;
   const faults = compared.findings.filter(({ severity }) => severity === 'fault');
   const differences = faults.length;
-  const of = (kind: FaultKind): number =>
-    compared.findings.filter((finding) => finding.kind === kind).length;
-  const reworded = of(releaseFaults.otherWords);
-  const hasOtherHeaders = of(releaseFaults.otherHeaders) > 0;
+  const hasOtherHeaders = compared.findings.some(({ kind }) => kind === releaseFaults.otherHeaders);
   const isSame = differences === 0;
   const attested = await attest(lock, { request, isSame, hasOtherHeaders }, ports, report);
   report({
     type: 'reproduced',
     model: lock.model.name,
     isSame,
+    ...(isOwn ? {} : { madeBy: lock.quantd }),
     files: checked.length,
     bytes: checked.reduce((sum, { bytes }) => sum + bytes, 0),
     tensors: checked.reduce((sum, { tensors }) => sum + tensors.length, 0),
     differences,
-    ...(reworded === 0 ? {} : { reworded }),
     ...(hasOtherHeaders ? { headersBy: lock.quantd } : {}),
     ...attested,
     ...(request.keep ? { path: made.path } : {}),
   });
-  if (!isSame) throw notReproduced(faults);
+  if (!isSame) throw notReproduced(faults, isOwn ? undefined : producerHint(lockFile));
   report({ ...done, seconds: (ports.clock.now() - startMs) / 1000 });
 }
 
-function notReproduced(faults: readonly Finding[]): FaultError {
+function notReproduced(faults: readonly Finding[], hint: string | undefined): FaultError {
   const [first] = faults;
   const { file, tensor, key } = first?.detail ?? {};
   return new FaultError(releaseFaults.notReproduced, {
     file,
     tensor,
     key,
+    hint,
     why: faults.length === 1 ? 'one difference' : `${faults.length} differences, this is the first`,
   });
 }
@@ -136,9 +137,7 @@ async function attest(
   const path = made.request.attest;
   if (path === undefined) return {};
   if (!made.isSame || made.hasOtherHeaders) {
-    const why = made.isSame
-      ? 'the headers were written under different rules'
-      : 'they are not the same';
+    const why = made.isSame ? 'this version writes other headers' : 'they are not the same';
     report({ type: 'notice', text: `these files were not signed: ${why}` });
     return {};
   }
@@ -252,12 +251,16 @@ const nothingFinished: ReproducePorts['finished'] = {
 
 /** Resolves with the costs of the run, which are reported after the comparison. */
 async function make(
-  lock: PureLock,
+  file: LockFile,
   paths: RebuildPaths,
-  ports: ReproducePorts,
-  report: Report,
-  drain: AbortSignal,
+  {
+    place,
+    ports,
+    report,
+    drain,
+  }: { place: RebuildFolder; ports: ReproducePorts; report: Report; drain: AbortSignal },
 ): Promise<Done> {
+  const { lock } = file;
   // Texts keep their names in the matrix, whatever their files are called here.
   const names = new Map(paths.texts.map((path, index) => [path, textsOf(lock)[index]?.name]));
   const splitPath: ReproducePorts['splitPath'] = (path) => {
@@ -265,7 +268,11 @@ async function make(
     return { ...split, file: names.get(path) ?? split.file };
   };
   let done: Done | undefined;
+  const otherTokens = new AbortController();
   const note = (event: RunEvent): void => {
+    // Other tokens give another matrix, so the hours of calibrating would be wasted.
+    if (event.type === 'calibration' && event.sha256 !== lock.calibration?.tokens)
+      otherTokens.abort();
     if (event.type === 'done') done = event;
     else if (event.type !== 'release') report(event);
   };
@@ -273,17 +280,25 @@ async function make(
   const { files, ...origin } = lock.source;
   const own = { ...ports, splitPath, placements: noPlacements, finished: nothingFinished };
   const isNamed = lock.calibration?.privateTexts === undefined;
-  const hasOllama = lock.files.some(({ file }) => file === OLLAMA_FILES[0]);
   const previous = {
     origin,
     base: lock.base,
     head: lock.mtp,
     rebuilt: lock.rebuilt ?? 0,
     isNamed,
-    hasOllama,
+    hasOllama: true,
     outputs: lock.outputs,
   };
-  await release(requestFromLock(lock, paths), own, note, drain, previous);
+  const request = requestFromLock(lock, { ...paths, out: place.path });
+  const signal = AbortSignal.any([drain, otherTokens.signal]);
+  await release(request, own, note, signal, previous).catch(async (error: unknown) => {
+    if (!otherTokens.signal.aborted) throw error;
+    await place.remove();
+    throw otherContract(file, {
+      key: 'measuring',
+      why: 'it made other tokens of the calibration texts',
+    });
+  });
   if (done === undefined) throw new Error('a finished release must report a done event');
   return done;
 }
@@ -294,7 +309,7 @@ async function make(
  */
 async function compare(
   lock: PureLock,
-  made: ReleaseFolder,
+  { folder, made, isOwn }: { folder: ReleaseFolder; made: ReleaseFolder; isOwn: boolean },
   {
     ports,
     progress,
@@ -304,19 +319,23 @@ async function compare(
   const failures: Finding[] = [];
   const bytes = await readWhole(made, LOCK_FILE, LOCK_BYTES_MAX, failures);
   if (bytes === undefined) throw new FaultError(releaseFaults.noLock, { file: made.path });
-  const again = readLock(bytes);
-  const findings = compareLocks(lock, again.lock);
-  if (findings.some(({ severity }) => severity === 'fault')) return { findings, checked: [] };
-  const reworded = new Set(findings.map(({ detail }) => detail.file));
-  const { sha256, kernels } = ports;
+  const again = readLock(bytes).lock;
+  const findings = isOwn ? compareWhole(lock, again) : compareTensors(lock.outputs, again.outputs);
+  if (findings.length > 0) return { findings, checked: [] };
+  const digests = new Map(lock.outputs.map(({ file, sha256 }) => [file, sha256]));
+  const outputs = pureFiles(again).filter(({ file }) => digests.has(file));
+  const changed = outputs.filter(({ file, sha256 }) => digests.get(file) !== sha256);
+  const keys: string[] = [];
+  for (const { file } of changed) {
+    const [theirs, ours] = [await readHeader(folder, file), await readHeader(made, file)];
+    if (theirs && ours) keys.push(...otherKeys(theirs, ours));
+  }
+  if (changed.length > 0) findings.push(otherHeaders(lock.quantd, keys));
   const tell = (found: readonly Finding[]): void => {
     findings.push(...found);
   };
-  // Outputs whose headers followed different rules have the same tensors, as was just compared.
-  const wanted = pureFiles({ ...lock, outputs: again.lock.outputs }).filter(
-    ({ file }) => !reworded.has(file),
-  );
-  const reading = { folder: made, sha256, kernels };
+  const reading = { folder: made, sha256: ports.sha256, kernels: ports.kernels };
+  const wanted = isOwn ? pureFiles(lock) : outputs;
   const checked = await verifyFiles(wanted, reading, { progress, signal: drain, tell });
   return { findings, checked };
 }

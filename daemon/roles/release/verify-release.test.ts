@@ -54,6 +54,7 @@ async function verify(
     openFile: unused,
     measurements: { open: unused, path: unused, list: unused },
     splitPath: unused,
+    selfTests: { types: {}, operations: {} },
     parseToml: unused,
     parseYaml: unused,
     kernels: { info: { threads: 2 } } as VerifyPorts['kernels'],

@@ -16,6 +16,7 @@ import { LOCK_FILE, SIGNATURE_FILE } from '../../../proto/formats/lockfile.ts';
 import { PUBLISHED_FILE } from '../../../proto/formats/published-record.ts';
 import { REMOTE_OUTPUTS_FILE } from '../../../proto/formats/remote-outputs-record.ts';
 import type { VerifyRequest } from '../../../proto/requests/release-requests.ts';
+import type { SelfTests } from '../../../proto/self-tests.ts';
 import type { PlacedTensor } from '../../core/gguf/layout.ts';
 import { parseGguf } from '../../core/gguf/reader.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
@@ -28,31 +29,26 @@ import {
 import { SUMS_FILE } from '../../core/release/checksums.ts';
 import { releaseFaults } from '../../core/release/faults.ts';
 import { type Finding, faulty, messageOf, warning } from '../../core/release/findings.ts';
-import {
-  HEADER_RULES,
-  headerRulesOf,
-  otherHeaders,
-  otherKeys,
-} from '../../core/release/header-rules.ts';
 import { compareProducer } from '../../core/release/producer.ts';
 import { releaseFiles } from '../../core/release/read-lock.ts';
 import type { Verify } from '../../core/release/signature.ts';
+import { otherHeaders, otherKeys } from '../../core/release/verify/compare-headers.ts';
+import { checkQuantizing } from '../../core/release/verify/contracts.ts';
 import type { Clock, Kernels, Source } from '../../ports/index.ts';
 import type { FolderEntry, ReleaseFolder } from '../../ports/release.ts';
 import { assert } from '../../util/assert.ts';
-import { readGguf } from '../inputs/inspect.ts';
 import { findLocked, type GramPorts } from '../measure/gram-store.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
 import { runFaults } from '../shared/faults.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
-import { type PlannedAgain, type PlanPorts, planAgain } from './plan-again.ts';
+import { type PlannedAgain, type PlanPorts, planAgain, refuseOtherTypes } from './plan-again.ts';
 import { countRebuilders } from './rebuilders.ts';
 import {
   asFinding,
   type Documents,
   readDocuments,
+  readHeader,
   readSome,
-  withFile,
 } from './release-documents.ts';
 import { readRemoteOutputs } from './remote-outputs.ts';
 import { spotCheck } from './spot-check.ts';
@@ -67,6 +63,7 @@ export interface VerifyPorts extends PlanPorts, Pick<GramPorts, 'measurements'> 
   readonly verify: Verify;
   /** Of this program. */
   readonly build: Build;
+  readonly selfTests: SelfTests;
 }
 
 /**
@@ -146,7 +143,6 @@ class Verification {
     const planned = await this.#plan(folder, source, documents);
     const { sha256, kernels } = this.#ports;
     const checked = await verifyFiles(expected, { folder, sha256, kernels }, this.#context());
-    if (planned !== undefined) await this.#reportHeaders(folder, planned, documents);
     const spot =
       source &&
       planned &&
@@ -256,28 +252,26 @@ class Verification {
       const why = 'it is needed to tell how the source was used';
       throw new FaultError(releaseFaults.noLock, { why });
     }
+    checkQuantizing(lock, this.#ports);
     const paths = { folder: folder.path, ports: this.#ports };
     const findings: Finding[] = [];
     // If this fails, the rest of the release can still be verified.
     const planned = await asFinding(findings, () =>
       planAgain(lock.lock, source, paths, this.#signal),
     );
-    this.#tell(planned?.findings ?? findings);
-    return planned;
-  }
-
-  /** Names the keys that differ in headers written under different rules. */
-  async #reportHeaders(
-    folder: ReleaseFolder,
-    { outputs }: PlannedAgain,
-    { lock: file }: Documents,
-  ): Promise<void> {
-    if (file === undefined || headerRulesOf(file.lock) === HEADER_RULES) return;
-    const keys = new Set<string>();
-    for (const output of outputs) {
-      for (const key of await differingKeys(folder, output)) keys.add(key);
+    this.#tell(planned?.sourceFindings ?? findings);
+    if (planned === undefined) return undefined;
+    // With another source, the version is not to blame.
+    if (lock.lock.quantd === this.#ports.build.version || planned.sourceFindings.length > 0) {
+      this.#tell([...planned.typeFindings, ...planned.headerFindings]);
+      return planned;
     }
-    if (keys.size > 0) this.#tell([otherHeaders(file.lock, HEADER_RULES, [...keys])]);
+    refuseOtherTypes(lock, planned.typeFindings);
+    if (planned.headerFindings.length === 0) return planned;
+    const keys: string[] = [];
+    for (const output of planned.outputs) keys.push(...(await differingKeys(folder, output)));
+    this.#tell([otherHeaders(lock.lock.quantd, keys)]);
+    return planned;
   }
 
   async #spot(
@@ -339,9 +333,7 @@ async function differingKeys(
 ): Promise<readonly string[]> {
   const planned = parseGguf(file, layout.fileBytes, layout.header);
   assert(planned.kind === 'gguf', 'a layout has its whole header');
-  const found = await asFinding([], () =>
-    withFile(folder, file, (opened) => readGguf(opened, file)),
-  );
+  const found = await readHeader(folder, file);
   return found === undefined ? [] : otherKeys(found, planned.gguf);
 }
 

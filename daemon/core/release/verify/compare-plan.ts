@@ -1,7 +1,7 @@
 /**
  * Checks that a release's outputs are what its recipe makes of the source.
  *
- *   outputs planned from the source + lockfile ──▶ comparePlan ──▶ findings
+ *   outputs planned from the source + lockfile ──▶ compareTypes, compareHeaders ──▶ findings
  */
 
 import type { LockedOutput, PureLock } from '../../../../proto/formats/lockfile.ts';
@@ -10,18 +10,15 @@ import { mergedDigests } from '../../lora/merged-files.ts';
 import type { OutputPlan } from '../../plan/outputs.ts';
 import { releaseFaults } from '../faults.ts';
 import { type Finding, faulty } from '../findings.ts';
-import { HEADER_RULES, headerRulesOf } from '../header-rules.ts';
 
 type Planned = Pick<OutputPlan, 'file' | 'layout' | 'types'>;
 
-/** If other rules wrote the headers, only the tensors are compared. */
-export function comparePlan(
+/** Whether outputs with the planned tensors also have the planned headers. */
+export function compareHeaders(
   planned: readonly Planned[],
-  { contracts, outputs }: Pick<PureLock, 'contracts' | 'outputs'>,
+  outputs: readonly LockedOutput[],
   sha256: Sha256,
 ): Finding[] {
-  const types = compareTypes(planned, outputs);
-  if (types.length > 0 || headerRulesOf({ contracts }) !== HEADER_RULES) return types;
   const locked = new Map(outputs.map((output) => [output.file, output]));
   return planned.flatMap(({ file, layout }) => {
     const { bytes, header } = locked.get(file) ?? {};

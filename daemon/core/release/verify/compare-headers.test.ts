@@ -1,11 +1,10 @@
-/** Goal: whoever reads that a header was written by other rules also reads what they changed. */
+/** Goal: whoever reads that a header differs also reads in which keys. */
 
 import { expect, test } from 'vitest';
-import { makeSmallRelease } from '../../../cluster-tests/support/small-release.ts';
-import { layoutGguf } from '../gguf/layout.ts';
-import type { KeyValue } from '../gguf/metadata.ts';
-import { type GgufFile, parseGguf } from '../gguf/reader.ts';
-import { otherHeaders, otherKeys } from './header-rules.ts';
+import { layoutGguf } from '../../gguf/layout.ts';
+import type { KeyValue } from '../../gguf/metadata.ts';
+import { type GgufFile, parseGguf } from '../../gguf/reader.ts';
+import { otherKeys } from './compare-headers.ts';
 
 const text = (key: string, value: string): KeyValue => ({ key, value: { type: 'string', value } });
 const headerOf = (...metadata: KeyValue[]): GgufFile => {
@@ -18,7 +17,7 @@ const headerOf = (...metadata: KeyValue[]): GgufFile => {
   return parsed.gguf;
 };
 
-test('lists differing keys regardless of their order, tokenizer keys first', () => {
+test('lists differing keys regardless of their order', () => {
   const template = text('tokenizer.chat_template', 'a');
   const name = text('general.name', 'x');
   expect(otherKeys(headerOf(name, template), headerOf(template, name))).toEqual([]);
@@ -30,18 +29,9 @@ test('lists differing keys regardless of their order, tokenizer keys first', () 
     text('general.version', ''),
   );
   expect(otherKeys(found, planned)).toEqual([
-    'tokenizer.chat_template',
     'general.name',
     'general.version',
+    'tokenizer.chat_template',
     'general.tag',
   ]);
-});
-
-test('a long list of differing keys is truncated', () => {
-  const { lock } = makeSmallRelease().lock;
-  const keys = Array.from({ length: 30 }, (_, index) => `general.${index}`);
-  expect(otherHeaders(lock, 2, keys).detail.why).toMatch(/general\.11 and 18 more$/);
-  expect(otherHeaders(lock, 2).detail.why).toBe(
-    'quantd 0.1.0 wrote them by version 1 of the rules, this is 2',
-  );
 });
