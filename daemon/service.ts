@@ -31,7 +31,7 @@ import { openFolderFiles } from './adapters/disk/folder-files.ts';
 import { releaseFolder, takeFolder } from './adapters/disk/folders-in-use.ts';
 import { openHeldData } from './adapters/disk/held-data.ts';
 import { errorText, type LogFile } from './adapters/disk/log-file.ts';
-import { openOutputDirectory, outputFreeSpace } from './adapters/disk/output-files.ts';
+import { openOutputDirectory, outputFreeSpace, peekOutput } from './adapters/disk/output-files.ts';
 import { openRebuildFolder } from './adapters/disk/rebuild-folder.ts';
 import { openReleaseFolder } from './adapters/disk/release-folder.ts';
 import { readHistory } from './adapters/disk/run-records.ts';
@@ -177,6 +177,7 @@ export class Service implements LocalService {
         return { kernels: cpuSeconds(() => compute + hash), process: cpuSeconds() };
       },
       openOutputs: (directory) => openOutputDirectory(directory, kernels),
+      peekOutput,
       kernels,
       sha256,
       clock,

@@ -316,7 +316,9 @@ async function startShared(
 function openErrors(directory: string): number | undefined {
   try {
     const path = join(directory, 'daemon.err');
-    const file = openSync(path, 'a', 0o600);
+    // In a directory that no daemon has marked yet, an existing file may be somebody else's.
+    const isMarked = existsSync(join(directory, 'version'));
+    const file = openSync(path, isMarked ? 'a' : 'ax', 0o600);
     if (fstatSync(file).size > ERRORS_BYTES_MAX) truncateSync(path);
     return file;
   } catch {

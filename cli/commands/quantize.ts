@@ -4,8 +4,8 @@
  *   arguments ──▶ QuantizeRequest ──▶ the daemon
  */
 
-import { existsSync, statSync } from 'node:fs';
-import { basename, dirname, sep } from 'node:path';
+import { statSync } from 'node:fs';
+import { basename, dirname, join, sep } from 'node:path';
 import { type Command, Option } from 'commander';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { MMPROJ_TYPES } from '../../proto/requests/mmproj-types.ts';
@@ -65,6 +65,11 @@ export function addQuantizeCommand(program: Command): void {
       '--overwrite',
       'replace the outputs of another run, and an imported model of the same name',
     )
+    .addOption(
+      new Option('--keep-existing', 'refuse to give a finished file a new header').conflicts(
+        'overwrite',
+      ),
+    )
     .option('-y, --yes', 'do not ask before a run of more than ten minutes')
     .option('--dry-run', 'show sizes and estimated time; write nothing')
     .option('--plan', 'same as --dry-run')
@@ -73,6 +78,7 @@ export function addQuantizeCommand(program: Command): void {
     const dryRun = options.dryRun ?? options.plan ?? false;
     const requests = sourcesOf(first, more, options, command).map((source) => ({
       ...quantizeRequest(source, options, command),
+      keepExisting: options.keepExisting,
       dryRun,
     }));
     if (requests.length > 1 && (options.ollama !== undefined || options.lmStudio)) {
@@ -119,7 +125,13 @@ export function planRequest(
 ): QuantizeRequest {
   const request = recipeFields(source, { ...options, out: options.out ?? '.' }, command);
   const mmproj = request.mmproj ?? 'auto';
-  return { ...request, mmproj, scoreChunks: scoreChunksOf(options), dryRun: true };
+  return {
+    ...request,
+    mmproj,
+    scoreChunks: scoreChunksOf(options),
+    dryRun: true,
+    isForecast: true,
+  };
 }
 
 export function addConvertCommand(program: Command): void {
@@ -145,9 +157,9 @@ export function addConvertCommand(program: Command): void {
 
 function resolveOutputFile(out: string, command: Pick<Command, 'error'>): string {
   const path = resolve(out);
-  // Up to 0.6.0 the slash was ignored, and such a command can still be repeated.
-  if ((out.endsWith('/') || out.endsWith(sep)) && !existsSync(path)) {
-    command.error(`error: --out must name a file, such as ${shellWord(`${out}model.gguf`)}`);
+  const isFolder = statSync(path, { throwIfNoEntry: false })?.isDirectory() === true;
+  if (isFolder || out.endsWith('/') || out.endsWith(sep)) {
+    command.error(`error: --out must name a file, such as ${shellWord(join(out, 'model.gguf'))}`);
   }
   return path;
 }

@@ -2,7 +2,7 @@
 
 import { useEffect, useState } from 'preact/hooks';
 import type { RunEvent } from '../../proto/events/events.ts';
-import type { ExistingFile, ResolvedFolder, ResolvedModel } from '../../proto/page/answers.ts';
+import type { ResolvedFolder, ResolvedModel } from '../../proto/page/answers.ts';
 import type { ChoiceReport } from '../../proto/reports/choice.ts';
 import type { Imported } from '../import/target.ts';
 import type { Failure } from './wording.ts';
@@ -12,7 +12,6 @@ export type Line =
   | RunEvent
   | ResolvedModel
   | ResolvedFolder
-  | ExistingFile
   | ({ readonly type: 'choice' } & ChoiceReport)
   | ({ readonly type: 'imported' } & Imported);
 

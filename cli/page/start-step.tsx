@@ -127,7 +127,7 @@ export function StartStep(props: StartStepProps) {
           onStarted={onStarted}
         />
       </div>
-      {[...caveats, ...listConflicts(plan)].map((text) => (
+      {caveats.map((text) => (
         <p key={text} class="caveat">
           {text}
         </p>
@@ -144,14 +144,6 @@ function quickText({ type }: StartStepProps, hasBest: boolean): string {
   return type.ftype === 'Q8_0'
     ? `${plain} It is so close to the original that more work would gain nothing.`
     : `${plain} quantd cannot make a better file of this model.`;
-}
-
-function listConflicts(plan: Output): string[] {
-  const file = findLine(plan, 'exists')?.file;
-  if (file === undefined) return [];
-  return [
-    `This folder already has ${file}. It is never replaced: unless it is this very file, the run will stop, so choose another folder.`,
-  ];
 }
 
 function Obstacles({ plan, onRetry }: { plan: Output; onRetry: () => void }) {

@@ -119,10 +119,9 @@ describe.skipIf(requireOrSkip('obstacles in a browser', whyNoBrowser))('the page
         const taken = join(desk.home, 'Tiny-Chat-Q8_0.gguf');
         writeFileSync(taken, 'mine');
         await enter(page, 'Save in', '~');
-        await sees(page, 'This folder already has Tiny-Chat-Q8_0.gguf.');
-        expect(await readLine(page, 'The same in a terminal')).toContain(`--out ${desk.home}`);
-        await press(page, 'Start');
         await sees(page, 'this page never replaces one.');
+        expect(await readLine(page, 'The same in a terminal')).toContain(`--out ${desk.home}`);
+        expect(await startButton(page).isDisabled()).toBe(true);
         expect(readFileSync(taken, 'utf8')).toBe('mine');
       });
     },

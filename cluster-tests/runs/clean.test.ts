@@ -15,6 +15,7 @@ import {
 } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { addChecksum } from '../../daemon/roles/shared/checksummed.ts';
 import type { CleanReport } from '../../proto/reports/held-data.ts';
 import { endDaemons } from '../support/cluster.ts';
 import { startRun } from '../support/cluster-run.ts';
@@ -40,6 +41,13 @@ const left = {
   finished: `outputs/${ID}/finished.gguf`,
 } as const;
 type Left = keyof typeof left;
+/** The listing or journal by which quantd knows such a file. */
+const proofs: Partial<Record<Left, string>> = {
+  fetched: `hub/org--interrupted/${'b'.repeat(40)}/listing.json`,
+  kept: `hub/org--kept/${'c'.repeat(40)}/listing.json`,
+  growing: `outputs/${ID}/.quantd/growing.gguf.runs`,
+  finished: `outputs/${ID}/.quantd/finished.gguf.runs`,
+};
 
 let scratch: Awaited<ReturnType<typeof makeScratch>>;
 beforeAll(async () => {
@@ -53,12 +61,18 @@ afterAll(async () => {
 /** A data directory in which each of these was changed so many days ago. */
 function leave(name: string, days: Partial<Record<Left, number>>): string {
   const data = join(scratch.path, name);
-  for (const [which, ago] of Object.entries(days)) {
-    const path = join(data, left[which as Left]);
+  const write = (file: string, content: Uint8Array | string, ago: number): void => {
+    const path = join(data, file);
     mkdirSync(dirname(path), { recursive: true });
-    writeFileSync(path, new Uint8Array(100_000));
+    writeFileSync(path, content);
     const seconds = Date.now() / 1000 - ago * DAY_S;
     for (let at = path; at !== data; at = dirname(at)) utimesSync(at, seconds, seconds);
+  };
+  write('version', '1\n', 0);
+  for (const [which, ago] of Object.entries(days) as [Left, number][]) {
+    write(left[which], addChecksum([new Uint8Array(100_000)]), ago);
+    const proof = proofs[which];
+    if (proof !== undefined) write(proof, '{"files":[{"file":"model.safetensors"}]}', ago);
   }
   return data;
 }

@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Connection } from '../../cli/client/daemon.ts';
-import { CACHED_MARK } from '../../daemon/adapters/disk/held-data.ts';
+import { CACHED_MARK } from '../../daemon/adapters/disk/own-files.ts';
 import type { RunEvent } from '../../proto/events/events.ts';
 import { lockFile } from '../../proto/formats/lockfile.ts';
 import type { RunRequest } from '../../proto/requests/requests.ts';

@@ -42,7 +42,13 @@ export type {
   TransferKernels,
 } from './kernels.ts';
 export type { MergeFactor, MergeJob, MergeKernels } from './lora.ts';
-export type { OpenOptions, OutputDirectory, OutputFile, PieceDigests } from './outputs.ts';
+export type {
+  OpenOptions,
+  OutputDirectory,
+  OutputFile,
+  PeekedOutput,
+  PieceDigests,
+} from './outputs.ts';
 export type { PublishedFile, PublishedState, PublishTarget, SentFile } from './publish.ts';
 export type {
   AdapterChange,

@@ -26,8 +26,13 @@ export interface OutputDirectory {
   close(): Promise<void>;
 }
 
+export type PeekedOutput = Pick<
+  OutputFile,
+  'state' | 'foreignPart' | 'bytes' | 'read' | 'readJournal' | 'close'
+>;
+
 export interface OpenOptions {
-  /** Removes any file of this name, and its successor. */
+  /** Removes any unfinished file of this name and its successor, and lets the new file replace a finished one. */
   readonly overwrite: boolean;
   /** Opens the file that will replace the one of this name; see `succeed`. */
   readonly successor?: boolean;
@@ -38,8 +43,10 @@ export interface OpenOptions {
  * journal beside it survives crashes; the assembler decides what it contains.
  */
 export interface OutputFile {
-  /** `sealed`: it has its final name. `foreign`: it has that name, but no journal. */
+  /** `sealed`: it has its final name. `foreign`: a file without a journal has that name, or that of its part. */
   readonly state: 'new' | 'partial' | 'sealed' | 'foreign';
+  /** Set to the name of the part if another program has a file there, even beside a sealed one. */
+  readonly foreignPart?: string | undefined;
   /** The file's length when it was opened; 0 if it is new. */
   readonly bytes: number;
   /** Bytes that the file takes of the disk already. */

@@ -19,6 +19,9 @@ export async function discardUnfinished(request: RunRequest, ports: RunPorts): P
     const directory = await ports.openOutputs(path);
     try {
       for (const { file } of unfinished) {
+        const there = await directory.open(file, 0, { overwrite: false });
+        await there.close();
+        if (there.state !== 'partial') continue;
         const emptied = await directory.open(file, 0, { overwrite: true });
         await emptied.close();
       }

@@ -25,12 +25,6 @@ export interface ResolvedFolder {
   readonly path: string;
 }
 
-/** Follows the plan of a dry run, which does not look at the files in its folder. */
-export interface ExistingFile {
-  readonly type: 'exists';
-  readonly file: string;
-}
-
 export interface FolderEntry {
   readonly name: string;
   readonly path: string;

@@ -69,6 +69,8 @@ const common = {
   /** Values of `general.*` by key; they win over the model card. */
   metadata: z.record(text, flat).optional(),
   overwrite: z.boolean().default(false),
+  /** Whether a finished file stays as it is, instead of getting a new header. */
+  keepExisting: z.literal(true).optional(),
 };
 
 /** A file: its absolute path, and the path as the user typed it. */
@@ -219,6 +221,8 @@ export const quantizeRequest = z.strictObject({
   dryRun: z.boolean().default(false),
   /** Whether a dry run fails where the run would, as for a missing matrix, instead of noting it. */
   isStrict: z.literal(true).optional(),
+  /** Whether the dry run is that of `quantd plan`, which existing files do not stop. */
+  isForecast: z.literal(true).optional(),
   /** A tool whose header the outputs should have, too. */
   compat: text.optional(),
   /** Whether quantized tensors of a GGUF may change their type. */

@@ -6,16 +6,14 @@
  * No route forwards a path of the local API or free arguments: those could overwrite files or run a shell.
  */
 
-import { existsSync } from 'node:fs';
 import { homedir, networkInterfaces } from 'node:os';
 import { join } from 'node:path';
 import { type Context, Hono } from 'hono';
 import { bodyLimit } from 'hono/body-limit';
 import { stream } from 'hono/streaming';
-import type { RunEvent, Status } from '../../../proto/events/events.ts';
+import type { Status } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type {
-  ExistingFile,
   PageSetup,
   ResolvedFolder,
   ResolvedModel,
@@ -128,15 +126,14 @@ function addCommandRoutes(app: Hono, { ask, commands, files }: PageParts): void 
   });
   app.post('/plan', async (context) => {
     const job = await readJob(context);
-    const lines = run(context, processArguments(quantizeCommand(job), '--dry-run'));
-    const path = job.folder;
-    return streamLines(context, withExistingFiles(lines, path), { type: 'folder', path });
+    const lines = run(context, processArguments(quantizeCommand(job), KEEP, '--dry-run'));
+    return streamLines(context, lines, { type: 'folder', path: job.folder });
   });
   app.post('/start', async (context) => {
     const job = await readJob(context);
     // If the disk is full, the run reports that.
     await files.write(FOLDER_FILE, Buffer.from(job.folder)).catch(() => undefined);
-    const args = processArguments(quantizeCommand(job), '--detach');
+    const args = processArguments(quantizeCommand(job), KEEP, '--detach');
     // The user may close the page as soon as they have pressed the button.
     const lines = [];
     for await (const line of commands.run(args, new AbortController().signal)) lines.push(line);
@@ -187,21 +184,9 @@ async function readLanState(ask: Ask): Promise<PageSetup['lan']> {
   return manner === LAN_MANNER ? 'open' : 'closed';
 }
 
+// The page never changes a finished file, not even its header.
+const KEEP = '--keep-existing';
 const NDJSON = { 'content-type': 'application/x-ndjson' };
-
-async function* withExistingFiles(
-  lines: AsyncIterable<string>,
-  folder: string,
-): AsyncGenerator<string> {
-  for await (const line of lines) {
-    yield line;
-    const event = JSON.parse(line) as RunEvent;
-    for (const { file } of event.type === 'plan' ? event.outputs : []) {
-      if (existsSync(join(folder, file)))
-        yield JSON.stringify({ type: 'exists', file } satisfies ExistingFile);
-    }
-  }
-}
 
 function streamLines(
   context: Context,

@@ -90,9 +90,9 @@ export class PageServer {
     try {
       const { mtimeMs } = await stat(this.#handedPath);
       const text = await readFile(this.#handedPath, 'utf8');
+      const { port, token } = handed.parse(JSON.parse(text));
       await rm(this.#handedPath);
       if (Date.now() - mtimeMs > SOON_MS) return;
-      const { port, token } = handed.parse(JSON.parse(text));
       await this.#listen(port);
       this.#token = token;
     } catch {
@@ -117,7 +117,7 @@ export class PageServer {
     for (const server of this.#servers.values()) server.close().closeAllConnections();
     if (page === undefined) return;
     const text = JSON.stringify({ port: page.port, token: this.#token });
-    await writeFile(this.#handedPath, text, { mode: 0o600 }).catch(() => undefined);
+    await writeFile(this.#handedPath, text, { mode: 0o600, flag: 'wx' }).catch(() => undefined);
   }
 
   #listen(wanted: number): Promise<number> {

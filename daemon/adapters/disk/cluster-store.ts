@@ -10,14 +10,14 @@
 
 import { randomBytes } from 'node:crypto';
 import { readFile, stat } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { exitCodes, FaultError, type FaultKind, inArea, reasonOf } from '../../../proto/fault.ts';
 import { codeOf } from '../../../proto/system-faults.ts';
 import type { ClusterStore, Identity } from '../../ports/index.ts';
 import { rename, rm } from '../system/files.ts';
 import { system } from '../system/system.ts';
 import { identityOf, SEED_BYTES } from './cryptography.ts';
-import { replaceFile, temporaryPath } from './whole-file.ts';
+import { replaceFile } from './whole-file.ts';
 
 // Enough for thousands of members; quantd never writes a larger file.
 const CLUSTER_BYTES_MAX = 32 * 1024 * 1024;
@@ -103,9 +103,8 @@ async function readAtMost(
 }
 
 async function keep(path: string, bytes: Uint8Array): Promise<void> {
-  const partial = temporaryPath(dirname(path));
   try {
-    await replaceFile(path, bytes, { mode: 0o600, partial });
+    await replaceFile(path, bytes, { mode: 0o600 });
   } catch (error) {
     throw fault(clusterStoreFaults.cannotKeep, path, error);
   }

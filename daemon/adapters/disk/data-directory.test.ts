@@ -22,11 +22,17 @@ import { temporaryPath } from './whole-file.ts';
 const scratch = mkdtempSync(join(tmpdir(), 'quantd-data-'));
 afterAll(() => rmSync(scratch, { recursive: true }));
 
+const CONTENTS: Readonly<Record<string, string>> = {
+  version: '1\n',
+  identity: 'k'.repeat(32),
+  'source-digests.json': `[["/model","${'a'.repeat(64)}"]]\n`,
+};
+
 let directories = 0;
 const makeDirectory = (mode: number, ...files: string[]): string => {
   const path = join(scratch, `data-${directories++}`);
   mkdirSync(path);
-  for (const file of files) writeFileSync(join(path, file), file === 'version' ? '1\n' : 'x');
+  for (const file of files) writeFileSync(join(path, file), CONTENTS[file] ?? 'x');
   chmodSync(path, mode);
   return path;
 };
@@ -50,7 +56,7 @@ test('the data directory is made private unless it holds unrelated files', async
   expect(modeOf(shared)).toBe(0o755);
 });
 
-test('the directory of 0.1.0 has format 1, and that of a later version is refused', async () => {
+test('a directory without a number has format 1, and that of a later version is refused', async () => {
   const path = makeDirectory(0o700, 'source-digests.json');
   expect(await noticesOf(path)).toEqual([]);
   writeFileSync(join(path, 'version'), '2\n');

@@ -3,35 +3,54 @@
  *
  *   DIR ──▶ openDataDirectory ──▶ its lock, and notices for the user
  *
- * One format number covers everything in it: measurements, placements, leaves, digests of sources, the
- * identity, the port (the cluster file and journals have their own). 0.1.0 wrote no number; its data has format
- * 1.
+ * The file `version` marks a directory as quantd's, and its number covers everything in it that has none of its own.
+ * A directory without the mark is used only if quantd would take none of its files for its own.
  */
 
-import { readdir, readFile, stat } from 'node:fs/promises';
-import { join } from 'node:path';
+import { existsSync, fstatSync } from 'node:fs';
+import { lstat, readdir, readFile, stat } from 'node:fs/promises';
+import { basename, join } from 'node:path';
 import { UPGRADE } from '../../../proto/build.ts';
 import { exitCodes, FaultError, inArea } from '../../../proto/fault.ts';
+import { LOG_FOLDER, logNumbers } from '../../../proto/formats/log-entry.ts';
+import { RUNS_FOLDER } from '../../../proto/formats/run-record.ts';
 import { systemFaults } from '../../../proto/system-faults.ts';
 import { rm } from '../system/files.ts';
 import { system } from '../system/system.ts';
-import { ifThere } from './file-access.ts';
+import { ifThere, namesIn, sizeOf } from './file-access.ts';
 import { type Lock, type LockDescriptor, takeLock } from './lock-file.ts';
 import { makeFolder } from './make-folder.ts';
 import { diskFault, diskFaults } from './output-faults.ts';
+import { findOwnFiles } from './own-files.ts';
 import { isTemporaryName, replaceFile } from './whole-file.ts';
 
 const FORMAT = 1;
-/** The names that daemons use; they also leave temporary files. */
-const OURS = new Set([
-  ...['version', 'identity', 'cluster', 'peer-port', 'lock', 'log', 'api.sock'],
-  'lock-owner',
-  'output-folder',
-  ...['source-digests.json', 'leaves', 'measurements', 'matrices', 'placements', 'outputs', 'hub'],
-  ...['runs', 'daemon.err', 'page', 'name', 'guests', 'agreed', 'assignments', 'uploads'],
-]);
-// Also those of earlier versions.
-const TEMPORARY = /^weights-|\.tmp$/;
+/** The files that daemons write. */
+const FILES = [
+  ...[
+    'version',
+    'identity',
+    'cluster',
+    'peer-port',
+    'lock',
+    'lock-owner',
+    'api.sock',
+    'daemon.err',
+  ],
+  ...['output-folder', 'source-digests.json', 'page', 'name', 'guests', 'agreed'],
+];
+/** Their folders that have a folder for each result. */
+const RESULT_FOLDERS = [
+  'leaves',
+  'measurements',
+  'placements',
+  'outputs',
+  'assignments',
+  'uploads',
+];
+const OURS = new Set([...FILES, ...RESULT_FOLDERS, 'matrices', 'hub', RUNS_FOLDER, LOG_FOLDER]);
+const RUN_FILE = /^(\d+\.(json|ndjson)|last)$/;
+const SEED_BYTES = 32;
 const OWN = 'choose one of your own: --data DIR, or QUANTD_DATA';
 
 const dataFaults = inArea('disk', {
@@ -46,6 +65,12 @@ const dataFaults = inArea('disk', {
     exit: exitCodes.environment,
     what: 'the data directory cannot be written to',
     hint: OWN,
+  },
+  notOurs: {
+    code: 'QD-6115',
+    exit: exitCodes.usage,
+    what: 'the data directory has a file that quantd did not create, under a name that it needs',
+    hint: 'give quantd a folder of its own: --data DIR/quantd, or QUANTD_DATA',
   },
   otherFormat: {
     code: 'QD-6107',
@@ -70,12 +95,12 @@ export async function openDataDirectory(
     await makeFolder(path, 0o700);
     const names = await readdir(path);
     await demandOwn(path, names);
+    const isMarked = await hasFormat(path);
+    if (!isMarked) await demandUnused(path, names);
     const notice = await closeToOthers(path, names);
+    // The mark comes before the lock, so that a second daemon does not take the lock for somebody's file.
+    if (!isMarked) await writeFormat(path);
     const lock = await lockOf(path, lockDescriptor);
-    await checkFormat(path).catch(async (error: unknown) => {
-      await lock.release();
-      throw error;
-    });
     await removeTemporaryFiles(path, names);
     return { lock, notices: notice === undefined ? [] : [notice] };
   } catch (error) {
@@ -86,8 +111,9 @@ export async function openDataDirectory(
 /** Throws what opening it would throw for its owner or its format, and changes nothing. */
 export async function checkDataDirectory(path: string): Promise<void> {
   try {
-    await demandOwn(path, await readdir(path));
-    await hasFormat(path);
+    const names = await readdir(path);
+    await demandOwn(path, names);
+    if (!(await hasFormat(path))) await demandUnused(path, names);
   } catch (error) {
     throw dataFault(error, path);
   }
@@ -120,6 +146,57 @@ async function demandOwn(path: string, names: readonly string[]): Promise<void> 
   throw new FaultError(dataFaults.otherUser, { file: path, why });
 }
 
+/** @throws FaultError notOurs */
+async function demandUnused(path: string, names: readonly string[]): Promise<void> {
+  if (await isUnnumbered(path)) return;
+  for (const name of names.filter((each) => OURS.has(each))) {
+    const file = await findClash(join(path, name), name);
+    // Another daemon may have started meanwhile.
+    if (file !== undefined && !(await hasFormat(path)))
+      throw new FaultError(dataFaults.notOurs, { file });
+  }
+}
+
+/** Format 1 may lack its number. Then the machine's key or the digests of its sources identify the directory. */
+async function isUnnumbered(path: string): Promise<boolean> {
+  const digests = await readFile(join(path, 'source-digests.json'), 'latin1').catch(() => '');
+  return (
+    /^\[.*[0-9a-f]{64}/s.test(digests) || (await sizeOf(join(path, 'identity'))) === SEED_BYTES
+  );
+}
+
+/** The path of a file at or below `path` that quantd would change or delete. */
+async function findClash(path: string, name: string): Promise<string | undefined> {
+  const found = await ifThere(stat(path));
+  if (found === undefined) return undefined;
+  if (FILES.includes(name)) {
+    // The command may have opened a file for this daemon's errors. On a full disk, a daemon leaves empty files.
+    const isHarmless = !found.isDirectory() && (found.size === 0 || (await isStandardError(path)));
+    return isHarmless ? undefined : path;
+  }
+  if (!found.isDirectory()) return path;
+  for (const entry of await namesIn(path)) {
+    const clash = await findClashIn(name, join(path, entry));
+    if (clash !== undefined) return clash;
+  }
+  return undefined;
+}
+
+/** Downloads and cached results prove what they are, so their folders never clash. */
+async function findClashIn(folder: string, path: string): Promise<string | undefined> {
+  if (RESULT_FOLDERS.includes(folder)) {
+    const [result] = (await findOwnFiles(path)).own;
+    return result && join(path, result);
+  }
+  const isRecord = folder === RUNS_FOLDER && RUN_FILE.test(basename(path));
+  const isLog = folder === LOG_FOLDER && logNumbers([basename(path)]).length > 0;
+  return (isRecord || isLog) && (await sizeOf(path)) !== 0 ? path : undefined;
+}
+
+async function isStandardError(path: string): Promise<boolean> {
+  return system.isSameFile(await lstat(path, { bigint: true }), fstatSync(2, { bigint: true }));
+}
+
 /** Returns a notice if that is impossible. */
 async function closeToOthers(path: string, names: readonly string[]): Promise<string | undefined> {
   // A directory with other files too is more than a data directory, and keeps its permissions.
@@ -134,7 +211,7 @@ async function closeToOthers(path: string, names: readonly string[]): Promise<st
 
 /** The root of a mounted disk counts as empty. */
 function isOurs(name: string): boolean {
-  return OURS.has(name) || TEMPORARY.test(name) || name === 'lost+found';
+  return OURS.has(name) || isTemporaryName(name) || name === 'lost+found';
 }
 
 async function lockOf(path: string, lockDescriptor: LockDescriptor): Promise<Lock> {
@@ -149,15 +226,18 @@ async function lockOf(path: string, lockDescriptor: LockDescriptor): Promise<Loc
 
 /** A killed daemon leaves them, and some contain keys. Needs the lock; a failure is left to the next daemon. */
 async function removeTemporaryFiles(path: string, names: readonly string[]): Promise<void> {
-  await Promise.allSettled(names.filter(isTemporaryName).map((name) => rm(join(path, name))));
+  const records = (await namesIn(join(path, RUNS_FOLDER))).map((name) => join(RUNS_FOLDER, name));
+  const temporary = [...names, ...records].filter((name) => isTemporaryName(basename(name)));
+  await Promise.allSettled(temporary.map((name) => rm(join(path, name))));
 }
 
-async function checkFormat(path: string): Promise<void> {
-  if (await hasFormat(path)) return;
+async function writeFormat(path: string): Promise<void> {
   const file = join(path, 'version');
   await replaceFile(file, `${FORMAT}\n`, { mode: 0o600 }).catch((error: unknown) => {
     // A full disk must still be usable for cleaning; the next daemon writes the number.
-    if (diskFault(error, file).kind !== diskFaults.diskFull) throw error;
+    if (diskFault(error, file).kind === diskFaults.diskFull) return;
+    // Another daemon has marked the directory, and has deleted this one's temporary file.
+    if (!existsSync(file)) throw error;
   });
 }
 
@@ -166,6 +246,8 @@ async function hasFormat(path: string): Promise<boolean> {
   const text = await ifThere(readFile(join(path, 'version'), 'latin1'));
   if (text === undefined) return false;
   if (text.trim() === String(FORMAT)) return true;
+  if (!/^\d{1,3}\n$/.test(text))
+    throw new FaultError(dataFaults.notOurs, { file: join(path, 'version') });
   const why = `it has format ${JSON.stringify(text.trim().slice(0, 20))}, this version supports ${FORMAT}`;
   throw new FaultError(dataFaults.otherFormat, { file: path, why });
 }

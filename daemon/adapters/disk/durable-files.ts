@@ -11,13 +11,12 @@ import { assert } from '../../util/assert.ts';
 import { rm } from '../system/files.ts';
 import { system } from '../system/system.ts';
 import { namesIn, readAll } from './file-access.ts';
+import { isDigest, isResultName, removeResults } from './own-files.ts';
 import { replaceFile } from './whole-file.ts';
 
 const PRIVATE = { mode: 0o700 } as const;
-// Ids are digests that quantd has made.
-const isId = (name: string): boolean => /^[0-9a-f]{32,64}$/.test(name);
 
-/** The files in the last of the folders. The first write creates them. */
+/** The files in the last of the folders. The first write creates them. `drop` deletes only results. */
 export function openDurableFiles(...folders: [...string[], string]): DurableFiles {
   const own = folders.at(-1) ?? '';
   const path = (name: string): string => {
@@ -33,28 +32,29 @@ export function openDurableFiles(...folders: [...string[], string]): DurableFile
       await replaceFile(path(name), parts, { mode: 0o600 });
     },
     remove: (name) => rm(path(name), { force: true }),
-    drop: () => rm(own, { recursive: true, force: true }),
+    drop: () => removeResults(own),
   };
 }
 
 /** The folders of all measurements (or plans) below `directory`. */
 export function openDurableFolders(directory: string): DurableFolders {
   const path = (id: string): string => {
-    assert(isId(id), `${id} is no id of ours`);
+    assert(isDigest(id), `${id} is no id of ours`);
     return join(directory, id);
   };
   const listIn = async (folder: string): Promise<string[]> => {
     const names = await namesIn(folder);
     // A crash during a write leaves a file under its temporary name.
-    for (const name of names) if (!isId(name)) await rm(join(folder, name), { force: true });
-    return names.filter(isId);
+    const unfinished = names.filter((name) => isResultName(name) && !isDigest(name));
+    for (const name of unfinished) await rm(join(folder, name), { force: true });
+    return names.filter(isDigest);
   };
   return {
     open: async (id) => ({
       ...openDurableFiles(directory, path(id)),
       list: () => listIn(path(id)),
     }),
-    list: async () => (await namesIn(directory)).filter(isId),
+    list: async () => (await namesIn(directory)).filter(isDigest),
     path: (id, name) => system.toPortablePath(join(path(id), name)),
   };
 }

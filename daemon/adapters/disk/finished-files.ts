@@ -7,19 +7,21 @@
  * any that has long been unused.
  */
 
-import { mkdir, readdir, readFile, stat, utimes } from 'node:fs/promises';
+import { mkdir, readFile, stat, utimes } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { FinishedFiles } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { rm } from '../system/files.ts';
+import { CACHE_BYTES_MAX, listCachedResults } from './own-files.ts';
 import { replaceFile } from './whole-file.ts';
 
-// Importance matrices of dense models take a few megabytes, those of the largest a few hundred.
-const BYTES_MAX = 1024 * 1024 * 1024;
 const UNUSED_MS_MAX = 90 * 24 * 3600 * 1000;
 const NAME = /^[0-9a-f]{32}$/;
 
-export function openFinishedFiles(directory: string, bytesMax: number = BYTES_MAX): FinishedFiles {
+export function openFinishedFiles(
+  directory: string,
+  bytesMax: number = CACHE_BYTES_MAX,
+): FinishedFiles {
   const path = (id: string): string => {
     assert(NAME.test(id), `${id} is no id of ours`);
     return join(directory, id);
@@ -49,8 +51,7 @@ export function openFinishedFiles(directory: string, bytesMax: number = BYTES_MA
 /** Deletes files that are too old, and the least recently used until the rest fits in `bytesMax`. */
 async function makeSpace(directory: string, bytesMax: number): Promise<void> {
   const files = await Promise.all(
-    (await readdir(directory)).map(async (name) => {
-      const path = join(directory, name);
+    (await listCachedResults(directory)).map(async (path) => {
       const { size, atimeMs } = await stat(path);
       return { path, size, atimeMs };
     }),

@@ -77,7 +77,7 @@ test('a run stays within the disk quota, and older runs are evicted to make spac
   expect(store.bytes).toBe(200);
 });
 
-test('deletes dropped runs and stray files', async () => {
+test('deletes dropped runs and unfinished pieces, but no other files', async () => {
   const store = await DiskFragmentStore.open(directory, 1000);
   await store.put(run, key('1'), bytes(100, 7));
   await store.drop(run);
@@ -87,7 +87,8 @@ test('deletes dropped runs and stray files', async () => {
   await store.put(run, key('2'), bytes(10, 7));
   writeFileSync(join(directory, run, `${key('2')}.0.part`), 'half');
   const again = await DiskFragmentStore.open(directory, 1000);
-  expect(readdirSync(directory)).toEqual([run]);
+  expect(readdirSync(directory)).toEqual([run, 'stray']);
+  expect(readdirSync(join(directory, run))).toEqual([key('2')]);
   expect(again.bytes).toBe(statSync(join(directory, run, key('2'))).size);
 });
 

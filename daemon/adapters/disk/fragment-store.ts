@@ -17,6 +17,7 @@ import type { FragmentStore, OfferedDisk } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { rename, rm } from '../system/files.ts';
 import { fill, sizeOf, writeAll } from './file-access.ts';
+import { findOwnFiles, removeResults } from './own-files.ts';
 import { type FileWatch, watchFile } from './watch-file.ts';
 
 const fragmentStoreFaults = {
@@ -62,13 +63,10 @@ export class DiskFragmentStore implements FragmentStore, OfferedDisk {
     await mkdir(directory, { recursive: true, mode: 0o700 });
     for (const run of await readdir(directory)) {
       const path = join(directory, run);
-      if (!NAME.test(run)) {
-        await rm(path, { recursive: true, force: true });
-        continue;
-      }
+      if (!NAME.test(run)) continue;
       const kept = await measure(path);
       if (kept.bytes > 0) store.#runs.set(run, kept);
-      else await rm(path, { recursive: true, force: true });
+      else await removeResults(path);
     }
     return store;
   }
@@ -187,7 +185,7 @@ export class DiskFragmentStore implements FragmentStore, OfferedDisk {
 
   async drop(run: string): Promise<void> {
     this.#runs.delete(run);
-    await rm(this.#path(run), { recursive: true, force: true });
+    await removeResults(this.#path(run));
   }
 
   reserve(bytes: number): void {
@@ -242,10 +240,10 @@ async function startsWith(path: string, parts: readonly Uint8Array[]): Promise<b
 async function measure(directory: string): Promise<KeptRun> {
   const { mtimeMs } = await stat(directory);
   let bytes = 0;
-  for (const file of await readdir(directory)) {
+  for (const file of (await findOwnFiles(directory)).own) {
     const path = join(directory, file);
     if (NAME.test(file)) bytes += (await sizeOf(path)) ?? 0;
-    else await rm(path, { recursive: true, force: true });
+    else await rm(path, { force: true });
   }
   return { bytes, usedMs: mtimeMs };
 }

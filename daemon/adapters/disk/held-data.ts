@@ -3,10 +3,10 @@
  *
  *   DIR/{hub,measurements,matrices,leaves,outputs}/… ──▶ list ──▶ HeldItem[] ──▶ free
  *
- * Read next: roles/runs/clean.ts, which decides what is deleted.
+ * Only the files that own-files.ts recognizes count. Read next: roles/runs/clean.ts, which decides what is deleted.
  */
 
-import { lstat, readdir, rmdir } from 'node:fs/promises';
+import { lstat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { ASSIGNMENTS_FOLDER } from '../../../proto/assignment.ts';
 import { GRAM_INDEX, GRAM_KEPT, type HeldItem } from '../../../proto/reports/held-data.ts';
@@ -14,13 +14,21 @@ import type { FragmentStore, HeldData } from '../../ports/index.ts';
 import { rm } from '../system/files.ts';
 import { namesIn } from './file-access.ts';
 import { isFolderInUse } from './folders-in-use.ts';
+import { listHeldFiles, removeHeldOutput } from './held-outputs.ts';
+import {
+  CACHED_MARK,
+  findDownloadedFiles,
+  findOwnFiles,
+  listCachedResults,
+  removeDownload,
+  removeResults,
+  TEMPORARY_MARK,
+} from './own-files.ts';
 
-/** This file next to a source records that the user did not want to keep it: whatever is there is left over. */
-export const TEMPORARY_MARK = 'temporary';
-/** This file next to a source records that its run has finished, and when. */
-export const CACHED_MARK = 'cached';
-
-type Found = Omit<HeldItem, 'kind' | 'state'>;
+interface Found extends Omit<HeldItem, 'kind' | 'state'> {
+  /** Quantd's own files in the folder. */
+  readonly files: readonly string[];
+}
 
 // An interrupted run of another machine is likely to resume within this time.
 const QUIET_SECONDS = 3600;
@@ -36,7 +44,7 @@ export function openHeldData(
       const lists = await Promise.all([
         sourcesIn(at('hub')),
         measurementsIn(at('measurements')),
-        itemsIn(at('matrices'), 'matrix', () => 'kept'),
+        matricesIn(at('matrices')),
         itemsIn(at('leaves'), 'pieces', ({ name, idleSeconds }) => {
           if (store?.isPinned(name)) return 'in-use';
           return idleSeconds < QUIET_SECONDS ? 'kept' : 'abandoned';
@@ -51,10 +59,11 @@ export function openHeldData(
     },
     free: async ({ kind, path }) => {
       if (kind === 'pieces' && store !== undefined) return store.drop(basename(path));
-      await rm(path, { recursive: true, force: true });
-      if (kind === 'output') await removeJournal(path);
-      // The repository's folder, if this was its only commit here.
-      if (kind === 'source') await rmdir(dirname(path)).catch(() => undefined);
+      if (kind === 'source') return await removeDownload(path);
+      if (kind === 'matrix') return await rm(path, { force: true });
+      const isHeldOutput = dirname(dirname(path)) === join(directory, 'outputs');
+      if (isHeldOutput) await removeHeldOutput(dirname(path), basename(path));
+      else await removeResults(path);
     },
   };
 }
@@ -65,19 +74,38 @@ interface Place {
   readonly idleSecondsMin: number;
 }
 
+/** The folders of a place, each with the size and age of its own files. */
 async function itemsIn(
   { directory, idleSecondsMin }: Place,
   kind: HeldItem['kind'],
-  stateOf: (found: Found) => HeldItem['state'] | Promise<HeldItem['state']>,
+  stateOf: (found: Found) => HeldItem['state'],
 ): Promise<HeldItem[]> {
-  const names = await namesIn(directory);
-  return await Promise.all(
-    names.map(async (name) => {
-      const path = join(directory, name);
-      const found = { name, path, ...(await extentOf(path, idleSecondsMin)) };
-      return { kind, ...found, state: await stateOf(found) };
-    }),
-  );
+  const findFiles = kind === 'source' ? findDownloadedFiles : findOwnFiles;
+  const items = (await namesIn(directory)).map(async (name): Promise<HeldItem[]> => {
+    const path = join(directory, name);
+    const folder = await extentOf([path]);
+    if (folder.idleSeconds < idleSecondsMin) return [];
+    const { own: files } = await findFiles(path);
+    const { bytes, idleSeconds } = await extentOf(files.map((file) => join(path, file)));
+    const found = { name, path, bytes, idleSeconds: Math.min(idleSeconds, folder.idleSeconds) };
+    return [{ kind, ...found, state: stateOf({ ...found, files }) }];
+  });
+  return (await Promise.all(items)).flat();
+}
+
+async function fileItem(
+  path: string,
+  kind: HeldItem['kind'],
+  state: HeldItem['state'],
+): Promise<HeldItem> {
+  return { kind, name: basename(path), path, ...(await extentOf([path])), state };
+}
+
+async function matricesIn({ directory, idleSecondsMin }: Place): Promise<HeldItem[]> {
+  // They are never abandoned, and recognizing them costs a read.
+  if (idleSecondsMin > 0) return [];
+  const paths = await listCachedResults(directory);
+  return await Promise.all(paths.map((path) => fileItem(path, 'matrix', 'kept')));
 }
 
 async function measurementsIn(place: Place): Promise<HeldItem[]> {
@@ -113,54 +141,31 @@ export async function sourcesIn({ directory, ...place }: Place): Promise<HeldIte
   return repositories.flat();
 }
 
-async function stateOfSource({ path }: Found): Promise<HeldItem['state']> {
+function stateOfSource({ path, files }: Found): HeldItem['state'] {
   if (isFolderInUse(path)) return 'in-use';
-  const isTemporary = (await namesIn(path)).includes(TEMPORARY_MARK);
-  // 0.1.0 writes no such mark.
-  const isPartial = (await namesIn(join(path, 'parts'))).length > 0;
-  return isTemporary || isPartial ? 'abandoned' : 'kept';
+  const isPartial = files.some((file) => file.startsWith('parts/'));
+  return files.includes(TEMPORARY_MARK) || isPartial ? 'abandoned' : 'kept';
 }
 
-async function outputsIn({ directory, ...place }: Place): Promise<HeldItem[]> {
-  const releases = await Promise.all(
-    (await namesIn(directory)).map((release) => {
-      const folder = join(directory, release);
-      return itemsIn({ ...place, directory: folder }, 'output', ({ name }) => {
-        if (isFolderInUse(folder)) return 'in-use';
-        return name.endsWith('.part') ? 'abandoned' : 'finished';
-      });
-    }),
-  );
-  return releases.flat().filter(({ name }) => !name.startsWith('.'));
+async function outputsIn({ directory }: Place): Promise<HeldItem[]> {
+  const releases = (await namesIn(directory)).map(async (release) => {
+    const folder = join(directory, release);
+    const items = (await listHeldFiles(folder)).map((name) => {
+      const state = name.endsWith('.part') ? 'abandoned' : 'finished';
+      return fileItem(join(folder, name), 'output', isFolderInUse(folder) ? 'in-use' : state);
+    });
+    return await Promise.all(items);
+  });
+  return (await Promise.all(releases)).flat();
 }
 
-/** Also removes the folder around the output, if nothing else is in it. */
-async function removeJournal(path: string): Promise<void> {
-  const [folder, file] = [dirname(path), basename(path, '.part')];
-  await rm(join(folder, '.quantd', `${file}.runs`), { force: true });
-  const left = (await namesIn(folder)).filter((name) => name !== '.quantd');
-  if (left.length === 0) await rm(folder, { recursive: true, force: true });
-}
-
-/** Nothing, if something was added to the folder since. */
-async function extentOf(
-  path: string,
-  idleSecondsMin: number,
-): Promise<Pick<Found, 'bytes' | 'idleSeconds'>> {
-  try {
-    // Other files behind a link do not count.
-    const found = await lstat(path);
-    const idleSeconds = Math.max(0, (Date.now() - found.mtimeMs) / 1000);
-    if (!found.isDirectory()) return { bytes: 512 * found.blocks, idleSeconds };
-    if (idleSeconds < idleSecondsMin) return { bytes: 0, idleSeconds };
-    const names = await readdir(path);
-    const inside = await Promise.all(names.map((name) => extentOf(join(path, name), 0)));
-    return {
-      bytes: inside.reduce((sum, { bytes }) => sum + bytes, 0),
-      idleSeconds: inside.reduce((least, each) => Math.min(least, each.idleSeconds), idleSeconds),
-    };
-  } catch {
-    // The file has been deleted meanwhile.
-    return { bytes: 0, idleSeconds: 0 };
-  }
+/** Files behind a link do not count, nor those that have been deleted meanwhile. */
+async function extentOf(paths: readonly string[]): Promise<Pick<Found, 'bytes' | 'idleSeconds'>> {
+  const stats = await Promise.all(paths.map((path) => lstat(path).catch(() => undefined)));
+  const found = stats.filter((each) => each !== undefined);
+  const changedMs = found.reduce((latest, { mtimeMs }) => Math.max(latest, mtimeMs), 0);
+  return {
+    bytes: found.reduce((sum, { blocks }) => sum + 512 * blocks, 0),
+    idleSeconds: Math.max(0, (Date.now() - changedMs) / 1000),
+  };
 }

@@ -6,15 +6,14 @@
  * A release is the outputs of one plan: those on this machine are in one folder, as a user would have them.
  */
 
-import { rmdir } from 'node:fs/promises';
-import { join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import type { HeldOutputs } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
-import { rm } from '../system/files.ts';
 import { system } from '../system/system.ts';
 import { namesIn, sizeOf } from './file-access.ts';
 import { releaseFolder, takeFolder } from './folders-in-use.ts';
 import { openOutputDirectory } from './output-files.ts';
+import { findOwnFiles, isResultName, removeOwnFiles, removeResults } from './own-files.ts';
 
 // Names of releases are digests that quantd has made; nothing else may become part of a path.
 const RELEASE = /^[0-9a-f]{32}$/;
@@ -39,8 +38,7 @@ export function openHeldOutputs(
       const found = [];
       for (const release of await namesIn(directory)) {
         if (!RELEASE.test(release)) continue;
-        for (const name of await namesIn(join(directory, release))) {
-          if (name.startsWith('.')) continue;
+        for (const name of await listHeldFiles(join(directory, release))) {
           const bytes = (await sizeOf(join(directory, release, name))) ?? 0;
           // A successor belongs to its output.
           found.push({ release, file: name.replace(/(\.next)?(\.part)?$/, ''), bytes });
@@ -60,15 +58,22 @@ export function openHeldOutputs(
     },
     path,
     remove: async (release, file) => {
-      const final = path(release, file);
-      const state = join(folder(release), '.quantd');
-      const journals = [file, `${file}.next`].map((each) => join(state, `${each}.runs`));
-      const files = [final, `${final}.next`].flatMap((each) => [each, `${each}.part`]);
-      await Promise.all([...journals, ...files].map((each) => rm(each, { force: true })));
-      const left = (await namesIn(folder(release))).filter((name) => name !== '.quantd');
-      if (left.length > 0) return;
-      await rm(state, { recursive: true, force: true });
-      await rmdir(folder(release)).catch(() => undefined);
+      const names = [file, `${file}.next`].flatMap((each) => [each, `${each}.part`]);
+      await removeHeldOutput(dirname(path(release, file)), ...names);
     },
   };
+}
+
+/** The names of the outputs in the folder of a release, finished or not. */
+export async function listHeldFiles(folder: string): Promise<string[]> {
+  const { own } = await findOwnFiles(folder);
+  return own.filter((path) => !path.includes('/') && !isResultName(path));
+}
+
+/** Deletes these files with their journals, and the folder if they were its last outputs. */
+export async function removeHeldOutput(folder: string, ...names: string[]): Promise<void> {
+  const held = await listHeldFiles(folder);
+  if (held.every((name) => names.includes(name))) return await removeResults(folder);
+  const journals = names.map((name) => `.quantd/${basename(name, '.part')}.runs`);
+  await removeOwnFiles(folder, [...held.filter((name) => names.includes(name)), ...journals]);
 }

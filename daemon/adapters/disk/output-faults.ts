@@ -19,6 +19,12 @@ export const diskFaults = inArea('disk', {
     what: 'another process is writing to this directory',
     hint: 'wait for it to finish, then run the same command again',
   },
+  inTheWay: {
+    code: 'QD-6116',
+    exit: exitCodes.usage,
+    what: 'another program has written a file under the name of an output',
+    hint: 'move that file away; the same command continues the run',
+  },
   endsEarly: {
     code: 'QD-6104',
     exit: exitCodes.mismatch,

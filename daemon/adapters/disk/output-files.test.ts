@@ -27,8 +27,23 @@ const notAsked = (): never => {
 const hasher = { sha256File: notAsked, sha256Pieces: notAsked, lockFile: () => 0 };
 const head = new TextEncoder().encode('the head of a journal');
 
+test('an output is not sealed over a file that has taken its name meanwhile', async () => {
+  const path = mkdtempSync(join(scratch, 'out-'));
+  const directory = await openOutputDirectory(path, hasher);
+  const file = await directory.open('model.gguf', 100, { overwrite: false });
+  await file.restart(head, new Uint8Array(0));
+  writeFileSync(join(path, 'model.gguf'), 'mine');
+  await expect(file.seal()).rejects.toThrow('QD-6116');
+  await file.close();
+  expect(readFileSync(join(path, 'model.gguf'), 'utf8')).toBe('mine');
+  rmSync(join(path, 'model.gguf'));
+  const again = await directory.open('model.gguf', 100, { overwrite: false });
+  expect(again.state).toBe('partial');
+  await again.close();
+  await directory.close();
+});
+
 test.each([
-  ['only the .part file', true, undefined],
   ['a torn temporary journal', true, head.subarray(0, 5)],
   ['a complete temporary journal', true, head],
   ['no .part file', false, head],
@@ -36,7 +51,7 @@ test.each([
   const path = mkdtempSync(join(scratch, 'out-'));
   mkdirSync(join(path, '.quantd'));
   if (hasPart) writeFileSync(join(path, 'model.gguf.part'), 'old');
-  if (draft !== undefined) writeFileSync(join(path, '.quantd', 'model.gguf.runs.new'), draft);
+  writeFileSync(join(path, '.quantd', 'model.gguf.runs.new'), draft);
   const directory = await openOutputDirectory(path, hasher);
   const file = await directory.open('model.gguf', 100, { overwrite: false });
   expect(file.state).toBe('new');

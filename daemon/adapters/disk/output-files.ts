@@ -4,12 +4,15 @@
  *   DIR/<file>.part ──seal──▶ DIR/<file>      DIR/.quantd/<file>.runs  the journal, which stays
  *   DIR/<file>.next, written the same way ──succeed──▶ DIR/<file>, with its journal
  *
- * After every rename the directory is synced, so that a sealed file is still there after a power
- * cut.
+ * The journal is what makes a file quantd's. It exists as `<file>.runs.new` before its part does, and until that is
+ * deleted. If a part and a finished file have the same name, the journal is that of the finished one, unless
+ * `<file>.replaces` says that the part is to replace it.
+ *
+ * After every rename the directory is synced, so that a sealed file is still there after a power cut.
  */
 
 import { constants } from 'node:fs';
-import { chmod, type FileHandle, open, stat, truncate } from 'node:fs/promises';
+import { chmod, type FileHandle, open, readFile, stat, truncate } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { FaultError } from '../../../proto/fault.ts';
 import { codeOf } from '../../../proto/system-faults.ts';
@@ -18,6 +21,7 @@ import type {
   OpenOptions,
   OutputDirectory,
   OutputFile,
+  PeekedOutput,
   PieceDigests,
 } from '../../ports/index.ts';
 import { KeyedMutex } from '../../util/keyed-mutex.ts';
@@ -26,7 +30,7 @@ import { system } from '../system/system.ts';
 import { DirectFile, type PageMemory } from './direct-file.ts';
 import type { FileHasher } from './direct-hash.ts';
 import { hashDirect } from './direct-hash.ts';
-import { closeQuietly, fill, ifThere } from './file-access.ts';
+import { closeQuietly, fill, ifThere, writeAll } from './file-access.ts';
 import { freeBytes } from './free-space.ts';
 import { isAt, type Lock, type LockDescriptor, takeLock } from './lock-file.ts';
 import { makeFolder } from './make-folder.ts';
@@ -69,6 +73,28 @@ export async function openOutputDirectory(path: string, hasher: Hasher): Promise
   };
 }
 
+/** Needs no lock, and changes nothing. */
+export async function peekOutput(directory: string, name: string): Promise<PeekedOutput> {
+  checkName(name);
+  const paths = pathsOf(directory, name);
+  try {
+    const { state, foreignPart, size, isFinished } = await examine(paths);
+    const isOwn = state === 'partial' || state === 'sealed';
+    const file = isOwn ? await ifThere(open(isFinished ? paths.final : paths.part)) : undefined;
+    return {
+      // The run that has the directory may have renamed the file meanwhile.
+      state: isOwn && file === undefined ? 'new' : state,
+      foreignPart,
+      bytes: file === undefined ? 0 : (size?.bytes ?? 0),
+      read: async (offset, into) => file && readFully(file, offset, into, name),
+      readJournal: async () => (await ifThere(readJournal(paths))) ?? new Uint8Array(0),
+      close: () => closeQuietly(file),
+    };
+  } catch (error) {
+    throw diskFault(error, directory);
+  }
+}
+
 /** The free space for `path`, which may not exist yet, and the space that its files take already. */
 export async function outputFreeSpace(
   path: string,
@@ -94,7 +120,11 @@ export async function outputFreeSpace(
 class DiskOutput implements OutputFile {
   readonly state: OutputFile['state'];
   readonly bytes: number;
+  readonly foreignPart: string | undefined;
   allocatedBytes: number;
+  readonly #paths: Paths;
+  /** The size of the finished file that this one may replace. */
+  readonly #replacedBytes: number | undefined;
   readonly #name: string;
   readonly #final: string;
   readonly #journalPath: string;
@@ -111,12 +141,15 @@ class DiskOutput implements OutputFile {
   readonly #handles = new KeyedMutex();
 
   private constructor(
-    { name, final, part, journal }: Paths,
-    state: OutputFile['state'],
-    found: Size,
+    paths: Paths,
+    { state, size: found, isFinished, foreignPart, replacedBytes }: Found,
     { bytes, hasher, lock }: Omit<Directory, 'path'> & { readonly bytes: number },
   ) {
+    const { name, final, part, journal } = paths;
     this.state = state;
+    this.foreignPart = foreignPart;
+    this.#paths = paths;
+    this.#replacedBytes = replacedBytes;
     this.bytes = state === 'new' ? 0 : (found?.bytes ?? 0);
     this.allocatedBytes = found?.allocated ?? 0;
     this.#name = name;
@@ -125,7 +158,7 @@ class DiskOutput implements OutputFile {
     this.#bytes = bytes;
     this.#hasher = hasher;
     this.#lock = lock;
-    this.#path = state === 'sealed' ? final : part;
+    this.#path = isFinished ? final : part;
   }
 
   static async open(
@@ -136,36 +169,22 @@ class DiskOutput implements OutputFile {
   ): Promise<DiskOutput> {
     checkName(name);
     const paths = pathsOf(directory, successor ? successorOf(name) : name);
-    const rest = { bytes, hasher, lock };
     if (overwrite) {
-      // A finished file stays until its successor takes its name.
-      if (!successor) await remove(pathsOf(directory, successorOf(name)), true);
-      await remove(paths, successor);
+      await removeSuccessor(pathsOf(directory, successorOf(name)));
+      // A finished file stays until the new one takes its name.
+      await remove(paths, [paths.part]);
     } else if (!successor) await endSuccession(directory, name);
-    const [sealed, part, log] = await sizesOf(paths);
-    if (part !== undefined && log !== undefined) {
-      const output = new DiskOutput(paths, 'partial', part, rest);
+    const found = await examine(paths, overwrite);
+    const output = new DiskOutput(paths, found, { bytes, hasher, lock });
+    if (found.state === 'partial') {
       await output.#openParts(paths.part, constants.O_RDWR);
       output.#journal = await open(paths.journal, 'a');
-      return output;
-    }
-    if (sealed === undefined || overwrite) return new DiskOutput(paths, 'new', part, rest);
-    const state = log === undefined ? 'foreign' : 'sealed';
-    const output = new DiskOutput(paths, state, sealed, rest);
-    await output.#openParts(paths.final, constants.O_RDONLY);
+    } else if (found.state !== 'new') await output.#openParts(output.#path, constants.O_RDONLY);
     return output;
   }
 
-  async readJournal(): Promise<Uint8Array> {
-    const file = await open(this.#journalPath, 'r');
-    try {
-      const { size } = await file.stat();
-      const bytes = new Uint8Array(Math.min(size, JOURNAL_BYTES_MAX));
-      await readFully(file, 0, bytes, this.#name);
-      return bytes;
-    } finally {
-      await file.close();
-    }
+  readJournal(): Promise<Uint8Array> {
+    return readJournal(this.#paths);
   }
 
   async resume(journalBytes: number): Promise<void> {
@@ -186,7 +205,7 @@ class DiskOutput implements OutputFile {
 
   async restart(journal: Uint8Array, header: Uint8Array): Promise<void> {
     await this.#guard(async () => {
-      const part = await this.#openPart();
+      const part = await this.#openPart(journal);
       await copyMode(this.#final, this.#path);
       system.makeSparse(part.fd);
       await part.truncate(this.#bytes);
@@ -194,17 +213,25 @@ class DiskOutput implements OutputFile {
       await part.sync();
       await system.syncDirectory(dirname(this.#final));
       // It appears with its whole header: a torn one might be taken for the journal of another run.
-      await replaceFile(this.#journalPath, journal, { partial: `${this.#journalPath}.new` });
+      await rename(this.#paths.claim, this.#journalPath);
+      await system.syncDirectory(dirname(this.#journalPath));
       this.#journal = await open(this.#journalPath, 'a');
     });
   }
 
-  async #openPart(): Promise<FileHandle> {
+  async #openPart(journal: Uint8Array): Promise<FileHandle> {
     await this.close();
-    // The journal goes first: an unfinished file without a journal starts again.
-    await rm(this.#journalPath, { force: true });
     await makeFolder(dirname(this.#journalPath));
     await makeFolder(dirname(this.#final));
+    await demandNoForeignPart(this.#paths);
+    const claim = await open(this.#paths.claim, 'w');
+    await writeAll(claim, [journal])
+      .then(() => claim.sync())
+      .finally(() => claim.close());
+    await system.syncDirectory(dirname(this.#journalPath));
+    // The journal goes first: an unfinished file without a journal starts again.
+    await rm(this.#journalPath, { force: true });
+    await markReplaced(this.#paths, this.#replacedBytes);
     this.allocatedBytes = 0;
     // A process that still has the old file open must not write into the new one.
     await rm(this.#path, { force: true });
@@ -279,6 +306,9 @@ class DiskOutput implements OutputFile {
         const why = 'the file that this run wrote no longer exists';
         throw new FaultError(diskFaults.takenOver, { file: this.#path, why });
       }
+      const there = await sizeOf(this.#final);
+      if (there !== undefined && there.bytes !== this.#replacedBytes)
+        throw new FaultError(diskFaults.inTheWay, { file: this.#final });
       await this.#handles.takeAll(async () => {
         // Windows may refuse to rename an open file.
         await this.close();
@@ -287,11 +317,12 @@ class DiskOutput implements OutputFile {
         await this.#openParts(this.#final, constants.O_RDONLY);
       });
       await system.syncDirectory(dirname(this.#final));
+      await markReplaced(this.#paths, undefined);
     });
   }
 
   async digest(): Promise<string> {
-    return Buffer.from(await this.#hasher.sha256File(this.#final)).toString('hex');
+    return Buffer.from(await this.#hasher.sha256File(this.#path)).toString('hex');
   }
 
   async close(): Promise<void> {
@@ -327,12 +358,17 @@ interface Paths {
   readonly final: string;
   readonly part: string;
   readonly journal: string;
+  /** The journal, while its part is being created or deleted. */
+  readonly claim: string;
+  /** Has the size of the finished file that the part is to replace. */
+  readonly replaces: string;
 }
 
 function pathsOf(directory: string, name: string): Paths {
   const final = join(directory, name);
-  const journal = join(directory, '.quantd', `${basename(name)}.runs`);
-  return { name, final, part: `${final}.part`, journal };
+  const state = join(directory, '.quantd', basename(name));
+  const [journal, claim, replaces] = [`${state}.runs`, `${state}.runs.new`, `${state}.replaces`];
+  return { name, final, part: `${final}.part`, journal, claim, replaces };
 }
 
 /** A name may come from a peer or a lockfile. */
@@ -360,21 +396,70 @@ async function sizesOf({
   return await Promise.all([sizeOf(final), sizeOf(part), sizeOf(journal)]);
 }
 
-/** The journal goes first: one without a file means that a succession was interrupted. */
-async function remove(paths: Paths, isWhole: boolean): Promise<void> {
-  const { final, part, journal } = paths;
-  const [, , log] = await sizesOf(paths);
-  await rm(journal, { force: true });
-  if (log !== undefined) await system.syncDirectory(dirname(journal));
-  for (const path of isWhole ? [part, final] : [part]) await rm(path, { force: true });
+interface Found extends Pick<OutputFile, 'state' | 'foreignPart'> {
+  readonly size: Size;
+  /** Whether the state is that of the file with the final name. */
+  readonly isFinished: boolean;
+  readonly replacedBytes?: number | undefined;
+}
+
+/** @param mayReplace whether a finished file of this name counts as absent */
+async function examine(paths: Paths, mayReplace = false): Promise<Found> {
+  const [final, part, journal] = await sizesOf(paths);
+  const isClaimed = (await sizeOf(paths.claim)) !== undefined;
+  const marked = await ifThere(readFile(paths.replaces, 'latin1'));
+  const isReplaced = final !== undefined && part !== undefined && marked === `${final.bytes}`;
+  const isFree = final === undefined || isReplaced || mayReplace;
+  const isOwnPart = isClaimed || (journal !== undefined && isFree);
+  const foreignPart = part === undefined || isOwnPart ? undefined : `${paths.name}.part`;
+  if (!isFree) {
+    const state = journal === undefined ? 'foreign' : 'sealed';
+    return { state, size: final, isFinished: true, foreignPart };
+  }
+  const unfinished = { size: part, isFinished: false, foreignPart, replacedBytes: final?.bytes };
+  if (foreignPart !== undefined) return { ...unfinished, state: 'foreign' };
+  return { ...unfinished, state: part !== undefined && journal !== undefined ? 'partial' : 'new' };
+}
+
+/** @throws FaultError inTheWay */
+async function demandNoForeignPart(paths: Paths): Promise<void> {
+  const { foreignPart } = await examine(paths);
+  if (foreignPart !== undefined) throw new FaultError(diskFaults.inTheWay, { file: paths.part });
+}
+
+/** @param bytes undefined if the part replaces nothing */
+async function markReplaced({ replaces }: Paths, bytes: number | undefined): Promise<void> {
+  if (bytes === undefined) await rm(replaces, { force: true });
+  else await replaceFile(replaces, `${bytes}`);
+}
+
+/** The journal becomes a claim first: one without a file means that a succession was interrupted. */
+async function remove(
+  { journal, claim, replaces }: Paths,
+  files: readonly string[],
+): Promise<void> {
+  if ((await sizeOf(journal)) !== undefined) {
+    await rename(journal, claim);
+    await system.syncDirectory(dirname(journal));
+  }
+  for (const path of [...files, replaces, claim]) await rm(path, { force: true });
+}
+
+async function removeSuccessor(next: Paths): Promise<void> {
+  const proofs = await Promise.all([sizeOf(next.journal), sizeOf(next.claim)]);
+  if (proofs.some((size) => size !== undefined)) await remove(next, [next.part, next.final]);
 }
 
 async function succeed(directory: string, name: string): Promise<void> {
   const [own, next] = [pathsOf(directory, name), pathsOf(directory, successorOf(name))];
   const [sealed] = await sizesOf(next);
-  if (sealed === undefined) await rename(next.part, own.part);
-  else {
-    await rm(own.part, { force: true });
+  if (sealed === undefined) {
+    await demandNoForeignPart(own);
+    await markReplaced(own, (await sizeOf(own.final))?.bytes);
+    await rename(next.part, own.part);
+  } else {
+    if ((await examine(own)).foreignPart === undefined) await rm(own.part, { force: true });
+    await markReplaced(own, undefined);
     await copyMode(own.final, next.final);
     await rename(next.final, own.final);
   }
@@ -408,6 +493,18 @@ async function sizeOf(
 ): Promise<{ bytes: number; allocated: number; mode: number } | undefined> {
   const found = await ifThere(stat(path));
   return found && { bytes: found.size, allocated: found.blocks * 512, mode: found.mode };
+}
+
+async function readJournal({ journal, name }: Paths): Promise<Uint8Array> {
+  const file = await open(journal, 'r');
+  try {
+    const { size } = await file.stat();
+    const bytes = new Uint8Array(Math.min(size, JOURNAL_BYTES_MAX));
+    await readFully(file, 0, bytes, name);
+    return bytes;
+  } finally {
+    await file.close();
+  }
 }
 
 async function readFully(

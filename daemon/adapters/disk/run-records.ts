@@ -23,11 +23,14 @@ const ENDED_MAX = 100;
 /** @param directory made by the first run */
 export async function openRunRecords(directory: string): Promise<RunRecords> {
   const files = openDurableFiles(directory);
-  const numbers = recordNumbers(await files.list());
+  const names = await files.list();
+  const numbers = recordNumbers(names);
   const texts = await Promise.all(numbers.map((run) => readText(files, recordFileName(run))));
   const records = texts.flatMap((text) => parseRecord(text) ?? []);
   const spent = await readText(files, LAST_RUN_FILE);
-  const last = Math.max(Number.parseInt(spent, 10) || 0, numbers.at(-1) ?? 0);
+  // No run gets the number of a file that is there, whoever has written it.
+  const taken = recordNumbers(names.map((name) => name.replace(/\.ndjson$/, '.json')));
+  const last = Math.max(Number.parseInt(spent, 10) || 0, taken.at(-1) ?? 0);
   // The newest record always stays, since the next number follows from it.
   for (const { run } of records.filter(hasEnded).slice(0, -ENDED_MAX)) {
     await files.remove(historyFileName(run));

@@ -14,8 +14,6 @@ import { writeAll } from './file-access.ts';
 interface ReplaceOptions {
   /** Permissions, reduced by the umask; by default for everybody. */
   readonly mode?: number;
-  /** The temporary file in the same directory; an old one is removed. */
-  readonly partial?: string;
 }
 
 /**
@@ -25,10 +23,10 @@ interface ReplaceOptions {
 export async function replaceFile(
   path: string,
   content: Uint8Array | string | readonly Uint8Array[],
-  { mode = 0o666, partial = `${path}.part` }: ReplaceOptions = {},
+  { mode = 0o666 }: ReplaceOptions = {},
 ): Promise<void> {
+  const partial = temporaryPath(dirname(path));
   try {
-    await rm(partial, { force: true });
     const file = await open(partial, 'wx', mode);
     try {
       await writeAll(file, typeof content === 'string' ? [Buffer.from(content)] : [content].flat());

@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import * as z from 'zod';
 import { namesIn, readAll, sizeOf } from '../disk/file-access.ts';
 import { isFolderInUse, releaseFolder, takeFolder } from '../disk/folders-in-use.ts';
-import { TEMPORARY_MARK } from '../disk/held-data.ts';
+import { findDownloadedFiles, LISTING_FILE, TEMPORARY_MARK } from '../disk/own-files.ts';
 import { replaceFile } from '../disk/whole-file.ts';
 import { rename, rm } from '../system/files.ts';
 import { system } from '../system/system.ts';
@@ -18,7 +18,6 @@ import type { HubFile, Ref } from './hub-file.ts';
 import type { HubRepository } from './hub-repository.ts';
 import { HubStore } from './hub-store.ts';
 
-const LISTING_FILE = 'listing.json';
 const FORMAT = 2;
 // A folder with any other name belongs to a dry run, or is being deleted.
 const STORE_NAME = /^([0-9a-f]{40,64})(?:-[0-9a-f]{12})?$/;
@@ -163,6 +162,8 @@ export async function renameEarlierStore(
   );
   if (earlier === undefined || !takeFolder(earlier.directory)) return;
   try {
+    // Other people's files stay where they are.
+    if ((await findDownloadedFiles(earlier.directory)).foreign.length > 0) return;
     for (const file of listChanged(earlier, repository)) {
       await rm(join(earlier.directory, 'files', file), { force: true });
     }

@@ -29,7 +29,6 @@ import { prefetchRanges } from './hub-prefetch.ts';
 import { type HubRepository, readInto } from './hub-repository.ts';
 import { HubSegments, type LocalCopy } from './hub-segments.ts';
 import type { HubStore } from './hub-store.ts';
-import { stored } from './part-file.ts';
 import { PlacedRanges } from './placed-ranges.ts';
 
 // Of these files only the header is downloaded before there is a plan; all others are small, Dense modules too.
@@ -41,8 +40,6 @@ const CHECKPOINT_FILE =
   /^(?:(?:additional_chat_templates\/)?[^./][^/]*|\d+_\w+\/config\.json|\d+_Dense\/model\.safetensors)$/;
 const TOP_WEIGHTS = /^(?:[^/]+\.(?:safetensors|gguf)|(?:pytorch|adapter)_model[^/]*\.bin)$/;
 const SAVED_FILE = /\/(?:(?:adapter_)?config\.json|[^/]+\.(?:safetensors|bin))$/;
-
-const RECORD = 'download';
 
 export interface HubHashOptions extends HashOptions {
   readonly hashPieces: FileHasher['sha256Pieces'];
@@ -197,8 +194,8 @@ class HubSource implements Source {
       locate: (range) => this.#placed.locate(range),
       evict: (name, headerBytes) => this.#delete(name, (file) => store.evict(file, headerBytes)),
       discard: (name) => this.#delete(name, (file) => store.remove(file)),
-      readRecord: () => store.records.read(RECORD),
-      writeRecord: (record) => stored('', () => store.records.write(RECORD, record)),
+      readRecord: () => store.readRecord(),
+      writeRecord: (record) => store.writeRecord(record),
     };
   }
 

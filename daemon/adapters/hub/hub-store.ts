@@ -7,7 +7,7 @@
  */
 
 import { createReadStream, linkSync, unlinkSync } from 'node:fs';
-import { copyFile, link, lstat, mkdir, rmdir, symlink, writeFile } from 'node:fs/promises';
+import { copyFile, link, lstat, mkdir, symlink, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { FaultError } from '../../../proto/fault.ts';
 import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
@@ -16,7 +16,13 @@ import { openDurableFiles } from '../disk/durable-files.ts';
 import { sizeOf } from '../disk/file-access.ts';
 import { releaseFolder, takeFolder } from '../disk/folders-in-use.ts';
 import { freeBytes } from '../disk/free-space.ts';
-import { CACHED_MARK, TEMPORARY_MARK } from '../disk/held-data.ts';
+import {
+  CACHED_MARK,
+  findDownloadedFiles,
+  removeDownload,
+  removeOwnFiles,
+  TEMPORARY_MARK,
+} from '../disk/own-files.ts';
 import { blobName } from '../disk/source/blob-name.ts';
 import { changeLinks } from '../disk/source/own-links.ts';
 import { temporaryPath } from '../disk/whole-file.ts';
@@ -30,6 +36,8 @@ import { listHead, PartFile, stored } from './part-file.ts';
 // Space for the system and for journals, as core/estimate/fit.ts reserves it for outputs.
 const RESERVE_BYTES = 64 << 20;
 
+const RECORD = 'download';
+
 type HashFile = (path: string, signal?: AbortSignal) => Promise<Uint8Array>;
 
 export class HubStore {
@@ -37,8 +45,7 @@ export class HubStore {
   readonly filesDirectory: string;
   /** The directory of a streamed source's segments. */
   readonly segmentsDirectory: string;
-  /** Records of unverified bytes that have been used. They are deleted when those bytes can no longer be verified. */
-  readonly records: DurableFiles;
+  readonly #records: DurableFiles;
   /** Whether there was nothing of the commit before. */
   readonly isNew: boolean;
   readonly directory: string;
@@ -66,9 +73,22 @@ export class HubStore {
     this.directory = directory;
     this.filesDirectory = join(directory, 'files');
     this.segmentsDirectory = join(directory, 'segments');
-    this.records = openDurableFiles(join(directory, 'records'));
+    this.#records = openDurableFiles(join(directory, 'records'));
     this.isNew = isNew;
     this.hashFile = hashFile;
+  }
+
+  /** The record of unverified bytes that have been used. It is deleted when those bytes can no longer be verified. */
+  readRecord(): Promise<Uint8Array | undefined> {
+    return this.#records.read(RECORD);
+  }
+
+  writeRecord(record: Uint8Array): Promise<void> {
+    return stored('', () => this.#records.write(RECORD, record));
+  }
+
+  dropRecord(): Promise<void> {
+    return this.#records.remove(RECORD);
   }
 
   /** Records on the disk whether the files stay after the run; an earlier record stays. */
@@ -81,8 +101,10 @@ export class HubStore {
 
   /** Closes the store, and leaves its files to the next command. */
   async cache(): Promise<void> {
-    await stored('', () => rm(this.segmentsDirectory, { recursive: true, force: true }));
-    await stored('', () => this.records.drop());
+    const { own } = await findDownloadedFiles(this.directory);
+    const segments = own.flatMap((path) => /^segments\/(.*)/s.exec(path)?.[1] ?? []);
+    await stored('', () => removeOwnFiles(this.segmentsDirectory, segments));
+    await stored('', () => this.dropRecord());
     for (const mark of [TEMPORARY_MARK, CACHED_MARK]) {
       await stored('', () => writeFile(join(this.directory, mark), ''));
     }
@@ -106,7 +128,7 @@ export class HubStore {
     await stored(file.file, async () => {
       await mkdir(dirname(path), { recursive: true });
       await rm(path, { force: true });
-      await this.records.drop();
+      await this.dropRecord();
       // On Windows a symlink needs a privilege, and Wine only pretends to make one.
       await symlink(target, path).catch(() => undefined);
       if (await this.isWhole(file)) return;
@@ -159,7 +181,7 @@ export class HubStore {
     if (!isLonger || (await this.isWhole(file))) return;
     await stored(file.file, async () => {
       // The records of both stores may describe the bytes of their parts.
-      for (const store of [this, other]) await store.records.drop();
+      for (const store of [this, other]) await store.dropRecord();
       await mkdir(dirname(path), { recursive: true });
       await rm(listPath, { force: true });
       await rename(from, path);
@@ -264,7 +286,7 @@ export class HubStore {
   /** Deletes a file, finished or not. */
   async remove({ file }: HubFile): Promise<void> {
     await stored(file, async () => {
-      await this.records.drop();
+      await this.dropRecord();
       await rm(join(this.filesDirectory, file), { force: true });
       for (const path of [...this.#partPaths(file), this.#borrowedMark(file)])
         await rm(path, { force: true });
@@ -322,9 +344,7 @@ export class HubStore {
         // It is gone, or the next call reports why it cannot be deleted.
       }
     }
-    await stored('', () => rm(this.directory, { recursive: true, force: true }));
-    // The repository's folder, if this was its only commit here.
-    await rmdir(dirname(this.directory)).catch(() => undefined);
+    await stored('', () => removeDownload(this.directory));
   }
 
   #partPaths(file: string): [path: string, listPath: string] {

@@ -13,7 +13,7 @@ import { hashPieces } from '../../../cluster-tests/support/hub/hash-pieces.ts';
 import { type LoopbackHub, startHub } from '../../../cluster-tests/support/hub/loopback-hub.ts';
 import { memoryRepository } from '../../../cluster-tests/support/hub/repository.ts';
 import type { Source } from '../../ports/index.ts';
-import { CACHED_MARK } from '../disk/held-data.ts';
+import { CACHED_MARK } from '../disk/own-files.ts';
 import { openHub } from './open-hub.ts';
 import { trimSourceCache } from './source-cache.ts';
 

@@ -6,15 +6,14 @@
  * It never deletes a source that is in use, was kept with --keep-source, or is still being downloaded.
  */
 
-import { renameSync } from 'node:fs';
-import { rmdir, stat } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { stat } from 'node:fs/promises';
+import { join } from 'node:path';
 import type { FaultError } from '../../../proto/fault.ts';
 import { parseHubSource } from '../../../proto/hub-name.ts';
 import { isFolderInUse } from '../disk/folders-in-use.ts';
 import { freeBytes } from '../disk/free-space.ts';
-import { CACHED_MARK, sourcesIn } from '../disk/held-data.ts';
-import { rm } from '../system/files.ts';
+import { sourcesIn } from '../disk/held-data.ts';
+import { CACHED_MARK, removeDownload } from '../disk/own-files.ts';
 import { hubFaults } from './hub-faults.ts';
 
 /** How often a daemon looks for sources that have expired. */
@@ -70,13 +69,11 @@ export function isDownloadFull({ kind }: FaultError): boolean {
 
 async function evict(path: string): Promise<boolean> {
   try {
-    // In one step, so that no run opens a folder that is half deleted.
-    renameSync(path, `${path}.old`);
-    await rm(`${path}.old`, { recursive: true, force: true });
+    // A run that opens the source meanwhile downloads what is missing.
+    await removeDownload(path, () => !isFolderInUse(path));
+    return true;
   } catch {
     // quantd clean lists what is left.
     return false;
   }
-  await rmdir(dirname(path)).catch(() => undefined);
-  return true;
 }

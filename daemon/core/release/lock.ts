@@ -145,6 +145,8 @@ export function requestedOptionsOf(
     calibration,
     dryRun,
     isStrict,
+    isForecast,
+    keepExisting,
     assembly,
     sizes,
     best,

@@ -23,7 +23,7 @@ import type { MergedParts, Source } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { fetchFiles, reportRepository } from '../inputs/fetch-source.ts';
 import { copyGguf } from '../runs/copy-gguf.ts';
-import { recordSingleOutput } from '../runs/output-records.ts';
+import { claimOutputs } from '../runs/preflight.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
 import { numberFaults } from '../shared/faults.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
@@ -90,7 +90,7 @@ export async function convertAdapter(
       overwrite: request.overwrite,
       inPlace: false,
     };
-    await recordSingleOutput(request, ports);
+    await claimOutputs({ request, outDir: directory }, [{ file }], ports);
     const { extentsWritten: unitsMade } = await copyGguf(copy, ports, report, drain);
     await adapter.remote?.forget(false);
     // An interrupted merge may still need what it has downloaded of the base.

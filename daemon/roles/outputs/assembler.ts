@@ -20,7 +20,7 @@ import {
   type StoredExtent,
 } from '../../core/plan/extent-journal.ts';
 import type { OutputExtentIndex } from '../../core/plan/extent-list.ts';
-import type { OutputDirectory, OutputFile } from '../../ports/index.ts';
+import type { OutputDirectory, OutputFile, PeekedOutput } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { mapConcurrently } from '../../util/concurrently.ts';
 import { Mutex } from '../../util/mutex.ts';
@@ -64,6 +64,12 @@ export const EXTENTS_AT_A_TIME = 8;
 /** The notice for a file whose blocks were computed by different kernels. */
 export function beginsAgain(file: string): string {
   return `restarting ${file}: it was started by a version of quantd that computes different blocks`;
+}
+
+/** @throws FaultError foreignFile */
+export function refuseForeign({ state, foreignPart }: PeekedOutput, file: string): void {
+  if (state === 'foreign')
+    throw new FaultError(outputFaults.foreignFile, { file: foreignPart ?? file });
 }
 
 export class Assembler implements OutputAssembler {
@@ -129,15 +135,16 @@ export class Assembler implements OutputAssembler {
       return assembler;
     };
     try {
-      if (file.state === 'foreign') {
-        throw new FaultError(outputFaults.foreignFile, { file: output.file });
-      }
+      refuseForeign(file, output.file);
       if (file.state === 'new') return await begin();
       const bytes = await file.readJournal();
       const { id, extents } = output;
       const journal = readExtentJournal(sha256, bytes, id, extents.length, ports.download?.id);
       if (journal === undefined) {
         throw new FaultError(outputFaults.otherPlan, { file: output.file });
+      }
+      if (file.state === 'partial' && !(await looksLike(file, output))) {
+        throw new FaultError(outputFaults.foreignFile, { file: `${output.file}.part` });
       }
       if (!hasSameKernels(journal, output)) {
         if (file.state === 'sealed') {
@@ -424,14 +431,23 @@ export class Assembler implements OutputAssembler {
   }
 }
 
+/** A journal outlives its file, and another program may have taken the name since. Damage leaves the length or the header. */
+async function looksLike(file: OutputFile, { layout }: AssembledOutput): Promise<boolean> {
+  if (file.bytes === layout.fileBytes) return true;
+  const start = new Uint8Array(Math.min(file.bytes, layout.header.length));
+  await file.read(0, start);
+  return equal(start, layout.header.subarray(0, start.length));
+}
+
 /** Whether there is an unfinished file of the same output, which is resumed even with `overwrite`. */
 async function isBegun(
-  { file: name, layout, id, extents }: AssembledOutput,
+  output: AssembledOutput,
   { directory, sha256 }: AssemblerPorts,
 ): Promise<boolean> {
+  const { file: name, layout, id, extents } = output;
   const file = await directory.open(name, layout.fileBytes, { overwrite: false });
   try {
-    if (file.state !== 'partial') return false;
+    if (file.state !== 'partial' || !(await looksLike(file, output))) return false;
     return readExtentJournal(sha256, await file.readJournal(), id, extents.length) !== undefined;
   } finally {
     await file.close();

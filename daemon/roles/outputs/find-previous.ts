@@ -8,12 +8,8 @@ import { FaultError } from '../../../proto/fault.ts';
 import { type GgufFile, parseGrowingGguf } from '../../core/gguf/reader.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import type { MappedOutput } from '../../core/plan/assembly-map.ts';
-import {
-  hasTensorsOf,
-  type PreviousOutput,
-  previousOutput,
-} from '../../core/plan/previous-output.ts';
-import type { OutputDirectory, OutputFile } from '../../ports/index.ts';
+import { type PreviousOutput, previousOutput } from '../../core/plan/previous-output.ts';
+import type { OutputDirectory, PeekedOutput } from '../../ports/index.ts';
 import type { Download } from './output-assembler.ts';
 
 /** A file that may have blocks of an output. */
@@ -54,18 +50,9 @@ export async function findPrevious(
   }
 }
 
-/** Whether an existing file certainly has different tensors than an output, whatever their numbers. */
-export async function hasOtherTensors(
-  there: OutputFile,
-  output: Pick<MappedOutput, 'file' | 'layout'>,
-): Promise<boolean> {
-  const found = await readHeader(there, output.file);
-  return found !== undefined && !hasTensorsOf(found.gguf, output);
-}
-
 /** Undefined if the header is incomplete, or not that of a GGUF. */
 export async function readHeader(
-  file: OutputFile,
+  file: PeekedOutput,
   name: string,
 ): Promise<{ readonly header: Uint8Array; readonly gguf: GgufFile } | undefined> {
   for (let bytes = FIRST_READ_BYTES; ; ) {

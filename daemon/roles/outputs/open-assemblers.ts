@@ -51,7 +51,8 @@ interface OpenAssemblersParts {
   readonly onNotice?: ((text: string) => void) | undefined;
 }
 
-export interface TakingOver extends Pick<TakeOverPorts, 'progress' | 'drain' | 'memory'> {
+export interface TakingOver
+  extends Pick<TakeOverPorts, 'progress' | 'drain' | 'memory' | 'keepsSealed'> {
   readonly onTaken: (taken: TakenOver) => void;
 }
 

@@ -31,6 +31,8 @@ export interface TakeOverPorts {
   /** Ends it early; blocks that have moved stay. */
   readonly drain: AbortSignal;
   readonly onNotice?: ((text: string) => void) | undefined;
+  /** Whether a finished file keeps its header, and so is in the way. */
+  readonly keepsSealed?: boolean | undefined;
   /** Bytes moved per batch; defaults to the most that a crash may lose. */
   readonly batchBytes?: number;
 }
@@ -71,6 +73,7 @@ export async function takeOver(
   const isOwn = previous !== undefined && isSameFile(previous, own);
   if (isOwn && isSame(previous.output, output)) return undefined;
   if (previous === undefined && begun === undefined) return undefined;
+  if (previous?.isSealed && ports.keepsSealed) return undefined;
   if (previous === undefined || hasSameKernels(previous.output, output)) {
     return await new Succession(output, previous, ports).run();
   }

@@ -26,10 +26,10 @@ import { wantedFiles } from '../inputs/fingerprint.ts';
 import { openGguf } from '../inputs/open-gguf.ts';
 import { openRecipe } from '../inputs/open-recipe.ts';
 import { optionsOf } from '../inputs/output-options.ts';
+import { checkTensors, findOutputs } from '../runs/check-outputs.ts';
 import { filesOf, findDisk, requireSpace } from '../runs/disk-space.ts';
 import { openRun, type Run } from '../runs/open-run.ts';
 import { findDestination } from '../runs/output-paths.ts';
-import { claimOutputs } from '../runs/preflight.ts';
 import { finishRun, makeOutputs } from '../runs/run.ts';
 import type { LaterOutput, RunContext, RunPorts } from '../runs/run-ports.ts';
 import type { RunResult } from '../runs/seal.ts';
@@ -82,11 +82,11 @@ export async function planHead(
     const [plan] = outputs;
     assert(plan !== undefined, 'a type has its output');
     const needs = await needsOf({ source, described: head, outDir, ports }, plan);
+    for (const there of request.overwrite ? [] : await findOutputs(outDir, outputs, ports))
+      checkTensors(there);
     if (!dryRun) {
       const disk = await findDisk(outDir, ports);
       requireSpace([{ name: 'outputs', bytes: needs.bytesOn(), disk }]);
-      const expected = { named: outputs, files: [{ file: plan.file }] };
-      await claimOutputs({ request, outDir, expected }, ports);
     }
     const { file, ftype, layout, bitsPerWeight } = plan;
     const sizes = { bytes: layout.fileBytes, bitsPerWeight, bytesDone: 0, fallbacks: 0 };

@@ -1,12 +1,7 @@
 /** Reads the release that a folder already contains, and adjusts the request to it. */
 
 import type { Report } from '../../../proto/events/events.ts';
-import {
-  LOCK_BYTES_MAX,
-  LOCK_FILE,
-  type LockFile,
-  type PureLock,
-} from '../../../proto/formats/lockfile.ts';
+import { LOCK_BYTES_MAX, LOCK_FILE, type LockFile } from '../../../proto/formats/lockfile.ts';
 import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { withKept } from '../../core/release/added-types.ts';
 import { isFlatPart } from '../../core/release/card/card-rows.ts';
@@ -34,7 +29,7 @@ export async function joinExisting(
   report: Report,
 ): Promise<{
   readonly request: QuantizeRequest;
-  readonly lock?: PureLock;
+  readonly lockFile?: LockFile;
   readonly files?: ReadonlySet<string>;
 }> {
   const folder = await asFinding([], () => openRelease(outDir));
@@ -54,7 +49,7 @@ export async function joinExisting(
     const text = `the release keeps ${kept.join(', ')}; to remove a type, delete its file first`;
     report({ type: 'notice', text });
   }
-  return { request, lock, files };
+  return { request, lockFile: found, files };
 }
 
 /** Parts in a flat layout stay flat, or they would be built and published twice. */

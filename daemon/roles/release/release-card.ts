@@ -45,6 +45,7 @@ import { readSmall } from '../inputs/read-file.ts';
 import { readGivenFile } from '../inputs/read-given-file.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
 import { type DigestedFolder, encoded } from './digested-folder.ts';
+import { saveCopy } from './guarded-folder.ts';
 import { publishFaults } from './publish-faults.ts';
 import { asFinding } from './release-documents.ts';
 
@@ -134,7 +135,7 @@ export async function putCard(
   ports: CardPorts,
 ): Promise<string> {
   const { lock, model } = facts;
-  const { folder, own, existing } = where;
+  const { folder, own } = where;
   const use = useOf(model);
   const chatFormat = use === 'chat' ? await chatFormatOf(model, ports) : undefined;
   const section = sectionOf({ ...facts, use, chatFormat });
@@ -158,17 +159,16 @@ export async function putCard(
   await folder.raw.write(MADE_HEAD_FILE, encoded(made));
   const picture = pictureOf(rowsOf(lock));
   if (picture !== undefined) await folder.put(PICTURE_FILE, picture);
-  else if (existing?.files.some(({ file }) => file === PICTURE_FILE)) {
-    await folder.raw.remove(PICTURE_FILE);
-  }
+  else await folder.raw.remove(PICTURE_FILE);
   return sectionDigest(section, ports.sha256);
 }
 
 /** The card in the folder. If any of its text will be lost, a copy is saved next to the folder. */
 async function editedCard(
   { folder, outDir, existing, own, report }: CardPlace,
-  { openFolder, sha256 }: CardPorts,
+  ports: CardPorts,
 ): Promise<CardParts | undefined> {
+  const { sha256 } = ports;
   const bytes = await folder.raw.read(CARD_FILE);
   if (bytes === undefined) return undefined;
   const digest = hex(sha256(bytes));
@@ -179,9 +179,8 @@ async function editedCard(
   const isIntact = section !== undefined && sectionDigest(section, sha256) === existing?.card;
   const isReplaced = own !== undefined && !own.above.includes(above.replace(/^# .*\n*/, ''));
   if (!isIntact || isReplaced) {
-    const file = `README-${digest.slice(0, 8)}.md`;
-    await openFolder(`${outDir}.private`).write(file, bytes);
-    const text = `replaced text in ${CARD_FILE}: the old card is in ${outDir}.private/${file}`;
+    const copy = await saveCopy(outDir, CARD_FILE, bytes, ports);
+    const text = `replaced text in ${CARD_FILE}: the old card is in ${copy}`;
     report({ type: 'notice', text });
   }
   // Without markers, the publisher's text cannot be told from old tables.

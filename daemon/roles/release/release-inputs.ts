@@ -27,6 +27,7 @@ import { readSmall } from '../inputs/read-file.ts';
 import { readGivenFile } from '../inputs/read-given-file.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
 import type { DigestedFolder } from './digested-folder.ts';
+import { saveCopy } from './guarded-folder.ts';
 import { type PrivateTextPorts, rememberText } from './private-texts.ts';
 
 export interface InputPorts
@@ -207,28 +208,24 @@ export class ReleaseInputs {
     return { file, name: file, bytes: bytes.length, sha256 };
   }
 
-  /** Texts and matrices in the folder that an earlier run has put there, or the user. */
-  previous(outDir: string, previous: PureLock | undefined): string[] {
-    const { calibration, imatrix } = this.#request;
-    const given = [...(calibration?.files ?? []), ...(imatrix ? [imatrix] : [])]
-      .filter(({ path }) => path.startsWith(`${outDir}/`))
-      .map(({ path }) => path.slice(outDir.length + 1));
-    return [...textFilesOf(previous ?? {}), ...given];
+  /** The copies that this release puts beside its outputs. */
+  get copies(): string[] {
+    return this.#license === undefined ? [] : ['LICENSE'];
   }
 
-  /** Moves files that are not part of the release next to its folder: they may be the only copies. */
-  async setAside(previous: readonly string[], lock: PureLock, outDir: string): Promise<void> {
-    const { openFolder } = this.#ports;
-    const [folder, aside] = [openFolder(outDir), openFolder(`${outDir}.private`)];
+  /** Moves the texts and the imatrix that only the earlier release had next to the folder: they may be the only copies. */
+  async setAside(previous: PureLock | undefined, lock: PureLock, outDir: string): Promise<void> {
+    const folder = this.#ports.openFolder(outDir);
     const kept = new Set(textFilesOf(lock));
-    for (const file of new Set(previous)) {
+    for (const file of textFilesOf(previous ?? {})) {
       const bytes = kept.has(file) ? undefined : await folder.read(file);
       if (bytes === undefined) continue;
-      const { file: name } = this.#ports.splitPath(file);
-      await aside.write(name, bytes);
+      const copy = await saveCopy(outDir, file, bytes, this.#ports);
       await folder.remove(file);
-      const text = `${file} does not belong to the release: moved it to ${outDir}.private`;
-      this.#report({ type: 'notice', text });
+      this.#report({
+        type: 'notice',
+        text: `${file} does not belong to the release: moved it to ${copy}`,
+      });
     }
   }
 

@@ -10,7 +10,7 @@
 import type { Build } from '../../../proto/build.ts';
 import type { Report } from '../../../proto/events/events.ts';
 import type { CheckedScore } from '../../../proto/events/score.ts';
-import type { LockedOutput, PureLock } from '../../../proto/formats/lockfile.ts';
+import type { LockedOutput, LockFile, PureLock } from '../../../proto/formats/lockfile.ts';
 import { REMOTE_OUTPUTS_FILE } from '../../../proto/formats/remote-outputs-record.ts';
 import type { Makers } from '../../../proto/formats/spread-record.ts';
 import type { PeerId } from '../../../proto/peer/peer-messages.ts';
@@ -61,6 +61,7 @@ import {
 } from './draft-head.ts';
 import { type ExistingPorts, joinExisting } from './existing-release.ts';
 import { gatherComparisons } from './gather-comparisons.ts';
+import { checkNewFolder, guardFolder } from './guarded-folder.ts';
 import { type Origin, repositoryOf } from './origin.ts';
 import { putOllama } from './put-ollama.ts';
 import { gatherClaims, readGiven } from './rebuilders.ts';
@@ -189,7 +190,7 @@ class ReleaseProducer {
   readonly #startMs: number;
   readonly #self: PeerId;
   /** The release that the folder had before. */
-  #existing: PureLock | undefined;
+  #lockFile: LockFile | undefined;
   #offloaded: readonly Comparison[] = [];
   #head: PlannedHead | undefined;
   /** The head that the folder has, if none is asked for. */
@@ -256,8 +257,11 @@ class ReleaseProducer {
     const { calibration } = this.quantize;
     const implied = await resolveOptions(this.quantize, described, { ports: this.#ports, report });
     const wanted = { ...implied, calibration };
-    const { request, lock, files } = await joinExisting(wanted, into, this.#ports, report);
-    this.#existing = lock;
+    const { request, lockFile, files } = await joinExisting(wanted, into, this.#ports, report);
+    this.#lockFile = lockFile;
+    if (lockFile === undefined && !request.overwrite)
+      await checkNewFolder(outDir, this.#inputs.copies, this.#ports);
+    const lock = lockFile?.lock;
     if (this.#head === undefined && lock !== undefined && files?.has(headFile(lock.model.name))) {
       this.#kept = await keptHead(lock, { described, outDir }, this.#ports, drain);
     }
@@ -274,8 +278,11 @@ class ReleaseProducer {
     const { outDir } = spec;
     const { request, plan } = result.blocks;
     assert(request.kind === 'quantize', 'a release quantizes');
-    const { openFolder, kernels, build, selfTests, sha256, clock } = this.#ports;
-    const folder = new DigestedFolder(openFolder(outDir), kernels);
+    const { kernels, build, selfTests, sha256, clock } = this.#ports;
+    const folder = new DigestedFolder(
+      guardFolder(outDir, this.#lockFile, report, this.#ports),
+      kernels,
+    );
     const calibration = await this.#inputs.putTexts(
       request.calibration,
       findEvent(result, 'calibration'),
@@ -285,7 +292,6 @@ class ReleaseProducer {
       report({ type: 'notice', text: PRIVATE_TEXT_NOTICE });
     const written = findEvent(result, 'imatrix');
     const imatrix = await this.#inputs.putMatrix(written, described.name, folder);
-    const previous = this.#inputs.previous(outDir, this.#existing);
     const licenseFile = await this.#inputs.putLicense(folder);
     const head = await this.#makeHead();
     const outputs = [...(await this.#digestTensors(run, result)), ...(head?.outputs ?? [])];
@@ -321,7 +327,7 @@ class ReleaseProducer {
     this.#offloaded = await gatherComparisons(plan, compared, [this.#existing, lock], folder.raw);
     const card = await this.#putCard(lock, licenseFile, run, result, folder);
     if (this.#making.previous?.hasOllama !== false) {
-      const where = { folder, outDir, existing: this.#existing, report: this.#making.report };
+      const where = { folder, report: this.#making.report };
       await putOllama(described.model, where, this.#ports);
     }
     await folder.put('.gitattributes', GIT_ATTRIBUTES);
@@ -337,11 +343,15 @@ class ReleaseProducer {
       peers: result.files.peers,
     };
     await writeLock(whole, signing, folder.raw, this.#ports);
-    await this.#inputs.setAside(previous, whole, outDir);
+    await this.#inputs.setAside(this.#existing, whole, outDir);
     this.#reportRelease(whole, outDir, result.files, rebuilt.text !== '');
     // The release is complete, without that line.
     if (rebuilt.refused !== undefined) throw rebuilt.refused;
     return lock.outputs;
+  }
+
+  get #existing(): PureLock | undefined {
+    return this.#lockFile?.lock;
   }
 
   /** The release that this one reproduces or extends. */

@@ -1,25 +1,18 @@
 /** Prepares the calibration of a run, and writes its imatrix. run.ts takes it through the windows in between. */
 
-import type { Calibration } from '../../core/calibration/chunks.ts';
 import { matrixName } from '../../core/importance/text-names.ts';
 import { assert } from '../../util/assert.ts';
 import { type Measured, openMeasurement, type Reused } from '../measure/measure.ts';
 import { measureRequestOf } from '../measure/measure-source.ts';
-import { CheckedFiles } from '../windows/checked-files.ts';
 import { type OpenCalibration, openCalibrator } from '../windows/windowed-calibrator.ts';
 import { requireSpace } from './disk-space.ts';
 import { type Imatrix, toImportance } from './imatrix/run-imatrix.ts';
-import {
-  checkCalibratedOutputs,
-  checkImatrixPlace,
-  type ImatrixPlace,
-  writeImatrix,
-} from './imatrix/write-imatrix.ts';
+import { type ImatrixPlace, writeImatrix } from './imatrix/write-imatrix.ts';
 import type { PassInputs, Run } from './open-run.ts';
+import { recordSingleOutput } from './output-records.ts';
+import { digestMatrixInputs } from './tensor-inputs.ts';
 
 type CalibrationInputs = PassInputs & Pick<Run, 'text'>;
-
-const LEFT_OUT = 'left out';
 
 /** @throws FaultError if the calibration could not finish */
 export async function beginCalibration(run: CalibrationInputs): Promise<OpenCalibration> {
@@ -36,29 +29,9 @@ export async function beginCalibration(run: CalibrationInputs): Promise<OpenCali
   const open = await openCalibrator(opened, windows);
   // Repeating a finished command needs no space for sums.
   if (open.cached !== undefined) return open;
-  if (!(await hasLeftOutChunks(run))) await checkExistingFiles(run, opened.calibration);
   const { disk } = run.strategy;
   requireSpace([...disk.required, ...disk.calibration]);
   return open;
-}
-
-/**
- * The files of a run that has left out bad chunks name fewer chunks than its text has. Without this marker, they would
- * look like another run's when the command is repeated.
- */
-export async function noteLeftOutChunks(run: PassInputs): Promise<void> {
-  const folder = await openMarkerFolder(run);
-  await folder.write(LEFT_OUT, new Uint8Array(0));
-}
-
-async function hasLeftOutChunks(run: PassInputs): Promise<boolean> {
-  const folder = await openMarkerFolder(run);
-  return folder.has(LEFT_OUT);
-}
-
-/** The marker has its own folder, because it has to outlive the sums. */
-function openMarkerFolder({ spec, described, ports }: PassInputs): Promise<CheckedFiles> {
-  return CheckedFiles.open([LEFT_OUT, spec.outDir, described.name], ports);
 }
 
 export async function saveImatrix(
@@ -66,12 +39,21 @@ export async function saveImatrix(
   result: Measured | Reused,
 ): Promise<Imatrix> {
   const { spec, described, text, homes, ports, report } = run;
-  assert(spec.request.kind === 'quantize' && !!text, 'only a quantization calibrates');
+  assert(
+    spec.request.kind === 'quantize' && !!spec.calibration && !!text,
+    'only a quantization calibrates',
+  );
   const { matrix, measuredAt, moments, draftId } = result;
   const measured = result.measuredAt === undefined ? result : undefined;
   homes.endLater(measured?.chains);
-  if (matrix.chunkCount < text.calibration.chunks.length) await noteLeftOutChunks(run);
   const written = await writeImatrix(matrix, imatrixFile(run), ports, measuredAt);
+  const inputs = digestMatrixInputs(
+    spec.calibration,
+    { described, text },
+    await run.digests(),
+    ports,
+  );
+  await recordSingleOutput(written.path, inputs, ports);
   const replacesEarlier = ports.offloading?.noteImatrix(written.sha256);
   report(written);
   if (measured !== undefined) {
@@ -88,20 +70,11 @@ function imatrixFile({ spec, described, ports }: CalibrationInputs): ImatrixPlac
     directory: spec.outDir,
     file: matrixName(described.name),
     format: 'gguf',
+    keepExisting: spec.request.keepExisting,
   } as const;
   // A run that starts again finds its own file, which may have withdrawn sums.
   const hasOwnFile = ports.offloading?.lastImatrix !== undefined;
   if (spec.request.overwrite || hasOwnFile) return { ...file, onConflict: 'replace' };
   // A release has a single matrix.
   return { ...file, onConflict: spec.isRelease ? 'refuse' : 'keep-both' };
-}
-
-async function checkExistingFiles(run: CalibrationInputs, calibration: Calibration): Promise<void> {
-  const { spec, ports } = run;
-  const file = imatrixFile(run);
-  await checkImatrixPlace(file, calibration, ports);
-  if (file.onConflict === 'keep-both') {
-    const files = spec.expected.files.map((output) => output.file);
-    await checkCalibratedOutputs(spec.outDir, files, calibration, ports);
-  }
 }

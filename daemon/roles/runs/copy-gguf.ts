@@ -86,7 +86,11 @@ export function copyInto(
 }
 
 /** The id in a file's journal. It does not cover the tensors, which are compared as they are copied. */
-export function copyId(sha256: Sha256, { layout }: CopiedFile, inputsId?: string): Uint8Array {
+export function copyId(
+  sha256: Sha256,
+  { layout }: Pick<AssembledOutput, 'layout'>,
+  inputsId?: string,
+): Uint8Array {
   const inputs = inputsId === undefined ? [] : [inputsId];
   return digestFields(sha256, ['copy', layout.header, layout.fileBytes, ...inputs]);
 }
@@ -186,6 +190,8 @@ class Copying {
     const isOurs = readExtentJournal(this.#ports.sha256, journal, id, extents.length) !== undefined;
     // In place, only a complete file is replaced, never the unfinished one of another run.
     const mayGo = overwrite || (inPlace && !isPartial);
+    if (!overwrite && there.foreignPart !== undefined)
+      throw new FaultError(outputFaults.foreignFile, { file: there.foreignPart });
     if (!mayGo) checkFree(file, state, isOurs);
     if (!isOurs || (mayGo && !isPartial)) {
       return { hasToGo: true, bytesNeeded: layout.fileBytes };

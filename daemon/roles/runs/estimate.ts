@@ -57,6 +57,7 @@ import { filesOf, workersDownload } from './disk-space.ts';
 import { residentPart, stageMemory } from './imatrix/memory-use.ts';
 import type { Run } from './open-run.ts';
 import { layOut, type OutputsPlan, planEvent, planRequest } from './plan-blocks.ts';
+import { checkDryRun } from './preflight.ts';
 import type { LaterOutput, RunPorts } from './run-ports.ts';
 import { guessTypes } from './search/search-mixes.ts';
 import { withDisks } from './strategy/machine-shares.ts';
@@ -69,6 +70,7 @@ import { withSourceReads } from './strategy/source-reads.ts';
  */
 export async function reportPlan(run: Run, command?: QuantizeRequest): Promise<void> {
   const { spec, source, described, text, ports, report, startMs } = run;
+  await checkDryRun(run);
   if (text !== undefined) reportCalibration(text, report);
   const outputs = layOut(run, guessTypes(run), spec.importance);
   const request = planRequest(run, outputs, spec.importance, expectedGram(spec));

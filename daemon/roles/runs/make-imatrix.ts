@@ -5,6 +5,7 @@
  */
 
 import type { Report } from '../../../proto/events/events.ts';
+import type { TensorInputs } from '../../../proto/formats/output-records.ts';
 import type { CalibrationRequest, MakeImatrixRequest } from '../../../proto/requests/requests.ts';
 import { checkRunRequest } from '../../core/calibration/check-request.ts';
 import { mergeMatrices } from '../../core/importance/merge-files.ts';
@@ -37,11 +38,13 @@ import { openPassWindows } from '../windows/pass-windows.ts';
 import { calibrate } from '../windows/window-loop.ts';
 import { WindowedCalibrator } from '../windows/windowed-calibrator.ts';
 import { isSingle, type Windows } from '../windows/windows.ts';
+import { checkMatrix } from './check-outputs.ts';
 import { findDisk, requireSpace, undownloadedBytes, workersDownload } from './disk-space.ts';
 import { requireMemory } from './imatrix/memory-use.ts';
-import { checkImatrixPlace, writeImatrix } from './imatrix/write-imatrix.ts';
+import { writeImatrix } from './imatrix/write-imatrix.ts';
 import { recordSingleOutput } from './output-records.ts';
 import type { RunPorts } from './run-ports.ts';
+import { digestMatrixInputs } from './tensor-inputs.ts';
 
 /** @throws FaultError if the run cannot finish; the same request resumes the measurement */
 export async function makeImatrix(
@@ -66,10 +69,10 @@ export async function makeImatrix(
   const place = { ...request, signal: drain };
   const source = calibration && (await ports.openSource(request.source, place));
   try {
-    const measured =
+    const { measured, inputs } =
       source && out !== undefined
         ? await measureAlone({ ...request, out, calibration }, source, ports, context)
-        : undefined;
+        : {};
     homes.close(true);
     const matrix = files.length === 0 ? measured?.matrix : mergeMatrices(files, measured?.matrix);
     assert(matrix !== undefined, 'there is a text or a file');
@@ -78,7 +81,11 @@ export async function makeImatrix(
     const datasets =
       request.shareCalibration === true ? matrix.datasets : hideNames(matrix.datasets);
     const written = { ...matrix, datasets };
-    if (out !== undefined) report(await writeImatrix(written, into, ports, measured?.measuredAt));
+    if (out !== undefined) {
+      const event = await writeImatrix(written, into, ports, measured?.measuredAt);
+      await recordSingleOutput(out, inputs, ports);
+      report(event);
+    }
     if (showStatistics) report({ type: 'statistics', ...statisticsOf(file, matrix) });
     if (measured?.measuredAt === undefined) await measured?.forget();
     await source?.remote?.forget(false);
@@ -98,7 +105,7 @@ async function measureAlone(
   source: Source,
   ports: RunPorts,
   context: MeasureContext,
-): Promise<Measured | Reused> {
+): Promise<{ readonly measured: Measured | Reused; readonly inputs: TensorInputs | undefined }> {
   const { report, progress, drain } = context;
   const { directory, file } = ports.splitPath(request.out);
   const described = await describeSource(source, request, ports, drain);
@@ -111,12 +118,17 @@ async function measureAlone(
   const pass = planPass(forward, described.whole, calibration, text.calibration.chunks.length);
   requireMemory(pass, false, ports);
   const digests = await fingerprint(source, model, files, progress, drain);
+  // The sum with other matrices also depends on those.
+  const inputs =
+    request.inFiles.length > 0
+      ? undefined
+      : digestMatrixInputs(calibration, { described, text }, digests, ports);
+  if (!request.overwrite && inputs !== undefined)
+    await checkMatrix({ directory, file }, text.calibration, async () => inputs, ports);
   const job = measureRequestOf(request, text, described, digests, source);
   const opened = await openMeasurement(job, { ...ports, network: ports.network() }, context);
   const cached = await findMeasured(opened);
   if (cached === undefined) {
-    const into = { directory, file, onConflict: onConflict(request) };
-    if (request.inFiles.length === 0) await checkImatrixPlace(into, opened.calibration, ports);
     const [data, out] = [
       await findDisk(ports.dataDirectory, ports),
       await findDisk(directory, ports),
@@ -134,9 +146,7 @@ async function measureAlone(
     ]);
   }
   const windows = await openPassWindows({ source, described }, pass, ports, context);
-  const measured = cached ?? (await measureIn(windows, opened));
-  await recordSingleOutput(request, ports);
-  return measured;
+  return { measured: cached ?? (await measureIn(windows, opened)), inputs };
 }
 
 async function measureIn(windows: Windows, opened: OpenedMeasurement): Promise<Measured | Reused> {

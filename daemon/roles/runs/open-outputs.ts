@@ -2,6 +2,7 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import { runId } from '../../core/ids/unit-id.ts';
+import type { Importance } from '../../core/importance/importance.ts';
 import type { Plan, PlannedOutput } from '../../core/plan/plan.ts';
 import type { OutputDirectory } from '../../ports/index.ts';
 import { channelsOf, modelRead } from '../inputs/describe-source.ts';
@@ -17,12 +18,26 @@ import type { RunCoordination } from '../quantize/coordinator.ts';
 import { mismatchEvent } from '../quantize/rechecks.ts';
 import { outputFaults } from '../shared/faults.ts';
 import type { BlocksRequest } from '../windows/window-blocks.ts';
+import { ADAPTER_CHANGED } from './check-outputs.ts';
 import type { Run } from './open-run.ts';
+import { updateRecords } from './output-records.ts';
 import type { OutputsPlan } from './plan-blocks.ts';
+import { digestInputs } from './tensor-inputs.ts';
 
 export type CoordinationInputs = Pick<Run, 'source' | 'homes' | 'ports' | 'report'>;
 export type OutputInputs = CoordinationInputs &
-  Pick<Run, 'spec' | 'described' | 'strategy' | 'state' | 'onAttested' | 'progress' | 'drain'>;
+  Pick<
+    Run,
+    | 'spec'
+    | 'described'
+    | 'strategy'
+    | 'state'
+    | 'onAttested'
+    | 'progress'
+    | 'drain'
+    | 'text'
+    | 'digests'
+  >;
 
 export interface OpenOutputs {
   readonly directory: OutputDirectory;
@@ -40,11 +55,15 @@ export function openPool({ homes, ports }: CoordinationInputs, plan: Plan) {
   return { network: ports.network(), release, run: homes.open(release) };
 }
 
-/** Locks the directory until `close`. */
+/**
+ * Locks the directory until `close`.
+ * @param importance undefined for drafts
+ */
 export async function openOutputs(
   run: OutputInputs,
   planned: OutputsPlan,
   mayOverwrite: boolean,
+  importance?: Importance,
 ): Promise<OpenOutputs> {
   const { spec, state, homes, ports } = run;
   const directory = await ports.openOutputs(spec.outDir);
@@ -61,6 +80,9 @@ export async function openOutputs(
       (await findForeign(planned.plan.outputs, directory, ports)).size === 0;
     opened = await placeOutputs(run, planned, directory, mayOverwrite && !isOwn);
     ports.quarantine.followOutputs(opened.assemblers);
+    const inputs = await digestInputs(run, planned.outputs, importance);
+    const updates = planned.outputs.map(({ file }, at) => ({ file, inputs: inputs[at] }));
+    await updateRecords(spec.outDir, updates, spec.request, ports);
     const { release } = openPool(run, planned.plan);
     const before = (await state?.begin(planned.outputs, release, homes.provenance)) ?? release;
     if (before !== release && planned.plan.outputs.some(({ draft }) => draft))
@@ -76,11 +98,9 @@ export async function openOutputs(
   }
 }
 
-/** An adapter keeps its name when it is trained again, so that is the usual reason for another run's file. */
 function blameAdapter(error: unknown): unknown {
   if (!(error instanceof FaultError) || error.kind !== outputFaults.otherPlan) return error;
-  const why = 'the adapter or an option has changed since this file was made';
-  return new FaultError(error.kind, { why, ...error.detail });
+  return new FaultError(error.kind, { why: ADAPTER_CHANGED, ...error.detail });
 }
 
 /** The names of the outputs under which the directory has files that were made from other inputs. */
@@ -129,7 +149,13 @@ async function placeOutputs(
     workBytes: strategy.disk.reservedBytes,
     onNotice,
   };
-  const takingOver = { progress, drain, onTaken, memory: ports.kernels.memory };
+  const takingOver = {
+    progress,
+    drain,
+    onTaken,
+    memory: ports.kernels.memory,
+    keepsSealed: request.keepExisting,
+  };
   const { checksums } = run.homes.provenance;
   const parts = { plan, directory, overwrite, sha256, checksums, onNotice, takingOver, spread };
   return await openAssemblers({ ...parts, download: await ports.quarantine.findDownload() });

@@ -1,7 +1,7 @@
 /**
- * Records what each file of an output directory was begun with.
+ * Records what each file of an output directory was made from.
  *
- *   DIR/.quantd/outputs.json      by file: the command and the version that began it, and the size that a mix aims at
+ *   DIR/.quantd/outputs.json      by file: the command and version that began it, its inputs, and the user's settings
  */
 
 import { FaultError } from '../../../proto/fault.ts';
@@ -10,20 +10,17 @@ import {
   OUTPUT_RECORDS_VERSION,
   type OutputRecord,
   outputRecords,
+  type TensorInputs,
 } from '../../../proto/formats/output-records.ts';
+import { canonicalJson } from '../../core/ids/canonical.ts';
+import { type GivenSettings, listSettings } from '../../core/plan/header-changes.ts';
 import type { OutputFileName } from '../../core/run/outputs.ts';
 import type { RunPorts } from './run-ports.ts';
 
 type RecordPorts = Pick<RunPorts, 'openFolder' | 'openFile' | 'command'>;
 
-interface RecordedRequest {
+interface RecordedRequest extends GivenSettings {
   readonly overwrite: boolean;
-}
-
-/** A file that some run has begun or finished. */
-export interface ExistingFile {
-  readonly bytes: number;
-  readonly record: OutputRecord | undefined;
 }
 
 export async function readRecords(
@@ -46,13 +43,12 @@ export async function findExisting(
   outDir: string,
   files: readonly OutputFileName[],
   ports: RecordPorts,
-): Promise<Map<string, ExistingFile>> {
-  const records = await readRecords(outDir, ports);
-  const existing = new Map<string, ExistingFile>();
+): Promise<Set<string>> {
+  const existing = new Set<string>();
   for (const { file } of files) {
     const path = `${outDir}/${file}`;
     const bytes = (await fileSize(path, ports)) ?? (await fileSize(`${path}.part`, ports));
-    if (bytes !== undefined) existing.set(file, { bytes, record: records.get(file) });
+    if (bytes !== undefined) existing.add(file);
   }
   return existing;
 }
@@ -75,30 +71,49 @@ export async function recordOutputs(
   request: RecordedRequest,
   ports: RecordPorts,
 ): Promise<void> {
-  const kept = request.overwrite ? new Map() : await findExisting(outDir, files, ports);
+  const kept = request.overwrite ? new Set() : await findExisting(outDir, files, ports);
   const begun = files.filter(({ file }) => !kept.has(file));
-  if (begun.length === 0) return;
-  const records = await readRecords(outDir, ports);
-  const { digest: command, version = '' } = ports.command ?? {};
-  for (const { file, mixBytes } of begun) records.set(file, { file, version, command, mixBytes });
-  const text = JSON.stringify({ v: OUTPUT_RECORDS_VERSION, files: [...records.values()] });
-  await ports.openFolder(outDir).write(OUTPUT_RECORDS_FILE, new TextEncoder().encode(text));
+  const updates = begun.map(({ file, mixBytes }) => ({ file, mixBytes, inputs: undefined }));
+  await updateRecords(outDir, updates, request, ports);
 }
 
-/** Locks the folder of a file that the user has named, and records that file. */
+interface RecordUpdate extends OutputFileName {
+  readonly inputs: TensorInputs | undefined;
+}
+
+/** Records that these files are now the command's. The caller holds the directory's lock. */
+export async function updateRecords(
+  outDir: string,
+  updates: readonly RecordUpdate[],
+  request: GivenSettings,
+  ports: RecordPorts,
+): Promise<void> {
+  const records = await readRecords(outDir, ports);
+  const encode = (): string =>
+    canonicalJson({ v: OUTPUT_RECORDS_VERSION, files: [...records.values()] });
+  const before = encode();
+  const { digest: command, version = '' } = ports.command ?? {};
+  const settings = listSettings(request);
+  for (const update of updates)
+    records.set(update.file, {
+      ...records.get(update.file),
+      ...update,
+      version,
+      command,
+      settings,
+    });
+  const text = encode();
+  if (text !== before)
+    await ports.openFolder(outDir).write(OUTPUT_RECORDS_FILE, new TextEncoder().encode(text));
+}
+
+/** Locks the folder of a file, and records that file. */
 export async function recordSingleOutput(
-  request: RecordedRequest & { readonly out: string },
+  path: string,
+  inputs: TensorInputs | undefined,
   ports: RecordPorts & Pick<RunPorts, 'openOutputs' | 'splitPath'>,
 ): Promise<void> {
-  const { directory, file } = ports.splitPath(request.out);
+  const { directory, file } = ports.splitPath(path);
   const outputs = await ports.openOutputs(directory);
-  await recordOutputs(directory, [{ file }], request, ports).finally(() => outputs.close());
-}
-
-/** Whether a recorded mix was searched for at another size than the wanted one. */
-export function hasOtherSize(
-  record: OutputRecord,
-  { mixBytes }: Pick<OutputFileName, 'mixBytes'>,
-): boolean {
-  return record.mixBytes !== undefined && mixBytes !== undefined && record.mixBytes !== mixBytes;
+  await updateRecords(directory, [{ file, inputs }], {}, ports).finally(() => outputs.close());
 }

@@ -14,6 +14,7 @@ import type {
   Kernels,
   Network,
   OutputDirectory,
+  PeekedOutput,
   RunningDigest,
   Source,
 } from '../../ports/index.ts';
@@ -91,6 +92,8 @@ export interface RunPorts
   readonly placements: Pick<DurableFolders, 'list' | 'open'>;
   readonly openFolder: (directory: string) => FolderFiles;
   readonly openOutputs: (directory: string) => Promise<OutputDirectory>;
+  /** Opens an output only to read it, while another run may have its directory. */
+  readonly peekOutput: (directory: string, file: string) => Promise<PeekedOutput>;
   /** The members of the cluster; undefined for a daemon that belongs to none. */
   readonly network: () => Network | undefined;
   /**

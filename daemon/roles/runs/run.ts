@@ -35,7 +35,7 @@ import { type OpenCalibration, WindowedCalibrator } from '../windows/windowed-ca
 import { verifyWeights } from '../windows/windows.ts';
 import { adviseGrid } from './advice/grid-advice.ts';
 import { adviseMatrix } from './advice/matrix-advice.ts';
-import { beginCalibration, noteLeftOutChunks, saveImatrix } from './calibrate.ts';
+import { beginCalibration, saveImatrix } from './calibrate.ts';
 import { openDrafts, withDrafts } from './drafts.ts';
 import { reportPlan } from './estimate.ts';
 import { forecast } from './forecast.ts';
@@ -216,9 +216,7 @@ async function calibrateAndQuantize(
     } finally {
       await drafts?.close(bad !== undefined || run.homes.provenance.hasTaintedPasses);
     }
-    if (bad === undefined) continue;
-    await noteLeftOutChunks(run);
-    await calibrator.restart(bad);
+    if (bad !== undefined) await calibrator.restart(bad);
   }
   await verifyWeights(run.windows);
   return await calibrator.finish();

@@ -65,7 +65,7 @@ export async function openFinalOutputs(
   blocks: BlockPlan,
   imatrix: Imatrix,
 ): Promise<OpenOutputs> {
-  const open = await openOutputs(run, blocks, overwrites(run, imatrix));
+  const open = await openOutputs(run, blocks, overwrites(run, imatrix), imatrix.importance);
   run.homes.provenance.noteOutputs();
   run.report(planEvent(run, blocks, open.earlierBytes));
   return open;

@@ -62,7 +62,7 @@ export async function collectOutputs(
   const { delivery, senders, remakesQuickBlocks, mayReplace } = collection;
   const { spec, source, ports, report, progress, drain } = run;
   // Existing files are checked by `openAssembler`, which may replace them.
-  await claimOutputs({ ...spec, expected: { ...spec.expected, named: [] } }, ports);
+  await claimOutputs(spec, spec.expected.files, ports);
   const imatrix = await collectMatrix(run, collection);
   const blocks = await planDelivered(run, delivery, imatrix.importance);
   const directory = await ports.openOutputs(spec.outDir);

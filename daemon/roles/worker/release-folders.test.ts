@@ -6,7 +6,7 @@
 import { existsSync } from 'node:fs';
 import { mkdtemp, rm, truncate, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { DiskFragmentStore } from '../../adapters/disk/fragment-store.ts';
 import { openHeldOutputs } from '../../adapters/disk/held-outputs.ts';
@@ -49,6 +49,7 @@ async function grow(file: string, bytes: number, release = RELEASE): Promise<str
   await folders.requireSpace(wanted(file, bytes, release));
   const folder = await folders.open(release);
   const path = `${folders.path(release, file)}.part`;
+  await writeFile(join(dirname(path), '.quantd', `${file}.runs`), '');
   await writeFile(path, '');
   await truncate(path, bytes);
   await folder.close();

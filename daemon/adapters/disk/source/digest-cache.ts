@@ -7,9 +7,8 @@
  */
 
 import { readFile, stat } from 'node:fs/promises';
-import { dirname } from 'node:path';
 import { Mutex } from '../../../util/mutex.ts';
-import { replaceFile, temporaryPath } from '../whole-file.ts';
+import { replaceFile } from '../whole-file.ts';
 import type { FileIdentity } from './file-identity.ts';
 
 type Entries = Map<string, string>;
@@ -56,8 +55,7 @@ export class DigestCache {
     entries.set(key, digest);
     const lines = [...entries].slice(-ENTRIES_MAX).map((entry) => JSON.stringify(entry));
     // Two runs may write at the same time.
-    const partial = temporaryPath(dirname(this.#file));
-    await replaceFile(this.#file, `[${lines.join(',\n')}]\n`, { mode: 0o600, partial });
+    await replaceFile(this.#file, `[${lines.join(',\n')}]\n`, { mode: 0o600 });
   }
 }
 

@@ -6,23 +6,18 @@
 
 import type { EventOf } from '../../../../proto/events/events.ts';
 import { FaultError } from '../../../../proto/fault.ts';
-import type { Calibration } from '../../../core/calibration/chunks.ts';
 import { hex } from '../../../core/ids/unit-id.ts';
 import { imatrixPieces } from '../../../core/importance/encode-imatrix.ts';
-import type { ImportanceIndex } from '../../../core/importance/entries.ts';
-import { imatrixOfOutput } from '../../../core/importance/importance-keys.ts';
 import {
   hasSigned,
   type ImportanceMatrix,
   type MatrixEntry,
 } from '../../../core/importance/importance-matrix.ts';
 import { mergeMatrices } from '../../../core/importance/merge-files.ts';
-import { hideNames, isHidden } from '../../../core/importance/text-names.ts';
 import { outputTensor } from '../../../core/models/categories.ts';
 import type { OutputDirectory, RunningDigest } from '../../../ports/index.ts';
 import type { ImportancePorts } from '../../inputs/open-imatrix.ts';
-import { readMatrix, withMatrix } from '../../inputs/read-imatrix.ts';
-import { readHeader } from '../../outputs/find-previous.ts';
+import { readMatrix } from '../../inputs/read-imatrix.ts';
 import { outputFaults } from '../../shared/faults.ts';
 
 export interface ImatrixPlace {
@@ -31,6 +26,8 @@ export interface ImatrixPlace {
   readonly format: 'gguf' | 'dat';
   /** What happens if another matrix has this name. To keep both, the new one gets its digest as a suffix. */
   readonly onConflict: 'refuse' | 'replace' | 'keep-both';
+  /** Whether even an equivalent matrix counts as another one. */
+  readonly keepExisting?: boolean | undefined;
 }
 
 // Enough to tell the matrices of one folder apart.
@@ -42,34 +39,25 @@ interface WritePorts extends Pick<ImportancePorts, 'openFile'> {
 }
 
 /**
- * Leaves the file unchanged if it already has the same matrix. Replaces one that differs only in the names of
- * the texts, or in having an entry for the output matrix.
+ * Leaves the file unchanged if it already has the same matrix. Replaces one of quantd's own that differs only in the
+ * names of the texts, or in having an entry for the output matrix.
  * @param measuredAt when an earlier run has measured it
  * @throws FaultError if another file has this name and conflicts are refused
  */
 export async function writeImatrix(
   matrix: ImportanceMatrix,
-  { directory: outDir, file: wanted, format, onConflict }: ImatrixPlace,
-  { openOutputs, openFile, startDigest }: WritePorts,
+  place: ImatrixPlace,
+  ports: WritePorts,
   measuredAt?: Date,
 ): Promise<EventOf<'imatrix'>> {
+  const { directory: outDir, format } = place;
   const pieces = imatrixPieces(matrix, format);
-  const { bytes, sha256 } = digestOf(pieces, startDigest());
-  const directory = await openOutputs(outDir);
-  let name = wanted;
+  const { bytes, sha256 } = digestOf(pieces, ports.startDigest());
+  const directory = await ports.openOutputs(outDir);
+  let name: string;
   try {
-    let found = await existingDigest(directory, name, bytes);
-    if (found !== undefined && found !== sha256 && onConflict !== 'replace') {
-      const there = await asThere(matrix, { path: `${outDir}/${name}`, file: name }, openFile);
-      const isSame =
-        there && digestOf(imatrixPieces(there, format), startDigest()).sha256 === found;
-      if (!isSame) {
-        if (onConflict === 'refuse') throw new FaultError(outputFaults.otherPlan, { file: name });
-        name = wanted.replace(/\.gguf$/, `-${sha256.slice(0, SUFFIX_DIGITS)}.gguf`);
-        found = await existingDigest(directory, name, bytes);
-      }
-    }
-    if (found !== sha256) {
+    name = await chooseName({ matrix, sha256 }, place, directory, ports);
+    if ((await findExisting(directory, name))?.sha256 !== sha256) {
       const file = await directory.open(name, bytes, { overwrite: true });
       await file.restart(new TextEncoder().encode(sha256), new Uint8Array(0));
       let offset = 0;
@@ -98,15 +86,54 @@ export async function writeImatrix(
   };
 }
 
-/** Undefined if no finished file has this name. */
-async function existingDigest(
+/** The name under which the matrix may be written, or is there already. */
+async function chooseName(
+  { matrix, sha256 }: { readonly matrix: ImportanceMatrix; readonly sha256: string },
+  place: ImatrixPlace,
+  directory: OutputDirectory,
+  ports: WritePorts,
+): Promise<string> {
+  const { file, format, onConflict, keepExisting } = place;
+  const found = onConflict === 'replace' ? undefined : await findExisting(directory, file);
+  if (found === undefined || found.sha256 === sha256) return file;
+  if (found.foreign === undefined && !keepExisting) {
+    const at = { path: `${place.directory}/${file}`, file };
+    const there = await asThere(matrix, at, ports.openFile);
+    const equivalent = there && digestOf(imatrixPieces(there, format), ports.startDigest());
+    if (equivalent?.sha256 === found.sha256) return file;
+  }
+  if (onConflict === 'keep-both') {
+    const beside = file.replace(/\.gguf$/, `-${sha256.slice(0, SUFFIX_DIGITS)}.gguf`);
+    return await chooseName(
+      { matrix, sha256 },
+      { ...place, file: beside, onConflict: 'refuse' },
+      directory,
+      ports,
+    );
+  }
+  if (found.foreign === undefined) throw new FaultError(outputFaults.otherPlan, { file });
+  throw new FaultError(outputFaults.foreignFile, { file: found.foreign });
+}
+
+interface ExistingMatrix {
+  /** Undefined if the only file is another program's part. */
+  readonly sha256: string | undefined;
+  /** The name of a file that is not quantd's, and that a new matrix would replace. */
+  readonly foreign: string | undefined;
+}
+
+/** Undefined if the name is free, or has only an unfinished file of quantd's. */
+async function findExisting(
   directory: OutputDirectory,
   name: string,
-  bytes: number,
-): Promise<string | undefined> {
-  const file = await directory.open(name, bytes, { overwrite: false });
+): Promise<ExistingMatrix | undefined> {
+  const file = await directory.open(name, 0, { overwrite: false });
   try {
-    return file.state === 'sealed' || file.state === 'foreign' ? await file.digest() : undefined;
+    const { state, foreignPart } = file;
+    if (state === 'new' || state === 'partial') return undefined;
+    const sha256 =
+      state === 'foreign' && foreignPart !== undefined ? undefined : await file.digest();
+    return { sha256, foreign: foreignPart ?? (state === 'foreign' ? name : undefined) };
   } finally {
     await file.close();
   }
@@ -138,71 +165,4 @@ async function asThere(
     if (error instanceof FaultError) return undefined;
     throw error;
   }
-}
-
-/**
- * Refuses before the measurement what `writeImatrix` would refuse after it.
- * @throws FaultError if the existing file certainly differs, or a fault of the disk
- */
-export async function checkImatrixPlace(
-  { directory: outDir, file, onConflict }: Omit<ImatrixPlace, 'format'>,
-  calibration: Calibration,
-  { openOutputs, openFile }: Pick<WritePorts, 'openOutputs'> & Pick<ImportancePorts, 'openFile'>,
-): Promise<void> {
-  const directory = await openOutputs(outDir);
-  try {
-    const there = await directory.open(file, 0, { overwrite: false });
-    await there.close();
-    if (onConflict !== 'refuse' || there.state === 'new' || there.state === 'partial') return;
-    const at = { path: `${outDir}/${file}`, file };
-    const index = await withMatrix(openFile, at, async (matrix) => matrix.index);
-    requireCalibration(file, index, calibration);
-  } finally {
-    await directory.close();
-  }
-}
-
-/**
- * Refuses before the measurement if one of these files was made with another calibration.
- * @throws FaultError otherPlan
- */
-export async function checkCalibratedOutputs(
-  outDir: string,
-  files: readonly string[],
-  calibration: Calibration,
-  { openOutputs }: Pick<WritePorts, 'openOutputs'>,
-): Promise<void> {
-  const directory = await openOutputs(outDir);
-  try {
-    for (const file of files) {
-      const there = await directory.open(file, 0, { overwrite: false });
-      const reading = there.state === 'new' ? Promise.resolve(undefined) : readHeader(there, file);
-      const header = await reading.finally(() => there.close());
-      const index = header && imatrixOfOutput(header.gguf.metadata);
-      if (index !== undefined) requireCalibration(file, index, calibration);
-    }
-  } finally {
-    await directory.close();
-  }
-}
-
-type Covered = Pick<ImportanceIndex, 'datasets' | 'chunks'>;
-
-/** @throws FaultError otherPlan */
-function requireCalibration(file: string, found: Covered, calibration: Calibration): void {
-  if (mayBeOf(calibration, found)) return;
-  const { chunks, datasets } = calibration;
-  // The log keeps this, and the file may name a private text.
-  const [text] = hideNames(found.datasets);
-  const why = `it covers ${found.chunks} chunks of ${text}, but this run uses ${chunks.length} of ${datasets[0]}`;
-  throw new FaultError(outputFaults.otherPlan, { file, why });
-}
-
-/** Judged by the texts that the file names; whether it names them does not count. */
-function mayBeOf({ chunks, reserve, datasets }: Calibration, found: Covered): boolean {
-  // Chunks of the reserve may have been added.
-  const isMore = reserve.length > 0 && found.chunks > chunks.length;
-  const [there = '', wanted = ''] = [found.datasets[0], datasets[0]];
-  const isSameText = there === wanted || isHidden(there) !== isHidden(wanted);
-  return isSameText && (found.chunks === chunks.length || isMore);
 }

@@ -16,6 +16,7 @@ import type { Mismatch } from '../../quantize/rechecks.ts';
 import type { Scored } from '../../score/score-files.ts';
 import { scratchBytes } from '../../score/scratch-blocks.ts';
 import { openTrials } from '../../score/trials.ts';
+import { checkPart } from '../check-outputs.ts';
 import { type CoordinationInputs, coordinate } from '../open-outputs.ts';
 import type { Run } from '../open-run.ts';
 
@@ -78,6 +79,7 @@ async function withScratch<Result>(
   use: (scratch: Pick<OutputFile, 'read' | 'write'> & { path: string }) => Promise<Result>,
 ): Promise<Result> {
   const name = trialFile(described.name);
+  await checkPart(outDir, name, ports);
   const directory = await ports.openOutputs(outDir);
   // Opening a file to overwrite it deletes what is unfinished.
   const remove = async () => (await directory.open(name, 0, { overwrite: true })).close();
