@@ -3,20 +3,6 @@
 import { printable } from '../proto/encoding/escape.ts';
 import { EVENT_VERSION } from '../proto/events/events.ts';
 
-const UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'] as const;
-
-/** `9.28 MiB`: three significant digits, binary multiples. */
-export function bytesText(bytes: number): string {
-  let value = bytes;
-  let unit = 0;
-  while (value >= 1000 && unit < UNITS.length - 1) {
-    value /= 1024;
-    unit++;
-  }
-  const digits = unit === 0 || value >= 100 ? 0 : value >= 10 ? 1 : 2;
-  return `${value.toFixed(digits)} ${UNITS[unit]}`;
-}
-
 /** `4.87 M`: three significant digits, decimal multiples. */
 export function countText(count: number): string {
   const steps = [
@@ -48,6 +34,14 @@ export function secondsText(seconds: number): string {
   const two = (value: number): string => String(value).padStart(2, '0');
   if (whole < 3600) return `${Math.floor(whole / 60)} m ${two(whole % 60)} s`;
   return `${Math.floor(whole / 3600)} h ${two(Math.floor((whole % 3600) / 60))} m`;
+}
+
+/** An estimate is good for about two digits. */
+export function durationText(seconds: number): string {
+  if (seconds < 55) return `${Math.max(5, 5 * Math.round(seconds / 5))} seconds`;
+  const minutes = seconds < 1200 ? Math.round(seconds / 60) : 5 * Math.round(seconds / 300);
+  if (minutes <= 90) return countedText(minutes, 'minute');
+  return `${Number((seconds / 3600).toPrecision(2))} hours`;
 }
 
 /** Names and texts in the lines may be untrusted, and must not control the terminal. */

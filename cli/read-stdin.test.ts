@@ -1,21 +1,8 @@
 import { PassThrough } from 'node:stream';
 import { expect, test } from 'vitest';
 import { mountedPath } from './options/windows-path.ts';
-import { readPasted, textOf } from './read-stdin.ts';
+import { readPasted } from './read-stdin.ts';
 
-test('decodes UTF-16 and strips byte order marks', () => {
-  const wide = Buffer.from('\ufeffqd1abc\r\n', 'utf16le');
-  const texts = [
-    wide,
-    wide.subarray(2),
-    Buffer.from(wide).swap16(),
-    Buffer.from('\ufeffqd1abc\r\n'),
-  ];
-  for (const bytes of texts) expect(textOf(bytes)).toBe('qd1abc\r\n');
-  expect(textOf(new Uint8Array())).toBe('');
-});
-
-// A terminal sends a carriage return for each line break.
 test.each([
   ['one line and Enter', ['qd1ab\r'], 'qd1ab'],
   ['several lines, the last without a line break', ['  qd1ab\r  cd\r  ef'], 'qd1ab\ncd\nef'],

@@ -3,9 +3,10 @@
 import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
+import { decodeLeniently } from '../proto/encoding/decode-text.ts';
 
 export async function readInput(): Promise<string> {
-  return textOf(await buffer(process.stdin));
+  return decodeLeniently(await buffer(process.stdin));
 }
 
 // A paste arrives at once, with all its line breaks.
@@ -42,12 +43,4 @@ export function readPasted(
       resolve([...lines, reader.line].join('\n'));
     });
   });
-}
-
-/** Decodes by the byte order mark; without one, every second byte of ASCII text in UTF-16 is zero. */
-export function textOf(bytes: Uint8Array): string {
-  const [first, second] = bytes;
-  if (first === 0xfe && second === 0xff) return new TextDecoder('utf-16be').decode(bytes);
-  const isWide = (first === 0xff && second === 0xfe) || (bytes.length > 1 && second === 0);
-  return new TextDecoder(isWide ? 'utf-16le' : 'utf-8').decode(bytes);
 }

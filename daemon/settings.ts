@@ -11,6 +11,7 @@ import { exitCodes, FaultError, type FaultKind, reasonOf } from '../proto/fault.
 import { type GuestOptions, parseGuestOptions } from '../proto/requests/guest-options.ts';
 import { accessOfEnvironment, allowsLogin } from '../proto/requests/hub-access.ts';
 import type { HubAccess } from '../proto/requests/requests.ts';
+import { parseSize } from '../proto/sizes.ts';
 import { cgroupMemoryLimit } from './adapters/system/memory-limit.ts';
 import { system } from './adapters/system/system.ts';
 import { LISTEN_MAX, parseAnnounced, parseListen } from './cluster/listen-addresses.ts';
@@ -245,20 +246,9 @@ function parsePeering(values: Values, directory = ''): Peering | undefined {
   };
 }
 
-const units: Readonly<Record<string, number>> = {
-  '': 1,
-  K: 1024,
-  M: 1024 ** 2,
-  G: 1024 ** 3,
-  T: 1024 ** 4,
-};
-
-/** `8GiB`, `512M`, `1000000`: binary multiples, with or without `iB`. */
 function parseBytes(option: string, text: string): number {
-  const match = /^(\d{1,15})\s*([KMGT]?)(i?B)?$/i.exec(text);
-  const unit = units[(match?.[2] ?? '').toUpperCase()];
-  const bytes = Number(match?.[1] ?? 'NaN') * (unit ?? Number.NaN);
-  if (!Number.isSafeInteger(bytes)) throw bad(option, 'is not a size such as 8GiB');
+  const bytes = parseSize(text, 1024);
+  if (bytes === undefined) throw bad(option, 'is not a size such as 8GiB');
   return bytes;
 }
 

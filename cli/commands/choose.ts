@@ -21,8 +21,9 @@ import { type Computer, type GraphicsCard, usableRamBytes } from '../../proto/re
 import type { Client } from '../client/client.ts';
 import { connect } from '../client/daemon.ts';
 import { print, printJson } from '../format.ts';
+import { memorySize } from '../options/option-values.ts';
 import { withShared } from '../options/shared-options.ts';
-import { contextTokens, gpuOf, memorySize, VRAM_HELP } from '../options/size-options.ts';
+import { contextTokens, gpuOf, VRAM_HELP } from '../options/size-options.ts';
 import { sourceFields, withBaseOption, withHubOptions } from '../options/source-options.ts';
 import { programName } from '../program-name.ts';
 import { resolve } from '../system/paths.ts';

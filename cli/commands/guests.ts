@@ -9,9 +9,10 @@ import type { Command, OptionValues } from 'commander';
 import { FaultError } from '../../proto/fault.ts';
 import type { ClusterView } from '../../proto/reports/cluster.ts';
 import type { AskedView } from '../../proto/reports/guests.ts';
+import { bytesText } from '../../proto/sizes.ts';
 import type { ClusterClient } from '../client/cluster-client.ts';
 import { commandFaults } from '../faults.ts';
-import { bytesText, print, printJson } from '../format.ts';
+import { print, printJson } from '../format.ts';
 import { collect } from '../options/option-values.ts';
 
 export function withGuestOptions<A extends unknown[], O extends OptionValues>(

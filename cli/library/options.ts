@@ -9,8 +9,9 @@ import { withScoreOptions } from '../commands/score.ts';
 import { withTuneOptions } from '../commands/tune.ts';
 import { commandFaults } from '../faults.ts';
 import { CHUNK_TOKENS_MAX, CHUNK_TOKENS_MIN } from '../options/calibration-options.ts';
+import { memorySize } from '../options/option-values.ts';
 import type { OptionsOf } from '../options/shared-options.ts';
-import { fileSizes, memorySize } from '../options/size-options.ts';
+import { fileSizes } from '../options/size-options.ts';
 import type * as Api from './api.d.ts';
 
 /** A schema for every option, so that none is declared and then refused. */

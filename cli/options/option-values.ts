@@ -12,6 +12,7 @@ import { decodeText, encodingHint } from '../../proto/encoding/decode-text.ts';
 import { reasonOf } from '../../proto/fault.ts';
 import { MMPROJ_TYPES, type MmprojType } from '../../proto/requests/mmproj-types.ts';
 import type { GivenMetadata } from '../../proto/requests/requests.ts';
+import { parseSize } from '../../proto/sizes.ts';
 import { resolve } from '../system/paths.ts';
 import { system } from '../system/system.ts';
 
@@ -141,14 +142,21 @@ export function wholeNumber(least: number, most = NUMBER_MAX): (text: string) =>
   };
 }
 
-const UNIT_BYTES: Readonly<Record<string, number>> = { M: 10 ** 6, G: 10 ** 9 };
+/** A bare number is refused, since it is rarely meant as bytes. */
+function sizeWithUnit(text: string, multiple: 1000 | 1024, examples: string): number {
+  const bytes = /\d$/.test(text) ? undefined : parseSize(text, multiple);
+  if (bytes !== undefined && bytes >= multiple ** 2) return bytes;
+  throw new InvalidArgumentError(`Write it with its unit, such as ${examples}.`);
+}
 
-/** Bytes of a size as llama-gguf-split takes it. */
+/** As for llama-gguf-split, 20G is decimal. */
 export function partBytes(text: string): number {
-  const [, digits, unit = ''] = /^(\d{1,6})([MG])$/.exec(text) ?? [];
-  const bytes = Number(digits) * (UNIT_BYTES[unit] ?? 0);
-  if (bytes > 0) return bytes;
-  throw new InvalidArgumentError('It must be a number followed by M or G, such as 500M or 20G.');
+  return sizeWithUnit(text, 1000, '500M or 20GB');
+}
+
+/** Memory sizes are binary, however they are written. */
+export function memorySize(text: string): number {
+  return sizeWithUnit(text, 1024, '8GB, 5.5GB or 800MB');
 }
 
 const SECONDS: Readonly<Record<string, number>> = { s: 1, m: 60, h: 3600, d: 86_400 };

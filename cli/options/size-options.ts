@@ -2,7 +2,8 @@
 
 import { type Command, InvalidArgumentError } from 'commander';
 import type { GpuMemory, QuantizeRequest } from '../../proto/requests/requests.ts';
-import { wholeNumber } from './option-values.ts';
+import { parseSize } from '../../proto/sizes.ts';
+import { memorySize, wholeNumber } from './option-values.ts';
 
 type Sizes = NonNullable<QuantizeRequest['sizes']>;
 
@@ -80,22 +81,11 @@ export function fileSizes(text: string, before: Sizes): Sizes {
   // PowerShell may turn commas into spaces, but the word after a bare number is its unit.
   const sizes = text.split(/,|(?<!\b\d+) /).map((one): Sizes[number] => {
     if (/^[A-Z]\w*$/i.test(one)) return { type: one };
-    const [, number, unit = '', binary] =
-      /^(\d{1,15}(?:\.\d{1,6})?) ?(?:([KMGT])(?:(i)?B)?|B)?$/i.exec(one) ?? [];
-    const power = unit === '' ? 0 : 1 + 'KMGT'.indexOf(unit.toUpperCase());
-    const bytes = Math.round(Number(number) * (binary ? 1024 : 1000) ** power);
-    if (bytes > 0 && Number.isSafeInteger(bytes)) return { bytes };
+    const bytes = parseSize(one, 1000) ?? 0;
+    if (bytes > 0) return { bytes };
     throw new InvalidArgumentError('Write it as 15GiB, 4.5GB, bytes, or a type such as Q4_K_M.');
   });
   return [...before, ...sizes];
-}
-
-/** Memory sizes are binary, however they are written. */
-export function memorySize(text: string): number {
-  const [, number, unit = ''] = /^(\d{1,6}(?:\.\d{1,3})?) ?([MGT])(?:i?B)?$/i.exec(text) ?? [];
-  const bytes = Math.floor(Number(number) * 1024 ** (2 + 'MGT'.indexOf(unit.toUpperCase())));
-  if (bytes > 0 && Number.isSafeInteger(bytes)) return bytes;
-  throw new InvalidArgumentError('Write it with its unit, such as 8GB, 5.5GB or 800MB.');
 }
 
 export function contextTokens(text: string): number {

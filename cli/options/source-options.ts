@@ -8,6 +8,7 @@ import { existsSync, readFileSync, statSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { dirname } from 'node:path';
 import { type Command, InvalidArgumentError, Option, type OptionValues } from 'commander';
+import { decodeLeniently } from '../../proto/encoding/decode-text.ts';
 import { handledFaults } from '../../proto/handled-faults.ts';
 import {
   HUB_PREFIX,
@@ -234,7 +235,7 @@ function tokenOfEnvironment(): string | undefined {
 function storedLogin(): Pick<HubAccess, 'token' | 'login'> {
   const login = resolve(expanded(process.env['HF_TOKEN_PATH']) ?? join(hubHome(), 'token'));
   try {
-    const token = readFileSync(login, 'utf8').trim();
+    const token = decodeLeniently(readFileSync(login)).trim();
     return token === '' ? {} : { token, login };
   } catch {
     // Without a login: public repositories need no token.

@@ -2,10 +2,11 @@
 
 import type { ComponentChildren } from 'preact';
 import type { RunEstimate } from '../../proto/events/estimate.ts';
-import { bytesText } from '../format.ts';
+import { bytesText } from '../../proto/sizes.ts';
+import { durationText } from '../format.ts';
 import { Spinner } from './icon.tsx';
 import { findLine, type Output } from './requests.tsx';
-import { durationText, savingText } from './wording.ts';
+import { savingText } from './wording.ts';
 
 export type Effort = 'quick' | 'best';
 

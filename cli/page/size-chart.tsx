@@ -2,7 +2,7 @@
 
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import type { ChoiceReport, TypeChoice, Verdict } from '../../proto/reports/choice.ts';
-import { bytesText } from '../format.ts';
+import { bytesText } from '../../proto/sizes.ts';
 import type { Target } from './memory-fields.tsx';
 import { findTypicalError, gigabytes, qualityText } from './wording.ts';
 

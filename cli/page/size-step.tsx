@@ -6,7 +6,7 @@ import {
   listDistinctTypes,
   type TypeChoice,
 } from '../../proto/reports/choice.ts';
-import { bytesText } from '../format.ts';
+import { bytesText } from '../../proto/sizes.ts';
 import { Icon } from './icon.tsx';
 import type { Target } from './memory-fields.tsx';
 import { SizeChart } from './size-chart.tsx';

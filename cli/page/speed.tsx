@@ -4,7 +4,8 @@ import { useEffect, useRef } from 'preact/hooks';
 import uPlot from 'uplot';
 import { countsSteps, stageLabels } from '../../proto/events/stage-labels.ts';
 import type { RunView } from '../../proto/reports/overview.ts';
-import { bytesText, secondsText } from '../format.ts';
+import { bytesText } from '../../proto/sizes.ts';
+import { secondsText } from '../format.ts';
 
 const HEIGHT = 132;
 // Pixels, for the font of the axes.

@@ -3,7 +3,8 @@
 import type { Remedy, RunEstimate } from '../../proto/events/estimate.ts';
 import type { FaultDetail } from '../../proto/fault.ts';
 import type { ChoiceReport, TypeChoice } from '../../proto/reports/choice.ts';
-import { bytesText, countText } from '../format.ts';
+import { bytesText } from '../../proto/sizes.ts';
+import { countText, durationText } from '../format.ts';
 import { remedyText } from '../views/estimate-view.ts';
 
 export interface Failure extends FaultDetail {
@@ -53,14 +54,6 @@ export function rewordHint(hint: string): string {
 export const needsToken = ({ hint }: Failure): boolean => hint.includes('HF_TOKEN');
 export const needsBase = ({ hint }: Failure): boolean => /(?<!leave out )--base\b/.test(hint);
 export const needsName = ({ hint }: Failure): boolean => hint.includes('another name');
-
-/** An estimate is good for about two digits. */
-export function durationText(seconds: number): string {
-  if (seconds < 55) return `${Math.max(5, 5 * Math.round(seconds / 5))} seconds`;
-  const minutes = seconds < 1200 ? Math.round(seconds / 60) : 5 * Math.round(seconds / 300);
-  if (minutes <= 90) return minutes === 1 ? '1 minute' : `${minutes} minutes`;
-  return `${Number((seconds / 3600).toPrecision(2))} hours`;
-}
 
 export const GIB: number = 1024 ** 3;
 

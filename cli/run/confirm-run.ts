@@ -15,8 +15,9 @@ import type {
   RunSubmission,
   TuneRequest,
 } from '../../proto/requests/requests.ts';
+import { bytesText } from '../../proto/sizes.ts';
 import type { Client } from '../client/client.ts';
-import { bytesText, wrapped, writeLines, writeWrapped } from '../format.ts';
+import { durationText, wrapped, writeLines, writeWrapped } from '../format.ts';
 import { renderAlternatives, renderExpectedFiles } from '../views/preview-view.ts';
 import type { Screen } from './screen.ts';
 import { showEvents, showRun } from './show-run.ts';
@@ -48,17 +49,11 @@ type Extent = Pick<RunEstimate, 'seconds' | 'sourceBytes' | 'outputBytes'>;
 /** Why to ask before the run; undefined if it is neither long nor large. */
 export function whyAsked({ seconds, sourceBytes, outputBytes }: Extent): string | undefined {
   if (seconds !== null) {
-    return seconds > ASKED_SECONDS_MIN ? `this takes about ${roundedTimeText(seconds)}` : undefined;
+    return seconds > ASKED_SECONDS_MIN ? `this takes about ${durationText(seconds)}` : undefined;
   }
   const bytes = sourceBytes + outputBytes;
   if (bytes < ASKED_BYTES_MIN) return undefined;
   return `this reads and writes ${bytesText(bytes)}, and how long it takes is unknown`;
-}
-
-/** An estimate is good for about two digits. */
-function roundedTimeText(seconds: number): string {
-  const minutes = 5 * Math.round(seconds / 300);
-  return minutes <= 90 ? `${minutes} minutes` : `${Number((seconds / 3600).toPrecision(2))} hours`;
 }
 
 // Back to the start of the line, and clear it.

@@ -1,7 +1,8 @@
 /** Which file to use, and how to run it. */
 
 import type { Recommendation } from '../../proto/events/score.ts';
-import { bytesText, errorChangeText, wrappedCommand } from '../format.ts';
+import { bytesText } from '../../proto/sizes.ts';
+import { errorChangeText, wrappedCommand } from '../format.ts';
 import { commandText } from '../program-name.ts';
 import { renderGpu, totalMemory } from './gpu-view.ts';
 import { figureText } from './score-view.ts';

@@ -8,7 +8,8 @@ import {
   type TypeChoice,
 } from '../../proto/reports/choice.ts';
 import type { GraphicsCard } from '../../proto/reports/computer.ts';
-import { bytesText, countText, secondsText, tableText, wrappedCommand } from '../format.ts';
+import { bytesText } from '../../proto/sizes.ts';
+import { countText, secondsText, tableText, wrappedCommand } from '../format.ts';
 import { renderGpu, renderReserves } from './gpu-view.ts';
 
 interface Makeable {

@@ -16,7 +16,8 @@ import type {
   Revoked,
 } from '../../proto/reports/cluster.ts';
 import { distinctName } from '../../proto/reports/cluster.ts';
-import { bytesText, countedText, secondsText, tableText } from '../format.ts';
+import { bytesText } from '../../proto/sizes.ts';
+import { countedText, secondsText, tableText } from '../format.ts';
 import { guestChanges, guestLines, visitLines } from './guest-view.ts';
 import { listInstallLines } from './install-lines.ts';
 

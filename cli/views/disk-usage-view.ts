@@ -5,7 +5,8 @@
  */
 
 import type { CleanReport, HeldItem } from '../../proto/reports/held-data.ts';
-import { bytesText, countedText, tableText } from '../format.ts';
+import { bytesText } from '../../proto/sizes.ts';
+import { countedText, tableText } from '../format.ts';
 
 const texts: Readonly<Record<HeldItem['kind'], string>> = {
   source: 'source',

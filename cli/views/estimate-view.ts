@@ -12,7 +12,8 @@ import type {
 } from '../../proto/events/estimate.ts';
 import { streamText } from '../../proto/events/estimate.ts';
 import { distinctName } from '../../proto/reports/cluster.ts';
-import { bytesText, secondsText, tableText } from '../format.ts';
+import { bytesText } from '../../proto/sizes.ts';
+import { secondsText, tableText } from '../format.ts';
 
 const WIDTH = 80;
 // The other columns of a line leave this much space.

@@ -1,7 +1,7 @@
 /** Shows how a file is split between a graphics card and RAM. */
 
 import type { MemorySplit, Offload, Recommendation } from '../../proto/events/score.ts';
-import { bytesText } from '../format.ts';
+import { bytesText } from '../../proto/sizes.ts';
 
 export function totalMemory({ memoryBytes, offload }: Recommendation): number {
   return offload ? offload.gpuBytes + offload.cpuBytes + offload.hostBytes : memoryBytes;

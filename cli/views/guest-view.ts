@@ -2,7 +2,8 @@
 
 import type { ClusterView } from '../../proto/reports/cluster.ts';
 import type { GuestsView } from '../../proto/reports/guests.ts';
-import { bytesText, tableText } from '../format.ts';
+import { bytesText } from '../../proto/sizes.ts';
+import { tableText } from '../format.ts';
 
 /** What a guest's user is asked, and why the machine pauses. */
 export function visitLines({ visit }: ClusterView): string[] {

@@ -5,7 +5,8 @@
  */
 
 import type { EventOf, LayerCoverage } from '../../proto/events/events.ts';
-import { bytesText, countText, tableText } from '../format.ts';
+import { bytesText } from '../../proto/sizes.ts';
+import { countText, tableText } from '../format.ts';
 
 // The worst layers say enough about a text.
 const LAYERS_SHOWN_MAX = 8;

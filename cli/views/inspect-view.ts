@@ -15,7 +15,8 @@ import type {
   InspectTotals,
   InspectValue,
 } from '../../proto/reports/inspect.ts';
-import { bytesText, countedText, countText, tableText } from '../format.ts';
+import { bytesText } from '../../proto/sizes.ts';
+import { countedText, countText, tableText } from '../format.ts';
 
 // On a narrower terminal lines may wrap.
 const WIDTH_MIN = 40;

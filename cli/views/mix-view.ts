@@ -1,7 +1,7 @@
 /** What the search for a mix has found, as text. */
 
 import type { EventOf } from '../../proto/events/events.ts';
-import { bytesText } from '../format.ts';
+import { bytesText } from '../../proto/sizes.ts';
 
 export function renderMix(mix: EventOf<'mix'>): string[] {
   return [

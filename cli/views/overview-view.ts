@@ -7,7 +7,8 @@
 import { countsSteps, stageLabels } from '../../proto/events/stage-labels.ts';
 import type { MachineLine, OutputLine, Overview, RunView } from '../../proto/reports/overview.ts';
 import type { RunLine } from '../../proto/reports/run-lines.ts';
-import { bytesText, countedText, secondsText, tableText } from '../format.ts';
+import { bytesText } from '../../proto/sizes.ts';
+import { countedText, secondsText, tableText } from '../format.ts';
 
 const standings = {
   waits: 'queued',

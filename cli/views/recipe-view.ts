@@ -10,7 +10,8 @@ import type {
   RecipeOutputReport,
   RecipeReport,
 } from '../../proto/reports/recipe-report.ts';
-import { bytesText, countedText, tableText } from '../format.ts';
+import { bytesText } from '../../proto/sizes.ts';
+import { countedText, tableText } from '../format.ts';
 
 /** Everything but the faults, which have a view of their own. */
 export function renderRecipe(report: RecipeReport): string[] {

@@ -2,7 +2,8 @@
 
 import type { EventOf } from '../../proto/events/events.ts';
 import type { Figure, Figures } from '../../proto/events/score.ts';
-import { bytesText, secondsText, tableText } from '../format.ts';
+import { bytesText } from '../../proto/sizes.ts';
+import { secondsText, tableText } from '../format.ts';
 
 const Q8_REFERENCE = 'The source is a Q8_0, so these scores leave out its own small error.';
 

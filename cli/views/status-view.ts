@@ -5,7 +5,8 @@ import type { HelpView, Status } from '../../proto/events/events.ts';
 import { stageLabels } from '../../proto/events/stage-labels.ts';
 import { DRY_RUNS_FROM } from '../../proto/formats/run-record.ts';
 import type { CleanReport } from '../../proto/reports/held-data.ts';
-import { bytesText, countedText, secondsText } from '../format.ts';
+import { bytesText } from '../../proto/sizes.ts';
+import { countedText, secondsText } from '../format.ts';
 import { renderDisk } from './disk-usage-view.ts';
 import { machinesText, stateLabel } from './overview-view.ts';
 

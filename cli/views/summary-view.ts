@@ -3,7 +3,8 @@
 import { shellWord } from '../../proto/encoding/escape.ts';
 import type { EventOf, RunEvent } from '../../proto/events/events.ts';
 import { stageLabels } from '../../proto/events/stage-labels.ts';
-import { bytesText, secondsText } from '../format.ts';
+import { bytesText } from '../../proto/sizes.ts';
+import { secondsText } from '../format.ts';
 import { pathText } from '../path-text.ts';
 import { programName } from '../program-name.ts';
 import { gainText, renderPlainCommand, renderTwins } from './choice-view.ts';

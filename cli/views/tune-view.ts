@@ -2,7 +2,7 @@
 
 import type { EventOf, RunEvent } from '../../proto/events/events.ts';
 import type { TuneAdvice } from '../../proto/events/score.ts';
-import { bytesText } from '../format.ts';
+import { bytesText } from '../../proto/sizes.ts';
 import { pathText } from '../path-text.ts';
 import { commandText } from '../program-name.ts';
 import { renderImport } from './run-view.ts';

@@ -7,7 +7,8 @@
 import type { EventOf } from '../../proto/events/events.ts';
 import { isOneOf } from '../../proto/fault.ts';
 import { harmlessFaults } from '../../proto/reports/findings.ts';
-import { bytesText, countedText } from '../format.ts';
+import { bytesText } from '../../proto/sizes.ts';
+import { countedText } from '../format.ts';
 import { renderFault } from './fault-view.ts';
 
 export class Findings {

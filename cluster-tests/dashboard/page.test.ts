@@ -9,9 +9,9 @@
 import { join } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest';
-import { bytesText } from '../../cli/format.ts';
 import { stateLabel } from '../../cli/views/overview-view.ts';
 import type { Overview } from '../../proto/reports/overview.ts';
+import { bytesText } from '../../proto/sizes.ts';
 import { type Daemon, endDaemons, startDaemon } from '../support/cluster.ts';
 import { startRun } from '../support/cluster-run.ts';
 import { makeDirectory } from '../support/network/local-dht.ts';

@@ -1,14 +1,9 @@
 /** The page recognizes and rewords hints by their text, so a changed hint must not slip past it. */
 
 import { expect, test } from 'vitest';
+import { durationText } from '../../cli/format.ts';
 import { importFaults } from '../../cli/import/faults.ts';
-import {
-  durationText,
-  needsName,
-  needsToken,
-  rewordHint,
-  savingText,
-} from '../../cli/page/wording.ts';
+import { needsName, needsToken, rewordHint, savingText } from '../../cli/page/wording.ts';
 import { hubFaults } from '../../daemon/adapters/hub/hub-faults.ts';
 import { outputFaults } from '../../daemon/roles/shared/faults.ts';
 import type { RunEstimate } from '../../proto/events/estimate.ts';

@@ -125,6 +125,7 @@ describe('layers', () => {
       'cli: tar',
       'cli: uplot',
       'cli: zod',
+      'proto: @exodus/bytes/encoding-lite.js',
       'proto: protobufjs/minimal.js',
       'proto: zod',
     ]);

@@ -1,15 +1,26 @@
-/** Decodes a text file as editors and shells save it. Windows PowerShell 5 writes UTF-16. */
+/**
+ * Decodes text files as editors and shells save them. Windows PowerShell 5 writes UTF-16.
+ *
+ * As in the WHATWG Encoding Standard, a byte order mark chooses the encoding and is removed; without one, a text is UTF-8.
+ */
 
+import { getBOMEncoding } from '@exodus/bytes/encoding-lite.js';
 import { shellWord } from './escape.ts';
 
-/** UTF-8, or UTF-16 with a byte order mark, which is removed; undefined for any other encoding. */
+/** The standard's *decode*, for the first bytes of a file: it replaces malformed ones with U+FFFD. */
+export { legacyHookDecode as decodeLeniently } from '@exodus/bytes/encoding-lite.js';
+
+export const MARK_BYTES_MAX = 3;
+
+/** A decoder for the file that starts with `head`. It throws on malformed bytes, since a guess would go unnoticed. */
+export function openDecoder(head: Uint8Array): InstanceType<typeof TextDecoder> {
+  return new TextDecoder(getBOMEncoding(head) ?? 'utf-8', { fatal: true });
+}
+
+/** Undefined if the text is malformed, or in another encoding. */
 export function decodeText(bytes: Uint8Array): string | undefined {
-  const [first, second] = bytes;
-  let encoding = 'utf-8';
-  if (first === 0xff && second === 0xfe) encoding = 'utf-16le';
-  if (first === 0xfe && second === 0xff) encoding = 'utf-16be';
   try {
-    return new TextDecoder(encoding, { fatal: true }).decode(bytes);
+    return openDecoder(bytes).decode(bytes);
   } catch {
     return undefined;
   }

@@ -1,6 +1,7 @@
 /** What a user sets for a machine that joins as a guest, as the command and its daemon read it. */
 
 import { nameOfAddress, parseHubName } from '../hub-name.ts';
+import { parseSize } from '../sizes.ts';
 
 export const GUEST_OPTIONS = ['upload', 'download', 'hours', 'busy', 'credit', 'agree'] as const;
 
@@ -36,9 +37,8 @@ export function parseGuestOptions(
   const { hours, busy = '50', credit, agree = [] } = options;
   const rateOf = (option: 'upload' | 'download'): number | undefined => {
     if (options[option] === undefined) return undefined;
-    const [, number, unit] =
-      /^(\d{1,6}(?:\.\d{1,3})?) ?([MG])bit(?:\/s)?$/i.exec(options[option]) ?? [];
-    const bits = Number(number) * (unit?.toUpperCase() === 'G' ? 1e9 : 1e6);
+    const [, amount = ''] = /^(.*[MG])bit(?:\/s)?$/i.exec(options[option]) ?? [];
+    const bits = parseSize(amount, 1000) ?? 0;
     if (bits >= BITS_PER_SECOND_MIN) return bits / 8;
     throw bad(`--${option}`, 'is not a speed of 1Mbit or more, such as 20Mbit');
   };

@@ -11,6 +11,7 @@ import type { CardFinding } from '../../../proto/events/publish-plan.ts';
 import { FaultError, isOneOf } from '../../../proto/fault.ts';
 import { parseHubName } from '../../../proto/hub-name.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
+import { sizeText } from '../../../proto/sizes.ts';
 import type { PublishedFile, PublishedState, PublishTarget, SentFile } from '../../ports/index.ts';
 import { openDurableFolders } from '../disk/durable-files.ts';
 import { blobName } from '../disk/source/blob-name.ts';
@@ -168,9 +169,4 @@ export class HubTarget implements PublishTarget {
       throw new FaultError(hubFaults.unexpectedReply, { why }, { cause: error });
     }
   }
-}
-
-/** The hub states its limits in decimal units. */
-function sizeText(bytes: number): string {
-  return bytes < 1e9 ? `${Math.ceil(bytes / 1e6)} MB` : `${(bytes / 1e9).toFixed(1)} GB`;
 }

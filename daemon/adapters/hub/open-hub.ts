@@ -8,6 +8,7 @@ import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
+import { decodeLeniently } from '../../../proto/encoding/decode-text.ts';
 import { FaultError, isOneOf } from '../../../proto/fault.ts';
 import {
   HUB_PREFIX,
@@ -173,7 +174,7 @@ function nameOf(source: string): HubSourceName {
 /** The current token: a daemon runs for months, and a login expires after one. */
 function readLogin(path: string): string | undefined {
   try {
-    return readFileSync(path, 'utf8').trim() || undefined;
+    return decodeLeniently(readFileSync(path)).trim() || undefined;
   } catch {
     return undefined;
   }

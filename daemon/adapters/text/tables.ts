@@ -18,7 +18,7 @@ import {
   type RowGroup,
   snappyUncompress,
 } from 'hyparquet';
-import { encodingHint } from '../../../proto/encoding/decode-text.ts';
+import { encodingHint, MARK_BYTES_MAX, openDecoder } from '../../../proto/encoding/decode-text.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type { Table, TableRow } from '../../ports/index.ts';
 
@@ -132,7 +132,7 @@ function csvRecords(table: Table, delimiter: string): Readable {
 }
 
 async function* textBlocks({ file, bytes, read, faults }: Table): AsyncGenerator<string> {
-  const decoder = new TextDecoder('utf-8', { fatal: true });
+  const decoder = openDecoder(await read(0, MARK_BYTES_MAX));
   for (let at = 0; at < bytes; at += BLOCK_BYTES) {
     const block = await read(at, BLOCK_BYTES);
     let text: string;

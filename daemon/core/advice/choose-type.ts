@@ -15,9 +15,9 @@ import {
   type TypeChoice,
 } from '../../../proto/reports/choice.ts';
 import type { GpuMemory, MemoryLimit } from '../../../proto/requests/requests.ts';
+import { sizeText } from '../../../proto/sizes.ts';
 import { assert } from '../../util/assert.ts';
 import { MIX } from '../calibration/text-blend.ts';
-import { sizeText } from '../estimate/size-text.ts';
 import { rowBytes } from '../gguf/block-types.ts';
 import type { Importance } from '../importance/importance.ts';
 import { parseCompat } from '../importance/importance-keys.ts';

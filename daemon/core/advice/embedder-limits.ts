@@ -1,8 +1,8 @@
 /** Tells the user of an embedder or reranker how to run it, and where llama.cpp differs from the original. */
 
+import { sizeText } from '../../../proto/sizes.ts';
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import { PROMPTS_FILE } from '../checkpoint/sentence-settings.ts';
-import { sizeText } from '../estimate/size-text.ts';
 import { byKey } from '../gguf/split.ts';
 import type { Model } from '../models/family.ts';
 import { findPooling, listPoolingModes, poolingTypes } from '../models/metadata/pooling.ts';

@@ -24,14 +24,14 @@ export const calibrationFaults = {
   notUtf8: {
     code: 'QD-8404',
     exit: exitCodes.input,
-    what: 'a calibration file is not UTF-8 text',
+    what: 'a calibration file is not UTF-8 or UTF-16 text',
     hint: 'convert it: iconv -f ITS_ENCODING -t UTF-8 FILE > text.txt',
   },
   binary: {
     code: 'QD-8405',
     exit: exitCodes.input,
     what: 'a calibration file contains a NUL byte, so it is not text',
-    hint: 'give plain text; UTF-16 becomes UTF-8 with iconv -f UTF-16 -t UTF-8 FILE > text.txt',
+    hint: 'give plain text; convert UTF-16 without a byte order mark with iconv -f UTF-16LE -t UTF-8 FILE > text.txt',
   },
   tooShort: {
     code: 'QD-8406',

@@ -7,6 +7,7 @@
  * paragraph is one user message. Read next: row-filter.ts.
  */
 
+import { decodeLeniently } from '../../../proto/encoding/decode-text.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { type Json, type JsonObject, parseJson } from '../checkpoint/json.ts';
 import { isMessage, isSampleColumn } from './conversation.ts';
@@ -32,7 +33,7 @@ export type SampleFormat = TableFormat | { readonly name: 'JSON' };
  * that a release can be reproduced with a renamed copy.
  */
 export function sampleFormatOf(head: Uint8Array): SampleFormat | undefined {
-  const text = new TextDecoder().decode(head);
+  const text = decodeLeniently(head);
   if (text.startsWith('PAR1') && head.includes(0)) return { name: 'Parquet' };
   if (/^\s*[{[]/.test(text)) return { name: 'JSON' };
   const [, named, header = ''] = /^(?:sep=(.)[\r\n]+)?(.*)/.exec(text) ?? [];

@@ -64,8 +64,8 @@ test('names a Windows encoding, with the command that converts it', () => {
     ...{ code: 'QD-8404', byte: 0, why: 'it looks like Windows-1252' },
     hint: `convert it: iconv -f CP1252 -t UTF-8 "it's.txt" > "it's-utf8.txt"`,
   });
-  const wide = new Uint8Array(Buffer.from('\ufefftext', 'utf16le'));
-  expect(faultOf(() => calibrationText('t', wide))).toMatchObject({
-    hint: 'convert it: iconv -f UTF-16 -t UTF-8 t > t-utf8',
+  const unmarked = new Uint8Array(Buffer.from('text', 'utf16le'));
+  expect(faultOf(() => calibrationText('t', unmarked))).toMatchObject({
+    hint: expect.stringContaining('iconv -f UTF-16LE'),
   });
 });

@@ -7,16 +7,14 @@
  * LF, as in llama-imatrix; only a leading byte order mark is removed.
  */
 
+import { decodeText } from '../../../proto/encoding/decode-text.ts';
 import { shellWord } from '../../../proto/encoding/escape.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { decodeUtf8 } from '../checkpoint/config.ts';
 import { calibrationFaults as faults } from './faults.ts';
 
 // At four bytes per token this is 16 million tokens: a hundred times as many as published matrices have, and
 // days of work for a large model.
 export const CALIBRATION_BYTES_MAX = 64 * 1024 * 1024;
-
-const BYTE_ORDER_MARK = '\ufeff';
 
 /** Archives that people pass by mistake: their magic bytes, and the command that unpacks them. */
 const archives = [
@@ -50,77 +48,29 @@ export function checkHead(file: string, head: Uint8Array): void {
  * @throws FaultError QD-8402, QD-8404, QD-8405, the latter two with the byte offset
  */
 export function calibrationText(file: string, bytes: Uint8Array): string {
-  if (bytes.length === 0) throw new FaultError(faults.fileEmpty, { file });
-  const nul = bytes.indexOf(0);
-  const isWide = WIDE_MARKS.some(([one, other]) => bytes[0] === one && bytes[1] === other);
-  if (isWide) throw new FaultError(faults.notUtf8, { file, ...asEncoding('UTF-16', file) });
-  if (nul >= 0) throw new FaultError(faults.binary, { file, byte: nul });
-  const text = decodeUtf8(bytes);
-  if (text === undefined) {
-    const encoding = bytes.some((byte) => UNUSED_IN_1252.includes(byte)) ? undefined : 'CP1252';
-    throw new FaultError(faults.notUtf8, {
-      file,
-      byte: firstWrong(bytes),
-      ...(encoding === undefined ? {} : asEncoding(encoding, file)),
-    });
-  }
-  const kept = text.startsWith(BYTE_ORDER_MARK) ? text.slice(1) : text;
-  if (kept === '') throw new FaultError(faults.fileEmpty, { file });
-  return kept;
+  const text = decodeText(bytes);
+  if (text === '') throw new FaultError(faults.fileEmpty, { file });
+  if (text !== undefined && !text.includes('\0')) return text;
+  if (bytes.includes(0)) throw new FaultError(faults.binary, { file, byte: bytes.indexOf(0) });
+  const isWestern = !bytes.some((byte) => UNUSED_IN_1252.includes(byte));
+  // The extension tells a table from plain text.
+  const converted = file.replace(/(\.\w+)?$/, '-utf8$1');
+  const hint = `convert it: iconv -f CP1252 -t UTF-8 ${shellWord(file)} > ${shellWord(converted)}`;
+  const guess = isWestern ? { why: 'it looks like Windows-1252', hint } : {};
+  throw new FaultError(faults.notUtf8, { file, byte: firstWrong(bytes), ...guess });
 }
 
-/** The byte order marks of files that Windows calls Unicode. */
-const WIDE_MARKS = [
-  [0xff, 0xfe],
-  [0xfe, 0xff],
-] as const;
 // Bytes without a character in Windows-1252, the usual encoding of Western texts that are not UTF-8. It
 // contains Latin 1, except for control characters that no text has.
 const UNUSED_IN_1252: readonly number[] = [0x81, 0x8d, 0x8f, 0x90, 0x9d];
 
-function asEncoding(encoding: string, file: string): { why: string; hint: string } {
-  const name = encoding === 'CP1252' ? 'Windows-1252' : encoding;
-  // The extension tells a table from plain text.
-  const converted = file.replace(/(\.\w+)?$/, '-utf8$1');
-  return {
-    why: `it looks like ${name}`,
-    hint: `convert it: iconv -f ${encoding} -t UTF-8 ${shellWord(file)} > ${shellWord(converted)}`,
-  };
-}
-
-/** The first byte that is not part of a character; the caller knows that there is one. */
+/** The first byte that is not part of a character: the first that decoding and encoding do not give back. */
 function firstWrong(bytes: Uint8Array): number {
-  let at = 0;
-  while (at < bytes.length) {
-    const length = characterBytes(bytes, at);
-    if (length === 0) return at;
-    at += length;
-  }
+  const again = new TextEncoder().encode(
+    new TextDecoder('utf-8', { ignoreBOM: true }).decode(bytes),
+  );
+  let at = again.findIndex((byte, index) => byte !== bytes[index]);
+  // The malformed bytes may begin like the replacement character.
+  while (((again[at] ?? 0) & 0xc0) === 0x80) at--;
   return at;
-}
-
-/** For lead bytes in [from, to]: length, and the range of the second byte (RFC 3629, section 4). */
-const leads = [
-  { from: 0x00, to: 0x7f, length: 1, second: [0x80, 0xbf] },
-  { from: 0xc2, to: 0xdf, length: 2, second: [0x80, 0xbf] },
-  { from: 0xe0, to: 0xe0, length: 3, second: [0xa0, 0xbf] },
-  { from: 0xe1, to: 0xec, length: 3, second: [0x80, 0xbf] },
-  { from: 0xed, to: 0xed, length: 3, second: [0x80, 0x9f] },
-  { from: 0xee, to: 0xef, length: 3, second: [0x80, 0xbf] },
-  { from: 0xf0, to: 0xf0, length: 4, second: [0x90, 0xbf] },
-  { from: 0xf1, to: 0xf3, length: 4, second: [0x80, 0xbf] },
-  { from: 0xf4, to: 0xf4, length: 4, second: [0x80, 0x8f] },
-] as const;
-
-/** The length of the character at `at`; 0 if there is none. */
-function characterBytes(bytes: Uint8Array, at: number): number {
-  const first = bytes[at] ?? 0;
-  const lead = leads.find(({ from, to }) => first >= from && first <= to);
-  if (lead === undefined) return 0;
-  for (let i = 1; i < lead.length; i++) {
-    const [least, most] = i === 1 ? lead.second : [0x80, 0xbf];
-    const byte = bytes[at + i] ?? 0;
-    if (byte < least || byte > most) return 0;
-  }
-  return lead.length;
 }

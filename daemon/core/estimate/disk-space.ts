@@ -6,8 +6,8 @@
  * Parts on one disk count together: each alone might fit.
  */
 
+import { sizeText } from '../../../proto/sizes.ts';
 import { RESERVE_BYTES } from './fit.ts';
-import { sizeText } from './size-text.ts';
 
 export interface Disk {
   /** The same for all folders on the disk. */

@@ -13,6 +13,7 @@ import type {
   RunEstimate,
 } from '../../../proto/events/estimate.ts';
 import { LOOPBACK_BYTES_PER_SECOND } from '../../../proto/peer/peer-messages.ts';
+import { sizeText } from '../../../proto/sizes.ts';
 import { limitTexts } from '../schedule/balance.ts';
 import { whyLinkBound } from '../schedule/homes.ts';
 import { type FitFault, type FitRemedy, faultsOf, RESERVE_BYTES } from './fit.ts';
@@ -24,7 +25,6 @@ import {
   type WeakPeer,
 } from './place-work.ts';
 import { type EstimateOffer, type EstimateRequest, outputBytes } from './request.ts';
-import { sizeText } from './size-text.ts';
 import { spreadOutputs } from './spread-outputs.ts';
 import { peerSeconds, scoreSeconds, stageTimes, sum } from './times.ts';
 import { sharedWindowTimes } from './window-times.ts';

@@ -9,6 +9,7 @@
 import type { Remedy } from '../../../proto/events/estimate.ts';
 import type { FaultKind } from '../../../proto/fault.ts';
 import { exitCodes } from '../../../proto/fault.ts';
+import { sizeText } from '../../../proto/sizes.ts';
 import { LEASES_BEYOND_THREADS, type PeerWork, type PlacedWork, placeWork } from './place-work.ts';
 import {
   type EstimateOffer,
@@ -17,7 +18,6 @@ import {
   outputBytes,
   withoutOutputs,
 } from './request.ts';
-import { sizeText } from './size-text.ts';
 import { spreadOutputs } from './spread-outputs.ts';
 
 /** A remedy, with the machine's id in place of its name. */

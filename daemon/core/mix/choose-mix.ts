@@ -5,11 +5,11 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
+import { sizeText } from '../../../proto/sizes.ts';
 import { assert } from '../../util/assert.ts';
 import { sizedFile } from '../advice/memory.ts';
 import { spareBytes } from '../advice/memory-limit.ts';
 import { placeFile } from '../advice/offload.ts';
-import { sizeText } from '../estimate/size-text.ts';
 import type { BlockTypeName } from '../gguf/block-types.ts';
 import { GRID_TYPE } from '../importance/channel-scales.ts';
 import { isOfExperts } from '../models/categories.ts';

@@ -11,11 +11,11 @@ import {
   type MemoryLimit,
   type MixSize,
 } from '../../../proto/requests/requests.ts';
+import { sizeText } from '../../../proto/sizes.ts';
 import { assert } from '../../util/assert.ts';
 import { lazyBytes, PER_LAYER_TABLE } from '../advice/memory.ts';
 import { spareBytes, VRAM_HINT } from '../advice/memory-limit.ts';
 import { type CardShares, neededRamGb, placeFile } from '../advice/offload.ts';
-import { sizeText } from '../estimate/size-text.ts';
 import { type BlockTypeName, blockTypes, rowBytes } from '../gguf/block-types.ts';
 import { GRID_TYPE } from '../importance/channel-scales.ts';
 import type { Importance, TensorImportance } from '../importance/importance.ts';

@@ -474,3 +474,27 @@ describe('data sets', () => {
     expect(fault.includes('hf download --repo-type dataset org/set ')).toBe(isDataSet);
   });
 });
+
+describe.each([
+  ['wide.txt', (text: string) => text],
+  ['wide.jsonl', (text: string) => `${JSON.stringify({ text })}\r\n`],
+  ['wide.csv', (text: string) => `id;text\r\n1;${text}\r\n`],
+])('%s in UTF-16', (name, format) => {
+  const text = format('Grüße 😀 aus Köln. '.repeat(20));
+  const wide = Buffer.from(`\ufeff${text}`, 'utf16le');
+  const chunksOf = async (content: string | Uint8Array) =>
+    (await open([write(name, content)], { recognize: true, ctx: 16 })).calibration.chunks;
+
+  test('gives the tokens of UTF-8, in either byte order', async () => {
+    const expected = await chunksOf(text);
+    expect(expected).not.toEqual([]);
+    expect([await chunksOf(wide), await chunksOf(Buffer.from(wide).swap16())]).toEqual([
+      expected,
+      expected,
+    ]);
+  });
+
+  test('is refused if it ends inside a character', async () => {
+    await expect(chunksOf(wide.subarray(0, -1))).rejects.toThrow(/QD-840[45]/);
+  });
+});

@@ -1,5 +1,11 @@
 /** Reads the samples of a data set in JSON, CSV or Parquet without holding the whole file in memory. */
 
+import {
+  decodeLeniently,
+  encodingHint,
+  MARK_BYTES_MAX,
+  openDecoder,
+} from '../../../proto/encoding/decode-text.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { calibrationFaults as faults } from '../../core/calibration/faults.ts';
 import { RowFilter } from '../../core/calibration/row-filter.ts';
@@ -36,11 +42,27 @@ export async function* jsonSamples(
   signal?: AbortSignal,
 ): AsyncGenerator<Sample> {
   const samples = new SampleReader(file, filter);
-  for (let at = 0; at < reader.bytes; at += BLOCK_BYTES) {
+  for await (const block of utf8Blocks(file, reader)) {
     signal?.throwIfAborted();
-    yield* samples.push(await readBytes(reader, at, BLOCK_BYTES));
+    yield* samples.push(block);
   }
   samples.end();
+}
+
+/** UTF-8 passes unchecked, since its reader can name the sample with a malformed byte. */
+async function* utf8Blocks(file: string, reader: FileReader): AsyncGenerator<Uint8Array> {
+  const decoder = openDecoder(await readBytes(reader, 0, MARK_BYTES_MAX));
+  const convert = (block: Uint8Array, stream: boolean): Uint8Array => {
+    try {
+      return new TextEncoder().encode(decoder.decode(block, { stream }));
+    } catch (cause) {
+      throw new FaultError(faults.notUtf8, { file, hint: encodingHint(file) }, { cause });
+    }
+  };
+  for (let at = 0; at < reader.bytes; at += BLOCK_BYTES) {
+    const block = await readBytes(reader, at, BLOCK_BYTES);
+    yield decoder.encoding === 'utf-8' ? block : convert(block, at + BLOCK_BYTES < reader.bytes);
+  }
 }
 
 /** @throws FaultError QD-8404, QD-8409, QD-8410, QD-8416 */
@@ -72,7 +94,7 @@ const JSON_NAME = /\.(json|jsonl|ndjson)$/i;
 
 /** Why a file in none of the formats is not the data set that it appears to be. */
 export function explainPlainText(file: string, head: Uint8Array): string | undefined {
-  if (/^\s*```\w*\s*[{[]/.test(new TextDecoder().decode(head))) {
+  if (/^\s*```\w*\s*[{[]/.test(decodeLeniently(head))) {
     return 'its JSON is inside a Markdown code fence; remove the lines with ```';
   }
   if (JSON_NAME.test(file)) return 'it does not start with { or [; remove what precedes the JSON';

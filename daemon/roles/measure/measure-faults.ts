@@ -1,7 +1,7 @@
 /** Faults of computing the importance matrix. */
 
 import { exitCodes, FaultError, type FaultKind } from '../../../proto/fault.ts';
-import { sizeText } from '../../core/estimate/size-text.ts';
+import { sizeText } from '../../../proto/sizes.ts';
 
 export const measureFaults = {
   notEnoughMemory: {

@@ -9,8 +9,8 @@
 
 import type { RunEvent } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
+import { sizeText } from '../../../proto/sizes.ts';
 import { type Calibration, GROUP_CHUNKS, groupSizes } from '../../core/calibration/chunks.ts';
-import { sizeText } from '../../core/estimate/size-text.ts';
 import {
   coverageOf,
   decideCoverage,

@@ -6,6 +6,7 @@
  *   ReleaseFolder ──▶ countRebuilders ──▶ keys, findings
  */
 
+import { decodeLeniently } from '../../../proto/encoding/decode-text.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { LockedOutput, LockFile } from '../../../proto/formats/lockfile.ts';
 import type { ReleaseRequest } from '../../../proto/requests/requests.ts';
@@ -108,6 +109,6 @@ export async function countRebuilders(
 
 /** Lines with their numbers, without empty ones. */
 function linesOf(bytes: Uint8Array | undefined): [number, string][] {
-  const lines = new TextDecoder().decode(bytes).split(/\r?\n/);
+  const lines = decodeLeniently(bytes ?? new Uint8Array()).split(/\r?\n/);
   return lines.flatMap((line, index) => (line.trim() === '' ? [] : [[index + 1, line.trim()]]));
 }

@@ -6,6 +6,7 @@
  * core/gguf/ decides what the files will be: cut-parts.ts and edit-metadata.ts.
  */
 
+import { decodeText } from '../../../proto/encoding/decode-text.ts';
 import type { KeyChange, Report, RunEvent } from '../../../proto/events/events.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type {
@@ -26,7 +27,6 @@ import {
 import { planMetadataEdit } from '../../core/gguf/edit-metadata.ts';
 import type { GgufPart } from '../../core/gguf/reader.ts';
 import { rewriteFaults } from '../../core/gguf/rewrite-faults.ts';
-import { readUtf8 } from '../../core/gguf/utf8.ts';
 import type { Source } from '../../ports/index.ts';
 import { checkArrived, storedInGguf } from '../inputs/check-arrived.ts';
 import { openGguf } from '../inputs/open-gguf.ts';
@@ -205,10 +205,12 @@ async function readTemplate(path: string, { openFile }: RewritePorts): Promise<s
     }
     const bytes = new Uint8Array(file.bytes);
     await file.read(0, bytes);
-    // Some editors write a byte order mark, which would become tokens of every prompt.
-    const text = readUtf8(bytes)?.replace(/^\ufeff/, '');
+    const text = decodeText(bytes);
     if (text === undefined || text.includes('\0')) {
-      throw new FaultError(rewriteFaults.badTemplate, { file: path, why: 'it is not UTF-8 text' });
+      throw new FaultError(rewriteFaults.badTemplate, {
+        file: path,
+        why: 'it is not UTF-8 or UTF-16 text',
+      });
     }
     const template = templateOfFile(path, text);
     if (template !== undefined) return template;

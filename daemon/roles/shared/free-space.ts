@@ -1,9 +1,9 @@
 /** Refuses to start writing what would fill the disk. */
 
 import { FaultError } from '../../../proto/fault.ts';
+import { sizeText } from '../../../proto/sizes.ts';
 import { shortfallText } from '../../core/estimate/disk-space.ts';
 import { RESERVE_BYTES } from '../../core/estimate/fit.ts';
-import { sizeText } from '../../core/estimate/size-text.ts';
 import { outputFaults } from './faults.ts';
 
 /** @throws FaultError QD-6003 */

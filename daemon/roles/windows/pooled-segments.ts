@@ -9,8 +9,8 @@
 
 import { reasonOf } from '../../../proto/fault.ts';
 import type { RunId } from '../../../proto/peer/peer-messages.ts';
+import { sizeText } from '../../../proto/sizes.ts';
 import type { SourceRange } from '../../core/checkpoint/checkpoint.ts';
-import { sizeText } from '../../core/estimate/size-text.ts';
 import { type FilePiece, pieceKey } from '../../core/plan/file-segments.ts';
 import { totalBytes } from '../../core/run/byte-ranges.ts';
 import { cutIntoPieces, type Segment } from '../../core/run/segments.ts';

@@ -4,6 +4,7 @@ import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { decodeLeniently } from '../../../../proto/encoding/decode-text.ts';
 import { FaultError } from '../../../../proto/fault.ts';
 import { blobName } from './blob-name.ts';
 import type { FileIdentity } from './file-identity.ts';
@@ -66,7 +67,7 @@ export async function hasChatTemplate(
   if (TEMPLATES.some((file) => present.has(file))) return true;
   const config = 'tokenizer_config.json';
   if ((present.get(config)?.bytes ?? Infinity) > CONFIG_BYTES_MAX) return false;
-  const text = await readFile(join(folder, config), 'utf8').catch(() => '');
+  const text = await readFile(join(folder, config)).then(decodeLeniently, () => '');
   return /"chat_template"\s*:\s*["[{]/.test(text);
 }
 

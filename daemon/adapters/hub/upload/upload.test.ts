@@ -188,7 +188,9 @@ test('a storage that refuses everything is named, without its signed address', a
 test('a full account is reported with the size of the upload', async () => {
   const headers = { 'x-error-message': 'Private repository storage limit reached' };
   hub.rule({ at: 'hub', path: '/batch', trouble: { kind: 'status', status: 403, headers } });
-  await expect(publish([large])).rejects.toThrow(/QD-2535.*limit reached; this upload takes 1 MB/);
+  await expect(publish([large])).rejects.toThrow(
+    /QD-2535.*limit reached; this upload takes 313 KiB/,
+  );
 });
 
 test.each([

@@ -8,6 +8,7 @@ import { markdownText } from '../../../../proto/encoding/escape.ts';
 import type { Figure, FileScore } from '../../../../proto/events/score.ts';
 import { memoryArgument } from '../../../../proto/requests/memory-arguments.ts';
 import type { GpuMemory } from '../../../../proto/requests/requests.ts';
+import { sizeText } from '../../../../proto/sizes.ts';
 import { byMemory, usable } from '../../advice/best-file.ts';
 import { IQ_OR_K, verdictOf } from '../../advice/choice.ts';
 import {
@@ -20,7 +21,6 @@ import {
 } from '../../advice/memory.ts';
 import { placeFile } from '../../advice/offload.ts';
 import { typeAdvice } from '../../advice/type-advice.ts';
-import { sizeText } from '../../estimate/size-text.ts';
 import { overflowsOnCpu } from '../../importance/overflow.ts';
 import { parseFtype } from '../../recipe/ftypes.ts';
 import { PICTURE_FILE, pictureOf } from './card-chart.ts';

@@ -6,8 +6,8 @@
 
 import { codeBlock, markdownText, posixWord } from '../../../../proto/encoding/escape.ts';
 import type { LockedOutput, PureLock } from '../../../../proto/formats/lockfile.ts';
+import { sizeText } from '../../../../proto/sizes.ts';
 import type { MemoryOptions } from '../../advice/memory.ts';
-import { sizeText } from '../../estimate/size-text.ts';
 import { headFile, isCompanion } from '../../plan/mmproj.ts';
 import type { CardRow } from './card-rows.ts';
 import { remoteArgs } from './card-run.ts';

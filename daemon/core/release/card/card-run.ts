@@ -11,6 +11,7 @@ import {
   printableLines,
 } from '../../../../proto/encoding/escape.ts';
 import type { GpuMemory } from '../../../../proto/requests/requests.ts';
+import { sizeText } from '../../../../proto/sizes.ts';
 import { byMemory, recommended } from '../../advice/best-file.ts';
 import {
   contextOf,
@@ -22,7 +23,6 @@ import {
   type Sized,
 } from '../../advice/memory.ts';
 import { llamaLine, type ModelUse } from '../../advice/model-use.ts';
-import { sizeText } from '../../estimate/size-text.ts';
 import { type CardRow, PART_ENDING } from './card-rows.ts';
 import { ANY_REPOSITORY as REPOSITORY } from './card-text.ts';
 

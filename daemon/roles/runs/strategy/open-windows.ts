@@ -5,7 +5,7 @@
  */
 
 import { streamText } from '../../../../proto/events/estimate.ts';
-import { sizeText } from '../../../core/estimate/size-text.ts';
+import { sizeText } from '../../../../proto/sizes.ts';
 import { runId } from '../../../core/ids/unit-id.ts';
 import type { RunConditions } from '../../../core/run/conditions.ts';
 import { describeStream } from '../../../core/run/describe-strategy.ts';
