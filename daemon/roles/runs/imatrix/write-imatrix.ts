@@ -40,7 +40,7 @@ interface WritePorts extends Pick<ImportancePorts, 'openFile'> {
 
 /**
  * Leaves the file unchanged if it already has the same matrix. Replaces one of quantd's own that differs only in the
- * names of the texts, or in having an entry for the output matrix.
+ * names of the texts, in having an entry for the output matrix, or in lacking the signed sums.
  * @param measuredAt when an earlier run has measured it
  * @throws FaultError if another file has this name and conflicts are refused
  */
@@ -148,7 +148,7 @@ function digestOf(pieces: Iterable<Uint8Array>, digest: RunningDigest) {
   return { bytes, sha256: hex(digest.digest()) };
 }
 
-/** The matrix with the file's texts and entry for the output matrix; undefined if the file is not an imatrix. */
+/** The matrix with the file's form, texts and entry for the output matrix; undefined if the file is not an imatrix. */
 async function asThere(
   matrix: ImportanceMatrix,
   at: { readonly path: string; readonly file: string },
@@ -160,7 +160,8 @@ async function asThere(
     const others = matrix.entries.filter((entry) => !isOutput(entry));
     const isInBoth = all.some(isOutput) && others.length < matrix.entries.length;
     const entries = isInBoth ? matrix.entries : [...others, ...all.filter(isOutput)];
-    return { ...matrix, datasets, entries };
+    if (hasSigned({ entries: all })) return { ...matrix, datasets, entries };
+    return { ...matrix, datasets, entries: entries.map(({ signed, ...entry }) => entry) };
   } catch (error) {
     if (error instanceof FaultError) return undefined;
     throw error;
