@@ -113,7 +113,7 @@ const optionGroups: Readonly<Record<string, Names>> = {
     split-max-size split-max-tensors keep-split flat-parts compat pool-outputs leave`,
   'Hub options:': 'hub-url hub-token-file keep-source stream',
   'Run options:': 'yes detach now notify spread solo data threads ram verbose json',
-  'Compatibility options:': 'plan chunk max-buffer-size',
+  'Aliases from llama.cpp:': 'chunk max-buffer-size',
 };
 
 // A shorter list is easier to read without headings.

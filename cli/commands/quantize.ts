@@ -72,10 +72,9 @@ export function addQuantizeCommand(program: Command): void {
     )
     .option('-y, --yes', 'do not ask before a run of more than ten minutes')
     .option('--dry-run', 'show sizes and estimated time; write nothing')
-    .option('--plan', 'same as --dry-run')
     .addOption(spreadOption());
   withMoreSources(withQueueOptions(quantize)).action(async (first, more, options) => {
-    const dryRun = options.dryRun ?? options.plan ?? false;
+    const dryRun = options.dryRun ?? false;
     const requests = sourcesOf(first, more, options, command).map((source) => ({
       ...quantizeRequest(source, options, command),
       keepExisting: options.keepExisting,

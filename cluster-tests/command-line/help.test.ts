@@ -23,7 +23,7 @@ test.each(commands ?? [])('%s --help fits on one screen', async (command) => {
 test('only --help-all has the aliases of llama.cpp', async () => {
   const short = await ask('quantd quantize', '--help');
   const all = await ask('quantd quantize', '--help-all');
-  const old = '--plan --chunk --max-buffer-size'.split(' ');
+  const old = '--chunk --max-buffer-size'.split(' ');
   const findIn = (text: string) => old.filter((name) => text.includes(` ${name} `));
   expect(findIn(short.stdout)).toEqual([]);
   expect(findIn(all.stdout.replace(/\s/g, ' '))).toEqual(old);

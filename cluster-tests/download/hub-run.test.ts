@@ -137,7 +137,7 @@ test('a run killed while downloading resumes, and matches a run on a local copy'
 test('plan downloads only headers and small files, and stores nothing', async () => {
   const data = at('data-plan');
   const before = hub.served.get(SECOND) ?? 0;
-  const more = ['--plan', '--calibration', 'default', '--chunks', '2'];
+  const more = ['--dry-run', '--calibration', 'default', '--chunks', '2'];
   const run = await mustRunQuantd([...args('none'), ...more], { data, environment });
   expect(parseEvents(run).at(-1)).toMatchObject({ type: 'done', outputs: 0 });
   // The first fragment, and its header once more.
