@@ -32,14 +32,15 @@ test.each([
     1000268,
     [/worker1 asks coordinator for source/, /ends: QD-6102/],
   ],
-  [
-    'the only chunk of the last group turns out bad after a worker has kept its sums',
-    1032971,
-    [/"chunks":\[32\].*"keepsSums":true/, /chunk 32 produces NaN/],
-  ],
   ['a remote link is too slow for layers', 1000112, [/worker1 is not used for measuring/]],
 ])('the imatrix is right if %s', { tags: 'long' }, async (_, seed, events) => {
   expectEvents(await simulateMeasure(seed, { traced: true }), events);
+});
+
+test('the only chunk of the last group may turn out bad after a worker has kept its sums', { tags: 'long' }, async () => {
+  const scenario = { ...calmCalibration(2), chunks: 33, refines: true, badAt: new Map([[32, 5]]) };
+  const outcome = await simulateMeasure(1, { scenario, traced: true });
+  expectEvents(outcome, [/"chunks":\[32\].*"keepsSums":true/, /chunk 32 produces NaN/]);
 });
 
 test('a bad chunk in the last layer is taken out of the Gram matrices that workers keep', {

@@ -137,7 +137,8 @@ export async function presetWindows(
   const layers = stream?.layers ?? storedWindowLayers;
   if (layers === undefined) return;
   const folder = stream ? [ORIGIN.repository, ORIGIN.commit, OUT] : [SOURCE, OUT];
-  const state = await CheckedFiles.open(folder, ports);
+  // Each command has a folder of its own.
+  const state = await CheckedFiles.open([...folder, ports.command?.planDigest ?? ''], ports);
   await state.writeJson('window layers', layers);
   if (stream) await state.writeJson('prefetches', stream.prefetches);
   else if (sharesSweeps) await state.writeJson('shares sweeps', true);
