@@ -143,14 +143,14 @@ test('--like --best needs no search, and so only one download', async () => {
   expect(downloads).toBeLessThanOrEqual(1.35);
 });
 
-test('mixes of two sizes need at most three downloads', async () => {
+test('mixes of two sizes need two downloads', async () => {
   const options = ['--type', 'Q4_K_M_MIXR,Q5_K_M_MIXR,Q8_0', '--chunks', '4', '--ctx', '16'];
   const { events } = await compare(serve('published/qwen3-moe', 3), options);
   const starts = events.filter(
     (event) => event.type === 'progress' && event.stage === 'stream' && event.bytesDone === 0,
   );
   // Each download reports its start twice: before and after it has counted what is done already.
-  expect(starts.length / 2).toBe(3);
+  expect(starts.length / 2).toBe(2);
 });
 
 // Shared keys and inputs for each layer; a table of n-grams and an MTP layer; a vision encoder.
@@ -161,7 +161,10 @@ const all = [...models.map(({ name }) => name), ...eightBitNames].map(
 test.each(process.env['QUANTD_SOAK'] ? [...new Set([...unusual, ...all])] : unusual)(
   '%s is refined with scaled channels in one download',
   async (name) => {
-    const options = name.endsWith('vision') ? [...REFINED, '--mmproj', 'F16'] : REFINED;
+    const output = 'name = "scaled"\nftype = "Q4_K_M"\nscale = true\nrefine = true';
+    writeFileSync(at('scaled.toml'), `recipe = 6\n[[output]]\n${output}\n`);
+    const scaled = ['--recipe', at('scaled.toml'), '--process-output', ...CALIBRATION];
+    const options = name.endsWith('vision') ? [...scaled, '--mmproj', 'F16'] : scaled;
     const { downloads } = await compare(serve(name), options);
     expect(downloads).toBeLessThanOrEqual(1);
   },

@@ -106,7 +106,7 @@ test.each([
         (_, t) => weighted(t, first + row) * weighted(t, first + column),
       );
       const wanted = terms.reduce((sum, term) => sum + term);
-      // Each factor is rounded to bfloat16.
+      // Each factor is rounded to 16 bits.
       const bound = terms.reduce((sum, term) => sum + Math.abs(term), 0) / 2 ** 7;
       expect(Math.abs((found[at + (row * (row + 1)) / 2 + column] ?? 0) - wanted)).toBeLessThan(
         bound,

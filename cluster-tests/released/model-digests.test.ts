@@ -32,7 +32,7 @@ const { operations } = readSelfTests();
 const passes = {
   imatrix: {},
   perplexity: { ppl: true, processOutput: true },
-  refine: { moments: true, tiedOutput: true },
+  refine: { moments: true, tiedOutput: true, quick: true },
 };
 
 function arithmetics(checkpoint: Checkpoint): Record<string, string> {

@@ -37,7 +37,9 @@ test.each([
   expectEvents(await simulateMeasure(seed, { traced: true }), events);
 });
 
-test('the only chunk of the last group may turn out bad after a worker has kept its sums', { tags: 'long' }, async () => {
+test('the only chunk of the last group may turn out bad after a worker has kept its sums', {
+  tags: 'long',
+}, async () => {
   const scenario = { ...calmCalibration(2), chunks: 33, refines: true, badAt: new Map([[32, 5]]) };
   const outcome = await simulateMeasure(1, { scenario, traced: true });
   expectEvents(outcome, [/"chunks":\[32\].*"keepsSums":true/, /chunk 32 produces NaN/]);

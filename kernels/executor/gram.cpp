@@ -2,16 +2,12 @@
 
 #include <algorithm>
 
-#include "simd/rounding.h"
 #include "refine/refine.h"
 
 namespace quantd {
 namespace {
 
-// Columns of the input that are packed together, and those that a work item multiplies them by.
-constexpr size_t kStrip = 128;
-constexpr size_t kWorkItemColumns = 960;
-// In integers, a single chunk has too few work items for more threads than this.
+// A single chunk has too few work items for more threads than this.
 constexpr size_t kThreadsPerTerm = 2;
 // So many packed lines stay in the L2 cache.
 constexpr size_t kLinesMax = 8 * kGramLines;
@@ -37,18 +33,11 @@ GramSteps::GramSteps(Arena& arena, const Ubatch& ubatch) {
     if (spec.gram > 0 && spec.head_width == 0) widest = std::max(widest, spec.Span());
   }
   if (widest == 0) return;
-  if (ubatch.layer.spec.precision != Precision::kFloat) {
-    integers_ = &ubatch.forward.integers->In(ubatch.layer.spec.precision).gram;
-    const size_t terms = std::min(ubatch.chunks, CeilDivide(ubatch.members, kThreadsPerTerm));
-    packed_bytes_ = terms * integers_->packed_bytes(ubatch.positions, widest);
-    packed_ = arena.Take<uint8_t>(packed_bytes_);
-    return;
-  }
-  strip_bytes_ = ubatch.forward.MatmulFor(WeightType::kBF16).packed_bytes(kStrip, ubatch.positions);
-  numbers_ = kStrip * std::max(kWorkItemColumns, ubatch.positions);
-  own_ = arena.Take<float>(ubatch.members * numbers_);
-  packed_ = arena.Take<uint8_t>(widest / kStrip * strip_bytes_);
-  rounded_ = arena.Take<uint8_t>(2 * widest * ubatch.positions);
+  // A layer without a precision gets I16.
+  integers_ = &ubatch.forward.integers->In(ubatch.layer.spec.precision).gram;
+  const size_t terms = std::min(ubatch.chunks, CeilDivide(ubatch.members, kThreadsPerTerm));
+  packed_bytes_ = terms * integers_->packed_bytes(ubatch.positions, widest);
+  packed_ = arena.Take<uint8_t>(packed_bytes_);
 }
 
 float GramSteps::Weight(const float* hidden, size_t width, size_t streams, const float* branch,
@@ -98,17 +87,13 @@ void GramSteps::AddWeighted(RunningUbatch& ubatch, Index statistic, const float*
                                &weights_[part.first], part.count, width, packed_};
       terms.push_back({chunk, matrix_of(part) + offset});
     }
-    if (integers_ == nullptr) {
-      for (const Term& term : terms) AddInFloats(ubatch, term);
-    } else {
-      AddInIntegers(ubatch, terms);
-    }
+    AddTerms(ubatch, terms);
     offset += Triangle(width);
   }
 }
 
 // A batch has as many terms as can be packed at once. A single thread keeps one in its cache instead.
-void GramSteps::AddInIntegers(RunningUbatch& ubatch, std::span<Term> terms) const {
+void GramSteps::AddTerms(RunningUbatch& ubatch, std::span<Term> terms) const {
   while (!terms.empty()) {
     const size_t most = ubatch.members == 1 ? 1 : terms.size();
     size_t count = 0;
@@ -144,48 +129,6 @@ void GramSteps::AddBatch(RunningUbatch& ubatch, std::span<const Term> terms) con
     const size_t top = index % tiles() / strips * lines;
     for (const auto& [chunk, triangle] : by_matrix[index / tiles()]) {
       integers_->add(chunk, index % strips, top, std::min(top + lines, columns), triangle);
-    }
-  });
-}
-
-void GramSteps::AddInFloats(RunningUbatch& ubatch, const Term& term) {
-  const GramChunk& chunk = term.chunk;
-  const size_t count = chunk.tokens;
-  const size_t width = chunk.columns;
-  const MatmulKernel& matmuls = ubatch.forward.MatmulFor(WeightType::kBF16);
-  const size_t strips = CeilDivide(width, kStrip);
-  ubatch.ForEach(strips, [&](size_t strip, size_t member) {
-    const size_t first = strip * kStrip;
-    const size_t columns = std::min(kStrip, width - first);
-    float* const turned = own_ + member * numbers_;
-    const float* lines[kStrip];
-    for (size_t c = 0; c < columns; ++c) lines[c] = turned + c * count;
-    // Eight columns at a time: rows of both are a power of two apart, and would evict each other.
-    for (size_t some = 0; some < columns; some += 8) {
-      for (size_t t = 0; t < count; ++t) {
-        for (size_t c = some; c < std::min(some + 8, columns); ++c) {
-          const float value = chunk.rows[t * chunk.stride + first + c] * chunk.factors[t];
-          const uint16_t half = Magnitude(value) < 0x1p-55f ? 0 : Bfloat16FromFloat(value);
-          turned[c * count + t] = value;
-          StoreU16(rounded_ + 2 * ((first + c) * count + t), half);
-        }
-      }
-    }
-    matmuls.pack(lines, columns, count, packed_ + strip * strip_bytes_);
-  });
-  ubatch.ForEach(CeilDivide(width, kWorkItemColumns) * strips, [&](size_t index, size_t member) {
-    const size_t strip = index % strips;
-    const size_t end = std::min((strip + 1) * kStrip, width);
-    const size_t column = index / strips * kWorkItemColumns;
-    if (column >= end) return;
-    const size_t columns = std::min(kWorkItemColumns, end - column);
-    float* const sums = own_ + member * numbers_;
-    matmuls.multiply(packed_ + strip * strip_bytes_, end - strip * kStrip, count,
-                      rounded_ + 2 * column * count, 2 * count, columns, sums, kWorkItemColumns);
-    for (size_t row = std::max(strip * kStrip, column); row < end; ++row) {
-      float* const into = term.triangle + Triangle(row) + column;
-      ubatch.forward.add(into, sums + row % kStrip * kWorkItemColumns,
-                         std::min(columns, row + 1 - column), into);
     }
   });
 }

@@ -56,18 +56,13 @@ class GramSteps {
 
   void AddWeighted(RunningUbatch& ubatch, Index statistic, const float* rows,
                    const std::vector<Part>& parts);
-  void AddInFloats(RunningUbatch& ubatch, const Term& term);
-  void AddInIntegers(RunningUbatch& ubatch, std::span<Term> terms) const;
+  void AddTerms(RunningUbatch& ubatch, std::span<Term> terms) const;
   void AddBatch(RunningUbatch& ubatch, std::span<const Term> terms) const;
 
-  size_t strip_bytes_ = 0;  // Packed.
-  size_t numbers_ = 0;      // A member.
   std::vector<float> weights_;  // One for each row.
   size_t packed_bytes_ = 0;
   uint8_t* packed_ = nullptr;   // By strip.
-  const GramKernel* integers_ = nullptr;  // If set, the following are not needed.
-  float* own_ = nullptr;        // (members, numbers)
-  uint8_t* rounded_ = nullptr;  // (columns, rows) of bfloat16.
+  const GramKernel* integers_ = nullptr;
 };
 
 }  // namespace quantd

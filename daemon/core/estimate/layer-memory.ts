@@ -63,22 +63,18 @@ export function scratchBytesMost(layer: Layer, size: UbatchSize): number {
   );
 }
 
-/** A chunk of the widest span, packed and rounded; and the strips of 128 columns that threads work on. */
+/** The packed chunks of the widest span. */
 function gramScratch(
-  { statistics, precision }: Layer,
+  { statistics, precision = 'I16' }: Layer,
   { chunks, positions, threads }: UbatchSize,
 ): number {
   const spans = statistics.flatMap(({ moments, columns, headWidth, span }) =>
     moments ? spansOf(columns, headWidth ?? span) : [],
   );
   if (spans.length === 0) return 0;
-  if (precision !== undefined) {
-    const blocks = 128 * Math.ceil(Math.max(...spans) / 128) * Math.ceil(positions / 256);
-    const packedChunks = Math.min(chunks, Math.ceil(threads / THREADS_PER_GRAM_CHUNK));
-    return 2 * packedChunks * blocks * INTEGER_BLOCK_BYTES[precision];
-  }
-  const strips = FLOAT_BYTES * threads * 128 * Math.max(1024, positions);
-  return 6 * (Math.max(...spans) + SPAN_TOKENS) * (positions + 32) + strips;
+  const blocks = 128 * Math.ceil(Math.max(...spans) / 128) * Math.ceil(positions / 256);
+  const packedChunks = Math.min(chunks, Math.ceil(threads / THREADS_PER_GRAM_CHUNK));
+  return 2 * packedChunks * blocks * INTEGER_BLOCK_BYTES[precision];
 }
 
 interface Parts {

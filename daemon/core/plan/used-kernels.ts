@@ -141,7 +141,7 @@ function testsOf(
     case 'collect':
       return ['squares'];
     case 'moments': {
-      const gram = precision ? [`gram ${precision}`] : ['product BF16', 'elements'];
+      const gram = [`gram ${precision ?? 'I16'}`];
       return operation.weighsFirst ? [...gram, 'dot'] : gram;
     }
     case 'head moments':

@@ -24,13 +24,7 @@ import type {
 } from '../models/forward.ts';
 import { COMPARE_NUMBERS } from './figures.ts';
 import { peakList } from './peaks.ts';
-import {
-  inPrecision,
-  probeGainOf,
-  roundingInput,
-  withProbeGain,
-  withWeights,
-} from './precision.ts';
+import { inPrecision, roundingInput, withProbeGain, withWeights } from './precision.ts';
 
 /**
  * In a file's pass, the prefix of the names of the source's tensor and files. No path inside a source starts
@@ -65,7 +59,7 @@ export function passOf(description: Uint8Array, referenceOf = sourcePassOf): Pas
   }
   const chunk = { positions, firstScored: pass.firstScored };
   if (pass.kind === 'probe') {
-    const forward = withProbeGain(probeGainOf(pass.precision), inPrecision(pass.precision, plain));
+    const forward = withProbeGain(inPrecision(pass.precision, plain));
     return probingPass({ forward, tensors, fileDigests }, chunk, pass.probes);
   }
   if (pass.kind === 'reference') {

@@ -24,13 +24,10 @@ export function inIntegers(precision: IntegerPrecision, forward: Forward): Forwa
 }
 
 /** A probe multiplies its rounding errors by this, so that the noise of I8 does not drown them. */
-export function probeGainOf(precision: Precision): number {
-  return precision === 'I8' ? 2 : 1;
-}
+export const PROBE_GAIN = 2;
 
-export function withProbeGain(probeGain: number, forward: Forward): Forward {
-  if (probeGain === 1) return forward;
-  const change = (weight: Weight): Weight => ({ ...weight, probeGain });
+export function withProbeGain(forward: Forward): Forward {
+  const change = (weight: Weight): Weight => ({ ...weight, probeGain: PROBE_GAIN });
   const { embedding, ...changed } = withWeights(forward, change);
   const lookups = embedding.lookups.map((lookup) => ({ ...lookup, table: change(lookup.table) }));
   return { ...changed, embedding: { ...embedding, lookups } };

@@ -78,8 +78,6 @@ export interface Measured extends Omit<Reused, 'measuredAt'> {
   readonly shares: readonly MeasureShare[];
   /** The closed chains, if machines have downloaded the weights themselves and outputs follow. */
   readonly chains: FileChains | undefined;
-  /** Frees the disk early: deletes the sums if the cache takes the matrix. */
-  readonly cache: () => Promise<void>;
   /** Caches the matrix, and deletes everything that would resume the measurement. */
   readonly forget: () => Promise<void>;
 }
@@ -192,9 +190,6 @@ export async function measure(opened: OpenedMeasurement): Promise<Measured> {
     events,
     shares: ran.shares,
     chains: ran.chains,
-    cache: async () => {
-      if (await keep()) await prepared.files.drop();
-    },
     forget: () => keep().then(() => prepared.files.drop()),
     moments: await writer?.end(remote),
   };

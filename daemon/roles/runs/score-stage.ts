@@ -76,9 +76,9 @@ async function planReference(run: PassInputs): Promise<WindowTask[]> {
   return await referenceAhead(run, scoreOptions(run), { ...ports, network: ports.network() }, run);
 }
 
-function scoreOptions({ spec }: PassInputs): Pick<ScoreOptions, 'text' | 'stage' | 'arithmetic'> {
+function scoreOptions({ spec }: PassInputs): Pick<ScoreOptions, 'text' | 'arithmetic'> {
   const { scoring, scoreChunks } = spec;
   const { arithmetic, isHuman } = scoring;
   const chunks = scoreChunks && scoredChunks(scoring, scoreChunks);
-  return { text: { chunks, isHuman }, stage: 'score', arithmetic };
+  return { text: { chunks, isHuman }, arithmetic };
 }

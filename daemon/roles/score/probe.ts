@@ -6,8 +6,9 @@
 
 import { GROUP_CHUNKS } from '../../core/calibration/chunks.ts';
 import { runId } from '../../core/ids/unit-id.ts';
+import { TRIMMED_SHARE } from '../../core/mix/probes.ts';
 import { trimmedDivergence } from '../../core/score/figures.ts';
-import { probeGainOf } from '../../core/score/precision.ts';
+import { PROBE_GAIN } from '../../core/score/precision.ts';
 import type { Source } from '../../ports/index.ts';
 import { dropChecked, findChecked, keepChecked } from '../measure/finished-matrices.ts';
 import { localFetching, type Prepared } from '../measure/prepare-measure.ts';
@@ -66,9 +67,7 @@ export async function probeSource(
   source: Probed,
   probes: Probes,
   scoring: Scoring,
-  trimmedShare: number,
 ): Promise<number[]> {
-  const gain = probeGainOf(scoring.arithmetic.precision);
   const { calibration, ports, context, steps } = scoring;
   const prepared = await prepareProbes(source, probes, scoring);
   const { plain, probed, id, found } = prepared;
@@ -83,7 +82,7 @@ export async function probeSource(
       for (const chunk of calibration.chunks.keys()) {
         compared.push({ kind: '', numbers: await listOf(group * GROUP_CHUNKS + chunk) });
       }
-      divergences.push(trimmedDivergence(compared, trimmedShare) / gain ** 2);
+      divergences.push(trimmedDivergence(compared, TRIMMED_SHARE) / PROBE_GAIN ** 2);
     }
     await source.source.checkUnchanged();
     context.homes.provenance.noteResult(() => dropChecked(id, ports));

@@ -42,16 +42,13 @@ type Text = Pick<OpenedCalibration, 'calibration' | 'kinds' | 'notices'>;
 export interface ScoreOptions {
   readonly source: ScoredSource;
   readonly files: readonly Scored[];
-  readonly stage: Scoring['stage'];
   readonly arithmetic: Scoring['arithmetic'];
   readonly overlapsBuilds?: Scoring['overlapsBuilds'];
   readonly roundsActivations?: true | undefined;
   /** The default is one of the bundled texts: model-written or human-written. */
-  readonly text:
-    | (Partial<Pick<CalibrationRequest, 'files' | 'chunks' | 'ctx'>> & {
-        readonly isHuman?: boolean;
-      })
-    | Text;
+  readonly text: Partial<Pick<CalibrationRequest, 'files' | 'chunks' | 'ctx'>> & {
+    readonly isHuman?: boolean;
+  };
 }
 
 interface CheckedFile extends ComparedFile {
@@ -73,12 +70,20 @@ export async function scoreFiles(
   context: Context,
 ): Promise<CheckedScore[]> {
   const { report, drain } = context;
-  const { source, files, stage, arithmetic, overlapsBuilds, roundsActivations } = options;
+  const { source, files, arithmetic, overlapsBuilds, roundsActivations } = options;
   const { model } = source.described;
   const { calibration, kinds, notices } = await openText(options.text, model, ports, drain);
   for (const notice of notices) report({ type: 'notice', text: notice });
   const steps = new Progress(ports.clock, report);
-  const scoring = { stage, arithmetic, overlapsBuilds, calibration, ports, steps, context };
+  const scoring = {
+    stage: 'score',
+    arithmetic,
+    overlapsBuilds,
+    calibration,
+    ports,
+    steps,
+    context,
+  } as const;
   const first = await source.use(
     (open) =>
       prepareScored({ ...source, source: open }, scoring, { kind: 'reference', ...arithmetic }),
@@ -140,7 +145,7 @@ export async function scoreFiles(
 /** Lets the source's pass join an earlier sweep. `scoreFiles` with the same options finds its results. */
 export async function referenceAhead(
   { source, described }: { readonly source: Source; readonly described: DescribedSource },
-  { text, stage, arithmetic }: Pick<ScoreOptions, 'text' | 'stage' | 'arithmetic'>,
+  { text, arithmetic }: Pick<ScoreOptions, 'text' | 'arithmetic'>,
   ports: MeasurePorts,
   { report, drain, homes, windows }: Omit<Scoring['context'], 'progress'>,
 ): Promise<WindowTask[]> {
@@ -150,7 +155,7 @@ export async function referenceAhead(
     const known = { ...(await readModelInfo(described.name, source, described, context)), source };
     const { name, whole } = described;
     const { calibration } = await openText(text, whole, ports, drain);
-    const scoring = { stage, arithmetic, calibration, ports, steps, context };
+    const scoring = { stage: 'score', arithmetic, calibration, ports, steps, context } as const;
     const pass = { kind: 'reference', ...arithmetic } as const;
     const prepared = await prepareScored(known, scoring, pass);
     return await referenceTasks({ name, source }, prepared, scoring);
@@ -162,13 +167,10 @@ export async function referenceAhead(
 }
 
 /** A score that was not checked for overflow is computed again, since a card must not recommend such a file. */
-async function findStored(
-  id: string,
-  { stage, ports }: Scoring,
-): Promise<CheckedScore | undefined> {
+async function findStored(id: string, { ports }: Scoring): Promise<CheckedScore | undefined> {
   const found = await findChecked(id, ports);
   const score = found && checkedScore.parse(JSON.parse(new TextDecoder().decode(found.bytes)));
-  return score?.overflows !== undefined || stage === 'search' ? score : undefined;
+  return score?.overflows !== undefined ? score : undefined;
 }
 
 /** Reports the scores in the order of the files, each as soon as those before it are known. */
@@ -221,7 +223,6 @@ export async function openText(
   ports: MeasurePorts,
   drain: AbortSignal,
 ): Promise<Text> {
-  if ('calibration' in text) return text;
   const { isHuman, ...options } = text;
   const own = {
     files: [

@@ -73,7 +73,6 @@ export async function scoreRun(
         source,
         files: named,
         text,
-        stage: 'score',
         arithmetic: { precision: 'F32' },
         roundsActivations,
       },

@@ -244,14 +244,13 @@ export class WindowedCalibrator implements Calibrator {
     );
     for (const event of sharesEvents(this.#results)) context.report(event);
     const gram = await this.#readGramEntries(ALL_LAYERS);
-    const cache = async (): Promise<void> => {
+    const forget = async (): Promise<void> => {
       await keepFinished(name, { matrix, events: events.filter(isMatrixEvent) }, ports);
       await keepChecked(this.#gramFolder, new TextEncoder().encode(JSON.stringify(gram)), ports);
     };
     const moments = await this.#openGram(gram);
     const shares = addShares(this.#results.flatMap((result) => result.shares));
-    const stored = { cache, forget: cache, draftId: name };
-    return { matrix, events, moments, shares, chains: undefined, ...stored };
+    return { matrix, events, moments, shares, chains: undefined, forget, draftId: name };
   }
 
   async drop(): Promise<void> {

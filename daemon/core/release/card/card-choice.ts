@@ -54,14 +54,18 @@ export function choiceSection(rows: readonly CardRow[], model: Sized, gpu?: GpuM
 
 const SUFFIXES: readonly (readonly [RegExp, string])[] = [
   [
-    /_MIXR?$/,
+    /^(?!like-).*_MIXR?$/,
     "`_MIX`: about the size of the type in its name, with each tensor's type chosen by measuring this model. It can be slower on a CPU.",
   ],
   [
-    /_(MIX)?R$/,
+    /_R$|^(?!like-).*_MIXR$/,
     '`_R`: refined. The same types and size, with the weights rounded so that the output changes less.',
   ],
-  [/_MIXR$/, '`_MIXR`: both. These files need no special version of llama.cpp.'],
+  [/^(?!like-).*_MIXR$/, '`_MIXR`: both. These files need no special version of llama.cpp.'],
+  [
+    /^like-.*_MIXR$/,
+    "`like-…_MIXR`: another file's types, with scaled channels and refined weights.",
+  ],
   [
     /_MOE(_R)?$/,
     '`_MOE`: few bits for the experts, and more for the tensors that every token uses.',

@@ -26,7 +26,6 @@ import {
   type Probe,
   probesOf,
   searchTokens,
-  TRIMMED_SHARE,
 } from '../../../core/mix/probes.ts';
 import { bytesOf, type Mixing, SLACK, type Target } from '../../../core/mix/targets.ts';
 import { listHeadTensors } from '../../../core/models/forward/attention-gram.ts';
@@ -238,7 +237,7 @@ class Search {
     if (isCopying || this.#run.ports.quarantine.isPending) await swept;
     const part = beginPart(this.#run, probesJoinShortPass(spec, windows) ? 0 : tokens.probes);
     const scoring = this.#probing(part.context);
-    const probing = swept.then(() => probeSource(this.#source, rounded, scoring, TRIMMED_SHARE));
+    const probing = swept.then(() => probeSource(this.#source, rounded, scoring));
     // This machine samples the errors while it waits for the others' layers.
     const sampling = this.#sampleTargets(targets);
     await Promise.allSettled([probing, sampling]);
