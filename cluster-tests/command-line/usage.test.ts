@@ -16,6 +16,10 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { takeLock } from '../../daemon/adapters/disk/lock-file.ts';
+import { spell, whoWeAre } from '../../daemon/adapters/disk/lock-owner.ts';
+import { loadFileLock } from '../../daemon/adapters/native/kernels.ts';
+import { addonPath } from '../support/built.ts';
 import { requireOrSkip, whyNoRoot } from '../support/privileges.ts';
 import {
   connectQuantd,
@@ -181,18 +185,13 @@ test("does not touch another plan's output, an unrelated file or a locked direct
   const foreign = await runQuantd(quantize('--type', 'F16'));
   expect(parseEvents(foreign).at(-1)).toMatchObject({ code: 'QD-6002', file: 'k-F16.gguf' });
 
-  writeFileSync(join(out, '.quantd', 'lock'), lockOfThisProcess());
-  const locked = await runQuantd(quantize());
+  const lock = await takeLock(join(out, '.quantd', 'lock'), loadFileLock(addonPath));
+  const locked = await runQuantd(quantize()).finally(() => lock.release());
   expect(parseEvents(locked).at(-1)).toMatchObject({ code: 'QD-6103', exit: 3 });
   // A lock whose owner is gone is taken over.
-  writeFileSync(join(out, '.quantd', 'lock'), '999999999 1');
+  writeFileSync(join(out, '.quantd', 'lock'), spell({ ...whoWeAre(), pid: 999_999_999 }));
   await mustRunQuantd(quantize());
 });
-
-function lockOfThisProcess(): string {
-  const stat = execFileSync('cat', [`/proc/${process.pid}/stat`], { encoding: 'utf8' });
-  return `${process.pid} ${stat.slice(stat.lastIndexOf(')') + 2).split(' ')[19]}`;
-}
 
 describe('insufficient disk space', () => {
   const canMount = process.platform === 'linux' && process.getuid?.() === 0;

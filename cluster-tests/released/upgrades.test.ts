@@ -44,7 +44,7 @@ test('lockfiles 1 to 8 open with all their outputs and options', () => {
     const stored = JSON.parse(text);
     const { lock, run } = readLock(Buffer.from(text));
     expect(lockFile.safeParse({ lock, run }).error).toBeUndefined();
-    expect(run).toEqual(stored.run);
+    expect(run).toEqual({ commit: '3ed4e69', ...stored.run });
     expect(lock.outputs).toEqual(stored.lock.outputs);
     const { name, types, pruneLayers, splitMaxBytes } = stored.lock.wishes;
     expect(lock.options).toMatchObject({ name, types, pruneLayers });

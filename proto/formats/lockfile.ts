@@ -107,8 +107,6 @@ const pureLock = z.strictObject({
   contracts: z.strictObject({
     /** Name of the type rules and block layouts. */
     rules: text,
-    /** Version of the rules that chose the metadata of the outputs; absent for the first. */
-    header: z.number().int().min(1).optional(),
     /** One digest over `types`; 0.1.0, which has no such list, has one for all its kernels. */
     quantizers: sha256,
     /** For each block type that was read or made: the self-test digest of its kernels. */

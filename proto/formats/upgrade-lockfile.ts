@@ -29,11 +29,13 @@ const calibrationOptions = lockedCalibrationOptions.extend({
   splitDown: z.literal(true).optional(),
 });
 
-const { calibration } = lockFile.shape.lock.shape;
+const { calibration, contracts } = lockFile.shape.lock.shape;
 
 const earlierLock = lockFile.shape.lock.omit({ options: true }).extend({
   schema: z.number().int().min(1).max(8),
   wishes,
+  /** `header` counted the changes of the outputs' metadata. */
+  contracts: contracts.extend({ header: z.number().int().min(1).optional() }),
   calibration: calibration.unwrap().extend({ options: calibrationOptions }).optional(),
 });
 
@@ -48,7 +50,13 @@ export function upgradeLockFile({ lock, run }: z.infer<typeof earlierLockFile>):
     calibration: upgradeCalibration(lock),
     contracts: upgradeContracts(lock),
   };
-  return { lock: { ...unchanged, ...upgraded }, run, retired: listRetired(lock) };
+  // Format 1 does not record the program's commit.
+  const commit = run.commit ?? (lock.quantd === '0.1.0' ? '3ed4e69' : undefined);
+  return {
+    lock: { ...unchanged, ...upgraded },
+    run: { ...run, commit },
+    retired: listRetired(lock),
+  };
 }
 
 function upgradeOptions(lock: EarlierLock): ReleaseOptions {
@@ -69,7 +77,8 @@ function upgradeCalibration({ calibration }: EarlierLock): PureLock['calibration
 }
 
 /** The self-test of method 4's descent is now called `refined`, and those of the other methods are gone. */
-function upgradeContracts({ contracts }: EarlierLock): PureLock['contracts'] {
+function upgradeContracts(lock: EarlierLock): PureLock['contracts'] {
+  const { header, ...contracts } = lock.contracts;
   const refined = contracts.types?.['method 4'];
   if (refined === undefined) return contracts;
   const kept = Object.entries(contracts.types ?? {}).filter(([name]) => !/^method \d$/.test(name));

@@ -54,9 +54,6 @@ interface EarlierDownload extends Listing {
   readonly directory: string;
 }
 
-/** Lists the files of a commit that a version without listings has downloaded. */
-export type ListCommit = (commit: string) => Promise<Iterable<HubFile> | undefined>;
-
 /** The name of the store for a commit, or for one folder of it. */
 export function storeName({ commit, folder }: HubRepository): string {
   if (folder === undefined) return commit;
@@ -109,24 +106,19 @@ async function readListing(directory: string, commit: string): Promise<Listing |
  * @param parent the repository's folder in the data directory
  * @returns the most recently used first
  */
-export async function findDownloads(
-  parent: string,
-  listCommit: ListCommit = async () => undefined,
-): Promise<EarlierDownload[]> {
+export async function findDownloads(parent: string): Promise<EarlierDownload[]> {
   const found = [];
   for (const name of await namesIn(parent)) {
     const [directory, commit] = [join(parent, name), STORE_NAME.exec(name)?.[1]];
     if (commit === undefined) continue;
     const listing = await readListing(directory, commit);
-    const files = listing?.files ?? (name === commit ? await listCommit(commit) : undefined);
-    if (files === undefined) continue;
+    if (listing === undefined) continue;
     const listed = await stat(join(directory, LISTING_FILE)).catch(() => undefined);
     found.push({
-      refs: [],
       ...listing,
       commit,
       directory,
-      files: [...files].filter(({ file }) => system.isValidPath(file)),
+      files: listing.files.filter(({ file }) => system.isValidPath(file)),
       isKept: (await sizeOf(join(directory, TEMPORARY_MARK))) === undefined,
       usedMs: listed?.mtimeMs ?? 0,
     });

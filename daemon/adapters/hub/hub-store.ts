@@ -11,6 +11,7 @@ import { copyFile, link, lstat, mkdir, symlink, writeFile } from 'node:fs/promis
 import { dirname, join } from 'node:path';
 import { FaultError } from '../../../proto/fault.ts';
 import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
+import { sizeText } from '../../../proto/sizes.ts';
 import type { DurableFiles } from '../../ports/index.ts';
 import { openDurableFiles } from '../disk/durable-files.ts';
 import { sizeOf } from '../disk/file-access.ts';
@@ -320,8 +321,7 @@ export class HubStore {
   async checkSpace(bytes: number): Promise<void> {
     const free = await freeBytes(this.directory);
     if (bytes === 0 || bytes + RESERVE_BYTES <= free) return;
-    const mib = (count: number): string => `${Math.ceil(count / 2 ** 20)} MiB`;
-    const why = `${mib(bytes)} must be downloaded; free another ${mib(bytes + RESERVE_BYTES - free)}, since quantd keeps ${mib(RESERVE_BYTES)} in reserve`;
+    const why = `${sizeText(bytes)} must be downloaded; free another ${sizeText(bytes + RESERVE_BYTES - free)}, since quantd keeps ${sizeText(RESERVE_BYTES)} in reserve`;
     throw new FaultError(hubFaults.noSpace, { file: this.directory, why });
   }
 

@@ -131,15 +131,6 @@ describe('a new commit', () => {
     });
   });
 
-  test('asks the hub for the digests of a download that has no listing', async () => {
-    await download({ keep: true });
-    rmSync(stores(repository.commit, 'listing.json'));
-    current = { ...contents, 'README.md': Buffer.from('B card.') };
-    hub.serve(memoryRepository(current, { revisions: ['main', repository.commit] }));
-    await download();
-    expect(hub.served.get(FIRST)).toBe(MIB + 9);
-  });
-
   test('refuses a damaged earlier file once, and then downloads it', async () => {
     await download({ keep: true });
     writeFileSync(stores(repository.commit, 'files', SECOND), Buffer.alloc(1000));

@@ -23,7 +23,6 @@ import { isFolderInUse } from '../disk/folders-in-use.ts';
 import { openConnection } from './connection/open-connection.ts';
 import {
   findDownloads,
-  type ListCommit,
   renameEarlierStore,
   reuseFiles,
   storeName,
@@ -89,7 +88,7 @@ export async function openHub(source: string, options: OpenHubOptions): Promise<
   const cache =
     access.cache === undefined ? undefined : new HubCache(access.cache, name.repository);
   const parent = join(options.directory, name.repository.replace('/', '--'));
-  const { repository, isLocal, listCommit } = await findRepository(name, cache, parent, options);
+  const { repository, isLocal } = await findRepository(name, cache, parent, options);
   repository.limit(options.pace);
   const file = tag === undefined ? name.file : taggedFile([...repository.files.keys()], tag);
   const shared = join(parent, storeName(repository));
@@ -107,7 +106,7 @@ export async function openHub(source: string, options: OpenHubOptions): Promise<
   };
   let store: HubStore | undefined;
   try {
-    const earlier = await findDownloads(parent, listCommit);
+    const earlier = await findDownloads(parent);
     if (!dryRun) await renameEarlierStore(directory, repository, earlier);
     store = await HubStore.open(directory, options.hashFile);
     await store.mark(keep);
@@ -138,7 +137,7 @@ async function findRepository(
   cache: HubCache | undefined,
   parent: string,
   { access, hashFile, signal, notify }: OpenHubOptions,
-): Promise<{ repository: HubRepository; isLocal: boolean; listCommit: ListCommit }> {
+): Promise<{ repository: HubRepository; isLocal: boolean }> {
   const transport = transportOf(name.repository, access, notify);
   // Only the user's own commands have a cache. Other machines' runs must not get local copies of private models.
   const search = cache && { transport, name, cache, parent, hashFile };
@@ -154,15 +153,9 @@ async function findRepository(
     if (!isOneOf(error.kind, OUTAGES)) throw error;
     [found, isLocal] = [await openLocalCopy(search, error), true];
   }
-  const listCommit: ListCommit = async (commit) => {
-    if (commit === found.commit && found.folder === undefined) return found.files.values();
-    if (isLocal) return undefined;
-    const listing = openHubRepository(transport, { revision: commit }, signal);
-    return (await listing.catch(() => undefined))?.files.values();
-  };
   const { folder } = name;
   const repository = folder === undefined || folder === found.folder ? found : found.within(folder);
-  return { repository, isLocal, listCommit };
+  return { repository, isLocal };
 }
 
 function nameOf(source: string): HubSourceName {

@@ -30,7 +30,6 @@ import { elementsOf } from '../models/metadata/size-label.ts';
 import { sourceType } from '../models/row-groups.ts';
 import { digestOver, digestsOf, usedOperations } from '../plan/used-kernels.ts';
 import { isImproved } from '../recipe/steps.ts';
-import { HEADER_RULES } from './header-rules.ts';
 
 /** The program whose types and blocks quantd matches. */
 export const RULES = 'llama.cpp v0.9.0';
@@ -102,7 +101,6 @@ function contractsOf(facts: LockFacts): PureLock['contracts'] {
   const over = (digests: Digests): string => hex(digestOver(sha256, digests));
   return {
     rules: RULES,
-    header: HEADER_RULES,
     quantizers: over(types),
     types,
     ...(facts.base && { merging: MERGE_VERSION }),

@@ -9,12 +9,8 @@ import type { LockFile } from '../../../proto/formats/lockfile.ts';
 import { releaseFaults } from './faults.ts';
 import { type Finding, warning } from './findings.ts';
 
-// For versions whose lockfiles do not record it.
-const commits: ReadonlyMap<string, string> = new Map([['0.1.0', '3ed4e69']]);
-
 export function producerOf({ lock, run }: Pick<LockFile, 'lock' | 'run'>): Build {
-  const commit = run.commit ?? commits.get(lock.quantd);
-  return { version: lock.quantd, commit };
+  return { version: lock.quantd, commit: run.commit };
 }
 
 export function producerHint(file: LockFile): string {

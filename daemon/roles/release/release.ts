@@ -95,8 +95,6 @@ export interface PreviousRelease {
   readonly base?: Origin | undefined;
   /** That of the MTP head. */
   readonly head: Origin | undefined;
-  /** Whether it has files for Ollama, which earlier versions did not write. */
-  readonly hasOllama: boolean;
   /** They name the graphics cards that its mixes were made for. */
   readonly outputs: readonly LockedOutput[];
   /** The number of keys that the card mentions. */
@@ -326,10 +324,8 @@ class ReleaseProducer {
     const compared = delivered?.comparisons ?? run.ports.offloading?.standing ?? [];
     this.#offloaded = await gatherComparisons(plan, compared, [this.#existing, lock], folder.raw);
     const card = await this.#putCard(lock, licenseFile, run, result, folder);
-    if (this.#making.previous?.hasOllama !== false) {
-      const where = { folder, report: this.#making.report };
-      await putOllama(described.model, where, this.#ports);
-    }
+    const where = { folder, report: this.#making.report };
+    await putOllama(described.model, where, this.#ports);
     await folder.put('.gitattributes', GIT_ATTRIBUTES);
     const whole = { ...lock, card, files: folder.files };
     await this.#writeRemoteOutputs(result.files, folder.raw);

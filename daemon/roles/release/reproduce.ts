@@ -286,7 +286,6 @@ async function make(
     head: lock.mtp,
     rebuilt: lock.rebuilt ?? 0,
     isNamed,
-    hasOllama: true,
     outputs: lock.outputs,
   };
   const request = requestFromLock(lock, { ...paths, out: place.path });

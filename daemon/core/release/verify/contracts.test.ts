@@ -13,7 +13,7 @@ const small = makeSmallRelease().lock;
 function lockOf(name = 'det-1'): LockFile {
   const measuring = { name, selfTest: same, operations: used.operations };
   const contracts = { ...small.lock.contracts, types: used.types, measuring };
-  return { ...small, lock: { ...small.lock, contracts } };
+  return { run: { ...small.run, commit: '3ed4e69' }, lock: { ...small.lock, contracts } };
 }
 
 const check = (changes: Partial<SelfTests>, file = lockOf(), version = '0.1.0') =>
