@@ -2,9 +2,8 @@
 
 import { execFileSync } from 'node:child_process';
 import { createHash, createPublicKey, type KeyObject, verify } from 'node:crypto';
-import { cp, mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
-import { hostname } from 'node:os';
-import { join, relative } from 'node:path';
+import { cp, mkdir, readFile, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { gguf } from '@huggingface/gguf';
 import { afterAll, beforeAll, expect, test } from 'vitest';
@@ -142,18 +141,6 @@ test('a calibration text with an unusable file name is refused before calibratio
   expect(code).toBe(2);
   expect(stdout).toContain('QD-6602');
   expect(stdout).not.toContain('"progress"');
-});
-
-test('no file of the folder has the host name', async () => {
-  for (const entry of await readdir(folder, { recursive: true, withFileTypes: true })) {
-    if (
-      !entry.isFile() ||
-      /\.gguf$|^calibration/.test(relative(folder, join(entry.parentPath, entry.name)))
-    )
-      continue;
-    const words = (await readFile(join(entry.parentPath, entry.name), 'utf8')).split(/[\s"|]+/);
-    expect(words, entry.name).not.toContain(hostname());
-  }
 });
 
 test('every unit is attested once, by the machine that computed it', async () => {

@@ -12,6 +12,7 @@ import type { SentFile } from '../../ports/index.ts';
 import { readGguf } from '../inputs/inspect.ts';
 import { publishFaults } from '../release/publish-faults.ts';
 import { asFinding } from '../release/release-documents.ts';
+import { LOCAL_PEER } from '../shared/offers.ts';
 
 /** @throws FaultError privateText, unless it is a dry run */
 export async function checkTexts(
@@ -54,7 +55,7 @@ function hidingCommand(path: string): string {
 export function reportHostNames(release: LockFile | undefined, report: Report): void {
   const names = (release?.run.peers ?? [])
     .map(({ name }) => name)
-    .filter((name, index) => name !== machineLabel(index));
+    .filter((name, index) => ![machineLabel(index), LOCAL_PEER, 'a guest'].includes(name));
   if (names.length === 0) return;
   const text = `${LOCK_FILE} and REPRODUCE.md name the machines ${names.join(', ')}; to number them instead, repeat the quantd release command`;
   report({ type: 'notice', text });

@@ -399,6 +399,24 @@ describe('other files of the folder', () => {
   });
 });
 
+test.each([
+  [['local', 'machine 2'], []],
+  [['local', 'tower'], [expect.stringContaining('name the machines tower;')]],
+])('says if the machines %j of a stored release are host names', async (names, notices) => {
+  const release = releaseOf(files);
+  const lock = JSON.parse(String(release['quantd.lock.json']));
+  lock.run.peers = names.map((name) => ({
+    name,
+    tasks: 1,
+    units: 1,
+    sourceBytes: 1,
+    resultBytes: 1,
+  }));
+  put({ 'quantd.lock.json': JSON.stringify(lock) }, release);
+  const events = await run({ confirmed: false, dryRun: true });
+  expect(events.flatMap((event) => (event.type === 'notice' ? [event.text] : []))).toEqual(notices);
+});
+
 describe('visibility', () => {
   function serve(name: string, access: 'open' | 'gated' | 'private'): PureLock['source'] {
     const repository = memoryRepository({ 'config.json': name }, { name, access });
