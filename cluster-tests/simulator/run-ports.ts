@@ -54,7 +54,7 @@ export function openPorts(life: Life, { scenario, plant, files, source }: PortPa
     openSource: async () => source,
     openFile: (path) => files.openFile(disk, path),
     openOutputs: async () => disk.openFor(process),
-    peekOutput: (_, file) => disk.openFor(process).open(file, 0, { overwrite: false }),
+    peekOutput: (_, file) => disk.peek(process, file),
     openFolder: () => files.openOutputFolder(),
     placements: files.openPlacements(process),
     measurements: files.measurements.openFor(process),

@@ -162,6 +162,12 @@ export class FakeDisk {
     this.journals.beginSync()();
   }
 
+  /** Opens a file without the directory's lock. */
+  peek(process: Process, file: string): Promise<OutputFile> {
+    const open = () => new FakeOutput(this, process, file, 0, { overwrite: false });
+    return process.later(1, `open ${file}`, open);
+  }
+
   /** @param folder a prefix of the names of its files */
   openFor(process: Process, folder = ''): OutputDirectory {
     if (this.#holders.get(folder)?.isAlive === true) throw new FaultError(diskFaults.locked);
