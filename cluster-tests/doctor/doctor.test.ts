@@ -55,7 +55,10 @@ test('reports an outdated or stopped Ollama, but not a missing one', async () =>
 test('the source of a finished run is a cache, not a problem', async () => {
   const patient = await Patient.make();
   for (const file of ['temporary', 'cached', 'files/weights'])
-    patient.write(`it's data/hub/org--model/${'a'.repeat(40)}/${file}`, 'x');
+    patient.write(
+      `it's data/hub/org--model/${'a'.repeat(40)}/${file}`,
+      file.endsWith('weights') ? 'x' : '',
+    );
   const { stdout } = await patient.type('quantd doctor disk --json');
   expect(stdout).toContain('of downloads are cached');
   expect(stdout).not.toContain('left-overs');

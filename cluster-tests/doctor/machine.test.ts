@@ -116,7 +116,7 @@ test.skipIf(requireOrSkip('little memory', whyNoMemoryGroups()))('reports low me
 test('reports leftover files, locked folders and unusable data directories', async () => {
   const patient = await Patient.make();
   patient.write("it's data/identity", 'k'.repeat(32));
-  patient.write(`it's data/measurements/${'a'.repeat(32)}/sums`, 'sums');
+  patient.write(`it's data/measurements/${'a'.repeat(32)}/${'b'.repeat(64)}`, 'sums');
   for (const file of ['a b.gguf.part', '.quantd/a b.gguf.runs']) patient.write(`out/${file}`, '');
   const others = patient.write('out/download.part', '');
   const list = async (): Promise<string> =>

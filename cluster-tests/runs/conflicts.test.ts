@@ -178,6 +178,11 @@ test.each([
     CALIBRATED,
     `${PLAIN} --imatrix o/m-imatrix.gguf`,
   ],
+  [
+    'a release keeps the recipe of its mix',
+    `${RELEASE} --best`,
+    `${RELEASE.replace('Q4_K_M', 'Q3_K_M')} --best`,
+  ],
 ])('the same tensors are no conflict if %s', async (_, first, second) => {
   const desk = new Desk();
   await desk.run(first);

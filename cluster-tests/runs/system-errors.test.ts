@@ -56,6 +56,7 @@ describe.skipIf(requireOrSkip('disks and limits', whyNoRoot()))('disks and limit
       const parts = join(data, 'hub/org--name', 'a'.repeat(40), 'parts');
       mkdirSync(parts, { recursive: true });
       writeFileSync(join(parts, 'model.safetensors.part'), new Uint8Array(500_000));
+      writeFileSync(join(parts, '../temporary'), '');
       disk.fill();
       expect((await mustRunQuantd(['clean'], { data })).stdout).toMatch(/^freed 49\d KiB$/m);
       await mustRunQuantd(args(at('out')), { data });

@@ -8,7 +8,7 @@
  */
 
 import { existsSync, fstatSync } from 'node:fs';
-import { lstat, readdir, readFile, stat } from 'node:fs/promises';
+import { appendFile, lstat, readdir, readFile, stat } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { UPGRADE } from '../../../proto/build.ts';
 import { exitCodes, FaultError, inArea } from '../../../proto/fault.ts';
@@ -95,11 +95,10 @@ export async function openDataDirectory(
     await makeFolder(path, 0o700);
     const names = await readdir(path);
     await demandOwn(path, names);
-    const isMarked = await hasFormat(path);
-    if (!isMarked) await demandUnused(path, names);
+    if (!(await hasFormat(path))) await demandUnused(path, names);
     const notice = await closeToOthers(path, names);
     // The mark comes before the lock, so that a second daemon does not take the lock for somebody's file.
-    if (!isMarked) await writeFormat(path);
+    if (!(await sizeOf(join(path, 'version')))) await writeFormat(path);
     const lock = await lockOf(path, lockDescriptor);
     await removeTemporaryFiles(path, names);
     return { lock, notices: notice === undefined ? [] : [notice] };
@@ -233,19 +232,20 @@ async function removeTemporaryFiles(path: string, names: readonly string[]): Pro
 
 async function writeFormat(path: string): Promise<void> {
   const file = join(path, 'version');
-  await replaceFile(file, `${FORMAT}\n`, { mode: 0o600 }).catch((error: unknown) => {
-    // A full disk must still be usable for cleaning; the next daemon writes the number.
-    if (diskFault(error, file).kind === diskFaults.diskFull) return;
+  await replaceFile(file, `${FORMAT}\n`, { mode: 0o600 }).catch(async (error: unknown) => {
+    // A full disk must still be usable for cleaning. The mark then stays empty until the next daemon starts.
+    if (diskFault(error, file).kind === diskFaults.diskFull)
+      return appendFile(file, '', { mode: 0o600 }).catch(() => undefined);
     // Another daemon has marked the directory, and has deleted this one's temporary file.
     if (!existsSync(file)) throw error;
   });
 }
 
-/** False if no number is written yet. @throws FaultError for a format other than ours */
+/** False if the directory has no mark. @throws FaultError for a format other than ours */
 async function hasFormat(path: string): Promise<boolean> {
   const text = await ifThere(readFile(join(path, 'version'), 'latin1'));
   if (text === undefined) return false;
-  if (text.trim() === String(FORMAT)) return true;
+  if (text === '' || text.trim() === String(FORMAT)) return true;
   if (!/^\d{1,3}\n$/.test(text))
     throw new FaultError(dataFaults.notOurs, { file: join(path, 'version') });
   const why = `it has format ${JSON.stringify(text.trim().slice(0, 20))}, this version supports ${FORMAT}`;

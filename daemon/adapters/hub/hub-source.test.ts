@@ -30,7 +30,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import { parseHubName } from '../../../proto/hub-name.ts';
 import { firstState } from '../../core/plan/file-segments.ts';
 import type { Source } from '../../ports/index.ts';
-import { writeListing } from './earlier-downloads.ts';
+import { writeListings } from './earlier-downloads.ts';
 import { readInto } from './hub-repository.ts';
 import { openHubSource } from './hub-source.ts';
 import { HubStore } from './hub-store.ts';
@@ -108,7 +108,7 @@ async function open(options: ReleaseOptions = {}): Promise<Source> {
   const transport = transportFor(name.repository, options.token);
   const found = await openHubRepository(transport, name, options.signal);
   const store = await HubStore.open(join(directory, 'org--name', found.commit), hashFile);
-  await writeListing(store.directory, found);
+  await writeListings(store.directory, found, []);
   const source = await openHubSource(found, store, {
     name,
     hashFile,

@@ -143,7 +143,7 @@ async function checkInputs(run: CheckedRun, existing: readonly ExistingOutput[])
   // The weights are hashed only if there is something to compare them with.
   if (recorded.length === 0) return;
   const given = spec.calibration === undefined ? spec.importance : undefined;
-  const outputs = recorded.map(({ output }) => output);
+  const outputs = recorded.map(withItsTypes);
   const wanted = await digestInputs(run, outputs, given);
   for (const [at, { output, record }] of recorded.entries()) {
     assert(record?.inputs !== undefined && wanted[at] !== undefined, 'both have inputs');
@@ -152,6 +152,11 @@ async function checkInputs(run: CheckedRun, existing: readonly ExistingOutput[])
       run.source.merged !== undefined && record.inputs.weights !== wanted[at].weights;
     if (why !== undefined) throw conflict(output.file, isRetrained ? ADAPTER_CHANGED : why);
   }
+}
+
+/** The types of a mix are not known before its search, which finds the file's again if the inputs are the same. */
+function withItsTypes({ output, gguf }: ExistingOutput): OutputPlan {
+  return { ...output, types: new Map(gguf.tensors.map(({ name, type }) => [name, type])) };
 }
 
 /** @returns why the tensors differ, if they do */
@@ -176,8 +181,9 @@ function hasImatrix({ calibration, importance }: TensorInputs): boolean {
 }
 
 /** Without a record of its inputs, only the header says how a file was calibrated. */
-function checkImatrixKeys(run: CheckedRun, { output, gguf }: ExistingOutput): void {
-  if (listWeighted(run, output).length === 0) return;
+function checkImatrixKeys(run: CheckedRun, existing: ExistingOutput): void {
+  const { output, gguf } = existing;
+  if (listWeighted(run, withItsTypes(existing)).length === 0) return;
   if (!gguf.metadata.some(({ key }) => key.startsWith('quantize.imatrix.')))
     throw conflict(output.file, WITHOUT_IMATRIX);
   const covered = imatrixOfOutput(gguf.metadata);

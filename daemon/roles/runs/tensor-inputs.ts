@@ -32,14 +32,13 @@ export type RunInputs = Pick<Run, 'spec' | 'described' | 'text' | 'digests'> & {
   readonly ports: InputPorts;
 };
 
-/** The tensors of an output that its imatrix affects. That of a mix also affects the search, so all count. */
+/** The tensors of an output that its imatrix affects. */
 export function listWeighted(
   { spec, described }: Pick<RunInputs, 'spec' | 'described'>,
-  { name, file, types, tied }: OutputPlan,
+  { file, types, tied }: OutputPlan,
 ): string[] {
   const entries = spec.importance?.tensors ?? new Map();
   if (isCompanion(file, described.name)) return [];
-  if (spec.expected.mixes.some(([mix]) => mix?.name === name)) return [...entries.keys()].sort();
   const isWeighted = (tensor: ModelTensor): boolean => {
     const type = types.get(tensor.name);
     const hasEntry =
