@@ -157,7 +157,8 @@ test('workers delete the layers of a download that turned out wrong', async () =
 
 test("a keeper's wrong copy of a verified file is replaced without ending the run", async () => {
   // In this seed, a keeper downloads a wrong bit, and then fails before its copy is hashed.
-  const outcome = await simulatePooledBest(119, { traced: true });
+  const scenario = { hub: { flips: 0.04, hasNoWay: [] } };
+  const outcome = await simulatePooledBest(119, { scenario, traced: true });
   expectEvents(outcome, [/worker2 has lost or damaged weights/, /has done all/]);
   const failures = outcome.trace.filter((line) => /coordinator ends|gets no layers at/.test(line));
   expect(failures).toEqual([]);
