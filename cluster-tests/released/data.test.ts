@@ -141,6 +141,14 @@ describe.each(sampleCases(versions, usual))('data written by %s', (version) => {
   }
 
   if (isSince(version, '0.9.0')) {
+    test('repeating the command of a --best release keeps its file', async () => {
+      const before = digestsOf(at('releases', 'Best-GGUF'));
+      const options = '--name Best --type Q2_K --best --ctx 64 --chunks 4 --no-score'.split(' ');
+      const events = await run('laptop', 'release', QWEN3, ...options, '--out', 'releases');
+      expect(events('done')).toMatchObject([{ unitsMade: 0 }]);
+      expect(digestsOf(at('releases', 'Best-GGUF'))).toEqual(before);
+    });
+
     test('an interrupted run, and one that waited behind it, make the files of new runs', async () => {
       cpSync(QWEN3, at('qwen3'), { recursive: true });
       for (const name of ['1.json', '2.json']) {

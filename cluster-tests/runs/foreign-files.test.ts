@@ -272,6 +272,23 @@ describe('in an output folder', () => {
       },
     );
 
+    test("is reproduced without replacing somebody's file with the attestation", async () => {
+      await succeed(...release('attested'));
+      const [folder, foreign] = [at('attested', 'qwen3-GGUF'), new ForeignFiles()];
+      const reproduce = ['reproduce', folder, '--source', SOURCE, '--attest'];
+      foreign.add(at('attested', 'notes.ndjson'));
+      expect(await findFault([...reproduce, at('attested', 'notes.ndjson')])).toMatchObject({
+        code: 'QD-6002',
+      });
+      for (const _ of [1, 2]) await succeed(...reproduce, at('attested', 'own.ndjson'));
+      expect(foreign.listChanged()).toEqual([]);
+      expect(readdirSync(at('attested')).sort()).toEqual([
+        'notes.ndjson',
+        'own.ndjson',
+        'qwen3-GGUF',
+      ]);
+    });
+
     test('leaves other files where they are, and saves every edited file of its own', async () => {
       const [folder, foreign] = [at('edited', 'qwen3-GGUF'), new ForeignFiles()];
       for (const name of ['README.md.part', 'quality.svg', 'LICENSE', 'rebuilt.ndjson.part'])

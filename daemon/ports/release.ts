@@ -23,8 +23,8 @@ export interface RebuildFolder {
   /** Bytes that an earlier attempt has left. */
   readonly allocatedBytes: number;
   freeBytes(): Promise<number>;
-  /** Removes the result, and the directory if nothing else is in it. */
-  remove(): Promise<void>;
+  /** Removes these files of the result, and its folders if nothing else is in them. */
+  remove(files: readonly string[]): Promise<void>;
   /** Leaves everything to the user. */
   keep(): Promise<void>;
 }

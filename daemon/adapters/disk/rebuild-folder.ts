@@ -11,10 +11,11 @@ import { join, resolve } from 'node:path';
 import { FaultError } from '../../../proto/fault.ts';
 import type { RebuildFolder } from '../../ports/release.ts';
 import { rm } from '../system/files.ts';
-import { allocatedBytes, ifThere } from './file-access.ts';
+import { allocatedBytes, ifThere, namesIn } from './file-access.ts';
 import { freeBytes } from './free-space.ts';
 import { makeFolder } from './make-folder.ts';
 import { diskFault } from './output-faults.ts';
+import { removeOwnFiles } from './own-files.ts';
 import { folderFaults } from './release-folder.ts';
 
 const MARK = '.quantd-reproducing';
@@ -44,8 +45,9 @@ export async function openRebuildFolder(
       path,
       allocatedBytes: isThere ? await allocatedBytes(folder) : 0,
       freeBytes: () => freeBytes(path),
-      remove: async () => {
-        await rm(folder, { recursive: true, force: true });
+      remove: async (files) => {
+        const state = (await namesIn(join(folder, '.quantd'))).map((name) => `.quantd/${name}`);
+        await removeOwnFiles(folder, [...files, ...state]);
         await rm(mark, { force: true });
         // The user's own directory stays if anything else is in it.
         if ((await readdir(path)).length === 0) await rmdir(path);

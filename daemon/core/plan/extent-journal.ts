@@ -6,7 +6,7 @@
  * Records are appended after the extents they refer to are durable. A torn tail (a crash while appending) is
  * dropped; a journal of another output is recognized by its id.
  *
- *   head    "QDRUNS2\n" (8) · output id (32) · extent count (u32) · check (4)
+ *   head    "QDRUNS3\n" (8) · output id (32) · extent count (u32) · check (4)
  *   record  extent index (u32) · SHA-256 of its bytes (32) · check (4)
  *
  * The first record may have the index 2^32 − 1, which is not an extent: then its digest names the kernels that
@@ -14,7 +14,10 @@
  *
  * A record with the index 2^32 − 2 names the download whose unverified bytes some blocks were made from, and one with a
  * zero digest says that those bytes have matched. Until then the journal lists no extent, except to a run that continues
- * that download. Version 1 lacks this record, and is otherwise the same.
+ * that download.
+ *
+ * Formats 1 and 2 name their kernels by other self-tests, or not at all. Those compute today's blocks for the same ids,
+ * so such a journal counts as naming none.
  *
  * `check` is the first four bytes of the SHA-256 of the record's other bytes.
  */
@@ -23,8 +26,8 @@ import { fromHex, joinBytes } from '../../../proto/encoding/bytes.ts';
 import { hex, type Sha256 } from '../ids/unit-id.ts';
 import { type OutputExtentIndex, outputExtentIndex } from './extent-list.ts';
 
-const MAGIC = new TextEncoder().encode('QDRUNS2\n');
-const KNOWN_MAGIC = /^QDRUNS[12]\n$/;
+const MAGIC = new TextEncoder().encode('QDRUNS3\n');
+const KNOWN_MAGIC = /^QDRUNS[123]\n$/;
 const HEAD_BYTES = 8 + 32 + 4 + 4;
 const RECORD_BYTES = 4 + 32 + 4;
 const ARITHMETIC_INDEX = 2 ** 32 - 1;
@@ -138,11 +141,11 @@ export function readExtentJournal(
   if (found === undefined || hex(found) !== hex(id)) return undefined;
   if (new DataView(bytes.buffer, bytes.byteOffset).getUint32(40, true) !== extentCount)
     return undefined;
-  const { download, ...journal } = readRecords(sha256, bytes, extentCount);
+  const { download, arithmetic: named, ...journal } = readRecords(sha256, bytes, extentCount);
+  const arithmetic = MAGIC.every((byte, at) => byte === bytes[at]) ? named : undefined;
   if (download === undefined || download === continued)
-    return { ...journal, isUnverified: download !== undefined };
-  const { arithmetic } = journal;
-  const wholeBytes = HEAD_BYTES + (arithmetic === undefined ? 0 : RECORD_BYTES);
+    return { ...journal, arithmetic, isUnverified: download !== undefined };
+  const wholeBytes = HEAD_BYTES + (named === undefined ? 0 : RECORD_BYTES);
   return { extents: new Map(), arithmetic, isUnverified: false, wholeBytes };
 }
 

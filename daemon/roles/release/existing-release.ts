@@ -16,7 +16,7 @@ export interface ExistingPorts {
   readonly clock: Clock;
 }
 
-async function readExistingLock(folder: ReleaseFolder): Promise<LockFile | undefined> {
+export async function readExistingLock(folder: ReleaseFolder): Promise<LockFile | undefined> {
   const bytes = await readWhole(folder, LOCK_FILE, LOCK_BYTES_MAX, []);
   return bytes && (await asFinding([], () => readLock(bytes)));
 }

@@ -31,6 +31,11 @@ const UNDIGESTED = [LOCK_FILE, SIGNATURE_FILE, REMOTE_OUTPUTS_FILE, ATTESTATIONS
 const ALWAYS_WRITTEN = [...UNDIGESTED, SUMS_FILE, CLAIM_FILE, 'REPRODUCE.md', '.gitattributes'];
 const SUFFIX_DIGITS = 8;
 
+/** Every file that quantd has written for a release. */
+export function listWrittenFiles(lockFile: LockFile | undefined): string[] {
+  return [...(lockFile ? releaseFiles(lockFile) : []).map(({ file }) => file), ...ALWAYS_WRITTEN];
+}
+
 /**
  * For a folder that has no lockfile.
  * @param others the files that this release has, but not every one

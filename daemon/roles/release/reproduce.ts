@@ -19,6 +19,7 @@ import { HUB_PREFIX } from '../../../proto/hub-name.ts';
 import type { ReproduceRequest } from '../../../proto/requests/release-requests.ts';
 import { canonicalJson } from '../../core/ids/canonical.ts';
 import { hex } from '../../core/ids/unit-id.ts';
+import { peerIdOf } from '../../core/membership/peer-id.ts';
 import { signClaim, statementOf } from '../../core/release/claims.ts';
 import { releaseFaults } from '../../core/release/faults.ts';
 import { type Finding, messageOf } from '../../core/release/findings.ts';
@@ -35,10 +36,13 @@ import { otherHeaders, otherKeys } from '../../core/release/verify/compare-heade
 import { compareTensors, compareWhole } from '../../core/release/verify/compare-rebuilt.ts';
 import { checkContracts, otherContract } from '../../core/release/verify/contracts.ts';
 import type { RebuildFolder, ReleaseFolder } from '../../ports/release.ts';
+import { outputFaults } from '../shared/faults.ts';
 import { checkFreeSpace } from '../shared/free-space.ts';
 import { Progress } from '../shared/progress.ts';
 import { compareInputs } from './compare-inputs.ts';
 import { encoded } from './digested-folder.ts';
+import { readExistingLock } from './existing-release.ts';
+import { listWrittenFiles } from './guarded-folder.ts';
 import { checkRules } from './plan-again.ts';
 import { findText } from './private-texts.ts';
 import { type ReleasePorts, release } from './release.ts';
@@ -75,6 +79,7 @@ export async function reproduce(
   const lockFile = await readSigned(folder, ports.verify, tell);
   const { lock } = lockFile;
   const name = folderName(lock);
+  if (request.attest !== undefined) await checkAttestFile(request.attest, ports);
   tell(checkContracts(lockFile, ports));
   const id = hex(ports.sha256(new TextEncoder().encode(canonicalJson(lock))));
   const beside = `${folder.path}/../.quantd-reproduce-${id.slice(0, ID_DIGITS)}`;
@@ -91,7 +96,8 @@ export async function reproduce(
   const made = await ports.openRelease(`${place.path}/${name}`);
   const compared = await compare(lock, { folder, made, isOwn }, { ports, progress, drain });
   tell(compared.findings);
-  await (request.keep ? place.keep() : place.remove());
+  if (request.keep) await place.keep();
+  else await place.remove(listWrittenFiles(await readExistingLock(made)));
   const { checked } = compared;
   const faults = compared.findings.filter(({ severity }) => severity === 'fault');
   const differences = faults.length;
@@ -125,6 +131,16 @@ function notReproduced(faults: readonly Finding[], hint: string | undefined): Fa
     hint,
     why: faults.length === 1 ? 'one difference' : `${faults.length} differences, this is the first`,
   });
+}
+
+/** An attestation replaces only an earlier one of this machine. @throws FaultError foreignFile */
+async function checkAttestFile(path: string, ports: ReproducePorts): Promise<void> {
+  const { directory, file } = ports.splitPath(path);
+  const text = new TextDecoder().decode(await ports.openFolder(directory).read(file));
+  const own = `"keyid":"${peerIdOf((await ports.identity()).publicKey)}"`;
+  if (text.split('\n').every((line) => line === '' || line.includes(own))) return;
+  const hint = 'name another file: --attest FILE';
+  throw new FaultError(outputFaults.foreignFile, { file: path, hint });
 }
 
 /** Signs an attestation that the files match, if they do and the user asked for it. */
@@ -292,7 +308,7 @@ async function make(
   const signal = AbortSignal.any([drain, otherTokens.signal]);
   await release(request, own, note, signal, previous).catch(async (error: unknown) => {
     if (!otherTokens.signal.aborted) throw error;
-    await place.remove();
+    await place.remove([]);
     throw otherContract(file, {
       key: 'measuring',
       why: 'it made other tokens of the calibration texts',

@@ -35,7 +35,8 @@ import type { RunPorts } from './run-ports.ts';
 import { digestInputs, digestMatrixInputs, listWeighted, type RunInputs } from './tensor-inputs.ts';
 
 /** An adapter keeps its name when it is trained again, so that is the usual reason for another run's file. */
-export const ADAPTER_CHANGED = 'the adapter or an option has changed since this file was made';
+export const ADAPTER_CHANGED =
+  'the adapter or an option has changed since this file was made, or another version of quantd has merged it';
 
 type CheckedRun = RunInputs & Pick<Run, 'source' | 'ports'>;
 
@@ -137,8 +138,9 @@ async function checkInputs(run: CheckedRun, existing: readonly ExistingOutput[])
   const { spec, ports } = run;
   const recorded = existing.filter(({ record }) => record?.inputs !== undefined);
   for (const each of existing) {
-    if (!recorded.includes(each) && each.record?.command !== ports.command?.digest)
-      checkImatrixKeys(run, each);
+    const isOwn =
+      each.record?.command === ports.command?.digest && !isOfOtherVersion(each.record, ports);
+    if (!recorded.includes(each) && !isOwn) checkImatrixKeys(run, each);
   }
   // The weights are hashed only if there is something to compare them with.
   if (recorded.length === 0) return;
@@ -186,26 +188,26 @@ function checkImatrixKeys(run: CheckedRun, existing: ExistingOutput): void {
   if (listWeighted(run, withItsTypes(existing)).length === 0) return;
   if (!gguf.metadata.some(({ key }) => key.startsWith('quantize.imatrix.')))
     throw conflict(output.file, WITHOUT_IMATRIX);
+  const isStep = (key: string): boolean => key.startsWith('quantd.');
+  if (listChangedKeys(gguf, parseHeader(output)).some(isStep))
+    throw conflict(output.file, 'it was scaled or refined in another way');
   const covered = imatrixOfOutput(gguf.metadata);
   if (covered !== undefined && run.text !== undefined)
     checkCovered(output.file, covered, run.text.calibration);
 }
 
 /** A finished file may get a new header, but must not lose what its user has set. @throws FaultError otherPlan */
-export function checkHeader(
+function checkHeader(
   { output, gguf, isSealed, record }: ExistingOutput,
   request: OutputsRequest,
   { command }: RunPorts,
 ): void {
   if (!isSealed) return;
-  const { file, layout } = output;
-  const parsed = parseGguf(file, layout.fileBytes, layout.header);
-  assert(parsed.kind === 'gguf', 'an output has its whole header');
-  const changed = listChangedKeys(gguf, parsed.gguf);
+  const { file } = output;
+  const wanted = parseHeader(output);
+  const changed = listChangedKeys(gguf, wanted);
   if (request.keepExisting) {
-    const key = [...changed, ...listChangedKeys(parsed.gguf, gguf)].find(
-      (each) => !isDerivedKey(each),
-    );
+    const key = [...changed, ...listChangedKeys(wanted, gguf)].find((each) => !isDerivedKey(each));
     if (key !== undefined) throw conflict(file, `its header has another ${key}`);
   }
   const given = listSettings(request);
@@ -218,6 +220,12 @@ export function checkHeader(
   const why = `it would lose its value of ${lost}, which this command does not set`;
   const hint = 'repeat the option that has set it, or add --overwrite to replace the file';
   throw new FaultError(outputFaults.otherPlan, { file, why, hint });
+}
+
+function parseHeader({ file, layout }: OutputPlan): GgufFile {
+  const parsed = parseGguf(file, layout.fileBytes, layout.header);
+  assert(parsed.kind === 'gguf', 'an output has its whole header');
+  return parsed.gguf;
 }
 
 /** A release has a single imatrix, whereas other folders keep one for each calibration. */
