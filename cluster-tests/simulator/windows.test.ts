@@ -89,9 +89,16 @@ test.each([
 
 test('a stream repairs a bad write in the header of a draft', { tags: 'long' }, async () => {
   const scenario = { ...calmCalibration(0), chunks: 2, badWrites: 0.3, calmFromMs: 300 };
-  const outcome = await simulateStreamedMeasure(2, { scenario, traced: true });
-  expectEvents(outcome, [/\.gguf: bad write at 0$/, /has measured all/]);
-  expect(outcome.faults).toEqual([]);
+  const faults: string[][] = [];
+  for (let seed = 1; seed <= 8; seed++) {
+    const outcome = await simulateStreamedMeasure(seed, { scenario, traced: true });
+    expect(outcome.violation).toBeUndefined();
+    if (outcome.trace.some((line) => line.endsWith('.gguf: bad write at 0')))
+      faults.push([...outcome.faults]);
+  }
+  // If the repair fails too, the run ends, and the next one succeeds.
+  expect(faults).toContainEqual([]);
+  expect(faults).toContainEqual(['QD-6004']);
 });
 
 const caughtLate: Partial<Scenario> = {

@@ -65,7 +65,9 @@ test('one run is taken over from a member that vanishes, and one resumes after t
     const signer = JSON.parse(queue.text('spread', name, 'quantd.lock.json.sig')).peer;
     expect(signer).toBe((await nas.view()).members.find(({ isSelf }) => isSelf)?.peer);
   }
-  await expect.poll(() => readdirSync(at('tower', 'assignments')), WAIT).toEqual([]);
+  await expect
+    .poll(() => readdirSync(at('tower', 'assignments'), { recursive: true }), WAIT)
+    .toEqual([]);
   await tower.stop();
 
   // No machine is left that could compute it again.

@@ -4,13 +4,15 @@
  *   folder of a result ──▶ findOwnFiles ──▶ removeOwnFiles: those files, and the folders that this leaves empty
  *
  * Nothing in the data directory is deleted recursively, and a folder's name alone proves nothing. A file is quantd's if
- * both it and its folder are named by digests, if a journal or a download's listing names it, or if it has its checksum.
+ * both it and its folder are named by digests, if a journal, a lockfile or a download's listing names it, or if it has its checksum.
  */
 
 import { constants, type Dirent } from 'node:fs';
 import { lstat, open, readdir, readFile, rmdir } from 'node:fs/promises';
 import { basename, dirname, join, posix } from 'node:path';
 import * as z from 'zod';
+import { LOCK_FILE } from '../../../proto/formats/lockfile.ts';
+import { OUTPUT_RECORDS_FILE } from '../../../proto/formats/output-records.ts';
 import { DIGEST_BYTES } from '../../../proto/peer/peer-messages.ts';
 import { GRAM_INDEX, GRAM_KEPT } from '../../../proto/reports/held-data.ts';
 import { checksum } from '../../util/checksum.ts';
@@ -39,9 +41,24 @@ const DOWNLOADED = [
   /^parts\/(.+)\.(?:part|leaves)$/,
   /^segments\/(.+)\/\d+-\d+\.(?:part|leaves)$/,
 ];
-const OUTPUT_STATE = /^(lock|lock-owner|outputs\.json|.+\.(runs|runs\.new|replaces))$/;
+const OUTPUT_STATE =
+  /^(lock|lock-owner|outputs\.json|card-head\.yaml|.+\.(runs|runs\.new|replaces))$/;
+/** An assignment's directory of outputs has these files too, which neither a journal nor its lockfile names. */
+const UNLISTED =
+  /^(attestations\.ndjson|README\.md|SHA256SUMS|quantd\.lock\.json(\.sig)?|.+\.toml)$/;
 
-const listedFiles = z.object({ files: z.array(z.object({ file: z.string() })) });
+const fileList = z.array(z.object({ file: z.string() })).default([]);
+const listing = z.object({ files: fileList.unwrap() }).transform(({ files }) => files);
+const lockedFiles = z
+  .object({
+    lock: z.object({ files: fileList, imatrix: z.object({ file: z.string() }).optional() }),
+    run: z.object({ files: fileList }),
+  })
+  .transform(({ lock, run }) => [
+    ...lock.files,
+    ...run.files,
+    ...(lock.imatrix ? [lock.imatrix] : []),
+  ]);
 
 export const isDigest = (name: string): boolean => DIGEST.test(name);
 
@@ -59,20 +76,23 @@ export function isResultName(name: string): boolean {
 
 /** @param folder of sums, pieces, placements, an upload, an assignment, or outputs for another machine */
 export async function findOwnFiles(folder: string): Promise<FolderContents> {
+  if (!isDigest(basename(folder))) return { own: [], foreign: [] };
   const paths = await listTree(folder);
   const all = new Set(paths);
-  const isOwn = (path: string): boolean =>
-    isDigest(basename(folder)) && (isResultName(path) || isOutput(path, all));
-  return partition(paths, isOwn);
+  const locked = new Set<string>();
+  for (const lock of paths.filter((path) => path.endsWith(`-GGUF/${LOCK_FILE}`))) {
+    for (const file of (await readListedFiles(join(folder, lock), lockedFiles)) ?? [])
+      locked.add(posix.join(posix.dirname(lock), file));
+  }
+  return partition(paths, (path) => isResultName(path) || isOutput(path, all) || locked.has(path));
 }
 
 /** An output has a journal in the `.quantd` of its directory, which is one level up for the parts of a split file. */
 function isOutput(path: string, all: ReadonlySet<string>): boolean {
   const [folder, name] = [posix.dirname(path), posix.basename(path)];
   if (posix.basename(folder) === '.quantd') return OUTPUT_STATE.test(name) || isTemporaryName(name);
-  // An assignment's directory of outputs also has the signatures of their blocks.
-  const record =
-    name === 'attestations.ndjson' ? 'outputs.json' : `${name.replace(/\.part$/, '')}.runs`;
+  if (UNLISTED.test(name) && all.has(posix.join(folder, OUTPUT_RECORDS_FILE))) return true;
+  const record = `${name.replace(/\.part$/, '')}.runs`;
   return [folder, posix.dirname(folder)].some((directory) =>
     [record, `${record}.new`].some((each) => all.has(posix.join(directory, '.quantd', each))),
   );
@@ -82,7 +102,7 @@ function isOutput(path: string, all: ReadonlySet<string>): boolean {
 export async function findDownloadedFiles(folder: string): Promise<FolderContents> {
   if (!DOWNLOAD.test(basename(folder))) return { own: [], foreign: [] };
   const paths = await listTree(folder);
-  const listed = await readListedFiles(folder);
+  const listed = await readListedFiles(join(folder, LISTING_FILE), listing);
   const isMarked = (await sizeOf(join(folder, TEMPORARY_MARK))) === 0;
   if (listed === undefined && !isMarked) return { own: [], foreign: paths };
   const state = [LISTING_FILE, TEMPORARY_MARK, CACHED_MARK, 'records/download'];
@@ -95,11 +115,12 @@ export async function findDownloadedFiles(folder: string): Promise<FolderContent
   return partition(paths, isOwn);
 }
 
-async function readListedFiles(folder: string): Promise<ReadonlySet<string> | undefined> {
+async function readListedFiles(
+  path: string,
+  schema: typeof listing | typeof lockedFiles,
+): Promise<ReadonlySet<string> | undefined> {
   try {
-    const { files } = listedFiles.parse(
-      JSON.parse(await readFile(join(folder, LISTING_FILE), 'utf8')),
-    );
+    const files = schema.parse(JSON.parse(await readFile(path, 'utf8')));
     return new Set(files.map(({ file }) => file));
   } catch {
     return undefined;
@@ -153,7 +174,9 @@ export async function removeOwnFiles(
 ): Promise<void> {
   // After a crash, the rest must still be recognized.
   const isProof = (path: string): boolean =>
-    [LISTING_FILE, TEMPORARY_MARK].includes(path) || /(^|\/)\.quantd\//.test(path);
+    [LISTING_FILE, TEMPORARY_MARK].includes(path) ||
+    path.endsWith(LOCK_FILE) ||
+    /(^|\/)\.quantd\//.test(path);
   const { own: proofs, foreign: others } = partition(paths, isProof);
   for (const path of [...others, ...proofs]) {
     if (!isWanted()) return;

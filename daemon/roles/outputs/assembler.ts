@@ -131,7 +131,12 @@ export class Assembler implements OutputAssembler {
       const head = journalHead(sha256, output.id, output.extents.length, output.arithmetic);
       await file.restart(head, header);
       const assembler = new Assembler(output, file, new Map(), ports);
-      await assembler.#verifyHeader();
+      await assembler.#verifyHeader().catch(async (error: unknown) => {
+        // No later run would recognize the file, which has no blocks yet.
+        await file.close();
+        await (await ports.directory.open(output.file, 0, { overwrite: true })).close();
+        throw error;
+      });
       return assembler;
     };
     try {
