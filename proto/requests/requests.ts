@@ -250,7 +250,7 @@ export const quantizeRequest = z.strictObject({
 /** Makes a folder that is ready to upload: outputs, card, lockfile and everything that a rebuild needs. */
 export const releaseRequest = quantizeRequest.omit({ kind: true, dryRun: true }).extend({
   kind: z.literal('release'),
-  /** Whether to plan only. Absent in what earlier versions have recorded. */
+  /** Whether to plan only. */
   dryRun: z.boolean().optional(),
   /** The checkpoint of the model's MTP head, written as `source` is. */
   mtp: text.optional(),

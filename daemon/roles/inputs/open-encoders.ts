@@ -78,7 +78,7 @@ async function addEncoders(
   }
 }
 
-/** Releases of other families had no mmproj file in earlier versions, and a default does not change. */
+/** The families whose releases get an mmproj file without `--mmproj`. */
 const BY_DEFAULT: readonly string[] = ['gemma4'];
 
 /** Errors in the config or tensors: they are the same on every machine, every time. */
