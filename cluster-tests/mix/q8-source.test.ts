@@ -127,6 +127,13 @@ describe.skipIf(whyNoOracle() !== undefined)('with files of llama.cpp', () => {
     ]);
   });
 
+  test('a release --like a Q8_0 calibrates nothing, also when it is repeated', async () => {
+    for (const _ of [1, 2]) {
+      const events = await mustRun('release', MODEL, 'like-release', ['--like', q8(), ...TEXT]);
+      expect(events.filter((event) => event.type === 'imatrix')).toEqual([]);
+    }
+  });
+
   test('a source with fewer bits is refused with the reason', async () => {
     const events = await run('quantize', at('hub', PUBLISHED), 'lossy', BEST);
     expect(events.at(-1)).toMatchObject({ type: 'fault', why: expect.stringMatching(/is Q\d_/) });

@@ -21,10 +21,17 @@ export async function readExistingLock(folder: ReleaseFolder): Promise<LockFile 
   return bytes && (await asFinding([], () => readLock(bytes)));
 }
 
+interface Into {
+  readonly outDir: string;
+  readonly replaceTypes?: boolean | undefined;
+  /** That of the command, even if its own types need none: the other files of a release may. */
+  readonly calibration: QuantizeRequest['calibration'];
+}
+
 /** @throws FaultError otherOptions */
 export async function joinExisting(
   asked: QuantizeRequest,
-  { outDir, replaceTypes }: { readonly outDir: string; readonly replaceTypes?: boolean },
+  { outDir, replaceTypes, calibration }: Into,
   { openRelease, clock }: ExistingPorts,
   report: Report,
 ): Promise<{
@@ -43,8 +50,9 @@ export async function joinExisting(
   // A run that was stopped may be rebuilding one of them.
   const files = new Set(all.map(({ file }) => file.replace(/\.part$/, '')));
   const { lock } = found;
+  const wanted = lock.calibration === undefined ? asked : { ...asked, calibration };
   const staying = replaceTypes ? new Set<string>() : files;
-  const { request, kept } = withKept(withLayout(asked, all), { lock, outDir, files: staying });
+  const { request, kept } = withKept(withLayout(wanted, all), { lock, outDir, files: staying });
   if (kept.length > 0) {
     const text = `the release keeps ${kept.join(', ')}; to remove a type, delete its file first`;
     report({ type: 'notice', text });

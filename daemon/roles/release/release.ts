@@ -250,12 +250,10 @@ class ReleaseProducer {
     const { previous, report, drain } = this.#making;
     this.#head = await planHead(this.#request, { described, outDir }, this.#ports, this.#making);
     if (previous !== undefined) return this.quantize;
-    const into = { outDir, replaceTypes: this.#request.replaceTypes };
-    // The other files of the release may need the calibration.
     const { calibration } = this.quantize;
+    const into = { outDir, replaceTypes: this.#request.replaceTypes, calibration };
     const implied = await resolveOptions(this.quantize, described, { ports: this.#ports, report });
-    const wanted = { ...implied, calibration };
-    const { request, lockFile, files } = await joinExisting(wanted, into, this.#ports, report);
+    const { request, lockFile, files } = await joinExisting(implied, into, this.#ports, report);
     this.#lockFile = lockFile;
     if (lockFile === undefined && !request.overwrite)
       await checkNewFolder(outDir, this.#inputs.copies, this.#ports);
