@@ -7,12 +7,12 @@
  * any that has long been unused.
  */
 
-import { mkdir, readFile, stat, utimes } from 'node:fs/promises';
+import { mkdir, readdir, readFile, stat, utimes } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { FinishedFiles } from '../../ports/index.ts';
 import { assert } from '../../util/assert.ts';
 import { rm } from '../system/files.ts';
-import { CACHE_BYTES_MAX, listCachedResults } from './own-files.ts';
+import { CACHE_BYTES_MAX, isCachedResult, isResultName } from './own-files.ts';
 import { replaceFile } from './whole-file.ts';
 
 const UNUSED_MS_MAX = 90 * 24 * 3600 * 1000;
@@ -51,7 +51,8 @@ export function openFinishedFiles(
 /** Deletes files that are too old, and the least recently used until the rest fits in `bytesMax`. */
 async function makeSpace(directory: string, bytesMax: number): Promise<void> {
   const files = await Promise.all(
-    (await listCachedResults(directory)).map(async (path) => {
+    (await readdir(directory)).filter(isResultName).map(async (name) => {
+      const path = join(directory, name);
       const { size, atimeMs } = await stat(path);
       return { path, size, atimeMs };
     }),
@@ -60,6 +61,6 @@ async function makeSpace(directory: string, bytesMax: number): Promise<void> {
   for (const { path, size, atimeMs } of files.sort((a, b) => b.atimeMs - a.atimeMs)) {
     kept += size;
     const isOld = Date.now() - atimeMs > UNUSED_MS_MAX;
-    if (isOld || kept > bytesMax) await rm(path, { force: true });
+    if ((isOld || kept > bytesMax) && (await isCachedResult(path))) await rm(path, { force: true });
   }
 }

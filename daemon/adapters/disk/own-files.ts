@@ -141,7 +141,7 @@ export async function listCachedResults(directory: string): Promise<string[]> {
 }
 
 /** Such a result has no folder of its own, so only its checksum tells it from another file with such a name. */
-async function isCachedResult(path: string): Promise<boolean> {
+export async function isCachedResult(path: string): Promise<boolean> {
   const name = basename(path);
   const found = await lstat(path).catch(() => undefined);
   if (!found?.isFile() || found.size > CACHE_BYTES_MAX) return false;
