@@ -27,6 +27,7 @@ export function toSentence(text: string): string {
 const REWORDINGS: readonly (readonly [RegExp, string])[] = [
   [/: (unset HF_TOKEN|HF_TOKEN=\S+)/, ''],
   [/set HF_TOKEN(, or use --hub-token-file FILE)?/, 'enter an access token'],
+  [/; a stored login is sent only.*/, ''],
   [/run the same command again/, 'try again'],
   [/the same command continues.*/, 'finished work is kept'],
   [/, or choose (a mirror|another) with --hub-url/, ''],

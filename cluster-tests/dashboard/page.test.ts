@@ -92,11 +92,15 @@ describe.skipIf(requireOrSkip('the page in a browser', whyNoBrowser))('the page'
     const { left = 0, total = 0, tensors = [] } = half.run ?? {};
     expect(left).toBeGreaterThan(0);
     // The two disks hold the source of what is done; of a task that was given twice, both do.
-    const used = half.machines
-      .filter(({ name }) => name !== 'nas')
-      .map(({ disk }) => disk.used ?? 0);
-    expect(used.reduce((sum, bytes) => sum + bytes, 0)).toBeGreaterThanOrEqual(total - left);
-    expect(Math.max(...used)).toBeLessThanOrEqual(3 * 2 ** 20);
+    const readUsed = async (): Promise<number[]> => {
+      const { machines } = await overviewOf(nas);
+      return machines.filter(({ name }) => name !== 'nas').map(({ disk }) => disk.used ?? 0);
+    };
+    // Machines report their use of the disk only from time to time.
+    await expect
+      .poll(async () => (await readUsed()).reduce((sum, bytes) => sum + bytes, 0), PATIENT)
+      .toBeGreaterThanOrEqual(total - left);
+    expect(Math.max(...(await readUsed()))).toBeLessThanOrEqual(3 * 2 ** 20);
     expect(tensors.map(({ cells }) => cells).join('')).toMatch(/#.*o|o.*#/);
     const reported = (): unknown => run.events.findLast(({ type }) => type === 'progress');
     await expect

@@ -177,7 +177,6 @@ test.each([
   'page',
   'cluster',
   'daemon.err',
-  'log',
   'runs/1.json',
   'log/000001.log',
 ])('a folder that has a file called %s is refused as a data directory', async (name) => {

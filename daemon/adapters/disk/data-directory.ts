@@ -173,7 +173,6 @@ async function findClash(path: string, name: string): Promise<string | undefined
     const isHarmless = !found.isDirectory() && (found.size === 0 || (await isStandardError(path)));
     return isHarmless ? undefined : path;
   }
-  if (!found.isDirectory()) return path;
   for (const entry of await namesIn(path)) {
     const clash = await findClashIn(name, join(path, entry));
     if (clash !== undefined) return clash;
@@ -246,7 +245,7 @@ async function hasFormat(path: string): Promise<boolean> {
   const text = await ifThere(readFile(join(path, 'version'), 'latin1'));
   if (text === undefined) return false;
   if (text === '' || text.trim() === String(FORMAT)) return true;
-  if (!/^\d{1,3}\n$/.test(text))
+  if (!/^\d{1,3}$/.test(text.trim()))
     throw new FaultError(dataFaults.notOurs, { file: join(path, 'version') });
   const why = `it has format ${JSON.stringify(text.trim().slice(0, 20))}, this version supports ${FORMAT}`;
   throw new FaultError(dataFaults.otherFormat, { file: path, why });
