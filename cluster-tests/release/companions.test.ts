@@ -18,6 +18,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Connection } from '../../cli/client/daemon.ts';
 import { RESERVE_BYTES } from '../../daemon/core/estimate/fit.ts';
+import { readLock } from '../../daemon/core/release/read-lock.ts';
 import { releaseCommand } from '../../daemon/core/release/release-command.ts';
 import type { RunEvent } from '../../proto/events/events.ts';
 import { LOCK_FILE, type LockFile } from '../../proto/formats/lockfile.ts';
@@ -86,8 +87,10 @@ test('a release of the first format gets encoders only on request', async () => 
   const older = lockOf('older');
   older.lock.schema = 1;
   older.lock.options.mmproj = undefined;
-  writeFileSync(within('older', LOCK_FILE), JSON.stringify(older));
-  const command = releaseCommand(older.lock, { at: String, out: '.', isNamed: false });
+  const stored = JSON.stringify(older).replace('"options":', '"wishes":');
+  writeFileSync(within('older', LOCK_FILE), stored);
+  const { lock } = readLock(readFileSync(within('older', LOCK_FILE)));
+  const command = releaseCommand(lock, { at: String, out: '.', isNamed: false });
   expect(command).toContain('--mmproj none');
   await release('older');
   expect(existsSync(within('older', MMPROJ_FILE))).toBe(false);
@@ -135,10 +138,11 @@ const allBytes = (): number =>
   lockOf('first').lock.outputs.reduce((sum, { bytes }) => sum + bytes, 0);
 
 test('the estimate includes the MTP head, and a conflicting file is refused up front', async () => {
-  mkdirSync(at('foreign', 'Tiny-GGUF'), { recursive: true });
-  writeFileSync(within('foreign', HEAD_FILE), 'mine');
   const events = await release('foreign', { mtp: HEAD, dryRun: true });
   expect(events.find(({ type }) => type === 'estimate')).toMatchObject({ outputBytes: allBytes() });
+  mkdirSync(at('foreign', 'Tiny-GGUF'), { recursive: true });
+  writeFileSync(within('foreign', HEAD_FILE), 'mine');
+  await release('foreign', { mtp: HEAD, dryRun: true }, 'QD-6002');
   await refusedFirst('foreign', { mtp: HEAD }, 'QD-6002');
 });
 
