@@ -1,6 +1,6 @@
 /**
  * Goal: scaled channels leave the function of every family as it is.
- * Method: llama.cpp computes the logits of F32 files with and without method 2.
+ * Method: llama.cpp computes the logits of F32 files with and without scaled channels.
  *
  * @module-tag long
  */
