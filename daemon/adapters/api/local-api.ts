@@ -69,7 +69,9 @@ export async function serveLocalApi(
   app.use(
     bodyLimit({
       maxSize: BODY_BYTES_MAX,
-      onError: () => {
+      onError: async ({ req }) => {
+        // A command that is cut off while it is still sending would report that the daemon has exited.
+        if (!req.raw.bodyUsed) await req.raw.body?.pipeTo(new WritableStream());
         throw new FaultError(apiFaults.overLimit, { why: `at most ${BODY_BYTES_MAX} bytes` });
       },
     }),
