@@ -1,7 +1,7 @@
 /**
  * Goal: a stored format whose fields have changed since the last release has a new number, so that an older
  * quantd says that a newer one is needed.
- * Method: the names of each schema's fields are hashed, and compared with those of the last release.
+ * Method: the names of each schema's fields are hashed, and compared with the hashes of the last release.
  */
 
 import { execFileSync } from 'node:child_process';

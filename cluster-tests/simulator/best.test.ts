@@ -84,7 +84,7 @@ test('a stream of a mix probes before it deletes the source', async () => {
   const scenario = { ...calm(1), best: 'MIX' } as const;
   const outcome = await simulateStreamedBest(2, { scenario, traced: true });
   expectEvents(outcome, [/begins a download/, /has measured all/, /_MIX.gguf/]);
-  // The probes share the download of the short pass, and the output that of the calibration.
+  // The probes share the short pass's download, and the output shares the calibration's download.
   expect(outcome.trace.filter((line) => line.includes('begins a download'))).toHaveLength(2);
 });
 

@@ -123,7 +123,7 @@ export interface MeasureScenario extends Scenario {
   readonly isStreamed: boolean;
   /** Gram matrices are measured too. */
   readonly refines: boolean;
-  /** Set for a run with a search: the mix that it makes. `MIXR` is that of `--best`. */
+  /** Set for a run with a search: the mix that it makes. `--best` makes `MIXR`. */
   readonly best: 'MIX' | 'MIXR' | undefined;
   /** Outputs are made with what is measured. */
   readonly quantizes: boolean;

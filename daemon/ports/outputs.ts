@@ -43,7 +43,7 @@ export interface OpenOptions {
  * journal beside it survives crashes; the assembler decides what it contains.
  */
 export interface OutputFile {
-  /** `sealed`: it has its final name. `foreign`: a file without a journal has that name, or that of its part. */
+  /** `sealed`: it has its final name. `foreign`: a file without a journal has that name, or the part's name. */
   readonly state: 'new' | 'partial' | 'sealed' | 'foreign';
   /** Set to the name of the part if another program has a file there, even beside a sealed one. */
   readonly foreignPart?: string | undefined;

@@ -23,8 +23,12 @@ export const baseName = z.string().regex(/^[^/\\\p{Cc}]{1,255}$/u);
 export const smallFile = z.strictObject({ bytes: count.min(1).max(2 ** 31 - 1), sha256 });
 
 const layerCoverage = z.strictObject({
-  ...{ layer: count, experts: count, least: count, median: z.number() },
-  ...{ belowFloor: count, below: z.array(count) },
+  layer: count,
+  experts: count,
+  least: count,
+  median: z.number(),
+  belowFloor: count,
+  below: z.array(count),
 });
 
 /** What a run has computed, and nothing that the coordinator can derive from the source. The same on every machine. */

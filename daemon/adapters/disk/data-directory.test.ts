@@ -56,7 +56,7 @@ test('the data directory is made private unless it holds unrelated files', async
   expect(modeOf(shared)).toBe(0o755);
 });
 
-test('a directory without a number has format 1, and that of a later version is refused', async () => {
+test('a directory without a number has format 1, and a later format is refused', async () => {
   const path = makeDirectory(0o700, 'source-digests.json');
   expect(await noticesOf(path)).toEqual([]);
   writeFileSync(join(path, 'version'), '2\n');

@@ -5,7 +5,7 @@
  *   DIR/<file>.next, written the same way ──succeed──▶ DIR/<file>, with its journal
  *
  * The journal is what makes a file quantd's. It exists as `<file>.runs.new` before its part does, and until that is
- * deleted. If a part and a finished file have the same name, the journal is that of the finished one, unless
+ * deleted. If a part and a finished file have the same name, the journal describes the finished file, unless
  * `<file>.replaces` says that the part is to replace it.
  *
  * After every rename the directory is synced, so that a sealed file is still there after a power cut.
@@ -398,7 +398,7 @@ async function sizesOf({
 
 interface Found extends Pick<OutputFile, 'state' | 'foreignPart'> {
   readonly size: Size;
-  /** Whether the state is that of the file with the final name. */
+  /** Whether the state describes the file with the final name. */
   readonly isFinished: boolean;
   readonly replacedBytes?: number | undefined;
 }

@@ -27,7 +27,7 @@ export const TEMPORARY_MARK = 'temporary';
 /** The source's run has finished, at the time of this file. */
 export const CACHED_MARK = 'cached';
 
-/** Importance matrices of dense models take a few megabytes, those of the largest a few hundred. */
+/** An imatrix takes a few megabytes for a dense model, and a few hundred for the largest models. */
 export const CACHE_BYTES_MAX: number = 1024 ** 3;
 
 const DIGEST = /^[0-9a-f]{32,64}$/;

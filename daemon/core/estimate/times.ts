@@ -44,7 +44,7 @@ const VERIFY_SHARE = 0.6;
 const GRAM_SHARES = { adding: 0.3, finishing: 1 };
 // A probe skips the layers before its band, and the other passes of such a search skip the head.
 const SEARCH_SHARE = 0.8;
-// The short pass, the source's pass and that of the probes each fill the pipeline.
+// The short pass, the source's pass and the probes' pass each fill the pipeline.
 const SEARCH_PASSES = 3;
 // The messages of a pull cost as much as moving this many bytes.
 const PULL_BYTES = 150_000;

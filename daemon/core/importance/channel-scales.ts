@@ -17,7 +17,7 @@ import { numberBytes } from './weights.ts';
 
 /** Its blocks keep a grid that the weights were trained for, which scaling would destroy. */
 export const GRID_TYPE = 'Q4_0';
-/** The name of the self-test of scaled channels and kept grids, beside those of the types. */
+/** The name of the self-test of scaled channels and kept grids, beside the self-tests of the types. */
 export const SCALED = 'scaled';
 /** A file has this key only if its channels are scaled. */
 export const SCALED_KEY = 'quantd.method';

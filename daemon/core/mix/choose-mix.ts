@@ -119,7 +119,7 @@ function costsOf(
         totalsOf([probe]),
         totalsOf(probes.filter((one) => one.kind === probe.kind)),
       ];
-      // A probe has few tokens, so those of its kind count as much as it does.
+      // A probe has few tokens, so the probes of its kind count as much as it does.
       const mean = Math.sqrt((own.divergence / own.error) * (kind.divergence / kind.error));
       // Tensors that rounding does not change give no information.
       const slope = own.error > 0 ? mean : 0;

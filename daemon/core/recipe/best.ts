@@ -42,7 +42,7 @@ interface Implied {
 }
 
 /**
- * @param stated the outputs of the request's recipe, or that of `--like`
+ * @param stated the outputs of the request's recipe, or the output of `--like`
  * @param model undefined if no mix can be made of it
  * @throws FaultError unknownFtype
  */

@@ -12,7 +12,7 @@ export interface ScoreSettings {
 /** A release of plain types gets the figures of `quantd score`. */
 export const PLAIN_SCORE: ScoreSettings = { arithmetic: { precision: 'F32' }, isHuman: false };
 
-/** For a run with a mix or a refined output, which would favour text like that of its calibration. */
+/** The settings for a mix or a refined output, which would favour text that resembles its calibration text. */
 export const IMPROVED_SCORE: ScoreSettings = {
   arithmetic: { precision: 'I16', firstScored: 32 },
   isHuman: true,

@@ -9,7 +9,10 @@ const file = { path: '/secret/file', given: 'secret' };
 const described = assignmentOf(
   releaseRequest.parse({
     ...{ kind: 'release', source: 'hf:org/a', out: '/secret', hub: { token: 'secret' } },
-    ...{ types: ['Q4_K_M'], refine: true, card: file, calibration: { files: [file], ctx: 64 } },
+    types: ['Q4_K_M'],
+    refine: true,
+    card: file,
+    calibration: { files: [file], ctx: 64 },
   }),
   { texts: [] },
 );

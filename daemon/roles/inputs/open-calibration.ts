@@ -168,7 +168,7 @@ function textsOf(request: CalibrationRequest, ports: CalibrationPorts): readonly
 }
 
 interface ReadFile extends FileTokens, Pick<CalibrationFile, 'sha256' | 'bytes' | 'chat'> {
-  /** Of each chunk of a blended text. */
+  /** The kind of each chunk of a blended text. */
   readonly kinds?: readonly string[];
   readonly notices: readonly string[];
 }

@@ -1,7 +1,7 @@
 /**
  * Chooses the files of a folder that are published, and checks them against the lockfile.
  *
- *   folder ──▶ the release's own files, the card's pictures, those of --add ──▶ SentFile each
+ *   folder ──▶ the release's own files, the card's pictures, files named by --add ──▶ SentFile each
  *
  * Any other file stays here: it may be private, and no checksum names it.
  */

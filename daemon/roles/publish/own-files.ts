@@ -54,7 +54,7 @@ export class OwnFiles {
 
   /**
    * @param uploaded the files that the commit writes
-   * @param kept the files that stay as they are; those of others do not become quantd's
+   * @param kept the files that stay as they are; other people's files do not become quantd's
    */
   nextRecord(
     uploaded: readonly { readonly file: string; readonly sha256: string }[],

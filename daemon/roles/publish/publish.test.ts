@@ -175,7 +175,9 @@ async function run(
       confirmed: true,
       dryRun: false,
     } as const),
-    ...{ private: false, hub: { url: hub.url, token: TOKEN }, shareCalibration: true },
+    private: false,
+    hub: { url: hub.url, token: TOKEN },
+    shareCalibration: true,
     ...options,
   };
   const report = (event: RunEvent): void => {

@@ -91,7 +91,7 @@ function sizePart(text: string, match: RegExpExecArray, elements: number): Part 
   return { text: `${factor}${number}${unit}`, kind: 'size' };
 }
 
-/** As people write it: capitalized words with spaces. */
+/** Returns the name as a title: capitalized words with spaces. */
 export function titleOf(name: string): string {
   const initials = /(?<!\p{L})\p{L}/gu;
   const capital = (word: string): string => word.replace(initials, (each) => each.toUpperCase());

@@ -1,4 +1,4 @@
-/** Lists the keys in which the headers of another version's release differ from those of this version. */
+/** Lists the header keys that differ between another version's release and this version's output. */
 
 import type { GgufFile } from '../../gguf/reader.ts';
 import { releaseFaults } from '../faults.ts';
