@@ -110,7 +110,7 @@ const optionGroups: Readonly<Record<string, Names>> = {
   'Tensor options:': `like recipe tensor-type tensor-type-file output-tensor-type token-embedding-type
     leave-output-tensor pure allow-requantize prune-layers no-mtp`,
   'Output options:': `overwrite name metadata override-kv card replace-types add-rebuilt mmproj mtp
-    split-max-size split-max-tensors keep-split flat-parts compat pool-outputs leave`,
+    split-max-size split-max-tensors keep-split flat-parts allow compat pool-outputs leave`,
   'Hub options:': 'hub-url hub-token-file keep-source stream',
   'Run options:': 'yes detach now notify spread solo data threads ram verbose json',
   'Aliases from llama.cpp:': 'chunk max-buffer-size',

@@ -11,6 +11,7 @@ import { shellWord } from '../../proto/encoding/escape.ts';
 import { MMPROJ_TYPES } from '../../proto/requests/mmproj-types.ts';
 import type { QuantizeRequest } from '../../proto/requests/requests.ts';
 import { runAndImport } from '../import/import-outputs.ts';
+import { allowOption } from '../options/allow-option.ts';
 import { calibrationOf, withCalibrationOptions } from '../options/calibration-options.ts';
 import { noMtpOption } from '../options/mtp-option.ts';
 import {
@@ -29,6 +30,7 @@ import {
   type None,
   type OptionsOf,
   spreadOption,
+  verboseOption,
   withDaemonOptions,
   withGroup,
   withQueueOptions,
@@ -98,6 +100,7 @@ export function addPlanCommand(program: Command): void {
     .description('estimate the time, memory and disk that a run takes on each machine');
   const plan = withScoringOptions(withRecipeOptions(command))
     .option('-o, --out <dir>', 'where the outputs would go (default: here)')
+    .addOption(verboseOption())
     .addHelpText('after', '\nIt writes nothing, and exits with 3 if the run does not fit.');
   withDaemonOptions(plan).action((source, options) =>
     submit(options, planRequest(source, options, command), showPlan),
@@ -172,6 +175,7 @@ function addConversion(
     .requiredOption('-o, --out <file>', 'output file')
     .option('--name <model>', "the model's name in metadata")
     .option('--metadata <file>', 'general.* metadata, as JSON or a JSON file', metadataFile)
+    .addOption(allowOption())
     .option('--overwrite', 'overwrite an existing file')
     .option('-y, --yes', 'accepted as in quantize; this command never asks');
   withQueueOptions(withSourceOptions(command)).action((source, options) =>
@@ -184,6 +188,7 @@ function addConversion(
       out: resolveOutputFile(options.out, command),
       name: options.name,
       metadata: options.metadata,
+      allow: options.allow,
       overwrite: options.overwrite ?? false,
     }),
   );
@@ -297,6 +302,7 @@ function withOutputOptions(command: Command) {
       'types for the vision and audio encoders: F16,BF16,F32,Q8_0 or none (release and plan default to F16 for Gemma 4)',
       mmprojTypes,
     )
+    .addOption(allowOption())
     .option('--compat <tool>', 'llama-quantize: also write the same header as that tool');
 }
 
@@ -386,6 +392,7 @@ export function recipeFields(
     overrideKv: options.overrideKv,
     metadata: options.metadata,
     mmproj: options.mmproj,
+    allow: options.allow,
     compat: options.compat,
     assembly: options.leave === true ? 'left' : options.poolOutputs === true ? 'pooled' : undefined,
   };

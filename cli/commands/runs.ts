@@ -97,6 +97,7 @@ async function attach(
     err: process.stderr,
     json: options.json === true,
     isQuiet: record !== undefined && isQuiet(record.request, options),
+    isVerbose: options.verbose === true,
   };
   if (record === undefined && wanted === undefined) {
     print([`no run has been started in ${directory}`]);

@@ -42,6 +42,8 @@ export interface PlanOptions extends DaemonOptions {
   readonly base?: string | undefined;
   /** The model's name in metadata and file names. */
   readonly name?: string | undefined;
+  /** The codes of defects to accept, such as QD-2903. */
+  readonly allow?: readonly string[] | undefined;
   /** Chunks on which `best` or a release scores each file; 0 for none. Default: 16. */
   readonly scoreChunks?: number | undefined;
   /** The output directory. Default: the working directory. */

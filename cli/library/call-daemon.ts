@@ -87,7 +87,7 @@ function publicEventOf(event: RunEvent): QuantdEvent | undefined {
       return { type: 'progress', stage, fraction, secondsLeft };
     }
     case 'notice':
-      return { type: 'notice', text: event.text };
+      return event.kind === 'detail' ? undefined : { type: 'notice', text: event.text };
     case 'waits':
       return { type: 'notice', text: `waiting behind run ${event.behind.join(', ')}` };
     default:

@@ -8,6 +8,7 @@ import { withReleaseOptions } from '../commands/release.ts';
 import { withScoreOptions } from '../commands/score.ts';
 import { withTuneOptions } from '../commands/tune.ts';
 import { commandFaults } from '../faults.ts';
+import { parseDefectCodes } from '../options/allow-option.ts';
 import { CHUNK_TOKENS_MAX, CHUNK_TOKENS_MIN } from '../options/calibration-options.ts';
 import { memorySize } from '../options/option-values.ts';
 import type { OptionsOf } from '../options/shared-options.ts';
@@ -42,6 +43,7 @@ const plan = {
   like: text.optional(),
   base: text.optional(),
   name: text.optional(),
+  allow: texts.optional(),
   scoreChunks: z.int().min(0).optional(),
   out: text.optional(),
 } satisfies Schemas<Api.PlanOptions>;
@@ -132,6 +134,7 @@ export function outputOptionsOf(
     like: options.like,
     base: options.base,
     name: options.name,
+    allow: options.allow && parseValue('allow', () => parseDefectCodes(String(options.allow))),
     scoreChunks: options.scoreChunks ?? defaults.scoreChunks,
   };
 }

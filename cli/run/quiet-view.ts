@@ -69,7 +69,7 @@ export class QuietView implements View {
         this.#draw();
         break;
       case 'notice':
-        if (event.kind !== 'detail' && !this.#notices.has(event.text)) this.#full.show(event);
+        if (!this.#notices.has(event.text)) this.#full.show(event);
         this.#notices.add(event.text);
         break;
       case 'moves':

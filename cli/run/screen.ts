@@ -10,6 +10,8 @@ export interface Screen {
   readonly json: boolean;
   /** Whether to show only progress, warnings and the result. */
   readonly isQuiet?: boolean;
+  /** Whether to show the notices that are only details. */
+  readonly isVerbose?: boolean;
   /** How long the run had been running when it appeared here. */
   readonly secondsBefore?: number;
   /** The name of the daemon's machine. */

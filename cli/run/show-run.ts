@@ -220,6 +220,7 @@ class TextView implements View {
 
   show(told: RunEvent): void {
     if (this.#screen.hidden?.includes(told.type)) return;
+    if (told.type === 'notice' && told.kind === 'detail' && !this.#screen.isVerbose) return;
     const event = withOwnName(told, this.#screen.machine);
     this.#hasTakenOver ||= event.type === 'taken-over';
     switch (event.type) {
@@ -370,6 +371,11 @@ class TextView implements View {
   }
 }
 
+function renderNotice({ text, kind }: EventOf<'notice'>, columns: number | undefined): string[] {
+  const label = kind === 'defect' ? 'warning' : 'note';
+  return wrapped(`${label.padEnd(9)}${withProgramName(text)}`, columns, ' '.repeat(9));
+}
+
 /** The lines of an event that can be rendered without earlier events; empty for the others. */
 function statelessLines(event: RunEvent, columns: number | undefined): readonly string[] {
   switch (event.type) {
@@ -396,7 +402,7 @@ function statelessLines(event: RunEvent, columns: number | undefined): readonly 
     case 'taken-over':
       return [renderTakenOver(event)];
     case 'notice':
-      return wrapped(`note     ${withProgramName(event.text)}`, columns, ' '.repeat(9));
+      return renderNotice(event, columns);
     case 'mismatch':
       return renderMismatch(event);
     case 'calibration':

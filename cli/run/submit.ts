@@ -44,6 +44,7 @@ export async function submit(
     err: process.stderr,
     json,
     isQuiet: isQuiet(request, options),
+    isVerbose: options.verbose === true,
     machine: status.name,
     explain: (fault: FaultMessage) => explainFault(fault, status.dataDirectory, request),
   });

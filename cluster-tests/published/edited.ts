@@ -12,6 +12,7 @@ import { openChatTemplate } from '../../daemon/adapters/text/chat-template.ts';
 import type { Model } from '../../daemon/core/models/family.ts';
 import type { Source } from '../../daemon/ports/source.ts';
 import { describeSource } from '../../daemon/roles/inputs/describe-source.ts';
+import { noticeText } from '../../proto/events/notices.ts';
 import { readSafetensors, writeSafetensors } from '../support/checkpoints/rewrite-safetensors.ts';
 import { published } from './families.ts';
 
@@ -117,7 +118,11 @@ export class Edited {
     const { signal } = new AbortController();
     const { model, notices } = await describeSource(source, request, ports, signal);
     const all = [...model.general, ...model.parameters, ...model.vocabulary];
-    return { model, notices, keys: new Map(all.map(({ key, value }) => [key, value.value])) };
+    return {
+      model,
+      notices: notices.map(noticeText),
+      keys: new Map(all.map(({ key, value }) => [key, value.value])),
+    };
   }
 }
 

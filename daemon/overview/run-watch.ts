@@ -227,7 +227,8 @@ function noticesOf(event: RunEvent): string[] {
   if (event.type === 'mismatch')
     return [`${event.name} computed wrong blocks of ${event.tensor}: its memory may be faulty`];
   // Details are left out. The bottleneck reports waiting, and only while it lasts.
-  return event.type === 'notice' && event.kind === undefined ? [event.text] : [];
+  if (event.type !== 'notice') return [];
+  return event.kind === undefined || event.kind === 'defect' ? [event.text] : [];
 }
 
 function toResult({ path, run, kld, plain }: EventOf<'recommendation'>): RunView['result'] {

@@ -1,5 +1,6 @@
 /** The port for reading the files of a model. Re-exported by index.ts. */
 
+import type { Notice } from '../../proto/events/notices.ts';
 import type { Checkpoint, SourceRange, SourceTensor } from '../core/checkpoint/checkpoint.ts';
 import type { MergedTensor } from '../core/lora/merged-tensor.ts';
 import type { PieceDigests } from './outputs.ts';
@@ -10,7 +11,7 @@ export interface Source {
   /** The named file, relative to its directory; undefined if the source is a directory. */
   readonly named?: string;
   /** Notices for the user about the files. */
-  readonly notices?: readonly string[];
+  readonly notices?: readonly Notice[];
   /** Every regular file below the directory, by relative path; of a GGUF its parts. */
   list(): Promise<readonly SourceEntry[]>;
   /**
@@ -94,7 +95,7 @@ export interface RemoteFiles {
   readonly ignoresRanges?: boolean;
   readonly hubUrl: string;
   /** Notices for the user about how the files were found. */
-  readonly notices?: readonly string[];
+  readonly notices?: readonly Notice[];
   /** Bytes that `fetch` would download for these files. */
   missingBytes(files: readonly string[]): Promise<number>;
   /**

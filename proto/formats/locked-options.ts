@@ -62,6 +62,8 @@ export const lockedOptions = z.strictObject({
   partFolders: z.boolean().optional(),
   pruneLayers: z.array(index).max(1024).default([]),
   noMtp: mark,
+  /** The codes of the defects that the files have. */
+  allow: z.array(text).max(64).optional(),
 });
 
 const tokenCount = count.max(2 ** 31 - 1);

@@ -5,6 +5,7 @@
  */
 
 import * as z from 'zod';
+import { allowedDefects } from './allowed-defects.ts';
 import { mergeRequest, metadataEditRequest, splitRequest } from './gguf-requests.ts';
 import { hubAccess } from './hub-access.ts';
 import { MMPROJ_TYPES } from './mmproj-types.ts';
@@ -68,6 +69,7 @@ const common = {
   called: calledModel.optional(),
   /** Values of `general.*` by key; they win over the model card. */
   metadata: z.record(text, flat).optional(),
+  allow: allowedDefects,
   overwrite: z.boolean().default(false),
   /** Whether a finished file stays as it is, instead of getting a new header. */
   keepExisting: z.literal(true).optional(),

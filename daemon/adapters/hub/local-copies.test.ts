@@ -19,6 +19,7 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { hashPieces } from '../../../cluster-tests/support/hub/hash-pieces.ts';
 import { type LoopbackHub, startHub } from '../../../cluster-tests/support/hub/loopback-hub.ts';
 import { memoryRepository } from '../../../cluster-tests/support/hub/repository.ts';
+import type { Notice } from '../../../proto/events/notices.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
 import type { Source } from '../../ports/index.ts';
 import { openHub } from './open-hub.ts';
@@ -76,7 +77,7 @@ async function withSource<Result>(
 }
 
 /** Downloads all files, and compares them with the repository's. @returns the notices */
-function download(options: Options = {}, prefix = ''): Promise<readonly string[] | undefined> {
+function download(options: Options = {}, prefix = ''): Promise<readonly Notice[] | undefined> {
   return withSource(options, async (source) => {
     await source.remote?.fetch([FIRST, SECOND], () => undefined, signal);
     for (const { file, bytes } of await source.list()) {

@@ -4,6 +4,7 @@
  *   Model + RecipeOutputs + options ──▶ planOutputs ──▶ OutputPlan[] ──▶ plan.ts
  */
 
+import type { Notice } from '../../../proto/events/notices.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { assert } from '../../util/assert.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
@@ -48,7 +49,7 @@ export interface OutputPlan extends OutputRequest {
   /** Tensors whose rows are not whole blocks of the wanted type. */
   readonly fallbacks: number;
   /** Notices for the user about the output. */
-  readonly notices: readonly string[];
+  readonly notices: readonly Notice[];
 }
 
 /** The options that all outputs of a run share. */

@@ -4,6 +4,7 @@
  *   PureLock + where its inputs are on this machine ──▶ requestFromLock ──▶ ReleaseRequest
  */
 
+import { defects } from '../../../proto/defects.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { LOCK_FILE, type LockedText, type PureLock } from '../../../proto/formats/lockfile.ts';
 import type { ReleaseRequest } from '../../../proto/requests/requests.ts';
@@ -31,8 +32,10 @@ export function requestFromLock(lock: PureLock, paths: RebuildPaths): ReleaseReq
     ...(mtp && { mtp }),
     kind: 'release',
     out,
+    // An earlier version made some of these files without being asked.
+    allow: Object.values(defects).map(({ code }) => code),
     overwrite: false,
-  } as const;
+  } satisfies Partial<ReleaseRequest>;
   if (calibration !== undefined) {
     const texts = textsOf(lock);
     const { mixed, ...options } = calibration.options;

@@ -60,6 +60,7 @@ function optionArgs(lock: PureLock, { at, title }: Places): string[] {
     ...each('--exclude-weights', requested.excludeWeights),
     ...each('--override-kv', requested.overrideKv),
     ...one('--mmproj', encoders && (encoders.join(',') || 'none')),
+    ...each('--allow', requested.allow ?? []),
     ...one('--compat', requested.compat),
     ...one('--score-chunks', requested.scoreChunks),
     ...flag('--no-score', requested.scoreChunks === undefined),

@@ -5,6 +5,7 @@
  */
 
 import { shellWord } from '../../../proto/encoding/escape.ts';
+import type { Notice } from '../../../proto/events/notices.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type { MmprojType } from '../../../proto/requests/mmproj-types.ts';
 import type { CalledModel, ModelRequest } from '../../../proto/requests/requests.ts';
@@ -76,8 +77,7 @@ export interface DescribedSource {
   readonly card?: unknown;
   /** Every file with tensors. */
   readonly files: readonly SourceFile[];
-  /** Informational notices for the user. */
-  readonly notices: readonly string[];
+  readonly notices: readonly Notice[];
 }
 
 /** The model with all tensors that its run reads: those of the vision and audio encoders have names of their own. */
@@ -156,7 +156,7 @@ export async function describeSource(
 function selectLayers(
   model: Model,
   request: ModelRequest,
-): { whole: Model; layers: readonly number[]; notices: readonly string[] } {
+): { whole: Model; layers: readonly number[]; notices: readonly Notice[] } {
   if (request.kind !== 'quantize') return { whole: model, layers: [], notices: [] };
   const { pruneLayers: layers, noMtp } = request;
   const unchanged = { whole: model, layers, notices: [] };
@@ -391,7 +391,7 @@ async function readCard(
   source: Source,
   { parseYaml }: DescribePorts,
   signal: AbortSignal,
-): Promise<{ readonly head: unknown; readonly notices: readonly string[] }> {
+): Promise<{ readonly head: unknown; readonly notices: readonly Notice[] }> {
   const bytes = await readSmall(source, CARD, CARD_BYTES_MAX, signal);
   if (bytes === undefined) return { head: undefined, notices: [] };
   try {

@@ -5,6 +5,7 @@
  *   Source ──▶ openCheckpoint ──▶ Checkpoint + notices  (read next: core/models/family.ts)
  */
 
+import type { Notice } from '../../../proto/events/notices.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
 import { chooseTemplates } from '../../core/checkpoint/chat-templates.ts';
@@ -82,8 +83,7 @@ interface OpenedCheckpoint {
   readonly checkpoint: Checkpoint;
   /** The tensors as the files have them. */
   readonly stored: Pick<Checkpoint, 'tensors' | 'unusable'>;
-  /** Informational notices for the user. */
-  readonly notices: readonly string[];
+  readonly notices: readonly Notice[];
 }
 
 /**
@@ -232,7 +232,7 @@ async function readTensors(
   progress: Pick<OpenOptions, 'onBegin' | 'onBytes'> = {},
 ): Promise<{
   readonly parts: Weights;
-  readonly notices: readonly string[];
+  readonly notices: readonly Notice[];
 }> {
   const shards: (readonly (SourceTensor | UnusableTensor)[])[] = [];
   const { onBegin, onBytes } = names.length > SILENT_HEADERS_MAX ? progress : {};

@@ -4,6 +4,7 @@
  *   DescribedSource + request ──▶ withEncoders ──▶ DescribedSource ──▶ mmprojOutputs
  */
 
+import { noticeText } from '../../../proto/events/notices.ts';
 import { FaultError, isOneOf } from '../../../proto/fault.ts';
 import type { MmprojType } from '../../../proto/requests/mmproj-types.ts';
 import type { ModelRequest } from '../../../proto/requests/requests.ts';
@@ -63,7 +64,7 @@ async function addEncoders(
       return { ...described, notices: [...described.notices, text] };
     }
     const outdated = described.model.leftOut.filter(isOfEncoders).map(leftOutNotice);
-    const notices = described.notices.filter((text) => !outdated.includes(text));
+    const notices = described.notices.filter((notice) => !outdated.includes(noticeText(notice)));
     if (mmproj === true) return { ...described, model, whole: model, notices };
     const types = mmproj === 'auto' ? (['F16'] as const) : [...new Set(mmproj)];
     return { ...described, encoders: { model, types }, notices };

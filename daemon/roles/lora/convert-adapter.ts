@@ -6,6 +6,7 @@
 
 import { shellWord } from '../../../proto/encoding/escape.ts';
 import type { Report } from '../../../proto/events/events.ts';
+import { admitNotices } from '../../../proto/events/notices.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { ConvertRequest } from '../../../proto/requests/requests.ts';
 import type { SourceTensor } from '../../core/checkpoint/checkpoint.ts';
@@ -61,8 +62,8 @@ export async function convertAdapter(
     });
     const { directory, file } = ports.splitPath(request.out);
     const output = planCopy(file, listKeys(architecture, request), tensors);
-    for (const text of [...(source.notices ?? []), ...(await adviseUse(merged, request))])
-      report({ type: 'notice', text });
+    const notices = [...(source.notices ?? []), ...(await adviseUse(merged, request))];
+    for (const event of admitNotices(notices, request.allow)) report(event);
     const bytes = tensors.reduce((sum, { tensor }) => sum + tensor.bytes, 0);
     const files = [{ file, tensors: tensors.length, bytes: output.layout.fileBytes }];
     report({

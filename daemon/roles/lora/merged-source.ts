@@ -7,6 +7,7 @@
  * this one; they cannot download them.
  */
 
+import type { Notice } from '../../../proto/events/notices.ts';
 import { ADAPTER_FILE } from '../../core/checkpoint/unsupported.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import {
@@ -40,11 +41,11 @@ interface Inputs extends Omit<MergedParts, 'changes' | 'estimateKept' | 'locate'
   /** The other files that each contributes. */
   readonly small: { readonly base: readonly string[]; readonly adapter: readonly string[] };
   readonly generated: ReadonlyMap<string, Uint8Array>;
-  readonly notices: readonly string[];
+  readonly notices: readonly Notice[];
 }
 
 export class MergedSource implements Source {
-  readonly notices: readonly string[];
+  readonly notices: readonly Notice[];
   readonly place: Source['place'];
   readonly remote: RemoteFiles | undefined;
   readonly merged: MergedParts;

@@ -9,6 +9,7 @@
 
 import type { Build } from '../../../proto/build.ts';
 import type { Report } from '../../../proto/events/events.ts';
+import { defectCodes } from '../../../proto/events/notices.ts';
 import type { CheckedScore } from '../../../proto/events/score.ts';
 import type { LockedOutput, LockFile, PureLock } from '../../../proto/formats/lockfile.ts';
 import { REMOTE_OUTPUTS_FILE } from '../../../proto/formats/remote-outputs-record.ts';
@@ -292,7 +293,7 @@ class ReleaseProducer {
     const head = await this.#makeHead();
     const outputs = [...(await this.#digestTensors(run, result)), ...(head?.outputs ?? [])];
     const rebuilt = await this.#gatherClaims(outputs, folder.raw);
-    const options = await this.#putOptions(request, described, folder);
+    const options = await this.#putOptions(request, described, result, folder);
     const lock = pureLockOf({
       version: build.version,
       reference: referenceOf(described),
@@ -356,12 +357,15 @@ class ReleaseProducer {
   async #putOptions(
     request: QuantizeRequest,
     described: DescribedSource,
+    { blocks }: RunResult,
     folder: DigestedFolder,
   ): Promise<PureLock['options']> {
     // This is what the user has asked for, not the default that follows from it.
     const { shareCalibration } = this.#request;
+    // The card states the defects that were found, not all that were allowed.
+    const allow = defectCodes([described, ...blocks.outputs].flatMap(({ notices }) => notices));
     const options = requestedOptionsOf(
-      { ...request, shareCalibration, mmproj: madeEncoders({ request, described }) },
+      { ...request, shareCalibration, allow, mmproj: madeEncoders({ request, described }) },
       described,
     );
     if (options.recipe !== undefined)

@@ -5,6 +5,7 @@
  */
 
 import type { Report } from '../../../proto/events/events.ts';
+import { noticeEvent } from '../../../proto/events/notices.ts';
 import type { TensorInputs } from '../../../proto/formats/output-records.ts';
 import type { CalibrationRequest, MakeImatrixRequest } from '../../../proto/requests/requests.ts';
 import { checkRunRequest } from '../../core/calibration/check-request.ts';
@@ -110,7 +111,7 @@ async function measureAlone(
   const { directory, file } = ports.splitPath(request.out);
   const described = await describeSource(source, request, ports, drain);
   reportRepository(source, report);
-  for (const text of described.notices) report({ type: 'notice', text });
+  for (const notice of described.notices) report(noticeEvent(notice));
   const { model, files } = described;
   const { calibration } = request;
   const forward = forwardOf(measuredOf(described));

@@ -5,6 +5,7 @@
  */
 
 import type { EventOf } from '../../../proto/events/events.ts';
+import { admitNotices } from '../../../proto/events/notices.ts';
 import type { LockedGram } from '../../../proto/formats/lockfile.ts';
 import { fitsGb, sizedFile } from '../../core/advice/memory.ts';
 import { placeFile } from '../../core/advice/offload.ts';
@@ -79,7 +80,7 @@ export function layOut(
       overflowWarnings(file, findOverflows(types, importance)),
     ),
   ]);
-  for (const text of notices) run.report({ type: 'notice', text });
+  for (const event of admitNotices([...notices], chosen.request.allow)) run.report(event);
   for (const notice of scalingNotices(run, outputs)) run.report(notice);
   return outputs;
 }

@@ -4,6 +4,7 @@
  *   request ──▶ checkRequest (its recipe) ──▶ resolveOptions (the model's sizes) ──▶ selectOutputs ──▶ open-run.ts
  */
 
+import { admitNotices } from '../../../proto/events/notices.ts';
 import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { modelSizes } from '../../core/advice/choose-type.ts';
 import { checkRunRequest } from '../../core/calibration/check-request.ts';
@@ -99,7 +100,7 @@ export async function selectOutputs(
   const { source, ports, report, drain } = session;
   const described = await withEncoders(headers, request, source, drain);
   const unused = idleOptions(described.model, request, commandRecipe);
-  for (const text of [...described.notices, ...unused]) report({ type: 'notice', text });
+  for (const event of admitNotices([...described.notices, ...unused], request.allow)) report(event);
   const selection = { described, model: toSourceModel(described), destination };
   if (request.kind === 'convert') {
     const { file } = ports.splitPath(request.out);

@@ -1,6 +1,7 @@
 /** Opens the source and the files of a ScoreRequest, on disks or hubs, for score-files.ts. */
 
 import type { Report } from '../../../proto/events/events.ts';
+import { noticeEvent } from '../../../proto/events/notices.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import {
   calibrationRequest,
@@ -105,7 +106,7 @@ export async function describeScoredSource(
   });
   const described = await describeSource(source, plain, ports, drain);
   reportRepository(source, report);
-  for (const text of described.notices) report({ type: 'notice', text });
+  for (const notice of described.notices) report(noticeEvent(notice));
   return described;
 }
 

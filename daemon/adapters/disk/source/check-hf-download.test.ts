@@ -8,6 +8,7 @@ import { mkdir, mkdtemp, readFile, rm, symlink, utimes, writeFile } from 'node:f
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { noticeText } from '../../../../proto/events/notices.ts';
 import { openSourceDirectory } from './source-directory.ts';
 
 const COMMIT = 'c'.repeat(40);
@@ -83,7 +84,7 @@ async function listNotices(folder: string): Promise<string[]> {
     notify: (text) => later.push(text),
   });
   await source.digest(WEIGHTS).finally(() => source.close());
-  return [...(source.notices ?? []), ...later];
+  return [...(source.notices ?? []).map(noticeText), ...later];
 }
 
 describe.each([

@@ -7,6 +7,7 @@
  * the page that does.
  */
 
+import { findDefect } from '../../../../proto/defects.ts';
 import { codeBlock, codeText, markdownText } from '../../../../proto/encoding/escape.ts';
 import type { LayerCoverage } from '../../../../proto/events/events.ts';
 import type { PureLock } from '../../../../proto/formats/lockfile.ts';
@@ -61,6 +62,7 @@ export function sectionOf(facts: CardFacts): string {
     lock.model.reference === undefined
       ? ''
       : `The source was a ${lock.model.reference} GGUF. Below, "the original" is that file, not the unquantized weights.`,
+    defectsSection(lock),
     choiceSection(rows, model, lock.options.gpu),
     runSection(rows, facts.use, model, lock.options.gpu),
     ...companionSections(lock, recommended(rows, model), rows, options),
@@ -75,6 +77,17 @@ export function sectionOf(facts: CardFacts): string {
     licenseSection(facts),
   ];
   return sections.filter((section) => section !== '').join('\n\n');
+}
+
+/** It comes first, since a downloader must see it before choosing a file. */
+function defectsSection({ options: { allow = [] } }: CardFacts['lock']): string {
+  const lines = allow
+    .flatMap((code) => findDefect(code) ?? [])
+    .map(({ code, what }) => `- ${code}: ${markdownText(what)}.`);
+  if (lines.length === 0) return '';
+  return ['## Known defects', '', 'The publisher has accepted these defects:', '', ...lines].join(
+    '\n',
+  );
 }
 
 /** A source that is not on a hub is not part of the release either. */

@@ -1,0 +1,81 @@
+/**
+ * The ways in which a GGUF that quantd can write would not behave like its model. Each is refused before any work,
+ * unless `--allow` names its code. The card of a release then repeats `what`, so that must make sense to a downloader.
+ */
+
+import { exitCodes, type FaultKind } from './fault.ts';
+
+export const defects = {
+  incompleteDownload: {
+    code: 'QD-2901',
+    exit: exitCodes.input,
+    what: "the download lacks files that decide the model's chat template or pooling",
+    hint: 'download the missing files',
+  },
+  missingModules: {
+    code: 'QD-2902',
+    exit: exitCodes.input,
+    what: 'the embedding model lacks its Pooling or Dense modules, so its vectors may differ from the original',
+    hint: "copy modules.json and the numbered folders, such as 1_Pooling, from the model's repository",
+  },
+  rerankerScores: {
+    code: 'QD-2903',
+    exit: exitCodes.input,
+    what: "llama.cpp cannot compute this reranker's scores",
+    hint: 'use sentence-transformers, or a reranker based on XLM-RoBERTa, ModernBERT or Qwen3',
+  },
+  guessedReranker: {
+    code: 'QD-2904',
+    exit: exitCodes.input,
+    what: 'only its name suggests that the model is a reranker, and as a reranker it cannot generate text',
+    hint: 'for a chat model, give it another name with --name; for a reranker, write "pipeline_tag: text-ranking" into the metadata of its README.md',
+  },
+  brokenTemplate: {
+    code: 'QD-2905',
+    exit: exitCodes.input,
+    what: 'the chat template cannot be parsed, so llama.cpp may not load the file',
+    hint: "correct the template, or use the base model's",
+  },
+  endlessAnswers: {
+    code: 'QD-2906',
+    exit: exitCodes.input,
+    what: "llama.cpp would not stop at all of the model's end tokens",
+    hint: 'remove the tokens that the model does not end with from eos_token_id in generation_config.json',
+  },
+  tokenWithoutRow: {
+    code: 'QD-2907',
+    exit: exitCodes.input,
+    what: 'the chat format uses a token that has no row in the embedding',
+    hint: 'use the tokenizer and chat template that the model was trained with, or resize its embedding and train it',
+  },
+  otherPreTokenizer: {
+    code: 'QD-2908',
+    exit: exitCodes.input,
+    what: 'the vocabulary was made with another pre-tokenizer, so text would be split wrongly',
+    hint: "copy the base model's tokenizer.json into the folder, or name llama.cpp's pre-tokenizer: --override-kv tokenizer.ggml.pre=str:NAME",
+  },
+  untypedRopeScaling: {
+    code: 'QD-2909',
+    exit: exitCodes.input,
+    what: 'the RoPE scaling has no type, so it would be ignored',
+    hint: 'add "rope_type": "yarn" or "linear" beside the factor, or remove the factor',
+  },
+  prunedKeys: {
+    code: 'QD-2910',
+    exit: exitCodes.input,
+    what: 'the header does not fit the pruned layers, so llama.cpp may not load the file or may run it wrongly',
+    hint: 'leave out --compat',
+  },
+  overflow: {
+    code: 'QD-2911',
+    exit: exitCodes.input,
+    what: "some activations are too large for their tensor's type, so llama.cpp may compute NaN",
+    hint: 'give those tensors the type Q8_0 or BF16',
+  },
+} as const satisfies Record<string, FaultKind>;
+
+export type DefectKind = (typeof defects)[keyof typeof defects];
+
+export function findDefect(code: string): DefectKind | undefined {
+  return Object.values(defects).find((kind) => kind.code === code);
+}
