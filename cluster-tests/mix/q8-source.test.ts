@@ -16,6 +16,7 @@ import {
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { blockTypes } from '../../daemon/core/gguf/block-types.ts';
+import { parseFtype } from '../../daemon/core/recipe/ftypes.ts';
 import type { RunEvent } from '../../proto/events/events.ts';
 import type { LockFile } from '../../proto/formats/lockfile.ts';
 import { readGguf } from '../oracle/gguf-file.ts';
@@ -66,6 +67,7 @@ describe.skipIf(whyNoOracle() !== undefined)('with files of llama.cpp', () => {
       { pattern: 'ffn_up_exps', type: blockTypes.Q5_1.id },
     ];
     await oracle.quantize({ input, output: at('hub', PUBLISHED), ftype: 'Q3_K_M', tensorTypes });
+    writeFileSync(at('hub', 'README.md'), '---\nbase_model:\n- org/base\n---\n');
     hub = await startHub(await directoryRepository(at('hub'), { name: 'publisher/base-GGUF' }));
   });
   afterAll(async () => {
@@ -137,6 +139,58 @@ describe.skipIf(whyNoOracle() !== undefined)('with files of llama.cpp', () => {
   test('a source with fewer bits is refused with the reason', async () => {
     const events = await run('quantize', at('hub', PUBLISHED), 'lossy', BEST);
     expect(events.at(-1)).toMatchObject({ type: 'fault', why: expect.stringMatching(/is Q\d_/) });
+  });
+
+  test('experts that llama.cpp has quantized to MXFP4 do not pass for a Q8_0', async () => {
+    const output = at('mxfp4.gguf');
+    await oracle.quantize({ input: at('bf16.gguf'), output, ftype: parseFtype('MXFP4_MOE').id });
+    const why = expect.stringMatching(/_exps.weight is MXFP4/);
+    expect((await run('quantize', output, 'lossy', BEST)).at(-1)).toMatchObject({ why });
+    const plain = await run('quantize', output, 'lossy', ['--type', 'Q8_0']);
+    expect(plain.at(-1)).toMatchObject({ code: 'QD-3303' });
+    const scored = await runQuantd(['score', output, q8(), '--json'], { data: at('data') });
+    expect(parseEvents(scored).at(-1)).toMatchObject({ code: 'QD-5315', why });
+  });
+
+  test('a repository without a tag offers its checkpoint and its most precise file', async () => {
+    const named = 'publisher/base-GGUF';
+    expect((await run('quantize', named, 'untagged', BEST)).at(-1)).toMatchObject({
+      code: 'QD-2224',
+      hint: `pass the checkpoint that its card names, org/base, or its most precise file, ${named}:Q8_0`,
+    });
+    expect((await run('quantize', MODEL, 'untagged', ['--like', named])).at(-1)).toMatchObject({
+      why: expect.stringContaining(PUBLISHED),
+    });
+  });
+
+  test("a release names the source's publisher only as its origin", async () => {
+    const url = 'https://huggingface.co/First/m-GGUF';
+    const keys = ['general.quantized_by=str:First', 'first.quantized_by=str:First'];
+    const settings = [...keys, 'general.tags=str[]:["First"]', `general.url=str:${url}`];
+    const retouch = ['retouch', q8(), '--out', at('signed.gguf')];
+    await mustRunQuantd([...retouch, ...settings.flatMap((each) => ['--set', each])]);
+    const options = ['--type', 'Q5_0', '--allow-requantize', '--no-score'];
+    await mustRun('release', at('signed.gguf'), 'signed', options);
+    expect(readFileSync(at('signed', 'm-GGUF', 'README.md'), 'utf8')).not.toContain('First');
+    const file = readFileSync(at('signed', 'm-GGUF', 'm-Q5_0.gguf'), 'latin1');
+    expect(file).toContain('general.source.url');
+    expect(file).not.toMatch(/quantized_by|general\.url/);
+  });
+
+  test('a file without a pre-tokenizer is refused, and works with the advised option', async () => {
+    const old = at('old.gguf');
+    await mustRunQuantd([
+      'retouch',
+      q8(),
+      '--remove',
+      'tokenizer.ggml.pre',
+      '--force',
+      '--out',
+      old,
+    ]);
+    expect((await run('quantize', old, 'old', BEST)).at(-1)).toMatchObject({ code: 'QD-3309' });
+    const rule = ['--override-kv', 'tokenizer.ggml.pre=str:qwen2'];
+    await mustRun('quantize', old, 'old', ['--type', 'Q4_0_R', '--no-score', ...TEXT, ...rule]);
   });
 
   test('a release with a mix and a plain type names its reference, and reproduces', async () => {

@@ -112,7 +112,7 @@ test('paths that another converter has written into a GGUF are left out', async 
   const run = await quantd('quantize', 'told.gguf', '--type', 'q8_0', '--out', 'untold.gguf');
   expect(run.stdout + run.stderr).toContain(`left out: ${page}`);
   const keys = await typesIn('untold.gguf');
-  expect([keys.has(page), keys.has('general.url')]).toEqual([false, true]);
+  expect([keys.has(page), keys.has('general.source.url')]).toEqual([false, true]);
 });
 
 test('--tensor-type accepts a comma-separated list, and suggests a fix for a typo', async () => {

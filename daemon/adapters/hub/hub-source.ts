@@ -38,8 +38,8 @@ const TENSOR_FILE = /(?<!_Dense\/model)\.(safetensors|gguf|bin)$/;
 // that manage a repository.
 const CHECKPOINT_FILE =
   /^(?:(?:additional_chat_templates\/)?[^./][^/]*|\d+_\w+\/config\.json|\d+_Dense\/model\.safetensors)$/;
-const TOP_WEIGHTS = /^(?:[^/]+\.(?:safetensors|gguf)|(?:pytorch|adapter)_model[^/]*\.bin)$/;
-const SAVED_FILE = /\/(?:(?:adapter_)?config\.json|[^/]+\.(?:safetensors|bin))$/;
+const TOP_WEIGHTS = /^(?:[^/]+\.safetensors|(?:pytorch|adapter)_model[^/]*\.bin)$/;
+const SAVED_FILE = /\/(?:(?:adapter_)?config\.json|[^/]+\.(?:safetensors|bin|gguf))$/;
 
 export interface HubHashOptions extends HashOptions {
   readonly hashPieces: FileHasher['sha256Pieces'];
@@ -74,7 +74,7 @@ export async function openHubSource(
   if (name.file !== undefined) repository.file(name.file);
   const all = [...repository.files];
   const hasWeights = name.file !== undefined || all.some(([path]) => TOP_WEIGHTS.test(path));
-  // Without weights at the top, the error names the folders that have some.
+  // Without a checkpoint at the top, the error names the folders that have one, or the GGUFs.
   const files = all.filter(
     ([path]) => isWanted(path, name.file) || (!hasWeights && SAVED_FILE.test(path)),
   );

@@ -228,8 +228,8 @@ export const checkpointFaults = {
   alreadyGguf: {
     code: 'QD-2224',
     exit,
-    what: 'SOURCE is a folder with a GGUF, not a checkpoint',
-    hint: 'pass the GGUF itself, or preferably the Hugging Face directory that it was made from',
+    what: 'SOURCE is a folder or repository of GGUFs, not a checkpoint',
+    hint: 'pass the checkpoint that they were made from, or one of the files',
   },
   tokenizerMissing: {
     code: 'QD-2225',

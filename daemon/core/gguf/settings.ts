@@ -39,18 +39,39 @@ export function parseSetting(
   if (key === '') throw bad(text, 'it is not of the form KEY=TYPE:VALUE');
   const before = valueBefore(key);
   const read =
-    isArray === undefined ? readScalar(type, value, before) : readArray(type, value, before);
+    isArray === undefined
+      ? readScalar(type, value, expectedType(key, before))
+      : readArray(type, value, before);
   if (typeof read === 'string') throw bad(text, read);
   return { key, value: read };
 }
 
+/** llama.cpp does not load a file that has an integer in one of these keys. */
+const FLOAT_KEY =
+  /^(?!general\.)\S+[._](?:freq_base(?:_swa)?|factor|epsilon|scale|scale_linear|softcapping|beta_fast|beta_slow|log_multiplier|clamp_kqv|max_alibi_bias)$/;
+
+/** The type that a single value of this key should have; undefined if any will do. */
+export function expectedType(
+  key: string,
+  before: MetadataValue | undefined,
+): ScalarType | undefined {
+  if (before === undefined) return FLOAT_KEY.test(key) ? 'f32' : undefined;
+  if (before.type !== 'array') return before.type;
+  // llama.cpp accepts one number in place of one for each layer.
+  return isNumeric(before.of) ? before.of : undefined;
+}
+
+export function isNumeric(type: string | undefined): type is NumberType | WideType {
+  return type !== undefined && (isInteger(type) || type === 'f32' || type === 'f64');
+}
+
 /** The value, or the reason why there is none. */
-function readScalar(
+export function readScalar(
   type: string,
   text: string,
-  before: MetadataValue | undefined,
+  expected: ScalarType | undefined,
 ): MetadataValue | string {
-  const wanted = typeOf(type, before?.type, [text]);
+  const wanted = typeOf(type, expected, [text]);
   if (wanted === undefined) return unknownType(type);
   if (wanted === 'string') return { type: wanted, value: text };
   if (wanted === 'bool') {
@@ -142,9 +163,9 @@ function typeOf(
     .replace(/^(u?)int(?=\d)/, (_, sign) => sign || 'i')
     .replace(/^float(?=\d)/, 'f');
   if (word === 'str') return 'string';
-  if (word === 'float') return before === 'f64' ? before : 'f32';
-  if (word !== 'int') return isScalar(word) ? word : undefined;
-  if (before !== undefined && isInteger(before)) return before;
+  if (word !== 'int' && word !== 'float') return isScalar(word) ? word : undefined;
+  if (isNumeric(before)) return before;
+  if (word === 'float') return 'f32';
   const values = texts.map((text) => Number(text));
   const least = Math.min(0, ...values);
   const most = Math.max(0, ...values);

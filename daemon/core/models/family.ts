@@ -142,6 +142,8 @@ export interface ModelFamily {
   readonly lora?: LoraRules;
   /** Set for embedders and rerankers with bidirectional attention, which have no forward pass. */
   readonly isEncoderOnly?: boolean;
+  /** Set if the model is trained and published with experts in MXFP4, so that they have lost nothing. */
+  readonly hasMxfp4Experts?: boolean;
   /** Whether llama.cpp applies the Dense modules of sentence-transformers with this architecture. */
   readonly hasDenseModules?: boolean;
   /** Set if a class has several architectures: whether a checkpoint is of this one. */

@@ -45,4 +45,16 @@ export const ggufModelFaults = {
     what: '--metadata is for checkpoints: a GGUF keeps its own metadata',
     hint: "set single keys with --override-kv 'general.author=str:…', or afterwards with quantd retouch",
   },
+  singleExperts: {
+    code: 'QD-3308',
+    exit: exitCodes.input,
+    what: 'the GGUF has a tensor for each expert, an old form that llama.cpp no longer loads',
+    hint: "use the model's checkpoint, or a GGUF that was converted after April 2024",
+  },
+  noPreTokenizer: {
+    code: 'QD-3309',
+    exit: exitCodes.input,
+    what: 'the GGUF does not name its pre-tokenizer, so llama.cpp would split text into the wrong tokens',
+    hint: "use the model's checkpoint, or name the rule, such as llama-bpe for Llama 3: add --override-kv tokenizer.ggml.pre=str:RULE, or run quantd retouch FILE --set tokenizer.ggml.pre=str:RULE --in-place",
+  },
 } as const satisfies Record<string, FaultKind>;

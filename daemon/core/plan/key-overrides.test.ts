@@ -1,11 +1,12 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { FaultError } from '../../../proto/fault.ts';
-import { parseKeyOverride } from './key-overrides.ts';
+import { f32, str, u32 } from '../models/key-values.ts';
+import { fitOverrides, parseKeyOverride } from './key-overrides.ts';
 
 test.each([
   ['a.b=int:7', { type: 'u32', value: 7 }],
-  ['a.b=int:-7', { type: 'u32', value: 7 }],
+  ['a.b=int:-7', { type: 'i32', value: -7 }],
   ['a.b=int:4294967295', { type: 'u32', value: 4_294_967_295 }],
   ['a.b=float:0.1', { type: 'f32', value: Math.fround(0.1) }],
   ['a.b=float:-1e-3', { type: 'f32', value: Math.fround(-0.001) }],
@@ -46,6 +47,27 @@ test.each([
   'gemma4.attention.head_count_kv',
 ])('%s cannot be overridden', (key) => {
   expect(() => parseKeyOverride(`${key}=int:8`)).toThrow(/QD-4342/);
+});
+
+const MODEL = [f32('m.rope.freq_base', 1e4), u32('m.context_length', 8), str('general.name', 'M')];
+const fitted = (text: string) => fitOverrides([parseKeyOverride(text)], MODEL)[0]?.value;
+
+test.each([
+  ['m.rope.freq_base=int:500000', { type: 'f32', value: 500_000 }],
+  ['m.context_length=float:4096', { type: 'u32', value: 4096 }],
+  ['m.rope.scaling.factor=int:4', { type: 'f32', value: 4 }],
+  ['m.new=int:-1', { type: 'i32', value: -1 }],
+])('%s gets the type that llama.cpp expects', (text, value) => {
+  expect(fitted(text)).toEqual(value);
+});
+
+test.each([
+  'm.context_length=int:-1',
+  'm.context_length=float:0.5',
+  'm.context_length=str:4096',
+  'general.name=int:5',
+])('%s does not fit its key', (text) => {
+  expect(() => fitted(text)).toThrow(/QD-4341/);
 });
 
 test('arbitrary text parses to a key and value, or a fault', () => {

@@ -1,21 +1,21 @@
 /**
  * Parses the metadata that a user sets with `--override-kv`.
  *
- *   "general.name=str:My model" ──▶ parseKeyOverride ──▶ KeyValue, one of the last of the file
- *
- * The types are those that llama-quantize writes: an integer becomes a u32 of its absolute value,
- * a float an f32.
+ *   "general.name=str:My model" ──▶ parseKeyOverride ──▶ fitOverrides ──▶ KeyValue, one of the last of the file
  */
 
 import { FaultError } from '../../../proto/fault.ts';
 import type { KeyValue, MetadataValue } from '../gguf/metadata.ts';
+import { expectedType, isNumeric, readScalar } from '../gguf/settings.ts';
 import { utf8Bytes } from '../gguf/utf8.ts';
+import { integerRanges } from '../gguf/value-types.ts';
 import { planFaults } from './faults.ts';
 
 // llama-quantize keeps key and text in 128 bytes each, with the terminator.
 const TEXT_BYTES_MAX = 127;
 
-const U32_MAX = 2 ** 32 - 1;
+const [I32_MIN] = integerRanges.i32;
+const [, U32_MAX] = integerRanges.u32;
 
 // Keys on which the type rules or llama.cpp depend: another value would contradict the tensors.
 const structural: readonly RegExp[] = [
@@ -41,13 +41,31 @@ export function parseKeyOverride(text: string): KeyValue {
   return { key, value: readValue(text, type, value) };
 }
 
+/**
+ * Gives each number the type that its key has in the model, since llama.cpp does not load a file with another.
+ * @throws FaultError badKeyOverride if a value does not fit that type
+ */
+export function fitOverrides(
+  overrides: readonly KeyValue[],
+  metadata: readonly KeyValue[],
+): KeyValue[] {
+  return overrides.map(({ key, value }) => {
+    const before = metadata.find((entry) => entry.key === key)?.value;
+    const expected = expectedType(key, before);
+    if (expected === undefined || expected === value.type) return { key, value };
+    const fitted =
+      isNumeric(expected) && isNumeric(value.type)
+        ? readScalar(expected, String(value.value), expected)
+        : `the key has the type ${expected}`;
+    if (typeof fitted === 'string') throw bad(key, fitted);
+    return { key, value: fitted };
+  });
+}
+
 function readValue(text: string, type: string, value: string): MetadataValue {
   switch (type) {
-    case 'int': {
-      const number = /^[+-]?\d{1,15}$/.test(value) ? Math.abs(Number(value)) : Number.NaN;
-      if (!(number <= U32_MAX)) throw bad(text, `its value is not an integer up to ${U32_MAX}`);
-      return { type: 'u32', value: number };
-    }
+    case 'int':
+      return readInteger(text, /^[+-]?\d{1,15}$/.test(value) ? Number(value) : Number.NaN);
     case 'float': {
       const isNumber = /^[+-]?(\d+\.?\d*|\.\d+)(e[+-]?\d+)?$/i.test(value);
       const number = isNumber ? Math.fround(Number(value)) : Number.NaN;
@@ -63,6 +81,11 @@ function readValue(text: string, type: string, value: string): MetadataValue {
       }
       return { type: 'string', value };
   }
+}
+
+function readInteger(text: string, value: number): MetadataValue {
+  if (!(value >= I32_MIN && value <= U32_MAX)) throw bad(text, 'its value is not a 32-bit integer');
+  return { type: value < 0 ? 'i32' : 'u32', value };
 }
 
 // Enough of a text to recognise it.

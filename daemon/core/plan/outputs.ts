@@ -20,11 +20,13 @@ import { type Compat, importanceKeys } from '../importance/importance-keys.ts';
 import { type TypeAssignment, tokenEmbedding } from '../models/categories.ts';
 import type { Model, ModelTensor } from '../models/family.ts';
 import { mtpLayerNumbers } from '../models/from-gguf/drop-mtp.ts';
+import { hasQuantizedExperts } from '../models/from-gguf/gguf-checkpoint.ts';
 import {
   checkSources,
   leavePackedExperts,
   type Requantizing,
 } from '../models/from-gguf/gguf-source.ts';
+import { withoutProvenance } from '../models/from-gguf/provenance.ts';
 import { estimateData } from '../recipe/estimate.ts';
 import { type Ftype, parseFtype } from '../recipe/ftypes.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';
@@ -37,6 +39,7 @@ import {
 import { isImproved, type Steps } from '../recipe/steps.ts';
 import { assignTypes } from '../recipe/type-rules.ts';
 import { planFaults } from './faults.ts';
+import { fitOverrides } from './key-overrides.ts';
 import type { OutputRequest } from './plan.ts';
 import { cutBy, cutShards, type Shard } from './shards.ts';
 
@@ -91,7 +94,7 @@ export function planOutputs(
   options: OutputOptions,
 ): OutputPlan[] {
   const { keepSplit, importance } = options;
-  const { leavesPackedExperts = !options.allowRequantize } = options;
+  const { leavesPackedExperts = !options.allowRequantize && !hasQuantizedExperts(model) } = options;
   if (keepSplit && model.shards === undefined) throw new FaultError(planFaults.nothingSplit);
   checkNames(outputs, options);
   const native = nativeType(model.tensors);
@@ -103,6 +106,8 @@ export function planOutputs(
     sourceType: storedType(tensor, native),
   }));
   const requantizing = requantizingOf(outputs, options);
+  const modelKeys = [...model.general, ...model.parameters, ...model.vocabulary];
+  const overrides = fitOverrides(options.overrides, modelKeys);
   const importanceText = importance === undefined ? [] : importanceKeys(importance, options.compat);
   return outputs.flatMap((output) => {
     const { name, ftype, options: choices, weighsEmbeddings } = output;
@@ -131,13 +136,13 @@ export function planOutputs(
     const notices = [...needsOf(missing), ...packed.kept, ...raised, ...unweighed];
     const metadata = mergeMetadata(
       [
-        ...model.general,
+        ...inheritedKeys(model, ftype, options.compat),
         ...model.parameters,
         ...model.vocabulary,
         quantizationVersion,
         ...(ftype.name === 'COPY' ? fileTypeOfCopy(model, native) : [fileType(ftype)]),
       ],
-      [...options.overrides, ...importanceText, ...stepKeys(output), ...(model.overrides ?? [])],
+      [...overrides, ...importanceText, ...stepKeys(output), ...(model.overrides ?? [])],
     );
     const stem = options.stem ?? `${modelName}-${name}`;
     const planOf = (shard: Shard): OutputPlan => ({
@@ -160,6 +165,12 @@ export function planOutputs(
     const parts = partsOf(whole, metadata, options);
     return parts.length > 1 ? cutBy(stem, tensors, metadata, parts).map(partOf) : [whole];
   });
+}
+
+/** New blocks are no longer the work of whoever published a GGUF source. llama-quantize keeps that name anyway. */
+function inheritedKeys(model: Model, ftype: Ftype, compat: Compat): readonly KeyValue[] {
+  const isRequantized = model.shards !== undefined && ftype.name !== 'COPY';
+  return isRequantized && compat === 'none' ? withoutProvenance(model.general) : model.general;
 }
 
 /** Only a run of plain types follows llama-quantize, which requantizes nothing unless it is told to. */

@@ -14,6 +14,7 @@ import {
 } from '../models/categories.ts';
 import type { Model, ModelTensor } from '../models/family.ts';
 import { dropMtp } from '../models/from-gguf/drop-mtp.ts';
+import { olderName } from '../models/from-gguf/older-forms.ts';
 import { fusionsOf } from '../models/fused-tensors.ts';
 import { sourceType } from '../models/row-groups.ts';
 import { recipeFaults } from './faults.ts';
@@ -134,7 +135,11 @@ function findType(
   if (name === outputTensor || (name === tokenEmbedding && isTied))
     return typeOf(outputTensor) ?? typeOf(tokenEmbedding);
   const otherForm = fusionsOf(name).flatMap(({ fused, parts }) => (fused === name ? parts : fused));
-  return typeOf(name) ?? largestType(otherForm.flatMap((other) => typeOf(other) ?? []));
+  return (
+    typeOf(name) ??
+    typeOf(olderName(name)) ??
+    largestType(otherForm.flatMap((other) => typeOf(other) ?? []))
+  );
 }
 
 function noticeOf(tensors: readonly ModelTensor[], textOf: (names: string) => string): string[] {

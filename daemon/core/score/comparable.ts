@@ -6,7 +6,7 @@ import type { GgufPart } from '../gguf/reader.ts';
 import { byKey } from '../gguf/split.ts';
 import { familyOfGguf, isEncoderOnly } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
-import { describeUnapplied } from '../models/from-gguf/gguf-checkpoint.ts';
+import { describeUnapplied, describeUnsupported } from '../models/from-gguf/gguf-checkpoint.ts';
 import { scoreFaults } from './faults.ts';
 
 // Converters name unused tokens differently.
@@ -19,7 +19,7 @@ export function whyNotScored(model: Model): string | undefined {
   if (pools || model.isBidirectionalDecoder || isEncoderOnly(model.shape))
     return 'it embeds or ranks texts, and predicts no tokens';
   if (model.unappliedKey !== undefined) return describeUnapplied(model.unappliedKey);
-  return familyOfGguf(model) === undefined ? `unsupported architecture ${architecture}` : undefined;
+  return familyOfGguf(model) === undefined ? describeUnsupported(model) : undefined;
 }
 
 /** What a GGUF is, if it is one of the files that accompany text models; else undefined. */

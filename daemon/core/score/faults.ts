@@ -27,4 +27,10 @@ export const scoreFaults = {
     what: 'the repository got a new commit during the run',
     hint: 'run the same command again to continue with that commit',
   },
+  lossySource: {
+    code: 'QD-5315',
+    exit: exitCodes.input,
+    what: 'SOURCE has fewer than 8 bits per weight, so it cannot stand for the original model',
+    hint: 'the first argument is the checkpoint, or a GGUF in BF16, F16, F32 or Q8_0',
+  },
 } as const satisfies Record<string, FaultKind>;

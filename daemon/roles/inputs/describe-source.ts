@@ -15,6 +15,7 @@ import { correctEndTokens } from '../../core/chat/end-tokens.ts';
 import type { Checkpoint, SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import { ConfigReader, parseTextFile } from '../../core/checkpoint/config.ts';
 import { checkpointFaults } from '../../core/checkpoint/faults.ts';
+import { hasOnlyGgufs, offerSources } from '../../core/checkpoint/gguf-folder.ts';
 import type { StoredTensor } from '../../core/checkpoint/zero-run.ts';
 import type { KeyValue } from '../../core/gguf/metadata.ts';
 import { loraFaults, notAnAdapter } from '../../core/lora/faults.ts';
@@ -32,6 +33,11 @@ import {
   whyNotMeasured,
 } from '../../core/models/from-gguf/gguf-checkpoint.ts';
 import { describeGguf, fileStem } from '../../core/models/from-gguf/gguf-model.ts';
+import {
+  checkExpertsStacked,
+  checkPreTokenizer,
+  withPreTokenizer,
+} from '../../core/models/from-gguf/older-forms.ts';
 import { markUnappliedKey } from '../../core/models/from-gguf/unapplied-keys.ts';
 import { withAliases } from '../../core/models/fused-tensors.ts';
 import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
@@ -51,7 +57,7 @@ import { checkArrived, storedInCheckpoint, storedInGguf, zerosNotice } from './c
 import { correctEmbedder, markBidirectionalGguf } from './correct-embedder.ts';
 import type { CalibrationPorts } from './open-calibration.ts';
 import { openCheckpoint } from './open-checkpoint.ts';
-import { openGguf } from './open-gguf.ts';
+import { listGgufFolder, openGguf } from './open-gguf.ts';
 import { pruneModel } from './prune-model.ts';
 import { readSmall } from './read-file.ts';
 
@@ -117,8 +123,10 @@ export async function describeSource(
   const { merged } = source;
   const found =
     source.named === undefined
-      ? await describeDirectory(source, request, ports, signal).catch((error: unknown) => {
-          throw withConversionHint(error, source, request);
+      ? await describeDirectory(source, request, ports, signal).catch(async (error: unknown) => {
+          const folder = await listGgufFolder(source, request.source);
+          if (!hasOnlyGgufs(error, folder)) throw withConversionHint(error, source, request);
+          throw offerSources(folder, (await readCard(source, ports, signal)).head);
         })
       : await describeFile(source, source.named, request, signal);
   if (request.base !== undefined && merged === undefined) {
@@ -289,8 +297,11 @@ async function describeFile(
       hint: 'pass the folder from which it was made, which has adapter_config.json',
     });
   }
-  const whole = markUnappliedKey(markBidirectionalGguf(describeGguf(parts)));
+  const stated = withPreTokenizer(describeGguf(parts), statedPreTokenizer(request));
+  const whole = markUnappliedKey(markBidirectionalGguf(stated));
   const isAsked = request.kind === 'quantize' && request.compat !== undefined;
+  checkExpertsStacked(whole);
+  if (!isAsked) checkPreTokenizer(whole);
   const hidden = isAsked ? [] : whole.general.filter(hasPath);
   const model = { ...whole, general: whole.general.filter((entry) => !hidden.includes(entry)) };
   const files = parts.map(({ file, gguf }) => ({ file, bytes: gguf.fileBytes }));

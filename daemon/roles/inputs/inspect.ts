@@ -14,6 +14,7 @@ import type {
   InspectTypeTotal,
   InspectValue,
 } from '../../../proto/reports/inspect.ts';
+import { offerFiles } from '../../core/checkpoint/gguf-folder.ts';
 import { parseSafetensorsHeader } from '../../core/checkpoint/safetensors.ts';
 import type { KeyValue, MetadataValue } from '../../core/gguf/metadata.ts';
 import { type GgufFile, parseGguf } from '../../core/gguf/reader.ts';
@@ -53,7 +54,11 @@ export async function inspectFile(reader: FileReader, file: string): Promise<Ins
 export async function inspectRemote(source: Source): Promise<InspectReport> {
   const { named } = source;
   try {
-    if (named === undefined) throw new FaultError(runFaults.noFileNamed);
+    if (named === undefined) {
+      const files = (await source.list()).map(({ file }) => file);
+      const name = source.remote?.repository ?? '';
+      throw new FaultError(runFaults.noFileNamed, offerFiles({ name, isRepository: true, files }));
+    }
     const entry = (await source.list()).find(({ file }) => file === named);
     assert(entry !== undefined, 'a source lists the file that it names');
     return await inspectFile(fileIn(source, named, entry.bytes), named);

@@ -4,6 +4,7 @@
  *   Source of one named file ──▶ openGguf ──▶ GgufPart[]  (read next: models/from-gguf/gguf-model.ts)
  */
 
+import type { GgufFolder } from '../../core/checkpoint/gguf-folder.ts';
 import type { GgufPart } from '../../core/gguf/reader.ts';
 import type { Source } from '../../ports/index.ts';
 import { readGguf } from './inspect.ts';
@@ -30,4 +31,14 @@ export async function openGguf(
   // One at a time: reading a hostile header may take much memory.
   for (const file of sizes.keys()) if (file !== named) parts.push(await open(file));
   return parts;
+}
+
+/** The files of a source that names none. @param path its folder, unless it is on a hub */
+export async function listGgufFolder(source: Source, path: string): Promise<GgufFolder> {
+  const files = (await source.list()).map(({ file }) => file);
+  const { remote } = source;
+  if (remote === undefined) return { name: path, isRepository: false, files };
+  const { repository, folder } = remote;
+  const name = folder === undefined ? repository : `${repository}/${folder}`;
+  return { name, isRepository: folder === undefined, files };
 }

@@ -6,13 +6,15 @@
 
 import { FaultError } from '../../../proto/fault.ts';
 import type { QuantizeRequest, RunRequest } from '../../../proto/requests/requests.ts';
+import { offerFiles } from '../../core/checkpoint/gguf-folder.ts';
 import { describeGguf } from '../../core/models/from-gguf/gguf-model.ts';
 import { plainRecipe } from '../../core/recipe/canonical.ts';
 import { recipeFaults } from '../../core/recipe/faults.ts';
 import { type Layout, outputLike } from '../../core/recipe/like.ts';
 import type { Source } from '../../ports/index.ts';
+import { runFaults } from '../shared/faults.ts';
 import { type DescribePorts, describeSource } from './describe-source.ts';
-import { openGguf } from './open-gguf.ts';
+import { listGgufFolder, openGguf } from './open-gguf.ts';
 
 interface LayoutPorts extends DescribePorts {
   readonly openSource: (
@@ -61,8 +63,13 @@ async function withHeaders<Result>(
 /** A hub's source downloads each header twice, and the parser checks that the tensors fill the file. */
 async function readLayout(source: Source, given: string, signal: AbortSignal): Promise<Layout> {
   const { named, remote } = source;
-  if (named === undefined || named.endsWith('.safetensors'))
-    throw new FaultError(recipeFaults.noGguf, { file: given });
+  if (named === undefined || named.endsWith('.safetensors')) {
+    const offer = offerFiles(await listGgufFolder(source, given));
+    throw new FaultError(offer ? runFaults.noFileNamed : recipeFaults.noGguf, {
+      file: given,
+      ...offer,
+    });
+  }
   const model = describeGguf(await openGguf(source, named, signal));
   const fileName = named.slice(named.lastIndexOf('/') + 1);
   return { model, given, fileName, repository: remote?.repository };

@@ -17,6 +17,7 @@ import { parseJsonFile } from '../../core/checkpoint/config.ts';
 import { ADAPTER_FILE } from '../../core/checkpoint/unsupported.ts';
 import { hex } from '../../core/ids/unit-id.ts';
 import type { Model } from '../../core/models/family.ts';
+import { withoutProvenance } from '../../core/models/from-gguf/provenance.ts';
 import { type CardFacts, sectionOf } from '../../core/release/card/card.ts';
 import { PICTURE_FILE, pictureOf } from '../../core/release/card/card-chart.ts';
 import { rowsOf } from '../../core/release/card/card-rows.ts';
@@ -104,8 +105,10 @@ export async function readSourceCard(
   signal: AbortSignal,
 ): Promise<SourceCard> {
   const isGguf = checkpoint === undefined;
+  // Publishers also put their name among the tags.
+  const inherited = withoutProvenance(model.general).filter(({ key }) => key !== 'general.tags');
   const keys = isGguf
-    ? Object.fromEntries(model.general.map(({ key, value }) => [key, value.value]))
+    ? Object.fromEntries(inherited.map(({ key, value }) => [key, value.value]))
     : metadata;
   // An adapter may name a 4-bit copy or a path in place of the model that it was merged into.
   const merged = base?.repository && { base_model: base.repository };

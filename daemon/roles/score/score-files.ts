@@ -8,6 +8,7 @@ import { type CheckedScore, checkedScore } from '../../../proto/events/score.ts'
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import type { CalibrationRequest } from '../../../proto/requests/requests.ts';
 import { calibrationRequest } from '../../../proto/requests/requests.ts';
+import { offerFiles } from '../../core/checkpoint/gguf-folder.ts';
 import type { GgufPart } from '../../core/gguf/reader.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import { findOverflows, overflowWarnings } from '../../core/importance/overflow.ts';
@@ -24,7 +25,7 @@ import { checkArrived, storedInGguf } from '../inputs/check-arrived.ts';
 import { checkpointOfGguf, type DescribedSource } from '../inputs/describe-source.ts';
 import { fingerprint } from '../inputs/fingerprint.ts';
 import { type OpenedCalibration, openCalibration } from '../inputs/open-calibration.ts';
-import { openGguf } from '../inputs/open-gguf.ts';
+import { listGgufFolder, openGguf } from '../inputs/open-gguf.ts';
 import { findChecked, keepChecked } from '../measure/finished-matrices.ts';
 import type { MeasurePorts } from '../measure/prepare-measure.ts';
 import { Progress } from '../shared/progress.ts';
@@ -280,7 +281,8 @@ async function readParts(
   drain: AbortSignal,
 ): Promise<readonly GgufPart[]> {
   if (source.named === undefined) {
-    throw new FaultError(scoreFaults.unscorable, { file, why: 'it is not a GGUF' });
+    const offer = offerFiles(await listGgufFolder(source, file));
+    throw new FaultError(scoreFaults.unscorable, { file, why: 'it is not a GGUF', ...offer });
   }
   return await openGguf(source, source.named, drain);
 }

@@ -36,7 +36,7 @@ export const runFaults = {
   noFileNamed: {
     code: 'QD-2522',
     exit: exitCodes.usage,
-    what: 'the source names a repository, but not a file in it',
+    what: 'the argument names a repository or folder, but not a file in it',
     hint: 'name one: quantd inspect org/name/model.gguf',
   },
   interrupted: handledFaults.interrupted,

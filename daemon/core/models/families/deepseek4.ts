@@ -239,6 +239,7 @@ function publishedConfig(config: ConfigReader): ConfigReader {
 
 export const deepseek4 = defineFamily({
   architecture: 'deepseek4',
+  hasMxfp4Experts: true,
   classes: ['DeepseekV4ForCausalLM'],
   savedAs: { spellings, normalizers: [deepseekScales] },
   config: publishedConfig,

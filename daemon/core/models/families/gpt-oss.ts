@@ -61,6 +61,7 @@ type GptOss = ValuesOf<typeof hparams>;
 
 export const gptOss = defineFamily({
   architecture: 'gpt-oss',
+  hasMxfp4Experts: true,
   classes: ['GptOssForCausalLM'],
   lora: {
     applied: matrices.sparse,

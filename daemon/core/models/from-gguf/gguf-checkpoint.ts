@@ -21,6 +21,7 @@ import type { Model, ModelTensor } from '../family.ts';
 import { modelFaults } from '../faults.ts';
 import { GgufMetadata } from '../gguf-facts.ts';
 import { ggufModelFaults } from '../gguf-faults.ts';
+import { hasOlderAttention } from './older-forms.ts';
 
 /** As ModelFamily.ropeTensors. */
 export function ropeTensorsOf({ shape }: Model): readonly string[] {
@@ -31,29 +32,47 @@ export function describeUnapplied(key: string): string {
   return `${key} changes what llama.cpp computes, and quantd does not apply it`;
 }
 
+/** Why a GGUF has no family. */
+export function describeUnsupported(model: Model): string {
+  return hasOlderAttention(model)
+    ? 'its attention has attn_kv_b, as in files from before April 2025; quantd needs attn_k_b and attn_v_b, so use a newer GGUF'
+    : `unsupported architecture ${model.shape.architecture}`;
+}
+
 /** Why a GGUF cannot be measured; undefined if it can. */
 export function whyNotMeasured(model: Model): string | undefined {
-  const {
-    shape: { architecture },
-    tensors,
-  } = model;
-  if (familyOfGguf(model) === undefined) return `unsupported architecture ${architecture}`;
+  if (familyOfGguf(model) === undefined) return describeUnsupported(model);
   if (model.isBidirectionalDecoder) return 'its attention is bidirectional';
   if (model.unappliedKey !== undefined) return describeUnapplied(model.unappliedKey);
-  const lossy = tensors.flatMap(storedTensor).find((tensor) => !isPreciseEnough(tensor));
+  return whyTooLossy(model);
+}
+
+/** Why a GGUF cannot stand for its model; undefined if it has at least 8 bits wherever the original has. */
+export function whyTooLossy(model: Model): string | undefined {
+  const isMxfp4Original = !hasQuantizedExperts(model);
+  const isPrecise = ({ name, dtype }: UnusableTensor): boolean =>
+    dtype === 'MXFP4'
+      ? isMxfp4Original && isOfExperts(name)
+      : isSourceDtype(dtype) || dtype === 'Q8_0' || dtype === 'I32';
+  const lossy = model.tensors.flatMap(storedTensor).find((tensor) => !isPrecise(tensor));
   return lossy && `${lossy.name} is ${lossy.dtype}, which has lost too much precision`;
 }
 
-function isPreciseEnough({ name, dtype }: UnusableTensor): boolean {
-  // gpt-oss and DeepSeek V4 are not published in higher precision.
-  if (dtype === 'MXFP4') return isOfExperts(name);
-  return isSourceDtype(dtype) || dtype === 'Q8_0' || dtype === 'I32';
+/** Whether a GGUF has experts in MXFP4 although its family is published with more bits. */
+export function hasQuantizedExperts(model: Model): boolean {
+  const hasMxfp4 = model.tensors.some(
+    ({ name, source }) => source.kind === 'gguf' && source.dtype === 'MXFP4' && isOfExperts(name),
+  );
+  const family = hasMxfp4 ? familyOfGguf(model) : undefined;
+  return family !== undefined && !family.hasMxfp4Experts;
 }
 
 /** What scores are measured against, if that is not the original weights. */
-export function quantizedReference({ tensors }: Model): 'Q8_0' | undefined {
-  const isQ8 = tensors.some(({ source }) => source.kind === 'gguf' && source.dtype === 'Q8_0');
-  return isQ8 ? 'Q8_0' : undefined;
+export function quantizedReference(model: Model): 'Q8_0' | undefined {
+  const hasQ8 = model.tensors.some(
+    ({ source }) => source.kind === 'gguf' && source.dtype === 'Q8_0',
+  );
+  return hasQ8 && whyTooLossy(model) === undefined ? 'Q8_0' : undefined;
 }
 
 /**

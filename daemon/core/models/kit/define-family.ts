@@ -62,6 +62,7 @@ export interface FamilyDefinition<H>
     | 'claims'
     | 'ropeSettings'
     | 'ropeTensors'
+    | 'hasMxfp4Experts'
     | 'encoders'
     | 'notices'
   > {
@@ -144,6 +145,7 @@ export function defineFamily<H extends Sizes>(family: FamilyDefinition<H>): Mode
     claims: family.claims,
     ropeSettings: family.ropeSettings,
     ropeTensors: family.ropeTensors,
+    hasMxfp4Experts: family.hasMxfp4Experts,
     encoders: family.encoders,
     notices: family.notices,
     describe: (checkpoint, options = {}) => {
