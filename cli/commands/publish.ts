@@ -13,6 +13,7 @@ import type { RunSubmission } from '../../proto/requests/requests.ts';
 import type { Client } from '../client/client.ts';
 import { countedText, writeLines } from '../format.ts';
 import { collect } from '../options/option-values.ts';
+import { deleteUploadedOption, messageOption } from '../options/publish-options.ts';
 import { withDaemonOptions } from '../options/shared-options.ts';
 import { hubOf, withHubOptions } from '../options/source-options.ts';
 import { isAnsweredYes, type Terminal } from '../run/confirm-run.ts';
@@ -25,7 +26,12 @@ export function addPublishCommand(program: Command): void {
     .command('publish')
     .description('upload a release to a hub in one commit')
     .argument('<folder>', 'release folder')
-    .requiredOption('--repo <org/name>', 'repository; it is created if it does not exist')
+    .option(
+      '--repo <org/name>',
+      'repository; it is created if it does not exist (default: the one used last)',
+    )
+    .addOption(messageOption())
+    .addOption(deleteUploadedOption())
     .option('-y, --yes', 'upload without asking for confirmation')
     .option('--add <file>', 'also upload this file of the folder (repeatable)', collect)
     .option('--prune', 'delete the files of earlier uploads that the release no longer has')
@@ -52,6 +58,8 @@ export function addPublishCommand(program: Command): void {
       kind: 'publish',
       folder: resolve(folder),
       repository: options.repo,
+      message: options.message,
+      deleteUploaded: options.deleteUploaded,
       confirmed: options.yes === true && options.dryRun !== true,
       dryRun: options.dryRun ?? false,
       private: options.private ?? false,
@@ -93,7 +101,7 @@ export async function showPublish(
   });
   const deeds = plan === undefined ? [] : listDeeds(plan);
   if (code !== 0 || deeds.length === 0) return code;
-  if (!(await isAnsweredYes(`${request.repository}: ${deeds.join(' and ')}? [y/N] `, terminal))) {
+  if (!(await isAnsweredYes(`${plan?.repository}: ${deeds.join(' and ')}? [y/N] `, terminal))) {
     writeLines(terminal.err, ['nothing was sent']);
     return exitCodes.interrupted;
   }

@@ -9,11 +9,11 @@ import { existsSync, readdirSync } from 'node:fs';
 import type { Command } from 'commander';
 import { LOCK_FILE } from '../../proto/formats/lockfile.ts';
 import { wholeNumber } from '../options/option-values.ts';
+import { releaseFields } from '../options/publish-options.ts';
 import { withDaemonOptions } from '../options/shared-options.ts';
 import { sourceFields, withSourceOptions } from '../options/source-options.ts';
 import { showRun } from '../run/show-run.ts';
 import { submit } from '../run/submit.ts';
-import { resolve } from '../system/paths.ts';
 
 const SPOT_DEFAULT = 16;
 const SEED_MAX = 2 ** 32 - 1;
@@ -23,8 +23,9 @@ const SEED_DRAWN_MAX = 1_000_000;
 export function addVerifyCommand(program: Command): void {
   const command = program
     .command('verify')
-    .description('check a release offline: signature, checksums, GGUFs, recipe')
-    .argument('<release>', 'a release folder, a file in it, or any GGUF')
+    .description('check a release: signature, checksums, GGUFs, recipe')
+    .argument('<release>', 'a release folder, org/name on a hub, a file in either, or any GGUF')
+    .option('--download', "read a repository's GGUFs, instead of comparing the hub's checksums")
     .option('--source <source>', 'also recompute a sample of the blocks from this source')
     .option('--spot <n>', 'number of row groups to recompute', wholeNumber(0), SPOT_DEFAULT)
     .option(
@@ -38,10 +39,11 @@ export function addVerifyCommand(program: Command): void {
     const { source, signer, spot } = options;
     const request = {
       kind: 'verify',
-      release: resolve(release),
+      download: options.download,
       spot,
       seed: options.seed ?? randomInt(SEED_DRAWN_MAX),
       ...(source === undefined ? {} : sourceFields(source, options)),
+      ...releaseFields(release, options),
       signer,
     } as const;
     // Above a release, the findings would distract from the error that names the right folder.

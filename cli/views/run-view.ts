@@ -347,9 +347,12 @@ export function renderPublished(event: EventOf<'published'>): string[] {
   if (files + deleted === 0)
     return [`everything is already uploaded, at commit ${commit}`, ...visibility];
   const pruned = deleted === 0 ? '' : `, and deleted ${deleted}`;
+  const { uploadedBytes = bytes } = event;
+  const size =
+    uploadedBytes < bytes ? `${bytesText(uploadedBytes)} of ${bytesText(bytes)}` : bytesText(bytes);
   return [
-    `sent     ${countedText(files, 'file')}, ${bytesText(bytes)}${pruned}, as commit ${commit}`,
-    url,
+    `sent     ${countedText(files, 'file')}, ${size}${pruned}, as commit ${commit}`,
     ...visibility,
+    url,
   ];
 }

@@ -86,7 +86,7 @@ function renderReproduced(report: EventOf<'reproduced'>): string[] {
     attested === undefined
       ? []
       : [
-          `signed   ${attested}: send it to the publisher, who adds it with quantd release … --add-rebuilt FILE`,
+          `signed   ${attested}: send it to the publisher, who adds it with quantd update … --add-rebuilt FILE`,
         ];
   return [
     ...['', ...kept, ...signed],
@@ -94,12 +94,14 @@ function renderReproduced(report: EventOf<'reproduced'>): string[] {
   ];
 }
 
-function verdict({ faults, warnings, types, left: away }: EventOf<'verified'>): string {
+function verdict({ faults, warnings, types, left: away, listed }: EventOf<'verified'>): string {
   const left = warnings === 0 ? '' : `, ${countedText(warnings, 'warning')}`;
   if (faults > 0) return `not verified: ${countedText(faults, 'error')}${left}`;
   if (types === 'nothing')
     return `no problems found, as far as can be checked without a lockfile${left}`;
+  if (listed !== undefined)
+    return `verified: the hub lists the right SHA-256 for ${countedText(listed, 'large file')} (--download reads them), and all else is what it should be${left}`;
   if (away === undefined) return `verified: every byte is what it should be${left}`;
   const outputs = away === 1 ? 'an output' : `${away} outputs`;
-  return `verified except for ${outputs} on other machines: every byte here is what it should be`;
+  return `verified except for ${outputs} on other machines or the hub: every byte here is what it should be`;
 }

@@ -143,11 +143,11 @@ test('a new source commit with the same weights rebuilds and uploads no GGUF', a
 
 test('with --prune the hub has exactly the second release', async () => {
   rmSync(at('tiny-Q8_0'), { recursive: true });
-  await run(release('Q4_0'));
+  await run({ ...release('Q4_0'), replaceTypes: true });
   const second = readdirSync(at()).filter((file) => file !== '.quantd');
   mkdirSync(at('@eaDir/tiny-Q4_0.gguf'), { recursive: true });
   for (const file of ['Thumbs.db', 'Desktop.ini', 'README.md~']) writeFileSync(at(file), 'x');
-  const plan = (await run(publish())).find((event) => event.type === 'publish');
+  const plan = (await run(publish(), 'QD-6314')).find((event) => event.type === 'publish');
   expect(plan?.stale?.files).toHaveLength(2);
   expect(published().size).toBe(second.length + 3);
   await run({ ...publish(), prune: true });

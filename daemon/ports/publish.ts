@@ -1,6 +1,7 @@
 /** The port for uploading a folder to a repository. Re-exported by index.ts. */
 
 import type { CardFinding } from '../../proto/events/publish-plan.ts';
+import type { ReleaseFile } from './release.ts';
 
 /** A repository on a hub, which may not exist yet. */
 export interface PublishTarget {
@@ -8,7 +9,7 @@ export interface PublishTarget {
   /** `org/name`, however the user wrote it. */
   readonly repository: string;
   /** The repository's files; undefined if it does not exist, or this user may not see it. */
-  list(signal: AbortSignal): Promise<PublishedState | undefined>;
+  list(signal: AbortSignal, revision?: string): Promise<PublishedState | undefined>;
   create(isPrivate: boolean): Promise<void>;
   /** Whether the same hub gives another repository's commit to anybody, without a token or a licence to accept. */
   isPublic(repository: string, commit: string, signal: AbortSignal): Promise<boolean>;
@@ -46,6 +47,8 @@ export interface PublishedState {
   readonly files: ReadonlyMap<string, PublishedFile>;
   /** Downloads one of the files, at that commit. */
   read(file: string): Promise<Uint8Array>;
+  /** Opens one of the files, and downloads only the ranges that are read. */
+  open(file: string): ReleaseFile;
 }
 
 export interface PublishedFile {
@@ -63,6 +66,10 @@ export interface SentFile {
   readonly sha256: string;
   /** The machine that has the file, if it is another: then it is read once, and hashed on the way. */
   readonly machine?: string;
+  /** Set if the repository has the same tensors under this name, so that only the changed chunks need to be sent. */
+  readonly hasEarlierForm?: true;
+  /** Set if the tensors are only in the repository, and get this header there. */
+  readonly newHeader?: Uint8Array;
   /** Fills `into` from `offset`; a fault if the file ends early. */
   read(offset: number, into: Uint8Array, signal?: AbortSignal): Promise<void>;
 }

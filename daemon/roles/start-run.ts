@@ -14,14 +14,14 @@ import { convertAdapter } from './lora/convert-adapter.ts';
 import { withoutUnverified } from './proof/quarantine.ts';
 import { type PublishPorts, publish } from './publish/publish.ts';
 import { type ReleasePorts, release } from './release/release.ts';
-import { type ReproducePorts, reproduce } from './release/reproduce.ts';
-import { type VerifyPorts, verifyRelease } from './release/verify-release.ts';
 import { isGgufRequest, rewriteGguf } from './runs/rewrite-gguf.ts';
 import { runCommand } from './runs/run.ts';
 import { scoreRun } from './score/score-run.ts';
 import { runFaults } from './shared/faults.ts';
 import { Progress } from './shared/progress.ts';
 import { tuneRun } from './tune/tune-run.ts';
+import { type ReproducePorts, reproduce } from './verify/reproduce.ts';
+import { type VerifyPorts, verifyRelease } from './verify/verify-release.ts';
 
 export type StartPorts = ReleasePorts &
   VerifyPorts &

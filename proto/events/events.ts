@@ -188,6 +188,8 @@ export type RunEvent =
       readonly private?: boolean;
       readonly commit: string;
       readonly url: string;
+      /** What has crossed the line: less than `bytes` if the hub had parts of the files. Absent before 0.10.0. */
+      readonly uploadedBytes?: number;
       /** The number of files that `--prune` has deleted. */
       readonly deleted?: number;
       readonly files: number;

@@ -1,7 +1,7 @@
 /**
  * The result of a verification. Its findings are `finding` events.
  *
- * daemon/roles/release/verify-release.ts makes it, cli/views/verify-view.ts shows it.
+ * daemon/roles/verify/verify-release.ts makes it, cli/views/verify-view.ts shows it.
  */
 
 export interface SpotReport {
@@ -55,6 +55,8 @@ export interface VerifyReport {
   readonly spot?: SpotReport;
   /** Outputs on other machines, which were not read; absent without any. */
   readonly left?: number;
+  /** Files of a repository of which only the header was read, and the hub's SHA-256 compared; absent without any. */
+  readonly listed?: number;
   readonly faults: number;
   readonly warnings: number;
 }

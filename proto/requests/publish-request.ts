@@ -12,12 +12,18 @@ const ADDED_FILES_MAX = 10_000;
 /** A path from the top of the folder, which it cannot leave. */
 const innerPath = text.refine((path) => path.split('/').every((name) => !/^\.{0,2}$/.test(name)));
 
+export const commitMessage = text.regex(/^\P{Cc}+$/u, 'must be one line');
+
 export const publishRequest = z.strictObject({
   kind: z.literal('publish'),
   /** Absolute path of the folder. */
   folder: text,
-  /** `org/name`. */
-  repository: text,
+  /** `org/name`; by default the one to which the folder was last published. */
+  repository: text.optional(),
+  /** The commit's title; by default it says what has changed. */
+  message: commitMessage.optional(),
+  /** Whether to delete the local outputs once the repository has them. */
+  deleteUploaded: z.literal(true).optional(),
   /** Without it, nothing is sent. */
   confirmed: z.boolean().default(false),
   /** Whether to list the files, and send nothing. */

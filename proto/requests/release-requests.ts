@@ -25,8 +25,10 @@ const source = {
 
 export const verifyRequest = z.strictObject({
   kind: z.literal('verify'),
-  /** Absolute path of a release's folder, or of one file of it, or of any GGUF. */
+  /** Absolute path of a release's folder, or of one file of it, or of any GGUF; or a repository after `hf:`. */
   release: text,
+  /** Whether to read a repository's large files, instead of comparing the digests that the hub lists. */
+  download: z.literal(true).optional(),
   /** With the source, the types are planned again, and some blocks are recomputed. */
   ...source,
   /** The number of row groups to recompute. */
@@ -40,7 +42,7 @@ export const verifyRequest = z.strictObject({
 /** Rebuilds a release from its lockfile and compares every byte. */
 export const reproduceRequest = z.strictObject({
   kind: z.literal('reproduce'),
-  /** Absolute path of the lockfile, or of the folder it is in. */
+  /** Absolute path of the lockfile, or of the folder it is in; or a repository after `hf:`. */
   release: text,
   /** By default `source` is the repository and commit that the lockfile names. */
   ...source,
@@ -50,6 +52,8 @@ export const reproduceRequest = z.strictObject({
   calibration: z.array(text).max(TEXTS_MAX).default([]),
   /** Absolute path of the directory for the result; by default one beside the release's folder. */
   out: text.optional(),
+  /** For a release on a hub: absolute path of the directory in which that one is made. */
+  directory: text.optional(),
   /** Whether the result stays. */
   keep: z.boolean().default(false),
   /** Absolute path of the file in which this machine signs the result, if every byte is the same. */

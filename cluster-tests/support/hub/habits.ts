@@ -15,6 +15,8 @@ export interface Habits {
   latencyMs: number;
   /** Whether the storage answers every request with the whole file, as some mirrors do. */
   ignoresRanges: boolean;
+  /** Whether uploaded files are in a Xet storage too (xet.ts). */
+  offersXet: boolean;
   /** The hub's clock, by which addresses expire. */
   now: () => number;
 }
@@ -28,6 +30,7 @@ export function usualHabits(): Habits {
     bytesPerSecond: Number.POSITIVE_INFINITY,
     latencyMs: 0,
     ignoresRanges: false,
+    offersXet: false,
     now: Date.now,
   };
 }

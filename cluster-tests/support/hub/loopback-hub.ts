@@ -20,6 +20,7 @@ import { sendContent, type Trouble } from './content.ts';
 import { type Habits, refuseExpired, sign, usualHabits } from './habits.ts';
 import type { Repository, RepositoryFile } from './repository.ts';
 import { answerUpload, type UploadHub, type Uploads } from './uploads.ts';
+import { XET_TOKEN, XetStorage } from './xet.ts';
 
 export interface Rule {
   readonly at: 'hub' | 'storage';
@@ -53,6 +54,7 @@ export interface LoopbackHub {
   readonly served: ReadonlyMap<string, number>;
   /** Repositories that were made by uploads. */
   readonly uploads: Uploads;
+  readonly xet: XetStorage;
   readonly habits: Habits;
   /** The most requests that the storage has had open at once. */
   readonly mostConnections: number;
@@ -99,7 +101,9 @@ class Hub implements LoopbackHub, UploadHub {
     parts: new Map(),
     puts: [],
     begun: 0,
+    commits: [],
   };
+  readonly xet = new XetStorage(() => this.storageUrl, this.uploads.objects);
   readonly habits = usualHabits();
   mostConnections = 0;
   #connections = 0;
@@ -188,6 +192,8 @@ class Hub implements LoopbackHub, UploadHub {
       });
     } else if (trouble?.kind === 'redirect') {
       send(response, 302, '', { location: trouble.location });
+    } else if (url === '/xet-token') {
+      this.#xetToken(response);
     } else {
       const path = new URL(url, this.url).pathname;
       const mayWrite = authorization === `Bearer ${TOKEN}`;
@@ -195,6 +201,17 @@ class Hub implements LoopbackHub, UploadHub {
       if (at === 'storage') await this.#storageFile(request, response, trouble);
       else await this.#page(path, { authorization, range }, response, trouble);
     }
+  }
+
+  /** The library reads it from the body, and huggingface_hub from the headers. */
+  #xetToken(response: ServerResponse): void {
+    const exp = Math.round(Date.now() / 1000) + this.habits.downloadSeconds;
+    const headers = {
+      'x-xet-cas-url': this.storageUrl,
+      'x-xet-access-token': XET_TOKEN,
+      'x-xet-token-expiration': String(exp),
+    };
+    sendJson(response, { accessToken: XET_TOKEN, casUrl: this.storageUrl, exp }, headers);
   }
 
   #troubleOf(at: Asked['at'], url: string, range: string | undefined): Trouble | undefined {
@@ -278,6 +295,7 @@ class Hub implements LoopbackHub, UploadHub {
     }
     response.setHeader('x-linked-size', file.bytes);
     response.setHeader('x-linked-etag', `"${etag}"`);
+    if (this.habits.offersXet && this.xet.describe(file.sha256, this.url, response)) return;
     const place = `${repository.name}/${repository.commit}/${file.path}`;
     const signed = sign(this.habits, this.habits.downloadSeconds);
     signed.set('who', nameOf(authorization));
@@ -289,10 +307,13 @@ class Hub implements LoopbackHub, UploadHub {
   }
 
   async #storageFile(
-    { url = '/', headers: { range }, socket }: IncomingMessage,
+    request: IncomingMessage,
     response: ServerResponse,
     trouble: Trouble | undefined,
   ): Promise<void> {
+    if (await this.xet.answer(request, response)) return;
+    const { url = '/', socket } = request;
+    const { range } = request.headers;
     const { pathname, searchParams } = new URL(url, this.url);
     const signedFor = searchParams.get('range');
     if (signedFor !== null && signedFor !== range) return send(response, 403, '');

@@ -21,6 +21,8 @@ export interface Uploads {
   readonly puts: number[];
   /** The number of multipart uploads. Each batch request begins new ones, which have no parts. */
   begun: number;
+  /** The title of each commit, and what its repository had afterwards. */
+  readonly commits: { readonly title: string; readonly repository: Repository }[];
 }
 
 export interface UploadHub {
@@ -101,8 +103,13 @@ function batch(
   body: Buffer,
   response: ServerResponse,
 ): void {
-  const { objects } = JSON.parse(body.toString()) as { objects: { oid: string; size: number }[] };
+  const { objects, transfers } = JSON.parse(body.toString()) as {
+    objects: { oid: string; size: number }[];
+    transfers: string[];
+  };
+  const usesXet = habits.offersXet && transfers.includes('xet');
   const uploadOf = (oid: string, size: number): object => {
+    if (usesXet) return { href: `${url}/xet-token` };
     const { partBytes, putSeconds, partSeconds } = habits;
     if (size <= partBytes) return { href: `${storageUrl}/lfs/${oid}?${sign(habits, putSeconds)}` };
     const query = `upload=${++uploads.begun}&${sign(habits, partSeconds)}`;
@@ -114,7 +121,7 @@ function batch(
     return { href: `${url}/lfs/${oid}?${query}`, header };
   };
   sendJson(response, {
-    transfer: 'basic',
+    transfer: usesXet ? 'xet' : 'basic',
     objects: objects.map(({ oid, size }) => ({
       oid,
       size,
@@ -165,6 +172,7 @@ interface CommitLine {
     readonly content?: string;
     readonly oid?: string;
     readonly parentCommit?: string;
+    readonly summary?: string;
   };
 }
 
@@ -189,6 +197,7 @@ function commit(name: string): Answer {
       access: made.private ? 'private' : 'open',
     });
     hub.serve(repository);
+    hub.uploads.commits.push({ title: String(header?.value.summary), repository });
     sendJson(response, {
       commitOid: repository.commit,
       commitUrl: `${hub.url}/${name}/commit/${repository.commit}`,

@@ -52,6 +52,7 @@ export async function openRebuildFolder(
         // The user's own directory stays if anything else is in it.
         if ((await readdir(path)).length === 0) await rmdir(path);
       },
+      removeFolder: (name, files) => removeOwnFiles(join(path, name), files),
       keep: () => rm(mark, { force: true }),
     };
   } catch (error) {

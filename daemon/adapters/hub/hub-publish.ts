@@ -4,7 +4,7 @@
  *   org/name, access ──▶ openPublishTarget ──▶ PublishTarget (ports/publish.ts)
  *
  * It asks which files go to the storage (LFS), sends those that the storage lacks, and makes the commit.
- * Read next: large-upload.ts, upload/commit.ts.
+ * A file that only has a new header goes through Xet. Read next: large-upload.ts, upload/xet-upload.ts, upload/commit.ts.
  */
 
 import type { CardFinding } from '../../../proto/events/publish-plan.ts';
@@ -26,8 +26,10 @@ import { describeRevision, openPublished } from './open-repository.ts';
 import { checkCard } from './upload/card-check.ts';
 import { findLargeFiles, makeCommit } from './upload/commit.ts';
 import { DiskBlob } from './upload/disk-blob.ts';
+import { HubReleaseFile } from './upload/published-file.ts';
 import { Uplink } from './upload/uplink.ts';
 import { UploadRecords } from './upload/upload-records.ts';
+import { uploadChangedChunks } from './upload/xet-upload.ts';
 
 type SendOptions = Parameters<PublishTarget['send']>[1];
 type OpenTransport = (repository: string) => HubTransport;
@@ -76,16 +78,17 @@ export class HubTarget implements PublishTarget {
     return this.#transport.repository;
   }
 
-  async list(signal: AbortSignal): Promise<PublishedState | undefined> {
+  async list(signal: AbortSignal, revision?: string): Promise<PublishedState | undefined> {
     try {
-      const { repository, isPrivate } = await openPublished(this.#transport, signal);
+      const { repository, isPrivate } = await openPublished(this.#transport, signal, revision);
       const read = async (name: string): Promise<Uint8Array> => {
         const file = repository.file(name);
         const bytes = new Uint8Array(file.bytes);
         await readInto(repository, file, 0, bytes, signal);
         return bytes;
       };
-      return { commit: repository.commit, files: repository.files, isPrivate, read };
+      const open = (name: string) => new HubReleaseFile(repository, repository.file(name), signal);
+      return { commit: repository.commit, files: repository.files, isPrivate, read, open };
     } catch (error) {
       const isMissing = error instanceof FaultError && error.kind === hubFaults.repositoryMissing;
       if (isMissing) return undefined;
@@ -142,8 +145,15 @@ export class HubTarget implements PublishTarget {
     transport.waitOut(new Outage(notify, signal, 'upload'));
     try {
       const large = await findLargeFiles(transport, files, signal);
+      const whole: SentFile[] = [];
+      for (const file of large) {
+        const context = { transport, parent, onBytes, onSkipped, signal };
+        const isSent =
+          file.hasEarlierForm && (await this.#asked(() => uploadChangedChunks(file, context)));
+        if (!isSent) whole.push(file);
+      }
       const uplink = new Uplink(transport, onBytes);
-      await uploadFiles([...large], { transport, uplink, records, onSkipped, notify, signal });
+      await uploadFiles(whole, { transport, uplink, records, onSkipped, notify, signal });
       const made = await makeCommit(transport, { title, parent, files, large, deleted }, signal);
       onBytes(totalBytes(files) - totalBytes([...large]));
       return made;
@@ -165,7 +175,7 @@ export class HubTarget implements PublishTarget {
     } catch (error) {
       if (!(error instanceof Error) || error instanceof FaultError) throw error;
       if (error.name === 'AbortError') throw error;
-      const why = error.message.slice(0, 300);
+      const why = this.#transport.mask(error.message).replace(/\?\S+/g, '').slice(0, 300);
       throw new FaultError(hubFaults.unexpectedReply, { why }, { cause: error });
     }
   }

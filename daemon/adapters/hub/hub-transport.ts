@@ -48,6 +48,10 @@ interface HubRequest {
   readonly isForHub?: boolean;
   /** Error statuses that the caller handles itself. */
   readonly expectedErrors?: readonly number[];
+  /** What the hub has issued for its Xet storage. It does not follow a redirect. */
+  readonly storageAuthorization?: string | undefined;
+  /** The limit for a response that is read whole, if it is not an answer of the API. */
+  readonly replyBytesMax?: number;
 }
 
 export interface HubReply {
@@ -191,9 +195,11 @@ export class HubTransport {
    */
   async exchange(url: string, request: HubRequest, silence: Silence): Promise<Response> {
     const { response } = await this.request(url, { ...request, signal: silence.signal });
-    const body = await readWhole(response, silence).catch((error: unknown) => {
-      throw isPassing(error) ? passingOf(error) : error;
-    });
+    const body = await readWhole(response, silence, request.replyBytesMax).catch(
+      (error: unknown) => {
+        throw isPassing(error) ? passingOf(error) : error;
+      },
+    );
     return new Response(body.length === 0 ? null : body, {
       status: response.status,
       headers: plainHeaders(response.headers),
@@ -238,9 +244,9 @@ export class HubTransport {
   async request(url: string, request: HubRequest): Promise<HubReply> {
     const headers: Headers[] = [];
     let at = url;
-    let { method = 'GET', body = null } = request;
+    let { method = 'GET', body = null, storageAuthorization } = request;
     for (let redirects = 0; redirects <= REDIRECTS_MAX; redirects++) {
-      const response = await this.#once(at, { ...request, method, body });
+      const response = await this.#once(at, { ...request, method, body, storageAuthorization });
       headers.unshift(response.headers);
       if (!REDIRECTS.has(response.status)) {
         const isExpected = response.ok || request.expectedErrors?.includes(response.status);
@@ -254,6 +260,7 @@ export class HubTransport {
       if (request.isForHub === true && this.#isStorage(next))
         return { response, headers, url: next };
       at = next;
+      storageAuthorization = undefined;
       // As in browsers, only 307 and 308 keep a request's method and body.
       if (response.status < 307 && method !== 'HEAD') [method, body] = ['GET', null];
     }
@@ -337,6 +344,8 @@ export class HubTransport {
     headers.delete('authorization');
     if (this.#token !== undefined && this.#isHub(url)) {
       headers.set('authorization', `Bearer ${this.#token}`);
+    } else if (rest.storageAuthorization !== undefined) {
+      headers.set('authorization', rest.storageAuthorization);
     }
     const asked = this.#send(url, {
       method,
@@ -407,16 +416,18 @@ export class HubTransport {
   }
 }
 
-async function readWhole(response: Response, silence: Silence): Promise<Uint8Array<ArrayBuffer>> {
+async function readWhole(
+  response: Response,
+  silence: Silence,
+  bytesMax = API_REPLY_BYTES_MAX,
+): Promise<Uint8Array<ArrayBuffer>> {
   const parts: Uint8Array[] = [];
   let bytes = 0;
   for await (const part of partsOf(response, silence.signal)) {
     silence.broken();
     bytes += part.length;
-    if (bytes > API_REPLY_BYTES_MAX) {
-      throw new FaultError(hubFaults.unexpectedReply, {
-        why: `more than ${API_REPLY_BYTES_MAX} bytes`,
-      });
+    if (bytes > bytesMax) {
+      throw new FaultError(hubFaults.unexpectedReply, { why: `more than ${bytesMax} bytes` });
     }
     parts.push(part);
   }

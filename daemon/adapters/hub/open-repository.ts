@@ -79,9 +79,10 @@ export async function openHubRepository(
 export async function openPublished(
   transport: HubTransport,
   signal: AbortSignal,
+  revision = 'main',
 ): Promise<{ repository: HubRepository; isPrivate: boolean | undefined }> {
   const fetch = fetchOf(transport, signal);
-  const { commit, isPrivate } = await describeRevision(transport, 'main', signal);
+  const { commit, isPrivate } = await describeRevision(transport, revision, signal);
   const files = await understood(() => listByApi(transport, commit, fetch, signal));
   return { repository: new HubRepository(transport, commit, files), isPrivate };
 }

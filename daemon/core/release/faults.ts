@@ -211,6 +211,18 @@ export const releaseFaults = {
     what: 'an output is on another machine and was not read',
     hint: 'quantd publish sends it from there; quantd release again without --leave brings it here',
   },
+  notOnHub: {
+    code: 'QD-6537',
+    exit: mismatch,
+    what: 'a file of the release is not in its repository',
+    hint: 'the publisher can restore it with quantd update',
+  },
+  onlyOnHub: {
+    code: 'QD-6538',
+    exit: mismatch,
+    what: 'an output is only on the hub and was not read',
+    hint: 'quantd verify ORG/NAME checks the repository',
+  },
   otherHeaders: {
     code: 'QD-6543',
     exit: mismatch,

@@ -27,13 +27,15 @@ import {
 } from '../../core/release/card/card-text.ts';
 import { compareSums, readSums, SUMS_BYTES_MAX, SUMS_FILE } from '../../core/release/checksums.ts';
 import { pureFiles, readLock, releaseFiles } from '../../core/release/read-lock.ts';
-import type { Clock, Network, SentFile } from '../../ports/index.ts';
+import type { Clock, FolderFiles, Network, SentFile } from '../../ports/index.ts';
 import type { FolderEntry, ReleaseFile, ReleaseFolder } from '../../ports/release.ts';
+import { findOnHub, type HubRelease } from '../release/hub-release.ts';
 import { publishFaults } from '../release/publish-faults.ts';
 import { asFinding, readSome } from '../release/release-documents.ts';
 import { type RemoteFile, readRemoteOutputs } from '../release/remote-outputs.ts';
+import { findHeader } from '../release/stored-headers.ts';
 import type { Progress } from '../shared/progress.ts';
-import { hashedFile, memoryFile, readSmall, remoteFile } from './sent-files.ts';
+import { hashedFile, hubFile, memoryFile, readSmall, remoteFile } from './sent-files.ts';
 
 export interface Gathered {
   readonly lock: LockFile | undefined;
@@ -51,6 +53,7 @@ export interface GatherContext {
   /** `org/name`. */
   readonly repository: string;
   readonly sha256: Sha256;
+  readonly openFolder: (directory: string) => FolderFiles;
   /** The paths of the pictures that a card shows from its own repository. */
   readonly findPictures: (card: string, repository: string) => Promise<readonly string[]>;
   /** The caller closes these files. */
@@ -69,6 +72,7 @@ export async function gatherFiles(
   folder: ReleaseFolder,
   request: PublishRequest,
   context: GatherContext,
+  listHub: () => Promise<HubRelease | undefined>,
 ): Promise<Gathered> {
   const entries = await folder.list();
   const here = new Set(entries.map(({ file }) => file));
@@ -90,7 +94,10 @@ export async function gatherFiles(
   // The list for a prompt need not read the large files, since the upload will.
   const trusted = request.preview && !request.confirmed ? expected : new Map<string, string>();
   const local = await hashAll(opened, trusted, context);
-  const files = [...local, ...remote.map(remoteFile)];
+  // After the hashing, which can take an hour: the commit names this state as its parent.
+  const hub = await listHub();
+  const found = [...local, ...remote.map(remoteFile)];
+  const files = lock && hub ? await withHubFiles(found, lock, hub, folder, context) : found;
   if (lockBytes && lock) await checkDigests(files, lock, hex(context.sha256(lockBytes)));
   // The list of a folder does not look into the folders of its subfolders.
   const isSent = (entry: string): boolean =>
@@ -98,6 +105,29 @@ export async function gatherFiles(
   const leftOut = [...here].filter((file) => !isSent(file) && !isInternal(file));
   const withCard = files.map((sent) => (sent.file === CARD_FILE && card?.filled) || sent);
   return { lock, card: card?.text, files: withCard, remote, leftOut };
+}
+
+/** Adds the outputs that are only in the repository, and marks those of which it has an earlier form. */
+async function withHubFiles(
+  found: readonly SentFile[],
+  { lock }: LockFile,
+  hub: HubRelease,
+  { path }: ReleaseFolder,
+  context: GatherContext,
+): Promise<SentFile[]> {
+  const files = new Map(found.map((sent) => [sent.file, sent]));
+  for (const output of lock.outputs) {
+    const [sent, there] = [files.get(output.file), findOnHub(hub, output)];
+    if (sent !== undefined && there === 'tensors' && sent.machine === undefined)
+      files.set(output.file, { ...sent, hasEarlierForm: true });
+    if (sent !== undefined || there === undefined) continue;
+    const header = there === 'tensors' ? await findHeader(path, output, context) : undefined;
+    if (there === 'tensors' && header === undefined) continue;
+    const earlier = await hub.folder.open(output.file);
+    context.opened.push(earlier);
+    files.set(output.file, hubFile(output, earlier, header));
+  }
+  return [...files.values()];
 }
 
 /** Undefined for a folder that is no release, of which only the card and the added files are published. */
@@ -203,8 +233,7 @@ async function checkDigests(
   const find = (file: string): SentFile => {
     const found = byName.get(file);
     if (found !== undefined) return found;
-    const hint =
-      'run quantd release again: it rebuilds the file, or drops its type if you no longer request it';
+    const hint = 'quantd update FOLDER makes the file again, or drops it with --remove TYPE';
     throw new FaultError(publishFaults.otherSums, { file, why: 'it is missing', hint });
   };
   if (find(LOCK_FILE).sha256 !== lockDigest)

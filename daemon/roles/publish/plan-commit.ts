@@ -22,6 +22,8 @@ export interface CommitPlan {
   readonly conflicts: readonly string[];
   /** Files that quantd has uploaded before, and that are no longer part of the release. */
   readonly stale: readonly string[];
+  /** The stale files that the commit deletes. */
+  readonly deleted: readonly string[];
   /** The other files of the repository, which stay. */
   readonly foreign: readonly string[];
 }
@@ -29,7 +31,8 @@ export interface CommitPlan {
 interface Context {
   readonly target: PublishTarget;
   readonly sha256: Sha256;
-  readonly prune: boolean;
+  /** Whether to delete a stale file. */
+  readonly prunes: (file: string) => boolean;
   readonly signal: AbortSignal;
 }
 
@@ -37,7 +40,7 @@ interface Context {
 export async function planCommit(
   wanted: readonly SentFile[],
   repository: PublishedState | undefined,
-  { target, sha256, prune, signal }: Context,
+  { target, sha256, prunes, signal }: Context,
 ): Promise<CommitPlan> {
   const own = await OwnFiles.read(repository, sha256);
   const withState = async (sent: SentFile): Promise<PlannedFile> => {
@@ -61,10 +64,14 @@ export async function planCommit(
     else files.push(planned);
   }
   const uploaded = files.filter(({ file, state }) => state !== 'same' || own.lists(file));
-  const record = own.nextRecord(uploaded, prune ? [] : stale);
+  const record = own.nextRecord(
+    uploaded,
+    stale.filter((file) => !prunes(file)),
+  );
   files.push(await withState(memoryFile(PUBLISHED_FILE, record, sha256)));
   files.sort((a, b) => (a.file < b.file ? -1 : 1));
-  return { files, conflicts: await findConflicts(files, own), stale, foreign };
+  const conflicts = await findConflicts(files, own);
+  return { files, conflicts, stale, deleted: stale.filter(prunes), foreign };
 }
 
 async function findConflicts(files: readonly PlannedFile[], own: OwnFiles): Promise<string[]> {

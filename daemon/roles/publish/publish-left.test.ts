@@ -31,6 +31,7 @@ import {
 } from '../../../proto/formats/remote-outputs-record.ts';
 import type { BlobName } from '../../../proto/peer/peer-messages.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
+import { openFolderFiles } from '../../adapters/disk/folder-files.ts';
 import { openPublishTarget } from '../../adapters/hub/hub-publish.ts';
 import { parseYaml } from '../../adapters/text/yaml.ts';
 import { hex } from '../../core/ids/unit-id.ts';
@@ -130,6 +131,8 @@ async function run(
     openPublishTarget: (repository: string, access: HubAccess) =>
       openPublishTarget(repository, access, records),
     sha256,
+    openFolder: () => openFolderFiles(join(records, '.release')),
+    openOutputs: () => expect.unreachable(),
     findPictures: async () => [],
     parseYaml: async (text) => parseYaml(text),
     clock: {

@@ -24,6 +24,7 @@ import type { PureLock } from '../../../proto/formats/lockfile.ts';
 import { PUBLISHED_FILE } from '../../../proto/formats/published-record.ts';
 import type { PublishRequest } from '../../../proto/requests/publish-request.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
+import { openFolderFiles } from '../../adapters/disk/folder-files.ts';
 import { openReleaseFolder } from '../../adapters/disk/release-folder.ts';
 import { openPublishTarget } from '../../adapters/hub/hub-publish.ts';
 import { type Addon, loadKernels } from '../../adapters/native/kernels.ts';
@@ -161,6 +162,8 @@ async function run(
     openPublishTarget: (repository: string, access: HubAccess) =>
       openPublishTarget(repository, access, join(folder, '.quantd/uploads')),
     sha256,
+    openFolder: openFolderFiles,
+    openOutputs: () => expect.unreachable(),
     findPictures: async (card: string, repository: string) => findPictures(card, repository),
     // As the daemon has it: the package is read when it is needed.
     parseYaml: async (text: string) => parseYaml(text),
@@ -520,7 +523,8 @@ describe("the repository's files", () => {
     commitByOthers({ 'edited.txt': 'b' });
     const { empty, ...fewest } = fewer;
     put({}, releaseOf(fewest));
-    await run();
+    expect(await faultOf()).toMatch(/^QD-6314 /);
+    await run({ overwrite: true });
     const plan = only(await run({ prune: true, overwrite: true }), 'publish');
     expect(plan.stale?.files).toEqual(['notes.txt', 'tiny-Q4_K_M.gguf']);
     expect(plan.foreign).toEqual([

@@ -9,36 +9,53 @@
 import type { Report } from '../../../proto/events/events.ts';
 import type { CardFinding, PublishFile } from '../../../proto/events/publish-plan.ts';
 import { FaultError, isOneOf } from '../../../proto/fault.ts';
+import { LOCK_FILE } from '../../../proto/formats/lockfile.ts';
 import { handledFaults } from '../../../proto/handled-faults.ts';
 import type { PublishRequest } from '../../../proto/requests/publish-request.ts';
-import type { HubAccess } from '../../../proto/requests/requests.ts';
-import type { Sha256 } from '../../core/ids/unit-id.ts';
 import { CARD_FILE, splitCard } from '../../core/release/card/card-text.ts';
 import { withHint } from '../../core/release/card/lint-card.ts';
+import { describeChanges, listDropped } from '../../core/release/changes.ts';
 import { largeFiles } from '../../core/release/large-files.ts';
+import { releaseFiles } from '../../core/release/read-lock.ts';
 import type { Clock, Network, PublishedState, PublishTarget } from '../../ports/index.ts';
 import type { ReleaseFile, ReleaseFolder } from '../../ports/release.ts';
+import {
+  type HubPorts,
+  type HubRelease,
+  openHubRelease,
+  openRecordedTarget,
+  readRepositoryRecord,
+  writeRepositoryRecord,
+} from '../release/hub-release.ts';
 import { publishFaults } from '../release/publish-faults.ts';
 import { lintHead, refuseFaulty } from '../release/release-card.ts';
+import { asFinding } from '../release/release-documents.ts';
 import { missingOf } from '../release/remote-outputs.ts';
+import { pruneHeaders } from '../release/stored-headers.ts';
 import { runFaults } from '../shared/faults.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
+import { type DeletePorts, deleteUploaded } from './delete-uploaded.ts';
 import { type GatherContext, type Gathered, gatherFiles } from './gather-files.ts';
 import { ATTRIBUTES_FILE, type CommitPlan, type PlannedFile, planCommit } from './plan-commit.ts';
 import { checkTexts, reportHostNames } from './private-details.ts';
 import { readSmall } from './sent-files.ts';
 import { checkVisibility, hasPublicSources } from './visibility.ts';
 
-export interface PublishPorts {
-  readonly openRelease: (path: string) => Promise<ReleaseFolder>;
-  readonly openPublishTarget: (repository: string, access: HubAccess) => PublishTarget;
+export interface PublishPorts extends HubPorts, DeletePorts {
   /** @throws Error with the problem of the text */
   readonly parseYaml: (text: string) => Promise<unknown>;
   readonly findPictures: GatherContext['findPictures'];
-  readonly sha256: Sha256;
   readonly clock: Clock;
   /** The cluster's network; undefined if the daemon is not in a cluster. */
   readonly network: () => Pick<Network, 'pull' | 'peers'> | undefined;
+}
+
+/** What a command that has made the release itself has settled with its user. */
+export interface Settled {
+  /** What happens to the files that the repository's lockfile lists, and the new one does not. */
+  readonly dropped?: 'deleted' | 'kept';
+  /** Files that were edited on the hub, and that the folder has taken over. */
+  readonly adopted?: readonly string[];
 }
 
 // A line for each file of the largest repositories.
@@ -50,8 +67,10 @@ export async function publish(
   ports: PublishPorts,
   report: Report,
   drain: AbortSignal,
+  settled: Settled = {},
 ): Promise<void> {
-  const publication = new Publication(request, ports, report, drain);
+  const target = await openTarget(request, ports);
+  const publication = new Publication({ ...request, ...settled }, target, ports, report, drain);
   try {
     await publication.run();
   } catch (error) {
@@ -63,42 +82,61 @@ export async function publish(
   }
 }
 
+async function openTarget(
+  { repository, folder, hub }: PublishRequest,
+  ports: PublishPorts,
+): Promise<PublishTarget> {
+  if (repository !== undefined) return ports.openPublishTarget(repository, hub ?? {});
+  const record = await readRepositoryRecord((await ports.openRelease(folder)).path, ports);
+  if (record === undefined) throw new FaultError(publishFaults.unnamed, { file: folder });
+  return openRecordedTarget(record, hub, ports);
+}
+
 class Publication {
-  readonly #request: PublishRequest;
+  readonly #request: PublishRequest & Settled;
   readonly #ports: PublishPorts;
   readonly #report: Report;
   readonly #signal: AbortSignal;
   readonly #progress: Progress;
   readonly #target: PublishTarget;
   readonly #opened: ReleaseFile[] = [];
+  /** Undefined if the repository does not exist, or a dry run cannot reach it. */
+  #hub: HubRelease | undefined;
+  #isReachable = true;
 
-  constructor(request: PublishRequest, ports: PublishPorts, report: Report, signal: AbortSignal) {
+  constructor(
+    request: PublishRequest & Settled,
+    target: PublishTarget,
+    ports: PublishPorts,
+    report: Report,
+    signal: AbortSignal,
+  ) {
     this.#request = request;
     this.#ports = ports;
     this.#report = report;
     this.#signal = signal;
     this.#progress = new Progress(ports.clock, report);
-    this.#target = ports.openPublishTarget(request.repository, request.hub ?? {});
+    this.#target = target;
   }
 
   async run(): Promise<void> {
     const { clock, sha256 } = this.#ports;
-    const { repository, confirmed, dryRun, preview, prune = false } = this.#request;
+    const { repository } = this.#target;
+    const { confirmed, dryRun, preview, prune = false } = this.#request;
     const [target, signal] = [this.#target, this.#signal];
     const startMs = clock.now();
     if ((confirmed || preview) && this.#request.hub?.token === undefined) {
       throw new FaultError(publishFaults.noToken);
     }
-    const release = await this.#gather();
-    // After the hashing, which can take an hour: the commit names this state as its parent.
-    const listed = await this.#listed();
-    const isReachable = listed !== 'unknown';
-    const existing = isReachable ? listed : undefined;
-    if (existing !== undefined) checkVisibility(this.#request, existing);
+    const folder = await this.#ports.openRelease(this.#request.folder);
+    const release = await this.#gather(folder);
+    const [existing, isReachable] = [this.#hub?.state, this.#isReachable];
+    if (existing !== undefined) checkVisibility(repository, this.#request, existing);
     const isPrivate = existing
       ? existing.isPrivate === true
       : await this.#createsPrivate(release, isReachable);
-    const plan = await planCommit(release.files, existing, { target, sha256, prune, signal });
+    const prunes = (file: string): boolean => prune || this.#isDeleted(file);
+    const plan = await planCommit(release.files, existing, { target, sha256, prunes, signal });
     const card = await this.#checkCard(release, isReachable);
     this.#report({
       type: 'publish',
@@ -113,17 +151,14 @@ class Publication {
       card,
     });
     refuseFaulty(CARD_FILE, card);
-    if (plan.conflicts.length > 0 && this.#request.overwrite !== true) {
-      throw new FaultError(publishFaults.foreignFiles, {
-        file: repository,
-        why: plan.conflicts.join(', '),
-      });
-    }
+    this.#refuseLosses(release, plan);
     await checkTexts(release.files, release.lock, this.#request, this.#report);
     reportHostNames(release.lock, this.#report);
     await this.#checkRemoteOutputs(release, plan);
-    if (confirmed) await this.#send(plan, existing ?? (await this.#create(isPrivate)), isPrivate);
-    else if (!dryRun) throw new FaultError(publishFaults.notConfirmed);
+    if (confirmed) {
+      const parent = existing ?? (await this.#create(isPrivate));
+      await this.#send(folder.path, release, plan, parent, isPrivate);
+    } else if (!dryRun) throw new FaultError(publishFaults.notConfirmed);
     this.#report(doneEvent(clock, startMs));
   }
 
@@ -131,25 +166,45 @@ class Publication {
     for (const file of this.#opened) await file.close();
   }
 
-  async #gather(): Promise<Gathered> {
-    const { openRelease, network, clock, sha256, findPictures } = this.#ports;
-    return await gatherFiles(await openRelease(this.#request.folder), this.#request, {
+  #isDeleted(file: string): boolean {
+    const published = this.#hub?.lockFile;
+    if (this.#request.dropped !== 'deleted' || published === undefined) return false;
+    return releaseFiles(published).some((listed) => listed.file === file);
+  }
+
+  /** @throws FaultError foreignFiles, dropsTypes */
+  #refuseLosses({ lock }: Gathered, plan: CommitPlan): void {
+    const { overwrite, prune, dropped, adopted = [] } = this.#request;
+    if (overwrite === true) return;
+    const file = this.#target.repository;
+    const conflicts = plan.conflicts.filter((each) => !adopted.includes(each));
+    if (conflicts.length > 0)
+      throw new FaultError(publishFaults.foreignFiles, { file, why: conflicts.join(', ') });
+    const published = this.#hub?.lockFile;
+    if (prune || dropped || published === undefined || lock === undefined) return;
+    const types = listDropped(published.lock, lock.lock);
+    if (types.length === 0) return;
+    const hint = publishFaults.dropsTypes.hint.replace('ORG/NAME', file);
+    throw new FaultError(publishFaults.dropsTypes, { file, why: types.join(', '), hint });
+  }
+
+  async #gather(folder: ReleaseFolder): Promise<Gathered> {
+    const context = {
+      ...this.#ports,
       repository: this.#target.repository,
-      network: network(),
-      clock,
-      sha256,
-      findPictures,
+      network: this.#ports.network(),
       opened: this.#opened,
       progress: this.#progress,
       report: this.#report,
       signal: this.#signal,
-    });
+    };
+    return await gatherFiles(folder, this.#request, context, () => this.#listHub());
   }
 
-  /** The repository's files; `unknown` if a dry run cannot reach the hub. */
-  async #listed(): Promise<PublishedState | undefined | 'unknown'> {
+  async #listHub(): Promise<HubRelease | undefined> {
     try {
-      return await this.#target.list(this.#signal);
+      this.#hub = await openHubRelease(this.#target, this.#ports.sha256, this.#signal);
+      return this.#hub;
     } catch (error) {
       // It cannot be reached, or the user asked to stay offline.
       const isAway =
@@ -160,7 +215,8 @@ class Publication {
         type: 'notice',
         text: 'the hub was not reached, so the repository contents are unknown',
       });
-      return 'unknown';
+      this.#isReachable = false;
+      return undefined;
     }
   }
 
@@ -198,33 +254,50 @@ class Publication {
     await this.#target.create(isPrivate);
     const created = await this.#listVisible();
     const asked = { ...this.#request, private: isPrivate };
-    checkVisibility(asked, { isPrivate: created.isPrivate ?? isPrivate });
+    checkVisibility(this.#target.repository, asked, { isPrivate: created.isPrivate ?? isPrivate });
     return created;
   }
 
   async #send(
-    { files, stale }: CommitPlan,
+    path: string,
+    { lock }: Gathered,
+    { files, deleted }: CommitPlan,
     parent: PublishedState,
     isPrivate: boolean,
   ): Promise<void> {
-    const { repository, prune } = this.#request;
+    const { repository } = this.#target;
     const sent = files.filter(({ state }) => state !== 'same');
-    const deleted = prune === true ? stale : [];
     const bytes = sent.reduce((sum, file) => sum + file.bytes, 0);
+    const title = lock
+      ? describeChanges(this.#hub?.lockFile?.lock, lock.lock)
+      : `Upload ${sent.length} files with quantd`;
+    let uploadedBytes = 0;
     this.#progress.begin('publish', bytes);
     const made =
       sent.length + deleted.length === 0
         ? undefined
         : await this.#target.send(sent, {
-            title: `Upload ${sent.length} files${deleted.length === 0 ? '' : ` and delete ${deleted.length}`} with quantd`,
+            title: this.#request.message ?? title,
             parent: parent.commit,
             deleted,
-            onBytes: (part) => this.#progress.add(part),
+            onBytes: (part) => {
+              uploadedBytes += part;
+              this.#progress.add(part);
+            },
             onSkipped: (part) => this.#progress.addEarlier(part),
             notify: (text) => this.#report({ type: 'notice', text }),
             signal: this.#signal,
           });
     const received = await this.#received(files, deleted);
+    if (lock !== undefined) {
+      const digest = files.find(({ file }) => file === LOCK_FILE)?.sha256;
+      const record = () => writeRepositoryRecord(path, this.#target, digest, this.#ports);
+      // A read-only folder can be published too, but the outputs must not go without this record.
+      await (this.#request.deleteUploaded ? record() : asFinding([], record));
+      await asFinding([], () => pruneHeaders(path, [], this.#ports));
+      if (this.#request.deleteUploaded)
+        await deleteUploaded(path, lock.lock, received, this.#ports, this.#report);
+    }
     this.#report({
       type: 'published',
       repository,
@@ -233,6 +306,7 @@ class Publication {
       url: made?.url ?? `${this.#target.hubUrl}/${repository}`,
       files: sent.length,
       bytes,
+      uploadedBytes,
       deleted: deleted.length,
     });
   }

@@ -8,12 +8,14 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
+import type { LockedOutput } from '../../../proto/formats/lockfile.ts';
 import { hex, type Sha256 } from '../../core/ids/unit-id.ts';
 import type { SentFile } from '../../ports/index.ts';
 import type { ReleaseFile } from '../../ports/release.ts';
 import { hashPieces } from '../release/hash-pieces.ts';
 import { publishFaults } from '../release/publish-faults.ts';
 import type { RemoteFile } from '../release/remote-outputs.ts';
+import { withHeader } from '../release/stored-headers.ts';
 
 // As much as an upload reads at a time. The digests of a terabyte then take 64 MB.
 const PIECE_BYTES: number = 256 * 1024;
@@ -78,6 +80,21 @@ export function remoteFile({ output, reader }: RemoteFile): SentFile {
   const read: SentFile['read'] = (offset, into, signal = unasked) =>
     reader.read(offset, into, signal);
   return { file, bytes, sha256, machine, read };
+}
+
+/**
+ * An output that is only in the repository. The upload hashes it on its way, if it has a new header.
+ * @param header undefined if the repository has the whole file
+ */
+export function hubFile(
+  { file, bytes, sha256 }: LockedOutput,
+  earlier: ReleaseFile,
+  header: Uint8Array | undefined,
+): SentFile {
+  const sent = { file, bytes, sha256, machine: 'the hub' };
+  if (header === undefined) return { ...sent, read: earlier.read };
+  const read = withHeader(header, bytes, earlier);
+  return { ...sent, hasEarlierForm: true, newHeader: header, read };
 }
 
 /** Reads one byte more than the limit, which shows that a file is too large. */

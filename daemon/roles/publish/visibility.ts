@@ -27,7 +27,8 @@ export async function hasPublicSources(
  * @throws FaultError otherVisibility
  */
 export function checkVisibility(
-  { repository: file, ...asked }: Pick<PublishRequest, 'repository' | 'private' | 'public'>,
+  file: string,
+  asked: Partial<Pick<PublishRequest, 'private' | 'public'>>,
   { isPrivate }: Pick<PublishedState, 'isPrivate'>,
 ): void {
   if (asked.private && isPrivate !== true) {

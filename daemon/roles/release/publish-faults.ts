@@ -81,4 +81,28 @@ export const publishFaults = {
     what: 'a file of --add cannot be published',
     hint: 'copy the file into the release folder, and give --add its name there',
   },
+  dropsTypes: {
+    code: 'QD-6314',
+    exit: exitCodes.usage,
+    what: 'the repository has types that this release lacks, and they would leave its card',
+    hint: 'to add types there, use quantd update ORG/NAME --add TYPE; to delete the others, add --prune',
+  },
+  noRepository: {
+    code: 'QD-6315',
+    exit: exitCodes.input,
+    what: 'there is neither a folder nor a visible repository of this name',
+    hint: 'check the name; a private repository needs HF_TOKEN',
+  },
+  otherHub: {
+    code: 'QD-6316',
+    exit: exitCodes.usage,
+    what: 'the release was published on another hub',
+    hint: 'name that hub with --hub-url',
+  },
+  unnamed: {
+    code: 'QD-6317',
+    exit: exitCodes.usage,
+    what: 'the folder has not been published yet, so it needs a repository',
+    hint: 'add --repo org/name',
+  },
 } as const satisfies Record<string, FaultKind>;

@@ -39,7 +39,7 @@ export interface InputPorts
 // Licences are a few pages long; the Hub does not show a longer card.
 const TEXT_BYTES_MAX = 4 * 1024 * 1024;
 // The matrices of the largest models and chat exports are a few hundred megabytes.
-const GIVEN_BYTES_MAX = 2 * 1024 * 1024 * 1024 - 1;
+export const GIVEN_BYTES_MAX: number = 2 * 1024 * 1024 * 1024 - 1;
 const LICENSE_FILES = ['LICENSE', 'LICENSE.txt', 'LICENSE.md', 'COPYING'];
 const MANIFEST_FILE = 'calibration/MANIFEST.json';
 // Files that determine bytes of an output, or appear in the card.

@@ -5,7 +5,7 @@ export type Read = (offset: number, into: Uint8Array) => Promise<void>;
 // Small enough that a slow uplink takes one every few seconds.
 const CHUNK_BYTES = 256 * 1024;
 
-/** Only `size` and `stream` give the file's content. */
+/** Only the members below give the file's content. */
 export class DiskBlob extends Blob {
   override readonly size: number;
   readonly #read: Read;
@@ -16,6 +16,15 @@ export class DiskBlob extends Blob {
     this.size = end - start;
     this.#read = read;
     this.#start = start;
+  }
+
+  override slice(start = 0, end: number = this.size): Blob {
+    const offsetOf = (at: number): number => this.#start + Math.min(at, this.size);
+    return new DiskBlob(this.#read, offsetOf(start), offsetOf(end));
+  }
+
+  override arrayBuffer(): Promise<ArrayBuffer> {
+    return new Response(this.stream()).arrayBuffer();
   }
 
   override stream(): ReturnType<Blob['stream']> {

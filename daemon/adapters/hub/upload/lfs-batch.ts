@@ -14,6 +14,7 @@ import type { HubTransport } from '../hub-transport.ts';
 
 /** As many files as the hub's own tools name in one request. */
 const FILES_MAX = 100;
+const LFS_TRANSFERS = ['basic', 'multipart'];
 const LFS_TYPE = 'application/vnd.git-lfs+json';
 export const LFS_HEADERS = { accept: LFS_TYPE, 'content-type': LFS_TYPE } as const;
 
@@ -45,6 +46,7 @@ const action = z.object({
 });
 
 const batchReply = z.object({
+  transfer: z.string().nullish(),
   objects: z.array(
     z.object({
       oid: z.string(),
@@ -72,22 +74,8 @@ export async function requestUploads(
   signal: AbortSignal,
 ): Promise<Map<SentFile, Upload>> {
   const uploads = new Map<SentFile, Upload>();
-  const url = `${transport.hubUrl}/${transport.repository}.git/info/lfs/objects/batch`;
   for (const batch of inBatches(files)) {
-    const body = JSON.stringify({
-      operation: 'upload',
-      transfers: ['basic', 'multipart'],
-      hash_algo: 'sha_256',
-      ref: { name: 'main' },
-      objects: batch.map(({ sha256, bytes }) => ({ oid: sha256, size: bytes })),
-    });
-    const reply = await transport.fetch(url, {
-      method: 'POST',
-      headers: LFS_HEADERS,
-      body,
-      signal,
-    });
-    const { objects } = await parseReply(reply, batchReply, 'LFS batch');
+    const { objects } = await requestBatch(transport, batch, LFS_TRANSFERS, signal);
     for (const file of batch) {
       const object = objects.find(({ oid }) => oid === file.sha256);
       const why = object === undefined ? 'no reason given' : object.error?.message;
@@ -96,6 +84,35 @@ export async function requestUploads(
     }
   }
   return uploads;
+}
+
+/** Whether the storage lacks the file, and takes it through Xet. */
+export async function offersXet(
+  transport: HubTransport,
+  file: SentFile,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const transfers = [...LFS_TRANSFERS, 'xet'];
+  const { transfer, objects } = await requestBatch(transport, [file], transfers, signal);
+  return transfer === 'xet' && objects.some(({ actions }) => actions?.upload);
+}
+
+async function requestBatch(
+  transport: HubTransport,
+  files: readonly SentFile[],
+  transfers: readonly string[],
+  signal: AbortSignal,
+): Promise<z.infer<typeof batchReply>> {
+  const url = `${transport.hubUrl}/${transport.repository}.git/info/lfs/objects/batch`;
+  const body = JSON.stringify({
+    operation: 'upload',
+    transfers,
+    hash_algo: 'sha_256',
+    ref: { name: 'main' },
+    objects: files.map(({ sha256, bytes }) => ({ oid: sha256, size: bytes })),
+  });
+  const reply = await transport.fetch(url, { method: 'POST', headers: LFS_HEADERS, body, signal });
+  return await parseReply(reply, batchReply, 'LFS batch');
 }
 
 /** @throws FaultError QD-2509 */

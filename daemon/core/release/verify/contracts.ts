@@ -4,7 +4,7 @@
  *   LockFile + own SelfTests ──▶ checkContracts ──▶ nothing, a warning, or a fault with what differs
  *
  * Only kernels that the release used count, so that it can be recomputed after others were added. The types that
- * its tensors get are compared by checkRules in roles/release/plan-again.ts.
+ * its tensors get are compared by checkRules in roles/verify/plan-again.ts.
  */
 
 import type { Build } from '../../../../proto/build.ts';

@@ -36,26 +36,29 @@ import { otherHeaders, otherKeys } from '../../core/release/verify/compare-heade
 import { compareTensors, compareWhole } from '../../core/release/verify/compare-rebuilt.ts';
 import { checkContracts, otherContract } from '../../core/release/verify/contracts.ts';
 import type { RebuildFolder, ReleaseFolder } from '../../ports/release.ts';
+import { encoded } from '../release/digested-folder.ts';
+import { readExistingLock } from '../release/existing-release.ts';
+import { listWrittenFiles } from '../release/guarded-folder.ts';
+import { type HubPorts, openPlace } from '../release/hub-release.ts';
+import { findInputs } from '../release/locked-inputs.ts';
+import { type ReleasePorts, release } from '../release/release.ts';
+import { readHeader, readWhole } from '../release/release-documents.ts';
 import { outputFaults } from '../shared/faults.ts';
 import { checkFreeSpace } from '../shared/free-space.ts';
 import { Progress } from '../shared/progress.ts';
 import { compareInputs } from './compare-inputs.ts';
-import { encoded } from './digested-folder.ts';
-import { readExistingLock } from './existing-release.ts';
-import { listWrittenFiles } from './guarded-folder.ts';
 import { checkRules } from './plan-again.ts';
-import { findText } from './private-texts.ts';
-import { type ReleasePorts, release } from './release.ts';
-import { readHeader, readWhole } from './release-documents.ts';
 import { type FileChecked, verifyFiles } from './verify-file.ts';
 
-export interface ReproducePorts extends ReleasePorts {
+export interface ReproducePorts extends ReleasePorts, HubPorts {
   /** `release`: the name of the release's folder; `id`: identifies the result. */
   readonly openRebuild: (directory: string, release: string, id: string) => Promise<RebuildFolder>;
 }
 
 type Done = EventOf<'done'>;
 
+// In the directory of the result, for the texts and the imatrix of a release on a hub.
+const DOWNLOADS_FOLDER = '.quantd-inputs';
 // Enough to tell folders in one place apart.
 const ID_DIGITS = 8;
 
@@ -75,17 +78,19 @@ export async function reproduce(
     }
   };
   const startMs = ports.clock.now();
-  const folder = await ports.openRelease(request.release);
+  const folder = await openPlace(request.release, request.hub, ports, drain);
   const lockFile = await readSigned(folder, ports.verify, tell);
   const { lock } = lockFile;
   const name = folderName(lock);
   if (request.attest !== undefined) await checkAttestFile(request.attest, ports);
   tell(checkContracts(lockFile, ports));
   const id = hex(ports.sha256(new TextEncoder().encode(canonicalJson(lock))));
-  const beside = `${folder.path}/../.quantd-reproduce-${id.slice(0, ID_DIGITS)}`;
-  const isGiven = request.calibration.length > 0;
-  const calibration = isGiven ? request.calibration : await findPrivateTexts(lock, ports, drain);
-  const paths = pathsOf(lock, { ...request, calibration }, folder);
+  const parent = request.directory ?? `${folder.path}/..`;
+  const beside = `${parent}/.quantd-reproduce-${id.slice(0, ID_DIGITS)}`;
+  const downloads = `${request.out ?? beside}/${DOWNLOADS_FOLDER}`;
+  const sources = sourcesOf(lock, request);
+  const inputs = await findInputs(lock, folder, { ...request, downloads }, ports, drain);
+  const paths = { ...sources, ...inputs, out: '' };
   const progress = new Progress(ports.clock, report);
   await compareInputs(lock, paths, ports, { progress, drain });
   const isOwn = lock.quantd === ports.build.version;
@@ -96,6 +101,7 @@ export async function reproduce(
   const made = await ports.openRelease(`${place.path}/${name}`);
   const compared = await compare(lock, { folder, made, isOwn }, { ports, progress, drain });
   tell(compared.findings);
+  await place.removeFolder(DOWNLOADS_FOLDER, inputs.downloaded);
   if (request.keep) await place.keep();
   else await place.remove(listWrittenFiles(await readExistingLock(made)));
   const { checked } = compared;
@@ -183,29 +189,10 @@ async function readSigned(
   return readLock(bytes);
 }
 
-/** None, unless this machine still has all of them. */
-async function findPrivateTexts(
-  { calibration }: PureLock,
-  ports: ReproducePorts,
-  drain: AbortSignal,
-): Promise<string[]> {
-  const texts = calibration?.privateTexts ?? [];
-  const paths = await Promise.all(texts.map((text) => findText(text, ports, drain)));
-  return paths.every((path) => path !== undefined) ? paths : [];
-}
-
-function pathsOf(
+function sourcesOf(
   lock: PureLock,
-  {
-    source: given,
-    base: givenBase,
-    mtp: givenHead,
-    hub,
-    keepSource,
-    calibration,
-  }: ReproduceRequest,
-  folder: ReleaseFolder,
-): RebuildPaths {
+  { source: given, base: givenBase, mtp: givenHead, hub, keepSource }: ReproduceRequest,
+): Pick<RebuildPaths, 'source' | 'mtp'> {
   const source = given ?? hubSource(lock.source);
   if (source === undefined) throw new FaultError(releaseFaults.noSource);
   // Without either, the adapter names it.
@@ -215,25 +202,7 @@ function pathsOf(
     const hint = 'pass the checkpoint of its MTP head: --mtp HEAD';
     throw new FaultError(releaseFaults.noSource, { why: 'of the MTP head', hint });
   }
-  const texts = textsOf(lock);
-  if (calibration.length === 0 && texts.some(({ file }) => file === undefined)) {
-    const why = texts
-      .map(({ bytes, sha256 }) => `${bytes} bytes with SHA-256 ${sha256}`)
-      .join(', ');
-    throw new FaultError(releaseFaults.privateTexts, { why });
-  }
-  if (calibration.length > 0 && calibration.length !== texts.length) {
-    const why = `${calibration.length} given, but it was calibrated with ${texts.length}`;
-    throw new FaultError(releaseFaults.otherTexts, { why });
-  }
-  const isGiven = lock.calibration === undefined && lock.imatrix !== undefined;
-  return {
-    source: { source, base, hub, keepSource },
-    mtp,
-    out: '',
-    texts: texts.map(({ file }, index) => calibration[index] ?? `${folder.path}/${file}`),
-    imatrix: isGiven ? `${folder.path}/${lock.imatrix?.file}` : undefined,
-  };
+  return { source: { source, base, hub, keepSource }, mtp };
 }
 
 function hubSource({ repository, commit }: PureLock['source']): string | undefined {

@@ -17,9 +17,9 @@ import { drawDistinct } from '../../core/release/verify/seeded-random.ts';
 import type { Kernels, Source } from '../../ports/index.ts';
 import type { ReleaseFolder } from '../../ports/release.ts';
 import { type MadeExtent, TaskRunner } from '../quantize/task-runner.ts';
+import { asFinding, withFile } from '../release/release-documents.ts';
 import type { GramCache } from '../shared/gram-cache.ts';
 import type { Progress } from '../shared/progress.ts';
-import { asFinding, withFile } from './release-documents.ts';
 import type { Attested } from './verify-attestations.ts';
 
 interface SpotParts {

@@ -12,7 +12,7 @@ import { ATTESTATIONS_BYTES_MAX, readAttestation } from '../../core/release/read
 import type { Verify } from '../../core/release/signature.ts';
 import type { Clock } from '../../ports/index.ts';
 import type { ReleaseFolder } from '../../ports/release.ts';
-import { asFinding, readWhole } from './release-documents.ts';
+import { asFinding, readWhole } from '../release/release-documents.ts';
 
 /** By unit id: the SHA-256 that was signed, in hex, and the signers. */
 export type Attested = ReadonlyMap<string, { readonly digest: string; readonly peer: string }>;

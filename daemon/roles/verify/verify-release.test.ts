@@ -21,6 +21,7 @@ import {
 } from '../../../proto/formats/lockfile.ts';
 import { REMOTE_OUTPUTS_FILE } from '../../../proto/formats/remote-outputs-record.ts';
 import { cryptography } from '../../adapters/disk/cryptography.ts';
+import { openFolderFiles } from '../../adapters/disk/folder-files.ts';
 import { compareSums, readSums } from '../../core/release/checksums.ts';
 import { releaseFaults } from '../../core/release/faults.ts';
 import { pureFiles } from '../../core/release/read-lock.ts';
@@ -49,6 +50,8 @@ async function verify(
   };
   const ports: VerifyPorts = {
     openRelease: async () => memoryFolder(files, named),
+    openPublishTarget: unused,
+    openFolder: openFolderFiles,
     openSource: unused,
     openTemplate: unused,
     openFile: unused,

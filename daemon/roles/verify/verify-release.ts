@@ -1,5 +1,5 @@
 /**
- * Checks whether a folder is the release that its lockfile describes, without a network.
+ * Checks whether a folder is the release that its lockfile describes. Only a repository needs a network.
  *
  *   VerifyRequest ──▶ documents ──▶ every file, read once ──▶ spot check ──▶ findings, VerifyReport
  *
@@ -38,25 +38,25 @@ import type { Clock, Kernels, Source } from '../../ports/index.ts';
 import type { FolderEntry, ReleaseFolder } from '../../ports/release.ts';
 import { assert } from '../../util/assert.ts';
 import { findLocked, type GramPorts } from '../measure/gram-store.ts';
-import type { RunPorts } from '../runs/run-ports.ts';
-import { runFaults } from '../shared/faults.ts';
-import { doneEvent, Progress } from '../shared/progress.ts';
-import { type PlannedAgain, type PlanPorts, planAgain, refuseOtherTypes } from './plan-again.ts';
-import { countRebuilders } from './rebuilders.ts';
+import { type HubPorts, openPlace, readRepositoryRecord } from '../release/hub-release.ts';
+import { countRebuilders } from '../release/rebuilders.ts';
 import {
   asFinding,
   type Documents,
   readDocuments,
   readHeader,
   readSome,
-} from './release-documents.ts';
-import { readRemoteOutputs } from './remote-outputs.ts';
+} from '../release/release-documents.ts';
+import { readRemoteOutputs } from '../release/remote-outputs.ts';
+import type { RunPorts } from '../runs/run-ports.ts';
+import { runFaults } from '../shared/faults.ts';
+import { doneEvent, Progress } from '../shared/progress.ts';
+import { type PlannedAgain, type PlanPorts, planAgain, refuseOtherTypes } from './plan-again.ts';
 import { spotCheck } from './spot-check.ts';
 import { type Attested, verifyAttestations } from './verify-attestations.ts';
 import { type ExpectedFile, type FileChecked, verifyFiles } from './verify-file.ts';
 
-export interface VerifyPorts extends PlanPorts, Pick<GramPorts, 'measurements'> {
-  readonly openRelease: (path: string) => Promise<ReleaseFolder>;
+export interface VerifyPorts extends PlanPorts, Pick<GramPorts, 'measurements'>, HubPorts {
   readonly openSource: RunPorts['openSource'];
   readonly kernels: Kernels;
   readonly clock: Clock;
@@ -102,10 +102,10 @@ class Verification {
   }
 
   async run(): Promise<void> {
-    const { openRelease, openSource, clock } = this.#ports;
+    const { openSource, clock } = this.#ports;
     const startMs = clock.now();
-    const folder = await openRelease(this.#request.release);
-    const { source: path } = this.#request;
+    const { release, hub, source: path } = this.#request;
+    const folder = await openPlace(release, hub, this.#ports, this.#signal);
     // Opened first: without the source the check cannot finish.
     const source = path === undefined ? undefined : await openSource(path, this.#request);
     try {
@@ -134,9 +134,13 @@ class Verification {
     // Naming the lockfile means the whole folder.
     const named = folder.named === LOCK_FILE ? undefined : folder.named;
     const left = named === undefined ? await this.#left(folder, documents) : new Set<string>();
-    const expected = this.#expected(documents, entries, named).filter(
-      ({ file }) => !left.has(file),
-    );
+    const trustsHub = named === undefined && !this.#request.download;
+    const digests = new Map(trustsHub ? entries.map(({ file, sha256 }) => [file, sha256]) : []);
+    const expected = this.#expected(documents, entries, named)
+      // A hub adds lines of its own to that file.
+      .filter(({ file }) => !left.has(file) && !(folder.isOnHub && file === '.gitattributes'))
+      .map((known) => ({ ...known, listed: digests.get(known.file) }));
+    const listed = expected.filter((known) => known.listed !== undefined).length;
     await this.#card(folder, documents, named);
     const attested = await this.#attested(folder, named);
     const rebuilt = await this.#rebuilt(folder, documents, named);
@@ -163,6 +167,7 @@ class Verification {
       types: planned !== undefined ? 'source' : lock !== undefined ? 'lockfile' : 'nothing',
       spot,
       ...(left.size === 0 ? {} : { left: left.size }),
+      ...(listed === 0 ? {} : { listed }),
       faults: this.#faults,
       warnings: this.#warnings,
     });
@@ -188,9 +193,9 @@ class Verification {
     this.#tell(findings);
   }
 
-  /** The outputs that are on other machines. */
+  /** The outputs that are on other machines, or only on the hub. */
   async #left(folder: ReleaseFolder, { lock }: Documents): Promise<Set<string>> {
-    if (lock === undefined) return new Set();
+    if (lock === undefined || folder.isOnHub) return new Set();
     const unread = { network: undefined, clock: this.#ports.clock };
     const findings: Finding[] = [];
     const read = await asFinding(findings, () => readRemoteOutputs(folder, unread, lock));
@@ -198,8 +203,12 @@ class Verification {
     const elsewhere = left.map(({ file, machine: why }) =>
       warning(releaseFaults.leftElsewhere, { file, why }),
     );
-    this.#tell([...findings, ...elsewhere]);
-    return new Set(left.map(({ file }) => file));
+    const present = new Set([...left, ...(await folder.list())].map(({ file }) => file));
+    const why = (await readRepositoryRecord(folder.path, this.#ports))?.repository;
+    const uploaded = why ? lock.lock.outputs.filter(({ file }) => !present.has(file)) : [];
+    const onHub = uploaded.map(({ file }) => warning(releaseFaults.onlyOnHub, { file, why }));
+    this.#tell([...findings, ...elsewhere, ...onHub]);
+    return new Set([...left, ...uploaded].map(({ file }) => file));
   }
 
   /** The files to read, with what is known of their content. */
@@ -253,7 +262,9 @@ class Verification {
       throw new FaultError(releaseFaults.noLock, { why });
     }
     checkQuantizing(lock, this.#ports);
-    const paths = { folder: folder.path, ports: this.#ports };
+    // The imatrix may be on a hub.
+    const openFile = (path: string) => folder.open(path.slice(folder.path.length + 1));
+    const paths = { folder: folder.path, ports: { ...this.#ports, openFile } };
     const findings: Finding[] = [];
     // If this fails, the rest of the release can still be verified.
     const planned = await asFinding(findings, () =>

@@ -23,12 +23,16 @@ import type { Kernels } from '../../ports/index.ts';
 import type { ReleaseFile, ReleaseFolder } from '../../ports/release.ts';
 import { readGguf } from '../inputs/inspect.ts';
 import { readBytes } from '../inputs/read-file.ts';
+import { evenPieces, hashPieces } from '../release/hash-pieces.ts';
+import { withFile } from '../release/release-documents.ts';
 import type { Progress } from '../shared/progress.ts';
-import { evenPieces, hashPieces } from './hash-pieces.ts';
-import { withFile } from './release-documents.ts';
 
 /** A file, and what is known of its content. */
-export type ExpectedFile = Pick<ListedFile, 'file'> & Partial<ListedFile>;
+export type ExpectedFile = Pick<ListedFile, 'file'> &
+  Partial<ListedFile> & {
+    /** The SHA-256 that a hub lists for it. If set, only its header is read. */
+    readonly listed?: string | undefined;
+  };
 
 export interface FileChecked {
   readonly file: string;
@@ -62,7 +66,8 @@ export async function verifyFiles(
   { progress, signal, tell }: FilesContext,
 ): Promise<FileChecked[]> {
   const entries = new Map((await ports.folder.list()).map(({ file, bytes }) => [file, bytes]));
-  const bytesOf = ({ file }: ExpectedFile): number => entries.get(file) ?? 0;
+  const bytesOf = ({ file, listed }: ExpectedFile): number =>
+    listed ? 0 : (entries.get(file) ?? 0);
   progress.begin(
     'verify',
     expected.reduce((total, file) => total + bytesOf(file), 0),
@@ -131,8 +136,19 @@ class Checking {
     if (gguf !== undefined && output !== undefined) {
       this.#findings.push(...compareTable(file, gguf.tensors, output.tensors));
     }
-    const sha256 = await this.#readThrough(gguf);
     const tensors = gguf?.tensors ?? [];
+    const { listed } = this.#expected;
+    if (listed !== undefined) {
+      this.#compareWhole(listed);
+      return {
+        file,
+        findings: this.#findings,
+        bytes: gguf?.dataStart ?? 0,
+        tensors,
+        sha256: listed,
+      };
+    }
+    const sha256 = await this.#readThrough(gguf);
     return { file, findings: this.#findings, bytes, tensors, sha256 };
   }
 
