@@ -72,6 +72,42 @@ export const defects = {
     what: "some activations are too large for their tensor's type, so llama.cpp may compute NaN",
     hint: 'give those tensors the type Q8_0 or BF16',
   },
+  unappliedAdapter: {
+    code: 'QD-2950',
+    exit: exitCodes.input,
+    what: 'a LoRA adapter lies beside the model, and may not be merged into it',
+    hint: 'name the base model with --base, or move the adapter away if the model was saved with it merged',
+  },
+  emptyAdapter: {
+    code: 'QD-2951',
+    exit: exitCodes.input,
+    what: 'the adapter changes nothing, so the result is its base model',
+    hint: 'it was saved before training or without its weights: pass a later checkpoint, or save it again',
+  },
+  adapterTokens: {
+    code: 'QD-2952',
+    exit: exitCodes.input,
+    what: 'the adapter was trained with tokens that the tokenizer lacks',
+    hint: "save the tokenizer from training into the adapter's folder (tokenizer.save_pretrained)",
+  },
+  roundedAdapter: {
+    code: 'QD-2953',
+    exit: exitCodes.input,
+    what: "rounding to 16 bits erases part of the adapter's changes",
+    hint: 'use F32',
+  },
+  adapterConfig: {
+    code: 'QD-2954',
+    exit: exitCodes.input,
+    what: "the settings in the adapter's config.json are not applied",
+    hint: 'edit a copy of the base model and pass that as --base, or delete the file if training did not change them',
+  },
+  adapterSettings: {
+    code: 'QD-2955',
+    exit: exitCodes.input,
+    what: "the adapter was trained with another chat template or other settings than its base model's, which its own GGUF cannot hold",
+    hint: 'merge it instead',
+  },
 } as const satisfies Record<string, FaultKind>;
 
 export type DefectKind = (typeof defects)[keyof typeof defects];

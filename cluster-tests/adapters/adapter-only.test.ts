@@ -4,7 +4,7 @@
  * @module-tag long
  */
 
-import { existsSync } from 'node:fs';
+import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { readGguf } from '../oracle/gguf-file.ts';
@@ -112,6 +112,15 @@ describe.skipIf(whyNoOracle() !== undefined)('in llama.cpp', () => {
       2,
     ),
   )(title, compare);
+});
+
+test('refuses an adapter that was trained with another chat template, unless that is allowed', async () => {
+  const folder = copyAdapter('llama-lora', at('templated'));
+  writeFileSync(join(folder, 'chat_template.jinja'), '{{ messages[0].content }}');
+  const { stderr } = await convertAlone(folder, at('templated.gguf'));
+  expect(stderr).toMatch(/QD-2955.*merge it instead/s);
+  await convertAlone(folder, at('templated.gguf'), '--allow', 'QD-2955');
+  expect(existsSync(at('templated.gguf'))).toBe(true);
 });
 
 test.each([

@@ -11,14 +11,16 @@ import { AdapterConfig } from '../../daemon/core/lora/adapter-config.ts';
 import { listBaseCandidates } from '../../daemon/core/lora/base-name.ts';
 import { planMerge } from '../../daemon/core/lora/plan-merge.ts';
 import type { Source } from '../../daemon/ports/index.ts';
+import { checkRounding } from '../../daemon/roles/inputs/check-adapter.ts';
 import { readSmall } from '../../daemon/roles/inputs/read-file.ts';
+import { noticeText } from '../../proto/events/notices.ts';
 import {
   rewriteSafetensors,
   type StoredTensor,
 } from '../support/checkpoints/rewrite-safetensors.ts';
 import { adapters, copyAdapter, type Edit, published } from './fixtures.ts';
 import { byName, digest, drop, mapTensors, rename, setUpAdapters, WEIGHTS } from './in-process.ts';
-import { readValues, writeMerged } from './plain-merge.ts';
+import { readValues, toBf16, writeMerged } from './plain-merge.ts';
 
 const { signal, newFolder, copy, use, describe, merge } = setUpAdapters();
 
@@ -60,9 +62,8 @@ test.each(['gemma4-vision', 'qwen35-vision'])(
     const expected = byName(readFileSync(join(adapters, name, 'merged.safetensors')));
     expect(expected.size).toBeGreaterThan(3);
     for (const tensor of expected.values()) {
-      const values = readValues(
-        merged.get(tensor.name) ?? { dtype: 'F32', bytes: Buffer.alloc(0) },
-      );
+      const exact = readValues(merged.get(tensor.name) ?? { dtype: 'F32', bytes: Buffer.alloc(0) });
+      const values = readValues({ dtype: 'BF16', bytes: toBf16(exact) });
       // BLAS rounds its sums differently, which rarely changes a BF16.
       const others = readValues(tensor).filter((value, at) => value !== values[at]);
       expect(others.length).toBeLessThan(values.length / 500);
@@ -79,14 +80,17 @@ test('a trained encoder needs an mmproj file, or --mmproj none', async () => {
   expect((await describe(folder, { mmproj: ['F16'] })).encoders).toBeDefined();
   await describe(folder, { mmproj: [] });
   const { notices } = await describe(copy('gemma4-vision', zeroFactors));
-  expect(notices.join()).toContain('the adapter changes nothing');
+  expect(notices.map(noticeText).join()).toContain('QD-2951');
 });
 
-test('warns when rounding would lose much of the training', async () => {
-  const notices = async (alpha: number) =>
-    (await describe(copy('llama-lora', { config: { lora_alpha: alpha } }))).notices.join();
-  expect(await notices(4)).not.toContain('so small');
-  expect(await notices(0.005)).toMatch(/so small.* loses about \d\d %/);
+test('only a 16-bit output can lose a small update, and that is a defect', async () => {
+  const check = (alpha: number, types: readonly string[]) =>
+    use(copy('llama-lora', { config: { lora_alpha: alpha } }), {}, async ({ merged }) =>
+      (merged ? await checkRounding(merged, types, signal) : ['no adapter']).map(noticeText).join(),
+    );
+  expect(await check(4, ['BF16', 'F16'])).toBe('');
+  expect(await check(0.005, ['F32', 'Q4_K_M'])).toBe('');
+  expect(await check(0.005, ['BF16'])).toMatch(/QD-2953.*BF16 would lose about \d\d %/);
 });
 
 test.each([

@@ -58,7 +58,10 @@ export function writeMerged(adapter: string, base: string, folder: string): stri
     if (first === undefined || second === undefined) return tensor;
     return {
       ...tensor,
-      bytes: toBf16(addUpdate(readValues(tensor), first, second, { rank, scale: alpha / rank })),
+      dtype: 'F32',
+      bytes: Buffer.from(
+        addUpdate(readValues(tensor), first, second, { rank, scale: alpha / rank }).buffer,
+      ),
     };
   };
   cpSync(base, folder, { recursive: true });

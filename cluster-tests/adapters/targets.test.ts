@@ -5,8 +5,9 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { runQuantd } from '../support/quantd.ts';
 import { adapters, copyAdapter, copyModel, published } from './fixtures.ts';
-import { digest, setUpAdapters, WEIGHTS } from './in-process.ts';
+import { setUpAdapters, WEIGHTS } from './in-process.ts';
 import { openListedModel } from './listings.ts';
+import { readValues } from './plain-merge.ts';
 import { PEFT, type Shapes, writeAdapter, writeUngatedFactors } from './seeded.ts';
 
 const { newFolder, merge, copy } = setUpAdapters();
@@ -18,9 +19,12 @@ const writePeft = (config: object, shapes: Shapes): string =>
 test.each(['up_proj', 'down_proj'])(
   'target_parameters sends factors of ungated experts to %s',
   async (name) => {
-    const before = digest(await merge(nemotron));
-    const after = digest(await merge(writeUngatedFactors(newFolder(), [name]), nemotron));
-    const changed = Object.keys(before).filter((tensor) => before[tensor] !== after[tensor]);
+    const before = await merge(nemotron);
+    const after = await merge(writeUngatedFactors(newFolder(), [name]), nemotron);
+    const changed = [...after.values()].flatMap((tensor) => {
+      const old = before.get(tensor.name) ?? tensor;
+      return readValues(old).join() === readValues(tensor).join() ? [] : tensor.name;
+    });
     expect(changed).toEqual(new Array(12).fill(expect.stringContaining(name)));
   },
 );

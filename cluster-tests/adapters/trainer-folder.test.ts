@@ -7,6 +7,7 @@
 import { cpSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, test } from 'vitest';
+import { noticeText } from '../../proto/events/notices.ts';
 import { mustRunQuantd, runQuantd } from '../support/quantd.ts';
 import {
   adapters,
@@ -36,7 +37,7 @@ async function read(...wanted: Parameters<typeof describe>) {
     key,
     value.value,
   ]);
-  return { keys: Object.fromEntries(keys), notes: notices.join('\n') };
+  return { keys: Object.fromEntries(keys), notes: notices.map(noticeText).join('\n') };
 }
 
 const withThreeCopies = mapTensors((tensor) => {
@@ -79,9 +80,9 @@ test.each<[string, string, Edit]>([
 test('names an adapter beside or below a model, and applies it with --base', async () => {
   const expected = await digestMerged(join(adapters, 'llama-lora'));
   const together = copyModel('llama3', copy('llama-lora'));
-  expect((await read(together)).notes).toMatch(
-    new RegExp(`not applied.* --base ${together}$`, 'm'),
-  );
+  expect((await describe(together)).notices).toMatchObject([
+    { kind: { code: 'QD-2950' }, detail: { hint: expect.stringContaining(`--base ${together}.`) } },
+  ]);
   expect(await digestMerged(together, together)).toEqual(expected);
   expect((await read(together, { base: together })).notes).not.toContain('not ');
 
@@ -125,7 +126,7 @@ test('merges the specified MLX-LM training step', async () => {
   await expect(describe(folder)).rejects.toThrow('weights in 0000100_adapters');
 });
 
-test('applies the RoPE and context length of training, and names other differences', async () => {
+test('applies the settings of training', async () => {
   const folder = writeFiles(copy('llama-lora'), {
     'config.json': { ...LONGER, rms_norm_eps: 0.1 },
   });
@@ -133,11 +134,9 @@ test('applies the RoPE and context length of training, and names other differenc
     'llama.rope.scaling.type': 'linear',
     'llama.rope.scaling.factor': 4,
     'llama.context_length': 8192,
+    'llama.attention.layer_norm_rms_epsilon': expect.closeTo(0.1),
   };
-  expect(await read(folder)).toMatchObject({
-    keys: trained,
-    notes: expect.stringContaining('in "rms_norm_eps", which'),
-  });
+  expect((await read(folder)).keys).toMatchObject(trained);
   const checkpoint = copyAdapter('llama-lora', join(folder, 'checkpoint-1'));
   expect((await read(checkpoint)).keys).toMatchObject(trained);
 });

@@ -116,9 +116,9 @@ test('paths that another converter has written into a GGUF are left out', async 
 });
 
 test('--tensor-type accepts a comma-separated list, and suggests a fix for a typo', async () => {
-  const types = ['--tensor-type', 'attn_q=q6_k,attn_v=q5_k', '--tensor-type', 'atn_k=q8_0'];
-  const run = await quantd('quantize', '.', '--type', 'q4_k_m', ...types, '--out', 'two.gguf');
-  expect(run.stdout + run.stderr).toContain('"atn_k" matches no tensor; did you mean attn_k?');
+  const command = ['quantize', '.', '--type', 'q4_k_m', '--out', 'two.gguf', '--tensor-type'];
+  await expect(quantd(...command, 'atn_k=q8_0')).rejects.toThrow('did you mean attn_k?');
+  await quantd(...command, 'attn_q=q6_k,attn_v=q5_k');
   const made = await typesIn('two.gguf');
   expect(made.get('blk.0.attn_q.weight')).toBe('Q6_K');
   expect(made.get('blk.0.attn_v.weight')).toBe('Q5_K');

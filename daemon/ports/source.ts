@@ -66,8 +66,8 @@ export interface MergedParts {
   /** The adapter's file with tensors. */
   readonly weightsFile: string;
   readonly changes: readonly AdapterChange[];
-  /** The share of the adapter's updates that survives rounding to the dtype of the base, from a sample. */
-  estimateKept(signal: AbortSignal): Promise<number>;
+  /** The share of the adapter's updates that survives rounding to 16 bits, from a sample. */
+  estimateKept(dtype: 'BF16' | 'F16', signal: AbortSignal): Promise<number>;
   /** A piece of a merged file for a pass: mapped where a file has its bytes, else computed. */
   locate(piece: SourceRange & { readonly rows: number }): WeightPiece;
   /** The tensors of the base model that a range of a merged file is computed from. */

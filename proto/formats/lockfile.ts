@@ -112,7 +112,7 @@ const pureLock = z.strictObject({
     /** For each block type that was read or made: the self-test digest of its kernels. */
     types: digests.optional(),
     /** Version of the rules that merged an adapter; absent without one. */
-    merging: z.literal([1, 2]).optional(),
+    merging: z.literal([1, 2, 3]).optional(),
     /** Absent if no output is refined. */
     refining: z.strictObject({ method: text, version: count }).optional(),
     measuring: z.strictObject({

@@ -93,6 +93,12 @@ export const calibrationFaults = {
     what: 'this version cannot compute an importance matrix yet',
     hint: 'compute it with llama-imatrix and pass it with --imatrix',
   },
+  noDataSet: {
+    code: 'QD-8417',
+    exit: exitCodes.input,
+    what: 'the file looks like a data set, but no texts or conversations were found in it',
+    hint: 'correct the file; or, to use it as plain text with all its markup, add --no-chat or rename it to NAME.txt',
+  },
   badTable: {
     code: 'QD-8416',
     exit: exitCodes.input,

@@ -83,7 +83,7 @@ export class MessageReader {
 
   #readMessage(fields: RowFields): Draft {
     const given = fields.take(['role', 'from']) ?? null;
-    const speaker = typeof given === 'string' ? given.toLowerCase() : '';
+    const speaker = typeof given === 'string' ? given.trim().toLowerCase() : '';
     const body = fields.take(['content', 'value', 'text']) ?? null;
     const spoken = CALLERS.includes(speaker) ? readFunctions(body) : undefined;
     const calls =

@@ -16,7 +16,7 @@ import { digestFields, hex, type Sha256 } from '../ids/unit-id.ts';
 import { countElements, type MergedTensor } from './merged-tensor.ts';
 
 /** Raise it when the same adapter and base give other bytes. A lockfile names the version of its release. */
-export const MERGE_VERSION = 2;
+export const MERGE_VERSION = 3;
 
 export const INDEX_FILE = 'model.safetensors.index.json';
 

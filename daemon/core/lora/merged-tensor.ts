@@ -1,6 +1,6 @@
 /** Describes each tensor of a merged checkpoint: where its values come from, and what is added to them. */
 
-import type { SourceTensor, UnusableTensor } from '../checkpoint/checkpoint.ts';
+import { isSourceDtype, type SourceTensor, type UnusableTensor } from '../checkpoint/checkpoint.ts';
 
 /** Rows of a tensor; the matrices of a stack follow each other. */
 export interface RowRange {
@@ -52,6 +52,21 @@ export const countElements = (shape: readonly number[]): number =>
 /** The kernel of a convolution counts as a matrix with a row for each output channel. */
 export function countColumns(shape: readonly number[]): number {
   return countElements(shape.slice(shape.length > 3 ? 1 : -1));
+}
+
+/** Presents a tensor in F32 wherever the dtype of the base model would round the adapter's changes. */
+export function widenChanged(tensors: readonly MergedTensor[]): MergedTensor[] {
+  const needsF32 = ({ dtype, saved, replacements, updates }: MergedTensor): boolean =>
+    updates.length > 0 ||
+    [saved, ...replacements.map(({ from }) => from)].some((from) => from && from.dtype !== dtype);
+  // The experts of a layer become one tensor, so they need one dtype.
+  const groupOf = ({ name }: MergedTensor): string => name.replace(/(?<=\.experts)\.\d+\..*/, '');
+  const widened = new Set(tensors.filter(needsF32).map(groupOf));
+  return tensors.map((tensor) =>
+    widened.has(groupOf(tensor)) && isSourceDtype(tensor.dtype)
+      ? { ...tensor, dtype: 'F32' }
+      : tensor,
+  );
 }
 
 export function isChanged({ saved, replacements, updates }: MergedTensor): boolean {

@@ -21,6 +21,7 @@ import {
   type MergedTensor,
   type Replacement,
   type Update,
+  widenChanged,
 } from './merged-tensor.ts';
 import { normalizeName } from './tensor-names.ts';
 
@@ -32,7 +33,6 @@ const BY_TOKEN = /(?:embed_tokens\w*|lm_head)\.weight$/;
 const FACTOR_ELEMENTS_MAX = 2 ** 28;
 
 interface Draft extends MergedTensor {
-  dtype: string;
   shape: readonly number[];
   saved?: SourceTensor | undefined;
   replacements: Replacement[];
@@ -153,9 +153,8 @@ class Merge {
     const biased = this.#find(`${path}.bias`, bias);
     checkShape(bias, biased.shape);
     const right = { tensor: bias, start: 0, step: 1, rankStep: 0 };
-    const draft = this.#draftOf(biased, bias);
-    draft.dtype = 'F32';
-    draft.updates.push({ firstRow: 0, rows: 1, rank: 1, scale: update.scale, right });
+    const { updates } = this.#draftOf(biased, bias);
+    updates.push({ firstRow: 0, rows: 1, rank: 1, scale: update.scale, right });
   }
 
   /** Trainable tokens are in a tied head too, and in MLX-LM so is the embedding's update. */
@@ -179,7 +178,7 @@ class Merge {
     if (tied && !tied.isStored && changes(tied.head) === changes(tied.embedding)) {
       this.#drafts.delete(HEAD);
     }
-    return [...this.#drafts.values()];
+    return widenChanged([...this.#drafts.values()]);
   }
 
   /** PEFT wraps the whole module, so its changes do not pass through a norm inside it. */
@@ -240,12 +239,10 @@ class Merge {
     this.#draftOf(target, from).replacements.push({ firstRow, rows, from, fromRow: index * rows });
   }
 
-  /** Matrices keep the dtype of the base model. Vectors are F32 in every GGUF, so they are not rounded. */
   #save(draft: Draft, tensor: SourceTensor): void {
     const isByToken = BY_TOKEN.test(this.base.keyOf(draft.name));
     // MLX may have saved the kernels of the base model, with another order of axes.
     draft.saved = isByToken ? tensor : { ...tensor, shape: draft.shape };
-    if (tensor.shape.length < 2) draft.dtype = tensor.dtype;
     if (!isByToken) return;
     draft.shape = tensor.shape;
     this.base.add(draft.name, { name: draft.name, firstRow: 0, shape: tensor.shape });

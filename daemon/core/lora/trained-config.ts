@@ -1,10 +1,12 @@
 /**
  * Compares the config.json that a trainer has saved beside an adapter with that of the base model.
  *
- * Trainers change RoPE, the context length and `is_causal`, and those are applied. The rest of the file describes the model
- * as it was loaded, perhaps quantized or as another class, so other differences only get a notice.
+ * The file describes the model as it was loaded, perhaps quantized or as another class. So it does not replace the base
+ * model's: only the settings that differ are applied.
  */
 
+import { defects } from '../../../proto/defects.ts';
+import { defect, type Notice } from '../../../proto/events/notices.ts';
 import { isJsonObject } from '../checkpoint/config.ts';
 import type { Json, JsonObject } from '../checkpoint/json.ts';
 import { findFamily } from '../models/families.ts';
@@ -21,7 +23,7 @@ const SHOWN_MAX = 8;
 interface TrainedConfig {
   /** The base model's config with the trained settings; undefined if they are the same. */
   readonly config?: JsonObject | undefined;
-  readonly notices: readonly string[];
+  readonly notices: readonly Notice[];
 }
 
 export function applyTrainedConfig(base: JsonObject, trained: JsonObject): TrainedConfig {
@@ -32,23 +34,38 @@ export function applyTrainedConfig(base: JsonObject, trained: JsonObject): Train
   const wasCausal = before['is_causal'] ?? !findFamily({ config: base })?.isEncoderOnly;
   const { is_causal: isCausal = null } = after;
   if (isCausal !== null && isCausal !== wasCausal) changes['is_causal'] = isCausal;
-  const others = Object.keys(after).filter((key) => {
-    const isCompared = !ROPE.test(key) && !IRRELEVANT.test(key) && !(key in changes);
-    return isCompared && key in before && after[key] !== null && !isEqual(before[key], after[key]);
-  });
-  const notices =
-    others.length === 0
-      ? []
-      : [
-          `the adapter's config.json differs from the base model's in ${others.slice(0, SHOWN_MAX).map(quoted).join(', ')}, which is not applied: to apply it, edit a copy of the base model and pass that as --base`,
-        ];
+  // A shorter context is the length of the training samples.
+  const others = listDifferences(before, after).filter(
+    (key) => !ROPE.test(key) && ![CONTEXT, 'text_config'].includes(key),
+  );
+  const nested = others.filter((key) => isJsonObject(after[key]));
+  for (const key of others) if (!nested.includes(key)) changes[key] = after[key] ?? null;
+  const why = `it differs from the base model's in ${listKeys(nested)}`;
+  const notices = nested.length === 0 ? [] : [defect(defects.adapterConfig, { why })];
   if (Object.keys(changes).length === 0) return { notices };
   const text = base['text_config'];
   const config = isJsonObject(text)
     ? { ...base, text_config: { ...text, ...changes } }
     : { ...base, ...changes };
-  const settings = `${'is_causal' in changes ? 'attention mask, ' : ''}RoPE settings and context length`;
-  return { config, notices: [`using the ${settings} of the adapter's config.json`, ...notices] };
+  const applied = Object.keys(changes).filter((key) => changes[key] !== null);
+  return {
+    config,
+    notices: [`using ${listKeys(applied)} of the adapter's config.json`, ...notices],
+  };
+}
+
+/** Newer versions of transformers save more keys, so only those that both have are compared. */
+export function listDifferences(before: JsonObject, after: JsonObject): string[] {
+  return Object.keys(after).filter((key) => {
+    const [old, saved] = [before[key], after[key]];
+    if (IRRELEVANT.test(key) || old === undefined || saved === null) return false;
+    if (isJsonObject(old) && isJsonObject(saved)) return listDifferences(old, saved).length > 0;
+    return !isEqual(old, saved);
+  });
+}
+
+function listKeys(keys: readonly string[]): string {
+  return keys.slice(0, SHOWN_MAX).map(quoted).join(', ');
 }
 
 function findRopeChanges(before: JsonObject, after: JsonObject): Record<string, Json> {

@@ -4,7 +4,9 @@
  *   file names ──▶ a model, an adapter, or a refusal that names the subfolders with one
  */
 
+import { defects } from '../../../proto/defects.ts';
 import { printable, shellWord } from '../../../proto/encoding/escape.ts';
+import { defect, type Notice } from '../../../proto/events/notices.ts';
 import { type FaultDetail, FaultError } from '../../../proto/fault.ts';
 import { HUB_PREFIX, parseHubSource } from '../../../proto/hub-name.ts';
 import { checkpointFaults } from '../checkpoint/faults.ts';
@@ -89,17 +91,24 @@ export class TrainerFolder {
     if (detail !== undefined) throw notAnAdapter(detail);
   }
 
-  /** For a folder that is read as a model: notices about an adapter in it. */
-  noteUnappliedAdapter(): string[] {
+  /** For a folder that is read as a model. Trainers leave their earlier saves in subfolders, so those get only a note. */
+  noteUnappliedAdapter(): Notice[] {
+    const advice = this.adviseAdapter();
+    if (advice === undefined) return [];
+    if (!hasAdapter(this.#top))
+      return [
+        `an adapter in a subfolder is not applied. Unless the model was saved with it merged, ${advice}`,
+      ];
+    const hint = `to apply it, ${advice}. If the model was saved with it merged, move ${ADAPTER_FILE} away`;
+    return [defect(defects.unappliedAdapter, { hint })];
+  }
+
+  /** How to get the adapter of a folder that is read as a model; undefined if it has none. */
+  adviseAdapter(): string | undefined {
     const base = `--base ${this.path === undefined ? 'ORG/NAME' : shellWord(this.path)}`;
-    const note = (where: string, advice: string): string[] => [
-      `the adapter ${where} is not applied. Unless the model was saved with it merged, ${advice}`,
-    ];
-    if (hasAdapter(this.#top)) return note('beside the model', `repeat the command with ${base}`);
+    if (hasAdapter(this.#top)) return `repeat the command with ${base}`;
     const [latest] = this.#findBelow(hasAdapter);
-    return latest === undefined
-      ? []
-      : note(`in ${printable(latest)}`, `${this.#adviseSource(latest)} ${base}`);
+    return latest === undefined ? undefined : `${this.#adviseSource(latest)} ${base}`;
   }
 
   #findBelow(isWanted: (names: readonly string[]) => boolean): string[] {

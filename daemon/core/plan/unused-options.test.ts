@@ -24,8 +24,6 @@ const imatrix = { path: '/m', given: 'm' };
 
 test.each<[object, string[]]>([
   [{ tensorTypes: ['attn_v=q8_0'], imatrix, excludeWeights: ['attn_v'] }, []],
-  [{ tensorTypes: ['atn_v=q8_0'] }, ['pattern "atn_v" matches no tensor; did you mean attn_v?']],
-  [{ tensorTypes: ['no such=q8_0'] }, ['pattern "no such" matches no tensor']],
   [
     { tensorTypes: ['attn_v=q8_0'], types: ['F16', 'Q8_0'] },
     ['F16: patterns have no effect on F16'],
@@ -36,11 +34,18 @@ test.each<[object, string[]]>([
     ['--leave-output-tensor has no effect: the model has no output.weight'],
   ],
   [{ includeWeights: ['attn'] }, ['--include-weights has no effect without an importance matrix']],
-  [{ imatrix, includeWeights: ['atn', 'attn'] }, ['no tensor has "atn" in its name']],
   [
     { calibration: { default: true }, types: ['Q8_0', 'BF16'] },
     ['an importance matrix has no effect on these types'],
   ],
 ])('checks %o for unused options', (options, texts) => {
   expect(reported(options)).toEqual(texts);
+});
+
+test.each<[object, string]>([
+  [{ tensorTypes: ['atn_v=q8_0'] }, 'pattern "atn_v" matches no tensor; did you mean attn_v?'],
+  [{ tensorTypes: ['no such=q8_0'], types: ['F16'] }, 'pattern "no such" matches no tensor'],
+  [{ imatrix, includeWeights: ['atn', 'attn'] }, 'no tensor has "atn" in its name'],
+])('refuses %o', (options, why) => {
+  expect(() => reported(options)).toThrow(why);
 });

@@ -1,20 +1,23 @@
 /**
- * Finds the options of a run that have no effect, for example because of a typo.
+ * Finds the options of a run that have no effect, and refuses those with a misspelt tensor name.
  *
  *   model + QuantizeRequest + its outputs ──▶ idleOptions ──▶ notices for the user
  *
  * They are reported before the first task. Read next: ../recipe/pattern-uses.ts.
  */
 
+import { FaultError } from '../../../proto/fault.ts';
 import type { ModelRequest, QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { blockTypes } from '../gguf/block-types.ts';
 import { outputTensor } from '../models/categories.ts';
 import type { Model } from '../models/family.ts';
 import { typeOption } from '../recipe/complete-request.ts';
-import { idlePatterns } from '../recipe/pattern-uses.ts';
+import { recipeFaults } from '../recipe/faults.ts';
+import { parseTensorTypeOption } from '../recipe/overrides.ts';
+import { checkPatternsMatch, idlePatterns } from '../recipe/pattern-uses.ts';
 import { type Recipe, type RecipeOutput, usesImatrix } from '../recipe/recipe.ts';
 
-/** @throws FaultError badPattern */
+/** @throws FaultError badPattern; noMatch for a name that no tensor has */
 export function idleOptions(
   model: Model,
   request: ModelRequest,
@@ -22,6 +25,7 @@ export function idleOptions(
 ): string[] {
   if (request.kind !== 'quantize' || recipe === undefined) return [];
   const { outputs } = recipe;
+  checkPatternsMatch(model.tensors, request.tensorTypes.map(parseTensorTypeOption));
   const outputsByNotice = new Map<string, string[]>();
   for (const output of outputs) {
     for (const text of [...idlePatterns(model, output), ...idleFlags(model, output)]) {
@@ -59,11 +63,11 @@ function idleMatrix(
     return parts.length > 0 ? [`${option} has no effect without an importance matrix`] : [];
   }
   const names = tensors.map(({ name, originalName }) => originalName ?? name);
-  const unknown = parts.filter((part) => !names.some((name) => name.includes(part)));
-  return [
-    ...(sizes !== undefined || outputs.some(usesImatrix)
-      ? []
-      : ['an importance matrix has no effect on these types']),
-    ...unknown.map((part) => `no tensor has ${JSON.stringify(part)} in its name`),
-  ];
+  const unknown = parts.find((part) => !names.some((name) => name.includes(part)));
+  if (unknown !== undefined) {
+    const why = `no tensor has ${JSON.stringify(unknown)} in its name`;
+    throw new FaultError(recipeFaults.noMatch, { why });
+  }
+  const isUsed = sizes !== undefined || outputs.some(usesImatrix);
+  return isUsed ? [] : ['an importance matrix has no effect on these types'];
 }

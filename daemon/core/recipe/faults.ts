@@ -75,4 +75,10 @@ export const recipeFaults = {
     what: 'this version cannot make a type that the ftype gives to a tensor',
     hint: 'choose another ftype, or give the tensor another type with --tensor-type',
   },
+  noMatch: {
+    code: 'QD-4113',
+    exit: exitCodes.usage,
+    what: 'an option names tensors that the model does not have',
+    hint: 'correct the name, or leave the option out; quantd inspect lists the tensors of a GGUF',
+  },
 } as const satisfies Record<string, FaultKind>;

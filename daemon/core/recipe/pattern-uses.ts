@@ -4,9 +4,11 @@
  *   model + RecipeOutput ──▶ idlePatterns ──▶ a notice for each of them
  */
 
+import { FaultError } from '../../../proto/fault.ts';
 import { blockTypes } from '../gguf/block-types.ts';
 import { mayBeQuantized, outputTensor, tokenEmbedding } from '../models/categories.ts';
 import type { ModelShape, ModelTensor } from '../models/family.ts';
+import { recipeFaults } from './faults.ts';
 import { nearestNames } from './nearest-names.ts';
 import { compileOverrides, firstMatches } from './overrides.ts';
 import type { RecipeOutput } from './recipe.ts';
@@ -41,10 +43,30 @@ export function idlePatterns(
         `${quoted} has no effect: the tensors it matches are never quantized, or match an earlier pattern`,
       ];
     }
-    const [near] = nearestNames(pattern, partsOf(tensors));
-    const question = near === undefined ? '' : `; did you mean ${near}?`;
-    return [`${quoted} matches no tensor${question}`];
+    return [describeUnmatched(pattern, tensors)];
   });
+}
+
+/**
+ * A recipe may be meant for other models too, but a pattern on the command line is meant for this one.
+ * @throws FaultError noMatch if a pattern matches no tensor
+ */
+export function checkPatternsMatch(
+  tensors: readonly NamedTensor[],
+  patterns: RecipeOptions['tensorTypes'],
+): void {
+  const overrides = compileOverrides(patterns, tensors);
+  for (const [index, { pattern }] of patterns.entries()) {
+    const own = overrides.slice(index, index + 1);
+    if (tensors.some((tensor) => firstMatches(own, tensor).length > 0)) continue;
+    throw new FaultError(recipeFaults.noMatch, { why: describeUnmatched(pattern, tensors) });
+  }
+}
+
+function describeUnmatched(pattern: string, tensors: readonly NamedTensor[]): string {
+  const [near] = nearestNames(pattern, partsOf(tensors));
+  const question = near === undefined ? '' : `; did you mean ${near}?`;
+  return `pattern ${JSON.stringify(pattern)} matches no tensor${question}`;
 }
 
 /** What people write: attn_v of blk.0.attn_v.weight. */

@@ -1,5 +1,7 @@
 /** Makes sure that no training is lost: whatever an adapter changes must be in an output. */
 
+import { defects } from '../../../proto/defects.ts';
+import { defect, type Notice } from '../../../proto/events/notices.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { ModelRequest } from '../../../proto/requests/requests.ts';
 import type { SourceRange } from '../../core/checkpoint/checkpoint.ts';
@@ -22,32 +24,46 @@ const isInEncoder = ({ name }: AdapterChange): boolean => otherEncoders.pattern.
  * @throws FaultError QD-2236
  */
 export async function checkTextApplied(
-  { changes, estimateKept }: MergedParts,
+  { changes }: MergedParts,
   model: Model,
   signal: AbortSignal,
-): Promise<string[]> {
+): Promise<Notice[]> {
   // Such a head has the same values as the embedding.
   const isTied = model.leftOut.some(({ reason }) => reason === tiedHead.reason);
   const own = changes.filter(
     (change) => !isInEncoder(change) && !(isTied && tiedHead.pattern.test(change.name)),
   );
   await refuseUnused(own, model, signal);
-  const kept = await estimateKept(signal);
-  if (kept < KEPT_MIN) {
-    const lost = `about ${Math.round(100 * (1 - kept))} % of them`;
-    return [
-      `the adapter's changes are so small that rounding to the precision of its base model loses ${lost}: train it longer or with a higher learning rate`,
-    ];
-  }
   for (const { findTrained } of changes) if (await findTrained(signal)) return [];
-  return ['the adapter changes nothing: it was saved before training, or without its weights'];
+  return [defect(defects.emptyAdapter)];
+}
+
+/**
+ * A base weight is a 16-bit number, so rounding to that type takes a small update back. Blocks have a grid of their own,
+ * on which an update survives on average.
+ * @param types those of the outputs
+ */
+export async function checkRounding(
+  { estimateKept }: MergedParts,
+  types: readonly string[],
+  signal: AbortSignal,
+): Promise<Notice[]> {
+  for (const type of ['F16', 'BF16'] as const) {
+    const kept = types.includes(type) ? await estimateKept(type, signal) : 1;
+    if (kept >= KEPT_MIN) continue;
+    const why = `${type} would lose about ${Math.round(100 * (1 - kept))} % of them`;
+    const isF16Enough = type === 'BF16' && (await estimateKept('F16', signal)) >= KEPT_MIN;
+    const hint = `use ${isF16Enough ? 'F16 or ' : ''}F32 in place of ${type}`;
+    return [defect(defects.roundedAdapter, { why, hint })];
+  }
+  return [];
 }
 
 /** Notices about rows of the embedding that were added or trained for tokens that the tokenizer lacks. */
 export async function noteMissingTokens(
   { changes, adapter }: MergedParts,
   { vocabulary }: Model,
-): Promise<string[]> {
+): Promise<Notice[]> {
   const embedding = changes.find(({ name }) =>
     plainName(name).endsWith('embed_tokens.weight'),
   )?.tensor;
@@ -62,9 +78,7 @@ export async function noteMissingTokens(
     (id) => typeById[id] === tokenTypes.unused,
   );
   if (missing === undefined) return [];
-  return [
-    `the adapter has rows for tokens that the tokenizer lacks, such as ${missing}: save the tokenizer from training into the adapter's folder (tokenizer.save_pretrained)`,
-  ];
+  return [defect(defects.adapterTokens, { why: `it has a row for the token ${missing}` })];
 }
 
 /** @param encoders undefined if no mmproj file is made. @throws FaultError QD-2236 */

@@ -194,12 +194,18 @@ test('conversations are detected if no format is specified', async () => {
     ...(await open([plain])).calibration.chunks,
     ...asked.calibration.chunks,
   ]);
-  const other = write('other.json', JSON.stringify({ whale }));
-  const { files, notices } = await open([other], { recognize: true });
-  expect([files[0]?.chat, notices]).toEqual([
-    false,
-    [expect.stringContaining('other.json is read as plain text: it has no conversations')],
-  ]);
+});
+
+test.each([
+  ['other.json', JSON.stringify({ whale })],
+  ['titled.csv', `Tickets,\n,\nquestion,answer\nWhy?,${JSON.stringify(whale)}\n`],
+  ['comment.jsonl', `# exported on Monday\n${lines}`],
+  ['comment.txt', `// exported on Monday\n${lines}`],
+  ['fenced.md', `\`\`\`json\n${lines}\`\`\`\n`],
+])('%s is measured as raw markup only on request', async (name, text) => {
+  const file = write(name, text);
+  expect(await faultOf(open([file], { recognize: true }))).toMatchObject({ code: 'QD-8417' });
+  expect((await open([file])).files[0]?.chat).toBe(false);
 });
 
 test('an export is measured like the conversations in it', async () => {
@@ -404,14 +410,6 @@ describe('data sets', () => {
     expect(notices).toContain(`skipped 1 empty or incomplete row of given/${name} (${place})`);
   });
 
-  test.each([
-    ['comment.jsonl', `// exported\n${jsonl(full)}`],
-    ['fence.md', `\`\`\`json\n${jsonl(full)}\n\`\`\``],
-  ])('says that %s is read as plain text', async (name, content) => {
-    const { notices } = await recognized(write(name, content));
-    expect(notices).toEqual([expect.stringContaining('is read as plain text')]);
-  });
-
   test('conversations read the same from Parquet as from JSON lines', async () => {
     const wanted = await recognized(fixture('chats.jsonl'));
     const { calibration } = await recognized(fixture('chats.parquet'));
@@ -430,12 +428,8 @@ describe('data sets', () => {
     expect(opened.calibration.chunks).toEqual(wanted.calibration.chunks);
   });
 
-  test('CSV without a text column is read as plain text, with a notice', async () => {
-    const { notices } = await recognized(write('other.csv', csv('id,remark', ',', '\n')));
-    expect(notices).toEqual([expect.stringContaining('no column such as text')]);
-  });
-
   test.each([
+    ['QD-8417', /no column such as text/, () => write('other.csv', csv('id,remark', ',', '\n'))],
     ['QD-8416', /only id, label/, () => fixture('no-text.parquet')],
     ['QD-8416', /damaged$/, () => write('bad.parquet', `PAR1\x15\x04${'\0'.repeat(64)}PAR1`)],
     ['QD-8416', /limit of 65536/, () => write('wide.csv', `text${','.repeat(70_000)}\n`)],

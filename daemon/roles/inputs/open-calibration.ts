@@ -219,6 +219,9 @@ class Reading {
       const found = isSought && dataSet ? await firstSample(dataSet) : {};
       const whyNot =
         (isSought || isAsked) && !dataSet ? explainPlainText(given, head) : found.whyNot;
+      // A release that is made again states how each file was read.
+      if (whyNot !== undefined && file.chat === undefined)
+        throw new FaultError(faults.noDataSet, { file: given, why: whyNot });
       const chat = isAsked || found.sample !== undefined;
       const filter = new RowFilter(given, this.#controlTokens);
       const formatter = new ChatFormatter(() => this.#template);
@@ -235,7 +238,7 @@ class Reading {
         bytes: reader.bytes,
         sha256: hex(await this.#ports.kernels.sha256File(path, this.#signal)),
         notices: [
-          ...noticesOf(given, { ...found, whyNot, format: format?.name, isCut }),
+          ...noticesOf(given, { ...found, format: format?.name, isCut }),
           ...filter.notices,
           ...this.#suggestParsing(given, plain),
           ...formatter.notices(given),
@@ -381,12 +384,11 @@ interface Done extends FirstSample {
 }
 
 /** The notices for a file; none if it was read as requested. */
-function noticesOf(file: string, { sample, whyNot, format, isCut }: Done): string[] {
+function noticesOf(file: string, { sample, format, isCut }: Done): string[] {
   const what = typeof sample?.content === 'string' ? `texts in ${format}` : 'conversations';
   return [
     sample &&
       `${file} contains ${what} and is read as such; use --no-chat to read it as plain text`,
-    whyNot && `${file} is read as plain text: it has no conversations (${whyNot})`,
     isCut && `${file} is long, so only its beginning is used`,
   ].filter((text) => typeof text === 'string');
 }

@@ -85,7 +85,7 @@ export async function* samplesIn(dataSet: DataSet, filter: RowFilter): AsyncGene
 
 export interface FirstSample {
   readonly sample?: Sample;
-  /** Why a file that is named like a data set can only be read as plain text. */
+  /** Why a file that is named like a data set is not one. */
   readonly whyNot?: string;
 }
 
@@ -94,12 +94,14 @@ const JSON_NAME = /\.(json|jsonl|ndjson)$/i;
 
 /** Why a file in none of the formats is not the data set that it appears to be. */
 export function explainPlainText(file: string, head: Uint8Array): string | undefined {
-  if (/^\s*```\w*\s*[{[]/.test(decodeLeniently(head))) {
+  const text = decodeLeniently(head);
+  if (/^\s*(?:(?:#|\/\/).*\r?\n\s*)+\{"/.test(text)) return 'remove the comments before its JSON';
+  if (/^\s*```\w*\s*[{[]/.test(text)) {
     return 'its JSON is inside a Markdown code fence; remove the lines with ```';
   }
   if (JSON_NAME.test(file)) return 'it does not start with { or [; remove what precedes the JSON';
   return CSV_NAME.test(file)
-    ? 'its first line has no column such as text, or prompt and completion'
+    ? 'its first line has no column such as text, or prompt and completion; remove any title rows'
     : undefined;
 }
 

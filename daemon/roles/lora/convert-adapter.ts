@@ -4,9 +4,10 @@
  *   the adapter + the headers of its base ──▶ core/lora/adapter-gguf.ts ──▶ factors ──▶ copyGguf
  */
 
+import { defects } from '../../../proto/defects.ts';
 import { shellWord } from '../../../proto/encoding/escape.ts';
 import type { Report } from '../../../proto/events/events.ts';
-import { admitNotices } from '../../../proto/events/notices.ts';
+import { admitNotices, defect, type Notice } from '../../../proto/events/notices.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { ConvertRequest } from '../../../proto/requests/requests.ts';
 import type { SourceTensor } from '../../core/checkpoint/checkpoint.ts';
@@ -14,7 +15,6 @@ import { isSourceDtype, type SourceDtype } from '../../core/checkpoint/checkpoin
 import { planCopy } from '../../core/gguf/copy-plan.ts';
 import { buildFactor, type GgufFactor, planAdapterGguf } from '../../core/lora/adapter-gguf.ts';
 import { loraFaults, notAnAdapter } from '../../core/lora/faults.ts';
-import { isPooling, isTemplate, isTokenizer } from '../../core/lora/merged-files.ts';
 import { countElements, type MergedTensor } from '../../core/lora/merged-tensor.ts';
 import { TrainerFolder } from '../../core/lora/trainer-folder.ts';
 import { f32, str } from '../../core/models/key-values.ts';
@@ -30,6 +30,7 @@ import { numberFaults } from '../shared/faults.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
 import { AdapterValues, convert, elementBytes } from './adapter-values.ts';
 import { isSavedUnchanged } from './merged-rows.ts';
+import { findChangedSetting } from './saved-files.ts';
 
 /** @throws FaultError QD-2237 with the command that merges, if llama.cpp would not apply all of the adapter */
 export async function convertAdapter(
@@ -62,7 +63,7 @@ export async function convertAdapter(
     });
     const { directory, file } = ports.splitPath(request.out);
     const output = planCopy(file, listKeys(architecture, request), tensors);
-    const notices = [...(source.notices ?? []), ...(await adviseUse(merged, request))];
+    const notices = [...(source.notices ?? []), ...(await adviseUse(merged, request, drain))];
     for (const event of admitNotices(notices, request.allow)) report(event);
     const bytes = tensors.reduce((sum, { tensor }) => sum + tensor.bytes, 0);
     const files = [{ file, tensors: tensors.length, bytes: output.layout.fileBytes }];
@@ -132,8 +133,9 @@ function explainError(error: FaultError, request: ConvertRequest): FaultError {
 }
 
 async function refuseModel(source: Source, request: ConvertRequest): Promise<never> {
-  const [hint = 'leave out --adapter-only, or pass the folder that has adapter_config.json'] =
-    new TrainerFolder(request.source, await source.list()).noteUnappliedAdapter();
+  const hint =
+    new TrainerFolder(request.source, await source.list()).adviseAdapter() ??
+    'leave out --adapter-only, or pass the folder that has adapter_config.json';
   throw notAnAdapter({ hint });
 }
 
@@ -168,18 +170,16 @@ async function selectTrained(
 }
 
 async function adviseUse(
-  { adapter, baseName }: MergedParts,
+  { adapter, base, baseName }: MergedParts,
   request: ConvertRequest,
-): Promise<string[]> {
+  signal: AbortSignal,
+): Promise<Notice[]> {
   const use = `load it with --lora ${shellWord(request.out)} on a GGUF of ${baseName} whose name does not end in _MIXR`;
-  const isSetting = (file: string) =>
-    isTokenizer(file) || isTemplate(file) || isPooling(file) || file === 'config.json';
-  const files = (await adapter.list()).map(({ file }) => file).filter(isSetting);
-  if (files.length === 0) return [use];
-  return [
-    `an adapter's GGUF cannot hold ${files.join(', ')}: llama.cpp uses the base model's. If training changed them, merge instead: ${formatMergeCommand(request)}`,
-    use,
-  ];
+  const changed = await findChangedSetting(adapter, base, signal);
+  if (changed === undefined) return [use];
+  const why = `llama.cpp would use the base model's ${changed}`;
+  const hint = `merge it instead: ${formatMergeCommand(request)}`;
+  return [defect(defects.adapterSettings, { why, hint }), use];
 }
 
 /** Presents each factor as a file. They are read in order, so only the latest stays in memory. */

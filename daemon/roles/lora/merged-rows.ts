@@ -58,7 +58,7 @@ export class MergedRows {
     into: Uint8Array,
     signal: AbortSignal | undefined,
   ): Promise<void> {
-    if (!isChanged(tensor)) {
+    if (!isChanged(tensor) && tensor.dtype === tensor.base.dtype) {
       return await base.read(tensor.base.file, tensor.base.offset + offset, into, signal);
     }
     const { dtype, shape } = tensor;
@@ -95,10 +95,15 @@ export class MergedRows {
   }
 
   /**
-   * The share of the updates that is left after rounding, from the first rows of a few tensors. Rounding erases a
+   * The share of the updates that is left after rounding to `dtype`, from the first rows of a few tensors. Rounding erases a
    * change of less than half a step, which in BF16 is up to 1/256 of the weight.
    */
-  async estimateKept(tensors: readonly MergedTensor[], base: Reader, signal: AbortSignal) {
+  async estimateKept(
+    tensors: readonly MergedTensor[],
+    base: Reader,
+    dtype: string,
+    signal: AbortSignal,
+  ) {
     const updated = tensors.flatMap((tensor) => {
       const [update] = tensor.updates;
       return update && update.magnitudes?.of !== 'columns' ? { tensor, update } : [];
@@ -106,9 +111,8 @@ export class MergedRows {
     const step = Math.ceil(updated.length / SAMPLED_TENSORS);
     let [kept, whole] = [0, 0];
     for (const { tensor, update } of updated.filter((_, at) => at % step === step >> 1)) {
-      const { dtype, shape } = tensor;
       const rows = Math.min(SAMPLED_ROWS, update.rows);
-      const bytes = new Uint8Array(rows * countColumns(shape) * elementBytes(dtype));
+      const bytes = new Uint8Array(rows * countColumns(tensor.shape) * elementBytes(dtype));
       const span = { tensor, base, dtype, firstRow: update.firstRow, rows, bytes, signal };
       await this.#fill(span);
       const before = await this.#widen(span);

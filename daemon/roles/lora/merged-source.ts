@@ -77,7 +77,8 @@ export class MergedSource implements Source {
     );
     const locate = this.#locate.bind(this);
     const all = files.flatMap(({ tensors }) => tensors);
-    const estimateKept = (signal: AbortSignal) => this.#rows.estimateKept(all, base, signal);
+    const estimateKept: MergedParts['estimateKept'] = (dtype, signal) =>
+      this.#rows.estimateKept(all, base, dtype, signal);
     const findInBase: MergedParts['findInBase'] = ({ file, offset, bytes }) =>
       overlapping(this.#files.get(file)?.tensors ?? [], offset, offset + bytes).map(
         (one) => one.base,

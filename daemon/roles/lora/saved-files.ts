@@ -1,7 +1,14 @@
 /** Chooses the tokenizer, template, config and pooling of the merged model from what the trainer has saved. */
 
+import { defects } from '../../../proto/defects.ts';
+import { decodeLeniently } from '../../../proto/encoding/decode-text.ts';
+import { defect, type Notice } from '../../../proto/events/notices.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
-import { isJsonObject, TOKENIZER_BYTES_MAX } from '../../core/checkpoint/config.ts';
+import {
+  CHAT_TEMPLATE_BYTES_MAX,
+  isJsonObject,
+  TOKENIZER_BYTES_MAX,
+} from '../../core/checkpoint/config.ts';
 import { ADAPTER_FILE } from '../../core/checkpoint/unsupported.ts';
 import {
   chooseSmallFiles,
@@ -9,9 +16,9 @@ import {
   isTemplate,
   isTokenizer,
 } from '../../core/lora/merged-files.ts';
-import { applyTrainedConfig, isEqual } from '../../core/lora/trained-config.ts';
+import { applyTrainedConfig, isEqual, listDifferences } from '../../core/lora/trained-config.ts';
 import type { Source } from '../../ports/index.ts';
-import { readJson } from '../inputs/read-file.ts';
+import { readJson, readSmall } from '../inputs/read-file.ts';
 import { addFiles, type Open, openIfPresent } from './loose-files.ts';
 
 const CONFIG = 'config.json';
@@ -41,7 +48,7 @@ interface SavedFiles {
   readonly adapter: Source;
   readonly small: { readonly base: readonly string[]; readonly adapter: readonly string[] };
   readonly generated: ReadonlyMap<string, Uint8Array>;
-  readonly notices: readonly string[];
+  readonly notices: readonly Notice[];
 }
 
 const listNames = async (source: Source) => (await source.list()).map(({ file }) => file);
@@ -73,6 +80,39 @@ export async function chooseSavedFiles(
   };
 }
 
+/** A setting that was saved with the adapter, and differs from the base model's. */
+export async function findChangedSetting(
+  adapter: Source,
+  base: Source,
+  signal: AbortSignal,
+): Promise<string | undefined> {
+  const { config } = await readTrainedConfig(adapter, base, signal);
+  if (config !== undefined) return CONFIG;
+  const template = await readChatTemplate(adapter, signal);
+  if (template !== undefined && template !== (await readChatTemplate(base, signal)))
+    return 'chat template';
+  for (const file of (await listNames(adapter)).filter((name) =>
+    name.endsWith('_Pooling/config.json'),
+  )) {
+    const [own, theirs] = [
+      await readJson(adapter, file, signal),
+      await readJson(base, file, signal),
+    ];
+    if (listDifferences(theirs ?? {}, own ?? {}).length > 0) return 'pooling';
+  }
+  return undefined;
+}
+
+async function readChatTemplate(source: Source, signal: AbortSignal): Promise<string | undefined> {
+  const bytes = await readSmall(source, 'chat_template.jinja', CHAT_TEMPLATE_BYTES_MAX, signal);
+  if (bytes !== undefined) return decodeLeniently(bytes).trim();
+  for (const file of [TEMPLATE_JSON, TOKENIZER_CONFIG]) {
+    const template = (await readJson(source, file, signal))?.['chat_template'];
+    if (typeof template === 'string') return template.trim();
+  }
+  return undefined;
+}
+
 async function chooseTokenizer(adapter: Source, base: Source, signal: AbortSignal) {
   const readTemplate = async (source: Source) =>
     (await readJson(source, TOKENIZER_CONFIG, signal))?.['chat_template'] ?? undefined;
@@ -88,11 +128,10 @@ async function chooseTokenizer(adapter: Source, base: Source, signal: AbortSigna
   return { small, generated };
 }
 
-/** PEFT does not read this file, so a broken one only gets a notice. */
 async function readTrainedConfig(adapter: Source, base: Source, signal: AbortSignal) {
   const trained = await readJson(adapter, CONFIG, signal).catch(keepInputFault);
   if (trained instanceof FaultError)
-    return { notices: [`the adapter's config.json is not applied: ${trained.message}`] };
+    return { notices: [defect(defects.adapterConfig, { why: trained.message })] };
   return trained
     ? applyTrainedConfig((await readJson(base, CONFIG, signal)) ?? {}, trained)
     : { notices: [] };

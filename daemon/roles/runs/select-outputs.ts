@@ -12,6 +12,7 @@ import { forwardOf } from '../../core/models/families.ts';
 import type { Forward } from '../../core/models/forward.ts';
 import { idleOptions } from '../../core/plan/unused-options.ts';
 import { withImplied } from '../../core/recipe/best.ts';
+import { parseFtype } from '../../core/recipe/ftypes.ts';
 import type { Recipe } from '../../core/recipe/recipe.ts';
 import { checkRefined, unrefinedNotice } from '../../core/recipe/refined.ts';
 import {
@@ -24,6 +25,7 @@ import {
 } from '../../core/run/outputs.ts';
 import type { Destination } from '../../core/run/run-spec.ts';
 import { assert } from '../../util/assert.ts';
+import { checkRounding } from '../inputs/check-adapter.ts';
 import type { DescribedSource } from '../inputs/describe-source.ts';
 import { mmprojOutputs, withEncoders } from '../inputs/open-encoders.ts';
 import { openRecipe } from '../inputs/open-recipe.ts';
@@ -100,7 +102,13 @@ export async function selectOutputs(
   const { source, ports, report, drain } = session;
   const described = await withEncoders(headers, request, source, drain);
   const unused = idleOptions(described.model, request, commandRecipe);
-  for (const event of admitNotices([...described.notices, ...unused], request.allow)) report(event);
+  const types =
+    request.kind === 'convert'
+      ? [parseFtype(request.type).name]
+      : (commandRecipe?.outputs.map(({ ftype }) => ftype.name) ?? []);
+  const rounded = source.merged ? await checkRounding(source.merged, types, drain) : [];
+  const notices = [...described.notices, ...rounded, ...unused];
+  for (const event of admitNotices(notices, request.allow)) report(event);
   const selection = { described, model: toSourceModel(described), destination };
   if (request.kind === 'convert') {
     const { file } = ports.splitPath(request.out);

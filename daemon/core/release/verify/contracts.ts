@@ -13,6 +13,7 @@ import type { LockFile } from '../../../../proto/formats/lockfile.ts';
 import type { Digests, SelfTests } from '../../../../proto/self-tests.ts';
 import { CONTRACT } from '../../ids/unit-id.ts';
 import { REFINING } from '../../importance/gram.ts';
+import { MERGE_VERSION } from '../../lora/merged-files.ts';
 import { releaseFaults } from '../faults.ts';
 import type { Finding } from '../findings.ts';
 import { compareProducer, producerHint } from '../producer.ts';
@@ -33,8 +34,9 @@ export function checkQuantizing(file: LockFile, { selfTests }: Pick<Program, 'se
   const [retired] = file.retired ?? [];
   if (retired !== undefined)
     throw otherContract(file, { key: 'rules', why: `it was made with ${retired}` });
-  const { types = {}, refining = REFINING } = file.lock.contracts;
+  const { types = {}, refining = REFINING, merging = MERGE_VERSION } = file.lock.contracts;
   checkPairs(file, [
+    ['merging', String(merging), String(MERGE_VERSION)],
     [
       'refining',
       `${refining.method} ${refining.version}`,
