@@ -117,6 +117,8 @@ export interface Score {
   readonly sameTop: Figure;
   /** Tensors whose activations overflow their type in llama.cpp, which the figures cannot show. */
   readonly overflows: readonly string[];
+  /** Only from `score`: how the file's chat template, special tokens, tokenizer or RoPE differ from the source's. */
+  readonly differences?: readonly string[];
   /** Set if the source is a Q8_0, so that the score is not against the original weights. */
   readonly reference?: 'Q8_0';
 }

@@ -46,14 +46,17 @@ export function filesOf(events: Events): OutputFile[] {
 }
 
 export function scoresOf(events: Events): Score[] {
-  return eventsOfType(events, 'score').map(({ file, all, overflows = [], reference }) => ({
-    file,
-    tokens: all.tokens,
-    kld: all.kld,
-    sameTop: all.sameTop,
-    overflows: overflows.map(({ tensor }) => tensor),
-    ...(reference && { reference }),
-  }));
+  return eventsOfType(events, 'score').map(
+    ({ file, all, overflows = [], reference, differences }) => ({
+      file,
+      tokens: all.tokens,
+      kld: all.kld,
+      sameTop: all.sameTop,
+      overflows: overflows.map(({ tensor }) => tensor),
+      ...(reference && { reference }),
+      ...(differences && { differences: differences.map(({ text }) => text) }),
+    }),
+  );
 }
 
 export function tuneResultOf(events: Events): TuneResult {

@@ -47,7 +47,7 @@ import {
   renderTakenOver,
   renderWork,
 } from '../views/run-view.ts';
-import { renderAdvice, renderScore, renderScores } from '../views/score-view.ts';
+import { renderAdvice, renderRanking, renderScore, renderScores } from '../views/score-view.ts';
 import { renderStatistics } from '../views/statistics-view.ts';
 import { renderReady } from '../views/summary-view.ts';
 import { renderHeldOut, renderTuned } from '../views/tune-view.ts';
@@ -201,6 +201,7 @@ class TextView implements View {
   readonly #copied: EventOf<'copied'>[] = [];
   readonly #scores: EventOf<'score'>[] = [];
   #advice: readonly string[] = [];
+  #ranking: readonly string[] = [];
   #files: readonly string[] = [];
   #plainMs = Date.now();
   #stage: string | undefined;
@@ -244,6 +245,7 @@ class TextView implements View {
         this.#release = event;
         break;
       case 'score':
+      case 'ranking':
         this.#score(event);
         break;
       case 'tuned':
@@ -303,7 +305,11 @@ class TextView implements View {
     this.#bar?.done();
   }
 
-  #score(event: EventOf<'score'>): void {
+  #score(event: EventOf<'score' | 'ranking'>): void {
+    if (event.type === 'ranking') {
+      this.#ranking = renderRanking(event);
+      return;
+    }
     this.#scores.push(event);
     // The lockfile of a release has the details.
     if (this.#files.length + this.#outputs.length === 0)
@@ -324,7 +330,8 @@ class TextView implements View {
     const scores = renderScores(this.#scores);
     if (this.#tuned)
       return [...scores, '', ...renderTuned(this.#tuned, this.#scores), renderSeconds(event)];
-    if (event.outputs === 0 && scores.length > 0) return [...scores, '', renderSeconds(event)];
+    if (event.outputs === 0 && scores.length > 0)
+      return [...scores, ...this.#ranking, '', renderSeconds(event)];
     if (event.outputs === 0 && !this.#hasMatrix)
       return [...this.#advice.slice(1), 'dry run: nothing was written'];
     if (event.outputs === 0)

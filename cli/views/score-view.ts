@@ -9,7 +9,7 @@ const Q8_REFERENCE = 'The source is a Q8_0, so these scores leave out its own sm
 
 /** One file, by kinds of text. */
 export function renderScore(score: EventOf<'score'>, columns?: number): string[] {
-  const { file, kinds, all, reference } = score;
+  const { file, kinds, all, reference, differences = [] } = score;
   const row = ({ kind, ...of }: Figures & { readonly kind: string }): string[] => [
     `  ${kind}`,
     ...[of.kld, of.kldMedian, of.kld99].map(figureText),
@@ -27,7 +27,12 @@ export function renderScore(score: EventOf<'score'>, columns?: number): string[]
     ...table((cells) => cells.toSpliced(1, 3)),
   ];
   const against = reference === undefined ? '' : ` · against a ${reference}`;
-  return ['', `score    ${file} · ${all.tokens} tokens${against}`, ...(fits ? whole : halves)];
+  return [
+    '',
+    `score    ${file} · ${all.tokens} tokens${against}`,
+    ...(fits ? whole : halves),
+    ...differences.map(({ text }) => `differs  ${text}`),
+  ];
 }
 
 /** All files, the largest first. */
@@ -35,17 +40,56 @@ export function renderScores(scores: readonly EventOf<'score'>[]): string[] {
   if (scores.length === 0) return [];
   const rows = scores
     .toSorted((a, b) => b.bytes - a.bytes)
-    .map(({ file, bytes, all, overflows = [] }) => [
-      overflows.some(({ device }) => device === 'cpu') ? `${file} (may compute NaN)` : file,
-      bytesText(bytes),
-      figureText(all.kld),
-      percentText(all.sameTop),
+    .map((score) => [
+      labelOf(score),
+      bytesText(score.bytes),
+      figureText(score.all.kld),
+      percentText(score.all.sameTop),
     ]);
   return [
     '',
     ...tableText([['file', 'size', 'KL divergence', 'same top token'], ...rows], [1, 2, 3]),
     'Lower divergence is better: 0 is the source itself. ± is one standard error.',
     ...(scores.some(({ reference }) => reference) ? [Q8_REFERENCE] : []),
+  ];
+}
+
+const partNames = {
+  template: 'chat template',
+  tokens: 'special tokens',
+  tokenizer: 'tokenizer',
+  rope: 'RoPE',
+} as const;
+
+function labelOf({ file, overflows = [], differences = [] }: EventOf<'score'>): string {
+  const parts = [...new Set(differences.map(({ part }) => partNames[part]))];
+  const flaws = [
+    ...(overflows.some(({ device }) => device === 'cpu') ? ['may compute NaN'] : []),
+    ...(parts.length > 0 ? [`other ${parts.join(', ')}`] : []),
+  ];
+  return flaws.length === 0 ? file : `${file} (${flaws.join('; ')})`;
+}
+
+const verdictTexts = {
+  keep: 'keep',
+  'no-better': 'not clearly better',
+  flawed: 'flawed, see above',
+} as const;
+
+/** The paired differences, and the files to keep. */
+export function renderRanking({ files }: EventOf<'ranking'>): string[] {
+  const rows = files.flatMap(({ file, verdict, against }) => {
+    if (against === undefined) return [];
+    const sign = against.kld.value > 0 ? '+' : '';
+    return [[file, against.file, sign + figureText(against.kld), verdictTexts[verdict]]];
+  });
+  const kept = files.filter(({ verdict }) => verdict === 'keep').map(({ file }) => file);
+  const rule = kept.length > 1 ? ': each is clearly better than the smaller ones' : '';
+  return [
+    '',
+    ...tableText([['file', 'compared with', 'KL difference', 'verdict'], ...rows], [2]),
+    '',
+    `keep     ${kept.join(', ')}${rule}`,
   ];
 }
 

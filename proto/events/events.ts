@@ -21,7 +21,14 @@ import type { RunEstimate } from './estimate.ts';
 import type { ImportanceStatistics } from './importance-statistics.ts';
 import type { RunPreview } from './preview.ts';
 import type { PublishPlan } from './publish-plan.ts';
-import type { CheckedScore, Offload, Recommendation, TuneResult } from './score.ts';
+import type {
+  CheckedScore,
+  HeaderDifference,
+  Offload,
+  RankedFile,
+  Recommendation,
+  TuneResult,
+} from './score.ts';
 import type { ReproduceReport, VerifyReport } from './verify.ts';
 
 /** Version of every line that `--json` prints. */
@@ -327,7 +334,11 @@ export type RunEvent =
       readonly bytes: number;
       /** Set if the source is quantized, so that the score is not against the original weights. */
       readonly reference?: 'Q8_0' | undefined;
+      /** Only from `quantd score`. */
+      readonly differences?: readonly HeaderDifference[] | undefined;
     } & CheckedScore)
+  /** Ends `quantd score` of several files; the smallest is first. */
+  | { readonly type: 'ranking'; readonly files: readonly RankedFile[] }
   /** The KL divergence on the chunks that a tuning does not train on; step 0 is its input. */
   | {
       readonly type: 'held-out';

@@ -46,6 +46,20 @@ export type Figure = z.infer<typeof figure>;
 export type Figures = z.infer<typeof figures>;
 export type FileScore = z.infer<typeof fileScore>;
 
+/** A setting that makes llama.cpp treat a text differently from the source. */
+export interface HeaderDifference {
+  readonly part: 'template' | 'tokens' | 'tokenizer' | 'rope';
+  readonly text: string;
+}
+
+export interface RankedFile {
+  readonly file: string;
+  /** `no-better`: than a kept file that is no larger. `flawed`: its header differs, or it may compute NaN. */
+  readonly verdict: 'keep' | 'no-better' | 'flawed';
+  /** A kept file, and this file's KL divergence minus that one's on the same tokens. */
+  readonly against?: { readonly file: string; readonly kld: Figure };
+}
+
 /** How a tuning has ended. */
 export interface TuneResult {
   /** Fewer than were asked for if it stopped early. */

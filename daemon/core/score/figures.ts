@@ -41,6 +41,34 @@ export function trimmedDivergence(chunks: readonly ComparedChunk[], share: numbe
   return rounded(meanOf(divergences.filter((each) => each <= limit))).value;
 }
 
+/** The sums of the divergences over runs of tokens, which is all that a paired difference needs. */
+export function sumRuns(chunks: readonly ComparedChunk[]): number[] {
+  const { divergences } = readTokens(chunks);
+  const run = runLength(divergences.length);
+  return Array.from({ length: Math.ceil(divergences.length / run) }, (_, index) =>
+    divergences.slice(index * run, (index + 1) * run).reduce((sum, each) => sum + each, 0),
+  );
+}
+
+/** The mean difference of two files' divergences on the same tokens. */
+export function subtractRuns(
+  one: readonly number[],
+  other: readonly number[],
+  tokens: number,
+): Figure {
+  const run = runLength(tokens);
+  // Spreading each difference evenly over its run changes neither the mean nor the standard error.
+  const differences = one.flatMap((sum, index) => {
+    const length = Math.min(run, tokens - index * run);
+    return Array.from({ length }, () => (sum - (other[index] ?? 0)) / length);
+  });
+  return rounded(meanOf(differences));
+}
+
+function runLength(tokens: number): number {
+  return tokens < 2 * RUN_TOKENS ? 1 : RUN_TOKENS;
+}
+
 function readTokens(chunks: readonly ComparedChunk[]) {
   const [divergences, losses, sames]: [number[], number[], number[]] = [[], [], []];
   for (const { numbers } of chunks) {
@@ -70,7 +98,7 @@ function figuresOf(chunks: readonly ComparedChunk[]): Figures {
 function meanOf(values: readonly number[]): Figure {
   const count = values.length;
   const value = values.reduce((sum, each) => sum + each, 0) / count;
-  const run = count < 2 * RUN_TOKENS ? 1 : RUN_TOKENS;
+  const run = runLength(count);
   let squares = 0;
   for (let at = 0; at < count; at += run) {
     const off = values.slice(at, at + run).reduce((sum, each) => sum + (each - value), 0);

@@ -4,7 +4,11 @@
  *   texts ──▶ chunks;  headers of all files, checked ──▶ reference.ts ──▶ compare.ts ──▶ score of each
  */
 
-import { type CheckedScore, checkedScore } from '../../../proto/events/score.ts';
+import {
+  type CheckedScore,
+  checkedScore,
+  type HeaderDifference,
+} from '../../../proto/events/score.ts';
 import { exitCodes, FaultError } from '../../../proto/fault.ts';
 import type { CalibrationRequest } from '../../../proto/requests/requests.ts';
 import { calibrationRequest } from '../../../proto/requests/requests.ts';
@@ -31,6 +35,7 @@ import type { MeasurePorts } from '../measure/prepare-measure.ts';
 import { Progress } from '../shared/progress.ts';
 import type { WindowTask } from '../windows/sweep.ts';
 import { type ComparedFile, compare, inPasses } from './compare.ts';
+import type { FileComparison } from './file-comparison.ts';
 import { type ModelInfo, prepareScored, type Scored, type Scoring } from './pass.ts';
 import { openReference, referenceTasks, type ScoredSource } from './reference.ts';
 
@@ -46,6 +51,8 @@ export interface ScoreOptions {
   readonly arithmetic: Scoring['arithmetic'];
   readonly overlapsBuilds?: Scoring['overlapsBuilds'];
   readonly roundsActivations?: true | undefined;
+  /** Set for files that this run has not made, whose headers may be wrong too. */
+  readonly comparison?: FileComparison;
   /** The default is one of the bundled texts: model-written or human-written. */
   readonly text: Partial<Pick<CalibrationRequest, 'files' | 'chunks' | 'ctx'>> & {
     readonly isHuman?: boolean;
@@ -56,6 +63,7 @@ interface CheckedFile extends ComparedFile {
   /** The name of its finished score. */
   readonly id: string;
   readonly earlier: CheckedScore | undefined;
+  readonly differences: readonly HeaderDifference[] | undefined;
 }
 
 // Bump it when the same numbers give different figures.
@@ -71,7 +79,7 @@ export async function scoreFiles(
   context: Context,
 ): Promise<CheckedScore[]> {
   const { report, drain } = context;
-  const { source, files, arithmetic, overlapsBuilds, roundsActivations } = options;
+  const { source, files, arithmetic, overlapsBuilds, roundsActivations, comparison } = options;
   const { model } = source.described;
   const { calibration, kinds, notices } = await openText(options.text, model, ports, drain);
   for (const notice of notices) report({ type: 'notice', text: notice });
@@ -114,17 +122,19 @@ export async function scoreFiles(
       const known = await readFile(scored.name, parts, open, model, context);
       const prepared = await prepareScored({ ...known, source: open }, scoring, pass, first);
       const id = runId(ports.sha256, ['score', FORMAT, first.id, prepared.id, ...kinds]);
-      const earlier = await findStored(id, scoring);
+      const differences = await comparison?.compareHeader(known);
+      const isUsable = (await comparison?.load(id)) ?? true;
+      const earlier = isUsable ? await findStored(id, scoring) : undefined;
       // A vocabulary for each file would take much memory.
       const described = { ...known.described, model: { ...known.described.model, general: [] } };
-      checked.push({ scored, described, prepared, id, earlier });
+      checked.push({ scored, described, prepared, id, earlier, differences });
     }, false);
   }
   const open = checked.filter(({ earlier }) => earlier === undefined);
   const passed = [first, ...open.map(({ prepared }) => prepared)];
   const layers = passed.reduce((sum, { model }) => sum + model.layers.length, 0);
   if (open.length > 0) steps.begin('score', layers * calibration.chunks.length);
-  const scores = new Scores(checked, quantizedReference(model), report);
+  const scores = new Scores(checked, quantizedReference(model), report, comparison);
   if (open.length > 0) {
     const reference = await openReference(source, first, scoring);
     for (const together of inPasses(open)) {
@@ -134,6 +144,7 @@ export async function scoreFiles(
         const types = tensors.map((tensor) => [tensor.name, sourceType(tensor)] as const);
         const score = { ...scoreOf(chunks), overflows: findOverflows(types, peaks) };
         await keepChecked(file.id, new TextEncoder().encode(JSON.stringify(score)), ports);
+        await comparison?.store(file.id, chunks);
         scores.add(file, score);
       });
     }
@@ -179,35 +190,37 @@ class Scores {
   readonly #files: readonly CheckedFile[];
   readonly #reference: 'Q8_0' | undefined;
   readonly #report: Context['report'];
+  readonly #comparison: FileComparison | undefined;
   readonly inOrder: CheckedScore[] = [];
 
   constructor(
     files: readonly CheckedFile[],
     reference: 'Q8_0' | undefined,
     report: Context['report'],
+    comparison: FileComparison | undefined,
   ) {
+    this.#comparison = comparison;
     this.#files = files;
     this.#reference = reference;
     this.#report = report;
     this.#addEarlier();
   }
 
-  add({ scored, described }: CheckedFile, score: CheckedScore): void {
+  add(file: CheckedFile, score: CheckedScore): void {
     // Trials are no files of the user's.
-    if (scored.build === undefined) this.#reportScore({ scored, described }, score);
+    if (file.scored.build === undefined) this.#reportScore(file, score);
     this.inOrder.push(score);
     this.#addEarlier();
   }
 
-  #reportScore(
-    { scored, described }: Pick<CheckedFile, 'scored' | 'described'>,
-    score: CheckedScore,
-  ): void {
+  #reportScore({ scored, described, id, differences }: CheckedFile, score: CheckedScore): void {
     const bytes = described.files.reduce((sum, each) => sum + each.bytes, 0);
     const { overflows, ...figures } = score;
     const found = overflows?.length ? { overflows } : {};
     const against = this.#reference && { reference: this.#reference };
-    this.#report({ type: 'score', file: scored.name, bytes, ...figures, ...found, ...against });
+    const file = scored.name;
+    this.#report({ type: 'score', file, bytes, ...figures, ...found, ...against, differences });
+    this.#comparison?.add({ id, file, bytes, differences: differences ?? [] }, score);
     for (const text of overflowWarnings(scored.name, overflows ?? []))
       this.#report({ type: 'notice', text });
   }

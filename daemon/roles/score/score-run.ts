@@ -25,6 +25,7 @@ import type { MeasurePorts } from '../measure/prepare-measure.ts';
 import { doneEvent, Progress } from '../shared/progress.ts';
 import { openPassWindows, type PassWindowPorts } from '../windows/pass-windows.ts';
 import { singleWindow } from '../windows/windows.ts';
+import { FileComparison } from './file-comparison.ts';
 import { readModelInfo, type Scored, scoreFiles } from './score-files.ts';
 
 interface ScorePorts extends MeasurePorts, DescribePorts, PassWindowPorts {
@@ -71,6 +72,7 @@ export async function scoreRun(
     };
     const each = texts.map((file) => ({ ...file, tokens: chunks * ctx }));
     const text = texts.length === 0 ? { chunks, ctx, isHuman } : { files: each, ctx };
+    const comparison = new FileComparison(known, ports);
     await scoreFiles(
       {
         source,
@@ -78,10 +80,12 @@ export async function scoreRun(
         text,
         arithmetic: { precision: 'F32' },
         roundsActivations,
+        comparison,
       },
       ports,
       { ...context, windows },
     );
+    comparison.reportRanking(report);
     homes.close(true);
   } finally {
     homes.close(false);
