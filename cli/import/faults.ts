@@ -43,6 +43,6 @@ export const importFaults = {
     code: 'QD-1407',
     exit: exitCodes.environment,
     what: 'the import failed',
-    hint: 'check that there is disk space for a copy of the model (two for Ollama 0.30 and newer), and run the same command again',
+    hint: 'check that there is disk space for a copy of the model (some versions of Ollama make two), and run the same command again',
   },
 } as const satisfies Record<string, FaultKind>;

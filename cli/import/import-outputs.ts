@@ -13,7 +13,8 @@ import type { Screen } from '../run/screen.ts';
 import { showRun } from '../run/show-run.ts';
 import { join } from '../system/paths.ts';
 import { importModel } from './import-model.ts';
-import type { Target } from './target.ts';
+import { eventView, textView } from './import-view.ts';
+import type { ImportView, Target } from './target.ts';
 
 /** @returns the exit code */
 export async function runAndImport(
@@ -23,7 +24,12 @@ export async function runAndImport(
   screen: Screen,
 ): Promise<number> {
   const { request } = submission;
-  await checkPlan(client, request, target);
+  await checkPlan(
+    client,
+    request,
+    target,
+    screen.json ? eventView(screen) : textView(screen, undefined),
+  );
   const outputs = new Set<string>();
   const code = await showRun(client, submission, { ...screen, importsOutputs: true }, (event) => {
     if (event.type === 'output') outputs.add(event.path);
@@ -40,16 +46,22 @@ export async function runAndImport(
   return 0;
 }
 
-async function checkPlan(client: Client, request: QuantizeRequest, target: Target): Promise<void> {
+async function checkPlan(
+  client: Client,
+  request: QuantizeRequest,
+  target: Target,
+  view: ImportView,
+): Promise<void> {
   const plan = await readPlan(client, request);
   // The run itself reports what is wrong with the request.
   if (plan === undefined) return;
   const withoutMtp = request.noMtp ? plan : await readPlan(client, { ...request, noMtp: true });
-  await target.checkPlan({
+  const planned = {
     architecture: plan.architecture,
     hasMtp: (withoutMtp ?? plan).tensors < plan.tensors,
     paths: modelFiles(plan.outputs.map(({ file }) => join(request.out, file))),
-  });
+  };
+  await target.checkPlan(planned, view);
 }
 
 async function readPlan(

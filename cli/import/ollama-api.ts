@@ -28,6 +28,12 @@ interface ModelFiles {
   readonly stored: readonly string[];
 }
 
+/** A GGUF that Ollama has been given. The name tells it which part of a split file this is. */
+export interface Upload {
+  readonly name: string;
+  readonly sha256: string;
+}
+
 /** Ollama has answered with an error. */
 export class OllamaError extends Error {}
 
@@ -95,9 +101,9 @@ export class OllamaApi {
    * Replaces any model of that name.
    * @param isMarked whether to record the digests in its license, the only free text that changes no answer
    */
-  create(model: string, digests: readonly string[], isMarked: boolean): Promise<void> {
-    const files = Object.fromEntries(digests.map((hex, at) => [`${at}.gguf`, `sha256:${hex}`]));
-    const license = isMarked ? digests.map((hex) => MARK + hex).join('\n') : undefined;
+  create(model: string, uploads: readonly Upload[], isMarked: boolean): Promise<void> {
+    const files = Object.fromEntries(uploads.map(({ name, sha256 }) => [name, `sha256:${sha256}`]));
+    const license = isMarked ? uploads.map(({ sha256 }) => MARK + sha256).join('\n') : undefined;
     return this.#create({ model, files, license });
   }
 

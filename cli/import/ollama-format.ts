@@ -13,12 +13,24 @@ import type {
 import { importFaults } from './faults.ts';
 import { type ModelSettings, type OllamaApi, OllamaError } from './ollama-api.ts';
 
+const NEMOTRON = ['nemotron-3-nano', 'nemotron-3.5-nano'].map((name) => ({
+  renderer: name,
+  parser: name,
+}));
+
 /** Ollama's built-in formats, which unlike our template support tools and thinking. */
 const renderers = new Map<string, readonly ModelSettings[]>([
   ['gemma4', ['gemma4-large', 'gemma4-small'].map((renderer) => ({ renderer, parser: 'gemma4' }))],
   ['qwen35', [{ renderer: 'qwen3.5', parser: 'qwen3.5' }]],
   ['qwen35moe', [{ renderer: 'qwen3.5', parser: 'qwen3.5' }]],
+  ['nemotron_h', NEMOTRON],
+  ['nemotron_h_moe', NEMOTRON],
 ]);
+
+/** Ollama gives these a built-in format even if we name none, and that overrides any template. */
+export function hasForcedFormat(architecture: string): boolean {
+  return architecture === 'gemma4' || renderers.get(architecture) === NEMOTRON;
+}
 
 /** A Go template that writes these delimiters. They are string constants in it, so they cannot become code. */
 export function goTemplate(delimiters: ChatDelimiters): string {
@@ -85,8 +97,7 @@ export async function chooseFormat(
   hasJinja: boolean,
   tryFormat: (settings: ModelSettings) => Promise<Comparison>,
 ): Promise<ChosenFormat> {
-  // It always gets a renderer, and unless we name one, the model's name decides which.
-  const isForced = architecture === 'gemma4';
+  const isForced = hasForcedFormat(architecture);
   const mayUseJinja = hasJinja && !isForced;
   const refuse = (why: string): never => {
     const upgrade = `try Ollama 0.30 or newer, or ${importFaults.noChatFormat.hint}`;
@@ -115,13 +126,15 @@ export async function chooseFormat(
 
 function* listCandidates(
   architecture: string,
-  { delimiters, stops }: ChatFormat,
+  { delimiters, stops, hasEfficientEffort }: ChatFormat,
   mayUseJinja: boolean,
 ): Generator<Candidate> {
   const parameters = { stop: stops };
   // A template or a parser would turn Jinja off.
   if (mayUseJinja) yield { format: 'jinja', settings: { parameters } };
-  for (const renderer of renderers.get(architecture) ?? [])
+  const builtIn = renderers.get(architecture) ?? [];
+  // The two formats of Nemotron may agree on plain chats, so the likelier one is tried first.
+  for (const renderer of hasEfficientEffort ? builtIn.toReversed() : builtIn)
     yield { format: 'renderer', settings: { ...renderer, parameters } };
   if (delimiters)
     yield { format: 'template', settings: { template: goTemplate(delimiters), parameters } };

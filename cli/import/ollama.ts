@@ -16,10 +16,22 @@ import { commandFaults } from '../faults.ts';
 import { rm } from '../system/files.ts';
 import { join } from '../system/paths.ts';
 import { importFaults } from './faults.ts';
-import { OllamaApi, OllamaError, parseOllamaHost } from './ollama-api.ts';
-import { type ChosenFormat, chooseFormat, comparePrompts } from './ollama-format.ts';
+import { OllamaApi, OllamaError, parseOllamaHost, type Upload } from './ollama-api.ts';
+import {
+  type ChosenFormat,
+  chooseFormat,
+  comparePrompts,
+  hasForcedFormat,
+} from './ollama-format.ts';
 import { hashFile, readChunks } from './read-chunks.ts';
-import type { ImportContext, Imported, ImportSource, PlannedModels, Target } from './target.ts';
+import type {
+  ImportContext,
+  Imported,
+  ImportSource,
+  ImportView,
+  PlannedModels,
+  Target,
+} from './target.ts';
 
 // The oldest that was tried; much older ones have another API for creating models.
 export const OLDEST = '0.5.12';
@@ -27,6 +39,10 @@ export const OLDEST = '0.5.12';
 const WITH_JINJA = '0.30.0';
 // Before that, it takes the MTP layers of these architectures for ordinary ones.
 const FAILS_WITH_MTP = ['qwen35', 'qwen35moe', 'deepseek2'];
+// From here on it keeps the parts of a split file. Earlier versions merge them, or take the first for the whole model.
+const WITH_PARTS = '0.35.0';
+// Ollama reads headers with its own code, which reports a type that it lacks as an overflow of the tensor's size.
+const UNKNOWN_TYPES = ['Q2_0'];
 const MTP_HINT = 'make the file with --no-mtp, or upgrade to Ollama 0.30 or newer';
 const DISK_ERROR = /no space|not enough space|quota|iostream|permission denied|read-only/i;
 
@@ -47,7 +63,7 @@ export async function openOllama(name: string, overwrite: boolean): Promise<Targ
   }
   const ollama = { url, version, name, overwrite };
   return {
-    checkPlan: (planned) => checkPlan(ollama, planned).catch(rethrow),
+    checkPlan: (planned, view) => checkPlan(ollama, planned, view).catch(rethrow),
     add: (source, context) => add(ollama, source, context).catch(rethrow),
   };
 }
@@ -67,7 +83,7 @@ function rethrow(error: unknown): never {
   throw new FaultError(importFaults.failed, { why: `Ollama says: ${error.message}` });
 }
 
-async function checkPlan(ollama: Ollama, planned: PlannedModels): Promise<void> {
+async function checkPlan(ollama: Ollama, planned: PlannedModels, view: ImportView): Promise<void> {
   const { url, version, name, overwrite } = ollama;
   const { architecture, hasMtp, paths } = planned;
   if (paths.length !== 1) {
@@ -79,6 +95,11 @@ async function checkPlan(ollama: Ollama, planned: PlannedModels): Promise<void> 
   if (hasMtp && !hasJinja(version) && FAILS_WITH_MTP.includes(architecture)) {
     const why = `Ollama ${version} does not load ${architecture} with MTP layers`;
     throw new FaultError(importFaults.unsupported, { why, hint: MTP_HINT });
+  }
+  if (hasForcedFormat(architecture)) {
+    view.note(
+      `Ollama uses its own chat format for ${architecture}, so the import will fail if this model's template writes other prompts`,
+    );
   }
   // A finished output may be the very model that has the name.
   if (overwrite || paths.every((path) => existsSync(path))) return;
@@ -96,23 +117,39 @@ async function add(
   source: ImportSource,
   context: ImportContext,
 ): Promise<Imported> {
-  const [first = '', ...others] = source.model.paths;
-  if (others.length === 0) return await addFile(ollama, first, source, context);
-  // Older versions take the first part for the whole model. The temporary folder may be in memory.
+  const { paths } = source.model;
+  const [first = '', second] = paths;
+  if (second === undefined || !isOlder(ollama.version, WITH_PARTS))
+    return await addFiles(ollama, paths, source, context);
+  // The temporary folder may be in memory.
   const folder = await mkdtemp(join(dirname(first), '.quantd-import-'));
   try {
     const merged = join(folder, 'merged.gguf');
     await context.merge(first, merged);
-    return await addFile(ollama, merged, source, context);
+    return await addFiles(ollama, [merged], source, context);
   } finally {
     await rm(folder, { recursive: true, force: true });
   }
 }
 
-/** @param path the whole model in one file */
-async function addFile(
+const MMPROJ = 'mmproj.gguf';
+
+const withoutMmproj = (files: readonly Upload[]): Upload[] =>
+  files.filter(({ name }) => name !== MMPROJ);
+
+/** Our own names suit Ollama whatever characters the user's have. */
+function nameParts(paths: readonly string[]): { name: string; path: string }[] {
+  const pad = (number: number): string => String(number).padStart(5, '0');
+  return paths.map((path, index) => {
+    const part = paths.length === 1 ? '' : `-${pad(index + 1)}-of-${pad(paths.length)}`;
+    return { name: `model${part}.gguf`, path };
+  });
+}
+
+/** @param paths the model's file, or its parts in order */
+async function addFiles(
   ollama: Ollama,
-  path: string,
+  paths: readonly string[],
   source: ImportSource,
   context: ImportContext,
 ): Promise<Imported> {
@@ -120,36 +157,36 @@ async function addFile(
   const { model, mmproj } = source;
   const api = new OllamaApi(url, context.signal);
   const files = [];
-  for (const file of mmproj === undefined ? [path] : [path, mmproj.path]) {
-    files.push({ file, sha256: await hashFile(file, context) });
+  const encoders = mmproj === undefined ? [] : [{ name: MMPROJ, path: mmproj.path }];
+  for (const file of [...nameParts(paths), ...encoders]) {
+    files.push({ ...file, sha256: await hashFile(file.path, context) });
   }
-  const digests = files.map(({ sha256 }) => sha256);
-  const describe = (kept: readonly string[]) => ({
+  const describe = (kept: readonly unknown[]) => ({
     program: 'ollama' as const,
     name,
-    file: model.paths[0] ?? path,
-    mmproj: kept.length > 1 ? mmproj?.path : undefined,
+    file: model.paths[0] ?? '',
+    mmproj: kept.length > paths.length ? mmproj?.path : undefined,
     version,
   });
   const existing = overwrite ? undefined : (await api.listFiles(name))?.given;
   if (existing !== undefined) {
-    await checkExisting({ api, version, name }, existing, digests, source, context);
+    await checkExisting({ api, version, name }, existing, files, source, context);
     return { ...describe(existing), changed: false };
   }
-  for (const { file, sha256 } of files) {
-    if (!(await api.hasBlob(sha256))) await api.putBlob(sha256, readChunks(file, 'copy', context));
+  for (const { path, sha256 } of files) {
+    if (!(await api.hasBlob(sha256))) await api.putBlob(sha256, readChunks(path, 'copy', context));
   }
-  const { loaded, chatFormat } = await createModel(ollama, digests, source, context);
+  const { loaded, chatFormat } = await createModel(ollama, files, source, context);
   return { ...describe(loaded), chatFormat, changed: true };
 }
 
 /** Tries the uploaded files under temporary names, and then gives the model its own. */
 async function createModel(
   { url, version, name, overwrite }: Ollama,
-  digests: readonly string[],
+  files: readonly Upload[],
   source: ImportSource,
   context: ImportContext,
-): Promise<{ loaded: readonly string[]; chatFormat: Imported['chatFormat'] }> {
+): Promise<{ loaded: readonly Upload[]; chatFormat: Imported['chatFormat'] }> {
   const { model } = source;
   const api = new OllamaApi(url, context.signal);
   const prefix = `quantd-import-${randomBytes(4).toString('hex')}`;
@@ -157,7 +194,7 @@ async function createModel(
   try {
     context.view.step(`loading the model in Ollama ${version}`);
     const plain = { api, version, name: names.plain };
-    const loaded = await load(plain, digests, source, context);
+    const loaded = await load(plain, files, source, context);
     const chosen =
       model.use === 'chat' ? await findChatFormat(plain, names.trial, model, context) : undefined;
     // `copy` leaves the files of the model that it replaces, but `delete` removes them.
@@ -167,8 +204,8 @@ async function createModel(
     await api.copy(chosen ? names.trial : names.plain, name);
     // Otherwise its parent would be a model that is about to be deleted.
     if (chosen) await api.derive(name, name, chosen.settings);
-    const { stored = loaded } = (await api.listFiles(name)) ?? {};
-    if (loaded.some((digest) => !stored.includes(digest)))
+    const { stored } = (await api.listFiles(name)) ?? {};
+    if (stored !== undefined && !stored.includes(loaded[0]?.sha256 ?? ''))
       context.view.note('Ollama has rewritten the file; restart it to delete the unused upload');
     return { loaded, chatFormat: chosen?.format ?? 'none' };
   } finally {
@@ -182,13 +219,15 @@ async function createModel(
 async function checkExisting(
   { api, name }: OllamaModel,
   existing: readonly string[],
-  digests: readonly string[],
+  files: readonly Upload[],
   { model: { chat }, mmproj }: ImportSource,
   { view }: ImportContext,
 ): Promise<void> {
-  const expected = existing.length === 1 && !mmproj?.isRequired ? digests.slice(0, 1) : digests;
-  if (existing.toSorted().join() !== expected.toSorted().join()) throw nameTaken(name);
-  if (expected.length < digests.length) view.note(`${name} was imported without the mmproj`);
+  const expected =
+    existing.length < files.length && !mmproj?.isRequired ? withoutMmproj(files) : files;
+  const digests = expected.map(({ sha256 }) => sha256);
+  if (existing.toSorted().join() !== digests.toSorted().join()) throw nameTaken(name);
+  if (expected.length < files.length) view.note(`${name} was imported without the mmproj`);
   if (chat === undefined) return;
   // The user may have created it from the same file, without a chat format.
   view.step(`checking the chat format of ${name}`);
@@ -203,15 +242,15 @@ interface OllamaModel {
   readonly name: string;
 }
 
-/** @returns the digests of the files with which the model runs */
+/** @returns the files with which the model runs */
 async function load(
   { api, version, name }: OllamaModel,
-  digests: readonly string[],
+  uploads: readonly Upload[],
   { model, mmproj }: ImportSource,
   { view }: ImportContext,
-): Promise<readonly string[]> {
+): Promise<readonly Upload[]> {
   const task = model.use === 'embedding' || model.use === 'reranker' ? 'embed' : 'generate';
-  const findError = async (files: readonly string[]): Promise<string | undefined> => {
+  const findError = async (files: readonly Upload[]): Promise<string | undefined> => {
     try {
       await api.create(name, files, hasJinja(version));
       await api.tryOut(name, task);
@@ -221,9 +260,9 @@ async function load(
       throw error;
     }
   };
-  const error = await findError(digests);
-  if (error === undefined) return digests;
-  const weights = digests.slice(0, 1);
+  const error = await findError(uploads);
+  if (error === undefined) return uploads;
+  const weights = withoutMmproj(uploads);
   const errorAlone = mmproj === undefined ? error : await findError(weights);
   if (errorAlone !== undefined) {
     const why = `Ollama ${version} says: ${errorAlone}`;
@@ -243,6 +282,9 @@ function suggestFix(error: string, version: string, model: GgufModelReport): str
   if (/requires more .*memory|out of memory/.test(error)) {
     return 'free some memory, or make a smaller file with --fits';
   }
+  const unknownType = UNKNOWN_TYPES.find((type) => model.types.includes(type));
+  if (unknownType !== undefined)
+    return `Ollama may not support the type ${unknownType}: choose another type, or run the file in llama.cpp`;
   if (model.mtpLayers > 0 && !hasJinja(version)) return MTP_HINT;
   return `upgrade Ollama, which may be too old for ${model.architecture}; its server log has the details`;
 }

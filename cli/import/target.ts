@@ -48,7 +48,7 @@ export interface ImportContext {
 }
 
 export interface Target {
-  /** @throws FaultError if importing the outputs of a run is bound to fail */
-  checkPlan(planned: PlannedModels): Promise<void>;
+  /** Notes what may make the import of a run's outputs fail. @throws FaultError if it is bound to fail */
+  checkPlan(planned: PlannedModels, view: ImportView): Promise<void>;
   add(source: ImportSource, context: ImportContext): Promise<Imported>;
 }

@@ -116,6 +116,20 @@ test('a newer Ollama gets the merged parts, the mmproj, a renderer and the stop 
   });
 });
 
+test('Ollama 0.35 gets the parts themselves, and is recognized to have them', async () => {
+  mock.reset({ isGemma4: true, version: '0.35.0' });
+  const run = async () => parseEvents(await quantd(['import', FIRST, '--ollama', 'm', '--json']));
+  expect((await run()).at(-1)).toMatchObject({ changed: true, mmproj: at('out', MMPROJ) });
+  const parts = PARTS.map((name) => name.replace('m-Q8_0', 'model'));
+  expect(mock.models.get('m')?.fileNames).toEqual([...parts, 'mmproj.gguf']);
+  expect((await run()).at(-1)).toMatchObject({ changed: false });
+});
+
+test('a plan says that Ollama will use its own chat format', async () => {
+  const { stdout } = await quantize(['--out', 'planned', '--ollama', 'm', '--dry-run']);
+  expect(stdout).toContain('Ollama uses its own chat format for gemma4');
+});
+
 test('import warns about a chat model that appends EOS to its prompts', async () => {
   await quantize(['--override-kv', 'tokenizer.ggml.add_eos_token=bool:true', '--out', 'eos.gguf']);
   const run = await quantd(['import', 'eos.gguf', '--lm-studio']);

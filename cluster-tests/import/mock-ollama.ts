@@ -1,5 +1,5 @@
 /**
- * A mock of Ollama 0.30 to 0.33, written from descriptions of it: the real program has not been run.
+ * A mock of Ollama 0.30 and newer, written from descriptions of it: the real program has not been run.
  *
  * It rewrites files in `create`, prefers a Go template unless the Jinja one has tools or thinking, and gives Gemma 4 a
  * renderer that depends on the model's name. It reads no GGUF, so a test says what the file is like.
@@ -23,12 +23,15 @@ export interface Behavior {
   /** The Go template that Ollama takes for the file's. */
   readonly guess?: Format;
   readonly isGemma4?: boolean;
+  /** Built-in formats by name, of which the first is forced on a model that names none. */
+  readonly forced?: Readonly<Record<string, Format>>;
   readonly createError?: string;
 }
 
 interface Model extends ModelSettings {
   readonly digests: readonly string[];
   readonly license?: string;
+  readonly fileNames?: readonly string[];
 }
 
 interface Body extends Omit<Model, 'digests'> {
@@ -107,6 +110,9 @@ export class MockOllama {
     const { jinja = bare, guess = jinja, hasToolsOrThinking, isGemma4 } = this.behavior;
     const { renderer = name, template } = this.models.get(name) ?? {};
     if (isGemma4) return renderGemma4(messages, /large|26b|31b/.test(renderer), think);
+    const { forced = {} } = this.behavior;
+    const builtIn = forced[renderer] ?? Object.values(forced)[0];
+    if (builtIn !== undefined) return builtIn(messages, think);
     if (hasToolsOrThinking) return jinja(messages, think);
     return template === undefined ? guess(messages) : renderGo(template, messages);
   }
@@ -129,7 +135,7 @@ export class MockOllama {
     const digests = Object.values(files).map((digest) => hash(`rewritten ${digest}`));
     for (const digest of digests) this.blobs.add(digest);
     this.rewrites += digests.length;
-    this.models.set(model, { ...settings, digests });
+    this.models.set(model, { ...settings, digests, fileNames: Object.keys(files) });
     return [200, { status: 'success' }];
   }
 

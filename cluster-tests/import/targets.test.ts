@@ -41,15 +41,25 @@ const numbered: Format = (messages) => messages.length + plain(messages);
 async function add(
   target: Target,
   template = plain,
-  { architecture = 'llama', weights = 'first', hasDate = false } = {},
+  {
+    architecture = 'llama',
+    weights = 'first',
+    hasDate = false,
+    hasEfficientEffort = false,
+    types = ['Q8_0'],
+  } = {},
 ) {
   const tokens = { bos: '', ends: ['<end>'], specials: [] };
-  const chat = { ...inferChatFormat((messages) => template(messages), tokens), hasDate };
+  const chat = {
+    ...inferChatFormat((messages) => template(messages), tokens),
+    hasDate,
+    hasEfficientEffort,
+  };
   const paths = [write('m.gguf', weights)];
   const notes: string[] = [];
   const view = { note: (text: string) => notes.push(text), progress: vi.fn(), step: vi.fn() };
   const imported = await target.add(
-    { model: { paths, architecture, use: 'chat', mtpLayers: 0, addsEos: false, chat } },
+    { model: { paths, architecture, types, use: 'chat', mtpLayers: 0, addsEos: false, chat } },
     { view, merge: vi.fn(), signal: new AbortController().signal },
   );
   return { ...imported, notes: notes.join('\n') };
@@ -97,6 +107,23 @@ describe('Ollama 0.30 to 0.33', () => {
     mock.reset(behavior);
     await expect(add(await open(), template, { architecture })).rejects.toThrow('QD-1406');
     expect(mock.models.size).toBe(0);
+  });
+
+  test.each([
+    ['Nemotron 3', prefixed('3.5'), plain, false, 'nemotron-3-nano'],
+    ['Nemotron 3.5', prefixed('3.5'), prefixed('3.5'), false, 'nemotron-3.5-nano'],
+    ['Nemotron 3.5, if both formats fit,', plain, plain, true, 'nemotron-3.5-nano'],
+  ])('gives %s its own format', async (_, newer, template, hasEfficientEffort, renderer) => {
+    mock.reset({ forced: { 'nemotron-3-nano': plain, 'nemotron-3.5-nano': newer } });
+    await add(await open(), template, { architecture: 'nemotron_h_moe', hasEfficientEffort });
+    expect(mock.models.get('m')).toMatchObject({ renderer, parser: renderer });
+  });
+
+  test('names a type that it cannot read', async () => {
+    mock.reset({ createError: 'tensor size overflow' });
+    await expect(add(await open(), plain, { types: ['F32', 'Q2_0'] })).rejects.toMatchObject({
+      detail: { hint: expect.stringContaining('the type Q2_0') },
+    });
   });
 
   test('ignores a date that differs only by time zone', async () => {

@@ -32,6 +32,8 @@ export interface ChatFormat {
   readonly stops: readonly string[];
   /** Whether the template asks for the date. */
   readonly hasDate?: boolean;
+  /** Whether it has the reasoning effort `efficient`, which Nemotron 3.5 has added to the format of Nemotron 3. */
+  readonly hasEfficientEffort?: boolean;
 }
 
 export interface GgufModelReport {
@@ -42,6 +44,8 @@ export interface GgufModelReport {
   /** The llama.cpp command; absent if the file is not a model. */
   readonly run?: string | undefined;
   readonly mtpLayers: number;
+  /** The block types of its tensors. */
+  readonly types: readonly string[];
   /** Whether its tokenizer appends EOS to every text. */
   readonly addsEos: boolean;
   /** Undefined if the file has no chat template, or one that fails. */

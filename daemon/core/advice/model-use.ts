@@ -20,6 +20,17 @@ export function useOf(model: Pick<Model, 'general' | 'parameters' | 'vocabulary'
   return keys.some(({ key }) => key === 'tokenizer.chat_template') ? 'chat' : 'completion';
 }
 
+/** The architectures that llama.cpp v0.9.0 does not load, with the first version that does. */
+const NEWER_ARCHITECTURES: ReadonlyMap<string, string> = new Map([
+  ['inkling2_loop', 'v1.1.0 or build 12600'],
+]);
+
+/** Undefined if the llama.cpp that quantd is tested with loads the architecture. */
+export function describeOldestLlama(architecture: string): string | undefined {
+  const oldest = NEWER_ARCHITECTURES.get(architecture);
+  return oldest && `llama.cpp loads this architecture from ${oldest} on`;
+}
+
 /** Rerankers count too. */
 export function isEmbedder(model: Model): boolean {
   return isEncoderOnly(model.shape) || ['embedding', 'reranker'].includes(useOf(model));

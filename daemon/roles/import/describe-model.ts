@@ -40,7 +40,8 @@ export async function describeModel(
     const paths = parts.length === 1 ? [path] : parts.map(({ file }) => folder + file);
     const metadata = parts[0]?.gguf.metadata ?? [];
     const model = describeMetadata(metadata, ports);
-    return { paths, ...model, run: suggestCommand(paths[0] ?? path, model, metadata) };
+    const types = [...new Set(files.flatMap(({ tensors }) => tensors.map(({ type }) => type)))];
+    return { paths, types, ...model, run: suggestCommand(paths[0] ?? path, model, metadata) };
   } finally {
     await source.close();
   }
@@ -60,7 +61,7 @@ function suggestCommand(
 function describeMetadata(
   metadata: readonly KeyValue[],
   { openTemplate }: Ports,
-): Omit<GgufModelReport, 'paths'> {
+): Omit<GgufModelReport, 'paths' | 'types'> {
   const values = byKey(metadata);
   const keys = { general: metadata, parameters: [], vocabulary: [] };
   const architecture = String(values.get('general.architecture')?.value ?? '');
@@ -76,7 +77,9 @@ function describeMetadata(
     const render: RenderChat = (messages, add_generation_prompt) =>
       template.render(messages, { add_generation_prompt });
     const hasDate = chatTemplate.includes('strftime_now');
-    return { ...model, chat: { ...inferChatFormat(render, readChatTokens(values)), hasDate } };
+    const hasEfficientEffort = chatTemplate.includes('reasoning effort: efficient');
+    const format = inferChatFormat(render, readChatTokens(values));
+    return { ...model, chat: { ...format, hasDate, hasEfficientEffort } };
   } catch (error) {
     if (!(error instanceof FaultError)) throw error;
     return { ...model, templateError: error.detail.why ?? error.kind.what };

@@ -7,6 +7,7 @@
 import { admitNotices } from '../../../proto/events/notices.ts';
 import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { modelSizes } from '../../core/advice/choose-type.ts';
+import { describeOldestLlama } from '../../core/advice/model-use.ts';
 import { checkRunRequest } from '../../core/calibration/check-request.ts';
 import { forwardOf } from '../../core/models/families.ts';
 import type { Forward } from '../../core/models/forward.ts';
@@ -107,7 +108,8 @@ export async function selectOutputs(
       ? [parseFtype(request.type).name]
       : (commandRecipe?.outputs.map(({ ftype }) => ftype.name) ?? []);
   const rounded = source.merged ? await checkRounding(source.merged, types, drain) : [];
-  const notices = [...described.notices, ...rounded, ...unused];
+  const oldest = describeOldestLlama(described.model.shape.architecture);
+  const notices = [...described.notices, ...rounded, ...unused, ...(oldest ? [oldest] : [])];
   for (const event of admitNotices(notices, request.allow)) report(event);
   const selection = { described, model: toSourceModel(described), destination };
   if (request.kind === 'convert') {

@@ -22,7 +22,7 @@ import {
   onGpu,
   type Sized,
 } from '../../advice/memory.ts';
-import { llamaLine, type ModelUse } from '../../advice/model-use.ts';
+import { describeOldestLlama, llamaLine, type ModelUse } from '../../advice/model-use.ts';
 import { type CardRow, PART_ENDING } from './card-rows.ts';
 import { ANY_REPOSITORY as REPOSITORY } from './card-text.ts';
 
@@ -43,9 +43,11 @@ export function runSection(
   const memory = MACHINES_GB[byMemory(rows, model).indexOf(row)];
   const why = memory === undefined || rows.length === 1 ? '' : `, the best file for ${memory} GB`;
   const [file] = row.files;
+  const oldest = describeOldestLlama(model.shape.architecture);
   const split = rows.find(({ files }) => files.length > 1);
   return [
     '## Run',
+    ...(oldest === undefined ? [] : [`**${oldest}.**`]),
     `These commands use ${row.name}${why}.${othersText(rows, row)}`,
     '[llama.cpp](https://github.com/ggml-org/llama.cpp) downloads the file and runs it:',
     codeBlock('sh', [llamaLine(use, remoteArgs(row, rows), options)]),
