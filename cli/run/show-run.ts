@@ -230,7 +230,6 @@ class TextView implements View {
         this.#lines(renderPlan(event));
         break;
       case 'progress':
-        this.#stage = event.stage;
         this.#progress(event);
         break;
       case 'measured':
@@ -362,6 +361,7 @@ class TextView implements View {
   }
 
   #progress(event: EventOf<'progress'>): void {
+    this.#stage = event.stage;
     if (this.#bar !== undefined) {
       // A terminal that does not know its width says 0.
       this.#bar(renderProgress(event, this.#screen.err.columns || 80));

@@ -165,6 +165,12 @@ describe.skipIf(isWithoutOllama(NEWEST))(`Ollama ${NEWEST}`, () => {
     expect(run.stderr).toMatch(/QD-1406.*--lm-studio/s);
   });
 
+  test('a Nemotron with another template than the built-in one is refused, after a note', async () => {
+    const run = await quantize('nemotron3', '--out', 'nemotron.gguf', '--ollama', 'nemotron');
+    expect(run.stdout).toMatch(/^note +Ollama uses its own chat format/);
+    expect(run.stderr).toMatch(/QD-1406.*insists on its own format/s);
+  });
+
   test.each(['qwen35', 'glm4-moe-lite'])('the error for %s suggests --no-mtp', async (family) => {
     const early = await quantize(family, '--out', `${family}.gguf`, '--ollama', family);
     expect(early.stderr).toMatch(/QD-1405.*--no-mtp/s);

@@ -177,6 +177,13 @@ describe.skipIf(whyNoOracle() !== undefined)('with files of llama.cpp', () => {
     expect(file).not.toMatch(/quantized_by|general\.url/);
   });
 
+  test('llama.cpp loads a file in which --override-kv has given float keys an integer', async () => {
+    const keys = ['rope.freq_base=int:500000', 'rope.scaling.factor=int:2'];
+    const options = keys.flatMap((key) => ['--override-kv', `qwen3moe.${key}`]);
+    await mustRun('quantize', q8(), 'overridden.gguf', ['--type', 'Q8_0', ...options]);
+    expect(await oracle.logits(at('overridden.gguf'), [[1, 2]])).toHaveLength(1);
+  });
+
   test('a file without a pre-tokenizer is refused, and works with the advised option', async () => {
     const old = at('old.gguf');
     await mustRunQuantd([

@@ -1,14 +1,16 @@
 /**
  * Goal: `quantd score` names a header that behaves differently from the source's, and no other.
- * Method: copies of one file with changed keys.
+ * Method: copies of one file with changed keys. llama.cpp's tokens say whether a tokenizer rule has an effect.
  *
  * @module-tag long
  */
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { beforeAll, expect, test } from 'vitest';
+import { beforeAll, expect, onTestFinished, test } from 'vitest';
+import { TEXT_PROBES } from '../../daemon/core/score/header-probes.ts';
 import type { RunEvent } from '../../proto/events/events.ts';
+import { openOracle, whyNoOracle } from '../oracle/llama.ts';
 import { makeScratch, mustRunQuantd, parseEvents } from '../support/quantd.ts';
 import { sampleCases } from '../support/soak.ts';
 import { scoresOf } from './llama-score.ts';
@@ -73,6 +75,25 @@ test.each([
   const [scored] = scoresOf(await score(SOURCE, await retouch(name, ...options)));
   expect(scored?.differences?.map(({ part }) => part)).toEqual(parts);
 });
+
+test.skipIf(whyNoOracle() !== undefined)(
+  'llama.cpp agrees on which rules split a text differently',
+  async () => {
+    const oracle = openOracle();
+    onTestFinished(() => oracle.close());
+    const tokenize = async (file: string) =>
+      JSON.stringify(await oracle.tokenize(file, TEXT_PROBES));
+    const wanted = await tokenize(at('m-Q8_0.gguf'));
+    const rules = ['megrez', 'qwen35', 'smollm', 'gpt-4o', 'deepseek-v3'];
+    const files = [];
+    for (const rule of rules)
+      files.push(await retouch(rule, ...set(`tokenizer.ggml.pre=str:${rule}`)));
+    for (const { file, differences = [] } of scoresOf(await score(SOURCE, ...files))) {
+      const isOther = differences.some(({ part }) => part === 'tokenizer');
+      expect(isOther, file).toBe((await tokenize(file)) !== wanted);
+    }
+  },
+);
 
 const FAMILIES = [
   'gemma3',

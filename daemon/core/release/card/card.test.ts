@@ -95,6 +95,12 @@ test('the card recommends a file for 8 GB, and lists its parts in one row', () =
   expect(card).toContain('2 parts | 2.00 GiB | 4.50 | 4.19 GiB | 18.4 GiB | the usual choice');
 });
 
+test('the card names the oldest llama.cpp only for an architecture that needs a new one', () => {
+  const shape = { ...facts.model.shape, architecture: 'inkling2_loop' };
+  expect(cardOf({ ...facts, model: { ...facts.model, shape } })).toContain('build 12600');
+  expect(cardOf(facts)).not.toContain('loads this architecture');
+});
+
 function scored(name: string, bytes: number, value: number) {
   const kld = { value, error: value / 10 };
   const sameTop = { value: 0.9, error: 0 };
