@@ -28,6 +28,7 @@ test.each<[object, string[]]>([
     { tensorTypes: ['attn_v=q8_0'], types: ['F16', 'Q8_0'] },
     ['F16: patterns have no effect on F16'],
   ],
+  [{ tensorTypes: ['blk\\.7\\.attn_v=q8_0'] }, [expect.stringContaining('matches no tensor')]],
   [{ pure: true, types: ['F16'] }, ['--pure has no effect on F16']],
   [
     { leaveOutputTensor: true, types: ['Q8_0', 'Q4_0'] },

@@ -21,6 +21,8 @@ interface PatternModel {
   readonly tensors: readonly NamedTensor[];
 }
 
+const LAYER = /blk\\?\.\d+(?=\\?\.)/g;
+
 /** @throws FaultError badPattern */
 export function idlePatterns(
   { shape: model, tensors }: PatternModel,
@@ -48,16 +50,17 @@ export function idlePatterns(
 }
 
 /**
- * A recipe may be meant for other models too, but a pattern on the command line is meant for this one.
+ * A recipe may be meant for other models too, but a pattern on the command line is meant for this one. Its layer may be
+ * missing, since lists of patterns come from files with more layers.
  * @throws FaultError noMatch if a pattern matches no tensor
  */
 export function checkPatternsMatch(
   tensors: readonly NamedTensor[],
   patterns: RecipeOptions['tensorTypes'],
 ): void {
-  const overrides = compileOverrides(patterns, tensors);
-  for (const [index, { pattern }] of patterns.entries()) {
-    const own = overrides.slice(index, index + 1);
+  const byName = new Map(patterns.map((each) => [each.pattern.replace(LAYER, 'blk.[0-9]+'), each]));
+  for (const [inAnyLayer, { pattern, type }] of byName) {
+    const own = compileOverrides([{ pattern: inAnyLayer, type }], tensors);
     if (tensors.some((tensor) => firstMatches(own, tensor).length > 0)) continue;
     throw new FaultError(recipeFaults.noMatch, { why: describeUnmatched(pattern, tensors) });
   }

@@ -9,7 +9,7 @@
 
 import type { HeaderDifference } from '../../../proto/events/score.ts';
 import { FaultError } from '../../../proto/fault.ts';
-import { templateOf, type Vocabulary, vocabularyOf } from '../calibration/vocabulary.ts';
+import { templateOf, type Vocabulary } from '../calibration/vocabulary.ts';
 import { readChatTokens } from '../chat/chat-tokens.ts';
 import { KNOWN_END_TOKENS } from '../chat/end-tokens.ts';
 import { byKey } from '../gguf/split.ts';
@@ -19,16 +19,12 @@ import type { RopeTable } from '../models/forward.ts';
 import { quoted } from '../models/quoted.ts';
 import { CHAT_PROBES, type ChatProbe, TEXT_PROBES } from './header-probes.ts';
 
-export interface TextTools {
-  /** @throws FaultError if the template cannot be parsed, or refuses the conversation */
-  readonly render: (
-    template: string,
-    namedTexts: Vocabulary['namedTexts'],
-    probe: ChatProbe,
-  ) => string;
-  /** Special tokens are parsed. */
-  readonly openEncoder: (vocabulary: Vocabulary) => (text: string) => Promise<Int32Array>;
-}
+/** @throws FaultError if the template cannot be parsed, or refuses the conversation */
+export type RenderProbe = (
+  template: string,
+  namedTexts: Vocabulary['namedTexts'],
+  probe: ChatProbe,
+) => string;
 
 /** What a header does to the probes. An error stands for a template or tokenizer that does not run. */
 export interface HeaderEffects {
@@ -37,41 +33,43 @@ export interface HeaderEffects {
   readonly bos: string;
   readonly addsEos: boolean;
   readonly stops: readonly string[];
-  /** The ids of each probed text. */
+  /** The ids of TEXT_PROBES and `specials`, with special tokens parsed. */
   readonly ids: ReadonlyMap<string, string> | FaultError;
+  /** The special tokens that the source's chat format uses. */
   readonly specials: readonly string[];
   readonly tables: readonly RopeTable[];
 }
 
-// Vocabularies reserve up to a few thousand special tokens.
-const SPECIALS_MAX = 4096;
 // Keys are rounded to binary32, and some converters compute the factors in that precision.
 const ROPE_TOLERANCE = 1e-4;
 const EXCERPT_LENGTH = 32;
 
 /** @param source the effects of the source, whose special tokens are probed; undefined for the source itself */
-export async function probeHeader(
+export function probeHeader(
   model: Model,
   tables: readonly RopeTable[],
-  tools: TextTools,
+  render: RenderProbe,
   source?: HeaderEffects,
-): Promise<HeaderEffects> {
+): Omit<HeaderEffects, 'ids'> {
   const keys = byKey([...model.general, ...model.parameters, ...model.vocabulary]);
   const { bos, ends, specials } = readChatTokens(keys);
   const known = specials.filter((text) => KNOWN_END_TOKENS.includes(text));
-  const probed = source?.specials ?? specials.slice(0, SPECIALS_MAX);
+  const stops = [...ends, ...known].filter((text) => text !== '');
+  const prompts = renderPrompts(model, bos, render);
+  // Converters name the reserved tokens differently, so only those of the chat format count.
+  const used = [...stops, ...(prompts ?? []).filter((prompt) => typeof prompt === 'string')].join();
+  const probed = source?.specials ?? specials.filter((text) => used.includes(text));
   return {
-    prompts: renderPrompts(model, bos, tools),
+    prompts,
     bos,
     addsEos: keys.get('tokenizer.ggml.add_eos_token')?.value === true,
-    stops: [...ends, ...known].filter((text) => text !== ''),
-    ids: await encodeAll(model, [...TEXT_PROBES, ...probed], tools).catch(keepFault),
+    stops,
     specials: probed,
     tables,
   };
 }
 
-function renderPrompts(model: Model, bos: string, { render }: TextTools): HeaderEffects['prompts'] {
+function renderPrompts(model: Model, bos: string, render: RenderProbe): HeaderEffects['prompts'] {
   const { chatTemplate, namedTexts } = templateOf(model);
   if (chatTemplate === undefined) return undefined;
   return CHAT_PROBES.map((probe) => {
@@ -85,14 +83,7 @@ function renderPrompts(model: Model, bos: string, { render }: TextTools): Header
   });
 }
 
-async function encodeAll(model: Model, texts: readonly string[], { openEncoder }: TextTools) {
-  const encode = openEncoder(vocabularyOf(model));
-  const ids = new Map<string, string>();
-  for (const text of texts) ids.set(text, (await encode(text)).join());
-  return ids;
-}
-
-function keepFault(error: unknown): FaultError {
+export function keepFault(error: unknown): FaultError {
   if (error instanceof FaultError) return error;
   throw error;
 }
@@ -142,12 +133,7 @@ function compareAddedTokens(file: HeaderEffects, source: HeaderEffects): string 
 }
 
 function compareSpecials(file: HeaderEffects, source: HeaderEffects): string | undefined {
-  // Converters name the reserved tokens differently, so only those of the chat format count.
-  const prompts = source.prompts?.filter((prompt) => typeof prompt === 'string').join('') ?? '';
-  const used = source.specials.filter(
-    (text) => prompts.includes(text) || source.stops.includes(text),
-  );
-  const other = findOtherIds(file, source, used);
+  const other = findOtherIds(file, source, source.specials);
   return other && `it does not read ${quoted(other)} as the same token`;
 }
 

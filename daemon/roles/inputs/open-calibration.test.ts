@@ -182,7 +182,7 @@ test('conversations are detected if no format is specified', async () => {
   const [recognized, raw] = [await open([chats], { recognize: true }), await open([chats])];
   expect(recognized.calibration.digest).toEqual(asked.calibration.digest);
   expect(recognized.notices).toEqual([
-    'given/c.jsonl contains conversations and is read as such; use --no-chat to read it as plain text',
+    { level: 'detail', text: expect.stringContaining('c.jsonl contains conversations') },
   ]);
   // As it was measured before, and still is in a release that is made again.
   expect(raw.files[0]).toMatchObject({ chat: false, tokens: 1 + (await idsOf(lines)).length });
@@ -380,7 +380,7 @@ describe('data sets', () => {
     ['pandas.tsv', csv('\tarticle', '\t', '\n')],
   ])('%s gives the tokens of its text column, with a notice', async (name, content) => {
     const { notices } = await expectTexts(write(name, content));
-    expect(notices).toEqual([expect.stringContaining('texts in CSV')]);
+    expect(notices).toEqual([{ level: 'detail', text: expect.stringContaining('texts in CSV') }]);
   });
 
   test('a renamed CSV file reproduces, but prose that begins like a header stays prose', async () => {

@@ -8,6 +8,7 @@
 
 import { joinNumbers } from '../../../proto/encoding/bytes.ts';
 import type { CalibrationFile, Report } from '../../../proto/events/events.ts';
+import { detail, type Notice, noticeEvent } from '../../../proto/events/notices.ts';
 import { FaultError, type FaultKind } from '../../../proto/fault.ts';
 import type { CalibrationRequest } from '../../../proto/requests/requests.ts';
 import {
@@ -71,7 +72,7 @@ export interface OpenedCalibration {
   /** Of each chunk: its kind in a blended text, else the name of its text. */
   readonly kinds: readonly string[];
   /** Notices about anything handled differently than the user may expect. */
-  readonly notices: readonly string[];
+  readonly notices: readonly Notice[];
 }
 
 type CalibratedModel = Pick<Model, 'general' | 'parameters' | 'vocabulary'>;
@@ -146,7 +147,7 @@ export function reportCalibration(
   { calibration, files, notices }: OpenedCalibration,
   report: Report,
 ): number {
-  for (const text of notices) report({ type: 'notice', text });
+  for (const notice of notices) report(noticeEvent(notice));
   const { chunkTokens, chunks } = calibration;
   const tokens = chunks.length * chunkTokens;
   const sha256 = hex(calibration.digest);
@@ -170,7 +171,7 @@ function textsOf(request: CalibrationRequest, ports: CalibrationPorts): readonly
 interface ReadFile extends FileTokens, Pick<CalibrationFile, 'sha256' | 'bytes' | 'chat'> {
   /** The kind of each chunk of a blended text. */
   readonly kinds?: readonly string[];
-  readonly notices: readonly string[];
+  readonly notices: readonly Notice[];
 }
 
 // Enough to reach the first non-whitespace character.
@@ -384,13 +385,13 @@ interface Done extends FirstSample {
 }
 
 /** The notices for a file; none if it was read as requested. */
-function noticesOf(file: string, { sample, format, isCut }: Done): string[] {
+function noticesOf(file: string, { sample, format, isCut }: Done): Notice[] {
   const what = typeof sample?.content === 'string' ? `texts in ${format}` : 'conversations';
+  const recognized = `${file} contains ${what} and is read as such; use --no-chat to read it as plain text`;
   return [
-    sample &&
-      `${file} contains ${what} and is read as such; use --no-chat to read it as plain text`,
-    isCut && `${file} is long, so only its beginning is used`,
-  ].filter((text) => typeof text === 'string');
+    ...(sample ? [detail(recognized)] : []),
+    ...(isCut ? [`${file} is long, so only its beginning is used`] : []),
+  ];
 }
 
 /** @throws FaultError QD-8401, with advice for a data set in place of its file */

@@ -2,15 +2,19 @@
 
 import type { Report } from '../../../proto/events/events.ts';
 import type { CheckedScore, HeaderDifference } from '../../../proto/events/score.ts';
+import { vocabularyOf } from '../../core/calibration/vocabulary.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import { forwardOf } from '../../core/models/families.ts';
+import type { Model } from '../../core/models/family.ts';
 import { type ComparedChunk, sumRuns } from '../../core/score/figures.ts';
 import {
   compareHeaders,
   type HeaderEffects,
+  keepFault,
   probeHeader,
-  type TextTools,
+  type RenderProbe,
 } from '../../core/score/header-differences.ts';
+import { TEXT_PROBES } from '../../core/score/header-probes.ts';
 import { type Candidate, rankFiles } from '../../core/score/rank-files.ts';
 import { findChecked, keepChecked } from '../measure/finished-matrices.ts';
 import type { MeasurePorts } from '../measure/prepare-measure.ts';
@@ -74,19 +78,21 @@ export class FileComparison {
     return runId(this.#ports.sha256, ['score runs', id]);
   }
 
-  #probe({ described, checkpoint }: ModelInfo): Promise<HeaderEffects> {
-    const { openTemplate, openTokenizer } = this.#ports;
-    const tools: TextTools = {
-      render: (template, namedTexts, { messages, tools }) =>
-        openTemplate(template, { namedTexts }).render(messages, {
-          add_generation_prompt: true,
-          ...(tools && { tools }),
-        }),
-      openEncoder: (vocabulary) => {
-        const tokenizer = openTokenizer(vocabulary, { parseSpecial: true });
-        return (text) => tokenizer.encode(text);
-      },
-    };
-    return probeHeader(described.model, forwardOf(checkpoint).tables, tools, this.#sourceEffects);
+  async #probe({ described: { model }, checkpoint }: ModelInfo): Promise<HeaderEffects> {
+    const render: RenderProbe = (template, namedTexts, { messages, tools }) =>
+      this.#ports.openTemplate(template, { namedTexts }).render(messages, {
+        add_generation_prompt: true,
+        ...(tools && { tools }),
+      });
+    const effects = probeHeader(model, forwardOf(checkpoint).tables, render, this.#sourceEffects);
+    const ids = await this.#encode(model, [...TEXT_PROBES, ...effects.specials]).catch(keepFault);
+    return { ...effects, ids };
+  }
+
+  async #encode(model: Model, texts: readonly string[]): Promise<Map<string, string>> {
+    const tokenizer = this.#ports.openTokenizer(vocabularyOf(model), { parseSpecial: true });
+    const ids = new Map<string, string>();
+    for (const text of texts) ids.set(text, (await tokenizer.encode(text)).join());
+    return ids;
   }
 }

@@ -4,6 +4,7 @@
  *   texts ──▶ chunks;  headers of all files, checked ──▶ reference.ts ──▶ compare.ts ──▶ score of each
  */
 
+import { noticeEvent } from '../../../proto/events/notices.ts';
 import {
   type CheckedScore,
   checkedScore,
@@ -82,7 +83,7 @@ export async function scoreFiles(
   const { source, files, arithmetic, overlapsBuilds, roundsActivations, comparison } = options;
   const { model } = source.described;
   const { calibration, kinds, notices } = await openText(options.text, model, ports, drain);
-  for (const notice of notices) report({ type: 'notice', text: notice });
+  for (const notice of notices) report(noticeEvent(notice));
   const steps = new Progress(ports.clock, report);
   const scoring = {
     stage: 'score',
