@@ -147,7 +147,9 @@ test("a failed run prints doctor's findings, and its report contains no secrets"
   // A plan leaves no record, and a name may be short.
   const chat = JSON.stringify({ messages: [{ role: 'user', content: 'Dear diary. '.repeat(40) }] });
   patient.write('x.js', chat);
-  const plan = await patient.type(`quantd plan ${source} --type Q4_0 -c 16 --calibration x.js`);
+  const plan = await patient.type(
+    `quantd plan ${source} --type Q4_0 -c 16 --calibration x.js --verbose`,
+  );
   expect(plan.stdout).toContain('x.js contains conversations');
   const score = await patient.type(`quantd score ${source} f.gguf --text /letters/${text}-2.txt`);
   expect(score.stderr).toContain('/letters');
