@@ -70,7 +70,7 @@ export const defects = {
     code: 'QD-2911',
     exit: exitCodes.input,
     what: "some activations are too large for their tensor's type, so llama.cpp may compute NaN",
-    hint: 'give those tensors the type Q8_0 or BF16',
+    hint: 'quantize the checkpoint again with this version, which gives those tensors a larger type',
   },
   unappliedAdapter: {
     code: 'QD-2950',

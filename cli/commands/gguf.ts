@@ -6,6 +6,7 @@
 
 import { basename } from 'node:path';
 import { type Command, Option } from 'commander';
+import { allowOption } from '../options/allow-option.ts';
 import { collect, partBytes, wholeNumber } from '../options/option-values.ts';
 import { withDaemonOptions } from '../options/shared-options.ts';
 import { submit } from '../run/submit.ts';
@@ -49,6 +50,7 @@ export function addGgufCommands(program: Command): void {
       name,
       chatTemplate: chatTemplate === undefined ? undefined : resolve(chatTemplate),
       force: options.force ?? false,
+      allow: options.allow,
       overwrite: options.overwrite ?? false,
     });
   });
@@ -101,6 +103,7 @@ function editMetadataCommand(program: Command) {
     .option('--name <text>', 'set general.name')
     .option('--chat-template <file>', 'set tokenizer.chat_template to the contents of this file')
     .option('--force', 'allow changing keys that describe the tensors, and the types of keys')
+    .addOption(allowOption())
     .addOption(new Option('-o, --out <file>', 'output file').conflicts('inPlace'))
     .option('--in-place', 'replace the input file once the new one is complete')
     .option('--overwrite', 'overwrite the --out file')

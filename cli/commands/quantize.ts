@@ -126,10 +126,8 @@ export function planRequest(
   command: Usage,
 ): QuantizeRequest {
   const request = recipeFields(source, { ...options, out: options.out ?? '.' }, command);
-  const mmproj = request.mmproj ?? 'auto';
   return {
     ...request,
-    mmproj,
     scoreChunks: scoreChunksOf(options),
     dryRun: true,
     isForecast: true,
@@ -299,7 +297,7 @@ function withOutputOptions(command: Command) {
     )
     .option(
       '--mmproj <types>',
-      'types for the vision and audio encoders: F16,BF16,F32,Q8_0 or none (release and plan default to F16 for Gemma 4)',
+      'types for the vision and audio encoders: F16,BF16,F32,Q8_0 or none (default: F16 if the model has them)',
       mmprojTypes,
     )
     .addOption(allowOption())

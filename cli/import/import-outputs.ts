@@ -33,6 +33,8 @@ export async function runAndImport(
   const outputs = new Set<string>();
   const code = await showRun(client, submission, { ...screen, importsOutputs: true }, (event) => {
     if (event.type === 'output') outputs.add(event.path);
+    if (event.type === 'recommendation')
+      for (const path of event.beaten ?? []) outputs.delete(path);
   });
   if (code !== 0 || request.dryRun) return code;
   const paths = [...outputs].sort();

@@ -71,10 +71,9 @@ test.each([
   expect(passed.map((event) => event.type)).toEqual(expected);
 });
 
-test('hides notices that are details, and says what other machines have contributed', () => {
+test('says what other machines have contributed', () => {
   const { view, printed, passed } = openView();
   const events = [
-    { type: 'notice', text: 'about adapters', kind: 'detail' },
     { type: 'output', file: 'M.gguf', path: '/out/M.gguf', bytes: 2048 },
     { type: 'done', contribution: { passes: 0.744, quantizing: 0.7 } },
   ];

@@ -15,7 +15,12 @@ import type { RunSubmission } from '../../proto/requests/requests.ts';
 import { type Client, ReportedFault } from '../client/client.ts';
 import { wrapped, writeLines, writeWrapped } from '../format.ts';
 import { withProgramName } from '../program-name.ts';
-import { renderPlainCommand, renderRecommendation, renderTwins } from '../views/choice-view.ts';
+import {
+  renderPlainCommand,
+  renderRecommendation,
+  renderTextOnly,
+  renderTwins,
+} from '../views/choice-view.ts';
 import { renderEstimate } from '../views/estimate-view.ts';
 import { renderFault } from '../views/fault-view.ts';
 import {
@@ -202,7 +207,7 @@ class TextView implements View {
   readonly #scores: EventOf<'score'>[] = [];
   #advice: readonly string[] = [];
   #ranking: readonly string[] = [];
-  #files: readonly string[] = [];
+  #plan: EventOf<'plan'> | undefined;
   #plainMs = Date.now();
   #stage: string | undefined;
   #hasMatrix = false;
@@ -226,7 +231,7 @@ class TextView implements View {
     this.#hasTakenOver ||= event.type === 'taken-over';
     switch (event.type) {
       case 'plan':
-        this.#files = event.outputs.map(({ file }) => file);
+        this.#plan = event;
         this.#lines(renderPlan(event));
         break;
       case 'progress':
@@ -293,6 +298,10 @@ class TextView implements View {
     }
   }
 
+  get #files(): string[] {
+    return this.#plan?.outputs.map(({ file }) => file) ?? [];
+  }
+
   #move(): void {
     // The next daemon reports them again.
     for (const list of [this.#outputs, this.#copied, this.#scores]) list.length = 0;
@@ -345,6 +354,7 @@ class TextView implements View {
       '',
       ...renderOutputs(this.#inOrder(), this.#screen.out.columns || undefined),
       ...(scores.length > 0 ? scores : renderTwins(this.#files)),
+      ...renderTextOnly(this.#plan),
       ...this.#advice,
       ...release,
       '',

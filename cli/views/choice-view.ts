@@ -1,5 +1,6 @@
 /** Which file to use, and how to run it. */
 
+import type { EventOf } from '../../proto/events/events.ts';
 import type { Recommendation } from '../../proto/events/score.ts';
 import { bytesText } from '../../proto/sizes.ts';
 import { errorChangeText, wrappedCommand } from '../format.ts';
@@ -26,7 +27,7 @@ export function renderRecommendation(file: Recommendation, columns?: number): st
     ...wrappedCommand('run      ', run, columns),
     `         if llama.cpp is a single program, start with: ${toSubcommand(run)}`,
     ...(mmproj
-      ? [`         --mmproj needs ${bytesText(mmproj.bytes)} more memory; omit it for text only`]
+      ? [`         for text only, omit --mmproj and save ${bytesText(mmproj.bytes)} of memory`]
       : []),
     ...renderGpu(file),
   ];
@@ -52,6 +53,11 @@ export function renderPlainCommand(file: Recommendation | undefined): string[] {
     `instead  use plain ${file.plain.name}, which scored at least as well`,
     `make     ${commandText(file.plainArgs)}`,
   ];
+}
+
+/** Ends a run that has left out the encoders of its model. */
+export function renderTextOnly(plan: EventOf<'plan'> | undefined): string[] {
+  return plan?.isTextOnly ? ['input    text only: these files cannot read pictures or sound'] : [];
 }
 
 /** After `--refine`, which writes two files of each size. */

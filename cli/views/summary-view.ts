@@ -7,7 +7,7 @@ import { bytesText } from '../../proto/sizes.ts';
 import { secondsText } from '../format.ts';
 import { pathText } from '../path-text.ts';
 import { programName } from '../program-name.ts';
-import { gainText, renderPlainCommand, renderTwins } from './choice-view.ts';
+import { gainText, renderPlainCommand, renderTextOnly, renderTwins } from './choice-view.ts';
 import { renderGpu, renderImportedSplit, totalMemory } from './gpu-view.ts';
 import { barText, renderContribution, renderImportLine, renderLarger } from './run-view.ts';
 import { figureText } from './score-view.ts';
@@ -61,6 +61,7 @@ export function renderSummary(
     ...renderRareExperts(findLast('coverage')),
     ...(plan ? renderLarger(plan) : []),
     ...files.map(renderFile),
+    ...renderTextOnly(plan),
     ...(best ? renderQuality(best, outputs.length) : renderTwins(planned).slice(1)),
     ...(best ? [renderMemory(best)] : []),
     ...renderContribution(findLast('done')?.contribution),

@@ -52,21 +52,38 @@ test.each([
   ['{% if %}', undefined],
 ])('a template whose turns are %j sets the EOT token to %s', async (turn, id) => {
   const model = await openWithEnd('<|done|>', turn);
+  if (id === undefined) model.text('generation_config.json', '{}');
   expect(await readKey(model, EOT)).toBe(id);
 });
 
-test('without a template, names the option for an end token of generation_config.json', async () => {
-  const model = await openWithEnd('<|done|>');
-  model.files.delete('chat_template.jinja');
-  expect((await model.describe()).notices.join()).toContain(`--override-kv ${EOT}=int:${END_ID}`);
+test.each(['generation_config.json', 'config.json'])(
+  'an end token of %s is written even without a template',
+  async (file) => {
+    const model = await openWithEnd('<|done|>');
+    for (const name of ['chat_template.jinja', 'generation_config.json']) model.files.delete(name);
+    model.edit(file, (values) => ({ ...values, eos_token_id: [384, END_ID] }));
+    expect(await readKey(model, EOT)).toBe(END_ID);
+  },
+);
+
+test('two further end tokens fill the keys, a third is a defect, and an ordinary token is ignored', async () => {
+  const model = await openPublished('llama3');
+  model.text('generation_config.json', '{"eos_token_id": [2, 386, 387]}');
+  const { keys, notices } = await model.describe();
+  expect([keys.get(EOT), keys.get('tokenizer.ggml.eom_token_id')]).toEqual([386, 387]);
+  expect(notices.join()).not.toContain('QD-');
+  model.text('generation_config.json', '{"eos_token_id": [386, 387, 388]}');
+  expect((await model.describe()).notices.join()).toMatch(/QD-2906.*finetune_right_pad_id/);
 });
 
-test('published models keep their metadata', async () => {
+test('of the published models, only Flint needs a further end token, and only a BERT reranker has a defect', async () => {
+  const found: string[] = [];
   for (const name of readdirSync(published)) {
     if (!existsSync(join(published, name, 'model.safetensors'))) continue;
     const { notices } = await (await openPublished(name)).describe();
-    expect(notices.join(), name).not.toMatch(/add_eos_token is set|it is written as|may not stop/);
+    if (/add_eos_token is set|it is written as|QD-/.test(notices.join())) found.push(name);
   }
+  expect(found).toEqual(['bert-reranker', 'flint']);
 });
 
 test.skipIf(whyNoOracle() !== undefined)(
@@ -91,6 +108,8 @@ test.skipIf(whyNoOracle() !== undefined)(
     for (const end of [...KNOWN_END_TOKENS, '<|done|>']) {
       expect(await findEnds(await openWithEnd(end)), end).toContain(END_ID);
     }
-    expect(await findEnds(await openWithEnd('<|done|>', ''))).not.toContain(END_ID);
+    const unmarked = await openWithEnd('<|done|>', '');
+    unmarked.text('generation_config.json', '{}');
+    expect(await findEnds(unmarked)).not.toContain(END_ID);
   },
 );

@@ -94,10 +94,19 @@ test.each<[string, string, Edit]>([
 });
 
 test.each<[string, string, Edit]>([
-  ['bert', 'no pooling is configured', (model) => model.files.delete('modules.json')],
+  ['bert', 'QD-2902', (model) => model.files.delete('modules.json')],
+  [
+    'bert',
+    '1_Pooling/config.json is missing',
+    (model) => model.files.delete('1_Pooling/config.json'),
+  ],
   ['bert', 'pools the tokens of a prompt', set({ include_prompt: false }, '1_Pooling/config.json')],
   ['modernbert', 'more memory than estimated', set({ max_position_embeddings: 8192 })],
-  ['embeddinggemma', 'no Dense modules', (model) => model.files.delete('modules.json')],
+  [
+    'embeddinggemma',
+    'needs modules.json, 1_Pooling, 2_Dense and 3_Dense',
+    (model) => model.files.delete('modules.json'),
+  ],
 ])('%s gets a notice: %s', async (name, text, edit) => {
   expect((await describeEdited(name)).notices.join()).not.toContain(text);
   expect((await describeEdited(name, edit)).notices.join()).toContain(text);

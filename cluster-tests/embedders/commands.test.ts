@@ -19,7 +19,7 @@ afterAll(() => scratch.remove());
 
 test.each([
   ['nomic-bert', '-c 2048 -b 2048 -ub 2048 --embeddings', true],
-  ['bert-reranker', '-c 128 --reranking', false],
+  ['xlm-roberta-reranker', '-c 128 --reranking', false],
 ])('a run of %s ends with its server command', async (name, options, suitsOllama) => {
   const { stdout } = await mustRunQuantd([
     'quantize',

@@ -206,7 +206,7 @@ test.each<[string, Values, number, number]>([
 
 test.each<[string, Values, RegExp]>([
   ['a key that the RoPE type does not use', { rope_scaling: { ...yarn, fast: 1 } }, /"fast"/],
-  ['a factor without a RoPE type', { rope_scaling: { factor: 4 } }, /"factor"/],
+  ['a factor without a RoPE type', { rope_scaling: { factor: 4 } }, /QD-2909/],
   ['a misplaced context length', { original_max_position_embeddings: 9 }, /"original_max/],
   ['a key from another model class', { rotary_pct: 0.5 }, /"rotary_pct"/],
   ['two bases', { rope_theta: 5 }, /"rope_theta"/],

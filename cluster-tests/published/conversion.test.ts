@@ -123,7 +123,7 @@ async function compareConversion(form: Form): Promise<void> {
     const wanted = { ...official, keys: { ...official.keys, ...model?.ownKeys } };
     expect(differences(await withEightBits(ours, official, source), wanted), type).toEqual([]);
     if (model?.hasOwnKeyOrder) continue;
-    expect(Object.keys(ours.keys), type).toEqual(Object.keys(official.keys));
+    expect(Object.keys(ours.keys), type).toEqual(Object.keys(wanted.keys));
   }
 }
 const TITLE = 'converting $name, saved by $by, matches llama.cpp';

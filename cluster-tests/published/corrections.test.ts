@@ -20,12 +20,55 @@ test.each([
   expect((await model.describe({ called })).keys.get('general.name')).toBe(name);
 });
 
-test('a user-supplied Phi-3 name is kept, with a note; Phi-4 gets no note', async () => {
-  const { keys, notices } = await (await openPublished('phi3')).describe({ name: 'Mine' });
-  expect(keys.get('general.name')).toBe('Mine');
-  expect(notices.join()).toContain('only if its name contains "Phi-3"');
-  const phi4 = await (await openPublished('phi4')).describe({ name: 'Mine' });
-  expect(phi4.notices.join()).not.toContain('Phi-3');
+test('a name that the user gives is marked as Phi-3 too, but not for Phi-4', async () => {
+  const nameOf = async (model: string) =>
+    (await (await openPublished(model)).describe({ name: 'Mine' })).keys.get('general.name');
+  expect([await nameOf('phi3'), await nameOf('phi4')]).toEqual(['Mine (Phi-3)', 'Mine']);
+});
+
+const yarn = (factor: number) => ({
+  rope_type: 'yarn',
+  factor,
+  original_max_position_embeddings: 1024,
+});
+
+test.each([
+  ['qwen3', { max_position_embeddings: 1280, rope_scaling: yarn(4) }, 'qwen3', 4096],
+  ['qwen3', { max_position_embeddings: 4000, rope_scaling: yarn(4) }, 'qwen3', 4000],
+  ['qwen2', { max_position_embeddings: 2048, sliding_window: 16 }, 'qwen2', 2048],
+  ['mistral', { sliding_window: 16 }, 'llama', 16],
+  ['mixtral', { sliding_window: 16 }, 'llama', 16],
+  ['phi3', { sliding_window: 2047 }, 'phi3', 2047],
+])(
+  '%s with %j gets the context length that llama.cpp computes correctly',
+  async (name, changes, architecture, length) => {
+    const model = await openPublished(name);
+    model.edit('config.json', (values) => ({ ...values, ...changes }));
+    await expectKey(model, `${architecture}.context_length`, length);
+  },
+);
+
+test.each([
+  [1.25, 1.25],
+  [1, undefined],
+])('a repetition_penalty of %s is written as %s', async (stated, written) => {
+  const model = await openPublished('qwen3');
+  model.edit('generation_config.json', (values) => ({ ...values, repetition_penalty: stated }));
+  await expectKey(model, 'general.sampling.penalty_repeat', written);
+});
+
+test('Mistral keeps the space before a prompt only if it has no chat template', async () => {
+  const model = await openPublished('mistral');
+  await expectKey(model, 'tokenizer.ggml.add_space_prefix', false);
+  model.files.delete('chat_template.jinja');
+  await expectKey(model, 'tokenizer.ggml.add_space_prefix', undefined);
+});
+
+test('an empty template file does not hide the template of tokenizer_config.json', async () => {
+  const model = await openPublished('qwen3');
+  model.text('chat_template.jinja', '\n');
+  model.edit('tokenizer_config.json', (values) => ({ ...values, chat_template: '{{ messages }}' }));
+  await expectKey(model, 'tokenizer.chat_template', '{{ messages }}');
 });
 
 test('a Qwen3-VL reranker is converted as a reranker', async () => {

@@ -23,7 +23,7 @@ export interface PublishedModel {
   readonly isAsPublished?: true;
   /** llama.cpp's converter writes its keys in an order of their own, which quantd does not copy. */
   readonly hasOwnKeyOrder?: true;
-  /** Keys that quantd writes differently on purpose; docs/internals/families.md says why. */
+  /** Keys that quantd writes differently on purpose; docs/models.md says why. */
   readonly ownKeys?: Listing['keys'];
   /** In place of official.json, whose file has joined tensors that older readers refuse. */
   readonly listing?: string;
@@ -34,6 +34,9 @@ export interface PublishedModel {
 }
 
 const addsBos = (value: boolean) => ({ 'tokenizer.ggml.add_bos_token': { type: 'bool', value } });
+const withoutPrefix = { 'tokenizer.ggml.add_space_prefix': { type: 'bool', value: false } };
+const gpt2 = { 'tokenizer.ggml.pre': { type: 'str', value: 'gpt-2' } };
+const endsAtDeveloper = { 'tokenizer.ggml.eot_token_id': { type: 'u32', value: 358 } };
 const tekken = { 'tokenizer.ggml.pre': { type: 'str', value: 'tekken' } };
 
 /** The large mixtures of experts. */
@@ -54,7 +57,8 @@ export const recent: readonly PublishedModel[] = [
   ...['lfm2', 'lfm2-moe', 'lfm3'].map((name) => ({ name })),
   ...['nemotron3', 'nemotron35'].map((name) => ({ name, ownKeys: tekken })),
   ...['granite4', 'granite4-h', 'granite4-h-dense'].map((name) => ({ name })),
-  ...['muse-glimmer', 'spark25', 'flint', 'glm5-next'].map((name) => ({ name })),
+  ...['muse-glimmer', 'spark25', 'glm5-next'].map((name) => ({ name })),
+  { name: 'flint', ownKeys: endsAtDeveloper },
   ...['qwen25-vl', 'qwen3-vl-moe', 'qwen3-next'].map((name) => ({ name })),
 ].map((model) => ({ ...model, isAsPublished: true, hasOwnKeyOrder: true }));
 
@@ -69,11 +73,11 @@ export const models: readonly PublishedModel[] = [
   { name: 'qwen35', listing: 'official-apart.json' },
   { name: 'qwen35-moe' },
   { name: 'gpt-oss', hasTemplateFile: true },
-  { name: 'mistral', hasPieceModel: true },
+  { name: 'mistral', hasPieceModel: true, ownKeys: withoutPrefix },
   { name: 'ministral3', isNew: true },
-  { name: 'mixtral', isAsPublished: true, hasPieceModel: true },
-  { name: 'granite', isAsPublished: true },
-  { name: 'granite-moe', isAsPublished: true },
+  { name: 'mixtral', isAsPublished: true, hasPieceModel: true, ownKeys: withoutPrefix },
+  { name: 'granite', isAsPublished: true, ownKeys: gpt2 },
+  { name: 'granite-moe', isAsPublished: true, ownKeys: gpt2 },
   { name: 'gemma3', isAsPublished: true },
   { name: 'phi3', isAsPublished: true, hasOwnKeyOrder: true },
   { name: 'phi4', isAsPublished: true, hasOwnKeyOrder: true },

@@ -26,7 +26,7 @@ test.each([
   await expect(prune(name, layers)).rejects.toThrow(new RegExp(`QD-3305.*${why}`, 's'));
 });
 
-test('--compat prunes layers that shift a pattern, with a warning', async () => {
+test('with --compat, pruning layers that shift a pattern is a defect', async () => {
   const { notices } = await prune('gemma3', [2], { compat: 'llama-quantize' });
-  expect(notices.join()).toContain('although layer 5 would become layer 4');
+  expect(notices.join()).toMatch(/QD-2910.*layer 5 would become layer 4/);
 });

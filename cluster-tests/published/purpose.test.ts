@@ -104,7 +104,7 @@ describe('a reranker', () => {
     ['its card', card({ pipeline_tag: 'text-ranking' })],
     ['its tags', card({ tags: ['reranker'] })],
     ['its base model', card({ base_model: 'Qwen/Qwen3-Reranker-0.6B' })],
-    ['its name', card({ name: 'My-Reranker' })],
+    ['its name', card({ name: 'My-Qwen3-Reranker' })],
   ])('is detected from %s, and keeps two rows of the output head', async (__, change) => {
     const edited = await openPublished('qwen3');
     change(edited);
@@ -124,12 +124,12 @@ describe('a reranker', () => {
     expect(placesOf(head)).toEqual([vocab.y, vocab.n].map((id) => start + id * 512));
   });
 
-  test('from an unsupported family is converted as a text generator, with a notice', async () => {
+  test('from an unsupported family has a defect', async () => {
     const edited = await openPublished('llama3');
     edited.text('modules.json', '[{"type":"x.LogitScore"}]');
     const { keys, notices } = await edited.describe();
     expect(keys.has('llama.pooling_type')).toBe(false);
-    expect(notices).toEqual([expect.stringContaining('generates text instead of scores')]);
+    expect(notices).toEqual([expect.stringMatching(/QD-2903.*would generate text/)]);
   });
 
   test('saved by sentence-transformers keeps the head rows that its module specifies', async () => {

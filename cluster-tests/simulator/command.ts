@@ -73,7 +73,7 @@ export function openWithLayouts(
     request: session.request,
     plan,
     stated: [],
-    planTrial: plan,
+    planTrial: (importance) => plan(importance),
     withMixes: () => outputs,
   };
   const model = { ...described, loadForward: () => forwardOf(measuredOf(described)) };

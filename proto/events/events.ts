@@ -208,6 +208,8 @@ export type RunEvent =
       /** Where the model's name comes from; absent for a GGUF. */
       readonly modelFrom?: CalledModel['from'];
       readonly architecture: string;
+      /** Set if the model has vision or audio encoders that no output contains. */
+      readonly isTextOnly?: true | undefined;
       readonly tensors: number;
       readonly elements: number;
       readonly sourceBytes: number;

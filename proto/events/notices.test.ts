@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { defects } from '../defects.ts';
 import { FaultError } from '../fault.ts';
-import { admitNotices, defect, defectCodes, detail } from './notices.ts';
+import { admitNotices, defect, detail, listAccepted } from './notices.ts';
 
 const overflow = defect(defects.overflow, { tensor: 'output.weight' });
 const template = defect(defects.brokenTemplate, { hint: 'close the tag' });
@@ -33,6 +33,7 @@ test('each event has the level of its notice', () => {
 });
 
 test('a lockfile gets each defect once', () => {
-  expect(defectCodes([overflow, 'a note', template, overflow])).toEqual(['QD-2905', 'QD-2911']);
-  expect(defectCodes(['a note'])).toBeUndefined();
+  expect(listAccepted([overflow, 'a note', template, overflow])).toEqual(['QD-2905', 'QD-2911']);
+  expect(listAccepted(['a note'], ['QD-2905'])).toBeUndefined();
+  expect(listAccepted([], ['QD-2911'])).toEqual(['QD-2911']);
 });

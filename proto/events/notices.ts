@@ -6,7 +6,7 @@
  *   Defect   the file would not behave like its model, so the run is refused unless `--allow` names the code
  */
 
-import type { DefectKind } from '../defects.ts';
+import { type DefectKind, defects } from '../defects.ts';
 import { type FaultDetail, FaultError } from '../fault.ts';
 import type { EventOf } from './events.ts';
 
@@ -35,9 +35,16 @@ export function isDefect(notice: Notice): notice is Defect {
   return typeof notice !== 'string' && notice.level === 'defect';
 }
 
-/** Undefined if there is no defect. */
-export function defectCodes(notices: readonly Notice[]): string[] | undefined {
-  const codes = new Set(notices.filter(isDefect).map(({ kind }) => kind.code));
+/**
+ * The codes that a lockfile and its card state: those that were found, not all that were allowed. An allowed overflow
+ * always counts, since the run then does not look for one.
+ */
+export function listAccepted(
+  notices: readonly Notice[],
+  allowed: readonly string[] = [],
+): string[] | undefined {
+  const found = notices.filter(isDefect).map(({ kind }) => kind.code);
+  const codes = new Set([...found, ...allowed.filter((code) => code === defects.overflow.code)]);
   return codes.size === 0 ? undefined : [...codes].sort();
 }
 

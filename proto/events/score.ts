@@ -111,9 +111,11 @@ export interface Recommendation {
   readonly verdict?: string;
   /** The largest plain type that is no larger, with the same imatrix; absent if it was not scored. */
   readonly plain?: { readonly name: string; readonly bytes: number; readonly kld: Figure };
-  /** The arguments of the quantd command that makes that plain type; present if it scored at least as well. */
+  /** The arguments of the quantd command that makes that plain type; present if it scored at least as well, and was not written. */
   readonly plainArgs?: readonly string[] | undefined;
-  /** The encoders that `run` loads too; the memory above does not include them. */
+  /** The first files of the mixes whose plain type has scored clearly better, and was written too. */
+  readonly beaten?: readonly string[] | undefined;
+  /** The encoders that `run` loads too; the memory above includes their file. */
   readonly mmproj?: { readonly path: string; readonly bytes: number };
   /** The llama.cpp command. */
   readonly run: string;

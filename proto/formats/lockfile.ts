@@ -67,6 +67,10 @@ const lockedCalibration = z.strictObject({
   options: lockedCalibrationOptions,
 });
 
+/** The largest activation, by tensor. */
+const probedPeaks = z.record(z.string().max(256), z.number().min(0));
+export type ProbedPeaks = z.infer<typeof probedPeaks>;
+
 const lockedGram = z.strictObject({
   /** Those that read this input, by their names before any layer is pruned. */
   tensors: z.array(text),
@@ -152,6 +156,8 @@ const pureLock = z.strictObject({
     .optional(),
   /** The inputs of refining, which the release does not contain. */
   moments: z.array(lockedGram).optional(),
+  /** The activations beyond F16 that a probe has found, for which tensors got larger types. */
+  probed: probedPeaks.optional(),
   /** The number of other keys that had reproduced the release, as the card says; absent without any. */
   rebuilt: z.number().int().min(1).optional(),
   /** SHA-256 of the section of README.md that quantd writes. Before 0.3.0 the whole card is among `files`. */

@@ -35,6 +35,7 @@ const layerCoverage = z.strictObject({
 export const delivery = z.strictObject({
   imatrix: smallFile.optional(),
   moments: lockFile.shape.lock.shape.moments,
+  probed: lockFile.shape.lock.shape.probed,
   coverage: z.strictObject({ floor: count, layers: z.array(layerCoverage) }).optional(),
   perplexity: z.strictObject({ value: z.number(), error: z.number(), tokens: count }).optional(),
   /** With the mixes that were found. */

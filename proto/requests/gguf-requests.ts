@@ -3,6 +3,7 @@
  */
 
 import * as z from 'zod';
+import { allowedDefects } from './allowed-defects.ts';
 
 // Longer than any path that a person types.
 const path = z.string().min(1).max(4096);
@@ -58,6 +59,7 @@ export const metadataEditRequest = z.strictObject({
   chatTemplate: path.optional(),
   /** Whether keys that describe the tensors, and types of keys, may change. */
   force: z.boolean().default(false),
+  allow: allowedDefects,
 });
 
 export type SplitRequest = z.infer<typeof splitRequest>;

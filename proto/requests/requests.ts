@@ -213,8 +213,8 @@ export const quantizeRequest = z.strictObject({
   /** `KEY=TYPE:VALUE`, in the order of the command line. */
   overrideKv: z.array(text).max(OPTIONS_MAX).default([]),
   /**
-   * An mmproj file of each type, beside the outputs. `auto`, the default of a new release: F16 if the
-   * checkpoint has the vision or audio encoders of Gemma 4.
+   * An mmproj file of each type, beside the outputs. The daemon makes `auto` the default: F16 if
+   * the checkpoint has vision or audio encoders that quantd supports.
    */
   mmproj: z.union([z.literal('auto'), mmprojTypes]).optional(),
   /** The chunks on which a release or `best` scores each output; none if absent. A plan shows how long that takes. */

@@ -4,8 +4,7 @@
  *   files with their scores + model ──▶ byMemory ──▶ recommended ──▶ adviceOn
  */
 
-import { shellWord } from '../../../proto/encoding/escape.ts';
-import type { FileScore, Overflow, Recommendation } from '../../../proto/events/score.ts';
+import type { Figure, FileScore, Overflow, Recommendation } from '../../../proto/events/score.ts';
 import type { MemoryLimit } from '../../../proto/requests/requests.ts';
 import { overflowsOnCpu } from '../importance/overflow.ts';
 import { isEncoderOnly } from '../models/families.ts';
@@ -23,7 +22,7 @@ import {
   type TensorTypes,
 } from './memory.ts';
 import { spareBytes } from './memory-limit.ts';
-import { llamaLine, useOf } from './model-use.ts';
+import { llamaLine, modelArguments, useOf } from './model-use.ts';
 import { placeFile } from './offload.ts';
 
 export interface MadeFile {
@@ -94,9 +93,8 @@ export function adviceOn(
   if (file === undefined) return undefined;
   const { name, path, bytes, score } = file;
   const use = useOf(model);
-  // llama-completion has no --mmproj.
   const mmproj = use === 'completion' ? undefined : encoders;
-  const args = `-m ${shellWord(path)}${mmproj ? ` --mmproj ${shellWord(mmproj.path)}` : ''}`;
+  const args = modelArguments(use, path, encoders?.path);
   return {
     name,
     path,
@@ -116,7 +114,16 @@ export function adviceOn(
 
 type ScoredType = Pick<NonNullable<Recommendation['plain']>, 'name' | 'kld'>;
 
-export function noGainWarning(mix: ScoredType, plain: ScoredType): string {
+/** Both files are scored on the same tokens, so the error of their difference is smaller than this one. */
+export function isClearlyBetter(plain: Figure, mix: Figure): boolean {
+  return mix.value - plain.value > Math.max(plain.error, mix.error);
+}
+
+/** @param isWritten whether the run has the plain file too */
+export function noGainWarning(mix: ScoredType, plain: ScoredType, isWritten: boolean): string {
   const [own, other] = [mix, plain].map(({ kld }) => kld.value.toPrecision(3));
-  return `${mix.name} is no better than plain ${plain.name} (KL divergence ${own} against ${other}): use --type ${plain.name} without --best, or calibrate on other text`;
+  const advice = isWritten
+    ? `use the file of ${plain.name}`
+    : `use --type ${plain.name} without --best, or calibrate on other text`;
+  return `${mix.name} is no better than plain ${plain.name} (KL divergence ${own} against ${other}): ${advice}`;
 }

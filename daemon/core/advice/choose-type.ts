@@ -4,7 +4,6 @@
  *   Model + memory ──▶ chooseType ──▶ ChoiceReport
  */
 
-import { shellWord } from '../../../proto/encoding/escape.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import {
   type ChoiceReport,
@@ -27,6 +26,7 @@ import { quantizedReference } from '../models/from-gguf/gguf-checkpoint.ts';
 import { ggufModelFaults } from '../models/gguf-faults.ts';
 import { elementsOf } from '../models/metadata/size-label.ts';
 import { sourceType } from '../models/row-groups.ts';
+import { mmprojFile } from '../plan/mmproj.ts';
 import { type OutputPlan, planOutputs } from '../plan/outputs.ts';
 import type { ModelSizes } from '../recipe/best.ts';
 import { parseFtype } from '../recipe/ftypes.ts';
@@ -43,7 +43,7 @@ import {
   sizedFile,
 } from './memory.ts';
 import { spareBytes, VRAM_HINT } from './memory-limit.ts';
-import { llamaLine, useOf } from './model-use.ts';
+import { llamaLine, modelArguments, useOf } from './model-use.ts';
 import { BANDWIDTH, neededRamGb, type Placement, placeFile } from './offload.ts';
 import { nominalBits, typeAdvice } from './type-advice.ts';
 import { typicalScores } from './typical-scores.ts';
@@ -97,7 +97,9 @@ export function chooseType(question: Question): ChoiceReport {
   const withCommand = (type: TypeChoice): ChosenType => {
     const source = type.ftype === 'Q8_0' ? usable : undefined;
     const file = source ?? type.file;
-    const run = llamaLine(useOf(model), `-m ${shellWord(file)}`, memoryOptions(model, context));
+    const mmproj = model.encoderBytes === undefined ? undefined : mmprojFile(name, 'F16');
+    const args = modelArguments(useOf(model), file, mmproj);
+    const run = llamaLine(useOf(model), args, memoryOptions(model, context));
     return { ...type, file, seconds: undefined, run, ...(source && { isSource: true }) };
   };
   const shorter = planned.find(

@@ -25,20 +25,14 @@ export function listEmbedderLimits(model: Model, checkpoint: Checkpoint | undefi
 }
 
 function listModelLimits(model: Model): string[] {
-  const { shape, general, parameters, vocabulary } = model;
+  const { general, parameters, vocabulary } = model;
   const values = byKey([...general, ...parameters, ...vocabulary]);
   // The two labels of Qwen's rerankers make up one score.
   const scores = values.has('tokenizer.chat_template.rerank') ? 1 : countLabels(model);
   const tokens = values.get('tokenizer.ggml.tokens');
   const batchBytes = tokens?.type === 'array' ? 4 * ESTIMATED_TOKENS * tokens.value.length : 0;
   return [
-    scores > 0 &&
-      Number(values.get('tokenizer.ggml.token_type_count')?.value) > 1 &&
-      'llama.cpp gives the document the token type of the query, so the scores of a BERT reranker differ from the original, and its ranking may too; XLM-RoBERTa and ModernBERT rerankers are not affected',
     scores > 1 && `llama-server reports a score for only the first of the ${scores} labels`,
-    shape.architecture === 'gemma-embedding' &&
-      !values.has('gemma-embedding.dense_2_feat_in') &&
-      'llama.cpp gets no Dense modules from this source: if the original has 2_Dense and 3_Dense, its vectors are unrelated to these',
     values.get('modern-bert.hidden_activation')?.value === 'silu' &&
       "llama.cpp must be recent: older versions, such as build 9222, use GELU in place of this model's SiLU",
     model.isBidirectionalDecoder === true &&
@@ -55,21 +49,14 @@ export function listPurposeNotices(
   model: Model,
   { modules = [], sentenceSettings }: Checkpoint,
 ): string[] {
-  if (!isEmbedder(model)) {
-    return [
-      modules.some(({ type }) => type === 'LogitScore') &&
-        'the model is a reranker, but not of the Qwen3 family: its GGUF generates text instead of scores',
-      model.isBidirectionalDecoder === true &&
-        'the model has bidirectional attention (is_causal), but no pooling: if it is an embedder, copy its modules.json and 1_Pooling here',
-    ].filter((text) => text !== false);
-  }
+  if (!isEmbedder(model)) return [];
   const { server } = memoryOptions(model, contextOf(model, FITS_CONTEXT));
   if (useOf(model) === 'reranker')
     return [`the model is a reranker: run it with llama-server --reranking ${server}`];
   return [
     `the model is an embedding model: run it with llama-server --embeddings ${server}`,
     listPoolingModes(findPooling(modules)).length === 0 &&
-      'no pooling is configured, so the mean is used: if the original has modules.json and folders such as 1_Pooling, copy them here',
+      'no pooling is configured, so the mean is used',
     Boolean(sentenceSettings?.prompts.size) &&
       `the model expects a prompt in front of each text, which llama.cpp does not add: see ${PROMPTS_FILE}`,
   ].filter((text) => text !== false);

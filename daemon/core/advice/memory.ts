@@ -1,7 +1,7 @@
 /**
  * Estimates the memory that llama.cpp needs to run a model: in RAM, or split between a GPU and RAM.
  *
- *   model + bytes of its file + context ──▶ memoryBytes: file + KV cache + checkpoints + buffers + the program
+ *   model + bytes of its file + context ──▶ memoryBytes: file + mmproj + KV cache + checkpoints + buffers + the program
  *
  * docs/internals/estimates.md compares the formula with what llama.cpp reports, and with what it takes.
  */
@@ -12,6 +12,7 @@ import type { MetadataValue } from '../gguf/metadata.ts';
 import { isOfExperts, outputTensor, tokenEmbedding } from '../models/categories.ts';
 import { isEncoderOnly } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
+import { YARN_BETAS } from '../models/kit/latent-hparams.ts';
 import { poolingTypes } from '../models/metadata/pooling.ts';
 import { elementsOf } from '../models/metadata/size-label.ts';
 import { parseBlockType } from '../recipe/ftypes.ts';
@@ -47,7 +48,7 @@ export const PER_LAYER_TABLE = 'per_layer_token_embd.weight';
 // llama.cpp's `--lazy-mode auto`.
 const LAZY_ABOVE_BYTES = 4 * 1024 ** 3;
 
-export type Sized = Pick<Model, 'general' | 'parameters' | 'tensors'> & {
+export type Sized = Pick<Model, 'general' | 'parameters' | 'tensors' | 'encoderBytes'> & {
   readonly shape: Pick<Model['shape'], 'architecture'>;
 };
 
@@ -82,6 +83,7 @@ export function memoryBytes(model: Sized, file: SizedFile, context: number): num
   return (
     file.bytes -
     lazyBytes(model, file.types) +
+    (model.encoderBytes ?? 0) +
     cache +
     states +
     bufferBytes(model, context) +
@@ -147,12 +149,23 @@ function isLatent(model: Sized): boolean {
   return numberAt(model, 'attention.key_length_mla') !== undefined;
 }
 
+/** With latent attention, llama.cpp takes these settings only from its command line. */
+function yarnOptions(model: Sized): string[] {
+  if (!isLatent(model)) return [];
+  return Object.entries(YARN_BETAS).flatMap(([name, usual]) => {
+    const value = numberAt(model, `rope.scaling.yarn_${name}`) ?? usual;
+    return value === usual
+      ? []
+      : `--yarn-${name.replace('_', '-')} ${Number(value.toPrecision(7))}`;
+  });
+}
+
 /**
  * The options with which a program stays within `memoryBytes`. Each names a context, since llama.cpp would take
  * memory for the model's longest one.
  */
 export function memoryOptions(model: Sized, context: number): MemoryOptions {
-  const other = `-c ${context}`;
+  const other = [`-c ${context}`, ...yarnOptions(model)].join(' ');
   const batch =
     needsWholeBatch(model) && context > BATCH_TOKENS ? ` -b ${context} -ub ${context}` : '';
   const hasCheckpoints =

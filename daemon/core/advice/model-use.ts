@@ -4,6 +4,7 @@
  *   Model ──▶ useOf ──▶ llamaLine
  */
 
+import { shellWord } from '../../../proto/encoding/escape.ts';
 import { isEncoderOnly } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
 import { poolingTypes } from '../models/metadata/pooling.ts';
@@ -41,6 +42,14 @@ export function countLabels({ general, parameters }: Model): number {
     key.endsWith('.classifier.output_labels'),
   )?.value;
   return labels?.type === 'array' ? labels.value.length : 0;
+}
+
+/** llama-completion has no `--mmproj`. */
+export function modelArguments(use: ModelUse, file: string, mmproj: string | undefined): string {
+  const model = `-m ${shellWord(file)}`;
+  return mmproj === undefined || use === 'completion'
+    ? model
+    : `${model} --mmproj ${shellWord(mmproj)}`;
 }
 
 /** @param file the options that name the model */

@@ -68,14 +68,16 @@ export function placeFile(model: Sized, types: TensorTypes, memory: GpuMemory): 
   const { tableBytes, dense, experts } = splitIntoParts(model, types, context);
   const parts = [...dense, ...experts];
   const buffers = computeBuffers(model, context, experts);
-  const usable = memory.vramBytes - DRIVER_BYTES - MARGIN_BYTES;
+  // llama.cpp puts the encoders on the card as a whole.
+  const { encoderBytes = 0 } = model;
+  const usable = memory.vramBytes - DRIVER_BYTES - MARGIN_BYTES - encoderBytes;
   const spareVram = usable - buffers.whole.gpuBytes - sumBytes(parts);
   const isSplit = spareVram < 0;
   const buffer = isSplit ? buffers.split : buffers.whole;
   const onCard = takeWithin(parts, usable - buffer.gpuBytes);
   const inRam = parts.slice(onCard.length);
   const offload = {
-    gpuBytes: sumBytes(onCard) + buffer.gpuBytes,
+    gpuBytes: sumBytes(onCard) + buffer.gpuBytes + encoderBytes,
     cpuBytes: sumBytes(inRam) + tableBytes + buffer.cpuBytes,
     isSplit,
     driverBytes: DRIVER_BYTES,

@@ -1,16 +1,18 @@
 /**
  * Corrects the end tokens of a model that generates text, so that llama.cpp answers and stops as transformers does.
  *
- *   Model + its chat template ──▶ correctEndTokens ──▶ `add_eos_token`, `eot_token_id`
+ *   Model + its chat template ──▶ correctEndTokens ──▶ `add_eos_token`, `eot_token_id`, `eom_token_id`
  */
 
+import { defects } from '../../../proto/defects.ts';
+import { defect, detail, type Notice } from '../../../proto/events/notices.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { Checkpoint } from '../checkpoint/checkpoint.ts';
 import { setKey } from '../gguf/layout.ts';
 import { byKey } from '../gguf/split.ts';
 import type { Model } from '../models/family.ts';
 import { bool, u32 } from '../models/key-values.ts';
-import { quoted } from '../models/quoted.ts';
+import { quoted, quotedList } from '../models/quoted.ts';
 import { readChatTokens } from './chat-tokens.ts';
 
 /** llama.cpp stops at these whatever a file declares. A test asks it about each. */
@@ -26,11 +28,15 @@ export const KNOWN_END_TOKENS: readonly string[] = [
   '<end_of_turn>',
   '<turn|>',
   '<eos>',
+  '<|tool_response>',
+  '</s>',
 ];
+/** It also stops at these in a vocabulary with the pre-tokenizer `flint`. */
+const FLINT_END_TOKENS = ['<|user|>', '<|observation|>'];
 
 const ADD_EOS = 'tokenizer.ggml.add_eos_token';
-const EOT = 'tokenizer.ggml.eot_token_id';
-const EOM = 'tokenizer.ggml.eom_token_id';
+/** llama.cpp stops at their tokens as it does at EOS. */
+const SPARE_KEYS = ['tokenizer.ggml.eot_token_id', 'tokenizer.ggml.eom_token_id'];
 const QUESTION = { role: 'user', content: 'QuantdQuestion' };
 const ANSWER = { role: 'assistant', content: 'QuantdAnswer' };
 // No format has more text between two messages.
@@ -39,49 +45,69 @@ const GAP_LENGTH_MAX = 1024;
 const LISTED_MAX = 16;
 
 /** Runs the chat template without a generation prompt. @throws FaultError */
-type Render = (messages: readonly (typeof ANSWER)[]) => string;
+export type Render = (messages: readonly (typeof ANSWER)[]) => string;
 
 /** @param render undefined if the model has no chat template */
 export function correctEndTokens(
   model: Model,
-  { generationConfig }: Checkpoint,
+  { generationConfig, config }: Checkpoint,
   render: Render | undefined,
-): { readonly model: Model; readonly notices: readonly string[] } {
+): { readonly model: Model; readonly notices: readonly Notice[] } {
   let { vocabulary } = model;
   const keys = byKey(vocabulary);
   const { ends, specials } = readChatTokens(keys);
-  const stops = [...ends, ...specials.filter((text) => KNOWN_END_TOKENS.includes(text))].filter(
-    Boolean,
-  );
+  const isFlint = keys.get('tokenizer.ggml.pre')?.value === 'flint';
+  const builtIn = [...KNOWN_END_TOKENS, ...(isFlint ? FLINT_END_TOKENS : [])];
+  const known = specials.filter((text) => builtIn.includes(text));
+  const stops = [...ends, ...known].filter(Boolean);
   const list = keys.get('tokenizer.ggml.tokens');
   const tokens = list?.type === 'array' && list.of === 'string' ? [...list.value] : [];
-  const freeKey = keys.has(EOT) ? EOM : EOT;
-  const notices: string[] = [];
+  const notices: Notice[] = [];
 
   if (keys.get(ADD_EOS)?.value === true) {
     vocabulary = setKey(vocabulary, bool(ADD_EOS, false));
-    notices.push(
-      'the tokenizer appends EOS to every text, as for training: add_eos_token is set to false, so that prompts do not get it',
-    );
+    const text =
+      'the tokenizer appends EOS to every text, as for training: add_eos_token is set to false, so that prompts do not get it';
+    notices.push(detail(text));
   }
-  const listed = [generationConfig?.['eos_token_id']]
+  // A stale id may point at an ordinary token, which must not end an answer.
+  const listed = [(generationConfig ?? config)['eos_token_id']]
     .flat()
     .slice(0, LISTED_MAX)
-    .map((id) => (typeof id === 'number' ? tokens[id] : undefined));
+    .flatMap((id) => (typeof id === 'number' && tokens[id]) || [])
+    .filter((text) => specials.includes(text));
   const closing = render ? listClosingTokens(render, stops, specials) : [];
   const end = closing.find((text) => listed.includes(text)) ?? closing[0];
-  const missed = specials.find((text) => listed.includes(text) && !stops.includes(text));
-  if (end !== undefined) {
-    vocabulary = setKey(vocabulary, u32(freeKey, tokens.indexOf(end)));
-    notices.push(
-      `the chat template ends answers with ${quoted(end)}: it is written as ${freeKey}, so that llama.cpp stops there`,
-    );
-  } else if (render === undefined && missed !== undefined) {
-    notices.push(
-      `generation_config.json ends texts with ${quoted(missed)}, at which llama.cpp may not stop: quantize with --override-kv ${freeKey}=int:${tokens.indexOf(missed)}`,
-    );
+  const wanted = new Set(end === undefined ? listed : [end, ...listed]);
+  const missed = [...wanted].filter((text) => !stops.includes(text));
+
+  // A key is also free if llama.cpp stops at its token anyway.
+  const isRedundant = (key: string): boolean =>
+    [ends[0], ...known].includes(tokens[Number(keys.get(key)?.value)]);
+  const free = [...SPARE_KEYS.filter((key) => !keys.has(key)), ...SPARE_KEYS.filter(isRedundant)];
+  for (const [at, text] of missed.entries()) {
+    const key = free[at];
+    if (key === undefined) {
+      const why = `a GGUF has no key left for ${quotedList(missed.slice(at))}`;
+      notices.push(defect(defects.endlessAnswers, { why }));
+      break;
+    }
+    vocabulary = setKey(vocabulary, u32(key, tokens.indexOf(text)));
+    const source = text === end ? 'the chat template ends answers' : 'eos_token_id ends texts';
+    const effect = `it is written as ${key}, so that llama.cpp stops there`;
+    notices.push(detail(`${source} with ${quoted(text)}: ${effect}`));
   }
   return { model: { ...model, vocabulary }, notices };
+}
+
+/** A conversation of two turns; empty if the template refuses it. */
+export function renderSample(render: Render): string {
+  try {
+    return render([QUESTION, ANSWER, QUESTION]);
+  } catch (error) {
+    if (error instanceof FaultError) return '';
+    throw error;
+  }
 }
 
 /** The special tokens that close an answer, in order; none if llama.cpp stops before the next question anyway. */

@@ -57,12 +57,18 @@ export function chooseTemplates({
       file: 'tokenizer_config.json',
       templates: templatesOf('tokenizer_config.json', tokenizerConfig),
     },
-  ].filter(({ templates }) => templates.length > 0);
+  ]
+    // A failed download or an editor leaves an empty one, which must not hide a good one.
+    .map(({ file, templates }) => ({ file, templates: templates.filter(hasText) }))
+    .filter(({ templates }) => templates.length > 0);
   const [used] = places;
-  if (used === undefined) return { templates: [], notices: [] };
+  const skipped = [...files].filter(([, text]) => !hasText({ text }));
+  const ofEmpty = skipped.map(([file]) => `${file} is empty, and is ignored`);
+  if (used === undefined) return { templates: [], notices: ofEmpty };
   const text = defaultOf(used.templates);
   const other = places.find(({ templates }) => defaultOf(templates) !== text);
   const notices = [
+    ...ofEmpty,
     ...(other === undefined
       ? []
       : [`${other.file} has a different chat template from ${used.file}, which is the one used`]),
@@ -78,6 +84,10 @@ export function templateOfFile(file: string, text: string): string | undefined {
   if (!/^\s*\{\s*"/.test(text)) return text;
   const values = parseJsonFile(file, new TextEncoder().encode(text));
   return defaultOf(templatesOf(file, values));
+}
+
+function hasText({ text }: Pick<ChatTemplate, 'text'>): boolean {
+  return text.trim() !== '';
 }
 
 function defaultOf(templates: readonly ChatTemplate[]): string | undefined {

@@ -12,6 +12,7 @@ import { FaultError } from '../../../proto/fault.ts';
 import { type CopiedFile, carriedMetadata, planCopy } from './copy-plan.ts';
 import { mergeMetadata } from './layout.ts';
 import type { ArrayValue, KeyValue, MetadataValue } from './metadata.ts';
+import { keepPhi3Mark } from './phi3-mark.ts';
 import { type GgufPart, parseGguf } from './reader.ts';
 import { rewriteFaults } from './rewrite-faults.ts';
 import { parseSetting } from './settings.ts';
@@ -31,6 +32,8 @@ interface MetadataEdit {
   readonly copied: CopiedFile;
   /** Empty if the file has all of this already. */
   readonly changes: readonly KeyChange[];
+  /** The keys that get another value. */
+  readonly newKeys: readonly KeyValue[];
 }
 
 // Keys about the layout of the file: only a program that writes files sets them.
@@ -61,7 +64,7 @@ export function planMetadataEdit(
     throw new FaultError(rewriteFaults.laterPart, { file: source.file });
   }
   const before = byKey(gguf.metadata);
-  const settings = settingsOf(options, before);
+  const settings = keepPhi3Mark(gguf.metadata, settingsOf(options, before));
   checkTwice([...settings.map(({ key }) => key), ...options.remove]);
   for (const { key, value } of settings) checkSetting(key, value, before.get(key), options.force);
   for (const key of options.remove) checkRemoval(key, before, options.force);
@@ -76,7 +79,7 @@ export function planMetadataEdit(
     ...news.map(({ key, value }) => changeOf(key, before.get(key), value)),
     ...options.remove.map((key) => changeOf(key, before.get(key), undefined)),
   ];
-  return { copied, changes };
+  return { copied, changes, newKeys: news };
 }
 
 function settingsOf(

@@ -35,8 +35,8 @@ export function identifyCommand(
   version: string,
   outputName = '',
 ): CommandIdentity {
-  // `plan` always includes a score and an mmproj file.
-  const planned = { ...request, scoreChunks: undefined, mmproj: undefined } as RunRequest;
+  // `plan` always includes a score.
+  const planned = { ...request, scoreChunks: undefined } as RunRequest;
   return {
     digest: digestCommand(sha256, request, outputName),
     planDigest: runId(sha256, [digestCommand(sha256, planned, outputName), version]),

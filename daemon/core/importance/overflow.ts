@@ -1,18 +1,20 @@
 /**
  * Finds the tensors whose activations are too large for their type: llama.cpp then computes NaN.
  *
- *   sums of squares ──▶ estimatePeak ──▶ findOverflows ──▶ overflowWarnings
+ *   sums of squares ──▶ estimatePeak ──▶ findOverflows ──▶ overflowDefects
  *
  * docs/quality.md has the limits, which were found by running llama.cpp.
  */
 
+import { defects } from '../../../proto/defects.ts';
+import { type Defect, defect } from '../../../proto/events/notices.ts';
 import type { Overflow } from '../../../proto/events/score.ts';
 import { type BlockTypeName, blockTypes } from '../gguf/block-types.ts';
 import { sentence } from './importance.ts';
 
-const F16_MAX = 65504;
+export const F16_MAX = 65504;
 /** Above this, the F16 scale of a block of 8-bit activations overflows. */
-const Q8_0_MAX = 127 * F16_MAX;
+export const Q8_0_MAX = 127 * F16_MAX;
 /** llama.cpp keeps the sum of this many activations in F16 for some types. */
 const BLOCK_COLUMNS = 32;
 // Massive activations recur in every chunk, so their sum over a long text says nothing about their size.
@@ -95,17 +97,11 @@ export function mergeOverflows(
   return [...byTensor.values()].sort((a, b) => (a.tensor < b.tensor ? -1 : 1));
 }
 
-export function overflowWarnings(file: string, overflows: readonly Overflow[]): string[] {
-  const risks = { cpu: 'in llama.cpp', gpu: 'in llama.cpp on a GPU' };
-  return Object.entries(risks).flatMap(([device, where]) => {
-    const found = overflows.filter((overflow) => overflow.device === device);
-    const names = found.map(({ tensor }) => tensor);
-    const type = found.some(({ peak }) => peak > Q8_0_MAX) ? 'bf16' : 'q8_0';
-    const pattern = names.join('|').replaceAll('.', '\\.');
-    return sentence(
-      `${file} may compute NaN ${where}: the activations are too large for the type of`,
-      names,
-      `quantize a plain type with --tensor-type '^(${pattern})$=${type}' --overwrite, or use --best`,
-    );
+/** For a file that exists. A run avoids these types with recipe/safe-types.ts. */
+export function overflowDefects(file: string, overflows: readonly Overflow[]): Defect[] {
+  const places = { cpu: 'on any device, in', gpu: 'on a GPU, in' };
+  return Object.entries(places).flatMap(([device, where]) => {
+    const names = overflows.filter((each) => each.device === device).map(({ tensor }) => tensor);
+    return sentence(where, names).map((why) => defect(defects.overflow, { file, why }));
   });
 }

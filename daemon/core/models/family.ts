@@ -7,6 +7,7 @@
  * kit/define-family.ts makes one of a family's file in families/; families.ts lists them.
  */
 
+import type { Notice } from '../../../proto/events/notices.ts';
 import type {
   BlockScales,
   Checkpoint,
@@ -99,6 +100,8 @@ export interface Model {
   readonly fileType?: KeyValue;
   /** Number of files of the source, if that is a GGUF. */
   readonly shards?: number;
+  /** The size of the mmproj file that llama.cpp loads beside the model, if the run makes one. */
+  readonly encoderBytes?: number;
   /** Set if a decoder attends in both directions, which quantd's forward pass cannot do. */
   readonly isBidirectionalDecoder?: true;
   /** A key of a GGUF that changes what llama.cpp computes, and that quantd's forward pass does not apply. */
@@ -153,7 +156,7 @@ export interface ModelFamily {
   /** RoPE settings of config.json that only this family reads, so that no notice calls them ignored. */
   readonly ropeSettings?: readonly string[];
   /** What llama.cpp computes differently than config.json says, where no GGUF can change that. */
-  readonly notices?: (config: ConfigReader) => readonly string[];
+  readonly notices?: (config: ConfigReader) => readonly Notice[];
   /** The tensors of RoPE factors, if not rope_freqs.weight. A forward pass of a GGUF uses the first. */
   readonly ropeTensors?: readonly string[];
   /** @throws FaultError if a tensor is missing, left over or has a different shape from what config.json says */

@@ -12,34 +12,27 @@ import { alignmentOf } from '../gguf/copy-plan.ts';
 import { cutTensors, type PartLimit } from '../gguf/cut-parts.ts';
 import { layoutGguf, mergeMetadata, quantizedOrder } from '../gguf/layout.ts';
 import type { KeyValue } from '../gguf/metadata.ts';
+import { keepPhi3Mark } from '../gguf/phi3-mark.ts';
 import { withoutLastOnes } from '../gguf/tensor-size.ts';
 import { SCALED_KEY } from '../importance/channel-scales.ts';
 import { REFINING } from '../importance/gram.ts';
-import { checkSizes, type Importance } from '../importance/importance.ts';
+import type { Importance } from '../importance/importance.ts';
 import { type Compat, importanceKeys } from '../importance/importance-keys.ts';
-import { type TypeAssignment, tokenEmbedding } from '../models/categories.ts';
+import type { TypeAssignment } from '../models/categories.ts';
 import type { Model, ModelTensor } from '../models/family.ts';
 import { mtpLayerNumbers } from '../models/from-gguf/drop-mtp.ts';
 import { hasQuantizedExperts } from '../models/from-gguf/gguf-checkpoint.ts';
-import {
-  checkSources,
-  leavePackedExperts,
-  type Requantizing,
-} from '../models/from-gguf/gguf-source.ts';
+import type { Requantizing } from '../models/from-gguf/gguf-source.ts';
 import { withoutProvenance } from '../models/from-gguf/provenance.ts';
+import { sourceType } from '../models/row-groups.ts';
 import { estimateData } from '../recipe/estimate.ts';
 import { type Ftype, parseFtype } from '../recipe/ftypes.ts';
 import type { RecipeOutput } from '../recipe/recipe.ts';
-import {
-  checkImportance,
-  checkMakeable,
-  missingImportance,
-  raiseUnmeasured,
-} from '../recipe/requirements.ts';
+import { type OverflowOptions, withSafeTypes } from '../recipe/safe-types.ts';
 import { isImproved, type Steps } from '../recipe/steps.ts';
-import { assignTypes } from '../recipe/type-rules.ts';
 import { planFaults } from './faults.ts';
 import { fitOverrides } from './key-overrides.ts';
+import { chooseOutputTypes, type TypeInputs } from './output-types.ts';
 import type { OutputRequest } from './plan.ts';
 import { cutBy, cutShards, type Shard } from './shards.ts';
 
@@ -56,7 +49,7 @@ export interface OutputPlan extends OutputRequest {
 }
 
 /** The options that all outputs of a run share. */
-export interface OutputOptions {
+export interface OutputOptions extends OverflowOptions {
   /** `--allow-requantize`: tensors that are quantized already may change their type. */
   readonly allowRequantize: boolean;
   /** Whether the run has mixes or refined outputs besides the planned ones; such a run may requantize Q8_0. */
@@ -94,46 +87,17 @@ export function planOutputs(
   options: OutputOptions,
 ): OutputPlan[] {
   const { keepSplit, importance } = options;
-  const { leavesPackedExperts = !options.allowRequantize && !hasQuantizedExperts(model) } = options;
   if (keepSplit && model.shards === undefined) throw new FaultError(planFaults.nothingSplit);
   checkNames(outputs, options);
   const native = nativeType(model.tensors);
   const tensors = (keepSplit ? model.tensors : quantizedOrder(model.tensors)).map(trimShapes);
-  const recipeTensors = tensors.map((tensor) => ({
-    name: tensor.name,
-    aliases: tensor.aliases,
-    shape: tensor.shape,
-    sourceType: storedType(tensor, native),
-  }));
-  const requantizing = requantizingOf(outputs, options);
+  const inputs = typeInputsOf(model, tensors, outputs, options);
   const modelKeys = [...model.general, ...model.parameters, ...model.vocabulary];
-  const overrides = fitOverrides(options.overrides, modelKeys);
+  const overrides = keepPhi3Mark(modelKeys, fitOverrides(options.overrides, modelKeys));
   const importanceText = importance === undefined ? [] : importanceKeys(importance, options.compat);
   return outputs.flatMap((output) => {
-    const { name, ftype, options: choices, weighsEmbeddings } = output;
-    const wanted = assignTypes({
-      shape: model.shape,
-      tensors: recipeTensors,
-      ftype,
-      options: choices,
-      hasImportance: importance !== undefined,
-    });
-    const tied = weighsEmbeddings ? importance?.tied : undefined;
-    const measured = measuredOf(importance, tied);
-    const packed = leavePackedExperts(wanted, recipeTensors, leavesPackedExperts);
-    const { assignments, raised } = raiseUnmeasured(
-      packed.assignments,
-      recipeTensors,
-      ftype,
-      measured,
-    );
-    const changes = checkSources(assignments, recipeTensors, requantizing);
-    checkMakeable(changes, tensors, ftype);
-    if (importance !== undefined) checkSizes(importance, recipeTensors, changes);
-    const missing = missingImportance(changes, tensors, ftype, measured);
-    if (!options.dryRun) checkImportance(changes, tensors, ftype, measured);
-    const unweighed = missingMatrix({ name, weighsEmbeddings }, importance);
-    const notices = [...needsOf(missing), ...packed.kept, ...raised, ...unweighed];
+    const { name, ftype } = output;
+    const { assignments, tied, notices } = chooseOutputTypes(output, inputs);
     const metadata = mergeMetadata(
       [
         ...inheritedKeys(model, ftype, options.compat),
@@ -167,6 +131,47 @@ export function planOutputs(
   });
 }
 
+/** The names of the outputs that cannot be made without an imatrix. It is quick, since it lays out no header. */
+export function listNeedingImatrix(
+  model: Model,
+  outputs: readonly RecipeOutput[],
+  options: Omit<TypeOptions, 'importance'>,
+): string[] {
+  const tensors = quantizedOrder(model.tensors).map(trimShapes);
+  const inputs = typeInputsOf(model, tensors, outputs, {
+    ...options,
+    importance: undefined,
+    dryRun: true,
+  });
+  return outputs.flatMap((output) =>
+    chooseOutputTypes(output, inputs).lacksImportance ? output.name : [],
+  );
+}
+
+type TypeOptions = Omit<OutputOptions, 'keepSplit' | 'overrides' | 'compat'>;
+
+function typeInputsOf(
+  model: Model,
+  tensors: readonly ModelTensor[],
+  outputs: readonly RecipeOutput[],
+  options: TypeOptions,
+): TypeInputs {
+  const { leavesPackedExperts = !options.allowRequantize && !hasQuantizedExperts(model) } = options;
+  const native = nativeType(model.tensors);
+  return {
+    ...options,
+    shape: model.shape,
+    tensors: tensors.map((tensor) => ({
+      name: tensor.name,
+      aliases: tensor.aliases,
+      shape: tensor.shape,
+      sourceType: storedType(tensor, native),
+    })),
+    leavesPackedExperts,
+    requantizing: requantizingOf(outputs, options),
+  };
+}
+
 /** New blocks are no longer the work of whoever published a GGUF source. llama-quantize keeps that name anyway. */
 function inheritedKeys(model: Model, ftype: Ftype, compat: Compat): readonly KeyValue[] {
   const isRequantized = model.shards !== undefined && ftype.name !== 'COPY';
@@ -174,7 +179,7 @@ function inheritedKeys(model: Model, ftype: Ftype, compat: Compat): readonly Key
 }
 
 /** Only a run of plain types follows llama-quantize, which requantizes nothing unless it is told to. */
-function requantizingOf(outputs: readonly RecipeOutput[], options: OutputOptions): Requantizing {
+function requantizingOf(outputs: readonly RecipeOutput[], options: TypeOptions): Requantizing {
   if (options.allowRequantize) return 'all';
   const hasImproved = outputs.some((output) => isImproved(output) || output.weighsEmbeddings);
   return hasImproved || options.hasImprovedOutputs ? 'Q8_0' : 'none';
@@ -184,23 +189,6 @@ function trimShapes(tensor: ModelTensor): ModelTensor {
   const { shape, writtenShape } = tensor;
   const written = writtenShape && { writtenShape: withoutLastOnes(writtenShape) };
   return { ...tensor, shape: withoutLastOnes(shape), ...written };
-}
-
-function needsOf(missing: ReturnType<typeof missingImportance>): string[] {
-  return missing === undefined ? [] : [`${missing.why}, which need an importance matrix`];
-}
-
-/** Only the recipe of a mix has `weighsEmbeddings`. */
-function missingMatrix(
-  { name, weighsEmbeddings }: Pick<RecipeOutput, 'name' | 'weighsEmbeddings'>,
-  importance: Importance | undefined,
-): string[] {
-  if (!weighsEmbeddings || importance !== undefined) return [];
-  return [`${name} was found with an importance matrix: give --imatrix again for the same bytes`];
-}
-
-function measuredOf(importance: Importance | undefined, tied: Importance['tied']): Set<string> {
-  return new Set([...(importance?.tensors.keys() ?? []), ...(tied ? [tokenEmbedding] : [])]);
 }
 
 /** How many tensors each part of an output has; one part where it is not split. */
@@ -219,24 +207,34 @@ function partsOf(
  * for those that a converted file always holds as F32. MXFP4 stays so, but in an F32 file.
  * @throws FaultError if `ftype` packs its elements in blocks
  */
-export function planConversion(model: Model, file: string, ftype: Ftype): OutputPlan {
+export function planConversion(
+  model: Model,
+  file: string,
+  ftype: Ftype,
+  probed?: OverflowOptions['probed'],
+): OutputPlan {
   if (blockTypes[ftype.type].quantized) {
     throw new FaultError(planFaults.notPlain, { why: ftype.name });
   }
   const isKept = (tensor: ModelTensor): boolean => isPacked(tensor) && ftype.type !== 'F32';
   const stated = model.tensors.some(isKept) ? parseFtype('MXFP4_MOE') : ftype;
-  const assignments = model.tensors.map((tensor): TypeAssignment => {
+  const usual = model.tensors.map((tensor): TypeAssignment => {
     if (isKept(tensor)) return { type: 'MXFP4', reason: 'kept' };
     if (isInteger(tensor)) return { type: 'I32', reason: 'kept' };
     return { type: tensor.keepF32 ? 'F32' : ftype.type, reason: 'default' };
   });
+  const tensors = model.tensors.map((one) => ({ name: one.name, sourceType: sourceType(one) }));
+  const safe = withSafeTypes(file, usual, tensors, { importance: undefined, probed });
   const metadata = [
     ...model.general,
     ...withFileType(model.parameters, fileType(stated)),
     quantizationVersion,
     ...model.vocabulary,
   ];
-  return outputPlan(file, ftype, model.tensors, assignments, metadata);
+  return {
+    ...outputPlan(file, ftype, model.tensors, safe.assignments, metadata),
+    notices: safe.notices,
+  };
 }
 
 /** The position of the key in files of llama.cpp's own converter: after those about norms, experts and heads. */

@@ -47,6 +47,7 @@ interface LockFacts {
   readonly calibration: LockedCalibration | undefined;
   readonly imatrix: PureLock['imatrix'];
   readonly moments?: PureLock['moments'];
+  readonly probed?: PureLock['probed'];
   readonly outputs: readonly LockedOutput[];
   /** Keys that have rebuilt it. */
   readonly rebuilt: number;
@@ -82,6 +83,7 @@ export function pureLockOf(facts: LockFacts): Omit<PureLock, 'files'> {
     calibration,
     imatrix,
     moments: facts.moments,
+    probed: facts.probed,
     ...(facts.rebuilt === 0 ? {} : { rebuilt: facts.rebuilt }),
     outputs: [...facts.outputs],
   };

@@ -23,6 +23,11 @@ export interface RebuildPaths {
   readonly imatrix: string | undefined;
 }
 
+/** Earlier versions made files with these defects without being asked. Allowing an overflow would change types. */
+const DEFECTS_OF_SOURCES = Object.values(defects).flatMap((kind) =>
+  kind === defects.overflow ? [] : kind.code,
+);
+
 export function requestFromLock(lock: PureLock, paths: RebuildPaths): ReleaseRequest {
   const { calibration, imatrix } = lock;
   const { source, mtp, out } = paths;
@@ -32,8 +37,7 @@ export function requestFromLock(lock: PureLock, paths: RebuildPaths): ReleaseReq
     ...(mtp && { mtp }),
     kind: 'release',
     out,
-    // An earlier version made some of these files without being asked.
-    allow: Object.values(defects).map(({ code }) => code),
+    allow: [...new Set([...(lock.options.allow ?? []), ...DEFECTS_OF_SOURCES])],
     overwrite: false,
   } satisfies Partial<ReleaseRequest>;
   if (calibration !== undefined) {

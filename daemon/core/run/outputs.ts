@@ -5,6 +5,7 @@
  */
 
 import { FaultError } from '../../../proto/fault.ts';
+import type { ProbedPeaks } from '../../../proto/formats/lockfile.ts';
 import type { ModelRequest } from '../../../proto/requests/requests.ts';
 import { assert } from '../../util/assert.ts';
 import type { Importance } from '../importance/importance.ts';
@@ -54,7 +55,7 @@ export interface Outputs {
   /** The outputs that the request's recipe lists. */
   readonly stated: readonly RecipeOutput[];
   /** Types and headers depend on the importance. */
-  plan(importance: Importance | undefined): readonly OutputPlan[];
+  plan(importance: Importance | undefined, probed?: ProbedPeaks): readonly OutputPlan[];
   /** The files of one output that is not in the recipe; nothing refuses it for lack of importance. */
   planTrial(importance: Importance, trial: RecipeOutput): readonly OutputPlan[];
   withMixes(mixes: readonly RecipeOutput[]): Outputs;
@@ -72,8 +73,8 @@ export function quantizedOutputs(
     request,
     stated: quantization.stated,
     isImproved: request.sizes !== undefined || recipe.outputs.some(isImproved),
-    plan: (importance) => [
-      ...planOutputs(model, name, recipe.outputs, { ...options, importance }),
+    plan: (importance, probed) => [
+      ...planOutputs(model, name, recipe.outputs, { ...options, importance, probed }),
       ...companions,
     ],
     planTrial: (importance, trial) => {
@@ -93,12 +94,18 @@ export function convertedOutputs(
   model: Model,
   file: string,
 ): Outputs {
-  const plan = (): OutputPlan[] => [
+  const plan: Outputs['plan'] = (_importance, probed) => [
     request.mmproj
       ? planMmproj(model, file, request.type)
-      : planConversion(model, file, parseFtype(request.type)),
+      : planConversion(model, file, parseFtype(request.type), probed),
   ];
-  const outputs: Outputs = { request, stated: [], plan, planTrial: plan, withMixes: () => outputs };
+  const outputs: Outputs = {
+    request,
+    stated: [],
+    plan,
+    planTrial: () => plan(undefined),
+    withMixes: () => outputs,
+  };
   return outputs;
 }
 

@@ -17,6 +17,7 @@ import {
   type OutputsRequest,
   type SourceModel,
 } from './outputs.ts';
+import { planProbe } from './overflow-probe.ts';
 import { type Passes, type PassSpec, planPasses } from './passes.ts';
 
 export interface Destination {
@@ -32,6 +33,8 @@ export interface RunSpec extends Destination {
   readonly importance: Importance | undefined;
   readonly expected: ExpectedOutputs;
   readonly calibration: CalibrationRequest | undefined;
+  /** Whether the pass `calibration` is only a probe for overflows, which leaves no imatrix. */
+  readonly isProbed: boolean;
   /** The sizes that mixes are searched for. */
   readonly sizes: readonly MixSize[];
   /** Whether a search estimates the importance in a short pass, because no imatrix is given. */
@@ -66,6 +69,8 @@ export function* resolveRun(inputs: RunInputs): Generator<void, RunSpec> {
   const isCompared = scoreChunks !== undefined && !destination.isRelease;
   const hasShortPass = !!quantize?.sizes && !!quantize.calibration;
   const isAdaptive = quantize?.calibration?.minExpertTokens !== undefined;
+  const passes = quantize ? planPasses(quantize, scoring, source, calibrationChunks) : {};
+  const probe = planProbe(request, source, expected.named);
   return {
     ...destination,
     request,
@@ -74,10 +79,11 @@ export function* resolveRun(inputs: RunInputs): Generator<void, RunSpec> {
     importance,
     expected,
     calibration: quantize?.calibration,
+    isProbed: probe !== undefined,
     sizes: quantize?.sizes ?? [],
     hasShortPass,
     keepsGramAtHomes: hasShortPass && !quantize.keepMoments && !isAdaptive,
-    passes: quantize ? planPasses(quantize, scoring, source, calibrationChunks) : {},
+    passes: probe ? { ...passes, calibration: probe } : passes,
     scoreChunks,
     scoring,
     plainTypes: new Map(isCompared ? [...plainTypesOf(expected), ...plainLayout(outputs)] : []),

@@ -78,7 +78,6 @@ export function isGain(before: readonly number[], after: readonly number[]): boo
 }
 
 /** The held-out chunks resemble the training text, so a file can gain on them and still lose on other text. */
-export function worseScoreWarning(before: Figure, after: Figure): string | undefined {
-  if (after.value <= before.value) return undefined;
-  return 'the tuned file is worse than the input on the scoring text: keep the input, unless you use the model only on text like the calibration text';
+export function isWorse(before: Figure, after: Figure): boolean {
+  return after.value > before.value;
 }

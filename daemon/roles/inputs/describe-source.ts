@@ -4,14 +4,15 @@
  *   Source + ModelRequest ──▶ describeSource ──▶ DescribedSource  (read next: core/plan/outputs.ts)
  */
 
+import { defects } from '../../../proto/defects.ts';
 import { shellWord } from '../../../proto/encoding/escape.ts';
 import type { Notice } from '../../../proto/events/notices.ts';
+import { detail, isDefect } from '../../../proto/events/notices.ts';
 import { FaultError, reasonOf } from '../../../proto/fault.ts';
 import type { MmprojType } from '../../../proto/requests/mmproj-types.ts';
 import type { CalledModel, ModelRequest } from '../../../proto/requests/requests.ts';
-import { listEmbedderLimits, listPurposeNotices } from '../../core/advice/embedder-limits.ts';
-import { templateOf } from '../../core/calibration/vocabulary.ts';
-import { correctEndTokens } from '../../core/chat/end-tokens.ts';
+import { findKeyDefects } from '../../core/advice/embedder-defects.ts';
+import { listEmbedderLimits } from '../../core/advice/embedder-limits.ts';
 import type { Checkpoint, SourceFile } from '../../core/checkpoint/checkpoint.ts';
 import { ConfigReader, parseTextFile } from '../../core/checkpoint/config.ts';
 import { checkpointFaults } from '../../core/checkpoint/faults.ts';
@@ -21,7 +22,7 @@ import type { KeyValue } from '../../core/gguf/metadata.ts';
 import { loraFaults, notAnAdapter } from '../../core/lora/faults.ts';
 import { inheritCard } from '../../core/lora/inherit-card.ts';
 import { TrainerFolder } from '../../core/lora/trainer-folder.ts';
-import { describeModel, forwardOf, isEncoderOnly } from '../../core/models/families.ts';
+import { describeModel, forwardOf } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
 import { modelFaults, unimplementedConfig } from '../../core/models/faults.ts';
 import { type ChannelGroup, channelGroupsOf } from '../../core/models/forward/channel-groups.ts';
@@ -44,17 +45,16 @@ import { ggufModelFaults } from '../../core/models/gguf-faults.ts';
 import { textConfig } from '../../core/models/kit/hparams.ts';
 import { checkRotaryFactors } from '../../core/models/kit/rope-config.ts';
 import { fileStemOf, findName, type ModelName } from '../../core/models/metadata/model-name.ts';
-import { generatesText } from '../../core/models/metadata/model-task.ts';
-import { withPhi3Name } from '../../core/models/metadata/phi3-name.ts';
 import { checkVocabulary } from '../../core/models/vocabulary/check-vocabulary.ts';
 import { parseKeyOverride } from '../../core/plan/key-overrides.ts';
 import { cardHead, isPublic, withoutPlaces } from '../../core/release/card/source-card.ts';
-import type { ChatTemplate, Source } from '../../ports/index.ts';
+import type { Source } from '../../ports/index.ts';
 import { runFaults } from '../shared/faults.ts';
 import type { Progress } from '../shared/progress.ts';
 import { checkTextApplied, noteMissingTokens } from './check-adapter.ts';
 import { checkArrived, storedInCheckpoint, storedInGguf, zerosNotice } from './check-arrived.ts';
-import { correctEmbedder, markBidirectionalGguf } from './correct-embedder.ts';
+import { markBidirectionalGguf } from './correct-embedder.ts';
+import { correctModel, isCausal } from './correct-model.ts';
 import type { CalibrationPorts } from './open-calibration.ts';
 import { openCheckpoint } from './open-checkpoint.ts';
 import { listGgufFolder, openGguf } from './open-gguf.ts';
@@ -151,6 +151,7 @@ export async function describeSource(
     ...found.notices,
     ...(merged ? await checkTextApplied(merged, found.model, signal) : []),
     ...ofMtp,
+    ...findKeyDefects(model),
     ...listEmbedderLimits(model, found.checkpoint),
     ...checkVocabulary(model, found.checkpoint === undefined ? 'gguf' : 'checkpoint'),
     ...(zero.length === 0 ? [] : [zerosNotice(zero)]),
@@ -203,43 +204,25 @@ async function describeDirectory(
     metadata: request.metadata,
     preTokenizer: statedPreTokenizer(request),
   });
-  const isTyped = from === 'option' || request.metadata?.['general.name'] !== undefined;
-  const corrected = correctEmbedder(described, checkpoint);
-  const named = withPhi3Name(corrected, checkpoint, { isTyped });
-  const isCausal = !isEncoderOnly(described.shape) && !corrected.isBidirectionalDecoder;
-  const { model, notices: ofEnds } =
-    isCausal && generatesText(checkpoint, { name: id, card: card.head })
-      ? correctEndTokens(named.model, checkpoint, openRenderer(described, ports))
-      : { model: named.model, notices: [] };
-  const leftOut = model.leftOut.map(leftOutNotice);
+  const corrected = correctModel(described, checkpoint, { name: id, card: card.head }, ports);
+  const { model } = corrected;
   const { files } = checkpoint;
   const found = source.remote?.notices ?? [];
   const guess = `the model has no name of its own: using ${id} (set one with --name)`;
   const unnamed = isGuess === true && request.kind !== 'imatrix' ? [guess] : [];
-  const allNotices = [
-    ...[...found, ...notices, ...card.notices, ...unnamed, ...named.notices, ...ofEnds],
-    ...listPurposeNotices(model, checkpoint),
-    ...leftOut,
-  ];
+  const leftOut = model.leftOut.map(leftOutText).map(detail);
+  const ofFiles = [...found, ...notices.filter(isNotOverridden(request)), ...card.notices];
   return {
     model,
     checkpoint,
-    measured: isCausal ? () => checkpoint : undefined,
+    measured: isCausal(model) ? () => checkpoint : undefined,
     name: stem,
     called,
     card: card.head,
     files,
-    notices: allNotices,
+    notices: [...ofFiles, ...unnamed, ...corrected.notices, ...leftOut],
     stored: storedInCheckpoint(stored),
   };
-}
-
-function openRenderer(model: Model, { openTemplate }: DescribePorts) {
-  const { chatTemplate, namedTexts } = templateOf(model);
-  if (chatTemplate === undefined) return undefined;
-  const render: ChatTemplate['render'] = (messages) =>
-    openTemplate(chatTemplate, { namedTexts }).render(messages);
-  return render;
 }
 
 /** Gives the fault of an unsupported model the command that converts this source. */
@@ -350,6 +333,12 @@ function statedPreTokenizer(request: ModelRequest): string | undefined {
   return stated?.value.type === 'string' ? stated.value.value : undefined;
 }
 
+/** A user who names the pre-tokenizer has corrected a wrong one. */
+function isNotOverridden(request: ModelRequest): (notice: Notice) => boolean {
+  const isStated = statedPreTokenizer(request) !== undefined;
+  return (notice) => !(isStated && isDefect(notice) && notice.kind === defects.otherPreTokenizer);
+}
+
 /** A release that is reproduced keeps its name, wherever its source is now. */
 function nameOf(
   source: Source,
@@ -417,6 +406,6 @@ async function readCard(
   }
 }
 
-export function leftOutNotice({ count, reason }: Model['leftOut'][number]): string {
+export function leftOutText({ count, reason }: Model['leftOut'][number]): string {
   return `${count} ${count === 1 ? 'tensor' : 'tensors'} left out: ${reason}`;
 }

@@ -2,6 +2,7 @@
 
 import { join } from 'node:path';
 import { afterEach, expect, test } from 'vitest';
+import { noticeText } from '../../../proto/events/notices.ts';
 import { openSourceDirectory } from '../../adapters/disk/source/source-directory.ts';
 import { HEADER_LENGTH_BYTES } from '../../core/checkpoint/safetensors.ts';
 import type { Source } from '../../ports/index.ts';
@@ -125,7 +126,7 @@ test('custom code in a checkpoint is reported and never run', async () => {
   ]);
   const { notices } = await openCheckpoint(memory(files));
   expect(notices).toHaveLength(3);
-  expect(notices.join()).toMatch(/lora.*auto_map.*1 Python file/);
+  expect(notices.map(noticeText).join()).toMatch(/lora.*auto_map.*1 Python file/);
 });
 
 test('a checkpoint opens despite a tensor that cannot be converted', async () => {

@@ -6,6 +6,7 @@
  */
 
 import type { Notice } from '../../../proto/events/notices.ts';
+import { detail } from '../../../proto/events/notices.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import { FRAGMENT_BYTES } from '../../../proto/peer/peer-messages.ts';
 import { chooseTemplates } from '../../core/checkpoint/chat-templates.ts';
@@ -150,7 +151,7 @@ export async function openCheckpoint(
     ...(usesTekken(files.names) && chats.templates.length === 0 ? [TEMPLATE_NOTICE] : []),
     ...codeNotices(files.names, small),
     ...large.notices,
-    ...refuseQuantized(config, essential),
+    ...refuseQuantized(config, essential).map(detail),
     ...corrected.notices,
     ...restored,
     ...correctionNotices(checkpoint),
@@ -384,7 +385,7 @@ async function readTemplates(files: TopFiles): Promise<ReadonlyMap<string, strin
 function codeNotices(
   names: readonly string[],
   { config, tokenizerConfig }: Pick<Checkpoint, 'config' | 'tokenizerConfig'>,
-): string[] {
+): Notice[] {
   const code = names.filter((name) => name.endsWith('.py')).length;
   const noticed: [boolean, string][] = [
     [Object.hasOwn(config, 'auto_map'), 'config.json refers to custom code (auto_map); ignored'],
@@ -394,5 +395,5 @@ function codeNotices(
     ],
     [code > 0, `${code} Python ${code === 1 ? 'file is' : 'files are'} not run`],
   ];
-  return noticed.filter(([applies]) => applies).map(([, notice]) => notice);
+  return noticed.filter(([applies]) => applies).map(([, notice]) => detail(notice));
 }

@@ -1,5 +1,5 @@
 /**
- * Adds the vision and audio encoders to a described source, if the request asks for them.
+ * Adds the vision and audio encoders to a described source, unless the request declines them.
  *
  *   DescribedSource + request ──▶ withEncoders ──▶ DescribedSource ──▶ mmprojOutputs
  */
@@ -20,7 +20,7 @@ import type { OutputPlan } from '../../core/plan/outputs.ts';
 import type { Source } from '../../ports/index.ts';
 import { checkEncodersApplied } from './check-adapter.ts';
 import type { DescribedSource } from './describe-source.ts';
-import { leftOutNotice } from './describe-source.ts';
+import { leftOutText } from './describe-source.ts';
 import { readSmall } from './read-file.ts';
 
 /**
@@ -51,6 +51,8 @@ async function addEncoders(
 ): Promise<DescribedSource> {
   const { mmproj = [] } = request;
   const { checkpoint } = described;
+  if (request.kind === 'convert' && mmproj !== true && isTextOnly(described))
+    return { ...described, notices: [...described.notices, CONVERTED_TEXT_ONLY] };
   const isWanted =
     mmproj === 'auto'
       ? checkpoint && hasEncoders(checkpoint)
@@ -58,29 +60,32 @@ async function addEncoders(
   if (!isWanted) return described;
   try {
     const model = await readEncoders(described, request, source, signal);
-    if (mmproj === 'auto' && !BY_DEFAULT.includes(described.model.shape.architecture)) {
-      const text =
-        'there will be no mmproj file, so the model cannot read pictures: add --mmproj F16 for its vision encoder';
-      return { ...described, notices: [...described.notices, text] };
-    }
-    const outdated = described.model.leftOut.filter(isOfEncoders).map(leftOutNotice);
+    const outdated = described.model.leftOut.filter(isOfEncoders).map(leftOutText);
     const notices = described.notices.filter((notice) => !outdated.includes(noticeText(notice)));
     if (mmproj === true) return { ...described, model, whole: model, notices };
     const types = mmproj === 'auto' ? (['F16'] as const) : [...new Set(mmproj)];
-    return { ...described, encoders: { model, types }, notices };
+    // The first type is the one that the printed commands load.
+    const encoderBytes = planMmproj(model, '', types[0] ?? 'F16').layout.fileBytes;
+    const withSize = { ...described.model, encoderBytes };
+    return { ...described, model: withSize, encoders: { model, types }, notices };
   } catch (error) {
     if (mmproj !== 'auto' || !(error instanceof FaultError) || !isOneOf(error.kind, OF_THE_FILES)) {
       throw error;
     }
     const { what, file, key, tensor, why } = error.toMessage();
     const cause = error.kind === modelFaults.noEncoders ? [why] : [what, file, key, tensor, why];
-    const text = `there will be no mmproj file: ${cause.filter(Boolean).join(': ')}`;
+    const text = `text only, since there will be no mmproj file: ${cause.filter(Boolean).join(': ')}`;
     return { ...described, notices: [...described.notices, text] };
   }
 }
 
-/** The families whose releases get an mmproj file without `--mmproj`. */
-const BY_DEFAULT: readonly string[] = ['gemma4'];
+const CONVERTED_TEXT_ONLY =
+  'text only: for pictures and sound, also make a file with quantd mmproj';
+
+/** Whether the model has vision or audio encoders that no output contains. */
+export function isTextOnly({ model, encoders }: DescribedSource): boolean {
+  return encoders === undefined && model.leftOut.some(isOfEncoders);
+}
 
 /** Errors in the config or tensors: they are the same on every machine, every time. */
 const OF_THE_FILES = [checkpointFaults, modelFaults].flatMap(Object.values);

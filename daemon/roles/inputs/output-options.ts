@@ -4,6 +4,7 @@
  *   QuantizeRequest ──▶ optionsOf ──▶ options  (read next: core/plan/outputs.ts)
  */
 
+import { defects } from '../../../proto/defects.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import type { PartLimit } from '../../core/gguf/cut-parts.ts';
@@ -30,6 +31,7 @@ export function optionsOf(request: QuantizeRequest): ReleaseOptions {
     hasImprovedOutputs: request.sizes !== undefined,
     partFolders: request.partFolders === true,
     keepSplit: request.keepSplit,
+    allowsOverflow: request.allow?.includes(defects.overflow.code) === true,
     ...(limit === undefined ? {} : { parts: { limit, above: request.splitAboveBytes ?? 0 } }),
     overrides: request.overrideKv.map(parseKeyOverride),
     compat: parseCompat(request.compat),

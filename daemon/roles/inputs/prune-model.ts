@@ -1,5 +1,7 @@
 /** Applies `--prune-layers` so that each remaining layer computes what it did, or refuses. */
 
+import { defects } from '../../../proto/defects.ts';
+import { defect, type Notice } from '../../../proto/events/notices.ts';
 import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { families } from '../../core/models/families.ts';
 import type { Model } from '../../core/models/family.ts';
@@ -7,15 +9,12 @@ import { lowerLastCounts, renumberKeys } from '../../core/models/from-gguf/layer
 import { pruneLayers } from '../../core/models/from-gguf/prune.ts';
 import { PruneChecks } from '../../core/models/from-gguf/prune-checks.ts';
 
-const STALE_KEYS =
-  'as with llama-quantize, some keys still count the pruned layers, so llama.cpp may not load the file: leave out --compat';
-
 /** @throws FaultError QD-3305 */
 export function pruneModel(
   whole: Model,
   layers: readonly number[],
   compat: QuantizeRequest['compat'],
-): { readonly model: Model; readonly notices: readonly string[] } {
+): { readonly model: Model; readonly notices: readonly Notice[] } {
   if (layers.length === 0) return { model: whole, notices: [] };
   const model = pruneLayers(whole, layers);
   const checks = new PruneChecks(whole);
@@ -35,11 +34,9 @@ export function pruneModel(
   };
 }
 
-function noteCompat(hasStaleKeys: boolean, change: string | undefined): string[] {
-  const notices = hasStaleKeys ? [STALE_KEYS] : [];
-  if (change !== undefined)
-    notices.push(`as with llama-quantize, the layers are pruned although ${change}`);
-  return notices;
+function noteCompat(hasStaleKeys: boolean, change: string | undefined): Notice[] {
+  const why = change ?? (hasStaleKeys ? 'some keys still count them' : undefined);
+  return why === undefined ? [] : [defect(defects.prunedKeys, { why })];
 }
 
 function noteUnknownArchitecture({ shape }: Model): string[] {

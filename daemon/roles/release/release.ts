@@ -9,7 +9,7 @@
 
 import type { Build } from '../../../proto/build.ts';
 import type { Report } from '../../../proto/events/events.ts';
-import { defectCodes } from '../../../proto/events/notices.ts';
+import { listAccepted } from '../../../proto/events/notices.ts';
 import type { CheckedScore } from '../../../proto/events/score.ts';
 import type { LockedOutput, LockFile, PureLock } from '../../../proto/formats/lockfile.ts';
 import { REMOTE_OUTPUTS_FILE } from '../../../proto/formats/remote-outputs-record.ts';
@@ -223,7 +223,7 @@ class ReleaseProducer {
     const destination = releaseDestination(this.#request.out, described.name);
     const { outDir } = destination;
     this.#inputs.noteModel(described);
-    const checked = await checkRequest(await this.#complete(outDir, described), ports);
+    const checked = await checkRequest(await this.#complete(session, outDir, described), ports);
     const selection = await selectOutputs(session, described, destination, checked, commandRecipe);
     const log = new AttestationLog(ports.openFolder(outDir), this.#making.key);
     const head = this.#head;
@@ -247,13 +247,17 @@ class ReleaseProducer {
   }
 
   /** Adds what the folder has already. A release that is reproduced has all it needs in its lockfile. */
-  async #complete(outDir: string, described: DescribedSource): Promise<QuantizeRequest> {
+  async #complete(
+    session: Session,
+    outDir: string,
+    described: DescribedSource,
+  ): Promise<QuantizeRequest> {
     const { previous, report, drain } = this.#making;
     this.#head = await planHead(this.#request, { described, outDir }, this.#ports, this.#making);
     if (previous !== undefined) return this.quantize;
     const { calibration } = this.quantize;
     const into = { outDir, replaceTypes: this.#request.replaceTypes, calibration };
-    const implied = await resolveOptions(this.quantize, described, { ports: this.#ports, report });
+    const implied = await resolveOptions(this.quantize, described, session);
     const { request, lockFile, files } = await joinExisting(implied, into, this.#ports, report);
     this.#lockFile = lockFile;
     if (lockFile === undefined && !request.overwrite)
@@ -262,7 +266,7 @@ class ReleaseProducer {
     if (this.#head === undefined && lock !== undefined && files?.has(headFile(lock.model.name))) {
       this.#kept = await keptHead(lock, { described, outDir }, this.#ports, drain);
     }
-    return { ...request, mmproj: request.mmproj ?? 'auto' };
+    return request;
   }
 
   async #finish(
@@ -302,6 +306,7 @@ class ReleaseProducer {
       calibration,
       imatrix,
       moments: delivered?.moments ?? result.imatrix.moments?.entries.slice(),
+      probed: result.imatrix.probed,
       outputs,
       rebuilt: rebuilt.keys,
       model: described.model,
@@ -362,8 +367,8 @@ class ReleaseProducer {
   ): Promise<PureLock['options']> {
     // This is what the user has asked for, not the default that follows from it.
     const { shareCalibration } = this.#request;
-    // The card states the defects that were found, not all that were allowed.
-    const allow = defectCodes([described, ...blocks.outputs].flatMap(({ notices }) => notices));
+    const notices = [described, ...blocks.outputs].flatMap((each) => each.notices);
+    const allow = listAccepted(notices, request.allow);
     const options = requestedOptionsOf(
       { ...request, shareCalibration, allow, mmproj: madeEncoders({ request, described }) },
       described,

@@ -16,6 +16,7 @@ import { journalOutput } from '../../core/plan/extent-journal.ts';
 import { isDerivedKey, listChangedKeys, listSettings } from '../../core/plan/header-changes.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
 import { hasTensorsOf } from '../../core/plan/previous-output.ts';
+import { isSafeTypeOf } from '../../core/recipe/safe-types.ts';
 import { trialFile } from '../../core/run/disk-use.ts';
 import {
   listOutputFiles,
@@ -55,7 +56,8 @@ export async function checkOutputs(run: CheckedRun): Promise<void> {
   if (spec.plainTypes.size > 0) await checkPart(outDir, trialFile(run.described.name), ports);
   if (request.overwrite) return;
   const named = await findOutputs(outDir, expected.named, ports);
-  for (const each of named) checkTensors(each);
+  const isMeasured = spec.passes.calibration !== undefined;
+  for (const each of named) checkTensors(isMeasured ? withUsualTypes(each) : each);
   const mixes = await findOutputs(outDir, expected.mixes.flat(), ports);
   if (mixes.length > 0) checkSizes(mixes, await listFiles(run));
   const existing = [...named, ...mixes];
@@ -123,6 +125,18 @@ export function isOfOtherVersion(record: OutputRecord | undefined, { command }: 
 /** @throws FaultError otherPlan */
 export function checkTensors({ output, gguf }: ExistingOutput): void {
   if (!hasTensorsOf(gguf, output)) throw conflict(output.file, 'it has different tensors');
+}
+
+/** Only the pass shows whether the file needs its larger types against an overflow. */
+function withUsualTypes(existing: ExistingOutput): ExistingOutput {
+  const { output, gguf } = existing;
+  const tensors = gguf.tensors.map((tensor) => {
+    const usual = output.types.get(tensor.name);
+    return usual !== undefined && isSafeTypeOf(usual, tensor.type)
+      ? { ...tensor, type: usual }
+      : tensor;
+  });
+  return { ...existing, gguf: { ...gguf, tensors } };
 }
 
 /** Mixes of nearly the same size have the same name. */

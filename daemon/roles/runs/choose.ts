@@ -20,6 +20,7 @@ import { uncut } from '../../core/models/row-groups.ts';
 import { once } from '../../util/once.ts';
 import { describeSource } from '../inputs/describe-source.ts';
 import { type OpenedCalibration, openCalibration } from '../inputs/open-calibration.ts';
+import { withEncoders } from '../inputs/open-encoders.ts';
 import { estimate, planExpected } from './estimate.ts';
 import { expectImportance } from './imatrix/run-imatrix.ts';
 import { openRun, type Run } from './open-run.ts';
@@ -38,17 +39,9 @@ export async function choose(
   drain: AbortSignal,
 ): Promise<ChoiceReport> {
   const { source, base, workingDirectory, hub, out = source, ...memory } = asked;
+  const common = { kind: 'quantize', source, base, workingDirectory, hub, out, dryRun: true };
   const requestWith = (fields: Partial<Record<keyof QuantizeRequest, unknown>>): QuantizeRequest =>
-    quantizeRequest.parse({
-      kind: 'quantize',
-      source,
-      base,
-      workingDirectory,
-      hub,
-      out,
-      dryRun: true,
-      ...fields,
-    });
+    quantizeRequest.parse({ ...common, ...fields });
   const calibrated = requestWith({
     types: ['Q4_K_M'],
     calibration: DEFAULT_TEXT,
@@ -68,7 +61,9 @@ export async function choose(
         ),
       );
       const { named: sourceFile } = session.source;
-      const report = chooseType({ ...described, memory, importance, sourceFile });
+      const withMmproj = { ...calibrated, mmproj: 'auto' } as const;
+      const whole = await withEncoders(described, withMmproj, session.source, drain);
+      const report = chooseType({ ...whole, memory, importance, sourceFile });
       const { best, recommended } = report;
       if (best === undefined) return report;
       const calibration = calibrationRequest.parse(DEFAULT_TEXT);

@@ -34,6 +34,7 @@ import {
 import { openOutputDirectory } from '../../adapters/disk/output-files.ts';
 import { openSource, openSourceFile } from '../../adapters/disk/source/source-directory.ts';
 import { loadKernels } from '../../adapters/native/kernels.ts';
+import { openChatTemplate } from '../../adapters/text/chat-template.ts';
 import { COPY_BYTES_MAX } from '../../core/gguf/copy-plan.ts';
 import { layoutGguf } from '../../core/gguf/layout.ts';
 import type { OutputDirectory, Source } from '../../ports/index.ts';
@@ -92,6 +93,7 @@ async function run(request: GgufRequest, world: World = {}): Promise<RunEvent[]>
     openSource: async (path) =>
       change(await openSource(path, { hashFile: (file) => kernels.sha256File(file) })),
     openFile: openSourceFile,
+    openTemplate: openChatTemplate,
     openOutputs: async (directory) => outputs(await openOutputDirectory(directory, kernels)),
     kernels,
     clock: { now: () => performance.now(), after: () => () => undefined },

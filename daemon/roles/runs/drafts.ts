@@ -11,13 +11,14 @@ import { digestFields } from '../../core/ids/unit-id.ts';
 import type { Importance } from '../../core/importance/importance.ts';
 import { draftOf } from '../../core/plan/draft-output.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
+import { hasTensorsOf } from '../../core/plan/previous-output.ts';
 import type { Outputs } from '../../core/run/outputs.ts';
 import type { LayerWindow } from '../../core/run/windows.ts';
-import { assert } from '../../util/assert.ts';
 import { modelRead } from '../inputs/describe-source.ts';
 import { useMatrix } from '../inputs/open-imatrix.ts';
 import { WindowBlocks, type WindowImatrix } from '../windows/window-blocks.ts';
 import type { WindowedCalibrator } from '../windows/windowed-calibrator.ts';
+import { findOutputs } from './check-outputs.ts';
 import type { Imatrix } from './imatrix/run-imatrix.ts';
 import { findForeign, type OpenOutputs, type OutputInputs, openOutputs } from './open-outputs.ts';
 import type { Run } from './open-run.ts';
@@ -38,8 +39,7 @@ export async function openDrafts(
   calibrator: WindowedCalibrator,
 ): Promise<Drafts | undefined> {
   const { spec, homes } = run;
-  assert(spec.importance !== undefined, 'a run that calibrates has a blank importance');
-  const blank = { ...spec.importance, chunks: calibrator.chunks };
+  const blank = spec.importance && { ...spec.importance, chunks: calibrator.chunks };
   const overwrite = spec.request.overwrite || homes.provenance.hasStaleOutputs;
   const drafts = await planDrafts(run, outputs.plan(blank), calibrator.id, overwrite);
   if (drafts.outputs.length === 0) return undefined;
@@ -62,6 +62,26 @@ export function withDrafts(run: DraftInputs, blocks: BlockPlan, { draftId }: Ima
     return { ...output, draft: outputs[at] && draftSeed(run, draftId, outputs[at]) };
   });
   return { ...blocks, plan: { ...plan, outputs: known } };
+}
+
+/** A draft has the usual types, so it is of no use to an output that has since got larger ones against an overflow. */
+export async function dropOutgrownDrafts(
+  { spec, ports }: DraftInputs,
+  outputs: Outputs,
+  final: readonly OutputPlan[],
+): Promise<void> {
+  const isOutgrown = ({ file, layout }: OutputPlan): boolean =>
+    final.find((output) => output.file === file)?.layout.fileBytes !== layout.fileBytes;
+  const outgrown = outputs.plan(spec.importance).filter(isOutgrown);
+  for (const { output, gguf, isSealed } of await findOutputs(spec.outDir, outgrown, ports)) {
+    if (isSealed || !hasTensorsOf(gguf, output)) continue;
+    const directory = await ports.openOutputs(spec.outDir);
+    try {
+      await (await directory.open(output.file, 0, { overwrite: true })).close();
+    } finally {
+      await directory.close();
+    }
+  }
 }
 
 /** An existing file gets no draft: it may turn out to be the output, once the imatrix is known. */
@@ -92,8 +112,8 @@ function draftSeed(
   draftId: string,
   { layout, tied }: OutputPlan,
 ): Uint8Array {
-  assert(spec.request.kind === 'quantize', 'only a quantization calibrates');
-  const { pruneLayers, includeWeights, excludeWeights } = spec.request;
+  const quantize = spec.request.kind === 'quantize' ? spec.request : undefined;
+  const { pruneLayers = [], includeWeights = [], excludeWeights = [] } = quantize ?? {};
   const options = [pruneLayers, includeWeights, excludeWeights, tied !== undefined];
   const inputs = canonicalJson([options, ports.selfTests.types]);
   return digestFields(ports.sha256, ['draft', draftId, inputs, layout.header]);
@@ -106,13 +126,14 @@ async function erase({ opened, directory }: OpenOutputs): Promise<void> {
   }
 }
 
-/** @param blank says which tensors the filters of the request leave an entry */
+/** @param blank says which tensors the filters of the request leave an entry; a probe has none */
 async function readWindow(
   { described, ports }: DraftInputs,
   calibrator: WindowedCalibrator,
-  blank: Importance,
+  blank: Importance | undefined,
   window: LayerWindow,
 ): Promise<WindowImatrix> {
+  if (blank === undefined) return { importance: undefined };
   const { entries, moments } = await calibrator.read(window);
   if (entries.length === 0) return { importance: undefined, moments };
   const matrix = { entries, datasets: [], chunkCount: 0, chunkSize: 0 };

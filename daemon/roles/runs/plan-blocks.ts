@@ -11,7 +11,6 @@ import { fitsGb, sizedFile } from '../../core/advice/memory.ts';
 import { placeFile } from '../../core/advice/offload.ts';
 import { gramOf } from '../../core/importance/gram.ts';
 import { coverageNotices, type Importance } from '../../core/importance/importance.ts';
-import { findOverflows, overflowWarnings } from '../../core/importance/overflow.ts';
 import { elementsOf } from '../../core/models/metadata/size-label.ts';
 import { isCompanion } from '../../core/plan/mmproj.ts';
 import type { OutputPlan } from '../../core/plan/outputs.ts';
@@ -19,6 +18,7 @@ import { type Plan, type PlanRequest, planning } from '../../core/plan/plan.ts';
 import type { Outputs, OutputsRequest } from '../../core/run/outputs.ts';
 import { inTurns } from '../../util/in-turns.ts';
 import { channelsOf, modelRead } from '../inputs/describe-source.ts';
+import { isTextOnly } from '../inputs/open-encoders.ts';
 import { TaskRunner } from '../quantize/task-runner.ts';
 import { isLeftAlone } from '../shared/offers.ts';
 import { scalingNotices } from './advice/matrix-advice.ts';
@@ -49,10 +49,10 @@ const AHEAD_AFTER_MS = 200;
 export async function planBlocks(
   run: PlanInputs,
   chosen: Outputs,
-  { importance, moments }: Imatrix,
+  { importance, probed, moments }: Imatrix,
 ): Promise<BlockPlan> {
   const { source, ports } = run;
-  const outputs = layOut(run, chosen, importance);
+  const outputs = layOut(run, chosen, importance, probed);
   const unhashed = planRequest(run, outputs, importance, moments?.entries ?? []);
   const runner = new TaskRunner(ports.kernels);
   await whileHashing(run, outputs, async (stop) => {
@@ -69,16 +69,14 @@ export function layOut(
   run: PlanInputs,
   chosen: Outputs,
   importance: Importance | undefined,
+  probed?: Imatrix['probed'],
 ): readonly OutputPlan[] {
-  const outputs = chosen.plan(importance);
+  const outputs = chosen.plan(importance, probed);
   const { tensors } = modelRead(run.described);
   const notices = new Set([
     ...(importance?.notices ?? []),
     ...(importance === undefined ? [] : coverageNotices(importance, tensors, outputs)),
     ...outputs.flatMap((output) => output.notices),
-    ...outputs.flatMap(({ file, types }) =>
-      overflowWarnings(file, findOverflows(types, importance)),
-    ),
   ]);
   for (const event of admitNotices([...notices], chosen.request.allow)) run.report(event);
   for (const notice of scalingNotices(run, outputs)) run.report(notice);
@@ -156,6 +154,7 @@ export function planEvent(
     model: name,
     modelFrom: called?.from,
     architecture: model.shape.architecture,
+    isTextOnly: isTextOnly(described) || undefined,
     tensors: model.tensors.length,
     elements,
     sourceBytes: plan.sourceBytes,

@@ -15,16 +15,7 @@ import { type Scored, sealedSource } from '../score/score-files.ts';
 import type { PassInputs } from './open-run.ts';
 import { scoreRunFiles } from './score-stage.ts';
 import type { RunResult } from './seal.ts';
-import { planTrials, withTrials } from './search/trial-files.ts';
-
-interface Scores {
-  /** The key is the first file of each output. */
-  readonly outputs: ReadonlyMap<string, CheckedScore | undefined>;
-  /** The scores of the plain types that were made only for comparison. */
-  readonly plainTypes?: readonly PlainScore[];
-}
-
-type PlainScore = NonNullable<Recommendation['plain']>;
+import { type PlainScore, planTrials, type Scores, withTrials } from './search/trial-files.ts';
 
 const NO_SCORES: Scores = { outputs: new Map() };
 
@@ -80,7 +71,8 @@ async function scoreWithPlainTypes(
     const [score, output] = [scores[files.length + at], trials.plan.outputs[at]];
     return score && output ? { name, bytes: output.layout.fileBytes, kld: score.all.kld } : [];
   });
-  return { outputs: byFile(scores), plainTypes };
+  const byName = new Map(plain.map(({ name }, at) => [name, scores[files.length + at]]));
+  return { outputs: byFile(scores), plainTypes, trials: byName };
 }
 
 /** @param sizes of the command, before `--best` was expanded */
@@ -100,10 +92,13 @@ export function recommend(
     const known = [...(scores.plainTypes ?? []), ...made];
     return type === mix ? undefined : known.find(({ name }) => name === type);
   };
-  for (const { name, kld } of made) {
-    const plain = plainOf(name);
-    if (plain !== undefined && plain.kld.value <= kld.value)
-      report({ type: 'notice', text: noGainWarning({ name, kld }, plain) });
+  const beaten: string[] = [];
+  for (const { name, path, score } of files) {
+    const [kld, plain] = [score?.all.kld, plainOf(name)];
+    if (kld === undefined || plain === undefined || plain.kld.value > kld.value) continue;
+    const isWritten = made.some((file) => file.name === plain.name);
+    if (isWritten) beaten.push(path);
+    report({ type: 'notice', text: noGainWarning({ name, kld }, plain, isWritten) });
   }
   const advice = chooseFile(run, result, files, sizes);
   if (advice === undefined) return;
@@ -113,7 +108,14 @@ export function recommend(
   const plain = plainOf(advice.name);
   const isNoBetter = plain && advice.kld && plain.kld.value <= advice.kld.value;
   const plainArgs = isNoBetter && !spec.isRelease ? plainArguments(run, plain.name) : undefined;
-  report({ type: 'recommendation', ...advice, plain, plainArgs, tune });
+  report({
+    type: 'recommendation',
+    ...advice,
+    plain,
+    plainArgs,
+    tune,
+    beaten: beaten.length > 0 ? beaten : undefined,
+  });
 }
 
 function plainArguments({ spec: { request } }: PassInputs, type: string): string[] | undefined {

@@ -8,6 +8,7 @@
 
 import { decodeText } from '../../../proto/encoding/decode-text.ts';
 import type { KeyChange, Report, RunEvent } from '../../../proto/events/events.ts';
+import { admitNotices, type Notice } from '../../../proto/events/notices.ts';
 import { FaultError } from '../../../proto/fault.ts';
 import type {
   GgufRequest,
@@ -16,6 +17,7 @@ import type {
   SplitRequest,
 } from '../../../proto/requests/gguf-requests.ts';
 import type { RunRequest } from '../../../proto/requests/requests.ts';
+import { findBrokenTemplates } from '../../core/chat/check-template.ts';
 import { templateOfFile } from '../../core/checkpoint/chat-templates.ts';
 import type { CopiedFile } from '../../core/gguf/copy-plan.ts';
 import {
@@ -29,12 +31,13 @@ import type { GgufPart } from '../../core/gguf/reader.ts';
 import { rewriteFaults } from '../../core/gguf/rewrite-faults.ts';
 import type { Source } from '../../ports/index.ts';
 import { checkArrived, storedInGguf } from '../inputs/check-arrived.ts';
+import type { CalibrationPorts } from '../inputs/open-calibration.ts';
 import { openGguf } from '../inputs/open-gguf.ts';
 import type { ImportancePorts } from '../inputs/open-imatrix.ts';
 import { runFaults } from '../shared/faults.ts';
 import { type CopyOutcome, type CopyPorts, copyGguf } from './copy-gguf.ts';
 
-export interface RewritePorts extends CopyPorts {
+export interface RewritePorts extends CopyPorts, Pick<CalibrationPorts, 'openTemplate'> {
   readonly openSource: (path: string) => Promise<Source>;
   readonly openFile: ImportancePorts['openFile'];
   readonly splitPath: (path: string) => { directory: string; file: string };
@@ -46,7 +49,7 @@ interface Rewrite {
   readonly directory: string;
   readonly files: readonly CopiedFile[];
   readonly changes: readonly KeyChange[];
-  readonly notices: readonly string[];
+  readonly notices: readonly Notice[];
   readonly inPlace: boolean;
   /** For a dry run, which only plans. */
   readonly isIdle: boolean;
@@ -74,7 +77,8 @@ export async function rewriteGguf(
       throw new FaultError(rewriteFaults.notOneFile, { file: request.source });
     }
     const rewrite = await planned(request, source, named, ports, drain);
-    for (const text of rewrite.notices) report({ type: 'notice', text });
+    const allowed = request.kind === 'retouch' ? request.allow : [];
+    for (const event of admitNotices(rewrite.notices, allowed)) report(event);
     report(copyEvent(rewrite));
     const { sourceBytes, extentsWritten }: CopyOutcome = rewrite.isIdle
       ? { sourceBytes: 0, extentsWritten: 0 }
@@ -159,7 +163,7 @@ async function metadataEditOf(
   const template = request.chatTemplate;
   const chatTemplate = template === undefined ? undefined : await readTemplate(template, ports);
   const { directory, file } = ports.splitPath(request.out ?? request.source);
-  const { copied, changes } = planMetadataEdit(
+  const { copied, changes, newKeys } = planMetadataEdit(
     part,
     { set, remove, name, chatTemplate, force },
     file,
@@ -171,7 +175,10 @@ async function metadataEditOf(
     changes,
     inPlace,
     isIdle,
-    notices: metadataEditNotices(part, inPlace, isIdle),
+    notices: [
+      ...findBrokenTemplates(newKeys, (text) => ports.openTemplate(text, { namedTexts: {} })),
+      ...metadataEditNotices(part, inPlace, isIdle),
+    ],
   };
 }
 

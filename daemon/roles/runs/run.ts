@@ -3,7 +3,8 @@
  *
  *   choose types ──▶ for each window: calibrate, quantize ──▶ seal ──▶ score
  *
- * Only a run with sizes chooses types, and only one with a text calibrates. In a single window, a cluster also has two more passes running, for machines that would wait:
+ * Only a run with sizes chooses types, and only one with a text calibrates. One without may probe for overflows instead.
+ * In a single window, a cluster also has two more passes running, for machines that would wait:
  *
  *   choose types ─────────────┬─▶ quantize ──▶ seal ─┬─▶ score
  *   calibrate ────────────────┘                      │
@@ -36,7 +37,7 @@ import { verifyWeights } from '../windows/windows.ts';
 import { adviseGrid } from './advice/grid-advice.ts';
 import { adviseMatrix } from './advice/matrix-advice.ts';
 import { beginCalibration, saveImatrix } from './calibrate.ts';
-import { openDrafts, withDrafts } from './drafts.ts';
+import { dropOutgrownDrafts, openDrafts, withDrafts } from './drafts.ts';
 import { reportPlan } from './estimate.ts';
 import { forecast } from './forecast.ts';
 import { Lookahead } from './lookahead.ts';
@@ -49,6 +50,8 @@ import { recommend, reportReady, scoreOutputs } from './recommend.ts';
 import type { RunPorts } from './run-ports.ts';
 import { overlapsPasses, referenceTasks, runReference, runReferenceAlone } from './score-stage.ts';
 import { canSealFromSource, openFinalOutputs, type RunResult, seal } from './seal.ts';
+import { beginProbe, finishProbe } from './search/overflow-probe.ts';
+import { addBetterPlainTypes } from './search/plain-fallback.ts';
 import { beginSearch, chooseTypes, fetchForSearch, leaveHeads } from './search/search-mixes.ts';
 import { beginShortPass } from './search/short-pass.ts';
 import { checkRequest, selectCommand } from './select-outputs.ts';
@@ -79,14 +82,23 @@ export async function runCommand(
       await selectCommand(session, command, described, destination),
     );
     if (command.kind === 'quantize' && command.dryRun) return await reportPlan(run, command);
-    const result = await makeOutputs(run);
+    let result = await makeOutputs(run);
     await writeLayoutRecipe(run);
     if (command.kind === 'quantize' && (command.best || command.gpu)) {
       reportReady(run, result, command.sizes);
-      recommend(run, result, await scoreOutputs(run, result), command.sizes);
+      const scores = await scoreOutputs(run, result);
+      const all = await addBetterPlainTypes(run, { result, scores }, makeAndFinish);
+      result = all.result;
+      recommend(run, result, all.scores, command.sizes);
     } else if (isEmbedder(run.described.model)) recommend(run, result);
     await finishRun(run, result);
   });
+}
+
+async function makeAndFinish(run: Run): Promise<RunResult> {
+  const result = await makeOutputs(run);
+  await finishRun(run, result);
+  return result;
 }
 
 /** @param onPlanned called before the first block of a final output is written */
@@ -95,7 +107,7 @@ export async function makeOutputs(run: Run, onPlanned?: () => Promise<void>): Pr
   if (run.strategy.countsOnWorkers) await run.strategyRecord.noteCluster();
   const lookahead = new Lookahead(run);
   try {
-    const chosen = await chooseAndCalibrate(run, lookahead);
+    const chosen = run.spec.isProbed ? await probe(run) : await chooseAndCalibrate(run, lookahead);
     const result = await quantize(run, chosen, onPlanned);
     await chosen.joinReference?.();
     // The score uses their space for larger windows.
@@ -130,6 +142,7 @@ async function quantize(
   onPlanned: (() => Promise<void>) | undefined,
 ): Promise<RunResult> {
   const blocks = withDrafts(run, await planBlocks(run, outputs, imatrix), imatrix);
+  if (imatrix.draftId !== undefined) await dropOutgrownDrafts(run, outputs, blocks.outputs);
   await onPlanned?.();
   const open = await openFinalOutputs(run, blocks, imatrix);
   try {
@@ -139,6 +152,17 @@ async function quantize(
   } finally {
     await open.close();
   }
+}
+
+async function probe(run: Run): Promise<Chosen> {
+  const { outputs, passes } = run.spec;
+  const opened = await beginProbe(run);
+  const isDue = opened !== undefined && opened.cached === undefined;
+  run.homes.planFor(await forecast(run, isDue ? passes : { ...passes, calibration: undefined }));
+  if (opened === undefined)
+    return { outputs, imatrix: { importance: undefined, events: [] }, calibrators: [] };
+  const imatrix = await finishProbe(run, calibrateAndQuantize(run, opened, outputs));
+  return { outputs, imatrix, calibrators: [opened.calibrator] };
 }
 
 /** The types are known before the calibration, so that each window is quantized at once. */

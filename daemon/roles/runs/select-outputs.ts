@@ -5,12 +5,14 @@
  */
 
 import { admitNotices } from '../../../proto/events/notices.ts';
-import type { QuantizeRequest } from '../../../proto/requests/requests.ts';
+import { calibrationRequest, type QuantizeRequest } from '../../../proto/requests/requests.ts';
 import { modelSizes } from '../../core/advice/choose-type.ts';
 import { describeOldestLlama } from '../../core/advice/model-use.ts';
 import { checkRunRequest } from '../../core/calibration/check-request.ts';
 import { forwardOf } from '../../core/models/families.ts';
+import type { Model } from '../../core/models/family.ts';
 import type { Forward } from '../../core/models/forward.ts';
+import { listNeedingImatrix } from '../../core/plan/outputs.ts';
 import { idleOptions } from '../../core/plan/unused-options.ts';
 import { withImplied } from '../../core/recipe/best.ts';
 import { parseFtype } from '../../core/recipe/ftypes.ts';
@@ -68,16 +70,33 @@ export async function checkRequest(
 
 /** The request with all that its options imply for this model and its recipe. */
 export async function resolveOptions(
-  command: QuantizeRequest,
-  { model, name, measured }: DescribedSource,
-  { ports, report }: Pick<Session, 'ports' | 'report'>,
+  asked: QuantizeRequest,
+  described: DescribedSource,
+  { source, ports, report, drain }: Pick<Session, 'source' | 'ports' | 'report' | 'drain'>,
 ): Promise<QuantizeRequest> {
+  const command = { ...asked, mmproj: asked.mmproj ?? 'auto' } as const;
+  const { model, name, measured } = await withEncoders(described, command, source, drain);
   const { stated } = await openRecipe(command, ports);
   // `--refine` has its own error for a source that cannot be calibrated.
   const sizes = measured || command.best ? modelSizes(model, name) : undefined;
   const { request, notices } = withImplied(command, stated, sizes);
   for (const text of notices) report({ type: 'notice', text });
-  return request;
+  return measured ? await withNeededCalibration(request, model, { ports, report }) : request;
+}
+
+/** A type that cannot be made without an imatrix gets one from the default text. */
+async function withNeededCalibration(
+  request: QuantizeRequest,
+  model: Model,
+  { ports, report }: Pick<Session, 'ports' | 'report'>,
+): Promise<QuantizeRequest> {
+  const { request: complete, recipe } = await openRecipe(request, ports);
+  if (complete.imatrix ?? complete.calibration) return request;
+  const names = listNeedingImatrix(model, recipe.outputs, optionsOf(complete));
+  if (names.length === 0) return request;
+  const text = `calibrating on the default text, since ${names.join(', ')} cannot be made without an importance matrix`;
+  report({ type: 'notice', text });
+  return { ...request, calibration: calibrationRequest.parse({ default: true, recognize: true }) };
 }
 
 export async function selectCommand(

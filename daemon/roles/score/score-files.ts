@@ -16,7 +16,7 @@ import { calibrationRequest } from '../../../proto/requests/requests.ts';
 import { offerFiles } from '../../core/checkpoint/gguf-folder.ts';
 import type { GgufPart } from '../../core/gguf/reader.ts';
 import { runId } from '../../core/ids/unit-id.ts';
-import { findOverflows, overflowWarnings } from '../../core/importance/overflow.ts';
+import { findOverflows, overflowDefects } from '../../core/importance/overflow.ts';
 import type { Model } from '../../core/models/family.ts';
 import { quantizedReference } from '../../core/models/from-gguf/gguf-checkpoint.ts';
 import { describeGguf } from '../../core/models/from-gguf/gguf-model.ts';
@@ -222,8 +222,8 @@ class Scores {
     const file = scored.name;
     this.#report({ type: 'score', file, bytes, ...figures, ...found, ...against, differences });
     this.#comparison?.add({ id, file, bytes, differences: differences ?? [] }, score);
-    for (const text of overflowWarnings(scored.name, overflows ?? []))
-      this.#report({ type: 'notice', text });
+    for (const overflow of overflowDefects(file, overflows ?? []))
+      this.#report(noticeEvent(overflow));
   }
 
   #addEarlier(): void {

@@ -117,7 +117,7 @@ async function collectMatrix(
   const { spec, described, text, ports, report } = run;
   const { request, calibration, outDir } = spec;
   if (request.kind !== 'quantize' || calibration === undefined || text === undefined)
-    return { importance: undefined, events: [] };
+    return { importance: undefined, probed: delivery.probed, events: [] };
   const { imatrix, coverage, perplexity } = delivery;
   if (imatrix === undefined) throw new Rejected('it has no imatrix');
   if (imatrix.bytes > maxImatrixBytes(described.model.tensors))
@@ -160,7 +160,7 @@ async function planDelivered(
   const { chosen, outputs } = await orRejected(async () => {
     const mixes = await findDeliveredMixes(run, delivery);
     const found = spec.expected.search ? spec.outputs.withMixes(mixes) : spec.outputs;
-    return { chosen: found, outputs: layOut(run, found, importance) };
+    return { chosen: found, outputs: layOut(run, found, importance, delivery.probed) };
   });
   const request = planRequest(run, outputs, importance, delivery.moments ?? []);
   const plan = await inTurns(planning({ ...request, fileDigests }), ports.clock);

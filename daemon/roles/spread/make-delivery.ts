@@ -76,6 +76,7 @@ async function describeDelivery(
   const delivery = deliverySchema.parse({
     imatrix: matrix && { bytes: matrix.bytes, sha256: matrix.sha256 },
     moments: result.imatrix.moments?.entries,
+    probed: result.imatrix.probed,
     coverage: coverage && { floor: coverage.floor, layers: coverage.layers },
     perplexity: perplexity && {
       value: perplexity.value,

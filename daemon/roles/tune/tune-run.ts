@@ -9,7 +9,7 @@ import type { TuneRequest } from '../../../proto/requests/requests.ts';
 import { runId } from '../../core/ids/unit-id.ts';
 import { IMPROVED_SCORE } from '../../core/score/score-settings.ts';
 import { temporaryBytes } from '../../core/tune/estimate.ts';
-import { FIRST_POSITION, worseScoreWarning } from '../../core/tune/judge.ts';
+import { FIRST_POSITION, isWorse } from '../../core/tune/judge.ts';
 import { hiddenInputsId, planTunedFiles, TUNE_METHOD } from '../../core/tune/tuned-files.ts';
 import { tunedModel } from '../../core/tune/tuned-model.ts';
 import type { OutputDirectory, Source } from '../../ports/index.ts';
@@ -72,6 +72,9 @@ export async function tuneRun(
   report({ ...doneEvent(ports.clock, startMs), outputs });
 }
 
+const WORSE_ELSEWHERE =
+  'the tuned file is worse than the input on the scoring text: keep the input, unless you use the model only on text like the calibration text';
+
 type PreparedRun = Awaited<ReturnType<typeof prepare>>;
 
 /** Hashes the inputs, which names the passes, the checkpoint and the output's header. */
@@ -125,7 +128,8 @@ async function tune(prepared: PreparedRun, directory: OutputDirectory): Promise<
     }, true);
   const fold = (open: Source, factors: Float32Array): Source =>
     foldedFile(open, inputs.file.parts, model, factors);
-  const write = async (open: Source, outcome: Outcome): Promise<number> => {
+  const write = async (open: Source, trained: Outcome): Promise<number> => {
+    const outcome = unlessWorse(trained, run);
     const [factors] = outcome.arrays;
     if (factors !== undefined) {
       const copy = {
@@ -176,6 +180,17 @@ async function tune(prepared: PreparedRun, directory: OutputDirectory): Promise<
   });
 }
 
+/** The default text stands for all use, so a file that has become worse on other text is of use to nobody. */
+function unlessWorse(outcome: Outcome, { request, report }: TuneRun): Outcome {
+  const { result, before, after } = outcome.values;
+  if (request.texts.length > 0 || !before || !after || !isWorse(before.all.kld, after.all.kld))
+    return outcome;
+  const [old, tuned] = [before, after].map(({ all }) => all.kld.value.toPrecision(3));
+  const text = `tuning has raised the KL divergence on the scoring text from ${old} to ${tuned}`;
+  report({ type: 'notice', text });
+  return { ...outcome, values: { result: { ...result, tuned: undefined }, before }, arrays: [] };
+}
+
 /** Returns the cached result. `--overwrite` discards it, unless the run was interrupted while writing it out. */
 async function findStored({ run, id }: PreparedRun, existing: readonly ExistingOutput[]) {
   const stored = await findChecked(id, run.ports);
@@ -199,8 +214,8 @@ function reportOutcome(
   report({ type: 'tuned', ...result, ...(result.tuned && { path }) });
   if (before) report({ type: 'score', file: file.name, bytes: inputs.work.fileBytes, ...before });
   if (after) report({ type: 'score', file: path, bytes, ...after });
-  const warning = before && after && worseScoreWarning(before.all.kld, after.all.kld);
-  if (warning) report({ type: 'notice', text: warning });
+  if (before && after && isWorse(before.all.kld, after.all.kld))
+    report({ type: 'notice', text: WORSE_ELSEWHERE });
   if (!result.tuned && existing.some(({ state }) => state !== 'partial'))
     report({ type: 'notice', text: `${path} is an older file: this run has not replaced it` });
 }

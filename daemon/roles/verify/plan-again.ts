@@ -63,7 +63,7 @@ export async function planAgain(
   const described = await withEncoders(found, request, source, signal);
   const { model, name, files } = described;
   const importance = await importanceOf(lock, request, model.tensors, ports);
-  const options = { ...optionsOf(request), importance };
+  const options = { ...optionsOf(request), importance, probed: lock.probed };
   const own = planOutputs(model, name, recipe.outputs, options);
   const outputs = [...own, ...mmprojOutputs(described)];
   // The head has a source of its own.
@@ -111,7 +111,7 @@ export async function checkRules(
   );
   // The types depend on whether there is a matrix, not on its numbers, which may still be unknown.
   const importance = lock.imatrix && noImportance;
-  const options = { ...optionsOf(request), importance, dryRun: true };
+  const options = { ...optionsOf(request), importance, probed: lock.probed, dryRun: true };
   const locked = lock.outputs.filter((output) => !isCompanion(output.file, name));
   refuseOtherTypes(file, compareTypes(planOutputs(model, name, recipe.outputs, options), locked));
 }

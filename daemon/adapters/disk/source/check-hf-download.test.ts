@@ -95,10 +95,10 @@ describe.each([
     expect(await listNotices(await download(REPOSITORY))).toEqual([]);
   });
 
-  test('without the chat template gets a notice', async () => {
+  test('without the chat template has a defect', async () => {
     const folder = await download({ ...REPOSITORY, 'chat_template.jinja': undefined });
     expect(await listNotices(folder)).toEqual([
-      expect.stringContaining('also has chat_template.jinja'),
+      expect.stringMatching(/^QD-2901 .*: chat_template\.jinja$/),
     ]);
   });
 

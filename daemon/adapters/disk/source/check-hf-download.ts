@@ -4,7 +4,9 @@ import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { defects } from '../../../../proto/defects.ts';
 import { decodeLeniently } from '../../../../proto/encoding/decode-text.ts';
+import { defect, type Notice } from '../../../../proto/events/notices.ts';
 import { FaultError } from '../../../../proto/fault.ts';
 import { blobName } from './blob-name.ts';
 import type { FileIdentity } from './file-identity.ts';
@@ -71,9 +73,16 @@ export async function hasChatTemplate(
   return /"chat_template"\s*:\s*["[{]/.test(text);
 }
 
-export function describeMissing(files: readonly string[], repository = 'REPOSITORY'): string {
+export function describeMissing(files: readonly string[], repository: string): string {
   const [they, them] = files.length === 1 ? ['it was', 'it'] : ['they were', 'them'];
   return `the repository also has ${files.join(', ')}, but ${they} not downloaded, so the GGUF may differ from one made with ${them}; run hf download ${repository} ${files.join(' ')}`;
+}
+
+function noteMissing({ essential, optional }: MissingFiles, repository = 'REPOSITORY'): Notice[] {
+  if (essential.length === 0)
+    return optional.length === 0 ? [] : [describeMissing(optional, repository)];
+  const hint = `run hf download ${repository} ${[...essential, ...optional].join(' ')}`;
+  return [defect(defects.incompleteDownload, { why: essential.join(', '), hint })];
 }
 
 /** @returns notices about missing files, and about small files that differ from their download */
@@ -82,10 +91,9 @@ export async function checkHfDownload(
   records: HfRecords,
   files: ReadonlyMap<string, FileIdentity>,
   repository: string | undefined,
-): Promise<string[]> {
+): Promise<Notice[]> {
   const found = records.tree && (await findMissingFiles(folder, records.tree, files));
-  const missing = found === undefined ? [] : [...found.essential, ...found.optional];
-  const notices = missing.length === 0 ? [] : [describeMissing(missing, repository)];
+  const notices = found === undefined ? [] : noteMissing(found, repository);
   for (const [file, { bytes }] of files) {
     const matters = SMALL_FILE.test(file) && (!file.includes('/') || ESSENTIAL.test(file));
     const recorded = matters && bytes <= SMALL_BYTES_MAX && (await records.findDigest(file));

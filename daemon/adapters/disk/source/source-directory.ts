@@ -10,6 +10,7 @@
 import { constants, type Dirent } from 'node:fs';
 import { open, readdir, realpath, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
+import type { Notice } from '../../../../proto/events/notices.ts';
 import { FaultError } from '../../../../proto/fault.ts';
 import type { Source, SourceEntry } from '../../../ports/index.ts';
 import { system } from '../../system/system.ts';
@@ -59,7 +60,7 @@ export async function openSourceDirectory(
   if (!found.isDirectory()) throw new FaultError(sourceFaults.sourceNotDirectory, { file: path });
   const root = await realpath(path);
   const files = new Map([...(await listFiles(root))].filter(([file]) => isWanted(file)));
-  const notices = await checkDownloads(files.keys(), (file) => files.has(file));
+  const notices: Notice[] = await checkDownloads(files.keys(), (file) => files.has(file));
   const [folder, records] = [basename(path), await openHfRecords(root)];
   if (records !== undefined)
     notices.push(
@@ -117,7 +118,7 @@ function placeOf(root: string, folder: string): NonNullable<Source['place']> {
 interface Found {
   readonly root: string;
   readonly files: ReadonlyMap<string, FileIdentity>;
-  readonly notices: readonly string[];
+  readonly notices: readonly Notice[];
   readonly records: HfRecords | undefined;
   readonly folder: string;
   readonly named?: string;
@@ -126,7 +127,7 @@ interface Found {
 class SourceDirectory implements Source {
   readonly named?: string;
   readonly place: NonNullable<Source['place']>;
-  readonly notices: readonly string[];
+  readonly notices: readonly Notice[];
   readonly #root: string;
   readonly #files: ReadonlyMap<string, FileIdentity>;
   readonly #pinned: PinnedFiles;

@@ -1,5 +1,6 @@
 /** DeepSeek V3 and R1, and Kimi K2 and K2.5, which have their architecture; the text part. */
 
+import { detail, type Notice } from '../../../../proto/events/notices.ts';
 import type { ConfigReader } from '../../checkpoint/config.ts';
 import { MTP_TENSOR } from '../../checkpoint/mtp.ts';
 import { kimiExperts, lastLayerAsMtp } from '../../checkpoint/normalize/large-mixtures.ts';
@@ -54,10 +55,10 @@ export function latentLayer(
   l.residual(scoredMoe(l, l.norm('post_attention_layernorm', 'ffn_norm'), h, n));
 }
 
-export function latentNotices(config: ConfigReader): string[] {
+export function latentNotices(config: ConfigReader): Notice[] {
   const { rms_norm_eps: epsilon = 1e-6 } = config.values;
   const inner = `llama.cpp uses rms_norm_eps (${Number(epsilon)}) in the two norms inside attention, where transformers uses 1e-6; the difference is negligible`;
-  return [...betaNotices(config), ...(epsilon === 1e-6 ? [] : [inner])];
+  return [...betaNotices(config), ...(epsilon === 1e-6 ? [] : [detail(inner)])];
 }
 
 /** Older files, and those of DeepSeek V2 and other models, have another attention or router. */

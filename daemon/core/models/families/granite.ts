@@ -4,7 +4,7 @@ import type { Spellings } from '../../checkpoint/normalize/saved-forms.ts';
 import type { Register } from '../forward.ts';
 import { attention } from '../kit/attention.ts';
 import { expertCounts, headDim, llamaDecoder } from '../kit/decoder-hparams.ts';
-import { defineFamily, type FamilyDefinition, withRuleName } from '../kit/define-family.ts';
+import { defineFamily, type FamilyDefinition } from '../kit/define-family.ts';
 import { embedding, logits } from '../kit/ends.ts';
 import { type ExpertNames, mlp, moe } from '../kit/feed-forward.ts';
 import { factor, type ValuesOf } from '../kit/hparams.ts';
@@ -41,8 +41,7 @@ function common<H extends Dense>(feedForward: (l: LayerBuilder, x: Register, h: 
       const y = l.norm('post_attention_layernorm', 'ffn_norm');
       l.residual(feedForward(l, y, h), h.residualScale);
     },
-    // The vocabulary of Granite 3 has the rule of GPT-2, but llama.cpp's converter names it `refact`.
-    vocabulary: withRuleName('gpt-2', 'refact', llamaVocabulary),
+    vocabulary: llamaVocabulary,
   } satisfies Partial<FamilyDefinition<H>>;
 }
 

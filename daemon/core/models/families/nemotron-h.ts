@@ -6,7 +6,7 @@ import type { Register } from '../forward.ts';
 import { bool, f32, i32s, u32 } from '../key-values.ts';
 import { attention } from '../kit/attention.ts';
 import { epsilon, HEAD_DIM_MAX, headDim, llamaDecoder, sizes } from '../kit/decoder-hparams.ts';
-import { defineFamily, type FamilyDefinition, tokenizerKeys } from '../kit/define-family.ts';
+import { defineFamily, type FamilyDefinition } from '../kit/define-family.ts';
 import { logits } from '../kit/ends.ts';
 import { experts, mlp, scoredRouter } from '../kit/feed-forward.ts';
 import {
@@ -256,15 +256,6 @@ function common<H extends Shared>(feedForward: (l: LayerBuilder, x: Register, h:
   } satisfies Partial<FamilyDefinition<H>>;
 }
 
-/** llama.cpp's converter gives the dense models a BOS, whatever their tokenizer says. */
-const vocabularyWithBos: typeof tokenizerKeys = (checkpoint, rows, options) => {
-  const addsBos = bool('tokenizer.ggml.add_bos_token', true);
-  return [
-    ...tokenizerKeys(checkpoint, rows, options).filter(({ key }) => key !== addsBos.key),
-    addsBos,
-  ];
-};
-
 export const nemotronH = defineFamily<Dense>({
   architecture: 'nemotron_h',
   accepts: isDense,
@@ -273,7 +264,6 @@ export const nemotronH = defineFamily<Dense>({
   },
   hparams: dense,
   ...common<Dense>((l, x, h) => mlp(l, x, h.mlpWidth, { source: 'mixer', activation: 'relu2' })),
-  vocabulary: vocabularyWithBos,
 });
 
 export const nemotronHMoe = defineFamily<Sparse>({

@@ -104,13 +104,9 @@ export function tokenizerKeys(
 }
 
 /** For a vocabulary whose rule llama.cpp's converter gives another name than quantd does. */
-export function withRuleName(
-  rule: string,
-  name: string,
-  keysOf = tokenizerKeys,
-): typeof tokenizerKeys {
+export function withRuleName(rule: string, name: string): typeof tokenizerKeys {
   return (checkpoint, rows, options) =>
-    keysOf(checkpoint, rows, options).map((entry) =>
+    tokenizerKeys(checkpoint, rows, options).map((entry) =>
       entry.key === 'tokenizer.ggml.pre' && entry.value.value === rule
         ? str(entry.key, options.preTokenizer ?? name)
         : entry,

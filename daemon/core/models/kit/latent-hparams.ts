@@ -51,19 +51,21 @@ const nopeDim: Hparam<number, Widths> = {
 };
 
 /** With these architectures llama.cpp ignores the two keys, and takes these values. */
-const BETAS = { beta_fast: 32, beta_slow: 1 };
+export const YARN_BETAS = { beta_fast: 32, beta_slow: 1 };
 
 /** config.json as llama.cpp understands it. */
 function withUsualBetas({ file, values }: ConfigReader): ConfigReader {
   const parts = ['rope_scaling', 'rope_parameters'].flatMap((key) => {
     const part = values[key];
-    return isJsonObject(part) && Object.keys(part).length > 0 ? [[key, { ...part, ...BETAS }]] : [];
+    return isJsonObject(part) && Object.keys(part).length > 0
+      ? [[key, { ...part, ...YARN_BETAS }]]
+      : [];
   });
   return new ConfigReader(file, { ...values, ...Object.fromEntries(parts) });
 }
 
 export function betaNotices(config: ConfigReader): string[] {
-  const stated = Object.entries(BETAS).flatMap(([name, usual]) => {
+  const stated = Object.entries(YARN_BETAS).flatMap(([name, usual]) => {
     const value = holderOf(config, name).values[name];
     return typeof value === 'number' && value !== usual
       ? [`--yarn-${name.replace('_', '-')} ${value}`]

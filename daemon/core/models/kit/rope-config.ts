@@ -7,6 +7,8 @@
  * to either, so it takes precedence. Read next: rope-angles.ts, which computes the cosines and sines.
  */
 
+import { defects } from '../../../../proto/defects.ts';
+import { defect, type Notice } from '../../../../proto/events/notices.ts';
 import { type ConfigReader, isJsonObject } from '../../checkpoint/config.ts';
 import { frequenciesOf, ln } from '../forward/rope-angles.ts';
 import type { Growth } from '../forward.ts';
@@ -178,10 +180,13 @@ const beside = /^(?:rope_(?!theta$|scaling$|parameters$)|rotary|original_max_pos
  * Notices about RoPE settings that quantd or llama.cpp ignores.
  * @param own the settings that the model's family reads itself
  */
-export function ropeNotices(config: ConfigReader, own: readonly string[]): readonly string[] {
+export function ropeNotices(config: ConfigReader, own: readonly string[]): readonly Notice[] {
   const parts = partsOf(config);
   const [scaling, other] = parts;
   const type = typeOf(scaling);
+  const isUntyped = scaling !== undefined && !scaling.has('rope_type') && !scaling.has('type');
+  if (isUntyped && (scaling.values['factor'] ?? 1) !== 1)
+    return [defect(defects.untypedRopeScaling, { file: config.file })];
   const known = [...everywhere, ...(used.get(type) ?? [])];
   // Gemma has an object for each kind of layer.
   const isFlat = scaling?.has('full_attention') !== true;

@@ -94,11 +94,13 @@ const sampling = [
 ] as const;
 
 function samplingKeys(config: JsonObject, given: Given): KeyValue[] {
-  const { sequence } = config;
+  const { sequence, repetition_penalty: penalty = 1 } = config;
+  // That is transformers' name for it, and 1 is the default of both programs.
+  const stated: JsonObject = penalty === 1 ? config : { penalty_repeat: penalty, ...config };
   return [
     ...given.text('sampling.sequence', typeof sequence === 'string' ? sequence : undefined),
     ...sampling.flatMap(({ key, source, ...kind }) => {
-      const value = given.number(`sampling.${key}`) ?? config[source];
+      const value = given.number(`sampling.${key}`) ?? stated[source];
       if (typeof value !== 'number' || Math.abs(value) > I32_MAX) return [];
       if (!('isWhole' in kind)) return [f32(`general.sampling.${key}`, value)];
       return Number.isInteger(value) ? [i32(`general.sampling.${key}`, value)] : [];

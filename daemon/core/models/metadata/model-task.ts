@@ -31,7 +31,7 @@ interface Answer {
   readonly id: number;
 }
 
-interface Known {
+export interface Known {
   readonly name: string;
   /** The front matter of the model card, as parsed YAML. */
   readonly card: unknown;
@@ -73,15 +73,19 @@ export function isClassifier({ config, modules = [] }: Checkpoint): boolean {
   );
 }
 
-/** An embedding model without modules.json has no pooling, but its class, name or card reveals it. */
 export function generatesText(checkpoint: Checkpoint, known: Known): boolean {
-  const { pipeline_tag: task }: Record<string, unknown> = Object(known.card);
-  const isEmbedder =
-    classOf(checkpoint.config).endsWith('Model') ||
-    /embed(?!ded)/i.test(known.name) ||
-    task === 'feature-extraction' ||
-    task === 'sentence-similarity';
-  return !isEmbedder && purposeOf(checkpoint, known) === undefined;
+  return whyEmbedder(checkpoint, known) === undefined && purposeOf(checkpoint, known) === undefined;
+}
+
+/** What reveals an embedding model that has no modules.json. */
+export function whyEmbedder(
+  { config }: Checkpoint,
+  { name, card }: Known,
+): 'class' | 'card' | 'name' | undefined {
+  const { pipeline_tag: task }: Record<string, unknown> = Object(card);
+  if (classOf(config).endsWith('Model')) return 'class';
+  if (task === 'feature-extraction' || task === 'sentence-similarity') return 'card';
+  return task === undefined && /embed(?!ded)/i.test(name) ? 'name' : undefined;
 }
 
 function refuseModule({ type }: SentenceModule): never {
@@ -99,11 +103,21 @@ function refuseHead(why: string): never {
 
 /** Qwen's own rerankers can be recognized only by name and card. */
 function isCalledReranker({ name, card }: Known): boolean {
-  const isMap = typeof card === 'object' && card !== null;
-  const values = new Map<string, unknown>(isMap ? Object.entries(card) : []);
-  const hints = [name, values.get('base_model'), values.get('tags')].flat();
-  const isTagged = values.get('pipeline_tag') === 'text-ranking';
-  return isTagged || hints.some((text) => /rerank/i.test(String(text)));
+  return /rerank/i.test(name) || isCardOfReranker(card);
+}
+
+function isCardOfReranker(card: unknown): boolean {
+  const { pipeline_tag: task, base_model: base, tags }: Record<string, unknown> = Object(card);
+  return (
+    task === 'text-ranking' || [base, tags].flat().some((text) => /rerank/i.test(String(text)))
+  );
+}
+
+/** A chat model may have the word in its name too, but not the whole name of Qwen's rerankers. */
+export function isRerankerByNameAlone(checkpoint: Checkpoint, { name, card }: Known): boolean {
+  const hasScores = checkpoint.modules?.some(({ type }) => type === 'LogitScore');
+  if (hasScores || isClassifier(checkpoint) || isCardOfReranker(card)) return false;
+  return !/qwen3[-_ ](?:vl[-_ ])?reranker/i.test(name);
 }
 
 function answersOf({ tokenizer }: Checkpoint, score: SentenceModule | undefined): Answer[] {

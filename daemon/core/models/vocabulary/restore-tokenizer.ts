@@ -7,6 +7,8 @@
  * over those of the file. Tokens and merges survive, so they and the model's family decide.
  */
 
+import { defects } from '../../../../proto/defects.ts';
+import { defect, type Notice } from '../../../../proto/events/notices.ts';
 import type { Checkpoint } from '../../checkpoint/checkpoint.ts';
 import { ConfigReader, isJsonObject, isList } from '../../checkpoint/config.ts';
 import type { Json, JsonObject } from '../../checkpoint/json.ts';
@@ -15,7 +17,7 @@ import { ruleInFile, stepsOfRule } from './pre-tokenizer.ts';
 type Files = Pick<Checkpoint, 'tokenizer' | 'tokenizerConfig'>;
 
 interface Restored extends Files {
-  readonly notices: readonly string[];
+  readonly notices: readonly Notice[];
 }
 
 const METASPACE = 'Metaspace';
@@ -97,8 +99,10 @@ function restored(
   };
 }
 
-const SUSPECT =
-  "the tokenizer has the pre-tokenizer gpt-2, but its vocabulary was made with another one: if transformers 5 saved it, copy the base model's tokenizer.json into the folder";
+const SUSPECT = defect(defects.otherPreTokenizer, {
+  file: 'tokenizer.json',
+  why: 'it has gpt-2, which transformers 5 may have written over the original',
+});
 
 const METASPACE_STEPS = {
   normalizer: null,

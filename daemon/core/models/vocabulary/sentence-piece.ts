@@ -63,7 +63,9 @@ export function describeSentencePiece(checkpoint: Checkpoint, rows: number): Key
   const deniesEos = frame?.after !== true && config.has('add_eos_token');
   // llama.cpp looks for user-defined tokens in the text before it replaces its spaces.
   const tokens = paddedTokens(table, types).map((text, id) =>
-    listed.has(text) && types[id] === tokenTypes.userDefined ? text.replaceAll('▁', ' ') : text,
+    table.added.has(text) && types[id] === tokenTypes.userDefined
+      ? text.replaceAll('▁', ' ')
+      : text,
   );
   return [
     ...(spaces.areAdded || config.has('add_prefix_space')

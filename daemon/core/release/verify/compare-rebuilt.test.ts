@@ -98,7 +98,7 @@ describe('a request rebuilt from a lockfile', () => {
           expect(again).toMatchObject({ source: '/s', out: '/o', overwrite: false });
           expect(
             requestedOptionsOf({ ...again, kind: 'quantize', dryRun: false }, { name: 'Small' }),
-          ).toEqual({ ...options });
+          ).toEqual({ ...options, allow: expect.not.arrayContaining(['QD-2911']) });
         },
       ),
     );

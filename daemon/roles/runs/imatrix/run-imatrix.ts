@@ -1,6 +1,7 @@
 /** Turns an importance matrix, given, measured or still blank, into the importance of a run's tensors. */
 
 import type { RunEvent } from '../../../../proto/events/events.ts';
+import type { ProbedPeaks } from '../../../../proto/formats/lockfile.ts';
 import type { QuantizeRequest } from '../../../../proto/requests/requests.ts';
 import type { Importance } from '../../../core/importance/importance.ts';
 import type { ImportanceMatrix } from '../../../core/importance/importance-matrix.ts';
@@ -16,6 +17,8 @@ import type { RunPorts } from '../run-ports.ts';
 
 export interface Imatrix {
   readonly importance: Importance | undefined;
+  /** Set if a probe, in place of an imatrix, has found activations beyond F16. */
+  readonly probed?: ProbedPeaks | undefined;
   /** Set if outputs are refined. */
   readonly moments?: GramStore | undefined;
   /** Set if this run has computed it. */

@@ -4,6 +4,7 @@
  *   RecipeOutput ──▶ planTrials ──▶ withTrials: blocks in a scratch file or at the layers' homes, as if they were files
  */
 
+import type { CheckedScore, Recommendation } from '../../../../proto/events/score.ts';
 import type { Importance } from '../../../core/importance/importance.ts';
 import { planOutputs } from '../../../core/plan/outputs.ts';
 import { type Plan, type PlanRequest, planRun } from '../../../core/plan/plan.ts';
@@ -19,6 +20,17 @@ import { openTrials } from '../../score/trials.ts';
 import { checkPart } from '../check-outputs.ts';
 import { type CoordinationInputs, coordinate } from '../open-outputs.ts';
 import type { Run } from '../open-run.ts';
+
+export interface Scores {
+  /** The key is the first file of each output. */
+  readonly outputs: ReadonlyMap<string, CheckedScore | undefined>;
+  /** The scores of the plain types that were made only for comparison. */
+  readonly plainTypes?: readonly PlainScore[];
+  /** Their whole scores, by name. */
+  readonly trials?: ReadonlyMap<string, CheckedScore | undefined>;
+}
+
+export type PlainScore = NonNullable<Recommendation['plain']>;
 
 type TrialInputs = CoordinationInputs & Pick<Run, 'spec' | 'described' | 'drain'>;
 

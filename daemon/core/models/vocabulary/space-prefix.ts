@@ -1,0 +1,19 @@
+/** Decides whether llama.cpp puts a space before the texts of a SentencePiece model that chats. */
+
+import { setKey } from '../../gguf/layout.ts';
+import { byKey } from '../../gguf/split.ts';
+import type { Model } from '../family.ts';
+import { bool } from '../key-values.ts';
+
+const PREFIX = 'tokenizer.ggml.add_space_prefix';
+
+/**
+ * With the scheme `first`, the tokenizer adds a space only at the very start, where a chat has its BOS. llama.cpp
+ * would add one after every special token. Without any, chats are right, and a raw prompt lacks its first space.
+ */
+export function correctSpacePrefix(model: Model): Model {
+  const values = byKey(model.vocabulary);
+  const scheme = values.get('tokenizer.ggml.metaspace.prepend_scheme')?.value;
+  if (scheme !== 'first' || values.get(PREFIX)?.value === false) return model;
+  return { ...model, vocabulary: setKey(model.vocabulary, bool(PREFIX, false)) };
+}

@@ -1,0 +1,69 @@
+/**
+ * Runs the probe of core/run/overflow-probe.ts. It takes the place of a calibration, and so shares its sweep with the blocks.
+ *
+ *   one short chunk ──▶ a matrix that is never written ──▶ its peaks ──▶ core/recipe/safe-types.ts
+ */
+
+import type { Report } from '../../../../proto/events/events.ts';
+import { exitCodes, FaultError } from '../../../../proto/fault.ts';
+import { F16_MAX } from '../../../core/importance/overflow.ts';
+import { PROBE } from '../../../core/run/overflow-probe.ts';
+import { openCalibration } from '../../inputs/open-calibration.ts';
+import { useMatrix } from '../../inputs/open-imatrix.ts';
+import { type Measured, openMeasurement, type Reused } from '../../measure/measure.ts';
+import { measureFaults } from '../../measure/measure-faults.ts';
+import { measureRequestOf } from '../../measure/measure-source.ts';
+import { type OpenCalibration, openCalibrator } from '../../windows/windowed-calibrator.ts';
+import type { Imatrix } from '../imatrix/run-imatrix.ts';
+import type { PassInputs } from '../open-run.ts';
+
+/** Undefined if quantd cannot tokenize for this model, which is no reason to refuse a plain type. */
+export async function beginProbe(run: PassInputs): Promise<OpenCalibration | undefined> {
+  const { spec, source, described, windows, homes, ports, progress, drain } = run;
+  // The tables and notices of a calibration would say nothing about a few tokens.
+  const report: Report = (event) => {
+    if (event.type === 'progress') run.report(event);
+  };
+  const text = await openCalibration(PROBE, described.whole, ports, drain).catch(
+    (error: unknown) => {
+      if (!(error instanceof FaultError) || error.kind.exit !== exitCodes.input) throw error;
+      noteUnprobed(run, error);
+    },
+  );
+  if (text === undefined) return undefined;
+  const request = { ...spec.request, calibration: PROBE };
+  const opened = await openMeasurement(
+    measureRequestOf(request, text, described, await run.digests(), source),
+    // Guests could only delay so short a pass.
+    { ...ports, network: ports.network(), offloading: undefined },
+    { report, progress, drain, homes, resumes: true },
+  );
+  return await openCalibrator(opened, windows);
+}
+
+/** @param pass its result is undefined if the model itself computes NaN, which no type can change */
+export async function finishProbe(
+  run: PassInputs,
+  pass: Promise<Measured | Reused>,
+): Promise<Imatrix> {
+  const { described, homes, ports } = run;
+  const result = await pass.catch((error: unknown) => {
+    if (!(error instanceof FaultError) || error.kind !== measureFaults.nothingLeft) throw error;
+    noteUnprobed(run, error);
+  });
+  if (result === undefined) return { importance: undefined, events: [] };
+  const measured = result.measuredAt === undefined ? result : undefined;
+  homes.endLater(measured?.chains);
+  const unnamed = { file: '', given: '', filters: { include: [], exclude: [] } };
+  const { tensors } = await useMatrix(result.matrix, unnamed, described.model.tensors, ports);
+  const large = [...tensors].flatMap(([name, { peak = 0 }]): [string, number][] =>
+    peak > F16_MAX ? [[name, Math.ceil(peak)]] : [],
+  );
+  const probed = large.length === 0 ? undefined : Object.fromEntries(large);
+  return { importance: undefined, probed, measured, draftId: result.draftId, events: [] };
+}
+
+function noteUnprobed({ report }: PassInputs, { message }: FaultError): void {
+  const text = `the activations could not be checked for overflow, so the types are llama-quantize's: ${message}`;
+  report({ type: 'notice', text });
+}
