@@ -6,7 +6,11 @@ import type { GgufPart } from '../gguf/reader.ts';
 import { byKey } from '../gguf/split.ts';
 import { familyOfGguf, isEncoderOnly } from '../models/families.ts';
 import type { Model } from '../models/family.ts';
-import { describeUnapplied, describeUnsupported } from '../models/from-gguf/gguf-checkpoint.ts';
+import {
+  describeUnapplied,
+  describeUnsupported,
+  whyTooLossy,
+} from '../models/from-gguf/gguf-checkpoint.ts';
 import { scoreFaults } from './faults.ts';
 
 // Converters name unused tokens differently.
@@ -20,6 +24,12 @@ export function whyNotScored(model: Model): string | undefined {
     return 'it embeds or ranks texts, and predicts no tokens';
   if (model.unappliedKey !== undefined) return describeUnapplied(model.unappliedKey);
   return familyOfGguf(model) === undefined ? describeUnsupported(model) : undefined;
+}
+
+/** @throws FaultError QD-5315 if a source that can be scored has too few bits to stand for its model */
+export function checkReference(file: string, source: Model): void {
+  const why = whyNotScored(source) === undefined ? whyTooLossy(source) : undefined;
+  if (why !== undefined) throw new FaultError(scoreFaults.lossySource, { file, why });
 }
 
 /** What a GGUF is, if it is one of the files that accompany text models; else undefined. */

@@ -9,9 +9,8 @@ import {
   type ScoreRequest,
 } from '../../../proto/requests/requests.ts';
 import { forwardOf } from '../../core/models/families.ts';
-import { whyTooLossy } from '../../core/models/from-gguf/gguf-checkpoint.ts';
 import { planPass } from '../../core/run/passes.ts';
-import { whyNotScored } from '../../core/score/comparable.ts';
+import { checkReference } from '../../core/score/comparable.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
 import type { Source } from '../../ports/index.ts';
 import {
@@ -57,6 +56,7 @@ export async function scoreRun(
   try {
     const { known, windows } = await model.use(async (source) => {
       const described = await describeScoredSource(source, request, ports, report, drain);
+      checkReference(model.name, described.whole);
       const known = await readModelInfo(model.name, source, described, context);
       if (described.measured === undefined) return { known, windows: singleWindow };
       const text = calibrationRequest.parse({ ppl: true, ctx });
@@ -111,8 +111,6 @@ export async function describeScoredSource(
     called: { id: 'model', from: 'folder' },
   });
   const described = await describeSource(source, plain, ports, drain);
-  const why = whyNotScored(described.whole) ? undefined : whyTooLossy(described.whole);
-  if (why !== undefined) throw new FaultError(scoreFaults.lossySource, { file: source.named, why });
   reportRepository(source, report);
   for (const notice of described.notices) report(noticeEvent(notice));
   return described;

@@ -8,7 +8,12 @@ import type { Model } from '../../core/models/family.ts';
 import { describeGguf } from '../../core/models/from-gguf/gguf-model.ts';
 import { markUnappliedKey } from '../../core/models/from-gguf/unapplied-keys.ts';
 import { weightBytes } from '../../core/plan/layer-source.ts';
-import { checkSameModel, companionKind, whyNotScored } from '../../core/score/comparable.ts';
+import {
+  checkReference,
+  checkSameModel,
+  companionKind,
+  whyNotScored,
+} from '../../core/score/comparable.ts';
 import { scoreFaults } from '../../core/score/faults.ts';
 import { scoredModel } from '../../core/score/passes.ts';
 import { IMPROVED_SCORE, scoredChunks } from '../../core/score/score-settings.ts';
@@ -44,6 +49,7 @@ export async function openInputs(run: TuneRun) {
   checkSameModel(run.file.name, file.whole, source.described.whole);
   checkTunable(run.file.name, file.whole);
   await checkTeacher(run, file.whole, source.described.whole);
+  checkReference(run.source.name, source.described.whole);
 
   const texts = await openTexts(run, source.described.whole);
   const checkpoint = file.checkpointOf();
