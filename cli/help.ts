@@ -16,7 +16,7 @@ interface Summary {
 const COMMON_COMMANDS: Names = 'quantize choose import release up join status doctor';
 const ADVANCED: Names = `hub-url hub-token-file keep-source now notify solo threads ram
   max-buffer-size help`;
-const UP: Names = 'lan internet word name threads ram disk data';
+const UP: Names = 'lan internet word name threads ram disk hours busy data';
 const BRIEF_CALIBRATION = {
   calibration:
     'compute an importance matrix from these texts, or from the built-in one with "default"',
@@ -87,7 +87,12 @@ const summaries: Readonly<Record<string, Summary>> = {
   mmproj: { options: 'type out name overwrite verbose' },
   up: { options: UP, examples: ['up --lan'] },
   install: { options: UP },
-  join: { options: 'nearby word at name threads ram disk data', examples: ['join -'] },
+  join: { options: 'nearby word at name threads ram disk hours busy data', examples: ['join -'] },
+  limits: {
+    options: 'threads ram disk hours busy battery upload download',
+    examples: ['limits --hours 22-7 --threads 4'],
+  },
+  pause: { examples: ['pause --for 3h', 'pause tower'] },
 };
 
 // Whatever no group names is listed last.
@@ -97,7 +102,8 @@ const commandGroups: Readonly<Record<string, Names>> = {
   'Release commands:': 'publish verify reproduce',
   'GGUF commands:': 'import inspect split merge retouch',
   'Queue commands:': 'runs attach cancel status',
-  'Cluster commands:': 'up join invite invites approve revoke peers agree leave service',
+  'Cluster commands:':
+    'up join invite invites approve revoke peers pause resume limits agree leave service',
 };
 
 const optionGroups: Readonly<Record<string, Names>> = {

@@ -46,6 +46,11 @@ export class Lifetime {
     this.#endIfIdle();
   }
 
+  /** Whether the command that has started the daemon has gone. */
+  get isLost(): boolean {
+    return this.#idleMs === 0;
+  }
+
   stop(): void {
     clearInterval(this.#looking);
   }

@@ -17,62 +17,65 @@ import { printable, printableLines } from '../proto/encoding/escape.ts';
 import type { HelpView } from '../proto/events/events.ts';
 import { FaultError } from '../proto/fault.ts';
 import { LOG_FOLDER } from '../proto/formats/log-entry.ts';
-import { RUNS_FOLDER, takesTurns } from '../proto/formats/run-record.ts';
+import { RUNS_FOLDER } from '../proto/formats/run-record.ts';
 import type { Hello } from '../proto/peer/peer-messages.ts';
 import type { SelfTests } from '../proto/self-tests.ts';
 import { apiFaults } from './adapters/api/api-faults.ts';
 import { serveLocalApi } from './adapters/api/local-api.ts';
 import { type PageFiles, PageServer } from './adapters/api/page-server.ts';
-import { loadIdentity } from './adapters/disk/cluster-store.ts';
 import { openDataDirectory } from './adapters/disk/data-directory.ts';
 import { keptName, openDurableFiles, openDurableFolders } from './adapters/disk/durable-files.ts';
 import { openFinishedFiles } from './adapters/disk/finished-files.ts';
 import { DiskFragmentStore } from './adapters/disk/fragment-store.ts';
 import { openHeldData } from './adapters/disk/held-data.ts';
-import { openHeldOutputs } from './adapters/disk/held-outputs.ts';
 import type { Lock } from './adapters/disk/lock-file.ts';
 import { errorText, LogFile } from './adapters/disk/log-file.ts';
 import { openRunRecords } from './adapters/disk/run-records.ts';
 import { withWeights } from './adapters/disk/weights-file.ts';
-import { openHubOrigin, withoutToken } from './adapters/hub/hub-origin.ts';
 import { CACHE_TRIM_MS, trimSourceCache } from './adapters/hub/source-cache.ts';
 import { loadForward } from './adapters/native/forward.ts';
-import { type Addon, loadFileLock, loadKernels } from './adapters/native/kernels.ts';
+import { loadFileLock, loadKernels } from './adapters/native/kernels.ts';
 import { loadSystemCalls } from './adapters/native/system.ts';
-import { CallHandlers } from './adapters/network/call-handlers.ts';
 import { withCalls } from './adapters/network/calls.ts';
 import { isLateStreamError } from './adapters/network/late-stream-errors.ts';
 import { cpuSeconds } from './adapters/system/cpu-clock.ts';
 import { rm } from './adapters/system/files.ts';
 import { keepAwake } from './adapters/system/keep-awake.ts';
 import { system } from './adapters/system/system.ts';
-import { assignedAccess } from './cluster/assigned-access.ts';
 import type { StartNode } from './cluster/cluster-node.ts';
 import {
   type OpenClusterOptions,
   type OpenedCluster,
   openCluster,
 } from './cluster/open-cluster.ts';
-import type { Sha256 } from './core/ids/unit-id.ts';
 import { cleanName } from './core/membership/names.ts';
 import { planRegisters } from './core/models/forward/registers.ts';
 import { limitHeapGrowth } from './heap.ts';
 import { Lifetime } from './lifetime.ts';
+import { followPauses } from './limits/follow-pauses.ts';
+import { type MachineLimits, openLimits } from './limits/machine-limits.ts';
 import { Leaving } from './overview/leaving.ts';
 import { Overviews } from './overview/overviews.ts';
 import { OwnUsage } from './overview/own-usage.ts';
 import type { Clock } from './ports/index.ts';
 import type { TuningKernels, TuningTools } from './ports/tuning.ts';
+import { exitForRestart } from './restart.ts';
 import { GuestLedger } from './roles/guests/ledger.ts';
 import type { MeasureTools } from './roles/measure/prepare-measure.ts';
-import { OriginPieces } from './roles/proof/origin-pieces.ts';
 import { dropAbandoned } from './roles/runs/clean.ts';
 import { benchmarkMultiplying, multipliedWeights } from './roles/shared/benchmark-matmul.ts';
-import { TuneWorker } from './roles/worker/tune-worker.ts';
-import { Worker } from './roles/worker/worker.ts';
-import { Service } from './service.ts';
-import { memoryBytes, parseSettings, type Settings, socketPath } from './settings.ts';
+import { delegateLinks } from './roles/shared/delegate-links.ts';
+import { Service, type ServicePeers } from './service.ts';
+import {
+  memoryBytes,
+  parseSettings,
+  type Settings,
+  socketPath,
+  withStoredLimits,
+} from './settings.ts';
+import { Upkeep } from './upkeep/upkeep.ts';
 import { once } from './util/once.ts';
+import { type Tools, workForOthers } from './work-for-others.ts';
 
 const sha256 = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
 const clock: Clock = {
@@ -101,10 +104,13 @@ async function main(): Promise<void> {
   system.useNativeCalls(loadSystemCalls(given.addonPath));
   const { lock, notices } = await openDataDirectory(dataDirectory, lockFile);
   const name = (await keptName(dataDirectory, nameGiven)) ?? given.name;
-  const settings = { ...given, name };
+  const limits = await openLimits(dataDirectory, clock);
+  // A machine whose disk is full must still start, and has the limits until it stops.
+  await limits.store.change(given.givenLimits).catch(() => undefined);
+  const settings = withStoredLimits({ ...given, name }, limits.store.stored.options);
   const log = openLog(settings);
   for (const notice of notices) log.write('warn', notice);
-  await begin(settings, lock, log, notices).catch((error: unknown) => {
+  await begin(settings, limits, lock, log, notices).catch((error: unknown) => {
     log.write('error', `the daemon cannot start: ${errorText(error)}`);
     throw error;
   });
@@ -129,7 +135,7 @@ function openLog({ dataDirectory, name, logsMessages, hub }: Settings): LogFile 
 const HASHED_HERE_BYTES_MAX = 32 * 1024;
 
 /** Everything that executes runs, for this machine and for others. */
-async function openWork(settings: Settings, log: LogFile) {
+async function openWork(settings: Settings, limits: MachineLimits, log: LogFile) {
   const usage = new OwnUsage(clock, settings.threads);
   const addon = loadKernels({
     addonPath: settings.addonPath,
@@ -146,6 +152,7 @@ async function openWork(settings: Settings, log: LogFile) {
   const ledger = await GuestLedger.open(openDurableFiles(settings.dataDirectory));
   const opened = await openPeering(settings, {
     ledger,
+    limits,
     kernels,
     sha256,
     clock,
@@ -159,8 +166,7 @@ async function openWork(settings: Settings, log: LogFile) {
     multiplicationsPerSecond,
   };
   const tools = await measureTools(settings, opened?.hello, forwardTools);
-  const ports = { settings, kernels, clock, sha256, tools };
-  const network = opened && withCalls(opened.cluster.network, clock);
+  const ports = { settings, kernels, clock, sha256, tools, limits };
   const leaving = new Leaving();
   const helps = (): readonly HelpView[] => working?.helps() ?? [];
   const service: Service = new Service({
@@ -169,39 +175,45 @@ async function openWork(settings: Settings, log: LogFile) {
     helps,
     guestAccess: { ledger, guestNetwork: opened?.guests.guestNetwork },
     records: await openRunRecords(join(settings.dataDirectory, RUNS_FOLDER)),
-    peers: opened && {
-      network: () => (opened.cluster.isCoordinator ? network : undefined),
-      worksFor: () => opened.cluster.worksFor,
-      probed: () => opened.cluster.probed(),
-      bytesPerSecond: opened.hello.bytesPerSecond,
-      multiplicationsPerSecond: opened.hello.multiplicationsPerSecond,
-    },
+    peers: opened && peersOf(opened),
   });
   const working = opened && (await workForOthers(opened, leaving, service, ports));
   const overviews = new Overviews({
     ...{ settings, clock, service, usage, leaving, cluster: opened?.cluster },
+    pause: () => limits.pauses.why('others'),
     diskBytes: () => tools.store.takenBytes,
     helped: () => helps().map(({ machine }) => machine),
   });
   const isWorking = (): boolean => service.runs.hasWork || (working?.works.size ?? 0) > 0;
   keepAwake(system, isWorking, log);
+  followPauses(limits.pauses, clock, log);
   return { kernels, opened, working, service, overviews };
+}
+
+function peersOf({ cluster, guests, hello }: OpenedCluster): ServicePeers {
+  const network = withCalls(guests.standings.home.working, clock);
+  const whole = { ...network, ...delegateLinks(cluster.network) };
+  return {
+    network: () => (cluster.isCoordinator ? network : undefined),
+    wholeNetwork: () => (cluster.isCoordinator ? whole : undefined),
+    standings: guests.standings,
+    worksFor: () => cluster.worksFor,
+    probed: () => cluster.probed(),
+    bytesPerSecond: hello.bytesPerSecond,
+    multiplicationsPerSecond: hello.multiplicationsPerSecond,
+  };
 }
 
 async function begin(
   settings: Settings,
+  limits: MachineLimits,
   lock: Lock,
   log: LogFile,
   notices: readonly string[],
 ): Promise<void> {
-  for (const { path } of await dropAbandoned(openHeldData(settings.dataDirectory))) {
-    log.write('info', `${path} was removed: it had not been resumed for a month`);
-  }
-  const trim = () => trimSourceCache(join(settings.dataDirectory, 'hub')).catch(() => false);
-  await trim();
-  setInterval(() => void trim(), CACHE_TRIM_MS).unref();
+  await keepTidy(settings.dataDirectory, log);
   limitHeapGrowth();
-  const { kernels, opened, working, service, overviews } = await openWork(settings, log);
+  const { kernels, opened, working, service, overviews } = await openWork(settings, limits, log);
   const cliScript = join(settings.buildDirectory, 'cli.mjs');
   const page = new PageServer(settings.dataDirectory, QUANTD_PAGE, cliScript);
   const path = socketPath(settings.dataDirectory);
@@ -213,8 +225,19 @@ async function begin(
     leave: () => process.exit(0),
     hasWork: () => service.runs.hasWork,
   });
+  const restart = (): boolean => {
+    const exit = exitForRestart(settings, lifetime);
+    if (exit === undefined) return false;
+    isReplaced = true;
+    log.write('info', 'restarting with new limits');
+    // The request that has asked for it is answered first.
+    setImmediate(() => leaveAfter(stop, log, exit));
+    return true;
+  };
+  const cluster = opened?.cluster;
   const server = await serveLocalApi(path, service, {
-    cluster: opened?.cluster,
+    cluster,
+    upkeep: new Upkeep({ ...limits, machine: settings.name, cluster, restart }),
     overviews,
     page,
     log,
@@ -257,6 +280,15 @@ async function begin(
   process.stdout.write(`${JSON.stringify({ status: service.status(), notices })}\n`);
 }
 
+async function keepTidy(dataDirectory: string, log: LogFile): Promise<void> {
+  for (const { path } of await dropAbandoned(openHeldData(dataDirectory))) {
+    log.write('info', `${path} was removed: it had not been resumed for a month`);
+  }
+  const trim = () => trimSourceCache(join(dataDirectory, 'hub')).catch(() => false);
+  await trim();
+  setInterval(() => void trim(), CACHE_TRIM_MS).unref();
+}
+
 /** Multiplications a second of this machine, timed at the first call. */
 function multiplyingSpeed(
   { dataDirectory }: Settings,
@@ -276,15 +308,16 @@ function multiplyingSpeed(
   });
 }
 
-function leaveAfter(stop: () => Promise<void>, log: LogFile): void {
-  stop().then(
-    () => process.exit(0),
-    (error: unknown) => {
-      log.write('error', `the daemon could not stop cleanly: ${errorText(error)}`);
-      process.stderr.write(`${printableLines(inspect(error))}\n`);
-      process.exit(1);
-    },
-  );
+function leaveAfter(
+  stop: () => Promise<void>,
+  log: LogFile,
+  exit = (): void => process.exit(0),
+): void {
+  stop().then(exit, (error: unknown) => {
+    log.write('error', `the daemon could not stop cleanly: ${errorText(error)}`);
+    process.stderr.write(`${printableLines(inspect(error))}\n`);
+    process.exit(1);
+  });
 }
 
 /** Undefined for the daemon of a single command, which opens no port. */
@@ -299,8 +332,6 @@ async function openPeering(
   const startNode: StartNode = (options) => PeerNode.start(options);
   return openCluster({ ...ports, settings, peering, startNode });
 }
-
-type Tools = MeasureTools & TuningTools & { readonly store: DiskFragmentStore };
 
 function forwardOpener({ addonPath, threads, isa }: Settings) {
   return (wanted?: number): TuningKernels =>
@@ -327,59 +358,6 @@ async function measureTools(
 
 // Memory for the process itself and for other programs, beside tasks.
 const RESERVED_BYTES: number = 512 * 1024 * 1024;
-
-interface WorkerPorts {
-  readonly settings: Settings;
-  readonly kernels: Addon;
-  readonly clock: Clock;
-  readonly sha256: Sha256;
-  readonly tools: Tools;
-}
-
-/** Starts to work for runs of other machines. */
-async function workForOthers(
-  { cluster, guests, hello }: OpenedCluster,
-  leaving: Leaving,
-  service: Service,
-  { settings, tools, ...ports }: WorkerPorts,
-): Promise<{ helps: () => HelpView[]; works: CallHandlers; stop: () => Promise<void> }> {
-  const { store } = tools;
-  const { sign } = await loadIdentity(settings.dataDirectory);
-  const openOrigin = guests.worker.origin(
-    (origin, signal) => openHubOrigin(origin, settings.hub, signal),
-    (origin, signal) => openHubOrigin(origin, withoutToken(settings.hub), signal),
-  );
-  const isGuest = (): boolean => guests.worker.isGuest;
-  const origins = new OriginPieces({ ...ports, store, hasher: ports.kernels, openOrigin, isGuest });
-  const network = guests.worker.links(cluster.network);
-  const outputs = openHeldOutputs(join(settings.dataDirectory, 'outputs'), ports.kernels);
-  const own = { network, sign, origins, outputs, disk: store, memoryBytes: settings.ramBytes };
-  const worker = new Worker({ ...ports, ...tools, ...own });
-  const tuneWorker = new TuneWorker({ ...ports, ...tools, network });
-  const { builder } = service;
-  const accessTo = assignedAccess({
-    ...{ settings, hello, guest: guests.worker, open: service.open.bind(service) },
-    isBusy: () => service.runs.records.some(takesTurns),
-  });
-  const methods = {
-    ...worker.methods,
-    ...tuneWorker.methods,
-    ...builder.methods({ links: network, accessTo }),
-  };
-  const works = new CallHandlers(
-    network,
-    ports.clock,
-    guests.worker.methods(leaving.guard(methods)),
-  );
-  const stopWorker = await worker.start();
-  const stopServing = network.serve(builder.provider);
-  const helps = (): HelpView[] => [
-    ...worker.helps,
-    ...tuneWorker.helps,
-    ...builder.helps(network.peers()),
-  ];
-  return { helps, works, stop: () => works.stop().then(stopServing).then(stopWorker) };
-}
 
 /**
  * A daemon stops on the first signal. One that belongs to a command also stops when the command says so through

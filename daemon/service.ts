@@ -8,20 +8,12 @@ import { join, parse } from 'node:path';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { ASSIGNMENTS_FOLDER } from '../proto/assignment.ts';
 import { buildOf } from '../proto/build.ts';
-import { withoutTextNames } from '../proto/encoding/redact.ts';
-import type { HelpView, Report, RunEvent, Status } from '../proto/events/events.ts';
-import { exitCodes, FaultError } from '../proto/fault.ts';
-import {
-  isCheck,
-  isTrial,
-  placeOf,
-  RUNS_FOLDER,
-  type RunRecord,
-} from '../proto/formats/run-record.ts';
+import type { HelpView, Status } from '../proto/events/events.ts';
+import { isCheck, placeOf, RUNS_FOLDER } from '../proto/formats/run-record.ts';
 import type { GgufModelReport } from '../proto/reports/gguf-model.ts';
 import type { CleanReport, CleanRequest } from '../proto/reports/held-data.ts';
 import type { InspectReport } from '../proto/reports/inspect.ts';
-import type { HubAccess, RunRequest } from '../proto/requests/requests.ts';
+import type { HubAccess } from '../proto/requests/requests.ts';
 import { messageOf } from './adapters/api/api-faults.ts';
 import type { LocalRecipes } from './adapters/api/recipe-api.ts';
 import { loadIdentity } from './adapters/disk/cluster-store.ts';
@@ -30,7 +22,7 @@ import { openDurableFolders } from './adapters/disk/durable-files.ts';
 import { openFolderFiles } from './adapters/disk/folder-files.ts';
 import { releaseFolder, takeFolder } from './adapters/disk/folders-in-use.ts';
 import { openHeldData } from './adapters/disk/held-data.ts';
-import { errorText, type LogFile } from './adapters/disk/log-file.ts';
+import type { LogFile } from './adapters/disk/log-file.ts';
 import { openOutputDirectory, outputFreeSpace, peekOutput } from './adapters/disk/output-files.ts';
 import { openRebuildFolder } from './adapters/disk/rebuild-folder.ts';
 import { openReleaseFolder } from './adapters/disk/release-folder.ts';
@@ -40,7 +32,6 @@ import { withWeights } from './adapters/disk/weights-file.ts';
 import { openPublishTarget } from './adapters/hub/hub-publish.ts';
 import type { Pace } from './adapters/hub/open-hub.ts';
 import { isHubSource, openHub, transportOf } from './adapters/hub/open-hub.ts';
-import { isDownloadFull, trimSourceCache } from './adapters/hub/source-cache.ts';
 import type { Addon } from './adapters/native/kernels.ts';
 import { pageOutTo } from './adapters/native/page-out.ts';
 import { cpuSeconds } from './adapters/system/cpu-clock.ts';
@@ -48,11 +39,13 @@ import { system } from './adapters/system/system.ts';
 import { openChatTemplate } from './adapters/text/chat-template.ts';
 import { openTextTokenizer } from './adapters/text/text-tokenizer.ts';
 import { parseToml } from './adapters/text/toml.ts';
-import { identifyCommand } from './core/ids/command-digest.ts';
 import type { Sha256 } from './core/ids/unit-id.ts';
 import { publicKeyOf } from './core/membership/peer-id.ts';
+import { withUploadLimit } from './limits/bandwidth.ts';
+import type { MachineLimits } from './limits/machine-limits.ts';
+import { runNotifyCommand } from './notify-command.ts';
 import { Watches } from './overview/watches.ts';
-import type { Clock, LocalService, Log, Network, Source } from './ports/index.ts';
+import type { Clock, LocalService, PublishTarget, Source } from './ports/index.ts';
 import type { RunRecords } from './ports/queue.ts';
 import type { TuningTools } from './ports/tuning.ts';
 import type { GuestAccess } from './roles/guests/guest-network.ts';
@@ -63,37 +56,17 @@ import type { MeasureTools } from './roles/measure/prepare-measure.ts';
 import { RunQueue } from './roles/queue/run-queue.ts';
 import { choose } from './roles/runs/choose.ts';
 import { clean } from './roles/runs/clean.ts';
-import { Costs } from './roles/runs/costs.ts';
-import { DiskTooSmall } from './roles/runs/disk-space.ts';
-import { findNamedOutput } from './roles/runs/output-paths.ts';
 import { checkRecipe, listRecipes, recipeOfFile, showRecipe } from './roles/runs/recipes.ts';
 import type { SourceOptions } from './roles/runs/run-ports.ts';
-import { outputFaults } from './roles/shared/faults.ts';
 import { countLocalLeases } from './roles/shared/offers.ts';
 import { Builder, type BuilderPorts } from './roles/spread/builder.ts';
 import { Dispatcher } from './roles/spread/dispatcher.ts';
-import { spreadRun } from './roles/spread/spread-run.ts';
-import { type StartPorts, startRun } from './roles/start-run.ts';
+import type { StartPorts } from './roles/start-run.ts';
+import { RunCarrier, type RunPeers } from './run-carrier.ts';
 import type { Settings } from './settings.ts';
 
 // Each sample wakes the daemon; at 10 ms that was most of what an idle one cost.
 const DELAY_RESOLUTION_MS = 250;
-
-const SPREAD_PLAN_NOTICE =
-  'with --spread, one machine makes this model alone; the estimate is for this one';
-
-// The commands that a coordinator shares with its workers.
-const SHARED_KINDS: readonly RunRequest['kind'][] = [
-  'quantize',
-  'release',
-  'imatrix',
-  'score',
-  'tune',
-  'reproduce',
-];
-
-const aloneNotice = (owner: string): string =>
-  `this machine is a worker, so the command runs here alone. To use the cluster, run it on ${owner}, or leave and join again with a token from: quantd invite --role coordinator`;
 
 interface ServiceOptions {
   readonly settings: Settings;
@@ -105,18 +78,13 @@ interface ServiceOptions {
   readonly tools: MeasureTools & TuningTools;
   readonly guestAccess?: GuestAccess;
   readonly log: LogFile;
+  readonly limits: MachineLimits;
   readonly records: RunRecords;
   /** What this machine has done for runs of others; a machine may be there several times. */
   readonly helps: () => readonly HelpView[];
 }
 
-interface ServicePeers {
-  /** The network for this machine's runs; undefined if it may not give leases. */
-  readonly network: () => Network | undefined;
-  /** The name of the cluster owner, if this machine is only a worker. */
-  readonly worksFor: () => string | undefined;
-  /** Resolves when the speeds of the present links are known. */
-  readonly probed: () => Promise<void>;
+export interface ServicePeers extends RunPeers {
   readonly bytesPerSecond: number;
   readonly multiplicationsPerSecond: number;
 }
@@ -132,13 +100,13 @@ export class Service implements LocalService {
   readonly #log: LogFile;
   readonly #helps: ServiceOptions['helps'];
   readonly #ports: StartPorts;
-  readonly #peers: ServicePeers | undefined;
+  readonly #limits: MachineLimits;
   readonly #delay = monitorEventLoopDelay({ resolution: DELAY_RESOLUTION_MS });
 
   constructor(options: ServiceOptions) {
     const { settings, kernels, sha256, clock, peers, tools, log, helps } = options;
     this.#helps = helps;
-    this.#peers = peers;
+    this.#limits = options.limits;
     this.#settings = settings;
     this.#kernels = kernels;
     this.#log = log;
@@ -153,8 +121,7 @@ export class Service implements LocalService {
           open: (name) => this.open(name, options),
         }),
       openFile: openSourceFile,
-      openPublishTarget: (repository, access) =>
-        openPublishTarget(repository, access, join(settings.dataDirectory, 'uploads')),
+      openPublishTarget: (...target) => this.#openPublishTarget(...target),
       findPictures: async (card, repository) =>
         (await import('./adapters/text/card-pictures.ts')).findPictures(card, repository),
       openRelease: (path) => openReleaseFolder(path, kernels),
@@ -210,9 +177,9 @@ export class Service implements LocalService {
     };
     this.recipes = recipesOf(this.#ports);
     this.watches = this.#openWatches();
-    this.runs = this.#openQueue(options);
     this.builder = new Builder({ ...this.#ports, assignments: assignmentsIn(settings) });
-    this.dispatcher = new Dispatcher(this.#ports, this.builder);
+    this.dispatcher = this.#openDispatcher();
+    this.runs = this.#openQueue(options);
   }
 
   /** Opens a folder, a file or a repository as it is, without the base model of an adapter. */
@@ -242,12 +209,21 @@ export class Service implements LocalService {
       dryRun,
       isLongLived,
       notify,
-      pace,
+      pace: async (bytes, stop) => {
+        await pace?.(bytes, stop);
+        await this.#limits.bandwidth.download(bytes, stop);
+      },
     });
   }
 
   get runsDirectory(): string {
     return join(this.#settings.dataDirectory, RUNS_FOLDER);
+  }
+
+  #openPublishTarget(repository: string, access: HubAccess): PublishTarget {
+    const directory = join(this.#settings.dataDirectory, 'uploads');
+    const target = openPublishTarget(repository, access, directory);
+    return withUploadLimit(target, this.#limits.bandwidth);
   }
 
   #openWatches(): Watches {
@@ -263,7 +239,22 @@ export class Service implements LocalService {
     });
   }
 
-  #openQueue({ records, log }: ServiceOptions): RunQueue {
+  #openDispatcher(): Dispatcher {
+    const { pauses } = this.#limits;
+    const isPaused = (): boolean => pauses.why('queued') !== undefined;
+    return new Dispatcher(this.#ports, this.builder, { isPaused, changes: pauses.changes });
+  }
+
+  #openQueue({ records, log, peers, kernels, limits }: ServiceOptions): RunQueue {
+    const carrier = new RunCarrier({
+      ports: this.#ports,
+      peers,
+      pauses: limits.pauses,
+      watches: this.watches,
+      dispatcher: this.dispatcher,
+      log,
+      spent: () => kernels.spent(),
+    });
     return new RunQueue({
       records,
       log,
@@ -272,72 +263,8 @@ export class Service implements LocalService {
       check: (request) => {
         if ('hub' in request && request.hub !== undefined) transportOf('', request.hub);
       },
-      notify: (record) => notify(record, log),
-      carryOut: (...run) => this.#carryOut(...run),
-    });
-  }
-
-  async #carryOut(
-    run: number,
-    request: RunRequest,
-    report: Report,
-    drain: AbortSignal,
-    isSpread: boolean,
-  ): Promise<void> {
-    const { sha256, build } = this.#ports;
-    const named = findNamedOutput(request, this.#ports);
-    const command = identifyCommand(sha256, request, build.version, named?.file);
-    const commandPorts = { ...this.#ports, command };
-    const costs = new Costs(commandPorts, () => this.#kernels.spent());
-    const watch = this.watches.begin(run, request, () => costs.now(), report);
-    const masked = (text: string): string => withoutTextNames(text, [request]);
-    const note = (event: RunEvent): void => {
-      if (event.type === 'notice') this.#log.write('warn', masked(event.text), { run });
-      watch.onEvent(costs.complete(event));
-    };
-    const startMs = performance.now();
-    if ('hub' in request) this.#log.hide(request.hub?.token);
-    this.#log.write('info', masked(`${request.kind} ${placeOf(request)} begins`), { run });
-    const { loss } = this.#log;
-    if (loss !== undefined) {
-      report({ type: 'notice', text: `the log cannot be written: ${loss}` });
-    }
-    const owner = SHARED_KINDS.includes(request.kind) ? this.#peers?.worksFor() : undefined;
-    if (owner !== undefined) note({ type: 'notice', text: aloneNotice(owner) });
-    try {
-      await this.#peers?.probed();
-      const ports = { ...commandPorts, ...costs.ports, watch };
-      const runOrdinary = (): Promise<void> => this.#start(request, ports, note, drain);
-      const spreads = isSpread && (request.kind === 'release' || request.kind === 'quantize');
-      if (spreads && isTrial(request)) {
-        note({ type: 'notice', text: SPREAD_PLAN_NOTICE });
-        await this.#start(request, { ...ports, network: () => undefined }, note, drain);
-      } else if (spreads) {
-        // The watch would take the time left of a stage for that of the run.
-        const tell: Report = (event) => (event.type === 'progress' ? report(event) : note(event));
-        const { dispatcher } = this;
-        await spreadRun(request, { run, ports, dispatcher, report: tell, drain, runOrdinary });
-      } else await runOrdinary();
-      const seconds = ((performance.now() - startMs) / 1000).toFixed(1);
-      this.#log.write('info', `${request.kind} is done after ${seconds} s`, { run });
-    } catch (error) {
-      const isWanted = error instanceof FaultError && error.kind.exit === exitCodes.interrupted;
-      const level = isWanted ? 'info' : 'error';
-      this.#log.write(level, `${request.kind} has ended: ${masked(errorText(error))}`, { run });
-      throw error;
-    } finally {
-      this.watches.end(run, !isTrial(request));
-    }
-  }
-
-  /** Tries again without the cached sources if their disk is full. */
-  async #start(...[request, ports, report, drain]: Parameters<typeof startRun>): Promise<void> {
-    await startRun(request, ports, report, drain).catch(async (error: unknown) => {
-      const downloads = join(this.#settings.dataDirectory, 'hub');
-      if (isTrial(request) || !(await isDiskFull(error, downloads))) throw error;
-      if (!(await trimSourceCache(downloads, 0, placeOf(request)))) throw error;
-      report({ type: 'notice', text: 'deleted cached sources to make room' });
-      await startRun(request, ports, report, drain);
+      notify: (record) => runNotifyCommand(record, log),
+      carryOut: (...run) => carrier.carryOut(...run),
     });
   }
 
@@ -383,6 +310,8 @@ export class Service implements LocalService {
       diskBytes: diskBytes ?? null,
       residentBytes: process.memoryUsage.rss(),
       manner: this.#settings.manner,
+      limits: this.#limits.store.stored.options,
+      pause: this.#limits.pauses.why('others'),
       helps: joinHelps(this.#helps()),
       eventLoopDelayMs: Math.max(0, eventLoopDelayMs),
       runs: this.liveRuns(),
@@ -447,36 +376,4 @@ function recipesOf(ports: StartPorts): LocalRecipes {
     choose: (request) => choose(request, ports, new AbortController().signal),
     check: (request) => checkRecipe(request, ports, new AbortController().signal),
   };
-}
-
-// Runs the user's command when a run has ended, in the folder where the user typed it, with
-// the result in its environment
-
-function notify(record: RunRecord, log: Log): void {
-  const { notify: wanted, run, state, request, fault } = record;
-  if (wanted === undefined) return;
-  const told = {
-    QUANTD_RUN: String(run),
-    QUANTD_STATE: state,
-    QUANTD_KIND: request.kind,
-    QUANTD_SOURCE: placeOf(request),
-    QUANTD_WHY: fault === undefined ? '' : `${fault.code} ${fault.what}`,
-  };
-  const fail = (why: string): void => {
-    log.write('warn', `the --notify command failed: ${why}`, { run });
-  };
-  const child = system.startShell(wanted.command, wanted.directory, { ...process.env, ...told });
-  child.once('error', (error) => fail(error.message));
-  child.once('exit', (code, signal) => {
-    if (code !== 0) fail(`it exited with ${signal ?? code}`);
-  });
-  child.unref();
-}
-
-/** Whether the error may mean that the disk of `folder` lacks space. */
-async function isDiskFull(error: unknown, folder: string): Promise<boolean> {
-  if (error instanceof DiskTooSmall)
-    return error.diskId === (await outputFreeSpace(folder, []))?.disk;
-  if (!(error instanceof FaultError)) return false;
-  return error.kind === outputFaults.notEnoughDisk || isDownloadFull(error);
 }

@@ -7,27 +7,29 @@
 import { availableParallelism, hostname, totalmem } from 'node:os';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
-import { exitCodes, FaultError, type FaultKind, reasonOf } from '../proto/fault.ts';
-import { type GuestOptions, parseGuestOptions } from '../proto/requests/guest-options.ts';
+import { FaultError, reasonOf } from '../proto/fault.ts';
 import { accessOfEnvironment, allowsLogin } from '../proto/requests/hub-access.ts';
+import {
+  badOption,
+  changeLimits,
+  type LimitOptions,
+  limitOptions,
+  optionFaults,
+  parseLimits,
+  pickLimits,
+  RAM_BYTES_MIN,
+  THREADS_MAX,
+} from '../proto/requests/limit-options.ts';
 import type { HubAccess } from '../proto/requests/requests.ts';
-import { parseSize } from '../proto/sizes.ts';
 import { cgroupMemoryLimit } from './adapters/system/memory-limit.ts';
 import { system } from './adapters/system/system.ts';
 import { LISTEN_MAX, parseAnnounced, parseListen } from './cluster/listen-addresses.ts';
 import type { MachineSettings } from './cluster/open-cluster.ts';
 import type { Peering } from './cluster/reachability.ts';
 
-const settingsFaults = {
-  badArgument: {
-    code: 'QD-1001',
-    exit: exitCodes.usage,
-    what: 'an option has an invalid value',
-    hint: 'quantd up --help lists the arguments',
-  },
-} as const satisfies Record<string, FaultKind>;
-
 export interface Settings extends MachineSettings {
+  /** Threads, memory and disk for this daemon alone, which are not stored. */
+  readonly ownLimits: LimitOptions;
   /** The name from the command line, if it gives one. */
   readonly nameGiven: string | undefined;
   /** How the daemon connects with other machines; undefined if it does not, and opens no port. */
@@ -52,11 +54,6 @@ export interface Settings extends MachineSettings {
   readonly textDirectory: string;
 }
 
-// The option has two names on the command line.
-const RAM_OPTION = '--ram (or --max-buffer-size)';
-
-// Enough for two tasks of every kind of tensor.
-const RAM_BYTES_MIN = 64 * 1024 * 1024;
 // The default grows only where it would leave threads without a task.
 const RAM_BYTES_USUAL = 1024 * 1024 * 1024;
 const RAM_BYTES_PER_THREAD = 64 * 1024 * 1024;
@@ -64,8 +61,6 @@ const RAM_BYTES_PER_THREAD = 64 * 1024 * 1024;
 const RAM_SHARE_MAX = 0.75;
 // They come first in an invite, which has space for eight addresses.
 const ANNOUNCED_MAX = 4;
-// llama.cpp has the same limit; more is probably a typing error.
-const THREADS_MAX = 512;
 
 export function parseSettings(
   argv: readonly string[],
@@ -76,33 +71,27 @@ export function parseSettings(
   >,
 ): Settings {
   const { values } = readArguments(argv);
-  if (values.data === undefined) throw bad('--data', 'is missing');
-  const threads = parseThreads(values.threads, values.peering === undefined ? 1 : 0);
-  const wantedBytes = Math.max(RAM_BYTES_USUAL, threads * RAM_BYTES_PER_THREAD);
-  const ramBytes =
-    values.ram === undefined
-      ? Math.min(wantedBytes, Math.max(RAM_BYTES_MIN, Math.floor(memoryBytes() / 4)))
-      : parseBytes(RAM_OPTION, values.ram);
-  if (ramBytes < RAM_BYTES_MIN) throw bad(RAM_OPTION, 'is below 64MiB');
+  if (values.data === undefined) throw badOption('--data', 'is missing');
+  const ownLimits = pickLimits(values);
+  if (values.peering === undefined && parseLimits(ownLimits).threads === 0)
+    throw badOption('--threads', `must be from 1 to ${THREADS_MAX}`);
+  const givenLimits = limitOptions.parse(JSON.parse(values.limits ?? '{}'));
+  // An invalid value is refused before the data directory is touched.
+  parseLimits(changeLimits({}, givenLimits));
   return {
     ...installed,
     addonPath: values.addon ?? installed.addonPath,
     dataDirectory: parseData(values.data),
     name: values.name ?? hostname(),
     nameGiven: values.name,
-    ramBytes,
-    ramBytesMax:
-      values.ram === undefined
-        ? Math.max(ramBytes, Math.floor(RAM_SHARE_MAX * memoryBytes()))
-        : undefined,
+    ...resourcesOf(ownLimits),
     totalMemoryBytes: memoryBytes(),
-    diskBytes: values.disk === undefined ? undefined : parseBytes('--disk', values.disk),
-    threads,
+    ownLimits,
+    givenLimits,
     peering: parsePeering(values, environment['QUANTD_DHT']),
     repeatShare: parseShare(values.repeat),
     isa: environment['QUANTD_ISA'],
     hub: parseHub(environment),
-    asGuest: parseGuestOptions(values, bad),
     logsMessages: parseLog(environment['QUANTD_LOG']),
     isChild: values.child ?? false,
     idleSeconds: values.idle === undefined ? undefined : Number(values.idle),
@@ -111,11 +100,27 @@ export function parseSettings(
   };
 }
 
+/** The settings with the threads, memory and disk that the machine remembers, unless this daemon has its own. */
+export function withStoredLimits(settings: Settings, stored: LimitOptions): Settings {
+  return { ...settings, ...resourcesOf({ ...stored, ...settings.ownLimits }) };
+}
+
+function resourcesOf(
+  options: LimitOptions,
+): Pick<Settings, 'threads' | 'ramBytes' | 'ramBytesMax' | 'diskBytes'> {
+  const { threads = availableParallelism(), ramBytes, diskBytes } = parseLimits(options);
+  if (ramBytes !== undefined) return { threads, ramBytes, ramBytesMax: undefined, diskBytes };
+  const wantedBytes = Math.max(RAM_BYTES_USUAL, threads * RAM_BYTES_PER_THREAD);
+  const usualBytes = Math.min(wantedBytes, Math.max(RAM_BYTES_MIN, Math.floor(memoryBytes() / 4)));
+  const ramBytesMax = Math.max(usualBytes, Math.floor(RAM_SHARE_MAX * memoryBytes()));
+  return { threads, ramBytes: usualBytes, ramBytesMax, diskBytes };
+}
+
 /** The absolute path of a data directory. */
 export function parseData(text: string): string {
   const directory = system.toPortablePath(resolve(text));
   if (Buffer.byteLength(socketPath(directory)) <= system.localApi.pathBytesMax) return directory;
-  throw new FaultError(settingsFaults.badArgument, {
+  throw new FaultError(optionFaults.badArgument, {
     why: '--data is too long a path for a socket',
     hint: 'choose a shorter one: --data DIR, or QUANTD_DATA',
   });
@@ -136,26 +141,25 @@ function parseHub(environment: NodeJS.ProcessEnv): HubAccess {
 /** Whether QUANTD_LOG asks for every message. */
 export function parseLog(wanted = ''): boolean {
   if (wanted === '' || wanted === 'peers') return wanted === 'peers';
-  throw new FaultError(settingsFaults.badArgument, {
+  throw new FaultError(optionFaults.badArgument, {
     why: `QUANTD_LOG is ${wanted}`,
     hint: 'set it to peers, or unset it',
   });
 }
 
 type Named = 'addon' | 'data' | 'name' | 'ram' | 'disk' | 'threads' | 'peering' | 'idle' | 'manner';
-type Values = Partial<Record<Named, string>> &
-  GuestOptions & {
-    child?: boolean;
-    resume?: boolean;
-    lan?: boolean;
-    'new-identity'?: boolean;
-    'wait-for-lan'?: boolean;
-    listen?: string[];
-    announce?: string[];
-    internet?: boolean;
-    repeat?: string;
-    dht?: string[];
-  };
+type Values = Partial<Record<Named | 'limits', string>> & {
+  child?: boolean;
+  resume?: boolean;
+  lan?: boolean;
+  'new-identity'?: boolean;
+  'wait-for-lan'?: boolean;
+  listen?: string[];
+  announce?: string[];
+  internet?: boolean;
+  repeat?: string;
+  dht?: string[];
+};
 
 function readArguments(argv: readonly string[]): { values: Values } {
   try {
@@ -181,17 +185,12 @@ function readArguments(argv: readonly string[]): { values: Values } {
         internet: { type: 'boolean' },
         repeat: { type: 'string' },
         dht: { type: 'string', multiple: true },
-        upload: { type: 'string' },
-        download: { type: 'string' },
-        hours: { type: 'string' },
-        busy: { type: 'string' },
-        credit: { type: 'string' },
-        agree: { type: 'string', multiple: true },
+        limits: { type: 'string' },
       },
     });
   } catch (error) {
     const why = reasonOf(error);
-    throw new FaultError(settingsFaults.badArgument, { why }, { cause: error });
+    throw new FaultError(optionFaults.badArgument, { why }, { cause: error });
   }
 }
 
@@ -204,31 +203,24 @@ export function memoryBytes(): number {
   );
 }
 
-function parseThreads(text: string | undefined, threadsMin: number): number {
-  if (text === undefined) return availableParallelism();
-  const threads = /^\d{1,3}$/.test(text) ? Number(text) : -1;
-  if (threads < threadsMin || threads > THREADS_MAX) {
-    throw bad('--threads', `must be from ${threadsMin} to ${THREADS_MAX}`);
-  }
-  return threads;
-}
-
 /** Enough to find a machine with faulty memory within a few runs. */
 const REPEAT_PERCENT = '1';
 
 function parseShare(text: string = REPEAT_PERCENT): number {
   const percent = /^\d{1,3}(\.\d{1,3})?$/.test(text) ? Number(text) : Number.NaN;
-  if (!(percent <= 100)) throw bad('--repeat', 'must be from 0 to 100');
+  if (!(percent <= 100)) throw badOption('--repeat', 'must be from 0 to 100');
   return percent / 100;
 }
 
 function parsePeering(values: Values, directory = ''): Peering | undefined {
   const { peering, lan = false, listen = [], announce = [], internet = false, dht = [] } = values;
   if (peering === undefined) return undefined;
-  if (peering !== 'up' && peering !== 'join') throw bad('--peering', 'is neither up nor join');
-  if (listen.length > LISTEN_MAX) throw bad('--listen', `is given more than ${LISTEN_MAX} times`);
+  if (peering !== 'up' && peering !== 'join')
+    throw badOption('--peering', 'is neither up nor join');
+  if (listen.length > LISTEN_MAX)
+    throw badOption('--listen', `is given more than ${LISTEN_MAX} times`);
   if (announce.length > ANNOUNCED_MAX) {
-    throw bad('--announce', `is given more than ${ANNOUNCED_MAX} times`);
+    throw badOption('--announce', `is given more than ${ANNOUNCED_MAX} times`);
   }
   return {
     begins: peering,
@@ -244,16 +236,6 @@ function parsePeering(values: Values, directory = ''): Peering | undefined {
       isPublicForbidden: directory === 'none',
     },
   };
-}
-
-function parseBytes(option: string, text: string): number {
-  const bytes = parseSize(text, 1024);
-  if (bytes === undefined) throw bad(option, 'is not a size such as 8GiB');
-  return bytes;
-}
-
-function bad(option: string, why: string): FaultError {
-  return new FaultError(settingsFaults.badArgument, { why: `${option} ${why}` });
 }
 
 /** The socket of the local API. */

@@ -79,7 +79,7 @@ export function dataDirectory(option: string | undefined): string {
 /** Whether commands find this data directory without `--data`. */
 export const isFound = (directory: string): boolean => directory === ownDirectory;
 
-interface Found {
+export interface Found {
   readonly client: Client;
   readonly status: Status;
 }
@@ -118,15 +118,19 @@ export async function connect(options: ConnectOptions, notify = printNotice): Pr
   return { ...found, client, close: async () => undefined };
 }
 
-/** The status of the daemon that replaces process `pid`; undefined if none starts soon after it has exited. */
-async function waitForSuccessor(directory: string, pid: number): Promise<Status | undefined> {
+/** The status of the daemon that replaces process `pid`; undefined if none starts within `gapMs` of its exit. */
+export async function waitForSuccessor(
+  directory: string,
+  pid: number,
+  gapMs: number = SUCCESSOR_MS_MAX,
+): Promise<Status | undefined> {
   const startMs = performance.now();
   for (let seenMs = startMs; ; await delay(LOOK_MS)) {
     const status = (await findDaemon(directory))?.status;
     if (status !== undefined && status.pid !== pid) return status;
     const nowMs = performance.now();
     if (status !== undefined) seenMs = nowMs;
-    if (nowMs - seenMs > SUCCESSOR_MS_MAX || nowMs - startMs > START_MS_MAX) return undefined;
+    if (nowMs - seenMs > gapMs || nowMs - startMs > START_MS_MAX) return undefined;
   }
 }
 

@@ -12,6 +12,7 @@ import { type ClusterClient, clusterClient } from '../client/cluster-client.ts';
 import { connectOwn, dataDirectory, findDaemon, isBusy, stopIdleDaemon } from '../client/daemon.ts';
 import { commandFaults } from '../faults.ts';
 import { print, printJson, writeWrapped } from '../format.ts';
+import { withGuestOptions } from '../options/limit-options.ts';
 import { collect, seconds, wholeNumber } from '../options/option-values.ts';
 import { type Shared, withShared } from '../options/shared-options.ts';
 import {
@@ -24,7 +25,7 @@ import {
 } from '../views/cluster-view.ts';
 import { renderFreed } from '../views/disk-usage-view.ts';
 import { withMachineOptions } from './foreground.ts';
-import { agree, withGuestOptions } from './guests.ts';
+import { agree } from './guests.ts';
 import { runJoin } from './join.ts';
 import { runUp } from './up.ts';
 

@@ -7,28 +7,25 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Command, OptionValues } from 'commander';
 import type { Status } from '../../proto/events/events.ts';
-import { exitCodes, FaultError } from '../../proto/fault.ts';
+import { exitCodes } from '../../proto/fault.ts';
 import type { ClusterView } from '../../proto/reports/cluster.ts';
-import { GUEST_OPTIONS, type GuestOptions } from '../../proto/requests/guest-options.ts';
+import { RESTART_EXIT_CODE } from '../../proto/reports/upkeep.ts';
+import {
+  type GUEST_NAMES,
+  type LimitOptions,
+  pickLimits,
+} from '../../proto/requests/limit-options.ts';
+import { ChildDaemon } from '../client/child-daemon.ts';
 import { Client } from '../client/client.ts';
 import { type ClusterClient, clusterClient } from '../client/cluster-client.ts';
-import {
-  bundledDaemon,
-  dataDirectory,
-  isLocked,
-  readiness,
-  startDaemon,
-  stopIdleDaemon,
-  waitForDaemon,
-} from '../client/daemon.ts';
-import { commandFaults } from '../faults.ts';
+import { dataDirectory, isLocked, stopIdleDaemon, waitForDaemon } from '../client/daemon.ts';
 import { print, printJson } from '../format.ts';
+import { withLimitOptions } from '../options/limit-options.ts';
 import { collect } from '../options/option-values.ts';
 import { dataOption, jsonOption, type None, type OptionsOf } from '../options/shared-options.ts';
 import { hubOf, withHubOptions } from '../options/source-options.ts';
 import { HelpLines } from '../run/worker-progress.ts';
 import { join } from '../system/paths.ts';
-import { system } from '../system/system.ts';
 import { Outages, renderChange } from '../views/cluster-view.ts';
 import { visitLines } from '../views/guest-view.ts';
 import { hearYes } from './guests.ts';
@@ -36,7 +33,7 @@ import { hearYes } from './guests.ts';
 export function withMachineOptions<A extends unknown[], O extends OptionValues>(
   command: Command<A, O>,
 ) {
-  return withHubOptions(command)
+  const connected = withHubOptions(command)
     .addOption(dataOption())
     .option('--name <name>', 'name of this machine')
     .option('--lan', 'accept connections from the private networks of this machine')
@@ -51,16 +48,13 @@ export function withMachineOptions<A extends unknown[], O extends OptionValues>(
       collect,
     )
     .option('--internet', 'let machines on other networks find this one through a public DHT')
-    .option('--dht <node>', 'use your own DHT node instead: HOST:PORT (repeatable)', collect)
-    .option('--ram <size>', 'memory to offer, such as 8GiB')
-    .option('--disk <size>', 'disk space to offer, such as 50GiB (default: half of the free space)')
-    .option('--threads <n>', 'worker threads; with 0 it computes nothing for others')
-    .addOption(jsonOption());
+    .option('--dht <node>', 'use your own DHT node instead: HOST:PORT (repeatable)', collect);
+  return withLimitOptions(connected).addOption(jsonOption());
 }
 
 export interface ForegroundOptions
   extends OptionsOf<typeof withMachineOptions<[], None>>,
-    GuestOptions {
+    Pick<LimitOptions, (typeof GUEST_NAMES)[number]> {
   readonly repeat?: string;
   /** Commander sets this to false for --no-invite. */
   readonly invite?: boolean;
@@ -88,65 +82,59 @@ const OUTAGE_MS_MIN = 15_000;
 // Often enough for a person who waits, and cheap.
 const FOLLOW_INTERVAL_MS = 1000;
 
-/** Starts a daemon that accepts connections as the options say; Ctrl-C ends it. */
+/**
+ * Starts a daemon that accepts connections as the options say; Ctrl-C ends it.
+ * @param onRestart called when a daemon with new limits has taken its place
+ */
 export async function startForeground(
   options: ForegroundOptions,
   begins: 'up' | 'join',
+  onRestart: (cluster: ClusterClient) => Promise<unknown> = async () => undefined,
 ): Promise<Foreground> {
   const directory = dataDirectory(options.data);
   const args = [
     ...['--child', '--resume', '--data', directory, '--peering', begins],
     ...machineArgs(options),
-    ...(options.newIdentity === true ? ['--new-identity'] : []),
     // A service may start before the network is up. Only an invite needs an address at once.
     ...(options.invite === false ? ['--wait-for-lan'] : []),
+  ];
+  const firstArgs = [
+    `--limits=${JSON.stringify(pickLimits(options))}`,
+    ...(options.newIdentity === true ? ['--new-identity'] : []),
   ];
   // Not as arguments, which every user of the machine can read.
   const { url = '', token = '', login = '' } = hubOf(options);
   const named = login === '' ? token : '';
   Object.assign(process.env, { HF_ENDPOINT: url, HF_TOKEN: named, HF_TOKEN_PATH: login });
-  // If possible in the same process group, so that Ctrl-C reaches the daemon itself.
-  const child = await startDaemon(bundledDaemon(), args, !system.hasSignals);
-  // The daemon may have exited already.
-  child.stdin?.on('error', () => undefined);
-  const stop = (): void => void child.stdin?.end('end\n');
-  let isEnding = false;
-  const ended = new Promise<number>((resolve, reject) => {
-    child.once('exit', (code, signal) => {
-      if (code !== null || isEnding) resolve(code ?? exitCodes.interrupted);
-      // The daemon was killed, and not by this command.
-      else reject(new FaultError(commandFaults.killed, { why: killedBy(signal) }));
-    });
-  });
-  ended.catch(() => undefined);
-  for (const signal of ['SIGINT', 'SIGTERM'] as const) {
-    process.on(signal, () => {
-      const mustKill = isEnding && !system.hasSignals;
-      isEnding = true;
-      // On Ctrl-C a terminal signals the daemon too, but a container only its first process. A message on the
-      // pipe does not count as a second signal, which would mean "exit now".
-      if (signal === 'SIGTERM' || mustKill) child.kill(signal);
-      else stop();
-    });
-  }
-  const status = await readiness(child).catch(async (error: unknown) => {
-    // The user stopped it before it had started.
-    if (isEnding) process.exit(await ended);
+  const daemon = new ChildDaemon();
+  const status = await daemon.start([...args, ...firstArgs]).catch(async (error: unknown) => {
     if (isLocked(error) && (await stopNewDaemon(directory))) return undefined;
     throw error;
   });
-  if (status === undefined) return await startForeground(options, begins);
+  if (status === undefined) return await startForeground(options, begins, onRestart);
   const client = new Client(join(directory, 'api.sock'));
-  const isWorker = begins === 'join';
+  const cluster = clusterClient(client);
+  const followRestarts = async (): Promise<number> => {
+    for (;;) {
+      const code = await daemon.exited;
+      if (code !== RESTART_EXIT_CODE) return code;
+      if (daemon.isEnding) return 0;
+      await daemon.start(args);
+      // A machine that is no longer a member has nothing to resume, which `followCluster` notices.
+      onRestart(cluster).catch(() => undefined);
+    }
+  };
+  const ended = followRestarts();
+  ended.catch(() => undefined);
   return {
     directory,
     status,
     client,
-    cluster: clusterClient(client),
+    cluster,
     ended,
-    isWorker,
-    isEnding: () => isEnding,
-    stop,
+    isWorker: begins === 'join',
+    isEnding: () => daemon.isEnding,
+    stop: () => daemon.stop(),
   };
 }
 
@@ -155,21 +143,14 @@ async function stopNewDaemon(directory: string): Promise<boolean> {
   return (await waitForDaemon(directory)) && (await stopIdleDaemon(directory)) === undefined;
 }
 
-/** Arguments for a daemon or `quantd up`: what this machine offers, and how others reach it. */
+/** Arguments for a daemon or `quantd up`: how others reach this machine. Its limits are stored instead. */
 export function machineArgs(options: ForegroundOptions): string[] {
-  const values = ['name', 'ram', 'disk', 'threads', 'repeat', 'listen', 'announce', 'dht'] as const;
+  const values = ['name', 'repeat', 'listen', 'announce', 'dht'] as const;
   return [
-    ...[...values, ...GUEST_OPTIONS].flatMap((key) =>
-      [options[key] ?? []].flat().map((value) => `--${key}=${value}`),
-    ),
+    ...values.flatMap((key) => [options[key] ?? []].flat().map((value) => `--${key}=${value}`)),
     ...(options.lan === true ? ['--lan'] : []),
     ...(options.internet === true || options.word !== undefined ? ['--internet'] : []),
   ];
-}
-
-function killedBy(signal: NodeJS.Signals | null): string {
-  const memory = signal === 'SIGKILL' ? ', possibly because the system ran out of memory' : '';
-  return `it was killed by ${signal}${memory}`;
 }
 
 /**

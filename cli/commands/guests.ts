@@ -1,11 +1,10 @@
 /**
- * The options of a guest, and the commands by which its user agrees to a model.
+ * The commands by which a guest's user agrees to a model.
  *
  *   ClusterView.visit ──▶ what will be fetched ──▶ yes, or quantd agree ──▶ the daemon
  */
 
 import { createInterface } from 'node:readline';
-import type { Command, OptionValues } from 'commander';
 import { FaultError } from '../../proto/fault.ts';
 import type { ClusterView } from '../../proto/reports/cluster.ts';
 import type { AskedView } from '../../proto/reports/guests.ts';
@@ -13,26 +12,6 @@ import { bytesText } from '../../proto/sizes.ts';
 import type { ClusterClient } from '../client/cluster-client.ts';
 import { commandFaults } from '../faults.ts';
 import { print, printJson } from '../format.ts';
-import { collect } from '../options/option-values.ts';
-
-export function withGuestOptions<A extends unknown[], O extends OptionValues>(
-  command: Command<A, O>,
-) {
-  return command
-    .option('--upload <speed>', 'as a guest: upload rate limit, such as 20Mbit')
-    .option('--download <speed>', 'as a guest: download rate limit, such as 100Mbit')
-    .option('--hours <hours>', 'as a guest: work only between these hours, such as 22-7')
-    .option(
-      '--busy <percent>',
-      'as a guest: pause while other programs use more than this percentage of the CPU (default: 50)',
-    )
-    .option('--credit <name>', 'as a guest: the name under which releases may credit you')
-    .option(
-      '--agree <repository>',
-      'as a guest: help with ORG/NAME without being asked (repeatable)',
-      collect,
-    );
-}
 
 /** `quantd agree`. */
 export async function agree(cluster: ClusterClient, which: string, json = false): Promise<void> {

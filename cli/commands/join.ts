@@ -9,10 +9,11 @@ import { type Build, isOlder } from '../../proto/build.ts';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { FaultError } from '../../proto/fault.ts';
 import type { ClusterView, Joined } from '../../proto/reports/cluster.ts';
-import { GUEST_OPTIONS } from '../../proto/requests/guest-options.ts';
+import { pickLimits } from '../../proto/requests/limit-options.ts';
 import { type ClusterClient, clusterClient } from '../client/cluster-client.ts';
 import {
   dataDirectory,
+  type Found,
   findDaemon,
   isBusy,
   isFound,
@@ -25,7 +26,8 @@ import { mountedPath } from '../options/windows-path.ts';
 import { commandText } from '../program-name.ts';
 import { readInput, readPasted } from '../read-stdin.ts';
 import { system } from '../system/system.ts';
-import { firewallLines, isDhtAddress } from '../views/cluster-view.ts';
+import { firewallLines, isDhtAddress, isLoopbackOnly } from '../views/cluster-view.ts';
+import { limitsText, renderLimits } from '../views/limits-view.ts';
 import {
   type Foreground,
   type ForegroundOptions,
@@ -33,6 +35,7 @@ import {
   machineArgs,
   startForeground,
 } from './foreground.ts';
+import { changeLimits } from './limits.ts';
 
 declare const QUANTD_BUILD: Build;
 
@@ -71,27 +74,23 @@ export async function runJoin(words: readonly string[], options: JoinOptions): P
     }
   }
   if (running !== undefined) {
-    if (GUEST_OPTIONS.some((option) => options[option] !== undefined)) {
-      throw new FaultError(commandFaults.badUsage, {
-        why: 'cannot change the guest limits of a running daemon',
-        hint: 'stop it with Ctrl-C in its terminal, then run this command again',
-      });
-    }
-    // The daemon keeps running where it was started.
-    const cluster = clusterClient(running.client);
-    await checkDirectory(cluster, options);
-    show(await begin(cluster, token, options), options);
+    await joinBeside(running, token, options);
     return 0;
   }
   // The coordinator can find a waiting machine only if it accepts connections.
   const lan = options.lan ?? (options.listen === undefined ? options.nearby : undefined);
-  const foreground = await startForeground({ ...options, lan }, 'join');
+  const foreground = await startForeground({ ...options, lan }, 'join', (cluster) =>
+    cluster.resume().catch(() => begin(cluster, '', options)),
+  );
   let view: ClusterView;
   try {
     const stopSaying = reportWaiting(options);
     const answer = await begin(foreground.cluster, token, options).finally(stopSaying);
     show(answer, options);
     view = await foreground.cluster.view();
+    const { limits = {}, pause } = await foreground.client.status();
+    if (options.json !== true && (limitsText(limits) || pause))
+      print(renderLimits({ machine: view.name, limits, pause }));
     suggestService(answer, directory, options);
     if ('waitsFor' in answer) void reportLater(foreground, options);
   } catch (error) {
@@ -116,13 +115,10 @@ async function stopOutdatedMember(directory: string, { json }: JoinOptions): Pro
   if (!isOlder(version, QUANTD_BUILD.version)) return;
   const { state, members, visit } = await clusterClient(found.client).view();
   const isConnected = members.some((member) => member.isConnected && !member.isSelf);
-  // A guest's limits would be lost.
+  // A guest's limits may be only in its arguments.
   if (state !== 'member' || isConnected || visit !== undefined) return;
   await stopDaemon(found.client, directory);
-  if (json !== true)
-    print([
-      `stopped the running quantd ${version}; its options, such as --threads, no longer apply`,
-    ]);
+  if (json !== true) print([`stopped the running quantd ${version}`]);
 }
 
 /** A service runs `quantd up`, which resumes a membership. */
@@ -131,8 +127,7 @@ function suggestService(
   directory: string,
   options: JoinOptions,
 ): void {
-  // A service takes none of a guest's options.
-  if ('state' in answer || answer.role === 'guest' || options.json === true) return;
+  if ('state' in answer || options.json === true) return;
   const data = isFound(directory) ? [] : ['--data', directory];
   const when =
     system.serviceManager === 'systemd'
@@ -154,19 +149,40 @@ function whyNoNewIdentity(
   return 'give it an invite: quantd join TOKEN --new-identity';
 }
 
-/** @throws FaultError if the DHT is needed but the running daemon does not use one */
-async function checkDirectory(
-  cluster: ClusterClient,
-  { internet, dht }: JoinOptions,
-): Promise<void> {
-  if (internet !== true && dht === undefined) return;
-  const { listens } = await cluster.view();
-  if (listens.some(isDhtAddress)) return;
-  throw new FaultError(commandFaults.badUsage, {
-    why: 'the running daemon was started without --internet or --dht',
-    hint: 'stop it with Ctrl-C in its terminal, then run this command again',
-  });
+/** The daemon keeps running where it was started, and takes the limits of this command. */
+async function joinBeside({ client }: Found, token: string, options: JoinOptions): Promise<void> {
+  const cluster = clusterClient(client);
+  const flags = listUnmetFlags(await cluster.view(), options);
+  if (flags.length > 0) {
+    throw new FaultError(commandFaults.badUsage, {
+      why: `the running daemon cannot change ${flags.join(', ')}`,
+      hint: 'stop it with Ctrl-C in its terminal, or with quantd service remove, then run this command again',
+    });
+  }
+  const change = pickLimits(options);
+  const limits = Object.keys(change).length > 0 ? await changeLimits(client, change) : undefined;
+  show(await begin(cluster, token, options), options);
+  if (limits !== undefined && options.json !== true) print(renderLimits(limits));
 }
+
+/** The options that only a new daemon could follow. */
+function listUnmetFlags(view: ClusterView, options: JoinOptions): string[] {
+  const hasDht = view.listens.some(isDhtAddress);
+  const unmet = {
+    '--name': options.name !== undefined && options.name !== view.name,
+    '--lan': options.lan === true && isLoopbackOnly(view),
+    '--listen': options.listen !== undefined,
+    '--announce': options.announce !== undefined,
+    '--internet': options.internet === true && !hasDht,
+    '--dht': options.dht !== undefined && !hasDht,
+    // Its value may come from the environment, which is not this command's doing.
+    '--hub-url': isTyped('--hub-url'),
+    '--hub-token-file': isTyped('--hub-token-file'),
+  };
+  return Object.entries(unmet).flatMap(([flag, isUnmet]) => (isUnmet ? flag : []));
+}
+
+const isTyped = (flag: string): boolean => process.argv.some((word) => word.split('=')[0] === flag);
 
 function readInvite(): Promise<string> {
   return process.stdin.isTTY ? readPasted('invite (qd1…): ') : readInput();
@@ -242,7 +258,7 @@ function joinedText({ coordinator, fingerprint, role, seconds, waitsFor }: Joine
   return [
     `joined ${coordinator} (${fingerprint}) as ${role} in ${seconds.toFixed(1)} s`,
     role === 'guest'
-      ? 'This machine fetches and computes nothing until you agree to a model.'
+      ? 'This machine fetches and computes only the models that you agree to.'
       : 'This machine receives weights and texts of the runs that it helps with.',
     'Ctrl-C stops it, quantd join resumes, quantd leave ends the membership.',
   ];

@@ -7,6 +7,7 @@
 import { realpathSync, rmSync } from 'node:fs';
 import type { Command } from 'commander';
 import { FaultError } from '../../proto/fault.ts';
+import { pickLimits } from '../../proto/requests/limit-options.ts';
 import { dataDirectory, stopIdleDaemon, waitForDaemon } from '../client/daemon.ts';
 import { commandFaults } from '../faults.ts';
 import { print } from '../format.ts';
@@ -15,6 +16,7 @@ import { UP_ARGS } from '../service/service-unit.ts';
 import { resolve } from '../system/paths.ts';
 import { system } from '../system/system.ts';
 import { type ForegroundOptions, machineArgs, withMachineOptions } from './foreground.ts';
+import { changeLimits, withDaemon } from './limits.ts';
 
 export function addServiceCommands(program: Command): void {
   const service = program.command('service').description('run quantd up as a background service');
@@ -35,6 +37,10 @@ export function addServiceCommands(program: Command): void {
         const hint = 'stop it first: Ctrl-C in the terminal of quantd up';
         throw new FaultError(commandFaults.alreadyRuns, { file: directory, hint });
       }
+      // They are stored, and not part of the service's command, so that `quantd limits` can change them.
+      const limits = pickLimits(options);
+      if (Object.keys(limits).length > 0)
+        await withDaemon(options, (client) => changeLimits(client, limits));
       const left = await manager
         .install(upArgs(directory, options, tokenFile), directory)
         .catch((error: unknown) => {

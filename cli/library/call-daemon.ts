@@ -89,7 +89,7 @@ function publicEventOf(event: RunEvent): QuantdEvent | undefined {
     case 'notice':
       return event.kind === 'detail' ? undefined : { type: 'notice', text: event.text };
     case 'waits':
-      return { type: 'notice', text: `waiting behind run ${event.behind.join(', ')}` };
+      return { type: 'notice', text: event.why ?? `waiting behind run ${event.behind.join(', ')}` };
     default:
       return undefined;
   }

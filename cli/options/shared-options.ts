@@ -55,7 +55,7 @@ export function withQueueOptions<A extends unknown[], O extends OptionValues>(
 ) {
   const queued = command
     .addOption(verboseOption())
-    .option('--now', 'do not wait for other runs')
+    .option('--now', "do not wait for other runs, or for the machine's hours")
     .addOption(
       new Option('--detach', 'return immediately; quantd attach follows the run').conflicts('solo'),
     )

@@ -56,7 +56,9 @@ export class QuietView implements View {
         break;
       case 'waits':
         this.#isWaiting = true;
-        this.#bar?.(`waiting behind run ${event.behind.join(', ')} (quantd runs)`);
+        // Without a terminal there is no bar, and a pause may last for hours.
+        if (event.why !== undefined) this.#full.show(event);
+        else this.#bar?.(`waiting behind run ${event.behind.join(', ')} (quantd runs)`);
         break;
       case 'assigned':
         if (event.machines.length === 0) this.#bar?.('waiting for an idle machine');

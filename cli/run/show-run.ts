@@ -399,7 +399,9 @@ function statelessLines(event: RunEvent, columns: number | undefined): readonly 
     case 'accepted':
       return event.since === undefined ? [] : [`run      resuming run ${event.run}`];
     case 'waits':
-      return [`waiting  behind run ${event.behind.join(', ')} (quantd runs)`];
+      return [`waiting  ${event.why ?? `behind run ${event.behind.join(', ')}`} (quantd runs)`];
+    case 'continues':
+      return ['run      continuing after the pause'];
     case 'assigned':
       return [`machine  ${event.machines.join(', ') || 'none: waiting for an idle one'}`];
     case 'repository':

@@ -4,13 +4,15 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { exitCodes, type FaultMessage } from '../../proto/fault.ts';
 import { isTrial } from '../../proto/formats/run-record.ts';
+import { parseLimits } from '../../proto/requests/limit-options.ts';
 import type { RunRequest, RunSubmission } from '../../proto/requests/requests.ts';
 import { type Client, ReportedFault } from '../client/client.ts';
 import { clusterClient } from '../client/cluster-client.ts';
-import { type Connection, connect, connectOwn } from '../client/daemon.ts';
+import { type Connection, type ConnectOptions, connect, connectOwn } from '../client/daemon.ts';
 import { eventsOfRun, readRuns } from '../client/run-files.ts';
 import { print, writeLines, writeWrapped } from '../format.ts';
 import type { OptionsOf, withQueueOptions } from '../options/shared-options.ts';
+import { withProgramName } from '../program-name.ts';
 import { checkRun } from './check-run.ts';
 import { confirmRun, type Terminal } from './confirm-run.ts';
 import { separateNames } from './model-names.ts';
@@ -38,6 +40,7 @@ export async function submit(
     if (lines.length > 0) writeWrapped(process.stderr, lines);
   }
   if (!json) noteFolder(asked);
+  warnOfUnmetLimits(connection, { ...options, ram });
   const terminalOf = (request: RunRequest): Terminal => ({
     in: process.stdin,
     out: process.stdout,
@@ -60,6 +63,18 @@ export async function submit(
   } finally {
     await connection.close();
   }
+}
+
+/** A daemon that was running already keeps its own threads and memory. */
+function warnOfUnmetLimits({ status }: Connection, { threads, ram }: ConnectOptions): void {
+  const wanted = parseLimits({ threads, ram });
+  const unmet = [
+    ...((wanted.threads ?? status.threads) === status.threads ? [] : [`--threads ${threads}`]),
+    ...((wanted.ramBytes ?? status.ramBytes) === status.ramBytes ? [] : [`--ram ${ram}`]),
+  ].join(' ');
+  if (unmet === '') return;
+  const text = `${unmet} does not apply, because a daemon is already running. To change its limits: quantd limits ${unmet}`;
+  writeWrapped(process.stderr, [`warning  ${withProgramName(text)}`]);
 }
 
 /** `--out x.gguf` looks like a file, but is a folder if the run may have several outputs. */

@@ -36,6 +36,7 @@ export function renderPeers(view: ClusterView, columns?: number): string[] {
     `${view.name} (${view.fingerprint}) · ${states[view.state]}${cluster}`,
     ...(view.members.length > 0 ? memberTable(view.members, columns) : []),
     ...view.members.filter(({ why }) => why !== undefined).map(absenceLine),
+    ...pauseLines(view),
     ...upgradeLines(view),
     ...guestLines(view.guests),
     ...visitLines(view),
@@ -65,13 +66,18 @@ function memberRow(member: MemberView): string[] {
     member.name,
     member.fingerprint,
     member.role,
-    member.isSelf ? 'here' : member.isConnected ? 'connected' : 'offline',
+    memberState(member),
     member.isa ?? '',
     threads === undefined ? '' : String(threads),
     ramBytes === undefined ? '' : bytesText(ramBytes),
     bytesPerSecond === undefined ? '' : `${bytesText(bytesPerSecond)}/s`,
     addressText(member.addresses[0] ?? ''),
   ];
+}
+
+function memberState({ isSelf, isConnected, pause }: MemberView): string {
+  if (pause !== undefined) return 'paused';
+  return isSelf ? 'here' : isConnected ? 'connected' : 'offline';
 }
 
 /** Whether it is a DHT address. */
@@ -93,6 +99,19 @@ function absenceLine({ name, why, lastSeen, isConnected }: MemberView): string {
   if (isConnected) return `${name}: ${why}`;
   const seen = lastSeen === undefined ? '' : `; last seen ${new Date(lastSeen).toLocaleString()}`;
   return `${name} is offline: ${why}${seen}`;
+}
+
+function pauseLines({ members, guests = [] }: ClusterView): string[] {
+  const machines = [...members, ...guests.flatMap(({ machines }) => machines)];
+  return machines.flatMap(({ name, pause }) => (pause ? `${name} is paused ${pause}` : []));
+}
+
+function pauseChanges(before: ClusterView | undefined, after: ClusterView): string[] {
+  const known = before?.members ?? [];
+  return after.members.flatMap(({ peer, name, pause, isConnected }) => {
+    if (!isConnected || pause === known.find((member) => member.peer === peer)?.pause) return [];
+    return pause === undefined ? `${name} works again` : `${name} is paused ${pause}`;
+  });
 }
 
 function upgradeLines({ members, package: served }: ClusterView): string[] {
@@ -247,6 +266,7 @@ export function renderChange(before: ClusterView | undefined, after: ClusterView
   return [
     ...changed.map((member) => `${member.name} (${member.fingerprint}) is ${connection(member)}`),
     ...gone.map(({ name, fingerprint }) => `${name} (${fingerprint}) left the cluster`),
+    ...pauseChanges(before, after),
     ...(isUpgradeKnown ? [] : upgrade),
     ...guestChanges(before, after),
     ...renderNearby(after).filter((line) => !known.has(line)),

@@ -111,7 +111,7 @@ test('each remedy is worded as an action for the user', () => {
     '12.0 GiB more in the output directory',
     'fewer types: leave out Q8_0, Q6_K',
     'another machine with 20.0 GiB (--disk) and --ram 1GiB',
-    'worker threads on this machine: quantd up --threads 4',
+    'worker threads on this machine: quantd limits --threads 4',
   ]);
 });
 

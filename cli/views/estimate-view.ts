@@ -164,7 +164,7 @@ export function remedyText(remedy: Remedy): string {
       return `another machine with ${bytesText(diskBytes)} (--disk) and --ram ${sizeOption(ramBytes)}`;
     }
     case 'compute-here':
-      return 'worker threads on this machine: quantd up --threads 4';
+      return 'worker threads on this machine: quantd limits --threads 4';
   }
 }
 

@@ -5,7 +5,7 @@ import type { GuestsView } from '../../proto/reports/guests.ts';
 import { bytesText } from '../../proto/sizes.ts';
 import { tableText } from '../format.ts';
 
-/** What a guest's user is asked, and why the machine pauses. */
+/** What a guest's user is asked. */
 export function visitLines({ visit }: ClusterView): string[] {
   const asked = (visit?.asked ?? []).map(
     ({ repository, commit, hubUrl, bytes }) =>
@@ -13,7 +13,7 @@ export function visitLines({ visit }: ClusterView): string[] {
       `from ${hubUrl}, without your token, and gets the inputs of its work from the coordinator. ` +
       `To agree, type yes where quantd join runs, or: quantd agree ${repository}`,
   );
-  return [...new Set(asked), ...(visit?.pause === undefined ? [] : [`paused ${visit.pause}`])];
+  return [...new Set(asked)];
 }
 
 export function guestLines(guests: readonly GuestsView[] = []): string[] {

@@ -8,6 +8,7 @@ import type { CleanReport } from '../../proto/reports/held-data.ts';
 import { bytesText } from '../../proto/sizes.ts';
 import { countedText, secondsText } from '../format.ts';
 import { renderDisk } from './disk-usage-view.ts';
+import { limitsText } from './limits-view.ts';
 import { machinesText, stateLabel } from './overview-view.ts';
 
 /** `working for nas: 480 calibration steps, 1.20 GiB of quantization` */
@@ -51,6 +52,8 @@ export function renderStatus(
     `data     ${status.dataDirectory}`,
     `threads  ${status.threads} · ${status.isa}`,
     `memory   ${bytesText(status.residentBytes)} in use · up to ${bytesText(status.ramBytesMax ?? status.ramBytes)} for runs`,
+    ...(limitsText(status.limits ?? {}) ? [`limits   ${limitsText(status.limits ?? {})}`] : []),
+    ...(status.pause === undefined ? [] : [`paused   ${status.pause}`]),
     ...(held === undefined ? [] : renderDisk(held)),
     // A daemon that was started before an upgrade does not report it.
     ...(status.helps ?? []).map(workingText),

@@ -16,6 +16,7 @@ import { openRunRecords } from '../../daemon/adapters/disk/run-records.ts';
 import { loadForward } from '../../daemon/adapters/native/forward.ts';
 import { type Addon, loadKernels } from '../../daemon/adapters/native/kernels.ts';
 import { planRegisters } from '../../daemon/core/models/forward/registers.ts';
+import { openLimits } from '../../daemon/limits/machine-limits.ts';
 import type { FinishedFiles } from '../../daemon/ports/index.ts';
 import { GuestLedger } from '../../daemon/roles/guests/ledger.ts';
 import { Offloading } from '../../daemon/roles/guests/offloading.ts';
@@ -73,6 +74,7 @@ beforeAll(async () => {
   service = new Service({
     settings: parseSettings(args, process.env, { ...installed, selfTests: readSelfTests() }),
     ...{ kernels, sha256, clock, peers: undefined, helps: () => [], guestAccess: { ledger } },
+    limits: await openLimits(at('data'), clock),
     records: await openRunRecords(at('data', 'runs')),
     log: new LogFile({ directory: at('data', 'log'), machine: 'nas', hasMessages: false, onLoss }),
     tools: {

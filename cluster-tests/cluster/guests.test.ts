@@ -196,14 +196,14 @@ test('guests cannot help with a gated model, and are not even told its name', as
   await mustRunQuantd(['cancel', String(accepted?.run)], { data: nas.data });
 });
 
-test('rejects guest limits on a member invite', async () => {
+test('rejects guest options on a member invite', async () => {
   const { code, stderr } = await runQuantd([
     'join',
     nas.token,
     '--threads',
     '0',
-    '--hours',
-    '22-7',
+    '--agree',
+    'org/name',
   ]);
   expect([code, stderr]).toEqual([2, expect.stringContaining('QD-8503')]);
 });

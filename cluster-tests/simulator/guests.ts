@@ -15,6 +15,7 @@ import { partOfLinks } from '../../daemon/roles/membership/split-links.ts';
 import { GuestWorker } from '../../daemon/roles/worker/guest-worker.ts';
 import type { PeerId } from '../../proto/peer/peer-messages.ts';
 import type { Comparison, GuestLedgerFile } from '../../proto/reports/guests.ts';
+import { parseLimits } from '../../proto/requests/limit-options.ts';
 import {
   falseSignature,
   type HolderPorts,
@@ -133,7 +134,10 @@ export class SimulatedGuests {
     const { process, network, machine } = life;
     const simulatedGuest = this.#all[machine - this.#first] ?? { owner: '' };
     const guest = await GuestWorker.open({
-      ...{ options: { agreed: ['org/world'] }, isGuest: () => true, clock: process.clock, sha256 },
+      limits: () => parseLimits({ agree: ['org/world'] }),
+      spendDownload: () => true,
+      isGuest: () => true,
+      sha256,
       sign: (message) => falseSignature(network.self, message),
       files: keptFiles(new Map()),
       checkHub: () => undefined,

@@ -43,7 +43,7 @@ export function assignedAccess(parts: AccessParts): Calls['accessTo'] {
     const hub = guest.isGuest ? withoutToken(settings.hub) : settings.hub;
     transportFor(origin, hub);
     const pace: Pace | undefined = guest.isGuest
-      ? (bytes, signal) => guest.download(origin, bytes, signal)
+      ? (bytes) => guest.download(origin, bytes)
       : undefined;
     return {
       hub,

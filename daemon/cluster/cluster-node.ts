@@ -7,9 +7,11 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
+import { FaultError } from '../../proto/fault.ts';
 import { GUEST_EPOCH } from '../../proto/peer/peer-messages.ts';
-import type { NodeOptions, PeerNode } from '../adapters/network/peer-node.ts';
+import type { Answerer, NodeOptions, PeerNode } from '../adapters/network/peer-node.ts';
 import type { ClusterState, NetworkKey } from '../core/membership/cluster-state.ts';
+import { clusterFaults } from '../core/membership/faults.ts';
 import type { Admission } from '../roles/membership/admission.ts';
 import { type Membership, newestKey } from '../roles/membership/membership.ts';
 import type { StableNetwork } from '../roles/membership/stable-network.ts';
@@ -29,7 +31,7 @@ export type OpenPort = (
   start: (listen: readonly string[]) => Promise<PeerNode>,
 ) => Promise<PeerNode>;
 /** The options that all nodes of this machine share. */
-export type NodeBasis = Pick<NodeOptions, 'identity' | 'hello' | 'kernels' | 'log'>;
+export type NodeBasis = Pick<NodeOptions, 'identity' | 'hello' | 'kernels' | 'log' | 'uploadPace'>;
 
 interface ClusterNodeOptions {
   readonly membership: Membership;
@@ -49,6 +51,7 @@ interface ClusterNodeOptions {
 export class ClusterNode {
   readonly #options: ClusterNodeOptions;
   readonly #departures: Departures;
+  readonly #answerers = new Map<string, Answerer>();
   #node: PeerNode | undefined;
   #cluster = '';
   #epoch = 0;
@@ -70,6 +73,19 @@ export class ClusterNode {
 
   get node(): PeerNode | undefined {
     return this.#node;
+  }
+
+  /** Answers the requests of members from now on, whichever node is running. */
+  answer(protocol: string, answerer: Answerer): void {
+    this.#answerers.set(protocol, answerer);
+    this.#node?.answer(protocol, 'members', answerer);
+  }
+
+  /** @throws FaultError if the member cannot be reached, or does not answer */
+  ask(peer: string, protocol: string, request: Uint8Array, signal: AbortSignal) {
+    const { addresses } = this.#options.membership.require().state;
+    if (this.#node === undefined) throw new FaultError(clusterFaults.noCluster);
+    return this.#node.ask({ peer, addresses: addresses[peer] ?? [] }, protocol, request, signal);
   }
 
   /** Starts the node if this machine belongs to a cluster; resolves when it listens. */
@@ -133,6 +149,7 @@ export class ClusterNode {
     );
     node.answer(LEAVE_PROTOCOL, 'strangers', (from) => this.#departures.confirm(from));
     answerCheckups(node, membership);
+    for (const [protocol, answerer] of this.#answerers) node.answer(protocol, 'members', answerer);
     network.use(node.network);
   }
 

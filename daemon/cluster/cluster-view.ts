@@ -40,7 +40,7 @@ export function viewMembers(
   membership: Membership,
   connected: readonly ConnectedPeer[],
   own: Pick<ConnectedPeer, 'peer' | 'hello'>,
-  knownOf: (peer: PeerId) => Absence & Pick<MemberView, 'addresses'>,
+  knownOf: (peer: PeerId) => Absence & Pick<MemberView, 'addresses' | 'pause'>,
 ): MemberView[] {
   const { state } = membership;
   if (state === undefined) return [];
@@ -49,11 +49,12 @@ export function viewMembers(
   const shown = roster.members().filter(({ peer, role }) => role !== 'guest' || peer === own.peer);
   return shown.map((record): MemberView => {
     const hello = hellos.get(record.peer);
-    const { addresses, why, version, lastSeenMs } = knownOf(record.peer);
+    const { addresses, pause, why, version, lastSeenMs } = knownOf(record.peer);
     return {
       ...viewRecord(membership, record),
       isConnected: hello !== undefined,
       addresses,
+      pause,
       ...(why === undefined ? {} : { why: cleanName(why, WHY_CHARACTERS_MAX) }),
       ...(hello === undefined
         ? {

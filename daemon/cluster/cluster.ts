@@ -24,12 +24,12 @@ import type {
 import type { AskedView } from '../../proto/reports/guests.ts';
 import type { LocalCluster } from '../../proto/reports/local-cluster.ts';
 import type { InviteRequest } from '../../proto/requests/cluster-requests.ts';
+import type { LimitOptions } from '../../proto/requests/limit-options.ts';
 import type { Internet } from '../adapters/wan/internet.ts';
 import { isDhtAddress, plainAddress } from '../core/membership/address.ts';
 import { clusterFaults } from '../core/membership/faults.ts';
 import { isOpenToHome } from '../core/membership/ledger.ts';
 import { fingerprintOf } from '../core/membership/peer-id.ts';
-import type { AdmitRecord } from '../core/membership/records.ts';
 import { decodeToken, TOKEN_ADDRESSES_MAX } from '../core/membership/token.ts';
 import type { Clock, Links, Log } from '../ports/index.ts';
 import { Admission, type Departed } from '../roles/membership/admission.ts';
@@ -43,17 +43,15 @@ import { askedAddresses } from './asked-addresses.ts';
 import { ClusterNode, type NodeBasis, type StartNode, serviceTag } from './cluster-node.ts';
 import { viewCluster, viewInvite, viewMembers, viewNearby } from './cluster-view.ts';
 import { checkLinks } from './connectivity-check.ts';
+import { waitForGreeting } from './greeting.ts';
 import { addressesForGuests, type Guests } from './guests.ts';
 import { attemptJoin } from './join-attempt.ts';
 import { requestLeave } from './leave.ts';
+import { logMembers } from './log-members.ts';
 import type { PackageOffer } from './package-offer.ts';
 import { Meeting } from './pairing.ts';
 import type { Reachability } from './reachability.ts';
 
-// Usually enough until the coordinator greets a new member.
-const GREETING_MS = 5000;
-// A busy machine takes longer, and there is no reason to report yet.
-const GREETING_MS_MAX = 20_000;
 // Members redial an offline coordinator within this time (redial.ts).
 const RETURN_MS_MAX = 25_000;
 // Soon enough for somebody who changes networks.
@@ -71,6 +69,7 @@ interface ClusterOptions {
   /** Undefined if other machines cannot download quantd from this one. */
   readonly offer: PackageOffer | undefined;
   readonly kernels: NodeBasis['kernels'];
+  readonly uploadPace: NodeBasis['uploadPace'];
   readonly log: Log;
   /** Reports a failure that no command is waiting for. */
   readonly complain: (sentence: string) => void;
@@ -98,14 +97,21 @@ export class Cluster implements LocalCluster {
   readonly #begunMs: number;
 
   constructor(options: ClusterOptions) {
-    const { membership, hello, kernels, startNode, mdns, reach, log, complain } = options;
+    const { membership, hello, kernels, startNode, mdns, reach, log, complain, uploadPace } =
+      options;
     this.#options = options;
     this.#begunMs = options.clock.now();
     this.#membership = membership;
     this.#admission = new Admission(membership, hello.version);
     this.#network = options.guests.home;
     this.#absences = new Absences(this.#network, membership.ports.wallClock);
-    this.#basis = { identity: membership.ports.identity.privateKey, hello, kernels, log };
+    this.#basis = {
+      identity: membership.ports.identity.privateKey,
+      hello,
+      kernels,
+      log,
+      uploadPace,
+    };
     logMembers(membership, log);
     this.#startMember = (node) => startNode(options.internet.through(node));
     this.#clusterNode = new ClusterNode({
@@ -155,6 +161,16 @@ export class Cluster implements LocalCluster {
     this.#lookAgain();
   }
 
+  /** Single requests between members, which also reach a machine that is paused. */
+  get requests(): Pick<ClusterNode, 'ask' | 'answer'> {
+    return this.#clusterNode;
+  }
+
+  /** @throws FaultError if they are for guests, and this machine is a trusted member */
+  checkLimits(change: LimitOptions): void {
+    this.#options.guests.checkLimits(change);
+  }
+
   /** The network for runs: the same object, whatever happens to keys and nodes. */
   get network(): Links {
     return this.#network;
@@ -189,7 +205,6 @@ export class Cluster implements LocalCluster {
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#stopLooking();
-    this.#options.guests.close();
     await this.#meeting.close();
     await this.#options.offer?.follow([]);
     this.#exchange.close();
@@ -212,6 +227,7 @@ export class Cluster implements LocalCluster {
       ...this.#options.guests.view(),
       members: viewMembers(this.#membership, this.#network.peers(), { peer, hello }, (member) => ({
         addresses: this.#addressesOf(member),
+        pause: this.#options.guests.pauseOf(member),
         ...this.#absences.of(member),
       })),
       nearby: this.#meeting.machines().map(viewNearby),
@@ -421,31 +437,10 @@ export class Cluster implements LocalCluster {
     if (this.#options.mdns && this.#membership.isOwner) await this.#meeting.browse();
   }
 
-  /** Resolves when the coordinator is connected, or when it is known why it is not. */
   #greeted(): Promise<void> {
     const { cluster = '' } = this.#membership.state ?? {};
-    return new Promise((resolve) => {
-      const end = (): void => {
-        cancel();
-        stop();
-        resolve();
-      };
-      let cancel = (): void => undefined;
-      const wait = (milliseconds: number): void => {
-        cancel = this.#options.clock.after(GREETING_MS, () => {
-          const isOver =
-            this.#absences.of(cluster).why !== undefined || milliseconds <= GREETING_MS;
-          if (isOver) end();
-          else wait(milliseconds - GREETING_MS);
-        });
-      };
-      wait(GREETING_MS_MAX);
-      let stop = (): void => undefined;
-      stop = this.#network.listen({
-        // The coordinator may be connected before `listen` has returned.
-        connected: ({ peer }) => peer === cluster && queueMicrotask(end),
-      });
-    });
+    const isAbsent = (): boolean => this.#absences.of(cluster).why !== undefined;
+    return waitForGreeting(cluster, isAbsent, this.#network, this.#options.clock);
   }
 
   #joined(startMs: number): Joined {
@@ -490,26 +485,4 @@ export class Cluster implements LocalCluster {
     this.#trouble = error instanceof FaultError ? error.toMessage() : undefined;
     this.#options.complain(why);
   }
-}
-
-// Logs members that join or leave the cluster.
-
-/** Logs every change from now on. */
-function logMembers(membership: Membership, log: Log): void {
-  let before = membersOf(membership);
-  membership.onChange(() => {
-    const after = membersOf(membership);
-    for (const [peer, { name, role }] of after) {
-      if (!before.has(peer)) log.write('info', `${name} is now a member (${role})`, { peer: name });
-    }
-    for (const [peer, { name }] of before) {
-      if (!after.has(peer)) log.write('info', `${name} left the cluster`, { peer: name });
-    }
-    before = after;
-  });
-}
-
-function membersOf(membership: Membership): Map<string, AdmitRecord> {
-  const members = membership.state === undefined ? [] : membership.require().roster.members();
-  return new Map(members.map((member) => [member.peer, member]));
 }

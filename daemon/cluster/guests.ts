@@ -4,7 +4,7 @@
  *   all links ──▶ home: for every other role
  *            └──▶ guests ──▶ the guest network, for roles/guests/ alone
  *
- * On a guest's own machine it runs the worker with its guards, and pauses it.
+ * On a guest's own machine it runs the worker with its guards.
  */
 
 import { randomInt } from 'node:crypto';
@@ -13,12 +13,20 @@ import { parseHubName } from '../../proto/hub-name.ts';
 import type { PeerId } from '../../proto/peer/peer-messages.ts';
 import type { ClusterView } from '../../proto/reports/cluster.ts';
 import type { GuestsView, GuestView } from '../../proto/reports/guests.ts';
+import {
+  DEFAULT_VALUE,
+  GUEST_NAMES,
+  type LimitOptions,
+} from '../../proto/requests/limit-options.ts';
 import type { HubAccess } from '../../proto/requests/requests.ts';
 import { isPublic } from '../adapters/hub/hub-origin.ts';
 import { withCalls } from '../adapters/network/calls.ts';
 import { guestFaults } from '../core/membership/faults.ts';
 import { fingerprintOf, publicKeyOf } from '../core/membership/peer-id.ts';
 import { Roster } from '../core/membership/roster.ts';
+import { withDownloadLimit } from '../limits/bandwidth.ts';
+import type { MachineLimits } from '../limits/machine-limits.ts';
+import { Standings } from '../limits/standings.ts';
 import type { Clock, Links } from '../ports/index.ts';
 import type { GuestNetwork } from '../roles/guests/guest-network.ts';
 import type { GuestLedger } from '../roles/guests/ledger.ts';
@@ -28,13 +36,12 @@ import { partOfLinks } from '../roles/membership/split-links.ts';
 import { StableNetwork } from '../roles/membership/stable-network.ts';
 import type { GuestWorker } from '../roles/worker/guest-worker.ts';
 import { hostOf, isLoopback, isPrivate } from './listen-addresses.ts';
-import { type PauseOptions, watchPauses } from './pauses.ts';
 
 interface GuestsParts {
   readonly membership: Membership;
   readonly ledger: GuestLedger;
   readonly worker: GuestWorker;
-  readonly options: PauseOptions & { readonly isGiven: boolean };
+  readonly limits: MachineLimits;
   readonly hub: HubAccess;
   readonly version: string;
   readonly clock: Clock;
@@ -47,19 +54,27 @@ export class Guests {
   readonly home: Links;
   readonly guestNetwork: GuestNetwork;
   readonly worker: GuestWorker;
-  readonly close: () => void;
+  readonly standings: Readonly<Record<'home' | 'guests', Standings>>;
   readonly #parts: GuestsParts;
+  #hasGuestOptions = false;
 
   constructor(parts: GuestsParts) {
-    const { membership, worker, options, hub, version, clock } = parts;
+    const { membership, worker, limits, hub, version, clock } = parts;
     const { identity, cryptography } = membership.ports;
     this.#parts = parts;
     this.worker = worker;
     this.all = new StableNetwork(membership.self);
-    this.home = partOfLinks(this.all, 'home');
-    const network = withCalls(partOfLinks(this.all, 'guests'), clock);
+    const paced = withDownloadLimit(this.all, limits.bandwidth);
+    this.home = partOfLinks(paced, 'home');
+    const network = partOfLinks(paced, 'guests');
+    const own = () => {
+      const { upload, download } = limits.store.limits;
+      return { pause: limits.pauses.why('others'), upload, download };
+    };
+    this.standings = { home: new Standings(this.home, own), guests: new Standings(network, own) };
+    for (const { changes } of [limits.pauses, limits.store]) changes.add(() => this.#announce());
     this.guestNetwork = {
-      network,
+      network: withCalls(this.standings.guests.working, clock),
       ownerOf: (peer) => membership.ownerOf(peer),
       ban: (owner) => new Admission(membership, version).ban(owner),
       isPublic: ({ hubUrl: url, repository, commit }, file) =>
@@ -78,7 +93,19 @@ export class Guests {
         if (record) network.send(peer, { kind: 'members', records: [record] });
       }
     });
-    this.close = watchPauses(options, clock, () => membership.isGuest, worker.pause.bind(worker));
+  }
+
+  /** Why a member or this machine is paused. */
+  pauseOf(peer: PeerId): string | undefined {
+    const { membership, limits } = this.#parts;
+    return peer === membership.self
+      ? limits.pauses.why('others')
+      : this.standings.home.pauseOf(peer);
+  }
+
+  #announce(): void {
+    this.standings.home.announce();
+    this.standings.guests.announce();
   }
 
   view(): Pick<ClusterView, 'guests' | 'visit'> {
@@ -86,7 +113,7 @@ export class Guests {
     if (membership.isGuest) return { visit: this.worker.view };
     const members = membership.isOwner ? membership.require().roster.members() : [];
     const guests = members.filter(({ role }) => role === 'guest');
-    const here = new Set(this.guestNetwork.network.peers().map(({ peer }) => peer));
+    const here = new Set(this.all.peers().map(({ peer }) => peer));
     const owners = new Set([...guests.map(({ invite }) => invite), ...Object.keys(ledger.entries)]);
     const views = [...owners].map((invite): GuestsView => {
       const { machines = {}, out } = ledger.entries[invite] ?? {};
@@ -101,12 +128,20 @@ export class Guests {
         peer,
         fingerprint: fingerprintOf(peer, membership.ports.cryptography.sha256),
         state: stateOf(peer),
-        activity: stateOf(peer) === 'connected' ? ledger.activityOf(peer) : undefined,
+        ...(stateOf(peer) === 'connected' && this.#activityOf(peer)),
         waiting: ledger.waiting.get(peer) ?? 0,
       }));
       return { invite, machines: all, out };
     });
     return membership.isOwner && views.length > 0 ? { guests: views } : {};
+  }
+
+  #activityOf(peer: PeerId): Pick<GuestView, 'activity' | 'pause'> {
+    const pause = this.standings.guests.pauseOf(peer);
+    return {
+      activity: pause === undefined ? this.#parts.ledger.activityOf(peer) : 'paused',
+      pause,
+    };
   }
 
   /** @throws FaultError if the model cannot be downloaded anonymously */
@@ -118,9 +153,20 @@ export class Guests {
     throw new FaultError(guestFaults.cannotHelp, { why: `${model} ${why}` });
   }
 
-  /** A user who sets the limits of a guest must not become a member that has none. */
+  /** A machine that is not in a cluster yet checks them when it joins one. */
+  checkLimits(change: LimitOptions): void {
+    const { membership } = this.#parts;
+    const isForGuests = GUEST_NAMES.some(
+      (name) => String(change[name] ?? DEFAULT_VALUE) !== DEFAULT_VALUE,
+    );
+    const isMember = membership.roleOf(membership.self) !== undefined;
+    if (isForGuests && isMember && !membership.isGuest) throw new FaultError(guestFaults.noGuest);
+    this.#hasGuestOptions ||= isForGuests;
+  }
+
+  /** A user who agrees only to some models must not become a member that helps with all. */
   checkRole(isGuest: boolean): void {
-    if (this.#parts.options.isGiven && !isGuest) throw new FaultError(guestFaults.noGuest);
+    if (this.#hasGuestOptions && !isGuest) throw new FaultError(guestFaults.noGuest);
   }
 }
 

@@ -8,7 +8,7 @@ import type { Build } from '../../proto/build.ts';
 import { buildOf } from '../../proto/build.ts';
 import { printable } from '../../proto/encoding/escape.ts';
 import type { Hello } from '../../proto/peer/peer-messages.ts';
-import type { GuestSettings } from '../../proto/requests/guest-options.ts';
+import type { LimitOptions } from '../../proto/requests/limit-options.ts';
 import type { HubAccess } from '../../proto/requests/requests.ts';
 import type { SelfTests } from '../../proto/self-tests.ts';
 import {
@@ -25,6 +25,7 @@ import { Internet } from '../adapters/wan/internet.ts';
 import { CONTRACT, type Sha256 } from '../core/ids/unit-id.ts';
 import { cleanName } from '../core/membership/names.ts';
 import { programDigest } from '../core/plan/used-kernels.ts';
+import type { MachineLimits } from '../limits/machine-limits.ts';
 import type { Clock, Kernels, Log, TransferKernels } from '../ports/index.ts';
 import type { GuestLedger } from '../roles/guests/ledger.ts';
 import { Membership } from '../roles/membership/membership.ts';
@@ -33,6 +34,7 @@ import { GuestWorker } from '../roles/worker/guest-worker.ts';
 import { Cluster } from './cluster.ts';
 import type { StartNode } from './cluster-node.ts';
 import { cpuQuota } from './cpu-quota.ts';
+import { followMembership } from './follow-membership.ts';
 import { Guests } from './guests.ts';
 import { PackageOffer } from './package-offer.ts';
 import type { Peering } from './reachability.ts';
@@ -58,7 +60,8 @@ export interface MachineSettings extends Build {
   readonly selfTests: SelfTests;
   /** The only hub from which it downloads for runs of others; with this user's token, unless it is a guest. */
   readonly hub: HubAccess;
-  readonly asGuest: GuestSettings;
+  /** The limits that its command has given, which it stores. */
+  readonly givenLimits: LimitOptions;
 }
 
 export interface OpenClusterOptions {
@@ -70,6 +73,7 @@ export interface OpenClusterOptions {
   readonly startNode: StartNode;
   readonly log: Log;
   readonly ledger: GuestLedger;
+  readonly limits: MachineLimits;
   /** See Hello. */
   readonly multiplicationsPerSecond: () => Promise<number>;
 }
@@ -84,6 +88,7 @@ export interface OpenedCluster {
 export async function openCluster(options: OpenClusterOptions): Promise<OpenedCluster> {
   const { settings, peering, kernels, sha256, clock, startNode, log } = options;
   const { dataDirectory } = settings;
+  const { store, bandwidth } = options.limits;
   if (peering.hasNewIdentity) await setIdentityAside(dataDirectory);
   const membership = await Membership.open({
     identity: await loadIdentity(dataDirectory),
@@ -121,7 +126,9 @@ export async function openCluster(options: OpenClusterOptions): Promise<OpenedCl
   const internet = new Internet({ ...peering.internet, say: complain });
   // An announced address leads to one port only, so the package cannot be served there.
   const isOffering = peering.begins === 'up' && peering.lan && peering.announce.length === 0;
+  await followMembership(membership, options.limits, settings.givenLimits, peering.hasNewIdentity);
   const guests = await openGuests(options, membership);
+  guests.checkLimits(settings.givenLimits);
   const cluster = new Cluster({
     membership,
     guests,
@@ -135,6 +142,7 @@ export async function openCluster(options: OpenClusterOptions): Promise<OpenedCl
       ? new PackageOffer(settings.buildDirectory, buildOf(settings), log)
       : undefined,
     kernels,
+    uploadPace: () => (store.limits.upload === undefined ? undefined : bandwidth.upload),
     log,
     complain,
   });
@@ -142,17 +150,21 @@ export async function openCluster(options: OpenClusterOptions): Promise<OpenedCl
 }
 
 async function openGuests(
-  { settings, clock, sha256, ledger }: OpenClusterOptions,
+  { settings, clock, sha256, ledger, limits }: OpenClusterOptions,
   membership: Membership,
 ): Promise<Guests> {
-  const { asGuest: requested, hub, version, dataDirectory } = settings;
+  const { hub, version, dataDirectory } = settings;
   const worker = await GuestWorker.open({
-    ...{ options: requested, clock, sha256, files: openDurableFiles(dataDirectory) },
+    limits: () => limits.store.limits,
+    spendDownload: (bytes) => limits.pauses.spendDownload(bytes),
+    sha256,
+    files: openDurableFiles(dataDirectory),
     isGuest: () => membership.isGuest,
     sign: (message) => membership.ports.identity.sign(message),
     checkHub: (origin) => transportFor(origin, withoutToken(hub)),
   });
-  return new Guests({ membership, ledger, worker, options: requested, hub, version, clock });
+  limits.store.changes.add(() => worker.agreements.notify());
+  return new Guests({ membership, ledger, worker, limits, hub, version, clock });
 }
 
 // What a machine offers without --disk if its disk reports no size.

@@ -54,6 +54,8 @@ interface OverviewParts {
   };
   readonly usage: OwnUsage;
   readonly leaving: Leaving;
+  /** Why this machine is paused. */
+  readonly pause: () => string | undefined;
   /** Bytes that the runs of others take of the offered disk. */
   readonly diskBytes: () => number;
   /** The names of the coordinators that this machine works for. */
@@ -270,6 +272,7 @@ export class Overviews implements LocalOverviews {
     const self: MemberView = {
       ...{ peer: '', name: view.name, fingerprint: view.fingerprint, role: 'coordinator' },
       isSelf: true,
+      pause: this.#parts.pause(),
       isConnected: true,
       addresses: [],
       threads,

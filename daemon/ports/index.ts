@@ -10,6 +10,7 @@ import type {
   MemberRole,
   PeerId,
   PeerMessage,
+  Standing,
   SumsHeld,
 } from '../../proto/peer/peer-messages.ts';
 import type { GgufModelReport } from '../../proto/reports/gguf-model.ts';
@@ -203,6 +204,8 @@ export interface ConnectedPeer {
   readonly isFar: boolean;
   /** The speed of its link while no other peer uses this machine's: probed, then taken from transfers. */
   readonly link: () => LinkSpeed;
+  /** The limits that its owner has set, in bytes per second. Only the links of runs know them. */
+  readonly bandwidth?: () => Pick<Standing, 'upload' | 'download'>;
 }
 
 export interface NetworkListener {

@@ -33,7 +33,7 @@ export interface QueuePorts {
     request: RunRequest,
     report: Report,
     drain: AbortSignal,
-    isSpread: boolean,
+    how: Pick<RunRecord, 'isSpread' | 'isBeside'>,
   ) => Promise<void>;
   readonly messageOf: (error: unknown) => FaultMessage;
   /** Runs the command that the record of an ended run names. */

@@ -16,6 +16,7 @@
 
 import type { Build } from '../build.ts';
 import type { FaultMessage } from '../fault.ts';
+import type { LimitOptions } from '../requests/limit-options.ts';
 import type { CalledModel } from '../requests/requests.ts';
 import type { RunEstimate } from './estimate.ts';
 import type { ImportanceStatistics } from './importance-statistics.ts';
@@ -168,8 +169,10 @@ export type RunEvent =
       /** ISO 8601: set if this continues a run that the same command started earlier. */
       readonly since?: string;
     }
-  /** The run starts when these have ended. */
-  | { readonly type: 'waits'; readonly behind: readonly number[] }
+  /** The run starts when these have ended. With `why`, it waits for a pause to end instead. */
+  | { readonly type: 'waits'; readonly behind: readonly number[]; readonly why?: string }
+  /** The pause that the run has waited for is over. */
+  | { readonly type: 'continues' }
   /** The machines that have a spread run now; none while it waits for one. */
   | { readonly type: 'assigned'; readonly machines: readonly string[] }
   /** Another daemon takes over the data directory, and continues the run. */
@@ -479,6 +482,10 @@ export interface Status extends Build {
   readonly residentBytes: number;
   /** The options of a daemon that a command has started and that ends by itself. */
   readonly manner?: string;
+  /** The limits that the machine remembers. A daemon that was started before an upgrade reports none. */
+  readonly limits?: LimitOptions;
+  /** Why this machine is paused, in words that follow "paused". */
+  readonly pause?: string | undefined;
   /** One for each machine that this one works for. */
   readonly helps: readonly HelpView[];
   /** 99th percentile of the event loop's delay since the last request. */

@@ -39,6 +39,8 @@ export interface RunRecord {
   /** Whether an idle machine may take the whole run, and the machines that have it. */
   readonly isSpread?: boolean | undefined;
   readonly machines?: readonly string[] | undefined;
+  /** Why the run waits, if that is because machines are paused. */
+  readonly waitsFor?: string | undefined;
   /** The command to call when the run ends. */
   readonly notify?: NotifyCommand;
   /** Whether the run has replaced outputs of others: then the files there are its own. */

@@ -35,6 +35,8 @@ export interface MemberView {
   readonly addresses: readonly string[];
   /** Why the member is offline, if that is known; or a problem although it is connected. */
   readonly why?: string;
+  /** Why it is paused, in words that follow "paused". */
+  readonly pause?: string | undefined;
   /** ISO 8601: when it was last connected since this daemon started. */
   readonly lastSeen?: string;
   /** The version that it reported; for an offline member only if it differs. */

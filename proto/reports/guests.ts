@@ -32,8 +32,10 @@ export interface GuestView {
   readonly name: string;
   readonly fingerprint: string;
   readonly state: 'connected' | 'away' | 'left' | 'out';
-  /** Only while a run has work for it. */
+  /** Only while it is paused, or a run has work for it. */
   readonly activity?: GuestActivity;
+  /** Why it is paused. */
+  readonly pause?: string | undefined;
   /** Results that it has signed; of those the confirmed ones, and those that wait for a cross-check. */
   readonly done: number;
   readonly confirmed: number;
@@ -61,6 +63,4 @@ export interface AskedView {
 export interface VisitView {
   /** What waits for its user's agreement. */
   readonly asked: readonly AskedView[];
-  /** Why it takes no work now. */
-  readonly pause?: string;
 }

@@ -111,7 +111,7 @@ function whyOf(
     case 'waits':
       return others === undefined
         ? `no daemon is running: ${continues}`
-        : placeText(others.filter((other) => isAhead(other, record)));
+        : (record.waitsFor ?? placeText(others.filter((other) => isAhead(other, record))));
     case 'runs':
       return record.machines?.length === 0 ? NO_MACHINE : null;
     default:

@@ -18,6 +18,7 @@ import { exitCodes, FaultError, type FaultMessage } from '../../../proto/fault.t
 import type { Left } from '../../../proto/reports/cluster.ts';
 import { type CleanReport, cleanRequest } from '../../../proto/reports/held-data.ts';
 import type { LocalCluster } from '../../../proto/reports/local-cluster.ts';
+import type { LocalUpkeep } from '../../../proto/reports/upkeep.ts';
 import {
   agreeRequest,
   inviteRequest,
@@ -36,6 +37,7 @@ import { apiFaults, messageOf, parseBody } from './api-faults.ts';
 import { type LocalOverviews, overviewRoutes } from './overview-api.ts';
 import type { PageServer } from './page-server.ts';
 import { type LocalRecipes, recipeRoutes } from './recipe-api.ts';
+import { upkeepRoutes } from './upkeep-api.ts';
 
 // Larger than a request with every list at its limit.
 const BODY_BYTES_MAX = 2 * 1024 * 1024;
@@ -44,6 +46,7 @@ interface ApiParts {
   /** Undefined if the daemon belongs to no network. */
   readonly cluster: LocalCluster | undefined;
   readonly overviews: LocalOverviews;
+  readonly upkeep: LocalUpkeep;
   readonly page: PageServer;
   readonly log: Log;
   /** Called before each request, and again while its answer takes long. */
@@ -61,7 +64,7 @@ interface LocalApi {
 export async function serveLocalApi(
   path: string,
   service: LocalService & { readonly recipes: LocalRecipes; readonly runs: LocalRuns },
-  { cluster, overviews, page, log, onRequest, endWorkForOthers, end }: ApiParts,
+  { cluster, overviews, upkeep, page, log, onRequest, endWorkForOthers, end }: ApiParts,
 ): Promise<LocalApi> {
   const { runs } = service;
   const app = new Hono();
@@ -121,6 +124,7 @@ export async function serveLocalApi(
   };
   app.route('/v1/cluster', clusterRoutes(cluster, overviews, free));
   app.route('/v1', overviewRoutes(overviews, page));
+  app.route('/v1', upkeepRoutes(upkeep));
   const server = await listen(app, path);
   await page.begin((...asked) => app.request(...asked));
   return server;

@@ -26,7 +26,7 @@ const fragmentStoreFaults = {
     areas: ['cluster'],
     exit: exitCodes.environment,
     what: 'the disk space that this machine offers to others is full',
-    hint: 'free some space, or offer more disk: quantd up --disk 200GiB',
+    hint: 'free some space, or offer more disk: quantd limits --disk 200GiB',
   },
 } as const satisfies Record<string, FaultKind>;
 
@@ -186,6 +186,11 @@ export class DiskFragmentStore implements FragmentStore, OfferedDisk {
   async drop(run: string): Promise<void> {
     this.#runs.delete(run);
     await removeResults(this.#path(run));
+  }
+
+  /** Deletes what is stored for runs that no call has open. */
+  async dropUnpinned(): Promise<void> {
+    for (const run of [...this.#runs.keys()]) if (!this.isPinned(run)) await this.drop(run);
   }
 
   reserve(bytes: number): void {

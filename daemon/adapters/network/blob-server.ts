@@ -24,6 +24,7 @@ import { type Chunk, received, sendAll } from './byte-streams.ts';
 import type { ControlLinks } from './control-links.ts';
 import type { GuestBudget } from './guest-limits.ts';
 import type { LinkMeter } from './link-meters.ts';
+import type { NodeOptions } from './node-options.ts';
 import type { Tally } from './tally.ts';
 
 /** Bytes for all peers together that are read, but not sent yet. */
@@ -38,6 +39,9 @@ const HELLO_WAIT_MS = 5000;
 /** Copying so few bytes costs less than a frame of their own. */
 const JOINED_BYTES_MAX: number = 128 * 1024;
 
+/** Under an upload limit all streams advance in such steps, so that no peer takes its stream for stalled. */
+const STEP_BYTES: number = 32 * 1024;
+
 const REQUESTS_BYTES_MAX: number = 4 * BLOCKS_ASKED_MAX * BLOCK_REQUEST_BYTES_MAX;
 
 interface ServerOptions {
@@ -46,6 +50,7 @@ interface ServerOptions {
   readonly meter: LinkMeter;
   readonly kernels: TransferKernels;
   readonly guests?: GuestBudget;
+  readonly uploadPace?: NodeOptions['uploadPace'];
 }
 
 interface Block {
@@ -138,6 +143,11 @@ export class BlobServer {
   heard(peer: PeerId): void {
     this.#options.links.heard(peer);
   }
+
+  paced(chunks: readonly Chunk[]): Iterable<Chunk> | AsyncIterable<Chunk> {
+    const pace = this.#options.uploadPace?.();
+    return pace === undefined ? chunks : inSteps(chunks, pace);
+  }
 }
 
 /** Answers the requests of one stream. */
@@ -191,7 +201,7 @@ class Service {
     try {
       block = await reading;
       this.#moved();
-      await sendAll(this.#stream, replyOf(block), () => this.#moved());
+      await sendAll(this.#stream, this.#server.paced(replyOf(block)), () => this.#moved());
       clearTimeout(this.#timer);
       this.#asked -= 1;
       block.sent();
@@ -217,4 +227,17 @@ function replyOf({ found }: Block): Chunk[] {
   const { bytes } = found;
   const reply = encode.single(encodeBlockReply(found.reply));
   return bytes.length <= JOINED_BYTES_MAX ? [joinBytes([reply.subarray(), bytes])] : [reply, bytes];
+}
+
+async function* inSteps(
+  chunks: readonly Chunk[],
+  pace: (bytes: number) => Promise<void>,
+): AsyncGenerator<Chunk> {
+  for (const chunk of chunks) {
+    for (let offset = 0; offset < chunk.byteLength; offset += STEP_BYTES) {
+      const step = chunk.subarray(offset, Math.min(offset + STEP_BYTES, chunk.byteLength));
+      await pace(step.byteLength);
+      yield step;
+    }
+  }
 }

@@ -34,6 +34,7 @@ export class CallHandlers {
   /** Each with the end of its method, which may come some time after its release. */
   readonly #running = new Map<Running, Promise<void>>();
   readonly #stopListening: () => void;
+  #isPaused = false;
 
   constructor(links: Links, clock: Clock, methods: Methods) {
     this.#links = links;
@@ -43,7 +44,7 @@ export class CallHandlers {
       connected: ({ peer }) => this.#endIn(peer, CALL_AGAIN_MS),
       disconnected: (peer) => this.#endIn(peer, FORGET_MS),
       message: (from, message) => {
-        if (message.kind === 'call') this.#take(from, message);
+        if (message.kind === 'call' && !this.#isPaused) this.#take(from, message);
         if (message.kind !== 'release') return;
         for (const work of this.#of(from.peer)) {
           if (work.ids.delete(message.id) && work.ids.size === 0) end(work);
@@ -60,6 +61,16 @@ export class CallHandlers {
   stop(): Promise<void> {
     this.#stopListening();
     return this.endAll();
+  }
+
+  /** The same until `resume`. Callers learn of the pause elsewhere, and repeat their calls when it ends. */
+  pause(): Promise<void> {
+    this.#isPaused = true;
+    return this.endAll();
+  }
+
+  resume(): void {
+    this.#isPaused = false;
   }
 
   /** Resolves when no method runs any more. */

@@ -30,6 +30,8 @@ export interface NodeOptions {
   /** Whether this non-member may connect now, and use the protocols that are open to strangers. */
   readonly admitsStrangers: (peer: PeerId) => boolean;
   readonly kernels: TransferKernels;
+  /** While uploads are limited: a function that resolves when this many more bytes of blobs may be sent. */
+  readonly uploadPace?: () => ((bytes: number) => Promise<void>) | undefined;
   /** Called when a member is refused: it has another version or contract, or sent invalid messages. */
   readonly onRefused?: (peer: PeerId, why: string, version?: string) => void;
   /** Called when another machine, at `host`, has the identity of a connected member; it is refused. */

@@ -45,6 +45,7 @@ export type {
   NodeCounters,
   NodeOptions,
 } from './node-options.ts';
+export type { Answerer } from './request-response.ts';
 
 export class PeerNode {
   readonly self: PeerId;
@@ -100,7 +101,7 @@ export class PeerNode {
     unguard: () => void,
   ) {
     const { libp2p } = node;
-    const { kernels } = options;
+    const { kernels, uploadPace } = options;
     this.self = libp2p.peerId.toString();
     this.#node = node;
     this.#discovered = discovered;
@@ -124,7 +125,14 @@ export class PeerNode {
     this.#pool = new BlockStreamPool(this.#links, this.#received, this.#probes.from);
     const guests = new GuestBudget(options.ownerOf);
     const [links, sent, meter] = [this.#links, this.#sent, this.#probes.to];
-    this.#server = new BlobServer({ links, sent, meter, guests, kernels });
+    this.#server = new BlobServer({
+      links,
+      sent,
+      meter,
+      guests,
+      kernels,
+      uploadPace,
+    });
     discovered.add((peer, addresses) => this.#redial.discovered(peer, addresses));
     const once = { maxInboundStreams: 2, maxOutboundStreams: 2 };
     // Both protocols are registered when `handle` returns; it rejects only for a protocol that has a handler.

@@ -278,14 +278,14 @@ export const estimateFaults = {
     areas: ['disk', 'cluster'],
     exit: exitCodes.environment,
     what: 'the machines together offer too little disk for the source',
-    hint: 'offer more disk: quantd join --disk 50GiB; or invite another machine: quantd invite',
+    hint: 'offer more disk: quantd limits --disk 50GiB; or invite another machine: quantd invite',
   },
   nobody: {
     code: 'QD-6403',
     areas: ['cluster'],
     exit: exitCodes.environment,
     what: 'no machine has worker threads',
-    hint: 'invite one: quantd invite; or compute here too: quantd up --threads 4',
+    hint: 'invite one: quantd invite; or compute here too: quantd limits --threads 4',
   },
   memory: {
     code: 'QD-6404',

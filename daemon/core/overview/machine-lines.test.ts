@@ -67,7 +67,7 @@ test('guests are listed until they leave or are removed', () => {
   expect(lines({ guests: [{ invite: 'a', machines: paused }] })).toEqual([
     'connected guest: is paused; it has finished 3 results, of which 2 are confirmed',
   ]);
-  const visit = { asked: [], pause: 'on battery' };
-  const members = [member('pi', { isSelf: true, role: 'guest' })];
-  expect(lines({ state: 'member', members, visit })).toEqual(['pi waits: on battery']);
+  const visit = { asked: [] };
+  const members = [member('pi', { isSelf: true, role: 'guest', pause: 'on battery' })];
+  expect(lines({ state: 'member', members, visit })).toEqual(['pi waits: is paused on battery']);
 });

@@ -62,12 +62,13 @@ const activities = {
 
 /** None for one that has left or was banned. Guests do not report their usage. */
 function guestLine(guest: GuestView, { machineRuns }: MachineFacts): UntimedLine[] {
-  const { name, fingerprint, state, activity, done, confirmed } = guest;
+  const { name, fingerprint, state, activity, pause, done, confirmed } = guest;
   if (state === 'left' || state === 'out') return [];
   const line = { name, fingerprint, isLeaving: false, mayApprove: false, memory: {}, disk: {} };
   const why = `has finished ${done} results, of which ${confirmed} are confirmed`;
   if (state === 'away')
     return [{ ...line, state, why: `is a guest, and not connected; it ${why}` }];
+  if (pause !== undefined) return [{ ...line, state: 'guest', why: `is paused ${pause}` }];
   const own = machineRuns?.get(guest.peer);
   if (own !== undefined) return [{ ...line, state: 'guest', why: runText(own) }];
   if (activity === undefined) return [{ ...line, state: 'guest', why }];
@@ -90,9 +91,8 @@ function spreadStanding(
   return { state: 'idle', why: 'no run is left that it could finish first' };
 }
 
-function visitStanding({ asked, pause }: VisitView, isComputing: boolean): Standing {
+function visitStanding({ asked }: VisitView, isComputing: boolean): Standing {
   const [first] = asked;
-  if (pause !== undefined) return { state: 'waits', why: pause };
   if (isComputing) return { state: 'works', why: 'computing as a guest' };
   if (first === undefined) return { state: 'idle', why: 'has nothing to compute at the moment' };
   return { state: 'waits', why: `its user has not agreed to help with ${first.repository} yet` };
@@ -118,7 +118,9 @@ function memberLine(member: MemberView, facts: MachineFacts): UntimedLine {
   return {
     ...{ name, fingerprint, isLeaving: usage?.isLeaving ?? false, mayApprove: false },
     ...(isConnected
-      ? (spreadStanding(member, facts) ?? standingOf(member, usage?.computing, facts))
+      ? (pauseStanding(member) ??
+        spreadStanding(member, facts) ??
+        standingOf(member, usage?.computing, facts))
       : absenceOf(member)),
     memory: {
       offered: member.ramBytesMax ?? member.ramBytes,
@@ -127,6 +129,10 @@ function memberLine(member: MemberView, facts: MachineFacts): UntimedLine {
     },
     disk: { offered, used: usage?.diskBytes, needed: needed?.diskBytes },
   };
+}
+
+function pauseStanding({ pause }: MemberView): Standing | undefined {
+  return pause === undefined ? undefined : { state: 'waits', why: `is paused ${pause}` };
 }
 
 function absenceOf({ why, lastSeen }: MemberView): Standing {

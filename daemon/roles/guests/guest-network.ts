@@ -5,7 +5,7 @@
  * this module. Read next: offloading.ts.
  */
 
-import type { Agreed, PeerId, SourceOrigin } from '../../../proto/peer/peer-messages.ts';
+import type { PeerId, SourceOrigin } from '../../../proto/peer/peer-messages.ts';
 import type { ConnectedPeer, LinkSpeed, Network } from '../../ports/index.ts';
 import type { GuestLedger } from './ledger.ts';
 
@@ -35,10 +35,8 @@ export interface GuestNetwork {
 export const DEFAULT_BANDWIDTH: LinkSpeed = { toBytesPerSecond: 12e6, fromBytesPerSecond: 5e6 };
 
 /** A guest's internet bandwidth. Estimates divide by it, so a claim of zero counts as one byte a second. */
-export function guestLine(
-  { isFar, link }: ConnectedPeer,
-  { upload = Infinity, download = Infinity }: Pick<Agreed, 'upload' | 'download'>,
-): LinkSpeed {
+export function guestLine({ isFar, link, bandwidth }: ConnectedPeer): LinkSpeed {
+  const { upload = Infinity, download = Infinity } = bandwidth?.() ?? {};
   const { fromBytesPerSecond } = isFar ? link() : DEFAULT_BANDWIDTH;
   return {
     toBytesPerSecond: Math.min(DEFAULT_BANDWIDTH.toBytesPerSecond, Math.max(1, download)),

@@ -49,8 +49,8 @@ export class GuestLedger {
   readonly entries: GuestLedgerFile;
   /** By peer: signed results that wait for a cross-check. */
   readonly waiting = new Map<PeerId, number>();
-  /** By peer: why a guest that a run has asked takes no work yet. */
-  readonly unavailable = new Map<PeerId, Exclude<GuestActivity, 'working'>>();
+  /** The guests that a run has asked, and whose users have not agreed yet. */
+  readonly undecided = new Set<PeerId>();
   readonly #leases = new Map<PeerId, number>();
   readonly #files: Pick<DurableFiles, 'write'>;
   readonly #status = new Map<string, GuestStatus>();
@@ -92,7 +92,8 @@ export class GuestLedger {
   }
 
   activityOf(peer: PeerId): GuestActivity | undefined {
-    return this.#leases.get(peer) ? 'working' : this.unavailable.get(peer);
+    if (this.#leases.get(peer)) return 'working';
+    return this.undecided.has(peer) ? 'not agreed' : undefined;
   }
 
   signed(guest: Guest): void {

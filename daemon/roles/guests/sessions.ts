@@ -1,7 +1,7 @@
 /**
  * Tracks the guests whose users have agreed to help with a run and that currently accept work.
  *
- *   connected ──▶ asked ──▶ agrees, not paused ──▶ session ──▶ refuses or fails ──▶ backs off ──▶ asked
+ *   connected ──▶ asked ──▶ agrees ──▶ session ──▶ refuses or fails ──▶ backs off ──▶ asked
  */
 
 import { reasonOf } from '../../../proto/fault.ts';
@@ -114,14 +114,14 @@ export class Sessions {
     const agreed = await guestNetwork.network
       .call(peer, ask, {
         signal: visit,
-        onPart: ({ isPaused }) => ledger.unavailable.set(peer, isPaused ? 'paused' : 'not agreed'),
+        onPart: () => ledger.undecided.add(peer),
       })
-      .finally(() => ledger.unavailable.delete(peer));
+      .finally(() => ledger.undecided.delete(peer));
     visit.throwIfAborted();
     const leave = new AbortController();
     const onAway = (): void => leave.abort(visit.reason);
     visit.addEventListener('abort', onAway);
-    const line = (): LinkSpeed => guestLine(connected, agreed);
+    const line = (): LinkSpeed => guestLine(connected);
     const idle = { computing: 0, keeping: 0, hasAnswered: false, pulls: new Mutex() };
     this.all.set(peer, {
       ...guest,

@@ -23,7 +23,7 @@ export const measureFaults = {
     areas: ['disk', 'cluster'],
     exit: exitCodes.environment,
     what: 'no machine has enough space for a layer of the model',
-    hint: 'offer more disk (quantd join --disk 50GiB) or invite another machine: quantd invite',
+    hint: 'offer more disk (quantd limits --disk 50GiB) or invite another machine: quantd invite',
   },
   nothingLeft: {
     code: 'QD-5304',

@@ -8,7 +8,7 @@ export const assemblyFaults = {
     areas: ['disk', 'cluster'],
     exit: exitCodes.environment,
     what: 'no machine has enough space for an output',
-    hint: 'free some space, or offer more disk on any machine: quantd up --disk 200GiB',
+    hint: 'free some space, or offer more disk on any machine: quantd limits --disk 200GiB',
   },
   declined: {
     code: 'QD-6702',

@@ -248,8 +248,7 @@ export class RunQueue implements LocalRuns {
   async #carryOut(held: Held): Promise<void> {
     const { run } = held.record;
     held.hasTurn = true;
-    const isSpread = held.record.isSpread === true;
-    if (!isSpread) await this.#noteBegin(held);
+    if (held.record.isSpread !== true) await this.#noteBegin(held);
     // Reported after the record says so too.
     let done: RunEvent | undefined;
     const report = (event: RunEvent): void => {
@@ -258,6 +257,8 @@ export class RunQueue implements LocalRuns {
       else held.history.appendHistory(event);
       if (event.type === 'progress') this.#noteProgress(held, event);
       if (event.type === 'assigned') void this.#noteBegin(held, event.machines);
+      if (event.type === 'waits') this.#noteWait(held, event.why);
+      if (event.type === 'continues') this.#noteWaitOver(held);
       if (event.type === 'plan') {
         this.#change(held, { hasReplaced: true });
         void this.#write(held);
@@ -265,7 +266,7 @@ export class RunQueue implements LocalRuns {
     };
     try {
       const wanted = wantedOf(held.record);
-      await this.#ports.carryOut(run, wanted, report, held.drain.signal, isSpread);
+      await this.#ports.carryOut(run, wanted, report, held.drain.signal, held.record);
       await this.#end(held, 'done', undefined, done);
     } catch (error) {
       const fault = this.#ports.messageOf(error);
@@ -277,11 +278,25 @@ export class RunQueue implements LocalRuns {
 
   #noteBegin(held: Held, machines?: readonly string[]): Promise<void> {
     const began = this.#ports.date().toISOString();
+    const isBeginning = held.record.state === 'waits' && held.record.waitsFor === undefined;
     this.#change(held, {
       machines,
-      ...(held.record.state === 'waits' && { state: 'runs', began }),
+      ...(isBeginning && { state: 'runs', began }),
     });
     return this.#write(held);
+  }
+
+  /** The time of a pause does not count as time that the run has taken. */
+  #noteWait(held: Held, waitsFor: string | undefined): void {
+    const secondsBefore = secondsRun(held.record, this.#ports.date());
+    this.#change(held, { state: 'waits', waitsFor, secondsBefore });
+    void this.#write(held);
+  }
+
+  #noteWaitOver(held: Held): void {
+    const { isSpread, machines } = held.record;
+    this.#change(held, { waitsFor: undefined });
+    void (isSpread && !machines?.length ? this.#write(held) : this.#noteBegin(held, machines));
   }
 
   #faultOfEnding(ending: Held['ending']): FaultMessage {
@@ -343,7 +358,7 @@ function stopping({ progress }: RunRecord): RunProgress {
 }
 
 /** The record of a run that continues, without the fault and the time of its last end. */
-function continued({ fault, ended, machines, ...record }: RunRecord): RunRecord {
+function continued({ fault, ended, machines, waitsFor, ...record }: RunRecord): RunRecord {
   return { ...record, v: RECORD_VERSION, state: 'waits' };
 }
 
@@ -353,21 +368,24 @@ function endedRecord(
   fault: FaultMessage | undefined,
   now: Date,
 ): RunRecord {
-  const { secondsBefore } = record;
-  const began = record.state === 'runs' ? record.began : undefined;
-  const seconds = began === undefined ? 0 : (now.getTime() - Date.parse(began)) / 1000;
   return {
     ...record,
     state,
     ended: now.toISOString(),
     crashes: 0,
+    waitsFor: undefined,
     // Its secrets are needed to continue a paused run.
     ...(state === 'paused' ? {} : { request: withoutSecrets(record.request) }),
     // The format of the record has no such field.
     fault: fault && { ...fault, areas: undefined },
     // Ended runs have two dates instead.
-    ...(hasEnded({ state }) ? {} : { secondsBefore: secondsBefore + Math.max(0, seconds) }),
+    ...(hasEnded({ state }) ? {} : { secondsBefore: secondsRun(record, now) }),
   };
+}
+
+function secondsRun({ state, began, secondsBefore }: RunRecord, now: Date): number {
+  if (state !== 'runs' || began === undefined) return secondsBefore;
+  return secondsBefore + Math.max(0, (now.getTime() - Date.parse(began)) / 1000);
 }
 
 function hold(record: RunRecord, isRecorded: boolean): Held {

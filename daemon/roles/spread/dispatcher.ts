@@ -25,7 +25,7 @@ import { every } from '../shared/interval.ts';
 import { LOCAL_PEER } from '../shared/offers.ts';
 import { checkGuestResult } from './accept-result.ts';
 import { type Builder, Busy } from './builder.ts';
-import { type Machine, Pool } from './pool.ts';
+import { type Machine, type OwnPause, Pool } from './pool.ts';
 import type { Attempt, PartyResult, SpreadJob } from './spread-job.ts';
 
 export type Accepted = Extract<Verdict<PartyResult>, { kind: 'accepted' }>;
@@ -49,6 +49,7 @@ const WHY_CHARACTERS_MAX = 200;
 export class Dispatcher {
   readonly #ports: RunPorts;
   readonly #builder: Builder;
+  readonly #ownPause: OwnPause;
   /** The runs whose result has not arrived, in the queue's order. */
   #open: OpenJob[] = [];
   /** The machines, while any run uses them. */
@@ -65,7 +66,8 @@ export class Dispatcher {
   #hasOrdinaryRun = false;
   #stopTicking = (): void => undefined;
 
-  constructor(ports: RunPorts, builder: Builder) {
+  constructor(ports: RunPorts, builder: Builder, ownPause: OwnPause) {
+    this.#ownPause = ownPause;
     this.#ports = ports;
     this.#builder = builder;
   }
@@ -102,7 +104,7 @@ export class Dispatcher {
     use: (machines: ReadonlyMap<PeerId, Machine>) => Promise<Result>,
   ): Promise<Result> {
     if (this.#pool === undefined) {
-      this.#pool = new Pool(this.#ports, this.#builder, () => this.#update());
+      this.#pool = new Pool(this.#ports, this.#builder, this.#ownPause, () => this.#update());
       this.#stopTicking = every(this.#ports.clock, TICK_MS, () => this.#update());
     }
     this.#users++;
@@ -308,7 +310,7 @@ export class Dispatcher {
     job.parts.report({ type: 'notice', text: 'guests disagree, so a trusted machine decides' });
   }
 
-  /** A fault would come again; a machine that is busy or paused may take the run later. */
+  /** A fault would come again; a machine that is busy may take the run later. */
   #noteFailure(job: SpreadJob, machine: Machine, error: unknown): void {
     const notify = (text: string): void => job.parts.report({ type: 'notice', text });
     if (machine.away.aborted) return;
@@ -320,7 +322,7 @@ export class Dispatcher {
     }
     if (!this.#rests.has(machine)) notify(`${machine.name} is not accepting work: ${why}`);
     this.rest(machine);
-    // It answers again when its pause has ended.
+    // Its user's agreement may have been used up.
     for (const open of this.#open) open.job.agreed.delete(machine);
   }
 
@@ -336,18 +338,14 @@ export class Dispatcher {
       if (asks.has(job) || job.agreed.has(machine) || !job.suits(machine)) continue;
       const stop = new AbortController();
       asks.set(job, stop);
-      void send?.(
-        ask,
-        ({ isPaused }) => ledger?.unavailable.set(peer, isPaused ? 'paused' : 'not agreed'),
-        stop.signal,
-      )
+      void send?.(ask, () => ledger?.undecided.add(peer), stop.signal)
         .then(
           (agreed) => job.agreed.set(machine, agreed),
           (error) => stop.signal.aborted || this.#noteFailure(job, machine, error),
         )
         .finally(() => {
           asks.delete(job);
-          if (asks.size === 0) ledger?.unavailable.delete(peer);
+          if (asks.size === 0) ledger?.undecided.delete(peer);
           this.#update();
         });
     }

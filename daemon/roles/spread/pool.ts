@@ -16,9 +16,10 @@ import type {
 } from '../../../proto/peer/peer-messages.ts';
 import type { HubAccess } from '../../../proto/requests/requests.ts';
 import { cleanName } from '../../core/membership/names.ts';
-import type { Capacity, Speeds } from '../../core/spread/solo-work.ts';
+import type { Capacity } from '../../core/spread/solo-work.ts';
 import type { ConnectedPeer, Network } from '../../ports/index.ts';
 import { Semaphore } from '../../util/semaphore.ts';
+import type { Watchers } from '../../util/watchers.ts';
 import { DEFAULT_BANDWIDTH, guestLine } from '../guests/guest-network.ts';
 import type { GuestPorts } from '../guests/offloading.ts';
 import type { RunPorts } from '../runs/run-ports.ts';
@@ -41,12 +42,11 @@ export interface Machine {
   readonly owner: string | undefined;
   /** Whether it is a member in this machine's home. */
   readonly isNear: boolean;
-  /** Aborted when its link ends. */
+  /** Aborted when its link ends, or it pauses. */
   readonly away: AbortSignal;
-  /** @param agreed the limits of a guest */
-  capacity(agreed?: Agreed): Capacity;
-  /** Only for a guest. Resolves once its user has agreed, and it is not paused. */
-  ask?(ask: Ask, onPart: (part: Agreed) => void, signal: AbortSignal): Promise<Agreed>;
+  capacity(): Capacity;
+  /** Only for a guest. Resolves once its user has agreed. */
+  ask?(ask: Ask, onPart: () => void, signal: AbortSignal): Promise<Agreed>;
   build(
     task: Task,
     onProgress: (progress: AssignProgress) => void,
@@ -54,6 +54,11 @@ export interface Machine {
   ): Promise<AssignResult>;
   read(blob: AssignedBlob, signal: AbortSignal): Promise<Uint8Array>;
   forget(run: RunId): Promise<void>;
+}
+
+export interface OwnPause {
+  readonly isPaused: () => boolean;
+  readonly changes: Pick<Watchers, 'add'>;
 }
 
 export type PoolPorts = Pick<RunPorts, 'network' | 'machine' | 'offer' | 'clock'> & GuestPorts;
@@ -68,10 +73,9 @@ export class Pool {
   readonly machines = new Map<PeerId, Machine>();
   readonly close: () => void;
 
-  constructor(ports: PoolPorts, builder: Builder, onChange: () => void) {
+  constructor(ports: PoolPorts, builder: Builder, ownPause: OwnPause, onChange: () => void) {
     const { guestNetwork } = ports.guestAccess ?? {};
-    if (ports.offer.bytesPerSecond > 0)
-      this.machines.set(LOCAL_PEER, localMachine(ports.machine, ports.offer, builder));
+    const stopFollowing = this.#followLocal(ports, builder, ownPause, onChange);
     const stops = [ports.network(), guestNetwork?.network].map((network) => {
       const links = new Map<PeerId, AbortController>();
       return network?.listen({
@@ -94,17 +98,42 @@ export class Pool {
       });
     });
     this.close = () => {
+      stopFollowing();
       for (const stop of stops) stop?.();
     };
+  }
+
+  /** While this machine is paused, it is absent like any other. */
+  #followLocal(ports: PoolPorts, builder: Builder, ownPause: OwnPause, onChange: () => void) {
+    let present: AbortController | undefined;
+    const follow = (): void => {
+      if (ownPause.isPaused() || ports.offer.bytesPerSecond === 0) {
+        this.machines.delete(LOCAL_PEER);
+        present?.abort();
+        present = undefined;
+      } else if (present === undefined) {
+        present = new AbortController();
+        this.machines.set(LOCAL_PEER, localMachine(ports, builder, present.signal));
+      }
+    };
+    follow();
+    return ownPause.changes.add(() => {
+      follow();
+      onChange();
+    });
   }
 }
 
 /** It has no limits here: the run streams its source, or reports what is missing. */
-function localMachine(name: string, speeds: Speeds, builder: Builder): Machine {
+function localMachine(ports: PoolPorts, builder: Builder, away: AbortSignal): Machine {
+  const { machine: name, offer: speeds } = ports;
   const line = { toBytesPerSecond: HUB_BYTES_PER_SECOND, fromBytesPerSecond: UNLIMITED };
   return {
-    ...{ peer: LOCAL_PEER, name, owner: undefined, isNear: false },
-    away: new AbortController().signal,
+    peer: LOCAL_PEER,
+    name,
+    owner: undefined,
+    isNear: false,
+    away,
     capacity: () => ({ ...speeds, diskBytes: UNLIMITED, ramBytes: UNLIMITED, line }),
     build: ({ assign, hub, readText }, onProgress, signal) =>
       builder.build({
@@ -121,13 +150,15 @@ function localMachine(name: string, speeds: Speeds, builder: Builder): Machine {
 }
 
 function memberMachine(network: Network, connected: ConnectedPeer, away: AbortSignal): Machine {
-  const { peer, hello, link, isFar } = connected;
+  const { peer, hello, link, isFar, bandwidth } = connected;
+  const hubSpeed = (): number =>
+    Math.min(HUB_BYTES_PER_SECOND, Math.max(1, bandwidth?.().download ?? UNLIMITED));
   return {
     ...{ peer, name: cleanName(hello.name), owner: undefined, isNear: !isFar, away },
     capacity: () => ({
       ...hello,
       ramBytes: hello.ramBytesMax ?? hello.ramBytes,
-      line: { ...link(), toBytesPerSecond: HUB_BYTES_PER_SECOND },
+      line: { ...link(), toBytesPerSecond: hubSpeed() },
     }),
     read: async (blob, signal) => {
       const into = new Uint8Array(blob.bytes);
@@ -166,8 +197,8 @@ function guestMachine(
     ...member,
     owner,
     isNear: false,
-    capacity: (agreed) => {
-      const line = guestLine(connected, agreed ?? {});
+    capacity: () => {
+      const line = guestLine(connected);
       const isTimed = pulled.bytes >= TIMED_BYTES_MIN && pulled.ms > 0;
       const measured = isTimed && { fromBytesPerSecond: (1000 * pulled.bytes) / pulled.ms };
       return { ...member.capacity(), line: { ...line, ...measured } };

@@ -109,7 +109,7 @@ export class SpreadJob {
 
   /** For the whole run, before its pace is known. */
   estimateSeconds(machine: Machine): number {
-    return computeSeconds(this.parts.work, machine.capacity(this.agreed.get(machine)));
+    return computeSeconds(this.parts.work, machine.capacity());
   }
 
   /** @param local undefined if the coordinator has no threads */
@@ -122,7 +122,7 @@ export class SpreadJob {
   }
 
   #uploadRate(machine: Machine): number {
-    return machine.capacity(this.agreed.get(machine)).line.fromBytesPerSecond;
+    return machine.capacity().line.fromBytesPerSecond;
   }
 
   #toUploads(available: readonly Machine[], nowMs: number): OpenRun['uploads'] {

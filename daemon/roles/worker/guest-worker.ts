@@ -1,7 +1,7 @@
 /**
  * Lets this machine work as a guest for an untrusted coordinator, within what its user has agreed to.
  *
- *   ask ──▶ shown to the user ──▶ agreed ──▶ leases of that repository and commit, within the limits
+ *   ask ──▶ shown to the user ──▶ agreed ──▶ leases of that repository and commit
  *
  * It wraps the methods, the links and the hub of worker.ts, and leaves them as they are while this machine is
  * not a guest.
@@ -15,27 +15,21 @@ import type {
   StageLease,
 } from '../../../proto/peer/peer-messages.ts';
 import type { AskedView, VisitView } from '../../../proto/reports/guests.ts';
+import { isAgreedInAdvance, type Limits } from '../../../proto/requests/limit-options.ts';
 import type { Sha256 } from '../../core/ids/unit-id.ts';
 import { attestedBytes, signedSums } from '../../core/plan/attestation.ts';
-import type { Clock, DurableFiles, Links, Method, Methods, Work } from '../../ports/index.ts';
+import type { DurableFiles, Links, Method, Methods, Work } from '../../ports/index.ts';
 import { Deferred } from '../../util/deferred.ts';
 import { Mutex } from '../../util/mutex.ts';
+import { Watchers } from '../../util/watchers.ts';
 import type { OpenOrigin } from '../proof/origin-pieces.ts';
-
-/** The settings chosen by a guest's user. */
-export interface GuestOptions {
-  /** Repositories that are approved without asking. */
-  readonly agreed: readonly string[];
-  readonly credit?: string | undefined;
-  /** Bytes a second. */
-  readonly upload?: number | undefined;
-  readonly download?: number | undefined;
-}
+import { delegateLinks } from '../shared/delegate-links.ts';
 
 interface GuestWorkerParts {
-  readonly options: GuestOptions;
+  readonly limits: () => Pick<Limits, 'agreed' | 'credit' | 'dailyDownloadBytes'>;
+  /** Counts a download under a standing agreement. @returns false if it exceeds the limit of the day */
+  readonly spendDownload: (bytes: number) => boolean;
   readonly isGuest: () => boolean;
-  readonly clock: Clock;
   readonly sha256: Sha256;
   readonly sign: (message: Uint8Array) => Uint8Array;
   /** Keeps the agreements. */
@@ -52,24 +46,19 @@ const keyOf = ({ hubUrl, repository, commit }: SourceOrigin): string =>
   `${hubUrl}/${repository}@${commit}`;
 
 export class GuestWorker {
+  /** To be notified when the standing agreements have changed. */
+  readonly agreements = new Watchers();
   readonly #parts: GuestWorkerParts;
   /** By repository and commit: the bytes that were shown. */
   readonly #agreed: Map<string, number>;
   /** The same: the bytes that were downloaded since the agreement, or since this process began. */
   readonly #fetched = new Map<string, number>();
   readonly #asked = new Set<Ask>();
-  /** Called when an agreement comes, or a pause starts or ends. */
-  readonly #watchers = new Set<() => void>();
   readonly #writing = new Mutex();
-  readonly #up: Pace;
-  readonly #down: Pace;
-  #pause: string | undefined;
 
   private constructor(parts: GuestWorkerParts, agreed: Map<string, number>) {
     this.#parts = parts;
     this.#agreed = agreed;
-    this.#up = new Pace(parts.clock, parts.options.upload);
-    this.#down = new Pace(parts.clock, parts.options.download);
   }
 
   static async open(parts: GuestWorkerParts): Promise<GuestWorker> {
@@ -87,7 +76,7 @@ export class GuestWorker {
 
   get view(): VisitView {
     const open = [...this.#asked].filter((ask) => !this.#isAgreed(ask));
-    return { asked: open.map(({ origin, bytes }) => ({ ...origin, bytes })), pause: this.#pause };
+    return { asked: open.map(({ origin, bytes }) => ({ ...origin, bytes })) };
   }
 
   /** Agrees to exactly what was shown. */
@@ -95,7 +84,7 @@ export class GuestWorker {
     this.#agreed.set(keyOf(asked), asked.bytes);
     this.#fetched.delete(keyOf(asked));
     await this.#keepAgreed();
-    for (const look of this.#watchers) look();
+    this.agreements.notify();
   }
 
   #keepAgreed(): Promise<void> {
@@ -103,12 +92,6 @@ export class GuestWorker {
     return this.#writing.run(() =>
       this.#parts.files.write(FILE, new TextEncoder().encode(lines())),
     );
-  }
-
-  /** @param why undefined ends the pause */
-  pause(why: string | undefined): void {
-    this.#pause = why;
-    for (const look of this.#watchers) look();
   }
 
   /** A guest has only these methods; in particular it holds no outputs. */
@@ -126,33 +109,24 @@ export class GuestWorker {
     return new Proxy(all, { get });
   }
 
-  /** Applies the bandwidth limits; a guest receives no addresses and forwards no gossip. */
+  /** A guest receives no addresses, forwards no gossip, and exchanges neither weights nor outputs. */
   links(links: Links): Links {
     const { isGuest } = this.#parts;
     return {
-      self: links.self,
-      peers: () => links.peers(),
-      listen: (listener) => links.listen(listener),
-      send: (to, message) => links.send(to, message),
-      addressesOf: (peer) => links.addressesOf(peer),
+      ...delegateLinks(links),
       meet: (peer, addresses) => isGuest() || links.meet(peer, addresses),
       hint: (message) => isGuest() || links.hint(message),
       pull: async (sources, blob, into, options) => {
         // These would bypass the download that its user has agreed to.
         if (isGuest() && blob.kind === 'source')
           throw new Error('a guest takes weights only from the hub');
-        if (isGuest()) await this.#down.pass(blob.bytes, options?.signal);
         await links.pull(sources, blob, into, options);
       },
       serve: (provider) =>
         links.serve({
           ...provider,
-          read: async (to, blob, ...part) => {
-            if (isGuest() && blob.kind === 'output') return undefined;
-            const bytes = await provider.read(to, blob, ...part);
-            if (isGuest() && bytes !== undefined) await this.#up.pass(bytes.length);
-            return bytes;
-          },
+          read: async (to, blob, ...part) =>
+            isGuest() && blob.kind === 'output' ? undefined : provider.read(to, blob, ...part),
         }),
     };
   }
@@ -167,7 +141,7 @@ export class GuestWorker {
         read: async (file, offset, into, stop) => {
           // A daemon may have been a member of another cluster before.
           if (isGuest() && !wasGuest) throw new Error('it must restart quantd join');
-          if (isGuest()) await this.download(origin, into.length, stop);
+          if (isGuest()) await this.download(origin, into.length);
           await reader.read(file, offset, into, stop);
         },
       };
@@ -175,99 +149,67 @@ export class GuestWorker {
   }
 
   /**
-   * Resolves when this many more bytes may be downloaded. An agreement ends with the bytes that were shown, so the
-   * next ask is shown again.
+   * Counts a download. An agreement to one commit ends with the bytes that were shown, so the next ask is shown again.
+   * @throws if its user has not agreed to this many more bytes
    */
-  async download(origin: SourceOrigin, bytes: number, signal?: AbortSignal): Promise<void> {
-    if (this.#pause !== undefined) throw new Error(`it is paused ${this.#pause}`);
+  async download(origin: SourceOrigin, bytes: number): Promise<void> {
     const key = keyOf(origin);
+    if (!this.#agreed.has(key) && isAgreedInAdvance(this.#parts.limits(), origin.repository)) {
+      if (this.#parts.spendDownload(bytes)) return;
+      throw new Error('that is more than its user has agreed to for one day');
+    }
     const fetched = (this.#fetched.get(key) ?? 0) + bytes;
     if (fetched > (this.#agreed.get(key) ?? 0)) {
       if (this.#agreed.delete(key)) await this.#keepAgreed();
       throw new Error('that is more than its user has agreed to');
     }
     this.#fetched.set(key, fetched);
-    await this.#down.pass(bytes, signal);
   }
 
+  /** A standing agreement does not cover a model that is larger than the limit of a day. */
   #isAgreed({ origin, bytes }: Ask): boolean {
-    return bytes <= (this.#agreed.get(keyOf(origin)) ?? -1);
+    const limits = this.#parts.limits();
+    if (bytes <= (this.#agreed.get(keyOf(origin)) ?? -1)) return true;
+    return (
+      isAgreedInAdvance(limits, origin.repository) &&
+      bytes <= (limits.dailyDownloadBytes ?? Number.POSITIVE_INFINITY)
+    );
   }
 
-  /** Answers when the user has agreed, and the machine is not paused. */
+  /** Answers when the user has agreed. */
   async #answer(work: Work<Ask>): Promise<void> {
-    const { options: requested, checkHub } = this.#parts;
     const { request: ask } = work;
-    const { origin, bytes } = ask;
-    checkHub(origin);
-    if (requested.agreed.includes(origin.repository) && !this.#isAgreed(ask)) {
-      await this.agree({ ...origin, bytes });
+    this.#parts.checkHub(ask.origin);
+    if (!this.#isAgreed(ask)) {
+      const ready = new Deferred<void>(work.signal);
+      const stopWatching = this.agreements.add(() => this.#isAgreed(ask) && ready.resolve());
+      this.#asked.add(ask);
+      work.part({ kind: 'ask' });
+      await ready.promise.finally(() => {
+        this.#asked.delete(ask);
+        stopWatching();
+      });
     }
-    const ready = new Deferred<void>(work.signal);
-    let wasPaused: boolean | undefined;
-    const look = (): void => {
-      const isPaused = this.#pause !== undefined;
-      if (this.#isAgreed(ask) && !isPaused) ready.resolve();
-      else if (isPaused !== wasPaused) work.part({ kind: 'ask', isPaused });
-      wasPaused = isPaused;
-    };
-    this.#asked.add(ask);
-    this.#watchers.add(look);
-    look();
-    await ready.promise.finally(() => {
-      this.#asked.delete(ask);
-      this.#watchers.delete(look);
-    });
-    const { credit, upload, download } = requested;
-    await work.answer({ kind: 'ask', credit, upload, download });
+    await work.answer({ kind: 'ask', credit: this.#parts.limits().credit });
   }
 
-  /** A pause ends the work with a refusal, unless its result is there. */
   async #work<Asked extends Lease | StageLease | Assign>(method: Method<Asked>, work: Work<Asked>) {
     const { sha256, sign } = this.#parts;
     const request: Lease | StageLease | Assign = work.request;
-    if (request.origin === undefined || !this.#agreed.has(keyOf(request.origin))) {
+    const { origin } = request;
+    if (origin === undefined || !this.#isAgreed({ kind: 'ask', origin, bytes: 0 })) {
       throw new Error('its user has not agreed to this model');
     }
     // Each may take a gigabyte beyond the offered memory, and no honest coordinator sends one.
     if (request.kind === 'lease' && request.tasks.some(({ moments }) => moments))
       throw new Error('a guest takes no Gram matrices');
-    if (this.#pause !== undefined) throw new Error(`it is paused ${this.#pause}`);
-    const paused = new Deferred<void>();
-    const look = (): void => {
-      if (this.#pause !== undefined) paused.reject(new Error(`it is paused ${this.#pause}`));
-    };
-    this.#watchers.add(look);
     const answer: Work<Asked>['answer'] = (result) => {
-      this.#watchers.delete(look);
       if (request.kind !== 'stage' || !('sums' in result)) return work.answer(result);
       const signature = sign(attestedBytes(signedSums(sha256, request, result.sums)));
       return work.answer({ ...result, signature });
     };
     // Nobody follows the steps of a guest's lease.
     const part = request.kind === 'assign' ? work.part : () => undefined;
-    const ran = method.run({ ...work, answer, part });
-    await Promise.race([ran, paused.promise]).finally(() => this.#watchers.delete(look));
-  }
-}
-
-/** Rate limiter: each part waits until those before it would have been sent. */
-class Pace {
-  readonly #clock: Clock;
-  readonly #bytesPerSecond: number | undefined;
-  #freeMs = Number.NEGATIVE_INFINITY;
-
-  constructor(clock: Clock, bytesPerSecond: number | undefined) {
-    this.#clock = clock;
-    this.#bytesPerSecond = bytesPerSecond;
-  }
-
-  async pass(bytes: number, signal?: AbortSignal): Promise<void> {
-    if (this.#bytesPerSecond === undefined) return;
-    const nowMs = this.#clock.now();
-    const waitMs = Math.max(0, this.#freeMs - nowMs);
-    this.#freeMs = nowMs + waitMs + (1000 * bytes) / this.#bytesPerSecond;
-    const passed = new Deferred<void>(signal);
-    await passed.promise.finally(this.#clock.after(waitMs, passed.resolve));
+    await method.run({ ...work, answer, part });
   }
 }

@@ -1,0 +1,88 @@
+/**
+ * Goal: a machine remembers its limits, takes new ones while it runs, and ignores no option silently.
+ * Method: real daemons, and the commands that their users would type.
+ *
+ * @module-tag long
+ */
+
+import { statSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, afterEach, expect, test } from 'vitest';
+import { findDaemon, stopDaemon } from '../../cli/client/daemon.ts';
+import { type Daemon, endDaemons, untilCluster } from '../support/cluster.ts';
+import { startRun } from '../support/cluster-run.ts';
+import { makeScratch, mustRunQuantd, runQuantd } from '../support/quantd.ts';
+import { labIn, statusOf, typeOn, WAIT } from './lab.ts';
+
+const scratch = await makeScratch('limits');
+const at = (...names: string[]): string => join(scratch.path, ...names);
+const lab = labIn(at);
+afterEach(endDaemons);
+afterAll(scratch.remove);
+
+const quantize = (out: string, type = 'Q8_0'): string[] => [
+  ...['quantize', 'fixtures/tiny-gemma4', '--type', type],
+  ...['--out', at(out), '--yes', '--json'],
+];
+/** A range of hours that is neither now nor in the next hour. */
+const otherHours = (): string =>
+  [3, 4].map((ahead) => (new Date().getHours() + ahead) % 24).join('-');
+
+function untilMember(nas: Daemon, expected: object): Promise<unknown> {
+  const look = async () => (await nas.view()).members.find(({ isSelf }) => !isSelf);
+  return expect.poll(look, WAIT).toMatchObject(expected);
+}
+
+test('a member keeps its hours and threads over restarts, and takes new ones while it runs', async () => {
+  const nas = await lab.up('nas');
+  const hours = otherHours();
+  const first = await lab.join(nas, 'desk', '--hours', hours);
+  const outside = `outside its hours (${hours})`;
+  await untilMember(nas, { pause: outside, threads: 1 });
+  expect(await typeOn(nas, 'resume', 'desk')).toContain(`still paused ${outside}`);
+
+  expect(await typeOn(first, 'join', '--threads', '0')).toContain('--threads 0');
+  await untilMember(nas, { isConnected: true, pause: outside, threads: 0 });
+  const renamed = await runQuantd(['join', '--name', 'other'], first);
+  expect([renamed.code, renamed.stderr]).toEqual([2, expect.stringContaining('--name')]);
+
+  await first.stop();
+  await untilCluster(nas, ({ members }) => members.some((one) => !one.isConnected), 'offline');
+  expect((await runQuantd(['pause', 'desk'], nas)).stderr).toContain('QD-8603');
+  const desk = await lab.start('desk', ['join']);
+  await untilMember(nas, { isConnected: true, pause: outside, threads: 0 });
+  expect(await typeOn(desk, 'limits', '--hours', 'default')).toBe('limits   --threads 0\n');
+  await expect.poll(async () => (await nas.view()).members.some(({ pause }) => pause)).toBe(false);
+
+  const unmet = await mustRunQuantd([...quantize('unmet'), '--threads', '2'], nas);
+  expect(unmet.stderr).toContain('--threads 2 does not apply');
+});
+
+test('a machine without a cluster waits for its hours, also while its daemon restarts, unless a run has --now', async () => {
+  const machine = { data: at('alone') };
+  await typeOn(machine, 'limits', '--hours', otherHours());
+  await typeOn(machine, ...quantize('now'), '--now');
+  const run = startRun(quantize('later'), machine.data);
+  await run.until(({ type }) => type === 'waits');
+  await typeOn(machine, 'limits', '--ram', '100MiB');
+  expect(await statusOf(machine)).toMatchObject({
+    ramBytes: 100 * 2 ** 20,
+    runs: [{ stage: 'waits' }],
+  });
+  await typeOn(machine, 'limits', '--hours', 'default');
+  await run.done;
+  const found = await findDaemon(machine.data);
+  if (found !== undefined) await stopDaemon(found.client, machine.data);
+});
+
+test("a member's upload limit holds", async () => {
+  const nas = await lab.up('hub', '--threads', '0');
+  await lab.join(nas, 'slow', '--upload', '4Mbit');
+  const startMs = performance.now();
+  const run = startRun(quantize('slow-out'), nas.data);
+  const { contribution } = await run.done;
+  const [file = ''] = run.events.flatMap((event) => (event.type === 'output' ? event.file : []));
+  const sentBits = 8 * statSync(at('slow-out', file)).size * (contribution?.quantizing ?? 0);
+  expect(sentBits).toBeGreaterThan(8e6);
+  expect(sentBits / ((performance.now() - startMs) / 1000)).toBeLessThan(4.4e6);
+});

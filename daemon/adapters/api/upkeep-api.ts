@@ -1,0 +1,23 @@
+/** The routes of proto/reports/upkeep.ts. */
+
+import { Hono } from 'hono';
+import { type LocalUpkeep, pauseRequest } from '../../../proto/reports/upkeep.ts';
+import { limitOptions } from '../../../proto/requests/limit-options.ts';
+import { parseBody } from './api-faults.ts';
+
+/** Routes below /v1. */
+export function upkeepRoutes(upkeep: LocalUpkeep): Hono {
+  const app = new Hono();
+  app.get('/limits', (context) => context.json(upkeep.limits()));
+  app.post('/limits', async (context) => {
+    return context.json(await upkeep.changeLimits(await parseBody(limitOptions, context)));
+  });
+  app.post('/pause', async (context) => {
+    return context.json(await upkeep.pause(await parseBody(pauseRequest, context)));
+  });
+  app.post('/resume', async (context) => {
+    const request = await parseBody(pauseRequest.omit({ seconds: true }), context);
+    return context.json(await upkeep.resume(request));
+  });
+  return app;
+}

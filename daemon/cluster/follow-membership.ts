@@ -1,0 +1,41 @@
+/** Keeps the limits in step with this machine's membership, since some of them concern only one cluster. */
+
+import {
+  changeLimits,
+  DEFAULT_VALUE,
+  type LimitOptions,
+} from '../../proto/requests/limit-options.ts';
+import type { MachineLimits } from '../limits/machine-limits.ts';
+import type { Membership } from '../roles/membership/membership.ts';
+
+/** @param given the limits of the command that has started this daemon */
+export async function followMembership(
+  membership: Membership,
+  { store, pauses }: MachineLimits,
+  given: LimitOptions,
+  hasNewIdentity: boolean,
+): Promise<void> {
+  const assumeRole = (): Promise<void> => {
+    if (membership.state === undefined) return pauses.assumeRole(undefined);
+    return pauses.assumeRole(membership.isGuest ? 'guest' : 'member');
+  };
+  /** What the owner has allowed one coordinator must not pass to the next. */
+  const withdrawTrust = (kept: LimitOptions): Promise<void> => {
+    const { agree = [DEFAULT_VALUE], autoUpgrade = DEFAULT_VALUE, credit = DEFAULT_VALUE } = kept;
+    return store.update({
+      options: changeLimits(store.stored.options, { agree, autoUpgrade, credit }),
+      pauses: store.stored.pauses.filter(({ by }) => by === undefined),
+    });
+  };
+  let cluster = membership.state?.cluster;
+  membership.onChange(() => {
+    const [before, now] = [cluster, membership.state?.cluster];
+    cluster = now;
+    if (before === now) return;
+    if (before !== undefined) withdrawTrust(now === undefined ? {} : given).catch(() => undefined);
+    void assumeRole();
+  });
+  // A new identity ends a membership without a change that could be followed.
+  if (hasNewIdentity) await withdrawTrust(given);
+  await assumeRole();
+}

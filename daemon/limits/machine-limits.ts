@@ -1,0 +1,22 @@
+/** Opens the limits of this machine, with everything that enforces them. */
+
+import { openDurableFiles } from '../adapters/disk/durable-files.ts';
+import type { Clock } from '../ports/index.ts';
+import { type Bandwidth, openBandwidth } from './bandwidth.ts';
+import { openConditions } from './conditions.ts';
+import { LimitStore } from './limit-store.ts';
+import { Pauses } from './pauses.ts';
+
+export interface MachineLimits {
+  readonly store: LimitStore;
+  readonly pauses: Pauses;
+  readonly bandwidth: Bandwidth;
+}
+
+/** @throws FaultError if the stored limits cannot be read */
+export async function openLimits(dataDirectory: string, clock: Clock): Promise<MachineLimits> {
+  const store = await LimitStore.open(openDurableFiles(dataDirectory));
+  const conditions = openConditions(dataDirectory);
+  const pauses = new Pauses({ store, conditions, clock, date: () => new Date() });
+  return { store, pauses, bandwidth: openBandwidth(clock, () => store.limits) };
+}

@@ -1,0 +1,205 @@
+/**
+ * Decides whether this machine is paused, and why.
+ *
+ *   quantd pause, the limits, the conditions every ten seconds ──▶ why(work)
+ */
+
+import type { StoredPause } from '../../proto/formats/limits-file.ts';
+import type { Clock } from '../ports/index.ts';
+import { every } from '../roles/shared/interval.ts';
+import { Watchers } from '../util/watchers.ts';
+import type { Conditions } from './conditions.ts';
+import type { LimitStore } from './limit-store.ts';
+
+/** Work for other machines, this machine's own runs, and those of them that were started with `--now`. */
+const WORK = ['others', 'queued', 'now'] as const;
+export type WorkKind = (typeof WORK)[number];
+
+interface Pause {
+  /** It follows the word "paused". */
+  readonly why: string;
+  /** The pause stops this kind of work, and the kinds before it in `WORK`. */
+  readonly reach: WorkKind;
+}
+
+/** What this machine is to the others; undefined if it works for nobody. */
+type Role = 'member' | 'guest' | undefined;
+
+interface PausesParts {
+  readonly store: LimitStore;
+  readonly conditions: Conditions;
+  readonly clock: Pick<Clock, 'after'>;
+  readonly date: () => Date;
+}
+
+// Long enough that the start of a program is no reason to drop work.
+const LOOK_MS = 10_000;
+// A game that is loading its next level has not ended.
+const CALM_LOOKS = 3;
+const GUEST_BUSY_SHARE = 0.5;
+// Logs and temporary files of other programs move the free space by less than this.
+const FREED_BYTES_MIN = 16 * 1024 * 1024;
+// The next run may be smaller than the one that has filled the disk.
+const FULL_DISK_MS = 3_600_000;
+
+export class Pauses {
+  /** Notified when the answer of `why` has changed for any kind of work. */
+  readonly changes = new Watchers();
+  readonly close: () => void;
+  readonly #parts: PausesParts;
+  #current: readonly Pause[] = [];
+  #role: Role;
+  #isOnBattery = false;
+  #othersShares: number[] = [];
+  #fullDisk: { readonly untilMs: number; readonly freeBytes: number } | undefined;
+  /** The daily limit that a download would have exceeded, and the day of that. */
+  #spent: { readonly day: string; readonly limit: number } | undefined;
+  #cancelWake = (): void => undefined;
+
+  constructor(parts: PausesParts) {
+    this.#parts = parts;
+    const stopWatching = parts.store.changes.add(() => this.refresh());
+    const stopLooking = every(parts.clock, LOOK_MS, () => {
+      this.#othersShares = [...this.#othersShares, parts.conditions.othersShare()].slice(
+        -CALM_LOOKS,
+      );
+      void this.look();
+    });
+    this.close = () => {
+      stopWatching();
+      stopLooking();
+      this.#cancelWake();
+    };
+    this.refresh();
+  }
+
+  /** Undefined if the machine may do this kind of work. */
+  why(work: WorkKind): string | undefined {
+    return this.#current.find(({ reach }) => WORK.indexOf(reach) >= WORK.indexOf(work))?.why;
+  }
+
+  /** @param by the coordinator that asks for it; undefined for the machine's owner */
+  pause(by: StoredPause['by'], seconds: number | undefined): Promise<void> {
+    const untilMs = seconds && this.#parts.date().getTime() + 1000 * seconds;
+    const others = this.#lasting().filter((pause) => pause.by?.peer !== by?.peer);
+    return this.#parts.store.update({ pauses: [...others, { by, untilMs }] });
+  }
+
+  /** @param peer a coordinator, which lifts only its own pause; undefined for the owner, who lifts all */
+  resume(peer: string | undefined): Promise<void> {
+    if (peer === undefined) this.#fullDisk = undefined;
+    const pauses = this.#lasting().filter(({ by }) => peer !== undefined && by?.peer !== peer);
+    return this.#parts.store.update({ pauses });
+  }
+
+  /** Stops the work for others until the disk has more space than it has after `free`. */
+  async pauseForFullDisk(free: () => Promise<void>): Promise<void> {
+    if (this.#fullDisk !== undefined) return;
+    const { date, conditions } = this.#parts;
+    const untilMs = date().getTime() + FULL_DISK_MS;
+    this.#fullDisk = { untilMs, freeBytes: Number.POSITIVE_INFINITY };
+    this.refresh();
+    await free().catch(() => undefined);
+    const freeBytes = await conditions.freeBytes();
+    this.#fullDisk &&= { untilMs, freeBytes };
+  }
+
+  /** Counts a guest's download. @returns false if it would exceed the daily limit, and then pauses until tomorrow */
+  spendDownload(bytes: number): boolean {
+    const { store } = this.#parts;
+    const limit = store.limits.dailyDownloadBytes;
+    if (limit === undefined) return true;
+    const day = dayOf(this.#parts.date());
+    const { downloaded } = store.stored;
+    const total = (downloaded?.day === day ? downloaded.bytes : 0) + bytes;
+    if (total <= limit) store.countDownload({ day, bytes: total });
+    else this.#spent = { day, limit };
+    if (total > limit) this.refresh();
+    return total <= limit;
+  }
+
+  /** The default limits depend on the role. */
+  assumeRole(role: Role): Promise<void> {
+    this.#role = role;
+    return this.look();
+  }
+
+  /** Measures the power supply and the disk again. */
+  async look(): Promise<void> {
+    const { conditions, date } = this.#parts;
+    this.#isOnBattery = this.#batteryReach() !== undefined && (await conditions.isOnBattery());
+    const full = this.#fullDisk;
+    if (full !== undefined) {
+      const hasSpace = (await conditions.freeBytes()) >= full.freeBytes + FREED_BYTES_MIN;
+      if (hasSpace || date().getTime() >= full.untilMs) this.#fullDisk = undefined;
+    }
+    this.refresh();
+  }
+
+  refresh(): void {
+    const describe = (): string => WORK.map((work) => this.why(work)).join('\n');
+    const before = describe();
+    const now = this.#parts.date();
+    const lasting = this.#lasting();
+    // The owner's pause comes first, because no coordinator can lift it.
+    const asked = lasting.map((pause) => askedPause(pause, now));
+    this.#current = [
+      ...asked.filter(({ reach }) => reach === 'now'),
+      ...this.#limitPauses(now),
+      ...asked.filter(({ reach }) => reach !== 'now'),
+    ];
+    this.#cancelWake();
+    const leftMs = Math.min(...lasting.map(({ untilMs = Infinity }) => untilMs)) - now.getTime();
+    if (leftMs <= LOOK_MS) this.#cancelWake = this.#parts.clock.after(leftMs, () => this.refresh());
+    if (describe() !== before) this.changes.notify();
+  }
+
+  #lasting(): StoredPause[] {
+    const nowMs = this.#parts.date().getTime();
+    return this.#parts.store.stored.pauses.filter(({ untilMs = Infinity }) => untilMs > nowMs);
+  }
+
+  /** A limit that the owner has set also holds for the machine's own runs, and a default does not. */
+  #limitPauses(now: Date): Pause[] {
+    const { hours, busyShare, dailyDownloadBytes } = this.#parts.store.limits;
+    const isGuest = this.#role === 'guest';
+    const pauses: Pause[] = [];
+    if (hours !== undefined && !isWithin(hours, now.getHours()))
+      pauses.push({ why: `outside its hours (${hours.join('-')})`, reach: 'queued' });
+    const batteryReach = this.#batteryReach();
+    if (this.#isOnBattery && batteryReach !== undefined)
+      pauses.push({ why: 'on battery', reach: batteryReach });
+    if (Math.max(...this.#othersShares) > (busyShare ?? (isGuest ? GUEST_BUSY_SHARE : 1))) {
+      const why = 'while other programs use the CPU (see --busy)';
+      pauses.push({ why, reach: busyShare === undefined ? 'others' : 'queued' });
+    }
+    if (this.#fullDisk !== undefined)
+      pauses.push({ why: 'while its disk is full', reach: 'others' });
+    if (this.#spent?.day === dayOf(now) && this.#spent.limit === dailyDownloadBytes)
+      pauses.push({ why: 'until tomorrow (see --daily-download)', reach: 'others' });
+    return pauses;
+  }
+
+  #batteryReach(): WorkKind | undefined {
+    const { battery } = this.#parts.store.limits;
+    if (battery === 'pause') return 'queued';
+    return battery === undefined && this.#role !== undefined ? 'others' : undefined;
+  }
+}
+
+function askedPause({ by, untilMs }: StoredPause, now: Date): Pause {
+  const until = untilMs === undefined ? '' : ` until ${timeText(new Date(untilMs), now)}`;
+  return { why: `by ${by?.name ?? 'its owner'}${until}`, reach: by ? 'others' : 'now' };
+}
+
+function isWithin([from, to]: readonly [number, number], hour: number): boolean {
+  return from < to ? hour >= from && hour < to : hour >= from || hour < to;
+}
+
+// Swedish dates have the form of ISO 8601.
+const dayOf = (date: Date): string => date.toLocaleDateString('sv-SE');
+
+function timeText(date: Date, now: Date): string {
+  const time = date.toLocaleTimeString('sv-SE').slice(0, 5);
+  return dayOf(date) === dayOf(now) ? time : `${dayOf(date)} ${time}`;
+}

@@ -1,0 +1,202 @@
+/**
+ * Carries out one run of the queue: logs it, shows it in the overview, and takes it through pauses.
+ *
+ *   RunQueue ──▶ RunCarrier ──▶ roles/spread/spread-run.ts, or limits/run-turns.ts ──▶ roles/start-run.ts
+ */
+
+import { join } from 'node:path';
+import { withoutTextNames } from '../proto/encoding/redact.ts';
+import type { Report, RunEvent } from '../proto/events/events.ts';
+import { exitCodes, FaultError } from '../proto/fault.ts';
+import { isQueued, isTrial, placeOf, type RunRecord } from '../proto/formats/run-record.ts';
+import type { RunRequest } from '../proto/requests/requests.ts';
+import { errorText, type LogFile } from './adapters/disk/log-file.ts';
+import { outputFreeSpace } from './adapters/disk/output-files.ts';
+import { isDownloadFull, trimSourceCache } from './adapters/hub/source-cache.ts';
+import type { Addon } from './adapters/native/kernels.ts';
+import { identifyCommand } from './core/ids/command-digest.ts';
+import type { Pauses, WorkKind } from './limits/pauses.ts';
+import { RunTurns, reportWaiting, type TurnParts } from './limits/run-turns.ts';
+import type { Standings } from './limits/standings.ts';
+import type { Watches } from './overview/watches.ts';
+import type { Network } from './ports/index.ts';
+import { Costs } from './roles/runs/costs.ts';
+import { DiskTooSmall } from './roles/runs/disk-space.ts';
+import { findNamedOutput } from './roles/runs/output-paths.ts';
+import { outputFaults } from './roles/shared/faults.ts';
+import { isWorking } from './roles/shared/offers.ts';
+import type { Dispatcher } from './roles/spread/dispatcher.ts';
+import { spreadRun } from './roles/spread/spread-run.ts';
+import { type StartPorts, startRun } from './roles/start-run.ts';
+
+export interface RunPeers {
+  /** The network for this machine's runs, without paused machines; undefined if it may not give leases. */
+  readonly network: () => Network | undefined;
+  /** The same with paused machines, which still serve the files that they store. */
+  readonly wholeNetwork: () => Network | undefined;
+  readonly standings: Readonly<Record<'home' | 'guests', Standings>>;
+  /** The name of the cluster owner, if this machine is only a worker. */
+  readonly worksFor: () => string | undefined;
+  /** Resolves when the speeds of the present links are known. */
+  readonly probed: () => Promise<void>;
+}
+
+interface CarrierParts {
+  readonly ports: StartPorts;
+  /** Undefined if the daemon belongs to no network. */
+  readonly peers: RunPeers | undefined;
+  readonly pauses: Pauses;
+  readonly watches: Watches;
+  readonly dispatcher: Dispatcher;
+  readonly log: LogFile;
+  readonly spent: Addon['spent'];
+}
+
+interface OpenRun {
+  readonly request: RunRequest;
+  readonly ports: StartPorts;
+  readonly report: Report;
+  readonly drain: AbortSignal;
+}
+
+const SPREAD_PLAN_NOTICE =
+  'with --spread, one machine makes this model alone; the estimate is for this one';
+
+// The commands that a coordinator shares with its workers.
+const SHARED_KINDS: readonly RunRequest['kind'][] = [
+  'quantize',
+  'release',
+  'imatrix',
+  'score',
+  'tune',
+  'reproduce',
+];
+
+const aloneNotice = (owner: string): string =>
+  `this machine is a worker, so the command runs here alone. To use the cluster, run it on ${owner}, or leave and join again with a token from: quantd invite --role coordinator`;
+
+export class RunCarrier {
+  readonly #parts: CarrierParts;
+
+  constructor(parts: CarrierParts) {
+    this.#parts = parts;
+  }
+
+  async carryOut(
+    run: number,
+    request: RunRequest,
+    report: Report,
+    drain: AbortSignal,
+    { isSpread, isBeside }: Pick<RunRecord, 'isSpread' | 'isBeside'>,
+  ): Promise<void> {
+    const { ports: own, peers, watches, dispatcher, log, spent } = this.#parts;
+    const named = findNamedOutput(request, own);
+    const command = identifyCommand(own.sha256, request, own.build.version, named?.file);
+    const commandPorts = { ...own, command };
+    const costs = new Costs(commandPorts, spent);
+    const watch = watches.begin(run, request, () => costs.now(), report);
+    const masked = (text: string): string => withoutTextNames(text, [request]);
+    const note = (event: RunEvent): void => {
+      if (event.type === 'notice') log.write('warn', masked(event.text), { run });
+      if (event.type === 'waits') log.write('info', `waiting: ${event.why}`, { run });
+      watch.onEvent(costs.complete(event));
+    };
+    const startMs = performance.now();
+    if ('hub' in request) log.hide(request.hub?.token);
+    log.write('info', masked(`${request.kind} ${placeOf(request)} begins`), { run });
+    if (log.loss !== undefined)
+      report({ type: 'notice', text: `the log cannot be written: ${log.loss}` });
+    const owner = SHARED_KINDS.includes(request.kind) ? peers?.worksFor() : undefined;
+    if (owner !== undefined) note({ type: 'notice', text: aloneNotice(owner) });
+    try {
+      await peers?.probed();
+      const ports = { ...commandPorts, ...costs.ports, watch };
+      const open = { request, ports, report: note, drain };
+      const runOrdinary = (): Promise<void> => this.#runOrdinary(open, isBeside ? 'now' : 'queued');
+      const spreads = isSpread && (request.kind === 'release' || request.kind === 'quantize');
+      if (spreads && isTrial(request)) {
+        note({ type: 'notice', text: SPREAD_PLAN_NOTICE });
+        await this.#start({ ...open, ports: { ...ports, network: () => undefined } });
+      } else if (spreads) {
+        // The watch would take the time left of a stage for that of the run.
+        const tell: Report = (event) => (event.type === 'progress' ? report(event) : note(event));
+        const stopReporting = reportWaiting(this.#turnParts(open, 'queued', ['home', 'guests']));
+        const context = { run, ports, dispatcher, report: tell, drain, runOrdinary };
+        await spreadRun(request, context).finally(stopReporting);
+      } else await runOrdinary();
+      const seconds = ((performance.now() - startMs) / 1000).toFixed(1);
+      log.write('info', `${request.kind} is done after ${seconds} s`, { run });
+    } catch (error) {
+      const isWanted = error instanceof FaultError && error.kind.exit === exitCodes.interrupted;
+      const level = isWanted ? 'info' : 'error';
+      log.write(level, `${request.kind} has ended: ${masked(errorText(error))}`, { run });
+      throw error;
+    } finally {
+      watches.end(run, !isTrial(request));
+    }
+  }
+
+  /** Pauses concern only the runs that keep a machine busy. */
+  #runOrdinary(open: OpenRun, work: WorkKind): Promise<void> {
+    const { request, ports } = open;
+    if (isTrial(request)) return this.#start(open);
+    const network = () => this.#parts.peers?.wholeNetwork();
+    if (!isQueued(request)) return this.#start({ ...open, ports: { ...ports, network } });
+    const helpers = SHARED_KINDS.includes(request.kind) ? (['home'] as const) : [];
+    const idle = { ...ports.offer, bytesPerSecond: 0, multiplicationsPerSecond: 0 };
+    return new RunTurns(this.#turnParts(open, work, helpers)).carryOut(
+      ({ computes, hasPlanned, report, drain }) =>
+        this.#start({
+          request:
+            hasPlanned && 'overwrite' in request ? { ...request, overwrite: false } : request,
+          ports: computes ? ports : { ...ports, offer: idle },
+          report,
+          drain,
+        }),
+    );
+  }
+
+  #turnParts(
+    { ports, report, drain }: OpenRun,
+    work: WorkKind,
+    helpers: readonly (keyof RunPeers['standings'])[],
+  ): TurnParts {
+    const { pauses, peers } = this.#parts;
+    const all = helpers.flatMap((part) => peers?.standings[part] ?? []);
+    const reachable = (): readonly Standings[] => (peers?.network() === undefined ? [] : all);
+    return {
+      machine: ports.machine,
+      hasThreads: ports.offer.bytesPerSecond > 0,
+      pause: () => pauses.why(work),
+      hasHelpers: () => reachable().some(({ working }) => working.peers().some(isWorking)),
+      pausedHelpers: () => reachable().flatMap(({ paused }) => paused),
+      watch: (onChange) => {
+        const stops = [pauses, ...all].map(({ changes }) => changes.add(onChange));
+        return () => {
+          for (const stop of stops) stop();
+        };
+      },
+      report,
+      drain,
+    };
+  }
+
+  /** Tries again without the cached sources if their disk is full. */
+  async #start({ request, ports, report, drain }: OpenRun): Promise<void> {
+    await startRun(request, ports, report, drain).catch(async (error: unknown) => {
+      const downloads = join(ports.dataDirectory, 'hub');
+      if (isTrial(request) || !(await isDiskFull(error, downloads))) throw error;
+      if (!(await trimSourceCache(downloads, 0, placeOf(request)))) throw error;
+      report({ type: 'notice', text: 'deleted cached sources to make room' });
+      await startRun(request, ports, report, drain);
+    });
+  }
+}
+
+/** Whether the error may mean that the disk of `folder` lacks space. */
+async function isDiskFull(error: unknown, folder: string): Promise<boolean> {
+  if (error instanceof DiskTooSmall)
+    return error.diskId === (await outputFreeSpace(folder, []))?.disk;
+  if (!(error instanceof FaultError)) return false;
+  return error.kind === outputFaults.notEnoughDisk || isDownloadFull(error);
+}

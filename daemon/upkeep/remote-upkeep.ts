@@ -1,0 +1,96 @@
+/**
+ * Both ends of what a coordinator may ask of another machine: to pause and to resume.
+ *
+ *   a request as JSON ──▶ the other machine, which checks the sender's role ──▶ an answer as JSON
+ *
+ * These are not calls, since a paused machine takes none.
+ */
+
+import { FaultError, reasonOf } from '../../proto/fault.ts';
+import type { PeerId } from '../../proto/peer/peer-messages.ts';
+import {
+  UPKEEP_PROTOCOL,
+  type UpkeepAnswer,
+  type UpkeepRequest,
+  upkeepAnswer,
+  upkeepRequest,
+} from '../../proto/peer/upkeep-messages.ts';
+import type { Cluster } from '../cluster/cluster.ts';
+import { clusterFaults } from '../core/membership/faults.ts';
+import { cleanName } from '../core/membership/names.ts';
+import type { Pauses } from '../limits/pauses.ts';
+import { upkeepFaults } from './faults.ts';
+
+// Deleting many gigabytes from a slow disk takes a while.
+const ANSWER_MS_MAX = 120_000;
+const TEXT_MAX = 200;
+
+export interface NamedMachine {
+  readonly peer: PeerId;
+  readonly name: string;
+  readonly fingerprint: string;
+  readonly isSelf: boolean;
+  readonly isConnected: boolean;
+}
+
+interface RemoteParts {
+  readonly cluster: Cluster;
+  readonly pauses: Pauses;
+}
+
+export class RemoteUpkeep {
+  readonly #parts: RemoteParts;
+
+  constructor(parts: RemoteParts) {
+    this.#parts = parts;
+    parts.cluster.requests.answer(UPKEEP_PROTOCOL, async (from, bytes) => {
+      const answer = await this.#answer(from, bytes).catch((error: unknown) => ({
+        refusal: reasonOf(error),
+      }));
+      return Buffer.from(JSON.stringify(answer));
+    });
+  }
+
+  /** @param which a name or a fingerprint, of a member or a guest */
+  find(which: string): NamedMachine {
+    const { members, guests = [] } = this.#parts.cluster.view();
+    const visitors = guests
+      .flatMap(({ machines }) => machines)
+      .filter(({ state }) => state === 'connected' || state === 'away')
+      .map((guest) => ({ ...guest, isSelf: false, isConnected: guest.state === 'connected' }));
+    const [machine, another] = [...members, ...visitors].filter(({ name, fingerprint }) =>
+      [name, fingerprint].includes(which),
+    );
+    if (machine === undefined) throw new FaultError(upkeepFaults.noSuchMachine, { why: which });
+    if (another !== undefined) throw new FaultError(clusterFaults.ambiguousName, { why: which });
+    return machine;
+  }
+
+  /** @throws FaultError if the machine is offline, or refuses */
+  async ask({ peer, name, isConnected }: NamedMachine, request: UpkeepRequest) {
+    const { cluster } = this.#parts;
+    if (!cluster.isCoordinator) throw new FaultError(upkeepFaults.notCoordinator);
+    if (!isConnected) throw new FaultError(upkeepFaults.offline, { why: name });
+    const signal = AbortSignal.timeout(ANSWER_MS_MAX);
+    const { refusal, pause, ...answer } = await cluster.requests
+      .ask(peer, UPKEEP_PROTOCOL, Buffer.from(JSON.stringify(request)), signal)
+      .then((bytes) => upkeepAnswer.parse(decodeJson(bytes)))
+      .catch((error: unknown): UpkeepAnswer => ({ refusal: reasonOf(error) }));
+    if (refusal === undefined) return { ...answer, pause: pause && cleanName(pause, TEXT_MAX) };
+    throw new FaultError(upkeepFaults.refused, { why: `${name}: ${cleanName(refusal, TEXT_MAX)}` });
+  }
+
+  async #answer(peer: PeerId, bytes: Uint8Array): Promise<UpkeepAnswer> {
+    const { cluster, pauses } = this.#parts;
+    const sender = cluster.view().members.find((member) => member.peer === peer);
+    if (sender?.role !== 'coordinator') throw new Error('it takes orders only from a coordinator');
+    const request = upkeepRequest.parse(decodeJson(bytes));
+    if (request.kind === 'pause') await pauses.pause({ peer, name: sender.name }, request.seconds);
+    else await pauses.resume(peer);
+    return { pause: pauses.why('others') };
+  }
+}
+
+function decodeJson(bytes: Uint8Array): unknown {
+  return JSON.parse(new TextDecoder().decode(bytes));
+}

@@ -1,0 +1,83 @@
+/** Answers the requests of proto/reports/upkeep.ts, for this machine or for another one. */
+
+import { FaultError } from '../../proto/fault.ts';
+import type { UpkeepRequest } from '../../proto/peer/upkeep-messages.ts';
+import type {
+  LimitsView,
+  LocalUpkeep,
+  PauseRequest,
+  PauseView,
+} from '../../proto/reports/upkeep.ts';
+import { type LimitOptions, RESOURCE_NAMES } from '../../proto/requests/limit-options.ts';
+import { apiFaults } from '../adapters/api/api-faults.ts';
+import type { Cluster } from '../cluster/cluster.ts';
+import type { LimitStore } from '../limits/limit-store.ts';
+import type { Pauses } from '../limits/pauses.ts';
+import { RemoteUpkeep } from './remote-upkeep.ts';
+
+interface UpkeepParts {
+  readonly machine: string;
+  readonly store: LimitStore;
+  readonly pauses: Pauses;
+  /** Undefined if the daemon belongs to no network. */
+  readonly cluster: Cluster | undefined;
+  /** Replaces this daemon soon. @returns false if nothing would start the next one */
+  readonly restart: () => boolean;
+}
+
+export class Upkeep implements LocalUpkeep {
+  readonly #parts: UpkeepParts;
+  readonly #remote: RemoteUpkeep | undefined;
+
+  constructor(parts: UpkeepParts) {
+    const { cluster, pauses } = parts;
+    this.#parts = parts;
+    this.#remote = cluster && new RemoteUpkeep({ cluster, pauses });
+  }
+
+  limits(): LimitsView {
+    return { ...this.#ownPause(), limits: this.#parts.store.stored.options };
+  }
+
+  async changeLimits(change: LimitOptions): Promise<LimitsView> {
+    const { store, pauses, cluster, restart } = this.#parts;
+    cluster?.checkLimits(change);
+    const before = store.stored.options;
+    await store.change(change);
+    await pauses.look();
+    const isResized = RESOURCE_NAMES.some((name) => before[name] !== store.stored.options[name]);
+    return { ...this.limits(), restarts: isResized && restart() };
+  }
+
+  async pause({ machine, seconds }: PauseRequest): Promise<PauseView> {
+    const other = await this.#askOther(machine, { kind: 'pause', seconds });
+    if (other === undefined) await this.#parts.pauses.pause(undefined, seconds);
+    return other ?? this.#ownPause();
+  }
+
+  async resume({ machine }: Pick<PauseRequest, 'machine'>): Promise<PauseView> {
+    const other = await this.#askOther(machine, { kind: 'resume' });
+    if (other === undefined) await this.#parts.pauses.resume(undefined);
+    return other ?? this.#ownPause();
+  }
+
+  /** Undefined if the request is for this machine. */
+  async #askOther(
+    which: string | undefined,
+    request: UpkeepRequest,
+  ): Promise<PauseView | undefined> {
+    if (which === undefined) return undefined;
+    if (this.#remote === undefined) {
+      if (which === this.#parts.machine) return undefined;
+      throw new FaultError(apiFaults.withoutCluster);
+    }
+    const machine = this.#remote.find(which);
+    if (machine.isSelf) return undefined;
+    const { pause } = await this.#remote.ask(machine, request);
+    return { machine: machine.name, pause };
+  }
+
+  #ownPause(): PauseView {
+    return { machine: this.#parts.machine, pause: this.#parts.pauses.why('others') };
+  }
+}

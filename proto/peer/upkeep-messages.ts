@@ -1,0 +1,21 @@
+/** What a coordinator may ask of another machine outside of runs, and the answer. Both are JSON. */
+
+import * as z from 'zod';
+import { pauseSeconds } from '../reports/upkeep.ts';
+
+export const UPKEEP_PROTOCOL = '/quantd/upkeep/1';
+
+export const upkeepRequest = z.discriminatedUnion('kind', [
+  z.strictObject({ kind: z.literal('pause'), seconds: pauseSeconds }),
+  z.strictObject({ kind: z.literal('resume') }),
+]);
+
+export const upkeepAnswer = z.strictObject({
+  /** Why the machine has not done it. */
+  refusal: z.string().optional(),
+  /** Why it is paused now. */
+  pause: z.string().optional(),
+});
+
+export type UpkeepRequest = z.infer<typeof upkeepRequest>;
+export type UpkeepAnswer = z.infer<typeof upkeepAnswer>;

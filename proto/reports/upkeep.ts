@@ -1,0 +1,46 @@
+/**
+ * The requests of the local API by which machines are limited and paused.
+ *
+ *   GET  /v1/limits   LimitsView
+ *   POST /v1/limits   LimitOptions ──▶ LimitsView
+ *   POST /v1/pause    PauseRequest ──▶ PauseView
+ *   POST /v1/resume   PauseRequest, without seconds ──▶ PauseView
+ */
+
+import * as z from 'zod';
+import type { LimitOptions } from '../requests/limit-options.ts';
+
+/** The exit code of a daemon that asks its `up` or `join` to start it again. It is EX_TEMPFAIL. */
+export const RESTART_EXIT_CODE = 75;
+
+// A longer pause can be one without an end.
+const PAUSE_SECONDS_MAX = 366 * 86_400;
+
+export const pauseSeconds = z.number().int().min(1).max(PAUSE_SECONDS_MAX).optional();
+export const pauseRequest = z.strictObject({
+  /** The name or fingerprint of another machine; this machine without it. */
+  machine: z.string().min(1).max(256).optional(),
+  seconds: pauseSeconds,
+});
+export type PauseRequest = z.infer<typeof pauseRequest>;
+
+export interface PauseView {
+  readonly machine: string;
+  /** Why the machine is paused now, in words that follow "paused"; absent if it works. */
+  readonly pause?: string | undefined;
+}
+
+export interface LimitsView extends PauseView {
+  /** As they were typed. */
+  readonly limits: LimitOptions;
+  /** Set if the daemon restarts, because threads, memory or disk have changed. One that serves a single command does not. */
+  readonly restarts?: boolean;
+}
+
+/** Every method may throw a FaultError. */
+export interface LocalUpkeep {
+  limits(): LimitsView;
+  changeLimits(change: LimitOptions): Promise<LimitsView>;
+  pause(request: PauseRequest): Promise<PauseView>;
+  resume(request: Pick<PauseRequest, 'machine'>): Promise<PauseView>;
+}
