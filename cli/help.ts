@@ -101,7 +101,7 @@ const commandGroups: Readonly<Record<string, Names>> = {
     'dashboard choose quantize release plan score tune imatrix convert mmproj recipe',
   'Release commands:': 'publish verify reproduce',
   'GGUF commands:': 'import inspect split merge retouch',
-  'Queue commands:': 'runs attach cancel status',
+  'Queue commands:': 'runs attach cancel retry status',
   'Cluster commands:':
     'up join invite invites approve revoke peers pause resume limits agree leave service',
 };
@@ -118,7 +118,7 @@ const optionGroups: Readonly<Record<string, Names>> = {
   'Output options:': `overwrite name metadata override-kv card replace-types add-rebuilt mmproj mtp
     split-max-size split-max-tensors keep-split flat-parts allow compat pool-outputs leave`,
   'Hub options:': 'hub-url hub-token-file keep-source stream',
-  'Run options:': 'yes detach now notify spread solo data threads ram verbose json',
+  'Run options:': 'yes detach keep-going now notify spread solo data threads ram verbose json',
   'Aliases from llama.cpp:': 'chunk max-buffer-size',
 };
 

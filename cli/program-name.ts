@@ -32,7 +32,7 @@ export function commandText(args: readonly string[]): string {
 
 // The commands of a cluster are left out: a hint may mean them for another machine.
 const LOCAL_COMMAND =
-  /(?<![^\s(])quantd(?= (?:attach|bugreport|cancel|choose|clean|convert|doctor|imatrix|import|inspect|logs|plan|publish|quantize|recipe|release|reproduce|retouch|runs|score|status|tune|verify)(?![\w/-]))/g;
+  /(?<![^\s(])quantd(?= (?:attach|bugreport|cancel|choose|clean|convert|doctor|imatrix|import|inspect|logs|plan|publish|quantize|recipe|release|reproduce|retouch|retry|runs|score|status|tune|verify)(?![\w/-]))/g;
 
 /** Renames the program in the commands that a hint or a notice contains. */
 export function withProgramName(text: string): string {

@@ -23,6 +23,7 @@ export class Lifetime {
   readonly #options: LifetimeOptions;
   #looking: NodeJS.Timeout | undefined;
   #idleMs: number;
+  #isStopped = false;
   #usedMs = performance.now();
 
   constructor(options: LifetimeOptions) {
@@ -53,10 +54,13 @@ export class Lifetime {
 
   stop(): void {
     clearInterval(this.#looking);
+    this.#isStopped = true;
   }
 
   async #look(): Promise<void> {
     const isThere = await stat(this.#options.socket).catch(isNotMissing);
+    // A daemon that is stopping removes the socket itself.
+    if (this.#isStopped) return;
     if (isThere === false) this.#options.leave();
     else this.#endIfIdle();
   }

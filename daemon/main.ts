@@ -27,12 +27,10 @@ import { openDataDirectory } from './adapters/disk/data-directory.ts';
 import { keptName, openDurableFiles, openDurableFolders } from './adapters/disk/durable-files.ts';
 import { openFinishedFiles } from './adapters/disk/finished-files.ts';
 import { DiskFragmentStore } from './adapters/disk/fragment-store.ts';
-import { openHeldData } from './adapters/disk/held-data.ts';
 import type { Lock } from './adapters/disk/lock-file.ts';
 import { errorText, LogFile } from './adapters/disk/log-file.ts';
 import { openRunRecords } from './adapters/disk/run-records.ts';
 import { withWeights } from './adapters/disk/weights-file.ts';
-import { CACHE_TRIM_MS, trimSourceCache } from './adapters/hub/source-cache.ts';
 import { loadForward } from './adapters/native/forward.ts';
 import { loadFileLock, loadKernels } from './adapters/native/kernels.ts';
 import { loadSystemCalls } from './adapters/native/system.ts';
@@ -62,7 +60,6 @@ import type { TuningKernels, TuningTools } from './ports/tuning.ts';
 import { exitForRestart } from './restart.ts';
 import { GuestLedger } from './roles/guests/ledger.ts';
 import type { MeasureTools } from './roles/measure/prepare-measure.ts';
-import { dropAbandoned } from './roles/runs/clean.ts';
 import { benchmarkMultiplying, multipliedWeights } from './roles/shared/benchmark-matmul.ts';
 import { delegateLinks } from './roles/shared/delegate-links.ts';
 import { Service, type ServicePeers } from './service.ts';
@@ -73,6 +70,7 @@ import {
   socketPath,
   withStoredLimits,
 } from './settings.ts';
+import { Storage } from './upkeep/storage.ts';
 import { Upkeep } from './upkeep/upkeep.ts';
 import { once } from './util/once.ts';
 import { type Tools, workForOthers } from './work-for-others.ts';
@@ -178,16 +176,25 @@ async function openWork(settings: Settings, limits: MachineLimits, log: LogFile)
     peers: opened && peersOf(opened),
   });
   const working = opened && (await workForOthers(opened, leaving, service, ports));
+  const storage = new Storage({
+    ports: service.ports,
+    runs: service.runs,
+    runsDirectory: service.runsDirectory,
+    log,
+    isHelping: () => (working?.works.size ?? 0) > 0,
+    workCount: () => working?.works.begunCount ?? 0,
+  });
+  await storage.start();
   const overviews = new Overviews({
     ...{ settings, clock, service, usage, leaving, cluster: opened?.cluster },
     pause: () => limits.pauses.why('others'),
-    diskBytes: () => tools.store.takenBytes,
+    diskBytes: () => storage.heldBytes,
     helped: () => helps().map(({ machine }) => machine),
   });
   const isWorking = (): boolean => service.runs.hasWork || (working?.works.size ?? 0) > 0;
   keepAwake(system, isWorking, log);
   followPauses(limits.pauses, clock, log);
-  return { kernels, opened, working, service, overviews };
+  return { kernels, opened, working, service, overviews, storage };
 }
 
 function peersOf({ cluster, guests, hello }: OpenedCluster): ServicePeers {
@@ -211,9 +218,12 @@ async function begin(
   log: LogFile,
   notices: readonly string[],
 ): Promise<void> {
-  await keepTidy(settings.dataDirectory, log);
   limitHeapGrowth();
-  const { kernels, opened, working, service, overviews } = await openWork(settings, limits, log);
+  const { kernels, opened, working, service, overviews, storage } = await openWork(
+    settings,
+    limits,
+    log,
+  );
   const cliScript = join(settings.buildDirectory, 'cli.mjs');
   const page = new PageServer(settings.dataDirectory, QUANTD_PAGE, cliScript);
   const path = socketPath(settings.dataDirectory);
@@ -237,7 +247,7 @@ async function begin(
   const cluster = opened?.cluster;
   const server = await serveLocalApi(path, service, {
     cluster,
-    upkeep: new Upkeep({ ...limits, machine: settings.name, cluster, restart }),
+    upkeep: new Upkeep({ ...limits, machine: settings.name, cluster, storage, restart }),
     overviews,
     page,
     log,
@@ -254,6 +264,7 @@ async function begin(
     await service.close(isReplaced);
     await page.close();
     overviews.close();
+    storage.close();
     await working?.stop();
     await opened?.cluster.close();
     await server.close();
@@ -278,15 +289,6 @@ async function begin(
     log.write('info', `quantd ${version} started: ${isa}, ${threads} threads, pid ${pid}`);
   }
   process.stdout.write(`${JSON.stringify({ status: service.status(), notices })}\n`);
-}
-
-async function keepTidy(dataDirectory: string, log: LogFile): Promise<void> {
-  for (const { path } of await dropAbandoned(openHeldData(dataDirectory))) {
-    log.write('info', `${path} was removed: it had not been resumed for a month`);
-  }
-  const trim = () => trimSourceCache(join(dataDirectory, 'hub')).catch(() => false);
-  await trim();
-  setInterval(() => void trim(), CACHE_TRIM_MS).unref();
 }
 
 /** Multiplications a second of this machine, timed at the first call. */

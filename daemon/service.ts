@@ -4,6 +4,7 @@
  *   LocalService calls ──▶ roles/queue/, roles/inputs/inspect.ts with this machine's adapters
  */
 
+import { statSync } from 'node:fs';
 import { join, parse } from 'node:path';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { ASSIGNMENTS_FOLDER } from '../proto/assignment.ts';
@@ -11,7 +12,6 @@ import { buildOf } from '../proto/build.ts';
 import type { HelpView, Status } from '../proto/events/events.ts';
 import { isCheck, placeOf, RUNS_FOLDER } from '../proto/formats/run-record.ts';
 import type { GgufModelReport } from '../proto/reports/gguf-model.ts';
-import type { CleanReport, CleanRequest } from '../proto/reports/held-data.ts';
 import type { InspectReport } from '../proto/reports/inspect.ts';
 import type { HubAccess } from '../proto/requests/requests.ts';
 import { messageOf } from './adapters/api/api-faults.ts';
@@ -20,8 +20,7 @@ import { loadIdentity } from './adapters/disk/cluster-store.ts';
 import { cryptography, startDigest } from './adapters/disk/cryptography.ts';
 import { openDurableFolders } from './adapters/disk/durable-files.ts';
 import { openFolderFiles } from './adapters/disk/folder-files.ts';
-import { releaseFolder, takeFolder } from './adapters/disk/folders-in-use.ts';
-import { openHeldData } from './adapters/disk/held-data.ts';
+import { isFolderInUse, releaseFolder, takeFolder } from './adapters/disk/folders-in-use.ts';
 import type { LogFile } from './adapters/disk/log-file.ts';
 import { openOutputDirectory, outputFreeSpace, peekOutput } from './adapters/disk/output-files.ts';
 import { openRebuildFolder } from './adapters/disk/rebuild-folder.ts';
@@ -55,7 +54,6 @@ import { openModelSource } from './roles/lora/open-adapter.ts';
 import type { MeasureTools } from './roles/measure/prepare-measure.ts';
 import { RunQueue } from './roles/queue/run-queue.ts';
 import { choose } from './roles/runs/choose.ts';
-import { clean } from './roles/runs/clean.ts';
 import { checkRecipe, listRecipes, recipeOfFile, showRecipe } from './roles/runs/recipes.ts';
 import type { SourceOptions } from './roles/runs/run-ports.ts';
 import { countLocalLeases } from './roles/shared/offers.ts';
@@ -216,6 +214,10 @@ export class Service implements LocalService {
     });
   }
 
+  get ports(): StartPorts {
+    return this.#ports;
+  }
+
   get runsDirectory(): string {
     return join(this.#settings.dataDirectory, RUNS_FOLDER);
   }
@@ -281,13 +283,6 @@ export class Service implements LocalService {
 
   describeModel(path: string): Promise<GgufModelReport | undefined> {
     return describeModel(path, this.#ports);
-  }
-
-  clean(request: CleanRequest): Promise<CleanReport> {
-    const { placements, store } = this.#ports;
-    const held = openHeldData(this.#settings.dataDirectory, store);
-    const awaited = this.runs.awaited.map((record) => record.request);
-    return clean(request, { held, placements, awaited, records: this.runs.records });
   }
 
   status(): Status {
@@ -365,7 +360,14 @@ function assignmentsIn({ dataDirectory }: Settings): BuilderPorts['assignments']
     takeFolder(join(directory, id));
     return () => releaseFolder(join(directory, id));
   };
-  return { ...openDurableFolders(directory), pin };
+  const folders = openDurableFolders(directory);
+  const listIdle = async (): Promise<string[]> => {
+    const idle = (await folders.list()).filter((id) => !isFolderInUse(join(directory, id)));
+    const changedMs = (id: string): number =>
+      statSync(join(directory, id), { throwIfNoEntry: false })?.mtimeMs ?? 0;
+    return idle.sort((one, other) => changedMs(other) - changedMs(one));
+  };
+  return { ...folders, pin, listIdle };
 }
 
 function recipesOf(ports: StartPorts): LocalRecipes {

@@ -1,5 +1,5 @@
 /**
- * `quantd clean`: frees the disk space that interrupted runs use in the data directory.
+ * `quantd clean`: frees the disk space that interrupted runs use.
  *
  *   arguments ──▶ what would be freed ──▶ confirmation ──▶ freed
  */
@@ -16,8 +16,9 @@ import { renderFreed, renderHeld } from '../views/disk-usage-view.ts';
 export function addCleanCommand(program: Command): void {
   program
     .command('clean')
-    .description('delete what interrupted runs have left in the data directory')
-    .option('--all', 'also delete caches: kept sources and importance matrices')
+    .description('delete what interrupted runs have left behind')
+    .option('--all', 'also delete caches, and the unfinished outputs of failed runs')
+    .option('--cluster', 'on a coordinator: also clean the other members')
     .option(
       '--older-than <time>',
       'only delete what has not been used for this long, such as 7d',
@@ -29,11 +30,11 @@ export function addCleanCommand(program: Command): void {
     .addOption(jsonOption())
     .addHelpText('after', '\nFinished outputs and the files of active runs are never deleted.')
     .action(async (options) => {
-      const { json = false, all = false, olderThan = 0, yes = false } = options;
+      const { json = false, all = false, olderThan = 0, yes = false, cluster } = options;
       const ask = async (dryRun: boolean): Promise<CleanReport> => {
         // An idle daemon may have exited while the user read the question.
         const { client } = await connect(options);
-        return await client.clean({ dryRun, all, olderThanSeconds: olderThan });
+        return await client.clean({ dryRun, all, olderThanSeconds: olderThan, cluster });
       };
       if (json) {
         const dryRun = options.dryRun === true;
@@ -43,7 +44,8 @@ export function addCleanCommand(program: Command): void {
       const found = await ask(true);
       // A table's rows must not be wrapped like sentences.
       printVerbatim(renderHeld(found, dataDirectory(options.data)));
-      if (options.dryRun === true || found.freed.length === 0) return;
+      const hasOthers = found.machines?.some(({ freedBytes }) => freedBytes > 0);
+      if (options.dryRun === true || (found.freed.length === 0 && !hasOthers)) return;
       const { stdin, stderr } = process;
       const isAsked = !yes && stdin.isTTY === true && stderr.isTTY === true;
       if (isAsked && !(await isAnsweredYes('free it? [y/N] ', { in: stdin, err: stderr }))) return;

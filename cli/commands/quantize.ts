@@ -77,7 +77,8 @@ export function addQuantizeCommand(program: Command): void {
     .addOption(spreadOption());
   withMoreSources(withQueueOptions(quantize)).action(async (first, more, options) => {
     const dryRun = options.dryRun ?? false;
-    const requests = sourcesOf(first, more, options, command).map((source) => ({
+    const sources = sourcesOf(first, more, options, command);
+    const requests = sources.map((source) => ({
       ...quantizeRequest(source, options, command),
       keepExisting: options.keepExisting,
       dryRun,
@@ -87,7 +88,8 @@ export function addQuantizeCommand(program: Command): void {
     }
     const target = await openTarget(options);
     const [request] = requests;
-    if (target === undefined || request === undefined) return await submit(options, requests);
+    if (target === undefined || request === undefined)
+      return await submit({ ...options, sources }, requests);
     return await submit(options, request, (client, submission, screen) =>
       runAndImport(client, { ...submission, request }, target, screen),
     );

@@ -26,11 +26,12 @@ export function addReleaseCommand(program: Command): void {
     .option('--dry-run', 'show sizes and estimated time; write nothing')
     .addHelpText('after', '\nAfterwards: quantd publish, quantd verify or quantd reproduce.');
   withMoreSources(withQueueOptions(release)).action((first, more, options) => {
-    const requests = sourcesOf(first, more, options, command).map((source) => ({
+    const sources = sourcesOf(first, more, options, command);
+    const requests = sources.map((source) => ({
       ...releaseRequest(source, options, command),
       dryRun: options.dryRun,
     }));
-    return submit(options, requests, options.dryRun && showPlan);
+    return submit({ ...options, sources }, requests, options.dryRun && showPlan);
   });
 }
 

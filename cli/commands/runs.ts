@@ -6,19 +6,18 @@
 
 import { hostname } from 'node:os';
 import { type Command, InvalidArgumentError } from 'commander';
-import { stageLabels } from '../../proto/events/stage-labels.ts';
-import { hasEnded, type RunRecord } from '../../proto/formats/run-record.ts';
+import { hasEnded, mayRetry, type RunRecord } from '../../proto/formats/run-record.ts';
 import { handledFaults } from '../../proto/handled-faults.ts';
-import { linesOf, type RunLine } from '../../proto/reports/run-lines.ts';
+import { linesOf } from '../../proto/reports/run-lines.ts';
 import { ReportedFault } from '../client/client.ts';
 import { connect, dataDirectory, findDaemon } from '../client/daemon.ts';
 import { eventsOfRun, isOpen, readHistory, readRuns } from '../client/run-files.ts';
-import { print, printJson, secondsText, tableText, wrapped } from '../format.ts';
+import { print, printJson, printVerbatim } from '../format.ts';
 import { type Shared, verboseOption, withShared } from '../options/shared-options.ts';
-import { pathText } from '../path-text.ts';
 import { isQuiet } from '../run/quiet-view.ts';
 import { followRun, showEvents } from '../run/show-run.ts';
-import { machinesText, outputsText, stateLabel } from '../views/overview-view.ts';
+import { outcomeOf } from '../views/run-outcome.ts';
+import { type ListedRun, renderRuns } from '../views/runs-view.ts';
 
 // This many finished runs fit on a screen.
 const ENDED_SHOWN = 10;
@@ -27,21 +26,26 @@ export function addRunsCommands(program: Command): void {
   withShared(
     program
       .command('runs')
-      .description('list runs: running, waiting, done and failed')
+      .description('list runs, with their files, scores, warnings and failures')
       .option('--all', 'include older runs'),
   ).action(async ({ data, json, all }) => {
     const directory = dataDirectory(data);
     const status = (await findDaemon(directory))?.status;
     // Read after the daemon has answered, so that a run that ends meanwhile counts as ended.
     const records = readRuns(directory);
-    const old = all === true ? [] : records.filter(hasEnded).slice(0, -ENDED_SHOWN);
-    const lines = linesOf(
-      records.filter((record) => !old.includes(record)),
-      status?.runs,
-      new Date(),
+    const recent = records.filter(hasEnded).slice(-ENDED_SHOWN);
+    // A failure stays in sight until it has been dealt with.
+    const shown = records.filter(
+      (record) => all || !hasEnded(record) || recent.includes(record) || mayRetry(record, records),
     );
+    const lines = linesOf(shown, status?.runs, new Date()).map((line, at): ListedRun => {
+      const record = shown[at] as RunRecord;
+      const events = isOpen(record) ? [] : readHistory(directory, record.run);
+      const retries = mayRetry(record, records);
+      return { ...line, ...outcomeOf(events), command: record.typed, mayRetry: retries };
+    });
     if (json === true) for (const line of lines) printJson({ type: 'run', ...line });
-    else if (lines.length > 0) print(renderRuns(lines, process.stdout.columns));
+    else if (lines.length > 0) printVerbatim(renderRuns(lines, process.stdout.columns));
     else if (status?.runs.length)
       print(['only --solo runs or plans are active: see quantd status']);
     else print([`no run has been started in ${directory}`]);
@@ -56,7 +60,7 @@ export function addRunsCommands(program: Command): void {
   withShared(
     program
       .command('cancel')
-      .description('stop a run; repeat its command to resume it')
+      .description('stop a run; quantd retry resumes it')
       .argument('[run]', 'its number in quantd runs', runNumber)
       .option('--all', 'stop every run that is running or waiting'),
   ).action(async (wanted, options, command) => {
@@ -74,12 +78,12 @@ export function addRunsCommands(program: Command): void {
         if (wanted !== undefined || !hasGone) throw error;
       });
       if (options.json === true) printJson({ type: 'cancelled', run });
-      else print([`run ${run} is stopping; the same command continues it`]);
+      else print([`run ${run} is stopping; quantd retry ${run} continues it`]);
     }
   });
 }
 
-function runNumber(text: string): number {
+export function runNumber(text: string): number {
   if (/^[1-9]\d{0,14}$/.test(text)) return Number(text);
   throw new InvalidArgumentError('It must be a run number from quantd runs.');
 }
@@ -103,7 +107,13 @@ async function attach(
     print([`no run has been started in ${directory}`]);
   } else if (record !== undefined && !isOpen(record)) {
     const machine = (await findDaemon(directory))?.status.name ?? hostname();
-    showEvents(readHistory(directory, record.run), { ...screen, machine });
+    const events = readHistory(directory, record.run);
+    // On a full disk only the record could be written.
+    const hasFault = record.fault === undefined || events.at(-1)?.type === 'fault';
+    showEvents(hasFault ? events : [...events, { type: 'fault', ...record.fault }], {
+      ...screen,
+      machine,
+    });
     process.exitCode = record.fault?.exit ?? 0;
   } else {
     const { client, status } = await connect(options);
@@ -118,45 +128,4 @@ async function attach(
 /** The run that `attach` follows: the current one, else the next, else the last. */
 function presentOf(records: readonly RunRecord[]): RunRecord | undefined {
   return records.find(({ state }) => state === 'runs') ?? records.find(isOpen) ?? records.at(-1);
-}
-
-// Renders a table of runs, with the reason below each line that has one.
-
-const HEAD = ['run', 'state', 'since', 'took', 'done', 'what'];
-const INDENT = ' '.repeat(5);
-const RIGHT = [0, 3, 4];
-
-function renderRuns(lines: readonly RunLine[], columns: number | undefined): string[] {
-  const rows = lines.map((line) => [
-    String(line.run),
-    line.stage === 'stopping' ? 'stopping' : stateLabel(line.state),
-    timeText(line.since),
-    line.seconds > 0 ? secondsText(line.seconds) : '',
-    line.share === null ? '' : `${Math.floor(100 * line.share)} %`,
-    whatText(line),
-  ]);
-  const [head = '', ...table] = tableText([HEAD, ...rows], RIGHT);
-  const body = lines.flatMap((line, index) => [table[index] ?? '', ...whyText(line)]);
-  return [head, ...body.flatMap((text) => wrapped(text, columns, INDENT))];
-}
-
-function whyText({ why, state, fault }: RunLine): string[] {
-  const hint = state === 'failed' && fault?.hint ? [fault.hint] : [];
-  return [...(why === null ? [] : [why]), ...hint.map((text) => `hint: ${text}`)].map(
-    (text) => INDENT + text,
-  );
-}
-
-function whatText(line: RunLine): string {
-  const { kind, source, out, stage, secondsLeft, machines } = line;
-  const place = out === null ? '' : ` in ${pathText(out)}`;
-  const left = secondsLeft === null ? '' : `, ${secondsText(secondsLeft)} left`;
-  const part = stage === null || stage === 'stopping' ? '' : ` (${stageLabels(stage)}${left})`;
-  return `${kind} ${pathText(source)}${outputsText(line)}${place}${machinesText(machines)}${part}`;
-}
-
-/** `2026-12-24 06:12`, in local time. */
-function timeText(iso: string): string {
-  // Swedish dates have the form of ISO 8601.
-  return new Date(iso).toLocaleString('sv-SE').slice(0, 16);
 }

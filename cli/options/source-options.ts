@@ -43,12 +43,14 @@ export function withHubOptions<A extends unknown[], O extends OptionValues>(
         'HF_ENDPOINT',
       ),
     )
-    .option(
-      '--hub-token-file <file>',
-      'file containing the hub token (default: HF_TOKEN, or for huggingface.co the token from hf auth login)',
-      readToken,
-    );
+    .addOption(hubTokenOption());
 }
+
+export const hubTokenOption = () =>
+  new Option(
+    '--hub-token-file <file>',
+    'file containing the hub token (default: HF_TOKEN, or for huggingface.co the token from hf auth login)',
+  ).argParser(readToken);
 
 export function withBaseOption<A extends unknown[], O extends OptionValues>(
   command: Command<A, O>,
@@ -109,30 +111,37 @@ function refuseOtherSite(text: string): void {
 }
 
 export function withMoreSources<O extends OptionValues>(command: Command<[string], O>) {
-  const add = (text: string, earlier: string[] = []): string[] => {
-    const found = statSync(text, { throwIfNoEntry: false });
-    const isModel = found
-      ? found.isDirectory() || text.endsWith('.gguf')
-      : sourceOf(text).startsWith(HUB_PREFIX);
-    // Such as a second type or text, after a space instead of a comma.
-    if (!isModel) command.error(`error: too many arguments: '${text}' is not a model`);
-    return [...earlier, text];
-  };
-  return command.argument(
-    '[more...]',
-    'more models, each queued as a run with the same options',
-    add,
-  );
+  return command
+    .argument('[more...]', 'more models, each queued as a run with the same options')
+    .option('--keep-going', 'queue the other models if one of them is refused');
+}
+
+function isModel(text: string): boolean {
+  const found = statSync(text, { throwIfNoEntry: false });
+  return found
+    ? found.isDirectory() || text.endsWith('.gguf')
+    : sourceOf(text).startsWith(HUB_PREFIX);
+}
+
+interface ListOptions {
+  readonly name?: string;
+  readonly out: string;
+  readonly imatrix?: string;
+  readonly mtp?: string;
+  readonly keepGoing?: true;
 }
 
 /** The sources of a command that takes several, with one run for each. */
 export function sourcesOf(
   first: string,
   more: readonly string[] | undefined,
-  { name, out, imatrix, mtp }: { name?: string; out: string; imatrix?: string; mtp?: string },
+  { name, out, imatrix, mtp, keepGoing }: ListOptions,
   command: Pick<Command, 'error'>,
 ): string[] {
   if (more === undefined || more.length === 0) return [first];
+  // Such as a second type or text, after a space instead of a comma.
+  const stray = keepGoing ? undefined : more.find((text) => !isModel(text));
+  if (stray !== undefined) command.error(`error: too many arguments: '${stray}' is not a model`);
   if ((name ?? imatrix ?? mtp) !== undefined || out.endsWith('.gguf')) {
     command.error(
       'error: --name, --imatrix, --mtp and --out FILE.gguf cannot be used with several models',

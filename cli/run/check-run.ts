@@ -15,12 +15,18 @@ import { dryRunOf } from './confirm-run.ts';
 // A full disk or an unreachable hub may be fine by the time that the run starts.
 const LASTING: readonly number[] = [exitCodes.usage, exitCodes.input];
 
+export interface RunCheck {
+  readonly fault?: FaultMessage;
+  /** The model's name, if it was found. */
+  readonly model?: string;
+}
+
 /** @param ahead the requests that run before this one */
 export async function checkRun(
   client: Pick<Client, 'run'>,
   request: RunRequest,
   ahead: readonly RunRequest[],
-): Promise<{ readonly fault?: FaultMessage; readonly model?: string }> {
+): Promise<RunCheck> {
   const missing = inputsOf(request).filter((path) => isAbsolute(path) && !existsSync(path));
   const outs = ahead.flatMap((other) => ('out' in other && other.out) || []);
   const file = missing.find((path) => !outs.some((out) => `${path}/`.startsWith(`${out}/`)));

@@ -3,27 +3,35 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { exitCodes, type FaultMessage } from '../../proto/fault.ts';
-import { isTrial } from '../../proto/formats/run-record.ts';
+import { isTrial, type TypedCommand } from '../../proto/formats/run-record.ts';
 import { parseLimits } from '../../proto/requests/limit-options.ts';
 import type { RunRequest, RunSubmission } from '../../proto/requests/requests.ts';
 import { type Client, ReportedFault } from '../client/client.ts';
 import { clusterClient } from '../client/cluster-client.ts';
 import { type Connection, type ConnectOptions, connect, connectOwn } from '../client/daemon.ts';
 import { eventsOfRun, readRuns } from '../client/run-files.ts';
-import { print, writeLines, writeWrapped } from '../format.ts';
+import { print, printJson, writeLines, writeWrapped } from '../format.ts';
 import type { OptionsOf, withQueueOptions } from '../options/shared-options.ts';
 import { withProgramName } from '../program-name.ts';
-import { checkRun } from './check-run.ts';
+import { renderFault } from '../views/fault-view.ts';
+import { checkRun, type RunCheck } from './check-run.ts';
 import { confirmRun, type Terminal } from './confirm-run.ts';
 import { separateNames } from './model-names.ts';
 import { isQuiet } from './quiet-view.ts';
 import { explainFault } from './run-doctor.ts';
 import { detachRun, followRun, showRun } from './show-run.ts';
 
-type RunOptions = OptionsOf<typeof withQueueOptions<[], { yes?: true; spread?: true }>>;
+interface ListOptions {
+  readonly keepGoing?: true;
+  /** The models as they were typed, one for each request. */
+  readonly sources?: readonly string[];
+}
+
+type RunOptions = OptionsOf<typeof withQueueOptions<[], { yes?: true; spread?: true }>> &
+  ListOptions;
 type Show = (client: Client, submission: RunSubmission, terminal: Terminal) => Promise<number>;
 
-/** Queues the requests in their order, if all are valid. Sets the exit code of the process. */
+/** Queues the requests in their order, if all are valid or with `--keep-going`. Sets the exit code of the process. */
 export async function submit(
   options: RunOptions,
   wanted: RunRequest | readonly RunRequest[],
@@ -52,14 +60,25 @@ export async function submit(
     explain: (fault: FaultMessage) => explainFault(fault, status.dataDirectory, request),
   });
   try {
-    const requests = separateNames(asked, await checkRuns(connection, asked, options));
+    const checks = await checkRuns(connection, asked, options);
+    const refusals = reportRefusals(checks, options);
+    const named = separateNames(
+      asked,
+      checks.map(({ model }) => model),
+    );
+    const requests = named.filter((_, at) => checks[at]?.fault === undefined);
     for (const request of options.yes === true ? [] : requests) {
       if (await confirmRun(client, request, terminalOf(request))) continue;
       writeLines(process.stderr, ['nothing was written']);
       process.exitCode = exitCodes.interrupted;
       return;
     }
-    process.exitCode = await startRuns(connection, requests, options, show, terminalOf);
+    const submissions = requests.map((request): RunSubmission => {
+      const at = named.indexOf(request);
+      return { request, typed: typedCommand(options, at, request !== asked[at]) };
+    });
+    const exit = await startRuns(connection, submissions, options, show, terminalOf);
+    process.exitCode = exit || (refusals[0]?.exit ?? 0);
   } finally {
     await connection.close();
   }
@@ -88,7 +107,7 @@ function noteFolder([request]: readonly RunRequest[]): void {
 /** @returns the exit code of the first run that fails */
 async function startRuns(
   { client, status }: Connection,
-  requests: readonly RunRequest[],
+  submissions: readonly RunSubmission[],
   { notify: command, solo, now, detach, spread }: RunOptions,
   show: Show,
   terminalOf: (request: RunRequest) => Terminal,
@@ -97,16 +116,17 @@ async function startRuns(
   const how = { isSolo: solo, isBeside: now, isSpread: spread, notify };
   const present = detach === true ? detachRun : show;
   // Several runs are all queued before the first is shown, so that they outlive this terminal.
-  const isQueued = requests.length > 1 && !detach && !solo && !requests.some(isTrial);
+  const isDry = submissions.some(({ request }) => isTrial(request));
+  const isQueued = submissions.length > 1 && !detach && !solo && !isDry;
   const numbers = [];
-  for (const request of isQueued ? requests : []) {
-    numbers.push(await enqueue(client, { request, ...how }));
+  for (const submission of isQueued ? submissions : []) {
+    numbers.push(await enqueue(client, { ...submission, ...how }));
   }
   let exit = 0;
-  for (const [index, request] of requests.entries()) {
-    const [run, terminal] = [numbers[index], terminalOf(request)];
+  for (const [index, submission] of submissions.entries()) {
+    const [run, terminal] = [numbers[index], terminalOf(submission.request)];
     const code = await (run === undefined
-      ? present(client, { request, ...how }, terminal)
+      ? present(client, { ...submission, ...how }, terminal)
       : followRun(eventsOfRun(client, status.dataDirectory, run), run, terminal));
     exit ||= code;
     if (code === exitCodes.interrupted && !isQueued) break;
@@ -116,25 +136,55 @@ async function startRuns(
 
 /**
  * A run that starts at once, in the foreground, reports its own mistakes.
- * @returns the name of each model, where it was found
+ * @throws the first fault, unless the command has `--keep-going`
  */
 async function checkRuns(
   { client, status }: Connection,
   requests: readonly RunRequest[],
-  { detach, now }: RunOptions,
-): Promise<(string | undefined)[]> {
+  { detach, now, keepGoing }: RunOptions,
+): Promise<RunCheck[]> {
   const live = new Set(status.runs.map(({ run }) => run));
   const mayWait = live.size > 0 && now !== true;
   if (!mayWait && detach !== true && requests.length === 1) return [];
   const records = readRuns(status.dataDirectory).filter(({ run }) => live.has(run));
   const ahead = records.map(({ request }) => request);
-  const models = [];
+  const checks = [];
   for (const request of requests) {
-    const { fault, model } = await checkRun(client, request, ahead);
-    if (fault !== undefined) throw new ReportedFault(fault);
-    models.push(model);
+    const check = await checkRun(client, request, ahead);
+    if (check.fault !== undefined && !keepGoing) {
+      const others = requests.length > 1 ? '; to queue the other models, add --keep-going' : '';
+      throw new ReportedFault({ ...check.fault, hint: `${check.fault.hint}${others}` });
+    }
+    checks.push(check);
   }
-  return models;
+  return checks;
+}
+
+/** @returns the faults of the models that `--keep-going` leaves out */
+function reportRefusals(
+  checks: readonly RunCheck[],
+  { json, sources }: RunOptions,
+): FaultMessage[] {
+  return checks.flatMap(({ fault }, at) => {
+    if (fault === undefined) return [];
+    const source = sources?.[at];
+    if (json) printJson({ type: 'skipped', source, fault });
+    else
+      writeLines(process.stderr, [
+        `skipping ${source}`,
+        ...renderFault(fault, process.stderr.columns),
+      ]);
+    return fault;
+  });
+}
+
+/** The command without its other models, unless they decide this one's name, or their words have a second meaning. */
+function typedCommand({ sources = [] }: RunOptions, at: number, isRenamed: boolean): TypedCommand {
+  const args = process.argv.slice(2);
+  const others = sources.filter((_, other) => other !== at);
+  const isUnique = (word: string): boolean => args.indexOf(word) === args.lastIndexOf(word);
+  const dropped = isRenamed || !others.every(isUnique) ? [] : others;
+  return { args: args.filter((word) => !dropped.includes(word)), directory: process.cwd() };
 }
 
 async function enqueue(

@@ -4,7 +4,12 @@
  *   CleanReport ──▶ renderHeld, renderFreed ──▶ lines
  */
 
-import type { CleanReport, HeldItem } from '../../proto/reports/held-data.ts';
+import {
+  bytesHeld,
+  type CleanedMachine,
+  type CleanReport,
+  type HeldItem,
+} from '../../proto/reports/held-data.ts';
 import { bytesText } from '../../proto/sizes.ts';
 import { countedText, tableText } from '../format.ts';
 
@@ -15,6 +20,7 @@ const texts: Readonly<Record<HeldItem['kind'], string>> = {
   moments: 'Gram matrices for refining',
   pieces: 'weights and activations for another machine',
   output: 'output of another machine',
+  unfinished: 'unfinished',
 };
 
 const reasons: Readonly<Record<HeldItem['state'], string>> = {
@@ -25,20 +31,36 @@ const reasons: Readonly<Record<HeldItem['state'], string>> = {
 };
 
 /** What would be deleted, then what stays and why. */
-export function renderHeld({ freed, stays, runs }: CleanReport, directory: string): string[] {
+export function renderHeld(report: CleanReport, directory: string): string[] {
+  const { freed, stays, runs, machines = [] } = report;
+  const isOutside = freed.some(({ kind }) => kind === 'unfinished');
   const first =
     freed.length === 0
       ? `there is nothing to delete in ${directory}`
-      : `to be freed in ${directory}: ${bytesText(bytesOf(freed))}`;
+      : `to be freed${isOutside ? '' : ` in ${directory}`}: ${bytesText(bytesHeld(freed))}`;
   return [
     first,
     ...rowsOf(freed, runs),
-    ...(stays.length === 0 ? [] : [`stays: ${bytesText(bytesOf(stays))}`, ...rowsOf(stays, runs)]),
+    ...(stays.length === 0
+      ? []
+      : [`stays: ${bytesText(bytesHeld(stays))}`, ...rowsOf(stays, runs)]),
+    ...machines.map(machineLine),
   ];
 }
 
-export function renderFreed({ freed }: Pick<CleanReport, 'freed'>): string {
-  return `freed ${bytesText(bytesOf(freed))}`;
+function machineLine({ name, freedBytes, staysBytes, why }: CleanedMachine): string {
+  if (why !== undefined) return `${name} cannot be cleaned: ${why}`;
+  return `on ${name}: ${bytesText(freedBytes)} to be freed, ${bytesText(staysBytes)} stays`;
+}
+
+export function renderFreed({
+  freed,
+  machines = [],
+}: Pick<CleanReport, 'freed' | 'machines'>): string {
+  const others = machines
+    .filter(({ why }) => why === undefined)
+    .map(({ name, freedBytes }) => `, ${bytesText(freedBytes)} on ${name}`);
+  return `freed ${bytesText(bytesHeld(freed))}${others.length > 0 ? ' here' : ''}${others.join('')}`;
 }
 
 /** For `quantd status`: what is stored here and on other machines. */
@@ -48,15 +70,15 @@ export function renderDisk({ freed, stays, elsewhere, runs }: CleanReport): stri
     const files = countedText(outputs, 'output');
     return `  ${machine} has ${files} for ${directory || 'this machine'}`;
   });
-  const free = freed.length === 0 ? '' : ` · quantd clean frees ${bytesText(bytesOf(freed))}`;
-  return [`disk     ${bytesText(bytesOf(items))} held${free}`, ...rowsOf(items, runs), ...placed];
+  const free = freed.length === 0 ? '' : ` · quantd clean frees ${bytesText(bytesHeld(freed))}`;
+  return [`disk     ${bytesText(bytesHeld(items))} held${free}`, ...rowsOf(items, runs), ...placed];
 }
 
 /** Matrices and sums are many and unnamed, so each kind has one row. */
 function mergeKind(items: readonly HeldItem[], merged: HeldItem['kind']): HeldItem[] {
   const own = items.filter(({ kind }) => kind === merged);
   const [latest] = own.toSorted((a, b) => a.idleSeconds - b.idleSeconds);
-  const row = latest === undefined ? [] : [{ ...latest, bytes: bytesOf(own) }];
+  const row = latest === undefined ? [] : [{ ...latest, bytes: bytesHeld(own) }];
   return [...items.filter(({ kind }) => kind !== merged), ...row];
 }
 
@@ -81,6 +103,7 @@ function rowsOf(items: readonly HeldItem[], runs: CleanReport['runs']): string[]
 }
 
 function reasonOf({ kind, state }: HeldItem): string {
+  if (kind === 'unfinished') return state === 'kept' ? 'failed; --all frees it' : 'cancelled';
   if (kind === 'source' && state === 'abandoned') return 'cached';
   if (kind === 'pieces' && state === 'kept') return 'kept for an hour; --all frees it';
   return reasons[state];
@@ -88,7 +111,7 @@ function reasonOf({ kind, state }: HeldItem): string {
 
 /** The names of the others are digests. */
 function isNamed({ kind }: HeldItem): boolean {
-  return kind === 'source' || kind === 'output';
+  return kind === 'source' || kind === 'output' || kind === 'unfinished';
 }
 
 const units = [
@@ -101,8 +124,4 @@ function ageText(seconds: number): string {
   const unit = units.find(([size]) => seconds >= size);
   if (unit === undefined) return 'just now';
   return `${countedText(Math.floor(seconds / unit[0]), unit[1])} ago`;
-}
-
-function bytesOf(items: readonly HeldItem[]): number {
-  return items.reduce((sum, { bytes }) => sum + bytes, 0);
 }

@@ -105,7 +105,7 @@ export function fitsText({ fitsGb }: OutputLine): string {
   return fitsGb === undefined ? '' : `fits ${fitsGb} GB`;
 }
 
-export function scoreText({ score }: OutputLine): string {
+export function scoreText({ score }: Pick<OutputLine, 'score'>): string {
   if (score === undefined) return '';
   return `KL divergence ${score.kld.toPrecision(3)}, same top token ${(100 * score.sameTop).toFixed(1)} %`;
 }

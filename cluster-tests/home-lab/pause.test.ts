@@ -9,7 +9,7 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest';
 import { writeCheckpoint } from '../support/checkpoints/generate.ts';
 import { checkpointSpecs } from '../support/checkpoints/spec.ts';
 import { type Daemon, endDaemons } from '../support/cluster.ts';
@@ -42,13 +42,13 @@ beforeAll(async () => {
 afterEach(endDaemons);
 afterAll(scratch.remove);
 
-async function stepsOf(worker: Daemon): Promise<number> {
+async function stepsOf(worker: Pick<Daemon, 'data'>): Promise<number> {
   const [help] = (await statusOf(worker)).helps;
   return (help?.steps ?? 0) + (help?.sourceBytes ?? 0);
 }
 
 /** Resolves when the process has been idle for a second, with little memory. */
-async function expectFreed({ pid }: Daemon): Promise<void> {
+async function expectFreed({ pid }: Pick<Daemon, 'pid'>): Promise<void> {
   const look = async () => {
     const beforeMs = processorMs(pid);
     await delay(1000);
@@ -65,24 +65,29 @@ const notesOf = ({ events }: RunningCommand): string[] =>
   );
 
 test('a worker that is paused in mid-layer is free within ten seconds, and works again after resume', async () => {
-  const nas = await lab.up('nas');
-  const [tower] = await Promise.all([lab.join(nas, 'tower'), lab.join(nas, 'mini')]);
+  const nas = await lab.up('nas', '--threads', '0');
+  const workers = await Promise.all([lab.join(nas, 'tower'), lab.join(nas, 'mini')]);
   const run = startRun(quantize('paused', ...BEST), nas.data);
-  const layerSteps = async () => (await statusOf(tower)).helps[0]?.steps ?? 0;
-  await expect.poll(layerSteps, WAIT).toBeGreaterThan(0);
-  const workingBytes = anonymousBytes(tower.pid);
+  const { name, pid, data } = await vi.waitUntil(async () => {
+    const statuses = await Promise.all(workers.map(statusOf));
+    const status = statuses.find(({ helps }) => helps.some(({ steps }) => steps > 0));
+    return status && { ...status, data: status.dataDirectory };
+  }, WAIT);
+  const workingBytes = anonymousBytes(pid);
 
-  expect(await typeOn(nas, 'pause', 'tower')).toContain('tower is paused by nas');
-  await expectFreed(tower);
-  console.log(`memory: ${workingBytes} bytes at work, ${anonymousBytes(tower.pid)} paused`);
-  expect(await stepsOf(tower)).toBe(0);
-  expect(await typeOn(nas, 'peers')).toMatch(/^tower +\S+ +worker +paused/m);
+  expect(await typeOn(nas, 'pause', name)).toContain(`${name} is paused by nas`);
+  await expectFreed({ pid });
+  console.log(`memory: ${workingBytes} bytes at work, ${anonymousBytes(pid)} paused`);
+  expect(await stepsOf({ data })).toBe(0);
+  expect(await typeOn(nas, 'peers')).toMatch(new RegExp(`^${name} +\\S+ +worker +paused`, 'm'));
+  expect(notesOf(run)).toEqual([`${name} is paused by nas, so the other machines take over`]);
 
-  expect(await typeOn(nas, 'resume', 'tower')).toContain('tower works again');
-  await expect.poll(() => stepsOf(tower), WAIT).toBeGreaterThan(0);
+  expect(await typeOn(nas, 'resume', name)).toContain(`${name} works again`);
+  // The rest of the run is then the first one's.
+  await typeOn(nas, 'pause', name === 'tower' ? 'mini' : 'tower');
+  await expect.poll(() => stepsOf({ data }), WAIT).toBeGreaterThan(0);
   await run.done;
   expect(digestsOf(at('paused'))).toEqual(digestsOf(at('best')));
-  expect(notesOf(run)).toEqual(['tower is paused by nas, so the other machines take over']);
 }, 1_200_000);
 
 test('a paused coordinator leaves the run to its worker, and waits and says why when that pauses too', async () => {

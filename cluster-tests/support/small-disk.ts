@@ -8,6 +8,7 @@
 import { execFileSync, spawnSync } from 'node:child_process';
 import { mkdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { codeOf } from '../../proto/system-faults.ts';
 
 interface SmallDisk {
   readonly path: string;
@@ -29,7 +30,12 @@ export async function withSmallDisk(
       path,
       fill: (bytesLeft = 0) => {
         const { bavail, bsize } = statfsSync(path);
-        writeFileSync(join(path, 'filling'), new Uint8Array(bavail * bsize - bytesLeft));
+        try {
+          writeFileSync(join(path, 'filling'), new Uint8Array(bavail * bsize - bytesLeft));
+        } catch (error) {
+          // A run may have written meanwhile.
+          if (codeOf(error) !== 'ENOSPC') throw error;
+        }
       },
       closeForWriting: () => {
         execFileSync('mount', ['-o', 'remount,ro', path]);

@@ -8,7 +8,7 @@
 import { basename } from 'node:path';
 import type { Status } from '../../proto/events/events.ts';
 import { FaultError } from '../../proto/fault.ts';
-import { isTrial, type RunRecord, takesTurns } from '../../proto/formats/run-record.ts';
+import { isTrial, mayRetry, type RunRecord, takesTurns } from '../../proto/formats/run-record.ts';
 import type { RunResult } from '../../proto/page/answers.ts';
 import type { ClusterView, Left, MemberView } from '../../proto/reports/cluster.ts';
 import { distinctName } from '../../proto/reports/cluster.ts';
@@ -56,7 +56,7 @@ interface OverviewParts {
   readonly leaving: Leaving;
   /** Why this machine is paused. */
   readonly pause: () => string | undefined;
-  /** Bytes that the runs of others take of the offered disk. */
+  /** Bytes that the data directory holds for runs, caches included. */
   readonly diskBytes: () => number;
   /** The names of the coordinators that this machine works for. */
   readonly helped: () => readonly string[];
@@ -107,6 +107,7 @@ export class Overviews implements LocalOverviews {
     const { machines, run } = far?.shared ?? (await this.#own(runs));
     const { name, fingerprint, state, visit, members, trouble } = this.#view();
     const role = visit === undefined ? state : 'guest';
+    const records = runs.map(({ record }) => record);
     const isReached = members.some(({ isSelf, addresses }) => isSelf && addresses.length > 0);
     const invites = role === 'coordinator' ? (this.#parts.cluster?.invites() ?? []) : [];
     return {
@@ -116,7 +117,7 @@ export class Overviews implements LocalOverviews {
       runs: runs
         .map(({ line, record }) => ({
           ...line,
-          mayContinue: mayContinue(record) && !runs.some((other) => repeats(other.record, record)),
+          mayContinue: takesWorkers(record) && mayRetry(record, records),
         }))
         .reverse(),
     };
@@ -127,19 +128,14 @@ export class Overviews implements LocalOverviews {
   }
 
   async continue(run: number, secrets: HubAccess = {}): Promise<void> {
-    const record = (await this.#runs()).find(({ line }) => line.run === run)?.record;
-    if (record === undefined || !mayContinue(record))
+    const { runs, runsDirectory } = this.#parts.service;
+    const records = await readLatestRecords(runsDirectory);
+    const record = records.find((each) => each.run === run);
+    if (record === undefined || !mayRetry(record, records))
       throw new FaultError(queueFaults.noSuchRun, { why: `run ${run}` });
-    const { request, isBeside, isSpread, notify, state, hasReplaced } = record;
-    if (!runRequest.safeParse(request).success) throw new FaultError(queueFaults.otherVersion);
-    // A failed run starts again, and must not overwrite what it has written.
-    const isKept = state === 'failed' && hasReplaced === true && 'overwrite' in request;
-    const wanted = isKept ? { ...request, overwrite: false } : request;
-    await this.#parts.service.runs.submit(withSecrets(wanted, secrets), {
-      isBeside,
-      isSpread,
-      notify,
-    });
+    if (!runRequest.safeParse(record.request).success)
+      throw new FaultError(queueFaults.otherVersion);
+    await runs.retry({ ...record, request: withSecrets(record.request, secrets) });
   }
 
   afterTasks(leave: () => Promise<Left>): Promise<Left> {
@@ -315,16 +311,6 @@ function stageOf({ progress }: RunRecord, { watch }: Watched): string | undefine
 }
 
 const takesWorkers = (record: RunRecord): boolean => takesTurns({ ...record, isBeside: false });
-
-const mayContinue = (record: RunRecord): boolean =>
-  takesWorkers(record) && ['paused', 'stopped', 'failed'].includes(record.state);
-
-/** A failed run continues under a new number. */
-function repeats(later: RunRecord, earlier: RunRecord): boolean {
-  const encode = ({ request }: RunRecord): string =>
-    JSON.stringify({ ...request, hub: undefined, overwrite: undefined });
-  return later.run > earlier.run && earlier.state === 'failed' && encode(later) === encode(earlier);
-}
 
 /** A paused run still has its own secrets. A token goes only to the hub that it is meant for. */
 function withSecrets(request: RunRequest, { url, token, login, ...route }: HubAccess): RunRequest {

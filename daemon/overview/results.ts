@@ -46,6 +46,9 @@ export class Results {
     const finished = records
       .filter(({ state, request }) => state === 'done' && KINDS.includes(request.kind))
       .sort((a, b) => (b.ended ?? '').localeCompare(a.ended ?? ''));
+    for (const cache of [this.#recorded, this.#usages])
+      for (const run of cache.keys())
+        if (!finished.some((one) => one.run === run)) cache.delete(run);
     const byPath = new Map<string, RunResult>();
     for (const record of finished) {
       const recorded = await this.#read(record);

@@ -14,7 +14,7 @@ import type {
   SumsHeld,
 } from '../../proto/peer/peer-messages.ts';
 import type { GgufModelReport } from '../../proto/reports/gguf-model.ts';
-import type { CleanReport, CleanRequest, HeldItem } from '../../proto/reports/held-data.ts';
+import type { HeldItem } from '../../proto/reports/held-data.ts';
 import type { InspectReport } from '../../proto/reports/inspect.ts';
 import type { HubAccess } from '../../proto/requests/requests.ts';
 import type { TextRule } from '../core/calibration/text-rules.ts';
@@ -417,6 +417,4 @@ export interface LocalService {
   inspect(file: string, hub?: HubAccess): Promise<InspectReport>;
   /** Undefined if the path is a checkpoint. */
   describeModel(path: string): Promise<GgufModelReport | undefined>;
-  /** Deletes what runs have left in the data directory, or only lists it. */
-  clean(request: CleanRequest): Promise<CleanReport>;
 }

@@ -2,7 +2,7 @@
 
 import type { Report, RunEvent } from '../../proto/events/events.ts';
 import type { FaultMessage } from '../../proto/fault.ts';
-import type { NotifyCommand, RunRecord } from '../../proto/formats/run-record.ts';
+import type { NotifyCommand, RunRecord, TypedCommand } from '../../proto/formats/run-record.ts';
 import type { RunRequest } from '../../proto/requests/requests.ts';
 import type { Log } from './index.ts';
 
@@ -51,6 +51,7 @@ export interface ReleaseOptions {
   readonly isSpread?: boolean | undefined;
   /** The command to call when it ends. */
   readonly notify?: NotifyCommand;
+  readonly typed?: TypedCommand | undefined;
 }
 
 export type Listener = Report;

@@ -6,7 +6,6 @@ import { isTrial } from '../../proto/formats/run-record.ts';
 import type { RunRequest } from '../../proto/requests/requests.ts';
 import { SourceModified, SourceTouched } from '../../proto/source-changed.ts';
 import type { TuningTools } from '../ports/tuning.ts';
-import { discardUnfinished } from './discard-unfinished.ts';
 import { type GuestPorts, Offloading } from './guests/offloading.ts';
 import { fetchMatrices } from './inputs/fetch-matrices.ts';
 import { withLayout } from './inputs/open-layout.ts';
@@ -20,6 +19,7 @@ import { scoreRun } from './score/score-run.ts';
 import { runFaults } from './shared/faults.ts';
 import { Progress } from './shared/progress.ts';
 import { tuneRun } from './tune/tune-run.ts';
+import { discardUnfinished } from './unfinished-outputs.ts';
 import { type ReproducePorts, reproduce } from './verify/reproduce.ts';
 import { type VerifyPorts, verifyRelease } from './verify/verify-release.ts';
 

@@ -1,5 +1,5 @@
 /**
- * Both ends of what a coordinator may ask of another machine: to pause and to resume.
+ * Both ends of what a coordinator may ask of another machine: to pause, to resume, and to clean its data directory.
  *
  *   a request as JSON ──▶ the other machine, which checks the sender's role ──▶ an answer as JSON
  *
@@ -8,13 +8,20 @@
 
 import { FaultError, reasonOf } from '../../proto/fault.ts';
 import type { PeerId } from '../../proto/peer/peer-messages.ts';
+import { distinctName } from '../../proto/reports/cluster.ts';
+import {
+  bytesHeld,
+  type CleanedMachine,
+  type CleanReport,
+  type CleanRequest,
+} from '../../proto/reports/held-data.ts';
 import {
   UPKEEP_PROTOCOL,
   type UpkeepAnswer,
   type UpkeepRequest,
   upkeepAnswer,
   upkeepRequest,
-} from '../../proto/peer/upkeep-messages.ts';
+} from '../../proto/upkeep-messages.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import { clusterFaults } from '../core/membership/faults.ts';
 import { cleanName } from '../core/membership/names.ts';
@@ -36,6 +43,8 @@ export interface NamedMachine {
 interface RemoteParts {
   readonly cluster: Cluster;
   readonly pauses: Pauses;
+  /** Leaves alone everything outside the data directory. */
+  readonly cleanData: (request: CleanRequest) => Promise<CleanReport>;
 }
 
 export class RemoteUpkeep {
@@ -66,6 +75,22 @@ export class RemoteUpkeep {
     return machine;
   }
 
+  /** A member that is offline or refuses does not keep the others from being cleaned. */
+  cleanMembers({ dryRun, all, olderThanSeconds }: CleanRequest): Promise<CleanedMachine[]> {
+    const { cluster } = this.#parts;
+    if (!cluster.isCoordinator) throw new FaultError(upkeepFaults.notCoordinator);
+    const { members } = cluster.view();
+    const cleanOne = async (member: NamedMachine): Promise<CleanedMachine> => {
+      const nothing = { name: distinctName(member, members), freedBytes: 0, staysBytes: 0 };
+      if (!member.isConnected) return { ...nothing, why: 'it is offline' };
+      return await this.ask(member, { kind: 'clean', dryRun, all, olderThanSeconds }).then(
+        ({ cleaned }) => ({ ...nothing, ...cleaned }),
+        (error: unknown) => ({ ...nothing, why: reasonOf(error) }),
+      );
+    };
+    return Promise.all(members.filter(({ isSelf }) => !isSelf).map(cleanOne));
+  }
+
   /** @throws FaultError if the machine is offline, or refuses */
   async ask({ peer, name, isConnected }: NamedMachine, request: UpkeepRequest) {
     const { cluster } = this.#parts;
@@ -81,10 +106,16 @@ export class RemoteUpkeep {
   }
 
   async #answer(peer: PeerId, bytes: Uint8Array): Promise<UpkeepAnswer> {
-    const { cluster, pauses } = this.#parts;
-    const sender = cluster.view().members.find((member) => member.peer === peer);
+    const { cluster, pauses, cleanData } = this.#parts;
+    const { members, visit } = cluster.view();
+    const sender = members.find((member) => member.peer === peer);
     if (sender?.role !== 'coordinator') throw new Error('it takes orders only from a coordinator');
     const request = upkeepRequest.parse(decodeJson(bytes));
+    if (request.kind === 'clean') {
+      if (visit !== undefined) throw new Error("a guest's disk is its own");
+      const { freed, stays } = await cleanData({ ...request, forOthers: false, cluster: false });
+      return { cleaned: { freedBytes: bytesHeld(freed), staysBytes: bytesHeld(stays) } };
+    }
     if (request.kind === 'pause') await pauses.pause({ peer, name: sender.name }, request.seconds);
     else await pauses.resume(peer);
     return { pause: pauses.why('others') };

@@ -1,7 +1,7 @@
 /** Answers the requests of proto/reports/upkeep.ts, for this machine or for another one. */
 
 import { FaultError } from '../../proto/fault.ts';
-import type { UpkeepRequest } from '../../proto/peer/upkeep-messages.ts';
+import type { CleanReport, CleanRequest } from '../../proto/reports/held-data.ts';
 import type {
   LimitsView,
   LocalUpkeep,
@@ -9,11 +9,13 @@ import type {
   PauseView,
 } from '../../proto/reports/upkeep.ts';
 import { type LimitOptions, RESOURCE_NAMES } from '../../proto/requests/limit-options.ts';
+import type { UpkeepRequest } from '../../proto/upkeep-messages.ts';
 import { apiFaults } from '../adapters/api/api-faults.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import type { LimitStore } from '../limits/limit-store.ts';
 import type { Pauses } from '../limits/pauses.ts';
 import { RemoteUpkeep } from './remote-upkeep.ts';
+import type { Storage } from './storage.ts';
 
 interface UpkeepParts {
   readonly machine: string;
@@ -21,6 +23,7 @@ interface UpkeepParts {
   readonly pauses: Pauses;
   /** Undefined if the daemon belongs to no network. */
   readonly cluster: Cluster | undefined;
+  readonly storage: Storage;
   /** Replaces this daemon soon. @returns false if nothing would start the next one */
   readonly restart: () => boolean;
 }
@@ -30,9 +33,10 @@ export class Upkeep implements LocalUpkeep {
   readonly #remote: RemoteUpkeep | undefined;
 
   constructor(parts: UpkeepParts) {
-    const { cluster, pauses } = parts;
+    const { cluster, pauses, storage } = parts;
+    const cleanData = (request: CleanRequest) => storage.cleanData(request);
     this.#parts = parts;
-    this.#remote = cluster && new RemoteUpkeep({ cluster, pauses });
+    this.#remote = cluster && new RemoteUpkeep({ cluster, pauses, cleanData });
   }
 
   limits(): LimitsView {
@@ -59,6 +63,14 @@ export class Upkeep implements LocalUpkeep {
     const other = await this.#askOther(machine, { kind: 'resume' });
     if (other === undefined) await this.#parts.pauses.resume(undefined);
     return other ?? this.#ownPause();
+  }
+
+  async clean(request: CleanRequest): Promise<CleanReport> {
+    const { storage } = this.#parts;
+    if (!request.cluster) return await storage.clean(request);
+    if (this.#remote === undefined) throw new FaultError(apiFaults.withoutCluster);
+    const machines = await this.#remote.cleanMembers(request);
+    return { ...(await storage.clean(request)), machines };
   }
 
   /** Undefined if the request is for this machine. */

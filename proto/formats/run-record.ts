@@ -4,6 +4,7 @@
  *   <data>/runs/12.json      one RunRecord, replaced as a whole with each change
  *   <data>/runs/12.ndjson    its events, once it has ended
  *   <data>/runs/last         the highest number of any run
+ *   <data>/runs/reserve      takes the space in which a failure is recorded once the disk is full
  *
  * The daemon writes them. Commands read them too, so that `quantd runs` needs no daemon.
  */
@@ -15,6 +16,7 @@ import type { RunRequest } from '../requests/requests.ts';
 /** In the data directory. */
 export const RUNS_FOLDER = 'runs';
 export const LAST_RUN_FILE = 'last';
+export const RESERVE_FILE = 'reserve';
 
 /** Raise it when a field changes, also one of the request. upgrade-run-record.ts reads the earlier versions. */
 export const RECORD_VERSION = 7;
@@ -24,7 +26,7 @@ export const DRY_RUNS_FROM = 1_000_000_000;
 
 /**
  * The next daemon continues a run that waits, runs or is paused. A run that its user has stopped continues
- * when the user types the same command again.
+ * when the user types the same command again, or `quantd retry`.
  */
 export type RunState = 'waits' | 'runs' | 'paused' | 'stopped' | 'done' | 'failed';
 
@@ -43,6 +45,8 @@ export interface RunRecord {
   readonly waitsFor?: string | undefined;
   /** The command to call when the run ends. */
   readonly notify?: NotifyCommand;
+  /** The arguments that the user typed; absent for a run of the library. */
+  readonly typed?: TypedCommand | undefined;
   /** Whether the run has replaced outputs of others: then the files there are its own. */
   readonly hasReplaced?: boolean;
   /** ISO 8601: the time of the request, of the last start, and of the end. */
@@ -62,6 +66,11 @@ export interface RunRecord {
 /** A command for the shell, and the folder in which the user typed it. */
 export interface NotifyCommand {
   readonly command: string;
+  readonly directory: string;
+}
+
+export interface TypedCommand {
+  readonly args: readonly string[];
   readonly directory: string;
 }
 
@@ -105,6 +114,15 @@ export function isAhead(other: RunRecord, { run, isSpread }: RunRecord): boolean
   // Spread runs wait for a machine, not for each other.
   if (!takesTurns(other) || (isSpread && other.isSpread)) return false;
   return other.state === 'runs' || (other.state === 'waits' && other.run < run);
+}
+
+/** Whether `quantd retry` can resume the run: it has not finished, and no later run has repeated its command. */
+export function mayRetry(record: RunRecord, all: readonly RunRecord[]): boolean {
+  if (!['paused', 'stopped', 'failed'].includes(record.state)) return false;
+  const encode = ({ request }: RunRecord): string =>
+    JSON.stringify({ ...request, hub: undefined, overwrite: undefined });
+  const own = encode(record);
+  return !all.some((later) => later.run > record.run && encode(later) === own);
 }
 
 /** Whether the run writes nothing, so that nobody needs to continue it. */

@@ -14,9 +14,9 @@ export interface HeldItem {
   /**
    * `source`: downloaded from a hub. `sums`: of an unfinished measurement. `matrix`: a finished one. `moments`:
    * what refining needs of one. `pieces`: weights and activations for runs of other machines. `output`: an
-   * output of such a run.
+   * output of such a run. `unfinished`: an output of this machine's own run, in the user's folder.
    */
-  readonly kind: 'source' | 'sums' | 'matrix' | 'moments' | 'pieces' | 'output';
+  readonly kind: 'source' | 'sums' | 'matrix' | 'moments' | 'pieces' | 'output' | 'unfinished';
   /** Its name, for the user. */
   readonly name: string;
   readonly path: string;
@@ -40,7 +40,18 @@ export interface PlacedElsewhere {
   readonly outputs: number;
 }
 
+/** What a clean has done on another member, or would do there. */
+export interface CleanedMachine {
+  readonly name: string;
+  readonly freedBytes: number;
+  readonly staysBytes: number;
+  /** Why the member could not be cleaned. */
+  readonly why?: string;
+}
+
 export interface CleanReport {
+  /** The other members, if the request is for the cluster. */
+  readonly machines?: readonly CleanedMachine[];
   readonly freed: readonly HeldItem[];
   readonly stays: readonly HeldItem[];
   readonly elsewhere: readonly PlacedElsewhere[];
@@ -61,5 +72,11 @@ export const cleanRequest = z.strictObject({
   olderThanSeconds: z.number().int().min(0).default(0),
   /** Whether to delete what is stored for runs of other machines, after leaving their cluster. */
   forOthers: z.boolean().default(false),
+  /** Whether a coordinator also cleans the data directories of the other members. */
+  cluster: z.boolean().default(false),
 });
 export type CleanRequest = z.infer<typeof cleanRequest>;
+
+export function bytesHeld(items: readonly HeldItem[]): number {
+  return items.reduce((sum, { bytes }) => sum + bytes, 0);
+}

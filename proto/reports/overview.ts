@@ -6,7 +6,7 @@
  *   POST /v1/page/environment  PageEnvironment, for the commands that the page runs
  *   GET  /v1/results           RunResult[] (../page/answers.ts)
  *   GET  /v1/computer          Computer (computer.ts)
- *   POST /v1/runs/N/continue   continues a run as its command would
+ *   POST /v1/runs/N/continue   HubAccess: resumes a run as its command would, under the same number
  *
  * Workers get a part of it from their coordinator; that part is a schema, which checks it.
  */

@@ -107,7 +107,7 @@ function whyOf(
     case 'paused':
       return `the daemon or the command was asked to stop: ${continues}`;
     case 'stopped':
-      return 'it was cancelled: the same command continues it';
+      return `it was cancelled: quantd retry ${run} continues it, and so does the same command`;
     case 'waits':
       return others === undefined
         ? `no daemon is running: ${continues}`

@@ -1,14 +1,16 @@
 /**
- * The requests of the local API by which machines are limited and paused.
+ * The requests of the local API by which machines are limited, paused and cleaned.
  *
  *   GET  /v1/limits   LimitsView
  *   POST /v1/limits   LimitOptions ──▶ LimitsView
  *   POST /v1/pause    PauseRequest ──▶ PauseView
+ *   POST /v1/clean    as in held-data.ts
  *   POST /v1/resume   PauseRequest, without seconds ──▶ PauseView
  */
 
 import * as z from 'zod';
 import type { LimitOptions } from '../requests/limit-options.ts';
+import type { CleanReport, CleanRequest } from './held-data.ts';
 
 /** The exit code of a daemon that asks its `up` or `join` to start it again. It is EX_TEMPFAIL. */
 export const RESTART_EXIT_CODE = 75;
@@ -41,6 +43,8 @@ export interface LimitsView extends PauseView {
 export interface LocalUpkeep {
   limits(): LimitsView;
   changeLimits(change: LimitOptions): Promise<LimitsView>;
+  /** Deletes what runs have left behind, or only lists it. */
+  clean(request: CleanRequest): Promise<CleanReport>;
   pause(request: PauseRequest): Promise<PauseView>;
   resume(request: Pick<PauseRequest, 'machine'>): Promise<PauseView>;
 }

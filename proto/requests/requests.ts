@@ -378,6 +378,8 @@ export const runSubmission = z.strictObject({
   /** Whether an idle machine may take the whole run; only for a release. */
   isSpread: z.boolean().optional(),
   notify: z.strictObject({ command: text, directory: text }).optional(),
+  /** The command, which `quantd runs` shows if the run fails. */
+  typed: z.strictObject({ args: z.array(z.string()).readonly(), directory: text }).optional(),
 });
 
 export const inspectRequest = z.strictObject({ file: text, hub: hubAccess.optional() });

@@ -98,9 +98,6 @@ export async function serveLocalApi(
     const model = await service.describeModel(file);
     return model === undefined ? context.body(null, 204) : context.json(model);
   });
-  app.post('/v1/clean', async (context) => {
-    return context.json(await service.clean(await parseBody(cleanRequest, context)));
-  });
   app.post('/v1/runs', async (context) => {
     const { request, ...options } = await parseBody(runSubmission, context);
     return streamRun(context, await runs.submit(request, options), runs);
@@ -120,7 +117,7 @@ export async function serveLocalApi(
   const free = async (): Promise<CleanReport['freed']> => {
     // Work outlives its link, and would write again what is freed.
     await endWorkForOthers();
-    return (await service.clean(ofOthers)).freed;
+    return (await upkeep.clean(ofOthers)).freed;
   };
   app.route('/v1/cluster', clusterRoutes(cluster, overviews, free));
   app.route('/v1', overviewRoutes(overviews, page));

@@ -1,6 +1,7 @@
 /** The routes of proto/reports/upkeep.ts. */
 
 import { Hono } from 'hono';
+import { cleanRequest } from '../../../proto/reports/held-data.ts';
 import { type LocalUpkeep, pauseRequest } from '../../../proto/reports/upkeep.ts';
 import { limitOptions } from '../../../proto/requests/limit-options.ts';
 import { parseBody } from './api-faults.ts';
@@ -11,6 +12,9 @@ export function upkeepRoutes(upkeep: LocalUpkeep): Hono {
   app.get('/limits', (context) => context.json(upkeep.limits()));
   app.post('/limits', async (context) => {
     return context.json(await upkeep.changeLimits(await parseBody(limitOptions, context)));
+  });
+  app.post('/clean', async (context) => {
+    return context.json(await upkeep.clean(await parseBody(cleanRequest, context)));
   });
   app.post('/pause', async (context) => {
     return context.json(await upkeep.pause(await parseBody(pauseRequest, context)));

@@ -49,7 +49,7 @@ const RESULT_FOLDERS = [
   'uploads',
 ];
 const OURS = new Set([...FILES, ...RESULT_FOLDERS, 'matrices', 'hub', RUNS_FOLDER, LOG_FOLDER]);
-const RUN_FILE = /^(\d+\.(json|ndjson)|last)$/;
+const RUN_FILE = /^(\d+\.(json|ndjson)|last|reserve)$/;
 const SEED_BYTES = 32;
 const OWN = 'choose one of your own: --data DIR, or QUANTD_DATA';
 

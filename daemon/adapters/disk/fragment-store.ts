@@ -77,11 +77,6 @@ export class DiskFragmentStore implements FragmentStore, OfferedDisk {
     return sum;
   }
 
-  /** With what outputs have reserved. */
-  get takenBytes(): number {
-    return this.bytes + this.#reservedBytes;
-  }
-
   async read(run: string, key: string, into: Uint8Array): Promise<boolean> {
     return (await sizeOf(this.#path(run, key))) === into.length && this.readPart(run, key, 0, into);
   }

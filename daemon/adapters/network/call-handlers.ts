@@ -28,6 +28,8 @@ interface Running extends Work<Request> {
 }
 
 export class CallHandlers {
+  /** How much work has begun. */
+  begunCount = 0;
   readonly #links: Links;
   readonly #clock: Clock;
   readonly #methods: Methods;
@@ -121,6 +123,7 @@ export class CallHandlers {
     call: Pick<Running, 'caller' | 'request' | 'name' | 'ids'>,
   ): void {
     const { caller, ids } = call;
+    this.begunCount++;
     const stop = new AbortController();
     const released = new Promise((resolve) => stop.signal.addEventListener('abort', resolve));
     const work: Running = {

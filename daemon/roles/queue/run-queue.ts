@@ -13,18 +13,24 @@ import {
   hasEnded,
   isAhead,
   isTrial,
-  placeOf,
   RECORD_VERSION,
-  type RunProgress,
   type RunRecord,
-  type RunState,
   takesTurns,
 } from '../../../proto/formats/run-record.ts';
 import { type RunRequest, runRequest } from '../../../proto/requests/requests.ts';
-import { canonicalJson } from '../../core/ids/canonical.ts';
 import type { LocalRuns, QueuePorts, ReleaseOptions, Submitted } from '../../ports/queue.ts';
 import { runFaults } from '../shared/faults.ts';
 import { queueFaults } from './queue-faults.ts';
+import {
+  continued,
+  describeRun,
+  type EndState,
+  endedRecord,
+  isSame,
+  secondsRun,
+  stopping,
+  wantedOf,
+} from './record-changes.ts';
 import { RunHistory } from './run-history.ts';
 
 /** After this many crashes, the run itself probably kills the daemon. */
@@ -33,8 +39,6 @@ const CRASHES_MAX = 3;
 const PROGRESS_WRITTEN_MS = 30_000;
 /** After this long, the run was probably not the cause of the crash. */
 const STEADY_MS = 600_000;
-
-type EndState = Exclude<RunState, 'waits' | 'runs'>;
 
 interface Held {
   record: RunRecord;
@@ -53,6 +57,8 @@ interface Held {
 }
 
 export class RunQueue implements LocalRuns {
+  /** How many runs have had their turn. */
+  begunCount = 0;
   readonly #ports: QueuePorts;
   readonly #held = new Map<number, Held>();
   /** Records of runs that can continue, but are not active. */
@@ -115,6 +121,15 @@ export class RunQueue implements LocalRuns {
     return submitted(held, earlier?.asked);
   }
 
+  /** Queues a run again that has failed, or was stopped or paused. It keeps its number. */
+  async retry(record: RunRecord): Promise<void> {
+    const { run, request, state } = record;
+    if (this.#held.has(run) || this.#runningOf(request) !== undefined) return;
+    this.#ports.check(request);
+    if (state === 'failed') this.#resting.set(run, record);
+    await this.submit(request, record);
+  }
+
   #runningOf(request: RunRequest): Held | undefined {
     const held = [...this.#held.values()];
     return held.find(({ isRecorded, record }) => isRecorded && isSame(record.request, request));
@@ -129,7 +144,7 @@ export class RunQueue implements LocalRuns {
 
   #recordOf(
     request: RunRequest,
-    { isBeside = false, isSpread, notify }: ReleaseOptions,
+    { isBeside = false, isSpread, notify, typed }: ReleaseOptions,
     earlier: RunRecord | undefined,
   ): RunRecord {
     const begun = earlier && continued(earlier);
@@ -145,6 +160,7 @@ export class RunQueue implements LocalRuns {
       isSpread,
       crashes: 0,
       notify: notify ?? begun?.notify,
+      typed: typed ?? begun?.typed,
     };
   }
 
@@ -183,6 +199,11 @@ export class RunQueue implements LocalRuns {
   get awaited(): readonly RunRecord[] {
     const paused = [...this.#resting.values()].filter(({ state }) => state !== 'stopped');
     return [...this.records, ...paused];
+  }
+
+  /** Whether a run is running, and not only waiting. */
+  get isRunning(): boolean {
+    return [...this.#held.values()].some(({ record }) => record.state === 'runs');
   }
 
   /** Whether there is a run that outlives its command. */
@@ -248,6 +269,7 @@ export class RunQueue implements LocalRuns {
   async #carryOut(held: Held): Promise<void> {
     const { run } = held.record;
     held.hasTurn = true;
+    this.begunCount++;
     if (held.record.isSpread !== true) await this.#noteBegin(held);
     // Reported after the record says so too.
     let done: RunEvent | undefined;
@@ -352,42 +374,6 @@ export class RunQueue implements LocalRuns {
   }
 }
 
-function stopping({ progress }: RunRecord): RunProgress {
-  const { bytesDone = 0, bytesTotal = 0 } = progress ?? {};
-  return { stage: 'stopping', bytesDone, bytesTotal };
-}
-
-/** The record of a run that continues, without the fault and the time of its last end. */
-function continued({ fault, ended, machines, waitsFor, ...record }: RunRecord): RunRecord {
-  return { ...record, v: RECORD_VERSION, state: 'waits' };
-}
-
-function endedRecord(
-  record: RunRecord,
-  state: EndState,
-  fault: FaultMessage | undefined,
-  now: Date,
-): RunRecord {
-  return {
-    ...record,
-    state,
-    ended: now.toISOString(),
-    crashes: 0,
-    waitsFor: undefined,
-    // Its secrets are needed to continue a paused run.
-    ...(state === 'paused' ? {} : { request: withoutSecrets(record.request) }),
-    // The format of the record has no such field.
-    fault: fault && { ...fault, areas: undefined },
-    // Ended runs have two dates instead.
-    ...(hasEnded({ state }) ? {} : { secondsBefore: secondsRun(record, now) }),
-  };
-}
-
-function secondsRun({ state, began, secondsBefore }: RunRecord, now: Date): number {
-  if (state !== 'runs' || began === undefined) return secondsBefore;
-  return secondsBefore + Math.max(0, (now.getTime() - Date.parse(began)) / 1000);
-}
-
 function hold(record: RunRecord, isRecorded: boolean): Held {
   return {
     record,
@@ -409,27 +395,4 @@ function submitted({ record, isRecorded, history }: Held, since?: string): Submi
     isFleeting: !isRecorded,
     follow: (listener, signal) => history.follow(listener, signal),
   };
-}
-
-/** Once a run has replaced the outputs of others, the files there are its own. */
-function wantedOf({ request, hasReplaced = false }: RunRecord): RunRequest {
-  return hasReplaced && 'overwrite' in request ? { ...request, overwrite: false } : request;
-}
-
-/** Token, proxy, certificates and working directory may differ. */
-function isSame(one: RunRequest, other: RunRequest): boolean {
-  const encode = (request: RunRequest): string =>
-    canonicalJson({ ...withoutSecrets(request), workingDirectory: undefined });
-  return encode(one) === encode(other);
-}
-
-/** The address of a proxy may hold a password. Certificates matter only while the run connects. */
-function withoutSecrets(request: RunRequest): RunRequest {
-  if (!('hub' in request) || request.hub === undefined) return request;
-  const { token, login, proxy, certificates, ...hub } = request.hub;
-  return { ...request, hub };
-}
-
-function describeRun({ request }: RunRecord): string {
-  return `${request.kind} ${placeOf(request)}`;
 }

@@ -32,8 +32,6 @@ const MAY_MEASURE = new Set<RunRequest['kind']>([
   'reproduce',
 ]);
 
-// Nobody comes back to a run after a month.
-const ABANDONED_SECONDS = 30 * 24 * 3600;
 // Some file systems round their times.
 const CLOCK_SLACK_SECONDS = 2;
 
@@ -64,15 +62,6 @@ function findOwners(
     .filter(({ state, request }) => state !== 'done' && MAY_MEASURE.has(request.kind))
     .filter(({ ended }) => ended === undefined || Date.parse(ended) >= oldestMs)
     .map(({ run, request }) => ({ run, kind: request.kind, source: placeOf(request) }));
-}
-
-/** Deletes what no run has used for a month; called when a daemon starts, before any run can. */
-export async function dropAbandoned(held: HeldData): Promise<readonly HeldItem[]> {
-  const old = (await held.list(ABANDONED_SECONDS)).filter((item) => {
-    return item.state === 'abandoned' && item.idleSeconds >= ABANDONED_SECONDS;
-  });
-  await free(old, held);
-  return old;
 }
 
 async function free(items: readonly HeldItem[], held: HeldData): Promise<void> {

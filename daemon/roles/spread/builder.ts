@@ -49,6 +49,8 @@ export interface BuilderPorts extends ReleasePorts {
   readonly assignments: Pick<DurableFolders, 'open' | 'path'> & {
     /** Until the returned function is called, `quantd clean` leaves the folder alone. */
     readonly pin: (id: string) => () => void;
+    /** The folders that no run has pinned, the one that changed last first. */
+    readonly listIdle: () => Promise<readonly string[]>;
   };
 }
 
@@ -86,6 +88,9 @@ const FINISHED_FILE = 'finished';
 const DELIVERY_FILE = 'delivery';
 // A run that was stopped takes a moment to end, while the next one waits.
 const CALLS_MAX = 4;
+// Other runs whose files stay on the disk. A finished one may still be waiting to be collected.
+const UNFINISHED_MAX = 2;
+const FINISHED_MAX = 16;
 const PROGRESS_MS = 1000;
 
 /** The machine may take the run later. */
@@ -208,6 +213,7 @@ export class Builder {
     drain.throwIfAborted();
     const startMs = clock.now();
     const assignment = readAssignment(assign);
+    await this.#dropOldest();
     const folder = await assignments.open(id);
     for (const text of assignment.texts)
       await folder.write(text.sha256, await order.readText(text));
@@ -240,6 +246,19 @@ export class Builder {
     const files = { ...made.files, [result.delivery]: assignments.path(id, DELIVERY_FILE) };
     await folder.write(FINISHED_FILE, encodeJson({ result, files }));
     return result;
+  }
+
+  /** A coordinator cannot tell a machine that is paused or offline that a run has been finished elsewhere. */
+  async #dropOldest(): Promise<void> {
+    const { assignments } = this.#ports;
+    const unfinished = [];
+    const finished = [];
+    for (const id of await assignments.listIdle()) {
+      if ((await this.#finished(id)) === undefined) unfinished.push(id);
+      else finished.push(id);
+    }
+    for (const id of [...unfinished.slice(UNFINISHED_MAX), ...finished.slice(FINISHED_MAX)])
+      await this.#folders.take(id, async () => (await assignments.open(id)).drop());
   }
 
   #reporter({ onProgress }: Order): (event: RunEvent) => void {

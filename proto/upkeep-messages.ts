@@ -1,13 +1,17 @@
 /** What a coordinator may ask of another machine outside of runs, and the answer. Both are JSON. */
 
 import * as z from 'zod';
-import { pauseSeconds } from '../reports/upkeep.ts';
+import { cleanRequest } from './reports/held-data.ts';
+import { pauseSeconds } from './reports/upkeep.ts';
 
 export const UPKEEP_PROTOCOL = '/quantd/upkeep/1';
 
 export const upkeepRequest = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.literal('pause'), seconds: pauseSeconds }),
   z.strictObject({ kind: z.literal('resume') }),
+  cleanRequest
+    .pick({ dryRun: true, all: true, olderThanSeconds: true })
+    .extend({ kind: z.literal('clean') }),
 ]);
 
 export const upkeepAnswer = z.strictObject({
@@ -15,6 +19,9 @@ export const upkeepAnswer = z.strictObject({
   refusal: z.string().optional(),
   /** Why it is paused now. */
   pause: z.string().optional(),
+  cleaned: z
+    .strictObject({ freedBytes: z.number().min(0), staysBytes: z.number().min(0) })
+    .optional(),
 });
 
 export type UpkeepRequest = z.infer<typeof upkeepRequest>;

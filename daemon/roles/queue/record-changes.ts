@@ -1,0 +1,74 @@
+/** How the record of a run changes as the run stops, ends and continues. */
+
+import type { FaultMessage } from '../../../proto/fault.ts';
+import {
+  hasEnded,
+  placeOf,
+  RECORD_VERSION,
+  type RunProgress,
+  type RunRecord,
+  type RunState,
+} from '../../../proto/formats/run-record.ts';
+import type { RunRequest } from '../../../proto/requests/requests.ts';
+import { canonicalJson } from '../../core/ids/canonical.ts';
+
+export type EndState = Exclude<RunState, 'waits' | 'runs'>;
+
+export function stopping({ progress }: RunRecord): RunProgress {
+  const { bytesDone = 0, bytesTotal = 0 } = progress ?? {};
+  return { stage: 'stopping', bytesDone, bytesTotal };
+}
+
+/** The record of a run that continues, without the fault and the time of its last end. */
+export function continued({ fault, ended, machines, waitsFor, ...record }: RunRecord): RunRecord {
+  return { ...record, v: RECORD_VERSION, state: 'waits' };
+}
+
+export function endedRecord(
+  record: RunRecord,
+  state: EndState,
+  fault: FaultMessage | undefined,
+  now: Date,
+): RunRecord {
+  return {
+    ...record,
+    state,
+    ended: now.toISOString(),
+    crashes: 0,
+    waitsFor: undefined,
+    // Its secrets are needed to continue a paused run.
+    ...(state === 'paused' ? {} : { request: withoutSecrets(record.request) }),
+    // The format of the record has no such field.
+    fault: fault && { ...fault, areas: undefined },
+    // Ended runs have two dates instead.
+    ...(hasEnded({ state }) ? {} : { secondsBefore: secondsRun(record, now) }),
+  };
+}
+
+export function secondsRun({ state, began, secondsBefore }: RunRecord, now: Date): number {
+  if (state !== 'runs' || began === undefined) return secondsBefore;
+  return secondsBefore + Math.max(0, (now.getTime() - Date.parse(began)) / 1000);
+}
+
+/** Once a run has replaced the outputs of others, the files there are its own. */
+export function wantedOf({ request, hasReplaced = false }: RunRecord): RunRequest {
+  return hasReplaced && 'overwrite' in request ? { ...request, overwrite: false } : request;
+}
+
+/** Token, proxy, certificates and working directory may differ. */
+export function isSame(one: RunRequest, other: RunRequest): boolean {
+  const encode = (request: RunRequest): string =>
+    canonicalJson({ ...withoutSecrets(request), workingDirectory: undefined });
+  return encode(one) === encode(other);
+}
+
+/** The address of a proxy may hold a password. Certificates matter only while the run connects. */
+function withoutSecrets(request: RunRequest): RunRequest {
+  if (!('hub' in request) || request.hub === undefined) return request;
+  const { token, login, proxy, certificates, ...hub } = request.hub;
+  return { ...request, hub };
+}
+
+export function describeRun({ request }: RunRecord): string {
+  return `${request.kind} ${placeOf(request)}`;
+}
