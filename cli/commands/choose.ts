@@ -4,7 +4,6 @@
  *   arguments ──▶ daemon ──▶ ChoiceReport ──▶ its commands ──▶ views/choose-view.ts, or one JSON object
  */
 
-import { totalmem } from 'node:os';
 import { Command } from 'commander';
 import { shellWord } from '../../proto/encoding/escape.ts';
 import { exitCodes } from '../../proto/fault.ts';
@@ -17,8 +16,7 @@ import {
   quickOptions,
   sizedOptions,
 } from '../../proto/reports/choice-options.ts';
-import { type Computer, type GraphicsCard, usableRamBytes } from '../../proto/reports/computer.ts';
-import type { Client } from '../client/client.ts';
+import type { Computer } from '../../proto/reports/computer.ts';
 import { connect } from '../client/daemon.ts';
 import { print, printJson } from '../format.ts';
 import { memorySize } from '../options/option-values.ts';
@@ -37,7 +35,7 @@ export function addChooseCommand(program: Command): void {
     .argument('<source>', 'checkpoint directory, GGUF, or org/name[@revision] on a hub')
     .option(
       '--fits <size>',
-      "free VRAM or RAM of the machine that will run it, such as 8GB (default: 3/4 of this machine's RAM)",
+      'free VRAM or RAM of the machine that will run it, such as 8GB (default: what this machine can spare)',
       memorySize,
     )
     .option('--vram <size>', VRAM_HELP, memorySize)
@@ -49,10 +47,14 @@ export function addChooseCommand(program: Command): void {
     .option('--no-times', 'answer sooner, without estimating how long each command takes')
     .addHelpText('after', '\nIt downloads only headers, and exits with 3 if no type fits.');
   withShared(withBaseOption(withHubOptions(command))).action(async (source, options) => {
-    const fitsBytes = options.fits ?? usableRamBytes(totalmem());
-    const memory = gpuOf(options) ?? { fitsBytes, context: options.fitsCtx };
+    const fields = sourceFields(source, options);
+    const { client } = await connect(options);
+    const gpu = gpuOf(options);
+    const computer = gpu ? undefined : ((await client.ask('GET', '/v1/computer')) as Computer);
+    const fitsBytes = options.fits ?? computer?.usableBytes;
+    const memory = gpu ?? { fitsBytes, context: options.fitsCtx };
     const request = {
-      ...sourceFields(source, options),
+      ...fields,
       ...memory,
       out: resolve(),
       skipsTimes: options.times ? undefined : true,
@@ -60,16 +62,14 @@ export function addChooseCommand(program: Command): void {
         withScoringOptions(new Command()).parse([], { from: 'user' }).opts(),
       ),
     };
-    const { client } = await connect(options);
-    const card = options.vram === undefined ? detectCard(client) : undefined;
     const report = (await client.ask('POST', '/v1/recipes/choose', request)) as ChoiceReport;
-    const choice = withCommands(report, await card, {
+    const choice = withCommands(report, computer, {
       program: options.json ? 'quantd' : programName(),
       model: [source, ...sourceArguments(options)].map(shellWord),
       context: options.fitsCtx,
     });
     if (options.json) printJson({ type: 'choice', ...choice });
-    else print(renderChoice(choice, { isDefaultMemory: options.fits === undefined }));
+    else print(renderChoice(choice, options.fits === undefined ? computer : undefined));
     if (report.best === undefined) process.exitCode = exitCodes.environment;
   });
 }
@@ -78,12 +78,6 @@ export function addChooseCommand(program: Command): void {
 function sourceArguments({ base, hubUrl }: { base?: string; hubUrl?: string }): string[] {
   const isTyped = hubUrl && hubUrl !== process.env['HF_ENDPOINT'];
   return [...(base ? ['--base', base] : []), ...(isTyped ? ['--hub-url', hubUrl] : [])];
-}
-
-async function detectCard(client: Client): Promise<GraphicsCard | undefined> {
-  // A daemon that was started before an upgrade may not know this request.
-  const computer = await client.ask('GET', '/v1/computer').catch(() => undefined);
-  return (computer as Computer | undefined)?.card;
 }
 
 /** The user's arguments, repeated in suggested commands. */
@@ -95,7 +89,7 @@ interface TypedWords {
 
 function withCommands(
   report: ChoiceReport,
-  detected: GraphicsCard | undefined,
+  computer: Computer | undefined,
   { program, model, context }: TypedWords,
 ): Choice {
   const { best, mix, recommended, recommendedMix, gpu } = report;
@@ -105,6 +99,7 @@ function withCommands(
   const makeType = ({ ftype, isSource }: ChosenType, memory: OutputOptions): string | undefined =>
     isSource ? undefined : quantize({ ...quickOptions(report, ftype), ...memory });
   const card = cardOptions(report, context);
+  const beside = { fitsBytes: computer?.usableBytes, context };
   const neededRamBytes = gpu?.neededRamGb && gpu.neededRamGb * 1024 ** 3;
   return {
     ...report,
@@ -119,13 +114,13 @@ function withCommands(
     withMoreRam: neededRamBytes
       ? command('choose', { ...card, fitsBytes: neededRamBytes })
       : undefined,
-    detectedCard: detected && {
-      ...detected,
-      choose: command('choose', {
-        vramBytes: detected.vramBytes,
-        fitsBytes: usableRamBytes(totalmem()),
-        context,
-      }),
+    detectedCard: computer?.card && {
+      ...computer.card,
+      choose: command('choose', { ...beside, vramBytes: computer.card.vramBytes }),
     },
+    unknownCard:
+      computer?.unknownCard === undefined
+        ? undefined
+        : { name: computer.unknownCard, choose: `${command('choose', beside)} --vram SIZE` },
   };
 }

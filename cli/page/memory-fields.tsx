@@ -8,18 +8,21 @@ import { GIB, gigabytes } from './wording.ts';
 
 export interface Target {
   readonly ramBytes: number;
+  /** The part of the RAM that this computer gives a model; undefined once the user has changed the RAM. */
+  readonly usableBytes?: number | undefined;
   /** 0 without a card. */
   readonly vramBytes: number;
   /** Undefined for the command line's default. */
   readonly context: number | undefined;
 }
 
-export function toTarget({ ramBytes, card }: Computer): Target {
-  return { ramBytes, vramBytes: card?.vramBytes ?? 0, context: undefined };
+export function toTarget({ ramBytes, usableBytes, card }: Computer): Target {
+  return { ramBytes, usableBytes, vramBytes: card?.vramBytes ?? 0, context: undefined };
 }
 
-export function toMemoryOptions({ ramBytes, vramBytes, context }: Target): MemoryOptions {
-  return { fitsBytes: usableRamBytes(ramBytes), vramBytes: vramBytes || undefined, context };
+export function toMemoryOptions(target: Target): MemoryOptions {
+  const { ramBytes, usableBytes = usableRamBytes(ramBytes), vramBytes, context } = target;
+  return { fitsBytes: usableBytes, vramBytes: vramBytes || undefined, context };
 }
 
 const CONTEXTS = [2, 4, 8, 16, 32, 64, 128].map((count) => count * 1024);
@@ -41,15 +44,15 @@ export function MemoryFields({ computer, target, context, onEdit, onChange }: Me
     target.ramBytes !== detected.ramBytes || target.vramBytes !== detected.vramBytes;
   const tokens = target.context ?? context;
   const contexts = [...new Set([...CONTEXTS, tokens])].sort((a, b) => a - b);
+  const changeRam = (ramBytes: number): void => {
+    const usableBytes = ramBytes === computer.ramBytes ? computer.usableBytes : undefined;
+    onChange({ ...target, ramBytes, usableBytes });
+  };
+  const lacksSize = computer.unknownCard !== undefined && target.vramBytes === 0;
   return (
     <div class="memory">
       <div class="fields">
-        <SizeField
-          label="RAM"
-          bytes={target.ramBytes}
-          onEdit={onEdit}
-          onChange={(ramBytes) => onChange({ ...target, ramBytes })}
-        />
+        <SizeField label="RAM" bytes={target.ramBytes} onEdit={onEdit} onChange={changeRam} />
         <SizeField
           label="Graphics card"
           bytes={target.vramBytes}
@@ -72,6 +75,12 @@ export function MemoryFields({ computer, target, context, onEdit, onChange }: Me
           </select>
         </div>
       </div>
+      {lacksSize && (
+        <p class="short small" role="status">
+          How much memory does your graphics card ({computer.unknownCard}) have? Enter it above, or
+          the file is chosen for the RAM alone.
+        </p>
+      )}
       <p class="quiet small">
         {detectedText(computer)}{' '}
         {isChanged ? (
@@ -90,9 +99,12 @@ export function MemoryFields({ computer, target, context, onEdit, onChange }: Me
   );
 }
 
-function detectedText({ ramBytes, card, hasUnifiedMemory }: Computer): string {
+function detectedText(computer: Computer): string {
+  const { ramBytes, usableBytes, card, unknownCard, hasUnifiedMemory } = computer;
   const ram = `Detected: ${gigabytes(ramBytes)} GB`;
-  if (hasUnifiedMemory) return `${ram} of unified memory, which the GPU shares.`;
+  if (hasUnifiedMemory)
+    return `${ram} of unified memory, of which a model may use ${gigabytes(usableBytes)} GB.`;
+  if (unknownCard !== undefined) return `${ram} of RAM, and a graphics card of unknown size.`;
   if (card === undefined) return `${ram} of RAM, and no graphics card.`;
   return `${ram} of RAM, and ${card.name} with ${gigabytes(card.vramBytes)} GB.`;
 }

@@ -7,7 +7,7 @@ import {
   listDistinctTypes,
   type TypeChoice,
 } from '../../proto/reports/choice.ts';
-import type { GraphicsCard } from '../../proto/reports/computer.ts';
+import type { Computer, GraphicsCard } from '../../proto/reports/computer.ts';
 import { bytesText } from '../../proto/sizes.ts';
 import { countText, secondsText, tableText, wrappedCommand } from '../format.ts';
 import { renderGpu, renderReserves } from './gpu-view.ts';
@@ -27,15 +27,15 @@ export interface Choice extends ChoiceReport {
   readonly withMoreRam?: string | undefined;
   /** This machine's card, and the `choose` command that uses it; absent with `--vram`. */
   readonly detectedCard?: (GraphicsCard & { readonly choose: string }) | undefined;
+  /** The same for a card whose size the user has to fill in. */
+  readonly unknownCard?: { readonly name: string; readonly choose: string } | undefined;
 }
 
-export function renderChoice(
-  choice: Choice,
-  { isDefaultMemory }: { readonly isDefaultMemory: boolean },
-): string[] {
+/** @param computer set if the memory is this machine's, and not one that the user has given */
+export function renderChoice(choice: Choice, computer: Computer | undefined): string[] {
   const head = [
     `model    ${choice.model} · ${countText(choice.elements)} weights`,
-    ...renderMemory(choice, isDefaultMemory),
+    ...renderMemory(choice, computer),
     '',
   ];
   const notes = [...choice.notices.map((text) => `note     ${text}`), ...renderCard(choice)];
@@ -49,7 +49,13 @@ export function renderChoice(
   ];
 }
 
-function renderCard({ detectedCard: card }: Choice): string[] {
+function renderCard({ detectedCard: card, unknownCard }: Choice): string[] {
+  if (unknownCard !== undefined) {
+    return [
+      `card     this machine has a graphics card (${unknownCard.name}) of unknown size, which this answer does not count`,
+      `try      ${unknownCard.choose}`,
+    ];
+  }
   if (card === undefined) return [];
   return [
     `card     this machine has ${bytesText(card.vramBytes)} of VRAM (${card.name}), which this answer does not count`,
@@ -57,11 +63,17 @@ function renderCard({ detectedCard: card }: Choice): string[] {
   ];
 }
 
-function renderMemory({ fitsBytes, gpu, context, types }: Choice, isDefault: boolean): string[] {
+function renderMemory(
+  { fitsBytes, gpu, context, types }: Choice,
+  computer: Computer | undefined,
+): string[] {
   const tokens = `context of ${context} tokens`;
   const offload = types[0]?.offload;
   if (gpu === undefined || offload === undefined) {
-    const whose = isDefault ? " (3/4 of this machine's RAM; see --fits)" : '';
+    const share = computer?.hasUnifiedMemory
+      ? "what the GPU may use of this machine's unified memory"
+      : "3/4 of this machine's RAM";
+    const whose = computer ? ` (${share}; see --fits)` : '';
     return [`memory   ${bytesText(fitsBytes)} of VRAM or RAM${whose} · ${tokens}`];
   }
   const ram = gpu.ramBytes === undefined ? '' : ` and ${bytesText(gpu.ramBytes)} of free RAM`;

@@ -63,6 +63,30 @@ test('with only a card, choose leads with Q4_K_M, and keeps `best` for what fits
   });
 });
 
+test('experts that fit in RAM but not on the card get a second command, whose cache fills the card', async () => {
+  const cacheOf = async (model: string, ram: string) => {
+    const { stdout } = await runQuantd([
+      'choose',
+      at(model),
+      '--vram=8GB',
+      '--fits',
+      ram,
+      '--no-times',
+    ]);
+    return /^cache +from llama.cpp v1.0.0 on.*\n.* --cpu-moe --moe-cache-mib (\d+)$/m.exec(
+      stdout,
+    )?.[1];
+  };
+  // The reserves take 1.6 GiB, and the other layers with their KV cache about as much.
+  expect(Number(await cacheOf(MOE, '24GB'))).toSatisfy(
+    (size: number) => size > 3000 && size < 5500,
+  );
+  expect([await cacheOf(MOE, '14GB'), await cacheOf(DENSE, '24GB')]).toEqual([
+    undefined,
+    undefined,
+  ]);
+});
+
 test('if no type fits, choose shows the way out instead of a table', async () => {
   const refused = await runQuantd(['choose', at(PACKED), '--vram', '12GB']);
   expect(refused.code).toBe(3);

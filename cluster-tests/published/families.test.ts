@@ -48,6 +48,9 @@ function ggufOf(name: string): Promise<string> {
     const gguf = join(scratch.path, `${name}.gguf`);
     const source = join(published, name);
     await mustRunQuantd(['convert', source, '--type', 'BF16', '--out', gguf, '--name', name]);
+    // quantd marks every name, but other programs' files may lack the mark.
+    if (name === 'Phi 3 Mini')
+      await mustRunQuantd(['retouch', gguf, '--in-place', '--remove', 'general.name']);
     return gguf;
   };
   const known = converted.get(name) ?? made();

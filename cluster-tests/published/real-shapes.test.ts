@@ -87,8 +87,14 @@ test.each(sampleCases(models, usualModels))(
   '--best can be planned for %s at its published size',
   async (model, gigabytes) => {
     const source = await sparseModel(model, 'headers');
-    // Enough for Q4_K_M and a short context, but not for Q8_0.
-    const fits = ['--fits', `${Math.round(1000 * gigabytes) + 1100}MB`, '--fits-ctx', '512'];
+    // Enough for Q4_K_M, a short context and Gemma's encoder, but not for Q8_0.
+    const spareMegabytes = model.startsWith('gemma-4') ? 2300 : 1100;
+    const fits = [
+      '--fits',
+      `${Math.round(1000 * gigabytes) + spareMegabytes}MB`,
+      '--fits-ctx',
+      '512',
+    ];
     const [answer] = parseEvents(await mustRunQuantd(['choose', source, ...fits, '--json']));
     const { types, best, mix } = answer as unknown as ChoiceReport;
     const usual = types.find(({ ftype }) => ftype === 'Q4_K_M');

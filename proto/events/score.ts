@@ -86,6 +86,13 @@ export interface Offload extends MemorySplit {
   readonly marginBytes: number;
   /** RAM for the program and its context checkpoints. */
   readonly hostBytes: number;
+  /** Present if all experts can stay in RAM instead: the VRAM that is then left for caching them, and the RAM that this takes. */
+  readonly expertCache?: ExpertCache | undefined;
+}
+
+export interface ExpertCache {
+  readonly mebibytes: number;
+  readonly ramBytes: number;
 }
 
 /** The file to use, of those that a run has made. */

@@ -7,6 +7,7 @@
  */
 
 import type { Offload } from '../../../proto/events/score.ts';
+import { DRIVER_BYTES, MARGIN_BYTES } from '../../../proto/reports/computer.ts';
 import type { GpuMemory } from '../../../proto/requests/requests.ts';
 import { isOfExperts, layerOf, outputTensor, tokenEmbedding } from '../models/categories.ts';
 import {
@@ -25,10 +26,8 @@ import {
 } from './memory.ts';
 
 const MIB = 1024 ** 2;
-// Drivers and desktops are reported to take 0.55 to 1.6 GiB.
-const DRIVER_BYTES = 600 * MIB;
-// This is the default of llama.cpp's `--fit-target`.
-const MARGIN_BYTES = 1024 * MIB;
+// A smaller cache holds too few experts to be worth a command.
+const EXPERT_CACHE_BYTES_MIN = 256 * MIB;
 // In a split model, each side needs about this much for the activations that they exchange.
 const EXCHANGE_BYTES = 64 * MIB;
 
@@ -76,13 +75,23 @@ export function placeFile(model: Sized, types: TensorTypes, memory: GpuMemory): 
   const buffer = isSplit ? buffers.split : buffers.whole;
   const onCard = takeWithin(parts, usable - buffer.gpuBytes);
   const inRam = parts.slice(onCard.length);
+  const hostBytes = hostOverheadBytes(model, context);
+  const cache = {
+    mebibytes: Math.floor((usable - buffers.split.gpuBytes - sumBytes(dense)) / MIB),
+    ramBytes: sumBytes(experts) + tableBytes + buffers.split.cpuBytes + hostBytes,
+  };
+  const canCache =
+    isSplit &&
+    cache.mebibytes * MIB >= EXPERT_CACHE_BYTES_MIN &&
+    cache.ramBytes <= (memory.ramBytes ?? Number.POSITIVE_INFINITY);
   const offload = {
     gpuBytes: sumBytes(onCard) + buffer.gpuBytes + encoderBytes,
     cpuBytes: sumBytes(inRam) + tableBytes + buffer.cpuBytes,
     isSplit,
     driverBytes: DRIVER_BYTES,
     marginBytes: MARGIN_BYTES,
-    hostBytes: hostOverheadBytes(model, context),
+    hostBytes,
+    expertCache: canCache && experts.length > 0 ? cache : undefined,
   };
   const readSeconds = sumActive(onCard) / BANDWIDTH.vram + sumActive(inRam) / BANDWIDTH.ram;
   const shares = {

@@ -10,6 +10,7 @@ import {
   posixWord,
   printableLines,
 } from '../../../../proto/encoding/escape.ts';
+import { EXPERT_CACHE_VERSION, withExpertCache } from '../../../../proto/reports/expert-cache.ts';
 import type { GpuMemory } from '../../../../proto/requests/requests.ts';
 import { sizeText } from '../../../../proto/sizes.ts';
 import { byMemory, recommended } from '../../advice/best-file.ts';
@@ -23,6 +24,7 @@ import {
   type Sized,
 } from '../../advice/memory.ts';
 import { describeOldestLlama, llamaLine, type ModelUse } from '../../advice/model-use.ts';
+import { placeFile } from '../../advice/offload.ts';
 import { type CardRow, PART_ENDING } from './card-rows.ts';
 import { ANY_REPOSITORY as REPOSITORY } from './card-text.ts';
 
@@ -44,15 +46,16 @@ export function runSection(
   const why = memory === undefined || rows.length === 1 ? '' : `, the best file for ${memory} GB`;
   const [file] = row.files;
   const oldest = describeOldestLlama(model.shape.architecture);
+  const run = llamaLine(use, remoteArgs(row, rows), options);
   const split = rows.find(({ files }) => files.length > 1);
   return [
     '## Run',
     ...(oldest === undefined ? [] : [`**${oldest}.**`]),
     `These commands use ${row.name}${why}.${othersText(rows, row)}`,
     '[llama.cpp](https://github.com/ggml-org/llama.cpp) downloads the file and runs it:',
-    codeBlock('sh', [llamaLine(use, remoteArgs(row, rows), options)]),
+    codeBlock('sh', [run]),
     'If your llama.cpp is a single program, write `llama cli` for `llama-cli`, `llama serve` for `llama-server`, and `llama completion` for `llama-completion`.',
-    gpu === undefined ? gpuText(row, model) : AUTOMATIC_PLACEMENT,
+    ...(gpu === undefined ? [gpuText(row, model)] : placementTexts(run, row, model, gpu)),
     ...(use === 'chat' || use === 'completion' ? ollamaLines(row, rows, model) : []),
     'In [LM Studio](https://lmstudio.ai), search for the name of this repository, or open this address:',
     codeBlock('text', [`lmstudio://open_from_hf?model=${REPOSITORY}&file=${file}`]),
@@ -71,6 +74,16 @@ export function runSection(
 export function remoteArgs(row: CardRow, rows: readonly CardRow[]): string {
   const which = isTag(row, rows) ? `:${row.name}` : ` --hf-file ${posixWord(row.files[0])}`;
   return `-hf ${REPOSITORY}${which}`;
+}
+
+function placementTexts(run: string, row: CardRow, model: Sized, gpu: GpuMemory): string[] {
+  const { expertCache } = placeFile(model, row.types, gpu).offload;
+  if (expertCache === undefined) return [AUTOMATIC_PLACEMENT];
+  return [
+    AUTOMATIC_PLACEMENT,
+    `From llama.cpp ${EXPERT_CACHE_VERSION} on, it is often faster to keep all experts in RAM and cache them on the card. That takes about ${sizeText(expertCache.ramBytes)} of RAM:`,
+    codeBlock('sh', [withExpertCache(run, expertCache)]),
+  ];
 }
 
 function gpuText(row: CardRow, model: Sized): string {
